@@ -197,6 +197,30 @@ func TestTurnsOfALifeAfterTheClockWentBack(t *testing.T) {
 	}
 }
 
+// Requests that are told late count in their own second, once every node knows how.
+func TestLateRequests(t *testing.T) {
+	for level, want := range map[int][]fsm.Bucket{
+		9:  {{Second: 100, Count: 12}},
+		10: {{Second: 70, Count: 6}, {Second: 95, Count: 3}, {Second: 100, Count: 3}},
+	} {
+		s := cluster(t)
+		apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: level, Seen: 1 << 20})
+		v := s.View()
+		turns := newTurns("n1", time.Now(), func(_ context.Context, c fsm.Command) (result any, err error) {
+			v, result, err = fsm.Apply(v, v.Applied+1, 1, 100_000, c)
+			return result, err
+		}, s.View)
+		for i, ago := range []time.Duration{30, 0, 5, 30} {
+			if _, err := turns.Take(t.Context(), proxy.TakeRequest{Service: "acts", Served: 3, Ago: ago * time.Second, Seq: uint64(i + 1)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if sv, _ := v.Service("acts"); !slices.Equal(sv.Buckets, want) {
+			t.Errorf("level %d: %v, want %v", level, sv.Buckets, want)
+		}
+	}
+}
+
 // TestCaughtUpByTurns: a node has caught up with a leader whose newest entries are turns.
 func TestCaughtUpByTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -53,6 +53,9 @@ func (t *turns) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
 	c := fsm.TakeTurns{Service: r.Service, Node: t.node, Epoch: t.epoch.Load(), Seq: r.Seq, Count: uint64(r.Count), Served: r.Served, Busy: r.Busy, Worked: r.Worked}
+	if t.view().AtLevel() >= 10 { // below it they count as of now
+		c.Ago = uint32(r.Ago / time.Second)
+	}
 	result, err := t.propose(ctx, c)
 	if errors.Is(err, fsm.ErrStale) {
 		// The machine's clock went back over a restart: an older life of this

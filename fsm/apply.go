@@ -183,7 +183,7 @@ func (c TakeTurns) apply(d *draft) (any, error) {
 	}
 	s.Turn += c.Count
 	if c.Served > 0 || c.Busy > 0 || c.Worked > 0 {
-		s.Buckets = count(s.Buckets, Bucket{d.Stamp / 1000, c.Served, c.Busy, c.Worked}, s.Spec.Scale)
+		s.Buckets = count(s.Buckets, Bucket{d.Stamp/1000 - int64(c.Ago), c.Served, c.Busy, c.Worked}, s.Spec.Scale)
 	}
 	return lease.From, nil
 }
@@ -198,11 +198,15 @@ func count(old []Bucket, more Bucket, sc Scale) []Bucket {
 			b = append(b, x)
 		}
 	}
-	if k := len(b) - 1; k >= 0 && b[k].Second == more.Second {
-		b[k].Count += more.Count
-		b[k].Busy += more.Busy
-		b[k].Worked += more.Worked
-		return b
+	k := len(b)
+	for k > 0 && b[k-1].Second >= more.Second {
+		k--
 	}
-	return append(b, more)
+	if k == len(b) || b[k].Second != more.Second {
+		return slices.Insert(b, k, more)
+	}
+	b[k].Count += more.Count
+	b[k].Busy += more.Busy
+	b[k].Worked += more.Worked
+	return b
 }

@@ -100,6 +100,7 @@ func samples() map[string]Command {
 		"05-put-service-private": PutService{Spec: hidden},
 		"05-put-service-level-9": PutService{Spec: ninth},
 		"17-take-turns-load":     TakeTurns{Service: "acts", Node: "n1", Epoch: 1_700_000_000_000_000_000, Seq: 13, Busy: 4100, Worked: 730},
+		"17-take-turns-late":     TakeTurns{Service: "acts", Node: "n1", Epoch: 1_700_000_000_000_000_000, Seq: 14, Served: 40, Ago: 17},
 		"40-keep-image":          KeepImage{Key: "1:a0b1", Name: "shop:7", By: "alice"},
 		"41-have-image":          HaveImage{Node: "n1", Key: "1:a0b1", Has: true, Reason: "from n2 in 2.1s"},
 		"41-have-image-not":      HaveImage{Node: "n1", Key: "1:a0b1", Failed: true, Reason: "no room"},

@@ -337,6 +337,8 @@ type TakeTurns struct {
 	// Busy and Worked are what containers of this node have done; see Bucket.
 	Busy   uint64 `json:"busy,omitempty" level:"9"`
 	Worked uint64 `json:"worked,omitempty" level:"9"`
+	// Ago is how many seconds before this command all that was: the node had reached no leader.
+	Ago uint32 `json:"ago,omitempty" level:"10"`
 }
 
 // Note adds an event that changes nothing else. ID is chosen by the proposer so

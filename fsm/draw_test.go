@@ -284,6 +284,9 @@ func rowCommand(t *rapid.T, s *State, c Container) Command {
 func drawTakeTurns(t *rapid.T, s *State, service, node string) Command {
 	l, _ := s.Lease(service, node)
 	c := TakeTurns{Service: service, Node: node, Epoch: max(l.Epoch, 1), Seq: l.Seq + 1, Count: uint64(roll(t, 40)), Served: uint64(roll(t, 20))}
+	if s.AtLevel() >= 10 {
+		c.Ago = oneOf[uint32](t, 0, 0, 1, 7, 1000)
+	}
 	switch roll(t, 10) {
 	case 0, 1:
 		c.Seq, c.Count = l.Seq, l.Count

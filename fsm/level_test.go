@@ -30,6 +30,7 @@ func TestNeeds(t *testing.T) {
 			"05-put-service-private": {8, "spec.private"},
 			"05-put-service-level-9": {9, "spec.scale.in_flight"},
 			"17-take-turns-load":     {9, "busy"},
+			"17-take-turns-late":     {10, "ago"},
 			"24-label-node":          {8, "id"},
 			"25-begin-task":          {8, "service"},
 			"26-end-task":            {8, "service"},

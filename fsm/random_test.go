@@ -189,7 +189,7 @@ func TestEachReportCountsOnce(t *testing.T) {
 				was, held := states[i].Lease(c.Service, c.Node)
 				repeated := held && was.Epoch == c.Epoch && was.Seq == c.Seq
 				if _, _, err := Apply(states[i], uint64(i+1), 1, e.stamp, c); err == nil && !repeated {
-					reports[c.Service] = append(reports[c.Service], report{next.Stamp / 1000, c.Served})
+					reports[c.Service] = append(reports[c.Service], report{next.Stamp/1000 - int64(c.Ago), c.Served})
 				}
 			}
 			for _, name := range drawnServices {

@@ -11,6 +11,7 @@ type keeper struct {
 	size float64   // of the next lease
 	last time.Time // when the last lease was taken
 	had  uint64    // leased turns spent and local ones, by then
+	late backlog
 }
 
 // keep runs until ctx ends or the service goes; then it reports once more.
@@ -36,16 +37,39 @@ func (t *turns) keep(ctx context.Context) {
 			waiting = t.waiters()
 			req.Count = len(waiting) + k.wanted(time.Now())
 		}
-		if req.Count > 0 || due && t.unreported() {
-			req.Served, req.Busy, req.Worked = t.served.Swap(0), t.busy.Swap(0), t.worked.Swap(0)
+		if req.Count > 0 || due && t.unreported() || len(k.late) > 0 {
 			req.Seq = t.seq.Add(1)
-			k.ask(ctx, req, waiting)
+			k.ask(ctx, req, k.next(due, ended), waiting)
 		}
 		if ended {
 			t.fail(t.waiters())
 			return
 		}
+		if len(k.late) > 0 {
+			select {
+			case t.kick <- struct{}{}:
+			default:
+			}
+		}
 	}
+}
+
+// next is what the next command reports. The backlog has those that are not due; the last
+// command has all that is left.
+func (k *keeper) next(due, last bool) tally {
+	if !due && !last && len(k.late) > 0 {
+		return k.late.pop()
+	}
+	all := k.tally()
+	for last && len(k.late) > 0 {
+		all.add(k.late.pop())
+	}
+	return all
+}
+
+// tally takes what was served since the last one.
+func (t *turns) tally() tally {
+	return tally{time.Now(), t.served.Swap(0), t.busy.Swap(0), t.worked.Swap(0)}
 }
 
 func (t *turns) unreported() bool {
@@ -82,8 +106,10 @@ func (k *keeper) wanted(now time.Time) int {
 
 // ask sends one request until it is answered: a repeat counts once, so that what was
 // served is neither lost nor counted twice. At the end it tries once more.
-func (k *keeper) ask(ctx context.Context, req TakeRequest, waiting []chan uint64) {
+func (k *keeper) ask(ctx context.Context, req TakeRequest, done tally, waiting []chan uint64) {
+	req.Served, req.Busy, req.Worked = done.served, done.busy, done.worked
 	for {
+		req.Ago = time.Since(done.at)
 		c, last := ctx, ctx.Err() != nil || k.quitting()
 		if last {
 			var cancel context.CancelFunc
@@ -98,6 +124,7 @@ func (k *keeper) ask(ctx context.Context, req TakeRequest, waiting []chan uint64
 		k.goAlone()
 		k.fail(waiting)
 		waiting = nil
+		k.late.push(k.tally())
 		if last {
 			return
 		}

@@ -65,10 +65,11 @@ type Table struct {
 // once and gives the same run.
 type TakeRequest struct {
 	Service string
-	Count   int    // turns wanted; 0 only reports
-	Served  uint64 // counted requests since the last report
-	Busy    uint64 // ms that requests were in flight since then, as AddLoad says
-	Worked  uint64 // ms of processor time
+	Count   int           // turns wanted; 0 only reports
+	Served  uint64        // counted requests since the last report
+	Busy    uint64        // ms that requests were in flight since then, as AddLoad says
+	Worked  uint64        // ms of processor time
+	Ago     time.Duration // how long these three have waited for a leader
 	Seq     uint64
 }
 
