@@ -268,6 +268,9 @@ func (h *healing) againOn(row fsm.Container, node string, port int, why string) 
 
 func (h *healing) relaunch(row fsm.Container, node string, port, failures int, why string) {
 	unfit := node != row.Node && strings.HasPrefix(why, fsm.CanNotRun) && h.v.AtLevel() >= 4
+	if strings.HasPrefix(why, fsm.NoEngine) { // or it would be taken for the word of the next node
+		why = fsm.Brief("on "+row.Node+" "+why, 0)
+	}
 	h.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Reason: why, Unfit: unfit}, why)
 }
 

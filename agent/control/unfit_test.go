@@ -256,8 +256,13 @@ func TestRowOfAnEngineThatIsDown(t *testing.T) {
 	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Pending, Since: now - 5000, Reason: fsm.NoEngine + fsm.Brief(strings.Repeat("x", 300), 80)}
 	v.Containers = []fsm.Container{row}
-	if plan := planHealth(v, nil, now, 0); len(plan) != 1 || plan[0].Command.(fsm.Relaunch).Node != "b" {
-		t.Errorf("%+v", plan)
+	moves := planHealth(v, nil, now, 0)
+	if len(moves) != 1 || moves[0].Command.(fsm.Relaunch).Node != "b" {
+		t.Fatalf("%+v", moves)
+	}
+	moved, _, err := fsm.Apply(v, 1, 1, now, moves[0].Command)
+	if again := planHealth(moved, nil, now, 0); err != nil || len(again) != 0 {
+		t.Errorf("on b, whose engine is well: %+v, %v", again, err)
 	}
 	v.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
 	plan := planHealth(v, nil, now, 0)
