@@ -92,7 +92,9 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.client = s3.NewFromConfig(cfg, options...)
+	// Else each read from a server without checksums is a line on standard error.
+	quiet := func(o *s3.Options) { o.DisableLogOutputChecksumValidationSkipped = true }
+	b.client = s3.NewFromConfig(cfg, append(options, quiet)...)
 	return b, nil
 }
 
