@@ -209,7 +209,7 @@ func (n *Node) checkPace() {
 	switch {
 	case p > limit && w.slow == nil:
 		w.slow = &Impairment{What: "slow disk", Since: time.Now(), Reason: fmt.Sprintf(
-			"one in a thousand appends takes %v or more, and a heartbeat time-out of %v wants under %v; use a faster disk, or --profile cloud",
+			"one in a thousand appends takes %v or more, and a heartbeat time-out of %v wants under %v; use a faster disk, or a slower --profile (lan, cloud, wan)",
 			p.Round(time.Millisecond), n.cfg.Timings.Heartbeat, limit)}
 		n.log.Warn("slow disk", "reason", w.slow.Reason)
 	case p <= limit && w.slow != nil:
