@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -38,9 +37,7 @@ func (t *trust) listenRaft(addr string, heard func(net.Addr, error)) (consensus.
 }
 
 // Dial implements consensus.Layer.
-func (l raftLayer) Dial(id, addr string, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
+func (l raftLayer) Dial(ctx context.Context, id, addr string) (net.Conn, error) {
 	return l.trust.dialRaft(ctx, addr, id)
 }
 

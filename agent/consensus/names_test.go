@@ -2,12 +2,12 @@ package consensus
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"io"
 	"net"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"orch/scripts/local"
 )
@@ -27,8 +27,8 @@ func listenAs(t *testing.T, id, addr string) *nameLayer {
 	return &nameLayer{Listener: l, id: id}
 }
 
-func (l *nameLayer) Dial(id, addr string, timeout time.Duration) (net.Conn, error) {
-	c, err := net.DialTimeout("tcp", addr, timeout)
+func (l *nameLayer) Dial(ctx context.Context, id, addr string) (net.Conn, error) {
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}

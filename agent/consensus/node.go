@@ -129,7 +129,7 @@ func Open(cfg Config, m Machine) (_ *Node, err error) {
 	if cfg.wrapDisk != nil {
 		n.raw = cfg.wrapDisk(n.bolt)
 	}
-	n.gate = newGate(streams{layer})
+	n.gate = newGate(layer)
 	n.fence = newFence(cfg.StallLimit, n.gate, n.log)
 	if err := n.layStores(); err != nil {
 		return nil, errors.Join(err, n.gate.Close())

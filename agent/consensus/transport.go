@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -100,19 +101,7 @@ func named(id raft.ServerID, at raft.ServerAddress) raft.ServerAddress {
 // end: Dial fails where another node than id answers.
 type Layer interface {
 	net.Listener
-	Dial(id, addr string, timeout time.Duration) (net.Conn, error)
-}
-
-// streams is a Layer as Raft wants it.
-type streams struct{ Layer }
-
-// Dial implements raft.StreamLayer.
-func (s streams) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	id, at, ok := strings.Cut(string(addr), nameMark)
-	if !ok {
-		return nil, fmt.Errorf("raft connection to %s: nobody is named", addr)
-	}
-	return s.Layer.Dial(id, at, timeout)
+	Dial(ctx context.Context, id, addr string) (net.Conn, error)
 }
 
 // maxInbound bounds connections from peers: each has one for heartbeats and one
@@ -124,25 +113,31 @@ const poolSize = 3
 
 var errGateClosed = errors.New("this node is fenced or closing: its Raft connections are shut")
 
-// gate is a stream layer that can be shut: every connection is cut, and none is
+// gate is a Layer as Raft wants it, which can be shut: every connection is cut, and none is
 // made or taken until all who hold it have released it.
 type gate struct {
-	raft.StreamLayer
+	Layer
 
 	mu      sync.Mutex
 	held    int
 	conns   map[*gatedConn]struct{}
 	inbound int
+	// open ends when the gate is shut, and with it every dial: Raft does not shut down before these,
+	// and a lost machine keeps one waiting.
+	open context.Context
+	shut context.CancelFunc
 }
 
-func newGate(l raft.StreamLayer) *gate {
-	return &gate{StreamLayer: l, conns: map[*gatedConn]struct{}{}}
+func newGate(l Layer) *gate {
+	g := &gate{Layer: l, conns: map[*gatedConn]struct{}{}}
+	g.open, g.shut = context.WithCancel(context.Background())
+	return g
 }
 
 // Accept waits for the next connection that may pass.
 func (g *gate) Accept() (net.Conn, error) {
 	for {
-		c, err := g.StreamLayer.Accept()
+		c, err := g.Layer.Accept()
 		if err != nil {
 			return nil, err
 		}
@@ -155,10 +150,18 @@ func (g *gate) Accept() (net.Conn, error) {
 
 // Dial makes a connection, unless the gate is shut.
 func (g *gate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	if g.shut() {
+	id, at, ok := strings.Cut(string(addr), nameMark)
+	if !ok {
+		return nil, fmt.Errorf("raft connection to %s: nobody is named", addr)
+	}
+	g.mu.Lock()
+	ctx, cancel := context.WithTimeout(g.open, timeout)
+	g.mu.Unlock()
+	defer cancel()
+	if ctx.Err() != nil {
 		return nil, errGateClosed
 	}
-	c, err := g.StreamLayer.Dial(addr, timeout)
+	c, err := g.Layer.Dial(ctx, id, at)
 	if err != nil {
 		return nil, err
 	}
@@ -168,12 +171,6 @@ func (g *gate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, e
 		return nil, errGateClosed
 	}
 	return gc, nil
-}
-
-func (g *gate) shut() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.held > 0
 }
 
 func (g *gate) admit(c net.Conn, inbound bool) (*gatedConn, bool) {
@@ -207,6 +204,7 @@ func (g *gate) hold() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.held++
+	g.shut()
 	for c := range g.conns {
 		cut(c.Conn)
 	}
@@ -225,13 +223,15 @@ func cut(c net.Conn) {
 func (g *gate) release() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.held--
+	if g.held--; g.held == 0 {
+		g.open, g.shut = context.WithCancel(context.Background())
+	}
 }
 
 // Close ends the listener and every connection.
 func (g *gate) Close() error {
 	g.hold()
-	return g.StreamLayer.Close()
+	return g.Layer.Close()
 }
 
 type gatedConn struct {
@@ -268,6 +268,6 @@ func listenPlain(addr string) (Layer, error) {
 }
 
 // Dial implements Layer. It can not tell who answers.
-func (plainTCP) Dial(_, addr string, timeout time.Duration) (net.Conn, error) {
-	return net.DialTimeout("tcp", addr, timeout)
+func (plainTCP) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
 }

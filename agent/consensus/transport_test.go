@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -14,6 +15,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // tlsLayer is mutual TLS as a Layer of Config.
@@ -22,8 +25,8 @@ type tlsLayer struct {
 	config *tls.Config
 }
 
-func (l *tlsLayer) Dial(_, addr string, timeout time.Duration) (net.Conn, error) {
-	return tls.DialWithDialer(&net.Dialer{Timeout: timeout}, "tcp", addr, l.config)
+func (l *tlsLayer) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	return (&tls.Dialer{Config: l.config}).DialContext(ctx, "tcp", addr)
 }
 
 // mutualTLS makes one certificate that all nodes share and nobody else has.
@@ -98,4 +101,35 @@ func TestGarbageOnThePort(t *testing.T) {
 	}
 	c.propose("goes on")
 	c.agree("goes on")
+}
+
+// void is a network in which no other machine answers.
+type void struct {
+	Layer
+	dialing chan struct{}
+}
+
+func (v void) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	select {
+	case v.dialing <- struct{}{}:
+	default:
+	}
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// The next orchd waits for the port and the log of this one.
+func TestCloseWaitsForNoLostMachine(t *testing.T) {
+	c := &cluster{t: t}
+	cfg := c.config("n1")
+	plain, err := listenPlain(cfg.Addr)
+	must(t, err)
+	network := void{plain, make(chan struct{}, 1)}
+	cfg.Layer, cfg.Timings.RPC = network, 2*patience
+	s := c.open(cfg)
+	must(t, s.raft.Load().BootstrapCluster(raft.Configuration{Servers: []raft.Server{
+		{ID: "n1", Address: s.trans.LocalAddr()}, {ID: "n2", Address: "127.0.0.2:1"},
+	}}).Error())
+	<-network.dialing
+	s.close(t)
 }
