@@ -228,3 +228,19 @@ func replaceByItsName(t *testing.T, b bench) {
 	}
 	answers(t, s.addr(), s.Name)
 }
+
+func runWaitsForRoom(t *testing.T, b bench) {
+	old := b.spec(t)
+	was := b.run(t, old)
+	s, none := old, errors.New("no room")
+	s.Name, s.Room = old.Name+"-next", func() error { return none }
+	s.Env = []string{"WHO=" + s.Name}
+	t.Cleanup(func() { b.kill(t, s.Name) })
+	if _, err := b.Run(t.Context(), s); !errors.Is(err, none) {
+		t.Fatalf("run without room: %v", err)
+	}
+	b.absent(t, s.Name)
+	s.Room = func() error { return b.Kill(t.Context(), was.ID) }
+	b.run(t, s)
+	answers(t, s.addr(), s.Name)
+}

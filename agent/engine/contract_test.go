@@ -77,6 +77,7 @@ func TestContract(t *testing.T) {
 		{"CrashLeavesTheContainer", crashLeavesIt},
 		{"EventsOfALife", eventsOfALife},
 		{"Volume", volume},
+		{"RunWaitsForRoom", runWaitsForRoom},
 		{"ReplaceOnOnePort", replaceOnOnePort},
 		{"ReplaceByItsName", replaceByItsName},
 		{"ReplaceRefusedLeavesNothing", replaceRefused},

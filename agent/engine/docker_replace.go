@@ -31,17 +31,18 @@ func (d *Docker) replace(ctx context.Context, old string, s Spec) (Container, er
 	var dying sync.WaitGroup
 	var signalled error
 	dying.Go(func() { signalled = d.signalKill(ctx, old) })
-	c, err := d.run(ctx, s, func(context.Context) error {
+	s.Room = func() error {
 		dying.Wait()
 		return signalled
-	})
+	}
+	c, err := d.run(ctx, s)
 	dying.Wait()
 	if kerr := d.Kill(ctx, old); kerr != nil && err == nil {
 		err = kerr
 	}
 	if err == nil && (c.ID == old || c.Name == old) {
 		// Old had the new one's name and labels, and was taken for it as it died.
-		return d.run(ctx, s, func(context.Context) error { return nil })
+		return d.run(ctx, s)
 	}
 	return c, err
 }

@@ -25,7 +25,7 @@ const tmpfsOptions = "rw,noexec,nosuid,nodev,size=64m"
 func (d *Docker) Run(ctx context.Context, s Spec) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeLimit)
 	defer cancel()
-	c, err := d.run(ctx, s, func(context.Context) error { return nil })
+	c, err := d.run(ctx, s)
 	if err != nil {
 		return Container{}, fmt.Errorf("run %s: %w", s.Name, err)
 	}
@@ -33,7 +33,7 @@ func (d *Docker) Run(ctx context.Context, s Spec) (Container, error) {
 }
 
 // run creates the container, waits until room is made for it, and starts it.
-func (d *Docker) run(ctx context.Context, s Spec, room func(context.Context) error) (Container, error) {
+func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
 	if err := s.check(); err != nil {
 		return Container{}, err
 	}
@@ -52,7 +52,7 @@ func (d *Docker) run(ctx context.Context, s Spec, room func(context.Context) err
 	if err != nil || adopted.ID != "" {
 		return adopted, err
 	}
-	err = room(ctx)
+	err = s.room()
 	if err == nil {
 		err = d.start(ctx, id)
 	}

@@ -58,6 +58,16 @@ type Spec struct {
 	LogMaxSize    string   // of one log file, as "10m"; empty: DefaultLogSize
 	LogMaxFiles   int      // 0: DefaultLogFiles
 	Talks         *Session // somebody waits for its end: see RunOnce
+	// Room is waited for before it starts, where another container has to go first. Meanwhile it is
+	// created. It need not be called for one that is adopted or refused.
+	Room func() error
+}
+
+func (s Spec) room() error {
+	if s.Room == nil {
+		return nil
+	}
+	return s.Room()
 }
 
 // Mount is a folder of the machine in the container. Source is made when it is

@@ -35,6 +35,9 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 	if s.Unpublished {
 		return Container{}, errors.New("before: a plain process is the program that stands for its image, and no other command; leave it out, or use the Docker Engine")
 	}
+	if err := s.room(); err != nil {
+		return Container{}, err
+	}
 	unlock, err := p.names.lock(ctx, s.Name)
 	if err != nil {
 		return Container{}, err

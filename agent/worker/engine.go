@@ -51,6 +51,7 @@ type Spec struct {
 	User          string
 	LogMaxSize    string
 	LogMaxFiles   int
+	Room          func() error // is waited for between its creation and its start, unless it is nil
 }
 
 // Mount is a folder of the machine in the container. One that is There, or ReadOnly, is not made

@@ -219,3 +219,33 @@ func TestStoppingTheNodeIsNoTrouble(t *testing.T) {
 		}
 	})
 }
+
+// lingering is an engine whose containers die when they are let.
+type lingering struct {
+	*memory
+	release chan struct{}
+}
+
+func (l lingering) Kill(ctx context.Context, id string) error {
+	select {
+	case <-l.release:
+	case <-ctx.Done():
+	}
+	return l.memory.Kill(ctx, id)
+}
+
+func TestNextIsCreatedWhileTheOldOneDies(t *testing.T) {
+	inBubble(t, func(h *home) {
+		h.place(1, "n1", 8000)
+		l := lingering{h.engine, make(chan struct{})}
+		h.startWith(l)
+		h.elapse(soon)
+		old := h.name(1)
+		h.relaunch(1, "n1", 8000)
+		h.elapse(soon)
+		h.wantContainers(old+"=running", h.name(1)+"=created")
+		close(l.release)
+		h.elapse(soon)
+		h.wantContainers(h.name(1) + "=running")
+	})
+}

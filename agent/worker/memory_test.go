@@ -100,6 +100,11 @@ func (m *memory) Run(ctx context.Context, s worker.Spec) (worker.Container, erro
 	if err != nil {
 		return worker.Container{}, err
 	}
+	if s.Room != nil {
+		if err := s.Room(); err != nil {
+			return worker.Container{}, errors.Join(err, m.Kill(ctx, id))
+		}
+	}
 	m.mu.Lock()
 	wait := m.slow[s.Name]
 	m.mu.Unlock()
