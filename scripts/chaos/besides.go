@@ -3,6 +3,7 @@ package chaos
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"orch/scripts/chaos/seen"
 )
@@ -16,7 +17,8 @@ type promise struct {
 // What must hold in some cases, besides the promises of all.
 var (
 	anotherLeads = promise{"another node leads", func(r *Record) []string {
-		if n := Measure(r); n.Leader == nil {
+		hit := r.Strikes[0]
+		if !slices.ContainsFunc(r.glimpses(), func(g glimpse) bool { return g.At > hit.From && g.Leads && g.node != hit.Node }) {
 			return []string{"none was seen to"}
 		}
 		return nil
@@ -27,7 +29,25 @@ var (
 	samePorts = promise{"numbers and ports stay", func(r *Record) (broken []string) {
 		return compare(r, func(a, b seen.Row) bool { return a.Port == b.Port })
 	}}
-	answers = promise{"hit machines still answer", goesOn}
+	answers   = promise{"hit machines still answer", goesOn}
+	meanwhile = promise{"all are healthy before the fault ends", func(r *Record) []string {
+		healthy, b := 0, r.Strikes[0]
+		for _, g := range r.glimpses() {
+			if b.Mending == 0 || g.At < b.Mending {
+				healthy = g.healthy()
+			}
+		}
+		if healthy < r.Wanted {
+			return []string{fmt.Sprintf("%d of %d containers were", healthy, r.Wanted)}
+		}
+		return nil
+	}}
+	oneElection = promise{"at most one election", func(r *Record) []string {
+		if n := len(r.electionsSince(r.Began)); n > 1 {
+			return []string{fmt.Sprintf("there were %d", n)}
+		}
+		return nil
+	}}
 )
 
 // compare holds the service's rows of the end against those of the beginning.

@@ -53,10 +53,11 @@ const (
 	Follower
 	Other // the other follower
 	Everyone
+	First // the machine that led when the case began
 )
 
 func (t Target) String() string {
-	return [...]string{"the leader", "a follower", "the other follower", "every machine"}[t]
+	return [...]string{"the leader", "a follower", "the other follower", "every machine", "the first leader"}[t]
 }
 
 // Steps are the schedule of a seed, in order.
@@ -68,7 +69,7 @@ func (c Case) Steps(seed uint64) []Step {
 
 // Named finds a case; an error names all there are.
 func Named(name string) (Case, error) {
-	all := Cases()
+	all := append(Cases(), starvedFor("starved-for-an-hour", "an hour", time.Hour))
 	if i := slices.IndexFunc(all, func(c Case) bool { return strings.EqualFold(c.Name, strings.TrimSpace(name)) }); i >= 0 {
 		return all[i], nil
 	}
@@ -111,4 +112,32 @@ func during(change Fault, then ...Step) func(*rand.Rand) []Step {
 		}
 		return steps
 	}
+}
+
+// script is a schedule of steps whose times count from the first.
+func script(steps ...Step) func(*rand.Rand) []Step {
+	return func(r *rand.Rand) []Step {
+		first, all := soon(r), slices.Clone(steps)
+		for i := range all {
+			all[i].At += first
+		}
+		return all
+	}
+}
+
+// inTurn is a schedule in which each machine has each fault, with as long a rest after it.
+func inTurn(lasts time.Duration, faults ...Fault) func(*rand.Rand) []Step {
+	var steps []Step
+	for _, on := range []Target{Follower, Other, First} {
+		for _, f := range faults {
+			steps = append(steps, Step{2 * lasts * time.Duration(len(steps)), on, f, lasts})
+		}
+	}
+	return script(steps...)
+}
+
+// inWindow is a schedule of faults while the requests decide the number of containers. It lasts
+// until the window has passed over them.
+func inWindow(steps ...Step) func(*rand.Rand) []Step {
+	return script(append(steps, Step{At: 50 * time.Second, On: Other, Fault: scaledByLoad})...)
 }

@@ -119,17 +119,18 @@ func containerOf(line string) (c Container) {
 }
 
 // won is the line that Raft logs.
-var won = regexp.MustCompile(`election won.*term=(\d+)`)
+var won = regexp.MustCompile(`(?m)^(\d+)\.(\d{6}) .*election won.*term=(\d+)`)
 
 // elections that a node has won, as its journal has them.
 func elections(ctx context.Context, m *machines.Machine) (all []Election) {
-	text, err := m.Do(ctx, "journalctl --no-pager -o cat -u orchd | grep 'election won'")
+	text, err := m.Do(ctx, "journalctl --no-pager -o short-unix -u orchd | grep 'election won'")
 	if err != nil {
 		return nil // it has won none
 	}
 	for _, found := range won.FindAllStringSubmatch(text, -1) {
-		term, _ := strconv.ParseUint(found[1], 10, 64)
-		all = append(all, Election{term, m.Instance})
+		term, _ := strconv.ParseUint(found[3], 10, 64)
+		at, _ := strconv.ParseInt(found[1]+found[2], 10, 64)
+		all = append(all, Election{term, m.Instance, at})
 	}
 	return all
 }

@@ -28,8 +28,8 @@ image: acts:latest
 user: "10001:10001"
 hosts: [chaos.example.com]
 port_base: 8200
-env: {ACTS_DATA: /tmp, RELEASE: "%d"}
-scale: {min: 3, max: 9, requests_per_container: 1000000}
+env: {ACTS_DATA: /tmp, RELEASE: "1"}
+scale: {min: 3, max: 20, requests_per_container: 1000000}
 rollout: {steady: 1s, healthy_within: 2m}
 debug_headers: true
 expose_internal: true
@@ -38,22 +38,26 @@ expose_internal: true
 // Ground is a lab with what cases need on it.
 type Ground struct {
 	*machines.Lab
-	program string // the one inside, as a file here
+	root string // of the source
+	dir  string // for the programs that are built of it
 }
 
 // Prepare has a lab serve the services that cases look at. Its machines are one cluster, and have
-// the image of acts. dir keeps a program until the last case has run.
+// the image of acts. dir keeps programs until the last case has run.
 func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Ground, error) {
-	g := &Ground{Lab: l, program: filepath.Join(dir, "inside")}
-	build := exec.CommandContext(ctx, "go", "build", "-ldflags", "-s -w", "-o", g.program, "./scripts/chaos/inside")
-	build.Dir, build.Env = root, local.Static()
-	if out, err := build.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("build what runs inside: %w\n%s", err, out)
+	g := &Ground{Lab: l, root: root, dir: dir}
+	if err := g.build(ctx, "./scripts/chaos/inside"); err != nil {
+		return nil, err
 	}
 	if err := g.equip(ctx, l.Client); err != nil {
 		return nil, err
 	}
-	for _, text := range []string{fmt.Sprintf(spec, 1), seen.Ledger("the first")} {
+	for _, m := range l.Machines {
+		if err := g.equip(ctx, m.Name); err != nil {
+			return nil, err
+		}
+	}
+	for _, text := range []string{spec, seen.Ledger("the first")} {
 		if _, err := l.Machines[0].Do(ctx, "orchctl apply --yes --wait 5m -f - <<'END'\n"+text+"END"); err != nil {
 			return nil, err
 		}
@@ -61,10 +65,24 @@ func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Ground, e
 	return g, nil
 }
 
-// equip gives a container the program.
-func (g *Ground) equip(ctx context.Context, container string) error {
-	_, err := lab.Docker(ctx, "cp", g.program, container+":/usr/local/bin/inside")
+func (g *Ground) build(ctx context.Context, args ...string) error {
+	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-ldflags", "-s -w", "-o", g.dir}, args...)...)
+	cmd.Dir, cmd.Env = g.root, local.Static()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
+	}
+	return nil
+}
+
+// bring gives a container a program that was built.
+func (g *Ground) bring(ctx context.Context, program, container, path string) error {
+	_, err := lab.Docker(ctx, "cp", filepath.Join(g.dir, program), container+":"+path)
 	return err
+}
+
+// equip gives a container what runs inside.
+func (g *Ground) equip(ctx context.Context, container string) error {
+	return g.bring(ctx, "inside", container, "/usr/local/bin/inside")
 }
 
 // status is what a machine says of the cluster.
@@ -130,4 +148,15 @@ func (g *Ground) well(ctx context.Context, limit time.Duration) error {
 		}
 		return nil
 	})
+}
+
+// ready waits until all is well, and each machine has its one container again: after a lost
+// machine they move back slowly.
+func (g *Ground) ready(ctx context.Context) error {
+	for _, m := range g.Machines {
+		if err := typed(until("[ $(orchctl ps | grep -c '^"+service+"/') = 3 -a -n \""+some+"\" ]"))(m, ctx); err != nil {
+			return fmt.Errorf("the containers are not one on each machine: %w", err)
+		}
+	}
+	return g.well(ctx, settled)
 }

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 
 	"orch/scripts/chaos/seen"
@@ -16,6 +17,9 @@ type Numbers struct {
 	Leader  *float64 `json:"new_leader,omitempty"` // where that was hit
 	Out     *float64 `json:"out,omitempty"`        // fewer containers are in rotation
 	Again   *float64 `json:"again,omitempty"`      // the wanted number is healthy, and stays so
+	Polled  *float64 `json:"polled,omitempty"`     // a new leader has asked every container
+	// Equal counts from the first mend: that node has what the others had then.
+	Equal *float64 `json:"equal,omitempty"`
 }
 
 // Measure reads the numbers out of a record.
@@ -50,7 +54,10 @@ func Measure(r *Record) Numbers {
 		if n.Leader == nil && g.Leads && g.node != led && led == first.Node {
 			n.Leader = after(g.At)
 		}
-		if g.healthy() < r.Wanted {
+		if n.Polled == nil && g.Polled > first.From {
+			n.Polled = after(g.Polled)
+		}
+		if g.healthy() < min(r.Wanted, before.healthy()) {
 			if n.Out == nil {
 				n.Out = after(g.At)
 			}
@@ -59,7 +66,28 @@ func Measure(r *Record) Numbers {
 			n.Again = after(g.At)
 		}
 	}
+	if won := r.electionsSince(first.From); len(won) > 0 && led == first.Node {
+		n.Leader = after(won[0].At) // a journal is more exact than a look
+	}
+	n.Equal = caughtUp(r, first)
 	return n
+}
+
+func caughtUp(r *Record, b Blow) *float64 {
+	index := uint64(0)
+	for _, g := range r.glimpses() {
+		if g.At <= b.Mended {
+			index = g.Applied
+		}
+	}
+	for _, n := range r.Nodes {
+		for _, l := range n.Looks {
+			if n.ID == b.Node && index > 0 && l.At >= b.Mended && l.Applied >= index {
+				return new(float64(l.At-b.Mended) / 1e6)
+			}
+		}
+	}
+	return nil
 }
 
 // table is what a node shows of the service, to be compared.
@@ -77,6 +105,7 @@ func table(g glimpse) string {
 const (
 	toTheLost = "to a machine that was lost"
 	inFlight  = "in flight on what died"
+	tooMany   = "refused or too late under too much load"
 )
 
 // cause says why a request failed: what died under it, or else what the client was told.
@@ -91,6 +120,22 @@ func cause(r *Record, q seen.Request) string {
 		if b.Ends && q.At <= b.Struck && q.End() >= b.From {
 			return inFlight
 		}
+		if b.Hangs && q.End() >= b.From && q.Took >= seen.Patience.Microseconds() && q.At <= r.outAfter(b.From) {
+			return inFlight
+		}
+		if b.Overloads && q.At <= b.Struck && q.End() >= b.From && (q.Code == http.StatusServiceUnavailable || q.Took >= seen.Patience.Microseconds()) {
+			return tooMany
+		}
 	}
 	return q.Fault
+}
+
+// outAfter is when a container was first seen out of rotation after a moment; 0 is never.
+func (r *Record) outAfter(at int64) int64 {
+	for _, g := range r.glimpses() {
+		if g.At > at && g.healthy() < r.Wanted {
+			return g.At
+		}
+	}
+	return 0
 }

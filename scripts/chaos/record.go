@@ -41,23 +41,29 @@ type Node struct {
 
 // Blow is a fault that was made.
 type Blow struct {
-	Fault string `json:"fault"`
-	Node  string `json:"node"`
-	IP    string `json:"ip"`
-	Lost  bool   `json:"lost"`
-	Ends  bool   `json:"ends"`
-	// The command that made it ran from From to Struck; that which mended it had ended at Mended,
+	Fault     string `json:"fault"`
+	Node      string `json:"node"`
+	IP        string `json:"ip"`
+	Lost      bool   `json:"lost"`
+	Ends      bool   `json:"ends"`
+	Hangs     bool   `json:"hangs,omitempty"`
+	Presses   bool   `json:"presses,omitempty"`
+	Overloads bool   `json:"overloads,omitempty"`
+	// The command that made it ran from From to Struck; that which mended it from Mending to Mended,
 	// 0 where none was needed; clients came back at Back.
-	From   int64 `json:"from"`
-	Struck int64 `json:"struck"`
-	Mended int64 `json:"mended,omitempty"`
-	Back   int64 `json:"back,omitempty"`
+	From    int64 `json:"from"`
+	Struck  int64 `json:"struck"`
+	Mending int64 `json:"mending,omitempty"`
+	Mended  int64 `json:"mended,omitempty"`
+	Back    int64 `json:"back,omitempty"`
+	Done    int64 `json:"done,omitempty"` // of a timed one: Struck, without the way out of the machine
 }
 
 // Election is one that a node says it has won.
 type Election struct {
 	Term uint64 `json:"term"`
 	Node string `json:"node"`
+	At   int64  `json:"at"`
 }
 
 // Left is what a node holds at the end.
@@ -74,6 +80,13 @@ type Container struct {
 	Service string
 	Number  int
 	Port    int
+}
+
+// electionsSince are those that were won after a moment, the first one first.
+func (r *Record) electionsSince(at int64) []Election {
+	all := slices.DeleteFunc(slices.Clone(r.Elections), func(e Election) bool { return e.At < at })
+	slices.SortFunc(all, func(a, b Election) int { return cmp.Compare(a.At, b.At) })
+	return all
 }
 
 func now() int64 { return time.Now().UnixMicro() }

@@ -43,15 +43,15 @@ type run struct {
 
 // Run carries out a case with the schedule of a seed, and gathers what there was to see. An error
 // means that there was nothing to judge. say is told of each step.
-func (g *Ground) Run(ctx context.Context, c Case, seed uint64, say func(format string, args ...any)) (*Record, error) {
-	if err := g.well(ctx, settled); err != nil {
-		return nil, fmt.Errorf("before %s: %w", c.Name, err)
-	}
-	for _, m := range g.Machines {
-		if err := g.equip(ctx, m.Name); err != nil {
-			return nil, err
-		}
-	}
+func (g *Ground) Run(ctx context.Context, c Case, seed uint64, say func(format string, args ...any)) (record *Record, err error) {
+	err = g.within(ctx, settings(c.Steps(seed)), func() (err error) {
+		record, err = g.run(ctx, c, seed, say)
+		return err
+	})
+	return record, err
+}
+
+func (g *Ground) run(ctx context.Context, c Case, seed uint64, say func(format string, args ...any)) (*Record, error) {
 	r := &run{Ground: g, ctx: ctx, say: say, eyes: map[*machines.Machine]*stream[seen.Look]{}, lost: map[string]bool{},
 		record: &Record{Case: c.Name, Seed: seed, Within: c.Within.Microseconds()}}
 	var err error
@@ -128,7 +128,7 @@ func (r *run) choose(seed uint64) error {
 		return fmt.Errorf("%d machines; a case takes three", len(r.Machines))
 	}
 	rand.New(rand.NewPCG(seed, 1)).Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	r.targets = map[Target]*machines.Machine{Follower: others[0], Other: others[1]}
+	r.targets = map[Target]*machines.Machine{First: leader, Follower: others[0], Other: others[1]}
 	return nil
 }
 
@@ -161,100 +161,6 @@ func (r *run) lastBlow(m *machines.Machine) (at int64) {
 		}
 	}
 	return at
-}
-
-// moment is the beginning of a step, or its end.
-type moment struct {
-	at time.Duration
-	do func() error
-}
-
-// carryOut makes the faults of a schedule and mends them, each at its time. What was struck is
-// mended whatever happens.
-func (r *run) carryOut(steps []Step) (err error) {
-	var all []moment
-	mends := make([][]func(), len(steps))
-	mend := func(i int) {
-		for _, f := range mends[i] {
-			f()
-		}
-		mends[i] = nil
-	}
-	defer func() {
-		for i := range steps {
-			mend(i)
-		}
-		r.coming.Wait()
-	}()
-	for i, s := range steps {
-		all = append(all, moment{s.At, func() error {
-			hit, err := r.hit(s.On)
-			for _, m := range hit {
-				undo, failed := r.strike(s.Fault, m)
-				mends[i], err = append(mends[i], undo), errors.Join(err, failed)
-			}
-			return err
-		}})
-		if s.Fault.mend != nil {
-			all = append(all, moment{s.At + s.For, func() error { mend(i); return nil }})
-		}
-	}
-	slices.SortStableFunc(all, func(a, b moment) int { return cmp.Compare(a.at, b.at) })
-	for _, m := range all {
-		r.pause(m.at - time.Duration(now()-r.record.Began)*time.Microsecond)
-		if err := cmp.Or(r.ctx.Err(), m.do()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (r *run) hit(t Target) ([]*machines.Machine, error) {
-	switch t {
-	case Everyone:
-		return r.Machines, nil
-	case Leader:
-		m, err := r.leader()
-		return []*machines.Machine{m}, err
-	}
-	return []*machines.Machine{r.targets[t]}, nil
-}
-
-// strike makes a fault, and returns what mends it.
-func (r *run) strike(f Fault, m *machines.Machine) (mend func(), err error) {
-	r.say("%5.1f s  %s: %s", r.since(), m.Instance, f.Name)
-	b := Blow{Fault: f.Name, Node: m.Instance, IP: m.IP, Lost: f.Lost, Ends: f.Ends, From: now()}
-	err = f.strike(m, r.ctx)
-	b.Struck = now()
-	r.mu.Lock()
-	i := len(r.record.Strikes)
-	r.record.Strikes = append(r.record.Strikes, b)
-	r.mu.Unlock()
-	if f.Lost {
-		r.leave(m.IP, true)
-	}
-	return func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), settled)
-		defer cancel()
-		if f.mend == nil {
-			return
-		}
-		failed := f.mend(m, ctx)
-		r.mu.Lock()
-		r.record.Strikes[i].Mended = now()
-		r.mu.Unlock()
-		r.say("%5.1f s  %s: mended%s", r.since(), m.Instance, said(failed))
-		if f.Lost {
-			r.coming.Go(func() { r.comeBack(m, i) })
-		}
-	}, err
-}
-
-func said(err error) string {
-	if err == nil {
-		return ""
-	}
-	return ", or not: " + err.Error()
 }
 
 // comeBack has clients use a machine again, as soon as that takes requests.

@@ -26,6 +26,7 @@ var promises = []promise{
 	{"writes are linearizable", linearizable},
 	{"one leader a term", leaders},
 	{"no two containers on one port, none without a row", containers},
+	{"scaling as without the fault", scaled},
 	{"healed in time", healed},
 	{"memory, disk, goroutines and descriptors as before", atRest},
 	{"only what was in flight on what died has failed", onlyInFlight},
@@ -179,7 +180,7 @@ func onlyInFlight(r *Record) (broken []string) {
 		if !q.Failed() {
 			continue
 		}
-		if why := cause(r, q); why != toTheLost && why != inFlight {
+		if why := cause(r, q); why != toTheLost && why != inFlight && why != tooMany {
 			broken = append(broken, fmt.Sprintf("%.2f s after the beginning, through %s, after %.2f s: %s", float64(q.At-r.Began)/1e6, q.To, float64(q.Took)/1e6, why))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"orch/fsm"
 	"orch/scripts/chaos/seen"
@@ -24,7 +25,7 @@ func sound(t *testing.T) *Record {
 	r := &Record{Case: "leader-killed", Seed: 7, Began: 100 * second, Ended: 120 * second, Wanted: 3, Within: 30 * second, Healed: 110 * second,
 		Strikes:   []Blow{{Fault: "orchd is killed", Node: "n1", IP: "10.0.0.1", Ends: true, From: 105 * second, Struck: 105*second + 200_000}},
 		Ledger:    Version{4, "x"},
-		Elections: []Election{{2, "n1"}, {3, "n2"}},
+		Elections: []Election{{2, "n1", second}, {3, "n2", 106*second + 1}},
 	}
 	for i := range 3 {
 		id := fmt.Sprintf("n%d", i+1)
@@ -69,6 +70,12 @@ func held(t *testing.T, id string) Left {
 		{Name: service, Inside: 1, Revisions: []fsm.Revision{{Number: 1, Build: 1, Outcome: fsm.Good}}},
 		{Name: ledger, Inside: 2, Revisions: []fsm.Revision{{Number: 6, Build: 1, Why: "b-1"}, {Number: 7, Build: 1, Why: "a-2"}}},
 	}
+	sv := &s.Services[0]
+	sv.Spec.Scale, sv.Decision.Desired = fsm.Scale{Min: 1, Max: 9, RequestsPerContainer: 800, Window: fsm.Duration(time.Minute)}, 3
+	sv.Revisions[0].Spec = sv.Spec
+	for at := range int64(20) { // by a clock of its own
+		sv.Buckets = append(sv.Buckets, fsm.Bucket{Second: 400 + at, Count: 100})
+	}
 	s.Inside = 2
 	number := int(id[1] - '0')
 	return Left{Node: id, State: s, Bytes: []byte("state"), Containers: []Container{{Name: "orch-" + id, Service: service, Number: number, Port: 8200 + number}}}
@@ -76,7 +83,7 @@ func held(t *testing.T, id string) Left {
 
 // Each promise can be broken, by this alone.
 func TestPromisesCanBreak(t *testing.T) {
-	besides := []promise{anotherLeads, untouched, samePorts, answers}
+	besides := []promise{anotherLeads, untouched, samePorts, answers, oneElection, meanwhile}
 	if found := Verify(sound(t), besides...); len(found) > 0 {
 		t.Fatalf("a sound record: %v", found)
 	}
@@ -102,7 +109,7 @@ func TestPromisesCanBreak(t *testing.T) {
 		{"writes are linearizable", "no order explains", func(r *Record) { r.Writes[0].Revision, r.Writes[3].Revision = 7, 5 }},
 		{"writes are linearizable", "no order explains", func(r *Record) { r.Ledger.Revision = 2 }},         // two writes that nobody made
 		{"writes are linearizable", "no order explains", func(r *Record) { r.Writes[1].At = 105 * second }}, // it began after the one that came next had ended
-		{"one leader a term", "n1 and n3 were both elected in term 2", func(r *Record) { r.Elections = append(r.Elections, Election{2, "n3"}) }},
+		{"one leader a term", "n1 and n3 were both elected in term 2", func(r *Record) { r.Elections = append(r.Elections, Election{2, "n3", second}) }},
 		{"one leader a term", "no node tells", func(r *Record) { r.Elections = nil }},
 		{"no two containers on one port, none without a row", "n1: orch-n1 and orch-old are both on port 8201", func(r *Record) {
 			r.Left[0].Containers = append(r.Left[0].Containers, Container{"orch-old", service, 1, 8201})
@@ -111,6 +118,12 @@ func TestPromisesCanBreak(t *testing.T) {
 			r.Left[0].Containers = append(r.Left[0].Containers, Container{"orch-old", service, 4, 8204})
 		}},
 		{"no two containers on one port, none without a row", "n3: chaos/3 is called healthy and does not run", func(r *Record) { r.Left[2].Containers = nil }},
+		{"scaling as without the fault", "2500 requests were counted in the last 19s", func(r *Record) { r.Left[0].State.Services[0].Buckets[9].Count = 700 }},
+		{"scaling as without the fault", "100 requests were counted", func(r *Record) { r.Left[0].State.Services[0].Buckets[19].Second += 300 }},
+		{"scaling as without the fault", "4 containers were decided on, and the requests call for 3 to 3", func(r *Record) { r.Left[0].State.Services[0].Decision.Desired = 4 }},
+		{"scaling as without the fault", "2 containers were decided on", func(r *Record) { r.Left[0].State.Services[0].Decision.Desired = 2 }},
+		{meanwhile.name, "2 of 3 containers were", func(r *Record) { r.Strikes[0].Mending = 106*second + 500_000 }},
+		{oneElection.name, "there were 2", func(r *Record) { r.Elections = append(r.Elections, Election{4, "n3", 110 * second}) }},
 		{"healed in time", "it took 54.8 s, 30 s are the bound", func(r *Record) { r.Healed = 160 * second }},
 		{"healed in time", "2 of 3 containers", func(r *Record) { r.Healed, r.Unhealed = 0, "2 of 3 containers" }},
 		{"memory, disk, goroutines and descriptors as before", "n2 had 200 goroutines and has 400", func(r *Record) { r.Nodes[1].Again.Goroutines = 400 }},
@@ -120,6 +133,14 @@ func TestPromisesCanBreak(t *testing.T) {
 		{"memory, disk, goroutines and descriptors as before", "n2 had 0 dead containers and has 9", func(r *Record) { r.Nodes[1].Again.Dead = 9 }},
 		{"only what was in flight on what died has failed", "9.00 s after the beginning, through 10.0.0.1, after 0.09 s: EOF", func(r *Record) {
 			r.Requests = append(r.Requests, seen.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "EOF"})
+		}},
+		{"only what was in flight on what died has failed", "6.50 s after the beginning", func(r *Record) { // it was out of rotation by then
+			r.Strikes[0].Hangs = true
+			r.Requests = append(r.Requests, seen.Request{At: 106*second + 500_000, Took: 15 * second, To: "10.0.0.1", Fault: "timeout"})
+		}},
+		{"only what was in flight on what died has failed", "502", func(r *Record) { // too much load excuses a refusal only
+			r.Strikes = append(r.Strikes, Blow{Overloads: true, From: 110 * second, Struck: 115 * second})
+			r.Requests = append(r.Requests, seen.Request{At: 112 * second, To: "10.0.0.1", Code: 502, Fault: "502"})
 		}},
 		{"only what was in flight on what died has failed", "no request", func(r *Record) { r.Requests = nil }},
 		{anotherLeads.name, "none was seen to", func(r *Record) {

@@ -1,6 +1,7 @@
 // Command inside is what chaos runs on the machines of a lab: a client that makes requests, an eye on a
 // node, an operator that changes a service again and again, and more load than is good. The first
 // three print a line of JSON for what they saw (package seen). Each ends with its standard input.
+// A slow network and a program that takes a port run as services, until they are stopped.
 package main
 
 import (
@@ -11,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"time"
 )
@@ -23,6 +25,12 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) error {
+	switch {
+	case len(args) == 3 && args[0] == "delay":
+		return delay(ctx, args[1], args[2], stdout)
+	case len(args) == 2 && args[0] == "squat":
+		return squat(ctx, args[1])
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	orders := make(chan string)
@@ -43,6 +51,12 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) 
 		return watch(ctx, tell)
 	case len(args) == 2 && args[0] == "write":
 		return write(ctx, args[1], tell)
+	case len(args) == 4 && args[0] == "flood":
+		lasts, err := time.ParseDuration(args[3])
+		if err != nil {
+			return err
+		}
+		return flood(ctx, strings.Split(args[1], ","), args[2], lasts)
 	case len(args) == 5 && args[0] == "press":
 		l, ok := loads[args[1]]
 		if !ok {
@@ -54,7 +68,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) 
 		}
 		return l.press(ctx, args[2], args[3], lasts)
 	}
-	return errors.New("usage: inside visit HOST | watch | write NAME | press LOAD ADDR HOST DURATION")
+	return errors.New("usage: inside visit HOST | watch | write NAME | press LOAD ADDR HOST DURATION | flood ADDRS HOST DURATION | delay MEAN JITTER | squat ADDR")
 }
 
 // teller prints values from several goroutines, a line each.

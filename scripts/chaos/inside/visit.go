@@ -13,11 +13,7 @@ import (
 	"orch/scripts/chaos/seen"
 )
 
-const (
-	workers  = 4 // requests in flight to each machine
-	pause    = 100 * time.Millisecond
-	patience = 15 * time.Second // of a client, for one answer
-)
+const pause = 100 * time.Millisecond
 
 // errLost ends requests to a machine that the client is told to leave alone.
 var errLost = errors.New(seen.Gone)
@@ -38,7 +34,7 @@ func visit(ctx context.Context, host string, orders <-chan string, tell func(any
 				if ends[addr] == nil {
 					ctx, end := context.WithCancelCause(ctx)
 					ends[addr] = end
-					for range workers {
+					for range seen.Clients {
 						all.Go(func() { knock(ctx, host, addr, tell) })
 					}
 				}
@@ -55,7 +51,7 @@ func visit(ctx context.Context, host string, orders <-chan string, tell func(any
 
 // knock makes one request after the other on a connection of its own.
 func knock(ctx context.Context, host, addr string, tell func(any)) {
-	client := &http.Client{Timeout: patience, Transport: &http.Transport{}}
+	client := &http.Client{Timeout: seen.Patience, Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
 	tick := time.NewTicker(pause)
 	defer tick.Stop()

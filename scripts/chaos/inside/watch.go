@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"orch/scripts/chaos/seen"
@@ -18,7 +20,7 @@ import (
 const (
 	socket  = "/run/orchd/orchd.sock"
 	metrics = "http://127.0.0.1:7483/metrics"
-	// glance is the time between two looks: what it measures is that coarse.
+	// glance is the time between two looks; an event brings one at once.
 	glance = 200 * time.Millisecond
 )
 
@@ -30,15 +32,20 @@ func watch(ctx context.Context, tell func(any)) error {
 	page := &http.Client{Timeout: time.Second, Transport: &http.Transport{}}
 	tick := time.NewTicker(glance)
 	defer tick.Stop()
+	e := &ear{client: &http.Client{Transport: api.Transport}, news: make(chan struct{}, 1)}
+	defer e.done.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+		case <-e.news:
+			tick.Reset(glance)
 		}
-		l := seen.Look{}
+		l := seen.Look{Polled: e.polled.Load()}
 		err := figures(ctx, page, &l) // first: so the rows are no older than the index says
 		if err == nil {
+			e.listen(ctx, l.Applied)
 			err = rows(ctx, api, &l)
 		}
 		if err != nil {
@@ -47,6 +54,40 @@ func watch(ctx context.Context, tell func(any)) error {
 		l.At = time.Now().UnixMicro()
 		tell(l)
 	}
+}
+
+// ear follows the events of a node.
+type ear struct {
+	client *http.Client
+	news   chan struct{}
+	polled atomic.Int64
+	open   atomic.Bool
+	done   sync.WaitGroup
+}
+
+// listen begins after an index, unless it listens already, and goes on until the node or ctx ends.
+func (e *ear) listen(ctx context.Context, since uint64) {
+	if e.open.Swap(true) {
+		return
+	}
+	e.done.Go(func() {
+		defer e.open.Store(false)
+		resp, err := get(ctx, e.client, fmt.Sprint("http://orchd/v1/events?follow=1&since=", since))
+		if err != nil {
+			return
+		}
+		defer resp.Body.Close()
+		var event struct{ Kind string }
+		for in := json.NewDecoder(resp.Body); in.Decode(&event) == nil; {
+			if event.Kind == "polled" {
+				e.polled.Store(time.Now().UnixMicro())
+			}
+			select {
+			case e.news <- struct{}{}:
+			default:
+			}
+		}
+	})
 }
 
 func get(ctx context.Context, client *http.Client, url string) (*http.Response, error) {

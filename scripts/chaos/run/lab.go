@@ -23,10 +23,12 @@ const (
 // machinesOf returns the machines of a lab that is up, which are left there; else it boots three,
 // and down removes them.
 func machinesOf(ctx context.Context, name string, stdout io.Writer) (l *machines.Lab, down func() error, err error) {
+	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
+	defer cancel()
 	l, err = machines.Find(ctx, name)
 	if err == nil {
 		fmt.Fprintln(stdout, "The machines of 'make lab' are up, and are the ones to be broken.")
-		return l, func() error { return nil }, nil
+		return l, func() error { return nil }, l.Serves(ctx) // they may be building acts still
 	}
 	if !errors.Is(err, machines.ErrNone) {
 		return nil, nil, err
@@ -36,8 +38,6 @@ func machinesOf(ctx context.Context, name string, stdout io.Writer) (l *machines
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
-	defer cancel()
 	if l, err = machines.Up(ctx, own, ".", deb, 3); err != nil {
 		return nil, nil, err
 	}

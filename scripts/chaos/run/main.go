@@ -1,5 +1,5 @@
 // Command run breaks three machines in the ways of package chaos, prints what each has cost, and
-// keeps a timeline and the numbers in artifacts/chaos: `make chaos` and `make soak`.
+// keeps a timeline and the numbers in artifacts/chaos: `make chaos`, `make soak` and `make bench-chaos`.
 package main
 
 import (
@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -34,10 +35,12 @@ func main() {
 
 // orders are what somebody asks for.
 type orders struct {
-	cases []chaos.Case
-	seed  uint64
-	ends  time.Duration // of a soak; 0 is none
-	lab   string        // whose machines are taken where they are up
+	cases   []chaos.Case
+	seed    uint64
+	ends    time.Duration // of a soak; 0 is none
+	runs    int           // of each timed case, for the bounds; 0 is none
+	profile string        // of the nodes; empty is that of deploy/aws
+	lab     string        // whose machines are taken where they are up
 }
 
 func parse(args []string) (o orders, err error) {
@@ -46,9 +49,11 @@ func parse(args []string) (o orders, err error) {
 	name := f.String("case", "", "")
 	seed := f.String("seed", "", "")
 	hours := f.String("hours", "", "")
+	runs := f.String("runs", "", "")
+	profile := f.String("profile", "", "")
 	f.StringVar(&o.lab, "lab", "lab", "") // as 'make lab' names it
 	if err := f.Parse(args); err != nil || f.NArg() > 0 {
-		return o, errors.Join(err, errors.New("usage: make chaos [CASE='NAME …'] [SEED=NUMBER], make soak HOURS=NUMBER"))
+		return o, errors.Join(err, errors.New("usage: make chaos [CASE='NAME …'] [SEED=NUMBER] [PROFILE=lan], make soak HOURS=NUMBER, make bench-chaos [RUNS=NUMBER]"))
 	}
 	for _, word := range strings.FieldsFunc(*name, func(r rune) bool { return unicode.IsSpace(r) || r == ',' }) {
 		c, err := chaos.Named(word)
@@ -73,6 +78,15 @@ func parse(args []string) (o orders, err error) {
 		}
 		o.ends = time.Duration(h * float64(time.Hour))
 	}
+	if o.profile = strings.ToLower(strings.TrimSpace(*profile)); !slices.Contains([]string{"", "lan", "cloud"}, o.profile) {
+		return o, fmt.Errorf("PROFILE=%s: want lan or cloud", *profile)
+	}
+	if text := strings.TrimSpace(*runs); text != "" {
+		if o.runs, err = strconv.Atoi(text); err != nil || o.runs < 1 || o.runs > 1000 {
+			return o, fmt.Errorf("RUNS=%s: want a whole number from 1 to 1000, as 10", text)
+		}
+		o.cases = slices.Repeat(chaos.Timed(o.profile), o.runs)
+	}
 	return o, nil
 }
 
@@ -95,9 +109,18 @@ func run(ctx context.Context, args []string, stdout io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	results, err := breakAll(ctx, g, o, stdout)
+	var results []chaos.Result
+	err = g.WithProfile(ctx, o.profile, func() (err error) {
+		results, err = breakAll(ctx, g, o, stdout)
+		return err
+	})
 	fmt.Fprintln(stdout)
-	if err := errors.Join(err, chaos.Table(stdout, results)); err != nil {
+	err = errors.Join(err, chaos.Table(stdout, results))
+	if o.runs > 0 {
+		fmt.Fprintln(stdout)
+		err = errors.Join(err, chaos.Bounds(stdout, o.profile, results))
+	}
+	if err != nil {
 		return err
 	}
 	broken := 0
@@ -119,6 +142,9 @@ func breakAll(ctx context.Context, g *chaos.Ground, o orders, stdout io.Writer) 
 	fmt.Fprintf(stdout, "SEED=%d\n", o.seed)
 	for i := 0; o.ends != 0 || i < len(o.cases); i++ {
 		c, seed := o.cases[i%len(o.cases)], o.seed
+		if o.runs > 0 {
+			seed += uint64(i)
+		}
 		if o.ends != 0 {
 			if time.Since(began) > o.ends {
 				break
@@ -148,5 +174,8 @@ func one(ctx context.Context, g *chaos.Ground, c chaos.Case, seed uint64, stdout
 	r := chaos.Judge(c, record)
 	path, err := r.Keep(kept)
 	fmt.Fprintf(stdout, "  %s: %s\n", r.Verdict(), path)
+	for _, f := range r.Findings {
+		fmt.Fprintf(stdout, "    %s: %s\n", f.Promise, f.What)
+	}
 	return r, err
 }

@@ -2,7 +2,16 @@
 // with times in microseconds since 1970. All machines of a lab share a clock.
 package seen
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
+
+// Clients ask each machine, one request after the other.
+const Clients = 4
+
+// Patience is how long a client waits for one answer.
+const Patience = 15 * time.Second
 
 // Request is one that a client made.
 type Request struct {
@@ -41,6 +50,7 @@ type Look struct {
 	Fault       string  `json:"fault,omitempty"`
 	Rows        []Row   `json:"rows,omitempty"`
 	Leads       bool    `json:"leads,omitempty"`
+	Polled      int64   `json:"polled,omitempty"` // when it was told last that a new leader has asked every container
 	Applied     uint64  `json:"applied,omitempty"`
 	Goroutines  int     `json:"goroutines,omitempty"`
 	Descriptors int     `json:"descriptors,omitempty"`

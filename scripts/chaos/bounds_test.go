@@ -1,0 +1,38 @@
+package chaos
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestBounds(t *testing.T) {
+	var results []Result
+	for _, took := range []int64{400_000, 500_000, 700_000, 1_200_000} {
+		r := sound(t)
+		r.Case, r.Elections[1].At = "timed-leader", 105*second+took
+		if took < second { // in the last run nobody polls
+			r.Nodes[1].Looks[40].Polled = r.Elections[1].At + 100_000
+		}
+		results = append(results, Judge(Case{}, r))
+	}
+	killed, cut := sound(t), sound(t)
+	killed.Case, killed.Strikes = "timed-kill", append(killed.Strikes, Blow{From: 110 * second, Done: 111 * second})
+	cut.Case, cut.Strikes[0].Mended = "timed-partition", 110*second
+	for i := 25; i < 55; i++ {
+		cut.Nodes[0].Looks[i].Applied = 105_000
+	}
+	var table strings.Builder
+	if err := Bounds(&table, "lan", append(results, Judge(Case{}, killed), Judge(Case{}, cut))); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"docker run 1 2.00 × 2.00 × 1.3 / 2, MISSED",
+		"new leader 4 0.60 s 1.20 s 0.7 / 1.5 leader",
+		"polling again 4 0.70 s +Inf s 1 / 2, MISSED",
+		"equal state 1 1.00 s 1.00 s 2 / 5",
+	} {
+		if !strings.Contains(strings.Join(strings.Fields(table.String()), " "), want) {
+			t.Errorf("want %q in\n%s", want, &table)
+		}
+	}
+}

@@ -1,0 +1,15 @@
+package chaos
+
+// Loads that a machine has to bear beside its clients.
+var (
+	starved = shell("every core is busy", background("busy")+"bash -c 'for i in $(seq $(nproc)); do while :; do :; done & done; wait'", "systemctl stop busy")
+	flooded = Fault{Name: "ten times as many requests come as can be answered", Presses: true, Overloads: true, needs: weak,
+		strike: typed("inside flood $IP,$PEERS " + host + " 1m < <(sleep 120 2>&-)")}
+	hurried = pressed("200 clients ask as fast as they are answered", "requests")
+	idled   = pressed("10,000 clients keep a connection", "idle")
+	slowed  = pressed("1,000 clients send a body that does not end", "slow")
+)
+
+func pressed(name, load string) Fault {
+	return Fault{Name: name, Presses: true, strike: typed("inside press " + load + " $IP:80 " + host + " 20s < <(sleep 30)")}
+}

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"time"
+
+	"github.com/florianl/go-nfqueue/v2"
+)
+
+// delay holds each packet that iptables sends to queue 0 for a time of its own, so that packets
+// also overtake each other. None may come before it has said that it is ready.
+func delay(ctx context.Context, meanText, jitterText string, stdout io.Writer) error {
+	mean, err := time.ParseDuration(meanText)
+	jitter, err2 := time.ParseDuration(jitterText)
+	if err := errors.Join(err, err2); err != nil {
+		return err
+	}
+	queue, err := nfqueue.Open(&nfqueue.Config{MaxQueueLen: 1 << 14, Copymode: nfqueue.NfQnlCopyMeta, Flags: nfqueue.NfQaCfgFlagGSO})
+	if err != nil {
+		return fmt.Errorf("open the queue of packets: %w", err)
+	}
+	defer queue.Close()
+	hold := func(a nfqueue.Attribute) int {
+		time.AfterFunc(mean-jitter+rand.N(2*jitter.Abs()+1), func() { queue.SetVerdict(*a.PacketID, nfqueue.NfAccept) })
+		return 0
+	}
+	lost := func(error) int { return 0 } // a packet, which its sender repeats
+	if err := queue.RegisterWithErrorFunc(ctx, hold, lost); err != nil {
+		return fmt.Errorf("read the queue of packets: %w", err)
+	}
+	fmt.Fprintln(stdout, "ready")
+	<-ctx.Done()
+	return nil
+}

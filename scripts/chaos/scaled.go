@@ -1,0 +1,77 @@
+package chaos
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/fsm"
+	"orch/scripts/chaos/seen"
+)
+
+// edge is by how much the cluster's window may differ from the clients': it has whole seconds,
+// and nodes tell their counts once a second.
+const edge = 2 * time.Second
+
+// scaled: the cluster has counted the requests that the clients have made, and has decided what
+// these call for. A fault plays no part in either.
+func scaled(r *Record) []string {
+	if len(r.Left) == 0 || len(r.Requests) == 0 || slices.ContainsFunc(r.Strikes, func(b Blow) bool { return b.Presses }) {
+		return nil
+	}
+	sv, _ := r.Left[0].State.Service(service)
+	if len(sv.Buckets) == 0 {
+		return []string{"no request was counted"}
+	}
+	last := int64(0)
+	for _, q := range r.Requests {
+		last = max(last, q.At)
+	}
+	// What lies before the beginning is of the case before.
+	window := min(time.Duration(sv.Spec.Scale.Window), time.Duration(last-r.Began)*time.Microsecond).Truncate(time.Second)
+	least, most := r.made(last-(window-edge).Microseconds(), last), r.made(last-(window+edge).Microseconds(), last)
+	most += r.unanswered()
+	// The cluster's time is its own, so the last request is where both windows end.
+	if counted := int(sv.Requests(sv.Buckets[len(sv.Buckets)-1].Second*1000, window.Milliseconds())); counted < least-r.untold() || counted > most {
+		return []string{fmt.Sprintf("%d requests were counted in the last %s, and %d to %d were made", counted, window, least, most)}
+	}
+	// The cooldown keeps the number of the busiest window.
+	for at := last; at > max(r.Began, last-time.Duration(sv.Spec.Scale.Cooldown).Microseconds()); at -= time.Second.Microseconds() {
+		most = max(most, r.made(at-(window+edge).Microseconds(), at))
+	}
+	if from, to := calledFor(sv, least), calledFor(sv, most); sv.Decision.Desired < from || sv.Decision.Desired > to {
+		return []string{fmt.Sprintf("%d containers were decided on, and the requests call for %d to %d: %s", sv.Decision.Desired, from, to, sv.Decision.Reason)}
+	}
+	return nil
+}
+
+// calledFor is the rule of docs/services.md, written down apart from the product's.
+func calledFor(sv fsm.Service, requests int) int {
+	s := sv.Spec.Scale
+	return min(max(requests/s.RequestsPerContainer+1, s.Min), s.Max)
+}
+
+// made counts the requests of a time that a node has answered.
+func (r *Record) made(from, to int64) (n int) {
+	for _, q := range r.Requests {
+		if q.Code != 0 && q.At > from && q.At <= to {
+			n++
+		}
+	}
+	return n
+}
+
+// unanswered requests may have been counted or not. Each client has one of them at its end.
+func (r *Record) unanswered() int {
+	return len(r.Requests) - r.made(0, r.Ended) + seen.Clients*len(r.Nodes)
+}
+
+// untold are the requests of the last second of what has died, whose count may have died with it.
+func (r *Record) untold() (n int) {
+	for _, b := range r.Strikes {
+		if b.Ends {
+			n += r.made(b.From-time.Second.Microseconds(), b.From) / len(r.Nodes)
+		}
+	}
+	return n
+}

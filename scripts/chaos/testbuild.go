@@ -1,0 +1,104 @@
+package chaos
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// The test build is an orchd whose clock can be set, and whose log is compacted after seconds. The
+// compiler is given other text for two files, so that what ships has no switch for either, and TLS
+// and the libraries see the wrong time too.
+const (
+	testBuildFile = "/usr/lib/orchd.test"
+	clockFile     = "/run/clock" // seconds that are added to the time of day; the monotonic clock stays
+)
+
+// settableClock is added to package time.
+const settableClock = `
+var added atomic.Int64
+
+func readAdded() {
+	if text, err := readFile("` + clockFile + `"); err == nil {
+		n, _ := atoi(text)
+		added.Store(int64(n))
+	}
+}
+
+func init() {
+	readAdded()
+	go func() {
+		for range Tick(100 * Millisecond) {
+			readAdded()
+		}
+	}()
+}
+`
+
+// overlay writes the changed files into dir, and returns the file that names them to go build.
+func overlay(ctx context.Context, root, dir string) (string, error) {
+	goroot, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
+	if err != nil {
+		return "", fmt.Errorf("go env GOROOT: %w", err)
+	}
+	if root, err = filepath.Abs(root); err != nil {
+		return "", err
+	}
+	files := map[string]string{}
+	for path, changes := range map[string]map[string]string{
+		filepath.Join(strings.TrimSpace(string(goroot)), "src/time/time.go"): {
+			"\nimport (": "\nimport (\n\"sync/atomic\"",
+			"func Now() Time {\n\tsec, nsec, mono := runtimeNow()": settableClock + "func Now() Time {\nsec, nsec, mono := runtimeNow()\nsec += added.Load()",
+		},
+		filepath.Join(root, "agent/consensus/timings.go"): {
+			"return t, nil": "t.SnapshotThreshold, t.SnapshotInterval, t.TrailingLogs = 32, time.Second, 128\nreturn t, nil",
+		},
+	} {
+		files[path] = filepath.Join(dir, filepath.Base(path))
+		if err := rewrite(files[path], path, changes); err != nil {
+			return "", err
+		}
+	}
+	text, err := json.Marshal(map[string]any{"Replace": files})
+	if err != nil {
+		return "", err
+	}
+	list := filepath.Join(dir, "overlay.json")
+	return list, os.WriteFile(list, text, 0o644)
+}
+
+func rewrite(to, from string, changes map[string]string) error {
+	content, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	text := string(content)
+	for old, changed := range changes {
+		if n := strings.Count(text, old); n != 1 {
+			return fmt.Errorf("the test build: %s has %q %d times, want once", from, old, n)
+		}
+		text = strings.Replace(text, old, changed, 1)
+	}
+	return os.WriteFile(to, []byte(text), 0o644)
+}
+
+// bringTestBuild puts it on each machine. The first time it compiles for a minute or two.
+func (g *Ground) bringTestBuild(ctx context.Context) error {
+	list, err := overlay(ctx, g.root, g.dir)
+	if err != nil {
+		return err
+	}
+	if err := g.build(ctx, "-overlay", list, "./cmd/orchd"); err != nil {
+		return err
+	}
+	for _, m := range g.Machines {
+		if err := g.bring(ctx, "orchd", m.Name, testBuildFile); err != nil {
+			return err
+		}
+	}
+	return nil
+}
