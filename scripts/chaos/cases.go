@@ -133,9 +133,10 @@ func ofLoads() []Case {
 		{"no-fault", scaledByLoad.Name + ", and nothing is broken", short, inWindow(), []promise{untouched, oneElection}},
 		starvedFor("starved", "a minute", time.Minute),
 		{"clients-flood", flooded.Name + ", for a minute", long, once(Follower, flooded, 0), []promise{answers, oneElection}},
-		{"one-to-twenty", "one container becomes twenty, and one again, three times", long, script(append(
-			slices.Repeat([]Step{{0, Follower, scaledTo("1"), 0}, {0, Other, scaledTo("20"), 0}}, 3),
-			Step{0, Follower, scaledTo("1"), 0}, Step{0, Other, scaledOwn, 0})...), []promise{answers}},
+		{"one-to-twenty", "one container becomes twenty, and one again, three times", long, script(slices.Concat(
+			[]Step{{0, Other, atLeast("1"), 0}, {0, Follower, scaledTo("1"), 0}},
+			slices.Repeat([]Step{{0, Other, scaledTo("20"), 0}, {0, Follower, scaledTo("1"), 0}}, 3),
+			[]Step{{0, Other, scaledOwn, 0}, {0, Other, atLeast("3"), 0}})...), []promise{answers}},
 		{"clients-hurry", hurried.Name + ", for 20 s", short, once(Follower, hurried, 0), []promise{answers, untouched}},
 		{"clients-stay", idled.Name + ", for 20 s", short, once(Leader, idled, 0), []promise{answers, untouched}},
 		{"clients-dawdle", slowed.Name + ", for 20 s", short, once(Follower, slowed, 0), []promise{answers, untouched}},

@@ -4,6 +4,8 @@ package chaos
 const (
 	all  = "$(docker ps -q --filter label=orch.service=" + service + ")"
 	some = "$(docker ps -q --filter label=orch.service=" + service + " | head -n 1)"
+	// By its ID: only the machine that built it knows its name.
+	itsImage = "$(docker inspect -f '{{.Image}}' " + some + ")"
 )
 
 // Faults of containers and their engine.
@@ -11,7 +13,9 @@ var (
 	containerKilled = ending(timed("a container is killed", "c="+some, "docker kill $c", ""))
 	containerPaused = hanging(timed("a container hangs", "c="+some+"; echo $c >/run/paused", "docker pause $c", "docker unpause $(cat /run/paused) || true"))
 	crashFlag       = ending(shell("a container answers 500 to everything", "curl -fsS -m 5 -X POST http://$(docker port "+some+" | head -n 1 | cut -d' ' -f3)/api/v1/_crash", ""))
-	imageRemoved    = ending(shell("an image is removed, and a container of it is killed", "c="+some+"; docker rmi -f acts:latest; docker kill $c", ""))
+	// An engine keeps an image while a container has it, so orchd is held until both are gone.
+	imageRemoved = ending(shell("an image is removed, with its containers", "i="+itsImage+`; p=$(systemctl show -P MainPID orchd); trap "kill -CONT $p" EXIT; kill -STOP $p
+docker rm -f $(docker ps -aq --filter ancestor=$i); docker rmi -f $i; ! docker image inspect $i`, ""))
 	allRemoved      = ending(shell("all containers are removed", "docker rm -f "+all, ""))
 	engineStopped   = ending(shell("the Docker Engine is stopped", "systemctl stop docker.socket docker", "systemctl start docker"))
 	engineRestarted = ending(shell("the Docker Engine is restarted", "systemctl restart docker", ""))
@@ -30,7 +34,7 @@ echo 1000 >/proc/$p/oom_score_adj
 (echo $BASHPID >/sys/fs/cgroup/$group/cgroup.procs && head -c 400M /dev/zero | tail >/dev/null) || true
 `+until("[ ! -e /proc/$p ]"), ""))
 	// No fault: what a repair is compared with.
-	plainRun = timed("a plain docker run", "", "docker run -d --name plain -p 127.0.0.1::8000 --tmpfs /tmp:mode=1777 -e ACTS_DATA=/tmp acts:latest", "docker rm -fv plain")
+	plainRun = timed("a plain docker run", "i="+itsImage, "docker run --pull never -d --name plain -p 127.0.0.1::8000 --tmpfs /tmp:mode=1777 -e ACTS_DATA=/tmp $i", "docker rm -fv plain")
 	// Its own user alone may write to what it writes to.
 	talkative = shell("a container logs without end", "p=$(docker inspect -f '{{.State.Pid}}' "+some+`)
 timeout 10 setpriv --reuid 10001 --regid 10001 --clear-groups --inh-caps=-all --bounding-set=-all bash -c "yes 'a line that nobody reads' >/proc/$p/fd/1" || [ $? = 124 ]`, "")

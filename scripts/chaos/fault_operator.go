@@ -56,3 +56,8 @@ func scaledTo(n string) Fault {
 	const rows = "$(orchctl ps | grep -c '^" + service + "/"
 	return shell("the number of containers becomes "+n, "orchctl scale "+service+" "+n+"; "+until("[ "+rows+"') = "+n+" -a "+rows+".* True ') = "+n+" ]"), "")
 }
+
+// atLeast changes scale.min, and nothing that would replace a container.
+func atLeast(n string) Fault {
+	return shell("scale.min becomes "+n, "orchctl get "+service+" -o yaml | sed -E '/ min:/d; s/^( +)max:/\\1min: "+n+"\\n&/' | orchctl apply --yes -f -", "")
+}

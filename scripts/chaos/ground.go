@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -88,7 +89,7 @@ func (g *Ground) equip(ctx context.Context, container string) error {
 // status is what a machine says of the cluster.
 type status struct {
 	Quorum   bool
-	Nodes    []struct{ ID, Role, Status string }
+	Nodes    []member
 	Services []struct {
 		Name             string
 		Desired, Healthy int
@@ -96,11 +97,14 @@ type status struct {
 	}
 }
 
+type member struct{ ID, Role, Status string }
+
 func statusOf(ctx context.Context, m *machines.Machine) (s status, err error) {
 	out, err := m.Do(ctx, "orchctl status -o json")
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &s)
 	}
+	s.Nodes = slices.DeleteFunc(s.Nodes, func(n member) bool { return n.Status == "left" })
 	return s, err
 }
 

@@ -57,6 +57,9 @@ func Measure(r *Record) Numbers {
 		if n.Polled == nil && g.Polled > first.From {
 			n.Polled = after(g.Polled)
 		}
+		if !g.Leads { // one that reads its log again has the index of now before it has the rows
+			continue
+		}
 		if g.healthy() < min(r.Wanted, before.healthy()) {
 			if n.Out == nil {
 				n.Out = after(g.At)

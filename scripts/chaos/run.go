@@ -48,6 +48,9 @@ func (g *Ground) Run(ctx context.Context, c Case, seed uint64, say func(format s
 		record, err = g.run(ctx, c, seed, say)
 		return err
 	})
+	if err != nil { // its schedule has not come to the steps that give the next case its three containers
+		err = errors.Join(err, anew()(g.Machines[0], context.WithoutCancel(ctx)))
+	}
 	return record, err
 }
 

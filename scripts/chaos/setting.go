@@ -34,7 +34,7 @@ mkdir -p -m 700 orchd.large/volumes orchd/volumes; mount --bind orchd.large/volu
 	// Each machine has the registry on its loopback address, where an engine asks for no TLS.
 	fromRegistry = &setting{
 		each: `echo '{version: 0.1, storage: {inmemory: {}}, http: {addr: "127.0.0.1:5000"}}' >/run/registry.yaml
-` + background("registry") + "docker-registry serve /run/registry.yaml; docker tag $(docker inspect -f '{{.Image}}' " + some + ") 127.0.0.1:5000/acts:1; " +
+` + background("registry") + "docker-registry serve /run/registry.yaml; docker tag " + itsImage + " 127.0.0.1:5000/acts:1; " +
 			until("docker push -q 127.0.0.1:5000/acts:1") + "; docker rmi 127.0.0.1:5000/acts:1",
 		undo:    "systemctl stop registry",
 		service: []string{"acts:latest", "127.0.0.1:5000/acts:1"},
@@ -42,7 +42,7 @@ mkdir -p -m 700 orchd.large/volumes orchd/volumes; mount --bind orchd.large/volu
 	// The clients make 3,600 requests in such a window: the middle of what calls for five containers.
 	scaling = &setting{service: []string{"requests_per_container: 1000000", "requests_per_container: 800, window: 30s"}}
 	// Two cores can make ten times the requests that such containers answer.
-	weak = &setting{service: []string{"debug_headers:", "resources: {cpus: 0.02}\nhealth: {start_timeout: 1m}\ndebug_headers:"}}
+	weak = &setting{service: []string{"debug_headers:", "resources: {cpus: 0.01}\nhealth: {start_timeout: 1m}\ndebug_headers:"}}
 )
 
 // moveData is a line that moves what a node needs, but for its volumes.

@@ -114,6 +114,9 @@ func (m *Machine) Others() []*Machine {
 	return slices.DeleteFunc(slices.Clone(m.lab.Machines), func(o *Machine) bool { return o == m })
 }
 
+// Client is the container of the machine's client.
+func (m *Machine) Client() string { return m.lab.Client }
+
 // Peers are the addresses of the other machines.
 func (m *Machine) Peers() (all []string) {
 	for _, o := range m.Others() {
