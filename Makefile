@@ -14,7 +14,7 @@ NODES   ?= 3
 PREFIX  ?= /usr/local
 
 .DEFAULT_GOAL := help
-.PHONY: help build image install package up down lab lab-down chaos soak test lint fuzz bench bench-repair bench-images bench-proxy bench-acts load simulate check-aws clean
+.PHONY: help build image install package up down lab lab-down chaos soak test test-machines test-installed lint fuzz bench bench-repair bench-chaos bench-images bench-proxy bench-acts load simulate check-aws clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -54,10 +54,10 @@ lab-down: ## remove the machines that `make lab` made, but not their image: dock
 	@go run ./scripts/machines/lab down
 
 chaos: ## break three machines in every way, under load, and prove what must hold; CASE=leader-killed SEED=7 for one
-	@go run ./scripts/chaos/run -case '$(CASE)' -seed '$(SEED)'
+	@go run ./scripts/chaos/run -case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)'
 
 soak: ## faults by chance for HOURS=1
-	@go run ./scripts/chaos/run -hours '$(or $(HOURS),1)' -case '$(CASE)' -seed '$(SEED)'
+	@go run ./scripts/chaos/run -hours '$(or $(HOURS),1)' -case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)'
 
 test: ## every test, with the race detector, on the real Docker Engine where there is one
 	$(STATIC) go vet ./...
@@ -67,6 +67,15 @@ test: ## every test, with the race detector, on the real Docker Engine where the
 	$(STATIC) go test -vet=off -run 'AllocatesNothing|DrainUnderLoad|WakeTogether' ./proxy ./cmd/orchd
 	$(STATIC) go test -vet=off -parallel 4 -skip "Postgres|LongTexts" ./acts # pages and processes, which the race detector sees nothing of
 	$(RACED) go test -vet=off -race -count=1 -parallel 3 -timeout 40m ./scripts/e2e # it builds the programs itself, which the cache knows nothing of
+	@if docker version >/dev/null 2>&1 && command -v mmdebstrap >/dev/null; then $(MAKE) --no-print-directory test-machines; \
+		else echo 'The tests on three machines are skipped: they need a Docker Engine and mmdebstrap.'; fi
+
+test-machines: export ARCHS = $(shell go env GOHOSTARCH)
+test-machines: package ## the last part of `make test`: the package on three machines, and two cases of chaos
+	PACKAGE=$$(ls "$$PWD"/dist/orch_*_$(ARCHS).deb) $(RACED) go test -vet=off -race -count=1 -timeout 25m -run TestMachines ./scripts/machines
+
+test-installed: ## the .deb and the .rpm in dist/ as people install them, after `make package`
+	deb=$$(ls "$$PWD"/dist/orch_*_$$(go env GOHOSTARCH).deb) && PACKAGE=$$deb $(RACED) go test -vet=off -race -count=1 -timeout 25m -run 'TestInstalled|TestMachines' ./scripts/e2e
 
 lint: ## gofmt, go vet, staticcheck
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { echo "not gofmt'ed:"; gofmt -l $$(git ls-files '*.go'); exit 1; }
@@ -85,6 +94,9 @@ bench: ## Go benchmarks: the pick of a request, turns and snapshots of the state
 
 bench-repair: build image ## 20 kills, crashes and lost leaders each: median and worst time to repair
 	@go run ./scripts/repair
+
+bench-chaos: ## times of repair on three machines, under load, beside their bounds; RUNS=10 PROFILE=lan
+	@go run ./scripts/chaos/run -runs '$(or $(RUNS),10)' -seed '$(SEED)' -profile '$(or $(PROFILE),lan)'
 
 bench-acts: bin/acts ## the photo service alone, on SQLite and PostgreSQL: pages, uploads, memory; ARGS='-flood 0', -help lists them
 	@go run ./scripts/bench-acts $(ARGS)
