@@ -3,6 +3,8 @@ package agent
 import (
 	"testing"
 	"time"
+
+	"orch/fsm"
 )
 
 func TestClockFollowsTheLogNotTheMachine(t *testing.T) {
@@ -43,5 +45,25 @@ func TestClockOfAClusterThatWasAheadGoesOn(t *testing.T) {
 	c.observe(ahead, false, start)
 	if got := c.at(start); got != ahead {
 		t.Errorf("stamp %d, want %d: time must not go back", got, ahead)
+	}
+}
+
+// A node whose clock is ahead is restarted, and the term goes on. Were it to lead by its own time,
+// the window of requests would be empty.
+func TestRestartedNodeTakesTheClustersTime(t *testing.T) {
+	now := time.Now()
+	m := &machine{Store: cluster(t), clock: newClock(now)}
+	last, theirs := m.View().Applied+1, now.Add(-5*time.Minute).UnixMilli()
+	m.lastTerm.Store(1)
+	m.lastIndex.Store(last)
+	data, err := fsm.Encode(theirs, fsm.Note{What: "polled"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m.Apply(last, 1, data); m.clock.now() < now.UnixMilli() {
+		t.Error("an entry from before the start has set the time")
+	}
+	if m.Apply(last+1, 1, data); m.clock.now()-theirs > time.Minute.Milliseconds() {
+		t.Errorf("%d ms ahead of the cluster", m.clock.now()-theirs)
 	}
 }

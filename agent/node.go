@@ -78,14 +78,14 @@ var errLeft = errors.New("this node has left its cluster")
 type machine struct {
 	*fsm.Store
 	clock *clock
-	// replayed is the last term of the log at the start: entries up to it are of
-	// an earlier life.
-	replayed atomic.Uint64
+	// Where the log ended at the start: entries up to there are of an earlier life. A node that is
+	// restarted beside its leader sees no new term, and one whose log is cut back no new index.
+	lastTerm, lastIndex atomic.Uint64
 }
 
 func (m *machine) Apply(index, term uint64, data []byte) any {
 	result := m.Store.Apply(index, term, data)
-	m.clock.observe(m.View().Stamp, term > m.replayed.Load(), time.Now())
+	m.clock.observe(m.View().Stamp, term > m.lastTerm.Load() || index > m.lastIndex.Load(), time.Now())
 	return result
 }
 

@@ -154,7 +154,9 @@ func (n *Node) open() error {
 		layer.Close() // Open has said what matters
 		return err
 	}
-	m.replayed.Store(n.raft.Status().Term)
+	found := n.raft.Status()
+	m.lastTerm.Store(found.Term)
+	m.lastIndex.Store(found.LastIndex)
 	n.views.raft = n.raft
 	leader := func() string { id, _ := n.raft.Leader(); return id }
 	n.trust.leader.Store(&leader)

@@ -100,7 +100,7 @@ func ofDisks() []Case {
 
 func ofClocks() []Case {
 	off := func(name string, f Fault) Case {
-		return Case{name, f.Name + ", and leads", short, inWindow(Step{5 * time.Second, Follower, f, 40 * time.Second}, Step{25 * time.Second, Follower, leads, 0}), []promise{answers, untouched}}
+		return Case{name, f.Name + ", and leads", short, inWindow(Step{5 * time.Second, Follower, f, 40 * time.Second}, Step{35 * time.Second, Follower, leads, 0}), []promise{answers, untouched}}
 	}
 	return []Case{
 		off("clock-ahead", clockAhead),
