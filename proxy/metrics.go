@@ -19,7 +19,7 @@ type metrics struct {
 	accepted  atomic.Uint64
 	unlogged  atomic.Uint64
 
-	requests, seconds, turns, lease, inFlight, waiting             *prometheus.Desc
+	requests, seconds, turns, lease, inFlight, waiting, throttled  *prometheus.Desc
 	retried, ejectedDesc, refusedDesc, open, taken, bound, dropped *prometheus.Desc
 }
 
@@ -35,6 +35,7 @@ func newMetrics(p *Proxy) *metrics {
 		lease:       d("lease_size", "Turns in the last lease taken.", "service"),
 		inFlight:    d("in_flight", "Requests in flight to a row.", "service", "number", "generation"),
 		waiting:     d("waiting", "Requests that wait for a row with room.", "service"),
+		throttled:   d("throttled", "Rows that get fewer requests at a time, because their health check is late under load.", "service"),
 		retried:     d("retries_total", "Requests sent again: to another row, or to the same one on a new connection."),
 		ejectedDesc: d("ejections_total", "Rows passed over here after a failure."),
 		refusedDesc: d("limits_total", "Requests and connections turned away, by the limit they met.", "limit"),
@@ -47,7 +48,7 @@ func newMetrics(p *Proxy) *metrics {
 
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(c chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.requests, m.seconds, m.turns, m.lease, m.inFlight, m.waiting, m.retried, m.ejectedDesc, m.refusedDesc, m.open, m.taken, m.bound, m.dropped} {
+	for _, d := range []*prometheus.Desc{m.requests, m.seconds, m.turns, m.lease, m.inFlight, m.waiting, m.throttled, m.retried, m.ejectedDesc, m.refusedDesc, m.open, m.taken, m.bound, m.dropped} {
 		c <- d
 	}
 }
@@ -91,6 +92,7 @@ func (m *metrics) Collect(c chan<- prometheus.Metric) {
 	}
 	for name, s := range p.routing.Load().services {
 		gauge(m.waiting, float64(s.line.waiting.Load()), name)
+		gauge(m.throttled, float64(s.throttledRows()), name)
 	}
 	p.setting.Unlock()
 	for _, l := range p.InFlight() {

@@ -11,13 +11,19 @@ type line struct {
 	most    int64 // that may wait
 	waiting atomic.Int64
 	room    chan int // a token: some row has room, and how many may pass the token on
+
+	throttledAt atomic.Pointer[time.Time]
 }
 
 func newLine(most int) *line { return &line{most: int64(most), room: make(chan int, most)} }
 
 // lineInterval is how often who waits looks again without being told: a token that was
-// lost costs this and no more.
-const lineInterval = 20 * time.Millisecond
+// lost costs this and no more. It is that much longer for each lineShare who wait, since one
+// of them is enough to find the room.
+const (
+	lineInterval = 20 * time.Millisecond
+	lineShare    = 64
+)
 
 // settled is called after a request has left a row.
 func (l *line) settled() {
@@ -38,12 +44,13 @@ func (l *line) post(n int) {
 // Room that is of no use here, since the request has tried that row, is passed on.
 func (l *line) wait(ctx context.Context, timeout time.Duration, changed func() <-chan struct{}, look func() bool) error {
 	defer l.waiting.Add(-1)
-	if l.waiting.Add(1) > l.most {
+	waiting := l.waiting.Add(1)
+	if waiting > l.most {
 		return errQueue
 	}
 	t := time.NewTimer(timeout)
 	defer t.Stop()
-	tick := time.NewTicker(lineInterval)
+	tick := time.NewTicker(lineInterval * time.Duration(1+waiting/lineShare))
 	defer tick.Stop()
 	for {
 		again := changed()

@@ -83,6 +83,7 @@ func (p *Proxy) serviceOf(s Service, keep map[rowKey]bool) *service {
 		u := p.pool[k]
 		if u == nil {
 			u = &upstream{Row: r, service: s.Name, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, r.Number)}
+			x.ease(u)
 			p.pool[k] = u
 		}
 		keep[k] = true

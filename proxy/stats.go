@@ -30,15 +30,20 @@ func (s *rowStats) answered(code int, d time.Duration) {
 	s.times[min(max(bits.Len64(ns)-firstBucket, 0), timeBuckets-1)].Add(1)
 }
 
+func (s *rowStats) count() (n uint64) {
+	for i := range s.times {
+		n += s.times[i].Load()
+	}
+	return n
+}
+
 // answered counts the requests that rows have answered.
 func (p *Proxy) answered() (n uint64) {
 	p.setting.Lock()
 	defer p.setting.Unlock()
 	for k, s := range p.stats {
-		for i := range s.times {
-			if k.number != 0 {
-				n += s.times[i].Load()
-			}
+		if k.number != 0 {
+			n += s.count()
 		}
 	}
 	return n

@@ -346,7 +346,9 @@ func (c *client) draining() bool { return c.proxy.clients.stopping.Load() }
 func (r *registry) sweep(ctx context.Context, p *Proxy) {
 	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
-	pause, next, answered := sweepInterval, int64(0), p.answered()
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	pause, next, look, answered := sweepInterval, int64(0), int64(0), p.answered()
 	for {
 		select {
 		case <-ctx.Done():
@@ -362,6 +364,10 @@ func (r *registry) sweep(ctx context.Context, p *Proxy) {
 			p.budget.fill(all - answered)
 			answered = all
 			p.expireIdle(now - idleRowTimeout.Milliseconds())
+		}
+		if now >= look {
+			look = now + throttleInterval.Milliseconds()
+			p.lookAtRows(ctx, &asking)
 		}
 		r.each(func(c *client) { c.expire(now) })
 		if d := r.pause(); d != pause {

@@ -12,6 +12,7 @@ import (
 // trip is one request on its way: where it may go and where it went. Both paths use it.
 type trip struct {
 	proxy    *Proxy
+	client   *client  // nil where the context tells that it has gone
 	routing  *routing // that service is from
 	service  *service
 	inside   string // name of the service whose door it came by
@@ -94,6 +95,9 @@ func (t *trip) next(ctx context.Context) error {
 			err := t.service.line.wait(ctx, t.left(), t.changes, func() bool { t.refresh(); return t.take(ctx) })
 			if err != nil && ctx.Err() == nil && t.takeEjected() {
 				return nil
+			}
+			if err == errBusy && ctx.Err() == nil && t.waitsOn() {
+				continue
 			}
 			return err
 		}
@@ -239,11 +243,8 @@ func (t *trip) elsewhere(ctx context.Context, code int, u *upstream, whole bool)
 // crashed says whether a 5xx answer of u comes of a crash: its health API fails too,
 // asked after the answer. Then u is passed over, and the leader told.
 func (t *trip) crashed(ctx context.Context, code int, u *upstream) bool {
-	path, host := t.service.HealthPath, t.service.HealthHost
-	if u.HealthPath != "" {
-		path, host = u.HealthPath, u.HealthHost
-	}
-	if code < 500 || path == "" || u.Unasked {
+	path, host := t.service.healthOf(u)
+	if code < 500 || path == "" {
 		return false
 	}
 	if u.health.ask(func() bool {
@@ -253,6 +254,17 @@ func (t *trip) crashed(ctx context.Context, code int, u *upstream) bool {
 	}
 	t.blame(u, errors.New("answered "+http.StatusText(code)+" and is not healthy"))
 	return true
+}
+
+// healthOf is where a row is asked for its health; no path where it is not by HTTP.
+func (s *service) healthOf(u *upstream) (path, host string) {
+	switch {
+	case u.Unasked:
+		return "", ""
+	case u.HealthPath != "":
+		return u.HealthPath, u.HealthHost
+	}
+	return s.HealthPath, s.HealthHost
 }
 
 // healthTimeout bounds the question whether a row that answered 5xx has crashed, where its

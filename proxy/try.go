@@ -19,6 +19,7 @@ func (c *client) request(streaming bool) {
 		c.untimed()
 	}
 	err := t.begin(c.proxy, c.inside, w.req.method, text(w.req.host), w.req.path, time.Now(), c.aside())
+	t.client = c
 	if err == nil {
 		err = c.admit()
 	}

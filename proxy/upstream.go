@@ -23,6 +23,9 @@ type upstream struct {
 	stats   *rowStats
 	idle    idlePool
 	health  opinion
+	// withheld is the part of limit that the throttle takes.
+	withheld atomic.Uint64
+	throttle throttle
 
 	_ [64]byte // state is written by every request: a cache line of its own
 	// state is the number of requests in flight, with the flags drained and ejected
@@ -44,7 +47,7 @@ const (
 func (u *upstream) claim() bool {
 	for {
 		was := u.state.Load()
-		if was >= u.limit {
+		if was >= u.room() {
 			return false
 		}
 		if u.state.CompareAndSwap(was, was+1) {
@@ -57,7 +60,7 @@ func (u *upstream) claim() bool {
 func (u *upstream) claimEjected() bool {
 	for {
 		was := u.state.Load()
-		if was&^ejected >= u.limit {
+		if was&^ejected >= u.room() {
 			return false
 		}
 		if u.state.CompareAndSwap(was, was+1) {
@@ -65,6 +68,13 @@ func (u *upstream) claimEjected() bool {
 		}
 	}
 }
+
+// room is how many requests may be in flight now.
+func (u *upstream) room() uint64 { return u.limit - u.withheld.Load() }
+
+func (u *upstream) setRoom(n uint64) { u.withheld.Store(u.limit - n) }
+
+func (u *upstream) throttled() bool { return u.withheld.Load() > 0 }
 
 func (u *upstream) settle() { u.state.Add(^uint64(0)) }
 

@@ -1,0 +1,146 @@
+package proxy
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"orch/scripts/local"
+)
+
+func TestRoomFollowsHealth(t *testing.T) {
+	now := time.Now()
+	for name, c := range map[string]struct {
+		room, inFlight uint64
+		share          float64
+		calm           time.Duration
+		want           uint64
+	}{
+		"late: half of what it has":      {1024, 100, 1, 0, 50},
+		"late again: half of its room":   {50, 100, 1, 0, 25},
+		"never nothing":                  {2, 0, 1, 0, leastRoom},
+		"just in time":                   {16, 16, 0.9, 0, 17},
+		"well in time":                   {16, 16, 0.2, 0, 19},
+		"at once":                        {16, 16, 0.01, 0, 25},
+		"never above the limit":          {1000, 1000, 0.01, 0, 1024},
+		"what it bears takes no room":    {2, 500, 0.9, 0, 501},
+		"room that is not used stays":    {16, 3, 0.01, time.Second, 16},
+		"until it has not been for long": {16, 3, 0.01, throttleRest, 1024},
+	} {
+		th := throttle{needed: now.Add(-c.calm)}
+		if got := th.next(c.room, 1024, c.inFlight, c.share, now); got != c.want {
+			t.Errorf("%s: room for %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestOnlyAPileIsWorthAQuestion(t *testing.T) {
+	var th throttle
+	if th.piles(pile-1, 0) || th.piles(500, 10_000) {
+		t.Error("a few requests, or many that are answered, are a pile")
+	}
+	if !th.piles(500, 10_010) {
+		t.Error("500 requests of which ten were answered are no pile")
+	}
+	th.next(1024, 1024, 500, 0.01, time.Now())
+	if th.piles(505, 10_010) {
+		t.Error("a row is asked again about what it bears")
+	}
+	if th.piles(0, 10_515) || !th.piles(100, 10_515) {
+		t.Error("what it bore once still counts after it has ended")
+	}
+}
+
+// swamp is a proxy before a row that answers nothing, nor its health, until it is freed.
+type swamp struct {
+	*lab
+	table   Table
+	entered atomic.Int64
+	free    func()
+}
+
+// swamped returns when a pile of requests has had the row throttled.
+func swamped(t *testing.T, timeout time.Duration) *swamp {
+	freed := make(chan struct{})
+	s := &swamp{free: sync.OnceFunc(func() { close(freed) })}
+	s.table = patient(backend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/health" {
+			s.entered.Add(1)
+		}
+		<-freed
+	}))
+	s.table.Services[0].HealthTimeout = 50 * time.Millisecond
+	s.lab = startLimited(t, Config{Hold: 10 * time.Millisecond}, s.table)
+	t.Cleanup(s.free)
+	for range pile {
+		s.send(t)
+	}
+	local.Until(t, "the row is throttled", func() bool { return s.entered.Load() == pile && s.service().throttledRows() == 1 })
+	s.change(func(sv *Service) { sv.Timeout = timeout })
+	return s
+}
+
+func (s *swamp) change(edit func(*Service)) {
+	sv := s.table.Services[0]
+	edit(&sv)
+	s.table = Table{Services: []Service{sv}}
+	s.SetTable(s.table)
+}
+
+func (s *swamp) service() *service { return s.routing.Load().services["acts"] }
+
+func (s *swamp) send(t *testing.T) net.Conn {
+	c, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	c.SetDeadline(time.Now().Add(patience))
+	io.WriteString(c, "GET / HTTP/1.1\r\nHost: h\r\n\r\n")
+	return c
+}
+
+func wantStatus(t *testing.T, c net.Conn, want int) {
+	t.Helper()
+	if resp, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || resp.StatusCode != want {
+		t.Fatalf("%+v, %v; want %d", resp, err, want)
+	}
+}
+
+func TestThrottledRowGetsNoMore(t *testing.T) {
+	both(t, func(t *testing.T) {
+		const timeout = 200 * time.Millisecond
+		s := swamped(t, timeout)
+		began := time.Now()
+		wantStatus(t, s.send(t), http.StatusServiceUnavailable)
+		if took := time.Since(began); took < timeout || s.entered.Load() != pile {
+			t.Errorf("refused after %v, want %v; the row has %d requests, want %d", took, timeout, s.entered.Load(), pile)
+		}
+	})
+}
+
+func TestThrottleKeepsOnlyClientsThatWait(t *testing.T) {
+	s := swamped(t, 0)
+	stays, leaves := s.send(t), s.send(t)
+	leaves.(*net.TCPConn).CloseWrite()
+	wantStatus(t, leaves, http.StatusServiceUnavailable)
+	s.free()
+	wantStatus(t, stays, http.StatusOK)
+}
+
+func TestNewRowBesideAThrottledOneBeginsSlowly(t *testing.T) {
+	s := swamped(t, 0)
+	s.change(func(sv *Service) { sv.Rows = append(sv.Rows, backend(t, 2, nil)) })
+	if room := s.service().rows[1].room(); room != leastRoom {
+		t.Errorf("room for %d, want %d", room, leastRoom)
+	}
+	wantStatus(t, s.send(t), http.StatusOK)
+	s.change(func(sv *Service) { sv.HealthPath = "" })
+	local.Until(t, "rows that can not be asked are not throttled", func() bool { return s.service().throttledRows() == 0 })
+}
