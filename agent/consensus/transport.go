@@ -117,6 +117,7 @@ var errGateClosed = errors.New("this node is fenced or closing: its Raft connect
 // made or taken until all who hold it have released it.
 type gate struct {
 	Layer
+	hungUp chan struct{} // 1-buffered: a connection of a peer has ended
 
 	mu      sync.Mutex
 	held    int
@@ -129,7 +130,7 @@ type gate struct {
 }
 
 func newGate(l Layer) *gate {
-	g := &gate{Layer: l, conns: map[*gatedConn]struct{}{}}
+	g := &gate{Layer: l, hungUp: make(chan struct{}, 1), conns: map[*gatedConn]struct{}{}}
 	g.open, g.shut = context.WithCancel(context.Background())
 	return g
 }
@@ -196,6 +197,10 @@ func (g *gate) forget(c *gatedConn) {
 	delete(g.conns, c)
 	if c.inbound {
 		g.inbound--
+		select {
+		case g.hungUp <- struct{}{}:
+		default:
+		}
 	}
 }
 

@@ -104,6 +104,7 @@ func (n *Node) watch(ctx context.Context) {
 	tick, slow := time.NewTicker(watchInterval), time.NewTicker(slowInterval)
 	defer tick.Stop()
 	defer slow.Stop()
+	var overdue <-chan time.Time
 	n.checkPace()
 	for {
 		select {
@@ -122,6 +123,12 @@ func (n *Node) watch(ctx context.Context) {
 			if n.fence.isUp() && w.raftLeads {
 				w.latched = true
 				n.announce(false)
+			}
+		case <-n.gate.hungUp:
+			overdue = time.After(overdueIn(n.raft.Load().LastContact(), n.cfg.Timings.Heartbeat))
+		case <-overdue:
+			if err := lookForLeader(n.raft.Load()); err != nil {
+				n.log.Warn("a lost leader may be noticed late", "reason", err)
 			}
 		case o := <-w.observed:
 			w.heartbeat(o, time.Now())
