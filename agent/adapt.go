@@ -57,6 +57,17 @@ func (e workerEngine) Run(ctx context.Context, s worker.Spec) (worker.Container,
 	return workerContainer(c), err
 }
 
+// spares is nil for processes, which are not created before they start.
+func spares(eng containerEngine) func(context.Context, string, worker.Spec) error {
+	docker, is := eng.(*engine.Docker)
+	if !is {
+		return nil
+	}
+	return func(ctx context.Context, name string, s worker.Spec) error {
+		return docker.Spare(ctx, name, engineSpec(s))
+	}
+}
+
 func engineSpec(s worker.Spec) engine.Spec {
 	spec := engine.Spec{
 		Name: s.Name, Image: s.Image, ImageID: s.ImageID, Labels: s.Labels, Env: s.Env, Entrypoint: s.Entrypoint, Command: s.Command,

@@ -16,8 +16,9 @@ import (
 // and imported by the docker*.go files alone, so that a successor changes nothing
 // else.
 type Docker struct {
-	opts  []client.Opt
-	names names
+	opts   []client.Opt
+	names  names
+	spares spares
 
 	mu     sync.Mutex
 	cli    *client.Client

@@ -90,8 +90,11 @@ func exposes(found image.InspectResponse, port int) string {
 	return strings.Join(ports, ", ")
 }
 
-// claim takes the name: by a new container's ID, or by one that runs already.
+// claim takes the name: by the ID of a spare or a new container, or by one that runs already.
 func (d *Docker) claim(ctx context.Context, s Spec) (id string, adopted Container, err error) {
+	if id := d.fromSpare(ctx, s); id != "" {
+		return id, Container{}, nil
+	}
 	for range 2 {
 		id, err := d.create(ctx, s)
 		if err == nil {
@@ -201,6 +204,7 @@ func (d *Docker) Kill(ctx context.Context, id string) error {
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
+	d.spares.forget(id)
 	err := d.api().ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: true})
 	switch {
 	case err == nil || errdefs.IsNotFound(err):

@@ -14,7 +14,7 @@ type Engine interface {
 	Run(ctx context.Context, s Spec) (Container, error)
 	// List returns the containers that have all labels, running or not.
 	List(ctx context.Context, labels map[string]string) ([]Container, error)
-	// Kill ends a container at once and removes it; a paused one too.
+	// Kill ends a container at once and removes it, by its ID or name; a paused one too.
 	Kill(ctx context.Context, id string) error
 	// Stop asks a container to end, kills it after grace, and removes it.
 	Stop(ctx context.Context, id string, grace time.Duration) error

@@ -42,6 +42,7 @@ type home struct {
 	alone bool     // nobody has led for a while
 	moved []string // where containers answer that were started again without a leader
 
+	edit func(*worker.Config)
 	w    *worker.Worker
 	stop func()
 }
@@ -146,7 +147,7 @@ func (h *home) freeze(on bool) {
 func (h *home) start() { h.startWith(h.engine) }
 
 func (h *home) startWith(e worker.Engine) {
-	h.w = worker.New(worker.Config{
+	cfg := worker.Config{
 		Node: "n1", HostIP: "127.0.0.1", Proxy: "10.0.0.1:80", VolumeDir: "/var/lib/orchd/volumes", WordsDir: h.words, FilesDir: h.files, Allowed: []string{"/srv/pictures"}, Reveal: opened,
 		ClusterID: func() string { return h.View().ClusterID },
 		CaughtUp: func(ctx context.Context) error {
@@ -160,7 +161,11 @@ func (h *home) startWith(e worker.Engine) {
 		Alone:    func() bool { h.mu.Lock(); defer h.mu.Unlock(); return h.alone },
 		Moved:    func(_ fsm.Container, addr string) { h.mu.Lock(); defer h.mu.Unlock(); h.moved = append(h.moved, addr) },
 		Classify: classify, Logger: slog.New(slog.NewTextHandler(h.logs, nil)),
-	}, h, h, e)
+	}
+	if h.edit != nil {
+		h.edit(&cfg)
+	}
+	h.w = worker.New(cfg, h, h, e)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- h.w.Run(ctx) }()

@@ -17,6 +17,7 @@ func (w *Worker) Logs(ctx context.Context, service string, number int, o Output,
 	if err != nil {
 		return err
 	}
+	list, _ = withoutSpares(list)
 	var newest *Container
 	for _, c := range byKey(list)[k] {
 		if newest == nil || newer(versionOf(c), versionOf(*newest)) {

@@ -218,6 +218,11 @@ func (m *memory) Kill(_ context.Context, id string) error {
 	m.lingering(id)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	for _, b := range m.all {
+		if b.Name == id {
+			id = b.ID
+		}
+	}
 	if b := m.all[id]; b != nil && m.stuck[b.Name] {
 		return errStuck
 	}

@@ -40,6 +40,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+	list, spares := withoutSpares(list)
 	w.sweepFiles(list, busy)
 	list = w.tasks(ctx, list)
 	w.dying(list, time.Now())
@@ -57,6 +58,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 			wait = min(wait, max(at.Sub(t.now), passGap))
 		}
 	}
+	w.tendSpares(ctx, t, spares)
 	w.forget(func(k key) bool {
 		_, wanted := t.rows[k]
 		return wanted || len(t.present[k]) > 0

@@ -76,6 +76,8 @@ type Config struct {
 	// on the same port. Moved is told where such a container answers. Both may be nil.
 	Alone func() bool
 	Moved func(row fsm.Container, addr string)
+	// Spare creates a container under that name, for a later Run of s; nil where that gains nothing.
+	Spare func(ctx context.Context, name string, s Spec) error
 	// Classify says what an error of the engine means.
 	Classify func(error) Cause
 
@@ -109,6 +111,7 @@ type Worker struct {
 	reconciled chan struct{} // closed once this process has reconciled
 	ops        sync.WaitGroup
 	trouble    impairment
+	spares     spares
 	advices    map[string]string // by ID of a dead container; of passes alone
 	littered   bool              // the last pass could not remove files; of passes alone
 
@@ -138,6 +141,7 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
 		kick: make(chan struct{}, 1), reconciled: make(chan struct{}),
 		memos: map[key]*memo{}, tasked: map[taskKey]context.CancelCauseFunc{}, errands: map[string]string{}, deaths: map[string]death{},
 	}
+	w.spares.due = map[string]spareDue{}
 	w.metrics = newMetrics(w)
 	return w
 }

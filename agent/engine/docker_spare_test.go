@@ -1,0 +1,51 @@
+package engine
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestSpare(t *testing.T) {
+	t.Parallel()
+	b := dockerBench(t)
+	d := b.contract.(*Docker)
+	spare := func(t *testing.T, by *Docker, s Spec) string {
+		t.Helper()
+		name := s.Name + "-spare"
+		t.Cleanup(func() { b.kill(t, name) })
+		err := by.Spare(t.Context(), name, s)
+		c, ierr := d.Inspect(t.Context(), name)
+		if err := errors.Join(err, ierr); err != nil || c.State != stateCreated {
+			t.Fatalf("the spare is %+v, %v", c, err)
+		}
+		return c.ID
+	}
+	t.Run("is started under its true name", func(t *testing.T) {
+		s := b.spec(t)
+		former := spare(t, newDockerT(t), s)
+		id := spare(t, d, s)
+		b.absent(t, former)
+		s.Room = func() error { return nil }
+		if c := b.run(t, s); c.ID != id || c.Name != s.Name {
+			t.Errorf("%+v runs, and the spare was %s", c, id)
+		}
+		b.kill(t, s.Name+"-spare")
+		answers(t, s.addr(), s.Name)
+	})
+	t.Run("is not taken for another spec", func(t *testing.T) {
+		s := b.spec(t)
+		spare(t, d, s)
+		s.Env = []string{"WHO=another"}
+		b.run(t, s)
+		answers(t, s.addr(), "another")
+	})
+	t.Run("is not missed", func(t *testing.T) {
+		s := b.spec(t)
+		docker(t, "rm", spare(t, d, s))
+		b.run(t, s)
+		answers(t, s.addr(), s.Name)
+	})
+	if len(d.spares.made) > 0 {
+		t.Errorf("spares that are gone are remembered: %v", d.spares.made)
+	}
+}

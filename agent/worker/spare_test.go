@@ -1,0 +1,103 @@
+package worker_test
+
+import (
+	"context"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/agent/worker"
+	"orch/fsm"
+)
+
+// spared runs acts/1 until it has its spare, and returns the name of that and the specs of all.
+func spared(h *home, e worker.Engine) (name string, made chan worker.Spec) {
+	made = make(chan worker.Spec, 10)
+	h.edit = func(c *worker.Config) {
+		c.Image = func(context.Context, fsm.Revision) (string, string, error) { return "sha256:1", "", nil }
+		c.Spare = func(ctx context.Context, name string, s worker.Spec) error {
+			h.engine.Kill(ctx, name)
+			h.engine.plant(worker.Container{Name: name, Labels: s.Labels, State: "created"})
+			made <- s
+			return nil
+		}
+	}
+	h.place(1, "n1", 8000)
+	h.startWith(e)
+	h.elapse(time.Minute)
+	h.apply(fsm.SetStatus{Row: h.row(1).Row(), Status: true})
+	h.elapse(5 * time.Second)
+	h.wantContainers(h.name(1) + "=running")
+	h.elapse(5 * time.Minute)
+	next := h.row(1)
+	next.Generation++
+	name = worker.Name(clusterID, next) + "-spare"
+	h.wantContainers(h.name(1)+"=running", name+"=created")
+	if len(made) != 1 {
+		h.t.Fatalf("%d spares were made, want 1", len(made))
+	}
+	return name, made
+}
+
+// asked tells what each container is run from, and what was there a moment later.
+type asked struct {
+	*memory
+	tell func(worker.Spec, []string)
+}
+
+func (a asked) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+	<-time.After(soon)
+	a.tell(s, a.names())
+	return a.memory.Run(ctx, s)
+}
+
+func TestSpareIsWhatARepairRuns(t *testing.T) {
+	inBubble(t, func(h *home) {
+		var ran worker.Spec
+		var there string
+		name, made := spared(h, asked{h.engine, func(s worker.Spec, names []string) { ran, there = s, strings.Join(names, " ") }})
+		var logs strings.Builder
+		if err := h.w.Logs(h.t.Context(), "acts", 1, worker.Output{}, &logs); err != nil || strings.Contains(logs.String(), "planted") {
+			h.t.Errorf("the logs are those of the spare: %q, %v", logs.String(), err)
+		}
+		h.engine.die(h.name(1), 1, "")
+		h.elapse(soon)
+		h.relaunch(1, "n1", 8000)
+		h.elapse(time.Second)
+		ran.Room = nil
+		if spare := <-made; !reflect.DeepEqual(ran, spare) || !strings.Contains(there, name) {
+			h.t.Errorf("beside %s\n%+v was run, and the spare is\n%+v", there, ran, spare)
+		}
+		h.wantContainers(h.name(1) + "=running") // this engine had no use for it
+	})
+}
+
+func TestSpareGoesWithItsRow(t *testing.T) {
+	inBubble(t, func(h *home) {
+		spared(h, h.engine)
+		h.stop()
+		h.relaunch(1, "n2", 8000)
+		h.start()
+		h.elapse(time.Minute)
+		h.wantContainers()
+	})
+}
+
+func TestSpareIsMadeAgain(t *testing.T) {
+	for what, spoil := range map[string]func(*home, string){
+		"removed":          func(h *home, name string) { h.engine.rm(name) },
+		"started":          func(h *home, name string) { h.engine.set(name, "running") },
+		"of a former life": func(h *home, _ string) { h.stop(); h.start() },
+	} {
+		inBubble(t, func(h *home) {
+			name, made := spared(h, h.engine)
+			spoil(h, name)
+			h.elapse(5 * time.Minute)
+			h.wantContainers(h.name(1)+"=running", name+"=created")
+			if len(made) != 2 {
+				h.t.Errorf("%s: %d were made, want 2", what, len(made))
+			}
+		})
+	}
+}
