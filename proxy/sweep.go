@@ -366,7 +366,7 @@ func (r *registry) sweep(ctx context.Context, p *Proxy) {
 			p.expireIdle(now - idleRowTimeout.Milliseconds())
 		}
 		if now >= look {
-			look = now + throttleInterval.Milliseconds()
+			look = now + pileInterval.Milliseconds()
 			p.lookAtRows(ctx, &asking)
 		}
 		r.each(func(c *client) { c.expire(now) })

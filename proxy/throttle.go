@@ -13,10 +13,14 @@ import (
 // would not do as a sign: some are meant to last.
 
 const (
-	// throttleInterval is between two looks at the rows: a third of the usual health.timeout.
+	// pileInterval is between two looks at the rows. Ten times too much is a second's work by then.
+	pileInterval = 100 * time.Millisecond
+	// throttleInterval is between two questions to a row: a third of the usual health.timeout.
 	throttleInterval = 250 * time.Millisecond
 	// pile is how many more requests than a row is known to bear are worth a question.
 	pile = 16
+	// atOnce is the share of health.timeout within which an answer has waited for nothing.
+	atOnce = 0.02
 	// leastRoom is what a throttled row still gets at a time, so that it never waits for work.
 	leastRoom = 2
 	// throttleRest is how long a throttle outlasts the need for it: longer than a relaunch.
@@ -26,8 +30,11 @@ const (
 // throttle is what is known of how much a row bears. It is the sweep's, but while asking is set.
 type throttle struct {
 	asking   atomic.Bool
-	answered uint64    // by the row, at the last look
-	borne    uint64    // in flight while its health was in time
+	answered uint64  // by the row, at the last look
+	borne    uint64  // in flight while its health was in time
+	margin   float64 // share of its time that its health API leaves at best
+	asked    time.Time
+	logged   bool
 	needed   time.Time // when it was last late, or nearly full
 }
 
@@ -44,23 +51,24 @@ func (t *throttle) next(room, most, inFlight uint64, share float64, now time.Tim
 		t.borne, t.needed = 0, now
 		return min(most, max(leastRoom, min(room, inFlight)/2))
 	}
-	t.borne = inFlight
+	t.borne, t.margin = inFlight, max(t.margin, 1-share)
+	if room == most || inFlight < room/2 && now.Sub(t.needed) >= throttleRest {
+		return most
+	}
 	if inFlight < room/2 {
-		if now.Sub(t.needed) >= throttleRest {
-			return most
-		}
 		return room
 	}
 	t.needed = now
-	room = max(room, inFlight) // what lasts and costs nothing, such as WebSockets, takes no room
-	switch {
-	case share < 0.05:
-		room += room/2 + 1
-	case share < 0.5:
-		room += room/8 + 1
-	default:
-		room++
+	borne := max(room, inFlight) // what lasts and costs nothing, such as WebSockets, takes no room
+	switch left := (1 - share) / t.margin; {
+	case share < atOnce:
+		room = borne + borne/2 + 1
+	case left > 0.75:
+		room = borne + borne/8 + 1
+	case left < 0.5:
+		room = max(leastRoom, room*3/4)
 	}
+	t.margin *= 0.99 // a health API may become slower for good
 	return min(most, room)
 }
 
@@ -68,11 +76,7 @@ func (t *throttle) next(room, most, inFlight uint64, share float64, now time.Tim
 func (p *Proxy) lookAtRows(ctx context.Context, asking *sync.WaitGroup) {
 	for _, s := range p.routing.Load().services {
 		for _, u := range s.rows {
-			switch t := &u.throttle; {
-			case t.asking.Load():
-			case !s.throttles(u):
-				u.setRoom(u.limit)
-			case t.piles(uint64(u.inFlight()), u.stats.count()) || u.throttled():
+			if t := &u.throttle; !t.asking.Load() && s.due(u) {
 				t.asking.Store(true)
 				asking.Go(func() {
 					defer t.asking.Store(false)
@@ -83,25 +87,45 @@ func (p *Proxy) lookAtRows(ctx context.Context, asking *sync.WaitGroup) {
 	}
 }
 
+// due says whether a row is to be asked now. One that can not be has all its room.
+func (s *service) due(u *upstream) bool {
+	if !s.throttles(u) {
+		u.setRoom(u.limit)
+		return false
+	}
+	piles := u.throttle.piles(uint64(u.inFlight()), u.stats.count())
+	return (piles || u.throttled()) && time.Since(u.throttle.asked) >= throttleInterval
+}
+
 // adjust gives a row the room that its health calls for. Whether the answer is a good one is the
 // leader's to judge.
 func (p *Proxy) adjust(ctx context.Context, s *service, u *upstream) {
+	t, inFlight, free := &u.throttle, uint64(u.inFlight()), !u.throttled()
+	if free { // or it would have work for many seconds when it is known to be late
+		u.setRoom(min(u.limit, inFlight+max(pile, inFlight/4)))
+	}
 	path, host := s.healthOf(u)
-	began, inFlight := time.Now(), u.inFlight()
+	t.asked = time.Now()
 	p.healthy(ctx, u, path, host, s.HealthTimeout)
 	now, was := time.Now(), u.room()
-	room := u.throttle.next(was, u.limit, uint64(inFlight), float64(now.Sub(began))/float64(s.HealthTimeout), now)
+	share := float64(now.Sub(t.asked)) / float64(s.HealthTimeout)
+	room := t.next(was, u.limit, inFlight, share, now)
+	if free && share < 1 && (share < atOnce || s.line.waiting.Load() == 0) {
+		room = u.limit
+	}
 	if room < u.limit {
 		s.line.throttledAt.Store(&now)
 	}
 	u.setRoom(room)
-	for n := was; n < room; n++ {
+	for n := was; n < min(room, was+uint64(s.line.waiting.Load())); n++ {
 		s.line.settled()
 	}
 	switch {
-	case was == u.limit && room < was:
+	case room < was && !t.logged:
+		t.logged = true
 		p.cfg.Logger.Warn("container throttled", "service", s.Name, "number", u.Number, "reason", "requests pile up on it, and its health check is late")
-	case room == u.limit && room > was:
+	case room == u.limit && t.logged:
+		t.logged = false
 		p.cfg.Logger.Info("container is throttled no more", "service", s.Name, "number", u.Number)
 	}
 }

@@ -25,18 +25,30 @@ func TestRoomFollowsHealth(t *testing.T) {
 		"late: half of what it has":      {1024, 100, 1, 0, 50},
 		"late again: half of its room":   {50, 100, 1, 0, 25},
 		"never nothing":                  {2, 0, 1, 0, leastRoom},
-		"just in time":                   {16, 16, 0.9, 0, 17},
+		"just in time":                   {16, 16, 0.9, 0, 12},
+		"in time, and not throttled":     {1024, 1000, 0.9, 0, 1024},
+		"in time":                        {16, 16, 0.4, 0, 16},
 		"well in time":                   {16, 16, 0.2, 0, 19},
 		"at once":                        {16, 16, 0.01, 0, 25},
 		"never above the limit":          {1000, 1000, 0.01, 0, 1024},
-		"what it bears takes no room":    {2, 500, 0.9, 0, 501},
+		"what it bears takes no room":    {2, 400, 0.1, 0, 451},
 		"room that is not used stays":    {16, 3, 0.01, time.Second, 16},
 		"until it has not been for long": {16, 3, 0.01, throttleRest, 1024},
 	} {
-		th := throttle{needed: now.Add(-c.calm)}
+		th := throttle{margin: 1, needed: now.Add(-c.calm)}
 		if got := th.next(c.room, 1024, c.inFlight, c.share, now); got != c.want {
 			t.Errorf("%s: room for %d, want %d", name, got, c.want)
 		}
+	}
+}
+
+func TestHealthThatIsAlwaysSlowHoldsNothingBack(t *testing.T) {
+	th, room := throttle{margin: 1}, uint64(16)
+	for range 200 {
+		room = th.next(room, 1024, room, 0.6, time.Now())
+	}
+	if room != 1024 {
+		t.Errorf("room for %d", room)
 	}
 }
 
@@ -67,6 +79,13 @@ type swamp struct {
 
 // swamped returns when a pile of requests has had the row throttled.
 func swamped(t *testing.T, timeout time.Duration) *swamp {
+	s := piledUp(t, 50*time.Millisecond)
+	local.Until(t, "the row is throttled", func() bool { return s.service().rows[0].room() < pile })
+	s.change(func(sv *Service) { sv.Timeout = timeout })
+	return s
+}
+
+func piledUp(t *testing.T, healthTimeout time.Duration) *swamp {
 	freed := make(chan struct{})
 	s := &swamp{free: sync.OnceFunc(func() { close(freed) })}
 	s.table = patient(backend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
@@ -75,14 +94,13 @@ func swamped(t *testing.T, timeout time.Duration) *swamp {
 		}
 		<-freed
 	}))
-	s.table.Services[0].HealthTimeout = 50 * time.Millisecond
+	s.table.Services[0].HealthTimeout = healthTimeout
 	s.lab = startLimited(t, Config{Hold: 10 * time.Millisecond}, s.table)
 	t.Cleanup(s.free)
 	for range pile {
 		s.send(t)
 	}
-	local.Until(t, "the row is throttled", func() bool { return s.entered.Load() == pile && s.service().throttledRows() == 1 })
-	s.change(func(sv *Service) { sv.Timeout = timeout })
+	local.Until(t, "the row is asked", func() bool { return s.entered.Load() == pile && s.service().throttledRows() == 1 })
 	return s
 }
 
@@ -143,4 +161,18 @@ func TestNewRowBesideAThrottledOneBeginsSlowly(t *testing.T) {
 	wantStatus(t, s.send(t), http.StatusOK)
 	s.change(func(sv *Service) { sv.HealthPath = "" })
 	local.Until(t, "rows that can not be asked are not throttled", func() bool { return s.service().throttledRows() == 0 })
+}
+
+func TestPileGrowsLittleWhileItsRowIsAsked(t *testing.T) {
+	s := piledUp(t, time.Hour)
+	var more []net.Conn
+	for range 2 * pile {
+		more = append(more, s.send(t))
+	}
+	local.Until(t, "half of them wait", func() bool { return s.entered.Load() == 2*pile && s.service().line.waiting.Load() == pile })
+	s.free()
+	for _, c := range more {
+		wantStatus(t, c, http.StatusOK)
+	}
+	local.Until(t, "it has all its room", func() bool { return s.service().throttledRows() == 0 })
 }
