@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"os"
-	"sync"
 	"syscall"
 	"time"
 
@@ -16,8 +15,11 @@ import (
 // queue by then. Connections that speak HTTP/2 are handed over. last is called when no
 // other connection will come.
 func (p *Proxy) accept(ctx, cut context.Context, l net.Listener, inside string, http2 *handover, last func()) error {
-	var serving sync.WaitGroup
-	defer serving.Wait()
+	serving := newCrew(func(conn net.Conn) {
+		defer p.metrics.conns.Add(-1)
+		p.converse(cut, conn, inside, http2)
+	})
+	defer serving.dismiss()
 	defer last()
 	take := func(conn net.Conn) {
 		p.metrics.accepted.Add(1)
@@ -27,10 +29,7 @@ func (p *Proxy) accept(ctx, cut context.Context, l net.Listener, inside string, 
 			turnAway(conn)
 			return
 		}
-		serving.Go(func() {
-			defer p.metrics.conns.Add(-1)
-			p.converse(cut, conn, inside, http2)
-		})
+		serving.take(conn)
 	}
 	for {
 		conn, err := l.Accept()

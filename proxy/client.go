@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"runtime/debug"
 	"syscall"
@@ -46,9 +45,9 @@ type client struct {
 // converse serves one connection to its end.
 func (p *Proxy) converse(ctx context.Context, conn net.Conn, inside string, http2 *handover) {
 	c := &client{proxy: p, ctx: ctx, conn: conn, inside: inside}
-	peer, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
+	peer, _ := conn.RemoteAddr().(*net.TCPAddr)
 	secure, ok := conn.(*tlsConn)
-	c.origin = p.origin(peer.Addr().Unmap(), ok)
+	c.origin = p.origin(peer.AddrPort().Addr().Unmap(), ok)
 	if secure != nil {
 		c.sock = sock(secure.under.Conn)
 	} else {
