@@ -48,6 +48,8 @@ func (w *watcher) observe(r *raft.Raft) {
 		switch o.Data.(type) {
 		case raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation, raft.PeerObservation:
 			return true
+		case raft.LeaderObservation: // only wakes the watch
+			return true
 		}
 		return false
 	})

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// watchInterval is how often the node looks after itself. It costs a few
-	// atomic reads.
+	// watchInterval is how often the node looks after itself while something is amiss.
+	// Else it does so each slowInterval: waking up is most of what a node at rest costs.
 	watchInterval = 100 * time.Millisecond
 	// slowInterval is how often it does what reads the disk or sorts samples.
 	slowInterval = 2 * time.Second
@@ -107,6 +107,10 @@ func (n *Node) watch(ctx context.Context) {
 	var overdue <-chan time.Time
 	n.checkPace()
 	for {
+		var soon <-chan time.Time // a ticker that nobody waits for wakes nobody
+		if n.amiss() {
+			soon = tick.C
+		}
 		select {
 		case <-ctx.Done():
 			n.announce(false)
@@ -140,10 +144,9 @@ func (n *Node) watch(ctx context.Context) {
 			}
 		case j := <-n.jobs:
 			j.done <- j.do()
-		case <-tick.C:
+		case <-soon:
 			n.prove(ctx)
 			n.checkTransfer()
-			n.Leaderless() // notes when it begins, though nobody asks
 			w.lapse(time.Now(), silenceLimit(n.cfg.Timings))
 		case <-slow.C:
 			n.checkPace()
@@ -154,6 +157,13 @@ func (n *Node) watch(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// amiss says whether there is something to look after. It also notes when the time without a
+// leader begins, though nobody asks.
+func (n *Node) amiss() bool {
+	w := &n.watching
+	return !n.Leaderless().IsZero() || w.latched || w.transfer.lasting(time.Now()) > 0 || len(n.Silent()) > 0
 }
 
 // announce tells the reader of Leadership; an older value that it has not read
