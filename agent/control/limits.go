@@ -32,6 +32,8 @@ const (
 	// quickProbe is the time between probes of a container that has not answered
 	// yet, and the least between two probes of one: short against a start of 0.2 s.
 	quickProbe = 30 * time.Millisecond
+	// firstProbe is that time at first, when most begin to listen; it grows by 1 ms a probe.
+	firstProbe = 4 * time.Millisecond
 	// dialTimeout bounds the connecting: a removed container's bridge address says
 	// nothing for 3 s, and a machine on the same network answers within a few ms.
 	dialTimeout = 500 * time.Millisecond

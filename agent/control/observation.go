@@ -83,7 +83,7 @@ func (w *watch) take(err error, now, nextRound time.Time, starting, own bool) (n
 	w.obs.Silent, w.obs.Answered = pe != nil && pe.Silent, pe != nil && pe.answered
 	w.next = nextRound
 	if starting {
-		w.next = now.Add(quickProbe)
+		w.next = now.Add(min(quickProbe, firstProbe+time.Duration(old.Failures)*time.Millisecond))
 	}
 	return w.obs.Was && w.obs.Failures == 1
 }
