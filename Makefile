@@ -95,8 +95,8 @@ bench: ## Go benchmarks: the pick of a request, turns and snapshots of the state
 bench-repair: build image ## 20 kills, crashes and lost leaders each: median and worst time to repair
 	@go run ./scripts/repair
 
-bench-chaos: ## times of repair on three machines, under load, beside their bounds; RUNS=10 PROFILE=lan
-	@go run ./scripts/chaos/run -runs '$(or $(RUNS),10)' -seed '$(SEED)' -profile '$(or $(PROFILE),lan)'
+bench-chaos: ## times of repair on three machines, under load, beside their bounds; RUNS=10 PROFILE=lan, CASE=timed-kill for one
+	@go run ./scripts/chaos/run -runs '$(or $(RUNS),10)' -case '$(CASE)' -seed '$(SEED)' -profile '$(or $(PROFILE),lan)'
 
 bench-acts: bin/acts ## the photo service alone, on SQLite and PostgreSQL: pages, uploads, memory; ARGS='-flood 0', -help lists them
 	@go run ./scripts/bench-acts $(ARGS)

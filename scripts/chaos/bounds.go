@@ -16,7 +16,7 @@ func Timed(profile string) []Case {
 		lasts = 8 * time.Second
 	}
 	return []Case{
-		{"timed-kill", containerKilled.Name, short, script(Step{0, Follower, containerKilled, 0}, Step{3 * time.Second, Follower, plainRun, time.Second}), nil},
+		{"timed-kill", processKilled.Name, short, script(Step{0, Follower, processKilled, 0}, Step{time.Second, Follower, plainRun, time.Second}), nil},
 		{"timed-leader", daemonKilled.Name, short, once(Leader, daemonKilled, 0), nil},
 		{"timed-hang", containerPaused.Name, short, once(Other, containerPaused, 8*time.Second), nil},
 		{"timed-machine", machineKilled.Name, long, once(Leader, machineKilled, lasts), nil},

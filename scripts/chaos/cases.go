@@ -132,7 +132,7 @@ func ofLoads() []Case {
 	return []Case{
 		{"no-fault", scaledByLoad.Name + ", and nothing is broken", short, inWindow(), []promise{untouched, oneElection}},
 		starvedFor("starved", "a minute", time.Minute),
-		{"clients-flood", flooded.Name + ", for a minute", long, once(Follower, flooded, 0), []promise{answers, oneElection}},
+		{"clients-flood", flooded.Name + ", for a minute", long, once(Follower, flooded, 0), []promise{answers, untouched, oneElection}},
 		{"one-to-twenty", "one container becomes twenty, and one again, three times", long, script(slices.Concat(
 			[]Step{{0, Other, atLeast("1"), 0}, {0, Follower, scaledTo("1"), 0}},
 			slices.Repeat([]Step{{0, Other, scaledTo("20"), 0}, {0, Follower, scaledTo("1"), 0}}, 3),

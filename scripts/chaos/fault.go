@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"orch/scripts/machines"
 )
@@ -84,10 +85,13 @@ func background(unit string) string {
 // stopwatch is where a timed fault notes its beginning and its end.
 const stopwatch = "/run/stopwatch"
 
+// felt is how long after its end a timed fault has surely taken hold.
+const felt = 50 * time.Millisecond
+
 // timed is a fault that repairs are measured from: neither the way into the machine counts, nor
-// the line that takes aim.
+// the line that takes aim. The way out waits, for it would take the processor from the repair.
 func timed(name, aim, strike, mend string) Fault {
-	f := shell(name, aim+"\nfrom=$EPOCHREALTIME; "+strike+"; echo $from $EPOCHREALTIME | tr -d . >"+stopwatch, mend)
+	f := shell(name, aim+"\nfrom=$EPOCHREALTIME; "+strike+"; echo $from $EPOCHREALTIME | tr -d . >"+stopwatch+"; sleep 1.5", mend)
 	f.timed = true
 	return f
 }

@@ -33,8 +33,11 @@ group=$(sed -n 's/^[0-9]*:memory:/memory/p; s/^0:://p' /proc/$p/cgroup | head -n
 echo 1000 >/proc/$p/oom_score_adj
 (echo $BASHPID >/sys/fs/cgroup/$group/cgroup.procs && head -c 400M /dev/zero | tail >/dev/null) || true
 `+until("[ ! -e /proc/$p ]"), ""))
-	// No fault: what a repair is compared with.
-	plainRun = timed("a plain docker run", "i="+itsImage, "docker run --pull never -d --name plain -p 127.0.0.1::8000 --tmpfs /tmp:mode=1777 -e ACTS_DATA=/tmp $i", "docker rm -fv plain")
+	// For the stopwatch: one that has run for a while, and by a signal, which docker kill takes 0.1 s to send.
+	processKilled = ending(timed("the process of a container is killed",
+		until("docker ps -a --format '{{.Names}}' | grep -q '^"+service+"-.*-spare$'")+"; p=$(docker inspect -f '{{.State.Pid}}' "+some+")", "kill -KILL $p", ""))
+	// No fault: what a repair is compared with, once that is over.
+	plainRun = timed("a plain docker run", "sleep 1; i="+itsImage, "docker run --pull never -d --name plain -p 127.0.0.1::8000 --tmpfs /tmp:mode=1777 -e ACTS_DATA=/tmp $i", "docker rm -fv plain")
 	// Its own user alone may write to what it writes to.
 	talkative = shell("a container logs without end", "p=$(docker inspect -f '{{.State.Pid}}' "+some+`)
 timeout 10 setpriv --reuid 10001 --regid 10001 --clear-groups --inh-caps=-all --bounding-set=-all bash -c "yes 'a line that nobody reads' >/proc/$p/fd/1" || [ $? = 124 ]`, "")

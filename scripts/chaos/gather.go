@@ -47,11 +47,18 @@ func (r *run) rest() (map[*machines.Machine]seen.Look, error) {
 
 // room notes what a machine's disk holds of its node.
 func room(ctx context.Context, m *machines.Machine, l *seen.Look) error {
-	text, err := m.Do(ctx, "du -sm --exclude=volumes /var/lib/orchd | cut -f 1; docker ps -aq --filter label=orch.service --filter status=created --filter status=exited --filter status=dead | wc -l")
+	text, err := m.Do(ctx, "du -sm --exclude=volumes /var/lib/orchd | cut -f 1; docker ps -a --filter label=orch.service --format '{{.Names}} {{.State}}'")
 	if err == nil {
-		_, err = fmt.Sscan(text, &l.Disk, &l.Dead)
+		l.Dead = dead(text)
+		_, err = fmt.Sscan(text, &l.Disk)
 	}
 	return err
+}
+
+// dead counts the containers of a listing that do not run, but for a spare for each that does.
+func dead(listing string) int {
+	count := func(end string) int { return strings.Count(listing+"\n", end+"\n") }
+	return count(" created") + count(" exited") + count(" dead") - min(count("-spare created"), count(" running"))
 }
 
 // gather looks at what the nodes hold, until nothing is wrong with that or its time is over.

@@ -84,6 +84,7 @@ func (r *run) strike(f Fault, m *machines.Machine) (mend func() error, err error
 		var text string
 		if text, err = m.Do(r.ctx, "cat "+stopwatch); err == nil {
 			_, err = fmt.Sscan(text, &b.From, &b.Done)
+			b.Struck = b.Done + felt.Microseconds()
 		}
 	}
 	r.mu.Lock()

@@ -18,7 +18,8 @@ const (
 )
 
 // flood finds out how many requests are answered in a second, and then makes ten times as many,
-// whether they are answered or not. It fails where it could not make nine of ten.
+// whether they are answered or not. It fails where it could not make nine of ten, or where
+// less than a quarter of the usual number is answered.
 func flood(ctx context.Context, addrs []string, host string, lasts time.Duration) error {
 	client := &http.Client{Timeout: floodPatience, Transport: &http.Transport{MaxIdleConnsPerHost: maxWaiting}}
 	defer client.CloseIdleConnections()
@@ -28,16 +29,25 @@ func flood(ctx context.Context, addrs []string, host string, lasts time.Duration
 	}
 	var all sync.WaitGroup
 	defer all.Wait()
+	var answered atomic.Int64
 	waiting, made := make(chan struct{}, maxWaiting), 0
 	for began, pace := time.Now(), time.Tick(5*time.Millisecond); time.Since(began) < lasts && ctx.Err() == nil; <-pace {
 		for due := int(rate * time.Since(began).Seconds()); made < due && len(waiting) < maxWaiting; made++ {
 			waiting <- struct{}{}
 			addr := addrs[made%len(addrs)]
-			all.Go(func() { ask(ctx, client, host, addr); <-waiting })
+			all.Go(func() {
+				if !ask(ctx, client, host, addr).Failed() {
+					answered.Add(1)
+				}
+				<-waiting
+			})
 		}
 	}
 	if want := int(rate * lasts.Seconds()); made < want*9/10 {
 		return fmt.Errorf("%d of %d requests were made: this machine is too slow for the flood", made, want)
+	}
+	if usual := rate / tooMuch * lasts.Seconds(); float64(answered.Load()) < usual/4 {
+		return fmt.Errorf("%d requests were answered in time, and %.0f would be without the flood", answered.Load(), usual)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func watch(ctx context.Context, tell func(any)) error {
 	api := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
 	}}}
-	page := &http.Client{Timeout: time.Second, Transport: &http.Transport{}}
+	page := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableCompression: true}}
 	tick := time.NewTicker(glance)
 	defer tick.Stop()
 	e := &ear{client: &http.Client{Transport: api.Transport}, news: make(chan struct{}, 1)}

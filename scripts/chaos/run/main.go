@@ -55,16 +55,6 @@ func parse(args []string) (o orders, err error) {
 	if err := f.Parse(args); err != nil || f.NArg() > 0 {
 		return o, errors.Join(err, errors.New("usage: make chaos [CASE='NAME …'] [SEED=NUMBER] [PROFILE=lan], make soak HOURS=NUMBER, make bench-chaos [RUNS=NUMBER]"))
 	}
-	for _, word := range strings.FieldsFunc(*name, func(r rune) bool { return unicode.IsSpace(r) || r == ',' }) {
-		c, err := chaos.Named(word)
-		if err != nil {
-			return o, err
-		}
-		o.cases = append(o.cases, c)
-	}
-	if o.cases == nil {
-		o.cases = chaos.Cases()
-	}
 	o.seed = rand.Uint64N(1_000_000)
 	if text := strings.TrimSpace(*seed); text != "" {
 		if o.seed, err = strconv.ParseUint(text, 10, 64); err != nil {
@@ -85,9 +75,39 @@ func parse(args []string) (o orders, err error) {
 		if o.runs, err = strconv.Atoi(text); err != nil || o.runs < 1 || o.runs > 1000 {
 			return o, fmt.Errorf("RUNS=%s: want a whole number from 1 to 1000, as 10", text)
 		}
-		o.cases = slices.Repeat(chaos.Timed(o.profile), o.runs)
+	}
+	words := strings.FieldsFunc(*name, func(r rune) bool { return unicode.IsSpace(r) || r == ',' })
+	if o.runs > 0 {
+		o.cases, err = timed(words, o.profile)
+		o.cases = slices.Repeat(o.cases, o.runs)
+		return o, err
+	}
+	for _, word := range words {
+		c, err := chaos.Named(word)
+		if err != nil {
+			return o, err
+		}
+		o.cases = append(o.cases, c)
+	}
+	if o.cases == nil {
+		o.cases = chaos.Cases()
 	}
 	return o, nil
+}
+
+// timed are the cases of the bounds that are named, or all of them.
+func timed(words []string, profile string) ([]chaos.Case, error) {
+	all := chaos.Timed(profile)
+	var names []string
+	for _, c := range all {
+		names = append(names, c.Name)
+	}
+	for _, word := range words {
+		if !slices.Contains(names, word) {
+			return nil, fmt.Errorf("CASE=%s: want one of %s", word, strings.Join(names, ", "))
+		}
+	}
+	return slices.DeleteFunc(all, func(c chaos.Case) bool { return len(words) > 0 && !slices.Contains(words, c.Name) }), nil
 }
 
 func run(ctx context.Context, args []string, stdout io.Writer) (err error) {

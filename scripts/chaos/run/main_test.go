@@ -23,6 +23,8 @@ func TestOrders(t *testing.T) {
 		{args: []string{"-hours", "0.5", "-seed", "7"}, cases: all, seed: 7, ends: 30 * time.Minute},
 		{args: []string{"-case", "leader"}, fault: `no case is called "leader"; there are leader-killed, `},
 		{args: []string{"-runs", "3", "-profile", "LAN "}, cases: 15},
+		{args: []string{"-runs", "3", "-case", "timed-kill"}, cases: 3},
+		{args: []string{"-runs", "3", "-case", "kill"}, fault: "CASE=kill: want one of timed-kill, "},
 		{args: []string{"-runs", "0"}, fault: "RUNS=0: want a whole number from 1"},
 		{args: []string{"-profile", "fast"}, fault: "PROFILE=fast: want lan or cloud"},
 		{args: []string{"-seed", "-7"}, fault: "SEED=-7: want a whole number"},

@@ -1,0 +1,16 @@
+package chaos
+
+import "testing"
+
+func TestOnlyASpareOfWhatRunsIsNotDead(t *testing.T) {
+	for listing, want := range map[string]int{
+		"12\na running\nb-spare created":                    0,
+		"12\na running\nb created":                          1,
+		"12\na exited\nb-spare created":                     2,
+		"12\na running\nb-spare created\nc-spare created\n": 1,
+	} {
+		if got := dead(listing); got != want {
+			t.Errorf("%q: %d, want %d", listing, got, want)
+		}
+	}
+}
