@@ -49,11 +49,12 @@ func advice(printed string) string {
 }
 
 // advise adds to how containers have ended what might have kept them alive. Each is asked once.
+// One that was killed has met no wall, and its repair would wait for the answer.
 func (w *Worker) advise(ctx context.Context, list []Container) {
 	known := map[string]string{}
 	for i := range list {
 		c := &list[i]
-		if c.State != stateExited && c.State != stateDying || c.ExitCode <= 0 || c.Reason != "" {
+		if c.State != stateExited && c.State != stateDying || c.ExitCode <= 0 || c.ExitCode == killedCode || c.Reason != "" {
 			continue
 		}
 		says, asked := w.advices[c.ID]

@@ -14,6 +14,9 @@ const deathWindow = time.Second
 // successor has started by then.
 const deathMemory = 10 * time.Second
 
+// killedCode is how a container ends by SIGKILL.
+const killedCode = 137
+
 // death is what events said of a container's end.
 type death struct {
 	at   time.Time // zero: it has not died
@@ -48,7 +51,7 @@ func (w *Worker) hear(e Event) {
 // byItself says whether a container had ended before it was killed here. SIGKILL gives 137
 // whoever sends it, so that then the time decides.
 func (d death) byItself(killed time.Time) bool {
-	return !d.at.IsZero() && (d.oom || d.code >= 0 && d.code != 137 || d.at.Before(killed))
+	return !d.at.IsZero() && (d.oom || d.code >= 0 && d.code != killedCode || d.at.Before(killed))
 }
 
 // endedAs is c with what events said of its end.

@@ -79,6 +79,20 @@ func TestDeathSaysWhichKeyWouldHelp(t *testing.T) {
 	})
 }
 
+func TestNoKeyHelpsWhatWasKilled(t *testing.T) {
+	inBubble(t, func(h *home) {
+		h.place(1, "n1", 8000)
+		h.start()
+		h.elapse(soon)
+		h.engine.with(func() { h.engine.find(h.name(1)).log = "mkdir \"/var/cache/x\": read-only file system\n" })
+		h.engine.die(h.name(1), 137, "")
+		h.elapse(soon)
+		if r := h.row(1); r.Observed != fsm.Stopped || r.Reason != "exit code 137" {
+			t.Errorf("%s: %s", r.Observed, r.Reason)
+		}
+	})
+}
+
 // TestDeathThatNobodyHadSeen: the row was begun anew while its container still seemed to run.
 func TestDeathThatNobodyHadSeen(t *testing.T) {
 	for code, want := range map[int]string{139: "exit code 139", 137: "reset"} {
