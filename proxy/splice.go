@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"io"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -17,6 +18,9 @@ const pipeSize = 256 << 10
 
 // maxPipes bounds the pipes that are kept: each holds two descriptors.
 const maxPipes = 128
+
+// pipeRest (ms) is how long one is kept at least.
+const pipeRest = 10_000
 
 // splicer moves bytes between two sockets through a pipe.
 type splicer struct {
@@ -102,8 +106,10 @@ func (s *splicer) close() {
 
 // pipes keeps pipes that are empty.
 type pipes struct {
-	mu   sync.Mutex
-	free []*splicer
+	mu      sync.Mutex
+	free    []*splicer
+	unused  int   // so many of the first have not been taken since the last trim
+	trimmed int64 // tick of that
 }
 
 func (p *pipes) get() *splicer {
@@ -111,7 +117,7 @@ func (p *pipes) get() *splicer {
 	defer p.mu.Unlock()
 	if n := len(p.free) - 1; n >= 0 {
 		s := p.free[n]
-		p.free = p.free[:n]
+		p.free, p.unused = p.free[:n], min(p.unused, n)
 		return s
 	}
 	return newSplicer()
@@ -128,11 +134,25 @@ func (p *pipes) put(s *splicer) {
 	p.free = append(p.free, s)
 }
 
+// trim closes the pipes that nobody has needed for pipeRest.
+func (p *pipes) trim(now int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now-p.trimmed < pipeRest {
+		return
+	}
+	for _, s := range p.free[:p.unused] {
+		s.close()
+	}
+	p.free = slices.Delete(p.free, 0, p.unused)
+	p.unused, p.trimmed = len(p.free), now
+}
+
 func (p *pipes) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, s := range p.free {
 		s.close()
 	}
-	p.free = nil
+	p.free, p.unused = nil, 0
 }

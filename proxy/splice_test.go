@@ -150,3 +150,20 @@ func TestSplicedBodyThenRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestPipesThatNobodyNeedsAreClosed(t *testing.T) {
+	var p pipes
+	defer p.close()
+	for _, s := range []*splicer{p.get(), p.get(), p.get()} {
+		p.put(s)
+	}
+	for i, want := range []int{3, 3, 1, 1, 1} {
+		p.put(p.get())
+		if p.trim(pipeRest + int64(i)*pipeRest/2); len(p.free) != want {
+			t.Fatalf("trim %d keeps %d, want %d", i, len(p.free), want)
+		}
+	}
+	if p.trim(4 * pipeRest); len(p.free) != 0 {
+		t.Errorf("%d are kept at rest", len(p.free))
+	}
+}

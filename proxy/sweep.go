@@ -363,6 +363,7 @@ func (r *registry) sweep(ctx context.Context, p *Proxy) {
 			all := p.answered()
 			p.budget.fill(all - answered)
 			answered = all
+			p.pipes.trim(now)
 			p.expireIdle(now - idleRowTimeout.Milliseconds())
 		}
 		if now >= look {
