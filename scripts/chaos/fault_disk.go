@@ -13,8 +13,9 @@ var (
 )
 
 // injected is a fault of orchd's system calls. It has struck when the first of them has met it.
+// strace is killed: asked to end while it delays a call, it may hang, and orchd with it.
 func injected(name, calls, what string) Fault {
-	return shell(name, "rm -f /run/injected; "+background("inject")+"strace -qq -f -o /run/injected -e signal=none -e trace="+calls+" -e inject="+calls+":"+what+
+	return shell(name, "rm -f /run/injected; "+background("inject")+"-p KillSignal=KILL strace -qq -f -o /run/injected -e signal=none -e trace="+calls+" -e inject="+calls+":"+what+
 		" -p $(systemctl show -P MainPID orchd); "+until("grep -Eqs 'INJECTED|DELAYED' /run/injected"), "systemctl stop inject")
 }
 
