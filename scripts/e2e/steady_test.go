@@ -16,9 +16,12 @@ import (
 type steady struct {
 	*http.Transport
 	fresh *http.Transport // for requests that want a connection of their own
-	beat  atomic.Int64    // ns; the last sign that this process runs
-	held  atomic.Int64    // ns; when it last went on after it was held up
-	again atomic.Int64    // requests that were sent again
+	// posts keeps no connection long enough for a node that ends to close it: a request that
+	// meets the close is lost, and net/http sends only a GET again.
+	posts *http.Transport
+	beat  atomic.Int64 // ns; the last sign that this process runs
+	held  atomic.Int64 // ns; when it last went on after it was held up
+	again atomic.Int64 // requests that were sent again
 }
 
 const (
@@ -29,6 +32,7 @@ const (
 // steadily has the clients of a cluster be steady until the test ends.
 func steadily(t *testing.T, ctx context.Context, c *lab.Cluster) *steady {
 	s := &steady{Transport: c.HTTP.Transport.(*http.Transport), fresh: &http.Transport{DisableKeepAlives: true}}
+	s.posts = &http.Transport{IdleConnTimeout: heldUp / 2}
 	s.beat.Store(time.Now().UnixNano())
 	done := make(chan struct{})
 	ctx, stop := context.WithCancel(ctx)
@@ -62,6 +66,8 @@ func (s *steady) RoundTrip(r *http.Request) (*http.Response, error) {
 	through := s.Transport
 	if r.Close {
 		through = s.fresh
+	} else if r.Method == http.MethodPost {
+		through = s.posts
 	}
 	resp, err := through.RoundTrip(r)
 	s.sign() // who was held up together with the watch may be the first to go on
