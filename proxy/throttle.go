@@ -27,7 +27,7 @@ const (
 	throttleRest = 5 * time.Second
 )
 
-// throttle is what is known of how much a row bears. It is the sweep's, but while asking is set.
+// throttle is what is known of how much a row bears. The sweep owns it, and adjust while asking is set.
 type throttle struct {
 	asking   atomic.Bool
 	answered uint64  // by the row, at the last look
@@ -38,7 +38,7 @@ type throttle struct {
 	needed   time.Time // when it was last late, or nearly full
 }
 
-// piles says whether more is in flight than the row has borne, or has answered since the last look.
+// piles says whether more is in flight than the row has borne, and than it has answered since the last look.
 func (t *throttle) piles(inFlight, answered uint64) bool {
 	since := answered - t.answered
 	t.answered, t.borne = answered, min(t.borne, inFlight)
@@ -117,7 +117,7 @@ func (p *Proxy) adjust(ctx context.Context, s *service, u *upstream) {
 		s.line.throttledAt.Store(&now)
 	}
 	u.setRoom(room)
-	for n := was; n < min(room, was+uint64(s.line.waiting.Load())); n++ {
+	for range min(int64(room)-int64(was), s.line.waiting.Load()) {
 		s.line.settled()
 	}
 	switch {

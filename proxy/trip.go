@@ -93,10 +93,12 @@ func (t *trip) next(ctx context.Context) error {
 		}
 		if t.untried() {
 			err := t.service.line.wait(ctx, t.left(), t.changes, func() bool { t.refresh(); return t.take(ctx) })
+			// Before the last try for a row, or a throttle that ends between both would refuse the request.
+			waits := err == errBusy && ctx.Err() == nil && t.waitsOn()
 			if err != nil && ctx.Err() == nil && t.takeEjected() {
 				return nil
 			}
-			if err == errBusy && ctx.Err() == nil && t.waitsOn() {
+			if waits {
 				continue
 			}
 			return err
