@@ -64,33 +64,24 @@ func TestLastWords(t *testing.T) {
 	}
 }
 
-// TestDeathSaysWhichKeyWouldHelp, in the table and not in a log alone.
+// TestDeathSaysWhichKeyWouldHelp, in the table and not in a log alone. None helps what was killed.
 func TestDeathSaysWhichKeyWouldHelp(t *testing.T) {
-	inBubble(t, func(h *home) {
-		h.place(1, "n1", 8000)
-		h.start()
-		h.elapse(soon)
-		h.engine.with(func() { h.engine.find(h.name(1)).log = "mkdir \"/var/cache/x\": read-only file system\n" })
-		h.engine.die(h.name(1), 1, "")
-		h.elapse(soon)
-		if r := h.row(1); r.Observed != fsm.Stopped || !strings.Contains(r.Reason, "exit code 1: ") || !strings.Contains(r.Reason, "tmpfs: [/var/cache]") {
-			t.Errorf("%s: %s", r.Observed, r.Reason)
-		}
-	})
-}
-
-func TestNoKeyHelpsWhatWasKilled(t *testing.T) {
-	inBubble(t, func(h *home) {
-		h.place(1, "n1", 8000)
-		h.start()
-		h.elapse(soon)
-		h.engine.with(func() { h.engine.find(h.name(1)).log = "mkdir \"/var/cache/x\": read-only file system\n" })
-		h.engine.die(h.name(1), 137, "")
-		h.elapse(soon)
-		if r := h.row(1); r.Observed != fsm.Stopped || r.Reason != "exit code 137" {
-			t.Errorf("%s: %s", r.Observed, r.Reason)
-		}
-	})
+	for code, want := range map[int]string{
+		1:   "exit code 1: its image is read-only: tmpfs: [/var/cache] lets it write there, read_only: false everywhere",
+		137: "exit code 137",
+	} {
+		inBubble(t, func(h *home) {
+			h.place(1, "n1", 8000)
+			h.start()
+			h.elapse(soon)
+			h.engine.with(func() { h.engine.find(h.name(1)).log = "mkdir \"/var/cache/x\": read-only file system\n" })
+			h.engine.die(h.name(1), code, "")
+			h.elapse(soon)
+			if r := h.row(1); r.Observed != fsm.Stopped || r.Reason != want {
+				t.Errorf("%s: %q, want %q", r.Observed, r.Reason, want)
+			}
+		})
+	}
 }
 
 // TestDeathThatNobodyHadSeen: the row was begun anew while its container still seemed to run.
