@@ -30,7 +30,7 @@ const (
 	maxActions = 64
 
 	// quickProbe is the time between probes of a container that has not answered
-	// yet, and the least between two probes of one: short against a start of 0.2 s.
+	// yet, and the least between two probes of a suspect: short against a start of 0.2 s.
 	quickProbe = 30 * time.Millisecond
 	// firstProbe is that time at first, when most begin to listen; it grows by 1 ms a probe.
 	firstProbe = 4 * time.Millisecond
