@@ -50,7 +50,8 @@ const viewSaveInterval = time.Second
 // viewRetryInterval is the wait after a write that failed (a full disk, mostly).
 const viewRetryInterval = 5 * time.Second
 
-// tables is where the newest committed table is read.
+// tables is where the newest table is read. While the log is read again that is the saved one: a
+// table from the middle of the log must not take its place.
 type tables interface {
 	Subscribe() (poke <-chan struct{}, end func())
 	View() *fsm.State

@@ -65,7 +65,7 @@ func (t *trust) wait(now time.Time) time.Duration {
 // keepUp follows the table once.
 func (t *trust) keepUp(now time.Time, setGossip func([][]byte) error) {
 	v := t.table()
-	if t.live.Get() == nil || len(v.Trust.Authorities) == 0 {
+	if c := t.live.Get(); c == nil || len(v.Trust.Authorities) == 0 || outdated(v, c) {
 		return
 	}
 	err := t.keepCertificate(v, now)
@@ -85,6 +85,22 @@ func (t *trust) keepUp(now time.Time, setGossip func([][]byte) error) {
 		t.log.Info("keys of this node are up to date again")
 	}
 	t.trouble = err
+}
+
+// outdated says that a table is from before the CA of this node's certificate began to sign, as when
+// the log is read again and the last view is lost. With the keys of that table the node would be shut
+// out, and so could never catch up.
+func outdated(v *fsm.State, c *pki.Credentials) bool {
+	issuer := c.Issuer()
+	if issuer == v.Trust.Signer {
+		return false
+	}
+	if _, ok := v.Trust.Authority(issuer); ok {
+		return v.Trust.Authorities[0].Digest != issuer // the older one is the first
+	}
+	cas, err := authorities(v)
+	own := slices.IndexFunc(c.CAs, func(ca *x509.Certificate) bool { return c.Cert.CheckSignatureFrom(ca) == nil })
+	return err == nil && own >= 0 && c.CAs[own].NotBefore.After(cas[len(cas)-1].NotBefore)
 }
 
 // keepCertificate has this node trust the CAs of the table and show a certificate of the

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"log/slog"
 	"maps"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"orch/agent/pki"
+	"orch/fsm"
 )
 
 // TestCertificateThatHasEnded, or that has not begun because it was made by a clock that
@@ -114,4 +116,43 @@ func gauges(t *testing.T, r *prometheus.Registry) map[string]int64 {
 		out[f.GetName()] = int64(f.GetMetric()[0].GetGauge().GetValue())
 	}
 	return out
+}
+
+// TestKeysDoNotGoBack: a node that reads its log again passes the tables of before a new CA. Whichever
+// of them it ends at, the others still let it in.
+func TestKeysDoNotGoBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRealm(t)
+		n1, n2, late := r.node("n1"), r.node("n2"), r.node("n3")
+		none := func([][]byte) error { return nil }
+		var past []*fsm.State
+		do := func(c fsm.Command) {
+			past = append(past, r.store.View())
+			r.do(c)
+			n1.keepUp(time.Now(), none)
+			n2.keepUp(time.Now(), none)
+		}
+		for range 2 {
+			<-time.After(time.Minute)
+			old := r.store.View().Trust.Signer
+			a, err := newAuthority(r.store.View().ClusterID, r.key)
+			if err != nil {
+				t.Fatal(err)
+			}
+			do(fsm.AddAuthority{Seen: r.index, Authority: a})
+			do(fsm.SetSigner{Seen: r.index, Digest: a.Digest})
+			do(fsm.DropAuthority{Seen: r.index, Digest: old})
+		}
+		for i, v := range past {
+			n1.table = func() *fsm.State { return v }
+			n1.keepUp(time.Now(), none)
+			if err := errors.Join(shake(n1, n2), shake(n2, n1)); err != nil {
+				t.Fatalf("table %d: %v", i, err)
+			}
+		}
+		late.keepUp(time.Now(), none)
+		if err := shake(late, n2); err != nil {
+			t.Errorf("a node that has seen the last table only: %v", err)
+		}
+	})
 }

@@ -63,7 +63,7 @@ func (n *Node) serve(ctx context.Context, l listeners) error {
 	})
 	base.Go(func() error { return n.serveMetrics(baseCtx, l.metrics) })
 	base.Go(func() error { return manager.run(baseCtx) })
-	base.Go(func() error { return n.seat.folder.keepView(baseCtx, orders{n.views}, n.log) })
+	base.Go(func() error { return n.seat.folder.keepView(baseCtx, n.views, n.log) })
 	base.Go(func() error { return n.fatal(baseCtx) })
 	base.Go(func() error { return n.gossip.run(baseCtx) })
 	base.Go(func() error { return n.suspects.run(baseCtx) })

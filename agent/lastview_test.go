@@ -1,0 +1,40 @@
+package agent
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"orch/scripts/local"
+)
+
+// TestLastViewDoesNotGoBack while the log has not come as far as it.
+func TestLastViewDoesNotGoBack(t *testing.T) {
+	d := together(t, "n1")[0]
+	f, path := &folder{dir: d.cfg.DataDir}, filepath.Join(d.cfg.DataDir, viewFile)
+	local.Until(t, "a view is saved", func() bool { v, _ := f.loadView(); return v != nil && len(v.Nodes) > 0 })
+	d.stop()
+	ahead, err := f.loadView()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ahead.Applied += 1000
+	ahead.Changed = ahead.Applied
+	if err := f.saveView(ahead); err != nil {
+		t.Fatal(err)
+	}
+	before, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.start()
+	local.Until(t, "it is saved again", func() bool { now, err := os.Stat(path); return err == nil && !os.SameFile(before, now) })
+	d.stop()
+	v, err := f.loadView()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if v.Changed != ahead.Changed {
+		t.Errorf("the view of index %d has replaced that of %d", v.Changed, ahead.Changed)
+	}
+}
