@@ -83,6 +83,7 @@ func (r *run) gather(rest map[*machines.Machine]seen.Look) {
 			r.record.Elections = append(r.record.Elections, elections(r.ctx, m)...)
 			if sv, ok := held.State.Service(service); ok {
 				r.record.Wanted = cmp.Or(sv.Manual, sv.Decision.Desired)
+				r.record.Counted = sv.Buckets
 			}
 		}
 		if wrong := slices.Concat(equal(r.record), containers(r.record), atRest(r.record)); len(wrong) > 0 {

@@ -18,9 +18,10 @@ type Record struct {
 	Ended    int64          `json:"ended"`
 	Nodes    []Node         `json:"nodes"`
 	Strikes  []Blow         `json:"strikes"`
-	Wanted   int            `json:"wanted"` // containers, at the end
-	Within   int64          `json:"within"` // µs that healing may take
-	Healed   int64          `json:"healed"` // when all nodes said that all is as it should be; 0 is never
+	Wanted   int            `json:"wanted"`  // containers, at the end
+	Counted  []fsm.Bucket   `json:"counted"` // requests, by the cluster
+	Within   int64          `json:"within"`  // µs that healing may take
+	Healed   int64          `json:"healed"`  // when all nodes said that all is as it should be; 0 is never
 	Unhealed string         `json:"unhealed,omitempty"`
 	Requests []seen.Request `json:"-"`      // the timeline and the numbers have what matters of them
 	Ledger   Version        `json:"ledger"` // before the first write

@@ -32,7 +32,7 @@ func scaled(r *Record) []string {
 	least, most := r.made(last-(window-edge).Microseconds(), last), r.made(last-(window+edge).Microseconds(), last)
 	most += r.unanswered()
 	// The cluster's time is its own, so the last request is where both windows end.
-	if counted := int(sv.Requests(sv.Buckets[len(sv.Buckets)-1].Second*1000, window.Milliseconds())); counted < least-r.untold() || counted > most {
+	if counted := int(sv.Requests(r.lastSecond(sv.Buckets)*1000, window.Milliseconds())); counted < least-r.untold() || counted > most {
 		return []string{fmt.Sprintf("%d requests were counted in the last %s, and %d to %d were made", counted, window, least, most)}
 	}
 	// The cooldown keeps the number of the busiest window.
@@ -43,6 +43,21 @@ func scaled(r *Record) []string {
 		return []string{fmt.Sprintf("%d containers were decided on, and the requests call for %d to %d: %s", sv.Decision.Desired, from, to, sv.Decision.Reason)}
 	}
 	return nil
+}
+
+// lastSecond is the cluster's second of the clients' last requests. One that was sent into a cut may
+// arrive long after its client has given up: the kernel goes on sending it.
+func (r *Record) lastSecond(buckets []fsm.Bucket) int64 {
+	last, late := len(buckets)-1, len(r.Requests)-r.made(0, r.Ended)
+	for i := last; i > 0; i-- {
+		if late -= int(buckets[i].Count); late < 0 {
+			break
+		}
+		if buckets[i].Second-buckets[i-1].Second > 1 {
+			last = i - 1
+		}
+	}
+	return buckets[last].Second
 }
 
 // calledFor is the rule of docs/services.md, written down apart from the product's.
