@@ -70,10 +70,13 @@ func settings(steps []Step) (all []*setting) {
 	return all
 }
 
+// ErrUnwell is of machines that a case before has left broken.
+var ErrUnwell = errors.New("before the first fault")
+
 // within has the machines be as the settings say while f runs, and as before after it.
 func (g *Ground) within(ctx context.Context, all []*setting, f func() error) (err error) {
 	if err := g.ready(ctx); err != nil {
-		return fmt.Errorf("before the first fault: %w", err)
+		return fmt.Errorf("%w: %w", ErrUnwell, err)
 	}
 	if len(all) == 0 {
 		return f()

@@ -178,6 +178,10 @@ func breakAll(ctx context.Context, g *chaos.Ground, o orders, stdout io.Writer) 
 		if err != nil {
 			fmt.Fprintf(stdout, "  not judged: %v\n", err)
 			faults = errors.Join(faults, fmt.Errorf("%s, seed %d: %w", c.Name, seed, err))
+			if errors.Is(err, chaos.ErrUnwell) {
+				fmt.Fprintln(stdout, "The machines have not healed, so no further case is run.")
+				break
+			}
 			continue
 		}
 		results = append(results, r)
