@@ -38,7 +38,7 @@ install: build ## the programs, their manual and the unit of systemd below DESTD
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/install bin
 
 package: build $(OUT)/orchaws ## .deb and .rpm into dist/, for ARCHS='amd64 arm64'
-	@scripts/package
+	@$(STATIC) scripts/package
 
 up: build image ## start NODES=3 nodes with acts on them; prints where and what to try
 	@bin/orchctl dev up --nodes '$(NODES)'$(if $(NETWORK), --network '$(NETWORK)')$(if $(ENGINE), --engine '$(ENGINE)')
@@ -75,7 +75,7 @@ test-machines: package ## the last part of `make test`: the package on three mac
 	PACKAGE=$$(ls "$$PWD"/dist/orch_*_$(ARCHS).deb) $(RACED) go test -vet=off -race -count=1 -timeout 25m -run TestMachines ./scripts/machines
 
 test-installed: ## the .deb and the .rpm in dist/ as people install them, after `make package`
-	deb=$$(ls "$$PWD"/dist/orch_*_$$(go env GOHOSTARCH).deb) && PACKAGE=$$deb $(RACED) go test -vet=off -race -count=1 -timeout 25m -run 'TestInstalled|TestMachines' ./scripts/e2e
+	deb=$$(ls "$$PWD"/dist/orch_*_$$(go env GOHOSTARCH).deb) && PACKAGE=$$deb $(RACED) go test -vet=off -race -count=1 -timeout 25m -run TestInstalled ./scripts/e2e
 
 lint: ## gofmt, go vet, staticcheck
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { echo "not gofmt'ed:"; gofmt -l $$(git ls-files '*.go'); exit 1; }
