@@ -30,6 +30,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) 
 		return delay(ctx, args[1], args[2], stdout)
 	case len(args) == 2 && args[0] == "squat":
 		return squat(ctx, args[1])
+	case len(args) == 2 && args[0] == "compact":
+		return compact(args[1])
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -68,7 +70,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) 
 		}
 		return l.press(ctx, args[2], args[3], lasts)
 	}
-	return errors.New("usage: inside visit HOST | watch | write NAME | press LOAD ADDR HOST DURATION | flood ADDRS HOST DURATION | delay MEAN JITTER | squat ADDR")
+	return errors.New("usage: inside visit HOST | watch | write NAME | press LOAD ADDR HOST DURATION | flood ADDRS HOST DURATION | delay MEAN JITTER | squat ADDR | compact FILE")
 }
 
 // teller prints values from several goroutines, a line each.

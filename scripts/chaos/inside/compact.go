@@ -1,0 +1,27 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"time"
+
+	"go.etcd.io/bbolt"
+)
+
+// compact replaces a raft.db by a copy without free pages. Once its log has been cut, it has enough of
+// them to go on for minutes on a full disk.
+func compact(path string) error {
+	from, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: 10 * time.Second})
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	to, err := bbolt.Open(path+".compact", 0o600, nil)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(bbolt.Compact(to, from, 0), to.Close()); err != nil {
+		return err
+	}
+	return os.Rename(path+".compact", path)
+}
