@@ -20,8 +20,8 @@ type clock struct {
 
 func newClock(now time.Time) *clock { return &clock{stamp: now.UnixMilli(), since: now} }
 
-// observe takes the stamp of an applied entry; live is false while the entries
-// of an earlier life are replayed.
+// observe takes the stamp of an applied entry, or the time that the leader tells; live is false
+// while the entries of an earlier life are replayed.
 func (c *clock) observe(stamp int64, live bool, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -67,3 +67,21 @@ func TestRestartedNodeTakesTheClustersTime(t *testing.T) {
 		t.Errorf("%d ms ahead of the cluster", m.clock.now()-theirs)
 	}
 }
+
+// TestLeaderTellsTheTime to a node that starts in a quiet cluster.
+func TestLeaderTellsTheTime(t *testing.T) {
+	leader, now := together(t, "n1")[0], time.Now()
+	behind := newClock(now)
+	behind.observe(now.Add(-time.Hour).UnixMilli(), true, now)
+	for name, c := range map[string]*clock{
+		"its newest entry is old": behind,
+		"its machine is ahead":    {stamp: now.Add(time.Hour).UnixMilli(), since: now},
+	} {
+		if index, err := (&peers{clock: c}).appliedBy(t.Context(), leader.Client); err != nil || index == 0 {
+			t.Fatalf("index %d, %v", index, err)
+		}
+		if off := time.Since(time.UnixMilli(c.now())); off.Abs() > time.Minute {
+			t.Errorf("%s: off by %s", name, off)
+		}
+	}
+}

@@ -18,6 +18,7 @@ import (
 type peers struct {
 	views     *views
 	trust     *trust
+	clock     *clock
 	own       func() api.Report // what this node says of itself
 	transport *http.Transport
 
@@ -28,8 +29,8 @@ type peers struct {
 // peerDial bounds a connection to another node, handshake and all: a lost host answers nothing at all.
 const peerDial = 500 * time.Millisecond
 
-func newPeers(v *views, t *trust, own func() api.Report) *peers {
-	p := &peers{views: v, trust: t, own: own, clients: map[string]*api.Client{}}
+func newPeers(v *views, t *trust, c *clock, own func() api.Report) *peers {
+	p := &peers{views: v, trust: t, clock: c, own: own, clients: map[string]*api.Client{}}
 	p.transport = &http.Transport{DialContext: p.dial, MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second}
 	return p
 }
@@ -128,7 +129,17 @@ func (p *peers) leaderApplied(ctx context.Context) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return leader.Committed(ctx)
+	return p.appliedBy(ctx, leader)
+}
+
+// appliedBy asks the leader, and takes the cluster's time from it. After a start the log does not
+// tell that: its newest entry may be of any age.
+func (p *peers) appliedBy(ctx context.Context, leader *api.Client) (uint64, error) {
+	r, err := leader.Committed(ctx)
+	if err == nil && r.Now != 0 {
+		p.clock.observe(r.Now, true, time.Now())
+	}
+	return r.AppliedIndex, err
 }
 
 // caughtUp waits until this node has applied all that was committed when it

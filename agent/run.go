@@ -172,7 +172,7 @@ func (n *Node) wire(eng containerEngine) {
 // wireMembers makes what a node needs of the others, and they of it.
 func (n *Node) wireMembers() {
 	cfg, log := n.cfg, n.log
-	n.peers = newPeers(n.views, n.trust, func() api.Report { return n.Report() })
+	n.peers = newPeers(n.views, n.trust, n.clock, func() api.Report { return n.Report() })
 	n.relay = &relay{views: n.views, peers: n.peers, log: log}
 	n.gossip = &gossip{cfg: cfg, seat: n.seat, views: n.views, trust: n.trust, log: log}
 	n.proposals = &proposals{views: n.views, peers: n.peers, clock: n.clock, log: log}

@@ -73,7 +73,7 @@ func (c *condition) behind() string {
 
 // Report implements api.Self.
 func (c *condition) Report() api.Report {
-	r := api.Report{Node: c.cfg.NodeID, AppliedIndex: c.views.store.View().Applied, Fenced: c.views.raft.Fenced(), Version: c.cfg.Version, Level: fsm.NewestLevel, InFlight: []api.Load{}}
+	r := api.Report{Node: c.cfg.NodeID, AppliedIndex: c.views.store.View().Applied, Fenced: c.views.raft.Fenced(), Version: c.cfg.Version, Level: fsm.NewestLevel, Now: c.clock.now(), InFlight: []api.Load{}}
 	r.LastTerm, r.LastIndex = c.views.raft.Holds()
 	since := c.views.raft.Leaderless()
 	r.NoLeader = !since.IsZero() && time.Since(since) >= relayAfter // no mere election

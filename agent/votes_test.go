@@ -45,7 +45,7 @@ func newQuorum(t *testing.T) *quorum {
 		t.Cleanup(func() { closeLog(t, n.raft) })
 		n.views.raft = n.raft
 		n.seat.remember(func(at *identity) { at.ClusterID = "c" })
-		n.condition = &condition{cfg: n.cfg, views: n.views, trust: n.trust, proxy: proxy.New(proxy.Config{Node: id}, nil, nil)}
+		n.condition = &condition{cfg: n.cfg, views: n.views, trust: n.trust, clock: n.clock, proxy: proxy.New(proxy.Config{Node: id}, nil, nil)}
 		n.peers.transport.DialContext = (&net.Dialer{}).DialContext
 		t.Cleanup(n.peers.close)
 		table = append(table, fsm.PutNode{Node: fsm.Node{ID: id, RaftAddr: n.raft.Addr(), APIAddr: q.answers(id)}})

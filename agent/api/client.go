@@ -313,11 +313,11 @@ func (c *Client) Report(ctx context.Context) (r Report, err error) {
 	return r, c.call(ctx, http.MethodGet, "/v1/node/report", nil, &r)
 }
 
-// Committed is the index up to which the leader has applied all that was committed.
-func (c *Client) Committed(ctx context.Context) (uint64, error) {
+// Committed is the leader's report, once it has applied all that was committed.
+func (c *Client) Committed(ctx context.Context) (Report, error) {
 	var r Report
 	err := c.call(ctx, http.MethodGet, "/v1/node/report?committed=1", nil, &r)
-	return r.AppliedIndex, err
+	return r, err
 }
 
 // Probe asks a node to probe a row of its own.

@@ -29,15 +29,17 @@ func Signs(node interface{ Ready() error }) http.Handler {
 // report is what this node says of itself. With committed=1 it is to lead, and has applied
 // first what was committed before: a new leader may not have.
 func (s *Server) report(w http.ResponseWriter, r *http.Request) {
-	said := s.node.Report()
-	if r.URL.Query().Get("committed") == "1" {
-		v, err := s.node.LeaderView(r.Context())
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		said.AppliedIndex = v.Applied
+	if r.URL.Query().Get("committed") != "1" {
+		answer(w, http.StatusOK, s.node.Report())
+		return
 	}
+	v, err := s.node.LeaderView(r.Context())
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	said := s.node.Report() // only now, for it has the time
+	said.AppliedIndex = v.Applied
 	answer(w, http.StatusOK, said)
 }
 

@@ -127,6 +127,8 @@ type Report struct {
 	ServingIndex uint64 `json:"serving_index"`
 	InFlight     []Load `json:"in_flight"`
 	Version      string `json:"version"`
+	// Now is the cluster's time there, in ms since the Unix epoch; 0 from an older release.
+	Now int64 `json:"now,omitempty"`
 	// The newest entry on its disk, committed or not.
 	LastTerm  uint64 `json:"last_term"`
 	LastIndex uint64 `json:"last_index"`
