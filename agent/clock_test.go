@@ -1,9 +1,13 @@
 package agent
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
+	"orch/agent/api"
 	"orch/fsm"
 )
 
@@ -83,5 +87,23 @@ func TestLeaderTellsTheTime(t *testing.T) {
 		if off := time.Since(time.UnixMilli(c.now())); off.Abs() > time.Minute {
 			t.Errorf("%s: off by %s", name, off)
 		}
+	}
+}
+
+// TestOlderLeaderTellsNoTime, which must not be taken for 1970.
+func TestOlderLeaderTellsNoTime(t *testing.T) {
+	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `{"node": "n1", "applied_index": 7}`)
+	}))
+	defer older.Close()
+	leader := api.NewClient(older.Listener.Addr().String(), nil)
+	defer leader.Close()
+	now := time.Now()
+	p := &peers{clock: newClock(now)}
+	if index, err := p.appliedBy(t.Context(), leader); err != nil || index != 7 {
+		t.Fatalf("index %d, %v", index, err)
+	}
+	if got := p.clock.at(now); got != now.UnixMilli() {
+		t.Errorf("stamp %d, want the machine's %d", got, now.UnixMilli())
 	}
 }
