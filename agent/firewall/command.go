@@ -31,6 +31,7 @@ func (f *Firewall) family() string {
 // read lists the filter table of a family.
 func (f *Firewall) read(ctx context.Context, family string) (table, error) {
 	out, err := f.command(ctx, "", family+"tables-save", "-t", "filter")
+	f.listed = listing{nftables: ofNftables(out)}
 	if err != nil {
 		return nil, err
 	}

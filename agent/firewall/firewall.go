@@ -55,7 +55,7 @@ func (p Ports) String() string { return fmt.Sprintf("%d-%d", p.First, p.Last) }
 func (p Ports) has(port uint16) bool { return p.First <= port && port <= p.Last }
 
 const (
-	// defaultInterval is how long a flush can leave the ports open. A look is one
+	// defaultInterval is how long a flush can leave the ports open. A look is at most one
 	// listing of the filter table, 2 ms on a machine with a few dozen rules.
 	defaultInterval = 2 * time.Second
 	// markLen is the length of a mark in hexadecimal digits: two clusters on one
@@ -76,8 +76,9 @@ type Firewall struct {
 	log   *slog.Logger
 
 	// What the last look found right and what it said, of Run alone.
-	kept kept
-	told []netip.Addr // the peers that the log names
+	kept   kept
+	listed listing
+	told   []netip.Addr // the peers that the log names
 
 	mu    sync.Mutex
 	state State

@@ -70,11 +70,16 @@ func (f *Firewall) look(ctx context.Context, w wanted) {
 
 // pass makes the rules what they should be, and says whether they were not.
 func (f *Firewall) pass(ctx context.Context, rules []string) (changed bool, err error) {
+	holds, generation := f.listed.holds()
+	if holds && slices.Equal(f.kept.rules, rules) {
+		return false, nil
+	}
 	t, err := f.read(ctx, f.family())
 	if err != nil {
 		return false, err
 	}
 	if f.right(t, rules) {
+		f.listed.generation = generation
 		return false, nil
 	}
 	if err := f.restore(ctx, f.family(), f.script(t, rules)); err != nil {
