@@ -13,10 +13,16 @@ import (
 )
 
 // cluster is that of this machine's orchd, as the keeper of its Elastic IPs sees it.
-type cluster struct{ *node }
+type cluster struct {
+	*node
+	room *atomic.Bool // for an address that moves
+}
 
 // Nodes implements signpost.Cluster. An orchd that does not answer leads nothing.
 func (c cluster) Nodes(ctx context.Context) (out []signpost.Node, leads bool, err error) {
+	if !c.room.Load() { // then nobody is to be woken twice a second
+		return nil, false, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	r, err := c.Report(ctx)
@@ -74,7 +80,7 @@ func newAddresses(s *settings, x *aws.Instances) *addresses {
 // take requests.
 func newKeeper(a *addresses, n *node, log *slog.Logger) *signpost.Keeper {
 	// An address that moves cuts the connections to it.
-	return signpost.New(signpost.Config{Name: "the Elastic IPs", Logger: log, Cuts: true}, cluster{n}, a)
+	return signpost.New(signpost.Config{Name: "the Elastic IPs", Logger: log, Cuts: true}, cluster{n, &a.room}, a)
 }
 
 // secondInterval is how often a machine sees to its second private address: one may be added,
