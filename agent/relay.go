@@ -44,14 +44,13 @@ func (r *relay) run(ctx context.Context) error {
 	if !r.views.seat.untilJoined(ctx) {
 		return nil
 	}
-	tick := time.NewTicker(relayInterval)
-	defer tick.Stop()
-	for {
+	for wait := relayInterval; ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-time.After(wait):
 		}
+		next := time.Now().Add(relayInterval)
 		at := r.views.store.View().Applied
 		switch since, old := r.views.raft.Leaderless(), r.views.relayed.Load(); {
 		case since.IsZero() && old != nil && at >= old.view.Applied:
@@ -60,7 +59,10 @@ func (r *relay) run(ctx context.Context) error {
 			}
 		case old != nil, !since.IsZero() && time.Since(since) >= relayAfter: // also while the log catches up
 			r.ask(ctx)
+		case since.IsZero(): // a leader that is lost now is not asked for sooner
+			next = time.Now().Add(relayAfter)
 		}
+		wait = time.Until(next)
 	}
 }
 
