@@ -42,14 +42,11 @@ type ACMEServer struct {
 func ACME(t *testing.T, port int, life time.Duration, addresses func(name string) []net.IP) ACMEServer {
 	t.Helper()
 	dir := t.TempDir()
-	build := exec.Command("go", "run", "-exec", "cp", pebble, dir) // why so: see S3
-	build.Env = Static()
-	build.Dir = dir
-	if out, err := build.CombinedOutput(); err != nil {
+	if err := buildTool(t.Context(), pebble, dir); err != nil {
 		if os.Getenv("CI") == "true" {
-			t.Fatalf("build %s: %v\n%s", pebble, err, out)
+			t.Fatal(err)
 		}
-		t.Skipf("build %s: %v\n%s", pebble, err, out)
+		t.Skip(err)
 	}
 	public, private := FreeAddr(t), FreeAddr(t)
 	cert, key := Certificate(t, dir, "127.0.0.2") // of FreeAddr

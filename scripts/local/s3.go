@@ -8,7 +8,6 @@ package local
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -27,17 +26,7 @@ const gateway = "github.com/versity/versitygw/cmd/versitygw@v1.8.0"
 var Credentials = map[string]string{"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "a-secret-of-the-test"}
 
 // BuildS3 puts the server's program, versitygw, into a folder outside of this module.
-func BuildS3(ctx context.Context, into string) error {
-	// Unlike 'go install', 'go run' keeps the linked program in Go's build cache: the next
-	// test to want it waits for no linker. What it runs is a copy of the program to there.
-	build := exec.CommandContext(ctx, "go", "run", "-exec", "cp", gateway, into)
-	build.Env = Static()
-	build.Dir = into
-	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("build %s: %w\n%s", gateway, err, out)
-	}
-	return nil
-}
+func BuildS3(ctx context.Context, into string) error { return buildTool(ctx, gateway, into) }
 
 // S3 builds and starts a server with an empty bucket, and has the environment hold the
 // credentials for it. It returns the bucket's URL, as --photos and --snapshot-to want it,
