@@ -313,7 +313,7 @@ func (n *Node) Events(ctx context.Context) ([]Event, error) {
 // Healthy waits until exactly want rows are healthy and no others are there.
 func (n *Node) Healthy(ctx context.Context, want int) ([]Row, error) {
 	var rows []Row
-	return rows, Until(ctx, 20*time.Millisecond, func() (err error) {
+	return rows, Until(ctx, 100*time.Millisecond, func() (err error) {
 		if rows, err = n.PS(ctx); err != nil {
 			return err
 		}
