@@ -92,8 +92,8 @@ fuzz: ## every fuzz target, 20 s each
 bench: ## Go benchmarks: the pick of a request, turns and snapshots of the state, the engine
 	go test -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
 
-bench-repair: build image ## 20 kills, crashes and lost leaders each: median and worst time to repair
-	@go run ./scripts/repair
+bench-repair: build image ## 20 kills, crashes and lost leaders each: median and worst time to repair, and the cost at rest; ARGS='-profile cloud -runs 0'
+	@$(STATIC) go run ./scripts/repair $(ARGS)
 
 bench-chaos: ## times of repair on three machines, under load, beside their bounds; RUNS=10 PROFILE=lan, CASE=timed-kill for one
 	@go run ./scripts/chaos/run -runs '$(or $(RUNS),10)' -case '$(CASE)' -seed '$(SEED)' -profile '$(or $(PROFILE),lan)'
@@ -105,7 +105,7 @@ bench-images: ## images to three nodes with engines of their own, beside docker 
 	@go run ./scripts/bench-images
 
 bench-proxy: ## the proxy against HAProxy, nginx and Caddy, as far as they are installed; ARGS='-loads small -rounds 5', -help lists them
-	@go run ./scripts/bench-proxy $(ARGS)
+	@$(STATIC) go run ./scripts/bench-proxy $(ARGS)
 
 simulate: ## the leader alone with 100 nodes and 1,000 rows: each of its passes, and how many containers it can poll; ARGS='-span 20s', -help lists them
 	@$(STATIC) go run ./scripts/simulate $(ARGS)

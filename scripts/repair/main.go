@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"orch/agent/consensus"
 	"orch/scripts/lab"
 )
 
@@ -42,12 +43,16 @@ func main() {
 
 func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	f := flag.NewFlagSet("repair", flag.ContinueOnError)
-	runs := f.Int("runs", 20, "how often each fault is made, 1 to 100")
+	runs := f.Int("runs", 20, "how often each fault is made, up to 100; with 0 only the cost at rest is measured")
+	profile := f.String("profile", "lan", "of the nodes: lan, cloud or wan")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if *runs < 1 || *runs > 100 {
-		return fmt.Errorf("-runs %d: choose 1 to 100", *runs)
+	if *runs < 0 || *runs > 100 {
+		return fmt.Errorf("-runs %d: choose 0 to 100", *runs)
+	}
+	if _, err := consensus.Profile(*profile); err != nil {
+		return fmt.Errorf("-%w", err)
 	}
 	p, remove, err := lab.BuildHere(ctx)
 	if err != nil {
@@ -59,6 +64,9 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	c := lab.New(p, p.Dir, 3)
 	defer func() { err = errors.Join(err, c.Down()) }()
+	for _, n := range c.Nodes {
+		n.Extra = []string{"--profile=" + *profile}
+	}
 	path, err := c.Spec("acts", spec)
 	if err != nil {
 		return err
@@ -66,9 +74,19 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err := c.Up(ctx, path); err != nil {
 		return err
 	}
-	if err := settled(ctx, c); err != nil {
+	if err := settled(ctx, c, 6); err != nil {
 		return err
 	}
+	if *runs > 0 {
+		if err := repairs(ctx, out, c, *runs); err != nil {
+			return err
+		}
+	}
+	return atRest(ctx, out, c)
+}
+
+// repairs makes each fault so often, and prints how long the cluster took.
+func repairs(ctx context.Context, out io.Writer, c *lab.Cluster, runs int) error {
 	fmt.Fprintf(out, "%-52s %5s %9s %9s\n", "", "runs", "median", "worst")
 	for _, m := range []struct {
 		name  string
@@ -80,7 +98,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		{"", leaderLost, []string{"leader killed -> new leader has polled every container"}},
 	} {
 		times := make([][]time.Duration, len(m.parts))
-		for i := range *runs {
+		for i := range runs {
 			ts, err := m.fault(ctx, c, i)
 			if err != nil {
 				return err
@@ -88,7 +106,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 			for k, t := range ts {
 				times[k] = append(times[k], t)
 			}
-			if err := settled(ctx, c); err != nil {
+			if err := settled(ctx, c, 6); err != nil {
 				return err
 			}
 		}
@@ -96,7 +114,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 			print(out, name, times[k])
 		}
 	}
-	return atRest(ctx, out, c)
+	return nil
 }
 
 func print(out io.Writer, name string, times []time.Duration) {
@@ -106,11 +124,11 @@ func print(out io.Writer, name string, times []time.Duration) {
 
 // settled waits until all rows are healthy on every node, and have been for long
 // enough that no back-off is left over from the fault before.
-func settled(ctx context.Context, c *lab.Cluster) error {
+func settled(ctx context.Context, c *lab.Cluster, rows int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for _, n := range c.Nodes {
-		if _, err := n.Healthy(ctx, 6); err != nil {
+		if _, err := n.Healthy(ctx, rows); err != nil {
 			return err
 		}
 	}
@@ -228,12 +246,10 @@ func atRest(ctx context.Context, out io.Writer, c *lab.Cluster) error {
 	if _, err := c.Nodes[0].Ctl(ctx, "scale", "acts", "10"); err != nil {
 		return err
 	}
-	wait, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	if _, err := c.Nodes[0].Healthy(wait, 10); err != nil {
+	if err := settled(ctx, c, 10); err != nil {
 		return err
 	}
-	const window = 20 * time.Second
+	const window = time.Minute // the kernel counts in hundredths of a second
 	before := map[string]float64{}
 	for _, n := range c.Nodes {
 		before[n.ID] = cpuSeconds(n.Pid())
@@ -243,6 +259,8 @@ func atRest(ctx context.Context, out io.Writer, c *lab.Cluster) error {
 		return ctx.Err()
 	case <-time.After(window):
 	}
+	wait, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
 	leader, err := c.Leader(wait)
 	if err != nil {
 		return err
