@@ -10,11 +10,13 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 OUT     ?= bin
 BINS    := $(OUT)/acts $(OUT)/orchd $(OUT)/orchctl
 SOURCES := $(shell find cmd fsm proxy agent acts -type f -not -name '*_test.go' 2>/dev/null) go.mod go.sum
+# Where packages are. ./... would also walk dist/, which `make package` may be changing.
+ROOMS   := acts agent cmd deploy fsm proxy scripts
 NODES   ?= 3
 PREFIX  ?= /usr/local
 
 .DEFAULT_GOAL := help
-.PHONY: help build image install package up down lab lab-down chaos soak test test-machines test-installed lint fuzz bench bench-repair bench-chaos bench-images bench-proxy bench-acts load simulate check-aws clean
+.PHONY: help build image install package up down lab lab-down chaos soak test test-packages test-e2e test-machines test-installed lint fuzz bench bench-repair bench-chaos bench-images bench-proxy bench-acts load simulate check-aws clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -59,19 +61,27 @@ chaos: ## break three machines in every way, under load, and prove what must hol
 soak: ## faults by chance for HOURS=1
 	@go run ./scripts/chaos/run -hours '$(or $(HOURS),1)' -case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)'
 
-test: ## every test, with the race detector, on the real Docker Engine where there is one
+# The machines mostly wait, so they run beside the packages. By xargs, for -j would be passed on
+# to the tests that call make.
+test: build ## every test, with the race detector, on the real Docker Engine where there is one
 	$(STATIC) go vet ./...
 	$(STATIC) go tool staticcheck ./...
-	$(RACED) go test -vet=off -race -p 3 -parallel 4 -timeout 20m ./proxy ./agent $$(go list ./... | grep -v /scripts/e2e) # the longest first
-	$(STATIC) go test -vet=off -run Million ./agent/consensus
-	$(STATIC) go test -vet=off -run 'AllocatesNothing|DrainUnderLoad|WakeTogether' ./proxy ./cmd/orchd
+	$(STATIC) go test -vet=off ./scripts/tidy
+	@if docker version >/dev/null 2>&1 && command -v mmdebstrap >/dev/null; then beside=test-machines; \
+		else beside=; echo 'The tests on three machines are skipped: they need a Docker Engine and mmdebstrap.'; fi; \
+		echo test-packages $$beside | xargs -n 1 -P 2 $(MAKE) --no-print-directory
+	@$(MAKE) --no-print-directory test-e2e
+
+test-packages: ## a part of `make test`: each package by itself
+	$(STATIC) go test -vet=off -run 'Million|AllocatesNothing|DrainUnderLoad|WakeTogether' ./agent/consensus ./proxy ./cmd/orchd
 	$(STATIC) go test -vet=off -parallel 4 -skip "Postgres|LongTexts" ./acts # pages and processes, which the race detector sees nothing of
+	$(RACED) go test -vet=off -race -p 3 -parallel 4 -timeout 20m ./proxy ./agent $$(go list $(ROOMS:%=./%/...) | grep -vE '/scripts/(e2e|tidy)') # the longest first
+
+test-e2e: ## a part of `make test`: clusters of the built programs
 	$(RACED) go test -vet=off -race -count=1 -parallel 3 -timeout 40m ./scripts/e2e # it builds the programs itself, which the cache knows nothing of
-	@if docker version >/dev/null 2>&1 && command -v mmdebstrap >/dev/null; then $(MAKE) --no-print-directory test-machines; \
-		else echo 'The tests on three machines are skipped: they need a Docker Engine and mmdebstrap.'; fi
 
 test-machines: export ARCHS = $(shell go env GOHOSTARCH)
-test-machines: package ## the last part of `make test`: the package on three machines, and two cases of chaos
+test-machines: package ## a part of `make test`: the package on three machines, and two cases of chaos
 	PACKAGE=$$(ls "$$PWD"/dist/orch_*_$(ARCHS).deb) $(RACED) go test -vet=off -race -count=1 -timeout 25m -run TestMachines ./scripts/machines
 
 test-installed: ## the .deb and the .rpm in dist/ as people install them, after `make package`
