@@ -100,6 +100,8 @@ func TestPageKeepsADraft(t *testing.T) {
 		t.Errorf("a dialog %s", kind)
 	}
 	v.until("open again, as it was", "document.querySelector('#post').open && document.querySelector('#caption').value === 'held the door' && "+blue)
+	// As where the reload below comes before the next frame, with which the dialog tells of its end.
+	value[bool](v, `addEventListener("close", (e) => e.stopPropagation(), true), true`)
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
 	v.until("shared", onPage(1)+" && !document.querySelector('#post').open")
 	if list, err := s.store.newest(t.Context(), "green", 0, 10); err != nil || len(list) != 1 || list[0].Caption != "held the door" {

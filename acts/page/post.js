@@ -93,6 +93,12 @@ async function leave() {
   if (!sending && (coming || draft.photo || draft.caption.trim())) {
     if (await confirm("Leave without sharing?", "Your photo and words can wait here, until you close this tab.", "Throw them away", "Keep them")) clear();
   }
+  close();
+}
+
+// The dialog tells of its end only with the next frame. A reload before that would open it again.
+function close() {
+  draft.open = "";
   $("post").close();
 }
 
@@ -191,7 +197,7 @@ async function send(category) {
     const act = await store({ actId: now.getTime(), username: me.name, timestamp: stamp(now), caption: draft.caption.trim(), categoryName: category, imgB64: draft.photo.slice(draft.photo.indexOf(",") + 1) });
     busy(false);
     clear();
-    $("post").close();
+    close();
     say("Shared. Thank you!");
     sent(act);
   } catch (err) {
