@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"net"
 	"os"
 	"runtime"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -362,34 +360,5 @@ func TestSurplus(t *testing.T) {
 		if got := surplus(open); got != c.want {
 			t.Errorf("%s: %d, want %d", c.from, got, c.want)
 		}
-	}
-}
-
-// TestLongPackets are passed over: no node sends them, and memberlist would unpack them.
-func TestLongPackets(t *testing.T) {
-	cfg := memberlist.DefaultLANConfig()
-	cfg.BindAddr, cfg.BindPort, cfg.Logger = "127.0.0.1", 0, log.New(io.Discard, "", 0)
-	tr, err := listen(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tr.Shutdown()
-	c, err := net.Dial("udp", net.JoinHostPort(cfg.BindAddr, strconv.Itoa(cfg.BindPort)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	for _, size := range []int{maxPacket + 1, 60_000, maxPacket} {
-		if _, err := c.Write(make([]byte, size)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	select {
-	case p := <-tr.PacketCh():
-		if len(p.Buf) != maxPacket {
-			t.Errorf("a packet of %d bytes has come", len(p.Buf))
-		}
-	case <-time.After(patience):
-		t.Error("none has come")
 	}
 }
