@@ -35,8 +35,8 @@ func (e *Unhealthy) Error() string { return e.Reason }
 // not cost a connection a second.
 type prober struct {
 	dial  func(ctx context.Context, network, addr string) (net.Conn, error)
-	http  *http.Client
-	http2 *http.Client // without TLS. Its connections are not kept: one that is dead would be used again
+	http  *http.Transport
+	http2 *http.Transport // without TLS. Its connections are not kept: one that is dead would be used again
 }
 
 func newProber(dial func(ctx context.Context, network, addr string) (net.Conn, error)) *prober {
@@ -50,14 +50,13 @@ func newProber(dial func(ctx context.Context, network, addr string) (net.Conn, e
 		}
 		return conn, nil
 	}
-	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	plain := &http.Transport{
 		DialContext: marked, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second,
 		DisableCompression: true, MaxResponseHeaderBytes: 64 << 10,
 	}
 	prior := &http.Transport{DialContext: marked, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: 64 << 10, Protocols: new(http.Protocols)}
 	prior.Protocols.SetUnencryptedHTTP2(true)
-	return &prober{marked, &http.Client{Transport: plain, CheckRedirect: stay}, &http.Client{Transport: prior, CheckRedirect: stay}}
+	return &prober{marked, plain, prior}
 }
 
 // dialError marks what failed before there was a connection.
@@ -102,11 +101,11 @@ func (p *prober) get(ctx context.Context, addr string, s fsm.Spec) error {
 		return err
 	}
 	req.Host = s.Health.Host
-	client := p.http
+	way := p.http
 	if s.Protocol == fsm.HTTP2 {
-		client = p.http2
+		way = p.http2
 	}
-	resp, err := client.Do(req)
+	resp, err := way.RoundTrip(req)
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ func (p *prober) check(ctx context.Context, addr string) error {
 	}
 	req.Header.Set("Content-Type", "application/grpc")
 	req.Header.Set("Te", "trailers")
-	resp, err := p.http2.Do(req)
+	resp, err := p.http2.RoundTrip(req)
 	if err != nil {
 		return err
 	}
