@@ -73,7 +73,7 @@ func engineSpec(s worker.Spec) engine.Spec {
 		Name: s.Name, Image: s.Image, ImageID: s.ImageID, Labels: s.Labels, Env: s.Env, Entrypoint: s.Entrypoint, Command: s.Command,
 		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, Tmpfs: s.Tmpfs, Writable: s.Writable, Capabilities: s.Capabilities, HostIP: s.HostIP, HostPort: s.HostPort,
 		ContainerPort: s.ContainerPort, Unpublished: s.Unpublished, MemoryBytes: s.MemoryBytes, NanoCPUs: s.NanoCPUs, PidsLimit: s.PidsLimit,
-		DNS: s.DNS, Search: s.Search, Hosts: s.Hosts, User: s.User, LogMaxSize: s.LogMaxSize, LogMaxFiles: s.LogMaxFiles, Room: s.Room,
+		DNS: s.DNS, Search: s.Search, Hosts: s.Hosts, User: s.User, LogMaxSize: s.LogMaxSize, LogMaxFiles: s.LogMaxFiles, Room: s.Room, Heir: s.Heir,
 	}
 	for _, m := range s.Mounts {
 		spec.Mounts = append(spec.Mounts, engine.Mount(m))

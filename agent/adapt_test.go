@@ -26,7 +26,7 @@ func TestEngineIsAskedAllOfIt(t *testing.T) {
 		Name: "a", Image: "b", ImageID: "c", Labels: map[string]string{"d": "e"}, Env: []string{"F=g"}, Entrypoint: []string{"h"}, Command: []string{"i"},
 		WorkingDir: "j", StopSignal: "k", Tmpfs: []string{"l"}, Writable: true, Capabilities: []string{"m"}, HostIP: "n", HostPort: 1, ContainerPort: 2, Unpublished: true,
 		MemoryBytes: 3, NanoCPUs: 4, PidsLimit: 5, Mounts: []worker.Mount{{Source: "o", Target: "p"}}, User: "q", LogMaxSize: "r", LogMaxFiles: 6, DNS: []string{"s"}, Search: []string{"t"}, Hosts: []string{"u"},
-		Room: func() error { return nil },
+		Room: func() error { return nil }, Heir: true,
 	}
 	e := &asked{}
 	if _, err := (workerEngine{e}).Run(t.Context(), s); err != nil {

@@ -68,34 +68,23 @@ func BenchmarkDocker(b *testing.B) {
 		ms(b, answered, "ms/answer")
 		ms(b, killed, "ms/kill")
 	})
-	// How a repair goes: old runs (crash flag) or has died by itself.
-	for _, dies := range []bool{false, true} {
-		for _, way := range []string{"KillThenRun", "Replace"} {
-			b.Run(fmt.Sprintf("%s/dead=%v", way, dies), func(b *testing.B) {
-				var sum, back time.Duration
-				for i := range b.N {
-					old := run(2 * i)
-					begun := time.Now()
-					if dies {
-						must(d.signalKill(ctx, old.ID))
-					}
-					var c Container
-					var err error
-					if way == "Replace" {
-						c, err = d.Replace(ctx, old.ID, spec(2*i+1))
-					} else {
-						must(d.Kill(ctx, old.ID))
-						c, err = d.Run(ctx, spec(2*i+1))
-					}
-					must(err)
-					back += time.Since(begun)
-					answer(c)
-					sum += time.Since(begun)
-					must(d.Kill(ctx, c.ID))
-				}
-				ms(b, sum, "ms/repair")
-				ms(b, back, "ms/return")
-			})
-		}
+	// How a repair goes: the next container is created while the old one is killed.
+	for _, heir := range []bool{false, true} {
+		b.Run(fmt.Sprintf("Repair/heir=%v", heir), func(b *testing.B) {
+			var sum time.Duration
+			for i := range b.N {
+				old, next := run(2*i), spec(2*i+1)
+				begun := time.Now()
+				killed := make(chan error, 1)
+				go func() { killed <- d.Kill(ctx, old.ID) }()
+				next.Heir, next.Room = heir, func() error { return <-killed }
+				c, err := d.Run(ctx, next)
+				must(err)
+				answer(c)
+				sum += time.Since(begun)
+				must(d.Kill(ctx, c.ID))
+			}
+			ms(b, sum, "ms/repair")
+		})
 	}
 }

@@ -178,7 +178,7 @@ func leftoverCreated(t *testing.T, b bench) {
 	answers(t, s.addr(), s.Name)
 }
 
-func replaceOnOnePort(t *testing.T, b bench) {
+func heirOnOnePort(t *testing.T, b bench) {
 	old := b.spec(t)
 	was := b.run(t, old)
 	answers(t, old.addr(), old.Name)
@@ -193,40 +193,15 @@ func replaceOnOnePort(t *testing.T, b bench) {
 		s.Name = fmt.Sprintf("%s-%d", old.Name, i)
 		s.Env = []string{"WHO=" + s.Name}
 		t.Cleanup(func() { b.kill(t, s.Name) })
-		now, err := b.Replace(t.Context(), was.ID, s)
+		s.Heir, s.Room = true, func() error { return b.Kill(t.Context(), was.ID) }
+		now, err := b.Run(t.Context(), s)
 		if err != nil {
-			t.Fatalf("replace %d: %v", i, err)
+			t.Fatalf("heir %d: %v", i, err)
 		}
 		answers(t, s.addr(), s.Name)
 		b.absent(t, was.ID)
 		was = now
 	}
-}
-
-func replaceRefused(t *testing.T, b bench) {
-	old := b.spec(t)
-	was := b.run(t, old)
-	s := old
-	s.Name, s.Image = old.Name+"-next", "orch-engine-test:not-"+built.run
-	if _, err := b.Replace(t.Context(), was.ID, s); !errors.Is(err, ErrNoImage) {
-		t.Fatalf("replace by no image: %v; want ErrNoImage", err)
-	}
-	b.absent(t, s.Name)
-	b.absent(t, was.ID) // it had to go, whatever follows
-}
-
-func replaceByItsName(t *testing.T, b bench) {
-	s := b.spec(t)
-	was := b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	now, err := b.Replace(t.Context(), was.ID, s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if now.ID == was.ID || now.State != "running" {
-		t.Fatalf("replace by the same name gave %+v; it was %+v", now, was)
-	}
-	answers(t, s.addr(), s.Name)
 }
 
 func runWaitsForRoom(t *testing.T, b bench) {

@@ -21,7 +21,6 @@ type contract interface {
 	Ping(ctx context.Context) error
 	HasImage(ctx context.Context, image string) (bool, error)
 	Run(ctx context.Context, s Spec) (Container, error)
-	Replace(ctx context.Context, old string, s Spec) (Container, error)
 	List(ctx context.Context, labels map[string]string) ([]Container, error)
 	Inspect(ctx context.Context, id string) (Container, error)
 	Kill(ctx context.Context, id string) error
@@ -78,9 +77,7 @@ func TestContract(t *testing.T) {
 		{"EventsOfALife", eventsOfALife},
 		{"Volume", volume},
 		{"RunWaitsForRoom", runWaitsForRoom},
-		{"ReplaceOnOnePort", replaceOnOnePort},
-		{"ReplaceByItsName", replaceByItsName},
-		{"ReplaceRefusedLeavesNothing", replaceRefused},
+		{"HeirOnOnePort", heirOnOnePort},
 	}
 	benches := []struct {
 		name string

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -26,6 +27,10 @@ func (d *Docker) Run(ctx context.Context, s Spec) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeLimit)
 	defer cancel()
 	c, err := d.run(ctx, s)
+	if errors.Is(err, errEarly) { // a new one: the engine may not undo all of a start that fails
+		s.Room, s.Heir = nil, false
+		c, err = d.run(ctx, s)
+	}
 	if err != nil {
 		return Container{}, fmt.Errorf("run %s: %w", s.Name, err)
 	}
@@ -52,11 +57,7 @@ func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
 	if err != nil || adopted.ID != "" {
 		return adopted, err
 	}
-	err = s.room()
-	if err == nil {
-		err = d.start(ctx, id)
-	}
-	if err != nil {
+	if err := d.startInRoom(ctx, id, s); err != nil {
 		// The name and its disk are given back even where ctx has ended.
 		if kerr := d.Kill(context.WithoutCancel(ctx), id); kerr != nil {
 			err = fmt.Errorf("%w (and it was left behind: %w)", err, kerr)

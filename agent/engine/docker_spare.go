@@ -71,7 +71,7 @@ func (all *spares) put(name string, s spare) {
 func (all *spares) take(of Spec) (id string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	of.Room = nil
+	of.Room, of.Heir = nil, false
 	for name, s := range all.made {
 		if reflect.DeepEqual(s.of, of) {
 			delete(all.made, name)

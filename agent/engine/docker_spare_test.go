@@ -25,7 +25,7 @@ func TestSpare(t *testing.T) {
 		former := spare(t, newDockerT(t), s)
 		id := spare(t, d, s)
 		b.absent(t, former)
-		s.Room = func() error { return nil }
+		s.Room, s.Heir = func() error { return nil }, true
 		if c := b.run(t, s); c.ID != id || c.Name != s.Name {
 			t.Errorf("%+v runs, and the spare was %s", c, id)
 		}

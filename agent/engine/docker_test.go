@@ -194,9 +194,8 @@ func TestDockerUnavailableThenThere(t *testing.T) {
 	_, listErr := d.List(t.Context(), nil)
 	_, runErr := d.Run(t.Context(), s)
 	_, imageErr := d.HasImage(t.Context(), s.Image)
-	_, replaceErr := d.Replace(t.Context(), "nobody", s)
 	for what, err := range map[string]error{
-		"inspect": inspectErr, "list": listErr, "run": runErr, "has image": imageErr, "replace": replaceErr,
+		"inspect": inspectErr, "list": listErr, "run": runErr, "has image": imageErr,
 		"kill": d.Kill(t.Context(), "nobody"), "stop": d.Stop(t.Context(), "nobody", 0),
 		"logs": d.Logs(t.Context(), "nobody", Output{}, io.Discard),
 	} {

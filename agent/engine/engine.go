@@ -61,6 +61,9 @@ type Spec struct {
 	// Room is waited for before it starts, where another container has to go first. Meanwhile it is
 	// created. It need not be called for one that is adopted or refused.
 	Room func() error
+	// Heir says that all that Room ends has no process any more, or has this one's port. So it may
+	// start as soon as the port is free.
+	Heir bool
 }
 
 func (s Spec) room() error {

@@ -56,15 +56,6 @@ func (p *Process) Stop(ctx context.Context, id string, grace time.Duration) erro
 	return p.kill(ctx, c)
 }
 
-// Replace ends and removes the container old, whatever its state, and runs s,
-// which may take over its port. Where s is refused, old is gone all the same.
-func (p *Process) Replace(ctx context.Context, old string, s Spec) (Container, error) {
-	if err := p.Kill(ctx, old); err != nil {
-		return Container{}, fmt.Errorf("replace %.12s: %w", old, err)
-	}
-	return p.Run(ctx, s)
-}
-
 // running gives the process of a container that has one.
 func (p *Process) running(c *child) (process, bool) {
 	p.settle(c)

@@ -117,7 +117,7 @@ func (w *Worker) act(ctx context.Context, k key, m *memo, row *fsm.Container, ma
 	}
 	if a.run {
 		var err error
-		if said, err = w.run(ctx, m, *row, made, cleared); err != nil {
+		if said, err = w.run(ctx, m, *row, made, cleared, w.inherits(*row, a)); err != nil {
 			return err
 		}
 		if a.again {
@@ -145,6 +145,14 @@ func (w *Worker) act(ctx context.Context, k key, m *memo, row *fsm.Container, ma
 // needs their port only to start, but its name at once.
 func (w *Worker) sideBySide(row *fsm.Container, a action) bool {
 	return a.run && !slices.ContainsFunc(a.kill, func(c Container) bool { return c.Name == Name(w.cfg.ClusterID(), *row) })
+}
+
+// inherits says whether a free port shows that none before the next container has a process any
+// more: two must never write to one volume.
+func (w *Worker) inherits(row fsm.Container, a action) bool {
+	return len(a.stop) == 0 && !slices.ContainsFunc(a.kill, func(c Container) bool {
+		return !c.over() && (c.HostIP != w.cfg.HostIP || c.HostPort != row.Port)
+	})
 }
 
 // startedAgain notes a start without a leader; the next waits longer each time.

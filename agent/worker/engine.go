@@ -52,6 +52,7 @@ type Spec struct {
 	LogMaxSize    string
 	LogMaxFiles   int
 	Room          func() error // is waited for between its creation and its start, unless it is nil
+	Heir          bool         // all that Room ends is over or has its port: it may start as soon as that is free
 }
 
 // Mount is a folder of the machine in the container. One that is There, or ReadOnly, is not made

@@ -65,12 +65,39 @@ func TestSpareIsWhatARepairRuns(t *testing.T) {
 		h.elapse(soon)
 		h.relaunch(1, "n1", 8000)
 		h.elapse(time.Second)
-		ran.Room = nil
+		ran.Room, ran.Heir = nil, false
 		if spare := <-made; !reflect.DeepEqual(ran, spare) || !strings.Contains(there, name) {
 			h.t.Errorf("beside %s\n%+v was run, and the spare is\n%+v", there, ran, spare)
 		}
 		h.wantContainers(h.name(1) + "=running") // this engine had no use for it
 	})
+}
+
+// TestWhoIsAnHeir: not the one whose port says nothing of a container that still runs.
+func TestWhoIsAnHeir(t *testing.T) {
+	for name, c := range map[string]struct {
+		dead bool
+		port int
+		heir bool
+	}{"runs on its port": {false, 8000, true}, "runs on another": {false, 8007, false}, "dead on another": {true, 8007, true}} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(h *home) {
+				var ran worker.Spec
+				h.place(1, "n1", 8000)
+				h.startWith(asked{h.engine, func(s worker.Spec, _ []string) { ran = s }})
+				h.elapse(time.Minute)
+				if c.dead {
+					h.engine.die(h.name(1), 1, "")
+					h.elapse(soon)
+				}
+				h.relaunch(1, "n1", c.port)
+				h.elapse(time.Second)
+				if ran.Name != h.name(1) || ran.Heir != c.heir {
+					h.t.Errorf("%s is an heir: %t", ran.Name, ran.Heir)
+				}
+			})
+		})
+	}
 }
 
 func TestSpareGoesWithItsRow(t *testing.T) {

@@ -12,12 +12,12 @@ import (
 
 // run starts a row's container and returns what there is to report. An error
 // means that nothing is known of the row: the engine did not answer.
-func (w *Worker) run(ctx context.Context, m *memo, row fsm.Container, made fsm.Revision, room func() error) (*fsm.Observe, error) {
+func (w *Worker) run(ctx context.Context, m *memo, row fsm.Container, made fsm.Revision, room func() error, heir bool) (*fsm.Observe, error) {
 	said := &fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: row.Observed}
 	spec, err := w.prepare(ctx, row, made)
 	var c Container
 	if err == nil {
-		spec.Room = room
+		spec.Room, spec.Heir = room, heir
 		c, err = w.create(ctx, row, spec)
 	}
 	if err := room(); err != nil { // no fault of the new one
