@@ -1,4 +1,4 @@
-package main
+package proxy
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ func TestThreadsWakeTogether(t *testing.T) {
 	if _, _, err := syscall.AllThreadsSyscall(unix.SYS_GETPID, 0, 0, 0); errors.Is(err, syscall.ENOTSUP) {
 		t.Skip("not with cgo, which the race detector needs")
 	}
-	setSlack()
+	Tune()
 	var there, done sync.WaitGroup
 	there.Add(8)
 	for range 8 {
@@ -24,8 +24,8 @@ func TestThreadsWakeTogether(t *testing.T) {
 			runtime.LockOSThread() // and ends with it
 			there.Done()
 			there.Wait()
-			if slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil || time.Duration(slack) != timerSlack {
-				t.Errorf("a thread has a slack of %v, want %v: %v", time.Duration(slack), timerSlack, err)
+			if slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil || time.Duration(slack) != TimerSlack {
+				t.Errorf("a thread has a slack of %v, want %v: %v", time.Duration(slack), TimerSlack, err)
 			}
 		})
 	}

@@ -21,6 +21,7 @@ import (
 	"orch/agent/beside"
 	"orch/agent/systemd"
 	"orch/cmd/manual"
+	"orch/proxy"
 )
 
 // version is set at build time (-ldflags -X).
@@ -63,7 +64,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 			cfg.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 			cfg.Sockets = systemd.Held()
 			setProcs()
-			setSlack()
+			proxy.Tune()
 			return agent.Run(cmd.Context(), cfg.Complete())
 		},
 	}

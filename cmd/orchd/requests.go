@@ -3,11 +3,8 @@ package main
 import (
 	"os"
 	"runtime"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"orch/agent"
 	"orch/proxy"
@@ -45,15 +42,4 @@ func setProcs() {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(proxy.Procs(runtime.GOMAXPROCS(0)))
 	}
-}
-
-// timerSlack is how late a thread's sleep may end, so that the kernel wakes for several at once.
-// The runtime's own monitor sleeps 20 µs at a time beside every message, and was a third of what
-// a node at rest costs. No clock of a node is as short as this.
-const timerSlack = time.Millisecond
-
-// setSlack sets it for every thread, and so for those to come. It changes nothing in a program
-// with cgo, as tests with the race detector are.
-func setSlack() {
-	syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0)
 }

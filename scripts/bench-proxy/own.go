@@ -45,6 +45,7 @@ func serve(ctx context.Context, o options) error {
 		procs = proxy.Procs(runtime.NumCPU())
 	}
 	runtime.GOMAXPROCS(procs)
+	proxy.Tune()
 	if o.profile != "" {
 		name := "own.pprof"
 		if o.nethttp {
