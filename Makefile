@@ -4,8 +4,9 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 # debuggers want (DWARF) is an eighth of the compiler's work, and the linker leaves it out anyway.
 # The clients of AWS are large and wait for the network: without inlining (-l) they take half the time.
 STATIC  := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-gcflags=github.com/aws/...=-dwarf=false -l'"
-# And how tests with the race detector are, and the programs that they build.
-RACED   := GOFLAGS="$$(go env GOFLAGS) -gcflags=all=-dwarf=false '-gcflags=github.com/aws/...=-dwarf=false -l' '-gcflags=github.com/chromedp/cdproto/...=-dwarf=false -l'"
+# And how tests with the race detector are, and the programs that they build. Each of them would
+# sleep for a second at its end.
+RACED   := GORACE=atexit_sleep_ms=0 GOFLAGS="$$(go env GOFLAGS) -gcflags=all=-dwarf=false '-gcflags=github.com/aws/...=-dwarf=false -l' '-gcflags=github.com/chromedp/cdproto/...=-dwarf=false -l'"
 LDFLAGS := -s -w -X main.version=$(VERSION)
 OUT     ?= bin
 BINS    := $(OUT)/acts $(OUT)/orchd $(OUT)/orchctl
@@ -73,7 +74,7 @@ test: build ## every test, with the race detector, on the real Docker Engine whe
 	@$(MAKE) --no-print-directory test-e2e
 
 test-packages: ## a part of `make test`: each package by itself
-	$(STATIC) go test -vet=off -run 'Million|AllocatesNothing|DrainUnderLoad|WakeTogether' ./agent/consensus ./proxy ./cmd/orchd
+	$(STATIC) go test -vet=off -run 'Million|AllocatesNothing|DrainUnderLoad|WakeTogether' ./agent/consensus ./proxy
 	$(STATIC) go test -vet=off -parallel 4 -skip "Postgres|LongTexts" ./acts # pages and processes, which the race detector sees nothing of
 	$(RACED) go test -vet=off -race -p 3 -parallel 4 -timeout 20m ./proxy ./agent $$(go list $(ROOMS:%=./%/...) | grep -vE '/scripts/(e2e|tidy)') # the longest first
 

@@ -36,7 +36,8 @@ func applications(t *testing.T, packages ...string) string {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
 	}
-	do("mmdebstrap", "--variant=essential", "--include="+strings.Join(packages, ","), "bookworm", file)
+	do("mmdebstrap", "--variant=essential", "--include="+strings.Join(packages, ","), "--dpkgopt=force-unsafe-io",
+		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm", file)
 	do("docker", "import", file, image)
 	t.Cleanup(func() { exec.Command("docker", "rmi", "-f", image).Run() }) // after the cluster, which comes later
 	if err := os.Remove(file); err != nil {

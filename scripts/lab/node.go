@@ -15,6 +15,10 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"orch/proxy"
 )
 
 // Node is one orchd process.
@@ -143,7 +147,9 @@ func (n *Node) Start(ctx context.Context) error {
 	go func() {
 		// The kernel takes the end of the thread that starts it for that of the parent.
 		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
+		// What proxy.Tune can not do in a program with the race detector, that inherits. Nothing
+		// unlocks the thread, so it ends with the goroutine.
+		unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(proxy.TimerSlack), 0, 0, 0)
 		err := cmd.Start()
 		started <- err
 		if err == nil {
