@@ -63,7 +63,6 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 			cfg.Registry = prometheus.NewRegistry()
 			cfg.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 			cfg.Sockets = systemd.Held()
-			setProcs()
 			proxy.Tune()
 			return agent.Run(cmd.Context(), cfg.Complete())
 		},

@@ -1,13 +1,9 @@
 package main
 
 import (
-	"os"
-	"runtime"
-
 	"github.com/spf13/cobra"
 
 	"orch/agent"
-	"orch/proxy"
 )
 
 // requestFlags are the flags of how a node serves requests.
@@ -34,12 +30,4 @@ func requestFlags(root *cobra.Command, r *agent.Requests) {
 	f.DurationVar(&r.GoneAfter, "gone-after", r.GoneAfter, "how long a container may be silent before it is let go because its client has closed its side")
 	f.DurationVar(&r.MinBodyAfter, "min-body-after", r.MinBodyAfter, "from when on a request's body has to come at --min-body-rate")
 	f.DurationVar(&r.QuietTimeout, "quiet-timeout", r.QuietTimeout, "how long a container may pause in the middle of an answer")
-}
-
-// setProcs gives the runtime the Ps that the proxy is fastest with, unless the
-// environment says how many.
-func setProcs() {
-	if os.Getenv("GOMAXPROCS") == "" {
-		runtime.GOMAXPROCS(proxy.Procs(runtime.GOMAXPROCS(0)))
-	}
 }

@@ -54,7 +54,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.DurationVar(&o.span, "span", 2*time.Second, "how long each load lasts, 200ms to 1m")
 	f.StringVar(&o.loads, "loads", "all", "loads, separated by commas: "+strings.Join(loadNames(), ","))
 	f.StringVar(&o.peers, "peers", "all", "peers, separated by commas: "+strings.Join(peerNames(), ","))
-	f.StringVar(&o.procs, "procs", "0", "GOMAXPROCS of our path, or several to compare, separated by commas; 0 is what orchd chooses")
+	f.StringVar(&o.procs, "procs", "0", "GOMAXPROCS of our path, or several to compare, separated by commas; 0 is one for each core, as in orchd")
 	f.StringVar(&o.against, "against", "", "another build of this program, whose path becomes the peer \"before\"")
 	f.BoolVar(&o.exact, "exact", false, "measure leased and exact turns on three real nodes instead")
 	f.IntVar(&o.threads, "threads", 2, "threads of HAProxy and nginx")

@@ -41,10 +41,7 @@ func serve(ctx context.Context, o options) error {
 	if err != nil || procs < 0 {
 		return fmt.Errorf("-procs %q: choose a number", o.procs)
 	}
-	if procs == 0 {
-		procs = proxy.Procs(runtime.NumCPU())
-	}
-	runtime.GOMAXPROCS(procs)
+	runtime.GOMAXPROCS(procs) // 0 changes nothing
 	proxy.Tune()
 	if o.profile != "" {
 		name := "own.pprof"
