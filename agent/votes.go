@@ -71,7 +71,9 @@ func mayLose(voters []string, why map[string]string) api.Votes {
 			v.Able++
 		}
 	}
-	v.MayLose = max(0, v.Able-(v.All/2+1))
+	for fsm.Majority(v.Able-v.MayLose-1, v.All) {
+		v.MayLose++
+	}
 	return v
 }
 
