@@ -40,10 +40,23 @@ var ErrRoots = errors.New("no certificate in PEM in it")
 const (
 	// answerTimeout bounds one answer.
 	answerTimeout = 30 * time.Second
-	// retries of one request that a server was too busy for, or that came with a number it
-	// had used up; what fails for longer is the caller's to try again.
+	// retries of one request that a server was too busy for; what fails for longer is the
+	// caller's to try again.
 	retries = 3
+	// nonceRetries of one whose nonce it refused, which it may do at any time (RFC 8555, 6.5).
+	nonceRetries = 10
 )
+
+// backoff is the wait before the n-th retry of a request; 0 gives up.
+func backoff(n int, _ *http.Request, r *http.Response) time.Duration {
+	switch {
+	case r != nil && r.StatusCode == http.StatusBadRequest && n <= nonceRetries: // no other 400 comes here
+		return 50 * time.Millisecond
+	case n > retries || r != nil && r.StatusCode == http.StatusTooManyRequests:
+		return 0
+	}
+	return time.Duration(n) * 200 * time.Millisecond
+}
 
 // client makes a client; done lets go of its connections.
 func (s Server) client() (c *acme.Client, done func(), err error) {
@@ -57,12 +70,7 @@ func (s Server) client() (c *acme.Client, done func(), err error) {
 	}
 	return &acme.Client{
 		Key: s.Key, DirectoryURL: s.Directory, UserAgent: s.Agent, HTTPClient: &http.Client{Transport: transport, Timeout: answerTimeout},
-		RetryBackoff: func(n int, _ *http.Request, r *http.Response) time.Duration {
-			if n > retries || r != nil && r.StatusCode == http.StatusTooManyRequests {
-				return 0
-			}
-			return time.Duration(n) * 200 * time.Millisecond
-		},
+		RetryBackoff: backoff,
 	}, transport.CloseIdleConnections, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -92,6 +94,34 @@ func TestObtain(t *testing.T) {
 	s.Roots = nil
 	if _, err := s.Terms(t.Context()); err == nil || !strings.Contains(err.Error(), "--ca") {
 		t.Errorf("a server that nobody knows: %v", err)
+	}
+}
+
+// TestRefusedNonces are tried again, and not for ever.
+func TestRefusedNonces(t *testing.T) {
+	for refusals, gets := range map[int32]bool{nonceRetries: true, nonceRetries + 1: false} {
+		var asked atomic.Int32
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Replay-Nonce", "one")
+			switch {
+			case r.Method != http.MethodPost:
+				fmt.Fprintf(w, `{"newNonce": "http://%s/", "newAccount": "http://%[1]s/", "newOrder": "http://%[1]s/"}`, r.Host)
+			case asked.Add(1) <= refusals:
+				w.WriteHeader(http.StatusBadRequest)
+				io.WriteString(w, `{"type": "urn:ietf:params:acme:error:badNonce"}`)
+			default:
+				w.WriteHeader(http.StatusCreated)
+				io.WriteString(w, `{"status": "valid"}`)
+			}
+		}))
+		defer server.Close()
+		key, err := NewKey()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := (Server{Directory: server.URL, Key: key}).Register(t.Context(), ""); (err == nil) != gets {
+			t.Errorf("after %d refusals: %v", refusals, err)
+		}
 	}
 }
 
