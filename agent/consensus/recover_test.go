@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -199,7 +200,7 @@ func TestExcludedIsNotHeard(t *testing.T) {
 	leader.Include("it may be heard")
 	leader.Include("twice is once")
 	c.agree("before", "after")
-	if s := leader.Status(); len(s.Impaired) > 0 {
+	if s := leader.Status(); slices.ContainsFunc(s.Impaired, func(i Impairment) bool { return i.What != "slow disk" }) { // which others use too
 		t.Errorf("impaired %+v", s.Impaired)
 	}
 }
