@@ -43,8 +43,11 @@ func TestHeirStartsWhenItsPortIsFree(t *testing.T) {
 	s.Room = func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), changeLimit)
 		defer cancel()
-		if c, err := b.Inspect(ctx, s.Name); err != nil || c.State != stateCreated {
-			return fmt.Errorf("while its port is taken it is %+v, %v", c, err)
+		for looks, tick := 0, time.Tick(heirInterval); looks < 20; looks++ {
+			<-tick
+			if c, err := b.Inspect(ctx, s.Name); err != nil || c.State != stateCreated || c.Reason != "" {
+				return fmt.Errorf("while its port is taken it is %+v, %v", c, err)
+			}
 		}
 		if err := b.Kill(ctx, was.ID); err != nil {
 			return err
