@@ -72,8 +72,13 @@ func (d *daemon) start() {
 			return
 		}
 		stopped = true
-		if err := <-ended; err != nil {
-			d.t.Errorf("%s: %v", cfg.NodeID, err)
+		select {
+		case err := <-ended:
+			if err != nil {
+				d.t.Errorf("%s: %v", cfg.NodeID, err)
+			}
+		case <-time.After(4 * patience):
+			d.t.Errorf("%s does not end", cfg.NodeID)
 		}
 		client.Close()
 	}

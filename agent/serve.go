@@ -15,11 +15,11 @@ import (
 )
 
 // listeners of a node; the proxy's is opened when there is something to serve.
-type listeners struct{ api, socket, metrics net.Listener }
+type listeners struct{ api, socket, next, metrics net.Listener }
 
 func (n *Node) listen() (l listeners, err error) {
 	closeAll := func() {
-		for _, x := range []net.Listener{l.api, l.socket, l.metrics} {
+		for _, x := range []net.Listener{l.api, l.socket, l.next, l.metrics} {
 			if x != nil {
 				x.Close()
 			}
@@ -40,6 +40,9 @@ func (n *Node) listen() (l listeners, err error) {
 	}
 	if err == nil {
 		l.socket, err = listenSocket(n.cfg.Socket, n.cfg.SocketGroup)
+	}
+	if err == nil { // before it says that it has started: a reload may follow at once
+		l.next, err = listenSocket(n.cfg.Socket+nextSocket, "")
 	}
 	if err != nil {
 		closeAll()
@@ -87,7 +90,7 @@ func (n *Node) serve(ctx context.Context, l listeners) error {
 	work.Go(func() error { return n.worker.Run(workCtx) })
 	work.Go(func() error { return n.loads.countBusy(workCtx) })
 	work.Go(func() error { return n.loads.countWork(workCtx) })
-	work.Go(func() error { return n.successor.await(workCtx) })
+	work.Go(func() error { return n.successor.await(workCtx, l.next) })
 	work.Go(func() error {
 		return n.successor.beside(workCtx, func(ctx context.Context) error { return n.serveRequests(ctx, manager.open) })
 	})

@@ -51,12 +51,8 @@ func newSuccessor(n *Node, t *turns) *successor {
 	return s
 }
 
-// await waits for the successor.
-func (s *successor) await(ctx context.Context) error {
-	l, err := listenSocket(s.cfg.Socket+nextSocket, "")
-	if err != nil {
-		return err
-	}
+// await waits for the successor, and closes l.
+func (s *successor) await(ctx context.Context, l net.Listener) error {
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	for {

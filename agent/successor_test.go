@@ -25,6 +25,23 @@ func (d *daemon) relieved() {
 	ended()
 }
 
+// TestMayBeRelievedAtOnce: the way for the next run is open when a node says that it has started.
+func TestMayBeRelievedAtOnce(t *testing.T) {
+	for range 10 {
+		open := make(chan error, 1)
+		d := begin(t, "n1", loopback(), func(c *Config) {
+			c.Started = func() {
+				_, err := os.Stat(c.Socket + nextSocket)
+				open <- err
+			}
+		})
+		if err := <-open; err != nil {
+			t.Fatal(err)
+		}
+		d.stop()
+	}
+}
+
 // TestRelieved: a node's next run takes over from the one that serves, as often as one likes,
 // and nobody who asks meanwhile waits for it or is refused. One that would serve elsewhere
 // does not.
