@@ -147,8 +147,8 @@ func (n *Node) Start(ctx context.Context) error {
 	go func() {
 		// The kernel takes the end of the thread that starts it for that of the parent.
 		runtime.LockOSThread()
-		// What proxy.Tune can not do in a program with the race detector, that inherits. Nothing
-		// unlocks the thread, so it ends with the goroutine.
+		// proxy.Tune does nothing in a program with the race detector, so the node inherits the
+		// slack. Nothing unlocks the thread: it ends with the goroutine.
 		unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(proxy.TimerSlack), 0, 0, 0)
 		err := cmd.Start()
 		started <- err
