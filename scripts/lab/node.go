@@ -147,9 +147,10 @@ func (n *Node) Start(ctx context.Context) error {
 	go func() {
 		// The kernel takes the end of the thread that starts it for that of the parent.
 		runtime.LockOSThread()
-		// proxy.Tune does nothing in a program with the race detector, so the node inherits the
-		// slack. Nothing unlocks the thread: it ends with the goroutine.
+		defer runtime.UnlockOSThread() // the thread must not end: it may have started others too
+		// proxy.Tune does nothing in a program with the race detector, so the node inherits the slack.
 		unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(proxy.TimerSlack), 0, 0, 0)
+		defer unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0) // as it was
 		err := cmd.Start()
 		started <- err
 		if err == nil {

@@ -63,15 +63,15 @@ func ACME(t *testing.T, port int, life time.Duration, addresses func(name string
 	}
 	cmd := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "config"), "-dnsserver", names(t, addresses))
 	cmd.Env = append(os.Environ(), "PEBBLE_VA_NOSLEEP=1")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var said bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &said, &said
-	if err := cmd.Start(); err != nil {
+	wait, err := Start(cmd)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		cmd.Process.Signal(syscall.SIGTERM)
-		cmd.Wait()
+		wait()
 		if t.Failed() {
 			t.Logf("%.20000s", said.Bytes())
 		}
