@@ -75,7 +75,7 @@ type Node struct {
 	beats   beats
 	metrics *metrics
 
-	raft     atomic.Pointer[raft.Raft]
+	raft     atomic.Pointer[run]
 	inflight inflight
 
 	leadership chan bool // 1-buffered, the newest wins
@@ -239,7 +239,7 @@ func (n *Node) start() error {
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	n.raft.Store(r)
+	n.raft.Store(&run{Raft: r, over: make(chan struct{})})
 	n.watching.observe(r)
 	return nil
 }
@@ -315,7 +315,7 @@ func (n *Node) close(ctx context.Context) error {
 	go func() {
 		defer close(n.ended)
 		<-n.watched
-		err := n.raft.Load().Shutdown().Error()
+		err := n.raft.Load().shutDown()
 		err = errors.Join(err, n.trans.NetworkTransport.Close())
 		done <- errors.Join(err, n.bolt.Close())
 	}()

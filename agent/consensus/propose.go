@@ -75,7 +75,8 @@ func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) er
 	done := make(chan error, 1)
 	go func() {
 		defer n.inflight.leave()
-		err := start(n.raft.Load()).Error()
+		r := n.raft.Load()
+		err := r.answer(start(r.Raft))
 		n.watching.transfer.note(err)
 		done <- err
 	}()

@@ -156,7 +156,7 @@ func (n *Node) halt(why string) error {
 		w.raftLeads, w.latched = false, false
 		w.hearAgain()
 		n.announce(false)
-		if err := n.raft.Load().Shutdown().Error(); err != nil {
+		if err := n.raft.Load().shutDown(); err != nil {
 			n.log.Warn("stop raft", "reason", err)
 		}
 	}

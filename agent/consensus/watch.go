@@ -131,7 +131,7 @@ func (n *Node) watch(ctx context.Context) {
 		case <-n.gate.hungUp:
 			overdue = time.After(overdueIn(n.raft.Load().LastContact(), n.cfg.Timings.Heartbeat))
 		case <-overdue:
-			if err := lookForLeader(n.raft.Load()); err != nil {
+			if err := lookForLeader(n.raft.Load().Raft); err != nil {
 				n.log.Warn("a lost leader may be noticed late", "reason", err)
 			}
 		case o := <-w.observed:
