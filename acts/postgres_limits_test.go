@@ -98,7 +98,7 @@ func (s *server) crash(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Cmd.Process.Signal(syscall.SIGQUIT) // immediate shutdown: every process of it is killed where it stands
-	s.Cmd.Wait()
+	s.Wait()
 	s.Start(t)
 	s.ready(t)
 	c.add()

@@ -41,12 +41,13 @@ func (s *server) pooled(t *testing.T) string {
 	}
 	cmd := exec.Command(path, config)
 	cmd.Dir, cmd.SysProcAttr = s.Dir, s.As
-	if err := cmd.Start(); err != nil {
+	wait, err := local.Start(cmd)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		cmd.Process.Kill()
-		cmd.Wait()
+		wait()
 	})
 	limit := time.After(30 * time.Second)
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -318,7 +319,7 @@ func (s *server) dead(t *testing.T) {
 		}
 	}
 	s.Cmd.Process.Signal(syscall.SIGINT)
-	s.Cmd.Wait()
+	s.Wait()
 	if status, took := health(); status != 500 || took > time.Second {
 		t.Errorf("gone: %d after %s", status, took)
 	}

@@ -13,13 +13,13 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
 
 	"orch/scripts/lab"
+	"orch/scripts/local"
 )
 
 // machines starts n nodes, each with a Docker Engine of its own, which has no images; further
@@ -143,13 +143,13 @@ auth: {htpasswd: {realm: test, path: %s}}
 		}
 	}
 	cmd := exec.Command(program, "serve", filepath.Join(dir, "config.yml"))
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	wait, err := local.Start(cmd)
+	if err != nil {
 		t.Fatal(err)
 	}
 	stop = sync.OnceFunc(func() {
 		cmd.Process.Kill()
-		cmd.Wait()
+		wait()
 	})
 	t.Cleanup(stop)
 	err = lab.Until(within(t, t.Context(), 10*time.Second), 20*time.Millisecond, func() error {

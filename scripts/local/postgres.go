@@ -17,6 +17,7 @@ type Postgres struct {
 	Bin, Dir string               // its programs; its folder, with the socket
 	As       *syscall.SysProcAttr // whom it runs as
 	Cmd      *exec.Cmd
+	Wait     func() error // returns when Cmd has ended
 }
 
 // NewPostgres starts Debian's server in a new folder; it ends with the test. Where there is
@@ -36,7 +37,7 @@ func NewPostgres(t testing.TB) *Postgres {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	as := &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	as := &syscall.SysProcAttr{}
 	if os.Getuid() == 0 { // the server refuses to run as root
 		u, err := user.Lookup("postgres")
 		if err != nil {
@@ -59,7 +60,7 @@ func NewPostgres(t testing.TB) *Postgres {
 	t.Cleanup(func() {
 		p.Cmd.Process.Signal(syscall.SIGCONT)
 		p.Cmd.Process.Signal(syscall.SIGINT) // fast shutdown
-		p.Cmd.Wait()
+		p.Wait()
 	})
 	return p
 }
@@ -69,7 +70,8 @@ func (p *Postgres) Start(t testing.TB) {
 	t.Helper()
 	p.Cmd = exec.Command(filepath.Join(p.Bin, "postgres"), "-D", filepath.Join(p.Dir, "data"), "-k", p.Dir, "-c", "listen_addresses=", "-c", "max_connections=150")
 	p.Cmd.Dir, p.Cmd.SysProcAttr = p.Dir, p.As
-	if err := p.Cmd.Start(); err != nil {
+	var err error
+	if p.Wait, err = Start(p.Cmd); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -9,7 +9,12 @@ import (
 // Start starts a program that ends with this process at the latest, however that ends. wait
 // returns when it has ended.
 func Start(cmd *exec.Cmd) (wait func() error, err error) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	var attr syscall.SysProcAttr
+	if cmd.SysProcAttr != nil {
+		attr = *cmd.SysProcAttr
+	}
+	attr.Pdeathsig = syscall.SIGKILL
+	cmd.SysProcAttr = &attr
 	started, done := make(chan error, 1), make(chan struct{})
 	var end error
 	go func() {
