@@ -226,7 +226,8 @@ func TestRemovedAndAddedAgain(t *testing.T) {
 func TestGoneClient(t *testing.T) {
 	dir := t.TempDir()
 	s := opened(t, Config{Data: dir})
-	url := serving(t, s).URL
+	server := serving(t, s)
+	url := server.URL
 	settled(t, url)
 	var wg sync.WaitGroup
 	for i := range 64 {
@@ -244,15 +245,11 @@ func TestGoneClient(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	for deadline := time.Now().Add(10 * time.Second); ; { // some are still being answered
-		_, keys := kept(t, s, "green", 100<<10)
-		if _, err := s.photos.sweep(t.Context(), s.store, time.Now().Add(time.Second), 0); err != nil {
-			t.Fatal(err)
-		}
-		if got := blobs(t, dir); slices.Equal(got, keys) {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatalf("%d files, %d acts", len(got), len(keys))
-		}
+	server.Close() // waits for those that are still being answered: a sweep without grace would take their photos
+	if _, err := s.photos.sweep(t.Context(), s.store, time.Now().Add(time.Second), 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, keys := kept(t, s, "green", 100<<10); !slices.Equal(blobs(t, dir), keys) {
+		t.Errorf("%d files, %d acts", len(blobs(t, dir)), len(keys))
 	}
 }
