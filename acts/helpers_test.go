@@ -21,6 +21,9 @@ const maxPhoto = DefaultMaxPhoto << 20
 var folder string
 
 func TestMain(m *testing.M) {
+	if program := os.Getenv(browserVariable); program != "" {
+		panic(becomeBrowser(program))
+	}
 	var err error
 	if folder, err = os.MkdirTemp("", "acts"); err != nil {
 		panic(err)

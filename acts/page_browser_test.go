@@ -11,12 +11,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 )
@@ -40,7 +42,11 @@ func browser(t *testing.T) context.Context {
 		}
 		t.Skip("no Chromium is installed (apt-get install chromium-headless-shell)")
 	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.NoSandbox, chromedp.UserDataDir(t.TempDir()))
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(self), chromedp.Env(browserVariable+"="+program), chromedp.NoSandbox, chromedp.UserDataDir(t.TempDir()))
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	ctx, stop := chromedp.NewExecAllocator(ctx, options...)
@@ -78,10 +84,19 @@ func visit(t *testing.T, ctx context.Context, name string, width, height int64, 
 	if err := chromedp.Do(tab); err != nil {
 		t.Fatal(err)
 	}
+	var lost sync.Map // why something was not loaded
+	t.Cleanup(func() {
+		for why := range lost.Range {
+			t.Logf("%s: not loaded: %s", name, why)
+		}
+	})
 	err := chromedp.Listen(tab, func(e any) {
-		if x, ok := e.(*runtime.EventExceptionThrown); ok {
+		switch x := e.(type) {
+		case *runtime.EventExceptionThrown:
 			all := append(*v.errors.Load(), fmt.Sprintf("%+v", x.ExceptionDetails))
 			v.errors.Store(&all)
+		case *network.EventLoadingFailed:
+			lost.Store(fmt.Sprint(x.Type, ", ", x.ErrorText), true)
 		}
 	})
 	if err != nil {
