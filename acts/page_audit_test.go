@@ -131,7 +131,8 @@ func (v *visitor) nameless() (faults []string) {
 // TestPageLooks audits each state of the page, on a phone and on a desk, by daylight and
 // by night.
 func TestPageLooks(t *testing.T) {
-	ctx := browser(t)
+	apart(t)
+	t.Parallel()
 	file := jpegFile(t)
 	for _, c := range []struct {
 		name          string
@@ -139,6 +140,7 @@ func TestPageLooks(t *testing.T) {
 		dark          bool
 	}{{"phone-light", 390, 844, false}, {"phone-dark", 390, 844, true}, {"desktop-light", 1366, 768, false}, {"desktop-dark", 1366, 768, true}} {
 		t.Run(c.name, func(t *testing.T) {
+			ctx := browser(t)
 			x, base := troubled(t)
 			v := visit(t, ctx, "looks-"+c.name, c.width, c.height, c.dark)
 			v.do("open", chromedp.Navigate(base))
