@@ -155,9 +155,9 @@ func TestRevokedForAsLongAsItsCA(t *testing.T) {
 	}
 	for i := range MaxRevoked + 1 {
 		id := fmt.Sprint("n", i+10)
-		s = must(t, s, PutNode{Node: joiner(id, "key"+id)})
+		at(0, PutNode{Node: joiner(id, "key"+id)}) // checked once, below: each check reads all keys
 		if len(s.Trust.Revoked) < MaxRevoked {
-			s = must(t, s, RemoveNode{ID: id})
+			at(0, RemoveNode{ID: id})
 			continue
 		}
 		refuse(t, s, RemoveNode{ID: id}, ErrOutOfRange, "orchctl ca rotate")
