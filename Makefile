@@ -79,7 +79,7 @@ test-packages: ## a part of `make test`: each package by itself
 	$(RACED) go test -vet=off -race -p 3 -parallel 4 -timeout 20m ./proxy ./agent $$(go list $(ROOMS:%=./%/...) | grep -vE '/scripts/(e2e|tidy)') # the longest first
 
 test-e2e: ## a part of `make test`: clusters of the built programs
-	$(RACED) go test -vet=off -race -count=1 -parallel 3 -timeout 40m ./scripts/e2e # it builds the programs itself, which the cache knows nothing of
+	$(RACED) go test -vet=off -race -count=1 -parallel 100 -timeout 40m ./scripts/e2e # it builds the programs itself, which the cache knows nothing of, and says itself how many tests run at once
 
 test-machines: export ARCHS = $(shell go env GOHOSTARCH)
 test-machines: package ## a part of `make test`: the package on three machines, and two cases of chaos

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 )
 
 // applications makes an image of programs that others have written, as Debian has them, and
-// returns its name.
+// returns its name. That takes minutes, so the image stays for the next run.
 func applications(t *testing.T, packages ...string) string {
 	t.Helper()
 	if programs.Engine != "docker" {
@@ -30,16 +31,20 @@ func applications(t *testing.T, packages ...string) string {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	image, file := programs.Image+"-apps", filepath.Join(local.Folder(t), "apps.tar")
+	recipe := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"", "--dpkgopt=force-unsafe-io",
+		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm"}
+	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(recipe, " "))))
+	if _, err := lab.Docker(ctx, "image", "inspect", image); err == nil {
+		return image
+	}
+	file := filepath.Join(local.Folder(t), "apps.tar")
 	do := func(name string, args ...string) {
 		if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
 	}
-	do("mmdebstrap", "--variant=essential", "--include="+strings.Join(packages, ","), "--dpkgopt=force-unsafe-io",
-		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm", file)
+	do("mmdebstrap", append(recipe, file)...)
 	do("docker", "import", file, image)
-	t.Cleanup(func() { exec.Command("docker", "rmi", "-f", image).Run() }) // after the cluster, which comes later
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +125,7 @@ private: true
 // TestApplications of others run at the first try by the file that a user has, and find each other by
 // name wherever they run.
 func TestApplications(t *testing.T) {
-	t.Parallel()
+	works(t)
 	image := applications(t, "redis-server", "python3-flask", "python3-redis", "nginx-light", "caddy", "etcd-server", "etcd-client", "git")
 	pictures := t.TempDir()
 	c, ctx := cluster(t, 3, "", "--allow-mount="+pictures)
@@ -165,7 +170,7 @@ func TestApplications(t *testing.T) {
 			return err
 		}
 	}
-	for name, works := range map[string]func(*lab.Node) error{
+	for name, check := range map[string]func(*lab.Node) error{
 		"flask counts in redis":   counts,
 		"nginx has its file":      answers("", "/manual/page", "200 the manual at /page"),
 		"and what is mounted":     answers("", "/manual/pictures/one", "200 a picture"),
@@ -177,7 +182,7 @@ func TestApplications(t *testing.T) {
 		},
 	} {
 		for _, n := range c.Nodes {
-			if err := lab.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error { return works(n) }); err != nil {
+			if err := lab.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error { return check(n) }); err != nil {
 				t.Errorf("%s, through %s: %v", name, n.ID, err)
 			}
 		}

@@ -243,7 +243,7 @@ func (a *account) gathered(limit time.Duration, machines ...*instance) string {
 // TestMachinesOnAWS make one cluster without a hand: when all start at once, when all were
 // stopped, and when one is replaced; and they run what the module has put up for them. When all disks are lost, one command brings back what ran.
 func TestMachinesOnAWS(t *testing.T) {
-	t.Parallel()
+	mostlyWaits(t)
 	a := newAccount(t)
 	at := lab.New(programs, "", 3).Nodes // for their addresses
 	one, two, three := a.launch(at[0].IP), a.launch(at[1].IP), a.launch(at[2].IP)

@@ -65,7 +65,7 @@ func burst(t *testing.T, ctx context.Context, c *lab.Cluster, total int) *lab.Lo
 // TestScalesByTheCount follows the original's rule: 20 requests in a burst make two
 // containers, 65 make four, and the count outlives the leader.
 func TestScalesByTheCount(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(1, 10)+"uncounted: [/api/v1/_health]\n")
 	n := c.Nodes[0]
 	if _, err := n.Healthy(within(t, ctx, 60*time.Second), 1); err != nil {
@@ -113,7 +113,7 @@ func TestScalesByTheCount(t *testing.T) {
 
 // TestScaleByHandLosesNothing: five, then one, then automatic, under load.
 func TestScaleByHandLosesNothing(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(1, 10)+"uncounted: [/]\n")
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)

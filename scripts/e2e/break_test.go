@@ -18,7 +18,7 @@ import (
 // TestBreakOnPurpose: `orchctl chaos` kills the leader's daemon, crashes and pauses a container,
 // says what that has cost, and leaves all as it was, also when it is killed itself.
 func TestBreakOnPurpose(t *testing.T) {
-	t.Parallel()
+	works(t)
 	x := newClone(t, "process", 3)
 	file := filepath.Join(x.dir, "deploy/acts.yaml")
 	spec, err := os.ReadFile(file)

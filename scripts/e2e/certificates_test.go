@@ -91,7 +91,7 @@ func whichever(*x509.Certificate) bool { return true }
 // services, also where the leader dies in the middle of an order, and where they are renewed under
 // load; one's own goes before, and all of it outlives a restart.
 func TestHTTPSByItself(t *testing.T) {
-	t.Parallel()
+	mostlyWaits(t)
 	var asked atomic.Int64
 	var hold sync.Mutex // while it is held no name has an address
 	c, ctx := clusterOf(t, 3, site("shop", "hosts: [shop.example]"), func(n *lab.Node) {
@@ -105,7 +105,8 @@ func TestHTTPSByItself(t *testing.T) {
 	}
 	var up atomic.Pointer[[]*lab.Node] // that the names lead to
 	up.Store(&c.Nodes)
-	server := local.ACME(t, port, 90*time.Second, func(string) []net.IP {
+	const life = 90 * time.Second
+	server := local.ACME(t, port, life, func(string) []net.IP {
 		hold.Lock()
 		defer hold.Unlock()
 		nodes := *up.Load()
@@ -152,7 +153,12 @@ func TestHTTPSByItself(t *testing.T) {
 	b.everywhere(t, within(t, ctx, 40*time.Second), "https://blog.example/", whichever)
 	up.Store(&c.Nodes)
 
-	// Renewed, and no request fails by it.
+	// Renewed, and no request fails by it. Visits take a whole core, so they begin shortly before
+	// that is due: when a third of the certificate's life is left.
+	select {
+	case <-time.After(time.Until(first.NotAfter) - life/3 - 5*time.Second):
+	case <-ctx.Done():
+	}
 	load, end = context.WithCancel(ctx)
 	failed = b.keepVisiting(load, "https://shop.example/")
 	b.everywhere(t, within(t, ctx, 90*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return c.NotAfter.After(first.NotAfter) })

@@ -18,7 +18,7 @@ import (
 // TestContractThroughPort80: five containers in rotation on three nodes keep the whole
 // contract: each request goes to the next one, and reads what the one before wrote.
 func TestContractThroughPort80(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(5, 5))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 5); err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func TestContractThroughPort80(t *testing.T) {
 // TestUsersApart: the same contract where the users are a service of their own, which
 // acts finds by its name.
 func TestUsersApart(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 0, "")
 	n := lab.Add(c, "n1", "127.0.77.1")
 	if err := c.Up(ctx, ""); err != nil {
@@ -70,7 +70,7 @@ func TestUsersApart(t *testing.T) {
 // TestImageHasActsAlone: as it is built for these tests by deploy/Dockerfile.acts, one
 // layer on nothing, for a user who is nobody, and it starts with nothing to write to.
 func TestImageHasActsAlone(t *testing.T) {
-	t.Parallel()
+	works(t)
 	if programs.Engine != "docker" {
 		t.Skip("no Docker Engine")
 	}

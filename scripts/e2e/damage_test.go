@@ -16,7 +16,7 @@ import (
 // TestDamagedLog: a byte of a command changes on a disk. The node says so, names the folder and
 // what to type, and has all from the others after that; its container stays.
 func TestDamagedLog(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, movable(3, 3))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 // TestFullDisk: the leader's disk is full. It steps down, goes on serving, says so, and
 // takes part again by itself when there is room.
 func TestFullDisk(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx, leader, small := withSmallDisk(t, 3)
 	err := lab.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		_, err := leader.Ctl(ctx, "transfer", small.ID)
@@ -57,7 +57,7 @@ func TestFullDisk(t *testing.T) {
 // TestDrainOfANodeWithAFullDisk, which hears of nothing by its log: its containers move
 // one after the other, end there, and no request fails, on that node neither.
 func TestDrainOfANodeWithAFullDisk(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx, leader, small := withSmallDisk(t, 6)
 	var before []lab.Row
 	err := lab.Until(within(t, ctx, 90*time.Second), 50*time.Millisecond, func() error {

@@ -45,7 +45,7 @@ func imageOf(t *testing.T, name string) string {
 // TestGRPCService: a server of gRPC runs with the shortest file, every node takes calls for it,
 // and none fails while its containers are replaced.
 func TestGRPCService(t *testing.T) {
-	t.Parallel()
+	works(t)
 	image := imageOf(t, "echo")
 	c, ctx := cluster(t, 3, "")
 	apply(t, c, c.Nodes[0], "echo", fmt.Sprintf("name: echo\nimage: %s\nprotocol: http2\ncontainer_port: 50051\nscale: {min: 2}\n%s\n", image, soon))

@@ -13,7 +13,7 @@ import (
 // TestHealsWhateverEndsAContainer: killed, removed, paused or stopped by somebody
 // else, a container is replaced on its port by a new one.
 func TestHealsWhateverEndsAContainer(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 1, spec(2, 10)+"health: {silence: 2s}\n")
 	n := c.Nodes[0]
 	rows, err := n.Healthy(within(t, ctx, 30*time.Second), 2)
@@ -45,7 +45,7 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 // TestDyingContainerBacksOff: a container that ends at each start waits longer
 // and longer, says why in ps, and harms nothing else.
 func TestDyingContainerBacksOff(t *testing.T) {
-	t.Parallel()
+	mostlyWaits(t)
 	c, ctx := cluster(t, 1, spec(1, 10))
 	n := c.Nodes[0]
 	if _, err := n.Healthy(within(t, ctx, 30*time.Second), 1); err != nil {
@@ -83,7 +83,7 @@ routes: ["/dying"]
 
 // TestMissingImageSaysWhy: the row names the image and waits.
 func TestMissingImageSaysWhy(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 1, "name: ghost\nimage: ghost:never-built\n")
 	row := rowWith(t, c.Nodes[0], within(t, ctx, 30*time.Second), "ghost", func(r lab.Row) error {
 		if !strings.Contains(r.Reason, "ghost:never-built") {
@@ -99,7 +99,7 @@ func TestMissingImageSaysWhy(t *testing.T) {
 // TestTakenPort: somebody else listens on the port; the next one is used and the
 // event says so.
 func TestTakenPort(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 1, "")
 	n := c.Nodes[0]
 	l, err := net.Listen("tcp", net.JoinHostPort(n.IP, "8000"))

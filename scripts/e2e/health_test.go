@@ -13,7 +13,7 @@ import (
 // TestWaysOfHealth: containers are asked by a connection, by a command that their own node runs,
 // or not at all; a leader has them on other nodes too.
 func TestWaysOfHealth(t *testing.T) {
-	t.Parallel()
+	works(t)
 	if programs.Engine != "docker" {
 		t.Skip("plain processes have no programs of an image")
 	}

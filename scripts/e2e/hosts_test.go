@@ -40,7 +40,7 @@ func askFor(c *lab.Cluster, ctx context.Context, n *lab.Node, host, path string)
 // TestTwoSites share a cluster: every node sends each name to its own service, also one
 // that has started again; a name belongs to one service until that lets go of it.
 func TestTwoSites(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, site("shop", `hosts: [Shop.Example., "*.shop.example"]`))
 	apply(t, c, c.Nodes[1], "blog", site("blog", "hosts: [bücher.example]"))
 	apply(t, c, c.Nodes[2], "cart", site("cart", "hosts: [shop.example]", "routes: [/api/v1/categories]"))

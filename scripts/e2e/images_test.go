@@ -78,7 +78,7 @@ func grown(t *testing.T, name string, size int) string {
 // TestPush: with no registry at all an image gets from this machine's engine to three others,
 // of its next version only the layer that has changed, and to a node that joins later.
 func TestPush(t *testing.T) {
-	t.Parallel()
+	works(t)
 	second := grown(t, "pushed", 1<<20)
 	c, ctx := machines(t, 3)
 	n1 := c.Nodes[0]
@@ -185,7 +185,7 @@ func publish(t *testing.T, image, name string) {
 // has when it is applied; the next one is noticed by the next apply. While the registry is
 // down nothing changes, and a node that joins gets the image from the others.
 func TestFromRegistry(t *testing.T) {
-	t.Parallel()
+	works(t)
 	addr, stop := depot(t)
 	name := addr + "/acts:1"
 	publish(t, programs.Image, name)

@@ -46,7 +46,7 @@ func install(t *testing.T, into string) {
 
 // TestInstalledUp: two commands make a cluster to try where there is no checkout, and end it.
 func TestInstalledUp(t *testing.T) {
-	t.Parallel()
+	works(t)
 	top, err := os.MkdirTemp("", "dev") // a socket's path is short
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestInstalledUp(t *testing.T) {
 // TestInstalled: what `make install` and the packages lay out works without a checkout: the
 // programs, their manual and completion, and acts with its image and its spec.
 func TestInstalled(t *testing.T) {
-	t.Parallel()
+	works(t)
 	root := t.TempDir()
 	install(t, root)
 	read := func(path string) string {
@@ -150,7 +150,7 @@ func TestInstalled(t *testing.T) {
 // TestInstalledByRPM: the .rpm beside the .deb of $PACKAGE, by the tool of the systems that have
 // it, installs, upgrades and leaves nothing but data. Its names of other packages are Fedora's.
 func TestInstalledByRPM(t *testing.T) {
-	t.Parallel()
+	works(t)
 	arch := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
 	files, err := filepath.Glob(filepath.Join(filepath.Dir(os.Getenv("PACKAGE")), "orch-*."+arch+".rpm"))
 	if err != nil || os.Getenv("PACKAGE") == "" || len(files) != 1 {

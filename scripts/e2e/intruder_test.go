@@ -136,7 +136,7 @@ func foreign(t *testing.T, cluster, node string) *tls.Config {
 // TestNothingAnswersStrangers but the proxy: every port on which a node listens, asked
 // from another address in every way that needs no certificate of the cluster.
 func TestNothingAnswersStrangers(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 2, spec(1, 1))
 	n := c.Nodes[0]
 	if _, err := n.Healthy(within(t, ctx, 60*time.Second), 1); err != nil {

@@ -12,7 +12,7 @@ import (
 
 // TestWriteWhileTheLeaderIsLost: an election is no reason to fail a command.
 func TestWriteWhileTheLeaderIsLost(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(1, 10))
 	leader, err := c.Leader(within(t, ctx, 10*time.Second))
 	if err != nil {
@@ -39,7 +39,7 @@ func TestWriteWhileTheLeaderIsLost(t *testing.T) {
 // TestWipedVoterBeginsWithoutAVote: a node that has lost its data joins again, is taken
 // out of the voters first, and has caught up when join returns.
 func TestWipedVoterBeginsWithoutAVote(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(1, 10))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 30*time.Second), 1); err != nil {
 		t.Fatal(err)
@@ -83,7 +83,7 @@ func TestWipedVoterBeginsWithoutAVote(t *testing.T) {
 // TestInitThatWasCutOff: such a node has a log of its own, and joins no other cluster
 // with it; its init can be finished.
 func TestInitThatWasCutOff(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 1, "")
 	stranger := lab.New(programs, filepath.Join(c.Dir, "x"), 1).Nodes[0]
 	stranger.ID = "n2"
@@ -115,7 +115,7 @@ func TestInitThatWasCutOff(t *testing.T) {
 // TestJoinWhileTheLeaderIsLost goes through by any node that is left, with the token in a
 // file: an election is no reason to type it again.
 func TestJoinWhileTheLeaderIsLost(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, "")
 	leader, err := c.Leader(within(t, ctx, 10*time.Second))
 	if err != nil {

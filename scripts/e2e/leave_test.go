@@ -12,7 +12,7 @@ import (
 // TestLeaveThatWouldCostTheMajority is refused at once, names what is lost, and goes
 // through when that has been taken out.
 func TestLeaveThatWouldCostTheMajority(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, "")
 	lost := c.Nodes[2]
 	lost.Kill()

@@ -19,7 +19,7 @@ import (
 // TestSIGTERM: leadership is handed over, the request in flight ends, the exit is 0
 // within 10 s, and the containers go on running.
 func TestSIGTERM(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(3, 10))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func startsAgain(t *testing.T, ctx context.Context, n *lab.Node) {
 // TestServesWithoutQuorum: two of three nodes are lost; the third goes on, by local
 // turns, and says so; commands that need a leader say that there is none within 5 s.
 func TestServesWithoutQuorum(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
@@ -191,7 +191,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 
 // TestSecondNodeWithOneIDOrAddress: refused, with the reason.
 func TestSecondNodeWithOneIDOrAddress(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 2, "")
 	stranger := lab.New(programs, filepath.Join(c.Dir, "x"), 1).Nodes[0]
 	t.Cleanup(stranger.Kill)
@@ -221,7 +221,7 @@ func TestSecondNodeWithOneIDOrAddress(t *testing.T) {
 
 // TestForeignOrBrokenFolder: orchd does not start, names the file, touches nothing.
 func TestForeignOrBrokenFolder(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 1, "")
 	n := c.Nodes[0]
 	if err := n.Stop(10 * time.Second); err != nil {
@@ -265,7 +265,7 @@ func TestForeignOrBrokenFolder(t *testing.T) {
 
 // TestInternalsAreClosed unless the spec opens them.
 func TestInternalsAreClosed(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 1, strings.Replace(spec(1, 1), "expose_internal: true\n", "", 1))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)

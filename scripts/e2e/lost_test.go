@@ -114,7 +114,7 @@ func (r *region) served(all map[string][]string) {
 // it tells what clients meet that come in the seconds after the loss, also where nobody keeps
 // the name.
 func TestClientsOfALostMachine(t *testing.T) {
-	t.Parallel()
+	mostlyWaits(t)
 	all := clients(t)
 	for _, kept := range []bool{true, false} {
 		if !kept && !testing.Verbose() {
@@ -155,7 +155,7 @@ func TestClientsOfALostMachine(t *testing.T) {
 // TestAddressesMove: the Elastic IP of a machine that is lost, the leader here, goes to the one
 // that has none, and clients are served there.
 func TestAddressesMove(t *testing.T) {
-	t.Parallel()
+	mostlyWaits(t)
 	r, d, a := newRegion(t), local.NewDNS(t), newAccount(t)
 	r.resolves(d)
 	all := clients(t)

@@ -14,7 +14,7 @@ import (
 // again, votes again, and its containers answer at the new address, with nothing typed.
 // Then a new node takes the address that was left.
 func TestNodeComesBackElsewhere(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)

@@ -40,7 +40,7 @@ func means(t *testing.T, ctx context.Context, d *local.DNS, what string, nodes .
 // TestName: on a real server the name means the nodes that take requests, whichever of them is
 // lost, told to go or back, and what keeps it from that is told on every node.
 func TestName(t *testing.T) {
-	t.Parallel()
+	mostlyWaits(t)
 	d := local.NewDNS(t)
 	c, ctx := cluster(t, 3, "", "--dns-name="+actsName, "--dns-server="+d.Addr, "--dns-key="+d.Key)
 	means(t, ctx, d, "a new cluster", c.Nodes...)

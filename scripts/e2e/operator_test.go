@@ -16,7 +16,7 @@ import (
 // events, logs, a transfer, a wrong spec, a node that leaves. No request through the
 // nodes that stay fails.
 func TestOperatorsDay(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 // load without a failed request; a node that was left behind stands aside when it comes
 // back, and joins anew.
 func TestRecover(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 5, spec(2, 6))
 	first := c.Nodes[0]
 	if _, err := first.Healthy(within(t, ctx, 60*time.Second), 2); err != nil {

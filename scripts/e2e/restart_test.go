@@ -53,7 +53,7 @@ func underLoad(t *testing.T, flags []string) (c *lab.Cluster, ctx context.Contex
 // TestRestartFailsNothing: each node in turn is ended and started again, as a service manager
 // does it. Who connects meanwhile waits.
 func TestRestartFailsNothing(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx, end := underLoad(t, nil)
 	for _, n := range c.Nodes {
 		began := time.Now()
@@ -76,7 +76,7 @@ func TestRestartFailsNothing(t *testing.T) {
 // upgrade does it. No request fails at any address, a download that has begun comes to its end,
 // and a WebSocket goes on. A container that is to stop waits for what the old orchd has on it.
 func TestUpgradeIsNotFelt(t *testing.T) {
-	t.Parallel()
+	works(t)
 	const drain = 10 * time.Second
 	flags, talk := talking(t, 3, drain)
 	c, ctx, end := underLoad(t, flags)

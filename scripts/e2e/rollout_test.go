@@ -139,7 +139,7 @@ func changed(yaml, image string, more ...string) string {
 // every node, the second with the death of the leader in its middle. No GET and no POST
 // fails, and the rows have the numbers and ports that they had.
 func TestRollOutLosesNothing(t *testing.T) {
-	t.Parallel()
+	works(t)
 	second := derived(t, "second", "LABEL release=2", "ENV RELEASE=2")
 	base := spec(3, 3)
 	c, ctx := cluster(t, 3, base)
@@ -223,7 +223,7 @@ func TestRollOutLosesNothing(t *testing.T) {
 // TestBadVersionGoesBack by itself, with the reason, under load, and no container that
 // serves is touched. Then `orchctl rollback` and `restart` by hand.
 func TestBadVersionGoesBack(t *testing.T) {
-	t.Parallel()
+	works(t)
 	bad := derived(t, "bad", `ENTRYPOINT ["/acts", "--no-such-flag"]`)
 	second := derived(t, "good", "ENV RELEASE=2")
 	base := spec(3, 3)
@@ -287,7 +287,7 @@ func TestBadVersionGoesBack(t *testing.T) {
 // TestDrainNodeLosesNothing: a node's containers move before they are taken, and come
 // back when it is undrained; it proxies all the while, and stays a member.
 func TestDrainNodeLosesNothing(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, movable(6, 6))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
@@ -342,7 +342,7 @@ func TestDrainNodeLosesNothing(t *testing.T) {
 // TestRowsComeBack: a machine is lost and returns; its rows come back one by one, and no
 // request fails by that.
 func TestRowsComeBack(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, movable(6, 6))
 	rows, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 6)
 	if err != nil {
@@ -390,7 +390,7 @@ func TestRowsComeBack(t *testing.T) {
 // TestImageBuiltAgain under its tag is a new version, and the one before is what
 // `orchctl rollback` goes back to, though nothing bears its name any more.
 func TestImageBuiltAgain(t *testing.T) {
-	t.Parallel()
+	works(t)
 	tag := derived(t, "moving", "ENV RELEASE=1")
 	yaml := changed(spec(1, 1), tag)
 	first := ""

@@ -22,7 +22,7 @@ import (
 // was shared through one node is read through each and from every container, also when the
 // node of the first container is gone.
 func TestPhotosOfAllNodes(t *testing.T) {
-	t.Parallel()
+	works(t)
 	if programs.Engine != "docker" {
 		t.Skip("a container that is lost with its node is Docker's")
 	}

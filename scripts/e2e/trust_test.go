@@ -50,7 +50,7 @@ func granted(t *testing.T, ctx context.Context, by *lab.Node, name, role string)
 // TestRoles over the network: each may do what its role says, at every node, and is shut
 // out at once when it is revoked. Every change says who asked for it.
 func TestRoles(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(1, 10))
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	if _, err := n1.Healthy(within(t, ctx, 30*time.Second), 1); err != nil {
@@ -116,7 +116,7 @@ func TestRoles(t *testing.T) {
 // TestTokens: what is wrong with one is said, and a join that was cut off costs no
 // second use.
 func TestTokens(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 1, "")
 	n1 := c.Nodes[0]
 	other := lab.New(programs, filepath.Join(c.Dir, "o"), 1).Nodes[0]
@@ -214,7 +214,7 @@ func flip(c byte) string {
 // TestRemovedNode is shut out at once though it is alive, says so and ends; the others go
 // on without a failed request, and it may join anew.
 func TestRemovedNode(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3))
 	n1, gone := c.Nodes[0], c.Nodes[2]
 	if _, err := n1.Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
@@ -276,7 +276,7 @@ func TestRemovedNode(t *testing.T) {
 // certificate of the new CA, a bundle of the old one is refused and says why, and nodes
 // still join.
 func TestCARotatesUnderLoad(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3), "--profile=cloud") // as in TestSiege
 	n1 := c.Nodes[0]
 	if _, err := n1.Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
@@ -359,7 +359,7 @@ func term(t *testing.T, ctx context.Context, n *lab.Node) uint64 {
 // TestSecretsStaySecret: a secret value reaches its container and nothing else: no file of
 // a node, no log, no answer, no snapshot, no process's arguments.
 func TestSecretsStaySecret(t *testing.T) {
-	t.Parallel()
+	works(t)
 	c, ctx := cluster(t, 3, withSecret(spec(2, 2), secret))
 	n1 := c.Nodes[0]
 	rows, err := n1.Healthy(within(t, ctx, 60*time.Second), 2)

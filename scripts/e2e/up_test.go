@@ -137,7 +137,7 @@ func (x *tryout) pid(node int) int {
 // TestUpAndDown: the two commands of the README, on the Docker Engine and where there is
 // none; what up has made, up again leaves alone or mends, and down ends.
 func TestUpAndDown(t *testing.T) {
-	t.Parallel()
+	works(t)
 	engines := map[string]int{"process": 2}
 	if programs.Engine == "docker" {
 		engines["docker"] = 3
@@ -206,7 +206,7 @@ func (x *tryout) nothingAfterDown() {
 
 // TestHalfUp: what up has begun when it is killed, down ends.
 func TestHalfUp(t *testing.T) {
-	t.Parallel()
+	works(t)
 	x := newClone(t, "process", 3)
 	up := exec.CommandContext(t.Context(), "bin/orchctl", "dev", "up", "--engine", "process", "--network", anyNetwork())
 	up.Dir = x.dir
@@ -228,7 +228,7 @@ func TestHalfUp(t *testing.T) {
 // TestUpAfterARecovery: a node that the cluster went on without joins it anew, and who has a
 // service of his own where acts was keeps it.
 func TestUpAfterARecovery(t *testing.T) {
-	t.Parallel()
+	works(t)
 	x := newClone(t, "process", 2)
 	x.start()
 	types := func(words ...string) string {

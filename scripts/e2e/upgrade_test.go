@@ -41,7 +41,7 @@ func ofRelease(t *testing.T, ctx context.Context, commit string) string {
 // snapshots. What is new waits for the word that finishes the upgrade, which waits for every
 // node; then a node of the first release is told what to do.
 func TestUpgrade(t *testing.T) {
-	t.Parallel()
+	mostlyWaits(t)
 	ctx := within(t, t.Context(), 5*time.Minute)
 	before := ofRelease(t, ctx, firstRelease)
 	dir, err := os.MkdirTemp("", "e2e")
