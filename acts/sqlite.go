@@ -51,12 +51,12 @@ func sqliteDSN(dir string, busy int, immediate bool) string {
 
 func openSQLite(ctx context.Context, dir string) (_ *sqliteStore, err error) {
 	s := &sqliteStore{dir: dir}
-	if s.db, err = sql.Open("sqlite", sqliteDSN(dir, busyTimeout, true)); err != nil {
+	if s.db, err = sqlitePool(sqliteDSN(dir, busyTimeout, true)); err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
 	s.db.SetMaxOpenConns(maxReaders)
 	s.db.SetMaxIdleConns(maxReaders)
-	if s.pinger, err = sql.Open("sqlite", sqliteDSN(dir, pingBusy, true)); err != nil {
+	if s.pinger, err = sqlitePool(sqliteDSN(dir, pingBusy, true)); err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
 	s.pinger.SetMaxOpenConns(1)

@@ -1,0 +1,51 @@
+package acts
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"modernc.org/sqlite"
+
+	"orch/scripts/local"
+)
+
+// belated opens its second connection only when its pool closes.
+type belated struct {
+	driver.Connector
+	begun, opened atomic.Int32
+}
+
+func (b *belated) Connect(ctx context.Context) (driver.Conn, error) {
+	if b.begun.Add(1) > 1 {
+		<-ctx.Done()
+	}
+	defer b.opened.Add(1)
+	return b.Connector.Connect(context.WithoutCancel(ctx))
+}
+
+func TestPoolWaitsForWhatItOpens(t *testing.T) {
+	c, err := sqlite.NewConnector(sqliteDSN(t.TempDir(), busyTimeout, true))
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := &belated{Connector: c}
+	db := sql.OpenDB(&awaited{Connector: b})
+	db.SetMaxOpenConns(1)
+	held, err := db.Conn(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var waits sync.WaitGroup
+	defer waits.Wait()
+	waits.Go(func() { db.PingContext(t.Context()) })
+	local.Until(t, "one waits", func() bool { return db.Stats().WaitCount == 1 })
+	held.Raw(func(any) error { return driver.ErrBadConn }) // as after a question that was cut short
+	local.Until(t, "another is opened for him", func() bool { return b.begun.Load() == 2 })
+	if err := db.Close(); err != nil || b.opened.Load() != 2 {
+		t.Errorf("closed with %d of 2 connections opened: %v", b.opened.Load(), err)
+	}
+}
