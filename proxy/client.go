@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math"
 	"net"
 	"net/http"
 	"os"
@@ -351,12 +352,27 @@ func (c *client) mayGo() bool {
 		return false
 	}
 	since := c.due.Load() - c.proxy.cfg.IdleTimeout.Milliseconds()
-	until := since + c.proxy.clients.lastCall().Milliseconds()
-	if c.proxy.clients.now.Load() >= until {
+	now := c.proxy.clients.now.Load()
+	// The sweep's clock stands still while the node is held up, and then leaps; the kernel's does not.
+	left := c.proxy.clients.lastCall().Milliseconds() - min(now-since, c.unanswered())
+	if left <= 0 {
 		return true
 	}
-	c.look.Store(until)
+	c.look.Store(now + left)
 	return false
+}
+
+// unanswered is for how many ms nothing has been sent to the client, at most since it connected.
+func (c *client) unanswered() int64 {
+	ms := int64(math.MaxInt64)
+	if c.sock != nil {
+		c.sock.Control(func(fd uintptr) { // fails on a closed connection only
+			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+				ms = int64(info.Last_data_sent)
+			}
+		})
+	}
+	return ms
 }
 
 // lastCall is how long the end of a node waits for a request on a connection that has

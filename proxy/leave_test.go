@@ -184,15 +184,19 @@ func TestQueueOfTheListener(t *testing.T) {
 func TestLastLook(t *testing.T) {
 	cert, key := certify(t, t.TempDir(), 1)
 	for _, secure := range []bool{false, true} {
-		for name, end := range map[string]func(*client){
-			"the node ends": func(c *client) {
+		for name, end := range map[string]func(t *testing.T, c *client, dialled time.Time){
+			"the node ends": func(t *testing.T, c *client, dialled time.Time) {
 				c.proxy.clients.stopping.Store(true)
 				if c.interrupted(); c.ended || c.look.Load() == 0 {
 					t.Error("it ends as soon as it has been used, or is not looked at again")
 				}
-				c.proxy.clients.now.Add(lastCall.Milliseconds() + 1)
+				c.proxy.clients.now.Add(lastCall.Milliseconds() + 1) // as when the node was held up
+				local.Until(t, "it may go", c.mayGo)
+				if waited := time.Since(dialled); waited < lastCall-sweepInterval {
+					t.Errorf("it may go after %s, for the clock has leapt", waited)
+				}
 			},
-			"its time is over": func(c *client) { c.due.Store(overdue) },
+			"its time is over": func(_ *testing.T, c *client, _ time.Time) { c.due.Store(overdue) },
 		} {
 			for _, comes := range []bool{true, false} {
 				t.Run(fmt.Sprintf("%s, tls %t, a request %t", name, secure, comes), func(t *testing.T) {
@@ -201,6 +205,7 @@ func TestLastLook(t *testing.T) {
 						t.Fatal(err)
 					}
 					defer l.Close()
+					dialled := time.Now()
 					far, err := net.Dial("tcp", l.Addr().String())
 					if err != nil {
 						t.Fatal(err)
@@ -242,7 +247,7 @@ func TestLastLook(t *testing.T) {
 						io.WriteString(far, strings.Replace(post, "\r\n\r\n", "\r\nConnection: close\r\n\r\n", 1))
 						local.Until(t, "it is there", c.came)
 					}
-					end(c)
+					end(t, c, dialled)
 					conn.SetDeadline(longAgo)
 					c.interrupted()
 					if c.ended == comes {
