@@ -118,6 +118,19 @@ func sock(conn net.Conn) syscall.RawConn {
 	return raw
 }
 
+// tcpInfo is what the kernel knows of a socket; nothing where there is none, or it is closed.
+func tcpInfo(s syscall.RawConn) (info unix.TCPInfo, ok bool) {
+	if s == nil {
+		return info, false
+	}
+	s.Control(func(fd uintptr) { // fails on a closed connection only
+		if known, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			info, ok = *known, true
+		}
+	})
+	return info, ok
+}
+
 // rescue keeps a fault in the handling of one connection from ending the node.
 func (c *client) rescue() {
 	if r := recover(); r != nil {
@@ -364,15 +377,11 @@ func (c *client) mayGo() bool {
 
 // unanswered is for how many ms nothing has been sent to the client, at most since it connected.
 func (c *client) unanswered() int64 {
-	ms := int64(math.MaxInt64)
-	if c.sock != nil {
-		c.sock.Control(func(fd uintptr) { // fails on a closed connection only
-			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-				ms = int64(info.Last_data_sent)
-			}
-		})
+	info, ok := tcpInfo(c.sock)
+	if !ok {
+		return math.MaxInt64
 	}
-	return ms
+	return int64(info.Last_data_sent)
 }
 
 // lastCall is how long the end of a node waits for a request on a connection that has

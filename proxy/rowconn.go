@@ -135,12 +135,9 @@ const unheardAfter = 2 * time.Second
 var errUnheard = fmt.Errorf("its machine does not acknowledge what is sent: %w", syscall.ETIMEDOUT)
 
 // unheard says whether nothing that is sent gets to the row's machine.
-func (c *rowConn) unheard() (is bool) {
-	c.raw.Control(func(fd uintptr) { // fails on a closed connection only
-		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		is = err == nil && stranded(info)
-	})
-	return is
+func (c *rowConn) unheard() bool {
+	info, ok := tcpInfo(c.raw)
+	return ok && stranded(&info)
 }
 
 // stranded: what was sent has not been acknowledged for so long, or has not even left this machine

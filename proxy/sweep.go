@@ -190,19 +190,9 @@ func (c *client) takes(due, now int64) bool {
 }
 
 // acknowledged is how many bytes the client's machine has.
-func (c *client) acknowledged() (n int64) {
-	if c.sock == nil {
-		return 0
-	}
-	err := c.sock.Control(func(fd uintptr) {
-		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			n = int64(info.Bytes_acked)
-		}
-	})
-	if err != nil {
-		return 0 // it is closed
-	}
-	return n
+func (c *client) acknowledged() int64 {
+	info, _ := tcpInfo(c.sock)
+	return int64(info.Bytes_acked)
 }
 
 // A client is asked for soon after its row has fallen silent, and then after each eighth of
@@ -247,15 +237,8 @@ func (c *client) askSoon() { c.quiet.Store(max(1, c.proxy.clients.now.Load())) }
 
 // gone says whether the client has closed its side of the connection, or has reset it.
 func (c *client) gone() (closed, reset bool) {
-	if c.sock == nil {
-		return false, false
-	}
-	err := c.sock.Control(func(fd uintptr) {
-		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			closed, reset = info.State == unix.BPF_TCP_CLOSE_WAIT, info.State == unix.BPF_TCP_CLOSE
-		}
-	})
-	return err == nil && closed, err == nil && reset
+	info, _ := tcpInfo(c.sock)
+	return info.State == unix.BPF_TCP_CLOSE_WAIT, info.State == unix.BPF_TCP_CLOSE
 }
 
 // interrupt makes the connection's goroutine look up from a wait for the client.
