@@ -47,3 +47,33 @@ func TestACommandSeesWhatItWrote(t *testing.T) {
 		})
 	}
 }
+
+// TestACommandLooksAgain: a node that does not lead hears a moment later what the leader has
+// committed. A command that is typed there in that moment is not refused as stale.
+func TestACommandLooksAgain(t *testing.T) {
+	type command func(context.Context, *daemon) error
+	ca := func(ctx context.Context, d *daemon) error { _, err := d.RotateCA(ctx); return err }
+	gossip := func(ctx context.Context, d *daemon) error { return d.RotateGossip(ctx) }
+	label := func(id string) command {
+		return func(ctx context.Context, d *daemon) error {
+			return d.LabelNode(ctx, id, api.Labels{Set: map[string]string{"disk": "ssd"}})
+		}
+	}
+	for name, c := range map[string]struct{ atLeader, atOther command }{
+		"gossip rotate": {ca, gossip},
+		"ca rotate":     {gossip, ca},
+		"leave":         {label("n2"), func(ctx context.Context, d *daemon) error { return d.Leave(ctx) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodes := together(t, "n1", "n2")
+			one, two := nodes[0], nodes[1]
+			two.shows("n2", func(n api.NodeInfo) bool { return n.Status == fsm.NodeAlive })
+			if err := c.atLeader(t.Context(), one); err != nil {
+				t.Fatal(err)
+			}
+			if err := c.atOther(t.Context(), two); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

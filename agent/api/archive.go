@@ -57,7 +57,7 @@ func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) {
 		limit = forceTimeout
 	}
 	s.shutOut(w, r, retryFor(r.Context(), limit, true, func(ctx context.Context, perhaps bool) error {
-		err := s.node.RemoveNode(ctx, r.PathValue("id"), force, s.by(r))
+		err := s.afresh(ctx, func() error { return s.node.RemoveNode(ctx, r.PathValue("id"), force, s.by(r)) })
 		switch {
 		case perhaps && errors.Is(err, fsm.ErrNoSuchNode):
 			return nil // the try before this one has done it

@@ -165,7 +165,7 @@ func reply(w http.ResponseWriter, body any, err error) {
 }
 
 func (s *Server) leave(w http.ResponseWriter, r *http.Request) {
-	reply(w, struct{}{}, s.commit(r.Context(), false, func(ctx context.Context, _ bool) error { return s.node.Leave(ctx, s.by(r)) }))
+	reply(w, struct{}{}, s.decide(r.Context(), func(ctx context.Context) error { return s.node.Leave(ctx, s.by(r)) }))
 }
 
 func (s *Server) transfer(w http.ResponseWriter, r *http.Request) {

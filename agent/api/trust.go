@@ -191,14 +191,14 @@ func (s *Server) trustRoutes(read, admin, join func(pattern string, h http.Handl
 			key = r.TLS.PeerCertificates[0].PublicKey
 		}
 		var done Rotated
-		err := s.commit(r.Context(), false, func(ctx context.Context, _ bool) (err error) {
+		err := s.decide(r.Context(), func(ctx context.Context) (err error) {
 			done, err = s.node.RotateCA(ctx, s.by(r), key)
 			return err
 		})
 		reply(w, done, err)
 	})
 	admin("POST /v1/gossip/rotate", func(w http.ResponseWriter, r *http.Request) {
-		reply(w, struct{}{}, s.commit(r.Context(), false, func(ctx context.Context, _ bool) error { return s.node.RotateGossip(ctx, s.by(r)) }))
+		reply(w, struct{}{}, s.decide(r.Context(), func(ctx context.Context) error { return s.node.RotateGossip(ctx, s.by(r)) }))
 	})
 }
 

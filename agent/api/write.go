@@ -58,6 +58,30 @@ func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Con
 	return err
 }
 
+// afresh calls decide, which makes its command from this node's table, again where that table
+// was behind. The person who asked has looked at nothing, so "stale" is no answer for them.
+func (s *Server) afresh(ctx context.Context, decide func() error) error {
+	for look := 1; ; look++ {
+		err := decide()
+		if !errors.Is(err, fsm.ErrStale) || look == mostLooks {
+			return err
+		}
+		if s.node.CatchUp(ctx); ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// mostLooks allows for a node that was behind, and a step of the leader's right after that.
+const mostLooks = 3
+
+// decide is commit of what the node decides afresh, and what may not be repeated.
+func (s *Server) decide(ctx context.Context, f func(context.Context) error) error {
+	return s.commit(ctx, false, func(ctx context.Context, _ bool) error {
+		return s.afresh(ctx, func() error { return f(ctx) })
+	})
+}
+
 // write commits a command that may be repeated, through the leader.
 func (s *Server) write(w http.ResponseWriter, r *http.Request, c fsm.Command) {
 	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {

@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -245,4 +246,44 @@ func FuzzPropose(f *testing.F) {
 			t.Errorf("%q: %d %s %v", body, w.Code, w.Body, n.Fatal())
 		}
 	})
+}
+
+// behind is a node whose table is overtaken until it has caught up so many times.
+type behind struct {
+	*one
+	by atomic.Int32
+}
+
+func (n *behind) decides() error {
+	if n.by.Load() > 0 {
+		return fsm.ErrStale
+	}
+	return nil
+}
+
+func (n *behind) CatchUp(context.Context)                                { n.by.Add(-1) }
+func (n *behind) Leave(context.Context, string) error                    { return n.decides() }
+func (n *behind) RemoveNode(context.Context, string, bool, string) error { return n.decides() }
+func (n *behind) RotateGossip(context.Context, string) error             { return n.decides() }
+func (n *behind) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, error) {
+	return Rotated{}, n.decides()
+}
+
+// TestDecidesAfresh after it has caught up, but not for ever.
+func TestDecidesAfresh(t *testing.T) {
+	n := &behind{one: &one{Store: fsm.NewStore(), leads: true}}
+	c, ctx := serve(t, n), t.Context()
+	for name, command := range map[string]func() error{
+		"leave":         func() error { return c.Leave(ctx) },
+		"remove":        func() error { _, err := c.RemoveNode(ctx, "n2", false); return err },
+		"gossip rotate": func() error { return c.RotateGossip(ctx) },
+		"ca rotate":     func() error { _, err := c.RotateCA(ctx); return err },
+	} {
+		for by, want := range map[int32]error{2: nil, 3: fsm.ErrStale} {
+			n.by.Store(by)
+			if err := command(); !errors.Is(err, want) {
+				t.Errorf("%s, overtaken %d times: %v, want %v", name, by, err, want)
+			}
+		}
+	}
 }
