@@ -38,24 +38,28 @@ func startLoad(c *cluster, writers int) *load {
 	return l
 }
 
-// write proposes to one node whenever that leads, as it thinks.
+// write proposes to one node whenever that leads, as it thinks. It gives three commands up soon,
+// so that they queue at a leader that is paused, and waits for the fourth. Without that a busy
+// disk acknowledges none, and the logs grow ends that Raft takes back one entry at a time.
 func (l *load) write(s *server, w int) {
+	waits := []time.Duration{20 * time.Millisecond, 20 * time.Millisecond, 20 * time.Millisecond, patience}
 	idle := time.NewTicker(2 * time.Millisecond)
 	defer idle.Stop()
-	for i := 0; ; i++ {
+	for i := 0; ; {
 		select {
 		case <-l.stop:
 			return
 		case <-idle.C:
 		}
 		if s.leading.Load() {
-			l.propose(s, fmt.Sprintf("%s/%d/%d", s.cfg.ID, w, i))
+			l.propose(s, fmt.Sprintf("%s/%d/%d", s.cfg.ID, w, i), waits[i%len(waits)])
+			i++
 		}
 	}
 }
 
-func (l *load) propose(s *server, data string) {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
+func (l *load) propose(s *server, data string, wait time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
 	_, _, err := s.Propose(ctx, []byte(data))
 	l.mu.Lock()
@@ -91,7 +95,8 @@ func TestPausedLeadersDoNotDiverge(t *testing.T) {
 		cfg.StallLimit = time.Minute // the pause must not be seen
 	})
 	l := startLoad(c, 8)
-	for range 4 {
+	// A round may end before its work is done: on a busy machine, leaders are lost by themselves.
+	for round := 0; round < 4 || l.acknowledged() < 100 && round < 20; round++ {
 		victim := c.leader()
 		resume := disks[victim.cfg.ID].stall()
 		// Its heartbeats go on, from goroutines of their own: only the gate lets
