@@ -16,13 +16,14 @@ func (t *term) tasks(ctx context.Context) error {
 }
 
 // planTasks begins the command of each build that waits for it, as soon as some node has its image,
-// and anew where the node that ran it is lost.
+// and anew where the node that ran it is lost. So it does for a revision that has failed and stays:
+// that may still become good, but not without its command.
 func planTasks(v *fsm.State, now int64) []Action {
 	var plan []Action
 	var p *placing
 	for _, sv := range v.Services {
 		newest := sv.Newest()
-		if sv.Removing || !sv.Unprepared() || newest.Outcome != fsm.Rolling || !supplyOf(v, sv, now).some {
+		if sv.Removing || !sv.Unprepared() || !supplyOf(v, sv, now).some {
 			continue
 		}
 		c := fsm.BeginTask{Service: sv.Name, Build: newest.Build, Reason: fmt.Sprintf("revision %d", newest.Number)}

@@ -46,3 +46,31 @@ func TestNothingBeginsUnprepared(t *testing.T) {
 		t.Error("after a good end nothing begins")
 	}
 }
+
+// A version that has failed with no way back is still what the service is to become. It may have
+// failed by something else than its command, which then has to run: nothing is placed without it.
+func TestAFailedVersionGetsItsCommand(t *testing.T) {
+	s := spec(2)
+	s.Before = []string{"migrate"}
+	v := &fsm.State{
+		Level: fsm.NewestLevel, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}},
+		Services: []fsm.Service{{
+			Name: "acts", Spec: s, Decision: fsm.Decision{Desired: 2},
+			Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: s, Outcome: fsm.Failed}},
+		}},
+	}
+	for name, tc := range map[string]struct {
+		task   fsm.Task
+		begins int
+	}{
+		"it has not begun":  {fsm.Task{}, 1},
+		"its node was lost": {fsm.Task{Build: 1, Attempt: 1, Node: "lost", Phase: fsm.Running}, 1},
+		"it runs":           {fsm.Task{Build: 1, Attempt: 1, Node: "a", Phase: fsm.Running}, 0},
+		"it is what failed": {fsm.Task{Build: 1, Attempt: 1, Node: "a", Phase: fsm.Stopped}, 0},
+	} {
+		v.Services[0].Task = tc.task
+		if plan := planTasks(v, 1_000_000); len(plan) != tc.begins {
+			t.Errorf("%s: %+v, want %d to begin", name, plan, tc.begins)
+		}
+	}
+}
