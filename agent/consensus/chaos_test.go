@@ -83,10 +83,10 @@ func (l *load) end() {
 	l.wg.Wait()
 }
 
-// The chaos of hashicorp/raft#695: under load, leaders are paused in the middle
-// of a write and cut off, and come back while the next one is at work. No log
-// may differ from another, what was acknowledged is there once, and what was
-// refused for good is nowhere.
+// Under load, leaders are paused in the middle of a write and cut off, and come
+// back while the next one is at work. No log may differ from another, what was
+// acknowledged is there once, and what was refused for good is nowhere. The window
+// of hashicorp/raft#695 is too narrow to be hit so: the next test holds it open.
 func TestPausedLeadersDoNotDiverge(t *testing.T) {
 	disks := map[string]*faulty{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
