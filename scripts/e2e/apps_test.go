@@ -20,7 +20,8 @@ import (
 )
 
 // applications makes an image of programs that others have written, as Debian has them, and
-// returns its name. That takes minutes, so the image stays for the next run.
+// returns its name. That takes minutes, so the image stays for the next run. How many, the mirror and
+// the load decide: it has no limit but that of the whole run.
 func applications(t *testing.T, packages ...string) string {
 	t.Helper()
 	if programs.Engine != "docker" {
@@ -29,8 +30,7 @@ func applications(t *testing.T, packages ...string) string {
 	if _, err := exec.LookPath("mmdebstrap"); err != nil {
 		t.Skip("no mmdebstrap: apt-get install mmdebstrap")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
-	defer cancel()
+	ctx := t.Context()
 	recipe := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"", "--dpkgopt=force-unsafe-io",
 		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm"}
 	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(recipe, " "))))
