@@ -73,6 +73,8 @@ test: build ## every test, with the race detector, on the real Docker Engine whe
 		echo test-packages $$beside | xargs -n 1 -P 2 $(MAKE) --no-print-directory
 	@$(MAKE) --no-print-directory test-e2e
 
+# Properties get the same cases each time, so that no change fails by another's fault. `make fuzz` draws new ones.
+test-packages: export RAPID_SEED ?= 1
 test-packages: ## a part of `make test`: each package by itself
 	$(STATIC) go test -vet=off -run 'Million|AllocatesNothing|DrainUnderLoad|WakeTogether' ./agent/consensus ./proxy
 	$(STATIC) go test -vet=off -parallel 4 -skip "Postgres|LongTexts" ./acts # pages and processes, which the race detector sees nothing of
@@ -96,7 +98,8 @@ lint: ## gofmt, go vet, staticcheck
 check-aws: ## deploy/aws by OpenTofu and a stand-in of its provider, where OpenTofu is installed
 	@scripts/check-aws
 
-fuzz: ## every fuzz target, 20 s each
+fuzz: ## the properties with CASES=10000 new cases each; then every fuzz target, 20 s each
+	RAPID_CHECKS=$(or $(CASES),10000) $(STATIC) go test -vet=off -count=1 -timeout 0 $$(grep -rlF --include='*_test.go' rapid.Check $(ROOMS) | xargs dirname | sort -u | sed 's|^|./|')
 	@for p in $$(go list ./...); do for f in $$(go test -list '^Fuzz' $$p | grep ^Fuzz); do \
 		echo "$$p $$f"; go test -run '^$$' -fuzz "^$$f$$" -fuzztime 20s $$p || exit 1; done; done
 
