@@ -48,6 +48,7 @@ type memory struct {
 	down    bool
 	deaf    bool                     // events are lost
 	lag     time.Duration            // of a listing
+	busy    time.Duration            // until logs are given
 	late    time.Duration            // added to the time of events
 	linger  time.Duration            // from the event of a death until listings show it
 	slow    map[string]time.Duration // by name: how long a start takes
@@ -270,10 +271,17 @@ func (m *memory) Stop(ctx context.Context, id string, grace time.Duration) error
 	return nil
 }
 
-func (m *memory) Logs(_ context.Context, id string, _ worker.Output, w io.Writer) error {
+func (m *memory) Logs(ctx context.Context, id string, _ worker.Output, w io.Writer) error {
 	m.mu.Lock()
-	b := m.all[id]
+	b, busy := m.all[id], m.busy
 	m.mu.Unlock()
+	if busy > 0 {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(busy):
+		}
+	}
 	if b == nil {
 		return errStart
 	}

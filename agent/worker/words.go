@@ -22,8 +22,8 @@ const (
 	wordsSize  = 256 << 10 // bytes of one container
 	wordsFiles = 100       // the oldest goes when there are more
 	// wordsTime bounds the question: the next container waits for it where the port is
-	// still held.
-	wordsTime = time.Second
+	// still held. A busy engine takes seconds, as it then does to kill and to start.
+	wordsTime = 5 * time.Second
 )
 
 // LastWords is what a dead container printed at last, and how it ended. It stays on the node

@@ -64,6 +64,31 @@ func TestLastWords(t *testing.T) {
 	}
 }
 
+// TestLastWordsOfABusyEngine are waited for, but not for ever. After a container that has
+// exited, the next one starts first.
+func TestLastWordsOfABusyEngine(t *testing.T) {
+	for busy, want := range map[time.Duration]string{3 * time.Second: "bye\n", time.Hour: ""} {
+		dir := t.TempDir()
+		inBubble(t, func(h *home) {
+			h.words = dir
+			h.place(1, "n1", 8000)
+			h.start()
+			h.elapse(soon)
+			h.engine.with(func() { h.engine.find(h.name(1)).log, h.engine.busy = "bye\n", busy })
+			h.engine.die(h.name(1), 137, "")
+			h.elapse(soon)
+			h.relaunch(1, "n1", 8000)
+			h.elapse(soon)
+			h.wantRow(1, fsm.Running, "")
+			h.elapse(5 * time.Second)
+			words, err := h.w.LastWords("acts", 0, 0)
+			if err != nil || len(words) != 1 || words[0].Text != want || words[0].How != "exit code 137" {
+				t.Errorf("logs after %s: %+v, %v", busy, words, err)
+			}
+		})
+	}
+}
+
 // TestDeathSaysWhichKeyWouldHelp, in the table and not in a log alone. None helps what was killed.
 func TestDeathSaysWhichKeyWouldHelp(t *testing.T) {
 	for code, want := range map[int]string{

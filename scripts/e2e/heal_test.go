@@ -30,10 +30,19 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 			if id := containerIDs(t, ctx, rows[1:])[0]; id == old {
 				t.Errorf("container %s was started again, want a new one", id)
 			}
-			out, err := n.Ctl(ctx, "logs", "acts", "--previous")
-			ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": refused)") // a slow engine says the first later
-			if fault[0] == "kill" && (err != nil || !strings.Contains(out, "acts/2 | ") || !ended) {
-				t.Errorf("its last words: %v\n%s", err, out)
+			if fault[0] != "kill" {
+				return
+			}
+			// They are kept when the old one is gone, which may be after the new one serves.
+			if err := lab.Until(within(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
+				out, err := n.Ctl(ctx, "logs", "acts", "--previous")
+				ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": refused)") // a slow engine says the first later
+				if err != nil || !strings.Contains(out, "acts/2 | ") || !ended {
+					return fmt.Errorf("its last words: %v\n%s", err, out)
+				}
+				return nil
+			}); err != nil {
+				t.Error(err)
 			}
 		})
 	}
