@@ -149,5 +149,27 @@ func (e *exit) Leave(ctx context.Context, by string) error {
 		return fmt.Errorf("%w: without this node's vote the others would have no majority, for %s: start or mend what is lost, or take it out with 'orchctl remove', then leave", api.ErrBad, lost)
 	}
 	_, err = e.proposals.Propose(ctx, fsm.SetNodeStatus{ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was told to leave", By: by})
+	if errors.Is(err, api.ErrUnknown) && e.onItsWay(ctx) {
+		return nil
+	}
 	return err
+}
+
+// onItsWay asks the others whether this node leaves, or has left. One without containers is let go
+// so soon that the leader may shut it out before it has answered, and its run may end before it
+// has asked: so the question outlasts ctx.
+func (e *exit) onItsWay(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeInterval)
+	defer cancel()
+	going := func(s fsm.NodeStatus) bool { return s == fsm.NodeDraining || s == fsm.NodeLeft }
+	for _, o := range e.views.known() {
+		if o.ID == e.cfg.NodeID || o.Status == fsm.NodeLeft || o.Status == fsm.NodeDead {
+			continue
+		}
+		nodes, err := e.peers.at(o.APIAddr).Nodes(ctx)
+		if errors.Is(err, api.ErrRemoved) || errors.Is(err, api.ErrLeft) || showsAs(nodes, e.cfg.NodeID, going) {
+			return true
+		}
+	}
+	return false
 }

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -52,6 +53,47 @@ func TestLeavesOnlyWhenTheOthersSaySo(t *testing.T) {
 			}
 			if got := n.hear(context.Background(), true) == saidGone; got != c.want {
 				t.Errorf("says left: %t, want %t", got, c.want)
+			}
+		})
+	}
+}
+
+// TestALeaveWithoutAnAnswer is done if any other node has seen it, also once this node's run ends.
+func TestALeaveWithoutAnAnswer(t *testing.T) {
+	shows := func(s fsm.NodeStatus) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) {
+			json.NewEncoder(w).Encode([]api.NodeInfo{{ID: "n1", Status: s}})
+		}
+	}
+	shutsOut := func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprint(w, `{"error": {"code": "removed", "message": "node n1 was told to leave, and has left"}}`)
+	}
+	hangsUp := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	for name, c := range map[string]struct {
+		others []http.HandlerFunc
+		want   bool
+	}{
+		"it is shut out":    {[]http.HandlerFunc{shows(fsm.NodeAlive), shutsOut}, true},
+		"it drains":         {[]http.HandlerFunc{hangsUp, shows(fsm.NodeDraining)}, true},
+		"nobody has seen":   {[]http.HandlerFunc{shows(fsm.NodeAlive), shows(fsm.NodeAlive)}, false},
+		"nobody will speak": {[]http.HandlerFunc{hangsUp}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := bare(Config{NodeID: "n1"}, fsm.NewStore())
+			n.peers.transport.DialContext = (&net.Dialer{}).DialContext
+			defer n.peers.close()
+			apply(t, n.store, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r1", APIAddr: "a1"}})
+			for i, other := range c.others {
+				s := httptest.NewServer(other)
+				defer s.Close()
+				addr := strings.TrimPrefix(s.URL, "http://")
+				apply(t, n.store, uint64(2+i), fsm.PutNode{Node: fsm.Node{ID: fmt.Sprint("n", 2+i), RaftAddr: addr + "0", APIAddr: addr}})
+			}
+			ended, end := context.WithCancel(t.Context())
+			end()
+			if got := n.exit.onItsWay(ended); got != c.want {
+				t.Errorf("on its way: %t, want %t", got, c.want)
 			}
 		})
 	}
