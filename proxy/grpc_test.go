@@ -43,7 +43,9 @@ func (s *grpcServer) UnaryCall(ctx context.Context, r *grpc_testing.SimpleReques
 		case s.late <- ctx.Err():
 		default:
 		}
-		return nil, ctx.Err()
+		// Not ctx.Err(): the library has a second timer for the deadline, which cancels, and may be
+		// first. A call that has ended for another reason has nobody who reads its answer.
+		return nil, context.DeadlineExceeded
 	}
 	if want := r.ResponseStatus; want != nil {
 		return nil, grpcstatus.Error(codes.Code(want.Code), want.Message)
