@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -98,24 +99,20 @@ func TestSlowReaderIsNotIdle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got bytes.Buffer
+	// No buffer that grows: with the race detector that is a pause of a second.
+	got, piece := 0, make([]byte, 15_000)
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
-	for {
-		slow := got.Len() > 4<<20 && got.Len() < 5<<20 // first the kernel's buffer grows
-		_, err := io.CopyN(&got, resp.Body, 15_000)
-		if err == io.EOF {
-			break
+	for want := range slices.Chunk(body, len(piece)) {
+		if n, err := io.ReadFull(resp.Body, piece[:len(want)]); err != nil || !bytes.Equal(piece[:n], want) {
+			t.Fatalf("after %d bytes, %d are not those of the row: %v", got, n, err)
 		}
-		if err != nil {
-			t.Fatalf("after %d bytes: %v", got.Len(), err)
-		}
-		if slow {
+		if got += len(want); got > 4<<20 && got < 5<<20 { // first the kernel's buffer grows
 			<-tick.C
 		}
 	}
-	if !bytes.Equal(got.Bytes(), body) {
-		t.Errorf("%d bytes came of %d", got.Len(), len(body))
+	if rest, err := io.ReadAll(resp.Body); len(rest) > 0 || err != nil {
+		t.Errorf("%d bytes more, %v", len(rest), err)
 	}
 }
 
