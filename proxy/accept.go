@@ -41,7 +41,7 @@ func (p *Proxy) accept(ctx, cut context.Context, l net.Listener, inside string, 
 				l.Close() // may be closed already
 				return nil
 			}
-			acceptRest(l, take)
+			acceptRest(l, take, p.cfg.DrainTimeout)
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return nil
@@ -58,23 +58,32 @@ func (p *Proxy) accept(ctx, cut context.Context, l net.Listener, inside string, 
 const (
 	// acceptPause is the wait after a failed accept.
 	acceptPause = 20 * time.Millisecond
-	// acceptRestTime bounds the accepting of what has connected when the node ends, where
-	// others never stop to come.
+	// acceptRestTime bounds the accepting of those that connect while the node ends, where
+	// they never stop to come.
 	acceptRestTime = 500 * time.Millisecond
 )
 
 // acceptRest takes the connections that the kernel has made, and closes the listener. To
-// close it before would reset them, and the requests that they have sent.
-func acceptRest(l net.Listener, take func(net.Conn)) {
+// close it before would reset them, and the requests that they have sent. Those that wait by now
+// are taken even if the node is held up, for most at most.
+func acceptRest(l net.Listener, take func(net.Conn), most time.Duration) {
 	defer l.Close() // may be closed already
-	end := time.Now().Add(acceptRestTime)
-	for time.Now().Before(end) && acceptUntil(l, end) && oneWaits(l) {
+	raw := listening(l)
+	info, _ := tcpInfo(raw)
+	owed, began := int(info.Unacked), time.Now() // of a listener, that is the length of its queue
+	inTime := func() bool {
+		took := time.Since(began)
+		return took < acceptRestTime || owed > 0 && took < most
+	}
+	for inTime() && acceptUntil(l, time.Now().Add(acceptRestTime)) && oneWaits(raw) {
 		conn, err := l.Accept()
 		switch {
 		case err == nil:
+			owed--
 			take(conn)
 		case errors.Is(err, os.ErrDeadlineExceeded): // endAccept came between, or it is over
 		default: // out of descriptors: those that end now give some back
+			owed = 0 // the others do only once this has returned
 			<-time.After(acceptPause)
 		}
 	}
@@ -92,18 +101,26 @@ func acceptUntil(l net.Listener, t time.Time) bool {
 	return ok && d.SetDeadline(t) == nil
 }
 
-// oneWaits says whether a connection can be accepted.
-func oneWaits(l net.Listener) bool {
+// listening is the socket of a listener; nil where it has none, or is closed.
+func listening(l net.Listener) syscall.RawConn {
 	s, ok := plain(l).(syscall.Conn)
 	if !ok {
-		return false
+		return nil
 	}
 	raw, err := s.SyscallConn()
 	if err != nil {
+		return nil
+	}
+	return raw
+}
+
+// oneWaits says whether a connection can be accepted.
+func oneWaits(raw syscall.RawConn) bool {
+	if raw == nil {
 		return false
 	}
 	n := 0
-	err = raw.Control(func(fd uintptr) {
+	err := raw.Control(func(fd uintptr) {
 		n, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // -1 or 0: there is none
 	})
 	return err == nil && n > 0

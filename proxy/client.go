@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math"
 	"net"
 	"net/http"
 	"os"
 	"runtime/debug"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -55,7 +53,6 @@ func (p *Proxy) converse(ctx context.Context, conn net.Conn, inside string, http
 		c.sock = sock(conn)
 		c.raw = c.sock
 	}
-	c.shaking.Store(ok)
 	p.clients.add(c)
 	defer p.clients.remove(c)
 	defer c.rescue()
@@ -91,10 +88,11 @@ func (p *Proxy) converse(ctx context.Context, conn net.Conn, inside string, http
 func (c *client) shake(secure *tlsConn, http2 *handover) bool {
 	c.limit(c.proxy.cfg.HeadTimeout)
 	if c.draining() {
-		c.hurry()
+		c.lookSoon()
 	}
+	secure.under.goesOn = c.shakesOn()
 	err := secure.HandshakeContext(c.ctx)
-	c.shaking.Store(false)
+	secure.under.goesOn = nil
 	if err != nil {
 		if c.over() && !c.draining() {
 			c.proxy.metrics.met(limitHeadTime)
@@ -355,48 +353,6 @@ func (c *client) interrupted() {
 		c.ended = true
 		c.farewell = true // what comes from now on meets the end of the stream, not a reset
 	}
-}
-
-// mayGo says whether a connection that waits for a request may end because the node does.
-// Who was answered, or accepted, just now has a request on its way perhaps, and is looked
-// at again.
-func (c *client) mayGo() bool {
-	if !c.draining() || c.phase != phaseIdle {
-		return false
-	}
-	since := c.due.Load() - c.proxy.cfg.IdleTimeout.Milliseconds()
-	now := c.proxy.clients.now.Load()
-	// The sweep's clock stands still while the node is held up, and then leaps; the kernel's does not.
-	left := c.proxy.clients.lastCall().Milliseconds() - min(now-since, c.unanswered())
-	if left <= 0 {
-		return true
-	}
-	c.look.Store(now + left)
-	return false
-}
-
-// unanswered is for how many ms nothing has been sent to the client, at most since it connected.
-func (c *client) unanswered() int64 {
-	info, ok := tcpInfo(c.sock)
-	if !ok {
-		return math.MaxInt64
-	}
-	return int64(info.Last_data_sent)
-}
-
-// lastCall is how long the end of a node waits for a request on a connection that has
-// just been made or used: longer than the way around the world and back.
-const lastCall = 10 * sweepInterval
-
-// calmCall is the same where another process serves already, and nobody waits for the end: a
-// client that is held up for longer than its way takes would lose its request.
-const calmCall = 3 * time.Second
-
-func (r *registry) lastCall() time.Duration {
-	if r.calm.Load() {
-		return calmCall
-	}
-	return lastCall
 }
 
 // came says whether something of the client's waits to be read, or the end of its side.

@@ -20,6 +20,9 @@ type Config struct {
 	// DrainTimeout is how long requests in flight may go on after Run is to end.
 	// 8 s, so that a node is gone in 10.
 	DrainTimeout time.Duration
+	// LastCall is how long the end of a node waits for a request on a connection that has
+	// just been made or used. 500 ms: longer than the way around the world and back.
+	LastCall time.Duration
 	// DialTimeout bounds a connection to a row. 500 ms: the address of a container
 	// that was removed is silent for 3 s.
 	DialTimeout time.Duration
@@ -99,6 +102,7 @@ func (c Config) withDefaults() Config {
 	}
 	duration(&c.Hold, 2*time.Second)
 	duration(&c.DrainTimeout, 8*time.Second)
+	duration(&c.LastCall, lastCall)
 	duration(&c.DialTimeout, 500*time.Millisecond)
 	duration(&c.HeadTimeout, 10*time.Second)
 	duration(&c.IdleTimeout, 75*time.Second)

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
+	"os"
 	"sync"
 )
 
@@ -16,6 +18,9 @@ type noted struct {
 	net.Conn
 	inside string // name of the service whose door it came by
 	first  []byte // what has been read of it before
+	// goesOn is asked when a read is interrupted, for TLS takes up no handshake again that has
+	// seen an error; nil: the read fails.
+	goesOn func() bool
 	closed chan struct{}
 	once   sync.Once
 }
@@ -24,12 +29,17 @@ func newNoted(c net.Conn) *noted { return &noted{Conn: c, closed: make(chan stru
 
 // Read implements net.Conn.
 func (c *noted) Read(b []byte) (int, error) {
-	if len(c.first) == 0 {
-		return c.Conn.Read(b)
+	if len(c.first) > 0 {
+		n := copy(b, c.first)
+		c.first = c.first[n:]
+		return n, nil
 	}
-	n := copy(b, c.first)
-	c.first = c.first[n:]
-	return n, nil
+	for {
+		n, err := c.Conn.Read(b)
+		if c.goesOn == nil || !errors.Is(err, os.ErrDeadlineExceeded) || !c.goesOn() {
+			return n, err
+		}
+	}
 }
 
 // Close implements net.Conn.

@@ -131,7 +131,11 @@ func TestQueueOfTheListener(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			p := New(Config{Node: "n1", DrainTimeout: patience}, node{&counter{}, "n1"}, &heard{})
+			cfg := Config{Node: "n1", DrainTimeout: patience, DialTimeout: patience}
+			if secure {
+				cfg.LastCall = patience // these clients have more to send, and are held up with this machine
+			}
+			p := New(cfg, node{&counter{}, "n1"}, &heard{})
 			p.SetTable(acts(1, backend(t, 1, nil)))
 			var clients sync.WaitGroup
 			for range 20 {
@@ -276,7 +280,11 @@ func TestLastLook(t *testing.T) {
 // comes; who sends nothing does not keep the node.
 func TestHandshakeAtTheEnd(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		p, addr := startSecure(t, Config{DrainTimeout: patience}, acts(1, backend(t, 1, nil)))
+		cfg := Config{DrainTimeout: patience}
+		if !silent {
+			cfg.LastCall = patience
+		}
+		p, addr := startSecure(t, cfg, acts(1, backend(t, 1, nil)))
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
 			t.Fatal(err)

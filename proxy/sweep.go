@@ -26,20 +26,19 @@ const overdue = -1
 
 // clock is the time limit of what a client's connection is at.
 type clock struct {
-	phase   phase        // its goroutine's
-	due     atomic.Int64 // ms on the registry's clock; 0: no limit
-	look    atomic.Int64 // ms at which the connection reads once more; 0: never
-	quiet   atomic.Int64 // ms since which its row is silent and the client is asked for; 0: it is not; or taking
-	asked   int64        // the quiet of which next is; the sweep's, as next is
-	next    int64        // ms at which the client is asked for next
-	seen    int64        // the due before which acked was read; the sweep's too
-	acked   int64        // bytes that the client's machine had acknowledged then
-	left    atomic.Bool  // the client was found to have gone
-	away    atomic.Bool  // net/http has it
-	shaking atomic.Bool  // its handshake is under way
-	mu      sync.Mutex   // held while deadlines are set from outside
-	dead    bool         // the node ends: no limit is lifted any more; guarded by mu
-	row     *rowConn     // that is waited for too; guarded by mu
+	phase phase        // its goroutine's
+	due   atomic.Int64 // ms on the registry's clock; 0: no limit
+	look  atomic.Int64 // ms at which the connection reads once more; 0: never
+	quiet atomic.Int64 // ms since which its row is silent and the client is asked for; 0: it is not; or taking
+	asked int64        // the quiet of which next is; the sweep's, as next is
+	next  int64        // ms at which the client is asked for next
+	seen  int64        // the due before which acked was read; the sweep's too
+	acked int64        // bytes that the client's machine had acknowledged then
+	left  atomic.Bool  // the client was found to have gone
+	away  atomic.Bool  // net/http has it
+	mu    sync.Mutex   // held while deadlines are set from outside
+	dead  bool         // the node ends: no limit is lifted any more; guarded by mu
+	row   *rowConn     // that is waited for too; guarded by mu
 }
 
 type phase uint8
@@ -83,18 +82,6 @@ func (c *client) lookSoon() {
 		c.look.Store(c.proxy.clients.now.Load() + sweepInterval.Milliseconds())
 	}
 }
-
-// hurry leaves a handshake that is under way at the end of the node a moment: who has sent
-// all of its part gets a connection, who sends nothing does not keep the node.
-func (c *client) hurry() {
-	due := c.due.Load()
-	soon := c.proxy.clients.now.Load() + handshakeRest.Milliseconds()
-	if due > soon && c.shaking.Load() {
-		c.due.CompareAndSwap(due, soon) // fails where the handshake has ended since
-	}
-}
-
-const handshakeRest = time.Second
 
 // untimed lifts the limit, also when it is over: the last answer is still to be written.
 // When the node ends it is not lifted.
@@ -376,11 +363,7 @@ func (p *Proxy) expireIdle(tick int64) {
 func (r *registry) drain(ctx context.Context, open *atomic.Int64) bool {
 	r.stopping.Store(true)
 	r.each(func(c *client) {
-		switch {
-		case c.away.Load(): // net/http lets its requests end by itself
-		case c.shaking.Load():
-			c.hurry()
-		default:
+		if !c.away.Load() { // net/http lets its requests end by itself
 			c.interrupt()
 		}
 	})
