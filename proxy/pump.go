@@ -88,7 +88,7 @@ func (p *pump) stop(rc *rowConn) error {
 
 // ends says whether the pump ends by itself, which is when the row takes the last of a
 // body that has been read to its end. A row that answers has done so, as a rule, but for
-// the pump to notice.
+// the pump to notice, and a busy processor may keep it from that for long.
 func (p *pump) ends() bool {
 	if !p.consumed.Load() {
 		return false
@@ -104,12 +104,13 @@ func (p *pump) ends() bool {
 	case <-p.done:
 		return true
 	case <-moment.C:
-		return false
 	}
+	p.rc.SetWriteDeadline(longAgo) // fails on a closed connection only; a write that is done stays so
+	<-p.done
+	return p.err == nil && p.rc.SetWriteDeadline(time.Time{}) == nil
 }
 
-// sendRest is how long a pump may take to notice that it has ended: a few slices of a busy
-// processor.
+// sendRest is how long a row that has answered may take for the last of the body.
 const sendRest = 10 * time.Millisecond
 
 // cut says whether stop has closed the row's connection.

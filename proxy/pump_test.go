@@ -136,3 +136,26 @@ func TestRowTakesNoMore(t *testing.T) {
 	}
 	c.hear("ok")
 }
+
+// TestPumpIsHeldUp: a connection over which all of a body has gone is kept, however late the pump
+// comes to say so.
+func TestPumpIsHeldUp(t *testing.T) {
+	heard := make(chan bool, 1)
+	row := rowBy(t, 1, func(w *speaker) { heard <- w.hear("body" + get) })
+	rc, err := New(Config{DialTimeout: patience}, nil, nil).dial(t.Context(), row.Addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer rc.Close()
+	io.WriteString(rc, "body")
+	p := &pump{rc: rc, done: make(chan struct{})}
+	p.consumed.Store(true)
+	time.AfterFunc(10*sendRest, func() { close(p.done) })
+	if err := p.stop(rc); err != nil || p.cut() {
+		t.Errorf("the connection is given up: %v", err)
+	}
+	if _, err := io.WriteString(rc, get); err != nil {
+		t.Errorf("the next request: %v", err)
+	}
+	await(t, heard, "the next request")
+}
