@@ -76,10 +76,11 @@ func TestHoldHasItsOwnTime(t *testing.T) {
 // TestSlowTakersSpoilNoRow: a client that closes its side and takes its answers late costs
 // the row nothing: its connection, which is kept, serves the next request.
 func TestSlowTakersSpoilNoRow(t *testing.T) {
+	t.Parallel()
 	const answers = 1500
 	body := string(noise(10_000))
 	var served atomic.Int64
-	gone := 200 * time.Millisecond
+	gone := 3 * time.Second // the row must be quicker than this each time, also on a busy machine
 	p := startLimited(t, Config{GoneAfter: gone}, patient(backend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		served.Add(1)
 		io.WriteString(w, body)

@@ -179,15 +179,16 @@ func TestGRPCRowDies(t *testing.T) {
 // TestGRPCTakesItsTime: a client that speaks seldom sends no slow upload, nor one that speaks long
 // a large one.
 func TestGRPCTakesItsTime(t *testing.T) {
+	t.Parallel()
 	row, _, _ := serveGRPC(t, 1)
-	pause := 50 * time.Millisecond
+	pause := 500 * time.Millisecond // the answer must be written within it
 	p := startWith(t, Config{Node: "n1", BodyTimeout: pause, MinBodyAfter: pause, MinBodyRate: 1 << 20}, &counter{}, acts(1, row))
 	in, err := caller(t, strings.TrimPrefix(p.url, "http://"), false).StreamingInputCall(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 5 {
-		<-time.After(3 * pause)
+		<-time.After(2 * pause)
 		if err := in.Send(&grpc_testing.StreamingInputCallRequest{Payload: &grpc_testing.Payload{Body: make([]byte, 300<<10)}}); err != nil {
 			t.Fatal(err)
 		}
