@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -58,8 +59,9 @@ func testEarlyAnswer(t *testing.T) {
 	}
 }
 
-// TestLargeEarlyAnswer: the same with more of both than any buffer holds. net/http closes
-// half a second after its last write, whatever the client has of it.
+// TestLargeEarlyAnswer: the same with more of both than any buffer holds, and a client that pauses
+// when the proxy has written all. net/http closes half a second after its last write, whatever
+// the client has of it.
 func TestLargeEarlyAnswer(t *testing.T) {
 	body := noise(4 << 20)
 	table := patient(rowBy(t, 1, func(w *speaker) {
@@ -69,8 +71,10 @@ func TestLargeEarlyAnswer(t *testing.T) {
 		io.Copy(io.Discard, w.in)
 	}))
 	table.Services[0].MaxBody = 0
-	w := call(t, startLimited(t, Config{}, table))
-	w.say("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000\r\n\r\n")
+	p := startLimited(t, Config{}, table)
+	w := call(t, p)
+	w.SetReadBuffer(64 << 10)
+	w.say("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000000\r\n\r\n")
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
@@ -84,9 +88,16 @@ func TestLargeEarlyAnswer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := io.ReadAll(resp.Body)
-	if err != nil || !bytes.Equal(got, body) {
-		t.Errorf("%d bytes of %d came: %v", len(got), len(body), err)
+	got, piece, paused := 0, make([]byte, 32<<10), false
+	for want := range slices.Chunk(body, len(piece)) {
+		if n, err := io.ReadFull(resp.Body, piece); err != nil || !bytes.Equal(piece, want) {
+			t.Errorf("%d bytes of %d came: %v", got+n, len(body), err)
+			break
+		}
+		if got += len(piece); !paused && len(p.InFlight()) == 0 {
+			paused = true
+			<-time.After(3 * lingerTime)
+		}
 	}
 	w.Close()
 	<-sent

@@ -53,15 +53,13 @@ func (c *client) linger(answer []byte) {
 			}
 			continue
 		}
-		// A long answer is still on its way: as long as the client takes of it, what it
-		// sends is read.
+		// A long answer is still on its way. A client that sends would lose it by a close, so it may
+		// pause as in any answer; a silent one is waited for as long as it takes of it.
 		was := untaken
-		if untaken = c.untaken(); untaken == 0 || untaken >= was && !now.Before(end) || now.After(last) {
+		if untaken = c.untaken(); untaken == 0 || n == 0 && untaken >= was || now.After(last) {
 			return
 		}
-		if untaken < was {
-			end = now.Add(lingerTime)
-		}
+		end = now.Add(lingerTime)
 		if c.conn.SetDeadline(end) != nil {
 			return
 		}
