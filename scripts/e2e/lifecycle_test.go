@@ -104,6 +104,9 @@ func startsAgain(t *testing.T, ctx context.Context, n *lab.Node) {
 		t.Fatal(err)
 	}
 	i := slices.IndexFunc(rows, func(r lab.Row) bool { return r.Node == n.ID })
+	if i < 0 {
+		t.Fatalf("no container on %s: %+v", n.ID, rows)
+	}
 	id, err := lab.ContainerID(ctx, rows[i])
 	if err != nil {
 		t.Fatal(err)
@@ -128,14 +131,27 @@ func startsAgain(t *testing.T, ctx context.Context, n *lab.Node) {
 func TestServesWithoutQuorum(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	rows, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3)
+	if err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
-	last := c.Nodes[2]
-	c.Nodes[0].Kill()
-	c.Nodes[1].Kill()
-	err := lab.Until(within(t, ctx, 15*time.Second), 50*time.Millisecond, func() error {
+	// Not each node has a container at first: one that is late with the image is passed over.
+	var last *lab.Node
+	for _, n := range c.Nodes {
+		if len(rowsOn(rows, n.ID)) > 0 {
+			last = n
+		}
+	}
+	if _, err := last.Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range c.Nodes {
+		if n != last {
+			n.Kill()
+		}
+	}
+	err = lab.Until(within(t, ctx, 15*time.Second), 50*time.Millisecond, func() error {
 		s, err := last.Status(ctx)
 		if err != nil {
 			return err
