@@ -30,7 +30,6 @@ func TestHeldUpInAHandshake(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	l.(*tlsListener).config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		stop()
 		<-time.After(2*call + lastCall)
 		return nil, nil
 	}
@@ -42,7 +41,17 @@ func TestHeldUpInAHandshake(t *testing.T) {
 		t.Fatal(err)
 	}
 	tcp.SetDeadline(time.Now().Add(patience))
-	c := tls.Client(tcp, &tls.Config{InsecureSkipVerify: true})
+	some := func(is func(*client) bool) (found bool) {
+		p.clients.each(func(c *client) { found = found || is(c) })
+		return found
+	}
+	local.Until(t, "its handshake is waited for", func() bool { return some(func(c *client) bool { return c.due.Load() > 0 }) })
+	stop()
+	local.Until(t, "its last call has begun", func() bool { return some(func(c *client) bool { return c.look.Load() > 0 }) })
+	c := tls.Client(tcp, &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error {
+		<-time.After(lastCall) // its next step is not there yet when the node looks
+		return nil
+	}})
 	io.WriteString(c, post)
 	if resp, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || resp.StatusCode != 200 {
 		t.Errorf("%+v, %v", resp, err)
