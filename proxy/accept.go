@@ -65,7 +65,7 @@ const (
 
 // acceptRest takes the connections that the kernel has made, and closes the listener. To
 // close it before would reset them, and the requests that they have sent. Those that wait by now
-// are taken even if the node is held up, for most at most.
+// are taken even if the node is held up, unless that lasts longer than most.
 func acceptRest(l net.Listener, take func(net.Conn), most time.Duration) {
 	defer l.Close() // may be closed already
 	raw := listening(l)
@@ -83,7 +83,7 @@ func acceptRest(l net.Listener, take func(net.Conn), most time.Duration) {
 			take(conn)
 		case errors.Is(err, os.ErrDeadlineExceeded): // endAccept came between, or it is over
 		default: // out of descriptors: those that end now give some back
-			owed = 0 // the others do only once this has returned
+			owed = 0 // idle connections give theirs back only after this has returned
 			<-time.After(acceptPause)
 		}
 	}
