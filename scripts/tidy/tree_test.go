@@ -57,7 +57,7 @@ func readTree(top fs.FS) (*tree, error) {
 				t.folders = append(t.folders, p)
 			}
 			return nil
-		case !d.Type().IsRegular():
+		case !d.Type().IsRegular() || p == ".git": // in a git worktree, .git is a file
 			return nil
 		}
 		return t.read(top, p)
