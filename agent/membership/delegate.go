@@ -56,6 +56,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 // NotifyConflict tells that an ID is claimed by two addresses.
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	d.log.Debug("two addresses claim one ID", "id", existing.Name, "addr", existing.Address(), "other", other.Address())
+	d.publishConflict(Conflict{ID: existing.Name, Addr: existing.Address(), Other: other.Address()})
 	if existing.Name == d.cfg.ID {
 		select {
 		case d.claimed <- other.Address():

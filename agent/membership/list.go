@@ -53,14 +53,15 @@ type Config struct {
 
 // List is this node's view of the cluster.
 type List struct {
-	cfg      Config
-	log      *slog.Logger
-	roll     *roll
-	keys     *memberlist.Keyring // nil is plain
-	claimed  chan string         // 1-buffered: an address that claims our ID
-	ready    chan struct{}
-	update   chan struct{} // 1-buffered: the metadata has changed
-	claimant string        // the newest that Run has logged
+	cfg       Config
+	log       *slog.Logger
+	roll      *roll
+	keys      *memberlist.Keyring // nil is plain
+	claimed   chan string         // 1-buffered: an address that claims our ID
+	conflicts chan Conflict       // 1-buffered: see Conflicts
+	ready     chan struct{}
+	update    chan struct{} // 1-buffered: the metadata has changed
+	claimant  string        // the newest that Run has logged
 
 	// telling is held while an update goes out: a second one would replace the
 	// first before anybody has heard it.
@@ -95,8 +96,8 @@ func New(cfg Config) (*List, error) {
 	}
 	l := &List{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), roll: newRoll(),
-		claimed: make(chan string, 1),
-		ready:   make(chan struct{}), update: make(chan struct{}, 1),
+		claimed: make(chan string, 1), conflicts: make(chan Conflict, 1),
+		ready: make(chan struct{}), update: make(chan struct{}, 1),
 	}
 	if len(cfg.Keys) > 0 {
 		var err error

@@ -1,0 +1,44 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+)
+
+// ImageID returns the ID of an image, or "" if the engine does not have it.
+//
+// Deprecated: Use Image.
+func (d *Docker) ImageID(ctx context.Context, image string) (string, error) {
+	found, err := d.Image(ctx, image)
+	return found.ID, err
+}
+
+// ImageID returns "", because an executable has no ID.
+//
+// Deprecated: Use Image.
+func (p *Process) ImageID(ctx context.Context, image string) (string, error) {
+	found, err := p.Image(ctx, image)
+	return found.ID, err
+}
+
+// Replace kills and removes the container old, then runs s, which may reuse its port and name.
+// The old container is removed even if s fails to start.
+//
+// Deprecated: Use Kill and Run.
+func (d *Docker) Replace(ctx context.Context, old string, s Spec) (Container, error) {
+	if err := d.Kill(ctx, old); err != nil {
+		return Container{}, fmt.Errorf("replace %.12s: %w", old, err)
+	}
+	return d.Run(ctx, s)
+}
+
+// Replace kills and removes the container old, then runs s, which may reuse its port and name.
+// The old container is removed even if s fails to start.
+//
+// Deprecated: Use Kill and Run.
+func (p *Process) Replace(ctx context.Context, old string, s Spec) (Container, error) {
+	if err := p.Kill(ctx, old); err != nil {
+		return Container{}, fmt.Errorf("replace %.12s: %w", old, err)
+	}
+	return p.Run(ctx, s)
+}
