@@ -26,7 +26,10 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 	defer load.end()
 
 	crash(t, ctx, c)
-	kill(t, ctx, c)
+	docker := programs.Engine == "docker" // only Docker can kill and list containers from outside
+	if docker {
+		kill(t, ctx, c)
+	}
 
 	leader, err := c.Leader(within(t, ctx, 10*time.Second))
 	if err != nil {
@@ -63,7 +66,10 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 	// The new leader polls and relaunches: a crash now is healed by it.
 	crashOn(t, ctx, c, others[0], func(r lab.Row) bool { return r.Node != leader.ID })
 
-	adopted := rowsOn(before, leader.ID)
+	var adopted []lab.Row
+	if docker {
+		adopted = rowsOn(before, leader.ID)
+	}
 	ids := containerIDs(t, ctx, adopted)
 	if err := leader.Start(ctx); err != nil {
 		t.Fatal(err)
