@@ -1,4 +1,4 @@
-# `make up` starts three nodes on this machine, `make test` proves that all of it works.
+# `make up` starts three nodes on this machine, `make test` checks a change, `make test-all` runs every test.
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 # How what ships is compiled; the checks do it the same way, so that it is done once. What
 # debuggers want (DWARF) is an eighth of the compiler's work, and the linker leaves it out anyway.
@@ -13,14 +13,18 @@ BINS    := $(OUT)/acts $(OUT)/orchd $(OUT)/orchctl
 SOURCES := $(shell find cmd fsm proxy agent acts -type f -not -name '*_test.go' 2>/dev/null) go.mod go.sum
 # Where packages are. ./... would also walk dist/, which `make package` may be changing.
 ROOMS   := acts agent cmd deploy fsm proxy scripts
+# The end-to-end tests of `make test`: three nodes, a crash, scaling and a killed leader.
+SMOKE   := TestThreeNodesUnderLoad|TestScalesByTheCount
 NODES   ?= 3
 PREFIX  ?= /usr/local
 
 .DEFAULT_GOAL := help
-.PHONY: help build image install package up down lab lab-down chaos soak test test-packages test-e2e test-machines test-installed lint fuzz bench bench-repair bench-chaos bench-images bench-proxy bench-acts load simulate check-aws clean
+# Test targets that run side by side take CPU time from each other and miss their deadlines.
+.NOTPARALLEL:
+.PHONY: help build image install package up down lab lab-down chaos soak test test-all test-slow test-packages test-smoke test-e2e test-machines test-installed lint check-api fuzz bench bench-repair bench-chaos bench-images bench-proxy bench-acts load simulate check-aws clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: $(BINS) ## the programs, static, into bin/
 
@@ -62,38 +66,47 @@ chaos: ## break three machines in every way, under load, and prove what must hol
 soak: ## faults by chance for HOURS=1
 	@go run ./scripts/chaos/run -hours '$(or $(HOURS),1)' -case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)'
 
-# The machines mostly wait, so they run beside the packages. By xargs, for -j would be passed on
-# to the tests that call make.
-test: build ## every test, with the race detector, on the real Docker Engine where there is one
-	$(STATIC) go vet ./...
-	$(STATIC) go tool staticcheck ./...
-	$(STATIC) go test -vet=off ./scripts/tidy
-	@if docker version >/dev/null 2>&1 && command -v mmdebstrap >/dev/null; then beside=test-machines; \
-		else beside=; echo 'The tests on three machines are skipped: they need a Docker Engine and mmdebstrap.'; fi; \
-		echo test-packages $$beside | xargs -n 1 -P 2 $(MAKE) --no-print-directory
-	@$(MAKE) --no-print-directory test-e2e
+test: build lint check-api test-packages test-smoke ## the fast tier: lint, API check, every package and a smoke test; uses Docker if it is there
+
+test-all: test test-slow ## every test: the fast tier, then the slow tier
+
+test-slow: build test-e2e ## the slow tier: test-e2e, test-machines and test-installed
+	@if [ "$$CI" = true ] || { docker version && command -v mmdebstrap; } >/dev/null 2>&1; then \
+		$(MAKE) --no-print-directory test-machines test-installed; \
+	else echo 'Skipped test-machines and test-installed: they need a Docker Engine and mmdebstrap.'; fi
 
 # Properties get the same cases each time, so that no change fails by another's fault. `make fuzz` draws new ones.
 test-packages: export RAPID_SEED ?= 1
-test-packages: ## a part of `make test`: each package by itself
+test-packages: ## fast tier: each package by itself
+	$(STATIC) go test -vet=off ./scripts/tidy
 	$(STATIC) go test -vet=off -run 'Million|AllocatesNothing|DrainUnderLoad|WakeTogether' ./agent/consensus ./proxy
 	$(STATIC) go test -vet=off -parallel 4 -skip "Postgres|LongTexts" ./acts # pages and processes, which the race detector sees nothing of
-	$(RACED) go test -vet=off -race -p 3 -parallel 4 -timeout 20m ./proxy ./agent $$(go list $(ROOMS:%=./%/...) | grep -vE '/scripts/(e2e|tidy)') # the longest first
+	$(RACED) go test -vet=off -race -p 3 -parallel 4 -timeout 20m ./proxy ./agent $$(go list $(ROOMS:%=./%/...) | grep -vE '/scripts/(e2e|machines|tidy)$$') # the longest first
 
-test-e2e: ## a part of `make test`: clusters of the built programs
-	$(RACED) go test -vet=off -race -count=1 -parallel 100 -timeout 40m ./scripts/e2e # it builds the programs itself, which the cache knows nothing of, and says itself how many tests run at once
+# These tests build the programs themselves, which the test cache cannot see, and limit their own parallelism.
+E2E := $(RACED) go test -vet=off -race -count=1 -parallel 100
+
+test-smoke: ## fast tier: three nodes, a crash, scaling and a killed leader
+	@for t in $(subst |, ,$(SMOKE)); do grep -q "^func $$t(" scripts/e2e/*_test.go || { echo "scripts/e2e has no $$t: update SMOKE in the Makefile" >&2; exit 1; }; done
+	$(E2E) -timeout 20m -run '^($(SMOKE))$$' ./scripts/e2e
+
+test-e2e: ## slow tier: all other end-to-end tests, on clusters of the built programs
+	$(E2E) -timeout 40m -skip '^($(SMOKE))$$' ./scripts/e2e
 
 test-machines: export ARCHS = $(shell go env GOHOSTARCH)
-test-machines: package ## a part of `make test`: the package on three machines, and two cases of chaos
-	PACKAGE=$$(ls "$$PWD"/dist/orch_*_$(ARCHS).deb) $(RACED) go test -vet=off -race -count=1 -timeout 25m -run TestMachines ./scripts/machines
+test-machines: package ## slow tier: the package on three machines, and two cases of chaos
+	PACKAGE=$$(ls "$$PWD"/dist/orch_*_$(ARCHS).deb) $(RACED) go test -vet=off -race -count=1 -timeout 25m ./scripts/machines
 
-test-installed: ## the .deb and the .rpm in dist/ as people install them, after `make package`
+test-installed: ## slow tier: the .deb and the .rpm in dist/ as people install them, after `make package`
 	deb=$$(ls "$$PWD"/dist/orch_*_$$(go env GOHOSTARCH).deb) && PACKAGE=$$deb $(RACED) go test -vet=off -race -count=1 -timeout 25m -run TestInstalled ./scripts/e2e
 
 lint: ## gofmt, go vet, staticcheck
-	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { echo "not gofmt'ed:"; gofmt -l $$(git ls-files '*.go'); exit 1; }
+	@test -z "$$(gofmt -l $(ROOMS))" || { echo "not gofmt'ed:"; gofmt -l $(ROOMS); exit 1; }
 	$(STATIC) go vet ./...
 	$(STATIC) go tool staticcheck ./...
+
+check-api: ## compare the exported Go API with that of the releases
+	$(STATIC) go run ./scripts/apicheck
 
 check-aws: ## deploy/aws by OpenTofu and a stand-in of its provider, where OpenTofu is installed
 	@scripts/check-aws
