@@ -41,7 +41,7 @@ func (c PutNode) apply(d *draft) (any, error) {
 	}
 	n = n.Keeping(old)
 	if n.Status == NodeLeft {
-		n.Status, n.Reason, n.DrainDeadline = NodeAlive, "", 0
+		n.Status, n.Reason, n.DrainDeadline, n.AbandonData = NodeAlive, "", 0, false
 	}
 	if n == old {
 		return nil, nil
@@ -108,7 +108,9 @@ func (c RemoveNode) apply(d *draft) (any, error) {
 	if err := d.revokeKey(d.Nodes[i], false); err != nil {
 		return nil, err
 	}
+	removed := d.Nodes[i]
 	d.Nodes = slices.Delete(slices.Clone(d.Nodes), i, i+1)
+	d.forgetVolumesOf(removed)
 	d.Leases = slices.DeleteFunc(slices.Clone(d.Leases), func(l Lease) bool { return l.Node == c.ID })
 	d.keepImages()
 	d.event("node-removed", "", 0, c.ID, "")

@@ -19,6 +19,9 @@ func (s Spec) containers() Spec {
 	s.Volumes = slices.Clone(s.Volumes)
 	for i := range s.Volumes {
 		s.Volumes[i].IfLost = ""
+		if s.Volumes[i].Scope != ScopeReplica { // the other scopes mount the same path
+			s.Volumes[i].Scope = ""
+		}
 	}
 	return s
 }
@@ -119,6 +122,7 @@ func (c RollBack) apply(d *draft) (any, error) {
 	s.Index = d.index
 	d.revise(s, Revision{Number: newest.Number + 1, Build: to.Build, Spec: d.keepingRoutes(*s, to.Spec), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: clip(c.By), Why: clip(c.Reason), From: c.To})
 	d.keepImages()
+	d.trackVolumes()
 	d.event("rolled-back", c.Service, 0, "", fmt.Sprintf("from revision %d to %d: %s%s", c.Left, c.To, c.Reason, renamed(was, s.Spec)))
 	return nil, nil
 }
@@ -170,6 +174,9 @@ func (c Renew) apply(d *draft) (any, error) {
 	if err := d.placeable(c.Node, r.Port, r); err != nil {
 		return nil, err
 	}
+	if err := d.volumesAllow(sv.Spec, r.Number, c.Node); err != nil {
+		return nil, err
+	}
 	r.Desired, r.DrainDeadline, r.NextNode, r.Reason = Draining, c.Deadline, c.Node, clip(c.Reason)
 	d.event("renewing", r.Service, r.Number, r.Node, c.Reason)
 	return nil, nil
@@ -178,14 +185,22 @@ func (c Renew) apply(d *draft) (any, error) {
 // ended is the end of a row that was to stop: it begins anew where that was ordered,
 // with what is the newest build by now, or goes.
 func (d *draft) ended(r *Container) {
+	if r.Paused {
+		d.resume(r)
+		return
+	}
 	sv, ok := d.Service(r.Service)
-	if r.NextNode == "" || !ok || sv.Removing {
+	if r.NextNode == "" || !ok || sv.Removing || sv.Stopped {
 		d.drop(*r)
 		return
 	}
 	node := r.Node
 	if n, ok := d.Node(r.NextNode); ok && !n.Status.gone() {
 		node = n.ID
+	}
+	if d.claimVolumes(sv.Spec, r.Number, node) != nil {
+		d.drop(*r) // the leader places another one when the volumes allow it
+		return
 	}
 	newest := sv.Newest()
 	d.status(r, false)
@@ -207,11 +222,11 @@ func (c DrainNode) apply(d *draft) (any, error) {
 	if c.Deadline != 0 && d.Nodes[i].Status == NodeLeft {
 		return nil, fmt.Errorf("%w: %s has left", ErrNodeDown, c.ID)
 	}
-	if d.Nodes[i].DrainDeadline == c.Deadline {
+	if d.Nodes[i].DrainDeadline == c.Deadline && d.Nodes[i].AbandonData == c.AbandonData {
 		return nil, nil
 	}
 	d.Nodes = slices.Clone(d.Nodes)
-	d.Nodes[i].DrainDeadline, d.Nodes[i].Index = c.Deadline, d.index
+	d.Nodes[i].DrainDeadline, d.Nodes[i].AbandonData, d.Nodes[i].Index = c.Deadline, c.AbandonData, d.index
 	if c.Deadline == 0 {
 		d.event("node-undrained", "", 0, c.ID, "")
 		return nil, nil

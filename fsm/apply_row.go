@@ -43,6 +43,12 @@ func (c Place) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	s := d.Services[si]
+	if volume, single := d.SingleWriter(s.Spec); single && len(d.rows(s.Name)) > 0 {
+		return nil, fmt.Errorf("%w: %s would have two writers", ErrVolumeConflict, volume)
+	}
+	if err := d.claimVolumes(s.Spec, c.Number, c.Node); err != nil {
+		return nil, err
+	}
 	row := Container{
 		Service: c.Service, Number: c.Number, Generation: 1, Node: c.Node, Port: c.Port,
 		Desired: Running, Observed: Pending, Build: s.Newest().Build, Image: s.Spec.Image, ImageID: s.Newest().ImageID,
@@ -100,6 +106,10 @@ func (c Relaunch) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %s/%d is to be %s", ErrStale, r.Service, r.Number, r.Desired)
 	}
 	if err := d.placeable(c.Node, c.Port, r); err != nil {
+		return nil, err
+	}
+	sv, _ := d.Service(r.Service)
+	if err := d.claimVolumes(sv.SpecOf(*r), r.Number, c.Node); err != nil {
 		return nil, err
 	}
 	d.status(r, false)
@@ -179,6 +189,9 @@ func (c Forget) apply(d *draft) (any, error) {
 	if r.Desired == Running {
 		return nil, fmt.Errorf("%w: %s/%d is to be running", ErrStale, r.Service, r.Number)
 	}
+	if r.Paused && d.RowFrozen(*r) {
+		return nil, fmt.Errorf("%w: the end of %s/%d has to be confirmed while its volume moves", ErrVolumeConflict, r.Service, r.Number)
+	}
 	d.event("forgotten", r.Service, r.Number, r.Node, c.Reason)
 	d.ended(r)
 	return nil, nil
@@ -208,6 +221,9 @@ func (c Observe) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	d.learn(&have, Image{ID: c.ImageID, Fingerprint: c.Fingerprint})
+	if c.Phase == Running {
+		d.markUsed(d.RowVolumes(have), c.Node)
+	}
 	if c.Phase == Running && have.Observed != Running && !have.Status {
 		next.Since, next.RetryAt = d.Stamp, 0 // what an engine needs to begin is not held against the container
 	}

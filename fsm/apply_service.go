@@ -16,6 +16,9 @@ func (c PutService) apply(d *draft) (any, error) {
 		if err := d.RoutesFree(c.Spec); err != nil && !c.Shadowed {
 			return nil, err
 		}
+		if err := d.VolumeConflict(c.Spec, c.DataFrom); err != nil {
+			return nil, err
+		}
 		s := Service{Name: c.Spec.Name, Index: d.index, Turn: d.TurnFloor}
 		if d.AtLevel() >= 2 {
 			s.Added = d.Stamp
@@ -25,6 +28,7 @@ func (c PutService) apply(d *draft) (any, error) {
 		d.nameInside()
 		d.keepImages()
 		d.event("service-added", s.Name, 0, "", s.Spec.Image+renamed(Spec{}, s.Spec))
+		d.declareVolumes(c.Spec, c.DataFrom)
 		return nil, nil
 	}
 	old := d.Services[i]
@@ -41,14 +45,18 @@ func (c PutService) apply(d *draft) (any, error) {
 	if err := d.RoutesFree(c.Spec); err != nil && !c.Shadowed {
 		return nil, err
 	}
+	if err := d.VolumeConflict(c.Spec, c.DataFrom); err != nil {
+		return nil, err
+	}
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]
-	s.Index, s.Removing = d.index, false
+	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing
 	if !same {
 		d.revise(s, c.revision(old.Newest()))
 	}
 	d.keepImages()
 	d.event("service-changed", s.Name, 0, "", fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, renamed(old.Spec, s.Spec)))
+	d.declareVolumes(c.Spec, c.DataFrom)
 	return nil, nil
 }
 

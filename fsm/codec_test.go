@@ -50,6 +50,8 @@ func samples() map[string]Command {
 	eighth.Mounts = []Mount{{Source: "/srv/www", Target: "/www", Writable: true}}
 	ninth := spec // and with level 9
 	ninth.Scale.InFlight, ninth.Scale.CPU, ninth.Scale.RequestsPerContainer = 8, 70, 0
+	eleventh := spec // and with level 11
+	eleventh.Volumes, eleventh.Rollout.Order = []Volume{{Name: "db", Target: "/data", Scope: ScopeCluster}}, StopFirst
 	hidden := spec
 	hidden.Private, hidden.Routes = true, nil
 	pair := Pair{Chain: []byte{0x30, 2}, Key: "sealed:AQID", Issuer: "Test CA", From: 1_700_000_000_000, Until: 1_707_776_000_000}
@@ -133,7 +135,22 @@ func samples() map[string]Command {
 		"34-add-authority":      AddAuthority{Seen: 12, Authority: authority, By: "alice"},
 		"35-set-signer":         SetSigner{Seen: 13, Digest: authority.Digest},
 		"36-drop-authority":     DropAuthority{Seen: 14, Digest: "0dd0"},
-		"37-set-gossip-keys":    SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
+
+		"05-put-service-level-11": PutService{Spec: eleventh, DataFrom: "n1"},
+		"23-drain-node-abandon":   DrainNode{ID: "n1", Deadline: 1_700_000_600_000, AbandonData: true},
+		"27-stop-service":         StopService{Service: "db", Stopped: true, By: "alice"},
+		"60-report-volumes":       ReportVolumes{Node: "n1", Seen: 41, Directories: []FoundDirectory{{Key: "db", Epoch: 7}, {Key: "etcd.2", Empty: true}}},
+		"61-share-volumes":        ShareVolumes{Node: "n1", With: "n2", Shared: true},
+		"62-remove-volume":        RemoveVolume{Key: "db", Node: "n2", By: "alice"},
+		"63-expect-volume":        ExpectVolume{Key: "db", Project: "shop", By: "alice"},
+		"64-import-volume":        ImportVolume{Key: "db", Node: "n1", Epoch: 7, Incoming: "import-n1-5fe1", By: "alice"},
+		"65-move-volume":          MoveVolume{Key: "db", Seen: 41, To: "n2", Abandon: true, ForDrain: true, Reason: "n1 is drained", By: "alice"},
+		"66-report-move":          ReportMove{ID: 42, Node: "n2", Bytes: 100, Total: 200, Copied: true},
+		"67-freeze-move":          FreezeMove{ID: 42},
+		"68-finish-move":          FinishMove{ID: 42, Node: "n2", Copied: []string{"db"}},
+		"69-abort-move":           AbortMove{ID: 42, Node: "n2", Reason: "no space"},
+
+		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
 }
 
@@ -190,7 +207,8 @@ func TestGoldenCommands(t *testing.T) {
 }
 
 // decidedElsewhere are fields of Node that a PutNode carries and apply sets.
-var decidedElsewhere = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, "Person.Since": true}
+var decidedElsewhere = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, "Person.Since": true,
+	"Node.SharesVolumes": true, "Node.VolumesUnknown": true, "Node.AbandonData": true}
 
 // fields visits each field of a struct and of what it holds, as Type.Field.
 func fields(v reflect.Value, visit func(name string, zero bool)) {
@@ -205,6 +223,9 @@ func fields(v reflect.Value, visit func(name string, zero bool)) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
+			if v.Type().Field(i).Tag.Get("json") == "-" { // never stored
+				continue
+			}
 			visit(v.Type().Name()+"."+v.Type().Field(i).Name, v.Field(i).IsZero())
 			fields(v.Field(i), visit)
 		}
@@ -294,8 +315,21 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 	level9 := &State{Level: 9, Applied: 9, Services: []Service{
 		{Name: "acts", Spec: ninth, Revisions: []Revision{{Number: 1, Build: 1, Spec: ninth}}, Buckets: []Bucket{{Second: 1_700_000_000, Count: 3, Busy: 4100, Worked: 730}}},
 	}}
+	eleventh := samples()["05-put-service-level-11"].(PutService).Spec
+	level11 := &State{
+		Level: 11, Applied: 50,
+		Services:   []Service{{Name: "acts", Spec: eleventh, Stopped: true, Revisions: []Revision{{Number: 1, Build: 1, Spec: eleventh}}}},
+		Nodes:      []Node{{ID: "n1", SharesVolumes: "n3", VolumesUnknown: true, AbandonData: true}},
+		Containers: []Container{{Service: "acts", Number: 1, Generation: 1, Node: "n1", Port: 8000, Desired: Stopped, Observed: Stopped, Build: 1, Paused: true}},
+		Volumes: []VolumeRecord{{
+			Key: "db", Project: "shop", Node: "n1", Epoch: 9, State: VolumeReady, Incoming: "move-8", Replaces: 7, Missing: true, Index: 10,
+			Move:    VolumeMove{ID: 42, To: "n2", Phase: MoveFrozen, Since: 1_700_000_000_000, ForDrain: true, Bytes: 100, Total: 200},
+			Failure: MoveFailure{ID: 30, To: "n2", At: 1_699_999_000_000, Count: 1, Reason: "no space"},
+		}},
+		Directories: []VolumeDirectory{{Key: "cache", Node: "n1", Empty: true, Remove: 44}},
+	}
 	set := map[string]bool{}
-	for _, s := range []*State{s, later, leaves, level2, level3, level4, level5, level6, level7, inside, level8, level9} {
+	for _, s := range []*State{level11, s, later, leaves, level2, level3, level4, level5, level6, level7, inside, level8, level9} {
 		fields(reflect.ValueOf(*s), func(name string, zero bool) { set[name] = set[name] || !zero })
 	}
 	for name, ok := range set {
@@ -303,7 +337,7 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 			t.Errorf("%s is not set; put it into a fixture beside this one", name)
 		}
 	}
-	for name, s := range map[string]*State{"snapshot-2": s, "snapshot-3": later, "snapshot-4": leaves, "snapshot-5": level2, "snapshot-6": level3, "snapshot-7": level4, "snapshot-8": level5, "snapshot-9": level6, "snapshot-10": level7, "snapshot-11": inside, "snapshot-12": level8, "snapshot-13": level9} {
+	for name, s := range map[string]*State{"snapshot-2": s, "snapshot-3": later, "snapshot-4": leaves, "snapshot-5": level2, "snapshot-6": level3, "snapshot-7": level4, "snapshot-8": level5, "snapshot-9": level6, "snapshot-10": level7, "snapshot-11": inside, "snapshot-12": level8, "snapshot-13": level9, "snapshot-14": level11} {
 		data := snapshotBytes(t, s)
 		released := golden(t, name, data)
 		if !bytes.Equal(released, data) {

@@ -32,13 +32,14 @@ const (
 	KindSetLevel      Kind = 19
 
 	// Roll-outs and moves have 20 to 29.
-	KindRenew      Kind = 20
-	KindRollBack   Kind = 21
-	KindEndRollout Kind = 22
-	KindDrainNode  Kind = 23
-	KindLabelNode  Kind = 24
-	KindBeginTask  Kind = 25
-	KindEndTask    Kind = 26
+	KindRenew       Kind = 20
+	KindRollBack    Kind = 21
+	KindEndRollout  Kind = 22
+	KindDrainNode   Kind = 23
+	KindLabelNode   Kind = 24
+	KindBeginTask   Kind = 25
+	KindEndTask     Kind = 26
+	KindStopService Kind = 27
 
 	// Who may take part has 30 to 39.
 	KindAdmit         Kind = 30
@@ -64,6 +65,18 @@ const (
 	KindRemoveCertificate Kind = 53
 	KindBeginOrder        Kind = 54
 	KindEndOrder          Kind = 55
+
+	// Volumes have 60 to 79.
+	KindReportVolumes Kind = 60
+	KindShareVolumes  Kind = 61
+	KindRemoveVolume  Kind = 62
+	KindExpectVolume  Kind = 63
+	KindImportVolume  Kind = 64
+	KindMoveVolume    Kind = 65
+	KindReportMove    Kind = 66
+	KindFreezeMove    Kind = 67
+	KindFinishMove    Kind = 68
+	KindAbortMove     Kind = 69
 )
 
 // format is how one kind of command stands in the log.
@@ -104,13 +117,14 @@ var formats = [256]format{
 	KindNote:          written[Note](1),
 	KindSetLevel:      written[SetLevel](1),
 
-	KindRenew:      written[Renew](1),
-	KindRollBack:   written[RollBack](1),
-	KindEndRollout: written[EndRollout](1),
-	KindDrainNode:  written[DrainNode](1),
-	KindLabelNode:  written[LabelNode](1),
-	KindBeginTask:  written[BeginTask](1),
-	KindEndTask:    written[EndTask](1),
+	KindRenew:       written[Renew](1),
+	KindRollBack:    written[RollBack](1),
+	KindEndRollout:  written[EndRollout](1),
+	KindDrainNode:   written[DrainNode](1),
+	KindLabelNode:   written[LabelNode](1),
+	KindBeginTask:   written[BeginTask](1),
+	KindEndTask:     written[EndTask](1),
+	KindStopService: written[StopService](1),
 
 	KindAdmit:         written[Admit](1),
 	KindPutToken:      written[PutToken](1),
@@ -133,6 +147,17 @@ var formats = [256]format{
 	KindRemoveCertificate: written[RemoveCertificate](1),
 	KindBeginOrder:        written[BeginOrder](1),
 	KindEndOrder:          written[EndOrder](1),
+
+	KindReportVolumes: written[ReportVolumes](1),
+	KindShareVolumes:  written[ShareVolumes](1),
+	KindRemoveVolume:  written[RemoveVolume](1),
+	KindExpectVolume:  written[ExpectVolume](1),
+	KindImportVolume:  written[ImportVolume](1),
+	KindMoveVolume:    written[MoveVolume](1),
+	KindReportMove:    written[ReportMove](1),
+	KindFreezeMove:    written[FreezeMove](1),
+	KindFinishMove:    written[FinishMove](1),
+	KindAbortMove:     written[AbortMove](1),
 }
 
 // Command is one change of the state.
@@ -196,6 +221,8 @@ type PutService struct {
 	// Shadowed: its routes may be another service's, which keeps them. It was so in the
 	// state that it is restored from.
 	Shadowed bool `json:"shadowed,omitempty" level:"2"`
+	// DataFrom is the node whose directory a new cluster volume gets, where several have one.
+	DataFrom string `json:"data_from,omitempty" level:"11"`
 }
 
 // RemoveService asks for the end of a service; when its last container is gone
@@ -388,6 +415,8 @@ type DrainNode struct {
 	ID       string `json:"id"`
 	Deadline int64  `json:"deadline,omitempty"`
 	By       string `json:"by,omitempty"`
+	// AbandonData: see Node.
+	AbandonData bool `json:"abandon_data,omitempty" level:"11"`
 }
 
 // Kind of each command.

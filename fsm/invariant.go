@@ -9,7 +9,7 @@ import (
 // Check returns the first invariant that s breaks, or nil. Tests call it after
 // every apply, Restore before it accepts a snapshot.
 func Check(s *State) error {
-	for _, check := range []func(*State) error{checkOrder, checkRows, checkRevisions, checkTurns, checkEvents, checkTrust, checkImages, checkCertificates, checkInside, checkLevel} {
+	for _, check := range []func(*State) error{checkOrder, checkRows, checkRevisions, checkTurns, checkEvents, checkTrust, checkImages, checkCertificates, checkInside, checkVolumeRecords, checkLevel} {
 		if err := check(s); err != nil {
 			return fmt.Errorf("invariant broken at index %d: %w", s.Applied, err)
 		}

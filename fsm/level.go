@@ -19,7 +19,7 @@ import (
 
 // NewestLevel is the highest level that this release knows. Level 1 is what the first
 // release knows, which has no word for levels.
-const NewestLevel = 10
+const NewestLevel = 11
 
 // ErrLevel means that a command has something in it that not every node knows yet.
 var ErrLevel = errors.New("not every node of this cluster knows it yet")
@@ -52,6 +52,12 @@ func (c SetLevel) apply(d *draft) (any, error) {
 			return nil, fmt.Errorf("%w: node %s", ErrStale, n.ID)
 		}
 	}
+	if d.AtLevel() < VolumeLevel && c.Level >= VolumeLevel {
+		d.Nodes = slices.Clone(d.Nodes)
+		for i := range d.Nodes {
+			d.Nodes[i].VolumesUnknown = true
+		}
+	}
 	d.Level = c.Level
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services { // while its first revision is known
@@ -61,6 +67,7 @@ func (c SetLevel) apply(d *draft) (any, error) {
 	}
 	d.nameInside()
 	d.keepImages()
+	d.trackVolumes()
 	d.event("level-raised", "", 0, "", fmt.Sprintf("every node knows level %d", c.Level))
 	return nil, nil
 }

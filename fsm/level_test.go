@@ -47,6 +47,20 @@ func TestNeeds(t *testing.T) {
 			"54-begin-order":         {7, "name"},
 			"55-end-order":           {7, "name"},
 			"55-end-order-failed":    {7, "name"},
+
+			"05-put-service-level-11": {11, "spec.volumes[0].scope"},
+			"23-drain-node-abandon":   {11, "abandon_data"},
+			"27-stop-service":         {11, "service"},
+			"60-report-volumes":       {11, "node"},
+			"61-share-volumes":        {11, "node"},
+			"62-remove-volume":        {11, "key"},
+			"63-expect-volume":        {11, "key"},
+			"64-import-volume":        {11, "key"},
+			"65-move-volume":          {11, "key"},
+			"66-report-move":          {11, "id"},
+			"67-freeze-move":          {11, "id"},
+			"68-finish-move":          {11, "id"},
+			"69-abort-move":           {11, "id"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

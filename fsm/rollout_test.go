@@ -222,7 +222,7 @@ func TestRevisionsAreBounded(t *testing.T) {
 // TestSameContainers: every field of a spec is either in the containers or not, and a
 // new one is until somebody decides otherwise.
 func TestSameContainers(t *testing.T) {
-	free := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "MaxBody", "Timeout", "Drain", "Grace"}
+	free := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	base := samples()["05-put-service-level-7"].(PutService).Spec
 	base.SecretEnv = samples()["05-put-service-secret"].(PutService).Spec.SecretEnv
 	base.Hosts = []string{"a.example"}

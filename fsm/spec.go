@@ -103,6 +103,8 @@ type Spec struct {
 	Drain Duration `json:"drain,omitempty" yaml:"drain,omitempty"`
 	// Grace is the time between SIGTERM and SIGKILL at a planned stop.
 	Grace Duration `json:"grace,omitempty" yaml:"grace,omitempty"`
+
+	Source SpecSource `json:"-" yaml:"-"`
 }
 
 // The values of Spec.Pull; empty is PullMissing.
@@ -120,6 +122,8 @@ type Volume struct {
 	// IfLost says what a container does whose node is lost with its data: Wait for them, or
 	// Begin elsewhere with what is there. Empty is Wait for the only container of a service.
 	IfLost string `json:"if_lost,omitempty" yaml:"if_lost,omitempty" level:"4"`
+	// Scope says how many directories the volume has; see ScopeCluster and State.ScopeOf.
+	Scope string `json:"scope,omitempty" yaml:"scope,omitempty" level:"11"`
 }
 
 // The values of Volume.IfLost.
@@ -187,6 +191,8 @@ type Rollout struct {
 	HealthyWithin Duration `json:"healthy_within,omitempty" yaml:"healthy_within,omitempty"`
 	// Steady is how long a new container must have been healthy to count; see SteadyFor.
 	Steady Duration `json:"steady,omitempty" yaml:"steady,omitempty" level:"3"`
+	// Order is StopFirst, or empty to start the new container first where the volumes allow it.
+	Order string `json:"order,omitempty" yaml:"order,omitempty" level:"11"`
 }
 
 // WithDefaults returns s with every zero field set to its default. The scaling
@@ -199,6 +205,9 @@ func (s Spec) WithDefaults() Spec {
 	or(&s.Health.Failures, 1)
 	or(&s.Health.StartTimeout, Duration(15*time.Second))
 	or(&s.Scale.Min, 1)
+	if s.HasScope(ScopeCluster) || s.HasScope(ScopeReplica) {
+		or(&s.Scale.Max, s.Scale.Min)
+	}
 	or(&s.Scale.Max, max(10, s.Scale.Min))
 	if s.Scale.byLoad() {
 		or(&s.Scale.Window, Duration(30*time.Second))
@@ -347,11 +356,7 @@ func (s Spec) Validate() error {
 	for i, r := range s.Uncounted {
 		path(fmt.Sprintf("uncounted[%d]", i), r)
 	}
-	for i, v := range s.Volumes {
-		check(nameRE.MatchString(v.Name), fmt.Sprintf("volumes[%d].name", i), fmt.Sprintf("%q", v.Name), "a name such as acts-data")
-		check(strings.HasPrefix(v.Target, "/") && len(v.Target) > 1 && !strings.Contains(v.Target, ".."), fmt.Sprintf("volumes[%d].target", i), fmt.Sprintf("%q", v.Target), "an absolute path such as /data")
-		check(v.IfLost == "" || v.IfLost == Wait || v.IfLost == Begin, fmt.Sprintf("volumes[%d].if_lost", i), fmt.Sprintf("%q", v.IfLost), `"wait" or "begin"`)
-	}
+	s.checkVolumes(check)
 	for _, k := range sortedKeys(s.Env) {
 		check(envRE.MatchString(k) && !strings.Contains(s.Env[k], "\x00"), "env."+k, fmt.Sprintf("%q", k), "letters, digits, _ . and -, not beginning with a digit")
 	}

@@ -97,6 +97,9 @@ type State struct {
 	Certificates []Certificate `json:"certificates,omitempty" level:"7"` // by Names
 
 	Inside int `json:"inside,omitempty" level:"8"` // the newest of Service.Inside
+
+	Volumes     []VolumeRecord    `json:"volumes,omitempty" level:"11"`     // by Key
+	Directories []VolumeDirectory `json:"directories,omitempty" level:"11"` // by Key, Node
 }
 
 // Service is a spec and what the cluster knows about the service as a whole.
@@ -112,6 +115,8 @@ type Service struct {
 	Manual int `json:"manual,omitempty"`
 	// Removing is true once the service is to go; its containers drain first.
 	Removing bool `json:"removing,omitempty"`
+	// Stopped is true while the service is to run no container.
+	Stopped bool `json:"stopped,omitempty" level:"11"`
 	// Turn is the next turn to be issued.
 	Turn uint64 `json:"turn"`
 	// Buckets count the requests served, one bucket a second, oldest first.
@@ -216,6 +221,9 @@ type Container struct {
 	// NextNode is where the row begins anew once it has been drained and has
 	// stopped; empty where it goes.
 	NextNode string `json:"next_node,omitempty"`
+	// Paused is true on a row whose container stops for the move of a volume. The row stays, and
+	// starts again when the move has ended.
+	Paused bool `json:"paused,omitempty" level:"11"`
 	// StandIn is true on a row that was placed to serve while others begin anew: it is
 	// the first to go.
 	StandIn bool   `json:"stand_in,omitempty"`
@@ -264,6 +272,12 @@ type Node struct {
 	Index uint64 `json:"index"`
 	// Labels that people have given it; see LabelSet.
 	Labels string `json:"labels,omitempty" level:"8"`
+	// SharesVolumes lists the nodes with the same volume directory; see SharedWith.
+	SharesVolumes string `json:"shares_volumes,omitempty" level:"11"`
+	// VolumesUnknown is set from an upgrade until the node has listed its volume directories.
+	VolumesUnknown bool `json:"volumes_unknown,omitempty" level:"11"`
+	// AbandonData lets containers leave this node without their volumes that have no scope.
+	AbandonData bool `json:"abandon_data,omitempty" level:"11"`
 }
 
 // Lease is the last run of turns that a node took of a service. It makes a

@@ -60,6 +60,9 @@ func (c BeginTask) apply(d *draft) (any, error) {
 	} else if !ok || n.Status.gone() {
 		return nil, fmt.Errorf("%w: %q", ErrNodeDown, c.Node)
 	}
+	if err := d.claimVolumes(s.Spec, 0, c.Node); err != nil {
+		return nil, err
+	}
 	s.Index = d.index
 	s.Task = Task{Build: c.Build, Attempt: last + 1, Node: c.Node, Phase: Running}
 	d.event("task-begun", c.Service, 0, c.Node, c.Reason)
@@ -79,6 +82,9 @@ func (c EndTask) apply(d *draft) (any, error) {
 	}
 	s.Index = d.index
 	s.Task.Phase, s.Task.Good, s.Task.Reason = Stopped, c.Good, clip(c.Reason)
+	if c.Good {
+		d.markUsed(d.VolumesOf(s.Made(Container{Build: c.Build}).Spec, 0), c.Node)
+	}
 	d.event("task-ended", c.Service, 0, c.Node, s.Task.Reason)
 	return nil, nil
 }

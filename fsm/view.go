@@ -151,9 +151,17 @@ func (sv Service) SpecOf(row Container) Spec { return sv.Made(row).Spec }
 // while their node is lost, nor as a stand-in. Begun empty, the only container of a service
 // would write what nobody can put together again.
 func (s *State) Awaits(spec Spec) (volume string, waits bool) {
+	if volume, single := s.SingleWriter(spec); single {
+		return volume, true
+	}
 	for _, x := range spec.Volumes {
-		if x.IfLost == Wait || x.IfLost == "" && spec.Scale.Max == 1 && s.AtLevel() >= 4 {
+		switch s.ScopeOf(x) {
+		case ScopeReplica:
 			return x.Name, true
+		case "":
+			if x.IfLost == Wait || x.IfLost == "" && spec.Scale.Max == 1 && s.AtLevel() >= 4 {
+				return x.Name, true
+			}
 		}
 	}
 	return "", false
@@ -173,6 +181,7 @@ func (n Node) ToldToLeave() bool { return n.Status == NodeDraining || n.Leaves }
 func (n Node) Keeping(old Node) Node {
 	n.Status, n.Reason, n.Since, n.Index = old.Status, old.Reason, old.Since, old.Index
 	n.DrainDeadline, n.Leaves, n.Labels = old.DrainDeadline, old.Leaves, old.Labels
+	n.SharesVolumes, n.VolumesUnknown, n.AbandonData = old.SharesVolumes, old.VolumesUnknown, old.AbandonData
 	return n
 }
 

@@ -16,6 +16,8 @@ var asked = map[fsm.Kind]fsm.Role{
 	fsm.KindKeepImage: fsm.RoleDeploy, fsm.KindDropImage: fsm.RoleDeploy, fsm.KindPutRegistry: fsm.RoleDeploy, fsm.KindRemoveRegistry: fsm.RoleDeploy,
 	fsm.KindPutCertificate: fsm.RoleDeploy, fsm.KindAskCertificate: fsm.RoleDeploy, fsm.KindRemoveCertificate: fsm.RoleDeploy, fsm.KindSetACME: fsm.RoleAdmin,
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
+	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy,
+	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
 	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
 }
 
@@ -36,6 +38,16 @@ func mayPropose(who Identity, v *fsm.State, c fsm.Command) error {
 	case fsm.HaveImage:
 		return own(c.Node)
 	case fsm.EndTask:
+		return own(c.Node)
+	case fsm.ReportVolumes:
+		return own(c.Node)
+	case fsm.ShareVolumes:
+		return own(c.Node)
+	case fsm.ReportMove:
+		return own(c.Node)
+	case fsm.FinishMove:
+		return own(c.Node)
+	case fsm.AbortMove:
 		return own(c.Node)
 	case fsm.PutNode:
 		if c.Node.Key != "" && c.Node.Key != who.Key {

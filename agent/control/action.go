@@ -84,6 +84,7 @@ func refused(err error) bool {
 	for _, refusal := range []error{
 		fsm.ErrStale, fsm.ErrNoSuchService, fsm.ErrNoSuchRow, fsm.ErrNoSuchNode, fsm.ErrExists, fsm.ErrPortInUse,
 		fsm.ErrAddrInUse, fsm.ErrNodeInUse, fsm.ErrNodeDown, fsm.ErrOutOfRange, fsm.ErrForeign,
+		fsm.ErrNoSuchVolume, fsm.ErrVolumeConflict,
 	} {
 		if errors.Is(err, refusal) {
 			return true

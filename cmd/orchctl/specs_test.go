@@ -103,6 +103,9 @@ func TestManualOfServices(t *testing.T) {
 func keysOf(of reflect.Type, above string) (keys []string) {
 	for _, f := range reflect.VisibleFields(of) {
 		key, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
+		if key == "-" {
+			continue
+		}
 		if f.Type.Kind() == reflect.Struct {
 			keys = append(keys, keysOf(f.Type, key+".")...)
 		} else {

@@ -1,0 +1,333 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+)
+
+// MovePhase is how far a move is. Phases only go forward.
+type MovePhase string
+
+// The phases of a move.
+const (
+	// MoveCopying: the target copies while the users run.
+	MoveCopying MovePhase = "copying"
+	// MoveCopied: little is left to copy. The leader stops the users when the target can run them.
+	MoveCopied MovePhase = "copied"
+	// MoveFrozen: the users are stopped and none may start. Once VolumeIdle holds, the target copies
+	// the rest, verifies it and proposes FinishMove.
+	MoveFrozen MovePhase = "frozen"
+)
+
+// VolumeMove is a move under way. Volumes that move together have equal values.
+type VolumeMove struct {
+	ID    uint64    `json:"id"` // the index of its MoveVolume
+	To    string    `json:"to"`
+	Phase MovePhase `json:"phase"`
+	Since int64     `json:"since"` // stamp of the phase, ms
+	// ForDrain marks a move that the leader began to empty a node.
+	ForDrain bool `json:"for_drain,omitempty"`
+	// Bytes of Total are done in the current round of the copy.
+	Bytes int64 `json:"bytes,omitempty"`
+	Total int64 `json:"total,omitempty"`
+}
+
+// MoveFailure is the last move that did not complete. A new epoch clears it.
+type MoveFailure struct {
+	ID     uint64 `json:"id"`
+	To     string `json:"to"`
+	At     int64  `json:"at"`    // stamp, ms
+	Count  int    `json:"count"` // failures in a row
+	Reason string `json:"reason"`
+}
+
+// Moving reports whether a move is under way.
+func (r VolumeRecord) Moving() bool { return r.Move.ID != 0 }
+
+// Frozen reports whether no container may start on the volume, because of a move.
+func (r VolumeRecord) Frozen() bool { return r.Move.Phase == MoveFrozen }
+
+// Incoming is the name under which the target stages the copies of a move.
+func (m VolumeMove) Incoming() string { return "move-" + strconv.FormatUint(m.ID, 10) }
+
+// MoveVolume begins to move a volume, and those of its group at the same location, to a node. Seen
+// is the record's Index. With Abandon nothing is copied: this volume alone goes to the node at once,
+// and continues with the directory that it finds there or with a new one.
+type MoveVolume struct {
+	Key      string `json:"key" level:"11"`
+	Seen     uint64 `json:"seen"`
+	To       string `json:"to"`
+	Abandon  bool   `json:"abandon,omitempty"`
+	ForDrain bool   `json:"for_drain,omitempty"`
+	Reason   string `json:"reason,omitempty"`
+	By       string `json:"by,omitempty"`
+}
+
+// ReportMove is the target's progress. Copied says that the users can be stopped now.
+type ReportMove struct {
+	ID     uint64 `json:"id" level:"11"`
+	Node   string `json:"node"`
+	Bytes  int64  `json:"bytes,omitempty"`
+	Total  int64  `json:"total,omitempty"`
+	Copied bool   `json:"copied,omitempty"`
+}
+
+// FreezeMove pauses every container that mounts a volume of a move.
+type FreezeMove struct {
+	ID uint64 `json:"id" level:"11"`
+}
+
+// FinishMove is the target's word that it has a verified copy of the idle volumes on disk. It
+// switches owner and epoch, and resumes the paused containers there.
+type FinishMove struct {
+	ID   uint64 `json:"id" level:"11"`
+	Node string `json:"node"`
+	// Copied are the keys that it has a copy of. Only a volume that is still new may be left out.
+	Copied []string `json:"copied,omitempty"`
+}
+
+// AbortMove ends a move and resumes the paused containers where they were. Node is the target
+// if it gives up, and empty if the leader does.
+type AbortMove struct {
+	ID     uint64 `json:"id" level:"11"`
+	Node   string `json:"node,omitempty"`
+	Reason string `json:"reason"`
+}
+
+// Kind of each command.
+func (MoveVolume) Kind() Kind { return KindMoveVolume }
+func (ReportMove) Kind() Kind { return KindReportMove }
+func (FreezeMove) Kind() Kind { return KindFreezeMove }
+func (FinishMove) Kind() Kind { return KindFinishMove }
+func (AbortMove) Kind() Kind  { return KindAbortMove }
+
+func (c MoveVolume) author() string { return c.By }
+
+// MoveOf returns the records of the move with that ID; none once it has ended.
+func (s *State) MoveOf(id uint64) []VolumeRecord {
+	return filter(s.Volumes, func(r VolumeRecord) bool { return r.Moving() && r.Move.ID == id })
+}
+
+// MoveGroup returns the records that a move of r takes along, r included.
+func (s *State) MoveGroup(r VolumeRecord) []VolumeRecord {
+	return filter(s.VolumeGroup(r.Key), func(other VolumeRecord) bool { return other.Node != "" && s.SameLocation(r.Node, other.Node) })
+}
+
+// Copyable returns why the data of a record cannot be copied now, or nil.
+func (s *State) Copyable(r VolumeRecord) error {
+	source, member := s.Node(r.Node)
+	switch {
+	case r.Moving():
+		return fmt.Errorf("%w: %s is already moving to %s", ErrVolumeConflict, r.Key, r.Move.To)
+	case r.Node == "":
+		return fmt.Errorf("%w: %s is on no node yet", ErrVolumeConflict, r.Key)
+	case !member || source.Status.gone():
+		return fmt.Errorf("%w: %s is on %s, which is down: start that node, or give up the data with --abandon-data", ErrVolumeConflict, r.Key, r.Node)
+	case r.Missing:
+		return fmt.Errorf("%w: the data of %s are missing on %s: restore them, or give them up with --abandon-data", ErrVolumeConflict, r.Key, r.Node)
+	}
+	return nil
+}
+
+func (c MoveVolume) apply(d *draft) (any, error) {
+	r, ok := d.Volume(c.Key)
+	if !ok {
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchVolume, clip(c.Key))
+	}
+	switch target, ok := d.Node(c.To); {
+	case !ok:
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, clip(c.To))
+	case !c.Abandon && (r.Move.To == c.To || r.Node == c.To && !r.Moving() && !r.Missing):
+		return nil, nil
+	case r.Index > c.Seen:
+		return nil, fmt.Errorf("%w: volume %s", ErrStale, c.Key)
+	case target.Status != NodeAlive || target.Leaving():
+		return nil, fmt.Errorf("%w: %s is down, drained or leaving", ErrNodeDown, c.To)
+	case c.Abandon:
+		return nil, c.abandon(d, r)
+	case d.Claimable(r):
+		d.setOwner(d.volume(r.Key), c.To, VolumeNew)
+		d.event("volume-created", "", 0, c.To, r.Key)
+		return nil, nil
+	case !r.Moving() && !r.Missing && d.SameLocation(r.Node, c.To):
+		d.reassign(r.Key, c.To)
+		d.event("volume-moved", "", 0, c.To, fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
+		return nil, nil
+	}
+	if err := d.Copyable(r); err != nil {
+		return nil, err
+	}
+	for _, member := range d.MoveGroup(r) {
+		if err := d.Copyable(member); err != nil {
+			return nil, err
+		}
+		if member.Node == c.To {
+			continue
+		}
+		d.volume(member.Key).Move = VolumeMove{ID: d.index, To: c.To, Phase: MoveCopying, Since: d.Stamp, ForDrain: c.ForDrain}
+		d.event("volume-moving", "", 0, member.Node, fmt.Sprintf("%s to %s: %s", member.Key, c.To, c.Reason))
+	}
+	return nil, nil
+}
+
+func (c MoveVolume) abandon(d *draft, r VolumeRecord) error {
+	if r.Moving() {
+		return d.Copyable(r)
+	}
+	d.setOwner(d.volume(r.Key), c.To, VolumeNew)
+	reason := r.Key + " continues with what this node has"
+	if r.Node != "" {
+		reason += "; its data on " + r.Node + " were abandoned"
+	}
+	d.event("volume-abandoned", "", 0, c.To, reason)
+	return nil
+}
+
+// move returns the records of a move that is under way; node, if given, has to be its target.
+func (d *draft) move(id uint64, node string) ([]VolumeRecord, error) {
+	records := d.MoveOf(id)
+	if len(records) == 0 || node != "" && records[0].Move.To != node {
+		return nil, fmt.Errorf("%w: move %d has ended", ErrStale, id)
+	}
+	return records, nil
+}
+
+func (d *draft) updateMove(records []VolumeRecord, next VolumeMove) {
+	for _, r := range records {
+		if r.Move != next {
+			d.volume(r.Key).Move = next
+		}
+	}
+}
+
+func (c ReportMove) apply(d *draft) (any, error) {
+	records, err := d.move(c.ID, c.Node)
+	if err != nil {
+		return nil, err
+	}
+	next := records[0].Move
+	next.Bytes, next.Total = c.Bytes, c.Total
+	if c.Copied && next.Phase == MoveCopying {
+		next.Phase, next.Since = MoveCopied, d.Stamp
+	}
+	d.updateMove(records, next)
+	return nil, nil
+}
+
+func (c FreezeMove) apply(d *draft) (any, error) {
+	records, err := d.move(c.ID, "")
+	if err != nil {
+		return nil, err
+	}
+	next := records[0].Move
+	if next.Phase != MoveCopied {
+		return nil, fmt.Errorf("%w: move %d is %s", ErrStale, c.ID, next.Phase)
+	}
+	next.Phase, next.Since, next.Bytes = MoveFrozen, d.Stamp, 0
+	d.updateMove(records, next)
+	for _, r := range records {
+		for _, row := range d.VolumeRows(r.Key) {
+			if row.Desired == Running || row.NextNode != "" {
+				d.pause(row, fmt.Sprintf("volume %s moves to %s", r.Key, next.To))
+			}
+		}
+	}
+	return nil, nil
+}
+
+// pause drains and stops a row's container. The row stays, with its number, port and build.
+func (d *draft) pause(row Container, reason string) {
+	sv, _ := d.Service(row.Service)
+	i, _ := findContainer(d.Containers, row.Service, row.Number)
+	r := d.touch(i)
+	r.Paused, r.NextNode, r.Reason = true, "", clip(reason)
+	if r.Desired == Running {
+		r.Desired, r.DrainDeadline = Draining, d.Stamp+sv.Spec.PauseDrain().Milliseconds()
+	}
+	if r.Observed == Stopped {
+		r.Desired = Stopped
+	}
+	d.event("pausing", r.Service, r.Number, r.Node, reason)
+}
+
+// resume starts the next generation of a paused row whose container has ended, on the node of its
+// volumes. While they are frozen the row stays as it is.
+func (d *draft) resume(r *Container) {
+	if d.RowFrozen(*r) {
+		r.Desired = Stopped
+		return
+	}
+	sv, _ := d.Service(r.Service)
+	if sv.Removing || sv.Stopped {
+		d.drop(*r)
+		return
+	}
+	node, why := r.Node, "its volume did not move"
+	for _, v := range d.RowVolumes(*r) {
+		if _, member := d.Node(v.Node); member && !d.SameLocation(v.Node, r.Node) {
+			node, why = v.Node, "moved with its volume from node "+r.Node
+		}
+	}
+	d.status(r, false)
+	r.Paused, r.Began = false, d.Stamp
+	d.begin(r, node, why)
+	d.event("resumed", r.Service, r.Number, r.Node, why)
+}
+
+func (d *draft) resumeAll() {
+	for _, row := range d.Containers {
+		if row.Paused && row.Observed == Stopped && !d.RowFrozen(row) {
+			i, _ := findContainer(d.Containers, row.Service, row.Number)
+			d.resume(d.touch(i))
+		}
+	}
+}
+
+// MoveIdle reports whether a move is frozen and all containers of its volumes have ended.
+func (s *State) MoveIdle(id uint64) bool {
+	records := s.MoveOf(id)
+	return len(records) > 0 && !slices.ContainsFunc(records, func(r VolumeRecord) bool { return !r.Frozen() || !s.VolumeIdle(r.Key) })
+}
+
+func (c FinishMove) apply(d *draft) (any, error) {
+	records, err := d.move(c.ID, c.Node)
+	if err != nil {
+		return nil, err
+	}
+	if target, ok := d.Node(c.Node); !ok || target.Status.gone() {
+		return nil, fmt.Errorf("%w: %q", ErrNodeDown, clip(c.Node))
+	}
+	if !d.MoveIdle(c.ID) {
+		return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, records[0].Key)
+	}
+	for _, old := range records {
+		switch r := d.volume(old.Key); {
+		case slices.Contains(c.Copied, old.Key):
+			d.setOwner(r, c.Node, VolumeExpected)
+			r.Incoming, r.Replaces = old.Move.Incoming(), old.Epoch
+		case old.State == VolumeNew: // nothing has run on it, so it starts from the image
+			d.setOwner(r, c.Node, VolumeNew)
+		default:
+			return nil, fmt.Errorf("%w: %s has data, and was not copied", ErrVolumeConflict, old.Key)
+		}
+		d.event("volume-moved", "", 0, c.Node, fmt.Sprintf("%s from %s", old.Key, old.Node))
+	}
+	d.resumeAll()
+	return nil, nil
+}
+
+func (c AbortMove) apply(d *draft) (any, error) {
+	records, err := d.move(c.ID, c.Node)
+	if err != nil {
+		return nil, err
+	}
+	for _, old := range records {
+		r := d.volume(old.Key)
+		r.Move = VolumeMove{}
+		r.Failure = MoveFailure{ID: c.ID, To: old.Move.To, At: d.Stamp, Count: old.Failure.Count + 1, Reason: clip(c.Reason)}
+		d.event("volume-move-failed", "", 0, old.Node, fmt.Sprintf("%s to %s: %s", old.Key, old.Move.To, c.Reason))
+	}
+	d.resumeAll()
+	return nil, nil
+}

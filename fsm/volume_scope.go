@@ -1,0 +1,257 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// impliesCluster reports whether a volume without a scope is one directory in the cluster.
+func (s Spec) impliesCluster(v Volume) bool {
+	return v.Scope == "" && v.IfLost != Begin && s.Scale.Max == 1
+}
+
+// perNode reports whether a volume asks for a directory on each node by name.
+func (v Volume) perNode() bool { return v.Scope == ScopeNode || v.IfLost == Begin }
+
+func (v Volume) declaration() string {
+	if v.Scope == "" {
+		return "if_lost: " + v.IfLost
+	}
+	return "scope: " + v.Scope
+}
+
+// VolumeConflict returns why a spec cannot have its volumes as it declares them, or nil. dataFrom
+// is the node whose directory wins where a volume that becomes a cluster volume has several.
+func (s *State) VolumeConflict(spec Spec, dataFrom string) error {
+	if s.AtLevel() < VolumeLevel {
+		return nil
+	}
+	for _, v := range spec.Volumes {
+		for _, check := range []func(Spec, Volume) error{s.conflictWithUsers, s.conflictWithRecord} {
+			if err := check(spec, v); err != nil {
+				return err
+			}
+		}
+		if err := s.ambiguousData(spec, v, dataFrom); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// conflictWithUsers compares a declaration with those of the other services.
+func (s *State) conflictWithUsers(spec Spec, v Volume) error {
+	_, recorded := s.Volume(v.Name)
+	for _, sv := range s.Services {
+		theirs, uses := sv.Spec.Volume(v.Name)
+		if !uses || sv.Name == spec.Name || sv.Removing {
+			continue
+		}
+		switch {
+		case (v.Scope == ScopeReplica) != (theirs.Scope == ScopeReplica):
+			return fmt.Errorf("%w: volume %s has scope: replica in only one of the services %s and %s: declare it the same way in both, or use another name",
+				ErrVolumeConflict, v.Name, spec.Name, sv.Name)
+		case v.Scope == ScopeCluster && theirs.perNode():
+			return fmt.Errorf("%w: volume %s has scope: cluster here, but %s in service %s: declare it the same way in both, or use another name",
+				ErrVolumeConflict, v.Name, theirs.declaration(), sv.Name)
+		case v.perNode() && recorded:
+			return fmt.Errorf("%w: volume %s has %s here, but scope cluster in service %s: declare it the same way in both, or use another name",
+				ErrVolumeConflict, v.Name, v.declaration(), sv.Name)
+		}
+	}
+	return nil
+}
+
+// conflictWithRecord refuses a declaration that would not find the data that exist.
+func (s *State) conflictWithRecord(spec Spec, v Volume) error {
+	record, recorded := s.Volume(v.Name)
+	replicas := slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool { return r.Name() == v.Name && r.Scope() == ScopeReplica })
+	old, _ := s.Service(spec.Name)
+	was, _ := old.Spec.Volume(v.Name)
+	switch {
+	case v.Scope == ScopeReplica && !replicas && (recorded || len(s.DataLocations(v.Name)) > 0), v.Scope != ScopeReplica && replicas:
+		return fmt.Errorf("%w: volume %s exists, and cannot change to or from scope: replica: use another name, or delete its data with 'orchctl volume rm %[2]s'",
+			ErrVolumeConflict, v.Name)
+	case v.perNode() && record.Moving():
+		return fmt.Errorf("%w: volume %s is moving to %s: change its scope when the move has ended", ErrVolumeConflict, v.Name, record.Move.To)
+	case recorded && v.Scope == "" && !v.perNode() && spec.Scale.Max > 1 && (was != v || old.Spec.Scale.Max != spec.Scale.Max):
+		return fmt.Errorf("%w: volume %s is one directory with one writer, and scale.max is %d: add scope: cluster to let all containers share it, "+
+			"or scope: node to give each node a directory of its own", ErrVolumeConflict, v.Name, spec.Scale.Max)
+	}
+	return nil
+}
+
+// ambiguousData refuses to choose among several directories of a new cluster volume.
+func (s *State) ambiguousData(spec Spec, v Volume, dataFrom string) error {
+	if _, recorded := s.Volume(v.Name); recorded {
+		return nil
+	}
+	// A volume that only implies the scope stays with the containers that run.
+	if v.Scope != ScopeCluster && (!spec.impliesCluster(v) || len(s.VolumeRows(v.Name)) > 0) {
+		return nil
+	}
+	nodes := s.DataLocations(v.Name)
+	if len(nodes) < 2 || s.anyAt(nodes, dataFrom) {
+		return nil
+	}
+	slices.Sort(nodes)
+	return fmt.Errorf("%w: %s has a directory on each of %s, and scope cluster uses one: choose it with 'orchctl apply --data-from NODE'. "+
+		"The others stay on their disks; 'orchctl volume ls' shows their sizes", ErrVolumeAmbiguous, v.Name, strings.Join(nodes, ", "))
+}
+
+func (s *State) anyAt(nodes []string, node string) bool {
+	return slices.ContainsFunc(nodes, func(other string) bool { return s.SameLocation(other, node) })
+}
+
+// declareVolumes records what a spec that has passed VolumeConflict says about its volumes.
+func (d *draft) declareVolumes(spec Spec, dataFrom string) {
+	if d.AtLevel() < VolumeLevel {
+		return
+	}
+	for _, v := range spec.Volumes {
+		i, recorded := findVolume(d.Volumes, v.Name)
+		switch {
+		case recorded && v.perNode():
+			d.event("volume-unpinned", spec.Name, 0, d.Volumes[i].Node, fmt.Sprintf("%s has %s: each node has its own directory now", v.Name, v.declaration()))
+			d.Volumes = slices.Delete(slices.Clone(d.Volumes), i, i+1)
+		case !recorded && (v.Scope == ScopeCluster || spec.impliesCluster(v)) && d.anyAt(d.DataLocations(v.Name), dataFrom):
+			d.setOwner(d.addVolume(v.Name, spec.Project, VolumeNew), dataFrom, VolumeExpected)
+			d.event("volume-adopted", spec.Name, 0, dataFrom, v.Name+": its directory on this node was chosen")
+		}
+		if spec.Project != "" && d.onlyProject(v.Name, spec.Project) {
+			d.setProject(v.Name, spec.Project)
+		}
+	}
+	d.trackVolumes()
+}
+
+func (d *draft) onlyProject(volume, project string) bool {
+	return !slices.ContainsFunc(d.Services, func(sv Service) bool {
+		_, uses := sv.Spec.Volume(volume)
+		return uses && sv.Spec.Project != project
+	})
+}
+
+func (d *draft) setProject(volume, project string) {
+	for _, r := range d.Volumes {
+		if r.Name() == volume && r.Project != project {
+			d.volume(r.Key).Project = project
+		}
+	}
+}
+
+// trackVolumes adds the records that the specs call for, and gives each record without an owner
+// to the node that has its data, where that is beyond doubt.
+func (d *draft) trackVolumes() {
+	if d.AtLevel() < VolumeLevel {
+		return
+	}
+	for _, sv := range d.Services {
+		for _, v := range sv.Spec.Volumes {
+			if _, recorded := d.Volume(v.Name); !recorded && d.isClusterVolume(v.Name) && len(d.rowLocations(v.Name)) <= 1 {
+				d.addVolume(v.Name, sv.Spec.Project, VolumeNew)
+			}
+		}
+	}
+	for _, r := range d.Volumes {
+		if r.Node == "" {
+			d.locateVolume(r)
+		}
+	}
+}
+
+// isClusterVolume reports whether one user declares the scope, or all imply it.
+func (d *draft) isClusterVolume(name string) bool {
+	declared, implied := false, true
+	for _, sv := range d.Services {
+		v, uses := sv.Spec.Volume(name)
+		if !uses {
+			continue
+		}
+		if v.perNode() || v.Scope == ScopeReplica {
+			return false
+		}
+		declared = declared || v.Scope == ScopeCluster
+		implied = implied && sv.Spec.impliesCluster(v)
+	}
+	return declared || implied
+}
+
+func (d *draft) locateVolume(r VolumeRecord) {
+	rows, nodes := d.VolumeRows(r.Key), d.DataLocations(r.Key)
+	state := VolumeExpected
+	switch {
+	case len(d.rowLocations(r.Key)) == 1:
+		if !slices.ContainsFunc(rows, func(row Container) bool { return row.Proven || row.Observed == Running }) {
+			state = r.State // no container has run, so there may be no directory
+		}
+	case len(nodes) != 1 || d.Unreported() != "":
+		return
+	}
+	d.setOwner(d.volume(r.Key), nodes[0], state)
+	d.event("volume-adopted", "", 0, nodes[0], r.Key+": its data are on this node")
+}
+
+// volume returns a copy-on-write record that exists.
+func (d *draft) volume(key string) *VolumeRecord {
+	i, _ := findVolume(d.Volumes, key)
+	d.Volumes, d.Changed = slices.Clone(d.Volumes), d.index
+	return &d.Volumes[i]
+}
+
+func (d *draft) addVolume(key, project string, state VolumeState) *VolumeRecord {
+	i, _ := findVolume(d.Volumes, key)
+	d.Volumes = slices.Insert(slices.Clone(d.Volumes), i, VolumeRecord{Key: key, Project: project, State: state, Index: d.index})
+	d.Changed = d.index
+	return &d.Volumes[i]
+}
+
+// setOwner begins a new epoch. It is the only place where a volume gets another directory.
+func (d *draft) setOwner(r *VolumeRecord, node string, state VolumeState) {
+	*r = VolumeRecord{Key: r.Key, Project: r.Project, Node: node, Epoch: d.index, State: state, Index: d.index}
+}
+
+// claimVolumes refuses a container of that spec and number on a node that does not have its
+// volumes. Those without an owner go to that node.
+func (d *draft) claimVolumes(spec Spec, number int, node string) error {
+	if err := d.volumesAllow(spec, number, node); err != nil {
+		return err
+	}
+	for _, v := range spec.Volumes {
+		key := v.Key(number)
+		if _, recorded := d.Volume(key); !recorded && v.Scope == ScopeReplica {
+			d.addVolume(key, spec.Project, VolumeNew)
+		}
+		if r, recorded := d.Volume(key); recorded && r.Node == "" {
+			d.setOwner(d.volume(key), node, VolumeNew)
+			d.event("volume-created", spec.Name, 0, node, key)
+		}
+	}
+	return nil
+}
+
+func (s *State) volumesAllow(spec Spec, number int, node string) error {
+	for _, r := range s.VolumesOf(spec, number) {
+		switch {
+		case r.Frozen():
+			return fmt.Errorf("%w: %s is moving", ErrVolumeConflict, r.Key)
+		case r.Node == "" && !s.Claimable(r):
+			return fmt.Errorf("%w: it is not known where the data of %s are", ErrVolumeConflict, r.Key)
+		case r.Node != "" && !s.SameLocation(r.Node, node):
+			return fmt.Errorf("%w: %s is on %s, not on %s", ErrVolumeConflict, r.Key, r.Node, node)
+		}
+	}
+	return nil
+}
+
+// markUsed notes that a container has run on these volumes, so that they never start empty again.
+// A node writes the marker before it starts a container.
+func (d *draft) markUsed(records []VolumeRecord, node string) {
+	for _, r := range records {
+		if r.State == VolumeNew && r.Node != "" && d.SameLocation(r.Node, node) {
+			used := d.volume(r.Key)
+			used.State, used.Index = VolumeExpected, d.index
+		}
+	}
+}

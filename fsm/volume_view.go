@@ -1,0 +1,243 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// Volume returns the record with that key.
+func (s *State) Volume(key string) (VolumeRecord, bool) {
+	i, ok := findVolume(s.Volumes, key)
+	if !ok {
+		return VolumeRecord{}, false
+	}
+	return s.Volumes[i], true
+}
+
+// VolumesOf returns the records of what a container of that spec and number mounts.
+func (s *State) VolumesOf(spec Spec, number int) []VolumeRecord {
+	var records []VolumeRecord
+	for _, v := range spec.Volumes {
+		if r, ok := s.Volume(v.Key(number)); ok {
+			records = append(records, r)
+		}
+	}
+	return records
+}
+
+// RowVolumes returns the records of what a row's current container mounts.
+func (s *State) RowVolumes(row Container) []VolumeRecord {
+	if len(s.Volumes) == 0 {
+		return nil
+	}
+	sv, _ := s.Service(row.Service)
+	return s.VolumesOf(sv.SpecOf(row), row.Number)
+}
+
+// ScopeOf is the scope that a volume of a spec has in effect: a record outranks the spec. It is
+// empty for a volume without a scope, which is one directory on each node.
+func (s *State) ScopeOf(v Volume) string {
+	if v.Scope == ScopeReplica {
+		return ScopeReplica
+	}
+	if _, ok := s.Volume(v.Name); ok {
+		return ScopeCluster
+	}
+	if v.Scope == ScopeNode {
+		return ScopeNode
+	}
+	return ""
+}
+
+// SingleWriter names a volume that limits a service to one container. Only an explicit
+// scope: cluster with a scale.max above 1 lets several share a cluster volume.
+func (s *State) SingleWriter(spec Spec) (volume string, single bool) {
+	for _, v := range spec.Volumes {
+		if s.ScopeOf(v) == ScopeCluster && (v.Scope != ScopeCluster || spec.Scale.Max == 1) {
+			return v.Name, true
+		}
+	}
+	return "", false
+}
+
+// StopsFirst reports whether each container of a spec ends before its replacement starts.
+func (s *State) StopsFirst(spec Spec) bool {
+	_, waits := s.Awaits(spec)
+	return waits || spec.Rollout.Order == StopFirst
+}
+
+// maxPauseDrain bounds the drain of an HTTP container that nothing replaces meanwhile. A WebSocket
+// would otherwise keep the service down for the whole drain; requests still have the grace period.
+const maxPauseDrain = 2 * time.Second
+
+// PauseDrain is how long requests are waited for when no other container serves meanwhile. TCP
+// connections are not waited for, because the idle ones of a pool never end.
+func (s Spec) PauseDrain() time.Duration {
+	if s.Protocol == TCP {
+		return 0
+	}
+	return min(time.Duration(s.Drain), maxPauseDrain)
+}
+
+// SharedWith lists the other nodes that have the same volume directory.
+func (n Node) SharedWith() []string { return strings.Fields(n.SharesVolumes) }
+
+// SameLocation reports whether two nodes are one, or share their volume directory.
+func (s *State) SameLocation(a, b string) bool {
+	if a == b {
+		return true
+	}
+	n, _ := s.Node(a)
+	return slices.Contains(n.SharedWith(), b)
+}
+
+// DirectoriesOf returns the reported directories with that key, by node.
+func (s *State) DirectoriesOf(key string) []VolumeDirectory {
+	from, _ := slices.BinarySearchFunc(s.Directories, VolumeDirectory{Key: key}, compareDirectories)
+	to := from
+	for to < len(s.Directories) && s.Directories[to].Key == key {
+		to++
+	}
+	return slices.Clone(s.Directories[from:to])
+}
+
+// mounts reports whether a container of that spec and number mounts the key.
+func (s Spec) mounts(key string, number int) bool {
+	return slices.ContainsFunc(s.Volumes, func(v Volume) bool { return v.Key(number) == key })
+}
+
+// VolumeRows returns the rows whose current container mounts the key.
+func (s *State) VolumeRows(key string) []Container {
+	var rows []Container
+	for _, sv := range s.Services {
+		for _, row := range s.rows(sv.Name) {
+			if sv.SpecOf(row).mounts(key, row.Number) {
+				rows = append(rows, row)
+			}
+		}
+	}
+	return rows
+}
+
+// VolumeUsers names the services that declare a volume, or still have a container that mounts it.
+func (s *State) VolumeUsers(name string) []string {
+	var users []string
+	for _, sv := range s.Services {
+		_, uses := sv.Spec.Volume(name)
+		for _, row := range s.rows(sv.Name) {
+			_, mounted := sv.SpecOf(row).Volume(name)
+			uses = uses || mounted
+		}
+		if uses {
+			users = append(users, sv.Name)
+		}
+	}
+	return users
+}
+
+// DataLocations names one node of each location that has data under a key, or a container that
+// mounts it. The nodes with containers come first.
+func (s *State) DataLocations(key string) []string {
+	nodes := s.rowLocations(key)
+	for _, dir := range s.DirectoriesOf(key) {
+		if !dir.Empty && dir.Remove == 0 {
+			nodes = s.addLocation(nodes, dir.Node)
+		}
+	}
+	return nodes
+}
+
+func (s *State) rowLocations(key string) (nodes []string) {
+	for _, row := range s.VolumeRows(key) {
+		nodes = s.addLocation(nodes, row.Node)
+	}
+	return nodes
+}
+
+func (s *State) addLocation(nodes []string, node string) []string {
+	if slices.ContainsFunc(nodes, func(other string) bool { return s.SameLocation(other, node) }) {
+		return nodes
+	}
+	return append(nodes, node)
+}
+
+// Unreported names a node that may have directories from before an upgrade and has not listed
+// them yet, or is empty.
+func (s *State) Unreported() string {
+	for _, n := range s.Nodes {
+		if n.VolumesUnknown && n.Status != NodeLeft {
+			return n.ID
+		}
+	}
+	return ""
+}
+
+// Claimable reports whether a record has no owner and no data anywhere, so that the node of its
+// first user gets it.
+func (s *State) Claimable(r VolumeRecord) bool {
+	return r.Node == "" && r.State == VolumeNew && s.Unreported() == "" && len(s.DataLocations(r.Key)) == 0
+}
+
+// VolumeGroup returns the records that have to be on one node with key, because containers mount
+// them together, directly or through other volumes. They are sorted and include key's own.
+func (s *State) VolumeGroup(key string) []VolumeRecord {
+	sets := s.mountSets()
+	group := map[string]bool{key: true}
+	for grown := true; grown; {
+		grown = false
+		for _, set := range sets {
+			if !slices.ContainsFunc(set, func(r VolumeRecord) bool { return group[r.Key] }) {
+				continue
+			}
+			for _, r := range set {
+				grown = grown || !group[r.Key]
+				group[r.Key] = true
+			}
+		}
+	}
+	return filter(s.Volumes, func(r VolumeRecord) bool { return group[r.Key] })
+}
+
+// mountSets lists the sets of several records that one container mounts, or will mount.
+func (s *State) mountSets() (sets [][]VolumeRecord) {
+	add := func(spec Spec, number int) {
+		if len(spec.Volumes) > 1 {
+			sets = append(sets, s.VolumesOf(spec, number))
+		}
+	}
+	for _, sv := range s.Services {
+		numbers := 1
+		if sv.Spec.HasScope(ScopeReplica) {
+			numbers = sv.Spec.Scale.Max
+		}
+		for number := 1; number <= numbers; number++ {
+			add(sv.Spec, number)
+		}
+		for _, row := range s.rows(sv.Name) {
+			add(sv.SpecOf(row), row.Number)
+		}
+	}
+	return sets
+}
+
+// RowFrozen reports whether a row mounts a volume whose users have to be stopped for a move.
+func (s *State) RowFrozen(row Container) bool {
+	return slices.ContainsFunc(s.RowVolumes(row), VolumeRecord.Frozen)
+}
+
+// VolumeTask names a service whose before command runs with the key mounted, or is empty.
+func (s *State) VolumeTask(key string) string {
+	for _, sv := range s.Services {
+		if sv.Task.Phase == Running && sv.Task.Build == sv.Newest().Build && sv.Spec.mounts(key, 0) {
+			return sv.Name
+		}
+	}
+	return ""
+}
+
+// VolumeIdle reports whether every container that mounts the key is known to have ended.
+func (s *State) VolumeIdle(key string) bool {
+	mayRun := func(row Container) bool { return !row.Paused || row.Observed != Stopped }
+	return s.VolumeTask(key) == "" && !slices.ContainsFunc(s.VolumeRows(key), mayRun)
+}
