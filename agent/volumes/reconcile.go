@@ -1,0 +1,100 @@
+package volumes
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"orch/fsm"
+)
+
+// Reconcile makes the directory match the state: it removes what was ordered to be removed, opens
+// the volumes of this node, and sets aside those that have arrived on another one. It goes on
+// after an error, and returns all of them. Missing data are no error here; List shows them.
+func (s Store) Reconcile(v *fsm.State) error {
+	var errs []error
+	for _, dir := range v.Directories {
+		if dir.Node == s.Node && dir.Remove != 0 {
+			errs = append(errs, s.locked(func() error { return s.remove(v.ClusterID, dir) }))
+		}
+	}
+	for _, r := range v.Volumes {
+		switch {
+		case r.Node == s.Node && r.State != fsm.VolumeReady && (r.State != fsm.VolumeNew || exists(s.Path(r.Key))):
+			if err := s.Open(v, r); !errors.Is(err, ErrMissing) && !errors.Is(err, ErrNotYet) {
+				errs = append(errs, err)
+			}
+		case r.State == fsm.VolumeReady && r.Replaces != 0 && !v.SameLocation(r.Node, s.Node) && exists(s.Path(r.Key)):
+			errs = append(errs, s.locked(func() error { return s.release(v.ClusterID, r) }))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// remove takes a directory away; Sweep deletes its files. The marker then has the index of the
+// order, so that a node which shares the directory and sees the order late spares a newer volume.
+func (s Store) remove(cluster string, dir fsm.VolumeDirectory) error {
+	epoch, err := s.epoch(cluster, dir.Key)
+	if err != nil || epoch >= dir.Remove {
+		return err
+	}
+	if exists(s.Path(dir.Key)) {
+		if err := s.setAside(dir.Key, deleteNow); err != nil {
+			return fmt.Errorf("remove volume %s: %w", dir.Key, err)
+		}
+	}
+	return s.mark(cluster, dir.Key, dir.Remove)
+}
+
+// release sets aside the directory that a move or an import has replaced.
+func (s Store) release(cluster string, r fsm.VolumeRecord) error {
+	epoch, err := s.epoch(cluster, r.Key)
+	if err != nil || epoch != r.Replaces {
+		return err
+	}
+	if err := s.setAside(r.Key, keepOneDay); err != nil {
+		return fmt.Errorf("set the old copy of volume %s aside: %w", r.Key, err)
+	}
+	return nil
+}
+
+// List returns the volumes in the directory, sorted by key.
+func (s Store) List(cluster string) ([]fsm.FoundDirectory, error) {
+	entries, err := os.ReadDir(s.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	var found []fsm.FoundDirectory
+	for _, e := range entries {
+		if _, _, ok := fsm.ParseVolumeKey(e.Name()); !ok || !exists(s.Path(e.Name())) {
+			continue
+		}
+		epoch, err := s.epoch(cluster, e.Name())
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, fsm.FoundDirectory{Key: e.Name(), Empty: isEmpty(s.Path(e.Name())), Epoch: epoch})
+	}
+	return found, nil
+}
+
+// Report returns the command that tells the cluster what is in the directory, and whether the
+// state lacks anything that it says.
+func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, news bool, err error) {
+	found, err := s.List(v.ClusterID)
+	if err != nil {
+		return report, false, err
+	}
+	report = fsm.ReportVolumes{Node: s.Node, Seen: v.Applied, Directories: found}
+	next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, report)
+	return report, err == nil && next.Changed != v.Changed, err
+}
+
+// inUse reports whether the state still needs what is staged under a name.
+func inUse(v *fsm.State, incoming string) bool {
+	return slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
+		return r.Moving() && r.Move.Incoming() == incoming || r.Incoming == incoming && r.State != fsm.VolumeReady
+	})
+}

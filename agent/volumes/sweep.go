@@ -1,0 +1,84 @@
+package volumes
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"orch/fsm"
+)
+
+// expiry says how long a directory that was set aside is kept. It ends the directory's name.
+type expiry string
+
+const (
+	deleteNow   expiry = "removed"
+	keepOneDay  expiry = "replaced"
+	keepForever expiry = "kept"
+)
+
+const (
+	// KeepReplaced is how long the old copy of a volume stays after a move or an import.
+	KeepReplaced = 24 * time.Hour
+	// asideTime is the format of the time in the name of a directory that was set aside.
+	asideTime = "20060102T150405.000000000Z"
+)
+
+// setAside renames a volume to .previous/KEY_TIME_EXPIRY.
+func (s Store) setAside(key string, until expiry) error {
+	dir := filepath.Join(s.Dir, previousDir)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	name := key + "_" + time.Now().UTC().Format(asideTime) + "_" + string(until)
+	if err := os.Rename(s.Path(key), filepath.Join(dir, name)); err != nil {
+		return err
+	}
+	return errors.Join(syncDir(dir), syncDir(s.Dir))
+}
+
+// Sweep deletes what has been set aside for long enough, and staged copies that nothing needs.
+// It can take as long as deleting a volume does.
+func (s Store) Sweep(v *fsm.State, now time.Time) error {
+	return errors.Join(
+		s.sweep(previousDir, func(e fs.DirEntry) bool { return expired(e.Name(), now) }),
+		s.sweep(incomingDir, func(e fs.DirEntry) bool { return !inUse(v, e.Name()) && abandoned(v, e, now) }),
+	)
+}
+
+func (s Store) sweep(dir string, unneeded func(fs.DirEntry) bool) error {
+	entries, err := os.ReadDir(filepath.Join(s.Dir, dir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		if unneeded(e) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(s.Dir, dir, e.Name())))
+		}
+	}
+	return err
+}
+
+func expired(name string, now time.Time) bool {
+	parts := strings.Split(name, "_")
+	if len(parts) != 3 {
+		return false
+	}
+	at, err := time.Parse(asideTime, parts[1])
+	return err == nil && (expiry(parts[2]) == deleteNow || expiry(parts[2]) == keepOneDay && now.Sub(at) >= KeepReplaced)
+}
+
+// abandoned reports whether a staged copy that the state does not name never will be named. A move
+// is in the state before its copy begins; an import only afterwards, so it gets a day.
+func abandoned(v *fsm.State, staged fs.DirEntry, now time.Time) bool {
+	if id, isMove := strings.CutPrefix(staged.Name(), "move-"); isMove {
+		index, err := strconv.ParseUint(id, 10, 64)
+		return err == nil && index <= v.Applied
+	}
+	info, err := staged.Info()
+	return err == nil && now.Sub(info.ModTime()) >= KeepReplaced
+}
