@@ -40,7 +40,7 @@ type containerEngine interface {
 
 func newEngine(c Config) (containerEngine, error) {
 	if c.Engine == "docker" {
-		return engine.NewDocker("")
+		return newDocker(c)
 	}
 	dir, err := filepath.Abs(filepath.Join(c.DataDir, "processes"))
 	if err != nil {
@@ -49,12 +49,29 @@ func newEngine(c Config) (containerEngine, error) {
 	return engine.OpenProcess(engine.ProcessConfig{Dir: dir, Binaries: c.ProcessImages, KeepUser: true})
 }
 
+func newDocker(c Config) (containerEngine, error) {
+	docker, err := engine.NewDocker("")
+	if err != nil {
+		return nil, err
+	}
+	docker.ConfigureVolumes(engine.VolumeConfig{Dir: c.Complete().VolumeDir, KeepIn: worker.ImageVolumeDir, Logger: c.Logger})
+	return docker, nil
+}
+
 // workerEngine gives an engine to the worker.
 type workerEngine struct{ containerEngine }
 
 func (e workerEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
 	c, err := e.containerEngine.Run(ctx, engineSpec(s))
 	return workerContainer(c), err
+}
+
+// AdoptVolumes does nothing for processes, which have no anonymous volumes.
+func (e workerEngine) AdoptVolumes(ctx context.Context, id string) error {
+	if docker, is := e.containerEngine.(*engine.Docker); is {
+		return docker.AdoptVolumes(ctx, id)
+	}
+	return nil
 }
 
 // spares is nil for processes, which are not created before they start.

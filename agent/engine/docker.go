@@ -20,6 +20,9 @@ type Docker struct {
 	names  names
 	spares spares
 
+	volumes   VolumeConfig
+	adoptions adoptions
+
 	mu     sync.Mutex
 	cli    *client.Client
 	agreed string // API version of the engine when cli agreed on one; empty until then
@@ -69,8 +72,11 @@ func (d *Docker) api() *client.Client {
 // Name is "docker".
 func (d *Docker) Name() string { return "docker" }
 
-// Close lets idle connections go.
-func (d *Docker) Close() error { return d.api().Close() }
+// Close cancels adoptions that are under way, and closes idle connections.
+func (d *Docker) Close() error {
+	d.adoptions.cancelAll()
+	return d.api().Close()
+}
 
 // Ping says whether the engine answers, and agrees on the API version: the client drops the
 // error of its own negotiation and would go on with a version that an older engine refuses.

@@ -35,6 +35,7 @@ func (d *Docker) Inspect(ctx context.Context, id string) (Container, error) {
 			c.Reason = "out of memory"
 		}
 	}
+	c.AnonymousVolumes = d.hasAnonymous(c, r.Mounts)
 	for port, bindings := range r.HostConfig.PortBindings {
 		for _, b := range bindings {
 			c.HostIP = b.HostIP
@@ -98,6 +99,7 @@ func (d *Docker) fromSummary(s container.Summary) (Container, bool) {
 		ID: s.ID, Name: strings.TrimPrefix(s.Names[0], "/"), Image: s.Image, Labels: s.Labels,
 		State: s.State, Created: time.Unix(s.Created, 0),
 	}
+	c.AnonymousVolumes = d.hasAnonymous(c, s.Mounts)
 	for _, p := range s.Ports {
 		if p.PublicPort != 0 && p.Type == "tcp" {
 			c.HostIP, c.HostPort = p.IP, int(p.PublicPort)

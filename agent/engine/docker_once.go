@@ -66,9 +66,13 @@ func (d *Docker) createOnce(ctx context.Context, s Spec) (id string, err error) 
 	if err := d.connect(ctx); err != nil {
 		return "", err
 	}
-	if err := makeVolumes(s.Mounts, s.User); err != nil {
+	p, err := d.planContainer(ctx, s)
+	if err != nil {
 		return "", err
 	}
-	id, err = d.create(ctx, s)
+	if err := d.prepareVolumes(ctx, p); err != nil {
+		return "", err
+	}
+	id, err = d.create(ctx, p)
 	return id, classifyCreate(err)
 }

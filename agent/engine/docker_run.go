@@ -50,10 +50,11 @@ func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
 		return Container{}, err
 	}
 	defer unlock()
-	if err := makeVolumes(s.Mounts, s.User); err != nil {
-		return Container{}, err
+	p, adopted, err := d.prepare(ctx, s)
+	if err != nil || adopted.ID != "" {
+		return adopted, err
 	}
-	id, adopted, err := d.claim(ctx, s)
+	id, adopted, err := d.claim(ctx, p)
 	if err != nil || adopted.ID != "" {
 		return adopted, err
 	}
@@ -91,39 +92,60 @@ func exposes(found image.InspectResponse, port int) string {
 	return strings.Join(ports, ", ")
 }
 
+// prepare plans a container and creates its volumes, or returns the container if it runs already.
+func (d *Docker) prepare(ctx context.Context, s Spec) (p containerPlan, adopted Container, err error) {
+	p, err = d.planContainer(ctx, s)
+	if err == nil && len(p.image.volumes) > 0 {
+		// A container of this name may have anonymous volumes, whose places must stay free.
+		if adopted, err = d.freeName(ctx, s); err != nil || adopted.ID != "" {
+			return p, adopted, err
+		}
+		p, err = d.planContainer(ctx, s)
+	}
+	if err == nil {
+		err = d.prepareVolumes(ctx, p)
+	}
+	return p, Container{}, err
+}
+
 // claim takes the name: by the ID of a spare or a new container, or by one that runs already.
-func (d *Docker) claim(ctx context.Context, s Spec) (id string, adopted Container, err error) {
-	if id := d.fromSpare(ctx, s); id != "" {
+func (d *Docker) claim(ctx context.Context, p containerPlan) (id string, adopted Container, err error) {
+	if id := d.fromSpare(ctx, p); id != "" {
 		return id, Container{}, nil
 	}
 	for range 2 {
-		id, err := d.create(ctx, s)
+		id, err := d.create(ctx, p)
 		if err == nil {
 			return id, Container{}, nil
 		}
 		if !errdefs.IsConflict(err) {
 			return "", Container{}, fmt.Errorf("create: %w", classifyCreate(err))
 		}
-		c, ierr := d.Inspect(ctx, s.Name)
-		switch {
-		case errdefs.IsNotFound(ierr):
-			continue // gone since
-		case ierr != nil:
-			return "", Container{}, ierr
-		case c.Name != s.Name || !hasLabels(c.Labels, s.Labels):
-			return "", Container{}, fmt.Errorf("%w: container %.12s", ErrNameTaken, c.ID)
-		case c.State == stateRunning:
-			return "", c, nil
-		}
-		if err := d.Kill(ctx, c.ID); err != nil {
-			return "", Container{}, err
+		if running, err := d.freeName(ctx, p.Spec); err != nil || running.ID != "" {
+			return "", running, err
 		}
 	}
 	return "", Container{}, fmt.Errorf("%w: it came back when it was removed", ErrNameTaken)
 }
 
-func (d *Docker) create(ctx context.Context, s Spec) (string, error) {
-	s = s.withDefaults()
+// freeName removes an ended container of ours that has the spec's name, or returns the running one.
+func (d *Docker) freeName(ctx context.Context, s Spec) (running Container, err error) {
+	c, err := d.Inspect(ctx, s.Name)
+	switch {
+	case errdefs.IsNotFound(err):
+		return Container{}, nil
+	case err != nil:
+		return Container{}, err
+	case c.Name != s.Name || !hasLabels(c.Labels, s.Labels):
+		return Container{}, fmt.Errorf("%w: container %.12s", ErrNameTaken, c.ID)
+	case c.State == stateRunning:
+		return c, nil
+	}
+	return Container{}, d.Kill(ctx, c.ID)
+}
+
+func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
+	s := p.withDefaults()
 	port := nat.Port(strconv.Itoa(s.ContainerPort) + "/tcp")
 	host := &container.HostConfig{
 		// Healing is the leader's: an engine that restarts too would fight it.
@@ -134,7 +156,7 @@ func (d *Docker) create(ctx context.Context, s Spec) (string, error) {
 		SecurityOpt:    []string{"no-new-privileges"},
 		ReadonlyRootfs: !s.Writable,
 		DNS:            s.DNS, DNSSearch: s.Search, ExtraHosts: s.Hosts,
-		Tmpfs: map[string]string{"/tmp": tmpfsOptions},
+		Tmpfs: map[string]string{},
 		LogConfig: container.LogConfig{Type: "json-file", Config: map[string]string{
 			"max-size": s.LogMaxSize, "max-file": strconv.Itoa(s.LogMaxFiles),
 		}},
@@ -146,18 +168,15 @@ func (d *Docker) create(ctx context.Context, s Spec) (string, error) {
 	if s.Unpublished {
 		host.PortBindings = nil
 	}
-	for _, folder := range s.Tmpfs {
+	binds, tmpfs := p.layout.dockerMounts(d.linksSource(p.layout))
+	for _, folder := range tmpfs {
 		host.Tmpfs[folder] = tmpfsOptions
 	}
-	for _, m := range s.Mounts {
+	for _, m := range binds {
 		host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly})
 	}
-	image, err := d.imageOf(ctx, s)
-	if err != nil {
-		return "", err
-	}
 	cfg := &container.Config{
-		Image: image, Labels: s.Labels, Env: s.Env, Entrypoint: s.Entrypoint, Cmd: s.Command, User: s.User,
+		Image: p.image.name, Labels: s.Labels, Env: s.Env, Entrypoint: s.Entrypoint, Cmd: s.Command, User: s.User,
 		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, ExposedPorts: nat.PortSet{port: {}},
 	}
 	if s.Unpublished {
@@ -173,23 +192,6 @@ func (d *Docker) create(ctx context.Context, s Spec) (string, error) {
 	return made.ID, err
 }
 
-// imageOf is the image by its name, so that people find it in a listing, unless the
-// name means another one by now and the one that is asked for is still here.
-func (d *Docker) imageOf(ctx context.Context, s Spec) (string, error) {
-	if s.ImageID == "" {
-		return s.Image, nil
-	}
-	means, err := d.Image(ctx, s.Image)
-	if err != nil || means.ID == s.ImageID {
-		return s.Image, err
-	}
-	here, err := d.HasImage(ctx, s.ImageID)
-	if err != nil || !here {
-		return s.Image, err
-	}
-	return s.ImageID, nil
-}
-
 func (d *Docker) start(ctx context.Context, id string) error {
 	if err := d.api().ContainerStart(ctx, id, container.StartOptions{}); err != nil {
 		return fmt.Errorf("start: %w", classifyStart(err))
@@ -198,15 +200,27 @@ func (d *Docker) start(ctx context.Context, id string) error {
 }
 
 // Kill ends a container at once, paused or not, and removes it; one that is gone
-// is success.
+// is success. Its anonymous volumes are adopted first: see AdoptVolumes.
 func (d *Docker) Kill(ctx context.Context, id string) error {
+	adopted, err := d.adoptVolumes(ctx, id)
+	if err != nil {
+		return err
+	}
+	if err := d.remove(ctx, id, len(adopted) == 0); err != nil {
+		return err
+	}
+	d.releaseAdopted(ctx, adopted)
+	return nil
+}
+
+func (d *Docker) remove(ctx context.Context, id string, withVolumes bool) error {
 	ctx, cancel := context.WithTimeout(ctx, changeLimit)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
 	d.spares.forget(id)
-	err := d.api().ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: true})
+	err := d.api().ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: withVolumes})
 	switch {
 	case err == nil || errdefs.IsNotFound(err):
 		return nil

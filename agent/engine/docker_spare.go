@@ -25,7 +25,12 @@ func (d *Docker) spare(ctx context.Context, name string, s Spec) error {
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
-	aside := s
+	// A spare creates no volume: its directory may have been moved to another node.
+	p, err := d.planContainer(ctx, s)
+	if err != nil {
+		return err
+	}
+	aside := p
 	aside.Name = name
 	id, running, err := d.claim(ctx, aside)
 	if err != nil {
@@ -34,14 +39,14 @@ func (d *Docker) spare(ctx context.Context, name string, s Spec) error {
 	if running.ID != "" {
 		return fmt.Errorf("%w: somebody has started it", ErrNameTaken)
 	}
-	d.spares.put(name, spare{id, s})
+	d.spares.put(name, spare{id, p})
 	return nil
 }
 
-// fromSpare gives the spare of s its name, and returns its ID; "" where there is none, or none of use.
-func (d *Docker) fromSpare(ctx context.Context, s Spec) string {
-	id := d.spares.take(s)
-	if id == "" || d.api().ContainerRename(ctx, id, s.Name) != nil { // whoever creates one is told why
+// fromSpare gives the spare of p its name, and returns its ID; "" where there is none, or none of use.
+func (d *Docker) fromSpare(ctx context.Context, p containerPlan) string {
+	id := d.spares.take(p)
+	if id == "" || d.api().ContainerRename(ctx, id, p.Name) != nil { // whoever creates one is told why
 		return ""
 	}
 	return id
@@ -56,7 +61,7 @@ type spares struct {
 
 type spare struct {
 	id string
-	of Spec
+	of containerPlan
 }
 
 func (all *spares) put(name string, s spare) {
@@ -68,12 +73,12 @@ func (all *spares) put(name string, s spare) {
 	all.made[name] = s
 }
 
-func (all *spares) take(of Spec) (id string) {
+func (all *spares) take(of containerPlan) (id string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	of.Room, of.Heir = nil, false
 	for name, s := range all.made {
-		if reflect.DeepEqual(s.of, of) {
+		if s.of.image.id == of.image.id && reflect.DeepEqual(s.of.Spec, of.Spec) && reflect.DeepEqual(s.of.layout, of.layout) {
 			delete(all.made, name)
 			return s.id
 		}

@@ -73,9 +73,9 @@ func (s Spec) room() error {
 	return s.Room()
 }
 
-// Mount is a folder of the machine in the container. Source is made when it is
-// missing, and handed to the spec's user when that is a number and we are root; but for one that
-// is There already, or ReadOnly, which may be a file too.
+// Mount is a host path in the container. Unless it is There or ReadOnly, it is a volume: a missing
+// Source is created with the content, owner and mode that the image has at Target, and its top
+// directory goes to the spec's user if that is a number. An existing Source keeps its owner and mode.
 type Mount struct {
 	Source, Target  string
 	There, ReadOnly bool
@@ -108,6 +108,8 @@ type Container struct {
 	Exposes  string // the ports that its image names, where the published one is none of them
 	// ImageID and Fingerprint are of its image, as it was started; see Image.
 	ImageID, Fingerprint string
+	// AnonymousVolumes: it has data that must be adopted when it ends; see Docker.AdoptVolumes.
+	AnonymousVolumes bool
 }
 
 // Image is what the name of an image means.

@@ -3,7 +3,6 @@ package engine
 import (
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -68,26 +67,6 @@ func numericUser(user string) (uid, gid int, ok bool) {
 		return 0, 0, false
 	}
 	return int(a), int(b), true
-}
-
-// makeVolumes makes the folders of a container's mounts, owned by user.
-func makeVolumes(mounts []Mount, user string) error {
-	uid, gid, numeric := numericUser(user)
-	for _, m := range mounts {
-		if m.There || m.ReadOnly {
-			continue
-		}
-		if err := os.MkdirAll(m.Source, 0o700); err != nil {
-			return fmt.Errorf("make volume folder: %w", err)
-		}
-		if !numeric || os.Geteuid() != 0 {
-			continue
-		}
-		if err := os.Chown(m.Source, uid, gid); err != nil {
-			return fmt.Errorf("hand volume folder to user %s: %w", user, err)
-		}
-	}
-	return nil
 }
 
 // hasLabels: everything wanted is there.

@@ -54,7 +54,10 @@ func (w *Worker) begin(ctx context.Context, k key, m *memo, row *fsm.Container, 
 		made = sv.Made(*row)
 	}
 	w.ops.Go(func() {
-		err := w.act(ctx, k, m, row, made, a)
+		err := w.adoptVolumes(ctx, t.present[k])
+		if err == nil {
+			err = w.act(ctx, k, m, row, made, a)
+		}
 		cause := context.Cause(ctx)
 		cancel(nil)
 		w.metrics.action(a.verb, err)
@@ -92,7 +95,7 @@ func (w *Worker) settle(k key, m *memo, a action, err, cause error) {
 // report says only what is done.
 func (w *Worker) act(ctx context.Context, k key, m *memo, row *fsm.Container, made fsm.Revision, a action) error {
 	said := a.report
-	if a.verb == report && said != nil {
+	if a.verb == report && said != nil && !a.endsAnonymous() {
 		if err := w.tell(ctx, m, *said); err != nil {
 			return err
 		}
@@ -142,9 +145,9 @@ func (w *Worker) act(ctx context.Context, k key, m *memo, row *fsm.Container, ma
 }
 
 // sideBySide says whether the next container can be created while those before it are ended: it
-// needs their port only to start, but its name at once.
+// needs their port only to start, but its name and their adopted volumes at once.
 func (w *Worker) sideBySide(row *fsm.Container, a action) bool {
-	return a.run && !slices.ContainsFunc(a.kill, func(c Container) bool { return c.Name == Name(w.cfg.ClusterID(), *row) })
+	return a.run && !a.endsAnonymous() && !slices.ContainsFunc(a.kill, func(c Container) bool { return c.Name == Name(w.cfg.ClusterID(), *row) })
 }
 
 // inherits says whether a free port shows that none before the next container has a process any

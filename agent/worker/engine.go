@@ -78,6 +78,8 @@ type Container struct {
 	Exposes  string // the ports that its image names, where the published one is none of them
 	// ImageID and Fingerprint are of its image, as it was started.
 	ImageID, Fingerprint string
+	// AnonymousVolumes: an earlier release started it, and its data must be adopted when it ends.
+	AnonymousVolumes bool
 }
 
 // Output says what is wanted of a container's output.

@@ -59,6 +59,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 		}
 	}
 	w.tendSpares(ctx, t, spares)
+	w.sweepImageVolumes(t, busy)
 	w.forget(func(k key) bool {
 		_, wanted := t.rows[k]
 		return wanted || len(t.present[k]) > 0

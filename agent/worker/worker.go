@@ -112,6 +112,7 @@ type Worker struct {
 	ops        sync.WaitGroup
 	trouble    impairment
 	spares     spares
+	sweeper    volumeSweeper
 	advices    map[string]string // by ID of a dead container; of passes alone
 	littered   bool              // the last pass could not remove files; of passes alone
 

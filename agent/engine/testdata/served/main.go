@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -58,6 +59,18 @@ func run() int {
 		if err := os.WriteFile(path, []byte("by "+os.Getenv("WHO")), 0o600); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
+	})
+	http.HandleFunc("/file", func(w http.ResponseWriter, r *http.Request) {
+		q := r.URL.Query()
+		var err error
+		if q.Has("text") {
+			err = os.WriteFile(q.Get("path"), []byte(q.Get("text")), 0o644)
+		}
+		text, rerr := os.ReadFile(q.Get("path"))
+		if err := errors.Join(err, rerr); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+		w.Write(text)
 	})
 	http.HandleFunc("/grow", func(w http.ResponseWriter, r *http.Request) {
 		grown := make([]byte, 1<<30)

@@ -1,0 +1,171 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// serveReleased starts a container as earlier releases did: the VOLUMEs are left to Docker.
+func (b volumeBench) serveReleased(t *testing.T, s Spec) Container {
+	t.Helper()
+	for _, m := range s.Mounts {
+		mustAll(t, os.MkdirAll(m.Source, 0o700), os.Chown(m.Source, 1000, 2000))
+	}
+	id, err := b.d.create(t.Context(), containerPlan{s, imageConfig{name: s.Image}, volumeLayout{mounts: s.Mounts}})
+	mustAll(t, err, b.d.start(t.Context(), id))
+	return b.serve(t, s)
+}
+
+func anonymousVolume(t *testing.T, c Container, target string) string {
+	t.Helper()
+	name := docker(t, "inspect", "-f", fmt.Sprintf(`{{range .Mounts}}{{if eq .Destination %q}}{{.Name}}{{end}}{{end}}`, target), c.ID)
+	if name == "" {
+		t.Fatalf("%s has no anonymous volume at %s", c.Name, target)
+	}
+	return name
+}
+
+// wantDockerVolume checks whether Docker has a volume, and removes it if so.
+func wantDockerVolume(t *testing.T, name string, want bool) {
+	t.Helper()
+	got := docker(t, "volume", "ls", "-q", "-f", "name="+name) != ""
+	if got != want {
+		t.Errorf("Docker has volume %s: %v, want %v", name, got, want)
+	}
+	if got {
+		docker(t, "volume", "rm", name)
+	}
+}
+
+func TestAnonymousVolumesAreAdopted(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	ends := map[string]func(t *testing.T, c Container){
+		"kill":   func(t *testing.T, c Container) { b.kill(t, c.ID) },
+		"stop":   func(t *testing.T, c Container) { mustAll(t, b.Stop(t.Context(), c.ID, time.Minute)) },
+		"paused": func(t *testing.T, c Container) { b.pause(t, c); b.kill(t, c.ID) },
+		"crash":  b.murder, // Run removes it
+	}
+	for kind, target := range map[string]string{"nested": "/store", "other": ""} {
+		for name, end := range ends {
+			t.Run(kind+"_"+name, func(t *testing.T) {
+				mustAll(t, os.RemoveAll(b.dir))
+				s := b.rowSpec(t, "1", target)
+				c := b.serveReleased(t, s)
+				if list, err := b.List(t.Context(), s.Labels); err != nil || len(list) != 1 || !list[0].AnonymousVolumes {
+					t.Errorf("List = %+v, %v; want one container with anonymous volumes", list, err)
+				}
+				anonymous := anonymousVolume(t, c, "/store/data")
+				writeIn(t, s, "/store/data/note", "before")
+				end(t, c)
+				b.serve(t, s)
+				wantIn(t, s, "/store/data/note", "before")
+				writeIn(t, s, "/store/data/note", "after")
+				wantDockerVolume(t, anonymous, false)
+				wantEntries(t, filepath.Join(b.dir, adoptedDir))
+				if target != "" {
+					wantOnHost(t, b.path("data", "note"), "after")
+					wantOwner(t, b.path("data"), "1000:2000 700")
+				}
+			})
+		}
+	}
+}
+
+func TestAdoptionOutlastsItsCallerAndHappensOnce(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	s := b.rowSpec(t, "1", "/store")
+	c := b.serveReleased(t, s)
+	anonymous := anonymousVolume(t, c, "/store/data")
+	mustAll(t, b.d.AdoptVolumes(t.Context(), c.ID))
+	wantOnHost(t, b.path("data", "seed"), "nested")
+	mustAll(t, os.RemoveAll(b.path())) // moved to another node
+	b.kill(t, c.ID)
+	wantEntries(t, b.dir, adoptedDir)
+	wantDockerVolume(t, anonymous, false)
+
+	impatient, cancel := context.WithCancel(t.Context())
+	release, ended := make(chan struct{}), make(chan error, 1)
+	err := b.d.adoptions.join(impatient, "id", func(ctx context.Context) error {
+		cancel()
+		<-release
+		ended <- ctx.Err()
+		return nil
+	})
+	close(release)
+	if cut := <-ended; err == nil || cut != nil {
+		t.Errorf("the caller got %v and the copy %v; want only the caller to give up", err, cut)
+	}
+}
+
+func TestAdoptionOverwritesNothing(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store/data/deep")
+	outside := t.TempDir()
+	for name, occupy := range map[string]func() error{
+		"data": func() error { return os.WriteFile(b.path("data", "deep", "existing"), nil, 0o644) },
+		"link": func() error {
+			mustAll(t, os.RemoveAll(b.path("data")))
+			return os.Symlink(outside, b.path("data"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mustAll(t, os.RemoveAll(b.dir))
+			c := b.serveReleased(t, b.rowSpec(t, "1", "/store"))
+			anonymous := anonymousVolume(t, c, "/store/data/deep")
+			b.murder(t, c)
+			mustAll(t, occupy())
+			b.kill(t, c.ID)
+			wantDockerVolume(t, anonymous, true)
+			wantEntries(t, outside)
+			if name == "data" {
+				wantEntries(t, b.path("data", "deep"), "existing")
+			}
+		})
+	}
+}
+
+func TestFailedAdoptionDeletesNothing(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store")
+	s := b.rowSpec(t, "1", "")
+	c := b.serveReleased(t, s)
+	writeIn(t, s, "/store/note", "before")
+	obstacle := filepath.Join(b.dir, ".kept")
+	mustAll(t, os.MkdirAll(b.dir, 0o700), os.WriteFile(obstacle, nil, 0o600))
+	if err := b.Kill(t.Context(), c.ID); err == nil || !strings.Contains(err.Error(), "/store") {
+		t.Errorf("Kill = %v, want an error that names /store", err)
+	}
+	mustAll(t, os.Remove(obstacle))
+	b.serve(t, s)
+	wantIn(t, s, "/store/note", "before")
+}
+
+// In a start-first update the new container starts while the old one still has the data.
+func TestStandInLeavesRoomForAdoption(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	old, standIn := b.rowSpec(t, "1", "/store"), b.rowSpec(t, "2", "/store")
+	c := b.serveReleased(t, old)
+	writeIn(t, old, "/store/data/note", "real")
+	b.serve(t, standIn)
+	writeIn(t, standIn, "/store/data/note", "stand-in")
+	wantIn(t, old, "/store/data/note", "real")
+	b.kill(t, c.ID)
+	b.serve(t, old)
+	wantIn(t, old, "/store/data/note", "real")
+}
+
+func TestAdoptionLeavesRunningNeighbourAlone(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	first, last := b.rowSpec(t, "1", "/store"), b.rowSpec(t, "2", "/store")
+	anonymous := anonymousVolume(t, b.serveReleased(t, first), "/store/data")
+	b.serveReleased(t, last)
+	writeIn(t, last, "/store/data/note", "last")
+	b.kill(t, first.Name)
+	wantIn(t, last, "/store/data/note", "last")
+	wantDockerVolume(t, anonymous, true)
+	b.kill(t, last.Name)
+	wantOnHost(t, b.path("data", "note"), "last")
+}

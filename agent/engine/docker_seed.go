@@ -1,0 +1,198 @@
+package engine
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/moby/sys/user"
+	"golang.org/x/sys/unix"
+)
+
+// orchd may be unprivileged, and its systemd unit forbids setgid bits and file capabilities. So
+// dockerd writes all content of a new volume, through helper containers that are never started.
+const (
+	stagingPrefix = ".seed-"
+	// helperLabel marks a helper container. Its value is the parent of its staging directory.
+	helperLabel = "orch.seeds"
+	// helperMount is where a helper container has the directory that is copied from or to.
+	helperMount = "/.orch-volume"
+	// untouchedMode is a mode that no image uses. A staging directory keeps it if Docker finds
+	// nothing to copy.
+	untouchedMode = fs.ModeDir | fs.ModeSticky | 0o701
+	// maxAccountFile limits how much of an image's /etc/passwd and /etc/group is read, in bytes.
+	maxAccountFile = 4 << 20
+)
+
+// withStaging calls use with a new directory in parent, and removes it unless use has renamed it.
+// All who stage in parent hold a shared lock on it. The last to finish removes what a crashed
+// process has left.
+func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged string) error) error {
+	if err := os.MkdirAll(parent, 0o700); err != nil {
+		return err
+	}
+	if d.volumes.Dir != "" {
+		if err := closeToOthers(d.volumes.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			d.volumes.log().Warn("other users of this host may be able to read volumes: give the volume directory mode 0700", "reason", err)
+		}
+	}
+	lock, err := os.Open(parent)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if err := unix.Flock(int(lock.Fd()), unix.LOCK_SH); err != nil {
+		return fmt.Errorf("lock %s: %w", parent, err)
+	}
+	staged, err := os.MkdirTemp(parent, stagingPrefix)
+	if err != nil {
+		return err
+	}
+	err = use(staged)
+	left := os.RemoveAll(staged)
+	if unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+		left = d.removeLeftovers(context.WithoutCancel(ctx), parent)
+	}
+	if left != nil {
+		d.volumes.log().Warn("temporary copies of a volume could not be removed", "directory", parent, "reason", left)
+	}
+	return err
+}
+
+func (d *Docker) removeLeftovers(ctx context.Context, parent string) error {
+	helpers, err := d.List(ctx, map[string]string{helperLabel: parent})
+	for _, c := range helpers {
+		err = errors.Join(err, d.remove(ctx, c.ID, true))
+	}
+	if err != nil {
+		return err
+	}
+	entries, err := os.ReadDir(parent)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), stagingPrefix) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(parent, e.Name())))
+		}
+	}
+	return err
+}
+
+// withHelper calls use with a container that has these mounts and never runs.
+func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged string, mounts []mount.Mount, use func(id string) error) error {
+	host := &container.HostConfig{Mounts: mounts, NetworkMode: "none", Tmpfs: map[string]string{}}
+	for _, target := range image.volumes {
+		host.Tmpfs[target] = "" // or Docker would fill an anonymous volume
+	}
+	for _, m := range mounts {
+		delete(host.Tmpfs, filepath.Clean(m.Target))
+	}
+	cfg := &container.Config{Image: image.id, Entrypoint: []string{"/never-started"}, WorkingDir: "/", Labels: map[string]string{helperLabel: filepath.Dir(staged)}}
+	// Docker completes a creation that is cancelled, and nobody would learn the ID.
+	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeLimit)
+	defer cancel()
+	made, err := d.api().ContainerCreate(creating, cfg, host, nil, nil, "")
+	if err != nil {
+		return fmt.Errorf("create helper container: %w", classifyCreate(err))
+	}
+	return errors.Join(use(made.ID), d.remove(context.WithoutCancel(ctx), made.ID, true))
+}
+
+// seed fills a staging directory in parent with what the image has at target, and calls publish
+// to rename it.
+func (d *Docker) seed(ctx context.Context, p containerPlan, target, parent string, publish func(staged string) error) error {
+	return d.withStaging(ctx, parent, func(staged string) error {
+		if err := os.Chmod(staged, untouchedMode); err != nil {
+			return err
+		}
+		// Docker populates volumes but not bind mounts, so this is a volume that binds the directory.
+		bound := &mount.Driver{Name: "local", Options: map[string]string{"type": "none", "o": "bind", "device": staged}}
+		mounts := []mount.Mount{
+			{Type: mount.TypeVolume, Target: target, VolumeOptions: &mount.VolumeOptions{DriverConfig: bound}},
+			{Type: mount.TypeBind, Source: staged, Target: helperMount},
+		}
+		if err := d.withHelper(ctx, p.image, staged, mounts, func(id string) error { return d.setOwner(ctx, id, staged, p) }); err != nil {
+			return err
+		}
+		return publish(staged)
+	})
+}
+
+// setOwner gives the top of a new volume to the spec's numeric user. If the image lacks the path,
+// it goes to whoever runs the container, with Docker's mode 0755.
+func (d *Docker) setOwner(ctx context.Context, helper, staged string, p containerPlan) error {
+	info, err := os.Stat(staged)
+	if err != nil {
+		return err
+	}
+	uid, gid, numeric := numericUser(p.User)
+	mode := int64(info.Sys().(*syscall.Stat_t).Mode&0o7777 | 0o700)
+	if info.Mode() == untouchedMode {
+		mode = 0o755
+	} else if !numeric {
+		return nil
+	}
+	if name := cmp.Or(p.User, p.image.user); !numeric && name != "" {
+		if uid, gid, err = d.lookUpUser(ctx, helper, name); err != nil {
+			return err
+		}
+	}
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	header := &tar.Header{Typeflag: tar.TypeDir, Name: helperMount[1:], Mode: mode, Uid: uid, Gid: gid, ModTime: info.ModTime()}
+	if err := errors.Join(w.WriteHeader(header), w.Close()); err != nil {
+		return err
+	}
+	if err := d.api().CopyToContainer(ctx, helper, "/", &archive, container.CopyToContainerOptions{}); err != nil {
+		return fmt.Errorf("set owner %d:%d: %w", uid, gid, classify(err))
+	}
+	return nil
+}
+
+// lookUpUser resolves USER or USER:GROUP in a container's own account files, as Docker does.
+func (d *Docker) lookUpUser(ctx context.Context, id, name string) (uid, gid int, err error) {
+	passwd, err := d.readFile(ctx, id, "/etc/passwd")
+	if err != nil {
+		return 0, 0, err
+	}
+	group, err := d.readFile(ctx, id, "/etc/group")
+	if err != nil {
+		return 0, 0, err
+	}
+	found, err := user.GetExecUser(name, nil, bytes.NewReader(passwd), bytes.NewReader(group))
+	if err != nil {
+		return 0, 0, fmt.Errorf("user %q: %w; name a user that the image has, or a number", name, err)
+	}
+	return found.Uid, found.Gid, nil
+}
+
+// readFile returns a file of a container. A missing file is empty.
+func (d *Docker) readFile(ctx context.Context, id, name string) ([]byte, error) {
+	r, stat, err := d.api().CopyFromContainer(ctx, id, name)
+	if err == nil && stat.LinkTarget != "" { // Docker has resolved the whole chain
+		r.Close()
+		r, _, err = d.api().CopyFromContainer(ctx, id, stat.LinkTarget)
+	}
+	if errdefs.IsNotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s of the image: %w", name, classify(err))
+	}
+	defer r.Close()
+	archive := tar.NewReader(r)
+	if _, err := archive.Next(); err != nil {
+		return nil, fmt.Errorf("read %s of the image: %w", name, err)
+	}
+	return io.ReadAll(io.LimitReader(archive, maxAccountFile))
+}

@@ -1,0 +1,143 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/containerd/errdefs"
+)
+
+// ConfigureVolumes must be called before the engine is used. Without it, a VOLUME outside the
+// spec's volumes is deleted with its container.
+func (d *Docker) ConfigureVolumes(c VolumeConfig) { d.volumes = c }
+
+// ImageVolumes returns the paths of an image's VOLUME instructions, sorted.
+func (d *Docker) ImageVolumes(ctx context.Context, image string) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	defer cancel()
+	if err := d.connect(ctx); err != nil {
+		return nil, err
+	}
+	found, err := d.inspectImage(ctx, image)
+	return found.volumes, err
+}
+
+// imageConfig is what creating a container needs to know of its image.
+type imageConfig struct {
+	name, id string // name is what Docker is given: a tag or the ID
+	user     string
+	volumes  []string
+}
+
+func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, error) {
+	found, err := d.api().ImageInspect(ctx, name)
+	if err != nil {
+		return imageConfig{}, fmt.Errorf("inspect image %s: %w", name, classifyCreate(err))
+	}
+	image := imageConfig{name: name, id: found.ID}
+	if found.Config != nil {
+		image.user, image.volumes = found.Config.User, imageVolumePaths(found.Config.Volumes)
+	}
+	return image, nil
+}
+
+// imageOf finds the image by its name, so that users recognise it in a listing, unless the name
+// now means another image and the requested one is still here.
+func (d *Docker) imageOf(ctx context.Context, s Spec) (imageConfig, error) {
+	named, err := d.inspectImage(ctx, s.Image)
+	if s.ImageID == "" || named.id == s.ImageID || err != nil && !errdefs.IsNotFound(err) {
+		return named, err
+	}
+	if exact, err := d.inspectImage(ctx, s.ImageID); !errdefs.IsNotFound(err) {
+		return exact, err
+	}
+	return named, err
+}
+
+// containerPlan is a spec together with what follows from its image.
+type containerPlan struct {
+	Spec
+	image  imageConfig
+	layout volumeLayout
+}
+
+// planContainer decides where each VOLUME of the image is stored. It changes nothing.
+func (d *Docker) planContainer(ctx context.Context, s Spec) (containerPlan, error) {
+	image, err := d.imageOf(ctx, s)
+	if err != nil {
+		return containerPlan{}, err
+	}
+	own := volumeLayout{mounts: s.Mounts, tmpfs: append([]string{"/tmp"}, s.Tmpfs...)}
+	l := volumeLayout{mounts: slices.Clone(own.mounts), tmpfs: own.tmpfs, declared: image.volumes}
+	keepDir := d.volumes.keepDir(s.Labels)
+	for _, target := range image.volumes {
+		if own.covers(target) {
+			continue
+		}
+		n, nested := own.enclosingVolume(target)
+		if nested && stateBelow(n.volume.Source, n.subpath()) != dirOccupied {
+			// The place is reserved for the data that an older container still has.
+			holders, err := d.anonymousHolders(ctx, n)
+			if err != nil {
+				return containerPlan{}, err
+			}
+			nested = len(holders) == 0
+		}
+		if nested {
+			l.nested = append(l.nested, n)
+		} else if keepDir != "" {
+			l.mounts = append(l.mounts, keptMount(keepDir, target))
+		}
+	}
+	return containerPlan{s, image, l}, nil
+}
+
+// linksSource is the host directory that is mounted at linksTarget, or "" if none is needed.
+func (d *Docker) linksSource(l volumeLayout) string {
+	if len(l.nested) == 0 {
+		return ""
+	}
+	return filepath.Join(cmp.Or(d.volumes.Dir, filepath.Dir(l.nested[0].volume.Source)), linksDir)
+}
+
+// prepareVolumes creates the directories that a container mounts and that are missing.
+func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
+	for _, m := range p.layout.mounts {
+		if !m.isVolume() || !isMissing(m.Source) {
+			continue
+		}
+		err := d.seed(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error { return renameNew(staged, m.Source) })
+		if err != nil && !errors.Is(err, errOccupied) { // if so, another container was faster
+			return fmt.Errorf("create volume %s from %s in the image: %w", m.Source, m.Target, err)
+		}
+	}
+	for _, n := range p.layout.nested {
+		if err := d.seedNested(ctx, p, n); err != nil && !errors.Is(err, errOccupied) {
+			d.volumes.log().Warn("a VOLUME of the image could not be created in its volume; the container starts without it",
+				"container", p.Name, "path", n.target, "reason", err)
+		}
+	}
+	if links := d.linksSource(p.layout); links != "" {
+		return makeLinks(links)
+	}
+	return nil
+}
+
+// seedNested creates a VOLUME that its volume lacks: programs expect that it exists. A mount point
+// that is left from an anonymous volume counts as missing, because only root could write to it.
+func (d *Docker) seedNested(ctx context.Context, p containerPlan, n nestedVolume) error {
+	state := stateBelow(n.volume.Source, n.subpath())
+	if state != dirMissing && state != dirMountPoint {
+		return nil
+	}
+	return d.seed(ctx, p, n.target, filepath.Dir(n.volume.Source), func(staged string) error {
+		if state == dirMountPoint && stateBelow(staged, ".") == dirMountPoint {
+			return nil // it is the same, and another container may have it open
+		}
+		return renameBelow(staged, n.volume.Source, n.subpath())
+	})
+}

@@ -1,0 +1,286 @@
+package engine
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+)
+
+// volumeBench is a Docker engine with a volume directory and an image of its own.
+type volumeBench struct {
+	bench
+	d   *Docker
+	dir string
+}
+
+// newVolumeBench imports an image with these Dockerfile instructions. It has the user app
+// (1000:2000), who owns /store and /store/data, each with a file.
+func newVolumeBench(t *testing.T, instructions ...string) volumeBench {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("only root can inspect and remove the files of other users")
+	}
+	b := volumeBench{bench: dockerBench(t), dir: filepath.Join(t.TempDir(), "volumes")}
+	b.d = b.contract.(*Docker)
+	b.d.ConfigureVolumes(VolumeConfig{Dir: b.dir, KeepIn: func(labels map[string]string) string { return labels["keep"] }})
+	program, err := os.ReadFile(built.binary)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var layer bytes.Buffer
+	w := tar.NewWriter(&layer)
+	for _, f := range []struct {
+		name, text string
+		mode       int64
+	}{
+		{"served", string(program), 0o755}, {"etc/", "", 0o755},
+		{"etc/passwd", "app:x:1000:2000::/:/served\n", 0o644}, {"etc/group", "app:x:2000:\n", 0o644},
+		{"store/", "", 0o2750}, {"store/seed", "top", 0o640}, {"store/data/", "", 0o700}, {"store/data/seed", "nested", 0o600},
+	} {
+		h := &tar.Header{Name: f.name, Mode: f.mode, Size: int64(len(f.text))}
+		if strings.HasPrefix(f.name, "store") {
+			h.Uid, h.Gid = 1000, 2000
+		}
+		err = errors.Join(err, w.WriteHeader(h))
+		w.Write([]byte(f.text)) // Close reports a failure
+	}
+	args := []string{"import", "-c", `ENTRYPOINT ["/served"]`}
+	for _, line := range instructions {
+		args = append(args, "-c", line)
+	}
+	err = errors.Join(err, w.Close())
+	cmd := exec.Command("docker", append(args, "-")...)
+	cmd.Stdin = &layer
+	out, ierr := cmd.Output()
+	if err := errors.Join(err, ierr); err != nil {
+		t.Fatalf("import the image: %v", err)
+	}
+	b.image = strings.TrimSpace(string(out))
+	t.Cleanup(func() { docker(t, "rmi", b.image) }) // fails if a helper container is left
+	return b
+}
+
+// rowSpec is a container whose VOLUMEs are kept, with the volume "v" at target unless that is "".
+func (b volumeBench) rowSpec(t *testing.T, row, target string) Spec {
+	s := b.spec(t)
+	s.Name += "-" + row
+	s.Labels["keep"] = filepath.Join(".kept", row)
+	if target != "" {
+		s.Mounts = []Mount{{Source: b.path(), Target: target}}
+	}
+	t.Cleanup(func() { b.kill(t, s.Name) })
+	return s
+}
+
+// path is a host path in the volume "v".
+func (b volumeBench) path(below ...string) string {
+	return filepath.Join(b.dir, "v", filepath.Join(below...))
+}
+
+func (b volumeBench) serve(t *testing.T, s Spec) Container {
+	t.Helper()
+	c := b.run(t, s)
+	answers(t, s.addr(), strings.TrimPrefix(s.Env[0], "WHO="))
+	return c
+}
+
+func writeIn(t *testing.T, s Spec, path, text string) {
+	t.Helper()
+	if _, err := get(s.addr(), "/file?"+url.Values{"path": {path}, "text": {text}}.Encode()); err != nil {
+		t.Fatalf("write %s in the container: %v", path, err)
+	}
+}
+
+// wantIn checks a file as the container sees it. "" means that it cannot be read.
+func wantIn(t *testing.T, s Spec, path, want string) {
+	t.Helper()
+	got, err := get(s.addr(), "/file?path="+path)
+	if err != nil {
+		got = ""
+	}
+	if got != want {
+		t.Errorf("%s in the container = %q, %v; want %q", path, got, err, want)
+	}
+}
+
+func wantOnHost(t *testing.T, path, want string) {
+	t.Helper()
+	if got, err := os.ReadFile(path); err != nil || string(got) != want {
+		t.Errorf("%s = %q, %v; want %q", path, got, err, want)
+	}
+}
+
+// wantOwner checks "UID:GID MODE".
+func wantOwner(t *testing.T, path, want string) {
+	t.Helper()
+	var st syscall.Stat_t
+	err := syscall.Lstat(path, &st)
+	if got := fmt.Sprintf("%d:%d %o", st.Uid, st.Gid, st.Mode&0o7777); err != nil || got != want {
+		t.Errorf("%s has owner and mode %s, %v; want %s", path, got, err, want)
+	}
+}
+
+func wantEntries(t *testing.T, dir string, want ...string) {
+	t.Helper()
+	got, err := fs.Glob(os.DirFS(dir), "*")
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("%s has %q, %v; want %q", dir, got, err, want)
+	}
+}
+
+func mustAll(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestNewVolumeOwner(t *testing.T) {
+	for name, c := range map[string]struct{ imageUser, specUser, target, want string }{
+		"as_in_the_image":            {"app", "", "/store", "1000:2000 2750"},
+		"numeric_user_gets_the_top":  {"app", "77:88", "/store", "77:88 2750"},
+		"missing_path_named_user":    {"app", "", "/new/dir", "1000:2000 755"},
+		"missing_path_user_of_spec":  {"root", "app", "/new", "1000:2000 755"},
+		"missing_path_root_may_drop": {"0", "", "/new", "0:0 755"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newVolumeBench(t, "USER "+c.imageUser)
+			mustAll(t, os.Mkdir(b.dir, 0o755))
+			s := b.rowSpec(t, "1", c.target)
+			s.User = c.specUser
+			b.serve(t, s)
+			writeIn(t, s, c.target+"/note", "x")
+			wantOwner(t, b.path(), c.want)
+			wantOwner(t, b.dir, "0:0 700")
+			wantEntries(t, b.dir, "v")
+			if c.target == "/store" {
+				wantOnHost(t, b.path("data", "seed"), "nested")
+				wantOwner(t, b.path("seed"), "1000:2000 640")
+			}
+		})
+	}
+}
+
+func TestExistingVolumeIsNotTouched(t *testing.T) {
+	for name, b := range map[string]bench{"docker": newVolumeBench(t).bench, "process": processBench(t)} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(filepath.Dir(built.binary), "existing-"+name) // other users can reach it
+			mustAll(t, os.MkdirAll(dir, 0o700), os.Chown(dir, 5, 6), os.Chmod(dir, 0o777))
+			s := b.spec(t)
+			s.User, s.Mounts = "77", []Mount{{Source: dir, Target: "/store"}}
+			b.run(t, s)
+			wantOwner(t, dir, "5:6 777")
+			wantEntries(t, dir)
+		})
+	}
+}
+
+func TestRacingContainersCreateOneVolume(t *testing.T) {
+	b := newVolumeBench(t, "USER app")
+	mustAll(t, os.MkdirAll(filepath.Join(b.dir, stagingPrefix+"crashed", "half"), 0o700))
+	docker(t, "create", "--label", helperLabel+"="+b.dir, b.image)
+	var specs []Spec
+	var starts sync.WaitGroup
+	for n := range 3 {
+		s, d := b.rowSpec(t, fmt.Sprint(n), "/store"), newDockerT(t)
+		specs = append(specs, s)
+		starts.Go(func() {
+			if _, err := d.Run(t.Context(), s); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	starts.Wait()
+	for _, s := range specs {
+		b.serve(t, s)
+		writeIn(t, s, "/store/"+s.Name, "x")
+		wantOnHost(t, b.path(s.Name), "x")
+		wantIn(t, s, "/store/seed", "top")
+	}
+	wantEntries(t, b.dir, "v")
+}
+
+func TestNestedImageVolumeIsPartOfTheVolume(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store /store/data /store/a/b/c/absent /store/cache")
+	s := b.rowSpec(t, "1", "/store")
+	config := filepath.Join(t.TempDir(), "config")
+	mustAll(t, os.WriteFile(config, []byte("setting"), 0o644))
+	s.Mounts, s.Tmpfs = append(s.Mounts, Mount{Source: config, Target: "/store/config", ReadOnly: true}), []string{"/store/cache"}
+	c := b.serve(t, s)
+	if c.AnonymousVolumes {
+		t.Error("the container has anonymous volumes")
+	}
+	wantIn(t, s, "/store/data/seed", "nested")
+	wantIn(t, s, "/store/config", "setting")
+	for _, file := range []string{"data/note", "a/b/c/absent/note"} {
+		writeIn(t, s, "/store/"+file, "kept")
+		wantOnHost(t, b.path(file), "kept")
+	}
+	mustAll(t, os.WriteFile(b.path("cache", "hidden"), []byte("x"), 0o644))
+	wantIn(t, s, "/store/cache/hidden", "")
+
+	// A spare that was created before a move sees the directory that is there at its start.
+	t.Cleanup(func() { b.kill(t, s.Name+"-spare") })
+	mustAll(t, b.Kill(t.Context(), c.ID), b.d.Spare(t.Context(), s.Name+"-spare", s), os.Rename(b.path(), b.path()+"-old"))
+	spare := docker(t, "inspect", "-f", "{{.Id}}", s.Name+"-spare")
+	mustAll(t, os.MkdirAll(b.path("data"), 0o755), os.WriteFile(b.path("data", "note"), []byte("imported"), 0o644))
+	if c := b.serve(t, s); c.ID != spare {
+		t.Errorf("container %s runs, want the spare %s", c.ID, spare)
+	}
+	wantIn(t, s, "/store/data/note", "imported")
+}
+
+func TestSpareCreatesNoVolume(t *testing.T) {
+	b := newVolumeBench(t, "VOLUME /store/data")
+	s := b.rowSpec(t, "1", "/store")
+	if err := b.d.Spare(t.Context(), s.Name, s); err == nil || !isMissing(b.path()) {
+		t.Errorf("Spare = %v, volume missing = %v; want an error and no volume", err, isMissing(b.path()))
+	}
+}
+
+func TestLinkInVolumeDoesNotLeadToHost(t *testing.T) {
+	b := newVolumeBench(t, "VOLUME /store/data /store/link/absent")
+	outside := t.TempDir()
+	mustAll(t, os.WriteFile(filepath.Join(outside, "host-file"), []byte("x"), 0o644), os.MkdirAll(b.path(), 0o755),
+		os.Symlink(outside, b.path("data")), os.Symlink(outside, b.path("link")))
+	s := b.rowSpec(t, "1", "/store")
+	b.serve(t, s)
+	wantIn(t, s, "/store/data/host-file", "")
+	wantEntries(t, outside, "host-file")
+}
+
+func TestOtherImageVolumeIsKeptForItsRow(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store relative")
+	s := b.rowSpec(t, "1", "")
+	c := b.serve(t, s)
+	wantIn(t, s, "/store/seed", "top")
+	writeIn(t, s, "/store/note", "kept")
+	writeIn(t, s, "/relative/note", "kept")
+	b.murder(t, c)
+	b.serve(t, s)
+	wantIn(t, s, "/store/note", "kept")
+	wantIn(t, s, "/relative/note", "kept")
+
+	other := b.rowSpec(t, "2", "")
+	b.serve(t, other)
+	wantIn(t, other, "/store/note", "")
+
+	oneOff := b.rowSpec(t, "3", "")
+	delete(oneOff.Labels, "keep")
+	c = b.serve(t, oneOff)
+	anonymous := anonymousVolume(t, c, "/store")
+	b.kill(t, c.ID)
+	wantDockerVolume(t, anonymous, false)
+	wantEntries(t, filepath.Join(b.dir, ".kept"), "1", "2")
+}

@@ -1,0 +1,155 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// errOccupied means that the place for a new directory already holds something.
+var errOccupied = errors.New("the destination already has data")
+
+// makeVolumes creates the missing volumes of a plain process, owned by user.
+func makeVolumes(mounts []Mount, user string) error {
+	uid, gid, numeric := numericUser(user)
+	for _, m := range mounts {
+		if !m.isVolume() || !isMissing(m.Source) {
+			continue
+		}
+		if err := os.MkdirAll(m.Source, 0o700); err != nil {
+			return fmt.Errorf("create volume directory: %w", err)
+		}
+		if !numeric || os.Geteuid() != 0 {
+			continue
+		}
+		if err := os.Chown(m.Source, uid, gid); err != nil {
+			return errors.Join(fmt.Errorf("give volume directory to user %s: %w", user, err), os.Remove(m.Source))
+		}
+	}
+	return nil
+}
+
+func isMissing(name string) bool {
+	_, err := os.Lstat(name)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// closeToOthers takes all permissions on dir from other users of the host. Volumes have the modes
+// of their images, so this directory is what protects them.
+func closeToOthers(dir string) error {
+	info, err := os.Stat(dir)
+	switch {
+	case err != nil:
+		return err
+	case info.Mode().Perm()&0o077 == 0:
+		return nil
+	case info.Mode()&fs.ModeSticky != 0:
+		return fmt.Errorf("%s is shared with other users", dir)
+	}
+	return os.Chmod(dir, 0o700)
+}
+
+// renameNew renames a directory, and returns errOccupied if anything exists at the new name.
+func renameNew(from, to string) error {
+	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
+	if errors.Is(err, unix.EINVAL) { // NFS lacks the flag; os.Rename refuses an existing directory
+		err = os.Rename(from, to)
+	}
+	if errors.Is(err, fs.ErrExist) {
+		return errOccupied
+	}
+	return err
+}
+
+// openBelow opens a directory in a volume without following any link in subpath. With create it
+// makes the directories that are missing.
+func openBelow(volume, subpath string, create bool) (*os.File, error) {
+	const flags = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC
+	fd, err := unix.Open(volume, flags, 0)
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: volume, Err: err}
+	}
+	for name := range strings.SplitSeq(subpath, "/") {
+		parent := fd
+		if create {
+			_ = unix.Mkdirat(parent, name, 0o755) // if it is still missing, Openat fails
+		}
+		fd, err = unix.Openat(parent, name, flags|unix.O_NOFOLLOW, 0)
+		unix.Close(parent)
+		if errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP) {
+			return nil, errOccupied
+		}
+		if err != nil {
+			return nil, &fs.PathError{Op: "open", Path: filepath.Join(volume, subpath), Err: err}
+		}
+	}
+	return os.NewFile(uintptr(fd), filepath.Join(volume, subpath)), nil
+}
+
+// renameBelow moves the directory from to subpath in a volume, where it replaces at most an empty
+// directory. It returns errOccupied for anything else, also for a link on the way.
+func renameBelow(from, volume, subpath string) error {
+	parent, err := openBelow(volume, path.Dir(subpath), true)
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	switch err := unix.Renameat(unix.AT_FDCWD, from, int(parent.Fd()), path.Base(subpath)); {
+	case errors.Is(err, fs.ErrExist), errors.Is(err, unix.ENOTDIR):
+		return errOccupied
+	case err != nil:
+		return &os.LinkError{Op: "rename", Old: from, New: filepath.Join(volume, subpath), Err: err}
+	}
+	return nil
+}
+
+// dirState is what a path in a volume holds.
+type dirState int
+
+const (
+	dirUnreadable dirState = iota // unknown
+	dirOccupied                   // data, a file or a link
+	dirMissing                    // nothing
+	dirMountPoint                 // an empty directory of root with mode 0755, as Docker leaves it
+	dirEmpty                      // any other empty directory
+)
+
+func stateBelow(volume, subpath string) dirState {
+	dir, err := openBelow(volume, subpath, false)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return dirMissing
+	case errors.Is(err, errOccupied):
+		return dirOccupied
+	case err != nil:
+		return dirUnreadable
+	}
+	defer dir.Close()
+	if _, err := dir.Readdirnames(1); err == nil {
+		return dirOccupied
+	} else if !errors.Is(err, io.EOF) {
+		return dirUnreadable
+	}
+	if info, err := dir.Stat(); err == nil && info.Mode() == fs.ModeDir|0o755 && info.Sys().(*syscall.Stat_t).Uid == 0 {
+		return dirMountPoint
+	}
+	return dirEmpty
+}
+
+// syncDisk flushes the file system that holds dir.
+func syncDisk(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
+}

@@ -1,0 +1,159 @@
+package engine
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// VolumeConfig tells a Docker engine where to keep the data of an image's VOLUME instructions.
+type VolumeConfig struct {
+	// Dir is the volume directory. The engine closes it to other users when it creates a volume,
+	// and uses the names .links, .adopted and .seed-* in it.
+	Dir string
+	// KeepIn returns the directory, relative to Dir, that keeps the VOLUMEs of the container with
+	// these labels. If it returns "", they are anonymous volumes that are deleted with the container.
+	KeepIn func(labels map[string]string) string
+	Logger *slog.Logger
+}
+
+func (c VolumeConfig) keepDir(labels map[string]string) string {
+	if c.KeepIn == nil {
+		return ""
+	}
+	if dir := c.KeepIn(labels); dir != "" {
+		return filepath.Join(c.Dir, dir)
+	}
+	return ""
+}
+
+func (c VolumeConfig) log() *slog.Logger {
+	if c.Logger == nil {
+		return slog.New(slog.DiscardHandler)
+	}
+	return c.Logger
+}
+
+// Docker mounts an anonymous volume on every VOLUME that is not exactly the target of another
+// mount, and has no option against it. Binding a subdirectory of the declared volume there would be
+// unsafe, because a container can replace that subdirectory with a link to any host path.
+//
+// Instead, such a VOLUME gets a placeholder tmpfs, and the declared volume is mounted over it.
+// Docker mounts in the order of path depth, so the volume's target is written as a longer path to
+// the same place: /.orch/root/var/lib/store, where /.orch/root is a read-only link to "/".
+const (
+	linksDir    = ".links"
+	linksTarget = "/.orch"
+	rootLink    = "root"
+)
+
+// volumeLayout is what is mounted in one container, including the VOLUMEs of its image.
+type volumeLayout struct {
+	mounts []Mount
+	tmpfs  []string
+	// declared is the list of the image's VOLUMEs; nested are those that are part of a volume.
+	declared []string
+	nested   []nestedVolume
+}
+
+// nestedVolume is a VOLUME of the image below the target of a volume.
+type nestedVolume struct {
+	volume Mount
+	target string
+}
+
+// subpath is its path relative to the volume's directory.
+func (n nestedVolume) subpath() string {
+	return strings.TrimPrefix(n.target, path.Clean(n.volume.Target)+"/")
+}
+
+func (m Mount) isVolume() bool { return !m.There && !m.ReadOnly }
+
+func isBelow(target, dir string) bool { return strings.HasPrefix(target, path.Clean(dir)+"/") }
+
+// imageVolumePaths returns the VOLUMEs of an image's configuration as sorted absolute paths.
+func imageVolumePaths(volumes map[string]struct{}) []string {
+	var paths []string
+	for target := range volumes {
+		paths = append(paths, path.Join("/", target))
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+// covers reports whether something is mounted exactly at target.
+func (l volumeLayout) covers(target string) bool {
+	return slices.Contains(l.tmpfs, target) || slices.ContainsFunc(l.mounts, func(m Mount) bool { return path.Clean(m.Target) == target })
+}
+
+// enclosingVolume returns the nearest mount above target, if that is a volume.
+func (l volumeLayout) enclosingVolume(target string) (nestedVolume, bool) {
+	for dir := path.Dir(target); dir != "/" && !slices.Contains(l.tmpfs, dir); dir = path.Dir(dir) {
+		if i := slices.IndexFunc(l.mounts, func(m Mount) bool { return path.Clean(m.Target) == dir }); i >= 0 {
+			return nestedVolume{l.mounts[i], target}, l.mounts[i].isVolume()
+		}
+	}
+	return nestedVolume{}, false
+}
+
+// keptMount is the directory in keepDir for the VOLUME at target. The hash tells /a/b from /a-b.
+func keptMount(keepDir, target string) Mount {
+	name := strings.ReplaceAll(strings.TrimLeft(target, "/."), "/", "-")
+	sum := sha256.Sum256([]byte(target))
+	return Mount{Source: filepath.Join(keepDir, fmt.Sprintf("%.48s-%x", name, sum[:4])), Target: target}
+}
+
+// dockerMounts returns the bind mounts and tmpfs paths to give to Docker. links is the directory
+// that makeLinks has prepared; it is only used if a VOLUME is nested.
+func (l volumeLayout) dockerMounts(links string) (binds []Mount, tmpfs []string) {
+	if len(l.nested) == 0 {
+		return l.mounts, l.tmpfs
+	}
+	// A volume with a nested VOLUME is mounted late, and so is everything below it.
+	late := func(target string) bool {
+		return slices.ContainsFunc(l.mounts, func(m Mount) bool {
+			return m.isVolume() && isBelow(target+"/", m.Target) &&
+				slices.ContainsFunc(l.nested, func(n nestedVolume) bool { return isBelow(n.target, m.Target) })
+		})
+	}
+	depth := 0
+	for _, target := range l.declared {
+		if late(target) {
+			tmpfs = append(tmpfs, target)
+			depth = max(depth, strings.Count(target, "/"))
+		}
+	}
+	detour := func(target string) string {
+		if !late(target) {
+			return target
+		}
+		return strings.Repeat(linksTarget+"/"+rootLink, (depth+1)/2) + target // each repetition adds two levels
+	}
+	binds = []Mount{{Source: links, Target: linksTarget, ReadOnly: true}}
+	for _, m := range l.mounts {
+		m.Target = detour(m.Target)
+		binds = append(binds, m)
+	}
+	for _, target := range l.tmpfs {
+		tmpfs = append(tmpfs, detour(target))
+	}
+	return binds, tmpfs
+}
+
+// makeLinks creates the directory that is mounted at linksTarget.
+func makeLinks(dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if err := os.Symlink("..", filepath.Join(dir, rootLink)); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,165 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+)
+
+// A VOLUME of an image that lies outside the service's volumes is kept for one row on one node, in
+// VolumeDir/.image-volumes/NODE/SERVICE/NUMBER. The engine fills these directories; the worker frees them.
+const (
+	imageVolumesDir = ".image-volumes"
+	// imageVolumeRetention is how long they are kept after the node last had the row.
+	imageVolumeRetention = 24 * time.Hour
+	volumeSweepInterval  = 30 * time.Second
+	// unusedMarker is a file in a row's directory. Its time says when the row was first missed.
+	unusedMarker = ".unused-since"
+	// trashDir, beside the services, holds what is being deleted.
+	trashDir = ".trash"
+)
+
+// ImageVolumeDir returns the directory, relative to the volume directory, that keeps the image's
+// VOLUMEs for the container with these labels. It is "" for a container without a row.
+func ImageVolumeDir(labels map[string]string) string {
+	node, service := labels[LabelNode], labels[LabelService]
+	number, err := strconv.Atoi(labels[LabelNumber])
+	if err != nil || number < 1 || labels[LabelTask] != "" || !isFileName(node) || !isFileName(service) {
+		return ""
+	}
+	return filepath.Join(imageVolumesDir, node, service, strconv.Itoa(number))
+}
+
+func isFileName(name string) bool {
+	return filepath.Base(name) == name && name[0] != '.' && name != "/"
+}
+
+// volumeAdopter is an Engine whose containers can have anonymous volumes.
+type volumeAdopter interface {
+	AdoptVolumes(ctx context.Context, id string) error
+}
+
+// adoptVolumes saves the anonymous volumes of containers that have ended. It precedes every action,
+// because the next container needs the data, and a volume may be moved once its row is reported as
+// stopped. Kill and Stop do the same for containers that still run.
+func (w *Worker) adoptVolumes(ctx context.Context, present []Container) error {
+	ctx, cancel := context.WithTimeout(ctx, killTimeout) // a longer copy goes on, and the next try waits for it
+	defer cancel()
+	adopter, can := w.engine.(volumeAdopter)
+	for _, c := range present {
+		if can && c.AnonymousVolumes && c.over() {
+			if err := adopter.AdoptVolumes(ctx, c.ID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// endsAnonymous reports whether the action ends a container with anonymous volumes. Nothing is
+// created or reported until that is done.
+func (a action) endsAnonymous() bool {
+	return slices.ContainsFunc(slices.Concat(a.kill, a.stop), func(c Container) bool { return c.AnonymousVolumes })
+}
+
+type volumeSweeper struct {
+	next    time.Time   // used by passes only
+	failing bool        // used by passes only
+	busy    atomic.Bool // the trash is being deleted
+}
+
+// sweepImageVolumes frees the image volumes of rows that this node no longer has. It runs within a
+// pass, so no container starts between the decision and the rename into the trash.
+func (w *Worker) sweepImageVolumes(t table, busy map[key]bool) {
+	if w.cfg.VolumeDir == "" || t.now.Before(w.sweeper.next) || w.sweeper.busy.Load() {
+		return
+	}
+	w.sweeper.next = t.now.Add(volumeSweepInterval)
+	dir := filepath.Join(w.cfg.VolumeDir, imageVolumesDir, w.cfg.Node)
+	expired, err := expireImageVolumes(dir, t.now, func(k key) bool {
+		_, exists := t.view.Service(k.service)
+		stopped := exists && len(t.view.Rows(k.service)) == 0
+		return stopped || t.row(k) != nil || len(t.present[k]) > 0 || busy[k]
+	})
+	for _, k := range expired {
+		w.log.Info("deleting the image volumes of a container that left this node", "service", k.service, "number", k.number, "unused_for", imageVolumeRetention)
+	}
+	if err != nil && !w.sweeper.failing {
+		w.log.Warn("unused image volumes could not be freed", "reason", err)
+	}
+	w.sweeper.failing = err != nil
+	trash := filepath.Join(dir, trashDir)
+	if _, err := os.Lstat(trash); err != nil {
+		return
+	}
+	w.sweeper.busy.Store(true)
+	w.ops.Go(func() {
+		defer w.sweeper.busy.Store(false)
+		if err := os.RemoveAll(trash); err != nil && len(expired) > 0 {
+			w.log.Warn("unused image volumes could not be deleted: remove the directory as root", "directory", trash, "reason", err)
+		}
+	})
+}
+
+// expireImageVolumes looks at each row's directory below dir, and returns the rows whose data it has
+// moved to the trash.
+func expireImageVolumes(dir string, now time.Time, inUse func(key) bool) (expired []key, err error) {
+	rows, err := fs.Glob(os.DirFS(dir), "[^.]*/*")
+	for _, row := range rows {
+		number, nerr := strconv.Atoi(filepath.Base(row))
+		if nerr != nil {
+			continue
+		}
+		k, rowDir := key{filepath.Dir(row), number}, filepath.Join(dir, row)
+		if inUse(k) {
+			if rerr := os.Remove(filepath.Join(rowDir, unusedMarker)); !errors.Is(rerr, fs.ErrNotExist) {
+				err = errors.Join(err, rerr)
+			}
+			continue
+		}
+		trashed, rerr := expireRow(rowDir, filepath.Join(dir, trashDir), now)
+		if err = errors.Join(err, rerr); trashed {
+			expired = append(expired, k)
+		}
+	}
+	return expired, err
+}
+
+// expireRow removes the empty volumes of an unused row at once, and moves the others to the trash
+// when their time is up.
+func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return false, err
+	}
+	marker := filepath.Join(dir, unusedMarker)
+	// Remove fails for a directory that has content.
+	withData := slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
+		return e.Name() == unusedMarker || e.IsDir() && os.Remove(filepath.Join(dir, e.Name())) == nil
+	})
+	if len(withData) == 0 {
+		return false, os.RemoveAll(dir)
+	}
+	info, err := os.Stat(marker)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, errors.Join(os.WriteFile(marker, nil, 0o600), os.Chtimes(marker, now, now))
+	}
+	if err != nil || now.Sub(info.ModTime()) < imageVolumeRetention {
+		return false, err
+	}
+	if err := os.MkdirAll(trash, 0o700); err != nil {
+		return false, err
+	}
+	bin, err := os.MkdirTemp(trash, "")
+	if err != nil {
+		return false, err
+	}
+	err = os.Rename(dir, filepath.Join(bin, "row"))
+	return err == nil, err
+}

@@ -1,0 +1,128 @@
+package worker_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"orch/agent/worker"
+	"orch/fsm"
+)
+
+// slowAdopter is an engine whose adoptions fail until they are allowed.
+type slowAdopter struct {
+	*memory
+	allowed atomic.Bool
+	runs    atomic.Int32
+}
+
+func (e *slowAdopter) AdoptVolumes(context.Context, string) error {
+	if !e.allowed.Load() {
+		return errors.New("the copy is still under way")
+	}
+	return nil
+}
+
+func (e *slowAdopter) Kill(ctx context.Context, id string) error {
+	if err := e.AdoptVolumes(ctx, id); err != nil {
+		return err
+	}
+	return e.memory.Kill(ctx, id)
+}
+
+func (e *slowAdopter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+	e.runs.Add(1)
+	return e.memory.Run(ctx, s)
+}
+
+func startWithAnonymousVolumes(h *home) *slowAdopter {
+	e := &slowAdopter{memory: h.engine}
+	h.place(1, "n1", 8000)
+	h.startWith(e)
+	h.elapse(time.Second)
+	name := h.name(1)
+	h.engine.with(func() { h.engine.find(name).AnonymousVolumes = true })
+	return e
+}
+
+func TestCrashIsReportedAfterAdoption(t *testing.T) {
+	inBubble(t, func(h *home) {
+		e := startWithAnonymousVolumes(h)
+		h.engine.die(h.name(1), 1, "")
+		h.elapse(time.Minute)
+		h.wantRow(1, fsm.Running, "")
+		e.allowed.Store(true)
+		h.elapse(time.Minute)
+		h.wantRow(1, fsm.Stopped, "exit code 1")
+	})
+}
+
+func TestNextContainerIsCreatedAfterAdoption(t *testing.T) {
+	for name, crash := range map[string]bool{"crashed": true, "running": false} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(h *home) {
+				e := startWithAnonymousVolumes(h)
+				if crash {
+					h.engine.die(h.name(1), 1, "")
+					h.elapse(time.Minute)
+				}
+				h.relaunch(1, "n1", 8000)
+				h.elapse(time.Minute)
+				if runs := e.runs.Load(); runs != 1 {
+					t.Errorf("Run was called %d times before the adoption, want 1", runs)
+				}
+				e.allowed.Store(true)
+				h.elapse(time.Minute)
+				h.wantContainers(h.name(1) + "=running")
+			})
+		})
+	}
+}
+
+func TestImageVolumesAreFreedADayAfterTheirRow(t *testing.T) {
+	volumes := t.TempDir()
+	inBubble(t, func(h *home) {
+		create := func(node, number, content string) string {
+			labels := map[string]string{worker.LabelNode: node, worker.LabelService: "acts", worker.LabelNumber: number}
+			dir := filepath.Join(volumes, worker.ImageVolumeDir(labels), "store")
+			if err := os.MkdirAll(filepath.Join(dir, content), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			return dir
+		}
+		want := func(exists bool, dirs ...string) {
+			t.Helper()
+			for _, dir := range dirs {
+				if _, err := os.Stat(dir); (err == nil) != exists {
+					t.Errorf("stat %s = %v, want exists = %v", dir, err, exists)
+				}
+			}
+		}
+		used, unused, empty := create("n1", "1", ""), create("n1", "2", "data"), create("n1", "3", "")
+		returns, neighbour := create("n1", "4", "data"), create("n2", "5", "")
+		h.edit = func(c *worker.Config) { c.VolumeDir, c.Interval = volumes, 10*time.Minute }
+		h.place(1, "n1", 8000)
+		h.start()
+		h.elapse(time.Second)
+		want(false, empty)
+		h.elapse(23 * time.Hour)
+		want(true, unused)
+		h.place(4, "n1", 8004)
+		h.elapse(30 * time.Minute)
+		h.relaunch(4, "n2", 8004)
+		h.elapse(2 * time.Hour)
+		want(false, unused, filepath.Join(volumes, ".image-volumes", "n1", ".trash"))
+		want(true, used, returns, neighbour)
+	})
+}
+
+func TestOneOffContainersKeepNoImageVolumes(t *testing.T) {
+	labels := map[string]string{worker.LabelNode: "n1", worker.LabelService: "acts", worker.LabelTask: "3-1"}
+	if dir := worker.ImageVolumeDir(labels); dir != "" {
+		t.Errorf("ImageVolumeDir = %q, want none", dir)
+	}
+}
