@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -68,6 +69,30 @@ func (s *stock) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.
 		m.Note = strings.TrimPrefix(m.Note+"; ", "; ") + fmt.Sprintf("%s does not have %s: unless another node does, 'orchctl push %s' brings it from where it was built", s.node, spec.Image, spec.Image)
 	}
 	return m, err
+}
+
+// ImageVolumes returns the VOLUMEs of an image for a plan: from this node's engine if it has the
+// image, otherwise from the registry that has just resolved its name.
+func (s *stock) ImageVolumes(ctx context.Context, name string, image api.Meaning) ([]string, error) {
+	if s.docker == nil || image.Image == (fsm.Image{}) {
+		return nil, nil
+	}
+	here := []string{image.ID}
+	if kept, err := s.keeper.About(ctx, cmp.Or(image.Digest, image.Fingerprint)); err == nil {
+		here = append(here, kept.ID)
+	}
+	for _, id := range here {
+		if id == "" {
+			continue
+		}
+		if paths, err := s.docker.ImageVolumes(ctx, id); !errors.Is(err, engine.ErrNoImage) {
+			return paths, err
+		}
+	}
+	if image.Digest == "" || !s.asks || image.Note != "" { // a note says that the registry has not answered
+		return nil, nil
+	}
+	return s.keys.ImageVolumes(ctx, s.Pinned(name, image.Digest))
 }
 
 // own is an image that belongs to the cluster, so that no registry is asked for its name: it

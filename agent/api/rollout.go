@@ -39,7 +39,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	}
 	var image Meaning
 	if err == nil {
-		image, err = s.node.Image(r.Context(), spec, "")
+		image, err = s.planImage(r.Context(), spec)
 	}
 	if err != nil {
 		fail(w, err)

@@ -2,8 +2,9 @@
 // finds credentials, anew at each question, since tokens end.
 //
 // It owns the way to people's credential helpers and to Amazon ECR. It promises that no
-// credentials are kept. It never talks to a registry itself: the container engine does, by
-// its own mirrors, proxies and certificates.
+// credentials are kept. It never pulls an image: the container engine does, by its own
+// mirrors, proxies and certificates. It asks a registry only for what the engine does not tell:
+// how long to wait after a rate limit, and the configuration of an image that is not here.
 package registry
 
 import (

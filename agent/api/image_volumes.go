@@ -1,0 +1,83 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/fsm"
+)
+
+// imageVolumesTimeout is how long a plan waits for an image's configuration.
+const imageVolumesTimeout = 4 * time.Second
+
+// imageVolumeReader is a Node that can read the VOLUME instructions of an image.
+type imageVolumeReader interface {
+	// ImageVolumes returns their paths. An image that is not known anywhere has none.
+	ImageVolumes(ctx context.Context, name string, image Meaning) ([]string, error)
+}
+
+// planImage resolves the spec's image, and adds a warning to its note for each VOLUME that no
+// volume of the spec stores.
+func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (Meaning, error) {
+	image, err := s.node.Image(ctx, spec, "")
+	reader, can := s.node.(imageVolumeReader)
+	if err != nil || !can {
+		return image, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, imageVolumesTimeout)
+	defer cancel()
+	paths, err := reader.ImageVolumes(ctx, spec.Image, image)
+	notes := imageVolumeWarnings(spec, paths)
+	if err != nil {
+		notes = append(notes, fmt.Sprintf("could not check whether %s has a VOLUME that is missing from 'volumes': %v", spec.Image, err))
+	}
+	if image.Note != "" {
+		notes = append(notes, image.Note)
+	}
+	image.Note = strings.Join(notes, "; ")
+	return image, nil
+}
+
+func imageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
+	var names []string
+	for _, v := range spec.Volumes {
+		names = append(names, v.Name)
+	}
+	for _, target := range paths {
+		if storesPath(spec, target) {
+			continue
+		}
+		name := unusedVolumeName(spec.Name, names)
+		names = append(names, name)
+		warnings = append(warnings, fmt.Sprintf("the image's VOLUME %s is not in a volume, so each container has its own data there and loses them when it moves to another node or is scaled away: "+
+			"to keep them, add 'volumes: [{name: %s, target: %s}]' (Compose: '%s:%s')", target, name, target, name, target))
+	}
+	return warnings
+}
+
+// storesPath reports whether the spec says where a VOLUME is stored: something is mounted exactly
+// there, or the nearest mount above it is a volume. The engine follows the same rule.
+func storesPath(spec fsm.Spec, target string) bool {
+	for dir := target; dir != "/"; dir = path.Dir(dir) {
+		switch {
+		case slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return path.Clean(v.Target) == dir }):
+			return true
+		case dir == "/tmp", slices.Contains(spec.Tmpfs, dir), slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return m.Target == dir }):
+			return dir == target
+		}
+	}
+	return false
+}
+
+// unusedVolumeName suggests a name that fits the 31 characters of a volume's.
+func unusedVolumeName(service string, taken []string) string {
+	name := fmt.Sprintf("%.23s-data", service)
+	for n := 2; slices.Contains(taken, name); n++ {
+		name = fmt.Sprintf("%.23s-data%d", service, n)
+	}
+	return name
+}

@@ -1,0 +1,49 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestStoresPath(t *testing.T) {
+	spec := fsm.Spec{
+		Volumes: []fsm.Volume{{Name: "db", Target: "/var/db"}}, Tmpfs: []string{"/run", "/var/db/cache"},
+		Mounts: []fsm.Mount{{Source: "/srv/media", Target: "/media"}},
+	}
+	for target, want := range map[string]bool{
+		"/var/db": true, "/var/db/a/b": true, "/run": true, "/tmp": true, "/media": true,
+		"/var": false, "/var/db2": false, "/run/app": false, "/media/index": false, "/var/db/cache/a": false,
+	} {
+		if got := storesPath(spec, target); got != want {
+			t.Errorf("storesPath(%s) = %v, want %v", target, got, want)
+		}
+	}
+}
+
+type nodeWithImageVolumes struct {
+	*one
+	paths []string
+	err   error
+}
+
+func (n nodeWithImageVolumes) ImageVolumes(context.Context, string, Meaning) ([]string, error) {
+	return n.paths, n.err
+}
+
+func TestPlanWarnsOfImageVolumes(t *testing.T) {
+	n, _ := leading(t)
+	spec := fsm.Spec{Name: "db", Image: "db:1", Volumes: []fsm.Volume{{Name: "db-data", Target: "/store"}}}.WithDefaults()
+	for want, node := range map[string]nodeWithImageVolumes{
+		"volumes: [{name: db-data2, target: /logs}]": {one: n, paths: []string{"/logs", "/store/data"}},
+		"could not check whether db:1":               {one: n, err: errors.New("no response")},
+	} {
+		p, err := serve(t, node).Plan(t.Context(), spec, ApplyOptions{})
+		if err != nil || !strings.Contains(p.Note, want) || strings.Contains(p.Note, "/store/data") {
+			t.Errorf("note = %q, %v; want %q and nothing about /store/data", p.Note, err, want)
+		}
+	}
+}
