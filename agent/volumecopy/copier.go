@@ -27,8 +27,8 @@ const DefaultHelperSocket = "/run/orchd-volumes.sock"
 
 // Copier copies directories. The zero value works in this process.
 type Copier struct {
-	// HelperSocket is where the helper process listens. If it does not exist, the work is done
-	// in this process.
+	// HelperSocket is where the helper process listens, which writes the files for Receive and
+	// Import. If the socket does not exist, this process writes them. Reading needs no helper.
 	HelperSocket string
 }
 
@@ -50,7 +50,7 @@ type ReceiveOptions struct {
 	// MinFree is how many bytes must stay free on the file system.
 	MinFree int64
 	// Progress, if set, is called a few times a second, never concurrently. It must not block.
-	Progress func(Stats) `json:"-"`
+	Progress func(Stats)
 }
 
 // Send is the source side of one round. It closes conn when ctx ends and before it returns.
@@ -82,6 +82,13 @@ func (c Copier) Receive(ctx context.Context, conn io.ReadWriteCloser, dir string
 		return Stats{}, refuseRound(ctx, conn, err)
 	}
 	defer state.Close()
+	helper, err := c.startHelper(ctx, helperRequest{operationReceive, o.Final, o.MinFree}, root, state)
+	if err != nil {
+		return Stats{}, refuseRound(ctx, conn, err)
+	}
+	if helper != nil {
+		return helper.receive(ctx, conn, o.Progress)
+	}
 	return receive(ctx, conn, root, state, o)
 }
 
@@ -99,12 +106,20 @@ func (c Copier) Export(ctx context.Context, w io.Writer, dir string) (Stats, err
 
 // Import unpacks a tar archive, which may be compressed with gzip, into dir and syncs it. dir must
 // be empty or missing, and is empty again after an error. A truncated or empty archive is an error.
+// ctx does not interrupt a Read of r.
 func (c Copier) Import(ctx context.Context, r io.Reader, dir string, minFree int64) (Stats, error) {
 	root, err := createRoot(dir)
 	if err != nil {
 		return Stats{}, err
 	}
 	defer root.Close()
+	helper, err := c.startHelper(ctx, helperRequest{Operation: operationImport, MinFree: minFree}, root)
+	if err != nil {
+		return Stats{}, err
+	}
+	if helper != nil {
+		return helper.importTar(ctx, r)
+	}
 	return importTar(ctx, r, root, minFree)
 }
 

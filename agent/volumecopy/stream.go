@@ -84,7 +84,7 @@ func openStream(ctx context.Context, conn io.ReadWriteCloser, peer string) *stre
 
 // refuseRound tells the peer why a round cannot begin, and returns that error.
 func refuseRound(ctx context.Context, conn io.ReadWriteCloser, err error) error {
-	s := openStream(ctx, conn, "peer")
+	s := openStream(ctx, conn, "other node")
 	return s.close(markNoSpace(err), s.discardInput)
 }
 
@@ -117,6 +117,8 @@ func (s *stream) receive(buf []byte, limit uint32) (frame, error) {
 		case f.kind != framePing:
 			s.frames.Add(1)
 			return f, nil
+		case s.ctx.Err() != nil: // another goroutine has failed, and the peer waits for it
+			return f, context.Cause(s.ctx)
 		}
 	}
 }

@@ -134,7 +134,7 @@ func (e *exporter) writeFile(pathFD int, st *unix.Stat_t, header tarHeader) erro
 	defer unix.Close(fd)
 	extents, sparseMap := []extent{{0, st.Size}}, []byte(nil)
 	if isSparse(st) {
-		if extents, err = listExtents(fd, st.Size); err != nil {
+		if extents, err = listExtents(fd, st.Size, maxTarExtents); err != nil {
 			return err
 		}
 		header.sparseSize, sparseMap = st.Size, formatSparseMap(extents)
@@ -178,12 +178,12 @@ func (e *exporter) writeExtent(fd int, x extent) error {
 }
 
 // listExtents ends the list at the file's size, with an empty extent if need be, as GNU tar does.
-func listExtents(fd int, size int64) (extents []extent, err error) {
+func listExtents(fd int, size int64, limit int) (extents []extent, err error) {
 	for x := (extent{}); x.end < size; extents = append(extents, x) {
 		if x.start, x.end, err = nextExtent(fd, x.end, size); err != nil {
 			return nil, err
 		}
-		if len(extents) == maxTarExtents {
+		if len(extents) == limit-1 {
 			x.end = size
 		}
 	}

@@ -1,6 +1,7 @@
 package volumecopy
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -262,4 +263,43 @@ func (m *move) round(t failer, final bool) Stats {
 		requireSameTree(t, m.source, m.target)
 	}
 	return r.received
+}
+
+// afterReading calls act once, when the receiver has read exactly n bytes.
+func afterReading(n int, act func(net.Conn)) func(net.Conn) io.ReadWriteCloser {
+	return func(conn net.Conn) io.ReadWriteCloser {
+		read := func(p []byte) (int, error) {
+			if n == 0 {
+				act(conn)
+			}
+			if n > 0 {
+				p = p[:min(n, len(p))]
+			}
+			got, err := conn.Read(p)
+			n -= got
+			return got, err
+		}
+		return duplex{readerFunc(read), conn, conn}
+	}
+}
+
+type duplex struct {
+	io.Reader
+	io.Writer
+	io.Closer
+}
+
+func requireEmpty(t failer, dir string) {
+	t.Helper()
+	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
+		t.Fatalf("%s contains %v (error %v), want nothing", dir, entries, err)
+	}
+}
+
+func export(t failer, dir string) []byte {
+	t.Helper()
+	var archive bytes.Buffer
+	_, err := Copier{}.Export(context.Background(), &archive, dir)
+	must(t, err)
+	return archive.Bytes()
 }

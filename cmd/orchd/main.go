@@ -72,7 +72,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	root.Flags().StringVar(&level, "log-level", "info", "least level that is logged: debug, info, warn or error")
 	root.Flags().BoolVar(&cfg.Relieve, "relieve", false, "take over from the orchd that runs as this node, which ends when its last connection has; for a service manager's reload")
 	root.Flags().StringVar(&format, "log-format", "text", "text, json, or journal: for systemd, which knows the time")
-	root.AddCommand(checkEngine(&cfg, stdout), purge(&cfg, stdout), anew(&cfg, stdout), manual.Command("8"), &cobra.Command{
+	root.AddCommand(checkEngine(&cfg, stdout), purge(&cfg, stdout), anew(&cfg, stdout), volumeHelperCommand(), manual.Command("8"), &cobra.Command{
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		Run: func(*cobra.Command, []string) { fmt.Fprintln(stdout, version) },
 	})

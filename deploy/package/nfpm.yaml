@@ -23,6 +23,8 @@ contents:
   - {src: usr/bin/orchaws, dst: /usr/bin/orchaws}
   - {src: usr/lib/systemd/system/orchd.service, dst: /usr/lib/systemd/system/orchd.service}
   - {src: usr/lib/systemd/system/orchd.socket, dst: /usr/lib/systemd/system/orchd.socket}
+  - {src: usr/lib/systemd/system/orchd-volumes.socket, dst: /usr/lib/systemd/system/orchd-volumes.socket}
+  - {src: usr/lib/systemd/system/orchd-volumes@.service, dst: /usr/lib/systemd/system/orchd-volumes@.service}
   - {src: usr/lib/systemd/system/orchaws.service, dst: /usr/lib/systemd/system/orchaws.service}
   - {src: usr/lib/systemd/system/acts-save.service, dst: /usr/lib/systemd/system/acts-save.service}
   - {src: usr/lib/systemd/system/acts-save.timer, dst: /usr/lib/systemd/system/acts-save.timer}
