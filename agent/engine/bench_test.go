@@ -18,6 +18,7 @@ func BenchmarkDocker(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer d.Close()
+	d.ConfigureVolumes(VolumeConfig{Dir: b.TempDir(), KeepIn: func(map[string]string) string { return "kept" }})
 	ctx := context.Background()
 	must := func(err error) {
 		if err != nil {
