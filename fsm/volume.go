@@ -81,11 +81,13 @@ type VolumeDirectory struct {
 	Remove uint64 `json:"remove,omitempty"`
 }
 
-// SpecSource is what only a service's file can tell, since a parsed spec has its defaults. It is
-// never stored.
+// SpecSource is what only the client knows about a spec, since a parsed one has its defaults. It
+// is never stored.
 type SpecSource struct {
 	DefaultScale bool // the file sets neither scale.max nor a scale.min above 1
 	Compose      bool // it is a Docker Compose file
+	// DataFrom is the user's choice for PutService.DataFrom.
+	DataFrom string
 }
 
 // VolumeKey is NAME for replica 0, which stands for the whole volume, and else NAME.REPLICA.

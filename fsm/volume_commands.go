@@ -117,8 +117,9 @@ func (c ReportVolumes) merge(s *State, found map[string]FoundDirectory) []Volume
 	var next []VolumeDirectory
 	ordered := map[string]bool{}
 	for _, dir := range s.Directories {
-		_, present := found[dir.Key]
-		if dir.Remove == 0 && dir.Node == c.Node || dir.Remove != 0 && !present && dir.Remove <= c.Seen && s.SameLocation(dir.Node, c.Node) {
+		f, present := found[dir.Key]
+		removed := !present || f.Epoch >= dir.Remove // what is there now is newer than the order
+		if dir.Remove == 0 && dir.Node == c.Node || dir.Remove != 0 && removed && dir.Remove <= c.Seen && s.SameLocation(dir.Node, c.Node) {
 			continue
 		}
 		ordered[dir.Key] = ordered[dir.Key] || dir.Node == c.Node

@@ -109,6 +109,23 @@ func (s *State) MoveOf(id uint64) []VolumeRecord {
 	return filter(s.Volumes, func(r VolumeRecord) bool { return r.Moving() && r.Move.ID == id })
 }
 
+// MoveProgress describes how far the move of a record is.
+func (s *State) MoveProgress(r VolumeRecord) string {
+	done := ""
+	if r.Move.Total > 0 {
+		done = fmt.Sprintf(", %d%% of %d MiB", min(100, r.Move.Bytes*100/r.Move.Total), (r.Move.Total+1<<20-1)>>20)
+	}
+	switch {
+	case r.Move.Phase == MoveCopying:
+		return "copying while its containers run" + done
+	case r.Move.Phase == MoveCopied:
+		return "copied; its containers stop next"
+	case !s.MoveIdle(r.Move.ID):
+		return "stopping its containers"
+	}
+	return "copying the last changes" + done
+}
+
 // MoveGroup returns the records that a move of r takes along, r included.
 func (s *State) MoveGroup(r VolumeRecord) []VolumeRecord {
 	return filter(s.VolumeGroup(r.Key), func(other VolumeRecord) bool { return other.Node != "" && s.SameLocation(r.Node, other.Node) })

@@ -43,7 +43,7 @@ func supplyOf(v *fsm.State, sv fsm.Service, now int64) supply {
 			s.some, s.failed = true, false
 			continue
 		}
-		if c.Failed && !(runs[n.ID] && len(sv.Spec.Volumes) > 0) { // where its data are it has to be
+		if c.Failed && !(runs[n.ID] && hasData(v, sv.Spec)) { // where its data are it has to be
 			lost = fmt.Sprintf("no node can get its image; %s: %s", n.ID, c.Reason)
 			continue
 		}

@@ -25,7 +25,7 @@ func barred(v *fsm.State) map[post]bool {
 // that it does. What has a volume stays with its data.
 func misplaced(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	if len(sv.Spec.Volumes) > 0 || sv.Spec.Takes(n) {
+	if sv.Spec.Takes(n) || hasData(v, sv.Spec) {
 		return false
 	}
 	return slices.ContainsFunc(v.Nodes, func(o fsm.Node) bool {

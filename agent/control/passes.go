@@ -34,6 +34,7 @@ func Passes(v *fsm.State, now int64, mute bool) []Pass {
 		{"rows", func() []Action { return append(planRollout(v, now), planRows(v, now)...) }},
 		{"drain", func() []Action { return planDrain(v, reports, now) }},
 		{"tasks", func() []Action { return planTasks(v, now) }},
+		{"volumes", func() []Action { return planMoves(v, now) }},
 		{"nodes", func() []Action {
 			planVoters(v, members, everybody(members), cfg)
 			return planNodes(v, cfg.Node, seen)

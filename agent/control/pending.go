@@ -24,7 +24,7 @@ const waiting = 0
 // is due first stands first. unable are the nodes that can acknowledge nothing, as far
 // as is known: without a majority no vote is taken, however long a node is dead.
 func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
-	out := []Pending{}
+	out := append([]Pending{}, upcomingVolumes(v, now)...)
 	for _, row := range v.Containers {
 		if p, ok := upcomingRow(v, row, now); ok {
 			out = append(out, p)
@@ -63,8 +63,9 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	name := fmt.Sprintf("%s/%d", row.Service, row.Number)
 	n, _ := v.Node(row.Node)
 	sv, _ := v.Service(row.Service)
-	_, waits := v.Awaits(sv.Spec) // for the data of its node
 	switch {
+	case row.Desired != fsm.Running && gone(n.Status) && unconfirmed(v, row):
+		return Pending{"stop " + name, awaitsNode(v, sv, row), waiting}, true
 	case row.Desired == fsm.Stopped:
 		return Pending{}, false // its node is about to
 	case row.Desired == fsm.Draining && row.NextNode != "":
@@ -75,7 +76,7 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 		return upcomingSilence(sv, row, now), true
 	case row.Status:
 		return Pending{}, false
-	case gone(n.Status) && waits:
+	case gone(n.Status) && awaitsNode(v, sv, row) != "":
 		return Pending{"relaunch " + name, row.Reason, waiting}, true
 	case gone(n.Status):
 		return Pending{"relaunch " + name, "node " + row.Node + " is " + string(n.Status) + "; it goes to another node that is alive", waiting}, true
@@ -91,18 +92,19 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 
 func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string) (Pending, bool) {
 	rows := len(v.RowsOn(n.ID))
+	holds := rows+len(ownedBy(v, n.ID)) > 0
 	switch {
-	case n.Status == fsm.NodeDraining && rows == 0 && !majorityWithout(v, n.ID, unable):
+	case n.Status == fsm.NodeDraining && !holds && !majorityWithout(v, n.ID, unable):
 		return Pending{"remove node " + n.ID, "it leaves, but its vote is needed until a majority of the others can acknowledge: start or mend those that can not, or 'orchctl remove' what is lost for good", waiting}, true
 	case n.Status == fsm.NodeDraining:
-		return Pending{"remove node " + n.ID, fmt.Sprintf("it leaves; %d of its containers are still to be moved elsewhere", rows) + stays(v, n.ID), waiting}, true
-	case n.DrainDeadline != 0 && rows > 0:
-		return Pending{"move what is left off node " + n.ID, fmt.Sprintf("it is drained; %d of its containers are still to be moved, and then without waiting for a stand-in", rows) + stays(v, n.ID), max(0, n.DrainDeadline-now)}, true
+		return Pending{"remove node " + n.ID, fmt.Sprintf("it leaves; %d of its containers are still to be moved elsewhere", rows) + dataOf(v, n.ID), waiting}, true
+	case n.DrainDeadline != 0 && holds:
+		return Pending{"move what is left off node " + n.ID, fmt.Sprintf("it is drained; %d of its containers are still to be moved, and then without waiting for a stand-in", rows) + dataOf(v, n.ID), max(0, n.DrainDeadline-now)}, true
 	case n.Status == fsm.NodeDead && !majorityWithout(v, n.ID, unable):
 		return Pending{"remove node " + n.ID, "it is dead, and keeps its vote until a majority of the others can acknowledge: start or mend those that can not", waiting}, true
 	case n.Status == fsm.NodeDead && len(movable(v, n.ID)) > 0 && reaped(n, now):
 		return Pending{"remove node " + n.ID, fmt.Sprintf("it has been dead for long; %d of its containers still answer and are to be made elsewhere first", len(movable(v, n.ID))), waiting}, true
-	case n.Status == fsm.NodeDead && rows > 0 && reaped(n, now):
+	case n.Status == fsm.NodeDead && holds && reaped(n, now):
 		return Pending{"remove node " + n.ID, "it has data that are waited for", waiting}, true
 	case n.Status == fsm.NodeDead:
 		why := "it is dead, and loses its vote unless it returns"
@@ -112,16 +114,6 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 		return Pending{"remove node " + n.ID, why, max(0, n.Since+reapAfter.Milliseconds()-now)}, true
 	}
 	return Pending{}, false
-}
-
-// stays says what becomes of the data of the containers that go from a node.
-func stays(v *fsm.State, node string) string {
-	for _, row := range v.RowsOn(node) {
-		if sv, ok := v.Service(row.Service); ok && left(sv.SpecOf(row), node) != "" {
-			return left(sv.SpecOf(row), node)
-		}
-	}
-	return ""
 }
 
 // majorityWithout says whether most of the nodes besides id can acknowledge, as far as a
@@ -143,7 +135,7 @@ func majorityWithout(v *fsm.State, id string, unable map[string]string) bool {
 // scaleDown finds the second at which a service will shrink if no request comes.
 func scaleDown(sv fsm.Service, now int64) (Pending, bool) {
 	current := sv.Decision.Desired
-	if sv.Manual != 0 || sv.Removing || current <= sv.Spec.Scale.Min {
+	if sv.Manual != 0 || sv.Removing || sv.Stopped || current <= sv.Spec.Scale.Min {
 		return Pending{}, false
 	}
 	if wanted(sv, now/1000-1) >= current {

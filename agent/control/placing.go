@@ -8,11 +8,13 @@ import (
 
 // placing hands out nodes and ports, minding what the same pass has given away.
 type placing struct {
-	rows    map[string]int // per node that takes new rows
-	of      map[post]int   // of them, those of a service
-	unfit   map[post]int64 // those that could not run it, and when that was seen
-	barred  map[post]bool  // those whose labels are not what it asks for
-	most    map[string]int // rows of a service on one node; 0: no limit
+	view    *fsm.State
+	claimed map[string]string // nodes given to volumes without an owner, by key
+	rows    map[string]int    // per node that takes new rows
+	of      map[post]int      // of them, those of a service
+	unfit   map[post]int64    // those that could not run it, and when that was seen
+	barred  map[post]bool     // those whose labels are not what it asks for
+	most    map[string]int    // rows of a service on one node; 0: no limit
 	zone    map[string]string
 	in      map[post]int // rows of a service in a zone
 	ports   map[int]bool
@@ -24,7 +26,7 @@ type placing struct {
 type post struct{ node, service string }
 
 func newPlacing(v *fsm.State) *placing {
-	p := &placing{rows: map[string]int{}, of: map[post]int{}, unfit: unfit(v), barred: barred(v), most: map[string]int{}, zone: map[string]string{}, in: map[post]int{}, ports: map[int]bool{}, free: map[int]int{}}
+	p := &placing{view: v, claimed: map[string]string{}, rows: map[string]int{}, of: map[post]int{}, unfit: unfit(v), barred: barred(v), most: map[string]int{}, zone: map[string]string{}, in: map[post]int{}, ports: map[int]bool{}, free: map[int]int{}}
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeAlive && !n.Leaving() {
 			p.rows[n.ID] = 0

@@ -21,7 +21,7 @@ func (t *term) drain(ctx context.Context) error {
 
 func leaving(v *fsm.State) bool {
 	for _, row := range v.Containers {
-		if row.Desired != fsm.Running {
+		if row.Desired != fsm.Running && !(row.Paused && row.Observed == fsm.Stopped) {
 			return true
 		}
 	}
@@ -72,6 +72,7 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 			plan = append(plan, Action{fsm.Stop{Row: row.Row(), Reason: reason}, why})
 		}
 		switch {
+		case gone(n.Status) && unconfirmed(v, row):
 		case gone(n.Status) && (row.Desired == fsm.Stopped || free || over):
 			why := "node " + row.Node + " is lost and cannot say that it has stopped"
 			plan = append(plan, Action{fsm.Forget{Row: row.Row(), Reason: why}, why})
@@ -85,6 +86,17 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 		}
 	}
 	return bounded(plan)
+}
+
+// unconfirmed reports whether a row of a lost node has to stay in the table, because another
+// container could start on its volume while it still writes. On the lost node itself none can: that
+// ends the old containers first when it returns.
+func unconfirmed(v *fsm.State, row fsm.Container) bool {
+	n, _ := v.Node(row.Node)
+	sv, _ := v.Service(row.Service)
+	_, exclusive := v.Awaits(sv.SpecOf(row))
+	shared := n.Status == fsm.NodeDead && len(n.SharedWith()) > 0 && len(v.RowVolumes(row)) > 0 && !displaced(v, row)
+	return row.Paused && v.RowFrozen(row) || exclusive && shared
 }
 
 // sending is a node that has requests in flight on a row.

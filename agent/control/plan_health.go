@@ -44,12 +44,12 @@ func planHealth(v *fsm.State, seen map[rowKey]observation, now int64, jitter flo
 		switch o := seen[keyOf(row)]; {
 		case n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft:
 			h.lost(row, sv, o, n.Status)
-		case row.Observed == fsm.Stopped && n.Leaving():
+		case displaced(v, row), row.Observed == fsm.Stopped && evicted(v, sv, row):
 			// It begins anew elsewhere; see planRows.
 		case row.Observed == fsm.Stopped || row.PortTaken:
 			h.ended(row, sv)
 		case row.Observed == fsm.Running:
-			h.running(row, sv, o, n.Leaving())
+			h.running(row, sv, o, evicted(v, sv, row))
 		default:
 			h.launching(row, sv)
 		}
@@ -82,7 +82,7 @@ func (h *healing) placing() *placing {
 // made elsewhere. Its node's death is the second opinion. A node that was removed gets no
 // requests, so that what is on it is made elsewhere whether it answers or not.
 func (h *healing) lost(row fsm.Container, sv fsm.Service, o observation, status fsm.NodeStatus) {
-	if row.Observed == fsm.Running && status != fsm.NodeLeft {
+	if row.Observed == fsm.Running && status != fsm.NodeLeft && !displaced(h.v, row) {
 		if o.Probed && o.Healthy && !row.Status {
 			h.status(row, true, "healthy")
 		}
@@ -90,15 +90,15 @@ func (h *healing) lost(row fsm.Container, sv fsm.Service, o observation, status 
 			return
 		}
 	}
-	if volume, waits := h.v.Awaits(sv.Spec); waits {
-		h.stays(row, fmt.Sprintf("node %s is lost with the data of volume %s; it waits for them, or for if_lost: begin in its file", row.Node, volume))
+	if why := awaitsNode(h.v, sv, row); why != "" {
+		h.stays(row, why)
 		return
 	}
 	if row.RetryAt > max(h.now, row.Since) {
 		return
 	}
-	if node, ok := h.placing().node("", row.Service); ok {
-		h.relaunch(row, node, row.Port, row.Failures, "node "+row.Node+" is lost"+left(sv.SpecOf(row), row.Node))
+	if node, ok := h.placing().nodeFor(slot{spec: sv.SpecOf(row), number: row.Number}); ok {
+		h.relaunch(row, node, row.Port, row.Failures, "node "+row.Node+" is lost"+left(h.v, sv.SpecOf(row), row.Node))
 	}
 }
 
@@ -192,7 +192,7 @@ func (h *healing) launching(row fsm.Container, sv fsm.Service) {
 	} else if h.now-row.Since < limit {
 		return
 	}
-	if stays := "; " + bound(sv.SpecOf(row), row.Node); stays != "; " {
+	if stays := "; " + bound(h.v, sv.SpecOf(row), row.Node); stays != "; " {
 		why = strings.TrimSuffix(why, stays) // it has been said
 		h.stays(row, fsm.Brief(why, len(stays))+stays)
 	} else if node, ok := h.placing().node(row.Node, row.Service); ok {
@@ -258,7 +258,7 @@ func (h *healing) againOn(row fsm.Container, node string, port int, why string) 
 	case !waits:
 		next := fmt.Sprintf("%s%d, next in %s", backOffMark, failures, wait.Round(100*time.Millisecond))
 		if sv, ok := h.v.Service(row.Service); ok && (strings.HasPrefix(why, fsm.CanNotRun) || h.itIsTheNode(row)) {
-			if stays := bound(sv.SpecOf(row), row.Node); stays != "" {
+			if stays := bound(h.v, sv.SpecOf(row), row.Node); stays != "" {
 				next += "; " + stays
 			}
 		}

@@ -142,13 +142,14 @@ func (p *voting) add(n fsm.Node) {
 	}
 }
 
-// part lets a node go, step by step: its rows are made elsewhere first (see
-// planRows), then leadership, then its vote, then its name. The vote goes before
+// part lets a node go, step by step: its rows and volumes move first (see planRows and
+// planMoves), then leadership, then its vote, then its name. The vote goes before
 // the name, for a node that reads that it has left may end at once.
 func (p *voting) part(n fsm.Node, member bool, why string) {
+	holds := len(p.v.RowsOn(n.ID))+len(ownedBy(p.v, n.ID)) > 0
 	switch {
-	case n.Status == fsm.NodeDead && len(movable(p.v, n.ID)) > 0, n.Status != fsm.NodeDead && len(p.v.RowsOn(n.ID)) > 0:
-	case !member && len(p.v.RowsOn(n.ID)) > 0: // it has data that are waited for
+	case n.Status == fsm.NodeDead && len(movable(p.v, n.ID)) > 0, n.Status != fsm.NodeDead && holds:
+	case !member && holds: // it has data that are waited for
 	case !member:
 		p.do(change{do: setLeft, node: n.ID, reason: why})
 	default:

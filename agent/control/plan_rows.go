@@ -28,6 +28,9 @@ func planRows(v *fsm.State, now int64) []Action {
 	p, mover := newPlacing(v), balance(v, now)
 	for _, sv := range v.Services {
 		s := staffOf(v, sv, mover, now)
+		if s.paused {
+			continue // until its volume has moved
+		}
 		plan = append(plan, s.place(p)...)
 		plan = append(plan, s.renew(v, p, mover, now)...)
 		plan = append(plan, s.drain(now)...)
@@ -41,9 +44,9 @@ func (s staff) place(p *placing) []Action {
 	if s.waits || s.unprepared {
 		return nil
 	}
-	for i := len(s.kept) + len(s.standIns); i < s.wanted+s.standing(); i++ {
-		why := s.service.Decision.Reason
-		if i >= s.wanted {
+	for i, number := range s.freeNumbers() {
+		why, standIn := s.service.Decision.Reason, len(s.kept)+len(s.standIns)+i >= s.wanted
+		if standIn {
 			why = "stands in for others"
 		}
 		// A port first: a pass that finds none must not count a node as used.
@@ -51,23 +54,21 @@ func (s staff) place(p *placing) []Action {
 		if port == 0 {
 			return plan
 		}
-		place := func() (string, bool) { return p.node("", s.service.Name) }
-		if i >= s.wanted {
-			place = func() (string, bool) { return p.standIn(s.service.Name) }
+		node, ok := p.nodeFor(slot{spec: s.service.Spec, number: number, standIn: standIn})
+		if !ok && s.service.Spec.HasScope(fsm.ScopeReplica) {
+			continue // the other replicas have other volumes
 		}
-		node, ok := place()
 		if !ok {
 			return plan
 		}
-		s.highest++
-		plan = append(plan, Action{fsm.Place{Service: s.service.Name, Number: s.highest, Node: node, Port: port, Reason: why, StandIn: i >= s.wanted}, why})
+		plan = append(plan, Action{fsm.Place{Service: s.service.Name, Number: number, Node: node, Port: port, Reason: why, StandIn: standIn}, why})
 	}
 	return plan
 }
 
 // left says what becomes of the data of a row that goes to another node.
-func left(s fsm.Spec, node string) string {
-	if len(s.Volumes) == 0 {
+func left(v *fsm.State, s fsm.Spec, node string) string {
+	if !hasUnscoped(v, s) {
 		return ""
 	}
 	return "; the data of its volumes stay on " + node
@@ -88,32 +89,22 @@ func (s *staff) renew(v *fsm.State, p *placing, mover move, now int64) []Action 
 	for _, row := range s.wrong {
 		n, _ := v.Node(row.Node)
 		older := row.Build != s.service.Newest().Build
-		over := n.DrainDeadline != 0 && now >= n.DrainDeadline && !gone(n.Status)
+		// A row with the wrong directory takes writes that are lost, so it does not wait either.
+		over := n.DrainDeadline != 0 && now >= n.DrainDeadline && !gone(n.Status) && evicted(v, s.service, row) || displaced(v, row)
 		full := busy >= max(1, s.service.Spec.Rollout.Parallel)
 		bare := row.Status && standIns <= covered && !s.alone
 		if s.unprepared || older && !s.proven && !s.alone || !over && (older && full || row.Status && full || bare) {
 			still = append(still, row)
 			continue
 		}
-		node, why := row.Node, fmt.Sprintf("revision %d", s.service.Newest().Number)
-		switch leaves := n.Leaving() || gone(n.Status) || misplaced(v, s.service, row); {
-		case leaves:
-			var ok bool
-			if node, ok = p.node(row.Node, row.Service); !ok {
-				still = append(still, row)
-				continue
-			}
-			why = fmt.Sprintf("moves from node %s to %s", row.Node, node) + left(s.service.SpecOf(row), row.Node)
-		case p.unfit[post{row.Node, row.Service}] != 0 && bound(s.service.Spec, row.Node) == "" && p.fits(row.Node, row.Service):
-			node, _ = p.node(row.Node, row.Service)
-			why = fmt.Sprintf("%s; it moves to %s, for %s could not run it", why, node, row.Node)
-		case mover.is(row):
-			node = mover.to
-			why = fmt.Sprintf("moves from node %s to %s, which has fewer", row.Node, node)
+		node, why, ok := s.nextNode(v, p, mover, row)
+		if !ok {
+			still = append(still, row)
+			continue
 		}
 		deadline := now
 		if !over {
-			deadline += time.Duration(s.service.Spec.Drain).Milliseconds()
+			deadline += s.drainTime()
 		}
 		busy++
 		s.renewing++
@@ -127,11 +118,43 @@ func (s *staff) renew(v *fsm.State, p *placing, mover move, now int64) []Action 
 	return plan
 }
 
+// nextNode is where a row that is renewed starts again, and why.
+func (s staff) nextNode(v *fsm.State, p *placing, mover move, row fsm.Container) (node, why string, ok bool) {
+	n, _ := v.Node(row.Node)
+	next := slot{spec: s.service.Spec, number: row.Number}
+	owner, ok := p.volumeOwner(next.spec, next.number)
+	why = fmt.Sprintf("revision %d", s.service.Newest().Number)
+	switch {
+	case !ok:
+		return "", "", false
+	case evicted(v, s.service, row) || gone(n.Status) || misplaced(v, s.service, row):
+		next.except = row.Node
+		if !gone(n.Status) && anchor(v, s.service, row) != "" {
+			next.beside = row.Node
+		}
+		node, ok = p.nodeFor(next)
+		why = fmt.Sprintf("moves from node %s to %s", row.Node, node)
+		if !v.SameLocation(row.Node, node) {
+			why += left(v, s.service.SpecOf(row), row.Node)
+		}
+		return node, why, ok
+	case elsewhereOwned(v, v.VolumesOf(next.spec, next.number), row.Node) || owner != "" && !v.SameLocation(owner, row.Node) && !hasData(v, s.service.SpecOf(row)):
+		node, ok = p.nodeFor(next)
+		return node, fmt.Sprintf("moves from node %s to %s, which has its volumes", row.Node, node), ok
+	case p.unfit[post{row.Node, row.Service}] != 0 && !hasData(v, next.spec) && p.fits(row.Node, row.Service):
+		node, _ = p.node(row.Node, row.Service)
+		return node, fmt.Sprintf("%s; it moves to %s, for %s could not run it", why, node, row.Node), true
+	case mover.is(row):
+		return mover.to, fmt.Sprintf("moves from node %s to %s, which has fewer", row.Node, mover.to), true
+	}
+	return row.Node, why, true
+}
+
 // drain takes away what is too much, highest port first. A healthy row stays while one that is
 // to be kept does not serve, whyever that is: no request may fail by it.
 func (s staff) drain(now int64) []Action {
 	var plan []Action
-	deadline := now + time.Duration(s.service.Spec.Drain).Milliseconds()
+	deadline := now + s.drainTime()
 	cover := max(s.renewing+s.fresh+s.mute, s.wanted-healthy(s.kept))
 	over := len(s.standIns) - s.standing() // stand-ins that are too many
 	spare := healthy(s.extra) - cover
@@ -141,7 +164,7 @@ func (s staff) drain(now int64) []Action {
 	}
 	for _, row := range s.extra {
 		standIn := standIns[row.Number]
-		if row.NextNode != "" || standIn && over <= 0 || row.Status && spare <= 0 {
+		if row.NextNode != "" || standIn && over <= 0 || row.Status && spare <= 0 && !s.single {
 			continue
 		}
 		if standIn {

@@ -27,7 +27,11 @@ func (t *term) scale(ctx context.Context) error {
 func planScale(v *fsm.State, now int64) []Action {
 	var plan []Action
 	for _, sv := range v.Services {
-		if d := decide(sv, now); d.Desired != sv.Decision.Desired {
+		d := decide(sv, now)
+		if volume, single := v.SingleWriter(sv.Spec); single && d.Desired > 1 {
+			d.Desired, d.Reason = 1, fmt.Sprintf("volume %s has one writer", volume)
+		}
+		if d.Desired != sv.Decision.Desired {
 			plan = append(plan, Action{fsm.Decide{Service: sv.Name, Seen: sv.Index, Decision: d}, d.Reason})
 		}
 	}
@@ -41,6 +45,10 @@ func decide(sv fsm.Service, now int64) fsm.Decision {
 	d := fsm.Decision{At: now}
 	if sv.Removing {
 		d.Reason = "the service is to be removed"
+		return d
+	}
+	if sv.Stopped {
+		d.Reason = fmt.Sprintf("stopped; 'orchctl start %s' starts it", sv.Name)
 		return d
 	}
 	sc, second := sv.Spec.Scale, now/1000-1

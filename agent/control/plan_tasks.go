@@ -23,7 +23,7 @@ func planTasks(v *fsm.State, now int64) []Action {
 	var p *placing
 	for _, sv := range v.Services {
 		newest := sv.Newest()
-		if sv.Removing || !sv.Unprepared() || !supplyOf(v, sv, now).some {
+		if sv.Removing || sv.Stopped || !sv.Unprepared() || !supplyOf(v, sv, now).some {
 			continue
 		}
 		c := fsm.BeginTask{Service: sv.Name, Build: newest.Build, Reason: fmt.Sprintf("revision %d", newest.Number)}
@@ -47,13 +47,17 @@ func planTasks(v *fsm.State, now int64) []Action {
 
 // taskNode is where a command runs: beside the data of its service, where that has some.
 func taskNode(v *fsm.State, sv fsm.Service, p *placing) (string, bool) {
-	if len(sv.Spec.Volumes) > 0 {
+	if len(sv.Spec.Volumes) > 0 && len(v.VolumesOf(sv.Spec, 0)) == 0 {
 		for _, row := range v.Rows(sv.Name) {
 			n, _ := v.Node(row.Node)
-			return row.Node, n.Status == fsm.NodeAlive
+			return row.Node, running(n)
 		}
 	}
-	return p.standIn(sv.Name)
+	task := slot{spec: sv.Spec, standIn: true}
+	if rows := v.Rows(sv.Name); len(rows) > 0 && len(sv.Spec.Volumes) > 0 {
+		task.beside = rows[0].Node // where a volume that the update adds belongs
+	}
+	return p.nodeFor(task)
 }
 
 // untasked says why the newest build of a service does not begin yet; empty where it may.

@@ -39,41 +39,48 @@ type staff struct {
 	waits bool
 	// unprepared: its command has to come to a good end before the newest build may begin.
 	unprepared bool
-	// alone: nothing can stand in for its rows, for it would not have their data.
+	// alone: nothing stands in for its rows. Each stops before its replacement starts.
 	alone bool
+	// single: a second container must not even exist while the first one drains.
+	single bool
+	// taken are the numbers of all its rows; paused says that some wait for a volume's move.
+	taken  map[int]bool
+	paused bool
 }
 
 // staffOf sorts the rows of a service; mover is the row that shall go to another node
 // though nothing is wrong with it.
 func staffOf(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
-	s := staff{service: sv, wanted: sv.Decision.Desired}
-	if sv.Removing {
+	s := staff{service: sv, wanted: sv.Decision.Desired, alone: v.StopsFirst(sv.Spec), taken: map[int]bool{}}
+	_, awaitsData := v.Awaits(sv.Spec)
+	if _, s.single = v.SingleWriter(sv.Spec); s.single || awaitsData && sv.Spec.Scale.Max == 1 {
+		s.single, s.wanted = true, min(s.wanted, 1)
+	}
+	if sv.Removing || sv.Stopped {
 		s.wanted = 0
 	}
 	var rows []fsm.Container
 	for _, row := range v.Rows(sv.Name) {
-		s.highest = max(s.highest, row.Number)
+		s.highest, s.taken[row.Number], s.paused = max(s.highest, row.Number), true, s.paused || row.Paused
 		if row.Desired == fsm.Running || row.NextNode != "" {
 			rows = append(rows, row)
 		}
 	}
-	slices.SortFunc(rows, standInsLast)
+	n := s.sortRows(v, rows)
 	s.supply = supplyOf(v, sv, now)
 	if s.unprepared = sv.Unprepared(); s.unprepared && !s.supply.failed {
 		s.supply.why = cmp.Or(s.supply.why, untasked(sv))
 	}
 	s.waits = len(rows) == 0 && s.supply.why != "" && !s.supply.failed
-	n := min(s.wanted, len(rows))
 	s.kept, s.extra, s.idle = rows[:n], rows[n:], s.wanted-n
 	slices.Reverse(s.extra)
 	newest := sv.Newest().Build
-	_, s.alone = v.Awaits(sv.Spec)
 	amiss := func(row fsm.Container) bool {
 		n, _ := v.Node(row.Node)
-		if s.alone && gone(n.Status) { // nothing begins anew without its data
+		if gone(n.Status) && (awaitsData || awaitsNode(v, sv, row) != "") { // nothing starts without its data
 			return false
 		}
-		return row.Build != newest && s.supply.why == "" || n.Leaving() || reaped(n, now) || mover.is(row) || misplaced(v, sv, row)
+		return row.Build != newest && s.supply.why == "" || evicted(v, sv, row) || displaced(v, row) || reaped(n, now) || mover.is(row) || misplaced(v, sv, row)
 	}
 	for _, row := range rows {
 		s.proven = s.proven || row.Build == newest && row.Desired == fsm.Running && steady(sv, row, now)
@@ -103,12 +110,55 @@ func staffOf(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
 		}
 	}
 	for _, row := range s.extra {
-		if row.NextNode == "" && !amiss(row) {
+		if row.NextNode == "" && !amiss(row) && !s.alone {
 			s.standIns = append(s.standIns, row)
 		}
 	}
 	slices.SortStableFunc(s.wrong, func(a, b fsm.Container) int { return cmp.Or(compareBool(a.Status, b.Status), byPort(a, b)) })
 	return s
+}
+
+// sortRows puts the rows to keep first, and returns how many those are. Replica volumes belong to
+// the numbers from 1, so that scaling down and up again finds them.
+func (s staff) sortRows(v *fsm.State, rows []fsm.Container) int {
+	if !s.service.Spec.HasScope(fsm.ScopeReplica) {
+		slices.SortFunc(rows, standInsLast)
+		if len(s.service.Spec.Volumes) > 0 {
+			slices.SortStableFunc(rows, func(a, b fsm.Container) int { return compareBool(displaced(v, a), displaced(v, b)) })
+		}
+		return min(s.wanted, len(rows))
+	}
+	if i := slices.IndexFunc(rows, func(row fsm.Container) bool { return row.Number > s.wanted }); i >= 0 {
+		return i
+	}
+	return len(rows)
+}
+
+// freeNumbers are the numbers of the rows that are missing, stand-ins last.
+func (s staff) freeNumbers() (numbers []int) {
+	switch {
+	case s.single && len(s.taken) > 0:
+	case s.service.Spec.HasScope(fsm.ScopeReplica):
+		for number := 1; number <= s.wanted; number++ {
+			if !s.taken[number] {
+				numbers = append(numbers, number)
+			}
+		}
+	default:
+		for i := range s.wanted + s.standing() - len(s.kept) - len(s.standIns) {
+			numbers = append(numbers, s.highest+1+i)
+		}
+	}
+	return numbers
+}
+
+// drainTime is how long (ms) requests on a row are waited for. Where no other container serves
+// meanwhile, that wait is downtime, and is cut short.
+func (s staff) drainTime() int64 {
+	if s.service.Stopped || s.alone && s.wanted <= 1 {
+		return s.service.Spec.PauseDrain().Milliseconds()
+	}
+	return time.Duration(s.service.Spec.Drain).Milliseconds()
 }
 
 // mayCome says whether a row that does not serve may soon: one that has not yet, within its

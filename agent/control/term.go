@@ -109,6 +109,7 @@ func (t *term) loops() []loop {
 		{"rows", t.rows},
 		{"drain", t.drain},
 		{"tasks", t.tasks},
+		{"volumes", t.volumes},
 		{"nodes", newRoll(t).run},
 		{"keys", t.keys},
 		{"certificates", t.certificates},

@@ -40,7 +40,7 @@ func unfit(v *fsm.State) map[post]int64 {
 func (h *healing) elsewhere(row fsm.Container, why string) (node string, fit, ok bool) {
 	sv, _ := h.v.Service(row.Service)
 	cannot := strings.HasPrefix(why, fsm.CanNotRun)
-	if h.v.AtLevel() < 4 || len(sv.SpecOf(row).Volumes) > 0 || !cannot && !h.itIsTheNode(row) {
+	if h.v.AtLevel() < 4 || hasData(h.v, sv.SpecOf(row)) || !cannot && !h.itIsTheNode(row) {
 		return "", false, false
 	}
 	p := h.placing()
@@ -83,8 +83,8 @@ func (h *healing) wellOn(b build) map[string]bool {
 }
 
 // bound says why a row does not go to another node; empty where it may.
-func bound(s fsm.Spec, node string) string {
-	if len(s.Volumes) == 0 {
+func bound(v *fsm.State, s fsm.Spec, node string) string {
+	if !hasData(v, s) {
 		return ""
 	}
 	return fmt.Sprintf("it stays on %s, which has its data", node)
@@ -94,7 +94,6 @@ func bound(s fsm.Spec, node string) string {
 func movable(v *fsm.State, node string) []fsm.Container {
 	return slices.DeleteFunc(v.RowsOn(node), func(row fsm.Container) bool {
 		sv, _ := v.Service(row.Service)
-		_, waits := v.Awaits(sv.Spec)
-		return waits
+		return awaitsNode(v, sv, row) != ""
 	})
 }

@@ -1,0 +1,218 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/fsm"
+)
+
+const (
+	// firstMoveRetry and lastMoveRetry bound the wait after a move that failed. Each attempt may
+	// pause a service, so they get rare quickly.
+	firstMoveRetry = 10 * time.Second
+	lastMoveRetry  = time.Hour
+	// freezeSpare is how long containers may take to stop for a move, beyond their grace period.
+	freezeSpare = time.Minute
+)
+
+// volumes moves volumes off nodes that are drained, and brings each move to an end.
+func (t *term) volumes(ctx context.Context) error {
+	return t.every(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
+		return t.cfg.Interval, t.do(ctx, planMoves(t.views.View(), t.cfg.Now()))
+	})
+}
+
+// planMoves advances the moves that are under way and begins those that are due. A node takes part
+// in one move at a time as the source.
+func planMoves(v *fsm.State, now int64) []Action {
+	var plan []Action
+	var p *placing
+	busy, seen := map[string]bool{}, map[uint64]bool{}
+	for _, r := range v.Volumes {
+		if r.Moving() && !seen[r.Move.ID] {
+			busy[r.Node], seen[r.Move.ID] = true, true
+			plan = append(plan, advanceMove(v, r, now)...)
+		}
+	}
+	split := splitVolumes(v)
+	for _, r := range v.Volumes {
+		owner, member := v.Node(r.Node)
+		if !member || r.Moving() || r.Missing || !owner.Leaving() && !gone(owner.Status) && !split[r.Key] {
+			continue
+		}
+		if to := neighbor(v, r.Node); to != "" && (owner.Leaving() || gone(owner.Status)) {
+			why := fmt.Sprintf("%s has the same directory", to)
+			plan = append(plan, Action{fsm.MoveVolume{Key: r.Key, Seen: r.Index, To: to, Reason: why}, why})
+			continue
+		}
+		if busy[r.Node] || !running(owner) || now < retryAt(r) || uncopyable(v, r) != nil {
+			continue
+		}
+		if p == nil {
+			p = newPlacing(v)
+		}
+		if c, ok := p.nextMove(r, owner); ok {
+			for _, id := range append(owner.SharedWith(), owner.ID) {
+				busy[id] = true
+			}
+			plan = append(plan, Action{c, c.Reason})
+		}
+	}
+	return bounded(plan)
+}
+
+// retryAt is the stamp (ms) before which the leader does not move a volume again.
+func retryAt(r fsm.VolumeRecord) int64 {
+	if r.Failure.Count == 0 {
+		return 0
+	}
+	return r.Failure.At + min(firstMoveRetry<<min(r.Failure.Count-1, 12), lastMoveRetry).Milliseconds()
+}
+
+func uncopyable(v *fsm.State, r fsm.VolumeRecord) error {
+	for _, member := range v.MoveGroup(r) {
+		if err := v.Copyable(member); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// splitVolumes are the keys that a container needs together, and that are on different nodes.
+func splitVolumes(v *fsm.State) map[string]bool {
+	split := map[string]bool{}
+	for _, sv := range v.Services {
+		if len(sv.Spec.Volumes) < 2 || sv.Removing {
+			continue
+		}
+		for number := 1; number <= max(1, sv.Decision.Desired); number++ {
+			records := slices.DeleteFunc(v.VolumesOf(sv.Spec, number), func(r fsm.VolumeRecord) bool { return r.Node == "" })
+			if len(records) > 1 && elsewhereOwned(v, records, records[0].Node) {
+				for _, r := range records {
+					split[r.Key] = true
+				}
+			}
+		}
+	}
+	return split
+}
+
+// nextMove takes a volume to the first one of its group that stays where it is, or else off a
+// node that is drained.
+func (p *placing) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume, bool) {
+	c := fsm.MoveVolume{Key: r.Key, Seen: r.Index, ForDrain: owner.Leaving()}
+	for _, other := range p.view.VolumeGroup(r.Key) {
+		if other.Moving() {
+			return c, false
+		}
+	}
+	for _, other := range p.view.VolumeGroup(r.Key) {
+		if n, _ := p.view.Node(other.Node); gives(n) {
+			c.To, c.Reason = n.ID, fmt.Sprintf("it is mounted together with %s", other.Key)
+			return c, !p.view.SameLocation(r.Node, n.ID)
+		}
+	}
+	if !owner.Leaving() {
+		return c, false
+	}
+	c.To, c.Reason = p.moveTarget(r), fmt.Sprintf("node %s is drained or leaves", r.Node)
+	return c, c.To != ""
+}
+
+// moveTarget is a node that can run all users of a volume, if possible not the one that the last
+// move failed to reach. It is empty where there is none.
+func (p *placing) moveTarget(r fsm.VolumeRecord) string {
+	var users []string
+	for _, member := range p.view.MoveGroup(r) {
+		users = append(users, p.view.VolumeUsers(member.Name())...)
+	}
+	first := ""
+	if len(users) > 0 {
+		first = users[0]
+	}
+	for _, avoid := range []string{r.Failure.To, ""} {
+		node, ok := p.best(func(at post) bool {
+			return at.node == avoid || p.view.SameLocation(r.Node, at.node) || slices.ContainsFunc(users, func(service string) bool {
+				return p.barred[post{at.node, service}] || p.full(post{at.node, service})
+			})
+		}, first)
+		if ok {
+			return node
+		}
+	}
+	return ""
+}
+
+// advanceMove aborts a move that cannot end well, and stops the users once the target is ready.
+func advanceMove(v *fsm.State, r fsm.VolumeRecord, now int64) []Action {
+	if why := doomed(v, r, now); why != "" {
+		return []Action{{fsm.AbortMove{ID: r.Move.ID, Reason: why}, why}}
+	}
+	if r.Move.Phase == fsm.MoveCopied && freezeObstacle(v, r.Move) == "" {
+		return []Action{{fsm.FreezeMove{ID: r.Move.ID}, "the first copy is complete"}}
+	}
+	return nil
+}
+
+// doomed says why a move is given up, or is empty.
+func doomed(v *fsm.State, r fsm.VolumeRecord, now int64) string {
+	source, sourceKnown := v.Node(r.Node)
+	target, targetKnown := v.Node(r.Move.To)
+	switch {
+	case !sourceKnown || gone(source.Status):
+		return fmt.Sprintf("node %s is down", r.Node)
+	case !targetKnown || gone(target.Status):
+		return fmt.Sprintf("node %s is down", r.Move.To)
+	case !r.Frozen() && target.Leaving():
+		return fmt.Sprintf("node %s is drained or leaves", target.ID)
+	case !r.Frozen() && r.Move.ForDrain && !source.Leaving():
+		return fmt.Sprintf("node %s is no longer drained", source.ID)
+	}
+	for _, row := range moveRows(v, r.Move) {
+		sv, _ := v.Service(row.Service)
+		made := sv.Made(row)
+		if image, kept := v.Image(made.ImageKey()); kept && !r.Frozen() && image.On(target.ID).Failed {
+			return fmt.Sprintf("node %s cannot get image %s: %s", target.ID, row.Image, image.On(target.ID).Reason)
+		}
+		limit := time.Duration(made.Spec.Grace) + freezeSpare
+		if r.Frozen() && row.Observed != fsm.Stopped && now-max(r.Move.Since, row.DrainDeadline) >= limit.Milliseconds() {
+			return fmt.Sprintf("%s/%d has not stopped within %s", row.Service, row.Number, limit)
+		}
+	}
+	return ""
+}
+
+// freezeObstacle says why the users of a move are not stopped yet, or is empty.
+func freezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
+	if target, _ := v.Node(m.To); target.Status != fsm.NodeAlive {
+		return fmt.Sprintf("node %s is %s", m.To, target.Status)
+	}
+	for _, r := range v.MoveOf(m.ID) {
+		if service := v.VolumeTask(r.Key); service != "" {
+			return fmt.Sprintf("the before command of %s is running", service)
+		}
+	}
+	for _, row := range moveRows(v, m) {
+		sv, _ := v.Service(row.Service)
+		key := sv.Made(row).ImageKey()
+		if image, kept := v.Image(key); kept && !image.On(m.To).Has && slices.Contains(v.Wanted(), key) {
+			return fmt.Sprintf("node %s does not have image %s yet", m.To, row.Image)
+		}
+	}
+	return ""
+}
+
+func moveRows(v *fsm.State, m fsm.VolumeMove) (rows []fsm.Container) {
+	for _, r := range v.MoveOf(m.ID) {
+		rows = append(rows, v.VolumeRows(r.Key)...)
+	}
+	return rows
+}
+
+// ownedBy lists the volumes whose data are on a node.
+func ownedBy(v *fsm.State, node string) []fsm.VolumeRecord {
+	return slices.DeleteFunc(slices.Clone(v.Volumes), func(r fsm.VolumeRecord) bool { return r.Node != node || r.Missing })
+}
