@@ -11,6 +11,7 @@ import (
 	"orch/agent/consensus"
 	"orch/agent/control"
 	"orch/agent/engine"
+	"orch/agent/volumes"
 	"orch/agent/worker"
 	"orch/fsm"
 )
@@ -147,7 +148,7 @@ func classify(err error) worker.Cause {
 		return worker.NoImage
 	case errors.Is(err, engine.ErrNameTaken):
 		return worker.NameTaken
-	case errors.Is(err, engine.ErrUnavailable):
+	case errors.Is(err, engine.ErrUnavailable), errors.Is(err, volumes.ErrNotYet):
 		return worker.Unavailable
 	}
 	return worker.Other

@@ -55,6 +55,7 @@ type Node struct {
 	names     *inside.Names // nil where containers do not find services by name
 	control   *control.Control
 	worker    *worker.Worker
+	volumes   *nodeVolumes
 	loads     *load
 	proxy     *proxy.Proxy
 	suspects  *suspects

@@ -208,12 +208,14 @@ func (n *Node) wireContainers(eng containerEngine) {
 	turns := newTurns(cfg.NodeID, time.Now(), n.Propose, n.view)
 	n.proxy = proxy.New(requests, turns, n.suspects)
 	n.successor = newSuccessor(n, turns)
+	n.volumes = newNodeVolumes(n)
 	n.worker = worker.New(worker.Config{
 		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.insideProxy(), Names: n.lookup, Allowed: cfg.AllowMounts, ClusterID: n.seat.clusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, filesFolder), WordsDir: filepath.Join(cfg.DataDir, wordsFolder),
 		CaughtUp: n.peers.caughtUp, Reveal: n.reveal, Image: n.stock.keeper.ID, Spare: spares(eng), Classify: classify,
-		Alone: n.alone, Moved: n.moved.note, Logger: cfg.Logger, Registry: cfg.Registry,
+		PrepareVolumes: n.volumes.prepare, Alone: n.alone, Moved: n.moved.note, Logger: cfg.Logger, Registry: cfg.Registry,
 	}, orders{n.views}, n.proposals, workerEngine{eng})
+	n.volumes.worker = n.worker
 	n.https = &https{cfg: cfg, views: n.views, proxy: n.proxy, log: log}
 	n.hands = &hands{self: cfg.NodeID, seat: n.seat, views: n.views, peers: n.peers, engine: eng, worker: n.worker}
 	n.loads = &load{self: cfg.NodeID, cluster: n.seat.clusterID, views: n.views, proxy: n.proxy, before: n.before, engine: eng, log: log}

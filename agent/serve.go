@@ -62,7 +62,7 @@ func (n *Node) serve(ctx context.Context, l listeners) error {
 	introduction := &introduction{cfg: n.cfg, trust: n.trust, views: n.views, peers: n.peers, proposals: n.proposals, log: n.log}
 	base, baseCtx := errgroup.WithContext(rooms) // what the others stand on
 	base.Go(func() error {
-		return api.NewServer(n, n.log, api.WithIdentify(n.trust.identify), api.WithConnContext(peerName)).Run(baseCtx, l.api, l.socket)
+		return api.NewServer(n, n.log, api.WithIdentify(n.trust.identify), api.WithConnContext(peerName), api.WithVolumePeer(n.volumes)).Run(baseCtx, l.api, l.socket)
 	})
 	base.Go(func() error { return n.serveMetrics(baseCtx, l.metrics) })
 	base.Go(func() error { return manager.run(baseCtx) })
@@ -88,6 +88,7 @@ func (n *Node) serve(ctx context.Context, l listeners) error {
 	context.AfterFunc(baseCtx, func() { n.leaving(context.Cause(baseCtx)) })
 	work.Go(func() error { return n.control.Run(workCtx, n.raft.Leadership()) })
 	work.Go(func() error { return n.worker.Run(workCtx) })
+	work.Go(func() error { return n.volumes.run(workCtx) })
 	work.Go(func() error { return n.loads.countBusy(workCtx) })
 	work.Go(func() error { return n.loads.countWork(workCtx) })
 	work.Go(func() error { return n.successor.await(workCtx, l.next) })

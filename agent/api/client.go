@@ -130,7 +130,8 @@ func (c *Client) Status(ctx context.Context) (s Status, err error) {
 
 // Apply adds a service or changes it.
 func (c *Client) Apply(ctx context.Context, s fsm.Spec, o ApplyOptions) error {
-	return c.call(ctx, http.MethodPost, "/v1/services"+o.query(), s, nil)
+	_, err := c.postSpec(ctx, "/v1/services", s, o, nil)
+	return err
 }
 
 // ApplyOptions say how a spec is to be applied.
@@ -143,7 +144,7 @@ type ApplyOptions struct {
 	Shadowed bool
 }
 
-func (o ApplyOptions) query() string {
+func (o ApplyOptions) query() url.Values {
 	v := url.Values{}
 	if o.Base != 0 {
 		v.Set("base", strconv.FormatUint(o.Base, 10))
@@ -160,12 +161,16 @@ func (o ApplyOptions) query() string {
 	if o.Why != "" {
 		v.Set("why", o.Why)
 	}
-	return "?" + v.Encode()
+	return v
 }
 
 // Plan says what applying a spec would do.
 func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (p Plan, err error) {
-	return p, c.call(ctx, http.MethodPost, "/v1/plan"+o.query(), s, &p)
+	downgraded, err := c.postSpec(ctx, "/v1/plan", s, o, &p)
+	if downgraded {
+		p.Note = strings.TrimPrefix(p.Note+"; "+scopesIgnored, "; ")
+	}
+	return p, err
 }
 
 // History returns the revisions of a service, the newest first.

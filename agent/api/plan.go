@@ -32,6 +32,12 @@ type Plan struct {
 	Note   string `json:"note,omitempty"`
 	// Missing: nothing is known of the image here, and no registry says that it has it.
 	Missing bool `json:"missing,omitempty"`
+	// Volumes are all volumes of the spec.
+	Volumes []PlanVolume `json:"volumes,omitempty"`
+	// Pause: the service is down from the stop of its container until the new one is healthy.
+	Pause bool `json:"pause,omitempty"`
+	// Stopped: the service is stopped, and runs the new revision when it is started.
+	Stopped bool `json:"stopped,omitempty"`
 }
 
 // Idle says that there is nothing to do.
@@ -54,6 +60,8 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	sv, there := v.Service(spec.Name)
 	base := sv.Newest().Number
 	p := Plan{Service: spec.Name, Base: base, Revision: base, Changes: []Change{}, Rows: []PlanRow{}}
+	after := applied(v, spec)
+	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Removing
 	if !there {
 		p.Revision = 1
 		for n := 1; n <= spec.Scale.Min; n++ {
@@ -70,7 +78,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 		p.Revision++
 	}
 	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)
-	_, alone := v.Awaits(spec)
+	alone := after.StopsFirst(spec)
 	highest, port := 0, 0
 	for _, c := range v.Rows(spec.Name) {
 		highest, port = max(highest, c.Number), max(port, c.Port)
@@ -79,10 +87,16 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 			row.Action, row.Reason = "renew", fmt.Sprintf("drains when a stand-in is healthy, then begins anew with %s", spec.Image)
 		}
 		if renew && alone {
-			row.Reason = fmt.Sprintf("drains, then begins anew with %s; nothing stands in, for it would not have its data", spec.Image)
+			row.Reason = fmt.Sprintf("stops first, then starts with %s; nothing stands in", spec.Image)
+		}
+		for _, r := range after.VolumesOf(spec, c.Number) {
+			if r.Node != "" && !after.SameLocation(r.Node, c.Node) {
+				row.Action, row.Reason = "renew", fmt.Sprintf("moves to %s, which has volume %s", r.Node, r.Key)
+			}
 		}
 		p.Rows = append(p.Rows, row)
 	}
+	p.Pause = renew && alone && len(p.Rows) > 0 && min(len(p.Rows), spec.Scale.Max) <= spec.Rollout.Parallel
 	if !renew || alone {
 		return p
 	}

@@ -6,15 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
-	"strings"
-	"time"
 
 	"orch/fsm"
 )
-
-// maxDrain is the longest time that a node may be given to drain: a day of maintenance.
-const maxDrain = 24 * time.Hour
 
 // spec reads a spec from a body; its secrets are sealed before anything else sees them.
 func (s *Server) spec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) {
@@ -22,9 +16,14 @@ func (s *Server) spec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) 
 	if err := read(w, r, &spec); err != nil {
 		return spec, err
 	}
+	spec.Source = decodeSource(r.URL.Query())
 	spec = typed(spec)
 	if err := spec.Validate(); err != nil {
 		return spec, err
+	}
+	if len(spec.Volumes) > 0 {
+		s.node.CatchUp(r.Context()) // scopes depend on what was applied a moment ago, through any node
+		spec = resolveScopes(s.node.View(), spec)
 	}
 	return s.node.Seal(spec)
 }
@@ -37,6 +36,9 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	if err == nil && r.URL.Query().Get("shadowed") != "1" {
 		err = s.node.View().RoutesFree(spec)
 	}
+	if err == nil {
+		err = s.node.View().VolumeConflict(spec, spec.Source.DataFrom)
+	}
 	var image Meaning
 	if err == nil {
 		image, err = s.planImage(r.Context(), spec)
@@ -46,27 +48,8 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p := PlanOf(s.node.View(), spec, image.Image, r.URL.Query().Get("restart") == "1")
-	p.Digest, p.Missing = image.Digest, image.Missing
-	notes := slices.DeleteFunc(append(shared(s.node.View(), spec), image.Note), func(s string) bool { return s == "" })
-	p.Note = strings.Join(notes, "; ")
+	p.Digest, p.Missing, p.Note = image.Digest, image.Missing, image.Note
 	answer(w, http.StatusOK, p)
-}
-
-// shared says whose volumes a service comes to have that did not have them before: two files may
-// mean two folders by one name.
-func shared(v *fsm.State, spec fsm.Spec) (notes []string) {
-	old, _ := v.Service(spec.Name)
-	named := func(in []fsm.Volume, name string) bool {
-		return slices.ContainsFunc(in, func(v fsm.Volume) bool { return v.Name == name })
-	}
-	for _, volume := range spec.Volumes {
-		for _, other := range v.Services {
-			if other.Name != spec.Name && named(other.Spec.Volumes, volume.Name) && !named(old.Spec.Volumes, volume.Name) {
-				notes = append(notes, fmt.Sprintf("volume %s is %s's too: on one node both see the same files", volume.Name, other.Name))
-			}
-		}
-	}
-	return notes
 }
 
 // apply puts a spec; base is the revision that the plan was made from.
@@ -87,6 +70,9 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	}
 	// Below level 2 no route is refused.
 	c.Shadowed = r.URL.Query().Get("shadowed") == "1" && s.node.View().AtLevel() >= 2
+	if s.node.View().AtLevel() >= fsm.VolumeLevel {
+		c.DataFrom = spec.Source.DataFrom
+	}
 	s.write(w, r, c)
 }
 
@@ -161,26 +147,4 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		}
 		return err
 	}))
-}
-
-func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
-	var body struct {
-		DeadlineMS int64 `json:"deadline_ms"`
-	}
-	err := read(w, r, &body)
-	within := time.Duration(body.DeadlineMS) * time.Millisecond
-	if err == nil && (body.DeadlineMS < 1 || within > maxDrain) {
-		err = fmt.Errorf("%w: deadline %s: give between 1ms and %s, for example 10m", ErrBad, within, maxDrain)
-	}
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-		return s.node.DrainNode(ctx, r.PathValue("id"), within, s.by(r))
-	}))
-}
-
-func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
-	s.write(w, r, fsm.DrainNode{ID: r.PathValue("id"), By: s.by(r)})
 }

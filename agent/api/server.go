@@ -134,6 +134,8 @@ type Server struct {
 	log      *slog.Logger
 	identify Identify
 	http     *http.Server
+	// volumePeer is nil where the node takes no part in moves.
+	volumePeer VolumePeer
 	// connContext is http.Server's.
 	connContext func(context.Context, net.Conn) context.Context
 }
@@ -277,6 +279,7 @@ func (s *Server) routes() http.Handler {
 	among("POST /v1/suspect", s.suspect)
 	among("GET /v1/node/table", s.table)
 	s.imageRoutes(shared, deploy, among)
+	s.volumePeerRoutes(among)
 	s.certificateRoutes(shared, deploy, admin)
 	s.trustRoutes(shared, admin, open)
 	return m
@@ -320,8 +323,14 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	name := r.PathValue("name")
-	if sv, ok := s.node.View().Service(name); ok && sv.Removing {
+	v := s.node.View()
+	sv, _ := v.Service(name)
+	if sv.Removing {
 		fail(w, fmt.Errorf("%w: service %s is being deleted: apply its file to keep it", ErrBad, name))
+		return
+	}
+	if err := secondWriter(v, sv, body.Count); err != nil {
+		fail(w, err)
 		return
 	}
 	s.write(w, r, fsm.ScaleByHand{Service: name, Count: body.Count, By: s.by(r)})

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 
 	"gopkg.in/yaml.v3"
@@ -42,6 +43,9 @@ func WriteSpec(spec fsm.Spec) ([]byte, error) {
 		back, err := ParseSpecs("", text())
 		if err != nil || len(back) != 1 {
 			return false
+		}
+		if back[0].Source.DefaultScale && slices.ContainsFunc(spec.Volumes, undeclared) {
+			return false // without scale.max, the file would ask for one container
 		}
 		got, err := json.Marshal(back[0])
 		return err == nil && bytes.Equal(got, want)

@@ -5,6 +5,7 @@ import "orch/fsm"
 // typed is a spec as the state keeps it, of one as people write it; whoever reads a spec from
 // outside calls it, so that a file that says the same is no change.
 func typed(spec fsm.Spec) fsm.Spec {
+	spec.Source = sourceOf(spec)
 	var keeps []string // not those of the caller
 	for _, c := range spec.Capabilities {
 		keeps = append(keeps, fsm.NormalCapability(c))

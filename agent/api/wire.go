@@ -41,6 +41,8 @@ type NodeInfo struct {
 	Level        int            `json:"level,omitempty"` // that it knows; absent where it does not answer
 	// Labels that people have given it.
 	Labels map[string]string `json:"labels,omitempty"`
+	// Data says what becomes of the volumes of a node that is drained or leaves.
+	Data string `json:"data,omitempty"`
 }
 
 // Status is the state of the cluster as one node knows it.
@@ -57,6 +59,8 @@ type Status struct {
 	Impaired    []Impairment    `json:"impaired"`
 	Upgrade     Upgrade         `json:"upgrade"`
 	Votes       Votes           `json:"votes"`
+	// Notes are what works, but deserves a look.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Votes say what decisions rest on.
@@ -188,6 +192,11 @@ func Rows(v *fsm.State) []Row {
 		r := Row{
 			Service: c.Service, Number: c.Number, Node: c.Node, Addr: fmt.Sprintf("%s:%d", n.Addr, c.Port), Port: c.Port,
 			Status: c.Status, Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: c.Reason,
+		}
+		for _, volume := range v.RowVolumes(c) {
+			if volume.Moving() {
+				r.Reason = fmt.Sprintf("volume %s moves to %s: %s", volume.Key, volume.Move.To, v.MoveProgress(volume))
+			}
 		}
 		if t, ok := v.TurnRow(c.Service); ok && t.Number == c.Number {
 			r.Turn = 1

@@ -16,11 +16,11 @@ func (w *Worker) Errand(ctx context.Context, row fsm.Container, command []string
 	if !ok {
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, row.Service)
 	}
-	made := sv.Made(row)
+	made, replica := sv.Made(row), row.Number
 	row.Number, row.Port, row.Generation, row.Image, row.ImageID = 0, 0, rand.Uint64()|1<<63, made.Spec.Image, made.ImageID // above those of tasks
 	mark := strconv.FormatUint(row.Generation, 10)
 	defer w.expect(mark, row.Service)()
-	spec, err := w.prepare(ctx, row, made)
+	spec, err := w.prepareAs(ctx, row, made, replica)
 	if err != nil {
 		if v := w.judge(ctx, row, err); !v.again {
 			err = fmt.Errorf("%s", v.reason)

@@ -116,14 +116,18 @@ func (t table) row(k key) *fsm.Container {
 	return nil
 }
 
-// blocked: a living container of another number still holds the row's port.
+// blocked: a living container of another number still holds the row's port, or has no row any more
+// and so may still write to a volume that allows one writer.
 func (t table) blocked(k key, row *fsm.Container) bool {
 	if row == nil {
 		return false
 	}
+	sv, _ := t.view.Service(row.Service)
+	_, exclusive := t.view.Awaits(sv.Spec)
 	for other, list := range t.present {
+		_, hasRow := t.rows[other]
 		for _, c := range list {
-			if other != k && c.HostPort == row.Port && c.alive() {
+			if other != k && c.alive() && (c.HostPort == row.Port || exclusive && !hasRow) {
 				return true
 			}
 		}

@@ -18,8 +18,8 @@ const (
 )
 
 // spec is what the engine is asked to run for a row, from the spec of its build, whose
-// secret values are open.
-func (w *Worker) spec(row fsm.Container, s fsm.Spec) (Spec, error) {
+// secret values are open. replica is the container number whose volumes it mounts.
+func (w *Worker) spec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) {
 	env := map[string]string{}
 	maps.Copy(env, s.Env)
 	maps.Copy(env, s.SecretEnv)
@@ -44,7 +44,7 @@ func (w *Worker) spec(row fsm.Container, s fsm.Spec) (Spec, error) {
 		if v.Name == "" || v.Name == "." || v.Name == ".." || strings.ContainsAny(v.Name, `/\`) {
 			return Spec{}, fmt.Errorf("volume name %q: give it a name without slashes in the spec", v.Name)
 		}
-		out.Mounts = append(out.Mounts, Mount{Source: filepath.Join(w.cfg.VolumeDir, v.Name), Target: v.Target})
+		out.Mounts = append(out.Mounts, Mount{Source: filepath.Join(w.cfg.VolumeDir, v.Key(replica)), Target: v.Target})
 	}
 	for _, m := range s.Mounts {
 		if !slices.Contains(w.cfg.Allowed, m.Source) {

@@ -57,17 +57,27 @@ func (w *Worker) run(ctx context.Context, m *memo, row fsm.Container, made fsm.R
 }
 
 // prepare is all that comes before the engine is asked.
-func (w *Worker) prepare(ctx context.Context, row fsm.Container, made fsm.Revision) (spec Spec, err error) {
+func (w *Worker) prepare(ctx context.Context, row fsm.Container, made fsm.Revision) (Spec, error) {
+	return w.prepareAs(ctx, row, made, row.Number)
+}
+
+// prepareAs is prepare for a container that mounts the volumes of another number.
+func (w *Worker) prepareAs(ctx context.Context, row fsm.Container, made fsm.Revision, replica int) (spec Spec, err error) {
 	if made.Spec.HasSecrets() {
 		if made.Spec, err = w.cfg.Reveal(made.Spec); err != nil {
 			return spec, err
 		}
 	}
-	if spec, err = w.spec(row, made.Spec); err != nil {
+	if spec, err = w.spec(row, made.Spec, replica); err != nil {
 		return spec, err
 	}
 	if err := w.imageOf(ctx, &spec, made); err != nil {
 		return spec, err
+	}
+	if w.cfg.PrepareVolumes != nil && len(made.Spec.Volumes) > 0 {
+		if err := w.cfg.PrepareVolumes(made.Spec, replica); err != nil {
+			return spec, err
+		}
 	}
 	files, err := w.layFiles(spec.Name, made.Spec)
 	spec.Mounts = append(spec.Mounts, files...)

@@ -60,6 +60,9 @@ type Config struct {
 	Names     func() (servers, search, hosts []string)
 	VolumeDir string // absolute; a service's volume is a folder below it
 	FilesDir  string // absolute; the files of each container are in a folder below it
+	// PrepareVolumes says why a container of that spec and number must not mount its volumes here,
+	// or nil. Errors that Classify calls Unavailable are tried again. It may be nil.
+	PrepareVolumes func(spec fsm.Spec, number int) error
 	// WordsDir is where the last words of dead containers are kept; empty keeps none.
 	WordsDir string
 	// ClusterID is empty until this node is in a cluster.

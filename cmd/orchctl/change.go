@@ -126,17 +126,3 @@ const (
 	electionTimeout  = 3 * time.Second
 	electionInterval = 50 * time.Millisecond
 )
-
-func (a *app) leave() *cobra.Command {
-	return &cobra.Command{
-		Use: "leave", Short: "Have this node hand over its containers and leave the cluster", Args: cobra.NoArgs, Example: "  orchctl leave",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.Leave(ctx); err != nil {
-					return err
-				}
-				return a.say(map[string]bool{"leaving": true}, "this node drains and leaves; 'orchctl nodes' on another node shows it as left when it has")
-			})
-		},
-	}
-}

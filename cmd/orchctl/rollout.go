@@ -25,7 +25,7 @@ type applied struct {
 }
 
 func (a *app) apply() *cobra.Command {
-	var file, why string
+	var file, why, dataFrom string
 	var yes, force, dry, prune bool
 	var wait time.Duration
 	cmd := &cobra.Command{
@@ -35,8 +35,8 @@ func (a *app) apply() *cobra.Command {
 What changes a service that runs is done with --yes, or when you say so at the prompt;
 what only adds services is done at once. New containers come first: a stand-in of the
 new version is healthy before a container of the old one drains, stops and begins anew.
-A version that does not become healthy goes back by itself. The only container of a service
-with a volume is replaced in its place: nothing else has its data.
+A version that does not become healthy goes back by itself. A service with a volume
+that allows one writer stops first; the plan says when that means a pause.
 
 A file for Docker Compose is taken too, known by its services:. What is not kept of it is said
 by line, and x-orch: in a service takes the keys of our own files.`,
@@ -47,6 +47,9 @@ by line, and x-orch: in a service takes the keys of our own files.`,
 				return err
 			}
 			specs, err := a.specs(cmd.Context(), name, content)
+			if err == nil {
+				err = a.chooseData(cmd, specs, dataFrom)
+			}
 			if err != nil {
 				return err
 			}
@@ -90,6 +93,7 @@ by line, and x-orch: in a service takes the keys of our own files.`,
 	f.BoolVar(&prune, "prune", false, "remove the services that earlier files of the same project had, and this one has not")
 	f.DurationVar(&wait, "wait", 0, "wait so long for the roll-outs to end, and fail where one does not go well")
 	f.StringVar(&why, "why", "", "a line for the history")
+	f.StringVar(&dataFrom, "data-from", "", "node whose directory a volume keeps when it gets scope cluster and several nodes have one")
 	cmd.MarkFlagRequired("file")
 	return cmd
 }
@@ -165,7 +169,7 @@ func (a *app) awaitEnd(cmd *cobra.Command, c *api.Client, plans []applied, limit
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
 	for _, p := range plans {
-		for p.Applied && !p.Dropped {
+		for p.Applied && !p.Dropped && !p.Stopped {
 			list, err := c.History(ctx, p.Service)
 			var said *api.Error
 			if errors.As(err, &said) { // a node that does not answer may come back
@@ -202,6 +206,11 @@ func planTable(w io.Writer, p api.Plan) {
 		if p.Note != "" {
 			fmt.Fprintf(w, "  note: %s\n", p.Note)
 		}
+		for _, v := range p.Volumes {
+			if v.Warning {
+				fmt.Fprintf(w, "  warning: volume %s: %s\n", v.Name, v.Note)
+			}
+		}
 		return
 	default:
 		fmt.Fprintf(w, "service %s: revision %d becomes %d\n", p.Service, p.Base, p.Revision)
@@ -219,6 +228,7 @@ func planTable(w io.Writer, p api.Plan) {
 	if p.Note != "" {
 		fmt.Fprintf(w, "  note:\t%s\n", p.Note)
 	}
+	volumeLines(w, p)
 	fmt.Fprintln(w) // ends the columns of what changes
 	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
 	for _, r := range p.Rows {
@@ -290,40 +300,6 @@ func (a *app) history() *cobra.Command {
 						fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Revision, r.At.Local().Format(time.DateTime), r.Image, r.Outcome, r.By, r.Why, r.Reason)
 					}
 				})
-			})
-		},
-	}
-}
-
-func (a *app) drain() *cobra.Command {
-	var deadline time.Duration
-	cmd := &cobra.Command{
-		Use: "drain NODE", Short: "Have a node's containers made elsewhere, each before it is taken; it stays a member", Args: cobra.ExactArgs(1), Example: "  orchctl drain n2 --deadline 10m\n  orchctl nodes\n  orchctl undrain n2",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if deadline < time.Millisecond {
-				return fmt.Errorf("--deadline %s: give a time of at least 1ms, for example 10m", deadline)
-			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.DrainNode(ctx, args[0], deadline); err != nil {
-					return err
-				}
-				return a.say(map[string]any{"draining": args[0], "deadline_ms": deadline.Milliseconds()}, "node %s drains: its containers move one after the other, and after %s without waiting for stand-ins; watch 'orchctl ps', end it with 'orchctl undrain %s'", args[0], deadline, args[0])
-			})
-		},
-	}
-	cmd.Flags().DurationVar(&deadline, "deadline", 10*time.Minute, "after this time what is left moves without waiting for a stand-in")
-	return cmd
-}
-
-func (a *app) undrain() *cobra.Command {
-	return &cobra.Command{
-		Use: "undrain NODE", Short: "Let a drained node have containers again; they come back slowly", Args: cobra.ExactArgs(1), Example: "  orchctl undrain n2",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.UndrainNode(ctx, args[0]); err != nil {
-					return err
-				}
-				return a.say(map[string]string{"undrained": args[0]}, "node %s takes containers again; its share moves back one by one", args[0])
 			})
 		},
 	}

@@ -102,6 +102,9 @@ func statusTable(w io.Writer, s api.Status) {
 		}
 		fmt.Fprintf(w, "IMPAIRED\t%s%s: %s\n\t%s\n", i.What, since, i.Reason, i.Meaning)
 	}
+	for _, note := range s.Notes {
+		fmt.Fprintf(w, "NOTE\t%s\n", note)
+	}
 	upgradeLines(w, s.Upgrade)
 	servicesTable(w, s.Services)
 	for _, v := range s.Services {

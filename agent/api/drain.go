@@ -1,0 +1,55 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"orch/fsm"
+)
+
+// maxDrain is the longest time that a node may be given to drain: a day of maintenance.
+const maxDrain = 24 * time.Hour
+
+type drainRequest struct {
+	DeadlineMS  int64 `json:"deadline_ms"`
+	AbandonData bool  `json:"abandon_data,omitempty"`
+}
+
+func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
+	var body drainRequest
+	err := read(w, r, &body)
+	within := time.Duration(body.DeadlineMS) * time.Millisecond
+	if err == nil && (body.DeadlineMS < 1 || within > maxDrain) {
+		err = fmt.Errorf("%w: deadline %s: give between 1ms and %s, for example 10m", ErrBad, within, maxDrain)
+	}
+	id := r.PathValue("id")
+	abandon := fsm.DrainNode{ID: id, AbandonData: true, By: s.by(r)}
+	if err == nil && body.AbandonData {
+		err = s.node.Understood(r.Context(), abandon)
+	}
+	// A node that leaves is being emptied already; it only needs the permission.
+	if n, _ := s.node.View().Node(id); err == nil && !(body.AbandonData && n.ToldToLeave()) {
+		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { return s.node.DrainNode(ctx, id, within, s.by(r)) })
+	}
+	if err != nil || !body.AbandonData {
+		reply(w, struct{}{}, err)
+		return
+	}
+	v := s.node.View()
+	n, _ := v.Node(id)
+	abandon.Deadline = max(n.DrainDeadline, v.Stamp+body.DeadlineMS)
+	s.write(w, r, abandon)
+}
+
+func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
+	s.write(w, r, fsm.DrainNode{ID: r.PathValue("id"), By: s.by(r)})
+}
+
+// DrainNodeAbandoningData is DrainNode that also moves the containers whose volumes have no scope,
+// without their data.
+func (c *Client) DrainNodeAbandoningData(ctx context.Context, id string, within time.Duration) error {
+	return c.call(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(id)+"/drain", drainRequest{within.Milliseconds(), true}, nil)
+}

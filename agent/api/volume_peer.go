@@ -1,0 +1,105 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+// CopyRequest asks the owner of a volume for one round of a move.
+type CopyRequest struct {
+	Key   string
+	Move  uint64
+	Final bool
+	Arch  string // the target's GOARCH
+}
+
+// VolumePeer is what other nodes ask about this node's volume directory.
+type VolumePeer interface {
+	// ReadNonce returns the nonce that a node has written, as this node reads it.
+	ReadNonce(node string) (string, error)
+	// OpenCopy checks that target may have that round, and returns the function that sends it.
+	OpenCopy(ctx context.Context, target string, c CopyRequest) (func(context.Context, io.ReadWriteCloser), error)
+}
+
+// WithVolumePeer serves the routes that nodes use to move volumes.
+func WithVolumePeer(p VolumePeer) Option { return func(s *Server) { s.volumePeer = p } }
+
+// copyProtocol is what the connection of a round is upgraded to.
+const copyProtocol = "orch-volume-copy"
+
+type nonceReply struct {
+	Nonce string `json:"nonce"`
+}
+
+func (s *Server) volumePeerRoutes(among func(string, http.HandlerFunc)) {
+	if s.volumePeer == nil {
+		return
+	}
+	among("GET /v1/node/volume-nonce", func(w http.ResponseWriter, r *http.Request) {
+		nonce, err := s.volumePeer.ReadNonce(s.identify(r).Node)
+		reply(w, nonceReply{nonce}, err)
+	})
+	among("GET /v1/node/volume-copy", s.sendVolume)
+}
+
+func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
+	q := r.URL.Query()
+	move, err := number(r, "move")
+	var send func(context.Context, io.ReadWriteCloser)
+	if err == nil {
+		send, err = s.volumePeer.OpenCopy(r.Context(), s.identify(r).Node, CopyRequest{q.Get("key"), uint64(move), q.Get("final") == "1", q.Get("arch")})
+	}
+	var conn net.Conn
+	if err == nil {
+		// The target sends nothing before it has the 101, so the server has buffered nothing.
+		conn, _, err = http.NewResponseController(w).Hijack()
+	}
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	defer conn.Close()
+	if conn.SetDeadline(time.Time{}) != nil {
+		return
+	}
+	if _, err := io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+copyProtocol+"\r\n\r\n"); err == nil {
+		send(r.Context(), conn)
+	}
+}
+
+// VolumeNonce returns the nonce that the node reads where the caller has written its own.
+func (c *Client) VolumeNonce(ctx context.Context) (string, error) {
+	var got nonceReply
+	err := c.call(ctx, http.MethodGet, "/v1/node/volume-nonce", nil, &got)
+	return got.Nonce, err
+}
+
+// OpenCopy returns the stream of one round. ctx bounds only the request.
+func (c *Client) OpenCopy(ctx context.Context, copy CopyRequest) (io.ReadWriteCloser, error) {
+	q := url.Values{"key": {copy.Key}, "move": {strconv.FormatUint(copy.Move, 10)}, "arch": {copy.Arch}}
+	if copy.Final {
+		q.Set("final", "1")
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+"/v1/node/volume-copy?"+q.Encode(), nil)
+	if err != nil {
+		return nil, fmt.Errorf("ask %s: %w", c.name, err)
+	}
+	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Upgrade", copyProtocol)
+	resp, err := c.http.Do(req)
+	if err != nil {
+		return nil, fmt.Errorf("%w of %s: %w", ErrUnreachable, c.name, err)
+	}
+	if stream, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
+		return stream, nil
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	return nil, failure(resp.StatusCode, body)
+}

@@ -1,0 +1,105 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// PlanVolume is a volume of a service as it will be.
+type PlanVolume struct {
+	Name   string `json:"name"`
+	Target string `json:"target"`
+	Scope  string `json:"scope"`          // empty without one
+	Node   string `json:"node,omitempty"` // of a cluster volume that has one
+	// Note says what becomes of its data; Warning is set where they are at risk.
+	Note    string `json:"note"`
+	Warning bool   `json:"warning,omitempty"`
+}
+
+// applied returns the state as it will be with a spec, or v where the spec is refused.
+func applied(v *fsm.State, spec fsm.Spec) *fsm.State {
+	next, _, _ := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom})
+	return next
+}
+
+// planVolumes describes the volumes of a spec; before and after are the states without and with it.
+func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
+	for _, x := range spec.Volumes {
+		record, _ := after.Volume(x.Name)
+		p := PlanVolume{Name: x.Name, Target: x.Target, Scope: after.ScopeOf(x), Node: record.Node}
+		switch warning := UnscopedWarning(after, spec, x); {
+		case warning != "":
+			p.Note, p.Warning = warning, true
+		case p.Scope == fsm.ScopeCluster:
+			p.Note = clusterVolumeNote(before, after, spec, record)
+		case p.Scope == fsm.ScopeReplica:
+			p.Note = "one directory for each container number"
+		case p.Scope == "" && x.IfLost != fsm.Begin:
+			p.Note = "a directory on the node of its container"
+		default:
+			p.Note = "one directory on each node; a container on another node does not see these data"
+			if old, was := before.Volume(x.Name); was && old.Node != "" {
+				p.Note, p.Warning = p.Note+"; its data stay on "+old.Node+", and its containers no longer do", true
+			}
+		}
+		out = append(out, p)
+	}
+	return out
+}
+
+func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeRecord) string {
+	old, _ := before.Volume(r.Key)
+	var note string
+	switch {
+	case after.Claimable(r):
+		note = "new; it is created on the node of its first container"
+	case r.Node == "":
+		return "the service waits, because it is not known where its data are: see 'orchctl status'"
+	case old.Node == "":
+		note = fmt.Sprintf("the existing directory on %s becomes the one directory of the cluster", r.Node)
+	default:
+		note = "its data are on " + r.Node
+	}
+	for _, other := range after.VolumesOf(spec, 0) {
+		if r.Node != "" && other.Node != "" && !after.SameLocation(r.Node, other.Node) {
+			note += fmt.Sprintf("; %s is on %s, so one of them moves first, which pauses its users", other.Key, other.Node)
+		}
+	}
+	if unused := slices.DeleteFunc(after.DataLocations(r.Key), func(node string) bool { return after.SameLocation(r.Node, node) }); len(unused) > 0 {
+		note += fmt.Sprintf("; the data on %s are kept but not used", strings.Join(unused, ", "))
+	}
+	if users := slices.DeleteFunc(after.VolumeUsers(r.Key), func(name string) bool { return name == spec.Name }); len(users) > 0 {
+		note += "; shared with " + strings.Join(users, ", ")
+	}
+	return note
+}
+
+// UnscopedWarning says how a volume without a scope can get a second writer or a second directory,
+// and what to apply. It is empty where that cannot happen, or is asked for.
+func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
+	if v.ScopeOf(x) != "" || x.IfLost == fsm.Begin {
+		return ""
+	}
+	nodes := v.DataLocations(x.Name)
+	var risk string
+	switch {
+	case spec.Scale.Max > 1:
+		risk = "it has no scope: each node has its own data, and an update or scaling can start a second writer"
+	case v.AtLevel() >= fsm.VolumeLevel:
+		risk = "it has no scope: each node has its own data, and services that name it may not see the same files"
+	default:
+		return ""
+	}
+	if v.AtLevel() < fsm.VolumeLevel {
+		return risk + ". For one writer, apply scale.max: 1"
+	}
+	cure := "For one directory and one writer, apply scope: cluster with scale.max: 1"
+	if len(nodes) > 1 {
+		slices.Sort(nodes)
+		cure += fmt.Sprintf(" and --data-from one of %s", strings.Join(nodes, ", "))
+	}
+	return fmt.Sprintf("%s. %s; for a cache, scope: node", risk, cure)
+}

@@ -1,0 +1,155 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"orch/fsm"
+)
+
+// sourceOf is what a spec tells before it gets its defaults.
+func sourceOf(spec fsm.Spec) fsm.SpecSource {
+	source := spec.Source
+	source.DefaultScale = source.DefaultScale || len(spec.Volumes) > 0 && spec.Scale.Max == 0 && spec.Scale.Min <= 1
+	return source
+}
+
+// The source of a spec travels in the query, which an older node ignores. It would refuse a new
+// key in the body.
+
+func encodeSource(q url.Values, spec fsm.Spec) {
+	if spec.Source.DefaultScale && spec.Scale.Max == defaultMax(spec) {
+		q.Set("default_scale", "1")
+	}
+	if spec.Source.Compose {
+		q.Set("compose", "1")
+	}
+	if spec.Source.DataFrom != "" {
+		q.Set("data_from", spec.Source.DataFrom)
+	}
+}
+
+func decodeSource(q url.Values) fsm.SpecSource {
+	return fsm.SpecSource{DefaultScale: q.Get("default_scale") == "1", Compose: q.Get("compose") == "1", DataFrom: q.Get("data_from")}
+}
+
+// defaultMax tells a scale.max that is still the default from one that a program has set since.
+func defaultMax(spec fsm.Spec) int {
+	spec.Scale.Max = 0
+	return spec.WithDefaults().Scale.Max
+}
+
+// resolveScopes gives a scope to the volumes that a file leaves without one. A file that says
+// nothing about scaling means one directory and one container. A service whose data are on several
+// nodes already keeps its meaning.
+func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
+	old, exists := v.Service(spec.Name)
+	if v.AtLevel() < fsm.VolumeLevel {
+		if spec.Source.DefaultScale && slices.ContainsFunc(spec.Volumes, undeclared) && (!exists || old.Spec.Scale.Max == 1) {
+			spec.Scale.Max = 1
+		}
+		return spec
+	}
+	spec.Volumes = slices.Clone(spec.Volumes)
+	keepsMeaning := slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return undeclared(x) && spread(v, spec, x.Name) }) &&
+		len(v.VolumesOf(spec, 0)) == 0
+	for i, x := range spec.Volumes {
+		was, had := old.Spec.Volume(x.Name)
+		switch inherited := declaredByOthers(v, spec.Name, x.Name); {
+		case !undeclared(x):
+		case inherited == fsm.ScopeReplica, inherited == fsm.ScopeNode && x.IfLost == "":
+			spec.Volumes[i].Scope = inherited
+		case keepsMeaning || spread(v, spec, x.Name):
+		case spec.Source.Compose && had && was.Scope == "" && old.Spec.Scale.Max == spec.Scale.Max:
+			// A file that is deployed is no change.
+		case spec.Source.Compose || spec.Source.DefaultScale:
+			spec.Volumes[i].Scope = fsm.ScopeCluster
+			if spec.Source.Compose && spec.Scale.Max > 1 {
+				spec.Rollout.Order = fsm.StopFirst
+			}
+		}
+	}
+	if spec.Source.DefaultScale {
+		spec.Scale.Max = defaultMax(spec)
+	}
+	return spec
+}
+
+func undeclared(x fsm.Volume) bool { return x.Scope == "" && x.IfLost != fsm.Begin }
+
+// declaredByOthers is the scope that another service gives a volume, or empty.
+func declaredByOthers(v *fsm.State, service, volume string) string {
+	for _, sv := range v.Services {
+		if x, _ := sv.Spec.Volume(volume); sv.Name != service && !sv.Removing && x.Scope != "" {
+			return x.Scope
+		}
+	}
+	return ""
+}
+
+// spread reports whether a volume is in use as a directory on each node: it has data on several,
+// or another service counts on that.
+func spread(v *fsm.State, spec fsm.Spec, volume string) bool {
+	if _, recorded := v.Volume(volume); recorded {
+		return false
+	}
+	users := v.VolumeUsers(volume)
+	for _, name := range users {
+		sv, _ := v.Service(name)
+		if x, _ := sv.Spec.Volume(volume); name != spec.Name && (x.Scope == fsm.ScopeNode || x.IfLost == fsm.Begin || len(v.Rows(name)) > 1) {
+			return true
+		}
+	}
+	return len(v.DataLocations(volume)) > 1 && (len(users) > 0 || spec.Scale.Max > 1 && spec.Source.Compose)
+}
+
+// withoutScopes is the nearest spec that a cluster below fsm.VolumeLevel accepts.
+func withoutScopes(spec fsm.Spec) fsm.Spec {
+	spec.Volumes = slices.Clone(spec.Volumes)
+	for i, x := range spec.Volumes {
+		switch x.Scope {
+		case fsm.ScopeNode:
+			spec.Volumes[i].Scope, spec.Volumes[i].IfLost = "", fsm.Begin
+		case fsm.ScopeCluster:
+			spec.Volumes[i].Scope, spec.Source.DefaultScale = "", false
+		}
+	}
+	return spec
+}
+
+// scopesIgnored is the plan's note on a spec that went through withoutScopes.
+const scopesIgnored = "scope is left out, because the cluster has not finished its upgrade: each node has its own directory. " +
+	"Apply this file again after 'orchctl upgrade --finish'"
+
+// postSpec sends a spec. If the cluster is too old for its scopes, it sends it again without them
+// and says so, so that one file serves before and after an upgrade.
+func (c *Client) postSpec(ctx context.Context, path string, spec fsm.Spec, o ApplyOptions, out any) (downgraded bool, err error) {
+	post := func(spec fsm.Spec) error {
+		q := o.query()
+		encodeSource(q, spec)
+		return c.call(ctx, http.MethodPost, path+"?"+q.Encode(), spec, out)
+	}
+	err = post(spec)
+	refused := errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBad) // an older node does not know the key
+	if !refused || !spec.HasScope(fsm.ScopeCluster) && !spec.HasScope(fsm.ScopeNode) {
+		return false, err
+	}
+	if status, statusErr := c.Status(ctx); statusErr != nil || status.Upgrade.Level >= fsm.VolumeLevel {
+		return false, err
+	}
+	return true, post(withoutScopes(spec))
+}
+
+// secondWriter explains why a service cannot be scaled above one container, or is nil.
+func secondWriter(v *fsm.State, sv fsm.Service, count int) error {
+	volume, single := v.SingleWriter(sv.Spec)
+	if !single || count <= 1 {
+		return nil
+	}
+	return fmt.Errorf("%w: %d containers of %s would write to the one directory of volume %s, which corrupts most databases. Say in its file what you want, with scale.max: %[2]d, and apply it: "+
+		"scope: cluster (they share the directory), scope: replica (each has its own) or scope: node (each node has its own)", fsm.ErrOutOfRange, count, sv.Name, volume)
+}

@@ -1,0 +1,167 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"orch/agent/volumecopy"
+	"orch/agent/volumes"
+	"orch/agent/worker"
+	"orch/fsm"
+)
+
+const (
+	// volumeInterval is the time between two full passes over the volume directory.
+	volumeInterval = 2 * time.Second
+	// volumePassGap keeps a burst of changes in the table from causing a pass each.
+	volumePassGap = 50 * time.Millisecond
+	// volumeRequestTimeout bounds one proposal, or one question to another node.
+	volumeRequestTimeout = 5 * time.Second
+	// probeAgain is the time between two tests of whether a node shares the volume directory.
+	probeAgain = time.Minute
+)
+
+// nodeVolumes makes this node's volume directory match the state, reports what is in it, and takes
+// part in moves.
+type nodeVolumes struct {
+	store     volumes.Store
+	copier    volumecopy.Copier
+	views     *views
+	peers     *peers
+	proposals *proposals
+	worker    *worker.Worker
+	log       *slog.Logger
+}
+
+func newNodeVolumes(n *Node) *nodeVolumes {
+	return &nodeVolumes{
+		store:  volumes.Store{Dir: n.cfg.VolumeDir, Node: n.cfg.NodeID},
+		copier: volumecopy.Copier{HelperSocket: volumecopy.DefaultHelperSocket},
+		views:  n.views, peers: n.peers, proposals: n.proposals, log: n.log,
+	}
+}
+
+// prepare is the worker's check before it mounts the volumes of a container.
+func (nv *nodeVolumes) prepare(spec fsm.Spec, number int) error {
+	return nv.store.Prepare(nv.views.committed(), spec, number)
+}
+
+// run returns when ctx has ended. It touches nothing before the node has the newest table, because
+// an older one may name it as the owner of a volume that has moved.
+func (nv *nodeVolumes) run(ctx context.Context) error {
+	tracked := func(v *fsm.State) bool {
+		_, member := v.Node(nv.store.Node)
+		return member && v.AtLevel() >= fsm.VolumeLevel
+	}
+	if nv.views.until(ctx, tracked) != nil || nv.peers.caughtUp(ctx) != nil {
+		return nil
+	}
+	probed := map[string]time.Time{}
+	var g errgroup.Group
+	g.Go(func() error { return nv.repeat(ctx, "reconcile volumes", nv.reconcile) })
+	g.Go(func() error {
+		return nv.repeat(ctx, "test for a shared volume directory", func(ctx context.Context, v *fsm.State) error { return nv.probe(ctx, v, probed) })
+	})
+	g.Go(func() error {
+		return nv.repeat(ctx, "delete old copies of volumes", func(_ context.Context, v *fsm.State) error { return nv.store.Sweep(v, time.Now()) })
+	})
+	g.Go(func() error { return nv.receiveMoves(ctx) })
+	return g.Wait()
+}
+
+// repeat calls pass after each change of the table and each interval. It logs when passes begin to fail.
+func (nv *nodeVolumes) repeat(ctx context.Context, what string, pass func(context.Context, *fsm.State) error) error {
+	poke, end := nv.views.Subscribe()
+	defer end()
+	tick := time.NewTicker(volumeInterval)
+	defer tick.Stop()
+	for failing := false; ; {
+		err := pass(ctx, nv.views.committed())
+		if err != nil && !failing && ctx.Err() == nil {
+			nv.log.Warn("failed to "+what+"; retrying", "reason", err)
+		}
+		failing = err != nil
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(volumePassGap):
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-poke:
+		case <-tick.C:
+		}
+	}
+}
+
+func (nv *nodeVolumes) reconcile(ctx context.Context, v *fsm.State) error {
+	failed := nv.store.Reconcile(v)
+	report, news, err := nv.store.Report(v)
+	if err == nil && news {
+		err = nv.propose(ctx, report)
+	}
+	return errors.Join(failed, err)
+}
+
+func (nv *nodeVolumes) propose(ctx context.Context, c fsm.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
+	defer cancel()
+	_, err := nv.proposals.Propose(ctx, c)
+	return err
+}
+
+// probe tests which nodes share the volume directory. Only a node that has left its nonce here, or
+// is recorded as sharing it, is asked. probed holds the time of each last answer.
+func (nv *nodeVolumes) probe(ctx context.Context, v *fsm.State, probed map[string]time.Time) error {
+	self, _ := v.Node(nv.store.Node)
+	if own, err := nv.store.ReadNonce(self.ID); err != nil || own == "" {
+		if _, err := nv.store.WriteNonce(); err != nil {
+			return err
+		}
+	}
+	var errs []error
+	for _, other := range v.Nodes {
+		if other.ID == self.ID || other.Status != fsm.NodeAlive || time.Since(probed[other.ID]) < probeAgain {
+			continue
+		}
+		recorded := slices.Contains(self.SharedWith(), other.ID)
+		if theirs, _ := nv.store.ReadNonce(other.ID); theirs == "" && !recorded {
+			continue
+		}
+		shared, err := nv.sharesWith(ctx, other.ID)
+		if err == nil && shared != recorded {
+			err = nv.propose(ctx, fsm.ShareVolumes{Node: self.ID, With: other.ID, Shared: shared})
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("node %s: %w", other.ID, err))
+			continue
+		}
+		probed[other.ID] = time.Now()
+	}
+	return errors.Join(errs...)
+}
+
+func (nv *nodeVolumes) sharesWith(ctx context.Context, node string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
+	defer cancel()
+	peer, err := nv.peers.of(node)
+	if err != nil {
+		return false, err
+	}
+	written, err := nv.store.WriteNonce()
+	if err != nil {
+		return false, err
+	}
+	read, err := peer.VolumeNonce(ctx)
+	return read == written, err
+}
+
+// ReadNonce implements api.VolumePeer.
+func (nv *nodeVolumes) ReadNonce(node string) (string, error) { return nv.store.ReadNonce(node) }

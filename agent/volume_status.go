@@ -1,0 +1,55 @@
+package agent
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// impairedVolumes lists the volumes whose data cannot be reached. A dead node is reported by itself.
+func impairedVolumes(v *fsm.State) (out []api.Impairment) {
+	for _, r := range v.Volumes {
+		owner, member := v.Node(r.Node)
+		var reason, cure string
+		switch {
+		case r.Missing:
+			reason, cure = fmt.Sprintf("the data of %s are missing on %s", r.Key, r.Node), "put that node's volume directory back"
+		case r.Node != "" && (!member || owner.Status == fsm.NodeLeft):
+			reason, cure = fmt.Sprintf("%s is on %s, which is no longer in the cluster", r.Key, r.Node), "join that node again under its name"
+		case r.Node == "" && r.State == fsm.VolumeExpected:
+			reason, cure = fmt.Sprintf("the data of %s have not been found on exactly one node", r.Key), "join the node that has them"
+		default:
+			continue
+		}
+		out = append(out, api.Impairment{What: "volume", Reason: reason, Meaning: fmt.Sprintf(
+			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s NODE --abandon-data'", cure, r.Key)})
+	}
+	return out
+}
+
+// volumeNotes lists what works, but puts data at risk or leaves them unused.
+func volumeNotes(v *fsm.State) (notes []string) {
+	for _, sv := range v.Services {
+		if sv.Removing || len(v.Rows(sv.Name)) == 0 {
+			continue
+		}
+		for _, volume := range sv.Spec.Volumes {
+			if note := api.UnscopedWarning(v, sv.Spec, volume); note != "" {
+				notes = append(notes, fmt.Sprintf("service %s: volume %s: %s", sv.Name, volume.Name, note))
+			}
+		}
+	}
+	for _, r := range v.Volumes {
+		if r.State != fsm.VolumeReady || r.Moving() {
+			continue
+		}
+		if others := slices.DeleteFunc(v.DataLocations(r.Key), func(node string) bool { return v.SameLocation(r.Node, node) }); len(others) > 0 {
+			notes = append(notes, fmt.Sprintf("volume %s is on %s; data under its name on %s are not used: see 'orchctl volume ls', and delete them with 'orchctl volume rm %[1]s --node NODE'",
+				r.Key, r.Node, strings.Join(others, ", ")))
+		}
+	}
+	return notes
+}

@@ -1,0 +1,55 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"orch/fsm"
+)
+
+// VolumeInUse returns an error if a container of this node may write to a volume. It asks the
+// engine, so it also finds what the table does not show.
+func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
+	if err := w.OneOffUses(key); err != nil {
+		return err
+	}
+	list, err := w.list(ctx)
+	if err != nil {
+		return err
+	}
+	v := w.views.View()
+	for _, c := range list {
+		if !c.alive() {
+			continue
+		}
+		// Nothing says what the container of a deleted service has mounted.
+		sv, known := v.Service(c.Labels[LabelService])
+		spec := sv.Spec
+		if row, ok := v.Container(sv.Name, keyOf(c).number); ok {
+			spec = sv.SpecOf(row)
+		}
+		if !known || mountsKey(spec, key, keyOf(c).number) {
+			return fmt.Errorf("%w: container %s on %s may still write to %s", fsm.ErrVolumeConflict, c.Name, w.cfg.Node, key)
+		}
+	}
+	return nil
+}
+
+// OneOffUses returns an error if a command of 'orchctl run' may have a volume mounted.
+func (w *Worker) OneOffUses(key string) error {
+	name, _, _ := fsm.ParseVolumeKey(key)
+	users := w.views.View().VolumeUsers(name)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, service := range w.errands {
+		if slices.Contains(users, service) {
+			return fmt.Errorf("%w: a command of 'orchctl run %s' uses %s", fsm.ErrVolumeConflict, service, key)
+		}
+	}
+	return nil
+}
+
+func mountsKey(spec fsm.Spec, key string, number int) bool {
+	return slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Key(number) == key })
+}

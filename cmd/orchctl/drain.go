@@ -1,0 +1,97 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+)
+
+const defaultDrainDeadline = 10 * time.Minute
+
+const abandonHelp = "also move containers whose volumes have no scope, and leave those data behind"
+
+func (a *app) drain() *cobra.Command {
+	var deadline time.Duration
+	var abandon bool
+	cmd := &cobra.Command{
+		Use: "drain NODE", Short: "Move all containers and volumes off a node for maintenance", Args: cobra.ExactArgs(1),
+		Long: `Move all containers and volumes off a node for maintenance. It stays in the cluster.
+
+Each container is replaced before it stops. A volume of scope cluster or replica is copied
+while its service runs; the service then pauses for the last changes. A container whose data
+cannot move stays on the node, and 'orchctl status' says why.`,
+		Example: "  orchctl drain n2 --deadline 10m\n  orchctl nodes\n  orchctl undrain n2",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if deadline < time.Millisecond {
+				return fmt.Errorf("--deadline %s: give a time of at least 1ms, for example 10m", deadline)
+			}
+			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+				drain := c.DrainNode
+				if abandon {
+					drain = c.DrainNodeAbandoningData
+				}
+				if err := drain(ctx, args[0], deadline); err != nil {
+					return err
+				}
+				return a.say(map[string]any{"draining": args[0], "deadline_ms": deadline.Milliseconds()},
+					"node %s drains: its containers move one after the other, and after %s without waiting for stand-ins; watch 'orchctl ps', end it with 'orchctl undrain %s'%s",
+					args[0], deadline, args[0], volumeNote(ctx, c, args[0]))
+			})
+		},
+	}
+	cmd.Flags().DurationVar(&deadline, "deadline", defaultDrainDeadline, "after this time what is left moves without waiting for a stand-in; volumes are still copied")
+	cmd.Flags().BoolVar(&abandon, "abandon-data", false, abandonHelp)
+	return cmd
+}
+
+// volumeNote is a line about the data on a node that is being emptied, or nothing.
+func volumeNote(ctx context.Context, c *api.Client, node string) string {
+	status, _ := c.Status(ctx) // the command has succeeded without it, and 'orchctl status' says the same
+	for _, n := range status.Nodes {
+		if n.ID == node && n.Data != "" {
+			return "\nnote: " + n.Data
+		}
+	}
+	return ""
+}
+
+func (a *app) undrain() *cobra.Command {
+	return &cobra.Command{
+		Use: "undrain NODE", Short: "Allow containers on a drained node again", Args: cobra.ExactArgs(1), Example: "  orchctl undrain n2",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+				if err := c.UndrainNode(ctx, args[0]); err != nil {
+					return err
+				}
+				return a.say(map[string]string{"undrained": args[0]}, "node %s takes containers again; its share moves back one by one", args[0])
+			})
+		},
+	}
+}
+
+func (a *app) leave() *cobra.Command {
+	var abandon bool
+	cmd := &cobra.Command{
+		Use: "leave", Short: "Move this node's containers and volumes away, then leave the cluster", Args: cobra.NoArgs, Example: "  orchctl leave",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+				self, _ := c.Report(ctx) // Leave says why the node does not answer
+				if abandon && self.Node != "" {
+					if err := c.DrainNodeAbandoningData(ctx, self.Node, defaultDrainDeadline); err != nil {
+						return err
+					}
+				}
+				if err := c.Leave(ctx); err != nil {
+					return err
+				}
+				return a.say(map[string]bool{"leaving": true}, "this node drains and leaves; 'orchctl nodes' on another node shows it as left when it has%s", volumeNote(ctx, c, self.Node))
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&abandon, "abandon-data", false, abandonHelp)
+	return cmd
+}
