@@ -34,6 +34,9 @@ type Node struct {
 	Manager Manager
 	// Under is a command that orchd is run by, with its arguments; empty for none.
 	Under []string
+	// SharedVolumes gives the node the one volume directory of all nodes that set it, as under
+	// `orchctl dev up`. By default it has its own, as a machine does.
+	SharedVolumes bool
 
 	cluster *Cluster
 	life
@@ -101,10 +104,19 @@ func ProxyPort() string {
 // URL of a path on the node's public port.
 func (n *Node) URL(path string) string { return "http://" + net.JoinHostPort(n.IP, ProxyPort()) + path }
 
+// VolumeDir is the node's volume directory. It is outside the data directory, so that a test can
+// lose either one without the other.
+func (n *Node) VolumeDir() string {
+	if n.SharedVolumes {
+		return filepath.Join(n.cluster.Dir, "volumes")
+	}
+	return filepath.Join(n.Dir, "volumes")
+}
+
 func (n *Node) args() []string {
 	args := []string{
 		"--node-id=" + n.ID, "--addr=" + n.IP, "--data-dir=" + filepath.Join(n.Dir, "data"),
-		"--volume-dir=" + filepath.Join(n.cluster.Dir, "volumes"), "--socket=" + n.Socket,
+		"--volume-dir=" + n.VolumeDir(), "--socket=" + n.Socket,
 		"--proxy-addr=" + net.JoinHostPort(n.IP, ProxyPort()), "--metrics-addr=" + net.JoinHostPort(n.IP, "7483"),
 		"--engine=" + n.cluster.Programs.Engine,
 		"--process-image=" + n.cluster.Programs.Image + "=" + filepath.Join(n.cluster.Programs.Dir, "acts"),
