@@ -2,7 +2,9 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"orch/agent/api"
 	"orch/agent/engine"
@@ -18,6 +20,8 @@ type hands struct {
 	peers  *peers
 	engine containerEngine
 	worker *worker.Worker
+
+	oneOffs oneOffCounter
 }
 
 // Exec implements api.Self: the node that has the container runs the command, also where it gets
@@ -26,7 +30,12 @@ func (h *hands) Exec(ctx context.Context, o api.ExecOrder, talk api.ExecTalk) (i
 	if err := o.Check(); err != nil {
 		return 0, err
 	}
-	row, err := chosen(h.views.committed(), o)
+	v := h.views.committed()
+	sv, _ := v.Service(o.Service)
+	row, err := chosen(v, o)
+	if o.Own && sv.Stopped && errors.Is(err, fsm.ErrNoSuchRow) {
+		row, err = stoppedRow(v, sv, o.Number, h.self)
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -63,6 +72,8 @@ func (h *hands) Exec(ctx context.Context, o api.ExecOrder, talk api.ExecTalk) (i
 	if !o.Own {
 		return h.engine.Attach(ctx, worker.Name(h.seat.clusterID(), row), session)
 	}
+	h.oneOffs.note(sv.SpecOf(row))
+	defer h.oneOffs.note(sv.SpecOf(row))
 	return h.worker.Errand(ctx, row, o.Command, func(s worker.Spec) (int, error) {
 		spec := engineSpec(s)
 		spec.Talks = &session
@@ -87,4 +98,36 @@ func chosen(v *fsm.State, o api.ExecOrder) (fsm.Container, error) {
 		return fsm.Container{}, fmt.Errorf("%w: none of %s runs", fsm.ErrNoSuchRow, o.Service)
 	}
 	return fsm.Container{}, fmt.Errorf("%w: %s/%d does not run", fsm.ErrNoSuchRow, o.Service, o.Number)
+}
+
+// stoppedRow describes the container that a stopped service would have, for a one-off container
+// that is like it. It is on a node with the volumes, and on self if that is possible.
+func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Container, error) {
+	row := fsm.Container{Service: sv.Name, Number: max(number, 1), Build: sv.Newest().Build}
+	var owners, withData []string
+	for _, volume := range sv.Spec.Volumes {
+		key := volume.Key(row.Number)
+		record, recorded := v.Volume(key)
+		switch {
+		case !recorded && volume.Scope != fsm.ScopeReplica:
+			withData = append(withData, v.DataLocations(key)...)
+		case record.Node == "":
+			return row, fmt.Errorf("%w: %s is on no node yet: start %s once, or see 'orchctl volume ls'", fsm.ErrVolumeConflict, key, sv.Name)
+		default:
+			owners = append(owners, record.Node)
+		}
+	}
+	candidates := append(slices.Concat(owners, withData), self)
+	for _, n := range v.Nodes {
+		candidates = append(candidates, n.ID)
+	}
+	for _, id := range candidates {
+		n, member := v.Node(id)
+		hasVolumes := !slices.ContainsFunc(owners, func(owner string) bool { return !v.SameLocation(owner, id) })
+		if member && hasVolumes && n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && (len(owners) > 0 || sv.Spec.Takes(n)) {
+			row.Node = id
+			return row, nil
+		}
+	}
+	return row, fmt.Errorf("%w: no node that is up has the volumes and labels of %s: see 'orchctl volume ls'", fsm.ErrNodeDown, sv.Name)
 }

@@ -62,7 +62,8 @@ func (n *Node) serve(ctx context.Context, l listeners) error {
 	introduction := &introduction{cfg: n.cfg, trust: n.trust, views: n.views, peers: n.peers, proposals: n.proposals, log: n.log}
 	base, baseCtx := errgroup.WithContext(rooms) // what the others stand on
 	base.Go(func() error {
-		return api.NewServer(n, n.log, api.WithIdentify(n.trust.identify), api.WithConnContext(peerName), api.WithVolumePeer(n.volumes)).Run(baseCtx, l.api, l.socket)
+		return api.NewServer(n, n.log, api.WithIdentify(n.trust.identify), api.WithConnContext(peerName),
+			api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess())).Run(baseCtx, l.api, l.socket)
 	})
 	base.Go(func() error { return n.serveMetrics(baseCtx, l.metrics) })
 	base.Go(func() error { return manager.run(baseCtx) })

@@ -74,6 +74,9 @@ func mayPropose(who Identity, v *fsm.State, c fsm.Command) error {
 	if !ok {
 		return fmt.Errorf("%w: the leader alone decides that (command %d)", ErrForbidden, c.Kind())
 	}
+	if move, ok := c.(fsm.MoveVolume); ok && move.Abandon {
+		least = fsm.RoleAdmin
+	}
 	by := fsm.Author(c)
 	if strings.HasSuffix(by, " on "+who.Node) { // by its socket
 		return nil

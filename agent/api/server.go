@@ -136,6 +136,8 @@ type Server struct {
 	http     *http.Server
 	// volumePeer is nil where the node takes no part in moves.
 	volumePeer VolumePeer
+	// volumeAccess is zero in a server without a volume directory.
+	volumeAccess VolumeAccess
 	// connContext is http.Server's.
 	connContext func(context.Context, net.Conn) context.Context
 }
@@ -281,6 +283,7 @@ func (s *Server) routes() http.Handler {
 	s.imageRoutes(shared, deploy, among)
 	s.volumePeerRoutes(among)
 	s.certificateRoutes(shared, deploy, admin)
+	s.volumeRoutes(shared, deploy, admin, among)
 	s.trustRoutes(shared, admin, open)
 	return m
 }

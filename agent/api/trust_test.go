@@ -38,7 +38,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	named := strings.NewReplacer("services/none", "services/NAME", "nodes/n1", "nodes/ID", "nodes/n7", "nodes/ID", "votes/n7", "votes/ID", "people/bob", "people/NAME", "registries/a.example", "registries/HOST")
+	named := strings.NewReplacer("services/none", "services/NAME", "nodes/n1", "nodes/ID", "nodes/n7", "nodes/ID", "votes/n7", "votes/ID", "people/bob", "people/NAME", "registries/a.example", "registries/HOST", "volumes/data", "volumes/NAME")
 	for route, may := range map[string]string{
 		"GET /-/healthy": all, "GET /-/ready": all, "POST /v1/admit": all,
 		"GET /v1/ps": see, "GET /v1/nodes": see, "GET /v1/status": see, "GET /v1/events": see, "GET /v1/logs": see, "GET /v1/last-words": see, "GET /v1/node/report": see,
@@ -51,6 +51,9 @@ func TestWhoMayDoWhat(t *testing.T) {
 		"POST /v1/transfer": "node admin", "POST /v1/chaos": "node admin",
 		"GET /v1/images": see, "GET /v1/registries": see, "POST /v1/images/offer": deploy, "PUT /v1/images/layer?from=0&size=1": deploy, "POST /v1/images": deploy, "POST /v1/images/prune": deploy,
 		"POST /v1/registries": deploy, "DELETE /v1/registries/a.example": deploy,
+		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": see, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,
+		"POST /v1/volumes/data/abandon": admin, "DELETE /v1/volumes/data": admin, "POST /v1/volumes/data/import": admin, "POST /v1/volumes/data/expect": admin,
+		"POST /v1/node/disk/sizes": nodes, "GET /v1/node/disk/export": nodes, "PUT /v1/node/disk/staged": nodes, "DELETE /v1/node/disk/staged": nodes,
 		"GET /v1/node/image": nodes, "GET /v1/node/image/archive": nodes, "POST /v1/node/machine": nodes,
 		"POST /v1/propose": nodes, "POST /v1/node/probe": nodes, "POST /v1/suspect": nodes, "GET /v1/node/table": nodes, "POST /v1/node/follow": nodes, "DELETE /v1/node/votes/n7": nodes,
 	} {
@@ -167,6 +170,10 @@ func TestNodesSpeakForThemselves(t *testing.T) {
 		"by somebody without":       {grant("eve"), false},
 		"by a deployer":             {grant("dan"), false},
 		"a deployment":              {fsm.ScaleByHand{Service: "acts", By: "dan"}, true},
+		"a move by a deployer":      {fsm.MoveVolume{Key: "data", By: "dan"}, true},
+		"abandoning by a deployer":  {fsm.MoveVolume{Key: "data", Abandon: true, By: "dan"}, false},
+		"abandoning by an admin":    {fsm.MoveVolume{Key: "data", Abandon: true, By: "ada"}, true},
+		"an import by a deployer":   {fsm.ImportVolume{Key: "data", By: "dan"}, false},
 		"a placement":               {fsm.Place{Service: "acts", Node: "n2"}, false},
 		"a verdict":                 {fsm.SetStatus{}, false},
 		"a stop":                    {fsm.Stop{}, false},

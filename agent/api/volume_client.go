@@ -1,0 +1,161 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+)
+
+// StopService keeps a service and its data, and runs no container of it.
+func (c *Client) StopService(ctx context.Context, service string) error {
+	return c.volumeCall(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/stop", nil, nil)
+}
+
+// StartService undoes StopService.
+func (c *Client) StartService(ctx context.Context, service string) error {
+	return c.volumeCall(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/start", nil, nil)
+}
+
+// Volumes lists the volumes. With sizes, the nodes measure them, which may take a few seconds.
+func (c *Client) Volumes(ctx context.Context, sizes bool) (list []VolumeInfo, err error) {
+	err = c.volumeCall(ctx, http.MethodGet, "/v1/volumes?sizes="+queryFlag(sizes), nil, &list)
+	return list, err
+}
+
+// MoveVolume begins to move a volume with its data.
+func (c *Client) MoveVolume(ctx context.Context, name string, req MoveRequest) (plan MovePlan, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/move", nil), req, &plan)
+	return plan, err
+}
+
+// AbandonVolume gives a volume to a node without its data.
+func (c *Client) AbandonVolume(ctx context.Context, name string, req MoveRequest) (plan MovePlan, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/abandon", nil), req, &plan)
+	return plan, err
+}
+
+// RemoveVolume has the nodes delete a volume, or only one node's directory, and returns what is
+// affected. With dry it only checks.
+func (c *Client) RemoveVolume(ctx context.Context, name, node string, dry bool) (list []VolumeInfo, err error) {
+	err = c.volumeCall(ctx, http.MethodDelete, volumePath(name, "", url.Values{"node": {node}, "dry": {queryFlag(dry)}}), nil, &list)
+	return list, err
+}
+
+// ExpectVolume records that a volume has data somewhere, so that it never starts empty.
+func (c *Client) ExpectVolume(ctx context.Context, name, project string) error {
+	return c.volumeCall(ctx, http.MethodPost, volumePath(name, "/expect", url.Values{"project": {project}}), nil, nil)
+}
+
+// ExportVolume writes a volume to w as a tar. After an error, what was written is incomplete.
+func (c *Client) ExportVolume(ctx context.Context, name, node string, live bool, w io.Writer) error {
+	return c.download(ctx, volumePath(name, "/export", url.Values{"node": {node}, "live": {queryFlag(live)}}), w)
+}
+
+// ImportVolume makes a tar the content of a volume; a nil archive only checks. The volume is ready
+// once its node has confirmed the data. After an error, a Read of archive may still be waiting.
+func (c *Client) ImportVolume(ctx context.Context, name string, o ImportOptions, archive io.Reader) (plan ImportPlan, err error) {
+	path := volumePath(name, "/import", url.Values{"node": {o.Node}, "replace": {queryFlag(o.Replace)}, "dry": {queryFlag(archive == nil)}})
+	if archive == nil {
+		err = c.volumeCall(ctx, http.MethodPost, path, nil, &plan)
+	} else {
+		err = c.upload(ctx, http.MethodPost, path, archive, &plan)
+	}
+	return plan, err
+}
+
+func volumePath(name, action string, query url.Values) string {
+	return "/v1/volumes/" + url.PathEscape(name) + action + "?" + query.Encode()
+}
+
+func queryFlag(on bool) string {
+	if on {
+		return "1"
+	}
+	return "0"
+}
+
+// volumeRequest is send for routes that older releases lack, and with access to trailers.
+func (c *Client) volumeRequest(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
+	if err != nil {
+		return nil, fmt.Errorf("ask %s: %w", c.name, err)
+	}
+	req.Header.Set("TE", "trailers")
+	resp, err := c.http.Do(req)
+	switch {
+	case errors.Is(err, context.Canceled):
+		return nil, fmt.Errorf("ask %s: %w", c.name, err)
+	case err != nil:
+		return nil, fmt.Errorf("%w of %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
+	case resp.StatusCode == http.StatusOK:
+		return resp, nil
+	}
+	defer resp.Body.Close()
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	if resp.StatusCode == http.StatusNotFound && !json.Valid(text) {
+		return nil, fmt.Errorf("the orchd at %s is too old for volume commands, stop and start: install this release on every node, then run 'orchctl upgrade --finish'", c.name)
+	}
+	return nil, failure(resp.StatusCode, text)
+}
+
+func (c *Client) volumeCall(ctx context.Context, method, path string, in, out any) (err error) {
+	var body []byte
+	if in != nil {
+		if body, err = json.Marshal(in); err != nil {
+			return fmt.Errorf("ask %s: %w", c.name, err)
+		}
+	}
+	return c.exchange(ctx, method, path, bytes.NewReader(body), out)
+}
+
+func (c *Client) exchange(ctx context.Context, method, path string, body io.Reader, out any) error {
+	resp, err := c.volumeRequest(ctx, method, path, body)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	if err == nil && out != nil {
+		err = json.Unmarshal(text, out)
+	}
+	if err != nil {
+		return fmt.Errorf("response of %s: %w", c.name, err)
+	}
+	return nil
+}
+
+// upload sends body through a pipe, because net/http would wait for a Read that blocks even
+// after ctx has ended.
+func (c *Client) upload(ctx context.Context, method, path string, body io.Reader, out any) error {
+	r, w := io.Pipe()
+	defer r.Close()
+	defer context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })()
+	go func() {
+		_, err := io.Copy(w, body)
+		w.CloseWithError(err)
+	}()
+	return c.exchange(ctx, method, path, r, out)
+}
+
+// download copies the response of sendExport to w.
+func (c *Client) download(ctx context.Context, path string, w io.Writer) error {
+	resp, err := c.volumeRequest(ctx, http.MethodGet, path, nil)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if _, err := io.Copy(w, resp.Body); err != nil {
+		return fmt.Errorf("copy the archive from %s: %w", c.name, err)
+	}
+	if text := resp.Trailer.Get(errorTrailer); text != "" {
+		e := &Error{Code: "internal", Message: text}
+		json.Unmarshal([]byte(text), e) // otherwise the text itself is the message
+		return e
+	}
+	return nil
+}

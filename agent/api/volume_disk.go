@@ -1,0 +1,142 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+
+	"orch/fsm"
+)
+
+// VolumeStore is a node's volume directory, as package volumes keeps it.
+type VolumeStore interface {
+	Path(key string) string
+	Open(v *fsm.State, r fsm.VolumeRecord) error
+	Stage(incoming string) error
+	Staging(incoming string) string
+	Staged(incoming, key string) string
+	Sync(incoming string) error
+	Reserve() int64
+}
+
+// VolumeAccess is what the volume routes need of their node, besides the state.
+type VolumeAccess struct {
+	Node  string
+	Store VolumeStore
+	// Peer returns a client of another node.
+	Peer func(node string) (*Client, error)
+	// Usage, Export and Import are those of package volumecopy.
+	Usage  func(ctx context.Context, dir string) (bytes, files int64, err error)
+	Export func(ctx context.Context, w io.Writer, dir string) error
+	Import func(ctx context.Context, r io.Reader, dir string, minFree int64) error
+	// InUse returns an error if a container of this node may write to the volume.
+	InUse func(ctx context.Context, key string) error
+	// OneOffs changes whenever a one-off container with the volume starts or ends on this node.
+	OneOffs func(key string) uint64
+}
+
+// WithVolumeAccess lets the server measure, export and import volumes.
+func WithVolumeAccess(a VolumeAccess) Option { return func(s *Server) { s.volumeAccess = a } }
+
+// volumeDisk is the volume directory of this node or of another.
+type volumeDisk interface {
+	measure(ctx context.Context, keys []string) (map[string]int64, error)
+	export(ctx context.Context, key string, live bool, w io.Writer) error
+	stage(ctx context.Context, incoming, key string, archive io.Reader) error
+	discard(ctx context.Context, incoming string) error
+}
+
+func (s *Server) diskOf(node string) volumeDisk {
+	if node == s.volumeAccess.Node {
+		return localDisk{s.volumeAccess, s.node}
+	}
+	return remoteDisk{node, s.volumeAccess.Peer}
+}
+
+type localDisk struct {
+	VolumeAccess
+	state interface {
+		Table
+		CatchUp(ctx context.Context)
+	}
+}
+
+// diskRoutes serve localDisk to the remoteDisk of other nodes.
+func (s *Server) diskRoutes(among func(string, http.HandlerFunc)) {
+	route := func(pattern string, h func(http.ResponseWriter, *http.Request, localDisk)) {
+		among(pattern, func(w http.ResponseWriter, r *http.Request) {
+			if s.volumeAccess.Store == nil {
+				fail(w, errNoVolumeAccess)
+				return
+			}
+			h(w, r, localDisk{s.volumeAccess, s.node})
+		})
+	}
+	route("POST /v1/node/disk/sizes", func(w http.ResponseWriter, r *http.Request, d localDisk) {
+		var keys []string
+		if err := read(w, r, &keys); err != nil {
+			fail(w, err)
+			return
+		}
+		sizes, err := d.measure(r.Context(), keys)
+		reply(w, sizes, err)
+	})
+	route("GET /v1/node/disk/export", func(w http.ResponseWriter, r *http.Request, d localDisk) {
+		s.sendExport(w, r, d, r.URL.Query().Get("key"))
+	})
+	route("PUT /v1/node/disk/staged", func(w http.ResponseWriter, r *http.Request, d localDisk) {
+		body, done := uploadBody(w, r)
+		defer done()
+		reply(w, struct{}{}, d.stage(r.Context(), r.URL.Query().Get("incoming"), r.URL.Query().Get("key"), body))
+	})
+	route("DELETE /v1/node/disk/staged", func(w http.ResponseWriter, r *http.Request, d localDisk) {
+		reply(w, struct{}{}, d.discard(r.Context(), r.URL.Query().Get("incoming")))
+	})
+}
+
+var errNoVolumeAccess = fmt.Errorf("%w: this server has no volume directory", ErrBad)
+
+type remoteDisk struct {
+	node string
+	peer func(node string) (*Client, error)
+}
+
+func (d remoteDisk) with(f func(*Client) error) error {
+	if d.peer == nil {
+		return errNoVolumeAccess
+	}
+	c, err := d.peer(d.node)
+	if err == nil {
+		err = f(c)
+	}
+	if err != nil {
+		return fmt.Errorf("node %s: %w", d.node, err)
+	}
+	return nil
+}
+
+func (d remoteDisk) measure(ctx context.Context, keys []string) (sizes map[string]int64, err error) {
+	err = d.with(func(c *Client) error { return c.volumeCall(ctx, http.MethodPost, "/v1/node/disk/sizes", keys, &sizes) })
+	return sizes, err
+}
+
+func (d remoteDisk) export(ctx context.Context, key string, live bool, w io.Writer) error {
+	query := url.Values{"key": {key}, "live": {queryFlag(live)}}
+	return d.with(func(c *Client) error { return c.download(ctx, "/v1/node/disk/export?"+query.Encode(), w) })
+}
+
+func (d remoteDisk) stage(ctx context.Context, incoming, key string, archive io.Reader) error {
+	query := url.Values{"key": {key}, "incoming": {incoming}}
+	return d.with(func(c *Client) error {
+		return c.upload(ctx, http.MethodPut, "/v1/node/disk/staged?"+query.Encode(), archive, nil)
+	})
+}
+
+func (d remoteDisk) discard(ctx context.Context, incoming string) error {
+	query := url.Values{"incoming": {incoming}}
+	return d.with(func(c *Client) error {
+		return c.volumeCall(ctx, http.MethodDelete, "/v1/node/disk/staged?"+query.Encode(), nil, nil)
+	})
+}

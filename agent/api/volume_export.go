@@ -1,0 +1,226 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"orch/fsm"
+)
+
+const (
+	// errorTrailer carries the Error that ended an export after its first byte.
+	errorTrailer = "Orch-Error"
+	// maxTrailerMessage keeps the trailer, with JSON's escapes, within the 4 KiB that net/http reads.
+	maxTrailerMessage = 600
+	// withheldBytes are a tar's end marker and one more, so that an archive without them is
+	// visibly truncated.
+	withheldBytes = 2*512 + 1
+)
+
+func (s *Server) exportVolume(w http.ResponseWriter, r *http.Request) {
+	key, node := r.PathValue("key"), r.URL.Query().Get("node")
+	v, err := s.volumeView(r.Context(), key, node)
+	if err == nil {
+		node, err = exportSource(v, key, node)
+	}
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	s.log.Info("a volume is exported", "by", s.by(r), "volume", key, "from", node)
+	s.sendExport(w, r, s.diskOf(node), key)
+}
+
+// exportSource returns the node to read a key from. node is the user's choice, or empty.
+func exportSource(v *fsm.State, key, node string) (string, error) {
+	if err := checkNotReplicated(v, key); err != nil {
+		return "", err
+	}
+	var locations []string
+	for _, info := range volumeList(v) {
+		if info.Name != key || info.Node == "" || info.Status == VolumeRemoving || node != "" && !v.SameLocation(info.Node, node) {
+			continue
+		}
+		locations = append(locations, info.Node)
+		if info.Recorded {
+			break
+		}
+	}
+	switch {
+	case len(locations) == 0 && node != "":
+		return "", fmt.Errorf("%w: node %s has no directory %q", fsm.ErrNoSuchVolume, node, key)
+	case len(locations) == 0:
+		return "", fmt.Errorf("%w: no node has a directory %q", fsm.ErrNoSuchVolume, key)
+	case len(locations) > 1:
+		return "", fmt.Errorf("%w: %s has a directory on each of %s: choose one with --node", fsm.ErrVolumeAmbiguous, key, strings.Join(locations, ", "))
+	case liveNodeAt(v, locations[0]) == "":
+		return "", fmt.Errorf("%w: %s is on %s: start that node", fsm.ErrNodeDown, key, locations[0])
+	}
+	return liveNodeAt(v, locations[0]), nil
+}
+
+// sendExport streams a tar. A later error goes into a trailer if the client reads trailers, and
+// else breaks the connection, so that no client takes the response for complete.
+func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeDisk, key string) {
+	w.Header().Set("Content-Type", "application/x-tar")
+	w.Header().Set("Trailer", errorTrailer)
+	out := &begun{ResponseWriter: w}
+	err := disk.export(r.Context(), key, r.URL.Query().Get("live") == "1", out)
+	if err == nil {
+		return
+	}
+	if !out.yes {
+		w.Header().Del("Trailer")
+		fail(w, err)
+		return
+	}
+	s.log.Warn("volume export broke off", "volume", key, "reason", err)
+	if r.Header.Get("TE") != "trailers" {
+		panic(http.ErrAbortHandler)
+	}
+	e, _ := refusal(err)
+	e.Message = e.Message[:min(len(e.Message), maxTrailerMessage)]
+	text, _ := json.Marshal(e) // two strings always encode
+	w.Header().Set(errorTrailer, string(text))
+}
+
+// export writes a directory of this node as a tar. It holds the end back until it knows that
+// nothing has written to the directory meanwhile; with live, only that it was not replaced.
+func (d localDisk) export(ctx context.Context, key string, live bool, w io.Writer) error {
+	if err := checkVolumeName(key); err != nil {
+		return err
+	}
+	d.state.CatchUp(ctx)
+	changes, unsubscribe := d.state.Subscribe()
+	defer unsubscribe()
+	guard := exportGuard{disk: d, key: key, live: live, start: d.state.View(), oneOffs: d.OneOffs(key)}
+	if err := guard.checkStart(ctx); err != nil {
+		return err
+	}
+	copying, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for {
+			select {
+			case <-copying.Done():
+				return
+			case <-changes:
+				if err := guard.checkUnchanged(); err != nil {
+					cancel(err)
+				}
+			}
+		}
+	})
+	out := &withholdingWriter{w: w}
+	err := d.Export(copying, out, d.Store.Path(key))
+	interrupted := context.Cause(copying)
+	cancel(nil)
+	watcher.Wait()
+	switch {
+	case interrupted != nil:
+		return interrupted
+	case err != nil:
+		return fmt.Errorf("export volume %s: %w", key, err)
+	}
+	if err := guard.checkContainers(ctx); err != nil {
+		return err
+	}
+	if err := guard.checkUnchanged(); err != nil {
+		return err
+	}
+	_, err = w.Write(out.tail)
+	return err
+}
+
+// exportGuard notices what would make an export inconsistent.
+type exportGuard struct {
+	disk    localDisk
+	key     string
+	live    bool
+	start   *fsm.State
+	oneOffs uint64
+}
+
+func (g exportGuard) checkStart(ctx context.Context) error {
+	if user := g.writer(g.start); user != "" {
+		return fmt.Errorf("%w: %s is in use by %s: run 'orchctl stop %[3]s' first, or add --live for a copy that may be inconsistent", fsm.ErrVolumeConflict, g.key, user)
+	}
+	if record, ok := g.start.Volume(g.key); ok && g.start.SameLocation(record.Node, g.disk.Node) {
+		if record.State == fsm.VolumeNew && len(g.start.DirectoriesOf(g.key)) == 0 {
+			return fmt.Errorf("%w: %s is not created yet, so it has no data to export", fsm.ErrVolumeConflict, g.key)
+		}
+		if err := g.disk.Store.Open(g.start, record); err != nil {
+			return fmt.Errorf("%w: %w; see 'orchctl volume ls'", fsm.ErrVolumeConflict, err)
+		}
+	}
+	if err := g.checkUnchanged(); err != nil {
+		return err
+	}
+	return g.checkContainers(ctx)
+}
+
+func (g exportGuard) checkContainers(ctx context.Context) error {
+	if g.live {
+		return nil
+	}
+	if err := g.disk.InUse(ctx, g.key); err != nil {
+		return fmt.Errorf("%w: export again later, or add --live for a copy that may be inconsistent", err)
+	}
+	return nil
+}
+
+// writer names a service that may write to the directory, unless the export is live.
+func (g exportGuard) writer(v *fsm.State) string {
+	if g.live {
+		return ""
+	}
+	for _, row := range v.VolumeRows(g.key) {
+		if v.SameLocation(row.Node, g.disk.Node) {
+			return row.Service
+		}
+	}
+	if sv, ok := v.Service(v.VolumeTask(g.key)); ok && v.SameLocation(sv.Task.Node, g.disk.Node) {
+		return sv.Name
+	}
+	return ""
+}
+
+func (g exportGuard) checkUnchanged() error {
+	v := g.disk.state.View()
+	before, _ := g.start.Volume(g.key)
+	now, _ := v.Volume(g.key)
+	here := func(dir fsm.VolumeDirectory) bool { return dir.Remove == 0 && v.SameLocation(dir.Node, g.disk.Node) }
+	removed := slices.ContainsFunc(g.start.DirectoriesOf(g.key), here) && !slices.ContainsFunc(v.DirectoriesOf(g.key), here)
+	switch {
+	case removed || now.Epoch != before.Epoch:
+		return fmt.Errorf("%w: %s was moved, replaced or removed during the export: see 'orchctl volume ls'", fsm.ErrVolumeConflict, g.key)
+	case g.writer(v) != "":
+		return fmt.Errorf("%w: service %s started during the export of %s: run 'orchctl stop %[2]s' and export again", fsm.ErrVolumeConflict, g.writer(v), g.key)
+	case !g.live && g.disk.OneOffs(g.key) != g.oneOffs:
+		return fmt.Errorf("%w: 'orchctl run' used %s during the export: export again", fsm.ErrVolumeConflict, g.key)
+	}
+	return nil
+}
+
+// withholdingWriter passes on all but the last withheldBytes, which stay in tail.
+type withholdingWriter struct {
+	w    io.Writer
+	tail []byte
+}
+
+func (h *withholdingWriter) Write(p []byte) (int, error) {
+	h.tail = append(h.tail, p...)
+	if surplus := len(h.tail) - withheldBytes; surplus > 0 {
+		if _, err := h.w.Write(h.tail[:surplus]); err != nil {
+			return 0, err
+		}
+		h.tail = append(h.tail[:0], h.tail[surplus:]...)
+	}
+	return len(p), nil
+}

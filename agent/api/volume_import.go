@@ -1,0 +1,224 @@
+package api
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"time"
+
+	"orch/fsm"
+)
+
+// ImportOptions say where an archive goes.
+type ImportOptions struct {
+	Node    string // empty for the volume's node
+	Replace bool   // existing data may be replaced
+}
+
+// ImportPlan says what an import does.
+type ImportPlan struct {
+	Volume string `json:"volume"`
+	Node   string `json:"node"`
+	// Replaces is set if the volume has data. Epoch is theirs; the imported data get a higher one.
+	Replaces bool   `json:"replaces"`
+	Epoch    uint64 `json:"epoch"`
+}
+
+// importCommitTimeout outlasts an election by far, because a failure costs the whole upload.
+const importCommitTimeout = 30 * time.Second
+
+// importName matches the names under which imports are staged.
+var importName = regexp.MustCompile(`^import-[A-Z2-7]{1,64}$`)
+
+// importVolume has the target node stage the body, and then proposes the switch. With dry=1 it
+// only checks.
+func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
+	body, done := uploadBody(w, r)
+	defer done()
+	query := r.URL.Query()
+	key, options := r.PathValue("key"), ImportOptions{Node: query.Get("node"), Replace: query.Get("replace") == "1"}
+	v, err := s.volumeView(r.Context(), key, options.Node)
+	var plan ImportPlan
+	if err == nil {
+		plan, err = planImport(v, key, s.volumeAccess.Node, options)
+	}
+	if err != nil || query.Get("dry") == "1" {
+		reply(w, plan, err)
+		return
+	}
+	c := fsm.ImportVolume{Key: key, Node: plan.Node, Epoch: plan.Epoch, Incoming: "import-" + rand.Text(), By: s.by(r)}
+	if err := s.diskOf(c.Node).stage(r.Context(), c.Incoming, key, body); err != nil {
+		s.discardImport(r.Context(), c)
+		fail(w, err)
+		return
+	}
+	options.Node = plan.Node
+	reply(w, plan, s.commitImport(r.Context(), c, options))
+}
+
+// commitImport proposes a staged import. It keeps the staged copy unless the command is known to
+// have failed, since a committed one has no other data; the node's sweep deletes it otherwise.
+func (s *Server) commitImport(ctx context.Context, c fsm.ImportVolume, options ImportOptions) error {
+	// The upload may have taken long enough for the volume to get data.
+	if _, err := planImport(s.node.View(), c.Key, c.Node, options); err != nil {
+		s.discardImport(ctx, c)
+		return err
+	}
+	uncertain := false
+	err := retryFor(ctx, importCommitTimeout, true, func(ctx context.Context, _ bool) error {
+		_, err := s.node.Propose(ctx, c)
+		uncertain = uncertain || err != nil && !isRefusal(err)
+		return err
+	})
+	switch {
+	case err == nil:
+		s.node.CatchUp(ctx)
+	case !uncertain:
+		s.discardImport(ctx, c)
+	}
+	return err
+}
+
+// isRefusal reports whether an error of Propose means that the command changed nothing.
+func isRefusal(err error) bool {
+	refusals := []error{ErrNoLeader, ErrForbidden, fsm.ErrStale, fsm.ErrVolumeConflict, fsm.ErrNodeDown, fsm.ErrOutOfRange, fsm.ErrLevel}
+	return !errors.Is(err, ErrUnknown) && slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
+}
+
+func (s *Server) discardImport(ctx context.Context, c fsm.ImportVolume) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
+	defer cancel()
+	if err := s.diskOf(c.Node).discard(ctx, c.Incoming); err != nil {
+		s.log.Warn("a failed import stays on its node for a day", "volume", c.Key, "staged", c.Incoming, "reason", err)
+	}
+}
+
+// planImport returns what an import would do, or why it is refused. self is the node asked.
+func planImport(v *fsm.State, key, self string, options ImportOptions) (ImportPlan, error) {
+	if err := v.VolumeImportable(key); err != nil {
+		return ImportPlan{}, err
+	}
+	record, _ := v.Volume(key)
+	plan := ImportPlan{
+		Volume: key, Node: options.Node, Epoch: record.Epoch,
+		Replaces: len(v.DataLocations(key)) > 0 || record.Node != "" && record.State != fsm.VolumeNew && !record.Missing,
+	}
+	var err error
+	if plan.Node == "" {
+		plan.Node, err = chooseImportNode(v, key, self)
+	} else {
+		err = checkImportNode(v, key, plan.Node)
+	}
+	if err == nil && plan.Replaces && !options.Replace {
+		err = fmt.Errorf("%w: %s has data, which the import would replace: add --yes to do that", fsm.ErrVolumeConflict, key)
+	}
+	return plan, err
+}
+
+func chooseImportNode(v *fsm.State, key, self string) (string, error) {
+	if record, _ := v.Volume(key); record.Node != "" {
+		if node := liveNodeAt(v, record.Node); node != "" {
+			return node, nil
+		}
+		return "", fmt.Errorf("%w: %s is on %s: start that node, or import to another one with --node", fsm.ErrNodeDown, key, record.Node)
+	}
+	candidates := append(v.DataLocations(key), self)
+	for _, n := range v.Nodes {
+		candidates = append(candidates, n.ID)
+	}
+	for _, node := range candidates {
+		if checkImportNode(v, key, node) == nil {
+			return node, nil
+		}
+	}
+	return "", checkImportNode(v, key, self)
+}
+
+// checkImportNode refuses a node on which the volume's users could not run.
+func checkImportNode(v *fsm.State, key, node string) error {
+	n, _ := v.Node(node)
+	record, _ := v.Volume(key)
+	if v.SameLocation(record.Node, node) && liveNodeAt(v, node) == node {
+		return nil
+	}
+	if n.Status != fsm.NodeAlive || n.Leaving() {
+		return fmt.Errorf("%w: %s is down, drained or leaving", fsm.ErrNodeDown, node)
+	}
+	for _, other := range v.VolumeGroup(key) {
+		if other.Key != key && !other.Missing && liveNodeAt(v, other.Node) != "" && !v.SameLocation(other.Node, node) {
+			return fmt.Errorf("%w: %s is mounted together with %s, which is on %s: import it there, or run 'orchctl volume move %[3]s %[5]s' first",
+				fsm.ErrVolumeConflict, key, other.Key, other.Node, node)
+		}
+	}
+	name, _, _ := fsm.ParseVolumeKey(key)
+	return checkLabels(v, name, node)
+}
+
+func checkImportName(incoming string) error {
+	if !importName.MatchString(incoming) {
+		return fmt.Errorf("%w: %.80q is not the name of a staged import", ErrBad, incoming)
+	}
+	return nil
+}
+
+// stage unpacks an archive beside the volumes, where it survives a power failure.
+func (d localDisk) stage(ctx context.Context, incoming, key string, archive io.Reader) error {
+	if err := errors.Join(checkImportName(incoming), checkVolumeName(key)); err != nil {
+		return err
+	}
+	checkUnused := func() error {
+		if err := d.InUse(ctx, key); err != nil {
+			return fmt.Errorf("%w: import again later", err)
+		}
+		return nil
+	}
+	if err := checkUnused(); err != nil {
+		return err
+	}
+	if err := d.Store.Stage(incoming); err != nil {
+		return fmt.Errorf("import volume %s: %w", key, err)
+	}
+	if err := d.Import(ctx, archive, d.Store.Staged(incoming, key), d.Store.Reserve()); err != nil {
+		return fmt.Errorf("%w: nothing was imported into %s: %w", ErrBad, key, err)
+	}
+	if err := d.Store.Sync(incoming); err != nil {
+		return fmt.Errorf("import volume %s: %w", key, err)
+	}
+	return checkUnused()
+}
+
+func (d localDisk) discard(_ context.Context, incoming string) error {
+	if err := checkImportName(incoming); err != nil {
+		return err
+	}
+	return os.RemoveAll(d.Store.Staging(incoming))
+}
+
+// uploadBody returns a body that may take as long as it keeps arriving. The connection is closed
+// after the response, so that a refusal does not wait for the rest. done must be called before
+// the handler returns.
+func uploadBody(w http.ResponseWriter, r *http.Request) (body io.Reader, done func()) {
+	w.Header().Set("Connection", "close")
+	control := http.NewResponseController(w)
+	return uploadReader{r.Body, control}, func() { control.SetReadDeadline(time.Now().Add(time.Second)) }
+}
+
+type uploadReader struct {
+	body    io.Reader
+	control *http.ResponseController
+}
+
+// Read leaves no deadline behind: it would cancel the request while the files are being synced.
+func (u uploadReader) Read(p []byte) (int, error) {
+	if err := u.control.SetReadDeadline(time.Now().Add(uploadPause)); err != nil {
+		return 0, err
+	}
+	defer u.control.SetReadDeadline(time.Time{})
+	return u.body.Read(p)
+}

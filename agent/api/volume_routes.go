@@ -1,0 +1,107 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"orch/fsm"
+)
+
+func (s *Server) volumeRoutes(shared, deploy, admin, among func(string, http.HandlerFunc)) {
+	deploy("POST /v1/services/{name}/stop", func(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, true) })
+	deploy("POST /v1/services/{name}/start", func(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, false) })
+	shared("GET /v1/volumes", s.listVolumes)
+	deploy("POST /v1/volumes/{key}/move", func(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, false) })
+	admin("POST /v1/volumes/{key}/abandon", func(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, true) })
+	admin("DELETE /v1/volumes/{key}", s.removeVolume)
+	admin("POST /v1/volumes/{key}/expect", s.expectVolume)
+	deploy("GET /v1/volumes/{key}/export", s.exportVolume)
+	admin("POST /v1/volumes/{key}/import", s.importVolume)
+	s.diskRoutes(among)
+}
+
+func requireVolumeLevel(v *fsm.State) error {
+	switch {
+	case v.ClusterID == "":
+		return ErrNotMember
+	case v.AtLevel() < fsm.VolumeLevel:
+		return fmt.Errorf("%w: volume commands, stop and start need level %d, and the cluster is at level %d: 'orchctl upgrade' says what is missing, 'orchctl upgrade --finish' raises the level",
+			fsm.ErrLevel, fsm.VolumeLevel, v.AtLevel())
+	}
+	return nil
+}
+
+func checkVolumeName(key string) error {
+	if _, _, ok := fsm.ParseVolumeKey(key); !ok {
+		return fmt.Errorf("%w: volume %.80q: expected a name such as db-data, or db-data.2 for a replica", ErrBad, key)
+	}
+	return nil
+}
+
+// volumeView returns the current state for a request about a key, and about a node unless that is
+// empty. It catches up first, because the user's previous command may have gone to another node.
+func (s *Server) volumeView(ctx context.Context, key, node string) (*fsm.State, error) {
+	if err := checkVolumeName(key); err != nil {
+		return nil, err
+	}
+	s.node.CatchUp(ctx)
+	v := s.node.View()
+	if err := requireVolumeLevel(v); err != nil {
+		return nil, err
+	}
+	if _, ok := v.Node(node); !ok && node != "" {
+		return nil, fmt.Errorf("%w: %.80q", fsm.ErrNoSuchNode, node)
+	}
+	return v, nil
+}
+
+func (s *Server) setStopped(w http.ResponseWriter, r *http.Request, stopped bool) {
+	if s.node.View().AtLevel() < fsm.VolumeLevel {
+		s.node.CatchUp(r.Context())
+	}
+	if err := requireVolumeLevel(s.node.View()); err != nil {
+		fail(w, err)
+		return
+	}
+	s.write(w, r, fsm.StopService{Service: r.PathValue("name"), Stopped: stopped, By: s.by(r)})
+}
+
+func (s *Server) expectVolume(w http.ResponseWriter, r *http.Request) {
+	key := r.PathValue("key")
+	if _, err := s.volumeView(r.Context(), key, ""); err != nil {
+		fail(w, err)
+		return
+	}
+	s.write(w, r, fsm.ExpectVolume{Key: key, Project: r.URL.Query().Get("project"), By: s.by(r)})
+}
+
+// removeVolume responds with the lines that it removes; with dry=1 it only checks.
+func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
+	c := fsm.RemoveVolume{Key: r.PathValue("key"), Node: r.URL.Query().Get("node"), By: s.by(r)}
+	v, err := s.volumeView(r.Context(), c.Key, c.Node)
+	if err == nil {
+		err = v.VolumeRemovable(c.Key, c.Node)
+	}
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	list := slices.DeleteFunc(volumeList(v), func(i VolumeInfo) bool {
+		return !i.Matches(c.Key) || c.Node != "" && !v.SameLocation(i.Node, c.Node)
+	})
+	if r.URL.Query().Get("dry") == "1" {
+		s.addSizes(r.Context(), v, list)
+		answer(w, http.StatusOK, list)
+		return
+	}
+	reply(w, list, s.commit(r.Context(), true, func(ctx context.Context, perhaps bool) error {
+		_, err := s.node.Propose(ctx, c)
+		if perhaps && errors.Is(err, fsm.ErrNoSuchVolume) {
+			return nil // the previous attempt has done it
+		}
+		return err
+	}))
+}
