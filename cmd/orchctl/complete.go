@@ -42,6 +42,48 @@ func (a *app) completes(cmd *cobra.Command, names func(api.Status) []string, sec
 	return cmd
 }
 
+// completesVolume has the shell offer volumes for the first argument of a command, and nodes for
+// its --node flag or else its second argument.
+func (a *app) completesVolume(cmd *cobra.Command) *cobra.Command {
+	nodes := a.completes(&cobra.Command{}, nodeNames).ValidArgsFunction
+	hasFlag := cmd.Flags().Lookup("node") != nil
+	if hasFlag {
+		cmd.RegisterFlagCompletionFunc("node", func(cmd *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
+			return nodes(cmd, nil, begun)
+		})
+	}
+	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+		switch {
+		case len(args) == 0:
+			return a.volumeNames(cmd.Context(), begun)
+		case len(args) == 1 && !hasFlag:
+			return nodes(cmd, nil, begun)
+		}
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return cmd
+}
+
+func (a *app) volumeNames(ctx context.Context, begun string) (names []string, _ cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+	defer cancel()
+	c, err := a.client(ctx)
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveError
+	}
+	defer c.Close()
+	list, err := c.Volumes(ctx, false)
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveError
+	}
+	for _, v := range list {
+		if strings.HasPrefix(v.Name, begun) {
+			names = append(names, v.Name)
+		}
+	}
+	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
+}
+
 func serviceNames(s api.Status) (out []string) {
 	for _, v := range s.Services {
 		out = append(out, v.Name)

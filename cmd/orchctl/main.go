@@ -88,7 +88,7 @@ that is asked by HOST:PORT asks for the certificate of a context.`,
 	f.StringVar(&a.context, "context", "", "cluster to ask, of those that you have logged in to")
 	f.StringVarP(&a.output, "output", "o", "table", "table for people, json for scripts")
 	f.DurationVar(&a.timeout, "timeout", 30*time.Second, "longest wait for an answer; streams have none")
-	for _, cmd := range []*cobra.Command{a.get(), a.exec(), a.run(), a.history(), a.rollback(), a.restart(), a.delete(), a.logs()} {
+	for _, cmd := range []*cobra.Command{a.get(), a.exec(), a.run(), a.history(), a.rollback(), a.restart(), a.delete(), a.logs(), a.stopService(), a.startService()} {
 		root.AddCommand(a.completes(cmd, serviceNames))
 	}
 	for _, cmd := range []*cobra.Command{a.drain(), a.undrain(), a.label(), a.transfer(), a.remove()} {
@@ -96,7 +96,7 @@ that is asked by HOST:PORT asks for the certificate of a context.`,
 	}
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.AddCommand(a.initCmd(), a.join(), a.completes(a.ps(), serviceNames), a.nodes(), a.status(), a.apply(), a.completes(a.scale(), serviceNames, "auto"),
-		a.events(), a.push(), a.images(), a.registry(), a.cert(), a.leave(), a.recover(), a.snapshot(), a.upgrade(), a.version(),
+		a.volume(), a.events(), a.push(), a.images(), a.registry(), a.cert(), a.leave(), a.recover(), a.snapshot(), a.upgrade(), a.version(),
 		a.token(), a.trust(), a.grant(), a.revoke(), a.login(), a.contextCmd(), a.ca(), a.gossip(), a.dev(), a.chaos(), manual.Command("1"))
 	root.SetArgs(args)
 	root.SetOut(stdout)

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+func (a *app) stopService() *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "stop SERVICE", Short: "Stop all containers of a service, and keep its spec and data", Args: cobra.ExactArgs(1),
+		Long: `Stop all containers of a service, and keep its spec and data. It stays stopped, also through
+'orchctl apply', until 'orchctl start'. 'orchctl run' still works.`,
+		Example: "  orchctl stop db\n  orchctl stop db --wait 0",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[0]
+			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+				if err := c.StopService(ctx, name); err != nil {
+					return err
+				}
+				if wait == 0 {
+					return a.say(map[string]string{"stopping": name}, "service %s is stopping; watch it with 'orchctl ps %[1]s'", name)
+				}
+				if err := a.awaitContainers(cmd, c, name, wait, func(rows []api.Row) bool { return len(rows) == 0 }); err != nil {
+					return fmt.Errorf("service %s has not stopped: %w", name, err)
+				}
+				return a.say(map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again", name)
+			})
+		},
+	}
+	addWaitFlag(cmd, &wait, 5*time.Minute, "no container is left")
+	return cmd
+}
+
+func (a *app) startService() *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "start SERVICE", Short: "Start a stopped service", Args: cobra.ExactArgs(1),
+		Example: "  orchctl start db\n  orchctl start db --wait 20m",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[0]
+			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+				if err := c.StartService(ctx, name); err != nil {
+					return err
+				}
+				if wait == 0 {
+					return a.say(map[string]string{"starting": name}, "service %s is starting; watch it with 'orchctl ps %[1]s'", name)
+				}
+				healthy := func(row api.Row) bool { return row.Status && row.Phase == fsm.Running }
+				if err := a.awaitContainers(cmd, c, name, wait, func(rows []api.Row) bool { return slices.ContainsFunc(rows, healthy) }); err != nil {
+					return fmt.Errorf("service %s has no healthy container: %w", name, err)
+				}
+				return a.say(map[string]string{"started": name}, "service %s is running", name)
+			})
+		},
+	}
+	addWaitFlag(cmd, &wait, 5*time.Minute, "one container is healthy")
+	return cmd
+}
+
+// awaitContainers waits until done accepts the containers of a service.
+func (a *app) awaitContainers(cmd *cobra.Command, c *api.Client, service string, limit time.Duration, done func([]api.Row) bool) error {
+	return poll(cmd.Context(), limit, a.timeout, c.PS, func(rows []api.Row) (string, error) {
+		rows = slices.DeleteFunc(rows, func(row api.Row) bool { return row.Service != service })
+		switch {
+		case done(rows):
+			return "", nil
+		case len(rows) == 0:
+			return "no container is placed, and 'orchctl status' says why", nil
+		}
+		row := rows[0]
+		return strings.TrimSuffix(fmt.Sprintf("%s/%d on %s is %s: %s", service, row.Number, row.Node, row.Phase, row.Reason), ": "), nil
+	})
+}

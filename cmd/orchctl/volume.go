@@ -1,0 +1,165 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/go-units"
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+)
+
+func (a *app) volume() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "volume", Aliases: []string{"volumes"}, Short: "List, move, remove, export and import volumes", Args: cobra.NoArgs,
+		Long:    "List, move, remove, export and import volumes. NAME.N is replica N of a volume of scope replica.",
+		Example: "  orchctl volume ls\n  orchctl volume move db-data n2",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(a.volumeList())
+	for _, sub := range []*cobra.Command{a.volumeMove(), a.volumeRemove(), a.volumeExport(), a.volumeImport()} {
+		cmd.AddCommand(a.completesVolume(sub))
+	}
+	return cmd
+}
+
+func (a *app) volumeList() *cobra.Command {
+	return &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List the volumes with their nodes, sizes and users", Args: cobra.NoArgs,
+		Long: `List the volumes with their nodes, sizes and users. A volume of scope node, or without a scope,
+has a line for each directory. A size that its node cannot measure within a few seconds is unknown.`,
+		Example: "  orchctl volume ls\n  orchctl volume ls -o json | jq '.[] | select(.status != \"ready\")'",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+				list, err := c.Volumes(ctx, true)
+				if err != nil {
+					return err
+				}
+				return a.print(list, func(w io.Writer) { volumeTable(w, list) })
+			})
+		},
+	}
+}
+
+func volumeTable(w io.Writer, list []api.VolumeInfo) {
+	fmt.Fprintln(w, "NAME\tPROJECT\tSCOPE\tNODE\tSIZE\tUSERS\tSTATUS")
+	for _, v := range list {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Name, cmp.Or(v.Project, "-"), cmp.Or(v.Scope, "-"),
+			cmp.Or(strings.Join(v.Nodes(), ","), "-"), volumeSize(v), cmp.Or(strings.Join(v.Users, ","), "-"), v.Message)
+	}
+}
+
+func volumeSize(v api.VolumeInfo) string {
+	switch {
+	case v.Size != nil:
+		return units.BytesSize(float64(*v.Size))
+	case v.Node == "" || v.Status == api.VolumeNotCreated:
+		return "-"
+	}
+	return "unknown"
+}
+
+// volumeRemoval is the result of `volume rm`.
+type volumeRemoval struct {
+	Removed string `json:"removed"`
+	// Pending are the nodes that have not deleted their directory yet.
+	Pending []string `json:"pending"`
+}
+
+func (a *app) volumeRemove() *cobra.Command {
+	var yes bool
+	var node string
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Delete a volume that no service uses, with its data", Args: cobra.ExactArgs(1),
+		Long: `Delete a volume that no service uses, with all its replicas and its directories on all nodes.
+This cannot be undone. With --node, only that node's directory is deleted, if it is not in use.`,
+		Example: "  orchctl volume rm db-data\n  orchctl volume rm db-data.3 --yes\n  orchctl volume rm cache --node n2",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[0]
+			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+				if !yes {
+					if err := a.confirmRemoval(ctx, cmd, c, name, node); err != nil {
+						return err
+					}
+				}
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+				defer cancel()
+				removed, err := c.RemoveVolume(ctx, name, node, false)
+				if err != nil {
+					return err
+				}
+				return a.awaitRemoval(cmd, c, name, removed, wait)
+			})
+		},
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do it without asking")
+	cmd.Flags().StringVar(&node, "node", "", "delete only this node's directory")
+	addWaitFlag(cmd, &wait, time.Minute, "the nodes that are up have deleted it")
+	return cmd
+}
+
+func (a *app) confirmRemoval(ctx context.Context, cmd *cobra.Command, c *api.Client, name, node string) error {
+	list, err := c.RemoveVolume(ctx, name, node, true)
+	if err != nil {
+		return err
+	}
+	for _, v := range list {
+		if v.Node != "" {
+			fmt.Fprintf(a.stderr, "%s on %s, size %s\n", v.Name, strings.Join(v.Nodes(), ", "), volumeSize(v))
+		}
+	}
+	return a.confirm(cmd, false, fmt.Sprintf("Delete %s with these data? This cannot be undone.", name))
+}
+
+// awaitRemoval waits until the directories of removed are gone from the nodes that are up.
+func (a *app) awaitRemoval(cmd *cobra.Command, c *api.Client, name string, removed []api.VolumeInfo, wait time.Duration) error {
+	if wait == 0 {
+		return a.say(volumeRemoval{name, nodesOf(removed)}, "volume %s is being removed; watch it with 'orchctl volume ls'", name)
+	}
+	var left []api.VolumeInfo
+	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
+		left = slices.DeleteFunc(list, func(v api.VolumeInfo) bool {
+			return !slices.ContainsFunc(removed, func(old api.VolumeInfo) bool {
+				// A line that is still as it was comes from a node that has not applied the removal.
+				unchanged := v.Recorded == old.Recorded && v.Epoch == old.Epoch && v.Status == old.Status && (v.Recorded || len(v.Users) == 0)
+				return v.Name == old.Name && (v.Node == old.Node || slices.Contains(old.SharedWith, v.Node)) && (v.Status == api.VolumeRemoving || unchanged)
+			})
+		})
+		if i := slices.IndexFunc(left, func(v api.VolumeInfo) bool { return !v.NodeDown }); i >= 0 {
+			return fmt.Sprintf("%s still has %s", left[i].Node, left[i].Name), nil
+		}
+		return "", nil
+	})
+	if err != nil {
+		return fmt.Errorf("volume %s is not removed yet: %w", name, err)
+	}
+	result := volumeRemoval{name, nodesOf(left)}
+	return a.print(result, func(w io.Writer) {
+		fmt.Fprintf(w, "volume %s is removed\n", name)
+		for _, node := range result.Pending {
+			fmt.Fprintf(w, "node %s is down, and deletes its directory when it is back\n", node)
+		}
+		for _, v := range removed {
+			if v.NodeDown && !slices.Contains(result.Pending, v.Node) {
+				fmt.Fprintf(w, "node %s is not in the cluster any more: %s stays on its disk\n", v.Node, v.Name)
+			}
+		}
+	})
+}
+
+func nodesOf(list []api.VolumeInfo) []string {
+	nodes := []string{}
+	for _, v := range list {
+		if v.Node != "" && !slices.Contains(nodes, v.Node) {
+			nodes = append(nodes, v.Node)
+		}
+	}
+	return nodes
+}

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+)
+
+func (a *app) volumeExport() *cobra.Command {
+	var node string
+	var live bool
+	cmd := &cobra.Command{
+		Use: "export NAME", Short: "Write a volume to standard output as a tar archive", Args: cobra.ExactArgs(1),
+		Long: `Write a volume to standard output as a tar archive, with owners, modes, links and extended
+attributes. Stop its services first. The export fails if one starts meanwhile. --timeout does not apply.`,
+		Example: "  orchctl stop db && orchctl volume export db-data > db-data.tar; orchctl start db\n  orchctl volume export cache --node n2 --live | tar -t",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[0]
+			if terminal(a.stdout) {
+				return fmt.Errorf("standard output is a terminal: redirect it, as in 'orchctl volume export %s > %[1]s.tar'", name)
+			}
+			if live {
+				fmt.Fprintln(a.stderr, "warning: with --live, files may change while they are read, so the copy may be inconsistent")
+			}
+			return a.with(cmd, func(_ context.Context, c *api.Client) error {
+				out := &countingWriter{w: a.stdout}
+				err := c.ExportVolume(cmd.Context(), name, node, live, out)
+				if err != nil && out.written > 0 {
+					return fmt.Errorf("the archive is incomplete, do not use it: %w", err)
+				}
+				return err
+			})
+		},
+	}
+	cmd.Flags().StringVar(&node, "node", "", "export this node's directory, where several nodes have one")
+	cmd.Flags().BoolVar(&live, "live", false, "export while containers use the volume; the copy may be inconsistent")
+	return cmd
+}
+
+type countingWriter struct {
+	w       io.Writer
+	written int64
+}
+
+func (c *countingWriter) Write(p []byte) (int, error) {
+	n, err := c.w.Write(p)
+	c.written += int64(n)
+	return n, err
+}
+
+func (a *app) volumeImport() *cobra.Command {
+	var options api.ImportOptions
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "import NAME", Short: "Fill a volume from a tar archive on standard input", Args: cobra.ExactArgs(1),
+		Long: `Fill a volume from a tar archive on standard input, which may be compressed with gzip. Stop its
+services first. A volume that does not exist is created, so data can be brought in before the first
+apply. The archive replaces the whole content, and only once all of it has arrived. The old content is
+kept for a day. --timeout does not apply to the upload.`,
+		Example: "  orchctl volume import db-data < db-data.tar\n  tar -C /srv/uploads -c . | orchctl volume import uploads --node n2 --yes",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[0]
+			if atTerminal(cmd) {
+				return fmt.Errorf("standard input is a terminal: give it a tar archive, as in 'orchctl volume import %s < %[1]s.tar'", name)
+			}
+			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+				if _, err := c.ImportVolume(ctx, name, options, nil); err != nil {
+					return err
+				}
+				plan, err := c.ImportVolume(cmd.Context(), name, options, cmd.InOrStdin())
+				if refusal := (*api.Error)(nil); err != nil && !errors.As(err, &refusal) {
+					return fmt.Errorf("the import broke off; 'orchctl events' shows volume-imported if it was completed: %w", err)
+				}
+				if err != nil {
+					return err
+				}
+				return a.awaitImport(cmd, c, plan, wait)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&options.Node, "node", "", "put the volume on this node, instead of the one that has it")
+	cmd.Flags().BoolVarP(&options.Replace, "yes", "y", false, "replace the data that the volume has")
+	addWaitFlag(cmd, &wait, time.Minute, "the volume is ready, after the upload")
+	return cmd
+}
+
+func (a *app) awaitImport(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {
+	if wait == 0 {
+		return a.say(plan, "volume %s is uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
+	}
+	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
+		switch v, _ := findVolume(list, plan.Volume); {
+		case v.Epoch <= plan.Epoch:
+			return "the node does not list it yet", nil
+		case v.Status == api.VolumeMissing:
+			return "", fmt.Errorf("%s could not put the data in place: see the log of its orchd", v.Node)
+		case v.Status != api.VolumeReady:
+			return v.Message, nil
+		}
+		return "", nil
+	})
+	if err != nil {
+		return fmt.Errorf("volume %s is uploaded, but not ready: %w", plan.Volume, err)
+	}
+	return a.say(plan, "volume %s is imported and ready on %s", plan.Volume, plan.Node)
+}

@@ -1,0 +1,179 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// progressInterval is the least time between two lines about the same phase of a move.
+const progressInterval = 2 * time.Second
+
+// moveResult is what `volume move` prints as JSON.
+type moveResult struct {
+	api.MovePlan
+	Done bool `json:"done"`
+}
+
+func (a *app) volumeMove() *cobra.Command {
+	var abandon, yes bool
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "move NAME NODE", Aliases: []string{"mv"}, Short: "Move a volume and its containers to another node", Args: cobra.ExactArgs(2),
+		Long: `Move a volume and its containers to another node. The data are copied while the services run.
+Then the services pause, the rest is copied and verified, and they start on NODE. If anything fails
+before that, they continue where they were. The old copy is kept for a day.
+
+With --abandon-data nothing is copied: the volume continues with the directory of that name on NODE,
+or as a new volume if there is none. Use it when the data are lost, or to choose one of several
+directories.`,
+		Example: "  orchctl volume move db-data n2\n  orchctl volume move etcd-data.2 n4 --wait 0\n  orchctl volume move db-data n3 --abandon-data",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name, req := args[0], api.MoveRequest{To: args[1]}
+			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+				if abandon {
+					return a.abandonVolume(ctx, cmd, c, name, req, yes, wait)
+				}
+				plan, err := c.MoveVolume(ctx, name, req)
+				if err != nil {
+					return err
+				}
+				a.describeMove(plan)
+				if wait == 0 && plan.Copies {
+					return a.say(moveResult{plan, false}, "volume %s is moving to %s; watch it with 'orchctl volume ls'", name, plan.To)
+				}
+				return a.awaitMove(cmd, c, moveWatch{plan: plan, names: append([]string{name}, plan.Along...)}, wait)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "give up the volume's data, and continue with what NODE has")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "abandon the data without asking")
+	addWaitFlag(cmd, &wait, 6*time.Hour, "the volume is ready on NODE")
+	return cmd
+}
+
+func (a *app) describeMove(plan api.MovePlan) {
+	if !plan.Copies || a.output == "json" {
+		return
+	}
+	fmt.Fprintf(a.stdout, "volume %s moves from %s to %s\n", plan.Volume.Name, plan.Volume.Node, plan.To)
+	if len(plan.Along) > 0 {
+		fmt.Fprintf(a.stdout, "volumes that move along: %s\n", strings.Join(plan.Along, ", "))
+	}
+	if len(plan.Pauses) > 0 {
+		fmt.Fprintf(a.stdout, "services that pause for the last part of the copy: %s\n", strings.Join(plan.Pauses, ", "))
+	}
+	if plan.TargetHasData {
+		fmt.Fprintf(a.stdout, "%s has an unused directory of that name, which is set aside\n", plan.To)
+	}
+}
+
+func (a *app) abandonVolume(ctx context.Context, cmd *cobra.Command, c *api.Client, name string, req api.MoveRequest, yes bool, wait time.Duration) error {
+	plan, err := c.AbandonVolume(ctx, name, api.MoveRequest{To: req.To, Dry: true})
+	if err != nil {
+		return err
+	}
+	a.describeAbandon(plan)
+	if err := a.confirm(cmd, yes, fmt.Sprintf("Abandon the data of %s?", name)); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	defer cancel()
+	req.Epoch = &plan.Volume.Epoch
+	if plan, err = c.AbandonVolume(ctx, name, req); err != nil {
+		return err
+	}
+	if wait == 0 {
+		return a.say(moveResult{plan, false}, "volume %s belongs to %s now; watch it with 'orchctl volume ls'", name, plan.To)
+	}
+	return a.awaitMove(cmd, c, moveWatch{plan: plan, names: []string{name}, abandoned: true}, wait)
+}
+
+func (a *app) describeAbandon(plan api.MovePlan) {
+	v := plan.Volume
+	switch {
+	case v.Node == "":
+		fmt.Fprintf(a.stderr, "This gives up all data of %s that are not on %s (%s).\n", v.Name, plan.To, v.Message)
+	case v.Status == api.VolumeReady:
+		fmt.Fprintf(a.stderr, "This gives up the data of %s on %s, although they are intact. Without --abandon-data they would be moved.\n", v.Name, v.Node)
+	default:
+		fmt.Fprintf(a.stderr, "This gives up the data of %s on %s (%s).\n", v.Name, v.Node, v.Message)
+	}
+	if plan.TargetHasData {
+		fmt.Fprintf(a.stderr, "%s has a directory of that name: the volume continues with what is in it.\n", plan.To)
+	} else {
+		fmt.Fprintf(a.stderr, "%s has no data under that name: the volume starts empty.\n", plan.To)
+	}
+	if len(plan.Pauses) > 0 {
+		fmt.Fprintf(a.stderr, "Services that continue with that: %s.\n", strings.Join(plan.Pauses, ", "))
+	}
+	if len(plan.Along) > 0 {
+		fmt.Fprintf(a.stderr, "Its services wait until these volumes are on %s too: %s.\n", plan.To, strings.Join(plan.Along, ", "))
+	}
+}
+
+// moveWatch decides from the list of volumes whether a move has ended.
+type moveWatch struct {
+	plan      api.MovePlan
+	names     []string
+	abandoned bool
+}
+
+// check returns what is still pending, or why the move has failed.
+func (m moveWatch) check(list []api.VolumeInfo) (pending string, err error) {
+	for _, name := range m.names {
+		v, ok := findVolume(list, name)
+		arrived := slices.Contains(v.Nodes(), m.plan.To) && (v.Epoch > m.plan.After || !m.abandoned)
+		switch {
+		case !ok:
+			return "", fmt.Errorf("volume %s was removed meanwhile", name)
+		case !arrived && v.Failure.ID > m.plan.After:
+			return "", errors.New(v.Failure.Reason + "; it stays on " + v.Node)
+		case !arrived && v.Epoch > m.plan.After:
+			return "", fmt.Errorf("another command has put %s on %s", name, v.Node)
+		case arrived && v.Status == api.VolumeMissing:
+			return "", fmt.Errorf("%s does not have the data of %s: see 'orchctl events'", v.Node, name)
+		case arrived && v.Status == api.VolumeReady:
+		case arrived && v.Status == api.VolumeNotCreated && !(m.abandoned && m.plan.TargetHasData):
+		case pending == "":
+			pending = v.Message
+		}
+	}
+	return pending, nil
+}
+
+func (a *app) awaitMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wait time.Duration) error {
+	name, to := watch.plan.Volume.Name, watch.plan.To
+	last := watch.plan.Volume
+	var shown string
+	var shownPhase fsm.MovePhase
+	var shownAt time.Time
+	if wait == 0 { // nothing is copied, so the command has done it all
+		wait = a.timeout
+	}
+	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
+		last, _ = findVolume(list, name)
+		due := last.Move.Phase != shownPhase || time.Since(shownAt) >= progressInterval
+		if last.Move.To == to && last.Message != shown && due {
+			fmt.Fprintln(a.stderr, last.Message)
+			shown, shownPhase, shownAt = last.Message, last.Move.Phase, time.Now()
+		}
+		return watch.check(list)
+	})
+	switch result := (moveResult{watch.plan, true}); {
+	case err != nil:
+		return fmt.Errorf("move volume %s to %s: %w", name, to, err)
+	case last.Status == api.VolumeNotCreated:
+		return a.say(result, "volume %s has no data, and is created on %s when a container needs it", name, to)
+	default:
+		return a.say(result, "volume %s is ready on %s", name, to)
+	}
+}

@@ -1,0 +1,136 @@
+package main
+
+import (
+	"os"
+	"testing"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// awaitMove returns the move of a volume once it has begun.
+func (c *volumeCluster) awaitMove(key string) (move fsm.VolumeMove) {
+	c.await(func(v *fsm.State) bool {
+		r, _ := v.Volume(key)
+		move = r.Move
+		return r.Moving()
+	})
+	return move
+}
+
+// finishMove does what the leader and the two nodes do to complete a move.
+func (c *volumeCluster) finishMove(move fsm.VolumeMove) {
+	c.t.Helper()
+	c.commit(fsm.ReportMove{ID: move.ID, Node: move.To, Copied: true}, fsm.FreezeMove{ID: move.ID})
+	for _, row := range c.View().Containers {
+		if row.Paused {
+			c.commit(fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Stopped})
+		}
+	}
+	var copied []string
+	for _, r := range c.View().MoveOf(move.ID) {
+		if err := os.CopyFS(c.stores[move.To].Staged(move.Incoming(), r.Key), os.DirFS(c.stores[r.Node].Path(r.Key))); err != nil {
+			c.t.Fatal(err)
+		}
+		copied = append(copied, r.Key)
+	}
+	c.commit(fsm.FinishMove{ID: move.ID, Node: move.To, Copied: copied})
+}
+
+func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.deploy("db", fsm.ScopeCluster, "data", "wal")
+	c.start("db", 1, "n2")
+
+	result := c.background("volume move data n3")
+	c.commit(fsm.AbortMove{ID: c.awaitMove("data").ID, Reason: "not enough free space"})
+	_, err := result()
+	wantError(t, err, "not enough free space", "stays on n2")
+	wantOutput(t, "volume ls", "ready; the last move, to n3, failed: not enough free space")
+
+	// The earlier failure is not taken for one of this move.
+	wantOutput(t, "volume move data n3 --wait 0", "volumes that move along: wal", "last part of the copy: db", "is moving to n3")
+	move := c.awaitMove("data")
+	c.commit(fsm.ReportMove{ID: move.ID, Node: "n3", Bytes: 1 << 20, Total: 4 << 20})
+	wantOutput(t, "volume ls", "moving to n3: copying, 1MiB of 4MiB")
+	wantRefusal(t, "volume move data n3 --wait 200ms", "--wait 200ms is over")
+	wantRefusal(t, "volume move data n1", "already moving to n3")
+
+	result = c.background("volume move data n3")
+	c.finishMove(move)
+	out, err := result()
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantText(t, out, "volume data is ready on n3")
+	if c.readFile("n3", "data", "origin") != "n2" {
+		t.Error("move returned before the data were in place")
+	}
+}
+
+func TestMoveIsDoneOnlyWhenAllVolumesAreReady(t *testing.T) {
+	watch := moveWatch{plan: api.MovePlan{To: "n2", After: 10}, names: []string{"data", "wal"}}
+	data := api.VolumeInfo{Name: "data", Recorded: true, Node: "n2", Epoch: 15, Status: api.VolumeReady, Message: "ready"}
+	for name, tt := range map[string]struct {
+		wal             api.VolumeInfo
+		pending, failed bool
+	}{
+		"ready":             {wal: api.VolumeInfo{Node: "n2", Epoch: 15, Status: api.VolumeReady}},
+		"not confirmed":     {wal: api.VolumeInfo{Node: "n2", Epoch: 15, Status: api.VolumeUnconfirmed}, pending: true},
+		"target down":       {wal: api.VolumeInfo{Node: "n2", Epoch: 15, Status: api.VolumeNodeDown}, pending: true},
+		"view is behind":    {wal: api.VolumeInfo{Node: "n1", Epoch: 5, Status: api.VolumeReady}, pending: true},
+		"missing on target": {wal: api.VolumeInfo{Node: "n2", Epoch: 15, Status: api.VolumeMissing}, failed: true},
+		"taken elsewhere":   {wal: api.VolumeInfo{Node: "n3", Epoch: 20, Status: api.VolumeReady}, failed: true},
+	} {
+		tt.wal.Name, tt.wal.Recorded, tt.wal.Message = "wal", true, string(tt.wal.Status)
+		if pending, err := watch.check([]api.VolumeInfo{data, tt.wal}); (pending != "") != tt.pending || (err != nil) != tt.failed {
+			t.Errorf("%s: check = %q, %v; want pending %t, failed %t", name, pending, err, tt.pending, tt.failed)
+		}
+	}
+}
+
+func TestVolumeMoveExplainsRefusals(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.commit(fsm.LabelNode{ID: "n2", Set: map[string]string{"disk": "ssd"}})
+	c.deploy("db", fsm.ScopeCluster, "data", "wal")
+	archiver := c.deploy("archiver", fsm.ScopeCluster, "wal")
+	archiver.Nodes = map[string]string{"disk": "ssd"}
+	c.commit(fsm.PutService{Spec: archiver})
+	c.start("db", 1, "n2")
+	c.deploy("web", fsm.ScopeNode, "cache")
+	c.deploy("old", "", "files")
+	c.deploy("etcd", fsm.ScopeReplica, "log")
+	c.start("etcd", 1, "n3")
+	c.setStatus("n3", fsm.NodeDead)
+
+	wantRefusal(t, "volume move data n1", "service archiver uses wal", "orchctl label n1 disk=ssd")
+	wantRefusal(t, "volume move data n3", "n3 is down")
+	wantRefusal(t, "volume move data n9", "no such node")
+	wantRefusal(t, "volume move other n1", "no such volume")
+	wantRefusal(t, "volume move cache n1", "scope: node")
+	wantRefusal(t, "volume move files n1", "has no scope", "add scope: cluster to it in old")
+	wantRefusal(t, "volume move log n1", "name one replica, such as log.1")
+	wantRefusal(t, "volume move log.1 n1", "n3, which is down", "--abandon-data")
+	wantRefusal(t, "volume move data n2 --abandon-data --yes", "nothing to abandon")
+	wantOutput(t, "volume move data n2", "volume data is ready on n2")
+}
+
+func TestAbandonDataAsksAndSaysWhatIsUsed(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.writeFile("n1", "twice", "origin", "n1")
+	c.writeFile("n2", "twice", "origin", "n2")
+	c.syncNodes()
+	c.commit(fsm.ExpectVolume{Key: "twice"}, fsm.ExpectVolume{Key: "lost"})
+
+	wantRefusal(t, "volume move twice n2", "waiting for a choice", "--abandon-data")
+	_, err := c.withInput(nil, "volume move twice n2 --abandon-data")
+	wantError(t, err, "give --yes")
+	if r, _ := c.View().Volume("twice"); r.Node != "" {
+		t.Fatalf("the volume went to %s without a confirmation", r.Node)
+	}
+	wantOutput(t, "volume move twice n2 --abandon-data --yes", "n2 has a directory of that name", "volume twice is ready on n2")
+	if c.readFile("n1", "twice", "origin") != "n1" || c.readFile("n2", "twice", "origin") != "n2" {
+		t.Error("choosing a directory must leave all of them as they are")
+	}
+	wantOutput(t, "volume move lost n3 --abandon-data --yes", "the volume starts empty", "is created on n3 when")
+}

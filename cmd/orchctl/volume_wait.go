@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+)
+
+// pollInterval is short, since a script's next step often waits with the service down.
+const pollInterval = 100 * time.Millisecond
+
+func addWaitFlag(cmd *cobra.Command, wait *time.Duration, standard time.Duration, until string) {
+	cmd.Flags().DurationVar(wait, "wait", standard, "wait this long until "+until+"; 0 returns at once")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if *wait < 0 {
+			return fmt.Errorf("--wait %s: expected a duration such as 10m, or 0", *wait)
+		}
+		return nil
+	}
+}
+
+// poll calls fetch until check returns an error, or nothing that is still pending. A node that
+// does not respond within timeout is queried again, because it may be restarting.
+func poll[T any](parent context.Context, limit, timeout time.Duration, fetch func(context.Context) (T, error), check func(T) (pending string, err error)) error {
+	ctx, cancel := context.WithTimeout(parent, limit)
+	defer cancel()
+	pending := "the node has not responded"
+	for {
+		attempt, cancelAttempt := context.WithTimeout(ctx, timeout)
+		value, err := fetch(attempt)
+		cancelAttempt()
+		var refusal *api.Error
+		switch {
+		case err == nil:
+			if pending, err = check(value); err != nil || pending == "" {
+				return err
+			}
+		case errors.As(err, &refusal) && !errors.Is(err, api.ErrNotMember):
+			return err
+		case ctx.Err() == nil:
+			pending = err.Error()
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+			if parent.Err() != nil {
+				return fmt.Errorf("the wait was interrupted, and the cluster carries on (%s)", pending)
+			}
+			return fmt.Errorf("--wait %s is over, and the cluster carries on (%s)", limit, pending)
+		}
+	}
+}
+
+// awaitVolumes is poll for the list of volumes.
+func (a *app) awaitVolumes(cmd *cobra.Command, c *api.Client, limit time.Duration, check func([]api.VolumeInfo) (pending string, err error)) error {
+	fetch := func(ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
+	return poll(cmd.Context(), limit, a.timeout, fetch, check)
+}
+
+// findVolume returns the line of a volume of scope cluster, or of a replica.
+func findVolume(list []api.VolumeInfo, name string) (api.VolumeInfo, bool) {
+	i := slices.IndexFunc(list, func(info api.VolumeInfo) bool { return info.Recorded && info.Name == name })
+	if i < 0 {
+		return api.VolumeInfo{}, false
+	}
+	return list[i], true
+}
