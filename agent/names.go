@@ -33,7 +33,9 @@ func openNames(n *Node) *inside.Names {
 			return n.proxy.Also(ctx, proxy.Door{Listener: l, Service: service})
 		},
 		Answer: func(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
-			s := dns.Server{Zone: inside.Zone, Find: names.Find, May: names.May, Conf: dns.Machine(names.First())}
+			server := packets.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+			find := func(name string) (netip.Addr, bool) { return names.FindAt(server, name) }
+			s := dns.Server{Zone: inside.Zone, Find: find, May: names.May, Conf: dns.Machine(names.First())}
 			return s.Serve(ctx, packets, stream)
 		},
 	})
@@ -62,6 +64,11 @@ func named(v *fsm.State) []inside.Service {
 		if v.PortOwner(s.Spec.PublicPort) == s.Name {
 			x.Public = s.Spec.PublicPort
 		}
+		for _, r := range s.Revisions { // containers of an older revision may still need their DNS server
+			if len(r.Spec.Separated.Services) > 0 {
+				x.Separated = r.Spec.Separated.Services
+			}
+		}
 		out = append(out, x)
 	}
 	return out
@@ -69,12 +76,12 @@ func named(v *fsm.State) []inside.Service {
 
 // lookup is how a container of this node finds names: by DNS servers, with ends that it may leave
 // out, and by hosts; nothing where there are none of ours.
-func (n *Node) lookup() (servers, search, hosts []string) {
+func (n *Node) lookup(spec fsm.Spec) (servers, search, hosts []string) {
 	if !n.names.Block().IsValid() {
 		return nil, nil, nil
 	}
-	servers, search = dns.Machine(n.names.First()).For(inside.Zone)
-	return servers, search, n.names.Hosts()
+	servers, search = dns.Machine(n.names.Resolver(spec.Name, spec.Separated.Services)).For(inside.Zone)
+	return servers, search, n.names.HostsFor(spec.Separated.Services)
 }
 
 // insideProxy is where containers of this machine reach its proxy. A public address on loopback is

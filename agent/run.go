@@ -210,7 +210,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.successor = newSuccessor(n, turns)
 	n.volumes = newNodeVolumes(n)
 	n.worker = worker.New(worker.Config{
-		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.insideProxy(), Names: n.lookup, Allowed: cfg.AllowMounts, ClusterID: n.seat.clusterID, VolumeDir: cfg.VolumeDir,
+		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.insideProxy(), NamesFor: n.lookup, Allowed: cfg.AllowMounts, ClusterID: n.seat.clusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, filesFolder), WordsDir: filepath.Join(cfg.DataDir, wordsFolder),
 		CaughtUp: n.peers.caughtUp, Reveal: n.reveal, Image: n.stock.keeper.ID, Spare: spares(eng), Classify: classify,
 		PrepareVolumes: n.volumes.prepare, Alone: n.alone, Moved: n.moved.note, Logger: cfg.Logger, Registry: cfg.Registry,

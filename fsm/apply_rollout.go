@@ -16,6 +16,7 @@ func (s Spec) containers() Spec {
 	s.MaxBody, s.Timeout, s.Drain, s.Grace = 0, 0, 0, 0
 	s.Private, s.PublicPort, s.Nodes, s.Project = false, 0, nil, ""
 	s.Headers, s.Redirect, s.Page, s.Before = nil, nil, "", nil
+	s.Separated.Volumes = nil
 	s.Volumes = slices.Clone(s.Volumes)
 	for i := range s.Volumes {
 		s.Volumes[i].IfLost = ""

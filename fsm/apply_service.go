@@ -29,6 +29,7 @@ func (c PutService) apply(d *draft) (any, error) {
 		d.keepImages()
 		d.event("service-added", s.Name, 0, "", s.Spec.Image+renamed(Spec{}, s.Spec))
 		d.declareVolumes(c.Spec, c.DataFrom)
+		d.recordSeparated(c.Spec)
 		return nil, nil
 	}
 	old := d.Services[i]
@@ -57,6 +58,7 @@ func (c PutService) apply(d *draft) (any, error) {
 	d.keepImages()
 	d.event("service-changed", s.Name, 0, "", fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, renamed(old.Spec, s.Spec)))
 	d.declareVolumes(c.Spec, c.DataFrom)
+	d.recordSeparated(c.Spec)
 	return nil, nil
 }
 

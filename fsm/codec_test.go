@@ -137,18 +137,20 @@ func samples() map[string]Command {
 		"36-drop-authority":     DropAuthority{Seen: 14, Digest: "0dd0"},
 
 		"05-put-service-level-11": PutService{Spec: eleventh, DataFrom: "n1"},
-		"23-drain-node-abandon":   DrainNode{ID: "n1", Deadline: 1_700_000_600_000, AbandonData: true},
-		"27-stop-service":         StopService{Service: "db", Stopped: true, By: "alice"},
-		"60-report-volumes":       ReportVolumes{Node: "n1", Seen: 41, Directories: []FoundDirectory{{Key: "db", Epoch: 7}, {Key: "etcd.2", Empty: true}}},
-		"61-share-volumes":        ShareVolumes{Node: "n1", With: "n2", Shared: true},
-		"62-remove-volume":        RemoveVolume{Key: "db", Node: "n2", By: "alice"},
-		"63-expect-volume":        ExpectVolume{Key: "db", Project: "shop", By: "alice"},
-		"64-import-volume":        ImportVolume{Key: "db", Node: "n1", Epoch: 7, Incoming: "import-n1-5fe1", By: "alice"},
-		"65-move-volume":          MoveVolume{Key: "db", Seen: 41, To: "n2", Abandon: true, ForDrain: true, Reason: "n1 is drained", By: "alice"},
-		"66-report-move":          ReportMove{ID: 42, Node: "n2", Bytes: 100, Total: 200, Copied: true},
-		"67-freeze-move":          FreezeMove{ID: 42},
-		"68-finish-move":          FinishMove{ID: 42, Node: "n2", Copied: []string{"db"}},
-		"69-abort-move":           AbortMove{ID: 42, Node: "n2", Reason: "no space"},
+		"05-put-service-separate": PutService{Spec: Spec{Name: "shop-db", Image: "postgres:16", Project: "shop", Volumes: []Volume{{Name: "shop-data", Target: "/data"}},
+			Separated: Separated{Services: map[string]string{"db": "shop-db"}, Volumes: map[string]string{"data": "shop-data"}}}},
+		"23-drain-node-abandon": DrainNode{ID: "n1", Deadline: 1_700_000_600_000, AbandonData: true},
+		"27-stop-service":       StopService{Service: "db", Stopped: true, By: "alice"},
+		"60-report-volumes":     ReportVolumes{Node: "n1", Seen: 41, Directories: []FoundDirectory{{Key: "db", Epoch: 7}, {Key: "etcd.2", Empty: true}}},
+		"61-share-volumes":      ShareVolumes{Node: "n1", With: "n2", Shared: true},
+		"62-remove-volume":      RemoveVolume{Key: "db", Node: "n2", By: "alice"},
+		"63-expect-volume":      ExpectVolume{Key: "db", Project: "shop", By: "alice"},
+		"64-import-volume":      ImportVolume{Key: "db", Node: "n1", Epoch: 7, Incoming: "import-n1-5fe1", By: "alice"},
+		"65-move-volume":        MoveVolume{Key: "db", Seen: 41, To: "n2", Abandon: true, ForDrain: true, Reason: "n1 is drained", By: "alice"},
+		"66-report-move":        ReportMove{ID: 42, Node: "n2", Bytes: 100, Total: 200, Copied: true},
+		"67-freeze-move":        FreezeMove{ID: 42},
+		"68-finish-move":        FinishMove{ID: 42, Node: "n2", Copied: []string{"db"}},
+		"69-abort-move":         AbortMove{ID: 42, Node: "n2", Reason: "no space"},
 
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
@@ -328,8 +330,13 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 		}},
 		Directories: []VolumeDirectory{{Key: "cache", Node: "n1", Empty: true, Remove: 44}},
 	}
+	shop := samples()["05-put-service-separate"].(PutService).Spec
+	separated := &State{
+		Level: 11, Applied: 9, Separated: []SeparatedProject{{Project: "shop", Names: shop.Separated}},
+		Services: []Service{{Name: shop.Name, Spec: shop, Revisions: []Revision{{Number: 1, Build: 1, Spec: shop}}}},
+	}
 	set := map[string]bool{}
-	for _, s := range []*State{level11, s, later, leaves, level2, level3, level4, level5, level6, level7, inside, level8, level9} {
+	for _, s := range []*State{separated, level11, s, later, leaves, level2, level3, level4, level5, level6, level7, inside, level8, level9} {
 		fields(reflect.ValueOf(*s), func(name string, zero bool) { set[name] = set[name] || !zero })
 	}
 	for name, ok := range set {
@@ -337,7 +344,7 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 			t.Errorf("%s is not set; put it into a fixture beside this one", name)
 		}
 	}
-	for name, s := range map[string]*State{"snapshot-2": s, "snapshot-3": later, "snapshot-4": leaves, "snapshot-5": level2, "snapshot-6": level3, "snapshot-7": level4, "snapshot-8": level5, "snapshot-9": level6, "snapshot-10": level7, "snapshot-11": inside, "snapshot-12": level8, "snapshot-13": level9, "snapshot-14": level11} {
+	for name, s := range map[string]*State{"snapshot-2": s, "snapshot-3": later, "snapshot-4": leaves, "snapshot-5": level2, "snapshot-6": level3, "snapshot-7": level4, "snapshot-8": level5, "snapshot-9": level6, "snapshot-10": level7, "snapshot-11": inside, "snapshot-12": level8, "snapshot-13": level9, "snapshot-14": level11, "snapshot-separated": separated} {
 		data := snapshotBytes(t, s)
 		released := golden(t, name, data)
 		if !bytes.Equal(released, data) {

@@ -229,6 +229,7 @@ func TestSameContainers(t *testing.T) {
 	base.Headers, base.Redirect, base.Page = map[string]string{"X-Frame-Options": "DENY"}, map[string]string{"/old": "/new"}, "<p>Soon"
 	base.Before = []string{"/acts", "migrate"}
 	base.Project, base.Mounts = "shop", []Mount{{Source: "/srv/www", Target: "/www"}}
+	base.Separated.Services = map[string]string{"db": "shop-db"}
 	base.Nodes = map[string]string{"disk": "ssd"}
 	base.Private, base.Protocol, base.PublicPort = true, TCP, 5432
 	base.Files = samples()["05-put-service-level-8"].(PutService).Spec.Files

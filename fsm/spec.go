@@ -78,6 +78,9 @@ type Spec struct {
 	// Project is what services of one file have in common, so that those are found which it no
 	// longer has.
 	Project string `json:"project,omitempty" yaml:"project,omitempty" level:"8"`
+	// Separated has the separated services of its project, which its containers find by their
+	// plain names, and its own separated volumes. orchctl apply sets it.
+	Separated Separated `json:"separated,omitzero" yaml:"separated,omitempty" level:"11"`
 	// Nodes are labels that a node must have to get its containers.
 	Nodes  map[string]string `json:"nodes,omitempty" yaml:"nodes,omitempty" level:"8"`
 	Files  []File            `json:"files,omitempty" yaml:"files,omitempty" level:"8"`
@@ -357,6 +360,7 @@ func (s Spec) Validate() error {
 		path(fmt.Sprintf("uncounted[%d]", i), r)
 	}
 	s.checkVolumes(check)
+	s.checkSeparated(check)
 	for _, k := range sortedKeys(s.Env) {
 		check(envRE.MatchString(k) && !strings.Contains(s.Env[k], "\x00"), "env."+k, fmt.Sprintf("%q", k), "letters, digits, _ . and -, not beginning with a digit")
 	}

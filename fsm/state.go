@@ -100,6 +100,8 @@ type State struct {
 
 	Volumes     []VolumeRecord    `json:"volumes,omitempty" level:"11"`     // by Key
 	Directories []VolumeDirectory `json:"directories,omitempty" level:"11"` // by Key, Node
+
+	Separated []SeparatedProject `json:"separated,omitempty" level:"11"` // by Project
 }
 
 // Service is a spec and what the cluster knows about the service as a whole.

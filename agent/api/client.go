@@ -142,6 +142,8 @@ type ApplyOptions struct {
 	Digest  string // of the image, as the plan has it
 	// Shadowed: it is restored, and its routes may be another service's, which keeps them.
 	Shadowed bool
+	// KeepProject refuses to replace a service of another project.
+	KeepProject bool
 }
 
 func (o ApplyOptions) query() url.Values {
@@ -154,6 +156,9 @@ func (o ApplyOptions) query() url.Values {
 	}
 	if o.Shadowed {
 		v.Set("shadowed", "1")
+	}
+	if o.KeepProject {
+		v.Set("keep_project", "1")
 	}
 	if o.Digest != "" {
 		v.Set("digest", o.Digest)

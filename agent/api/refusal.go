@@ -37,6 +37,8 @@ var (
 	ErrUnborne = errors.New("the cluster would not bear it")
 	// ErrTooMany: an address has failed so often that it has to wait.
 	ErrTooMany = errors.New("too many attempts")
+	// ErrNoRoute: the node does not have that path of the API, most likely because it is older.
+	ErrNoRoute = errors.New("is it an orchd of this version?")
 )
 
 // Error is an answer that is not a success. errors.Is finds the sentinel behind its
@@ -81,6 +83,7 @@ var refusals = []struct {
 	{"no_such_volume", fsm.ErrNoSuchVolume, http.StatusNotFound, "`orchctl volume ls` lists the volumes"},
 	{"volume_conflict", fsm.ErrVolumeConflict, http.StatusConflict, ""},
 	{"volume_ambiguous", fsm.ErrVolumeAmbiguous, http.StatusConflict, ""},
+	{"project_conflict", fsm.ErrProjectConflict, http.StatusConflict, ""},
 	{"level", fsm.ErrLevel, http.StatusConflict, ""},
 	{"no_such_person", fsm.ErrNoSuchPerson, http.StatusNotFound, "`orchctl trust` lists them"},
 	{"too_many", ErrTooMany, http.StatusTooManyRequests, ""},
@@ -141,6 +144,9 @@ func failure(status int, body []byte) error {
 		Error *Error `json:"error"`
 	}
 	if json.Unmarshal(body, &b) != nil || b.Error == nil {
+		if status == http.StatusNotFound || status == http.StatusMethodNotAllowed {
+			return fmt.Errorf("the node answered %d %s: %w", status, http.StatusText(status), ErrNoRoute)
+		}
 		return fmt.Errorf("the node answered %d %s: is it an orchd of this version?", status, http.StatusText(status))
 	}
 	return b.Error

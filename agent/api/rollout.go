@@ -25,6 +25,9 @@ func (s *Server) spec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) 
 		s.node.CatchUp(r.Context()) // scopes depend on what was applied a moment ago, through any node
 		spec = resolveScopes(s.node.View(), spec)
 	}
+	if err := s.checkProject(r, spec); err != nil {
+		return spec, err
+	}
 	return s.node.Seal(spec)
 }
 
@@ -48,7 +51,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p := PlanOf(s.node.View(), spec, image.Image, r.URL.Query().Get("restart") == "1")
-	p.Digest, p.Missing, p.Note = image.Digest, image.Missing, image.Note
+	p.Digest, p.Missing, p.Note = image.Digest, image.Missing, warnOfTakeover(s.node.View(), spec, image.Note)
 	answer(w, http.StatusOK, p)
 }
 

@@ -253,6 +253,7 @@ func (s *Server) routes() http.Handler {
 	deploy("GET /v1/services/{name}", s.specOf)              // env is in it
 	to(access{fsm.RoleDeploy, true})("GET /v1/exec", s.exec) // a node passes it on
 	to(access{fsm.RoleDeploy, true})("GET /v1/run", s.run)
+	deploy("GET /v1/owners", s.owners)
 	deploy("POST /v1/plan", s.plan)
 	deploy("POST /v1/services", s.apply)
 	deploy("POST /v1/services/{name}/rollback", s.rollBack)

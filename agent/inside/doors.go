@@ -16,12 +16,16 @@ type door struct{ addr, service string }
 // openAgain is the wait between two tries to open a door that somebody else has.
 const openAgain = 5 * time.Second
 
-// keepDoors has a door open for each port of each service until ctx ends.
+// keepDoors has a door open for each port of each service, and runs the services' own DNS servers,
+// until ctx ends.
 func (n *Names) keepDoors(ctx context.Context) error {
 	poke, end := n.cfg.Changed()
 	defer end()
 	open := map[door]net.Listener{}
+	resolvers := resolverSet{running: map[resolver]context.CancelFunc{}}
+	defer resolvers.close()
 	for {
+		resolvers.update(ctx, n.resolvers(), n.runResolver)
 		wanted := n.doors()
 		for d, l := range open {
 			if !wanted[d] {
@@ -106,6 +110,9 @@ func (n *Names) forgive(wanted map[door]bool) {
 	still := map[string]bool{dnsFault: true, "": true}
 	for d := range wanted {
 		still[d.addr] = true
+	}
+	for r := range n.resolvers() {
+		still[r.faultKey()] = true
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

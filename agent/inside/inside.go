@@ -28,6 +28,8 @@ type Service struct {
 	Number int   // of its address, from 1
 	Ports  []int // at which it is found there
 	Public int   // port at which everybody finds it; 0: none
+	// Separated maps names to the services that they mean in this service's containers.
+	Separated map[string]string
 }
 
 // Config of the names of one node.

@@ -56,14 +56,4 @@ func (n *Names) May(a netip.Addr) bool { return n.near.has(a) }
 
 // Hosts are the names that there are now, each with its address, as Docker writes them into a
 // container: it finds these where no DNS server answers.
-func (n *Names) Hosts() (out []string) {
-	if !n.Block().IsValid() {
-		return nil
-	}
-	for _, s := range n.cfg.Services() {
-		if a := n.block.of(s.Number); a.IsValid() && s.Name != "localhost" {
-			out = append(out, s.Name+":"+a.String(), s.Name+"."+Zone+":"+a.String())
-		}
-	}
-	return out
-}
+func (n *Names) Hosts() []string { return n.HostsFor(nil) }

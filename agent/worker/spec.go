@@ -31,7 +31,9 @@ func (w *Worker) spec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) 
 		MemoryBytes: s.Resources.MemoryMiB << 20, NanoCPUs: int64(s.Resources.CPUs * 1e9), PidsLimit: s.Resources.Pids,
 		LogMaxSize: logMaxSize, LogMaxFiles: logMaxFiles,
 	}
-	if w.cfg.Names != nil {
+	if w.cfg.NamesFor != nil {
+		out.DNS, out.Search, out.Hosts = w.cfg.NamesFor(s)
+	} else if w.cfg.Names != nil {
 		out.DNS, out.Search, out.Hosts = w.cfg.Names()
 	}
 	if out.Labels == nil {

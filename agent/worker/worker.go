@@ -57,7 +57,9 @@ type Config struct {
 	Allowed []string
 	// Names is how a container finds others: DNS servers, ends of names, and hosts; nil for the
 	// engine's own way.
-	Names     func() (servers, search, hosts []string)
+	Names func() (servers, search, hosts []string)
+	// NamesFor is Names for the containers of one spec, and is used instead where it is set.
+	NamesFor  func(fsm.Spec) (servers, search, hosts []string)
 	VolumeDir string // absolute; a service's volume is a folder below it
 	FilesDir  string // absolute; the files of each container are in a folder below it
 	// PrepareVolumes says why a container of that spec and number must not mount its volumes here,

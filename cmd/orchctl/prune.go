@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"orch/agent/api"
 	"orch/fsm"
@@ -43,4 +44,31 @@ func dropped(ctx context.Context, c *api.Client, project string, specs []fsm.Spe
 		}
 	}
 	return out, nil
+}
+
+// withDropped appends the plans for the services that --prune deletes.
+func withDropped(ctx context.Context, timeout time.Duration, c *api.Client, specs []fsm.Spec, plans []applied) ([]applied, error) {
+	project, err := projectOf(specs)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	gone, err := dropped(ctx, c, project, specs)
+	return append(plans, gone...), err
+}
+
+// droppedFirst returns the indexes of plans in the order in which they are carried out. Deletions
+// come first: the leader waits for a deleted service's containers before it starts another user
+// of its volume, so a renamed database never has two servers.
+func droppedFirst(plans []applied) []int {
+	var deletions, others []int
+	for i, p := range plans {
+		if p.Dropped {
+			deletions = append(deletions, i)
+		} else {
+			others = append(others, i)
+		}
+	}
+	return append(deletions, others...)
 }

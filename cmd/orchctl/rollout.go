@@ -28,6 +28,7 @@ func (a *app) apply() *cobra.Command {
 	var file, why, dataFrom string
 	var yes, force, dry, prune bool
 	var wait time.Duration
+	var clash clashFlags
 	cmd := &cobra.Command{
 		Use: "apply -f FILE", Short: "Add or change the services of a YAML file, ours or Docker Compose's, after showing what that does", Args: cobra.NoArgs,
 		Long: `Add or change the services of a YAML file, after showing what that does, row by row.
@@ -39,21 +40,30 @@ A version that does not become healthy goes back by itself. A service with a vol
 that allows one writer stops first; the plan says when that means a pause.
 
 A file for Docker Compose is taken too, known by its services:. What is not kept of it is said
-by line, and x-orch: in a service takes the keys of our own files.`,
+by line, and x-orch: in a service takes the keys of our own files.
+
+If another project has a service or volume of the same name, apply asks whether to separate
+the two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`,
 		Example: "  orchctl apply -f deploy/acts.yaml\n  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'\n  orchctl apply -f compose.yaml\n  orchctl apply -f - < acts.yaml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			name, content, err := source(file, cmd.InOrStdin())
 			if err != nil {
 				return err
 			}
-			specs, err := a.specs(cmd.Context(), name, content)
-			if err == nil {
-				err = a.chooseData(cmd, specs, dataFrom)
-			}
+			parsed, err := a.specs(cmd.Context(), name, content)
 			if err != nil {
 				return err
 			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.with(cmd, func(_ context.Context, c *api.Client) error {
+				specs, err := a.nameSpecs(cmd, c, parsed, &clash, !yes && !dry)
+				if err == nil {
+					err = a.chooseData(cmd, specs, dataFrom)
+				}
+				if err != nil {
+					return err
+				}
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // the user may have been asked
+				defer cancel()
 				plans, err := plansOf(ctx, c, specs, force)
 				if err != nil {
 					return err
@@ -64,21 +74,15 @@ by line, and x-orch: in a service takes the keys of our own files.`,
 					}
 				}
 				if prune {
-					project, err := projectOf(specs)
-					if err != nil {
+					if plans, err = withDropped(cmd.Context(), a.timeout, c, specs, plans); err != nil {
 						return err
 					}
-					gone, err := dropped(ctx, c, project, specs)
-					if err != nil {
-						return err
-					}
-					plans = append(plans, gone...)
 				}
 				ask := func() error { return a.confirm(cmd, yes, "Do it?") }
 				if dry {
 					ask = nil
 				}
-				if err := a.carryOut(cmd, c, specs, plans, ask, api.ApplyOptions{Restart: force, Why: why}); err != nil || wait == 0 {
+				if err := a.carryOut(cmd, c, specs, plans, ask, api.ApplyOptions{Restart: force, Why: why, KeepProject: !clash.adopt}); err != nil || wait == 0 {
 					return err
 				}
 				return a.awaitEnd(cmd, c, plans, wait)
@@ -94,6 +98,7 @@ by line, and x-orch: in a service takes the keys of our own files.`,
 	f.DurationVar(&wait, "wait", 0, "wait so long for the roll-outs to end, and fail where one does not go well")
 	f.StringVar(&why, "why", "", "a line for the history")
 	f.StringVar(&dataFrom, "data-from", "", "node whose directory a volume keeps when it gets scope cluster and several nodes have one")
+	clash.register(cmd)
 	cmd.MarkFlagRequired("file")
 	return cmd
 }
@@ -133,7 +138,7 @@ func (a *app) carryOut(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plan
 	if ask != nil && changesWhatRuns(plans) {
 		err = ask()
 	}
-	for i := range plans {
+	for _, i := range droppedFirst(plans) {
 		if err != nil || ask == nil || plans[i].Idle() {
 			continue
 		}

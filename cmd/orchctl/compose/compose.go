@@ -29,6 +29,11 @@ type Project struct {
 	Chosen []string
 	// Notes are what is not kept, by file and line.
 	Notes []string
+	// OwnVolumes names the volumes that belong to the project, which are those without name: or
+	// external.
+	OwnVolumes []string
+	// Anonymous are the volumes without a name that the caller may add to the specs.
+	Anonymous []AnonymousVolume
 }
 
 // Is says whether a file is for Docker Compose, by what is in it: our own have no services.
@@ -55,6 +60,9 @@ type reader struct {
 	notes   api.SpecFileError
 	said    map[string]bool // notes that stand for the whole file
 	public  string          // the service that has the route /
+
+	volumes   map[string]fsm.Volume // the top-level ones, by their keys in the file
+	anonymous []AnonymousVolume
 }
 
 // Read reads a compose file. Env are the variables that it may name, beside those of the .env
@@ -64,12 +72,13 @@ func Read(ctx context.Context, file string, content []byte, env map[string]strin
 	if err := r.load(ctx, content, env); err != nil {
 		return Project{}, err
 	}
-	out := Project{Name: r.project.Name}
+	out := Project{Name: r.project.Name, OwnVolumes: r.readVolumes()}
 	for _, s := range r.inOrder() {
 		if spec, chosen, ok := r.spec(s); ok {
 			out.Specs, out.Chosen = append(out.Specs, spec), append(out.Chosen, chosen)
 		}
 	}
+	out.Anonymous = r.anonymous
 	r.noteProject()
 	if len(out.Specs) == 0 && len(r.faults) == 0 {
 		r.fault("its services all have profiles that are not chosen: name one in COMPOSE_PROFILES", "services")

@@ -170,8 +170,8 @@ services:
 	}
 	yes := true
 	want := fsm.Spec{
-		ReadOnly: &yes,
-		Name:     "web", Image: "shop:1", Env: map[string]string{"PASSWORD": "mine", "discovery.type": "single"}, User: "1000:1000",
+		ReadOnly: &yes, Source: fsm.SpecSource{Compose: true},
+		Name: "web", Image: "shop:1", Env: map[string]string{"PASSWORD": "mine", "discovery.type": "single"}, User: "1000:1000",
 		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: fsm.Duration(90e9), Tmpfs: []string{"/run"}, Capabilities: []string{"NET_BIND_SERVICE"},
 		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: fsm.Health{Path: "/health", StartTimeout: fsm.Duration(60e9)}, Scale: fsm.Scale{Min: 2},
 		Resources: fsm.Resources{MemoryMiB: 64, Pids: pids}, Files: []fsm.File{

@@ -26,6 +26,7 @@ const (
 	noShare  = "containers of a cluster share nothing but volumes: they may be on different nodes"
 	noHook   = "nothing is run beside the program of a container: have its entrypoint do it"
 	noDevice = "a cluster has no devices to give"
+	noDriver = "a volume is a directory on a node's own disk, and has no driver"
 	// elsewhere is where a line can stay that is for the machine of a developer.
 	elsewhere = "take it out, or move it to compose.override.yaml, which only 'docker compose' reads"
 )
@@ -52,7 +53,7 @@ var refusals = map[string]string{
 	"ipc": noShare, "net": noShare, "network_mode": noShare, "pid": noShare, "volumes_from": noShare + "; name the same volume in both services",
 	"models": "a cluster has no models to give: run one as a service", "provider": "only containers run here: name an image",
 	"post_start": noHook, "pre_start": noHook, "pre_stop": noHook, "privileged": noRoot, "use_api_socket": noRoot,
-	"runtime": "nodes have the engine's own runtime", "volume_driver": "a volume is a folder on the disk of each node, and has no driver",
+	"runtime": "nodes have the engine's own runtime", "volume_driver": noDriver,
 }
 
 // harmless are values that ask for what is so anyway.

@@ -36,8 +36,11 @@ func (r *reader) mounts(s types.ServiceConfig, d draft) {
 		at := []string{"services", s.Name, "volumes", strconv.Itoa(i)}
 		switch v.Type {
 		case types.VolumeTypeVolume:
-			if name := r.volume(v, at); name != "" {
-				volumes = append(volumes, fsm.Volume{Name: name, Target: whole(v.Target)})
+			if _, misplaced := v.Extensions["x-orch"]; misplaced {
+				r.fault("these keys belong to the volume: write them in the top-level volumes, as 'volumes: {NAME: {x-orch: {scope: node}}}'", append(at, "x-orch")...)
+			}
+			if v.Source != "" {
+				volumes = append(volumes, r.namedVolume(v, at))
 			}
 		case types.VolumeTypeTmpfs:
 			tmpfs = append(tmpfs, whole(v.Target))
@@ -72,37 +75,6 @@ func (r *reader) mounts(s types.ServiceConfig, d draft) {
 	if len(files) > 0 {
 		d.set(line("volumes"), files, "files")
 	}
-}
-
-// volume is the name of a volume as nodes have it, or empty where there is none.
-func (r *reader) volume(v types.ServiceVolumeConfig, at []string) string {
-	if v.Source == "" {
-		r.note("it has no name, so what is written there is gone with the container", at...)
-		return ""
-	}
-	of := r.project.Volumes[v.Source]
-	if of.Driver != "" && of.Driver != "local" || len(of.DriverOpts) > 0 {
-		r.fault("a volume is a folder on the disk of each node, and has no driver: take the driver out, or mount the storage in the program", "volumes", v.Source)
-	}
-	if of.External {
-		r.note("what Docker has in it does not come along: it begins empty", "volumes", v.Source)
-	}
-	if v.ReadOnly {
-		r.note("the container may write to it", at...)
-	}
-	if v.Volume != nil && v.Volume.Subpath != "" {
-		r.fault("subpath is not to be had: give this part a volume of its own", at...)
-	}
-	name := of.Name
-	if name == r.project.Name+"_"+v.Source { // which the parser makes; a folder may be called otherwise tomorrow
-		name = v.Source
-	}
-	return strings.Trim(strings.Map(func(c rune) rune {
-		if c == '_' || c == '.' {
-			return '-'
-		}
-		return c
-	}, strings.ToLower(name)), "-")
 }
 
 // closed are names of files whose content the log should not have open.

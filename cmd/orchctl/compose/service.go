@@ -51,6 +51,8 @@ func (r *reader) spec(s types.ServiceConfig) (spec fsm.Spec, chosen string, ok b
 		f.Text = "services." + s.Name + ": " + f.Text
 		r.faults = append(r.faults, f)
 	}
+	spec.Source.Compose = true
+	r.anonymousVolumes(s, spec, own)
 	return spec, s.Name + ": " + chosen, len(faults) == 0
 }
 

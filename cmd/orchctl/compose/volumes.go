@@ -1,0 +1,135 @@
+package compose
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"gopkg.in/yaml.v3"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// AnonymousVolume is a volume without a name, such as "- /var/lib/mysql", under the name that it
+// can be kept by. It is not in the service's spec, because adding it to a service that runs would
+// restart that on an empty volume.
+type AnonymousVolume struct {
+	Service string
+	Volume  fsm.Volume
+	At      string // file, line and key
+}
+
+// AnonymousLost says what becomes of an anonymous volume that is not kept, and how to keep it.
+const AnonymousLost = "the volume has no name, so its data are lost when the container is updated or moved; " +
+	"they survive a restart on the same node only if the image declares this VOLUME. To keep them, give the volume a name"
+
+// volumeKeys are the keys of x-orch in a top-level volume, and their values.
+var volumeKeys = map[string][]string{
+	"scope":   {fsm.ScopeCluster, fsm.ScopeReplica, fsm.ScopeNode},
+	"if_lost": {fsm.Wait, fsm.Begin},
+}
+
+// readVolumes reads the top-level volumes, and returns the names of those that belong to the
+// project: a volume with name: or external is meant to be shared.
+func (r *reader) readVolumes() (own []string) {
+	var shared []string
+	r.volumes = map[string]fsm.Volume{}
+	for _, key := range slices.Sorted(maps.Keys(r.project.Volumes)) {
+		declared := r.project.Volumes[key]
+		// The parser puts the project first, but the directory may have another name tomorrow.
+		name, unnamed := declared.Name, declared.Name == r.project.Name+"_"+key
+		if unnamed {
+			name = key
+		}
+		name = volumeName(name)
+		if unnamed && !bool(declared.External) {
+			own = append(own, name)
+		} else {
+			shared = append(shared, name)
+		}
+		options := r.volumeOptions(key, declared.Extensions["x-orch"])
+		r.volumes[key] = fsm.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
+	}
+	return slices.DeleteFunc(own, func(name string) bool { return slices.Contains(shared, name) })
+}
+
+func volumeName(name string) string {
+	return strings.Trim(strings.NewReplacer("_", "-", ".", "-").Replace(strings.ToLower(name)), "-")
+}
+
+// volumeOptions returns the valid keys of a top-level volume's x-orch.
+func (r *reader) volumeOptions(volume string, extension any) map[string]string {
+	keys, isMap := extension.(map[string]any)
+	if !isMap && extension != nil {
+		r.fault(fmt.Sprintf("expected keys and values such as {scope: node}, got %v", extension), "volumes", volume, "x-orch")
+	}
+	options := map[string]string{}
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		value, allowed := fmt.Sprint(keys[key]), volumeKeys[key]
+		switch {
+		case allowed == nil:
+			r.fault("unknown key; a volume takes scope and if_lost", "volumes", volume, "x-orch", key)
+		case !slices.Contains(allowed, value):
+			r.fault(fmt.Sprintf("expected one of %s, got %q", strings.Join(allowed, ", "), value), "volumes", volume, "x-orch", key)
+		default:
+			options[key] = value
+		}
+	}
+	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && (scope == fsm.ScopeNode) != (ifLost == fsm.Begin) {
+		r.fault(fmt.Sprintf("%q contradicts scope: %s; remove if_lost", ifLost, scope), "volumes", volume, "x-orch", "if_lost")
+		return nil
+	}
+	return options
+}
+
+// namedVolume converts a service's mount of a top-level volume.
+func (r *reader) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.Volume {
+	declared := r.project.Volumes[v.Source]
+	if declared.Driver != "" && declared.Driver != "local" || len(declared.DriverOpts) > 0 {
+		r.fault(noDriver+": take the driver out, or mount the storage in the program", "volumes", v.Source)
+	}
+	if declared.External {
+		r.note("data in Docker's volume of this name are not copied; 'orchctl volume import' brings them in", "volumes", v.Source)
+	}
+	if v.ReadOnly {
+		r.note("the container may write to it", at...)
+	}
+	if v.Volume != nil && v.Volume.Subpath != "" {
+		r.fault("subpath is not to be had: give this part a volume of its own", at...)
+	}
+	volume := r.volumes[v.Source]
+	volume.Target = whole(v.Target)
+	return volume
+}
+
+// anonymousVolumes names the anonymous volumes of a service, and notes those that cannot be kept.
+// Docker gives each container its own, so only those of a single container become a volume.
+func (r *reader) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, own *yaml.Node) {
+	for i, v := range s.Volumes {
+		if v.Type != types.VolumeTypeVolume || v.Source != "" || entry(own, "volumes") != nil {
+			continue
+		}
+		at, target := []string{"services", s.Name, "volumes", strconv.Itoa(i)}, whole(v.Target)
+		readable := strings.Map(func(c rune) rune {
+			if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
+				return c
+			}
+			return '-'
+		}, strings.ToLower(spec.Name+"-"+path.Base(target)))
+		volume := fsm.Volume{Name: fmt.Sprintf("%.24s-%.3x", readable, sha256.Sum256([]byte(spec.Name+":"+target))), Target: target}
+		kept := spec
+		kept.Volumes = append(slices.Clone(spec.Volumes), volume)
+		if spec.Scale.Max > 1 || kept.Validate() != nil {
+			r.note(AnonymousLost, at...)
+			continue
+		}
+		where := api.SpecFault{File: r.file, Line: r.lines.of(at...), Text: dotted(at)}
+		r.anonymous = append(r.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: where.String()})
+	}
+}

@@ -1,0 +1,188 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// clashFlags say how apply settles names that belong to another project.
+type clashFlags struct{ separate, adopt bool }
+
+func (f *clashFlags) register(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.separate, "separate", false, "name a service or volume PROJECT-NAME where another project has its name")
+	cmd.Flags().BoolVar(&f.adopt, "adopt", false, "take over the services and volumes of another project that have the names in this file")
+	cmd.MarkFlagsMutuallyExclusive("separate", "adopt")
+}
+
+// nameSpecs returns the specs of a file with their names in the cluster. Where a name clashes and
+// no flag says what to do, it asks if mayAsk is set, and stores the answer in choice.
+func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice *clashFlags, mayAsk bool) ([]fsm.Spec, error) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	defer cancel()
+	owners, err := readOwners(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	named := resolveNames(file, owners, choice.adopt)
+	if len(named.clashes) > 0 && !choice.separate && !choice.adopt {
+		question := describeClashes(named, owners)
+		if !mayAsk || !atTerminal(cmd) {
+			return nil, fmt.Errorf("%snothing was done: choose with --separate or --adopt", question)
+		}
+		if *choice, err = a.askAboutClashes(cmd, question); err != nil {
+			return nil, err
+		}
+		named = resolveNames(file, owners, choice.adopt)
+	}
+	if choice.separate {
+		if err := checkSeparable(named, owners); err != nil {
+			return nil, err
+		}
+	}
+	for i, spec := range named.specs {
+		if first := slices.IndexFunc(named.specs, func(s fsm.Spec) bool { return s.Name == spec.Name }); first < i {
+			return nil, fmt.Errorf("services %s and %s would both be called %s in the cluster: rename one of them", file.specs[first].Name, file.specs[i].Name, spec.Name)
+		}
+	}
+	for _, line := range slices.Concat(named.notes, describeNames(file, named, owners, choice.adopt)) {
+		fmt.Fprintln(a.stderr, line)
+	}
+	return named.specs, nil
+}
+
+// readOwners asks who has which name. A node of an earlier release has no route for that, so the
+// answer is put together from its specs.
+func readOwners(ctx context.Context, c *api.Client) (api.Owners, error) {
+	owners, err := c.Owners(ctx)
+	if !errors.Is(err, api.ErrNoRoute) {
+		return owners, err
+	}
+	status, err := c.Status(ctx)
+	if err != nil {
+		return owners, err
+	}
+	var state fsm.State
+	for _, name := range serviceNames(status) {
+		spec, err := c.Spec(ctx, name, 0)
+		switch {
+		case errors.Is(err, fsm.ErrNoSuchService): // it has just gone
+		case errors.Is(err, api.ErrNoRoute): // a release without projects
+			return api.Owners{}, nil
+		case err != nil:
+			return owners, fmt.Errorf("service %s: %w", name, err)
+		default:
+			state.Services = append(state.Services, fsm.Service{Name: name, Spec: spec})
+		}
+	}
+	return api.OwnersOf(&state), nil
+}
+
+func (a *app) askAboutClashes(cmd *cobra.Command, question string) (clashFlags, error) {
+	fmt.Fprintf(a.stderr, "%sType separate or adopt; anything else cancels: ", question)
+	var answer string
+	_, err := fmt.Fscanln(cmd.InOrStdin(), &answer)
+	choice := clashFlags{separate: strings.EqualFold(answer, "separate"), adopt: strings.EqualFold(answer, "adopt")}
+	if err != nil || choice == (clashFlags{}) {
+		return choice, errors.New("nothing was done")
+	}
+	return choice, nil
+}
+
+func (c nameClash) ownerText() string {
+	if c.project != "" && slices.Contains(c.owners, c.project) {
+		return "a separated " + c.kind + " of this project"
+	}
+	projects := slices.DeleteFunc(slices.Clone(c.owners), func(p string) bool { return p == "" })
+	if len(projects) == 0 {
+		return "an application without a project"
+	}
+	return "project " + strings.Join(projects, " and project ")
+}
+
+// describeClashes lists the clashes and what each choice would do.
+func describeClashes(named namedSpecs, owners api.Owners) string {
+	var text strings.Builder
+	var separate []string
+	lookalikes := map[string]bool{}
+	text.WriteString("this file uses names that are taken:\n")
+	for _, c := range named.clashes {
+		fmt.Fprintf(&text, "  %s %s belongs to %s\n", c.kind, c.name, c.ownerText())
+		separate = append(separate, c.kind+" "+c.separate)
+		for project, names := range owners.Separated {
+			if namesOfKind(names, c.kind)[c.plain] != "" && project != c.project {
+				lookalikes[project] = true
+			}
+		}
+	}
+	if err := checkSeparable(named, owners); err != nil {
+		fmt.Fprintf(&text, "separate, for another application: %v\n", err)
+	} else {
+		fmt.Fprintf(&text, "separate, for another application: create %s. Its containers keep using the names in the file\n", strings.Join(separate, ", "))
+	}
+	text.WriteString("adopt, for the same application under a new name: replace those services and use the data in those volumes\n")
+	for _, project := range slices.Sorted(maps.Keys(lookalikes)) {
+		fmt.Fprintf(&text, "if this is project %s, which was separated before, choose neither: write 'name: %[1]s' at the top of a Compose file, 'project: %[1]s' in others\n", project)
+	}
+	return text.String()
+}
+
+// checkSeparable returns why the clashes cannot be settled by separating, or nil.
+func checkSeparable(named namedSpecs, owners api.Owners) error {
+	for _, c := range named.clashes {
+		switch {
+		case c.project == "":
+			return fmt.Errorf("service %s has no project to be named after: add 'project: NAME' to it, or rename it", c.plain)
+		case owners.Level < fsm.VolumeLevel:
+			return fmt.Errorf("separating projects needs level %d: 'orchctl upgrade' says what is missing, 'orchctl upgrade --finish' raises the level; or rename %s %s in the file",
+				fsm.VolumeLevel, c.kind, c.plain)
+		}
+		// The volumes of our own files keep their names, so two databases would get one directory.
+		for _, spec := range named.specs {
+			for _, v := range spec.Volumes {
+				if c.kind == kindService && spec.Name == c.separate && !spec.Source.Compose && slices.Contains(owners.Mounts[c.name], v.Name) {
+					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file", c.name, c.separate, v.Name)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// describeNames says what is adopted, and which names differ from those in the file.
+func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt bool) (lines []string) {
+	add := func(format string, args ...any) {
+		if line := fmt.Sprintf(format, args...); !slices.Contains(lines, line) {
+			lines = append(lines, line)
+		}
+	}
+	for i, spec := range named.specs {
+		if plain := file.specs[i].Name; plain != spec.Name {
+			add("service %s of project %s is called %s in the cluster", plain, spec.Project, spec.Name)
+		}
+		for _, plain := range slices.Sorted(maps.Keys(spec.Separated.Volumes)) {
+			add("volume %s of project %s is called %s in the cluster", plain, spec.Project, spec.Separated.Volumes[plain])
+		}
+	}
+	for _, c := range named.clashes {
+		if adopt {
+			add("adopting %s %s from %s", c.kind, c.name, c.ownerText())
+			continue
+		}
+		for _, other := range slices.Sorted(maps.Keys(owners.Services)) {
+			inFile := slices.ContainsFunc(named.specs, func(s fsm.Spec) bool { return s.Name == other })
+			if c.kind == kindService && owners.Services[other] == c.project && !inFile {
+				add("service %s is not in this file: for it, %s means the other project's service until it is applied again", other, c.plain)
+			}
+		}
+	}
+	return lines
+}

@@ -1,0 +1,75 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/scripts/lab"
+)
+
+// projectFile is a Compose file whose db appends the project's name to a file in its volume, and
+// serves that file. Its client starts only if db leads to a server of its own project.
+const projectFile = `name: PROJECT
+services:
+  db:
+    image: IMAGE
+    command: [serve, PROJECT]
+    expose: [8000]
+    volumes: ["db_data:/data"]
+  PROJECT-client:
+    image: IMAGE
+    command: [idle]
+    expose: [8000]
+    depends_on: [db]
+    x-orch: {before: [/owner, expect, PROJECT], rollout: {steady: 1s, healthy_within: 5m}}
+volumes: {db_data: }
+`
+
+// TestTwoProjectsWithTheSameNames checks that each project's containers reach their own db, and
+// that a separated db finds its data again after a delete.
+func TestTwoProjectsWithTheSameNames(t *testing.T) {
+	works(t)
+	image := imageOf(t, "owner")
+	c, ctx := cluster(t, 2, "")
+	files := map[string]string{}
+	for _, project := range []string{"blog", "shop"} {
+		path, err := c.Spec(project, strings.NewReplacer("IMAGE", image, "PROJECT", project).Replace(projectFile))
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[project] = path
+	}
+	ctl := func(node int, args ...string) {
+		t.Helper()
+		if _, err := c.Nodes[node].Ctl(within(t, ctx, 2*time.Minute), args...); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	ctl(0, "apply", "-f", files["blog"], "--wait", "5m")
+	if out, err := c.Nodes[1].Ctl(ctx, "apply", "-f", files["shop"], "--yes"); err == nil || !strings.Contains(out, "service db belongs to project blog") {
+		t.Fatalf("apply --yes of the second project: %v, want a refusal\n%s", err, out)
+	}
+	ctl(1, "apply", "-f", files["shop"], "--separate", "--wait", "5m")
+	for _, project := range []string{"blog", "shop"} {
+		ctl(0, "exec", project+"-client", "--", "/owner", "expect", project)
+		ctl(1, "run", project+"-client", "--", "/owner", "expect", project)
+	}
+	ctl(0, "exec", "shop-db", "--", "/owner", "expect", "shop")
+
+	ctl(0, "delete", "db", "--yes")
+	ctl(0, "delete", "shop-db", "--yes")
+	if err := lab.Until(within(t, ctx, time.Minute), 100*time.Millisecond, func() error {
+		rows, err := c.Nodes[1].PS(ctx)
+		if err == nil && len(rows) != 2 {
+			err = fmt.Errorf("containers = %+v, want only the two clients", rows)
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	ctl(1, "apply", "-f", files["shop"], "--wait", "5m")
+	ctl(0, "run", "shop-client", "--", "/owner", "expect", "shop shop")
+}
