@@ -19,7 +19,7 @@ func (c PutService) apply(d *draft) (any, error) {
 		if err := d.VolumeConflict(c.Spec, c.DataFrom); err != nil {
 			return nil, err
 		}
-		s := Service{Name: c.Spec.Name, Index: d.index, Turn: d.TurnFloor}
+		s := Service{Name: c.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: c.Stopped}
 		if d.AtLevel() >= 2 {
 			s.Added = d.Stamp
 		}
@@ -51,7 +51,7 @@ func (c PutService) apply(d *draft) (any, error) {
 	}
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]
-	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing
+	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing || c.Stopped && s.Removing
 	if !same {
 		d.revise(s, c.revision(old.Newest()))
 	}

@@ -137,6 +137,7 @@ func samples() map[string]Command {
 		"36-drop-authority":     DropAuthority{Seen: 14, Digest: "0dd0"},
 
 		"05-put-service-level-11": PutService{Spec: eleventh, DataFrom: "n1"},
+		"05-put-service-stopped":  PutService{Spec: spec, Stopped: true},
 		"05-put-service-separate": PutService{Spec: Spec{Name: "shop-db", Image: "postgres:16", Project: "shop", Volumes: []Volume{{Name: "shop-data", Target: "/data"}},
 			Separated: Separated{Services: map[string]string{"db": "shop-db"}, Volumes: map[string]string{"data": "shop-data"}}}},
 		"23-drain-node-abandon": DrainNode{ID: "n1", Deadline: 1_700_000_600_000, AbandonData: true},

@@ -223,6 +223,8 @@ type PutService struct {
 	Shadowed bool `json:"shadowed,omitempty" level:"2"`
 	// DataFrom is the node whose directory a new cluster volume gets, where several have one.
 	DataFrom string `json:"data_from,omitempty" level:"11"`
+	// Stopped adds the service as a stopped one, for a restore. It does not stop one that exists.
+	Stopped bool `json:"stopped,omitempty" level:"11"`
 }
 
 // RemoveService asks for the end of a service; when its last container is gone

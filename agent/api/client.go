@@ -140,6 +140,7 @@ type ApplyOptions struct {
 	Restart bool   // every container begins anew, whatever has changed
 	Why     string
 	Digest  string // of the image, as the plan has it
+	Stopped bool   // a service that is new is added as a stopped one
 	// Shadowed: it is restored, and its routes may be another service's, which keeps them.
 	Shadowed bool
 	// KeepProject refuses to replace a service of another project.
@@ -150,6 +151,9 @@ func (o ApplyOptions) query() url.Values {
 	v := url.Values{}
 	if o.Base != 0 {
 		v.Set("base", strconv.FormatUint(o.Base, 10))
+	}
+	if o.Stopped {
+		v.Set("stopped", "1")
 	}
 	if o.Restart {
 		v.Set("restart", "1")

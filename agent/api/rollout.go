@@ -71,6 +71,7 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("restart") == "1" {
 		c.Restart = rand.Text()
 	}
+	c.Stopped = r.URL.Query().Get("stopped") == "1"
 	// Below level 2 no route is refused.
 	c.Shadowed = r.URL.Query().Get("shadowed") == "1" && s.node.View().AtLevel() >= 2
 	if s.node.View().AtLevel() >= fsm.VolumeLevel {

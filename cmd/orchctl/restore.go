@@ -19,7 +19,7 @@ import (
 )
 
 func (a *app) snapshotRestore() *cobra.Command {
-	var yes bool
+	var yes, abandon bool
 	var keyFile string
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Put the services of a file into this cluster, new or not", Args: cobra.ExactArgs(1),
@@ -27,8 +27,11 @@ func (a *app) snapshotRestore() *cobra.Command {
 
 Containers are then started as for any new service, with numbers and ports from the
 first on. Nodes, turns, counts and events of the old cluster are not taken over, nor
-people, nor services that the file does not have. Volumes are not in the file. It may be
+people, nor services that the file does not have. A stopped service stays stopped. It may be
 repeated.
+
+The data of volumes are not in the file. A volume of scope cluster or replica that had data does
+not start empty: its services wait until a node has its directory, or until you import it.
 
 Values of secret_env and secret files are sealed by the cluster that the file is of. Another cluster needs
 that one's key to read them: the file cluster.key of the data folder of any node of it.`,
@@ -54,24 +57,42 @@ that one's key to read them: the file cluster.key of the data folder of any node
 				if err != nil {
 					return err
 				}
-				if err := a.print(plan, func(w io.Writer) {
-					fmt.Fprintf(w, "From %s of cluster %s into cluster %s:\n\nSERVICE\tDO\tIMAGE\n", m.TakenAt.Local().Format(time.DateTime), m.ClusterID, here.ClusterID)
-					for _, p := range plan {
-						fmt.Fprintf(w, "%s\t%s\t%s\n", p.Service, p.Do, p.Image)
-					}
-				}); err != nil {
+				volumes := planVolumeRestore(v, here, abandon)
+				if err := a.printRestorePlan(m, here.ClusterID, plan, volumes); err != nil {
 					return err
 				}
 				if err := a.confirm(cmd, yes, "Restore these services?"); err != nil {
 					return err
 				}
-				return a.restore(ctx, c, v, plan)
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // the user may have read for long
+				defer cancel()
+				if err := volumes.expect(ctx, c); err != nil {
+					return err
+				}
+				return a.restore(ctx, c, v, here, plan)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do it without asking")
 	cmd.Flags().StringVar(&keyFile, "cluster-key", "", "cluster.key of the cluster that the file is of, to open its secrets; - is standard input")
+	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "let volumes whose data no node has start empty")
 	return cmd
+}
+
+func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restored, volumes volumeRestore) error {
+	if a.output == "json" {
+		volumes.describe(a.stderr)
+	}
+	return a.print(plan, func(w io.Writer) {
+		fmt.Fprintf(w, "From %s of cluster %s into cluster %s:\n\nSERVICE\tDO\tIMAGE\n", m.TakenAt.Local().Format(time.DateTime), m.ClusterID, cluster)
+		for _, p := range plan {
+			if p.Stopped {
+				p.Do += " (stopped)"
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\n", p.Service, p.Do, p.Image)
+		}
+		volumes.describe(w)
+	})
 }
 
 // maxClusterKey bounds what is read as a cluster's key, in bytes; it has 65.
@@ -144,6 +165,7 @@ type restored struct {
 	Service string `json:"service"`
 	Do      string `json:"do"` // add, change or nothing
 	Image   string `json:"image"`
+	Stopped bool   `json:"stopped,omitempty"`
 }
 
 func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State) ([]restored, error) {
@@ -152,14 +174,14 @@ func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State) ([]res
 		if s.Removing {
 			continue
 		}
-		p := restored{s.Name, "add", s.Spec.Image}
+		p := restored{s.Name, "add", s.Spec.Image, s.Stopped}
 		if old, ok := to.Service(s.Name); ok {
 			p.Do = "change"
 			same, err := sameSpec(ctx, c, old.Spec, s.Spec)
 			if err != nil {
 				return nil, fmt.Errorf("service %s: %w", s.Name, err)
 			}
-			if same && old.Manual == s.Manual && !old.Removing {
+			if same && old.Manual == s.Manual && old.Stopped == s.Stopped && !old.Removing {
 				p.Do = "nothing"
 			}
 		}
@@ -178,17 +200,15 @@ func sameSpec(ctx context.Context, c *api.Client, there, s fsm.Spec) (bool, erro
 	return p.Idle(), err
 }
 
-func (a *app) restore(ctx context.Context, c *api.Client, from *fsm.State, plan []restored) error {
+func (a *app) restore(ctx context.Context, c *api.Client, from, to *fsm.State, plan []restored) error {
 	done := 0
 	for _, p := range plan {
 		if p.Do == "nothing" {
 			continue
 		}
 		s, _ := from.Service(p.Service)
-		if err := c.Apply(ctx, s.Spec, api.ApplyOptions{Shadowed: true}); err != nil {
-			return fmt.Errorf("service %s: %w", s.Name, err)
-		}
-		if err := c.Scale(ctx, s.Name, s.Manual); err != nil {
+		old, _ := to.Service(p.Service)
+		if err := restoreService(ctx, c, s, old); err != nil {
 			return fmt.Errorf("service %s: %w", s.Name, err)
 		}
 		done++
@@ -197,4 +217,21 @@ func (a *app) restore(ctx context.Context, c *api.Client, from *fsm.State, plan 
 		return nil // the plan was printed, and has been done
 	}
 	return a.say(nil, "\n%d services restored; watch them with 'orchctl ps'", done)
+}
+
+// restoreService turns old, which is zero for a new service, into s. A service that is to be
+// stopped runs no container of the restored spec in between.
+func restoreService(ctx context.Context, c *api.Client, s, old fsm.Service) error {
+	if s.Stopped && old.Name != "" && !old.Removing {
+		if err := c.StopService(ctx, s.Name); err != nil {
+			return err
+		}
+	}
+	if err := c.Apply(ctx, s.Spec, api.ApplyOptions{Shadowed: true, Stopped: s.Stopped}); err != nil {
+		return err
+	}
+	if err := c.Scale(ctx, s.Name, s.Manual); err != nil || s.Stopped || !old.Stopped {
+		return err
+	}
+	return c.StartService(ctx, s.Name)
 }

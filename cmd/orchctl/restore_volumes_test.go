@@ -1,0 +1,74 @@
+package main
+
+import (
+	"path/filepath"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestRestoreNeverStartsAVolumeEmpty(t *testing.T) {
+	old := newVolumeCluster(t)
+	old.deploy("db", fsm.ScopeCluster, "data")
+	old.start("db", 1, "n2")
+	old.deploy("etcd", fsm.ScopeReplica, "log")
+	old.start("etcd", 1, "n3")
+	old.deploy("new", fsm.ScopeCluster, "fresh")
+	file := filepath.Join(t.TempDir(), "old.snap")
+	must(t, "snapshot", "save", file)
+
+	c := newVolumeCluster(t)
+	c.writeFile("n1", "log.1", "origin", "copied by hand")
+	c.syncNodes()
+	wantOutput(t, "snapshot restore --yes "+file, "not in the file: data, log.1 Each", "volume import", "--abandon-data")
+	if _, err := c.ProposeHere(t.Context(), fsm.Place{Service: "db", Number: 1, Node: "n2", Port: 8000}); err == nil {
+		t.Error("db can be placed without its data")
+	}
+	c.syncNodes()
+	wantOutput(t, "volume ls", "data shop cluster - - db missing", "new not created yet", "log.1 shop replica n1", "etcd ready")
+
+	c = newVolumeCluster(t)
+	wantOutput(t, "snapshot restore --yes --abandon-data "+file, "starts empty")
+	c.start("db", 1, "n1")
+}
+
+func TestOlderSnapshotsHaveDataInVolumesOfSingleContainers(t *testing.T) {
+	service := func(max int, volumes ...fsm.Volume) fsm.Service {
+		return fsm.Service{Spec: fsm.Spec{Scale: fsm.Scale{Max: max}, Volumes: volumes}}
+	}
+	got := volumesWithData(&fsm.State{Level: 9, Services: []fsm.Service{
+		service(1, fsm.Volume{Name: "data"}, fsm.Volume{Name: "scratch", IfLost: fsm.Begin}, fsm.Volume{Name: "shared"}),
+		service(1, fsm.Volume{Name: "data"}),
+		service(5, fsm.Volume{Name: "cache"}, fsm.Volume{Name: "shared"}),
+	}})
+	if len(got) != 1 || got[0].Key != "data" {
+		t.Errorf("volumes = %+v, want only data", got)
+	}
+}
+
+func TestRestoredServiceIsStoppedFromItsFirstMoment(t *testing.T) {
+	old := newVolumeCluster(t)
+	old.deploy("web", "")
+	running, stopped := filepath.Join(t.TempDir(), "running.snap"), filepath.Join(t.TempDir(), "stopped.snap")
+	must(t, "snapshot", "save", running)
+	must(t, "stop", "web")
+	must(t, "snapshot", "save", stopped)
+
+	c := newVolumeCluster(t)
+	hook := func(command fsm.Command) error {
+		_, err := c.ProposeHere(t.Context(), command)
+		if sv, _ := c.View().Service("web"); !sv.Stopped {
+			t.Errorf("web may run after %T", command)
+		}
+		return err
+	}
+	c.proposeHook.Store(&hook)
+	wantOutput(t, "snapshot restore --yes "+stopped, "add (stopped)", "1 services restored")
+	c.proposeHook.Store(nil)
+	for _, file := range []string{running, stopped} {
+		wantOutput(t, "snapshot restore --yes "+file, "1 services restored")
+		if sv, _ := c.View().Service("web"); sv.Stopped != (file == stopped) {
+			t.Errorf("after %s, stopped = %t", filepath.Base(file), sv.Stopped)
+		}
+	}
+}
