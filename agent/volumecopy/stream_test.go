@@ -26,9 +26,15 @@ func TestStalledPeerEndsTheRound(t *testing.T) {
 		"frozen": {func(net.Conn) {}, errIdle, idleLimit},
 		"silent": {func(conn net.Conn) { io.Copy(io.Discard, conn) }, errIdle, idleLimit},
 		"only pings": {func(conn net.Conn) {
-			s := openStream(context.Background(), conn, "test")
-			s.discardInput()
-			s.close(nil, nil)
+			for {
+				f, err := readFrame(conn, nil, maxFrameBytes)
+				if err != nil {
+					return
+				}
+				if f.kind == framePing {
+					conn.Write(encodeFrame(framePing, nil))
+				}
+			}
 		}, errStalled, stallLimit},
 	} {
 		for _, side := range []string{"source", "target"} {
