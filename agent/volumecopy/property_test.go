@@ -3,6 +3,7 @@ package volumecopy
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io/fs"
 	"net"
 	"os"
@@ -146,6 +147,31 @@ func TestFinalRoundEndsRightAfterAnyEditsAndCuts(t *testing.T) {
 		}
 		e.edit()
 		m.round(t, true)
+	})
+}
+
+// Files and FIFOs are updated in place, which must not reach a name that now means another inode.
+func TestHardLinksMayRegroupBetweenRounds(t *testing.T) {
+	disk := mountTmpfs(t, "")
+	rapid.Check(t, func(t *rapid.T) {
+		m := newMoveTo(tempDirIn(t, disk), tempDirIn(t, disk))
+		for round := range 3 {
+			must(t, errors.Join(os.RemoveAll(m.source), os.MkdirAll(m.source+"/d", 0o755)))
+			first := map[int]string{}
+			for _, name := range rapid.Permutation([]string{"/a", "/b", "/c", "/d/e", "/d/f"}).Draw(t, "names") {
+				name, inode := m.source+name, rapid.IntRange(0, 3).Draw(t, "inode")
+				switch {
+				case first[inode] != "":
+					must(t, os.Link(first[inode], name))
+				case inode < 2:
+					writeAt(t, name, 0, []byte{byte(round), byte(inode)})
+				default:
+					must(t, unix.Mkfifo(name, 0o600+uint32(inode)<<3))
+				}
+				first[inode] = name
+			}
+			m.round(t, true)
+		}
 	})
 }
 

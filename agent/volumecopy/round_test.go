@@ -106,7 +106,7 @@ func TestWriteThroughMmapIsFound(t *testing.T) {
 		"tmpfs": func(t *testing.T) string { return mountTmpfs(t, "") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newMoveTo(source(t), t.TempDir())
+			m := newMoveTo(source(t), mountTmpfs(t, "")) // a sync of the copy must not clean the page
 			m.settle = 20 * time.Millisecond
 			writeAt(t, m.source+"/data", 0, make([]byte, pageSize))
 			file, err := os.OpenFile(m.source+"/data", os.O_RDWR, 0)
