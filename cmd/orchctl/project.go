@@ -186,3 +186,13 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 	}
 	return lines
 }
+
+// warnOfTakeovers names the services that restoring a snapshot takes from another project.
+func (a *app) warnOfTakeovers(snapshot, cluster *fsm.State) {
+	owners := api.OwnersOf(cluster).Services
+	for _, sv := range snapshot.Services {
+		if owner := owners[sv.Name]; owner != "" && owner != sv.Spec.Project && !sv.Removing {
+			fmt.Fprintf(a.stderr, "warning: this replaces service %s of project %s\n", sv.Name, owner)
+		}
+	}
+}

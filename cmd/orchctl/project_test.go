@@ -127,7 +127,11 @@ func TestSnapshotRestoresSeparatedNames(t *testing.T) {
 	must(t, "snapshot", "save", snapshot)
 
 	l := withBlog(t, fsm.NewestLevel)
-	must(t, "snapshot", "restore", snapshot, "--yes")
+	write(t, "store.yaml", "name: store\n"+webAndDB)
+	must(t, "apply", "-f", "store.yaml", "--adopt", "--yes")
+	if out := must(t, "snapshot", "restore", snapshot, "--yes"); !strings.Contains(out, "replaces service db of project store") {
+		t.Errorf("no warning about project store:\n%s", out)
+	}
 	wantServices(t, l, blogAndShop)
 	wantNoChange(t, l, "shop.yaml")
 }

@@ -61,6 +61,7 @@ that one's key to read them: the file cluster.key of the data folder of any node
 				if err := a.printRestorePlan(m, here.ClusterID, plan, volumes); err != nil {
 					return err
 				}
+				a.warnOfTakeovers(v, here)
 				if err := a.confirm(cmd, yes, "Restore these services?"); err != nil {
 					return err
 				}

@@ -24,14 +24,7 @@ type applied struct {
 	Dropped bool `json:"dropped,omitempty"`
 }
 
-func (a *app) apply() *cobra.Command {
-	var file, why, dataFrom string
-	var yes, force, dry, prune bool
-	var wait time.Duration
-	var clash clashFlags
-	cmd := &cobra.Command{
-		Use: "apply -f FILE", Short: "Add or change the services of a YAML file, ours or Docker Compose's, after showing what that does", Args: cobra.NoArgs,
-		Long: `Add or change the services of a YAML file, after showing what that does, row by row.
+const applyHelp = `Add or change the services of a YAML file, after showing what that does, row by row.
 
 What changes a service that runs is done with --yes, or when you say so at the prompt;
 what only adds services is done at once. New containers come first: a stand-in of the
@@ -43,7 +36,16 @@ A file for Docker Compose is taken too, known by its services:. What is not kept
 by line, and x-orch: in a service takes the keys of our own files.
 
 If another project has a service or volume of the same name, apply asks whether to separate
-the two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`,
+the two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
+
+func (a *app) apply() *cobra.Command {
+	var file, why, dataFrom string
+	var yes, force, dry, prune bool
+	var wait time.Duration
+	var clash clashFlags
+	cmd := &cobra.Command{
+		Use: "apply -f FILE", Short: "Add or change the services of a YAML file, ours or Docker Compose's, after showing what that does", Args: cobra.NoArgs,
+		Long:    applyHelp,
 		Example: "  orchctl apply -f deploy/acts.yaml\n  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'\n  orchctl apply -f compose.yaml\n  orchctl apply -f - < acts.yaml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			name, content, err := source(file, cmd.InOrStdin())

@@ -130,7 +130,7 @@ func (r *reader) noteDeploy(s types.ServiceConfig) {
 	say(d.RollbackConfig != nil, "rollback_config", "not kept: a version that does not become healthy goes back by itself")
 	if u := d.UpdateConfig; u != nil {
 		say(u.Delay != 0 || u.FailureAction != "" || u.Monitor != 0 || u.MaxFailureRatio != 0 || u.Order != "", "update_config",
-			"only parallelism is kept: a new container is healthy before an old one goes, and what does not become healthy goes back")
+			"only parallelism is kept: a new container is healthy before an old one goes, unless a volume allows only one writer, and what does not become healthy goes back")
 	}
 	if p := d.RestartPolicy; p != nil {
 		say(p.Condition == "none" || p.MaxAttempts != nil, "restart_policy", "not kept: a container that ends is started again, after pauses that grow")
