@@ -192,12 +192,22 @@ func (c MoveVolume) abandon(d *draft, r VolumeRecord) error {
 	if r.Moving() {
 		return d.Copyable(r)
 	}
+	if r.Node == c.To && r.State == VolumeReady && !r.Missing {
+		return nil // there is nothing to give up
+	}
 	d.setOwner(d.volume(r.Key), c.To, VolumeNew)
 	reason := r.Key + " continues with what this node has"
 	if r.Node != "" {
 		reason += "; its data on " + r.Node + " were abandoned"
 	}
 	d.event("volume-abandoned", "", 0, c.To, reason)
+	// Also a container on the target may have a directory mounted that has been deleted.
+	for _, row := range d.VolumeRows(r.Key) {
+		if n, _ := d.Node(row.Node); !n.Status.gone() && row.Desired == Running {
+			d.pause(row, "the data of volume "+r.Key+" were abandoned")
+		}
+	}
+	d.resumeAll()
 	return nil
 }
 
@@ -280,11 +290,15 @@ func (d *draft) resume(r *Container) {
 		d.drop(*r)
 		return
 	}
-	node, why := r.Node, "its volume did not move"
+	node, why := r.Node, "its volume is on this node"
 	for _, v := range d.RowVolumes(*r) {
 		if _, member := d.Node(v.Node); member && !d.SameLocation(v.Node, r.Node) {
 			node, why = v.Node, "moved with its volume from node "+r.Node
 		}
+	}
+	if d.volumesAllow(sv.SpecOf(*r), r.Number, node) != nil {
+		d.drop(*r) // it came during the move, and has another volume that must follow first
+		return
 	}
 	d.status(r, false)
 	r.Paused, r.Began = false, d.Stamp

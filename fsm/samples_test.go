@@ -1,0 +1,141 @@
+package fsm
+
+// samples has every kind of command, and each of its fields set in one of them. A
+// field that is added gets a sample of its own beside the released one.
+func samples() map[string]Command {
+	r := Row{Service: "acts", Number: 3, Generation: 2, Seen: 41}
+	spec := Spec{
+		Name: "acts", Image: "acts:1", Command: []string{"--x"}, Env: map[string]string{"A": "1", "B": "2"}, User: "10001:10001",
+		Volumes: []Volume{{Name: "acts", Target: "/data"}}, ExposeInternal: true, DebugHeaders: true,
+	}.WithDefaults()
+	second := spec // with what came with level 2
+	second.Health.Host = "acts.example"
+	third := spec // and with level 3
+	third.Health.Silence, third.Rollout.Steady = Duration(45e9), Duration(20e9)
+	fourth := spec // and with level 4
+	fourth.Volumes = []Volume{{Name: "db", Target: "/data", IfLost: Wait}}
+	fifth := spec // and with level 5
+	fifth.Pull = PullAlways
+	sixth := spec // and with level 6
+	sixth.Hosts, sixth.Routes = []string{"shop.example.com", "*.shop.example.com"}, []string{"/", "/cart"}
+	seventh := spec // and with level 7
+	seventh.Entrypoint, seventh.WorkingDir, seventh.StopSignal = []string{"/acts", "--y"}, "/srv", "SIGQUIT"
+	seventh.Tmpfs, seventh.ReadOnly, seventh.Capabilities = []string{"/run"}, new(bool), []string{"CHOWN", "SETUID"}
+	seventh.StripPrefix = true
+	seventh.Labels = map[string]string{"team": "photos"}
+	eighth := spec // and with level 8
+	eighth.Protocol, eighth.PublicPort, eighth.Routes = TCP, 5432, nil
+	eighth.Health.Type, eighth.Health.Command, eighth.Health.Interval = AskCommand, []string{"pg_isready"}, Duration(5e9)
+	eighth.Nodes, eighth.Scale.PerNode, eighth.Scale.Count, eighth.Project = map[string]string{"disk": "ssd"}, 2, AllRequests, "shop"
+	eighth.Files = []File{{Target: "/etc/db.conf", Content: "port = 5432\n"}, {Target: "/run/secrets/key", Content: "sealed:AQID", Encoding: Base64, Secret: true, Executable: true}}
+	eighth.Headers, eighth.Redirect, eighth.Page = map[string]string{"X-Frame-Options": "DENY"}, map[string]string{"/old": "/new"}, "<p>Soon"
+	eighth.Before = []string{"/acts", "migrate"}
+	eighth.Mounts = []Mount{{Source: "/srv/www", Target: "/www", Writable: true}}
+	ninth := spec // and with level 9
+	ninth.Scale.InFlight, ninth.Scale.CPU, ninth.Scale.RequestsPerContainer = 8, 70, 0
+	eleventh := spec // and with level 11
+	eleventh.Volumes, eleventh.Rollout.Order = []Volume{{Name: "db", Target: "/data", Scope: ScopeCluster}}, StopFirst
+	hidden := spec
+	hidden.Private, hidden.Routes = true, nil
+	pair := Pair{Chain: []byte{0x30, 2}, Key: "sealed:AQID", Issuer: "Test CA", From: 1_700_000_000_000, Until: 1_707_776_000_000}
+	acme := ACME{Directory: "https://acme.example/dir", Roots: []byte("PEM"), Mail: "ops@shop.example", Key: "sealed:AQIE", Since: 1_700_000_000_000, By: "alice"}
+	secret := spec
+	secret.SecretEnv = map[string]string{"DSN": "sealed:AQID"}
+	authority := Authority{Digest: "5fe1", Cert: []byte{0x30, 1}, Key: []byte{1, 2}, Since: 1_700_000_000_000}
+	gossip := GossipKey{ID: "a1", Key: []byte{1, 3}, Since: 1_700_000_000_000}
+	token := JoinToken{Digest: "d16e", Secret: []byte{1, 4}, Expires: 1_700_086_400_000, Uses: 16, Since: 1_700_000_000_000}
+	return map[string]Command{
+		"01-init-cluster":    InitCluster{ClusterID: "fd59c3aadec0714532edbfc99f35bd58"},
+		"02-put-node":        PutNode{Node: Node{ID: "n1", Addr: "10.0.0.1", APIAddr: "10.0.0.1:7480", RaftAddr: "10.0.0.1:7481", GossipAddr: "10.0.0.1:7482", ProxyAddr: "10.0.0.1:80", Version: "1.0"}},
+		"03-set-node-status": SetNodeStatus{ID: "n1", Seen: 7, Status: NodeDead, Reason: "gossip says dead"},
+		"04-remove-node":     RemoveNode{ID: "n1"},
+		"05-put-service":     PutService{Spec: spec, Seen: 5},
+		"05-put-service-of":  PutService{Spec: spec, Base: 4, Restart: "b1946ac92492d234", ImageID: "sha256:17fd", By: "deploy-1", Why: "release 2"},
+		"06-remove-service":  RemoveService{Name: "acts"},
+		"07-scale-by-hand":   ScaleByHand{Service: "acts", Count: 5},
+		"08-decide":          Decide{Service: "acts", Seen: 9, Decision: Decision{Desired: 4, Requests: 65, At: 1_700_000_000_000, Reason: "65 requests in 2m0s, 20 a container"}},
+		"09-place":           Place{Service: "acts", Number: 3, Node: "n1", Port: 8002, Reason: "scale"},
+		"09-place-stand-in":  Place{Service: "acts", Number: 4, Node: "n1", Port: 8003, StandIn: true},
+		"10-set-status":      SetStatus{Row: r, Status: true, Reason: "healthy"},
+		"11-relaunch":        Relaunch{Row: r, Node: "n2", Port: 8002, Failures: 1, Reason: "exit code 137"},
+		"12-back-off":        BackOff{Row: r, RetryAt: 1_700_000_004_000, Failures: 2, Reason: "next try in 4s"},
+		"13-drain":           Drain{Row: r, Deadline: 1_700_000_030_000, Reason: "fewer requests"},
+		"14-stop":            Stop{Row: r, Reason: "released"},
+		"15-forget":          Forget{Row: r, Reason: "node n1 is lost"},
+		"16-observe":         Observe{Node: "n1", Service: "acts", Number: 3, Generation: 2, Phase: Running, LocalAddr: "172.17.0.4:8000", PortTaken: true, Reason: "why"},
+		"16-observe-created": Observe{Node: "n1", Service: "acts", Number: 3, Generation: 2, Created: 31, Phase: Stopped, Reason: "exit code 137"},
+		"17-take-turns":      TakeTurns{Service: "acts", Node: "n1", Epoch: 1_700_000_000_000_000_000, Seq: 12, Count: 40, Served: 38},
+		"18-note":            Note{ID: "polled-n1-3", What: "polled", Service: "acts", Number: 1, Node: "n1", Reason: "why"},
+		"20-renew":           Renew{Row: r, Node: "n2", Build: 4, Deadline: 1_700_000_030_000, Reason: "revision 4"},
+		"21-roll-back":       RollBack{Service: "acts", Left: 4, To: 3, Failed: true, By: "the leader", Reason: "not healthy within 30s"},
+		"22-end-rollout":     EndRollout{Service: "acts", Revision: 4, Outcome: Good, Reason: "3 containers"},
+		"25-begin-task":      BeginTask{Service: "acts", Build: 4, Attempt: 1, Node: "n1", Reason: "revision 4"},
+		"26-end-task":        EndTask{Service: "acts", Build: 4, Attempt: 2, Node: "n1", Good: true, Reason: "exit code 0"},
+		"24-label-node":      LabelNode{ID: "n1", Set: map[string]string{"disk": "ssd"}, Drop: []string{"old"}, By: "admin"},
+		"23-drain-node":      DrainNode{ID: "n1", Deadline: 1_700_000_600_000, By: "admin"},
+
+		"01-init-cluster-level":  InitCluster{ClusterID: "fd59c3aadec0714532edbfc99f35bd58", Level: 2},
+		"05-put-service-level-2": PutService{Spec: second, Shadowed: true},
+		"05-put-service-level-3": PutService{Spec: third},
+		"05-put-service-level-4": PutService{Spec: fourth, ImageID: "sha256:17fd", Fingerprint: "1:a0b1"},
+		"05-put-service-level-5": PutService{Spec: fifth, Digest: "sha256:d16e"},
+		"05-put-service-level-6": PutService{Spec: sixth},
+		"05-put-service-level-7": PutService{Spec: seventh},
+		"05-put-service-level-8": PutService{Spec: eighth},
+		"05-put-service-private": PutService{Spec: hidden},
+		"05-put-service-level-9": PutService{Spec: ninth},
+		"17-take-turns-load":     TakeTurns{Service: "acts", Node: "n1", Epoch: 1_700_000_000_000_000_000, Seq: 13, Busy: 4100, Worked: 730},
+		"17-take-turns-late":     TakeTurns{Service: "acts", Node: "n1", Epoch: 1_700_000_000_000_000_000, Seq: 14, Served: 40, Ago: 17},
+		"40-keep-image":          KeepImage{Key: "1:a0b1", Name: "shop:7", By: "alice"},
+		"41-have-image":          HaveImage{Node: "n1", Key: "1:a0b1", Has: true, Reason: "from n2 in 2.1s"},
+		"41-have-image-not":      HaveImage{Node: "n1", Key: "1:a0b1", Failed: true, Reason: "no room"},
+		"42-put-registry":        PutRegistry{Host: "registry.example", User: "bob", Secret: "sealed:AQID", By: "alice"},
+		"44-drop-image":          DropImage{Key: "1:a0b1", By: "alice"},
+		"43-remove-registry":     RemoveRegistry{Host: "registry.example", By: "alice"},
+		"50-set-acme":            SetACME{ACME: acme, By: "alice"},
+		"51-put-certificate":     PutCertificate{Names: []string{"*.shop.example", "shop.example"}, Pair: pair, By: "alice"},
+		"52-ask-certificate":     AskCertificate{Name: "shop.example", By: "alice"},
+		"53-remove-certificate":  RemoveCertificate{Names: []string{"shop.example"}, Reason: "nobody needs it", By: "alice"},
+		"54-begin-order":         BeginOrder{Name: "shop.example", Tries: 2, RetryAt: 1_700_000_060_000, Token: "tok", Answer: "tok.thumb"},
+		"55-end-order":           EndOrder{Name: "shop.example", Pair: pair},
+		"55-end-order-failed":    EndOrder{Name: "shop.example", RetryAt: 1_700_000_060_000, Reason: "connection refused"},
+		"16-observe-image":       Observe{Node: "n1", Service: "acts", Number: 3, Generation: 2, Phase: Running, ImageID: "sha256:17fd", Fingerprint: "1:a0b1"},
+		"11-relaunch-unfit":      Relaunch{Row: r, Node: "n2", Port: 8002, Reason: "can not run on n1: no such image", Unfit: true},
+		"10-set-status-silent":   SetStatus{Row: r, Status: true, Reason: "busy or hung: timeout 750ms", Silent: true},
+		"19-set-level":           SetLevel{Level: 2, Seen: 40, By: "alice"},
+
+		"01-init-cluster-trust": InitCluster{ClusterID: "fd59c3aadec0714532edbfc99f35bd58", Authority: &authority, Gossip: &gossip, Token: &token, By: "root on n1"},
+		"03-set-node-status-by": SetNodeStatus{ID: "n1", Seen: 7, Status: NodeLeft, Reason: "it was removed by hand", Revoke: true, By: "alice"},
+		"04-remove-node-by":     RemoveNode{ID: "n1", By: "alice"},
+		"05-put-service-secret": PutService{Spec: secret},
+		"06-remove-service-by":  RemoveService{Name: "acts", By: "alice"},
+		"07-scale-by-hand-by":   ScaleByHand{Service: "acts", Count: 5, By: "alice"},
+		"18-note-by":            Note{What: "transferred", By: "alice"},
+		"30-admit":              Admit{Node: Node{ID: "n2", Addr: "10.0.0.2", APIAddr: "10.0.0.2:7480", RaftAddr: "10.0.0.2:7481", GossipAddr: "10.0.0.2:7482", ProxyAddr: "10.0.0.2:80", Version: "1.0", Key: "77aa"}, Token: token.Digest},
+		"31-put-token":          PutToken{Token: token, By: "alice"},
+		"32-grant":              Grant{Person: Person{Name: "bob", Role: RoleDeploy, Key: "88bb", Until: 1_731_536_000_000, By: "alice"}},
+		"33-revoke":             Revoke{Name: "bob", By: "alice"},
+		"34-add-authority":      AddAuthority{Seen: 12, Authority: authority, By: "alice"},
+		"35-set-signer":         SetSigner{Seen: 13, Digest: authority.Digest},
+		"36-drop-authority":     DropAuthority{Seen: 14, Digest: "0dd0"},
+
+		"05-put-service-level-11": PutService{Spec: eleventh, DataFrom: "n1"},
+		"05-put-service-stopped":  PutService{Spec: spec, Stopped: true},
+		"05-put-service-separate": PutService{Spec: Spec{Name: "shop-db", Image: "postgres:16", Project: "shop", Volumes: []Volume{{Name: "shop-data", Target: "/data"}},
+			Separated: Separated{Services: map[string]string{"db": "shop-db"}, Volumes: map[string]string{"data": "shop-data"}}}},
+		"23-drain-node-abandon": DrainNode{ID: "n1", Deadline: 1_700_000_600_000, AbandonData: true},
+		"27-stop-service":       StopService{Service: "db", Stopped: true, By: "alice"},
+		"60-report-volumes":     ReportVolumes{Node: "n1", Seen: 41, Directories: []FoundDirectory{{Key: "db", Epoch: 7}, {Key: "etcd.2", Empty: true}}},
+		"61-share-volumes":      ShareVolumes{Node: "n1", With: "n2", Shared: true},
+		"62-remove-volume":      RemoveVolume{Key: "db", Node: "n2", By: "alice"},
+		"63-expect-volume":      ExpectVolume{Key: "db", Project: "shop", By: "alice"},
+		"64-import-volume":      ImportVolume{Key: "db", Node: "n1", Epoch: 7, Incoming: "import-n1-5fe1", By: "alice"},
+		"65-move-volume":        MoveVolume{Key: "db", Seen: 41, To: "n2", Abandon: true, ForDrain: true, Reason: "n1 is drained", By: "alice"},
+		"66-report-move":        ReportMove{ID: 42, Node: "n2", Bytes: 100, Total: 200, Copied: true},
+		"67-freeze-move":        FreezeMove{ID: 42},
+		"68-finish-move":        FinishMove{ID: 42, Node: "n2", Copied: []string{"db"}},
+		"69-abort-move":         AbortMove{ID: 42, Node: "n2", Reason: "no space"},
+
+		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
+	}
+}

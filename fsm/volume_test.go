@@ -1,0 +1,142 @@
+package fsm
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+func threeNodes(t *testing.T, level int) *State {
+	t.Helper()
+	s := must(t, &State{}, InitCluster{ClusterID: "c1", Level: level})
+	for _, id := range []string{"n1", "n2", "n3"} {
+		s = must(t, s, PutNode{Node: Node{ID: id, RaftAddr: "raft-" + id, APIAddr: "api-" + id}})
+	}
+	return s
+}
+
+func withVolume(service string, maxContainers int, v Volume) PutService {
+	v.Name, v.Target = "data", "/data"
+	return PutService{Spec: Spec{Name: service, Image: "db:1", Private: true, Scale: Scale{Max: maxContainers}, Volumes: []Volume{v}}.WithDefaults()}
+}
+
+func runOn(t *testing.T, s *State, service, node string) *State {
+	t.Helper()
+	number := len(s.Rows(service)) + 1
+	s = must(t, s, Place{Service: service, Number: number, Node: node, Port: 8000 + len(s.Containers)})
+	return must(t, s, Observe{Node: node, Service: service, Number: number, Generation: 1, Phase: Running})
+}
+
+func reportData(t *testing.T, s *State, node string, keys ...string) *State {
+	t.Helper()
+	report := ReportVolumes{Node: node, Seen: s.Applied}
+	for _, key := range keys {
+		r, _ := s.Volume(key)
+		report.Directories = append(report.Directories, FoundDirectory{Key: key, Epoch: r.Epoch})
+	}
+	return must(t, s, report)
+}
+
+func refusal(s *State, c Command) error {
+	_, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c)
+	return err
+}
+
+func TestVolumeDeclarationsThatConflict(t *testing.T) {
+	cluster, replica, node := Volume{Scope: ScopeCluster}, Volume{Scope: ScopeReplica}, Volume{Scope: ScopeNode}
+	for name, c := range map[string]struct {
+		first, second PutService
+		want          string // empty: accepted
+	}{
+		"cluster beside node":         {withVolume("a", 3, node), withVolume("b", 1, cluster), "scope: node in service a"},
+		"node beside cluster":         {withVolume("a", 1, cluster), withVolume("b", 3, node), "scope cluster in service a"},
+		"begin beside cluster":        {withVolume("a", 1, cluster), withVolume("b", 3, Volume{IfLost: Begin}), "if_lost: begin here"},
+		"replica beside cluster":      {withVolume("a", 1, cluster), withVolume("b", 3, replica), "only one of the services"},
+		"cluster becomes replica":     {withVolume("a", 1, cluster), withVolume("a", 3, replica), "cannot change"},
+		"replica becomes cluster":     {withVolume("a", 3, replica), withVolume("a", 1, cluster), "cannot change"},
+		"scaling up without a scope":  {withVolume("a", 1, Volume{}), withVolume("a", 3, Volume{}), "one writer"},
+		"scaling up with a scope":     {withVolume("a", 1, Volume{}), withVolume("a", 3, cluster), ""},
+		"the only user says begin":    {withVolume("a", 1, Volume{}), withVolume("a", 1, Volume{IfLost: Begin}), ""},
+		"two users without any scope": {withVolume("a", 3, Volume{}), withVolume("b", 3, Volume{}), ""},
+	} {
+		err := refusal(runOn(t, must(t, threeNodes(t, VolumeLevel), c.first), "a", "n1"), c.second)
+		if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, ErrVolumeConflict) || !strings.Contains(err.Error(), c.want)) {
+			t.Errorf("%s: error = %v, want %q", name, err, c.want)
+		}
+	}
+}
+
+func TestUpgradeAdoptsDirectories(t *testing.T) {
+	s := runOn(t, must(t, threeNodes(t, 10), withVolume("db", 1, Volume{})), "db", "n2")
+	before := s.Containers[0]
+	s = must(t, s, SetLevel{Level: VolumeLevel, Seen: s.Applied})
+	if r, _ := s.Volume("data"); r.Node != "n2" || r.State != VolumeExpected || s.Containers[0] != before {
+		t.Fatalf("record = %+v, row = %+v; want data expected on n2 and the row unchanged", r, s.Containers[0])
+	}
+
+	// The directory of a service that was deleted before the upgrade is found again.
+	old := withVolume("wiki", 1, Volume{Scope: ScopeCluster})
+	old.Spec.Volumes[0].Name = "pages"
+	s = reportData(t, must(t, s, old), "n1")
+	if err := refusal(s, Place{Service: "wiki", Number: 1, Node: "n1", Port: 8100}); !errors.Is(err, ErrVolumeConflict) {
+		t.Errorf("placing before all nodes have reported: %v, want a refusal", err)
+	}
+	s = reportData(t, reportData(t, s, "n2", "data"), "n3", "pages")
+	if r, _ := s.Volume("pages"); r.Node != "n3" || r.State != VolumeExpected {
+		t.Errorf("record = %+v, want it expected on n3", r)
+	}
+}
+
+func TestDataOnSeveralNodesAreNotChosenSilently(t *testing.T) {
+	s := must(t, threeNodes(t, VolumeLevel), withVolume("db", 10, Volume{}))
+	s = reportData(t, runOn(t, s, "db", "n1"), "n3", "data")
+	change := withVolume("db", 1, Volume{Scope: ScopeCluster})
+	for _, change.DataFrom = range []string{"", "n2"} {
+		if err := refusal(s, change); !errors.Is(err, ErrVolumeAmbiguous) || !strings.Contains(err.Error(), "n1, n3") {
+			t.Errorf("data from %q: error = %v, want one that names n1 and n3", change.DataFrom, err)
+		}
+	}
+	change.DataFrom = "n3"
+	if r, _ := must(t, s, change).Volume("data"); r.Node != "n3" {
+		t.Errorf("record = %+v, want it on n3", r)
+	}
+}
+
+func TestVolumeOutlivesItsServiceAndItsNode(t *testing.T) {
+	put := withVolume("db", 1, Volume{Scope: ScopeCluster})
+	s := reportData(t, runOn(t, must(t, threeNodes(t, VolumeLevel), put), "db", "n1"), "n1", "data")
+	if err := refusal(s, RemoveVolume{Key: "data"}); !errors.Is(err, ErrVolumeConflict) {
+		t.Errorf("removing a volume in use: %v, want a refusal", err)
+	}
+	s = must(t, s, RemoveService{Name: "db"})
+	s = must(t, s, Stop{Row: s.Containers[0].Row()})
+	s = must(t, s, Observe{Node: "n1", Service: "db", Number: 1, Generation: 1, Phase: Stopped})
+	s = must(t, must(t, s, RemoveNode{ID: "n1"}), put)
+	place := Place{Service: "db", Number: 1, Node: "n2", Port: 8000}
+	if err := refusal(s, place); !errors.Is(err, ErrVolumeConflict) {
+		t.Fatalf("placing away from the data: %v, want a refusal", err)
+	}
+	must(t, must(t, s, MoveVolume{Key: "data", Seen: s.Applied, To: "n2", Abandon: true}), place)
+}
+
+func TestRemovalWaitsForTheNode(t *testing.T) {
+	s := reportData(t, threeNodes(t, VolumeLevel), "n1", "data")
+	early := ReportVolumes{Node: "n1", Seen: s.Applied}
+	s = must(t, must(t, s, RemoveVolume{Key: "data"}), early)
+	if len(s.Directories) != 1 || s.Directories[0].Remove == 0 {
+		t.Fatalf("directories = %+v, want the order to outlast a report from before it", s.Directories)
+	}
+	if s = reportData(t, s, "n1"); len(s.Directories) != 0 {
+		t.Errorf("directories = %+v, want none", s.Directories)
+	}
+}
+
+func TestAbandoningMissingDataRestartsTheContainer(t *testing.T) {
+	s := runOn(t, must(t, threeNodes(t, VolumeLevel), withVolume("db", 1, Volume{Scope: ScopeCluster})), "db", "n1")
+	s = reportData(t, reportData(t, s, "n1", "data"), "n1")
+	s = must(t, s, MoveVolume{Key: "data", Seen: s.Applied, To: "n1", Abandon: true})
+	s = must(t, s, Observe{Node: "n1", Service: "db", Number: 1, Generation: 1, Phase: Stopped})
+	if row := s.Containers[0]; row.Generation != 2 || row.Desired != Running {
+		t.Errorf("row = %+v, want a new container on the new directory", row)
+	}
+}
