@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 
 	"orch/fsm"
 )
@@ -51,7 +53,9 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p := PlanOf(s.node.View(), spec, image.Image, r.URL.Query().Get("restart") == "1")
-	p.Digest, p.Missing, p.Note = image.Digest, image.Missing, warnOfTakeover(s.node.View(), spec, image.Note)
+	p.Digest, p.Missing = image.Digest, image.Missing
+	notes := slices.DeleteFunc(append(sharedVolumes(s.node.View(), spec), warnOfTakeover(s.node.View(), spec, image.Note)), func(s string) bool { return s == "" })
+	p.Note = strings.Join(notes, "; ")
 	answer(w, http.StatusOK, p)
 }
 

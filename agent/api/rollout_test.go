@@ -59,6 +59,36 @@ func TestPlanOf(t *testing.T) {
 	}
 }
 
+// TestPlanOfAnImageBuiltAgain under its tag.
+// TestPlanTellsWhoseVolumeItIs, once: two projects may have meant two by one name.
+func TestPlanTellsWhoseVolumeItIs(t *testing.T) {
+	_, c := leading(t)
+	db := func(name string) fsm.Spec {
+		return fsm.Spec{Name: name, Image: "db:1", Routes: []string{"/" + name}, Volumes: []fsm.Volume{{Name: "data", Target: "/data"}}}.WithDefaults()
+	}
+	note := func(s fsm.Spec) string {
+		p, err := c.Plan(t.Context(), s, ApplyOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p.Note
+	}
+	if got := note(db("one")); got != "" {
+		t.Errorf("of the first: %s", got)
+	}
+	for _, name := range []string{"one", "two"} {
+		if name == "two" && !strings.Contains(note(db(name)), "volume data is one's too") {
+			t.Errorf("of the second: %s", note(db(name)))
+		}
+		if err := c.Apply(t.Context(), db(name), ApplyOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := note(db("two")); got != "" {
+		t.Errorf("of one that has it: %s", got)
+	}
+}
+
 func TestPlanOfAnImageBuiltAgain(t *testing.T) {
 	n, c := leading(t)
 	spec := fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()

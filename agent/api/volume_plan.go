@@ -77,6 +77,23 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 	return note
 }
 
+// sharedVolumes says whose directories on each node a service is about to share: two files may mean
+// two volumes by one name. For a cluster volume, its own line of the plan says so.
+func sharedVolumes(v *fsm.State, spec fsm.Spec) (notes []string) {
+	old, _ := v.Service(spec.Name)
+	for _, x := range spec.Volumes {
+		if _, had := old.Spec.Volume(x.Name); had || x.Scope == fsm.ScopeCluster || v.ScopeOf(x) == fsm.ScopeCluster {
+			continue
+		}
+		for _, other := range v.VolumeUsers(x.Name) {
+			if other != spec.Name {
+				notes = append(notes, fmt.Sprintf("volume %s is %s's too: on one node both see the same files", x.Name, other))
+			}
+		}
+	}
+	return notes
+}
+
 // UnscopedWarning says how a volume without a scope can get a second writer or a second directory,
 // and what to apply. It is empty where that cannot happen, or is asked for.
 func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {

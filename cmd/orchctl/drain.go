@@ -59,6 +59,17 @@ func volumeNote(ctx context.Context, c *api.Client, node string) string {
 	return ""
 }
 
+// lostVolumes is a line for each volume whose data cannot be reached.
+func lostVolumes(ctx context.Context, c *api.Client) (lines string) {
+	status, _ := c.Status(ctx) // as in volumeNote
+	for _, i := range status.Impaired {
+		if i.What == "volume" {
+			lines += fmt.Sprintf("\nwarning: volume: %s; %s", i.Reason, i.Meaning)
+		}
+	}
+	return lines
+}
+
 func (a *app) undrain() *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain NODE", Short: "Allow containers on a drained node again", Args: cobra.ExactArgs(1), Example: "  orchctl undrain n2",

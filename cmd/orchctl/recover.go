@@ -71,7 +71,8 @@ func (a *app) remove() *cobra.Command {
 		Use: "remove NODE", Short: "Take a node out of the cluster that is lost for good", Args: cobra.ExactArgs(1),
 		Long: `Take a node out of the cluster that is lost for good: it loses its vote at once instead of
 after a day, and its containers are made elsewhere. One that is alive leaves by itself
-('orchctl leave' on it). One that has left is forgotten.
+('orchctl leave' on it). One that has left is forgotten. Services whose volumes are on the
+node do not start empty: they wait, and 'orchctl status' says for what.
 
 Its key is shut out at once, everywhere. A node that somebody has broken into is removed
 while it is alive with --force; then exchange what it knew: 'orchctl ca rotate' and
@@ -83,7 +84,7 @@ while it is alive with --force; then exchange what it knew: 'orchctl ca rotate' 
 				if err != nil {
 					return err
 				}
-				return a.say(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed}, "node %s is removed; 'orchctl nodes' shows who is left%s", args[0], unconfirmed(o))
+				return a.say(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed}, "node %s is removed; 'orchctl nodes' shows who is left%s%s", args[0], unconfirmed(o), lostVolumes(ctx, c))
 			})
 		},
 	}

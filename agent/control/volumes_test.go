@@ -1,0 +1,370 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"orch/fsm"
+)
+
+// dataWorld runs the leader's plans against model nodes with disks. A directory is the number of
+// writes that it holds, and each running container writes once a step.
+type dataWorld struct {
+	t       rapid.TB
+	s       *fsm.State
+	now     int64
+	shared  bool           // nodes a and b have one volume directory
+	disks   map[post]int   // by location and key
+	written map[string]int // acknowledged writes, by key
+	lagging func() bool    // a node or a plan misses this step
+}
+
+var dataNodes = []string{"a", "b", "c"}
+
+func newDataWorld(t rapid.TB, shared bool, specs ...fsm.Spec) *dataWorld {
+	w := &dataWorld{t: t, s: &fsm.State{}, now: 1e12, shared: shared, disks: map[post]int{}, written: map[string]int{}, lagging: func() bool { return false }}
+	w.try(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
+	for _, id := range dataNodes {
+		w.try(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
+	}
+	w.try(fsm.ShareVolumes{Node: "a", With: "b", Shared: shared})
+	for _, spec := range specs {
+		w.try(fsm.PutService{Spec: spec})
+	}
+	return w
+}
+
+func dataSpec(name, scope string, containers int, volumes ...string) fsm.Spec {
+	s := fsm.Spec{Name: name, Image: "x", Protocol: fsm.TCP, Scale: fsm.Scale{Min: containers, Max: containers}}
+	for _, v := range volumes {
+		s.Volumes = append(s.Volumes, fsm.Volume{Name: v, Target: "/" + v, Scope: scope})
+	}
+	return s.WithDefaults()
+}
+
+// try applies a command that may be refused.
+func (w *dataWorld) try(c fsm.Command) bool {
+	next, _, err := fsm.Apply(w.s, w.s.Applied+1, 1, w.now, c)
+	if w.s = next; fsm.Check(next) != nil {
+		w.t.Fatalf("%T %+v: %v", c, c, fsm.Check(next))
+	}
+	return err == nil
+}
+
+func (w *dataWorld) dir(node, key string) post {
+	if w.shared && node == "b" {
+		node = "a"
+	}
+	return post{node, key}
+}
+
+func (w *dataWorld) up(id string) bool {
+	n, _ := w.s.Node(id)
+	return !gone(n.Status)
+}
+
+func (w *dataWorld) setStatus(id string, status fsm.NodeStatus) {
+	w.try(fsm.SetNodeStatus{ID: id, Seen: w.s.Applied, Status: status})
+}
+
+// step is one second.
+func (w *dataWorld) step() {
+	w.now += 1000
+	w.runNodes()
+	w.write()
+	seen, reports := map[rowKey]observation{}, map[string]Report{}
+	for _, row := range w.s.Containers {
+		seen[keyOf(row)] = observation{Probed: true, Healthy: w.up(row.Node), Was: true, Failures: 3}
+	}
+	for _, id := range dataNodes {
+		reports[id] = Report{Serving: w.s.Applied}
+	}
+	for _, plan := range []func() []Action{
+		func() []Action { return planHealth(w.s, seen, w.now, 0) },
+		func() []Action { return planScale(w.s, w.now) },
+		func() []Action { return planRollout(w.s, w.now) },
+		func() []Action { return planRows(w.s, w.now) },
+		func() []Action { return planTasks(w.s, w.now) },
+		func() []Action { return planDrain(w.s, reports, w.now) },
+		func() []Action { return planMoves(w.s, w.now) },
+	} {
+		if !w.lagging() {
+			for _, a := range plan() {
+				w.try(a.Command)
+			}
+		}
+	}
+}
+
+func (w *dataWorld) runNodes() {
+	for _, row := range w.s.Containers {
+		phase := fsm.Running
+		if row.Desired == fsm.Stopped {
+			phase = fsm.Stopped
+		}
+		if w.up(row.Node) && !w.lagging() {
+			w.try(fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: phase})
+		}
+	}
+	for _, sv := range w.s.Services {
+		if task := sv.Task; task.Phase == fsm.Running && w.up(task.Node) && !w.lagging() {
+			if task.Build == sv.Newest().Build { // a node kills any other
+				w.mount(sv.Name+" before", task.Node, w.s.VolumesOf(sv.Spec, 0))
+			}
+			w.try(fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node, Good: true})
+		}
+	}
+	for _, r := range w.s.Volumes {
+		records := w.s.MoveOf(r.Move.ID)
+		if len(records) == 0 || !w.up(r.Node) || !w.up(r.Move.To) || w.lagging() {
+			continue
+		}
+		w.try(fsm.ReportMove{ID: r.Move.ID, Node: r.Move.To, Copied: true})
+		finish := fsm.FinishMove{ID: r.Move.ID, Node: r.Move.To}
+		for _, member := range records {
+			finish.Copied = append(finish.Copied, member.Key)
+		}
+		if w.try(finish) {
+			for _, member := range records {
+				w.disks[w.dir(r.Move.To, member.Key)] = w.disks[w.dir(member.Node, member.Key)]
+			}
+		}
+	}
+}
+
+// write has every running container check its data and add to them. Those of a dead node run on.
+func (w *dataWorld) write() {
+	writers := map[post]int{} // by service and key
+	for _, row := range w.s.Containers {
+		if row.Observed != fsm.Running {
+			continue
+		}
+		records := w.s.RowVolumes(row)
+		w.mount(fmt.Sprintf("%s/%d", row.Service, row.Number), row.Node, records)
+		sv, _ := w.s.Service(row.Service)
+		for _, r := range records {
+			at := post{row.Service, r.Key}
+			if writers[at]++; writers[at] > 1 && sv.Spec.Scale.Max == 1 {
+				w.t.Fatalf("two writers on %s\n%s", r.Key, w.dump())
+			}
+		}
+	}
+}
+
+func (w *dataWorld) mount(who, node string, records []fsm.VolumeRecord) {
+	for _, r := range records {
+		dir := w.dir(node, r.Key)
+		if w.disks[dir] != w.written[r.Key] {
+			w.t.Fatalf("%s on %s sees %d of %d writes to %s\n%s", who, node, w.disks[dir], w.written[r.Key], r.Key, w.dump())
+		}
+		w.disks[dir]++
+		w.written[r.Key]++
+	}
+}
+
+func (w *dataWorld) dump() string {
+	var text strings.Builder
+	for _, e := range w.s.Events[max(0, len(w.s.Events)-30):] {
+		fmt.Fprintf(&text, "%d %s %s/%d %s: %s\n", e.Index, e.Kind, e.Service, e.Number, e.Node, e.Reason)
+	}
+	return fmt.Sprintf("%srows %+v\nvolumes %+v\nnext %+v", &text, w.s.Containers, w.s.Volumes, Upcoming(w.s, w.now, nil))
+}
+
+// settled: each service runs its newest build, and nothing is on a drained node.
+func (w *dataWorld) settled() bool {
+	for _, sv := range w.s.Services {
+		rows := w.s.Rows(sv.Name)
+		if len(rows) != sv.Spec.Scale.Min || healthy(rows) != len(rows) || slices.ContainsFunc(rows, func(r fsm.Container) bool { return r.Build != sv.Newest().Build }) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(w.s.Volumes, fsm.VolumeRecord.Moving) && !slices.ContainsFunc(w.s.Nodes, func(n fsm.Node) bool {
+		return n.Leaving() && len(w.s.RowsOn(n.ID))+len(ownedBy(w.s, n.ID)) > 0
+	})
+}
+
+func (w *dataWorld) until(what string, ok func() bool) {
+	w.t.Helper()
+	for i := 0; !ok(); i++ {
+		if i == 5000 { // longer than the last wait between two moves
+			w.t.Fatalf("never: %s\n%s", what, w.dump())
+		}
+		w.step()
+	}
+}
+
+func (w *dataWorld) run(seconds int) {
+	for range seconds {
+		w.step()
+	}
+}
+
+func (w *dataWorld) drain(id string, abandon bool) {
+	w.try(fsm.DrainNode{ID: id, Deadline: w.now + 1, AbandonData: abandon})
+}
+
+func (w *dataWorld) nextSays(text string) bool {
+	return slices.ContainsFunc(Upcoming(w.s, w.now, nil), func(p Pending) bool { return strings.Contains(p.Reason, text) })
+}
+
+// disturb is one thing that an operator does, or a fault.
+func (w *dataWorld) disturb(t *rapid.T, specs []fsm.Spec) {
+	spec, node := specs[rapid.IntRange(0, len(specs)-1).Draw(t, "service")], rapid.SampledFrom(dataNodes).Draw(t, "node")
+	switch rapid.SampledFrom([]string{"update", "delete", "stop", "start", "drain", "undrain", "die", "return", "crash", "move", "abort"}).Draw(t, "what") {
+	case "update":
+		spec.Image = fmt.Sprint("x", w.s.Applied)
+		w.try(fsm.PutService{Spec: spec})
+	case "delete":
+		w.try(fsm.RemoveService{Name: spec.Name})
+	case "stop":
+		w.try(fsm.StopService{Service: spec.Name, Stopped: true})
+	case "start":
+		w.try(fsm.StopService{Service: spec.Name})
+	case "drain":
+		w.drain(node, false)
+	case "undrain":
+		w.try(fsm.DrainNode{ID: node})
+	case "die":
+		w.setStatus(node, fsm.NodeDead)
+	case "return":
+		w.setStatus(node, fsm.NodeAlive)
+	case "crash":
+		for _, row := range w.s.RowsOn(node) {
+			w.try(fsm.Observe{Node: node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Stopped})
+		}
+	case "move":
+		w.try(fsm.MoveVolume{Key: spec.Volumes[0].Key(1), Seen: w.s.Applied, To: node})
+	case "abort":
+		r, _ := w.s.Volume(spec.Volumes[0].Key(1))
+		w.try(fsm.AbortMove{ID: r.Move.ID, Reason: "the copy failed"})
+	}
+}
+
+// TestContainersAlwaysSeeTheirData, whatever operators and nodes do. When the faults end, every
+// service runs again and a drained node becomes empty.
+func TestContainersAlwaysSeeTheirData(t *testing.T) {
+	migrating := dataSpec("db", fsm.ScopeCluster, 1, "db")
+	migrating.Before = []string{"migrate"}
+	all := []fsm.Spec{
+		migrating, dataSpec("implied", "", 1, "logs"), dataSpec("backup", fsm.ScopeCluster, 1, "db", "logs"),
+		dataSpec("web", fsm.ScopeCluster, 2, "uploads"), dataSpec("etcd", fsm.ScopeReplica, 3, "etcd"),
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		var specs []fsm.Spec
+		for _, i := range rapid.SliceOfNDistinct(rapid.IntRange(0, len(all)-1), 1, 4, rapid.ID).Draw(t, "services") {
+			specs = append(specs, all[i])
+		}
+		w := newDataWorld(t, rapid.Bool().Draw(t, "shared"), specs[:(len(specs)+1)/2]...)
+		w.lagging = func() bool { return rapid.IntRange(0, 5).Draw(t, "lags") == 5 }
+		for range rapid.IntRange(5, 30).Draw(t, "events") {
+			w.run(rapid.IntRange(0, 5).Draw(t, "seconds"))
+			w.disturb(t, specs)
+		}
+		w.lagging = func() bool { return false }
+		for _, id := range dataNodes {
+			w.setStatus(id, fsm.NodeAlive)
+			w.try(fsm.DrainNode{ID: id})
+		}
+		for _, spec := range specs {
+			w.try(fsm.PutService{Spec: spec, Restart: "again"})
+			w.try(fsm.StopService{Service: spec.Name})
+		}
+		w.drain(rapid.SampledFrom(dataNodes).Draw(t, "drained"), false)
+		w.until("every service runs", w.settled)
+	})
+}
+
+func TestUpdateOfOneWriterDoesNotWaitForConnections(t *testing.T) {
+	spec := dataSpec("db", fsm.ScopeCluster, 1, "db")
+	w := newDataWorld(t, false, spec)
+	w.until("it runs", w.settled)
+	spec.Image = "y"
+	w.try(fsm.PutService{Spec: spec})
+	plan := planRows(w.s, w.now)
+	if renew, ok := plan[0].Command.(fsm.Renew); len(plan) != 1 || !ok || renew.Deadline != w.now {
+		t.Errorf("plan = %+v, want one Renew whose drain ends at once", plan)
+	}
+}
+
+func TestDrainKeepsAContainerWhoseDataCannotMove(t *testing.T) {
+	spec := dataSpec("db", "", 1, "db")
+	spec.Scale.Max = 10
+	w := newDataWorld(t, false, spec)
+	w.until("it runs", w.settled)
+	row := w.s.Containers[0]
+	w.drain(row.Node, false)
+	w.try(fsm.Observe{Node: row.Node, Service: "db", Number: 1, Generation: row.Generation, Phase: fsm.Stopped})
+	w.run(60)
+	if rows := w.s.Containers; len(rows) != 1 || rows[0].Node != row.Node || !rows[0].Status || !w.nextSays("--abandon-data") {
+		t.Fatalf("want it restarted in place, and status to say why\n%s", w.dump())
+	}
+	w.drain(row.Node, true)
+	w.until("the node is empty", w.settled)
+}
+
+func TestNodeLeavesOnlyAfterItsUnusedVolumes(t *testing.T) {
+	w := newDataWorld(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w.until("it runs", w.settled)
+	owner := w.s.Volumes[0].Node
+	w.try(fsm.RemoveService{Name: "db"})
+	w.until("it is deleted", func() bool { return len(w.s.Services) == 0 })
+	w.setStatus(owner, fsm.NodeDraining)
+	leaves := func() bool {
+		return slices.ContainsFunc(planVoters(w.s, nil, nil, Config{Now: func() int64 { return w.now }}), func(c change) bool { return c.do == setLeft })
+	}
+	if leaves() {
+		t.Fatal("the node leaves with the volume")
+	}
+	w.until("the node may leave", leaves)
+	if r := w.s.Volumes[0]; w.disks[w.dir(r.Node, "db")] != w.written["db"] || r.Node == owner {
+		t.Errorf("volume = %+v, want it on another node with its data", r)
+	}
+}
+
+func TestLostVolumeStartsEmptyOnlyWhenAbandoned(t *testing.T) {
+	w := newDataWorld(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w.until("it runs", w.settled)
+	w.setStatus("a", fsm.NodeDead)
+	w.now += 2 * reapAfter.Milliseconds()
+	w.run(10)
+	w.setStatus("a", fsm.NodeLeft)
+	w.run(10)
+	if rows := w.s.Containers; len(rows) != 1 || rows[0].Node != "a" || !w.nextSays("volume move db NODE --abandon-data") {
+		t.Fatalf("want it to wait on a, and status to say why\n%s", w.dump())
+	}
+	w.try(fsm.MoveVolume{Key: "db", Seen: w.s.Applied, To: "c", Abandon: true})
+	for _, a := range planHealth(w.s, nil, w.now, 0) {
+		w.try(a.Command)
+	}
+	if row := w.s.Containers[0]; row.Node != "c" {
+		t.Errorf("row = %+v, want it on c", row)
+	}
+}
+
+func TestContainersSpreadAgainAfterUndrain(t *testing.T) {
+	for scope, shared := range map[string]bool{fsm.ScopeNode: false, fsm.ScopeCluster: true} {
+		w := newDataWorld(t, shared, dataSpec("web", scope, 6, "cache"))
+		w.until("it runs", w.settled)
+		w.drain("b", false)
+		w.until("b is empty", w.settled)
+		w.try(fsm.DrainNode{ID: "b"})
+		w.until(scope+": b has its share", func() bool { return len(w.s.RowsOn("b")) >= 2 && w.settled() })
+	}
+}
+
+func TestRenamedServiceWaitsForItsPredecessor(t *testing.T) {
+	w := newDataWorld(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w.until("it runs", w.settled)
+	w.try(fsm.RemoveService{Name: "db"})
+	w.try(fsm.PutService{Spec: dataSpec("postgres", fsm.ScopeCluster, 1, "db")})
+	w.until("the new one runs", func() bool {
+		if len(w.s.Containers) > 1 {
+			t.Fatalf("two containers\n%s", w.dump())
+		}
+		return healthy(w.s.Rows("postgres")) == 1
+	})
+}
