@@ -177,6 +177,7 @@ func (c *condition) nodes(v *fsm.State, leader string, reports map[string]api.Re
 	out := make([]api.NodeInfo, len(v.Nodes))
 	for i, o := range v.Nodes {
 		out[i] = api.NodeInfo{ID: o.ID, Addr: o.Addr, ProxyAddr: o.ProxyAddr, Role: role[o.ID], Status: shownStatus(o), Version: o.Version, AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].Knows(), Labels: o.LabelSet()}
+		out[i].SharesVolumes = o.SharedWith()
 		if o.Leaving() {
 			out[i].Data = control.DrainedData(v, o.ID)
 		}

@@ -43,6 +43,8 @@ type NodeInfo struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	// Data says what becomes of the volumes of a node that is drained or leaves.
 	Data string `json:"data,omitempty"`
+	// SharesVolumes names the other nodes that have the same volume directory.
+	SharesVolumes []string `json:"shares_volumes,omitempty"`
 }
 
 // Status is the state of the cluster as one node knows it.

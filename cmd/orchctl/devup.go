@@ -45,6 +45,9 @@ func (d *devCluster) up(cmd *cobra.Command, asked devOrder) error {
 	if err != nil {
 		return err
 	}
+	if err := d.awaitSharedVolumes(ctx, first); err != nil {
+		return err
+	}
 	err = d.runActs(cmd, first, acts)
 	if errors.Is(err, fsm.ErrRouteTaken) { // somebody has a service of his own here
 		d.note("acts is not applied: " + err.Error())

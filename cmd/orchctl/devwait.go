@@ -8,9 +8,11 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"time"
 
 	"orch/agent/api"
+	"orch/fsm"
 )
 
 // ask has a node's API do f.
@@ -46,6 +48,36 @@ func (d *devCluster) await(ctx context.Context, n int, late, ended string, f fun
 		return fmt.Errorf("node n%d %s: the reason is above, all of it in %s; '%s' tries again", n, ended, d.log(n), d.upLine)
 	case err != nil:
 		return fmt.Errorf("%s: %w: see %s", late, err, d.log(n))
+	}
+	return nil
+}
+
+// awaitSharedVolumes waits until the nodes have found out that they share their volume directory.
+// Before that, all containers of acts would be placed on one node.
+func (d *devCluster) awaitSharedVolumes(ctx context.Context, n int) error {
+	return d.await(ctx, n, "the nodes have not found their common volume directory", "has ended", func() error {
+		return d.ask(ctx, n, func(ctx context.Context, c *api.Client) error {
+			s, err := c.Status(ctx)
+			if err != nil || s.Upgrade.Level < fsm.VolumeLevel {
+				return err
+			}
+			return checkSharedVolumes(s.Nodes, d.nodes)
+		})
+	})
+}
+
+// checkSharedVolumes returns an error unless each two of the nodes n1 to nCOUNT share their volumes.
+func checkSharedVolumes(nodes []api.NodeInfo, count int) error {
+	shared := map[string][]string{}
+	for _, node := range nodes {
+		shared[node.ID] = node.SharesVolumes
+	}
+	for a := 1; a < count; a++ {
+		for b := a + 1; b <= count; b++ {
+			if !slices.Contains(shared[fmt.Sprintf("n%d", a)], fmt.Sprintf("n%d", b)) {
+				return fmt.Errorf("n%d does not share it with n%d", a, b)
+			}
+		}
 	}
 	return nil
 }
