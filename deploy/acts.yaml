@@ -11,6 +11,7 @@ env:
 volumes:
   - name: acts
     target: /data
+    scope: cluster # one directory in the cluster; all containers run where it is
 
 health:
   path: /api/v1/_health

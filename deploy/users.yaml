@@ -1,5 +1,6 @@
 # The users API apart from the rest: two services of one image. The longest prefix of a
 # path decides which of them answers. The acts find the users by their name.
+# Each service has one directory, which its containers share: they all run where it is.
 name: users
 image: acts:latest
 user: "10001:10001"
@@ -12,6 +13,8 @@ env:
 volumes:
   - name: users
     target: /data
+    scope: cluster
+scale: {min: 1, max: 10}
 resources: {memory_mib: 256, cpus: 1, pids: 256}
 ---
 name: acts
@@ -28,4 +31,6 @@ env:
 volumes:
   - name: acts
     target: /data
+    scope: cluster
+scale: {min: 1, max: 10}
 resources: {memory_mib: 256, cpus: 1, pids: 256}

@@ -15,7 +15,7 @@ locals {
   # From a secret that is there: so the module needs no provider but that of AWS.
   password = local.shared ? sha256("database ${aws_iam_access_key.photos[0].secret}") : ""
   acts = local.shared ? yamlencode(merge(local.own, {
-    volumes = [{ name = "acts", target = "/data", if_lost = "begin" }] # for what is on its way
+    volumes = [{ name = "acts-uploads", target = "/data", scope = "node" }] # uploads in progress
     env = merge(local.own.env, {
       ACTS_PHOTOS = "s3://${aws_s3_bucket.photos[0].id}?region=${var.region}"
     })

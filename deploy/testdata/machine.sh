@@ -67,6 +67,7 @@ state | diff "$top/before" - || fail "the second run has changed something"
 database spec >"$top/spec"
 dsn=$(sed -n 's/^  ACTS_DATABASE: //p' "$top/spec")
 grep -q '^  ACTS_PHOTOS: database$' "$top/spec" || fail "photos are elsewhere"
+same "volume" "$(sed -n '/^volumes:/,/^$/p' "$top/spec" | xargs)" "volumes: - name: acts-uploads target: /data scope: node"
 same "encoding" "$(psql -XAtqc 'SHOW server_encoding' "$dsn")" UTF8
 psql -XAtqc 'CREATE TABLE deeds (name TEXT); INSERT INTO deeds VALUES ($$first$$)' "$dsn"
 ! psql -XAtqc 'SELECT' "${dsn%require}disable" 2>/dev/null || fail "it answers without TLS"

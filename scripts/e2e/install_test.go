@@ -120,6 +120,9 @@ func TestInstalled(t *testing.T) {
 	if !strings.Contains(spec, "\n  ACTS_ACCOUNTS: \"true\"\n  ACTS_STRICT_IMAGES: \"true\"\n") {
 		t.Errorf("acts of a public cluster lets anybody delete what others have shared:\n%s", spec)
 	}
+	if !strings.Contains(spec, "\n    scope: cluster") {
+		t.Errorf("the installed acts would have separate data on each machine:\n%s", spec)
+	}
 	if programs.Engine != "docker" {
 		t.Skip("the image is Docker's")
 	}

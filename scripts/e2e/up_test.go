@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -149,6 +150,7 @@ func TestUpAndDown(t *testing.T) {
 			if len(x.urls) != nodes {
 				t.Errorf("%d nodes, and it prints %q", nodes, x.urls)
 			}
+			x.checkOneLocation(nodes)
 			first, last := x.pid(1), x.pid(nodes)
 			if err := syscall.Kill(last, syscall.SIGKILL); err != nil {
 				t.Fatal(err)
@@ -160,6 +162,91 @@ func TestUpAndDown(t *testing.T) {
 			x.end(engine)
 		})
 	}
+}
+
+// checkOneLocation fails unless the nodes know that they share their volume directory.
+func (x *tryout) checkOneLocation(nodes int) {
+	x.t.Helper()
+	out, err := x.run([]string{"bin/orchctl", "--addr", "run/node1/orchd.sock", "nodes", "-o", "json"})
+	var listed []struct {
+		SharesVolumes []string `json:"shares_volumes"`
+	}
+	if err := errors.Join(err, json.Unmarshal([]byte(out), &listed)); err != nil || len(listed) != nodes {
+		x.t.Fatalf("%v\n%s", err, out)
+	}
+	for _, n := range listed {
+		if len(n.SharesVolumes) != nodes-1 {
+			x.t.Fatalf("a node shares its volumes with %v, want all %d others", n.SharesVolumes, nodes-1)
+		}
+	}
+}
+
+// TestActsSurvivesLossOfVolumeOwner: under `make up`, acts spreads over the nodes although its
+// volume has scope cluster, and needs none of them in particular.
+func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
+	works(t)
+	x := newClone(t, "process", 3)
+	x.start()
+	ctx := within(t, t.Context(), time.Minute)
+	nodes := map[string]*lab.Node{}
+	for _, number := range []string{"1", "2", "3"} {
+		nodes["n"+number] = &lab.Node{Socket: filepath.Join(x.folder, "node"+number, "orchd.sock")}
+	}
+	rows, err := nodes["n1"].Healthy(ctx, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	owner, survivor := rows[0].Node, "n3"
+	if owner == survivor {
+		survivor = "n1"
+	}
+	ctl := func(words ...string) error {
+		if out, err := x.run(append([]string{"bin/orchctl", "--addr", nodes[survivor].Socket}, words...)); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	}
+	if err := ctl("scale", "acts", "3"); err != nil {
+		t.Fatal(err)
+	}
+	if rows, err = nodes[survivor].Healthy(ctx, 3); err != nil || len(nodesOfRows(rows)) != 3 {
+		t.Fatalf("containers = %+v, %v; want one on each node", rows, err)
+	}
+
+	if err := syscall.Kill(x.pid(int(owner[1]-'0')), syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	// The container outlives its orchd, so it has to be crashed too.
+	crash, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+rows[0].Addr+"/api/v1/_crash", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(crash)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	err = lab.Until(ctx, 100*time.Millisecond, func() error {
+		rows, err := nodes[survivor].PS(ctx)
+		healthy := slices.DeleteFunc(slices.Clone(rows), func(r lab.Row) bool { return !r.Status || r.Node == owner })
+		if err == nil && len(healthy) != 3 {
+			err = fmt.Errorf("containers = %+v, want three healthy ones without %s", rows, owner)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// nodesOfRows lists the nodes that have a container, each once.
+func nodesOfRows(rows []lab.Row) []string {
+	var nodes []string
+	for _, row := range rows {
+		nodes = append(nodes, row.Node)
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
 }
 
 // end types the second command, after which nothing is left.

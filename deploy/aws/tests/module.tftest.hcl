@@ -24,7 +24,7 @@ run "three_machines" {
 
 run "acts_with_shared_data" {
   assert {
-    condition     = yamldecode(aws_s3_object.acts[0].content).volumes[0].if_lost == "begin" && startswith(yamldecode(aws_s3_object.acts[0].content).env.ACTS_PHOTOS, "s3://")
+    condition     = yamldecode(aws_s3_object.acts[0].content).volumes[0].scope == "node" && startswith(yamldecode(aws_s3_object.acts[0].content).env.ACTS_PHOTOS, "s3://")
     error_message = "acts keeps its data on the machines"
   }
   assert {
@@ -42,7 +42,7 @@ run "acts_on_one_machine" {
     database = ""
   }
   assert {
-    condition     = yamldecode(aws_s3_object.acts[0].content).scale.max == 1 && length(aws_db_instance.acts) + length(aws_s3_bucket.photos) + length(aws_iam_user.photos) == 0
+    condition     = yamldecode(aws_s3_object.acts[0].content).scale.max == 1 && yamldecode(aws_s3_object.acts[0].content).volumes[0].scope == "cluster" && length(aws_db_instance.acts) + length(aws_s3_bucket.photos) + length(aws_iam_user.photos) == 0
     error_message = "without a database acts is to run once, with its own data"
   }
   assert {
