@@ -132,7 +132,7 @@ func (m *Machine) Do(ctx context.Context, line string) (string, error) {
 
 // Log is what somebody looks at who wonders about the machine.
 func (m *Machine) Log(ctx context.Context) string {
-	out, err := m.Do(ctx, "tail -n 30 /var/log/cloud-init-output.log; systemctl --no-pager --failed; journalctl --no-pager -n 40 -u orchd -u orchaws")
+	out, err := m.Do(ctx, "tail -n 30 /var/log/cloud-init-output.log; systemctl --no-pager --failed; journalctl --no-pager -n 40 -u orchd -u orchaws -u 'orchd-volumes*'")
 	if err != nil {
 		return err.Error()
 	}

@@ -170,6 +170,9 @@ func TestMachines(t *testing.T) {
 	s.serves()
 	s.done("acts answers on all, and by its name")
 
+	s.moveVolume()
+	s.done("a volume has moved")
+
 	s.on(s.Machines[0], roams)
 	acts, err := rows(s.ctx, s.Machines[0], "acts")
 	s.must(err)
