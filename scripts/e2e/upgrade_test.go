@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,18 +16,29 @@ import (
 	"orch/scripts/local"
 )
 
-// firstRelease is the commit of it, which knows nothing of levels.
-const firstRelease = "5c3e340"
+// The commits of the releases. The first one knows nothing of levels.
+const (
+	firstRelease  = "5c3e340"
+	secondRelease = "d53ce8a"
+)
+
+// buildingRelease makes the tests build each release once.
+var buildingRelease sync.Mutex
 
 // ofRelease builds the orchd of an earlier release.
 func ofRelease(t *testing.T, ctx context.Context, commit string) string {
 	t.Helper()
+	buildingRelease.Lock()
+	defer buildingRelease.Unlock()
+	program := filepath.Join(programs.Dir, commit, "orchd")
+	if _, err := os.Stat(program); err == nil {
+		return program
+	}
 	dir := t.TempDir()
 	sources := filepath.Join(dir, "sources.tar")
 	if out, err := exec.CommandContext(ctx, "git", "-C", "../..", "archive", "-o", sources, commit).CombinedOutput(); err != nil {
 		t.Skipf("this checkout does not have the release %s (git fetch --unshallow): %v: %s", commit, err, out)
 	}
-	program := filepath.Join(dir, "orchd")
 	for _, words := range [][]string{{"tar", "-xf", sources}, {"go", "build", "-o", program, "./cmd/orchd"}} {
 		cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 		cmd.Dir, cmd.Env = dir, local.Static()
