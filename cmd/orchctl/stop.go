@@ -68,7 +68,7 @@ func (a *app) startService() *cobra.Command {
 
 // awaitContainers waits until done accepts the containers of a service.
 func (a *app) awaitContainers(cmd *cobra.Command, c *api.Client, service string, limit time.Duration, done func([]api.Row) bool) error {
-	return poll(cmd.Context(), limit, a.timeout, c.PS, func(rows []api.Row) (string, error) {
+	return poll(cmd.Context(), a, c, limit, (*api.Client).PS, func(rows []api.Row) (string, error) {
 		rows = slices.DeleteFunc(rows, func(row api.Row) bool { return row.Service != service })
 		switch {
 		case done(rows):

@@ -2,6 +2,8 @@ package main
 
 import (
 	"encoding/json"
+	"net"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -62,6 +64,20 @@ func TestVolumeCommandsExplainAnUnfinishedUpgrade(t *testing.T) {
 	served(t)
 	for _, line := range []string{"volume ls", "volume move data n1", "volume rm data --yes", "volume export data", "volume import data", "stop db", "start db"} {
 		wantRefusal(t, line, "need level 11", "orchctl upgrade --finish")
+	}
+}
+
+func TestVolumeCommandsExplainAnOlderNode(t *testing.T) {
+	t.Chdir(t.TempDir())
+	socket, err := net.Listen("unix", "old.sock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	withoutRoutes := &http.Server{Handler: http.NewServeMux()}
+	go withoutRoutes.Serve(socket)
+	defer withoutRoutes.Close()
+	for _, line := range []string{"volume ls", "volume export data", "stop db"} {
+		wantRefusal(t, "--addr ./old.sock "+line, "too old for volume commands")
 	}
 }
 

@@ -25,15 +25,17 @@ func addWaitFlag(cmd *cobra.Command, wait *time.Duration, standard time.Duration
 	}
 }
 
-// poll calls fetch until check returns an error, or nothing that is still pending. A node that
-// does not respond within timeout is queried again, because it may be restarting.
-func poll[T any](parent context.Context, limit, timeout time.Duration, fetch func(context.Context) (T, error), check func(T) (pending string, err error)) error {
+// poll calls fetch until check returns an error, or nothing that is still pending. If the node
+// stops responding it tries again, through another node of the context if there is one.
+func poll[T any](parent context.Context, a *app, c *api.Client, limit time.Duration,
+	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
 	ctx, cancel := context.WithTimeout(parent, limit)
 	defer cancel()
-	pending := "the node has not responded"
+	defer func() { c.Close() }()
+	pending, responding := "the node has not responded", true
 	for {
-		attempt, cancelAttempt := context.WithTimeout(ctx, timeout)
-		value, err := fetch(attempt)
+		attempt, cancelAttempt := context.WithTimeout(ctx, a.timeout)
+		value, err := fetch(c, attempt)
 		cancelAttempt()
 		var refusal *api.Error
 		switch {
@@ -44,8 +46,12 @@ func poll[T any](parent context.Context, limit, timeout time.Duration, fetch fun
 		case errors.As(err, &refusal) && !errors.Is(err, api.ErrNotMember):
 			return err
 		case ctx.Err() == nil:
-			pending = err.Error()
+			if pending = err.Error(); responding {
+				fmt.Fprintln(a.stderr, "still waiting:", pending)
+			}
+			c = a.reconnect(ctx, c)
 		}
+		responding = err == nil
 		select {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
@@ -57,10 +63,23 @@ func poll[T any](parent context.Context, limit, timeout time.Duration, fetch fun
 	}
 }
 
+// reconnect replaces c with a client of a node that responds, unless the user chose the node.
+func (a *app) reconnect(ctx context.Context, c *api.Client) *api.Client {
+	if a.addr != "" || a.by == nil {
+		return c
+	}
+	other, err := a.byContext(ctx, a.by.context)
+	if err != nil {
+		return c
+	}
+	c.Close()
+	return other
+}
+
 // awaitVolumes is poll for the list of volumes.
 func (a *app) awaitVolumes(cmd *cobra.Command, c *api.Client, limit time.Duration, check func([]api.VolumeInfo) (pending string, err error)) error {
-	fetch := func(ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
-	return poll(cmd.Context(), limit, a.timeout, fetch, check)
+	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
+	return poll(cmd.Context(), a, c, limit, fetch, check)
 }
 
 // findVolume returns the line of a volume of scope cluster, or of a replica.
