@@ -21,7 +21,7 @@ PREFIX  ?= /usr/local
 .DEFAULT_GOAL := help
 # Test targets that run side by side take CPU time from each other and miss their deadlines.
 .NOTPARALLEL:
-.PHONY: help build image install package up down lab lab-down chaos soak test test-all test-slow test-packages test-smoke test-e2e test-machines test-installed lint check-api fuzz bench bench-repair bench-chaos bench-images bench-proxy bench-acts load simulate check-aws clean
+.PHONY: help build image install package up down lab lab-down chaos soak test test-all test-slow test-packages test-smoke test-e2e test-machines test-installed lint check-api fuzz bench bench-repair bench-chaos bench-images bench-volumes bench-proxy bench-acts load simulate check-aws clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -130,6 +130,9 @@ bench-acts: bin/acts ## the photo service alone, on SQLite and PostgreSQL: pages
 
 bench-images: ## images to three nodes with engines of their own, beside docker save and load
 	@go run ./scripts/bench-images
+
+bench-volumes: ## a copy of a volume beside rsync -a; ARGS='-memory-files 1000000', -help lists them
+	@$(STATIC) go run ./scripts/bench-volumes $(ARGS)
 
 bench-proxy: ## the proxy against HAProxy, nginx and Caddy, as far as they are installed; ARGS='-loads small -rounds 5', -help lists them
 	@$(STATIC) go run ./scripts/bench-proxy $(ARGS)
