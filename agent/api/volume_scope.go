@@ -107,14 +107,17 @@ func spread(v *fsm.State, spec fsm.Spec, volume string) bool {
 	return len(v.DataLocations(volume)) > 1 && (len(users) > 0 || spec.Scale.Max > 1 && spec.Source.Compose)
 }
 
-// withoutScopes is the nearest spec that a cluster below fsm.VolumeLevel accepts.
-func withoutScopes(spec fsm.Spec) fsm.Spec {
+// ifLostLevel is the level that brought if_lost. Below it, no container waits for its volume.
+const ifLostLevel = 4
+
+// withoutScopes is the nearest spec that a cluster at a level below fsm.VolumeLevel accepts.
+func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 	spec.Volumes = slices.Clone(spec.Volumes)
 	for i, x := range spec.Volumes {
-		switch x.Scope {
-		case fsm.ScopeNode:
+		switch {
+		case x.Scope == fsm.ScopeNode && level >= ifLostLevel:
 			spec.Volumes[i].Scope, spec.Volumes[i].IfLost = "", fsm.Begin
-		case fsm.ScopeCluster:
+		case x.Scope == fsm.ScopeNode, x.Scope == fsm.ScopeCluster:
 			spec.Volumes[i].Scope, spec.Source.DefaultScale = "", false
 		}
 	}
@@ -138,10 +141,11 @@ func (c *Client) postSpec(ctx context.Context, path string, spec fsm.Spec, o App
 	if !refused || !spec.HasScope(fsm.ScopeCluster) && !spec.HasScope(fsm.ScopeNode) {
 		return false, err
 	}
-	if status, statusErr := c.Status(ctx); statusErr != nil || status.Upgrade.Level >= fsm.VolumeLevel {
+	status, statusErr := c.Status(ctx)
+	if statusErr != nil || status.Upgrade.Level >= fsm.VolumeLevel {
 		return false, err
 	}
-	return true, post(withoutScopes(spec))
+	return true, post(withoutScopes(spec, status.Upgrade.Level))
 }
 
 // secondWriter explains why a service cannot be scaled above one container, or is nil.

@@ -44,7 +44,10 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 			before := s.containers(4)
 
 			s.upgradeNode(c.Nodes[0])
+			cache, err := c.Spec("cache", "name: cache\nimage: IMAGE\nroutes: [/cache]\nport_base: 8500\nvolumes: [{name: cache, target: /data, scope: node}]\n")
+			s.must(err)
 			for _, n := range c.Nodes { // a new one and an old one
+				s.expect(n, "scope is left out", "apply", "--dry-run", "-f", cache)
 				s.expect(n, "scope is left out", "apply", "--yes", "-f", s.files["acts"])
 			}
 			s.upgradeNode(c.Nodes[1])
