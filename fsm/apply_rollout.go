@@ -119,6 +119,8 @@ func (c RollBack) apply(d *draft) (any, error) {
 		s.Revisions = slices.Clone(s.Revisions)
 		last := &s.Revisions[len(s.Revisions)-1]
 		last.Outcome, last.Reason, last.Ended = Failed, clip(c.Reason), d.Stamp
+	} else if err := d.ambiguousRollback(c.Service, to); err != nil {
+		return nil, err
 	}
 	s.Index = d.index
 	d.revise(s, Revision{Number: newest.Number + 1, Build: to.Build, Spec: d.keepingRoutes(*s, to.Spec), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: clip(c.By), Why: clip(c.Reason), From: c.To})

@@ -100,6 +100,16 @@ func (s *State) ambiguousData(spec Spec, v Volume, dataFrom string) error {
 		"The others stay on their disks; 'orchctl volume ls' shows their sizes", ErrVolumeAmbiguous, v.Name, strings.Join(nodes, ", "))
 }
 
+// ambiguousRollback refuses to go back to a cluster volume that has since got several directories.
+func (s *State) ambiguousRollback(service string, to Revision) error {
+	for _, v := range to.Spec.Volumes {
+		if err := s.ambiguousData(to.Spec, v, ""); err != nil && s.AtLevel() >= VolumeLevel {
+			return fmt.Errorf("%w; 'orchctl get %s --revision %d' prints the file to apply", err, service, to.Number)
+		}
+	}
+	return nil
+}
+
 func (s *State) anyAt(nodes []string, node string) bool {
 	return slices.ContainsFunc(nodes, func(other string) bool { return s.SameLocation(other, node) })
 }

@@ -102,6 +102,18 @@ func TestDataOnSeveralNodesAreNotChosenSilently(t *testing.T) {
 	}
 }
 
+func TestRollbackDoesNotChooseAmongDirectories(t *testing.T) {
+	s := must(t, threeNodes(t, VolumeLevel), withVolume("db", 10, Volume{Scope: ScopeCluster}))
+	s = must(t, runOn(t, s, "db", "n1"), withVolume("db", 10, Volume{Scope: ScopeNode}))
+	back := RollBack{Service: "db", Left: 2, To: 1}
+	if r, _ := must(t, s, back).Volume("data"); r.Node != "n1" {
+		t.Errorf("with one directory: record = %+v, want it on n1", r)
+	}
+	if err := refusal(reportData(t, s, "n3", "data"), back); !errors.Is(err, ErrVolumeAmbiguous) || !strings.Contains(err.Error(), "--revision 1") {
+		t.Errorf("with two directories: error = %v, want a refusal that names the revision", err)
+	}
+}
+
 func TestVolumeOutlivesItsServiceAndItsNode(t *testing.T) {
 	put := withVolume("db", 1, Volume{Scope: ScopeCluster})
 	s := reportData(t, runOn(t, must(t, threeNodes(t, VolumeLevel), put), "db", "n1"), "n1", "data")
