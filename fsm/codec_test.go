@@ -189,7 +189,7 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 			Move:    VolumeMove{ID: 42, To: "n2", Phase: MoveFrozen, Since: 1_700_000_000_000, ForDrain: true, Bytes: 100, Total: 200},
 			Failure: MoveFailure{ID: 30, To: "n2", At: 1_699_999_000_000, Count: 1, Reason: "no space"},
 		}},
-		Directories: []VolumeDirectory{{Key: "cache", Node: "n1", Empty: true, Remove: 44}},
+		Directories: []VolumeDirectory{{Key: "cache", Node: "n1", Empty: true, Epoch: 7, Remove: 44}},
 	}
 	shop := samples()["05-put-service-separate"].(PutService).Spec
 	separated := &State{

@@ -77,6 +77,7 @@ type VolumeDirectory struct {
 	Key   string `json:"key"`
 	Node  string `json:"node"`
 	Empty bool   `json:"empty,omitempty"`
+	Epoch uint64 `json:"epoch,omitempty"` // of its marker; 0 without one of this cluster
 	// Remove is the index of the command that asked for its deletion, or 0.
 	Remove uint64 `json:"remove,omitempty"`
 }

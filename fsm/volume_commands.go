@@ -127,7 +127,7 @@ func (c ReportVolumes) merge(s *State, found map[string]FoundDirectory) []Volume
 	}
 	for key, f := range found {
 		if !ordered[key] {
-			next = append(next, VolumeDirectory{Key: key, Node: c.Node, Empty: f.Empty})
+			next = append(next, VolumeDirectory{Key: key, Node: c.Node, Empty: f.Empty, Epoch: f.Epoch})
 		}
 	}
 	slices.SortFunc(next, compareDirectories)

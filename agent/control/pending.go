@@ -93,7 +93,9 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string) (Pending, bool) {
 	rows := len(v.RowsOn(n.ID))
 	holds := rows+len(ownedBy(v, n.ID)) > 0
-	switch {
+	switch old := oldCopiesOn(v, n.ID); {
+	case n.Status == fsm.NodeDraining && !holds && len(old) > 0:
+		return Pending{"remove node " + n.ID, "it leaves when the new owner has confirmed the data and the old copy is set aside: " + list(old), waiting}, true
 	case n.Status == fsm.NodeDraining && !holds && !majorityWithout(v, n.ID, unable):
 		return Pending{"remove node " + n.ID, "it leaves, but its vote is needed until a majority of the others can acknowledge: start or mend those that can not, or 'orchctl remove' what is lost for good", waiting}, true
 	case n.Status == fsm.NodeDraining:

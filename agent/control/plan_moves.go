@@ -216,3 +216,15 @@ func moveRows(v *fsm.State, m fsm.VolumeMove) (rows []fsm.Container) {
 func ownedBy(v *fsm.State, node string) []fsm.VolumeRecord {
 	return slices.DeleteFunc(slices.Clone(v.Volumes), func(r fsm.VolumeRecord) bool { return r.Node != node || r.Missing })
 }
+
+// oldCopiesOn lists the volumes that have moved off a node which still has their former directory.
+// The node sets it aside once the new owner has confirmed the data; until then it may be the only
+// good copy.
+func oldCopiesOn(v *fsm.State, node string) (keys []string) {
+	for _, dir := range v.Directories {
+		if r, _ := v.Volume(dir.Key); dir.Node == node && r.Replaces != 0 && r.Replaces == dir.Epoch && !v.SameLocation(r.Node, node) {
+			keys = append(keys, dir.Key)
+		}
+	}
+	return keys
+}

@@ -149,6 +149,7 @@ func (p *voting) part(n fsm.Node, member bool, why string) {
 	holds := len(p.v.RowsOn(n.ID))+len(ownedBy(p.v, n.ID)) > 0
 	switch {
 	case n.Status == fsm.NodeDead && len(movable(p.v, n.ID)) > 0, n.Status != fsm.NodeDead && holds:
+	case n.Status != fsm.NodeDead && len(oldCopiesOn(p.v, n.ID)) > 0:
 	case !member && holds: // it has data that are waited for
 	case !member:
 		p.do(change{do: setLeft, node: n.ID, reason: why})

@@ -1,0 +1,38 @@
+package control
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestNodeLeavesOnlyAfterItsOldCopyIsSetAside(t *testing.T) {
+	w := newDataWorld(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w.until("it runs", w.settled)
+	source := w.s.Volumes[0].Node
+	report := func(node string, found ...fsm.FoundDirectory) {
+		w.try(fsm.ReportVolumes{Node: node, Seen: w.s.Applied, Directories: found})
+	}
+	leaves := func() bool {
+		return slices.ContainsFunc(planVoters(w.s, nil, nil, Config{Now: func() int64 { return w.now }}), func(c change) bool { return c.do == setLeft })
+	}
+	report(source, fsm.FoundDirectory{Key: "db", Epoch: w.s.Volumes[0].Epoch})
+	w.setStatus(source, fsm.NodeDraining)
+	w.until("the volume has moved", w.settled)
+	if leaves() {
+		t.Fatal("the node leaves before the new owner has confirmed the data")
+	}
+	if !slices.ContainsFunc(Upcoming(w.s, w.now, nil), func(p Pending) bool { return strings.Contains(p.Reason, "old copy is set aside: db") }) {
+		t.Errorf("pending = %+v, want the reason why the node stays", Upcoming(w.s, w.now, nil))
+	}
+	report(w.s.Volumes[0].Node, fsm.FoundDirectory{Key: "db", Epoch: w.s.Volumes[0].Epoch})
+	if leaves() {
+		t.Fatal("the node leaves with the old copy under the volume's name")
+	}
+	report(source, fsm.FoundDirectory{Key: "db"}) // another directory of that name is never set aside
+	if !leaves() {
+		t.Errorf("the node stays without the old copy:\n%s", w.dump())
+	}
+}
