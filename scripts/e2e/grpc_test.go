@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,7 +27,8 @@ func imageOf(t *testing.T, name string) string {
 	if programs.Engine != "docker" {
 		t.Skip("it runs as an image")
 	}
-	dir, image := t.TempDir(), programs.Image+"-"+name
+	// Tests that run side by side may build the same program. The label gives each its own image.
+	dir, image := t.TempDir(), fmt.Sprintf("%s-%s-%08x", programs.Image, name, rand.Uint32())
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, name), "./testdata/"+name)
 	build.Env = local.Static()
 	if out, err := build.CombinedOutput(); err != nil {
@@ -35,7 +37,7 @@ func imageOf(t *testing.T, name string) string {
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), fmt.Appendf(nil, "FROM scratch\nCOPY %s /\nENTRYPOINT [\"/%s\"]\n", name, name), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := lab.Docker(t.Context(), "build", "-q", "-t", image, dir); err != nil {
+	if _, err := lab.Docker(t.Context(), "build", "-q", "--no-cache", "--label", "test="+image, "-t", image, dir); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { lab.Docker(context.Background(), "rmi", "-f", image) })

@@ -53,7 +53,8 @@ func run(m *testing.M) int {
 }
 
 // spec of acts with a fixed number of containers; more lines may follow. A new version has
-// to prove itself for a second, not for ten.
+// to prove itself for a second, not for ten. Its volume has no scope, as in the first release:
+// containers on different nodes have different data.
 func spec(minimum, maximum int) string {
 	return fmt.Sprintf(`name: acts
 image: IMAGE

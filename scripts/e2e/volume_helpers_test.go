@@ -1,0 +1,373 @@
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"orch/scripts/lab"
+)
+
+// volumeWait is how long one step of these tests takes on a busy machine.
+const volumeWait = 30 * time.Second
+
+// volumeCluster is a cluster whose nodes have separate volume directories. Its methods end the test
+// when they fail.
+type volumeCluster struct {
+	*lab.Cluster
+	t     *testing.T
+	ctx   context.Context
+	image string
+	via   *lab.Node // takes the commands and the requests
+}
+
+// newVolumeCluster starts nodes for containers of an image. The cloud profile keeps a busy machine
+// from looking like a dead node, which would abort a move.
+func newVolumeCluster(t *testing.T, nodes int, image string, prepare ...func(*lab.Node)) *volumeCluster {
+	t.Helper()
+	c, ctx := clusterOf(t, nodes, "", func(n *lab.Node) {
+		n.Extra = []string{"--profile=cloud"}
+		for _, f := range prepare {
+			f(n)
+		}
+	})
+	vc := &volumeCluster{Cluster: c, t: t, ctx: ctx, image: image, via: c.Nodes[0]}
+	t.Cleanup(func() {
+		if t.Failed() {
+			vc.logState()
+		}
+	})
+	return vc
+}
+
+func (c *volumeCluster) logState() {
+	for _, command := range []string{"status", "ps", "volume ls", "events"} {
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		out, _ := c.via.Ctl(ctx, strings.Fields(command)...) // out has the error too
+		cancel()
+		c.t.Logf("orchctl %s on %s:\n%s", command, c.via.ID, out)
+	}
+}
+
+// notesSpec is a service of testdata/notes under the host name NAME.test, with further lines.
+func notesSpec(name string, lines ...string) string {
+	return fmt.Sprintf("name: %s\nimage: IMAGE\ncontainer_port: 8000\nhosts: [%[1]s.test]\n%s\n%s\n", name, soon, strings.Join(lines, "\n"))
+}
+
+func (c *volumeCluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *volumeCluster) await(what string, condition func() error) {
+	c.t.Helper()
+	if err := lab.Until(within(c.t, c.ctx, volumeWait), 50*time.Millisecond, condition); err != nil {
+		c.t.Fatalf("%s: %v", what, err)
+	}
+}
+
+func (c *volumeCluster) ctl(args ...string) string {
+	c.t.Helper()
+	out, err := c.via.Ctl(within(c.t, c.ctx, time.Minute), args...)
+	c.must(err)
+	return out
+}
+
+// refuses runs a command that has to fail with a message.
+func (c *volumeCluster) refuses(want string, args ...string) {
+	c.t.Helper()
+	refused(c.t, c.ctx, c.via, want, args...)
+}
+
+// awaitOutput repeats a command until it prints a text.
+func (c *volumeCluster) awaitOutput(want string, args ...string) {
+	c.t.Helper()
+	c.await(fmt.Sprintf("orchctl %s prints %q", strings.Join(args, " "), want), func() error {
+		if out, _ := c.via.Ctl(c.ctx, args...); !strings.Contains(out, want) {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+// apply returns the plan that was printed.
+func (c *volumeCluster) apply(yaml string) string {
+	c.t.Helper()
+	path, err := c.Spec("compose", strings.ReplaceAll(yaml, "IMAGE", c.image))
+	c.must(err)
+	return c.ctl("apply", "--yes", "-f", path)
+}
+
+func (c *volumeCluster) delete(service string) {
+	c.t.Helper()
+	c.ctl("delete", service, "--yes")
+	c.await("service "+service+" is deleted", func() error {
+		status, err := c.via.Status(c.ctx)
+		for _, s := range status.Services {
+			if s.Name == service {
+				return errors.New("status lists it")
+			}
+		}
+		return err
+	})
+}
+
+func (c *volumeCluster) node(id string) *lab.Node {
+	c.t.Helper()
+	i := slices.IndexFunc(c.Nodes, func(n *lab.Node) bool { return n.ID == id })
+	if i < 0 {
+		c.t.Fatalf("there is no node %q", id)
+	}
+	return c.Nodes[i]
+}
+
+// others are the running nodes except the given ones.
+func (c *volumeCluster) others(except ...*lab.Node) []*lab.Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *lab.Node) bool { return !n.Running() || slices.Contains(except, n) })
+}
+
+func (c *volumeCluster) rows(service string) ([]lab.Row, error) {
+	rows, err := c.via.PS(c.ctx)
+	return slices.DeleteFunc(rows, func(r lab.Row) bool { return r.Service != service }), err
+}
+
+// awaitHealthy waits until a service has exactly count containers, all healthy, on the given nodes
+// if there are any.
+func (c *volumeCluster) awaitHealthy(service string, count int, on ...*lab.Node) (rows []lab.Row) {
+	c.t.Helper()
+	misfit := func(r lab.Row) bool {
+		return !r.Status || r.Phase != "running" || len(on) > 0 && !slices.Contains(on, c.node(r.Node))
+	}
+	c.await(fmt.Sprintf("%s has %d healthy containers in place", service, count), func() (err error) {
+		if rows, err = c.rows(service); err == nil && (len(rows) != count || slices.ContainsFunc(rows, misfit)) {
+			err = fmt.Errorf("containers = %+v", rows)
+		}
+		return err
+	})
+	return rows
+}
+
+// awaitVolume waits until the record of a volume, as the node via knows it, fits.
+func (c *volumeCluster) awaitVolume(name, what string, fits func(lab.Volume) bool) (found lab.Volume) {
+	c.t.Helper()
+	c.await(fmt.Sprintf("volume %s %s, as %s sees it", name, what, c.via.ID), func() error {
+		all, err := c.via.Volumes(c.ctx)
+		records := slices.DeleteFunc(slices.Clone(all), func(v lab.Volume) bool { return v.Name != name || !v.Recorded })
+		if len(records) != 1 || !fits(records[0]) {
+			return errors.Join(err, fmt.Errorf("volumes = %+v", all))
+		}
+		found = records[0]
+		return nil
+	})
+	return found
+}
+
+// owner waits until a volume is ready, and returns its node.
+func (c *volumeCluster) owner(name string) *lab.Node {
+	c.t.Helper()
+	return c.node(c.awaitVolume(name, "is ready", func(v lab.Volume) bool { return v.Status == "ready" }).Node)
+}
+
+// awaitDirectories waits until exactly the given nodes have a directory of that name on their disks.
+func (c *volumeCluster) awaitDirectories(name string, on ...*lab.Node) {
+	c.t.Helper()
+	c.await("directories of volume "+name, func() error {
+		for _, n := range c.Nodes {
+			_, err := os.Stat(filepath.Join(n.VolumeDir(), name))
+			if exists := !errors.Is(err, fs.ErrNotExist); exists != slices.Contains(on, n) {
+				return fmt.Errorf("%s has one = %t, want %t", n.ID, exists, !exists)
+			}
+		}
+		return nil
+	})
+}
+
+// containers lists the IDs of the running containers of a service, as Docker knows them.
+func (c *volumeCluster) containers(service string) []string {
+	c.t.Helper()
+	out, err := lab.Docker(c.ctx, append([]string{"ps", "-q", "--no-trunc"}, c.dockerFilter(service)...)...)
+	c.must(err)
+	return strings.Fields(out)
+}
+
+func (c *volumeCluster) dockerFilter(service string) []string {
+	c.t.Helper()
+	status, err := c.via.Status(c.ctx)
+	c.must(err)
+	return []string{"--filter", "label=orch.cluster=" + status.ClusterID, "--filter", "label=orch.service=" + service}
+}
+
+// watchOneContainer follows Docker's events for a service that has no container yet. The function
+// that it returns fails the test if two have ever run at once, and returns how many were started.
+func (c *volumeCluster) watchOneContainer(service string) (check func() int) {
+	c.t.Helper()
+	since := strconv.FormatInt(time.Now().Unix(), 10)
+	args := []string{"events", "--since", since, "--filter", "event=start", "--filter", "event=die", "--format", "{{.Action}} {{.Actor.ID}}"}
+	cmd := exec.CommandContext(c.ctx, "docker", append(args, c.dockerFilter(service)...)...)
+	events, err := cmd.StdoutPipe()
+	c.must(err)
+	c.must(cmd.Start())
+	var mu sync.Mutex
+	var reader sync.WaitGroup
+	live, started, most := map[string]bool{}, 0, 0
+	reader.Go(func() {
+		for lines := bufio.NewScanner(events); lines.Scan(); {
+			action, id, _ := strings.Cut(lines.Text(), " ")
+			mu.Lock()
+			if delete(live, id); action == "start" {
+				live[id] = true
+				started, most = started+1, max(most, len(live))
+			}
+			mu.Unlock()
+		}
+	})
+	c.t.Cleanup(func() { cmd.Process.Kill(); reader.Wait(); cmd.Wait() })
+	return func() int {
+		c.t.Helper()
+		c.await("Docker's events have arrived", func() error {
+			now := c.containers(service)
+			mu.Lock()
+			defer mu.Unlock()
+			if seen := slices.Sorted(maps.Keys(live)); !slices.Equal(seen, slices.Sorted(slices.Values(now))) {
+				return fmt.Errorf("running containers = %v, but the events say %v", now, seen)
+			}
+			return nil
+		})
+		mu.Lock()
+		defer mu.Unlock()
+		if most != 1 {
+			c.t.Fatalf("%d containers of %s ran at once, want 1", most, service)
+		}
+		return started
+	}
+}
+
+// requestNotes sends a request to testdata/notes at an address: it adds a note, or lists all if
+// note is empty.
+func requestNotes(ctx context.Context, client *http.Client, addr, service, note string) ([]string, error) {
+	method := http.MethodPost
+	if note == "" {
+		method = http.MethodGet
+	}
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr+"/notes?"+note, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Host = service + ".test"
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s %s through %s: %s: %s", method, service, addr, resp.Status, body)
+	}
+	return strings.Fields(string(body)), err
+}
+
+func publicAddr(n *lab.Node) string { return n.IP + ":" + lab.ProxyPort() }
+
+// notes waits until a service responds, and returns its notes.
+func (c *volumeCluster) notes(service string) (notes []string) {
+	c.t.Helper()
+	c.await(service+" responds", func() (err error) {
+		notes, err = requestNotes(c.ctx, c.HTTP, publicAddr(c.via), service, "")
+		return err
+	})
+	return notes
+}
+
+func (c *volumeCluster) addNote(service, note string) {
+	c.t.Helper()
+	c.notes(service)
+	_, err := requestNotes(c.ctx, c.HTTP, publicAddr(c.via), service, note)
+	c.must(err)
+}
+
+// wantNotes judges the first response: a service must never respond with other data.
+func (c *volumeCluster) wantNotes(service string, want ...string) {
+	c.t.Helper()
+	if got := c.notes(service); !slices.Equal(got, want) {
+		c.t.Fatalf("notes of %s = %q, want %q", service, got, want)
+	}
+}
+
+// numberedWriter writes 1, 2, 3… until the test ends, and remembers what was acknowledged.
+type numberedWriter struct {
+	c            *volumeCluster
+	mu           sync.Mutex
+	acknowledged []string
+	lastErr      error
+}
+
+func (c *volumeCluster) startWriter(write func(ctx context.Context, number int) error) *numberedWriter {
+	w := &numberedWriter{c: c}
+	ctx, cancel := context.WithCancel(c.ctx)
+	var writing sync.WaitGroup
+	writing.Go(func() {
+		tick := time.NewTicker(20 * time.Millisecond)
+		defer tick.Stop()
+		for number := 1; ctx.Err() == nil; number++ {
+			attempt, cancel := context.WithTimeout(ctx, 3*time.Second)
+			err := write(attempt, number)
+			cancel()
+			w.mu.Lock()
+			if w.lastErr = err; err == nil {
+				w.acknowledged = append(w.acknowledged, strconv.Itoa(number))
+			}
+			w.mu.Unlock()
+			<-tick.C
+		}
+	})
+	c.t.Cleanup(func() { cancel(); writing.Wait() })
+	return w
+}
+
+// awaitMore waits for some more acknowledged writes, and returns all.
+func (w *numberedWriter) awaitMore() (all []string) {
+	w.c.t.Helper()
+	want := 0
+	w.c.await("more writes are acknowledged", func() error {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if all = slices.Clone(w.acknowledged); want == 0 {
+			want = len(all) + 5
+		}
+		if len(all) < want {
+			return fmt.Errorf("%d of %d; the last write returned %v", len(all), want, w.lastErr)
+		}
+		return nil
+	})
+	return all
+}
+
+// verify checks that the service takes writes, and that read finds every acknowledged one.
+func (w *numberedWriter) verify(when string, read func() []string) {
+	w.c.t.Helper()
+	acknowledged, stored := w.awaitMore(), map[string]bool{}
+	for _, number := range read() {
+		stored[number] = true
+	}
+	total := len(acknowledged)
+	if lost := slices.DeleteFunc(acknowledged, func(number string) bool { return stored[number] }); len(lost) > 0 {
+		w.c.t.Fatalf("%s: %d of %d acknowledged writes are lost: %v", when, len(lost), total, lost)
+	}
+	w.c.t.Logf("%s: all %d acknowledged writes are there", when, total)
+}

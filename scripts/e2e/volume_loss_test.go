@@ -1,0 +1,119 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"orch/scripts/lab"
+)
+
+// TestLostVolumeNeverStartsEmpty loses the data of a service in three ways. Each time it waits,
+// status says why, and only --abandon-data ends that.
+func TestLostVolumeNeverStartsEmpty(t *testing.T) {
+	works(t)
+	c := newVolumeCluster(t, 3, imageOf(t, "notes"))
+	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))
+	c.addNote("store", "first")
+	snapshot := filepath.Join(c.Dir, "saved.snap")
+	c.ctl("snapshot", "save", snapshot)
+
+	wipeVolumeDirectory(c)
+	c.addNote("store", "second")
+	removeDeadOwner(c)
+
+	fresh := newVolumeCluster(t, 1, c.image)
+	fresh.ctl("snapshot", "restore", snapshot, "--yes")
+	fresh.wantWaiting("store", "have not been found")
+	fresh.awaitDirectories("store")
+	fresh.ctl("volume", "move", "store", fresh.via.ID, "--abandon-data", "--yes")
+	fresh.wantNotes("store")
+}
+
+func wipeVolumeDirectory(c *volumeCluster) {
+	owner := c.owner("store")
+	c.via = c.others(owner)[0]
+	containers := c.containers("store")
+	owner.Kill()
+	_, err := lab.Docker(c.ctx, append([]string{"rm", "-f"}, containers...)...)
+	c.must(err)
+	c.must(os.RemoveAll(owner.VolumeDir()))
+	c.must(owner.Start(c.ctx))
+	c.wantWaiting("store", "the data of store are missing on "+owner.ID)
+	c.awaitDirectories("store")
+	c.refuses("--abandon-data", "volume", "move", "store", c.via.ID)
+	c.refuses("--yes", "volume", "move", "store", owner.ID, "--abandon-data")
+	c.ctl("volume", "move", "store", owner.ID, "--abandon-data", "--yes")
+	c.wantNotes("store")
+}
+
+func removeDeadOwner(c *volumeCluster) {
+	old := c.owner("store")
+	c.via = c.others(old)[0]
+	containers := c.containers("store")
+	old.Kill()
+	// Its container is stopped, not removed, as after a power failure.
+	_, err := lab.Docker(c.ctx, append([]string{"kill"}, containers...)...)
+	c.must(err)
+	c.awaitVolume("store", "is on a dead node", func(v lab.Volume) bool { return v.Status == "node_down" })
+	c.await("remove the dead owner", func() error { // it may have been the leader
+		_, err := c.via.Ctl(c.ctx, "remove", old.ID)
+		return err
+	})
+	c.wantWaiting("store", "store is on "+old.ID+", which is no longer in the cluster")
+	c.awaitDirectories("store", old)
+	c.ctl("volume", "move", "store", c.via.ID, "--abandon-data", "--yes")
+	c.wantNotes("store")
+	c.addNote("store", "third")
+
+	// The old owner returns with a table that still gives it the volume and the container.
+	current := c.containers("store")
+	c.must(old.Start(c.ctx))
+	owner := c.via
+	c.await(old.ID+" learns that it was removed", func() error {
+		if got, err := requestNotes(c.ctx, c.HTTP, publicAddr(old), "store", ""); err == nil && !slices.Equal(got, []string{"third"}) {
+			c.t.Fatalf("the old owner serves the abandoned data %q", got)
+		}
+		return standsAside(c, old)
+	})
+	if now := c.containers("store"); !slices.Equal(now, current) {
+		c.t.Fatalf("containers after the old owner's return = %v, want %v", now, current)
+	}
+	c.awaitHealthy("store", 1, owner)
+	c.wantNotes("store", "third")
+	c.wantNotesOnDisk(old, "store", "second\n")
+}
+
+// wantNotesOnDisk checks that abandoned data are still on their node.
+func (c *volumeCluster) wantNotesOnDisk(n *lab.Node, volume, want string) {
+	c.t.Helper()
+	if got, err := os.ReadFile(filepath.Join(n.VolumeDir(), volume, "notes")); err != nil || string(got) != want {
+		c.t.Errorf("notes of volume %s on %s = %q, %v; want %q", volume, n.ID, got, err, want)
+	}
+}
+
+// standsAside is nil once a removed node has ended, or says that it is excluded.
+func standsAside(c *volumeCluster, n *lab.Node) error {
+	if out, _ := n.Ctl(c.ctx, "status"); n.Running() && !strings.Contains(out, "excluded") {
+		return fmt.Errorf("status on %s:\n%s", n.ID, out)
+	}
+	return nil
+}
+
+// wantWaiting checks that status gives a reason and the way out, and that a service has no container.
+func (c *volumeCluster) wantWaiting(service, reason string) {
+	c.t.Helper()
+	c.awaitOutput(reason, "status")
+	c.awaitOutput("--abandon-data", "status")
+	c.refuses(reason, "status", "--check")
+	// By the time another service runs, the leader and the nodes have had their chance.
+	c.apply(notesSpec("other", fmt.Sprintf("scale: {min: %d, max: %[1]d}", len(c.others()))))
+	c.awaitHealthy("other", len(c.others()))
+	c.delete("other")
+	if running := c.containers(service); len(running) > 0 {
+		c.t.Fatalf("containers of %s without its data = %v, want none", service, running)
+	}
+}

@@ -1,0 +1,151 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"orch/scripts/lab"
+)
+
+// postgresSpec says nothing of scale or scope. Its drain is longer than the test may take, so a
+// pause that waited for an idle connection would fail it.
+const postgresSpec = `name: db
+image: IMAGE
+protocol: tcp
+container_port: 5432
+public_port: 15432
+drain: 1h
+health: {start_timeout: 5m}
+volumes: [{name: pg, target: /data}]
+` + soon + "\n"
+
+// TestPostgresKeepsAcknowledgedRows inserts numbered rows through an update, a drain, a delete with
+// a new apply, and a leave.
+func TestPostgresKeepsAcknowledgedRows(t *testing.T) {
+	works(t)
+	c := newVolumeCluster(t, 3, postgresImage(t))
+	checkOneServer := c.watchOneContainer("db")
+	if plan := c.apply(postgresSpec); !strings.Contains(plan, "pg") || !strings.Contains(plan, "cluster") {
+		t.Errorf("the plan does not name volume pg with scope cluster:\n%s", plan)
+	}
+	endsOf(t, within(t, c.ctx, volumeWait), c.via, "db", 1, "good")
+	_, err := connectPostgres(c).Exec(c.ctx, "create table numbers (n int primary key)")
+	c.must(err)
+	c.refuses("scope: replica", "scale", "db", "2")
+	writer := c.startWriter(postgresInserter(c))
+	// step runs a change that replaces the server while a connection is idle, and returns its node.
+	step := func(name string, change func(owner *lab.Node)) *lab.Node {
+		t.Helper()
+		owner, servers := c.owner("pg"), checkOneServer()
+		c.via = c.others(owner)[0]
+		writer.awaitMore()
+		idle := connectPostgres(c)
+		change(owner)
+		owner = c.owner("pg")
+		c.awaitHealthy("db", 1, owner)
+		writer.verify(name, func() []string { return postgresNumbers(c) })
+		if idle.Ping(c.ctx) == nil || checkOneServer() == servers {
+			t.Fatalf("%s: the server was not replaced", name)
+		}
+		c.awaitDirectories("pg", owner)
+		return owner
+	}
+
+	first := c.owner("pg")
+	if now := step("update", func(*lab.Node) {
+		c.apply(postgresSpec + "env: {RELEASE: two}\n")
+		endsOf(t, within(t, c.ctx, volumeWait), c.via, "db", 2, "good")
+	}); now != first {
+		t.Errorf("the update moved the volume from %s to %s", first.ID, now.ID)
+	}
+	second := step("drain", func(owner *lab.Node) {
+		c.ctl("drain", owner.ID, "--deadline", "1s") // a deadline never skips the copy
+		c.awaitHealthy("db", 1, c.others(owner)...)
+		c.ctl("undrain", owner.ID)
+	})
+	if now := step("delete and apply", func(*lab.Node) {
+		c.delete("db")
+		c.apply(postgresSpec) // on a cluster without containers, as the first time
+	}); now != second {
+		t.Errorf("delete and apply moved the volume from %s to %s", second.ID, now.ID)
+	}
+	step("leave", func(owner *lab.Node) {
+		_, err := owner.Ctl(c.ctx, "leave")
+		c.must(err)
+		c.await(owner.ID+" has left", func() error {
+			if owner.Running() {
+				return errors.New("its orchd runs")
+			}
+			return nil
+		})
+	})
+}
+
+func dialPostgres(ctx context.Context, n *lab.Node) (*pgx.Conn, error) {
+	return pgx.Connect(ctx, "postgres://postgres@"+n.IP+":15432/postgres?sslmode=disable")
+}
+
+func connectPostgres(c *volumeCluster) (conn *pgx.Conn) {
+	c.t.Helper()
+	c.await("PostgreSQL takes a connection", func() (err error) {
+		conn, err = dialPostgres(c.ctx, c.via)
+		return err
+	})
+	c.t.Cleanup(func() { conn.Close(context.Background()) })
+	return conn
+}
+
+// postgresInserter keeps its connection until it fails, and then tries another node.
+func postgresInserter(c *volumeCluster) func(context.Context, int) error {
+	var conn *pgx.Conn
+	c.t.Cleanup(func() {
+		if conn != nil {
+			conn.Close(context.Background())
+		}
+	})
+	return func(ctx context.Context, number int) (err error) {
+		if conn == nil || conn.IsClosed() {
+			if conn, err = dialPostgres(ctx, c.Nodes[number%len(c.Nodes)]); err != nil {
+				return err
+			}
+		}
+		_, err = conn.Exec(ctx, "insert into numbers values ($1)", number)
+		return err
+	}
+}
+
+func postgresNumbers(c *volumeCluster) []string {
+	c.t.Helper()
+	rows, err := connectPostgres(c).Query(c.ctx, "select n::text from numbers")
+	c.must(err)
+	numbers, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	c.must(err)
+	return numbers
+}
+
+// postgresImage builds an image from the files of Debian's PostgreSQL on this machine. Like the
+// official image, it has a USER who owns the data directory, and stops on SIGINT.
+func postgresImage(t *testing.T) string {
+	t.Helper()
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // the pattern is valid
+	if len(found) == 0 || programs.Engine != "docker" {
+		if os.Getenv("CI") == "true" {
+			t.Fatal("no PostgreSQL server is installed (apt-get install postgresql)")
+		}
+		t.Skip("needs a Docker Engine and a PostgreSQL server (apt-get install postgresql)")
+	}
+	image := programs.Image + "-postgres"
+	build := exec.CommandContext(t.Context(), "sh", "testdata/postgres.sh", filepath.Dir(found[len(found)-1]), t.TempDir(), image)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build %s: %v\n%s", image, err, out)
+	}
+	t.Cleanup(func() { lab.Docker(context.Background(), "rmi", "-f", image) })
+	return image
+}

@@ -1,0 +1,206 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"orch/scripts/lab"
+)
+
+// sharedUploads is a Compose file with two services on one volume.
+const sharedUploads = `services:
+  web:
+    image: IMAGE
+    volumes: ["uploads:/data"]
+    x-orch: {hosts: [web.test], container_port: 8000}
+  worker:
+    image: IMAGE
+    volumes: ["uploads:/data"]
+    x-orch: {hosts: [worker.test], container_port: 8000}
+volumes: {uploads: }
+`
+
+// TestVolumeScopes runs its cases on one cluster. Each deletes its services and undrains its nodes.
+func TestVolumeScopes(t *testing.T) {
+	works(t)
+	shared := newVolumeCluster(t, 3, imageOf(t, "notes"))
+	for _, test := range []struct {
+		name string
+		run  func(*volumeCluster)
+	}{
+		{"before and run use the volume of their service", beforeAndRunUseVolume},
+		{"two services share a volume and move together", servicesShareVolume},
+		{"each replica keeps its data", replicasKeepData},
+		{"scope node spreads again", nodeScopeSpreadsAgain},
+		{"unscoped data stay until they are abandoned", unscopedDataStay},
+		{"export, import and rm", exportImportRemove},
+	} {
+		passed := t.Run(test.name, func(t *testing.T) {
+			c := *shared
+			c.t = t
+			test.run(&c)
+		})
+		if !passed {
+			return // the next case would find its services
+		}
+	}
+}
+
+func beforeAndRunUseVolume(c *volumeCluster) {
+	// The second service changes which node has the fewest containers while before runs.
+	c.apply(notesSpec("shop", "volumes: [{name: shop, target: /data}]", "before: [/notes, add, schema]") + "---\n" + notesSpec("other"))
+	c.wantNotes("shop", "schema")
+	want := []string{"schema"}
+	for _, n := range c.Nodes {
+		_, err := n.Ctl(c.ctx, "run", "shop", "--", "/notes", "add", "run-through-"+n.ID)
+		c.must(err)
+		want = append(want, "run-through-"+n.ID)
+	}
+	c.wantNotes("shop", want...)
+	c.awaitDirectories("shop", c.owner("shop"))
+	c.delete("shop")
+	c.delete("other")
+}
+
+func servicesShareVolume(c *volumeCluster) {
+	c.apply(sharedUploads)
+	c.addNote("web", "photo")
+	c.wantNotes("worker", "photo")
+	source := c.owner("uploads")
+	c.awaitDirectories("uploads", source)
+	target := c.others(source)[0]
+	c.ctl("volume", "move", "uploads", target.ID)
+	c.awaitHealthy("web", 1, target)
+	c.awaitHealthy("worker", 1, target)
+	c.addNote("worker", "thumbnail")
+	c.wantNotes("web", "photo", "thumbnail")
+	c.awaitDirectories("uploads", target)
+	if kept, err := filepath.Glob(filepath.Join(source.VolumeDir(), ".previous", "uploads_*", "notes")); err != nil || len(kept) != 1 {
+		c.t.Errorf("old copies on %s = %v, %v; want one", source.ID, kept, err)
+	}
+	c.delete("web")
+	c.delete("worker")
+}
+
+func replicasKeepData(c *volumeCluster) {
+	c.apply(notesSpec("member", "volumes: [{name: member, target: /data, scope: replica}]", "scale: {min: 1, max: 3}"))
+	c.ctl("scale", "member", "3")
+	for _, row := range c.awaitHealthy("member", 3) {
+		_, err := requestNotes(c.ctx, c.HTTP, row.Addr, "member", fmt.Sprint("replica-", row.Number))
+		c.must(err)
+	}
+	check := func(on ...*lab.Node) {
+		c.t.Helper()
+		for i, row := range c.awaitHealthy("member", 3, on...) {
+			got, err := requestNotes(c.ctx, c.HTTP, row.Addr, "member", "")
+			if want := []string{fmt.Sprint("replica-", i+1)}; err != nil || !slices.Equal(got, want) {
+				c.t.Fatalf("notes of member/%d on %s = %q, %v; want %q", row.Number, row.Node, got, err, want)
+			}
+			c.awaitDirectories(fmt.Sprint("member.", row.Number), c.node(row.Node))
+		}
+	}
+	c.ctl("scale", "member", "1")
+	c.awaitHealthy("member", 1)
+	c.ctl("scale", "member", "3")
+	check()
+	drained := c.owner("member.2")
+	c.ctl("drain", drained.ID)
+	check(c.others(drained)...)
+	c.ctl("undrain", drained.ID)
+	c.delete("member")
+}
+
+func nodeScopeSpreadsAgain(c *volumeCluster) {
+	c.apply(notesSpec("cache", "volumes: [{name: cache, target: /data, scope: node}]", "scale: {min: 3, max: 3}"))
+	drained := c.node(c.awaitHealthy("cache", 3)[0].Node)
+	c.ctl("drain", drained.ID)
+	c.awaitHealthy("cache", 3, c.others(drained)...)
+	c.ctl("undrain", drained.ID)
+	c.await("each node has a container again", func() error {
+		rows := c.awaitHealthy("cache", 3)
+		if slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool { return len(rowsOn(rows, n.ID)) != 1 }) {
+			return fmt.Errorf("containers = %+v", rows)
+		}
+		return nil
+	})
+	c.awaitDirectories("cache", c.Nodes...)
+	c.refuses("scope: node", "volume", "move", "cache", drained.ID)
+	c.delete("cache")
+}
+
+func unscopedDataStay(c *volumeCluster) {
+	if plan := c.apply(notesSpec("blog", "volumes: [{name: blog, target: /data}]", "scale: {max: 2}")); !strings.Contains(plan, "each node has its own data") {
+		c.t.Errorf("the plan does not warn of the missing scope:\n%s", plan)
+	}
+	c.apply(notesSpec("other"))
+	c.addNote("blog", "post")
+	home := c.node(c.awaitHealthy("blog", 1)[0].Node)
+	before := c.containers("blog")
+	c.ctl("drain", home.ID, "--deadline", "1s")
+	c.awaitOutput("kept in place with data that cannot move: blog/1", "status")
+	// A whole update takes longer than the deadline, and many passes of the leader.
+	c.apply(notesSpec("other", "env: {RELEASE: two}"))
+	endsOf(c.t, within(c.t, c.ctx, volumeWait), c.via, "other", 2, "good")
+	if now := c.containers("blog"); !slices.Equal(now, before) {
+		c.t.Fatalf("containers of blog after the drain = %v, want %v", now, before)
+	}
+	c.wantNotes("blog", "post")
+	c.ctl("drain", home.ID, "--abandon-data")
+	c.awaitHealthy("blog", 1, c.others(home)...)
+	c.wantNotes("blog")
+	c.wantNotesOnDisk(home, "blog", "post\n")
+	c.ctl("undrain", home.ID)
+	c.delete("blog")
+	c.delete("other")
+}
+
+func exportImportRemove(c *volumeCluster) {
+	store := notesSpec("store", "volumes: [{name: store, target: /data}]")
+	c.apply(store)
+	c.addNote("store", "exported")
+	source := c.owner("store")
+	target := c.others(source)[0]
+	c.via = c.others(source, target)[0] // the archive passes through a third node
+	c.refuses("orchctl stop", "volume", "export", "store")
+	c.ctl("stop", "store")
+	if left := c.containers("store"); len(left) > 0 {
+		c.t.Fatalf("containers after stop = %v, want none", left)
+	}
+	archive := c.pipe(nil, "volume", "export", "store")
+	c.ctl("start", "store")
+	c.addNote("store", "overwritten")
+	c.ctl("stop", "store")
+	c.pipe(archive, "volume", "import", "store", "--node", target.ID, "--yes")
+	c.ctl("start", "store")
+	c.wantNotes("store", "exported")
+	c.awaitHealthy("store", 1, target)
+	c.awaitDirectories("store", target)
+
+	c.refuses("in use by store", "volume", "rm", "store", "--yes")
+	c.delete("store")
+	c.refuses("--yes", "volume", "rm", "store")
+	c.awaitDirectories("store", target)
+	c.ctl("volume", "rm", "store", "--yes")
+	c.awaitDirectories("store")
+	c.apply(store)
+	c.wantNotes("store")
+	c.delete("store")
+}
+
+// pipe runs orchctl with a standard input, and returns its standard output.
+func (c *volumeCluster) pipe(input []byte, args ...string) []byte {
+	c.t.Helper()
+	cmd := exec.CommandContext(c.ctx, filepath.Join(programs.Dir, "orchctl"), append([]string{"--addr", c.via.Socket}, args...)...)
+	var stderr bytes.Buffer
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		c.t.Fatalf("orchctl %s: %v: %s", strings.Join(args, " "), err, &stderr)
+	}
+	return out
+}
