@@ -21,7 +21,7 @@ PREFIX  ?= /usr/local
 .DEFAULT_GOAL := help
 # Test targets that run side by side take CPU time from each other and miss their deadlines.
 .NOTPARALLEL:
-.PHONY: help build image install package up down lab lab-down chaos soak test test-all test-slow test-packages test-smoke test-e2e test-machines test-installed lint check-api fuzz bench bench-repair bench-chaos bench-images bench-volumes bench-proxy bench-acts load simulate check-aws clean
+.PHONY: help build image install package up down lab lab-down chaos chaos-volumes soak test test-all test-slow test-packages test-smoke test-e2e test-machines test-installed lint check-api fuzz bench bench-repair bench-chaos bench-images bench-volumes bench-proxy bench-acts load simulate check-aws clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -62,6 +62,9 @@ lab-down: ## remove the machines that `make lab` made, but not their image: dock
 
 chaos: ## break three machines in every way, under load, and prove what must hold; CASE=leader-killed SEED=7 for one
 	@go run ./scripts/chaos/run -case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)'
+
+chaos-volumes: ## break a volume's move in each phase, on three local nodes; takes root; CASE=source-killed for some
+	CHAOS_VOLUMES=1 $(E2E) -v -timeout 60m -run '^TestVolumeChaos$$/$(CASE)' ./scripts/e2e
 
 soak: ## faults by chance for HOURS=1
 	@go run ./scripts/chaos/run -hours '$(or $(HOURS),1)' -case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)'

@@ -1,0 +1,240 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"orch/scripts/lab"
+)
+
+// moveTrial is a move of the volume of a service that takes writes. Source, target and leader are
+// three different nodes.
+type moveTrial struct {
+	*volumeCluster
+	source, target, leader *lab.Node
+	writer                 *numberedWriter
+	checkOneContainer      func() int
+	files                  map[string][]byte // what the test has put into the volume
+	groups                 map[*lab.Node]int // the group ID that tells a node's packets from others
+}
+
+// movePhase holds a move in one phase until release is called. reach fails if the move is elsewhere.
+type movePhase struct {
+	name     string
+	reach    func(*moveTrial) (release func())
+	switched bool // the target owns the volume already
+}
+
+var (
+	whileCopying  = movePhase{name: "copying", reach: (*moveTrial).holdFirstRound}
+	whileStopping = movePhase{name: "stopping", reach: (*moveTrial).holdStop}
+	inLastRound   = movePhase{name: "last-round", reach: (*moveTrial).holdLastRound}
+	afterSwitch   = movePhase{name: "switched", reach: (*moveTrial).holdInstall, switched: true}
+)
+
+// TestMoveSurvivesKilledTarget is the one case of TestVolumeChaos that always runs: the service is
+// stopped for the move, and has to come back without the target.
+func TestMoveSurvivesKilledTarget(t *testing.T) {
+	works(t)
+	m := newMoveTrial(t, imageOf(t, "notes"))
+	m.outage(inLastRound, m.target, m.kill)
+}
+
+// TestVolumeChaos breaks a move in each of its phases; see docs/chaos.md.
+func TestVolumeChaos(t *testing.T) {
+	if os.Getenv("CHAOS_VOLUMES") == "" {
+		t.Skip("run it with 'make chaos-volumes'")
+	}
+	image := imageOf(t, "notes")
+	add := func(name string, run func(*moveTrial)) {
+		t.Run(name, func(t *testing.T) {
+			works(t)
+			run(newMoveTrial(t, image))
+		})
+	}
+	for _, phase := range []movePhase{whileCopying, whileStopping, inLastRound, afterSwitch} {
+		add("source-killed-"+phase.name, func(m *moveTrial) { m.outage(phase, m.source, m.kill) })
+		add("target-killed-"+phase.name, func(m *moveTrial) { m.outage(phase, m.target, m.kill) })
+		add("leader-killed-"+phase.name, func(m *moveTrial) { m.outage(phase, m.leader, m.kill) })
+		add("source-restarted-"+phase.name, func(m *moveTrial) { m.restart(phase, m.source) })
+		add("target-restarted-"+phase.name, func(m *moveTrial) { m.restart(phase, m.target) })
+	}
+	for _, phase := range []movePhase{whileCopying, inLastRound} {
+		add("source-cut-off-"+phase.name, func(m *moveTrial) { m.outage(phase, m.source, m.cutOff) })
+		add("target-cut-off-"+phase.name, func(m *moveTrial) { m.outage(phase, m.target, m.cutOff) })
+	}
+	add("target-disk-full-copying", (*moveTrial).fullDiskAtStart)
+	add("target-disk-full-last-round", (*moveTrial).fullDiskInLastRound)
+}
+
+func newMoveTrial(t *testing.T, image string) *moveTrial {
+	t.Helper()
+	if os.Getuid() != 0 {
+		if os.Getenv("CI") == "true" {
+			t.Fatal("only root can hold a move in a phase")
+		}
+		t.Skip("only root can hold a move in a phase")
+	}
+	m := &moveTrial{files: map[string][]byte{}, groups: map[*lab.Node]int{}}
+	m.volumeCluster = newVolumeCluster(t, 3, image, func(n *lab.Node) {
+		m.groups[n] = 1<<20 + rand.IntN(1<<30)
+		n.Under = []string{"setpriv", "--regid", strconv.Itoa(m.groups[n]), "--clear-groups", "--pdeathsig", "keep"}
+	})
+	m.checkOneContainer = m.watchOneContainer("store")
+	m.apply(notesSpec("store", "volumes: [{name: store, target: /data}]", "grace: 5m"))
+	endsOf(t, within(t, m.ctx, volumeWait), m.via, "store", 1, "good")
+	m.source = m.owner("store")
+	m.target, m.leader = m.others(m.source)[0], m.others(m.source)[1]
+	m.via = m.leader
+	m.await(m.leader.ID+" leads", func() error {
+		if now, err := m.Leader(m.ctx); err != nil || now == m.leader {
+			return err
+		}
+		_, err := m.via.Ctl(m.ctx, "transfer", m.leader.ID)
+		return fmt.Errorf("transfer returned %v", err)
+	})
+	m.writer = m.startWriter(func(ctx context.Context, number int) error {
+		_, err := requestNotes(ctx, m.HTTP, publicAddr(m.Nodes[number%len(m.Nodes)]), "store", strconv.Itoa(number))
+		return err
+	})
+	m.writer.awaitMore()
+	return m
+}
+
+// outage takes a node away in a phase, until the cluster has dealt with that.
+func (m *moveTrial) outage(phase movePhase, victim *lab.Node, fault func(*lab.Node) (repair func())) {
+	release := phase.reach(m)
+	if leader, err := m.Leader(m.ctx); err != nil || leader != m.leader {
+		m.t.Fatalf("leader = %v, %v; want %s", leader, err, m.leader.ID)
+	}
+	m.via = m.others(victim)[0]
+	repair := fault(victim)
+	release()
+	owner := m.source
+	if phase.switched || victim == m.leader {
+		owner = m.target
+	}
+	m.awaitVolume("store", "rests on "+owner.ID, func(v lab.Volume) bool {
+		return v.Node == owner.ID && v.Move.To == "" && (owner == m.target || v.Failure.Reason != "") && (owner != victim || v.Status == "node_down")
+	})
+	if owner != victim {
+		m.awaitHealthy("store", 1, owner)
+		m.verifyWrites("without " + victim.ID)
+	}
+	repair()
+	m.verify(owner)
+	m.moveAgain()
+}
+
+// restart kills a node in a phase and starts it at once. The move may go on or fail.
+func (m *moveTrial) restart(phase movePhase, victim *lab.Node) {
+	release := phase.reach(m)
+	start := m.kill(victim)
+	release()
+	start()
+	ended := m.awaitVolume("store", "rests", func(v lab.Volume) bool { return v.Status == "ready" })
+	m.t.Logf("the volume is on %s (source %s): %s", ended.Node, m.source.ID, ended.Message)
+	if phase.switched && ended.Node != m.target.ID {
+		m.t.Fatalf("owner after the switch = %s, want %s", ended.Node, m.target.ID)
+	}
+	m.verify(m.node(ended.Node))
+	m.moveAgain()
+}
+
+// kill ends a node's orchd. Its containers keep running, and may still write.
+func (m *moveTrial) kill(n *lab.Node) (start func()) {
+	n.Kill()
+	return func() { m.must(n.Start(m.ctx)) }
+}
+
+// smallDisk is the size of the target's volume directory, of which a copy leaves 64 MiB free.
+const smallDisk, tooLarge = 80 << 20, 24 << 20
+
+func (m *moveTrial) fullDiskAtStart() {
+	grow := m.shrinkTargetDisk()
+	before := m.containers("store")
+	m.addFile("large", tooLarge)
+	m.refuses("not enough free space", "volume", "move", "store", m.target.ID)
+	m.verify(m.source)
+	if now := m.containers("store"); !slices.Equal(now, before) {
+		m.t.Errorf("containers = %v, want %v: space is checked before the service stops", now, before)
+	}
+	grow()
+	m.moveAgain()
+}
+
+func (m *moveTrial) fullDiskInLastRound() {
+	grow := m.shrinkTargetDisk()
+	release := m.holdStop()
+	m.addFile("large", tooLarge)
+	release()
+	m.awaitVolume("store", "has failed to move", func(v lab.Volume) bool { return strings.Contains(v.Failure.Reason, "not enough free space") })
+	m.verify(m.source)
+	grow()
+	m.moveAgain()
+}
+
+func (m *moveTrial) shrinkTargetDisk() (grow func()) {
+	dir := m.target.VolumeDir()
+	m.must(os.MkdirAll(dir, 0o700))
+	m.must(syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d,mode=0700", smallDisk)))
+	m.t.Cleanup(func() {
+		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
+			m.t.Error(err)
+		}
+	})
+	return func() { m.must(syscall.Mount("", dir, "", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", 4*smallDisk))) }
+}
+
+// verify checks that all nodes name one owner, which alone has the directory, with all data in it.
+func (m *moveTrial) verify(owner *lab.Node) {
+	m.t.Helper()
+	for _, m.via = range m.Nodes {
+		m.awaitVolume("store", "is ready on "+owner.ID, func(v lab.Volume) bool { return v.Status == "ready" && v.Node == owner.ID })
+	}
+	m.awaitHealthy("store", 1, owner)
+	m.verifyWrites("on " + owner.ID)
+	m.awaitDirectories("store", owner)
+	for name, want := range m.files {
+		if got, err := os.ReadFile(filepath.Join(owner.VolumeDir(), "store", name)); err != nil || !bytes.Equal(got, want) {
+			m.t.Fatalf("file %s on %s differs from what was written: %d bytes of %d, %v", name, owner.ID, len(got), len(want), err)
+		}
+	}
+	m.await("staged copies are deleted", func() error {
+		if staged, err := filepath.Glob(filepath.Join(m.Dir, "*", "volumes", ".incoming", "*")); err != nil || len(staged) > 0 {
+			return fmt.Errorf("found %v, %v", staged, err)
+		}
+		return nil
+	})
+}
+
+func (m *moveTrial) verifyWrites(when string) {
+	m.t.Helper()
+	m.writer.verify(when, func() []string { return m.notes("store") })
+	m.checkOneContainer()
+}
+
+// moveAgain checks that the fault has left nothing behind that hinders the next move.
+func (m *moveTrial) moveAgain() {
+	m.t.Helper()
+	to := m.target
+	if m.owner("store") == to {
+		to = m.source
+	}
+	m.via = to
+	m.await("all nodes are alive", func() error {
+		_, err := m.via.Ctl(m.ctx, "status", "--check")
+		return err
+	})
+	m.ctl("volume", "move", "store", to.ID)
+	m.verify(to)
+}

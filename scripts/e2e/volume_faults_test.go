@@ -1,0 +1,149 @@
+package e2e
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"orch/scripts/lab"
+)
+
+func (m *moveTrial) sourceFile(name string) string {
+	return filepath.Join(m.source.VolumeDir(), "store", name)
+}
+
+// addFile puts random bytes into the volume on the source.
+func (m *moveTrial) addFile(name string, size int) {
+	m.t.Helper()
+	m.files[name] = make([]byte, size)
+	rand.Read(m.files[name])
+	m.must(os.WriteFile(m.sourceFile(name), m.files[name], 0o600))
+}
+
+func (m *moveTrial) beginMove() { m.ctl("volume", "move", "store", m.target.ID, "--wait", "0") }
+
+// wantPhase checks the phase of the move, and how many containers run in it.
+func (m *moveTrial) wantPhase(phase string, containers int) {
+	m.t.Helper()
+	m.awaitVolume("store", "is in phase "+phase, func(v lab.Volume) bool { return v.Node == m.source.ID && v.Move.Phase == phase })
+	if running := m.containers("store"); len(running) != containers {
+		m.t.Fatalf("containers in phase %s = %v, want %d", phase, running, containers)
+	}
+}
+
+// holdFirstRound blocks the source in the middle of a file while the container runs.
+func (m *moveTrial) holdFirstRound() (release func()) {
+	awaitReader, release := m.addBlockingFile()
+	m.beginMove()
+	awaitReader()
+	m.wantPhase("copying", 1)
+	m.writer.awaitMore()
+	return release
+}
+
+// holdStop keeps the container from ending after it has got SIGTERM.
+func (m *moveTrial) holdStop() (release func()) {
+	m.must(os.WriteFile(m.sourceFile("hold"), nil, 0o600))
+	m.beginMove()
+	m.await("the container has got SIGTERM", func() error {
+		_, err := os.Stat(m.sourceFile("stopping"))
+		return err
+	})
+	m.wantPhase("frozen", 1)
+	return func() { m.must(os.Remove(m.sourceFile("hold"))) }
+}
+
+// holdLastRound blocks the source in the middle of a file that was written during the stop.
+func (m *moveTrial) holdLastRound() (release func()) {
+	endStop := m.holdStop()
+	awaitReader, release := m.addBlockingFile()
+	endStop()
+	awaitReader()
+	m.wantPhase("frozen", 0)
+	return release
+}
+
+// holdInstall takes the lock that the target needs to put its copy in place, after the switch.
+func (m *moveTrial) holdInstall() (release func()) {
+	markers := filepath.Join(m.target.VolumeDir(), ".markers")
+	m.must(os.MkdirAll(markers, 0o700))
+	lock, err := os.Open(markers)
+	m.must(err)
+	release = func() { lock.Close() }
+	m.t.Cleanup(release)
+	m.must(unix.Flock(int(lock.Fd()), unix.LOCK_EX))
+	m.addFile("large", 1<<20)
+	m.beginMove()
+	m.awaitVolume("store", "has switched", func(v lab.Volume) bool { return v.Node == m.target.ID && v.Status == "unconfirmed" })
+	m.awaitDirectories("store", m.source)
+	return release
+}
+
+// addBlockingFile adds a file to the volume whose second read blocks until release is called. The
+// kernel asks this process for permission before each read of that one file (fanotify(7)).
+func (m *moveTrial) addBlockingFile() (awaitReader, release func()) {
+	m.t.Helper()
+	m.addFile("blocking", 16<<20)
+	fd, err := unix.FanotifyInit(unix.FAN_CLASS_CONTENT|unix.FAN_CLOEXEC|unix.FAN_NONBLOCK, unix.O_RDONLY|unix.O_CLOEXEC)
+	m.must(os.NewSyscallError("fanotify_init", err))
+	group := os.NewFile(uintptr(fd), "fanotify")
+	release = sync.OnceFunc(func() { group.Close() }) // allows the reads that wait
+	m.t.Cleanup(release)
+	m.must(os.NewSyscallError("fanotify_mark", unix.FanotifyMark(fd, unix.FAN_MARK_ADD, unix.FAN_ACCESS_PERM, unix.AT_FDCWD, m.sourceFile("blocking"))))
+	nextRead := func() int32 {
+		m.t.Helper()
+		var event unix.FanotifyEventMetadata
+		m.must(group.SetReadDeadline(time.Now().Add(3 * volumeWait)))
+		if err := binary.Read(group, binary.NativeEndian, &event); err != nil {
+			m.t.Fatalf("the source does not read the file: %v", err)
+		}
+		m.t.Cleanup(func() { unix.Close(int(event.Fd)) })
+		if int(event.Pid) != m.source.Pid() {
+			m.t.Fatalf("process %d reads the file, want the source's orchd, %d", event.Pid, m.source.Pid())
+		}
+		return event.Fd
+	}
+	return func() {
+		m.t.Helper()
+		m.must(binary.Write(group, binary.NativeEndian, unix.FanotifyResponse{Fd: nextRead(), Response: unix.FAN_ALLOW}))
+		nextRead()
+	}, release
+}
+
+// cutOff drops the packets between a node and the other nodes. Each rule names an address of this
+// cluster and the group of one of its processes, because all connections start from 127.0.0.1.
+func (m *moveTrial) cutOff(victim *lab.Node) (repair func()) {
+	m.t.Helper()
+	var rules [][]string
+	repair = sync.OnceFunc(func() {
+		for _, rule := range rules {
+			if _, err := command("iptables", append([]string{"-w", "-D"}, rule...)...); err != nil {
+				m.t.Error(err)
+			}
+		}
+	})
+	m.t.Cleanup(repair)
+	for _, other := range m.others(victim) {
+		for from, to := range map[*lab.Node]*lab.Node{victim: other, other: victim} {
+			rule := strings.Fields(fmt.Sprintf("OUTPUT -o lo -d %s -m owner --gid-owner %d -j DROP", to.IP, m.groups[from]))
+			_, err := command("iptables", append([]string{"-w", "-I"}, rule...)...)
+			m.must(err)
+			rules = append(rules, rule)
+		}
+	}
+	m.await(victim.ID+" has lost its leader", func() error {
+		status, err := victim.Status(m.ctx)
+		if err == nil && status.Leader != "" {
+			err = fmt.Errorf("it follows %s", status.Leader)
+		}
+		return err
+	})
+	return repair
+}
