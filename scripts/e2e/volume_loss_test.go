@@ -11,19 +11,22 @@ import (
 	"orch/scripts/lab"
 )
 
-// TestLostVolumeNeverStartsEmpty loses the data of a service in three ways. Each time it waits,
+// TestLostVolumeNeverStartsEmpty loses the data of a service in four ways. Each time it waits,
 // status says why, and only --abandon-data ends that.
 func TestLostVolumeNeverStartsEmpty(t *testing.T) {
 	works(t)
 	c := newVolumeCluster(t, 3, imageOf(t, "notes"))
+	checkOneContainer := c.watchOneContainer("store")
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))
 	c.addNote("store", "first")
 	snapshot := filepath.Join(c.Dir, "saved.snap")
 	c.ctl("snapshot", "save", snapshot)
 
 	wipeVolumeDirectory(c)
-	c.addNote("store", "second")
+	abandonDeadOwner(c)
+	checkOneContainer()
 	removeDeadOwner(c)
+	checkOneContainer()
 
 	fresh := newVolumeCluster(t, 1, c.image)
 	fresh.ctl("snapshot", "restore", snapshot, "--yes")
@@ -50,15 +53,36 @@ func wipeVolumeDirectory(c *volumeCluster) {
 	c.wantNotes("store")
 }
 
-func removeDeadOwner(c *volumeCluster) {
-	old := c.owner("store")
-	c.via = c.others(old)[0]
+// powerOffOwner leaves a note on the owner, and ends its orchd and its container.
+func powerOffOwner(c *volumeCluster, note string) *lab.Node {
+	c.addNote("store", note)
+	owner := c.owner("store")
+	c.via = c.others(owner)[0]
 	containers := c.containers("store")
-	old.Kill()
-	// Its container is stopped, not removed, as after a power failure.
+	owner.Kill()
 	_, err := lab.Docker(c.ctx, append([]string{"kill"}, containers...)...)
 	c.must(err)
 	c.awaitVolume("store", "is on a dead node", func(v lab.Volume) bool { return v.Status == "node_down" })
+	return owner
+}
+
+// abandonDeadOwner gives up the data of a node that stays a member, and then starts that node.
+func abandonDeadOwner(c *volumeCluster) {
+	old := powerOffOwner(c, "abandoned")
+	c.awaitOutput("is lost with the data of volume store", "status")
+	c.ctl("volume", "move", "store", c.via.ID, "--abandon-data", "--yes")
+	c.wantNotes("store")
+	c.must(old.Start(c.ctx))
+	c.via = old
+	c.wantNotes("store")
+	c.awaitOutput("data under its name on "+old.ID+" are not used", "status")
+	c.wantNotesOnDisk(old, "store", "abandoned\n")
+	c.ctl("volume", "rm", "store", "--node", old.ID, "--yes")
+	c.awaitDirectories("store", c.owner("store"))
+}
+
+func removeDeadOwner(c *volumeCluster) {
+	old := powerOffOwner(c, "second")
 	c.await("remove the dead owner", func() error { // it may have been the leader
 		_, err := c.via.Ctl(c.ctx, "remove", old.ID)
 		return err
