@@ -66,6 +66,9 @@ func (s *story) page(browser context.Context, who string) {
 		defer end()
 		loads++
 		r, err := chromedp.Run(ctx, chromedp.NavigateResponse("http://roams.example.com/"))
+		if err == nil && r == nil { // chromedp returns neither when loading stops early
+			err = errors.New("the browser got no response")
+		}
 		if err == nil {
 			s.t.Logf("%s: the page is there after %.1f s, by %s, loaded %d times", who, time.Since(began).Seconds(), r.RemoteIPAddress, loads)
 		}
