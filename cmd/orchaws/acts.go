@@ -83,7 +83,7 @@ func (p *photoService) run(ctx context.Context) error {
 			return nil
 		}
 		if err != nil {
-			p.says(slog.LevelWarn, "acts does not run yet: "+err.Error())
+			p.says(slog.LevelWarn, "failed to apply "+actsFile+"; retrying: "+err.Error())
 		}
 		select {
 		case <-time.After(wait):
