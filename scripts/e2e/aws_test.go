@@ -55,7 +55,7 @@ func newAccount(t *testing.T) *account {
 	takeDown(t, a.cluster)
 	// As orchd is built for the tests, whose packages Go has kept.
 	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(programs.Dir, "orchaws"), "-race", "./cmd/orchaws")
-	build.Dir = "../.."
+	build.Dir, build.Env = "../..", append(os.Environ(), "CGO_ENABLED=1")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -288,6 +288,19 @@ func TestMachinesOnAWS(t *testing.T) {
 	}
 	if again := a.gathered(60*time.Second, five, six, seven); again == id {
 		t.Errorf("cluster %s was lost with its disks, and is back", id)
+	}
+	// The volume was lost with the disks, and does not start empty by itself.
+	if err := lab.Until(within(t, a.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+		out, err := five.Ctl(a.ctx, "status")
+		if err == nil && !strings.Contains(out, "no node has the data of volume acts") {
+			err = fmt.Errorf("status does not say what acts waits for:\n%s", out)
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := five.Ctl(a.ctx, "volume", "move", "acts", five.ID, "--abandon-data", "--yes"); err != nil {
+		t.Fatal(err)
 	}
 	rows, err := five.Healthy(within(t, a.ctx, 60*time.Second), 1)
 	if err != nil {

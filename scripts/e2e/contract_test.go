@@ -15,11 +15,11 @@ import (
 	"orch/scripts/lab"
 )
 
-// TestContractThroughPort80: five containers in rotation on three nodes keep the whole
-// contract: each request goes to the next one, and reads what the one before wrote.
+// TestContractThroughPort80: five containers in rotation keep the whole contract on three nodes with
+// separate volume directories: each request goes to the next one, and reads what the one before wrote.
 func TestContractThroughPort80(t *testing.T) {
 	works(t)
-	c, ctx := cluster(t, 3, spec(5, 5))
+	c, ctx := cluster(t, 3, strings.Replace(spec(5, 5), "target: /data", "target: /data, scope: cluster", 1))
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 5); err != nil {
 		t.Fatal(err)
 	}
