@@ -123,7 +123,7 @@ func (c RollBack) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	s.Index = d.index
-	d.revise(s, Revision{Number: newest.Number + 1, Build: to.Build, Spec: d.keepingRoutes(*s, to.Spec), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: clip(c.By), Why: clip(c.Reason), From: c.To})
+	d.revise(s, Revision{Number: newest.Number + 1, Build: to.Build, Spec: d.keepingScopes(was, d.keepingRoutes(*s, to.Spec)), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: clip(c.By), Why: clip(c.Reason), From: c.To})
 	d.keepImages()
 	d.trackVolumes()
 	d.event("rolled-back", c.Service, 0, "", fmt.Sprintf("from revision %d to %d: %s%s", c.Left, c.To, c.Reason, renamed(was, s.Spec)))

@@ -49,6 +49,10 @@ func (c Place) apply(d *draft) (any, error) {
 	if err := d.claimVolumes(s.Spec, c.Number, c.Node); err != nil {
 		return nil, err
 	}
+	if len(s.LastNodes) > 0 {
+		d.Services = slices.Clone(d.Services)
+		d.Services[si].LastNodes = nil
+	}
 	row := Container{
 		Service: c.Service, Number: c.Number, Generation: 1, Node: c.Node, Port: c.Port,
 		Desired: Running, Observed: Pending, Build: s.Newest().Build, Image: s.Spec.Image, ImageID: s.Newest().ImageID,

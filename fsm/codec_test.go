@@ -181,7 +181,7 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 	eleventh := samples()["05-put-service-level-11"].(PutService).Spec
 	level11 := &State{
 		Level: 11, Applied: 50,
-		Services:   []Service{{Name: "acts", Spec: eleventh, Stopped: true, Revisions: []Revision{{Number: 1, Build: 1, Spec: eleventh}}}},
+		Services:   []Service{{Name: "acts", Spec: eleventh, Stopped: true, LastNodes: []string{"n1"}, Revisions: []Revision{{Number: 1, Build: 1, Spec: eleventh}}}},
 		Nodes:      []Node{{ID: "n1", SharesVolumes: "n3", VolumesUnknown: true, AbandonData: true}},
 		Containers: []Container{{Service: "acts", Number: 1, Generation: 1, Node: "n1", Port: 8000, Desired: Stopped, Observed: Stopped, Build: 1, Paused: true}},
 		Volumes: []VolumeRecord{{

@@ -198,6 +198,8 @@ type Rollout struct {
 	Order string `json:"order,omitempty" yaml:"order,omitempty" level:"11"`
 }
 
+const defaultMaxContainers = 10
+
 // WithDefaults returns s with every zero field set to its default. The scaling
 // rule is the original orchestrator's: floor(N/20)+1 over two minutes, 1 to 10.
 func (s Spec) WithDefaults() Spec {
@@ -211,7 +213,7 @@ func (s Spec) WithDefaults() Spec {
 	if s.HasScope(ScopeCluster) || s.HasScope(ScopeReplica) {
 		or(&s.Scale.Max, s.Scale.Min)
 	}
-	or(&s.Scale.Max, max(10, s.Scale.Min))
+	or(&s.Scale.Max, max(defaultMaxContainers, s.Scale.Min))
 	if s.Scale.byLoad() {
 		or(&s.Scale.Window, Duration(30*time.Second))
 	} else {

@@ -119,6 +119,9 @@ type Service struct {
 	Removing bool `json:"removing,omitempty"`
 	// Stopped is true while the service is to run no container.
 	Stopped bool `json:"stopped,omitempty" level:"11"`
+	// LastNodes are the nodes that had its containers when it was stopped, until it gets one again.
+	// They have the data of its volumes without a scope.
+	LastNodes []string `json:"last_nodes,omitempty" level:"11"`
 	// Turn is the next turn to be issued.
 	Turn uint64 `json:"turn"`
 	// Buckets count the requests served, one bucket a second, oldest first.

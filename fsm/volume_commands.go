@@ -339,7 +339,20 @@ func (c StopService) apply(d *draft) (any, error) {
 	kind := "service-started"
 	if c.Stopped {
 		kind = "service-stopped"
+		if nodes := d.nodesOf(c.Service); len(nodes) > 0 {
+			s.LastNodes = nodes
+		}
 	}
 	d.event(kind, c.Service, 0, "", "")
 	return nil, nil
+}
+
+// nodesOf lists the nodes that have a container of a service, stand-ins aside.
+func (s *State) nodesOf(service string) (nodes []string) {
+	for _, row := range s.rows(service) {
+		if !row.StandIn && !slices.Contains(nodes, row.Node) {
+			nodes = append(nodes, row.Node)
+		}
+	}
+	return nodes
 }

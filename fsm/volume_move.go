@@ -25,7 +25,7 @@ type VolumeMove struct {
 	ID    uint64    `json:"id"` // the index of its MoveVolume
 	To    string    `json:"to"`
 	Phase MovePhase `json:"phase"`
-	Since int64     `json:"since"` // stamp of the phase, ms
+	Since int64     `json:"since"` // stamp of the phase or of the last progress, ms
 	// ForDrain marks a move that the leader began to empty a node.
 	ForDrain bool `json:"for_drain,omitempty"`
 	// Bytes of Total are done in the current round of the copy.
@@ -52,8 +52,9 @@ func (r VolumeRecord) Frozen() bool { return r.Move.Phase == MoveFrozen }
 func (m VolumeMove) Incoming() string { return "move-" + strconv.FormatUint(m.ID, 10) }
 
 // MoveVolume begins to move a volume, and those of its group at the same location, to a node. Seen
-// is the record's Index. With Abandon nothing is copied: this volume alone goes to the node at once,
-// and continues with the directory that it finds there or with a new one.
+// is the record's Index. A move to the owner cancels the one under way. With Abandon nothing is
+// copied: this volume alone goes to the node at once, and continues with the directory that it
+// finds there or with a new one.
 type MoveVolume struct {
 	Key      string `json:"key" level:"11"`
 	Seen     uint64 `json:"seen"`
@@ -136,7 +137,7 @@ func (s *State) Copyable(r VolumeRecord) error {
 	source, member := s.Node(r.Node)
 	switch {
 	case r.Moving():
-		return fmt.Errorf("%w: %s is already moving to %s", ErrVolumeConflict, r.Key, r.Move.To)
+		return fmt.Errorf("%w: %s is already moving to %s; a move to %s cancels that", ErrVolumeConflict, r.Key, r.Move.To, r.Node)
 	case r.Node == "":
 		return fmt.Errorf("%w: %s is on no node yet", ErrVolumeConflict, r.Key)
 	case !member || source.Status.gone():
@@ -157,6 +158,8 @@ func (c MoveVolume) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, clip(c.To))
 	case !c.Abandon && (r.Move.To == c.To || r.Node == c.To && !r.Moving() && !r.Missing):
 		return nil, nil
+	case !c.Abandon && r.Node == c.To && r.Moving():
+		return AbortMove{ID: r.Move.ID, Reason: "cancelled by a move to " + c.To}.apply(d)
 	case r.Index > c.Seen:
 		return nil, fmt.Errorf("%w: volume %s", ErrStale, c.Key)
 	case target.Status != NodeAlive || target.Leaving():
@@ -234,9 +237,9 @@ func (c ReportMove) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	next := records[0].Move
-	next.Bytes, next.Total = c.Bytes, c.Total
+	next.Bytes, next.Total, next.Since = c.Bytes, c.Total, d.Stamp
 	if c.Copied && next.Phase == MoveCopying {
-		next.Phase, next.Since = MoveCopied, d.Stamp
+		next.Phase = MoveCopied
 	}
 	d.updateMove(records, next)
 	return nil, nil

@@ -40,6 +40,13 @@ func (s *State) VolumeConflict(spec Spec, dataFrom string) error {
 	return nil
 }
 
+// Scales reports whether a service has several containers or asks for them. The default scale.max
+// does not count, because a stored spec has it whether its file said so or not.
+func (s *State) Scales(sv Service) bool {
+	scale := sv.Spec.Scale
+	return len(s.nodesOf(sv.Name)) > 1 || sv.Decision.Desired > 1 || scale.Min > 1 || scale.Max != 1 && scale.Max != defaultMaxContainers
+}
+
 // conflictWithUsers compares a declaration with those of the other services.
 func (s *State) conflictWithUsers(spec Spec, v Volume) error {
 	_, recorded := s.Volume(v.Name)
@@ -55,6 +62,9 @@ func (s *State) conflictWithUsers(spec Spec, v Volume) error {
 		case v.Scope == ScopeCluster && theirs.perNode():
 			return fmt.Errorf("%w: volume %s has scope: cluster here, but %s in service %s: declare it the same way in both, or use another name",
 				ErrVolumeConflict, v.Name, theirs.declaration(), sv.Name)
+		case v.Scope == ScopeCluster && !recorded && theirs.Scope == "" && s.Scales(sv):
+			return fmt.Errorf("%w: volume %s has scope: cluster here, but service %s runs several containers with a directory on each node: give it the scope there first, or use another name",
+				ErrVolumeConflict, v.Name, sv.Name)
 		case v.perNode() && recorded:
 			return fmt.Errorf("%w: volume %s has %s here, but scope cluster in service %s: declare it the same way in both, or use another name",
 				ErrVolumeConflict, v.Name, v.declaration(), sv.Name)
@@ -88,7 +98,9 @@ func (s *State) ambiguousData(spec Spec, v Volume, dataFrom string) error {
 		return nil
 	}
 	// A volume that only implies the scope stays with the containers that run.
-	if v.Scope != ScopeCluster && (!spec.impliesCluster(v) || len(s.VolumeRows(v.Name)) > 0) {
+	old, _ := s.Service(spec.Name)
+	_, had := old.Spec.Volume(v.Name)
+	if placed := had && len(s.rows(spec.Name))+len(old.LastNodes) > 0; v.Scope != ScopeCluster && (!spec.impliesCluster(v) || placed) {
 		return nil
 	}
 	nodes := s.DataLocations(v.Name)
@@ -112,6 +124,31 @@ func (s *State) ambiguousRollback(service string, to Revision) error {
 
 func (s *State) anyAt(nodes []string, node string) bool {
 	return slices.ContainsFunc(nodes, func(other string) bool { return s.SameLocation(other, node) })
+}
+
+// keepingScopes is the spec of an earlier revision, with the scopes that its volumes have now where
+// going back would split their data, add writers, or choose among directories.
+func (s *State) keepingScopes(current, earlier Spec) Spec {
+	if s.AtLevel() < VolumeLevel {
+		return earlier
+	}
+	earlier.Volumes = slices.Clone(earlier.Volumes)
+	for i, v := range earlier.Volumes {
+		_, recorded := s.Volume(v.Name)
+		now, declared := current.Volume(v.Name)
+		wasCluster := v.Scope == ScopeCluster || earlier.impliesCluster(v)
+		switch {
+		case recorded && !wasCluster && v.Scope != ScopeReplica:
+			earlier.Volumes[i].Scope, earlier.Volumes[i].IfLost = ScopeCluster, ""
+			earlier.Scale.Min, earlier.Scale.Max = 1, 1
+			if now.Scope == ScopeCluster {
+				earlier.Scale.Min, earlier.Scale.Max, earlier.Rollout.Order = current.Scale.Min, current.Scale.Max, current.Rollout.Order
+			}
+		case !recorded && wasCluster && declared && now.perNode() && len(s.DataLocations(v.Name)) > 1:
+			earlier.Volumes[i].Scope, earlier.Volumes[i].IfLost = now.Scope, now.IfLost
+		}
+	}
+	return earlier
 }
 
 // declareVolumes records what a spec that has passed VolumeConflict says about its volumes.
@@ -160,7 +197,10 @@ func (d *draft) trackVolumes() {
 	for _, sv := range d.Services {
 		for _, v := range sv.Spec.Volumes {
 			if _, recorded := d.Volume(v.Name); !recorded && d.isClusterVolume(v.Name) && len(d.rowLocations(v.Name)) <= 1 {
-				d.addVolume(v.Name, sv.Spec.Project, VolumeNew)
+				nodes, idle := d.rowLocations(v.Name), len(d.VolumeRows(v.Name)) == 0
+				if r := d.addVolume(v.Name, sv.Spec.Project, VolumeNew); idle && len(nodes) == 1 {
+					d.setOwner(r, nodes[0], VolumeExpected) // its users are stopped
+				}
 			}
 		}
 	}

@@ -56,6 +56,7 @@ func TestVolumeDeclarationsThatConflict(t *testing.T) {
 		"replica becomes cluster":     {withVolume("a", 3, replica), withVolume("a", 1, cluster), "cannot change"},
 		"scaling up without a scope":  {withVolume("a", 1, Volume{}), withVolume("a", 3, Volume{}), "one writer"},
 		"scaling up with a scope":     {withVolume("a", 1, Volume{}), withVolume("a", 3, cluster), ""},
+		"cluster beside several":      {withVolume("a", 3, Volume{}), withVolume("b", 1, cluster), "runs several containers"},
 		"the only user says begin":    {withVolume("a", 1, Volume{}), withVolume("a", 1, Volume{IfLost: Begin}), ""},
 		"two users without any scope": {withVolume("a", 3, Volume{}), withVolume("b", 3, Volume{}), ""},
 	} {
@@ -150,5 +151,27 @@ func TestAbandoningMissingDataRestartsTheContainer(t *testing.T) {
 	s = must(t, s, Observe{Node: "n1", Service: "db", Number: 1, Generation: 1, Phase: Stopped})
 	if row := s.Containers[0]; row.Generation != 2 || row.Desired != Running {
 		t.Errorf("row = %+v, want a new container on the new directory", row)
+	}
+}
+
+func TestRollbackKeepsTheScope(t *testing.T) {
+	cluster, node := withVolume("db", 1, Volume{Scope: ScopeCluster}), withVolume("db", 3, Volume{Scope: ScopeNode})
+	for _, puts := range [][2]PutService{{node, cluster}, {withVolume("db", 10, Volume{}), cluster}, {cluster, node}} {
+		s := must(t, runOn(t, must(t, threeNodes(t, VolumeLevel), puts[0]), "db", "n1"), puts[1])
+		spec := must(t, reportData(t, s, "n3", "data"), RollBack{Service: "db", Left: 2, To: 1, Failed: true}).Services[0].Spec
+		if want := puts[1].Spec.Volumes[0].Scope; spec.Volumes[0].Scope != want || want == ScopeCluster && spec.Scale.Max != 1 {
+			t.Errorf("back to %+v: volumes = %+v, scale.max = %d; want scope %s and no more writers", puts[0].Spec.Volumes, spec.Volumes, spec.Scale.Max, want)
+		}
+	}
+}
+
+func TestBeforeCommandOfARemovedNodeDoesNotBlockAnImport(t *testing.T) {
+	s := must(t, threeNodes(t, VolumeLevel), withVolume("db", 1, Volume{Scope: ScopeCluster}))
+	s = must(t, s, BeginTask{Service: "db", Build: 1, Node: "n1"})
+	if s.VolumeImportable("data") == nil {
+		t.Error("an import is allowed while the command runs")
+	}
+	if err := must(t, s, RemoveNode{ID: "n1"}).VolumeImportable("data"); err != nil {
+		t.Error(err)
 	}
 }

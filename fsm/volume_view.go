@@ -148,9 +148,20 @@ func (s *State) DataLocations(key string) []string {
 	return nodes
 }
 
+// rowLocations includes where the containers of stopped services were.
 func (s *State) rowLocations(key string) (nodes []string) {
 	for _, row := range s.VolumeRows(key) {
 		nodes = s.addLocation(nodes, row.Node)
+	}
+	if _, recorded := s.Volume(key); recorded {
+		return nodes
+	}
+	for _, sv := range s.Services {
+		for _, node := range sv.LastNodes {
+			if _, member := s.Node(node); member && sv.Spec.mounts(key, 0) {
+				nodes = s.addLocation(nodes, node)
+			}
+		}
 	}
 	return nodes
 }
@@ -229,7 +240,10 @@ func (s *State) RowFrozen(row Container) bool {
 // VolumeTask names a service whose before command runs with the key mounted, or is empty.
 func (s *State) VolumeTask(key string) string {
 	for _, sv := range s.Services {
-		if sv.Task.Phase == Running && sv.Task.Build == sv.Newest().Build && sv.Spec.mounts(key, 0) {
+		if sv.Task.Phase != Running || sv.Task.Build != sv.Newest().Build || !sv.Spec.mounts(key, 0) {
+			continue
+		}
+		if n, member := s.Node(sv.Task.Node); member && n.Status != NodeLeft {
 			return sv.Name
 		}
 	}

@@ -87,7 +87,7 @@ func planMove(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 		Volume: recordInfo(v, record), To: c.To, Copies: moved.Moving(), Along: []string{}, Pauses: []string{},
 		TargetHasData: hasDataAt(v, c.Key, c.To), After: v.Applied,
 	}
-	if record.Moving() {
+	if record.Moving() && moved.Moving() {
 		plan.After = record.Move.ID - 1
 	}
 	group := []fsm.VolumeRecord{record}

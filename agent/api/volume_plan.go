@@ -73,6 +73,13 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 	}
 	if users := slices.DeleteFunc(after.VolumeUsers(r.Key), func(name string) bool { return name == spec.Name }); len(users) > 0 {
 		note += "; shared with " + strings.Join(users, ", ")
+		for _, name := range users {
+			sv, _ := after.Service(name)
+			_, was := before.SingleWriter(sv.Spec)
+			if _, is := after.SingleWriter(sv.Spec); is && !was && sv.Spec.Scale.Max > 1 {
+				note += fmt.Sprintf("; %s has one container from now on, and updates stop-first", name)
+			}
+		}
 	}
 	return note
 }

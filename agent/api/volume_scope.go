@@ -100,7 +100,7 @@ func spread(v *fsm.State, spec fsm.Spec, volume string) bool {
 	users := v.VolumeUsers(volume)
 	for _, name := range users {
 		sv, _ := v.Service(name)
-		if x, _ := sv.Spec.Volume(volume); name != spec.Name && (x.Scope == fsm.ScopeNode || x.IfLost == fsm.Begin || len(v.Rows(name)) > 1) {
+		if x, _ := sv.Spec.Volume(volume); name != spec.Name && (x.Scope == fsm.ScopeNode || x.IfLost == fsm.Begin || v.Scales(sv)) {
 			return true
 		}
 	}

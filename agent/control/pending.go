@@ -92,7 +92,7 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 
 func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string) (Pending, bool) {
 	rows := len(v.RowsOn(n.ID))
-	holds := rows+len(ownedBy(v, n.ID)) > 0
+	holds := occupied(v, n)
 	switch old := oldCopiesOn(v, n.ID); {
 	case n.Status == fsm.NodeDraining && !holds && len(old) > 0:
 		return Pending{"remove node " + n.ID, "it leaves when the new owner has confirmed the data and the old copy is set aside: " + list(old), waiting}, true

@@ -52,6 +52,9 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 	if len(sv.Spec.Volumes) == 0 || sv.Removing || sv.Stopped {
 		return ""
 	}
+	if _, why := formerNodes(v, sv); why != "" {
+		return why
+	}
 	rows := v.Rows(sv.Name)
 	for number := 1; number <= sv.Decision.Desired; number++ {
 		if slices.ContainsFunc(rows, func(row fsm.Container) bool {
@@ -90,6 +93,10 @@ func dataOf(v *fsm.State, node string) string {
 		case neighbor(v, node) == "" && stay == "":
 			stay = left(v, sv.SpecOf(row), node)
 		}
+	}
+	n, _ := v.Node(node)
+	for _, service := range stoppedOn(v, n) {
+		held = append(held, service+" (stopped)")
 	}
 	text := ""
 	if len(keys) > 0 && neighbor(v, node) == "" {

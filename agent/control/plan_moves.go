@@ -16,6 +16,10 @@ const (
 	lastMoveRetry  = time.Hour
 	// freezeSpare is how long containers may take to stop for a move, beyond their grace period.
 	freezeSpare = time.Minute
+	// copySilence and finalSilence are how long the target may report no progress, while the
+	// containers run and while they are stopped. It may be syncing much at the end of a round.
+	copySilence  = 15 * time.Minute
+	finalSilence = 2 * time.Minute
 )
 
 // volumes moves volumes off nodes that are drained, and brings each move to an end.
@@ -171,9 +175,13 @@ func doomed(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 	case !r.Frozen() && r.Move.ForDrain && !source.Leaving():
 		return fmt.Sprintf("node %s is no longer drained", source.ID)
 	}
+	heard := r.Move.Since
 	for _, row := range moveRows(v, r.Move) {
 		sv, _ := v.Service(row.Service)
 		made := sv.Made(row)
+		if row.Paused { // the last round begins when it has stopped
+			heard = max(heard, row.DrainDeadline+time.Duration(made.Spec.Grace).Milliseconds())
+		}
 		if image, kept := v.Image(made.ImageKey()); kept && !r.Frozen() && image.On(target.ID).Failed {
 			return fmt.Sprintf("node %s cannot get image %s: %s", target.ID, row.Image, image.On(target.ID).Reason)
 		}
@@ -181,6 +189,10 @@ func doomed(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 		if r.Frozen() && row.Observed != fsm.Stopped && now-max(r.Move.Since, row.DrainDeadline) >= limit.Milliseconds() {
 			return fmt.Sprintf("%s/%d has not stopped within %s", row.Service, row.Number, limit)
 		}
+	}
+	limit := map[fsm.MovePhase]time.Duration{fsm.MoveCopying: copySilence, fsm.MoveFrozen: finalSilence}[r.Move.Phase]
+	if limit > 0 && now-heard >= limit.Milliseconds() {
+		return fmt.Sprintf("node %s has reported no progress for %s", target.ID, limit)
 	}
 	return ""
 }
@@ -227,4 +239,9 @@ func oldCopiesOn(v *fsm.State, node string) (keys []string) {
 		}
 	}
 	return keys
+}
+
+// occupied reports whether a node still has containers, or data that the cluster needs.
+func occupied(v *fsm.State, n fsm.Node) bool {
+	return len(v.RowsOn(n.ID))+len(ownedBy(v, n.ID))+len(stoppedOn(v, n)) > 0
 }

@@ -146,7 +146,7 @@ func (p *voting) add(n fsm.Node) {
 // planMoves), then leadership, then its vote, then its name. The vote goes before
 // the name, for a node that reads that it has left may end at once.
 func (p *voting) part(n fsm.Node, member bool, why string) {
-	holds := len(p.v.RowsOn(n.ID))+len(ownedBy(p.v, n.ID)) > 0
+	holds := occupied(p.v, n)
 	switch {
 	case n.Status == fsm.NodeDead && len(movable(p.v, n.ID)) > 0, n.Status != fsm.NodeDead && holds:
 	case n.Status != fsm.NodeDead && len(oldCopiesOn(p.v, n.ID)) > 0:

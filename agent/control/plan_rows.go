@@ -41,7 +41,8 @@ func planRows(v *fsm.State, now int64) []Action {
 // place makes what is missing, stand-ins too.
 func (s staff) place(p *placing) []Action {
 	var plan []Action
-	if s.waits || s.unprepared {
+	former, blocked := formerNodes(p.view, s.service)
+	if s.waits || s.unprepared || blocked != "" {
 		return nil
 	}
 	for i, number := range s.freeNumbers() {
@@ -54,7 +55,11 @@ func (s staff) place(p *placing) []Action {
 		if port == 0 {
 			return plan
 		}
-		node, ok := p.nodeFor(slot{spec: s.service.Spec, number: number, standIn: standIn})
+		next := slot{spec: s.service.Spec, number: number, standIn: standIn}
+		if i < len(former) {
+			next.beside = former[i]
+		}
+		node, ok := p.nodeFor(next)
 		if !ok && s.service.Spec.HasScope(fsm.ScopeReplica) {
 			continue // the other replicas have other volumes
 		}

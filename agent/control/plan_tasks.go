@@ -57,6 +57,13 @@ func taskNode(v *fsm.State, sv fsm.Service, p *placing) (string, bool) {
 	if rows := v.Rows(sv.Name); len(rows) > 0 && len(sv.Spec.Volumes) > 0 {
 		task.beside = rows[0].Node // where a volume that the update adds belongs
 	}
+	former, blocked := formerNodes(v, sv)
+	if blocked != "" {
+		return "", false
+	}
+	if len(former) > 0 {
+		task.beside = former[0]
+	}
 	return p.nodeFor(task)
 }
 

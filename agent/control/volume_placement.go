@@ -181,8 +181,61 @@ func anchor(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 
 func runsElsewhere(v *fsm.State, row fsm.Container) bool {
 	return slices.ContainsFunc(v.Rows(row.Service), func(o fsm.Container) bool {
-		return !o.StandIn && o.Desired == fsm.Running && !v.SameLocation(row.Node, o.Node)
+		n, _ := v.Node(o.Node)
+		return !o.StandIn && o.Desired == fsm.Running && gives(n) && !v.SameLocation(row.Node, o.Node)
 	})
+}
+
+// keptUnscoped names a volume of a spec that has no scope, and whose data are not declared disposable.
+func keptUnscoped(v *fsm.State, spec fsm.Spec) string {
+	i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) == "" && x.IfLost != fsm.Begin })
+	if i < 0 {
+		return ""
+	}
+	return spec.Volumes[i].Name
+}
+
+// formerNodes are where the first containers of a service without any have to start, to find the data
+// of its volumes without a scope: where it was stopped, where its before command ran, or where
+// directories are. why is set if it has to wait instead.
+func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
+	volume := keptUnscoped(v, sv.Spec)
+	if volume == "" || len(v.Rows(sv.Name)) > 0 || len(v.VolumesOf(sv.Spec, 0)) > 0 {
+		return nil, ""
+	}
+	switch {
+	case len(sv.LastNodes) > 0:
+		nodes = slices.Clone(sv.LastNodes)
+	case sv.Task.Good && sv.Task.Build == sv.Newest().Build:
+		nodes = []string{sv.Task.Node}
+	default:
+		nodes = v.DataLocations(volume)
+	}
+	_, waits := v.Awaits(sv.Spec)
+	lost := ""
+	nodes = slices.DeleteFunc(nodes, func(id string) bool {
+		n, member := v.Node(id)
+		givenUp := n.AbandonData || (!member || n.Status == fsm.NodeLeft) && !waits
+		unreachable := !running(n) && neighbor(v, id) == ""
+		if unreachable && !givenUp {
+			lost = id
+		}
+		return givenUp || unreachable
+	})
+	if len(nodes) == 0 && lost != "" {
+		why = fmt.Sprintf("node %s is down with the data of volume %s; it waits for them, or for if_lost: begin in its file", lost, volume)
+	}
+	return nodes, why
+}
+
+// stoppedOn names the stopped services whose only data are on a node, in a volume that cannot move.
+func stoppedOn(v *fsm.State, n fsm.Node) (services []string) {
+	for _, sv := range v.Services {
+		if slices.Equal(sv.LastNodes, []string{n.ID}) && keptUnscoped(v, sv.Spec) != "" && !n.AbandonData && neighbor(v, n.ID) == "" {
+			services = append(services, sv.Name)
+		}
+	}
+	return services
 }
 
 // neighbor is another node that has the same volume directory and takes containers, or is empty.

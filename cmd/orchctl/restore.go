@@ -53,6 +53,7 @@ that one's key to read them: the file cluster.key of the data folder of any node
 				if v, err = openSecrets(v, here.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
 					return fmt.Errorf("%s: %w", args[0], err)
 				}
+				v = withEffectiveScale(v)
 				plan, err := restorePlan(ctx, c, v, here)
 				if err != nil {
 					return err
@@ -218,6 +219,20 @@ func (a *app) restore(ctx context.Context, c *api.Client, from, to *fsm.State, p
 		return nil // the plan was printed, and has been done
 	}
 	return a.say(nil, "\n%d services restored; watch them with 'orchctl ps'", done)
+}
+
+// withEffectiveScale gives one container to each service that a shared volume has limited to that.
+// Its spec as it is stored would be refused.
+func withEffectiveScale(from *fsm.State) *fsm.State {
+	out := *from
+	out.Services = slices.Clone(from.Services)
+	for i := range out.Services {
+		s := &out.Services[i]
+		if _, single := from.SingleWriter(s.Spec); single {
+			s.Spec.Scale.Min, s.Spec.Scale.Max, s.Manual = 1, 1, min(s.Manual, 1)
+		}
+	}
+	return &out
 }
 
 // restoreService turns old, which is zero for a new service, into s. A service that is to be
