@@ -65,7 +65,9 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 				t.Errorf("containers after the upgrade = %v, want %v as before", after, before)
 			}
 
-			s.expect(s.first, "the existing directory on "+s.dataOn["deleted"][0], "apply", "--yes", "-f", s.files["deleted"])
+			// The plan knows the directory once every node has reported.
+			s.eventually("the existing directory on "+s.dataOn["deleted"][0], "apply", "--dry-run", "-f", s.files["deleted"])
+			s.expect(s.first, "service deleted applied", "apply", "--yes", "-f", s.files["deleted"])
 			s.awaitService("deleted", s.dataOn["deleted"][0])
 			s.expect(s.first, "the data on n1 are kept", "apply", "--yes", "--data-from", "n2", "-f", s.files["acts"])
 			s.awaitService("acts", "n2", "n2")
