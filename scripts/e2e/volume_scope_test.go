@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -190,6 +191,24 @@ func exportImportRemove(c *volumeCluster) {
 	c.apply(store)
 	c.wantNotes("store")
 	c.delete("store")
+}
+
+// TestSharedDirectoryIsNotCopied drains the owner among nodes that have one volume directory.
+func TestSharedDirectoryIsNotCopied(t *testing.T) {
+	works(t)
+	c := newVolumeCluster(t, 2, imageOf(t, "notes"), func(n *lab.Node) { n.SharedVolumes = true })
+	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))
+	c.addNote("store", "kept")
+	c.awaitOutput("shared_with", "volume", "ls", "-o", "json")
+	drained := c.node(c.awaitHealthy("store", 1)[0].Node)
+	before, err := os.Stat(filepath.Join(drained.VolumeDir(), "store"))
+	c.must(err)
+	c.ctl("drain", drained.ID)
+	c.awaitHealthy("store", 1, c.others(drained)...)
+	c.wantNotes("store", "kept")
+	if after, err := os.Stat(filepath.Join(drained.VolumeDir(), "store")); err != nil || !os.SameFile(before, after) {
+		t.Errorf("the volume's directory was replaced: %v", err)
+	}
 }
 
 // pipe runs orchctl with a standard input, and returns its standard output.
