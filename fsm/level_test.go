@@ -50,6 +50,7 @@ func TestNeeds(t *testing.T) {
 
 			"05-put-service-level-11": {11, "spec.volumes[0].scope"},
 			"05-put-service-separate": {11, "spec.separated"},
+			"05-put-service-stopped":  {11, "stopped"},
 			"23-drain-node-abandon":   {11, "abandon_data"},
 			"27-stop-service":         {11, "service"},
 			"60-report-volumes":       {11, "node"},
