@@ -36,6 +36,37 @@ func TestLostVolumeNeverStartsEmpty(t *testing.T) {
 	fresh.wantNotes("store")
 }
 
+// TestVolumeWaitsForANodeLeftBehindByRecover, and is found again when that node joins with its disk.
+func TestVolumeWaitsForANodeLeftBehindByRecover(t *testing.T) {
+	works(t)
+	c := newVolumeCluster(t, 2, imageOf(t, "notes"))
+	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))
+	c.addNote("store", "first")
+	owner := c.owner("store")
+	c.via = c.others(owner)[0]
+	c.awaitOutput("2 of 2", "status") // both have a vote, so the survivor has no quorum
+	containers := c.containers("store")
+	owner.Kill()
+	_, err := lab.Docker(c.ctx, append([]string{"rm", "-f"}, containers...)...)
+	c.must(err)
+	c.await("recover on the survivor", func() error {
+		_, err := c.via.Ctl(c.ctx, "recover", "--yes")
+		return err
+	})
+	c.awaitOutput("store is on "+owner.ID+", which is no longer in the cluster", "status")
+	c.awaitOutput("is lost with the data of volume store", "ps")
+	if running := c.containers("store"); len(running) > 0 {
+		t.Fatalf("containers without their data = %v, want none", running)
+	}
+
+	c.must(os.RemoveAll(filepath.Join(owner.Dir, "data")))
+	c.must(owner.Start(c.ctx))
+	_, err = owner.Join(c.ctx, c.via)
+	c.must(err)
+	c.awaitHealthy("store", 1, owner)
+	c.wantNotes("store", "first")
+}
+
 func wipeVolumeDirectory(c *volumeCluster) {
 	owner := c.owner("store")
 	c.via = c.others(owner)[0]
