@@ -237,7 +237,10 @@ func (s *State) VolumeRemovable(key, node string) error {
 	if users := s.VolumeUsers(name); len(users) > 0 && node == "" && replica == 0 {
 		return fmt.Errorf("%w: %s is in use by %s: remove it from the spec, or 'orchctl delete' the service first", ErrVolumeConflict, key, strings.Join(users, ", "))
 	}
-	if len(dirs) == 0 && (len(records) == 0 || node != "") {
+	if len(dirs) == 0 && node != "" {
+		return fmt.Errorf("%w: %q has no directory on %s", ErrNoSuchVolume, key, clip(node))
+	}
+	if len(dirs) == 0 && len(records) == 0 {
 		return fmt.Errorf("%w: %q", ErrNoSuchVolume, key)
 	}
 	keys := []string{key}

@@ -162,8 +162,10 @@ func (c MoveVolume) apply(d *draft) (any, error) {
 		return AbortMove{ID: r.Move.ID, Reason: "cancelled by a move to " + c.To}.apply(d)
 	case r.Index > c.Seen:
 		return nil, fmt.Errorf("%w: volume %s", ErrStale, c.Key)
-	case target.Status != NodeAlive || target.Leaving():
-		return nil, fmt.Errorf("%w: %s is down, drained or leaving", ErrNodeDown, c.To)
+	case target.Status != NodeAlive:
+		return nil, fmt.Errorf("%w: %s is %s", ErrNodeDown, c.To, target.Status)
+	case target.Leaving():
+		return nil, fmt.Errorf("%w: %s is drained: run 'orchctl undrain %[2]s' first", ErrVolumeConflict, c.To)
 	case c.Abandon:
 		return nil, c.abandon(d, r)
 	case d.Claimable(r):
@@ -340,6 +342,9 @@ func (c FinishMove) apply(d *draft) (any, error) {
 		case slices.Contains(c.Copied, old.Key):
 			d.setOwner(r, c.Node, VolumeExpected)
 			r.Incoming, r.Replaces = old.Move.Incoming(), old.Epoch
+			if slices.ContainsFunc(d.DirectoriesOf(old.Key), func(dir VolumeDirectory) bool { return dir.Node == c.Node && !dir.Empty }) {
+				d.event("volume-set-aside", "", 0, c.Node, old.Key+": the unused directory of that name goes to .previous in the volume directory")
+			}
 		case old.State == VolumeNew: // nothing has run on it, so it starts from the image
 			d.setOwner(r, c.Node, VolumeNew)
 		default:

@@ -97,10 +97,10 @@ func (s *State) ambiguousData(spec Spec, v Volume, dataFrom string) error {
 	if _, recorded := s.Volume(v.Name); recorded {
 		return nil
 	}
-	// A volume that only implies the scope stays with the containers that run.
+	// A service from before the upgrade, which has always implied the scope, stays where it runs.
 	old, _ := s.Service(spec.Name)
-	_, had := old.Spec.Volume(v.Name)
-	if placed := had && len(s.rows(spec.Name))+len(old.LastNodes) > 0; v.Scope != ScopeCluster && (!spec.impliesCluster(v) || placed) {
+	was, had := old.Spec.Volume(v.Name)
+	if placed := had && old.Spec.impliesCluster(was) && len(s.rows(spec.Name))+len(old.LastNodes) > 0; v.Scope != ScopeCluster && (!spec.impliesCluster(v) || placed) {
 		return nil
 	}
 	nodes := s.DataLocations(v.Name)
@@ -108,6 +108,9 @@ func (s *State) ambiguousData(spec Spec, v Volume, dataFrom string) error {
 		return nil
 	}
 	slices.Sort(nodes)
+	if dataFrom != "" {
+		return fmt.Errorf("%w: --data-from %s: that node has no data of %s; choose one of %s", ErrVolumeAmbiguous, clip(dataFrom), v.Name, strings.Join(nodes, ", "))
+	}
 	return fmt.Errorf("%w: %s has a directory on each of %s, and scope cluster uses one: choose it with 'orchctl apply --data-from NODE'. "+
 		"The others stay on their disks; 'orchctl volume ls' shows their sizes", ErrVolumeAmbiguous, v.Name, strings.Join(nodes, ", "))
 }

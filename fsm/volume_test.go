@@ -97,6 +97,9 @@ func TestDataOnSeveralNodesAreNotChosenSilently(t *testing.T) {
 			t.Errorf("data from %q: error = %v, want one that names n1 and n3", change.DataFrom, err)
 		}
 	}
+	if err := refusal(s, withVolume("db", 1, Volume{})); !errors.Is(err, ErrVolumeAmbiguous) {
+		t.Errorf("scale.max: 1 without a scope: error = %v, want ErrVolumeAmbiguous", err)
+	}
 	change.DataFrom = "n3"
 	if r, _ := must(t, s, change).Volume("data"); r.Node != "n3" {
 		t.Errorf("record = %+v, want it on n3", r)

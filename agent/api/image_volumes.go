@@ -32,6 +32,9 @@ func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (Meaning, error) 
 	defer cancel()
 	paths, err := reader.ImageVolumes(ctx, spec.Image, image)
 	notes := imageVolumeWarnings(spec, paths)
+	if old, exists := s.node.View().Service(spec.Name); exists {
+		notes = append(notes, imageVolumeTakeovers(s.node.View(), old.Spec, spec, paths)...)
+	}
 	if err != nil {
 		notes = append(notes, fmt.Sprintf("could not check whether %s has a VOLUME that is missing from 'volumes': %v", spec.Image, err))
 	}
@@ -57,6 +60,23 @@ func imageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
 			"to keep them, add 'volumes: [{name: %s, target: %s}]' (Compose: '%s:%s')", target, name, target, name, target))
 	}
 	return warnings
+}
+
+// imageVolumeTakeovers says what becomes of the data in each VOLUME that an update puts into a volume.
+func imageVolumeTakeovers(v *fsm.State, old, spec fsm.Spec, paths []string) (notes []string) {
+	for _, target := range paths {
+		if storesPath(old, target) || !storesPath(spec, target) {
+			continue
+		}
+		i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return path.Clean(x.Target) == target })
+		if i >= 0 && len(spec.Before) == 0 && len(v.Rows(spec.Name)) == 1 && len(v.DirectoriesOf(spec.Volumes[i].Name)) == 0 && applied(v, spec).StopsFirst(spec) {
+			notes = append(notes, fmt.Sprintf("volume %s takes over the data that the container has in the image's VOLUME %s", spec.Volumes[i].Name, target))
+			continue
+		}
+		notes = append(notes, fmt.Sprintf("the data that containers have in the image's VOLUME %s may not come along: they stay in .image-volumes in each node's volume directory. "+
+			"They come along if the service has one container, no 'before', and a new volume with exactly that target", target))
+	}
+	return notes
 }
 
 // storesPath reports whether the spec says where a VOLUME is stored: something is mounted exactly

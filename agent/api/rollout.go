@@ -54,7 +54,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	}
 	p := PlanOf(s.node.View(), spec, image.Image, r.URL.Query().Get("restart") == "1")
 	p.Digest, p.Missing = image.Digest, image.Missing
-	notes := slices.DeleteFunc(append(sharedVolumes(s.node.View(), spec), warnOfTakeover(s.node.View(), spec, image.Note)), func(s string) bool { return s == "" })
+	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumes(s.node.View(), spec), droppedVolumes(s.node.View(), spec)), warnOfTakeover(s.node.View(), spec, image.Note)), func(s string) bool { return s == "" })
 	p.Note = strings.Join(notes, "; ")
 	answer(w, http.StatusOK, p)
 }
@@ -91,6 +91,9 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	sv, err := s.service(r)
 	if err == nil {
 		err = read(w, r, &body)
+	}
+	if err == nil && sv.Stopped {
+		err = fmt.Errorf("%w: service %s is stopped: 'orchctl start %[2]s' starts it", ErrBad, sv.Name)
 	}
 	var image Meaning
 	if err == nil {

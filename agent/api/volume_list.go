@@ -105,7 +105,7 @@ func recordInfo(v *fsm.State, r fsm.VolumeRecord) VolumeInfo {
 	info.locate(v, r.Node)
 	info.Status, info.Message = recordStatus(v, r)
 	if r.Failure.ID != 0 && !r.Moving() {
-		info.Message += fmt.Sprintf("; the last move, to %s, failed: %s", r.Failure.To, r.Failure.Reason)
+		info.Message += fmt.Sprintf("; the last move, to %s, did not complete: %s", r.Failure.To, r.Failure.Reason)
 	}
 	return info
 }

@@ -35,6 +35,9 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 			p.Note, p.Warning = warning, true
 		case p.Scope == fsm.ScopeCluster:
 			p.Note = clusterVolumeNote(before, after, spec, record)
+			if warning := clusterVolumeWarning(before, after, spec, record); warning != "" {
+				p.Note, p.Warning = p.Note+"; "+warning, true
+			}
 		case p.Scope == fsm.ScopeReplica:
 			p.Note = "one directory for each container number"
 		case p.Scope == "" && x.IfLost != fsm.Begin:
@@ -42,12 +45,38 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 		default:
 			p.Note = "one directory on each node; a container on another node does not see these data"
 			if old, was := before.Volume(x.Name); was && old.Node != "" {
-				p.Note, p.Warning = p.Note+"; its data stay on "+old.Node+", and its containers no longer do", true
+				p.Note, p.Warning = p.Note+"; the present data stay on "+old.Node+", but containers may now be placed on other nodes", true
 			}
 		}
 		out = append(out, p)
 	}
 	return out
+}
+
+// clusterVolumeWarning says what a user may not expect of a cluster volume, or is empty.
+func clusterVolumeWarning(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeRecord) string {
+	old, _ := before.Service(spec.Name)
+	_, had := old.Spec.Volume(r.Key)
+	_, wasSingle := before.SingleWriter(old.Spec)
+	_, single := after.SingleWriter(spec)
+	if had && wasSingle && !single {
+		return fmt.Sprintf("up to %d containers will write to it at once, which corrupts most databases", spec.Scale.Max)
+	}
+	if owner, known := after.Node(r.Node); known && !slices.ContainsFunc(after.Nodes, func(n fsm.Node) bool { return after.SameLocation(owner.ID, n.ID) && spec.Takes(n) }) {
+		return fmt.Sprintf("%s lacks the labels under nodes:, but the containers run there until 'orchctl volume move %s NODE'", r.Node, r.Key)
+	}
+	return ""
+}
+
+// droppedVolumes names the volumes with data that an update no longer mounts.
+func droppedVolumes(v *fsm.State, spec fsm.Spec) (notes []string) {
+	old, _ := v.Service(spec.Name)
+	for _, x := range old.Spec.Volumes {
+		if _, kept := spec.Volume(x.Name); !kept && len(v.DataLocations(x.Key(1))) > 0 {
+			notes = append(notes, fmt.Sprintf("volume %s is no longer mounted; its data stay until 'orchctl volume rm %[1]s'", x.Name))
+		}
+	}
+	return notes
 }
 
 func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeRecord) string {

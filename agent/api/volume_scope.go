@@ -154,6 +154,6 @@ func secondWriter(v *fsm.State, sv fsm.Service, count int) error {
 	if !single || count <= 1 {
 		return nil
 	}
-	return fmt.Errorf("%w: %d containers of %s would write to the one directory of volume %s, which corrupts most databases. Say in its file what you want, with scale.max: %[2]d, and apply it: "+
-		"scope: cluster (they share the directory), scope: replica (each has its own) or scope: node (each node has its own)", fsm.ErrOutOfRange, count, sv.Name, volume)
+	return fmt.Errorf("%w: %d containers of %s would write to the one directory of volume %s, which corrupts most databases. To run %[2]d anyway, set scale.max: %[2]d (Compose: deploy.replicas) and "+
+		"give the volume a scope: cluster (they share the directory), scope: node (each node has its own), or a new name and scope: replica (each container has its own)", fsm.ErrOutOfRange, count, sv.Name, volume)
 }

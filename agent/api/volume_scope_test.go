@@ -102,6 +102,17 @@ func TestExistingServiceGetsAScopeOnlyWithDataOnOneNode(t *testing.T) {
 		t.Errorf("scaling to 2 = %v, want an explanation", err)
 	}
 
+	for change, want := range map[[2]string]string{{", scope: cluster", "scale: {max: 2}"}: "write to it at once", {"", "nodes: {disk: ssd}"}: "orchctl volume move data"} {
+		if p, err := c.Plan(t.Context(), parseDB(t, change[0], change[1]), ApplyOptions{}); err != nil || !p.Volumes[0].Warning || !strings.Contains(p.Volumes[0].Note, want) {
+			t.Errorf("plan of %q = %+v, %v; want a warning with %q", change, p.Volumes, err, want)
+		}
+	}
+	typo := parseDB(t, "", "")
+	typo.Volumes[0].Name = "dtaa"
+	if p, err := c.Plan(t.Context(), typo, ApplyOptions{}); err != nil || !strings.Contains(p.Note, "volume data is no longer mounted") {
+		t.Errorf("plan with another volume = %+v, %v; want a note on the old one", p, err)
+	}
+
 	n, c = atVolumeLevel(t, append(running, fsm.ReportVolumes{Node: "n1", Directories: []fsm.FoundDirectory{{Key: "data"}}})...)
 	if p, err := c.Plan(t.Context(), file, ApplyOptions{}); err != nil || !p.Idle() || !p.Volumes[0].Warning {
 		t.Errorf("plan = %+v, %v; want no change, with a warning", p, err)

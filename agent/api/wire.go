@@ -225,7 +225,7 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 // that has failed, of that one.
 func rolloutOf(s fsm.Service) *Rollout {
 	n := len(s.Revisions)
-	if n == 0 {
+	if n == 0 || s.Stopped {
 		return nil
 	}
 	r, runs := s.Revisions[n-1], s.Revisions[n-1].Number

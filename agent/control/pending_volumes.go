@@ -56,7 +56,7 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 		return why
 	}
 	rows := v.Rows(sv.Name)
-	for number := 1; number <= sv.Decision.Desired; number++ {
+	for number := 1; number <= max(1, sv.Decision.Desired); number++ {
 		if slices.ContainsFunc(rows, func(row fsm.Container) bool {
 			return row.Build == sv.Newest().Build && (row.Number == number || !sv.Spec.HasScope(fsm.ScopeReplica))
 		}) {
@@ -99,7 +99,11 @@ func dataOf(v *fsm.State, node string) string {
 		held = append(held, service+" (stopped)")
 	}
 	text := ""
-	if len(keys) > 0 && neighbor(v, node) == "" {
+	switch {
+	case len(keys) == 0 || neighbor(v, node) != "":
+	case gone(n.Status):
+		text = fmt.Sprintf("; volumes cannot be copied until the node is back: %s", list(keys))
+	default:
 		text = fmt.Sprintf("; volumes are copied first, whatever the deadline, and their services pause briefly: %s", list(keys))
 	}
 	if len(held) > 0 {

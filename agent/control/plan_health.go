@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -258,7 +259,7 @@ func (h *healing) againOn(row fsm.Container, node string, port int, why string) 
 	case !waits:
 		next := fmt.Sprintf("%s%d, next in %s", backOffMark, failures, wait.Round(100*time.Millisecond))
 		if sv, ok := h.v.Service(row.Service); ok && (strings.HasPrefix(why, fsm.CanNotRun) || h.itIsTheNode(row)) {
-			if stays := bound(h.v, sv.SpecOf(row), row.Node); stays != "" {
+			if stays := bound(h.v, sv.SpecOf(row), row.Node); stays != "" && !slices.ContainsFunc(h.v.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing }) {
 				next += "; " + stays
 			}
 		}

@@ -127,7 +127,7 @@ func (p *placing) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume, 
 }
 
 // moveTarget is a node that can run all users of a volume, if possible not the one that the last
-// move failed to reach. It is empty where there is none.
+// move failed to reach, nor one with other data of that name. It is empty where there is none.
 func (p *placing) moveTarget(r fsm.VolumeRecord) string {
 	var users []string
 	for _, member := range p.view.MoveGroup(r) {
@@ -137,9 +137,9 @@ func (p *placing) moveTarget(r fsm.VolumeRecord) string {
 	if len(users) > 0 {
 		first = users[0]
 	}
-	for _, avoid := range []string{r.Failure.To, ""} {
+	for _, avoid := range [][]string{append(p.view.DataLocations(r.Key), r.Failure.To), {r.Failure.To}, nil} {
 		node, ok := p.best(func(at post) bool {
-			return at.node == avoid || p.view.SameLocation(r.Node, at.node) || slices.ContainsFunc(users, func(service string) bool {
+			return slices.Contains(avoid, at.node) || p.view.SameLocation(r.Node, at.node) || slices.ContainsFunc(users, func(service string) bool {
 				return p.barred[post{at.node, service}] || p.full(post{at.node, service})
 			})
 		}, first)

@@ -200,10 +200,14 @@ func keptUnscoped(v *fsm.State, spec fsm.Spec) string {
 // directories are. why is set if it has to wait instead.
 func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 	volume := keptUnscoped(v, sv.Spec)
-	if volume == "" || len(v.Rows(sv.Name)) > 0 || len(v.VolumesOf(sv.Spec, 0)) > 0 {
-		return nil, ""
-	}
 	switch {
+	case len(v.Rows(sv.Name)) > 0 || len(v.VolumesOf(sv.Spec, 0)) > 0:
+		return nil, ""
+	case volume == "": // caches and the image's VOLUMEs are worth going back to, but not waiting for
+		return slices.DeleteFunc(slices.Clone(sv.LastNodes), func(id string) bool {
+			n, _ := v.Node(id)
+			return !gives(n) || !sv.Spec.Takes(n)
+		}), ""
 	case len(sv.LastNodes) > 0:
 		nodes = slices.Clone(sv.LastNodes)
 	case sv.Task.Good && sv.Task.Build == sv.Newest().Build:

@@ -51,11 +51,13 @@ func TestServiceWithoutScopeReturnsToItsData(t *testing.T) {
 }
 
 func TestStoppingAUserDoesNotChooseAmongDirectories(t *testing.T) {
-	w := newDataWorld(t, false, releasedSpec("one"), releasedSpec("two"))
-	w.until("both run", w.settled)
-	w.reportData("a", "b")
+	w := newDataWorld(t, false)
+	w.s.Level = fsm.VolumeLevel - 1
 	w.try(fsm.PutService{Spec: dataSpec("one", "", 1, "data")})
 	w.try(fsm.PutService{Spec: dataSpec("two", "", 1, "data")})
+	w.until("both run", w.settled)
+	w.try(fsm.SetLevel{Level: fsm.VolumeLevel, Seen: w.s.Applied})
+	w.reportData("a", "b")
 	w.try(fsm.StopService{Service: "two", Stopped: true})
 	w.run(5)
 	w.reportData("a", "b")
@@ -103,5 +105,22 @@ func TestSilentTargetDoesNotKeepAServiceDown(t *testing.T) {
 		if w.try(end); w.s.Containers[0].Desired != fsm.Running || w.s.Containers[0].Node != "a" {
 			t.Errorf("after %T: row = %+v, want it to start again on a", end, w.s.Containers[0])
 		}
+	}
+}
+
+func TestStoppedServicePrefersItsFormerNode(t *testing.T) {
+	w := newDataWorld(t, false, dataSpec("app", "", 1), dataSpec("web", "", 1))
+	w.until("both run", func() bool { return w.settled() && w.s.Rows("web")[0].Node == "b" })
+	w.try(fsm.RemoveService{Name: "app"})
+	for _, want := range []string{"b", "a"} {
+		w.try(fsm.StopService{Service: "web", Stopped: true})
+		w.run(5)
+		w.try(fsm.StopService{Service: "web"})
+		if w.until("it runs again", w.settled); w.s.Containers[0].Node != want {
+			t.Errorf("it runs on %s, want %s", w.s.Containers[0].Node, want)
+		}
+		w.try(fsm.StopService{Service: "web", Stopped: true})
+		w.run(5)
+		w.setStatus("b", fsm.NodeDead)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path"
 	"path/filepath"
 	"slices"
 
@@ -110,7 +112,10 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 		if !m.isVolume() || !isMissing(m.Source) {
 			continue
 		}
-		err := d.seed(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error { return renameNew(staged, m.Source) })
+		promoted, err := d.promoteKept(p, m)
+		if !promoted && err == nil {
+			err = d.seed(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error { return renameNew(staged, m.Source) })
+		}
 		if err != nil && !errors.Is(err, errOccupied) { // if so, another container was faster
 			return fmt.Errorf("create volume %s from %s in the image: %w", m.Source, m.Target, err)
 		}
@@ -125,6 +130,27 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 		return makeLinks(links)
 	}
 	return nil
+}
+
+// promoteKept makes the directory that has held a container's VOLUME so far the new volume at that
+// path. A link stays behind, so that a rollback to the spec without the volume finds the data too.
+func (d *Docker) promoteKept(p containerPlan, volume Mount) (promoted bool, err error) {
+	keepDir := d.volumes.keepDir(p.Labels)
+	if keepDir == "" {
+		return false, nil
+	}
+	kept := keptMount(keepDir, path.Clean(volume.Target)).Source
+	if info, err := os.Lstat(kept); err != nil || !info.IsDir() {
+		return false, nil
+	}
+	link, err := filepath.Rel(keepDir, volume.Source)
+	if err == nil {
+		err = renameNew(kept, volume.Source)
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, os.Symlink(link, kept)
 }
 
 // seedNested creates a VOLUME that its volume lacks: programs expect that it exists. A mount point

@@ -284,3 +284,19 @@ func TestOtherImageVolumeIsKeptForItsRow(t *testing.T) {
 	wantDockerVolume(t, anonymous, false)
 	wantEntries(t, filepath.Join(b.dir, ".kept"), "1", "2")
 }
+
+func TestNewVolumeTakesOverTheImageVolumeAtItsTarget(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store")
+	without, with := b.rowSpec(t, "1", ""), b.rowSpec(t, "1", "/store")
+	c := b.serve(t, without)
+	writeIn(t, without, "/store/note", "before")
+	b.kill(t, c.ID)
+
+	c = b.serve(t, with)
+	wantIn(t, with, "/store/note", "before")
+	writeIn(t, with, "/store/note", "after")
+	b.kill(t, c.ID)
+
+	b.serve(t, without) // a rollback
+	wantIn(t, without, "/store/note", "after")
+}

@@ -63,7 +63,7 @@ func (a *app) scale() *cobra.Command {
 			if args[1] != "auto" {
 				n, err := strconv.Atoi(args[1])
 				if err != nil || n < 1 {
-					return fmt.Errorf("%q: give a number of containers from 1, or auto", args[1])
+					return fmt.Errorf("%q: give a number of containers from 1, or auto; 'orchctl stop' runs none", args[1])
 				}
 				count = n
 			}

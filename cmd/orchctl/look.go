@@ -75,7 +75,7 @@ func psTable(w io.Writer, rows []api.Row) {
 		fmt.Fprintf(w, "%s/%d\t%s\t%d\t%s\t%d\t%d\t%s\t%s\t%s\n", r.Service, r.Number, r.Node, r.Port, status, r.Turn, r.Generation, r.Phase, r.Image, r.Reason)
 	}
 	if len(rows) == 0 {
-		fmt.Fprintln(w, "(no containers: run a service with 'orchctl apply -f FILE')")
+		fmt.Fprintln(w, "(no containers: run a service with 'orchctl apply -f FILE', or start a stopped one with 'orchctl start SERVICE')")
 	}
 }
 

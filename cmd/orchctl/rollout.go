@@ -210,6 +210,9 @@ func planTable(w io.Writer, p api.Plan) {
 		fmt.Fprintf(w, "service %s is new\n", p.Service)
 	case p.Idle():
 		fmt.Fprintf(w, "service %s: nothing changes (revision %d)\n", p.Service, p.Base)
+		if p.Stopped {
+			fmt.Fprintf(w, "  note: the service is stopped; 'orchctl start %s' starts it\n", p.Service)
+		}
 		if p.Note != "" {
 			fmt.Fprintf(w, "  note: %s\n", p.Note)
 		}
@@ -255,7 +258,7 @@ func (a *app) rollback() *cobra.Command {
 	var why string
 	cmd := &cobra.Command{
 		Use: "rollback SERVICE", Short: "Take a service back to what it was", Args: cobra.ExactArgs(1),
-		Long:    "Take a service back to the newest revision that was good and differs, or to the one of --to,\nas a roll-out: start first, drain, no request fails.",
+		Long:    "Take a service back to the newest revision that was good and differs, or to the one of --to,\nas a rolling update. A service whose volume has one writer pauses for it.",
 		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
@@ -275,7 +278,7 @@ func (a *app) rollback() *cobra.Command {
 func (a *app) restart() *cobra.Command {
 	var why string
 	cmd := &cobra.Command{
-		Use: "restart SERVICE", Short: "Have every container of a service begin anew, start first: for an image built again under its tag", Args: cobra.ExactArgs(1), Example: "  orchctl restart acts",
+		Use: "restart SERVICE", Short: "Restart a service's containers with a rolling update", Args: cobra.ExactArgs(1), Example: "  orchctl restart acts",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.Restart(ctx, args[0], why); err != nil {

@@ -54,6 +54,12 @@ func (a *app) startService() *cobra.Command {
 				if wait == 0 {
 					return a.say(map[string]string{"starting": name}, "service %s is starting; watch it with 'orchctl ps %[1]s'", name)
 				}
+				status, _ := c.Status(ctx) // without it, the wait ends with the same advice
+				for _, p := range status.Pending {
+					if p.What == "start "+name {
+						fmt.Fprintln(a.stderr, "waiting:", p.Reason)
+					}
+				}
 				healthy := func(row api.Row) bool { return row.Status && row.Phase == fsm.Running }
 				if err := a.awaitContainers(cmd, c, name, wait, func(rows []api.Row) bool { return slices.ContainsFunc(rows, healthy) }); err != nil {
 					return fmt.Errorf("service %s has no healthy container: %w", name, err)

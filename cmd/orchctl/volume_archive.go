@@ -108,5 +108,8 @@ func (a *app) awaitImport(cmd *cobra.Command, c *api.Client, plan api.ImportPlan
 	if err != nil {
 		return fmt.Errorf("volume %s is uploaded, but not ready: %w", plan.Volume, err)
 	}
+	if plan.Epoch == 0 {
+		return a.say(plan, "the new volume %s is imported and ready on %s", plan.Volume, plan.Node)
+	}
 	return a.say(plan, "volume %s is imported and ready on %s", plan.Volume, plan.Node)
 }

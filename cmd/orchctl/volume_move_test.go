@@ -46,7 +46,7 @@ func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
 	c.commit(fsm.AbortMove{ID: c.awaitMove("data").ID, Reason: "not enough free space"})
 	_, err := result()
 	wantError(t, err, "not enough free space", "stays on n2")
-	wantOutput(t, "volume ls", "ready; the last move, to n3, failed: not enough free space")
+	wantOutput(t, "volume ls", "ready; the last move, to n3, did not complete: not enough free space")
 
 	// The earlier failure is not taken for one of this move.
 	wantOutput(t, "volume move data n3 --wait 0", "volumes that move along: wal", "last part of the copy: db", "is moving to n3")
@@ -104,7 +104,7 @@ func TestVolumeMoveExplainsRefusals(t *testing.T) {
 	c.setStatus("n3", fsm.NodeDead)
 
 	wantRefusal(t, "volume move data n1", "service archiver uses wal", "orchctl label n1 disk=ssd")
-	wantRefusal(t, "volume move data n3", "n3 is down")
+	wantRefusal(t, "volume move data n3", "n3 is dead")
 	wantRefusal(t, "volume move data n9", "no such node")
 	wantRefusal(t, "volume move other n1", "no such volume")
 	wantRefusal(t, "volume move cache n1", "scope: node")
