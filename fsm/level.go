@@ -19,7 +19,7 @@ import (
 
 // NewestLevel is the highest level that this release knows. Level 1 is what the first
 // release knows, which has no word for levels.
-const NewestLevel = 11
+const NewestLevel = 12
 
 // ErrLevel means that a command has something in it that not every node knows yet.
 var ErrLevel = errors.New("not every node of this cluster knows it yet")
