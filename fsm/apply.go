@@ -118,6 +118,7 @@ func (d *draft) dropIfGone(name string) {
 		return
 	}
 	d.TurnFloor = max(d.TurnFloor, d.Services[i].Turn)
+	d.reserveAddress(d.Services[i])
 	d.Services = slices.Delete(slices.Clone(d.Services), i, i+1)
 	d.Leases = slices.DeleteFunc(slices.Clone(d.Leases), func(l Lease) bool { return l.Service == name })
 	d.keepImages()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"hash/crc32"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -196,8 +197,14 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 		Level: 11, Applied: 9, Separated: []SeparatedProject{{Project: "shop", Names: shop.Separated}},
 		Services: []Service{{Name: shop.Name, Spec: shop, Revisions: []Revision{{Number: 1, Build: 1, Spec: shop}}}},
 	}
+	snapshots := map[string]*State{
+		"snapshot-2": s, "snapshot-3": later, "snapshot-4": leaves, "snapshot-5": level2, "snapshot-6": level3, "snapshot-7": level4,
+		"snapshot-8": level5, "snapshot-9": level6, "snapshot-10": level7, "snapshot-11": inside, "snapshot-12": level8,
+		"snapshot-13": level9, "snapshot-14": level11, "snapshot-separated": separated,
+	}
+	maps.Copy(snapshots, level12Snapshots())
 	set := map[string]bool{}
-	for _, s := range []*State{separated, level11, s, later, leaves, level2, level3, level4, level5, level6, level7, inside, level8, level9} {
+	for _, s := range snapshots {
 		fields(reflect.ValueOf(*s), func(name string, zero bool) { set[name] = set[name] || !zero })
 	}
 	for name, ok := range set {
@@ -205,7 +212,7 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 			t.Errorf("%s is not set; put it into a fixture beside this one", name)
 		}
 	}
-	for name, s := range map[string]*State{"snapshot-2": s, "snapshot-3": later, "snapshot-4": leaves, "snapshot-5": level2, "snapshot-6": level3, "snapshot-7": level4, "snapshot-8": level5, "snapshot-9": level6, "snapshot-10": level7, "snapshot-11": inside, "snapshot-12": level8, "snapshot-13": level9, "snapshot-14": level11, "snapshot-separated": separated} {
+	for name, s := range snapshots {
 		data := snapshotBytes(t, s)
 		released := golden(t, name, data)
 		if !bytes.Equal(released, data) {

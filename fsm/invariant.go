@@ -107,6 +107,12 @@ func checkInside(s *State) error {
 		}
 		owners[sv.Inside] = sv.Name
 	}
+	for _, r := range s.ReservedAddresses {
+		if other, taken := owners[r.Number]; taken {
+			return fmt.Errorf("address %d is reserved for %s, but belongs to %s", r.Number, r.Service, other)
+		}
+		owners[r.Number] = r.Service
+	}
 	return nil
 }
 

@@ -98,27 +98,3 @@ func (s *State) PortOwner(port int) string {
 	}
 	return ""
 }
-
-// MaxInside is the highest number of an address inside. There are as many as ports for
-// containers: no more services can run.
-const MaxInside = 1000
-
-// nameInside numbers the addresses of services that have none yet. A number that was given
-// up is the last to be given again: who has asked for a name keeps the answer for a while.
-func (d *draft) nameInside() {
-	if d.AtLevel() < 8 {
-		return
-	}
-	taken := map[int]bool{}
-	for _, s := range d.Services {
-		taken[s.Inside] = true
-	}
-	for i := range d.Services {
-		for n := 0; d.Services[i].Inside == 0 && n < MaxInside; n++ {
-			d.Inside = d.Inside%MaxInside + 1
-			if !taken[d.Inside] {
-				d.Services[i].Inside, taken[d.Inside] = d.Inside, true
-			}
-		}
-	}
-}

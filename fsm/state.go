@@ -98,6 +98,8 @@ type State struct {
 
 	Inside int `json:"inside,omitempty" level:"8"` // the newest of Service.Inside
 
+	ReservedAddresses []ReservedAddress `json:"reserved_addresses,omitempty" level:"12"` // oldest first
+
 	Volumes     []VolumeRecord    `json:"volumes,omitempty" level:"11"`     // by Key
 	Directories []VolumeDirectory `json:"directories,omitempty" level:"11"` // by Key, Node
 

@@ -1,0 +1,69 @@
+package fsm
+
+import "slices"
+
+// MaxInside is the highest number of a service's address inside the cluster. There are as many as
+// ports for containers: no more services can run.
+const MaxInside = 1000
+
+// maxReservedAddresses is how many deleted services keep their address.
+const maxReservedAddresses = 256
+
+// ReservedAddress is the address of a deleted service. Running containers have it in /etc/hosts,
+// so a new service of the same name must get it again, and no other should.
+type ReservedAddress struct {
+	Service string `json:"service"`
+	Number  int    `json:"number"` // as Service.Inside
+}
+
+// reserveAddress keeps the address of a service that is being deleted.
+func (d *draft) reserveAddress(s Service) {
+	if d.AtLevel() < 12 || s.Inside == 0 {
+		return
+	}
+	kept := d.ReservedAddresses[max(0, len(d.ReservedAddresses)+1-maxReservedAddresses):]
+	d.ReservedAddresses = append(slices.Clone(kept), ReservedAddress{Service: s.Name, Number: s.Inside})
+}
+
+// nameInside gives an address to each service that has none yet.
+func (d *draft) nameInside() {
+	if d.AtLevel() < 8 {
+		return
+	}
+	for i := range d.Services {
+		if s := &d.Services[i]; s.Inside == 0 {
+			s.Inside = d.allocateAddress(s.Name)
+		}
+	}
+}
+
+// allocateAddress returns the address that is reserved for the service, else the next free one,
+// else the one that has been reserved longest. It returns 0 if services use them all. Free
+// addresses are used in rotation, because clients cache DNS answers for a while.
+func (d *draft) allocateAddress(service string) int {
+	if i := slices.IndexFunc(d.ReservedAddresses, func(r ReservedAddress) bool { return r.Service == service }); i >= 0 {
+		return d.takeReservedAddress(i)
+	}
+	taken := map[int]bool{}
+	for _, s := range d.Services {
+		taken[s.Inside] = true
+	}
+	for _, r := range d.ReservedAddresses {
+		taken[r.Number] = true
+	}
+	for range MaxInside {
+		if d.Inside = d.Inside%MaxInside + 1; !taken[d.Inside] {
+			return d.Inside
+		}
+	}
+	if len(d.ReservedAddresses) > 0 {
+		return d.takeReservedAddress(0)
+	}
+	return 0
+}
+
+func (d *draft) takeReservedAddress(i int) int {
+	number := d.ReservedAddresses[i].Number
+	d.ReservedAddresses = slices.Concat(d.ReservedAddresses[:i], d.ReservedAddresses[i+1:])
+	return number
+}
