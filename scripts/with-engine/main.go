@@ -1,0 +1,60 @@
+// With-engine runs a command against a temporary Docker Engine of Debian 13:
+//
+//	go run ./scripts/with-engine -store containerd go test -count=1 ./agent/engine
+//
+// The command finds the engine in DOCKER_HOST, and further engines that it starts through
+// package local are of the same kind. It needs root, and leaves this machine's engine and firewall alone.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"orch/scripts/local"
+)
+
+func main() {
+	store := flag.String("store", string(local.ContainerdStore), "image store: containerd or classic")
+	flag.Parse()
+	if err := run(local.EngineKind(*store), flag.Args()); err != nil {
+		fmt.Fprintln(os.Stderr, "with-engine:", err)
+		os.Exit(1)
+	}
+}
+
+func run(kind local.EngineKind, command []string) (err error) {
+	if len(command) == 0 {
+		return errors.New("no command given; usage: with-engine [-store containerd|classic] COMMAND [ARGUMENT...]")
+	}
+	if os.Getuid() != 0 {
+		return errors.New("starting a Docker Engine needs root")
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	e, err := local.StartTemporaryEngine(ctx, kind)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, e.Stop()) }()
+	about, err := e.Docker(ctx, "info", "--format", "Docker {{.ServerVersion}}, {{.Driver}}, {{.DriverStatus}}")
+	if err != nil {
+		return err
+	}
+	// An engine that ignored its configuration would let the tests pass on the wrong store.
+	if strings.Contains(about, "io.containerd.snapshotter") != (kind == local.ContainerdStore) {
+		return fmt.Errorf("the engine does not use the %s store: %s", kind, about)
+	}
+	fmt.Fprintf(os.Stderr, "with-engine: %s at %s\n", about, e.Host)
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.Env = append(os.Environ(), "DOCKER_HOST="+e.Host, local.EngineVariable+"="+string(kind))
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	return cmd.Run()
+}
