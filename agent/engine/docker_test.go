@@ -30,6 +30,16 @@ func dockerBench(t *testing.T) bench {
 	}
 }
 
+// dialEngine connects to the engine under test, which DOCKER_HOST may name.
+func dialEngine(ctx context.Context) (net.Conn, error) {
+	d, err := NewDocker("")
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	return d.api().Dialer()(ctx)
+}
+
 // forwarder stands between client and engine, and can be cut.
 type forwarder struct {
 	path string
@@ -104,7 +114,7 @@ func (f *forwarder) keep(c net.Conn) bool {
 
 func (f *forwarder) forward(c net.Conn) {
 	defer c.Close()
-	up, err := net.Dial("unix", "/var/run/docker.sock")
+	up, err := dialEngine(context.Background())
 	if err != nil || !f.keep(up) {
 		return
 	}
