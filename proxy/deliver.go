@@ -33,10 +33,14 @@ func (c *client) answer(u *upstream, rc *rowConn, p *pump) outcome {
 	if have := int64(w.bw - w.br); none && have > 0 || !none && a.length >= 0 && have > a.length {
 		return c.spoilt(rc, p, errBadAnswer) // more than it announced
 	}
-	t := &w.trip
-	if a.code >= 500 && t.elsewhere(c.ctx, a.code, u, p == nil) {
-		c.letGo(rc, false)
-		return outcome{again: true}
+	if a.code >= 500 {
+		switch retry, err := w.trip.afterServerError(c.ctx, a.code, u, p == nil, w.req.wantsPage()); {
+		case err != nil:
+			return c.spoilt(rc, p, err)
+		case retry:
+			c.letGo(rc, false)
+			return outcome{again: true}
+		}
 	}
 	return c.deliver(rc, p, none)
 }

@@ -246,10 +246,17 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			}
 			continue
 		}
-		if resp.StatusCode >= 500 && x.trip.elsewhere(r.Context(), resp.StatusCode, u, x.body == nil) {
-			resp.Body.Close()
-			x.trip.again(u, errUnreached)
-			continue
+		if resp.StatusCode >= 500 {
+			browser := wantsPage(r.Method, []byte(r.Header.Get("Accept")))
+			switch retry, err := x.trip.afterServerError(r.Context(), resp.StatusCode, u, x.body == nil, browser); {
+			case err != nil:
+				resp.Body.Close()
+				return nil, err
+			case retry:
+				resp.Body.Close()
+				x.trip.again(u, errUnreached)
+				continue
+			}
 		}
 		x.trip.answered = u
 		return resp, nil

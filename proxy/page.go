@@ -9,21 +9,36 @@ import (
 // page is what a person sees where a program reads JSON: what it is about, and nothing of the
 // machines behind it.
 const page = `<!doctype html>
-<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width"><meta name="color-scheme" content="light dark">AGAIN<title>TITLE</title>
-<style>body{font:1.1em/1.5 system-ui,sans-serif;max-width:30em;margin:20vh auto;padding:0 1em}</style></head>
-<body><h1>TITLE</h1><p>TEXT</p></body></html>
+<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><meta name="color-scheme" content="light dark">AGAIN<title>TITLE</title>
+<link rel="icon" href="data:,">
+<style>
+:root{--page:#fbf9f4;--card:#fff;--text:#1d2420;--muted:#5c665f;--line:#dfd9cc;--accent:#1d5c46}
+@media (prefers-color-scheme:dark){:root{--page:#121614;--card:#1b211e;--text:#eceee9;--muted:#a5afa8;--line:#353e39;--accent:#8fd0ae}}
+body{margin:0;min-height:90vh;display:grid;place-items:center;background:var(--page);color:var(--text);font:1rem/1.5 system-ui,sans-serif}
+main{max-width:24rem;margin:1rem;padding:2.5rem 2rem;border:1px solid var(--line);border-radius:1.1rem;background:var(--card);text-align:center}
+svg{width:3rem;height:3rem;fill:none;stroke:var(--accent);stroke-width:1.5;stroke-linecap:round;stroke-linejoin:round}
+h1{margin:.8rem 0 .6rem;font:600 1.6rem/1.2 Georgia,serif;text-wrap:balance}
+p{margin:0;color:var(--muted)}
+</style></head>
+<body><main><svg viewBox="0 0 24 24" aria-hidden="true"><circle cx="12" cy="12" r="10"/><path d="ICON"/></svg><h1>TITLE</h1><p>TEXT</p></main></body></html>
 `
 
 // again has a browser ask anew by itself; a new container takes about as long.
 const again = `<meta http-equiv="refresh" content="3">`
 
-func pageOf(title, text, again string) []byte {
-	return []byte(strings.NewReplacer("TITLE", title, "TEXT", text, "AGAIN", again).Replace(page))
+func pageOf(title, text, icon, again string) []byte {
+	return []byte(strings.NewReplacer("TITLE", title, "TEXT", text, "ICON", icon, "AGAIN", again).Replace(page))
 }
 
+// SVG paths that the page draws inside a circle.
+const (
+	iconClock   = "M12 6.5V12l3.5 2"
+	iconCompass = "M16 8l-2.5 5.5L8 16l2.5-5.5z"
+)
+
 var (
-	pageMissing = pageOf("There is no such page", "Perhaps its address was mistyped.", "")
-	pageAway    = pageOf("One moment, please", "This page can not be shown just now. It comes by itself as soon as it can.", again)
+	pageMissing = pageOf("Page not found", "There is no such page here. Check the address for typos.", iconCompass, "")
+	pageAway    = pageOf("One moment, please", "This site is temporarily unavailable. The page will reload automatically when it’s back.", iconClock, again)
 )
 
 // page is what a browser shows of a refusal; nil where JSON says it to whoever has made the

@@ -51,3 +51,44 @@ func TestPeopleSeeAPage(t *testing.T) {
 		}
 	}
 }
+
+func TestBrowserGetsWaitingPageAfterCrash(t *testing.T) {
+	both(t, testBrowserGetsWaitingPageAfterCrash)
+}
+
+func testBrowserGetsWaitingPageAfterCrash(t *testing.T) {
+	const own = `{"error":"from the container"}`
+	for _, c := range []struct {
+		name, accept string
+		healthy      bool
+		code         int
+		want         string
+	}{
+		{"browser", "text/html,*/*", false, 503, again},
+		{"program", "*/*", false, 500, own},
+		{"browser, and an error that is no crash", "text/html,*/*", true, 500, own},
+	} {
+		only := backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			if !c.healthy || r.URL.Path != "/health" {
+				http.Error(w, own, http.StatusInternalServerError)
+			}
+		})
+		table := acts(1, only)
+		table.Services[0].HealthTimeout = patience
+		p := startWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: reference}, &counter{}, table)
+		r, err := http.NewRequestWithContext(t.Context(), "GET", p.url+"/", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Accept", c.accept)
+		resp, err := browser.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil || resp.StatusCode != c.code || !strings.Contains(string(body), c.want) {
+			t.Errorf("%s: got %d %.80q, %v; want %d with %q", c.name, resp.StatusCode, body, err, c.code, c.want)
+		}
+	}
+}

@@ -236,10 +236,22 @@ func (t *trip) blame(u *upstream, err error) {
 	t.proxy.suspects.Suspect(t.service.Name, u.Number, u.Generation, err.Error())
 }
 
-// elsewhere says whether another row may answer after u has, with code: where that comes of
-// a crash, and the request changes nothing.
-func (t *trip) elsewhere(ctx context.Context, code int, u *upstream, whole bool) bool {
-	return t.crashed(ctx, code, u) && safe(t.method) && whole && !t.taken && t.another(ctx) && t.oneMore()
+// errCrashed replaces the response of a crashed container for a browser, which then shows the
+// waiting page and reloads it.
+var errCrashed = &refusal{status: http.StatusServiceUnavailable, message: "the container has crashed; try again in a moment"}
+
+// afterServerError decides what follows a 5xx response from u. If u has crashed and the request
+// changes nothing, another row is tried. If there is none, a browser gets errCrashed. With
+// neither a retry nor an error, the client gets the response.
+func (t *trip) afterServerError(ctx context.Context, code int, u *upstream, whole, browser bool) (retry bool, err error) {
+	switch {
+	case !t.crashed(ctx, code, u):
+	case safe(t.method) && whole && !t.taken && t.another(ctx) && t.oneMore():
+		return true, nil
+	case browser:
+		return false, errCrashed
+	}
+	return false, nil
 }
 
 // crashed says whether a 5xx answer of u comes of a crash: its health API fails too,
