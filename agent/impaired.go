@@ -16,11 +16,19 @@ func deadNodes(v *fsm.State) (out []api.Impairment) {
 		if o.Status == fsm.NodeDead {
 			out = append(out, api.Impairment{
 				What: "node", Reason: fmt.Sprintf("%s is dead: %s", o.ID, o.Reason), Since: time.UnixMilli(o.Since),
-				Meaning: fmt.Sprintf("what ran there is made elsewhere, or waits for its data; start it again, or take it out with 'orchctl remove %s' if it is lost for good", o.ID),
+				Meaning: fmt.Sprintf("%s; start it again, or take it out with 'orchctl remove %s' if it is lost for good", containersOfDeadNode(v, o.ID), o.ID),
 			})
 		}
 	}
 	return out
+}
+
+// containersOfDeadNode says what happens to the containers of a dead node.
+func containersOfDeadNode(v *fsm.State, node string) string {
+	if slices.ContainsFunc(v.RowsOn(node), v.Degraded) {
+		return "containers still run there, but cannot reach other services, so requests prefer the other nodes"
+	}
+	return "its containers are replaced on other nodes, or wait for their data"
 }
 
 // missingImages says which nodes can not get an image that they shall have.

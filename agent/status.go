@@ -179,7 +179,7 @@ func (c *condition) nodes(v *fsm.State, leader string, reports map[string]api.Re
 		out[i] = api.NodeInfo{ID: o.ID, Addr: o.Addr, ProxyAddr: o.ProxyAddr, Role: role[o.ID], Status: shownStatus(o), Version: o.Version, AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].Knows(), Labels: o.LabelSet()}
 		out[i].SharesVolumes = o.SharedWith()
 		if o.Leaving() {
-			out[i].Data = control.DrainedData(v, o.ID)
+			out[i].Data, out[i].Blocked = control.DrainedData(v, o.ID), control.DrainObstacles(v, o.ID, c.clock.now())
 		}
 		if out[i].Role == "" {
 			out[i].Role = "nonvoter"

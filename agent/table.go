@@ -36,6 +36,7 @@ func table(v *fsm.State, self string, m *moved) proxy.Table {
 				continue
 			}
 			row := proxy.Row{Number: c.Number, Generation: c.Generation, Node: c.Node, Addr: addr, Direct: direct, Draining: draining}
+			row.Fallback = c.Node != self && v.Degraded(c) // this orchd runs, whatever the others think
 			own := s.SpecOf(c)
 			row.HTTP2 = own.Protocol == fsm.HTTP2
 			if healthPath(own) != p.HealthPath || own.Health.Host != p.HealthHost {

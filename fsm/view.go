@@ -71,26 +71,36 @@ func (s *State) RowsOn(node string) []Container {
 	return filter(s.Containers, func(c Container) bool { return c.Node == node })
 }
 
-// Rotation returns the rows of a service that get turns, in the order of their
-// numbers: turn t goes to the (t mod n)-th of them.
+// Rotation returns the rows of a service that may get requests, in the order of their numbers.
 func (s *State) Rotation(service string) []Container {
 	return filter(s.rows(service), s.InRotation)
 }
 
-// InRotation says whether a row gets turns: healthy, to be running, on a node
+// InRotation says whether a row may get requests: healthy, to be running, on a node
 // that has not left. A dead daemon takes nothing out of rotation: containers
-// outlive it, and Status says whether they answer.
+// outlive it, and Status says whether they answer. But see Degraded.
 func (s *State) InRotation(c Container) bool {
 	n, ok := s.Node(c.Node)
 	return ok && c.Status && c.Desired == Running && n.Status != NodeLeft
 }
 
-// TurnRow returns the row whose turn it is, and false where none is in rotation.
+// Degraded reports whether a row is in rotation on a dead node. Its container answers, but
+// reaches other services only through orchd, so proxies prefer the other rows.
+func (s *State) Degraded(c Container) bool {
+	n, _ := s.Node(c.Node)
+	return n.Status == NodeDead && c.Status && c.Desired == Running
+}
+
+// TurnRow returns the row whose turn it is, and false where none is in rotation. Turn t goes to
+// the (t mod n)-th row in rotation; degraded rows count only if there are no others.
 func (s *State) TurnRow(service string) (Container, bool) {
 	sv, ok := s.Service(service)
 	rows := s.Rotation(service)
 	if !ok || len(rows) == 0 {
 		return Container{}, false
+	}
+	if preferred := filter(rows, func(c Container) bool { return !s.Degraded(c) }); len(preferred) > 0 {
+		rows = preferred
 	}
 	return rows[sv.Turn%uint64(len(rows))], true
 }

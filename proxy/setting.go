@@ -21,7 +21,10 @@ type routing struct {
 // service is a Service with its upstreams and its turns.
 type service struct {
 	Service
-	rows  []*upstream // in rotation
+	rows []*upstream // in rotation
+	// fallbacks is how many rows at the end get no turns. It is 0 if there are no other rows.
+	fallbacks int
+
 	exact bool
 	turns *turns
 	line  *line
@@ -78,6 +81,7 @@ func (p *Proxy) SetTable(t Table) {
 func (p *Proxy) serviceOf(s Service, keep map[rowKey]bool) *service {
 	x := &service{Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), line: p.lines[s.Name], own: p.statsOf(s.Name, 0), lines: headerLines(s.Headers)}
 	x.Redirects = longestFirst(s.Redirects)
+	var fallbacks []*upstream
 	for _, r := range s.Rows {
 		k := rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct}
 		u := p.pool[k]
@@ -94,8 +98,16 @@ func (p *Proxy) serviceOf(s Service, keep map[rowKey]bool) *service {
 		}
 		u.idle.open()
 		u.restore()
+		if r.Fallback { // not u.Fallback, which is from the first table that had the row
+			fallbacks = append(fallbacks, u)
+			continue
+		}
 		x.rows = append(x.rows, u)
 	}
+	if len(x.rows) > 0 {
+		x.fallbacks = len(fallbacks)
+	}
+	x.rows = append(x.rows, fallbacks...)
 	return x
 }
 

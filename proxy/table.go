@@ -24,6 +24,8 @@ type Row struct {
 	Unasked bool `json:",omitempty"`
 	// Draining rows finish what they have and get nothing new.
 	Draining bool
+	// Fallback rows get a request only when no other row can take it.
+	Fallback bool `json:",omitempty"`
 }
 
 // Service is where requests below its routes go.

@@ -106,34 +106,41 @@ const ejection = 2 * time.Second
 // pick claims a row for turn: the (turn mod n)-th, or the next one after it that may
 // be tried. A row that was ejected is taken only where no other is left, so that the last
 // one in rotation is never given up; where another is only full, its room is waited for.
-// Those on the node to avoid come after the others.
+// Those on the node to avoid come after the others, and fallback rows after those.
 func (s *service) pick(turn uint64, tried []*upstream, avoid string) *upstream {
-	n := uint64(len(s.rows))
-	if n == 0 {
+	if len(s.rows) == 0 {
 		return nil
 	}
+	n := uint64(len(s.rows) - s.fallbacks)
 	if u := s.rows[turn%n]; len(tried) == 0 && u.claim() {
 		return u
 	}
-	now := time.Now()
-	full := false
+	for _, rows := range [...][]*upstream{s.rows[:n], s.rows[n:]} {
+		if u, full := claimNext(rows, turn, tried, avoid); u != nil || full {
+			return u
+		}
+	}
+	return s.pickEjected(turn, tried)
+}
+
+// claimNext claims the first of rows, counted from turn, that has not been tried and is not
+// ejected. If there is none, full reports whether one of them only lacks room.
+func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (claimed *upstream, full bool) {
+	n, now := uint64(len(rows)), time.Now()
 	for _, avoided := range [...]bool{false, true} {
 		for i := range n {
-			u := s.rows[(turn+i)%n]
+			u := rows[(turn+i)%n]
 			if contains(tried, u) || avoided != (avoid != "" && u.Node == avoid) {
 				continue
 			}
 			u.readmit(now)
 			if u.claim() {
-				return u
+				return u, false
 			}
 			full = full || u.state.Load()&(drained|ejected) == 0
 		}
 	}
-	if full {
-		return nil
-	}
-	return s.pickEjected(turn, tried)
+	return nil, full
 }
 
 // pickEjected claims a row that was passed over.

@@ -9,6 +9,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"orch/fsm"
@@ -27,6 +28,8 @@ type Row struct {
 	Phase      fsm.Phase `json:"phase"`
 	Image      string    `json:"image"`
 	Reason     string    `json:"reason"`
+	// Degraded: it answers its health check, but its node is dead.
+	Degraded bool `json:"degraded,omitempty"`
 }
 
 // NodeInfo is a node as `nodes` shows it.
@@ -43,6 +46,10 @@ type NodeInfo struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	// Data says what becomes of the volumes of a node that is drained or leaves.
 	Data string `json:"data,omitempty"`
+	// Blocked says why containers cannot move off a node that is drained or leaves.
+	Blocked string `json:"blocked,omitempty"`
+	// MemoryMiB is the memory of its machine; absent until the node has reported it.
+	MemoryMiB int64 `json:"memory_mib,omitempty"`
 	// SharesVolumes names the other nodes that have the same volume directory.
 	SharesVolumes []string `json:"shares_volumes,omitempty"`
 }
@@ -87,6 +94,8 @@ type ServiceStatus struct {
 	Turn             uint64 `json:"turn"`
 	RequestsInWindow uint64 `json:"requests_in_window"`
 	ScaleReason      string `json:"scale_reason"`
+	// Degraded containers answer on a dead node. Healthy does not count them.
+	Degraded int `json:"degraded,omitempty"`
 	// Rollout is the last one, where it goes on or has failed.
 	Rollout *Rollout `json:"rollout,omitempty"`
 }
@@ -195,6 +204,9 @@ func Rows(v *fsm.State) []Row {
 			Service: c.Service, Number: c.Number, Node: c.Node, Addr: fmt.Sprintf("%s:%d", n.Addr, c.Port), Port: c.Port,
 			Status: c.Status, Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: c.Reason,
 		}
+		if r.Degraded = v.Degraded(c); r.Degraded {
+			r.Reason = fmt.Sprintf("orchd on %s is down: it cannot reach other services, and gets requests only when no other container can take them", c.Node)
+		}
 		for _, volume := range v.RowVolumes(c) {
 			if volume.Moving() {
 				r.Reason = fmt.Sprintf("volume %s moves to %s: %s", volume.Key, volume.Move.To, v.MoveProgress(volume))
@@ -213,8 +225,11 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 	out := make([]ServiceStatus, 0, len(v.Services))
 	for _, s := range v.Services {
 		window := time.Duration(s.Spec.Scale.Window).Milliseconds()
+		rotation := v.Rotation(s.Name)
+		serving := len(rotation)
+		healthy := len(slices.DeleteFunc(rotation, v.Degraded))
 		out = append(out, ServiceStatus{
-			Name: s.Name, Hosts: s.Spec.Hosts, Inside: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: len(v.Rotation(s.Name)), Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
+			Name: s.Name, Hosts: s.Spec.Hosts, Inside: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: healthy, Degraded: serving - healthy, Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
 			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
 		})
 	}

@@ -10,6 +10,9 @@ const (
 	// reapAfter is how long a node may be dead before it loses its vote, and what still
 	// runs on it its place: a day, so that no night of repairs costs a quorum.
 	reapAfter = 24 * time.Hour
+	// replaceAfter is how long a node may be dead before the containers that still answer there are
+	// replaced. It is far longer than a restart of orchd, which must replace nothing.
+	replaceAfter = 2 * time.Minute
 	// defaultStable is how long a new member must have been fit without a break until
 	// it gets its vote: of three voters one that comes and goes stops every write. On
 	// one network two seconds are several elections; agent takes it from the profile.

@@ -180,8 +180,7 @@ func TestNewNameAtAnOldAddress(t *testing.T) {
 	})
 }
 
-// TestDeadForADay: a daemon that does not come back loses its vote, and what still runs
-// there is made elsewhere first.
+// TestDeadForADay: a daemon that does not come back loses its vote.
 func TestDeadForADay(t *testing.T) {
 	rolling(t, 6, nil, func(c *cluster, stop func()) {
 		c.set(func() { c.gossip["b"], c.silent["b"] = "dead", true })
@@ -190,8 +189,7 @@ func TestDeadForADay(t *testing.T) {
 		<-time.After(reapAfter - time.Minute) // of the bubble; a day of polling takes minutes
 		_, stop = c.lead("c")
 		defer stop()
-		c.always(50*time.Second, "it may come back", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 2 && len(v.Rotation("acts")) == 6 })
-		c.within(time.Minute, "its rows are elsewhere", keeps(t, 6, 7, func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && settled(6, "acts:1")(v) }))
+		c.always(50*time.Second, "it may come back", keeps(t, 6, 7, status("b", fsm.NodeDead)))
 		c.within(time.Minute, "it is out", status("b", fsm.NodeLeft))
 		if got := c.memberChanges(); !slices.Equal(got, []string{"remove b"}) {
 			t.Errorf("%v", got)

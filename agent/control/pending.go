@@ -74,6 +74,8 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 		return Pending{"stop " + name, row.Reason + "; at the latest, when requests are still in flight", max(0, row.DrainDeadline-now)}, true
 	case row.Silent != 0 && !gone(n.Status) && row.Observed == fsm.Running:
 		return upcomingSilence(sv, row, now), true
+	case v.Degraded(row):
+		return upcomingReplacement(v, sv, row, now), true
 	case row.Status:
 		return Pending{}, false
 	case gone(n.Status) && awaitsNode(v, sv, row) != "":
@@ -99,13 +101,13 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 	case n.Status == fsm.NodeDraining && !holds && !majorityWithout(v, n.ID, unable):
 		return Pending{"remove node " + n.ID, "it leaves, but its vote is needed until a majority of the others can acknowledge: start or mend those that can not, or 'orchctl remove' what is lost for good", waiting}, true
 	case n.Status == fsm.NodeDraining:
-		return Pending{"remove node " + n.ID, fmt.Sprintf("it leaves; %d of its containers are still to be moved elsewhere", rows) + dataOf(v, n.ID), waiting}, true
+		return Pending{"remove node " + n.ID, fmt.Sprintf("it leaves; %d of its containers are still to be moved elsewhere", rows) + obstacles(v, n.ID, now) + dataOf(v, n.ID), waiting}, true
 	case n.DrainDeadline != 0 && holds:
-		return Pending{"move what is left off node " + n.ID, fmt.Sprintf("it is drained; %d of its containers are still to be moved, and then without waiting for a stand-in", rows) + dataOf(v, n.ID), max(0, n.DrainDeadline-now)}, true
+		return Pending{"move what is left off node " + n.ID, fmt.Sprintf("it is drained; %d of its containers are still to be moved, and then without waiting for a stand-in", rows) + obstacles(v, n.ID, now) + dataOf(v, n.ID), max(0, n.DrainDeadline-now)}, true
 	case n.Status == fsm.NodeDead && !majorityWithout(v, n.ID, unable):
 		return Pending{"remove node " + n.ID, "it is dead, and keeps its vote until a majority of the others can acknowledge: start or mend those that can not", waiting}, true
 	case n.Status == fsm.NodeDead && len(movable(v, n.ID)) > 0 && reaped(n, now):
-		return Pending{"remove node " + n.ID, fmt.Sprintf("it has been dead for long; %d of its containers still answer and are to be made elsewhere first", len(movable(v, n.ID))), waiting}, true
+		return Pending{"remove node " + n.ID, fmt.Sprintf("it has been dead for long; %d of its containers still answer and are to be made elsewhere first", len(movable(v, n.ID))) + obstacles(v, n.ID, now), waiting}, true
 	case n.Status == fsm.NodeDead && holds && reaped(n, now):
 		return Pending{"remove node " + n.ID, "it has data that are waited for", waiting}, true
 	case n.Status == fsm.NodeDead:

@@ -63,7 +63,7 @@ func TestNothingIsCountedDownThatCannotBe(t *testing.T) {
 	}
 	onC := fsm.Container{Service: "acts", Number: 1, Node: "c", Status: true, Desired: fsm.Running, Observed: fsm.Running}
 	v.Containers = []fsm.Container{onC}
-	if p := Upcoming(v, now+reapAfter.Milliseconds(), nil); len(p) != 1 || p[0].DueMS != waiting || !strings.Contains(p[0].Reason, "1 of its containers") {
+	if p := Upcoming(v, now+reapAfter.Milliseconds(), nil); len(p) != 2 || p[0].DueMS != waiting || p[1].DueMS != waiting || !strings.Contains(p[0].Reason, "1 of its containers") {
 		t.Errorf("dead for a day, with a row: %+v", p)
 	}
 }

@@ -12,6 +12,7 @@ type placing struct {
 	claimed map[string]string // nodes given to volumes without an owner, by key
 	rows    map[string]int    // per node that takes new rows
 	of      map[post]int      // of them, those of a service
+	extra   map[post]int      // of those, the ones that only stand in for others
 	unfit   map[post]int64    // those that could not run it, and when that was seen
 	barred  map[post]bool     // those whose labels are not what it asks for
 	most    map[string]int    // rows of a service on one node; 0: no limit
@@ -26,7 +27,7 @@ type placing struct {
 type post struct{ node, service string }
 
 func newPlacing(v *fsm.State) *placing {
-	p := &placing{view: v, claimed: map[string]string{}, rows: map[string]int{}, of: map[post]int{}, unfit: unfit(v), barred: barred(v), most: map[string]int{}, zone: map[string]string{}, in: map[post]int{}, ports: map[int]bool{}, free: map[int]int{}}
+	p := &placing{view: v, claimed: map[string]string{}, rows: map[string]int{}, of: map[post]int{}, extra: map[post]int{}, unfit: unfit(v), barred: barred(v), most: map[string]int{}, zone: map[string]string{}, in: map[post]int{}, ports: map[int]bool{}, free: map[int]int{}}
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeAlive && !n.Leaving() {
 			p.rows[n.ID] = 0
@@ -37,6 +38,11 @@ func newPlacing(v *fsm.State) *placing {
 	}
 	for _, sv := range v.Services {
 		p.most[sv.Name] = sv.Spec.Scale.PerNode
+		if s := splitRows(v, sv); !s.alone {
+			for _, row := range s.extra {
+				p.extra[post{home(row), sv.Name}]++
+			}
+		}
 	}
 	for _, c := range v.Containers {
 		if _, takes := p.rows[home(c)]; takes {
@@ -60,10 +66,11 @@ func (p *placing) fits(except, service string) bool {
 	return false
 }
 
-// full says whether a service has as many rows on a node as it may.
+// full says whether a service has as many rows on a node as it may. Extra rows do not count:
+// a stand-in must not take the only place to which the row that it stands in for can move.
 func (p *placing) full(at post) bool {
 	most := p.most[at.service]
-	return most > 0 && p.of[at] >= most
+	return most > 0 && p.of[at]-p.extra[at] >= most
 }
 
 // node returns the alive node in the zone with the fewest rows of a service, then with the fewest

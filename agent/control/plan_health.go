@@ -35,22 +35,23 @@ func delay(failures int, jitter float64) time.Duration {
 // planHealth turns observations into verdicts and relaunches. Rows that this term
 // has not probed itself are left alone, unless their own node reports their end.
 func planHealth(v *fsm.State, seen map[rowKey]observation, now int64, jitter float64) []Action {
-	h := healing{v: v, seen: seen, serving: map[string]bool{}, well: map[build]map[string]bool{}, now: now, jitter: jitter}
+	h := healing{v: v, seen: seen, serving: map[string]bool{}, well: map[build]map[string]bool{}, staffs: map[string]staff{}, now: now, jitter: jitter}
 	for _, row := range v.Containers {
 		sv, ok := v.Service(row.Service)
 		if !ok || row.Desired != fsm.Running || sv.Removing {
 			continue
 		}
 		n, _ := v.Node(row.Node)
+		leaving := evicted(v, sv, row) && !h.blocked(sv, row)
 		switch o := seen[keyOf(row)]; {
 		case n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft:
 			h.lost(row, sv, o, n.Status)
-		case displaced(v, row), row.Observed == fsm.Stopped && evicted(v, sv, row):
+		case displaced(v, row), row.Observed == fsm.Stopped && leaving:
 			// It begins anew elsewhere; see planRows.
 		case row.Observed == fsm.Stopped || row.PortTaken:
 			h.ended(row, sv)
 		case row.Observed == fsm.Running:
-			h.running(row, sv, o, evicted(v, sv, row))
+			h.running(row, sv, o, leaving)
 		default:
 			h.launching(row, sv)
 		}
@@ -67,6 +68,7 @@ type healing struct {
 	// runs well; both hold what has been asked for.
 	serving map[string]bool
 	well    map[build]map[string]bool
+	staffs  map[string]staff // by service, as far as they were needed
 	now     int64
 	jitter  float64
 	plan    []Action
@@ -79,7 +81,17 @@ func (h *healing) placing() *placing {
 	return h.placed
 }
 
-// lost: the row's node is dead. What still answers there goes on; what does not is
+// blocked reports whether no other node can take a row, which is then restarted where it is.
+func (h *healing) blocked(sv fsm.Service, row fsm.Container) bool {
+	s, known := h.staffs[sv.Name]
+	if !known {
+		s = staffOf(h.v, sv, move{}, h.now)
+		h.staffs[sv.Name] = s
+	}
+	return s.isBlocked(row)
+}
+
+// lost: the row's node is dead. What still answers there is left to planRows; what does not is
 // made elsewhere. Its node's death is the second opinion. A node that was removed gets no
 // requests, so that what is on it is made elsewhere whether it answers or not.
 func (h *healing) lost(row fsm.Container, sv fsm.Service, o observation, status fsm.NodeStatus) {

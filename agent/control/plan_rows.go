@@ -160,7 +160,7 @@ func (s staff) nextNode(v *fsm.State, p *placing, mover move, row fsm.Container)
 func (s staff) drain(now int64) []Action {
 	var plan []Action
 	deadline := now + s.drainTime()
-	cover := max(s.renewing+s.fresh+s.mute, s.wanted-healthy(s.kept))
+	cover := max(s.renewing+s.fresh+s.mute, s.wanted-healthy(s.kept)+s.degraded)
 	over := len(s.standIns) - s.standing() // stand-ins that are too many
 	spare := healthy(s.extra) - cover
 	standIns := map[int]bool{} // by number

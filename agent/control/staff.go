@@ -19,6 +19,11 @@ type staff struct {
 	// wrong are those kept that have to begin anew: of an older build, or on a node that
 	// shall have none or has been dead for long, or that moves. They are in the order in which they shall.
 	wrong []fsm.Container
+	// blocked are those kept that have to move to another node, but no node can take them. Nothing
+	// stands in for them, since that would never end.
+	blocked []fsm.Container
+	// degraded counts those kept that serve on a dead node, and will be replaced if it stays dead.
+	degraded int
 	// standIns are the extra rows that are as they should be.
 	standIns []fsm.Container
 	// renewing counts those kept that drain to begin anew; fresh those that have done so,
@@ -48,9 +53,8 @@ type staff struct {
 	paused bool
 }
 
-// staffOf sorts the rows of a service; mover is the row that shall go to another node
-// though nothing is wrong with it.
-func staffOf(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
+// splitRows returns a staff that only knows which rows are kept and which are extra.
+func splitRows(v *fsm.State, sv fsm.Service) staff {
 	s := staff{service: sv, wanted: sv.Decision.Desired, alone: v.StopsFirst(sv.Spec), taken: map[int]bool{}}
 	_, awaitsData := v.Awaits(sv.Spec)
 	if _, s.single = v.SingleWriter(sv.Spec); s.single || awaitsData && sv.Spec.Scale.Max == 1 {
@@ -67,20 +71,30 @@ func staffOf(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
 		}
 	}
 	n := s.sortRows(v, rows)
+	s.kept, s.extra, s.idle = rows[:n], rows[n:], s.wanted-n
+	slices.Reverse(s.extra)
+	return s
+}
+
+// staffOf sorts the rows of a service; mover is the row that shall go to another node
+// though nothing is wrong with it.
+func staffOf(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
+	s := splitRows(v, sv)
+	rows := slices.Concat(s.kept, s.extra)
 	s.supply = supplyOf(v, sv, now)
 	if s.unprepared = sv.Unprepared(); s.unprepared && !s.supply.failed {
 		s.supply.why = cmp.Or(s.supply.why, untasked(sv))
 	}
 	s.waits = len(rows) == 0 && s.supply.why != "" && !s.supply.failed
-	s.kept, s.extra, s.idle = rows[:n], rows[n:], s.wanted-n
-	slices.Reverse(s.extra)
+	s.blocked = s.blockedRows(v, now)
 	newest := sv.Newest().Build
+	_, awaitsData := v.Awaits(sv.Spec)
 	amiss := func(row fsm.Container) bool {
 		n, _ := v.Node(row.Node)
 		if gone(n.Status) && (awaitsData || awaitsNode(v, sv, row) != "") { // nothing starts without its data
 			return false
 		}
-		return row.Build != newest && s.supply.why == "" || evicted(v, sv, row) || displaced(v, row) || reaped(n, now) || mover.is(row) || misplaced(v, sv, row)
+		return row.Build != newest && s.supply.why == "" || displaced(v, row) || mover.is(row) || mustMove(v, sv, row, now) && !s.isBlocked(row)
 	}
 	for _, row := range rows {
 		s.proven = s.proven || row.Build == newest && row.Desired == fsm.Running && steady(sv, row, now)
@@ -92,6 +106,9 @@ func staffOf(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
 		if row.NextNode != "" {
 			s.renewing++
 			continue
+		}
+		if v.Degraded(row) && replaceable(v, sv, row) {
+			s.degraded++
 		}
 		if amiss(row) {
 			s.wrong = append(s.wrong, row)

@@ -35,6 +35,9 @@ func (p *placing) nodeFor(s slot) (string, bool) {
 		node, ok = owner, true
 		p.of[post{owner, service}]++
 	}
+	if ok && s.standIn {
+		p.extra[post{node, service}]++
+	}
 	for _, v := range s.spec.Volumes {
 		if scope := p.view.ScopeOf(v); ok && (scope == fsm.ScopeCluster || scope == fsm.ScopeReplica) {
 			p.claimed[v.Key(s.number)] = node

@@ -37,9 +37,11 @@ cannot move stays on the node, and 'orchctl status' says why.`,
 				if err := drain(ctx, args[0], deadline); err != nil {
 					return err
 				}
-				return a.say(map[string]any{"draining": args[0], "deadline_ms": deadline.Milliseconds()},
+				result := map[string]any{"draining": args[0], "deadline_ms": deadline.Milliseconds()}
+				notes := drainNotes(ctx, c, args[0], result)
+				return a.say(result,
 					"node %s drains: its containers move one after the other, and after %s without waiting for stand-ins; watch 'orchctl ps', end it with 'orchctl undrain %s'%s",
-					args[0], deadline, args[0], volumeNote(ctx, c, args[0]))
+					args[0], deadline, args[0], notes)
 			})
 		},
 	}
@@ -48,20 +50,25 @@ cannot move stays on the node, and 'orchctl status' says why.`,
 	return cmd
 }
 
-// volumeNote is a line about the data on a node that is being emptied, or nothing.
-func volumeNote(ctx context.Context, c *api.Client, node string) string {
+// drainNotes are lines about what holds up a node that is being emptied, and about its data. It
+// adds the former to result, for the JSON output.
+func drainNotes(ctx context.Context, c *api.Client, node string, result map[string]any) (lines string) {
 	status, _ := c.Status(ctx) // the command has succeeded without it, and 'orchctl status' says the same
 	for _, n := range status.Nodes {
+		if n.ID == node && n.Blocked != "" {
+			result["blocked"] = n.Blocked
+			lines += "\nwarning: this cannot finish yet: " + n.Blocked
+		}
 		if n.ID == node && n.Data != "" {
-			return "\nnote: " + n.Data
+			lines += "\nnote: " + n.Data
 		}
 	}
-	return ""
+	return lines
 }
 
 // lostVolumes is a line for each volume whose data cannot be reached.
 func lostVolumes(ctx context.Context, c *api.Client) (lines string) {
-	status, _ := c.Status(ctx) // as in volumeNote
+	status, _ := c.Status(ctx) // as in drainNotes
 	for _, i := range status.Impaired {
 		if i.What == "volume" {
 			lines += fmt.Sprintf("\nwarning: volume: %s; %s", i.Reason, i.Meaning)
@@ -99,7 +106,9 @@ func (a *app) leave() *cobra.Command {
 				if err := c.Leave(ctx); err != nil {
 					return err
 				}
-				return a.say(map[string]bool{"leaving": true}, "this node drains and leaves; 'orchctl nodes' on another node shows it as left when it has%s", volumeNote(ctx, c, self.Node))
+				result := map[string]any{"leaving": true}
+				notes := drainNotes(ctx, c, self.Node, result)
+				return a.say(result, "this node drains and leaves; 'orchctl nodes' on another node shows it as left when it has%s", notes)
 			})
 		},
 	}

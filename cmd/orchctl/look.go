@@ -69,7 +69,10 @@ func psTable(w io.Writer, rows []api.Row) {
 	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tSTATUS\tTURN\tGENERATION\tPHASE\tIMAGE\tREASON")
 	for _, r := range rows {
 		status := "False"
-		if r.Status {
+		switch {
+		case r.Degraded:
+			status = "Degraded"
+		case r.Status:
 			status = "True"
 		}
 		fmt.Fprintf(w, "%s/%d\t%s\t%d\t%s\t%d\t%d\t%s\t%s\t%s\n", r.Service, r.Number, r.Node, r.Port, status, r.Turn, r.Generation, r.Phase, r.Image, r.Reason)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -134,7 +135,11 @@ func servicesTable(w io.Writer, services []api.ServiceStatus) {
 	}
 	fmt.Fprintf(w, "SERVICE\tDESIRED\tHEALTHY\tMIN-MAX\tTURN\tREQUESTS\t%sWHY\n", title)
 	for _, v := range services {
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d-%d\t%d\t%d\t%s%s\n", v.Name, v.Desired, v.Healthy, v.Min, v.Max, v.Turn, v.RequestsInWindow, hosts(v), v.ScaleReason)
+		healthy := strconv.Itoa(v.Healthy)
+		if v.Degraded > 0 {
+			healthy += fmt.Sprintf(" (+%d degraded)", v.Degraded)
+		}
+		fmt.Fprintf(w, "%s\t%d\t%s\t%d-%d\t%d\t%d\t%s%s\n", v.Name, v.Desired, healthy, v.Min, v.Max, v.Turn, v.RequestsInWindow, hosts(v), v.ScaleReason)
 	}
 }
 

@@ -62,6 +62,7 @@ type Row struct {
 	Generation uint64 `json:"generation"`
 	Phase      string `json:"phase"`
 	Image      string `json:"image"`
+	Degraded   bool   `json:"degraded"`
 	Reason     string `json:"reason"`
 }
 
@@ -76,6 +77,7 @@ type Status struct {
 		Name             string `json:"name"`
 		Desired          int    `json:"desired"`
 		Healthy          int    `json:"healthy"`
+		Degraded         int    `json:"degraded"`
 		Turn             uint64 `json:"turn"`
 		RequestsInWindow uint64 `json:"requests_in_window"`
 		ScaleReason      string `json:"scale_reason"`

@@ -1,0 +1,281 @@
+package control
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"orch/fsm"
+)
+
+// model runs the leader's plans against nodes that do as they are told. Containers answer on dead
+// nodes too, as they do when only orchd has died.
+type model struct {
+	*dataWorld
+	// fails names the containers that exit at their start.
+	fails func(fsm.Container) bool
+}
+
+func newModel(t rapid.TB, specs ...fsm.Spec) *model {
+	m := &model{dataWorld: newDataWorld(t, false), fails: func(fsm.Container) bool { return false }}
+	m.apply(specs...)
+	return m
+}
+
+func (m *model) apply(specs ...fsm.Spec) {
+	for _, spec := range specs {
+		if !m.try(fsm.PutService{Spec: spec}) {
+			m.t.Fatalf("service %s was refused", spec.Name)
+		}
+		m.run(time.Minute)
+	}
+}
+
+func (m *model) join(id string) {
+	m.try(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
+}
+
+// run takes steps of one second, and calls each check after every plan.
+func (m *model) run(d time.Duration, checks ...func()) {
+	for range d / time.Second {
+		m.now += 1000
+		seen, reports := map[rowKey]observation{}, map[string]Report{}
+		for _, row := range m.s.Containers {
+			observed := fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Running}
+			if row.Desired == fsm.Stopped || m.fails(row) {
+				observed.Phase, observed.Reason = fsm.Stopped, "exit code 1"
+			}
+			if m.up(row.Node) {
+				m.try(observed)
+			}
+			seen[keyOf(row)] = observation{Probed: true, Healthy: true, Was: true}
+		}
+		for _, n := range m.s.Nodes {
+			reports[n.ID] = Report{Serving: m.s.Applied}
+		}
+		for _, plan := range []func() []Action{
+			func() []Action { return planHealth(m.s, seen, m.now, 0) },
+			func() []Action { return planScale(m.s, m.now) },
+			func() []Action { return planRollout(m.s, m.now) },
+			func() []Action { return planRows(m.s, m.now) },
+			func() []Action { return planDrain(m.s, reports, m.now) },
+		} {
+			for _, a := range plan() {
+				m.try(a.Command)
+			}
+			for _, check := range checks {
+				check()
+			}
+		}
+	}
+}
+
+// nodesOf lists the nodes of a service's containers, sorted.
+func (m *model) nodesOf(service string) string {
+	var nodes []string
+	for _, row := range m.s.Rows(service) {
+		nodes = append(nodes, row.Node)
+	}
+	slices.Sort(nodes)
+	return strings.Join(nodes, " ")
+}
+
+func (m *model) wantNodes(service, want string) {
+	m.t.Helper()
+	if got := m.nodesOf(service); got != want {
+		m.t.Fatalf("%s runs on %q, want %q\n%+v", service, got, want, m.s.Rows(service))
+	}
+}
+
+// unchanged is a check that no container is added, removed or restarted from now on.
+func (m *model) unchanged() func() {
+	before := m.s.Containers
+	return func() {
+		if !slices.EqualFunc(before, m.s.Containers, func(a, b fsm.Container) bool { return keyOf(a) == keyOf(b) && a.Desired == b.Desired }) {
+			m.t.Fatalf("containers = %+v, want %+v", m.s.Containers, before)
+		}
+	}
+}
+
+// serving is a check that at least n containers of a service are in rotation.
+func (m *model) serving(service string, n int) func() {
+	return func() {
+		if got := len(m.s.Rotation(service)); got < n {
+			m.t.Fatalf("%d containers of %s serve, want at least %d", got, service, n)
+		}
+	}
+}
+
+func (m *model) wantUpcoming(what, reason string) Pending {
+	m.t.Helper()
+	all := Upcoming(m.s, m.now, nil)
+	i := slices.IndexFunc(all, func(p Pending) bool { return p.What == what && strings.Contains(p.Reason, reason) })
+	if i < 0 {
+		m.t.Fatalf("upcoming = %+v, want %q with %q", all, what, reason)
+	}
+	return all[i]
+}
+
+func onePerNode(containers int) fsm.Spec {
+	s := dataSpec("web", "", containers)
+	s.Scale.PerNode = 1
+	return s
+}
+
+func TestContainersOfADeadDaemonAreReplacedStartFirst(t *testing.T) {
+	for name, spec := range map[string]fsm.Spec{
+		"no volume":     dataSpec("web", "", 6),
+		"a node volume": dataSpec("web", fsm.ScopeNode, 6, "cache"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newModel(t, spec)
+			m.setStatus("c", fsm.NodeDead)
+			if p := m.wantUpcoming("replace web/3", "unless node c is back"); p.DueMS != replaceAfter.Milliseconds() {
+				t.Errorf("due in %d ms, want %s", p.DueMS, replaceAfter)
+			}
+			m.run(replaceAfter-time.Second, m.unchanged())
+			m.run(time.Minute, m.serving("web", 6))
+			m.wantNodes("web", "a a a b b b")
+		})
+	}
+}
+
+func TestRestartsOfADaemonReplaceNothing(t *testing.T) {
+	m := newModel(t, dataSpec("web", "", 3))
+	unchanged := m.unchanged()
+	for range 3 {
+		m.setStatus("c", fsm.NodeDead)
+		m.run(replaceAfter*3/4, unchanged)
+		m.setStatus("c", fsm.NodeAlive)
+		m.run(5*time.Second, unchanged)
+	}
+}
+
+func TestDeadDaemonKeepsContainersThatMustNotRunTwice(t *testing.T) {
+	stopFirst := dataSpec("db", "", 2)
+	stopFirst.Rollout.Order = fsm.StopFirst
+	for name, c := range map[string]struct {
+		spec   fsm.Spec
+		reason string
+	}{
+		"cluster volume":        {dataSpec("db", fsm.ScopeCluster, 1, "data"), "its data are there"},
+		"shared cluster volume": {dataSpec("db", fsm.ScopeCluster, 2, "data"), "its data are there"},
+		"replica volume":        {dataSpec("db", fsm.ScopeReplica, 2, "data"), "its data are there"},
+		"volume without scope":  {dataSpec("db", "", 2, "data"), "its data are there"},
+		"stop-first":            {stopFirst, "rollout.order"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newModel(t, c.spec)
+			m.setStatus("a", fsm.NodeDead)
+			m.run(3*replaceAfter, m.unchanged())
+			m.wantUpcoming("keep db/1 on a", c.reason)
+		})
+	}
+}
+
+func TestDegradedContainerStaysWhileItsReplacementFails(t *testing.T) {
+	m := newModel(t, dataSpec("web", "", 1))
+	m.fails = func(row fsm.Container) bool { return row.Node != "a" }
+	m.setStatus("a", fsm.NodeDead)
+	m.run(2*replaceAfter, m.serving("web", 1))
+	m.wantUpcoming("replace web/1", "to become healthy (exit code 1)")
+}
+
+func TestScaleDownDoesNotLeaveOnlyADegradedContainer(t *testing.T) {
+	spec := dataSpec("web", "", 2)
+	m := newModel(t, spec)
+	m.setStatus("a", fsm.NodeDead)
+	spec.Scale.Min, spec.Scale.Max = 1, 1
+	m.try(fsm.PutService{Spec: spec})
+	m.run(2*replaceAfter, func() {
+		if row, _ := m.s.TurnRow("web"); m.s.Degraded(row) {
+			t.Fatalf("only a degraded container serves: %+v", m.s.Containers)
+		}
+	})
+	if rows := m.s.Rows("web"); len(rows) != 1 || rows[0].Node == "a" {
+		t.Errorf("containers = %+v, want one on a live node", rows)
+	}
+}
+
+// The stand-in starts on the only node that the container can move to, and must not count there.
+func TestLeaveWithOneFreeNodeFinishes(t *testing.T) {
+	m := newModel(t, onePerNode(2))
+	m.setStatus("b", fsm.NodeDraining)
+	m.run(time.Minute, m.serving("web", 2), func() {
+		if why := DrainObstacles(m.s, "b", m.now); why != "" {
+			t.Fatalf("obstacle = %q, want none", why)
+		}
+	})
+	m.wantNodes("web", "a c")
+}
+
+func TestLeaveBlockedByPerNodeSaysWhyAndResumes(t *testing.T) {
+	for name, c := range map[string]struct {
+		cure func(*model)
+		want int
+	}{
+		"a node joins":     {func(m *model) { m.join("d") }, 3},
+		"fewer containers": {func(m *model) { m.apply(onePerNode(2)) }, 2},
+		"a higher limit":   {func(m *model) { m.apply(dataSpec("web", "", 3)) }, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newModel(t, onePerNode(3))
+			m.setStatus("b", fsm.NodeDraining)
+			m.run(time.Minute, m.unchanged())
+			m.wantUpcoming("remove node b", "web cannot move: every other node that may run it is at scale.per_node (1)")
+			c.cure(m)
+			m.run(time.Minute, m.serving("web", 2))
+			if len(m.s.RowsOn("b")) > 0 || len(m.s.Containers) != c.want {
+				t.Errorf("web runs on %q, want %d containers and none on b", m.nodesOf("web"), c.want)
+			}
+		})
+	}
+}
+
+func TestBlockedContainerIsRestartedOnItsDrainedNode(t *testing.T) {
+	m := newModel(t, onePerNode(3))
+	m.try(fsm.DrainNode{ID: "b", Deadline: m.now + 1000})
+	m.fails = func(row fsm.Container) bool { return row.Node == "b" && row.Generation == 1 }
+	m.run(time.Minute)
+	m.wantNodes("web", "a b c")
+	m.serving("web", 3)()
+}
+
+func TestDrainNamesWhatItWaitsFor(t *testing.T) {
+	t.Run("labels", func(t *testing.T) {
+		m := newModel(t)
+		m.try(fsm.LabelNode{ID: "a", Set: map[string]string{"disk": "ssd"}})
+		spec := dataSpec("web", "", 1)
+		spec.Nodes = map[string]string{"disk": "ssd"}
+		m.apply(spec)
+		m.try(fsm.DrainNode{ID: "a", Deadline: m.now + 600_000})
+		m.wantUpcoming("move what is left off node a", "web cannot move: it waits for a node that is alive, not drained and labelled disk=ssd")
+	})
+	t.Run("a stand-in that fails", func(t *testing.T) {
+		m := newModel(t, dataSpec("web", "", 1))
+		m.fails = func(row fsm.Container) bool { return row.Node != "a" }
+		m.setStatus("a", fsm.NodeDraining)
+		m.run(10 * time.Second)
+		m.wantUpcoming("remove node a", "web cannot move: it waits for web/2 on b to become healthy (exit code 1)")
+	})
+}
+
+// A node that leaves gets empty exactly if the others can take its containers, and otherwise says why not.
+func TestLeaveFinishesOrSaysWhy(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		perNode := rapid.IntRange(1, 2).Draw(t, "per node")
+		spec := dataSpec("web", "", rapid.IntRange(1, 3*perNode).Draw(t, "containers"))
+		spec.Scale.PerNode, spec.Rollout.Parallel = perNode, rapid.IntRange(1, 3).Draw(t, "parallel")
+		m := newModel(t, spec)
+		node := rapid.SampledFrom(dataNodes).Draw(t, "node")
+		m.setStatus(node, fsm.NodeDraining)
+		m.run(time.Minute, m.serving("web", spec.Scale.Min))
+		fits, empty, why := spec.Scale.Min <= 2*perNode, len(m.s.RowsOn(node)) == 0, DrainObstacles(m.s, node, m.now)
+		if empty != fits || (why == "") != fits || len(m.s.Containers) != spec.Scale.Min {
+			t.Fatalf("web runs on %q with obstacle %q; the other nodes can take all: %t", m.nodesOf("web"), why, fits)
+		}
+	})
+}
