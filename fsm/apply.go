@@ -117,6 +117,9 @@ func (d *draft) dropIfGone(name string) {
 	if !ok || !d.Services[i].Removing || len(d.Rows(name)) > 0 {
 		return
 	}
+	if d.AtLevel() >= TaskLevel && d.Services[i].Task.Phase == Running {
+		return // a service of the same name must not start its before command meanwhile
+	}
 	d.TurnFloor = max(d.TurnFloor, d.Services[i].Turn)
 	d.reserveAddress(d.Services[i])
 	d.Services = slices.Delete(slices.Clone(d.Services), i, i+1)

@@ -16,7 +16,7 @@ func (s Spec) containers() Spec {
 	s.MaxBody, s.Timeout, s.Drain, s.Grace = 0, 0, 0, 0
 	s.Private, s.PublicPort, s.Nodes, s.Project = false, 0, nil, ""
 	s.Headers, s.Redirect, s.Page, s.Before = nil, nil, "", nil
-	s.Separated.Volumes = nil
+	s.BeforeTimeout, s.Separated.Volumes = 0, nil
 	s.Volumes = slices.Clone(s.Volumes)
 	for i := range s.Volumes {
 		s.Volumes[i].IfLost = ""
@@ -92,6 +92,9 @@ func (d *draft) needed(s *Service, i int) bool {
 	if r.Outcome == Good && !slices.ContainsFunc(later, func(o Revision) bool { return o.Outcome == Good }) {
 		return true
 	}
+	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.TaskRevision().Number == r.Number {
+		return true
+	}
 	if slices.ContainsFunc(later, func(o Revision) bool { return o.Build == r.Build }) {
 		return false
 	}
@@ -123,7 +126,7 @@ func (c RollBack) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	s.Index = d.index
-	d.revise(s, Revision{Number: newest.Number + 1, Build: to.Build, Spec: d.keepingScopes(was, d.keepingRoutes(*s, to.Spec)), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: clip(c.By), Why: clip(c.Reason), From: c.To})
+	d.revise(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: d.keepingScopes(was, d.keepingRoutes(*s, to.Spec)), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: clip(c.By), Why: clip(c.Reason), From: c.To})
 	d.keepImages()
 	d.trackVolumes()
 	d.event("rolled-back", c.Service, 0, "", fmt.Sprintf("from revision %d to %d: %s%s", c.Left, c.To, c.Reason, renamed(was, s.Spec)))
@@ -171,13 +174,14 @@ func (c Renew) apply(d *draft) (any, error) {
 	if !ok || sv.Removing {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchService, r.Service)
 	}
-	if newest := sv.Newest().Build; newest != c.Build {
-		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, r.Service, newest, c.Build)
+	next := d.nextRevision(sv, *r)
+	if next.Build != c.Build {
+		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, r.Service, next.Build, c.Build)
 	}
 	if err := d.placeable(c.Node, r.Port, r); err != nil {
 		return nil, err
 	}
-	if err := d.volumesAllow(sv.Spec, r.Number, c.Node); err != nil {
+	if err := d.volumesAllow(next.Spec, r.Number, c.Node); err != nil {
 		return nil, err
 	}
 	r.Desired, r.DrainDeadline, r.NextNode, r.Reason = Draining, c.Deadline, c.Node, clip(c.Reason)
@@ -186,7 +190,7 @@ func (c Renew) apply(d *draft) (any, error) {
 }
 
 // ended is the end of a row that was to stop: it begins anew where that was ordered,
-// with what is the newest build by now, or goes.
+// with the build of nextRevision, or goes.
 func (d *draft) ended(r *Container) {
 	if r.Paused {
 		d.resume(r)
@@ -201,15 +205,15 @@ func (d *draft) ended(r *Container) {
 	if n, ok := d.Node(r.NextNode); ok && !n.Status.gone() {
 		node = n.ID
 	}
-	if d.claimVolumes(sv.Spec, r.Number, node) != nil {
+	next := d.nextRevision(sv, *r)
+	if d.claimVolumes(next.Spec, r.Number, node) != nil {
 		d.drop(*r) // the leader places another one when the volumes allow it
 		return
 	}
-	newest := sv.Newest()
 	d.status(r, false)
-	r.Build, r.Image, r.ImageID = newest.Build, sv.Spec.Image, newest.ImageID
+	r.Build, r.Image, r.ImageID = next.Build, next.Spec.Image, next.ImageID
 	r.Began, r.Proven, r.Failures = d.Stamp, false, 0
-	why := fmt.Sprintf("revision %d", newest.Number)
+	why := fmt.Sprintf("revision %d", next.Number)
 	if node != r.Node {
 		why = "moved from node " + r.Node
 	}

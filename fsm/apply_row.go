@@ -43,10 +43,14 @@ func (c Place) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	s := d.Services[si]
-	if volume, single := d.SingleWriter(s.Spec); single && len(d.rows(s.Name)) > 0 {
+	made, ok := d.Placeable(s)
+	if !ok {
+		return nil, fmt.Errorf("%w: service %s waits for its before command", ErrStale, s.Name)
+	}
+	if volume, single := d.SingleWriter(made.Spec); single && len(d.rows(s.Name)) > 0 {
 		return nil, fmt.Errorf("%w: %s would have two writers", ErrVolumeConflict, volume)
 	}
-	if err := d.claimVolumes(s.Spec, c.Number, c.Node); err != nil {
+	if err := d.claimVolumes(made.Spec, c.Number, c.Node); err != nil {
 		return nil, err
 	}
 	if len(s.LastNodes) > 0 {
@@ -55,7 +59,7 @@ func (c Place) apply(d *draft) (any, error) {
 	}
 	row := Container{
 		Service: c.Service, Number: c.Number, Generation: 1, Node: c.Node, Port: c.Port,
-		Desired: Running, Observed: Pending, Build: s.Newest().Build, Image: s.Spec.Image, ImageID: s.Newest().ImageID,
+		Desired: Running, Observed: Pending, Build: made.Build, Image: made.Spec.Image, ImageID: made.ImageID,
 		Reason: clip(c.Reason), Since: d.Stamp, Began: d.Stamp, StandIn: c.StandIn, Created: d.index, Index: d.index,
 	}
 	d.Containers = slices.Insert(slices.Clone(d.Containers), i, row)

@@ -53,7 +53,7 @@ func (c PutService) apply(d *draft) (any, error) {
 	s := &d.Services[i]
 	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing || c.Stopped && s.Removing
 	if !same {
-		d.revise(s, c.revision(old.Newest()))
+		d.revise(s, d.withBeforeFrom(old, c.revision(old.Newest())))
 	}
 	d.keepImages()
 	d.event("service-changed", s.Name, 0, "", fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, renamed(old.Spec, s.Spec)))

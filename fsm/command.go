@@ -40,6 +40,7 @@ const (
 	KindBeginTask   Kind = 25
 	KindEndTask     Kind = 26
 	KindStopService Kind = 27
+	KindTimeOutTask Kind = 28
 
 	// Who may take part has 30 to 39.
 	KindAdmit         Kind = 30
@@ -125,6 +126,7 @@ var formats = [256]format{
 	KindBeginTask:   written[BeginTask](1),
 	KindEndTask:     written[EndTask](1),
 	KindStopService: written[StopService](1),
+	KindTimeOutTask: written[TimeOutTask](1),
 
 	KindAdmit:         written[Admit](1),
 	KindPutToken:      written[PutToken](1),

@@ -114,6 +114,9 @@ func command(t *rapid.T, s *State) Command {
 			if s.AtLevel() < 8 {
 				return DrainNode{ID: node}
 			} else if roll(t, 2) == 0 {
+				if roll(t, 4) == 0 {
+					return TimeOutTask{Service: service, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Reason: reason(t)}
+				}
 				return EndTask{Service: service, Build: sv.Task.Build, Attempt: sv.Task.Attempt - roll(t, 2), Node: oneOf(t, node, sv.Task.Node), Good: roll(t, 2) == 0, Reason: reason(t)}
 			}
 			return BeginTask{Service: service, Build: older(t, sv.Newest().Build), Attempt: sv.Task.Attempt - roll(t, 2), Node: node, Reason: reason(t)}

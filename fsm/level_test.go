@@ -63,6 +63,10 @@ func TestNeeds(t *testing.T) {
 			"67-freeze-move":          {11, "id"},
 			"68-finish-move":          {11, "id"},
 			"69-abort-move":           {11, "id"},
+
+			"05-put-service-before-timeout": {12, "spec.before_timeout"},
+			"26-end-task-canceled":          {12, "canceled"},
+			"28-time-out-task":              {12, "service"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

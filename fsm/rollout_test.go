@@ -222,12 +222,12 @@ func TestRevisionsAreBounded(t *testing.T) {
 // TestSameContainers: every field of a spec is either in the containers or not, and a
 // new one is until somebody decides otherwise.
 func TestSameContainers(t *testing.T) {
-	free := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
+	free := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	base := samples()["05-put-service-level-7"].(PutService).Spec
 	base.SecretEnv = samples()["05-put-service-secret"].(PutService).Spec.SecretEnv
 	base.Hosts = []string{"a.example"}
 	base.Headers, base.Redirect, base.Page = map[string]string{"X-Frame-Options": "DENY"}, map[string]string{"/old": "/new"}, "<p>Soon"
-	base.Before = []string{"/acts", "migrate"}
+	base.Before, base.BeforeTimeout = []string{"/acts", "migrate"}, 60e9
 	base.Project, base.Mounts = "shop", []Mount{{Source: "/srv/www", Target: "/www"}}
 	base.Separated.Services = map[string]string{"db": "shop-db"}
 	base.Nodes = map[string]string{"disk": "ssd"}

@@ -136,6 +136,10 @@ func samples() map[string]Command {
 		"68-finish-move":        FinishMove{ID: 42, Node: "n2", Copied: []string{"db"}},
 		"69-abort-move":         AbortMove{ID: 42, Node: "n2", Reason: "no space"},
 
+		"05-put-service-before-timeout": PutService{Spec: Spec{Name: "shop", Image: "shop:8", Before: []string{"migrate"}, BeforeTimeout: 60e9}},
+		"26-end-task-canceled":          EndTask{Service: "acts", Build: 4, Attempt: 2, Node: "n1", Canceled: true, Reason: "canceled"},
+		"28-time-out-task":              TimeOutTask{Service: "acts", Build: 4, Attempt: 2, Reason: "it did not finish within before_timeout (1m0s)"},
+
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
 }

@@ -2,7 +2,13 @@ package fsm
 
 // level12Snapshots are states that together set every field of level 12, by the name of their fixture.
 func level12Snapshots() map[string]*State {
+	limited := samples()["05-put-service-before-timeout"].(PutService).Spec
 	return map[string]*State{
+		"snapshot-before-timeout": {Level: 12, Applied: 9, Services: []Service{
+			{Name: "cart", Task: Task{Build: 1, Attempt: 1, Node: "n1", Phase: Stopped, Canceled: true}, Revisions: []Revision{{Number: 1, Build: 1}}},
+			{Name: "shop", Spec: limited, Revisions: []Revision{{Number: 2, Build: 1, BeforeFrom: 2, Spec: limited}},
+				Task: Task{Build: 2, Attempt: 1, Node: "n1", Phase: Running, Began: 1_700_000_000_000, TimedOut: true}},
+		}},
 		"snapshot-reserved-addresses": {Level: 12, Applied: 9, Inside: 1, ReservedAddresses: []ReservedAddress{{Service: "users", Number: 1}}},
 	}
 }

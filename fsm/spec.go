@@ -62,6 +62,8 @@ type Spec struct {
 	StripPrefix bool `json:"strip_prefix,omitempty" yaml:"strip_prefix,omitempty" level:"7"`
 	// Before is a command that has to come to a good end in a new version before that begins.
 	Before []string `json:"before,omitempty" yaml:"before,omitempty" level:"8"`
+	// BeforeTimeout limits the time that Before may take; zero is no limit.
+	BeforeTimeout Duration `json:"before_timeout,omitempty" yaml:"before_timeout,omitempty" level:"12"`
 	// Headers are set on every answer; an empty value takes one away.
 	Headers map[string]string `json:"headers,omitempty" yaml:"headers,omitempty" level:"8"`
 	// Redirect sends who comes by a host, or to what is below a path, elsewhere.

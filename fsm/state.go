@@ -167,6 +167,9 @@ type Revision struct {
 	// container has to be replaced for.
 	Build uint64 `json:"build"`
 	Spec  Spec   `json:"spec"`
+	// BeforeFrom is the revision that asked for another run of the before command within this
+	// build, or 0 if the build's first run stands.
+	BeforeFrom uint64 `json:"before_from,omitempty" level:"12"`
 	// ImageID is what the spec's image meant where it was applied; empty if unknown.
 	ImageID string `json:"image_id,omitempty"`
 	// Fingerprint is of what is in that image, on whichever engine; see Image.

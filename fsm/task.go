@@ -4,17 +4,24 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Task is the command that a service wants to come to a good end before its newest build begins,
 // and how far that is.
 type Task struct {
-	Build   uint64 `json:"build"`
-	Attempt int    `json:"attempt"` // from 1; a new one for each node that was lost with it
+	Build   uint64 `json:"build"`   // the TaskID of the revisions that it is for
+	Attempt int    `json:"attempt"` // from 1; a new one after a lost node or a cancellation
 	Node    string `json:"node"`
 	Phase   Phase  `json:"phase"` // Running, or Stopped
 	Good    bool   `json:"good,omitempty"`
 	Reason  string `json:"reason,omitempty"`
+	// Began is the stamp (ms) of this attempt's start.
+	Began int64 `json:"began,omitempty" level:"12"`
+	// TimedOut: it has failed by exceeding before_timeout. It is Running until its container has ended.
+	TimedOut bool `json:"timed_out,omitempty" level:"12"`
+	// Canceled: it was stopped without a result, and runs again if it is still needed.
+	Canceled bool `json:"canceled,omitempty" level:"12"`
 }
 
 // BeginTask has a node run the command of a service's newest build. Attempt is the one that it
@@ -35,6 +42,8 @@ type EndTask struct {
 	Node    string `json:"node"`
 	Good    bool   `json:"good,omitempty"`
 	Reason  string `json:"reason,omitempty"`
+	// Canceled: it was stopped, or its node was lost, when it was not wanted any more.
+	Canceled bool `json:"canceled,omitempty" level:"12"`
 }
 
 // Kind of the command.
@@ -48,14 +57,17 @@ func (c BeginTask) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if newest := s.Newest().Build; newest != c.Build || s.Removing {
+	if newest := s.Newest().TaskID(); newest != c.Build || s.Removing {
 		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, c.Service, newest, c.Build)
+	}
+	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.Task.Build != c.Build {
+		return nil, fmt.Errorf("%w: an earlier before command of %s is still running", ErrStale, c.Service)
 	}
 	last := 0
 	if s.Task.Build == c.Build {
 		last = s.Task.Attempt
 	}
-	if n, ok := d.Node(c.Node); last != c.Attempt || s.Task.Build == c.Build && s.Task.Phase == Stopped {
+	if n, ok := d.Node(c.Node); last != c.Attempt || s.Task.Build == c.Build && (s.Task.Good || s.Task.Failed()) {
 		return nil, fmt.Errorf("%w: attempt %d of %s has begun, or ended", ErrStale, last, c.Service)
 	} else if !ok || n.Status.gone() {
 		return nil, fmt.Errorf("%w: %q", ErrNodeDown, c.Node)
@@ -65,6 +77,9 @@ func (c BeginTask) apply(d *draft) (any, error) {
 	}
 	s.Index = d.index
 	s.Task = Task{Build: c.Build, Attempt: last + 1, Node: c.Node, Phase: Running}
+	if d.AtLevel() >= TaskLevel {
+		s.Task.Began = d.Stamp
+	}
 	d.event("task-begun", c.Service, 0, c.Node, c.Reason)
 	return nil, nil
 }
@@ -81,11 +96,17 @@ func (c EndTask) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	s.Index = d.index
-	s.Task.Phase, s.Task.Good, s.Task.Reason = Stopped, c.Good, clip(c.Reason)
+	s.Task.Phase = Stopped
+	if !s.Task.TimedOut {
+		s.Task.Good, s.Task.Canceled, s.Task.Reason = c.Good, c.Canceled, clip(c.Reason)
+	}
 	if c.Good {
-		d.markUsed(d.VolumesOf(s.Made(Container{Build: c.Build}).Spec, 0), c.Node)
+		d.markUsed(d.VolumesOf(s.TaskRevision().Spec, 0), c.Node)
 	}
 	d.event("task-ended", c.Service, 0, c.Node, s.Task.Reason)
+	if d.AtLevel() >= TaskLevel {
+		d.dropIfGone(c.Service)
+	}
 	return nil, nil
 }
 
@@ -94,9 +115,9 @@ func (c EndTask) apply(d *draft) (any, error) {
 func (sv Service) Unprepared() bool {
 	newest := sv.Newest()
 	ran := slices.ContainsFunc(sv.Revisions, func(r Revision) bool {
-		return r.Build == newest.Build && (r.Outcome == Good || r.Outcome == Replaced && r.Number == newest.From)
+		return r.TaskID() == newest.TaskID() && (r.Outcome == Good || r.Outcome == Replaced && r.Number == newest.From)
 	})
-	return len(sv.Spec.Before) > 0 && !ran && !(sv.Task.Build == newest.Build && sv.Task.Good)
+	return len(sv.Spec.Before) > 0 && !ran && !(sv.Task.Build == newest.TaskID() && sv.Task.Good)
 }
 
 // checkBefore finds what is wrong with the command of a spec.
@@ -104,4 +125,7 @@ func (s Spec) checkBefore(check func(ok bool, key string, value any, want string
 	for i, word := range s.Before {
 		check(!strings.Contains(word, "\x00") && (i > 0 || word != ""), fmt.Sprintf("before[%d]", i), fmt.Sprintf("%q", word), "a program and its arguments, each an element of the list")
 	}
+	limit := time.Duration(s.BeforeTimeout)
+	check(limit == 0 || limit >= time.Second, "before_timeout", limit, "at least 1s; leave it out for no limit")
+	check(limit == 0 || len(s.Before) > 0, "before_timeout", limit, "it limits the command under before: add that, or leave it out")
 }

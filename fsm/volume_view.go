@@ -240,7 +240,9 @@ func (s *State) RowFrozen(row Container) bool {
 // VolumeTask names a service whose before command runs with the key mounted, or is empty.
 func (s *State) VolumeTask(key string) string {
 	for _, sv := range s.Services {
-		if sv.Task.Phase != Running || sv.Task.Build != sv.Newest().Build || !sv.Spec.mounts(key, 0) {
+		// Below TaskLevel nobody reports the end of a superseded command.
+		unreported := s.AtLevel() < TaskLevel && sv.Task.Build != sv.Newest().Build
+		if sv.Task.Phase != Running || unreported || !sv.TaskRevision().Spec.mounts(key, 0) {
 			continue
 		}
 		if n, member := s.Node(sv.Task.Node); member && n.Status != NodeLeft {

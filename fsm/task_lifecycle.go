@@ -1,0 +1,114 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// TaskLevel is the level from which a before command is tracked until its container has ended,
+// runs when only it has changed, and leaves the old version free to scale.
+const TaskLevel = 12
+
+// TaskID names the run of the before command that a revision depends on. Revisions that share it
+// need only one run.
+func (r Revision) TaskID() uint64 { return cmp.Or(r.BeforeFrom, r.Build) }
+
+// Failed reports whether the task has a result, and that is a failure.
+func (t Task) Failed() bool { return t.TimedOut || t.Phase == Stopped && !t.Good && !t.Canceled }
+
+// TaskRevision is the newest of the revisions that the service's task is for.
+func (sv Service) TaskRevision() Revision {
+	for _, r := range slices.Backward(sv.Revisions) {
+		if r.TaskID() == sv.Task.Build {
+			return r
+		}
+	}
+	return Revision{Spec: sv.Spec}
+}
+
+// TaskWanted reports whether the service's task runs and should continue. Its node stops any other.
+func (s *State) TaskWanted(sv Service) bool {
+	stopped := sv.Stopped && s.AtLevel() >= TaskLevel // below, nothing could make it run again
+	return sv.Task.Phase == Running && sv.Task.Build == sv.Newest().TaskID() && !sv.Task.TimedOut && !sv.Removing && !stopped
+}
+
+// AwaitsTask reports whether the newest revision has to wait, for its own before command or for
+// the end of a superseded one.
+func (s *State) AwaitsTask(sv Service) bool {
+	return sv.Unprepared() || s.AtLevel() >= TaskLevel && sv.Task.Phase == Running
+}
+
+// Placeable is the revision that a new container of a service is made from. While the newest one
+// awaits a task, that is a version which still has containers: the last good one, or else the last
+// that has been healthy. It reports false if there is none.
+func (s *State) Placeable(sv Service) (Revision, bool) {
+	if s.AtLevel() < TaskLevel || !s.AwaitsTask(sv) {
+		return sv.Newest(), true
+	}
+	var proven Revision
+	for _, r := range slices.Backward(sv.Revisions) {
+		for _, row := range s.rows(sv.Name) {
+			switch {
+			case row.Build != r.Build:
+			case r.Outcome == Good:
+				return sv.Made(row), true
+			case row.Proven && r.Outcome != Failed && proven.Number == 0:
+				proven = sv.Made(row)
+			}
+		}
+	}
+	return proven, proven.Number != 0
+}
+
+// nextRevision is what a renewed row starts with. While the newest revision awaits a task the row
+// keeps its build: an older one might not understand its data.
+func (s *State) nextRevision(sv Service, row Container) Revision {
+	if s.AtLevel() >= TaskLevel && s.AwaitsTask(sv) {
+		return sv.Made(row)
+	}
+	return sv.Newest()
+}
+
+// withBeforeFrom decides whether r, the next revision of sv, needs another run of the before command
+// although it keeps the containers: it does if the command has changed, or has failed.
+func (s *State) withBeforeFrom(sv Service, r Revision) Revision {
+	last := sv.Newest()
+	switch {
+	case s.AtLevel() < TaskLevel || r.Build != last.Build:
+	case !slices.Equal(last.Spec.Before, r.Spec.Before), sv.Unprepared() && sv.Task.Build == last.TaskID() && sv.Task.Failed():
+		r.BeforeFrom = r.Number
+	default:
+		r.BeforeFrom = last.BeforeFrom
+	}
+	return r
+}
+
+// TimeOutTask fails a task that has exceeded before_timeout. Its node then stops it, and reports
+// the end with EndTask.
+type TimeOutTask struct {
+	Service string `json:"service" level:"12"`
+	Build   uint64 `json:"build"`
+	Attempt int    `json:"attempt"`
+	Reason  string `json:"reason,omitempty"`
+}
+
+// Kind of the command.
+func (TimeOutTask) Kind() Kind { return KindTimeOutTask }
+
+func (c TimeOutTask) apply(d *draft) (any, error) {
+	s, err := d.service(c.Service)
+	if err != nil {
+		return nil, err
+	}
+	if s.Task.Build != c.Build || s.Task.Attempt != c.Attempt || s.Task.Phase != Running {
+		return nil, fmt.Errorf("%w: that before command of %s is not running", ErrStale, c.Service)
+	}
+	if s.Task.TimedOut {
+		return nil, nil
+	}
+	s.Index = d.index
+	s.Task.TimedOut, s.Task.Reason = true, clip(c.Reason)
+	d.event("task-timed-out", c.Service, 0, s.Task.Node, c.Reason)
+	return nil, nil
+}
