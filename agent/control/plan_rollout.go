@@ -23,7 +23,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 			continue
 		}
 		s := staffOf(v, sv, move{}, now)
-		if s.rolledOut(newest, now) {
+		if !s.unprepared && s.rolledOut(newest, now) {
 			why := fmt.Sprintf("%d containers are of it and healthy", len(s.kept))
 			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Good, Reason: why}, why})
 			continue
@@ -32,8 +32,8 @@ func planRollout(v *fsm.State, now int64) []Action {
 		if s.supply.failed && !tried(sv, newest.Build) && len(v.Rows(sv.Name)) > 0 {
 			why, bad = s.supply.why, true
 		}
-		if t := sv.Task; sv.Unprepared() && t.Build == newest.Build && t.Phase == fsm.Stopped {
-			why, bad = untasked(sv), true
+		if t := sv.Task; sv.Unprepared() && t.Build == newest.TaskID() && t.Failed() {
+			why, bad = untasked(v, sv), true
 		}
 		if !bad || newest.Outcome != fsm.Rolling {
 			continue
@@ -172,7 +172,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, places *placing, now int64) (
 		}
 		return p, true
 	}
-	if s.supply.why != "" && of < s.wanted {
+	if s.supply.why != "" && (of < s.wanted || s.unprepared) {
 		p.Reason += "; " + s.supply.why
 		return p, true
 	}

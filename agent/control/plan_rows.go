@@ -27,7 +27,7 @@ func planRows(v *fsm.State, now int64) []Action {
 	var plan []Action
 	p, mover := newPlacing(v), balance(v, now)
 	for _, sv := range v.Services {
-		s := staffOf(v, sv, mover, now)
+		s := staffBesideTask(v, sv, mover, now)
 		if s.paused {
 			continue // until its volume has moved
 		}

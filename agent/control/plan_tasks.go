@@ -1,8 +1,10 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"orch/fsm"
@@ -15,24 +17,31 @@ func (t *term) tasks(ctx context.Context) error {
 	})
 }
 
-// planTasks begins the command of each build that waits for it, as soon as some node has its image,
-// and anew where the node that ran it is lost. So it does for a revision that has failed and stays:
+// planTasks begins the command of each revision that waits for it, as soon as some node has its image,
+// and again where the node that ran it is lost. So it does for a revision that has failed and stays:
 // that may still become good, but not without its command.
 func planTasks(v *fsm.State, now int64) []Action {
 	var plan []Action
 	var p *placing
 	for _, sv := range v.Services {
-		newest := sv.Newest()
+		newest, task := sv.Newest(), sv.Task
+		n, member := v.Node(task.Node)
+		lost := !member || gone(n.Status)
+		if task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel && (!lost || !v.TaskWanted(sv)) {
+			plan = append(plan, superviseTask(v, sv, lost, now)...)
+			continue
+		}
 		if sv.Removing || sv.Stopped || !sv.Unprepared() || !supplyOf(v, sv, now).some {
 			continue
 		}
-		c := fsm.BeginTask{Service: sv.Name, Build: newest.Build, Reason: fmt.Sprintf("revision %d", newest.Number)}
-		if sv.Task.Build == newest.Build {
-			n, ok := v.Node(sv.Task.Node)
-			if sv.Task.Phase != fsm.Running || ok && !gone(n.Status) {
+		c := fsm.BeginTask{Service: sv.Name, Build: newest.TaskID(), Reason: fmt.Sprintf("revision %d", newest.Number)}
+		if task.Build == c.Build {
+			if task.Failed() || task.Phase == fsm.Running && !lost {
 				continue
 			}
-			c.Attempt, c.Reason = sv.Task.Attempt, fmt.Sprintf("node %s was lost with it", sv.Task.Node)
+			if c.Attempt = task.Attempt; !task.Canceled {
+				c.Reason = fmt.Sprintf("node %s was lost with it", task.Node)
+			}
 		}
 		if p == nil {
 			p = newPlacing(v)
@@ -43,6 +52,51 @@ func planTasks(v *fsm.State, now int64) []Action {
 		}
 	}
 	return bounded(plan)
+}
+
+// superviseTask fails a running command at its time limit, and gives up one that a lost node
+// should have stopped.
+func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action {
+	task, limit := sv.Task, time.Duration(sv.Spec.BeforeTimeout)
+	began := cmp.Or(task.Began, sv.Newest().At) // it may have begun below TaskLevel
+	switch {
+	case lost:
+		why := fmt.Sprintf("canceled: node %s was lost with it", task.Node)
+		return []Action{{fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node, Canceled: true, Reason: why}, why}}
+	case v.TaskWanted(sv) && limit > 0 && now-began >= limit.Milliseconds():
+		why := fmt.Sprintf("it did not finish within before_timeout (%s); see 'orchctl logs %s'", limit, sv.Name)
+		return []Action{{fsm.TimeOutTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Reason: why}, why}}
+	}
+	return nil
+}
+
+// staffBesideTask is staffOf for placing, renewing and draining. While the newest revision awaits a
+// before command, it treats the version that serves as the newest, so that this one still scales
+// and leaves nodes that drain.
+func staffBesideTask(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
+	serving, ok := v.Placeable(sv)
+	if v.AtLevel() < fsm.TaskLevel || !v.AwaitsTask(sv) || !ok || wouldAddWriter(v, sv) {
+		return staffOf(v, sv, mover, now)
+	}
+	// Placement follows the newest spec, as it does for every row.
+	serving.Spec.Nodes, serving.Spec.Scale.PerNode, serving.Spec.Before = sv.Spec.Nodes, sv.Spec.Scale.PerNode, nil
+	sv.Spec, sv.Revisions, sv.Task = serving.Spec, append(slices.Clip(sv.Revisions), serving), fsm.Task{}
+	sv.Decision.Desired = min(sv.Decision.Desired, serving.Spec.Scale.Max)
+	s := staffOf(v, sv, mover, now)
+	s.wrong = slices.DeleteFunc(s.wrong, func(row fsm.Container) bool { return row.Build != serving.Build })
+	return s
+}
+
+// wouldAddWriter reports whether a new container could mount a single-writer volume that the before
+// command has, or is about to get.
+func wouldAddWriter(v *fsm.State, sv fsm.Service) bool {
+	first, ok := v.Container(sv.Name, 1) // the command mounts the first replica's volumes
+	for _, spec := range []fsm.Spec{sv.Spec, sv.TaskRevision().Spec} {
+		if _, single := v.SingleWriter(spec); single || spec.HasScope(fsm.ScopeReplica) && (!ok || first.Desired != fsm.Running) {
+			return true
+		}
+	}
+	return false
 }
 
 // taskNode is where a command runs: beside the data of its service, where that has some.
@@ -67,15 +121,15 @@ func taskNode(v *fsm.State, sv fsm.Service, p *placing) (string, bool) {
 	return p.nodeFor(task)
 }
 
-// untasked says why the newest build of a service does not begin yet; empty where it may.
-func untasked(sv fsm.Service) string {
-	switch {
-	case !sv.Unprepared():
-		return ""
-	case sv.Task.Build != sv.Newest().Build:
-		return "its command under before: is about to run"
-	case sv.Task.Phase == fsm.Running:
+// untasked says why the newest revision of a service, which awaits a task, does not begin yet.
+func untasked(v *fsm.State, sv fsm.Service) string {
+	switch own := sv.Task.Build == sv.Newest().TaskID(); {
+	case own && sv.Task.Failed():
+		return "its command under before: failed: " + orNothing(sv.Task.Reason)
+	case v.TaskWanted(sv):
 		return fmt.Sprintf("its command under before: runs on %s", sv.Task.Node)
+	case sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel:
+		return fmt.Sprintf("it waits until the before command of revision %d has stopped on %s", sv.TaskRevision().Number, sv.Task.Node)
 	}
-	return "its command under before: failed: " + orNothing(sv.Task.Reason)
+	return "its command under before: is about to run"
 }

@@ -82,8 +82,8 @@ func staffOf(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
 	s := splitRows(v, sv)
 	rows := slices.Concat(s.kept, s.extra)
 	s.supply = supplyOf(v, sv, now)
-	if s.unprepared = sv.Unprepared(); s.unprepared && !s.supply.failed {
-		s.supply.why = cmp.Or(s.supply.why, untasked(sv))
+	if s.unprepared = v.AwaitsTask(sv); s.unprepared && !s.supply.failed {
+		s.supply.why = cmp.Or(s.supply.why, untasked(v, sv))
 	}
 	s.waits = len(rows) == 0 && s.supply.why != "" && !s.supply.failed
 	s.blocked = s.blockedRows(v, now)

@@ -17,7 +17,7 @@ func TestNothingBeginsUnprepared(t *testing.T) {
 	v := &fsm.State{
 		Level: fsm.NewestLevel, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}},
 		Services: []fsm.Service{{
-			Name: "acts", Spec: s, Decision: fsm.Decision{Desired: 3},
+			Name: "acts", Spec: s, Decision: fsm.Decision{Desired: 2},
 			Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: old, Outcome: fsm.Good}, {Number: 2, Build: 2, Spec: s, Outcome: fsm.Rolling}},
 		}},
 		Containers: []fsm.Container{

@@ -213,7 +213,7 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 		}), ""
 	case len(sv.LastNodes) > 0:
 		nodes = slices.Clone(sv.LastNodes)
-	case sv.Task.Good && sv.Task.Build == sv.Newest().Build:
+	case sv.Task.Good && sv.Task.Build == sv.Newest().TaskID():
 		nodes = []string{sv.Task.Node}
 	default:
 		nodes = v.DataLocations(volume)
