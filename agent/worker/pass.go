@@ -28,6 +28,8 @@ type table struct {
 	present map[key][]Container
 	needed  map[int]bool // ports of this node's rows
 	now     time.Time
+	// stopping are the before commands that are within their grace period.
+	stopping []taskKey
 }
 
 // pass lists, compares and begins what is to be done. It returns the time until
@@ -42,10 +44,12 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	}
 	list, spares := withoutSpares(list)
 	w.sweepFiles(list, busy)
+	stopping := w.stoppingTasks(list)
 	list = w.tasks(ctx, list)
 	w.dying(list, time.Now())
 	w.advise(ctx, list)
 	t := w.look(list)
+	t.stopping = stopping
 	w.metrics.pass(len(list))
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -117,13 +121,16 @@ func (t table) row(k key) *fsm.Container {
 }
 
 // blocked: a living container of another number still holds the row's port, or has no row any more
-// and so may still write to a volume that allows one writer.
+// and so may still write to a volume that allows one writer. So may a before command that is being stopped.
 func (t table) blocked(k key, row *fsm.Container) bool {
 	if row == nil {
 		return false
 	}
 	sv, _ := t.view.Service(row.Service)
 	_, exclusive := t.view.Awaits(sv.Spec)
+	if exclusive && t.taskMayWrite(sv) {
+		return true
+	}
 	for other, list := range t.present {
 		_, hasRow := t.rows[other]
 		for _, c := range list {

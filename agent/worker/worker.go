@@ -123,11 +123,11 @@ type Worker struct {
 
 	mu      sync.Mutex
 	memos   map[key]*memo
-	tasked  map[taskKey]context.CancelCauseFunc // commands under way
-	errands map[string]string                   // the service of each, by its mark
-	deaths  map[string]death                    // by container ID
-	running int                                 // operations under way
-	starts  int                                 // of these, starts
+	tasked  map[taskKey]bool  // commands under way
+	errands map[string]string // the service of each, by its mark
+	deaths  map[string]death  // by container ID
+	running int               // operations under way
+	starts  int               // of these, starts
 }
 
 // New returns a worker that does nothing until Run.
@@ -145,7 +145,7 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
 		cfg: cfg, views: views, propose: propose, engine: engine,
 		log:  cfg.Logger.With("node", cfg.Node),
 		kick: make(chan struct{}, 1), reconciled: make(chan struct{}),
-		memos: map[key]*memo{}, tasked: map[taskKey]context.CancelCauseFunc{}, errands: map[string]string{}, deaths: map[string]death{},
+		memos: map[key]*memo{}, tasked: map[taskKey]bool{}, errands: map[string]string{}, deaths: map[string]death{},
 	}
 	w.spares.due = map[string]spareDue{}
 	w.metrics = newMetrics(w)

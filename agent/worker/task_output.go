@@ -1,0 +1,125 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"orch/agent/whole"
+	"orch/fsm"
+)
+
+// tailBuffer keeps at least the last wordsSize bytes written to it, and at most twice as many.
+type tailBuffer struct{ data []byte }
+
+func (b *tailBuffer) Write(p []byte) (int, error) {
+	if b.data = append(b.data, p...); len(b.data) > 2*wordsSize {
+		b.data = append(b.data[:0], b.data[len(b.data)-wordsSize-1:]...)
+	}
+	return len(p), nil
+}
+
+func (b *tailBuffer) String() string { return lastBytes(string(b.data), wordsSize) }
+
+// readTaskOutput returns the end of what a container has printed, each line with its time.
+func (w *Worker) readTaskOutput(ctx context.Context, c Container) string {
+	ctx, cancel := context.WithTimeout(ctx, wordsTime)
+	defer cancel()
+	var out tailBuffer
+	if err := w.engine.Logs(ctx, c.ID, Output{Lines: wordsLines, Times: true}, &out); err != nil {
+		w.log.Warn("output of a before command not read", "container", c.Name, "reason", err)
+	}
+	return out.String()
+}
+
+// followTaskOutput reads the output of a container that is about to be stopped and removed. Call
+// finish after that.
+func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func() string) {
+	sofar := w.readTaskOutput(ctx, c) // in case the container is gone before the stream opens
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	var out tailBuffer
+	go func() {
+		defer close(done)
+		_ = w.engine.Logs(ctx, c.ID, Output{Lines: wordsLines, Times: true, Follow: true}, &out)
+	}()
+	return func() string {
+		defer cancel()
+		defer time.AfterFunc(wordsTime, cancel).Stop()
+		if <-done; len(out.data) == 0 {
+			return sofar
+		}
+		return out.String()
+	}
+}
+
+// taskOutputPath is a file with the label of a service's last task in its first line, and then
+// that task's output.
+func (w *Worker) taskOutputPath(service string) string {
+	return filepath.Join(w.cfg.WordsDir, service+".before")
+}
+
+func (w *Worker) saveTaskOutput(k taskKey, text string) {
+	if w.cfg.WordsDir == "" {
+		return
+	}
+	err := os.MkdirAll(w.cfg.WordsDir, 0o700)
+	if err == nil {
+		err = whole.Write(w.taskOutputPath(k.service), []byte(k.label()+"\n"+text))
+	}
+	if err = errors.Join(err, w.pruneWords()); err != nil {
+		w.log.Warn("output of a before command not kept", "service", k.service, "reason", err)
+	}
+}
+
+// TaskLogs copies the output of a service's last before command to out, if that ran on this node.
+func (w *Worker) TaskLogs(ctx context.Context, service string, o Output, out io.Writer) error {
+	sv, _ := w.views.View().Service(service)
+	k := currentTask(sv)
+	for ; currentTask(sv) == k && sv.Task.Node == w.cfg.Node; sv, _ = w.views.View().Service(service) {
+		if sv.Task.Phase != fsm.Running {
+			return w.savedTaskOutput(k, o, out)
+		}
+		found, err := w.taskContainers(ctx, k)
+		switch {
+		case err != nil:
+			return err
+		case len(found) > 0 && found[0].State != stateCreated:
+			return w.engine.Logs(ctx, found[0].ID, o, out)
+		case !o.Follow || !pause(ctx, taskInterval):
+			return nil
+		}
+	}
+	return nil
+}
+
+func (w *Worker) savedTaskOutput(k taskKey, o Output, out io.Writer) error {
+	content, err := os.ReadFile(w.taskOutputPath(k.service))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read the output of the before command: %w", err)
+	}
+	label, text, _ := strings.Cut(string(content), "\n")
+	if label != k.label() {
+		return nil
+	}
+	for line := range strings.Lines(lastLines(text, o.Lines)) {
+		stamp, rest, _ := strings.Cut(line, " ")
+		at, err := time.Parse(time.RFC3339Nano, stamp)
+		if err == nil && at.Before(o.Since) {
+			continue
+		}
+		if err == nil && !o.Times {
+			line = rest
+		}
+		if _, err := io.WriteString(out, line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
