@@ -28,14 +28,23 @@ type output struct {
 // those of the others. Who follows them gets also what begins later: a successor of one
 // that has ended, or one container more.
 func (o *output) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
+	if q.Before && q.Local && q.Follow && !o.views.leads() {
+		// The node that asks may have seen the command begin before this one.
+		limited, cancel := context.WithTimeout(ctx, catchUpWithin)
+		_ = o.peers.caughtUp(limited) // logs need no leader
+		cancel()
+	}
 	poke, end := o.views.store.Subscribe()
 	defer end()
 	r := &readings{output: o, query: q, lines: &lineWriter{w: w}, seen: map[generation]bool{}}
 	defer r.reading.Wait()
 	for first := true; ; first = false {
 		v := o.views.committed()
+		if q.Before || q.Number == 0 && !q.Local {
+			r.beginTask(ctx, v, first)
+		}
 		for _, row := range v.Rows(q.Service) {
-			if (q.Number == 0 || q.Number == row.Number) && (!q.Local || row.Node == o.self) {
+			if !q.Before && (q.Number == 0 || q.Number == row.Number) && (!q.Local || row.Node == o.self) {
 				r.begin(ctx, row, first)
 			}
 		}
@@ -51,7 +60,7 @@ func (o *output) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
 	}
 }
 
-// generation is one container of a row.
+// generation is one container of a row, or with number 0 one attempt at a before command.
 type generation struct {
 	number     int
 	created    uint64
@@ -84,12 +93,36 @@ func (r *readings) begin(ctx context.Context, row fsm.Container, first bool) {
 	if !first {
 		q.Tail = 0
 	}
+	r.read(ctx, fmt.Sprintf("%s/%d on %s", row.Service, row.Number, row.Node), func() error { return r.output.rowLogs(ctx, q, row, r.lines) })
+}
+
+// beginTask copies the output of the service's last before command, once for each attempt.
+func (r *readings) beginTask(ctx context.Context, v *fsm.State, first bool) {
+	q := r.query
+	sv, _ := v.Service(q.Service)
+	node, _ := v.Node(sv.Task.Node)
+	g := generation{0, sv.Task.Build, uint64(sv.Task.Attempt)}
+	// A node of an older release would respond with the output of its other containers.
+	reachable := !q.Local && node.ID != "" && node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft && v.AtLevel() >= fsm.TaskLevel
+	if r.seen[g] || sv.Task.Node != r.output.self && !reachable {
+		return
+	}
+	r.seen[g] = true
+	if !first {
+		q.Tail = 0
+	}
+	r.read(ctx, fmt.Sprintf("%s/before on %s", sv.Name, sv.Task.Node), func() error { return r.output.taskLogs(ctx, q, sv.Task.Node, r.lines) })
+}
+
+// read runs copyOutput in the background and reports its error.
+func (r *readings) read(ctx context.Context, source string, copyOutput func() error) {
+	follows := r.query.Follow && !r.query.Local
 	r.reading.Go(func() {
-		err := r.output.rowLogs(ctx, q, row, r.lines)
+		err := copyOutput()
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		err = fmt.Errorf("%s/%d on %s: %w", row.Service, row.Number, row.Node, err)
+		err = fmt.Errorf("%s: %w", source, err)
 		if follows { // there is no end at which it could be said
 			out := r.lines.prefixed("orchd: ")
 			fmt.Fprintln(out, err)
@@ -114,6 +147,22 @@ func (o *output) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container,
 	out := lines.prefixed("")
 	defer out.flush()
 	q.Number, q.Local = row.Number, true
+	return c.Logs(ctx, q, out)
+}
+
+func (o *output) taskLogs(ctx context.Context, q api.LogQuery, node string, lines *lineWriter) error {
+	if node == o.self {
+		out := lines.prefixed(q.Service + "/before | ")
+		defer out.flush()
+		return o.worker.TaskLogs(ctx, q.Service, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
+	}
+	c, err := o.peers.of(node)
+	if err != nil {
+		return err
+	}
+	out := lines.prefixed("")
+	defer out.flush()
+	q.Before, q.Local = true, true
 	return c.Logs(ctx, q, out)
 }
 

@@ -261,7 +261,7 @@ func (c *Client) LastWords(ctx context.Context, q LogQuery) (words []LastWords, 
 
 func (q LogQuery) encode() string {
 	v := url.Values{"service": {q.Service}, "number": {strconv.Itoa(q.Number)}, "tail": {strconv.Itoa(q.Tail)}}
-	for name, on := range map[string]bool{"follow": q.Follow, "local": q.Local, "times": q.Times} {
+	for name, on := range map[string]bool{"follow": q.Follow, "local": q.Local, "times": q.Times, "before": q.Before} {
 		if on {
 			v.Set(name, "1")
 		}

@@ -38,6 +38,8 @@ type Plan struct {
 	Pause bool `json:"pause,omitempty"`
 	// Stopped: the service is stopped, and runs the new revision when it is started.
 	Stopped bool `json:"stopped,omitempty"`
+	// Before says what happens to the before command; nil if there is none and none is running.
+	Before *PlanBefore `json:"before,omitempty"`
 }
 
 // Idle says that there is nothing to do.
@@ -62,6 +64,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	p := Plan{Service: spec.Name, Base: base, Revision: base, Changes: []Change{}, Rows: []PlanRow{}}
 	after := applied(v, spec)
 	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Removing
+	p.Before = planBefore(v, spec, image, restart)
 	if !there {
 		p.Revision = 1
 		for n := 1; n <= spec.Scale.Min; n++ {

@@ -100,6 +100,7 @@ type LogQuery struct {
 	Local   bool // only those of the node asked
 	Since   time.Time
 	Times   bool // each line begins with its time
+	Before  bool // only the last before command
 }
 
 // LastWords is what a dead container printed at last, and how it ended.

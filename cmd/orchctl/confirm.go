@@ -42,3 +42,8 @@ func (a *app) confirm(cmd *cobra.Command, yes bool, question string) error {
 	}
 	return errors.New("nothing was done")
 }
+
+// acceptYes lets scripts pass --yes to a command that changes a service and never asks.
+func acceptYes(cmd *cobra.Command) {
+	cmd.Flags().BoolP("yes", "y", false, "accepted for scripts; this command never asks")
+}

@@ -91,6 +91,7 @@ type logLine struct {
 	At      *time.Time `json:"at,omitempty"`
 	Service string     `json:"service,omitempty"`
 	Number  int        `json:"number,omitempty"`
+	Before  bool       `json:"before,omitempty"` // printed by the before command
 	Line    string     `json:"line"`
 }
 
@@ -99,10 +100,10 @@ func readLine(s string) logLine {
 	from, text, ok := strings.Cut(s, " | ")
 	service, number, two := strings.Cut(from, "/")
 	n, err := strconv.Atoi(number)
-	if !ok || !two || err != nil {
+	if !ok || !two || err != nil && number != "before" {
 		return logLine{Line: s} // of a node itself
 	}
-	l := logLine{Service: service, Number: n, Line: text}
+	l := logLine{Service: service, Number: n, Before: number == "before", Line: text}
 	first, rest, _ := strings.Cut(text, " ")
 	if at, err := time.Parse(time.RFC3339Nano, first); err == nil {
 		l.At, l.Line = &at, rest

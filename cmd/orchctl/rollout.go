@@ -239,6 +239,7 @@ func planTable(w io.Writer, p api.Plan) {
 		fmt.Fprintf(w, "  note:\t%s\n", p.Note)
 	}
 	volumeLines(w, p)
+	beforeLines(w, p.Before)
 	fmt.Fprintln(w) // ends the columns of what changes
 	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
 	for _, r := range p.Rows {
@@ -272,6 +273,7 @@ func (a *app) rollback() *cobra.Command {
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "revision to go back to; 0 is the newest good one that differs")
 	cmd.Flags().StringVar(&why, "why", "by hand", "a line for the history")
+	acceptYes(cmd)
 	return cmd
 }
 
@@ -289,6 +291,7 @@ func (a *app) restart() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&why, "why", "restart by hand", "a line for the history")
+	acceptYes(cmd)
 	return cmd
 }
 

@@ -1,0 +1,52 @@
+package api
+
+import (
+	"fmt"
+	"time"
+
+	"orch/fsm"
+)
+
+// PlanBefore is what an apply means for the before command of a service.
+type PlanBefore struct {
+	// Runs: the new revision starts the command.
+	Runs bool   `json:"runs"`
+	Note string `json:"note,omitempty"`
+	// Warning is set if a command is running, and this apply stops it or waits for its end.
+	Warning string `json:"warning,omitempty"`
+}
+
+func planBefore(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) *PlanBefore {
+	c := fsm.PutService{Spec: spec, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, Shadowed: true, DataFrom: spec.Source.DataFrom}
+	if restart {
+		c.Restart = "plan"
+	}
+	after, _, _ := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, c)
+	old, _ := v.Service(spec.Name)
+	sv, _ := after.Service(spec.Name)
+	var p PlanBefore
+	continues := after.TaskWanted(sv)
+	if !continues && (v.TaskWanted(old) || old.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel) {
+		r := old.TaskRevision()
+		p.Warning = fmt.Sprintf("the before command of revision %d is still running on %s; it gets its stop signal, and is killed after %s",
+			r.Number, old.Task.Node, time.Duration(r.Spec.Grace))
+	}
+	switch {
+	case len(spec.Before) == 0 && p.Warning == "":
+		return nil
+	case len(spec.Before) == 0:
+	case continues:
+		p.Note = fmt.Sprintf("is running on %s, and continues", sv.Task.Node)
+	case sv.Unprepared() && sv.Task.Build == sv.Newest().TaskID() && sv.Task.Failed():
+		p.Note = "has failed and does not run again; --force runs it"
+	case sv.Unprepared() && spec.BeforeTimeout != 0:
+		p.Runs, p.Note = true, fmt.Sprintf("runs first, for at most %s", time.Duration(spec.BeforeTimeout))
+	case sv.Unprepared():
+		p.Runs, p.Note = true, "runs first, with no time limit"
+	case v.AtLevel() < fsm.TaskLevel:
+		p.Note = "does not run: until 'orchctl upgrade --finish' it runs only for new containers"
+	default:
+		p.Note = "does not run: neither it nor the containers change"
+	}
+	return &p
+}
