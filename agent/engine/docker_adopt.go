@@ -195,7 +195,8 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	if err == nil {
 		log.Info("adopting an anonymous volume")
 		err = d.withStaging(ctx, filepath.Dir(beside), func(staged string) error {
-			if err := d.copyVolume(ctx, c.Image, m.Name, staged); err != nil {
+			copyWith := func(image imageConfig) error { return d.copyVolume(ctx, image, m.Name, staged) }
+			if err := d.withHelperImage(ctx, c.Image, copyWith); err != nil {
 				return err
 			}
 			if err := renameBelow(staged, parent, subpath); err != nil {
@@ -250,14 +251,10 @@ func (d *Docker) anonymousHolders(ctx context.Context, n nestedVolume) ([]contai
 
 // copyVolume has dockerd copy a Docker volume into a staging directory, and flushes it. It takes
 // two helpers, because Docker locks a container while it reads from it.
-func (d *Docker) copyVolume(ctx context.Context, imageID, volume, staged string) error {
-	image, err := d.inspectImage(ctx, imageID)
-	if err != nil {
-		return err
-	}
+func (d *Docker) copyVolume(ctx context.Context, image imageConfig, volume, staged string) error {
 	source := mount.Mount{Type: mount.TypeVolume, Source: volume, Target: helperMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}}
 	destination := mount.Mount{Type: mount.TypeBind, Source: staged, Target: helperMount}
-	err = d.withHelper(ctx, image, staged, []mount.Mount{source}, func(from string) error {
+	err := d.withHelper(ctx, image, staged, []mount.Mount{source}, func(from string) error {
 		return d.withHelper(ctx, image, staged, []mount.Mount{destination}, func(to string) error {
 			archive, _, err := d.api().CopyFromContainer(ctx, from, helperMount)
 			if err != nil {

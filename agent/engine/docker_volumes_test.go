@@ -24,8 +24,7 @@ type volumeBench struct {
 	dir string
 }
 
-// newVolumeBench imports an image with these Dockerfile instructions. It has the user app
-// (1000:2000), who owns /store and /store/data, each with a file.
+// newVolumeBench has an image with these Dockerfile instructions: see importVolumeImage.
 func newVolumeBench(t *testing.T, instructions ...string) volumeBench {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -34,6 +33,15 @@ func newVolumeBench(t *testing.T, instructions ...string) volumeBench {
 	b := volumeBench{bench: dockerBench(t), dir: filepath.Join(t.TempDir(), "volumes")}
 	b.d = b.contract.(*Docker)
 	b.d.ConfigureVolumes(VolumeConfig{Dir: b.dir, KeepIn: func(labels map[string]string) string { return labels["keep"] }})
+	b.image = importVolumeImage(t, instructions...)
+	t.Cleanup(func() { docker(t, "rmi", b.image) }) // fails if a helper container is left
+	return b
+}
+
+// importVolumeImage returns the ID of a new image with these Dockerfile instructions. It has the
+// user app (1000:2000), who owns /store and /store/data, each with a file.
+func importVolumeImage(t *testing.T, instructions ...string) string {
+	t.Helper()
 	program, err := os.ReadFile(built.binary)
 	if err != nil {
 		t.Fatal(err)
@@ -66,9 +74,7 @@ func newVolumeBench(t *testing.T, instructions ...string) volumeBench {
 	if err := errors.Join(err, ierr); err != nil {
 		t.Fatalf("import the image: %v", err)
 	}
-	b.image = strings.TrimSpace(string(out))
-	t.Cleanup(func() { docker(t, "rmi", b.image) }) // fails if a helper container is left
-	return b
+	return strings.TrimSpace(string(out))
 }
 
 // rowSpec is a container whose VOLUMEs are kept, with the volume "v" at target unless that is "".
