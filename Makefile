@@ -15,13 +15,16 @@ SOURCES := $(shell find cmd fsm proxy agent acts -type f -not -name '*_test.go' 
 ROOMS   := acts agent cmd deploy fsm proxy scripts
 # The end-to-end tests of `make test`: three nodes, a crash, scaling and a killed leader.
 SMOKE   := TestThreeNodesUnderLoad|TestScalesByTheCount
+# The end-to-end tests of `make test-containerd`: all about images, and one about volumes.
+CONTAINERD_E2E = $(shell grep -ohP '^func \KTest\w+' scripts/e2e/image*_test.go | tr '\n' '|')TestVolumeScopes
 NODES   ?= 3
+STORE   ?= containerd
 PREFIX  ?= /usr/local
 
 .DEFAULT_GOAL := help
 # Test targets that run side by side take CPU time from each other and miss their deadlines.
 .NOTPARALLEL:
-.PHONY: help build image install package up down lab lab-down chaos chaos-volumes soak test test-all test-slow test-packages test-smoke test-e2e test-machines test-installed lint check-api fuzz bench bench-repair bench-chaos bench-images bench-volumes bench-proxy bench-acts load simulate check-aws clean
+.PHONY: help build image install package up down lab lab-down chaos chaos-volumes soak test test-all test-slow test-packages test-smoke test-e2e test-containerd test-machines test-installed lint check-api fuzz bench bench-repair bench-chaos bench-images bench-volumes bench-proxy bench-acts load simulate check-aws clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -73,7 +76,10 @@ test: build lint check-api test-packages test-smoke ## the fast tier: lint, API 
 
 test-all: test test-slow ## every test: the fast tier, then the slow tier
 
-test-slow: build test-e2e ## the slow tier: test-e2e, test-machines and test-installed
+test-slow: build test-e2e ## the slow tier: test-e2e, test-containerd, test-machines and test-installed
+	@if [ "$$CI" = true ] || { [ "$$(id -u)" = 0 ] && command -v docker && command -v mmdebstrap && command -v docker-registry; } >/dev/null; then \
+		$(MAKE) --no-print-directory test-containerd; \
+	else echo 'Skipped test-containerd: it needs root, Docker, mmdebstrap and docker-registry.'; fi
 	@if [ "$$CI" = true ] || { docker version && command -v mmdebstrap; } >/dev/null 2>&1; then \
 		$(MAKE) --no-print-directory test-machines test-installed; \
 	else echo 'Skipped test-machines and test-installed: they need a Docker Engine and mmdebstrap.'; fi
@@ -95,6 +101,14 @@ test-smoke: ## fast tier: three nodes, a crash, scaling and a killed leader
 
 test-e2e: ## slow tier: all other end-to-end tests, on clusters of the built programs
 	$(E2E) -timeout 40m -skip '^($(SMOKE))$$' ./scripts/e2e
+
+WITH_ENGINE = go run -race ./scripts/with-engine -store '$(STORE)'
+
+test-containerd: ## slow tier: engine, images and volumes on the Docker of Debian 13 with the containerd image store; STORE=classic for the other
+	@command -v docker-registry >/dev/null || { echo 'docker-registry is missing: apt install docker-registry' >&2; exit 1; }
+	@grep -q '^func TestVolumeScopes(' scripts/e2e/*_test.go || { echo 'scripts/e2e has no TestVolumeScopes: update CONTAINERD_E2E in the Makefile' >&2; exit 1; }
+	$(RACED) $(WITH_ENGINE) go test -vet=off -race -count=1 -parallel 4 -timeout 20m ./agent/engine ./agent/images
+	$(RACED) $(WITH_ENGINE) go test -vet=off -race -count=1 -parallel 100 -timeout 20m -run '^($(CONTAINERD_E2E))$$' ./scripts/e2e
 
 test-machines: export ARCHS = $(shell go env GOHOSTARCH)
 test-machines: package ## slow tier: the package on three machines, and two cases of chaos
