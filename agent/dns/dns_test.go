@@ -126,3 +126,15 @@ func FuzzParseKey(f *testing.F) {
 		}
 	})
 }
+
+func TestKeyWithSlashesIsNoComment(t *testing.T) {
+	for text, want := range map[string]string{
+		"// a comment\nkey \"orch\" { // \"another\n\talgorithm hmac-sha256;# a third\n\tsecret \"//ab//8=\";// secret \"AAAA\";\n};": "//ab//8=",
+		"key orch { algorithm hmac-sha256; secret ab//cd8=; };":                                                                       "ab//cd8=",
+		"hmac-sha256:orch://ab//8= # a comment\n":                                                                                     "//ab//8=",
+	} {
+		if k, err := parseKey(text); err != nil || k.secret != want {
+			t.Errorf("parseKey(%q) = %q, %v, want %q", text, k.secret, err, want)
+		}
+	}
+}

@@ -18,7 +18,8 @@ type key struct{ name, algorithm, secret string }
 var algorithms = map[string]string{"hmac-sha224": dns.HmacSHA224, "hmac-sha256": dns.HmacSHA256, "hmac-sha384": dns.HmacSHA384, "hmac-sha512": dns.HmacSHA512}
 
 var (
-	comment   = regexp.MustCompile(`(?m)(#|//).*$`)
+	// token matches strings and words too, because base64 can contain the // of a comment.
+	token     = regexp.MustCompile(`"[^"\n]*"|(?:#|//).*|[^\s"#;{}]+`)
 	statement = regexp.MustCompile(`(?s)^key\s+"?([^\s"{]+)"?\s*\{(.*)\}\s*;?$`)
 	clause    = regexp.MustCompile(`(algorithm|secret)\s+"?([^\s";]+)"?\s*;`)
 )
@@ -45,8 +46,15 @@ func readKey(file string) (k key, err error) {
 	return k, nil
 }
 
+func dropComment(token string) string {
+	if strings.HasPrefix(token, "#") || strings.HasPrefix(token, "//") {
+		return ""
+	}
+	return token
+}
+
 func parseKey(text string) (k key, err error) {
-	text = strings.TrimSpace(comment.ReplaceAllString(text, ""))
+	text = strings.TrimSpace(token.ReplaceAllStringFunc(text, dropComment))
 	if m := statement.FindStringSubmatch(text); m != nil {
 		k.name = m[1]
 		for _, c := range clause.FindAllStringSubmatch(m[2], -1) {

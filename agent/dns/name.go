@@ -1,5 +1,6 @@
 // Package dns speaks DNS. A Name means the addresses that it is told, on any server that takes
-// dynamic updates (RFC 2136): BIND, Knot, PowerDNS, Windows. A Server answers for a zone of its own.
+// dynamic updates (RFC 2136) with a shared TSIG key, such as BIND, Knot and PowerDNS. GSS-TSIG,
+// which Windows DNS uses, is not supported. A Server answers for a zone of its own.
 //
 // It promises that a change is whole or not made, and not made where the name has changed
 // since it was read, so that of two writers one sees the other's work. It knows no nodes.
@@ -7,7 +8,6 @@ package dns
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -148,6 +148,9 @@ func (n *Name) records(ctx context.Context, kind uint16) (own []dns.RR, err erro
 	if err != nil {
 		return nil, err
 	}
+	if synthesized, err := n.fromWildcard(ctx, kind, r.Answer); err != nil || synthesized {
+		return nil, err
+	}
 	for _, rr := range r.Answer {
 		if c, ok := rr.(*dns.CNAME); ok {
 			return nil, fmt.Errorf("%s is another name for %s: remove that CNAME, for a name has it or addresses", n.name, c.Target)
@@ -157,18 +160,4 @@ func (n *Name) records(ctx context.Context, kind uint16) (own []dns.RR, err erro
 		}
 	}
 	return own, nil
-}
-
-// zone is the one that the name is in.
-func (n *Name) zone(ctx context.Context) (string, error) {
-	r, err := n.exchange(ctx, new(dns.Msg).SetQuestion(n.name, dns.TypeSOA))
-	if err != nil {
-		return "", err
-	}
-	for _, rr := range slices.Concat(r.Answer, r.Ns) {
-		if soa, ok := rr.(*dns.SOA); ok {
-			return soa.Hdr.Name, nil
-		}
-	}
-	return "", errors.New("the server names no zone for " + n.name)
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -58,8 +59,9 @@ ns 60 A 127.0.0.1
 other 60 CNAME ns
 `
 
-// NewDNS starts one. Where it is not installed the test is skipped, but not in CI.
-func NewDNS(t testing.TB) *DNS {
+// NewDNS starts one, with records as more lines of its zone file. Where it is not installed the
+// test is skipped, but not in CI.
+func NewDNS(t testing.TB, records ...string) *DNS {
 	t.Helper()
 	if _, err := exec.LookPath("knotd"); err != nil {
 		if os.Getenv("CI") == "true" {
@@ -69,10 +71,10 @@ func NewDNS(t testing.TB) *DNS {
 	}
 	d := &DNS{Addr: FreeAddr(t), t: t, dir: t.TempDir()}
 	d.Key = filepath.Join(d.dir, "key")
-	secret := base64.StdEncoding.EncodeToString([]byte("a secret of the test, 32 letters"))
+	secret := base64.StdEncoding.EncodeToString([]byte("a secret of the test, 32 le\xff\xff\xffrs")) // its base64 contains //
 	host, port, _ := net.SplitHostPort(d.Addr)
 	for name, text := range map[string]string{
-		"zone": zone, "config": fmt.Sprintf(knotConfig, d.dir, host, port, secret),
+		"zone": zone + strings.Join(records, "\n") + "\n", "config": fmt.Sprintf(knotConfig, d.dir, host, port, secret),
 		"key": fmt.Sprintf("key \"orch\" {\n\talgorithm hmac-sha256;\n\tsecret \"%s\";\n};\n", secret),
 	} {
 		if err := os.WriteFile(filepath.Join(d.dir, name), []byte(text), 0o600); err != nil {
