@@ -47,24 +47,29 @@ func (c *certificates) of(v *fsm.State) *proxy.Names {
 	}
 	opened := map[string]proxy.Certificate{}
 	names := &proxy.Names{Answers: map[string]string{}}
-	for _, x := range v.Certificates {
-		if x.Token != "" {
-			names.Answers[x.Token] = x.Answer
-		}
+	add := func(x fsm.Certificate) {
 		if x.Pair.Key == "" {
-			continue
+			return
 		}
 		shown, ok := c.opened[x.Pair.Key]
 		if !ok {
 			pair, err := c.open(x)
 			if err != nil {
 				c.log.Warn("a certificate can not be shown", "names", x.Names, "reason", err)
-				continue
+				return
 			}
 			shown = proxy.Certificate{Names: x.Names, Own: x.Own, Certificate: pair}
 		}
+		shown.Priority = x.Priority
 		opened[x.Pair.Key] = shown
 		names.Certificates = append(names.Certificates, shown)
+	}
+	for _, x := range v.Certificates {
+		if x.Token != "" {
+			names.Answers[x.Token] = x.Answer
+		}
+		add(x)
+		add(fsm.Certificate{Names: x.Names, Pair: x.Fallback})
 	}
 	c.rows, c.opened, c.shown = v.Certificates, opened, names
 	if len(v.Certificates) == 0 {
@@ -167,6 +172,10 @@ func (c *certificates) Account(ctx context.Context, a api.ACMEAccount) (set fsm.
 			return bad(fmt.Errorf("--ca: %w", err))
 		}
 	}
+	binding, err := acme.ParseBinding(a.EABKeyID, a.EABHMACKey)
+	if err != nil {
+		return bad(err)
+	}
 	k, err := acme.NewKey()
 	if old := c.table().ACME; old.Directory == set.ACME.Directory {
 		set.ACME.Key = old.Key
@@ -178,6 +187,7 @@ func (c *certificates) Account(ctx context.Context, a api.ACMEAccount) (set fsm.
 		return set, "", err
 	}
 	s := c.server(set.ACME, k)
+	s.Binding = binding // used once, and never stored
 	if !a.Agree {
 		terms, err = s.Terms(ctx)
 	} else {

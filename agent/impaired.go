@@ -3,7 +3,6 @@ package agent
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"orch/agent/api"
@@ -152,31 +151,6 @@ func (c *condition) impairedKeys(v *fsm.State, now time.Time) (out []api.Impairm
 		if err == nil && v.Trust.Authorities[i].Digest == v.Trust.Signer && ca.NotAfter.Sub(now) < warnCA {
 			out = append(out, api.Impairment{What: "CA", Reason: fmt.Sprintf("it ends at %s", ca.NotAfter.Format(time.RFC3339)), Since: ca.NotAfter.Add(-warnCA),
 				Meaning: "'orchctl ca rotate' makes a new one while everything goes on"})
-		}
-	}
-	return out
-}
-
-// impairedCertificates says for which names there is no certificate, or soon none any more.
-func impairedCertificates(v *fsm.State, now time.Time) (out []api.Impairment) {
-	ordered := v.Ordered()
-	for _, c := range v.Certificates {
-		name, until := strings.Join(c.Names, ", "), time.UnixMilli(c.Pair.Until)
-		wanted, asked := slices.Contains(ordered, c.Names[0]), v.ACME.Directory != ""
-		switch soon := min(warnCertificate, until.Sub(time.UnixMilli(c.Pair.From))/4); {
-		case !c.Own && wanted && !asked && c.Pair.Until > 0 && until.Sub(now) < soon:
-			out = append(out, api.Impairment{What: "https", Reason: fmt.Sprintf("the certificate for %s ends at %s, and no ACME server is asked for another", name, until.Format(time.DateTime)), Since: until.Add(-soon),
-				Meaning: "'orchctl cert auto letsencrypt' has one made, 'orchctl cert put' takes your own"})
-		case !c.Own && wanted && asked && c.Reason != "":
-			what := "there is none for " + name
-			if until.After(now) {
-				what = fmt.Sprintf("that for %s ends at %s and is not renewed", name, until.Format(time.DateTime))
-			}
-			out = append(out, api.Impairment{What: "https", Reason: what + ": " + c.Reason, Since: time.UnixMilli(c.TriedAt),
-				Meaning: fmt.Sprintf("it is ordered again by itself at %s; %s has to lead to these nodes, with port 80 open to all. 'orchctl cert order %s' tries at once", time.UnixMilli(c.Due()).Format(time.DateTime), name, c.Names[0])})
-		case c.Own && until.Sub(now) < soon:
-			out = append(out, api.Impairment{What: "https", Reason: fmt.Sprintf("your own certificate for %s ends at %s", name, until.Format(time.DateTime)), Since: until.Add(-soon),
-				Meaning: "'orchctl cert put' takes its successor; without one, 'orchctl cert rm' lets an ACME server make one, where one is named"})
 		}
 	}
 	return out

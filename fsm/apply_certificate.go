@@ -51,6 +51,8 @@ type EndOrder struct {
 	Pair    Pair   `json:"pair,omitzero"`
 	RetryAt int64  `json:"retry_at,omitempty"`
 	Reason  string `json:"reason,omitempty"`
+	// PauseUntil is the stamp (ms) before which no other name is ordered either.
+	PauseUntil int64 `json:"pause_until,omitempty" level:"12"`
 }
 
 // Kind of each command.
@@ -82,9 +84,7 @@ func (c SetACME) apply(d *draft) (any, error) {
 	d.ACME = next
 	d.Certificates = slices.Clone(d.Certificates)
 	for i := range d.Certificates { // what another server has refused this one may not
-		if x := &d.Certificates[i]; !x.Own {
-			x.Tries, x.RetryAt = 0, 0
-		}
+		d.Certificates[i].Tries, d.Certificates[i].RetryAt = 0, 0
 	}
 	d.event("acme", "", 0, "", next.Directory+" is asked for certificates")
 	return nil, nil
@@ -101,7 +101,7 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	*x = Certificate{Names: c.Names, Own: true, Pair: c.Pair, Since: d.Stamp, By: clip(c.By)}
+	*x = Certificate{Names: c.Names, Own: true, Pair: c.Pair, Since: d.Stamp, By: clip(c.By), Priority: d.nextCertificatePriority()}
 	d.event("certificate", "", 0, "", lasts(c.Names, c.Pair))
 	return nil, nil
 }
@@ -112,7 +112,7 @@ func (c AskCertificate) apply(d *draft) (any, error) {
 	}
 	old, there := d.Certificate(c.Name)
 	switch {
-	case there && old.Own:
+	case there && old.Own && (d.blocksOrders(old) || d.Stamp < old.Pair.ExpiringAt()):
 		return nil, fmt.Errorf("%w: %s has a certificate of your own: 'orchctl cert rm' it first", ErrExists, c.Name)
 	case old.RetryAt == AtOnce:
 		return nil, nil
@@ -139,7 +139,7 @@ func (c RemoveCertificate) apply(d *draft) (any, error) {
 
 func (c BeginOrder) apply(d *draft) (any, error) {
 	switch old, there := d.Certificate(c.Name); {
-	case there && old.Own:
+	case d.blocksOrders(old):
 		return nil, fmt.Errorf("%w: %s has a certificate of somebody's own now", ErrStale, c.Name)
 	case there && old.Tries == c.Tries && old.RetryAt == c.RetryAt && old.Token == c.Token && old.Answer == c.Answer:
 		return nil, nil
@@ -154,11 +154,11 @@ func (c BeginOrder) apply(d *draft) (any, error) {
 
 func (c EndOrder) apply(d *draft) (any, error) {
 	old, there := d.Certificate(c.Name)
-	if !there || old.Own {
+	if !there || d.blocksOrders(old) {
 		return nil, fmt.Errorf("%w: nobody waits for a certificate for %s any more", ErrStale, c.Name)
 	}
 	made := c.Pair.check() == nil
-	if made && old.Pair.same(c.Pair) || !made && old.Token == "" && old.RetryAt == c.RetryAt && old.Reason == clip(c.Reason) {
+	if made && old.ACMEPair().same(c.Pair) || !made && old.Token == "" && old.RetryAt == c.RetryAt && old.Reason == clip(c.Reason) {
 		return nil, nil
 	}
 	x, err := d.certificate([]string{c.Name})
@@ -166,11 +166,18 @@ func (c EndOrder) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	x.Token, x.Answer, x.RetryAt, x.Reason = "", "", c.RetryAt, clip(c.Reason)
+	if d.ACME.Directory != "" {
+		d.ACME.PausedUntil = max(d.ACME.PausedUntil, c.PauseUntil)
+	}
 	if !made {
 		d.event("certificate-failed", "", 0, "", c.Name+": "+c.Reason)
 		return nil, nil
 	}
-	x.Pair, x.Since, x.Tries = c.Pair, d.Stamp, 0
+	if x.Own {
+		x.Fallback, x.Tries = c.Pair, 0
+	} else {
+		x.Pair, x.Since, x.Tries = c.Pair, d.Stamp, 0
+	}
 	d.event("certificate", "", 0, "", lasts(x.Names, c.Pair))
 	return nil, nil
 }

@@ -16,6 +16,11 @@ type Certificate struct {
 	Pair  Pair   `json:"pair,omitzero"` // zero while there is none yet
 	Since int64  `json:"since"`         // stamp of the pair, or of the wish for one, ms
 	By    string `json:"by,omitempty"`
+	// Priority decides between own certificates that list the same name: the highest is served.
+	// Among equals, which older releases stored, it is the one that expires last.
+	Priority uint64 `json:"priority,omitempty" level:"12"`
+	// Fallback is from the ACME server, and is served once the own certificate has expired.
+	Fallback Pair `json:"fallback,omitzero" level:"12"`
 
 	// What follows is of orders. Tries counts those that have begun since the last success.
 	Tries   int    `json:"tries,omitempty"`
@@ -53,6 +58,15 @@ func anyBeside(host string) string {
 	return "*." + parent
 }
 
+// NextOrder returns the stamp (ms) from which a certificate for c may be ordered. Only an order
+// that a user asked for ignores a pause of the server.
+func (a ACME) NextOrder(c Certificate) int64 {
+	if c.RetryAt == AtOnce {
+		return 0
+	}
+	return max(c.Due(), a.PausedUntil)
+}
+
 // AtOnce as RetryAt of a certificate has one ordered whatever there is.
 const AtOnce = -1
 
@@ -62,25 +76,8 @@ func (c Certificate) Due() int64 {
 	if c.RetryAt == AtOnce {
 		return 0
 	}
-	return max(c.RetryAt, c.Pair.Until-(c.Pair.Until-c.Pair.From)/3)
-}
-
-// Ordered are the names that an ACME server is to make certificates for, in order: those that
-// services answer to and those that were asked for, but for what has one of somebody's own.
-func (s *State) Ordered() []string {
-	names, own := s.hosted(), map[string]bool{}
-	for _, c := range s.Certificates {
-		if c.Asked {
-			names = append(names, c.Names...)
-		}
-		for _, name := range c.Names {
-			own[name] = own[name] || c.Own
-		}
-	}
-	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
-		return own[name] || own[anyBeside(name)]
-	})
+	p := c.ACMEPair()
+	return max(c.RetryAt, p.Until-(p.Until-p.From)/3)
 }
 
 // hosted are the very names that services answer to.
@@ -116,6 +113,8 @@ type ACME struct {
 	Key       string `json:"key,omitempty"`   // of the account, PKCS #8, sealed
 	Since     int64  `json:"since,omitempty"` // stamp, ms
 	By        string `json:"by,omitempty"`
+	// PausedUntil is the stamp (ms) before which the server has asked to get no orders.
+	PausedUntil int64 `json:"paused_until,omitempty" level:"12"`
 }
 
 // certificate gives a copy-on-write row for these names, which is made where there is none.
@@ -151,7 +150,7 @@ func (p Pair) same(o Pair) bool {
 	return slices.Equal(p.Chain, o.Chain) && p.Key == o.Key
 }
 
-// checkCertificates: they are in order, and what is of orders stands beside none of one's own.
+// checkCertificates checks that they are sorted, and that only entries that can hold an order do.
 func checkCertificates(s *State) error {
 	for i, c := range s.Certificates {
 		switch {
@@ -159,7 +158,7 @@ func checkCertificates(s *State) error {
 			return fmt.Errorf("certificate %d is for %q", i, c.Names)
 		case i > 0 && slices.Compare(s.Certificates[i-1].Names, c.Names) >= 0:
 			return fmt.Errorf("certificates: entry %d is not after entry %d", i, i-1)
-		case c.Own && (c.Pair.check() != nil || c.Tries != 0 || c.Token != "" || c.Asked):
+		case c.Own && c.Pair.check() != nil, s.blocksOrders(c) && (c.Tries != 0 || c.Token != "" || c.Asked):
 			return fmt.Errorf("the certificate for %q is somebody's own, and ordered", c.Names)
 		case !c.Own && len(c.Names) != 1:
 			return fmt.Errorf("one certificate is ordered for %q", c.Names)

@@ -9,7 +9,7 @@ import (
 // it alone, and what a * stands for.
 func TestCertificates(t *testing.T) {
 	s := table(t)
-	s.Level = NewestLevel
+	s.Level = certificatePriorityLevel - 1
 	mine := Pair{Chain: []byte("mine"), Key: "k1", Issuer: "Own CA", From: 1, Until: 9}
 	made := Pair{Chain: []byte("made"), Key: "k2", Issuer: "Test CA", From: 1, Until: 9}
 	refuse := func(c Command, want error) {

@@ -24,3 +24,9 @@ func (s *Store) Wait(ctx context.Context, index uint64) (*State, error) {
 		}
 	}
 }
+
+// Ordered returns the names that need a certificate from the ACME server, as if no own
+// certificate ever expired.
+//
+// Deprecated: Use ACMENames.
+func (s *State) Ordered() []string { return s.ACMENames(-1 << 63) }

@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +16,9 @@ type Certificate struct {
 	Names []string // in lower case; in *.example.com the * stands for one label
 	// Own: it goes before that in the files of the listener, which goes before all others.
 	Own bool
+	// Priority decides between certificates that list the same name and are valid: the highest is
+	// served, and among equals the one that expires last.
+	Priority uint64
 	tls.Certificate
 }
 
@@ -40,7 +45,7 @@ const questions = "/.well-known/acme-challenge/"
 
 // shown are Names ready to be read by requests.
 type shown struct {
-	own, made map[string]*tls.Certificate
+	own, made map[string][]*Certificate // by name, the preferred one first
 	answers   map[string]string
 }
 
@@ -48,7 +53,7 @@ func newShown(n *Names) *shown {
 	if n == nil {
 		return nil
 	}
-	out := &shown{own: map[string]*tls.Certificate{}, made: map[string]*tls.Certificate{}, answers: n.Answers}
+	out := &shown{own: map[string][]*Certificate{}, made: map[string][]*Certificate{}, answers: n.Answers}
 	for i := range n.Certificates {
 		c := &n.Certificates[i]
 		in := out.made
@@ -56,25 +61,39 @@ func newShown(n *Names) *shown {
 			in = out.own
 		}
 		for _, name := range c.Names {
-			if old := in[name]; old == nil || old.Leaf.NotAfter.Before(c.Leaf.NotAfter) {
-				in[name] = &c.Certificate
-			}
+			in[name] = append(in[name], c)
+			slices.SortStableFunc(in[name], func(a, b *Certificate) int {
+				return cmp.Or(cmp.Compare(b.Priority, a.Priority), b.Leaf.NotAfter.Compare(a.Leaf.NotAfter))
+			})
 		}
 	}
 	return out
 }
 
+// firstValid returns the first candidate that is valid at now, or else the first, or nil.
+func firstValid(candidates []*Certificate, now time.Time) *tls.Certificate {
+	for _, c := range candidates {
+		if holds(&c.Certificate, now) {
+			return &c.Certificate
+		}
+	}
+	if len(candidates) == 0 {
+		return nil
+	}
+	return &candidates[0].Certificate
+}
+
 // covering finds the certificate for a name: that of the very name, unless only the one for
 // all beside it still holds.
-func covering(in map[string]*tls.Certificate, name []byte, now time.Time) *tls.Certificate {
-	exact := in[string(name)]
+func covering(in map[string][]*Certificate, name []byte, now time.Time) *tls.Certificate {
+	exact := firstValid(in[string(name)], now)
 	if exact != nil && holds(exact, now) {
 		return exact
 	}
 	var room [longestName + 1]byte
 	for i, c := range name {
 		if c == '.' {
-			if wide := in[string(append(append(room[:0], '*'), name[i:]...))]; wide != nil && (exact == nil || holds(wide, now)) {
+			if wide := firstValid(in[string(append(append(room[:0], '*'), name[i:]...))], now); wide != nil && (exact == nil || holds(wide, now)) {
 				return wide
 			}
 			break
@@ -175,7 +194,7 @@ func (p *Proxy) overTLS(n *shown, host, path string) string {
 // sent there.
 func (p *Proxy) shows(n *shown, at *offered, name []byte, now time.Time) bool {
 	if n != nil {
-		for _, in := range [...]map[string]*tls.Certificate{n.own, n.made} {
+		for _, in := range [...]map[string][]*Certificate{n.own, n.made} {
 			if c := covering(in, name, now); c != nil && holds(c, now) {
 				return true
 			}

@@ -26,7 +26,8 @@ type Server struct {
 	Directory string // URL
 	Roots     []byte // PEM, by which it is known; empty: those of the machine
 	Key       crypto.Signer
-	Agent     string // that asks, as in orchd/1.0
+	Agent     string   // that asks, as in orchd/1.0
+	Binding   *Binding // for Register; nil if the server needs none
 }
 
 // NewKey makes the key of an account, or of a certificate: P-256, which every server and every
@@ -47,19 +48,23 @@ const (
 	nonceRetries = 10
 )
 
-// backoff is the wait before the n-th retry of a request; 0 gives up.
+// backoff is the wait before the n-th retry of a request; 0 gives up. pacedTransport adds
+// what is left of a Retry-After.
 func backoff(n int, _ *http.Request, r *http.Response) time.Duration {
 	switch {
 	case r != nil && r.StatusCode == http.StatusBadRequest && n <= nonceRetries: // no other 400 comes here
 		return 50 * time.Millisecond
-	case n > retries || r != nil && r.StatusCode == http.StatusTooManyRequests:
+	case n > retries, retryAfter(r, time.Now()) > maxInlineWait:
+		return 0
+	case r != nil && r.StatusCode == http.StatusTooManyRequests && retryAfter(r, time.Now()) == 0:
 		return 0
 	}
 	return time.Duration(n) * 200 * time.Millisecond
 }
 
-// client makes a client; done lets go of its connections.
-func (s Server) client() (c *acme.Client, done func(), err error) {
+// client makes a client. done closes its connections, and adds a pending Retry-After to the
+// caller's error.
+func (s Server) client() (c *acme.Client, done func(*error), err error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	if len(s.Roots) > 0 {
 		pool := x509.NewCertPool()
@@ -68,10 +73,15 @@ func (s Server) client() (c *acme.Client, done func(), err error) {
 		}
 		transport.TLSClientConfig = &tls.Config{RootCAs: pool}
 	}
+	paced := &pacedTransport{next: transport}
+	done = func(err *error) {
+		transport.CloseIdleConnections()
+		*err = paced.withDelay(*err)
+	}
 	return &acme.Client{
-		Key: s.Key, DirectoryURL: s.Directory, UserAgent: s.Agent, HTTPClient: &http.Client{Transport: transport, Timeout: answerTimeout},
+		Key: s.Key, DirectoryURL: s.Directory, UserAgent: s.Agent, HTTPClient: &http.Client{Transport: paced, Timeout: answerTimeout},
 		RetryBackoff: backoff,
-	}, transport.CloseIdleConnections, nil
+	}, done, nil
 }
 
 // Terms returns where the terms of the server stand, empty where it has none.
@@ -80,19 +90,31 @@ func (s Server) Terms(ctx context.Context) (url string, err error) {
 	if err != nil {
 		return "", err
 	}
-	defer done()
+	defer done(&err)
 	d, err := c.Discover(ctx)
 	return d.Terms, said(err)
 }
 
 // Register makes the account, and agrees to the server's terms. One that is there stays.
-func (s Server) Register(ctx context.Context, mail string) error {
+func (s Server) Register(ctx context.Context, mail string) (err error) {
 	c, done, err := s.client()
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer done(&err)
+	directory, err := c.Discover(ctx)
+	if err != nil {
+		return said(err)
+	}
 	account := &acme.Account{}
+	if b := s.Binding; b != nil {
+		account.ExternalAccountBinding = &acme.ExternalAccountBinding{KID: b.KeyID, Key: b.HMACKey}
+	} else if directory.ExternalAccountRequired { // an existing account is bound already
+		if _, err = c.GetReg(ctx, ""); errors.Is(err, acme.ErrNoAccount) {
+			return ErrBindingRequired
+		}
+		return said(err)
+	}
 	if mail != "" {
 		account.Contact = []string{"mailto:" + mail}
 	}
@@ -111,12 +133,12 @@ type Made struct {
 
 // Obtain has a certificate made for a name. Before the server asks http://NAME/PATH, present is
 // called, which returns once it is answered there, and with what.
-func (s Server) Obtain(ctx context.Context, name string, present func(ctx context.Context, token, answer string) error) (Made, error) {
+func (s Server) Obtain(ctx context.Context, name string, present func(ctx context.Context, token, answer string) error) (_ Made, err error) {
 	c, done, err := s.client()
 	if err != nil {
 		return Made{}, err
 	}
-	defer done()
+	defer done(&err)
 	order, err := c.AuthorizeOrder(ctx, acme.DomainIDs(name))
 	if err != nil {
 		return Made{}, said(err)

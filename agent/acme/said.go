@@ -14,7 +14,12 @@ import (
 type Limited struct {
 	Reason string
 	Wait   time.Duration // 0 where it does not say how long
+	// Unavailable is true if Wait is for the whole server (503) and not for one rate limit (429).
+	Unavailable bool
 }
+
+// ServerUnavailable lets callers read Unavailable without importing this package.
+func (l *Limited) ServerUnavailable() bool { return l.Unavailable }
 
 func (l *Limited) Error() string { return l.Reason }
 
@@ -48,7 +53,7 @@ func said(err error) error {
 		return err
 	}
 	if wait, limited := acme.RateLimit(err); limited {
-		return &Limited{detail(answer), wait}
+		return &Limited{Reason: detail(answer), Wait: min(max(wait, 0), maxRetryAfter)}
 	}
 	return errors.New(detail(answer))
 }

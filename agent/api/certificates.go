@@ -27,6 +27,9 @@ type ACMEAccount struct {
 	Roots  []byte `json:"ca,omitempty"`   // a file with its CA, where no machine knows that
 	Mail   string `json:"mail,omitempty"` // for the server
 	Agree  bool   `json:"agree"`          // to its terms
+	// EABKeyID and EABHMACKey (base64url) are for servers that require external account binding.
+	EABKeyID   string `json:"eab_kid,omitempty"`
+	EABHMACKey string `json:"eab_hmac_key,omitempty"`
 }
 
 // ACMEInfo is the server that certificates come from.
@@ -49,6 +52,8 @@ type CertificateInfo struct {
 	Tried  time.Time `json:"tried,omitzero"`
 	Next   time.Time `json:"next,omitzero"` // order, at the earliest
 	By     string    `json:"by,omitempty"`
+	// Overridden are the names that an own certificate covers but is not served for.
+	Overridden []CertificateOverride `json:"overridden,omitempty"`
 }
 
 // CertificateList is all that there is to know of certificates, but for keys.
@@ -63,12 +68,13 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 	if a := v.ACME; a.Directory != "" {
 		out.ACME = &ACMEInfo{Directory: a.Directory, Mail: a.Mail, Since: stamped(a.Since), By: a.By}
 	}
-	ordered := v.Ordered()
-	for _, c := range v.Certificates {
+	ordered := v.ACMENames(now.UnixMilli())
+	for _, c := range certificateEntries(v, ordered) {
 		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: stamped(c.Pair.Until), Reason: c.Reason, Tried: stamped(c.TriedAt), By: c.By}
 		if out.ACME != nil && !c.Own && slices.Contains(ordered, c.Names[0]) {
-			i.Next = stamped(c.Due())
+			i.Next = stamped(v.ACME.NextOrder(c))
 		}
+		i.Overridden = overrides(v, c, now.UnixMilli())
 		switch {
 		case c.Pair.Until > now.UnixMilli():
 			i.State = "valid"
@@ -83,6 +89,23 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 	}
 	for _, name := range uncovered(v) {
 		out.Certificates = append(out.Certificates, lacking(name, out.ACME != nil))
+	}
+	return out
+}
+
+// certificateEntries returns the state's certificates, with the ACME fallback of an own
+// certificate as an entry of its own.
+func certificateEntries(v *fsm.State, ordered []string) (out []fsm.Certificate) {
+	for _, c := range v.Certificates {
+		if !c.Own {
+			out = append(out, c)
+			continue
+		}
+		out = append(out, fsm.Certificate{Names: c.Names, Own: true, Pair: c.Pair, By: c.By})
+		if c.Fallback.Until > 0 || c.TriedAt > 0 && slices.Contains(ordered, c.Names[0]) {
+			c.Own, c.Pair, c.By = false, c.Fallback, ""
+			out = append(out, c)
+		}
 	}
 	return out
 }
@@ -144,7 +167,18 @@ func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { _, err := s.node.Propose(ctx, c); return err })
 	}
-	reply(w, CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: stamped(c.Pair.Until), State: "valid", By: c.By}, err)
+	var v *fsm.State
+	if err == nil {
+		v, err = stateAfterPut(s.node.View(), c)
+	}
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	stored, _ := v.Certificate(c.Names...)
+	i := CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: stamped(c.Pair.Until), State: "valid", By: c.By}
+	i.Overridden = overrides(v, stored, time.Now().UnixMilli())
+	reply(w, i, checkServed(stored, i.Overridden))
 }
 
 func (s *Server) orderCertificate(w http.ResponseWriter, r *http.Request) {

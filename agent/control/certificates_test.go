@@ -93,7 +93,7 @@ func TestCertificatesAreMadeAndRenewed(t *testing.T) {
 		if n := len(i.times("shop.example")); n != 8 {
 			t.Errorf("%d orders in five hours, of certificates that are renewed after 40 minutes", n)
 		}
-		c.must(fsm.PutCertificate{Names: []string{"*.shop.example"}, Pair: fsm.Pair{Chain: []byte("x"), Key: "x", Until: stamp() + 1e9}})
+		c.must(fsm.PutCertificate{Names: []string{"*.shop.example"}, Pair: fsm.Pair{Chain: []byte("x"), Key: "x", From: stamp(), Until: stamp() + 1e9}})
 		c.site("www.shop.example")
 		c.within(2*time.Hour, "what nobody needs is forgotten", func(v *fsm.State) bool { return len(v.Certificates) == 1 })
 	})
@@ -166,7 +166,7 @@ func TestCertificatePlan(t *testing.T) {
 		}
 		for _, name := range orders {
 			c, _ := w.s.Certificate(name)
-			if c.Own || c.RetryAt > w.now || name[0] == '*' || c.RetryAt != fsm.AtOnce && c.Pair.Until-w.now > (c.Pair.Until-c.Pair.From)/3+1 {
+			if p := c.ACMEPair(); c.Own && w.now < c.Pair.ExpiringAt() || c.RetryAt > w.now || name[0] == '*' || c.RetryAt != fsm.AtOnce && p.Until-w.now > (p.Until-p.From)/3+1 {
 				t.Fatalf("%s is ordered at %d: %+v", name, w.now, c)
 			}
 			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.Pair{Chain: []byte("new"), Key: "k", From: w.now, Until: w.now + 1e6}})

@@ -102,6 +102,11 @@ func (o *orders) order(ctx context.Context, name string) {
 			err = context.Cause(limited)
 		}
 		end = failure(began, o.cfg.Now(), wait, err)
+		if pause := o.cfg.Now() + wait.Milliseconds(); serverUnavailable(err) {
+			if level, _ := fsm.Needs(fsm.EndOrder{PauseUntil: pause}); level <= v.AtLevel() {
+				end.PauseUntil = pause
+			}
+		}
 		o.cfg.Logger.Warn("no certificate", "name", name, "tries", began.Tries, "reason", err)
 	}
 	o.note(ctx, end, "the order has ended")

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,24 +13,33 @@ import (
 // needed any more, and when to look again.
 func planCertificates(v *fsm.State, now int64) (orders []string, forget []Action, again time.Duration) {
 	again = certificateInterval
-	wanted := v.Ordered()
+	wanted := v.ACMENames(now)
 	for _, name := range wanted {
 		c, there := v.Certificate(name)
 		switch {
 		case v.ACME.Directory == "", !there && len(v.Certificates) >= fsm.MaxCertificates:
-		case c.Due() <= now:
+		case v.ACME.NextOrder(c) <= now:
 			orders = append(orders, name)
 		default:
-			again = min(again, time.Duration(c.Due()-now)*time.Millisecond)
+			again = min(again, time.Duration(v.ACME.NextOrder(c)-now)*time.Millisecond)
 		}
 	}
 	for _, c := range v.Certificates {
+		if at := c.Pair.ExpiringAt(); c.Own && at > now {
+			again = min(again, time.Duration(min(at-now, again.Milliseconds()+1))*time.Millisecond)
+		}
 		// One that still holds is kept: the service may come back, and servers give few a week.
 		if !c.Own && !c.Asked && c.Pair.Until <= now && c.RetryAt <= now && !in(wanted, c.Names[0]) {
 			forget = append(forget, Action{fsm.RemoveCertificate{Names: c.Names, Reason: "no service answers to that name"}, "nobody needs it"})
 		}
 	}
 	return orders, bounded(forget), again
+}
+
+// serverUnavailable reports whether err says that the ACME server takes no orders for any name.
+func serverUnavailable(err error) bool {
+	var e interface{ ServerUnavailable() bool }
+	return errors.As(err, &e) && e.ServerUnavailable()
 }
 
 // in says whether a name is in a sorted list.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ then on: it is renewed in time, shown by every node, and who comes by http is se
 }
 
 func (a *app) certAuto() *cobra.Command {
-	var mail, ca string
+	var mail, ca, eabKeyID, eabKeyFile string
 	var agree bool
 	cmd := &cobra.Command{
 		Use: "auto SERVER", Short: "Have an ACME server make a certificate for each name, and renew it",
@@ -41,12 +42,18 @@ func (a *app) certAuto() *cobra.Command {
 
 SERVER is letsencrypt, or letsencrypt-staging to try it, or the URL of another one's directory.
 The names have to lead to these nodes, and port 80 has to be open to all: that is where the
-server asks. 'off' in place of SERVER has none be asked any more.`,
+server asks. 'off' in place of SERVER has none be asked any more.
+
+Some CAs, such as ZeroSSL and Google, require external account binding. Pass their key ID with
+--eab-kid and their HMAC key in a file. The key is used once to register, and is not stored.`,
 		Example: "  orchctl cert auto letsencrypt\n  orchctl cert auto https://ca.internal/acme/directory --ca root.pem --agree\n  orchctl cert auto off",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			account := api.ACMEAccount{Server: args[0], Mail: mail, Agree: agree}
+			account := api.ACMEAccount{Server: args[0], Mail: mail, Agree: agree, EABKeyID: eabKeyID}
+			var err error
+			if account.EABHMACKey, err = readEABKey(eabKeyFile, cmd.InOrStdin()); err != nil {
+				return err
+			}
 			if ca != "" {
-				var err error
 				if account.Roots, err = readSmall(ca); err != nil {
 					return fmt.Errorf("--ca: %w", err)
 				}
@@ -78,8 +85,44 @@ server asks. 'off' in place of SERVER has none be asked any more.`,
 	}
 	cmd.Flags().StringVar(&mail, "mail", "", "address at which the server reaches you")
 	cmd.Flags().StringVar(&ca, "ca", "", "file with the CA of a server that is not known to everybody")
+	cmd.Flags().StringVar(&eabKeyID, "eab-kid", "", "key ID for external account binding")
+	cmd.Flags().StringVar(&eabKeyFile, "eab-key-file", "", "file with the HMAC key for external account binding; - reads standard input")
 	cmd.Flags().BoolVar(&agree, "agree", false, "agree to the server's terms without being asked")
 	return cmd
+}
+
+// readEABKey reads the HMAC key. No flag takes the key itself, because other users can read the
+// arguments of a process.
+func readEABKey(file string, stdin io.Reader) (string, error) {
+	var key []byte
+	var err error
+	switch file {
+	case "":
+		return "", nil
+	case "-":
+		key, err = io.ReadAll(io.LimitReader(stdin, maxSmall))
+	default:
+		key, err = readSmall(file)
+	}
+	if path := (*os.PathError)(nil); errors.As(err, &path) {
+		err = path.Err // without the name, which may be the key, given by mistake
+	}
+	if err == nil && strings.TrimSpace(string(key)) == "" {
+		err = errors.New("it is empty")
+	}
+	if err != nil {
+		return "", fmt.Errorf("--eab-key-file: %w; expected a file that contains the HMAC key", err)
+	}
+	return string(key), nil
+}
+
+// describeOverrides names the hosts that get another own certificate; empty if there are none.
+func describeOverrides(i api.CertificateInfo) string {
+	var parts []string
+	for _, o := range i.Overridden {
+		parts = append(parts, fmt.Sprintf("%s gets the certificate for %s", o.Name, strings.Join(o.By, ", ")))
+	}
+	return strings.Join(parts, "; ")
 }
 
 func (a *app) certList() *cobra.Command {
@@ -108,7 +151,7 @@ func certTable(w io.Writer, list api.CertificateList) {
 		if i.Own {
 			state += ", your own"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", strings.Join(i.Names, ", "), state, dash(i.Issuer), day(i.Until), day(i.Next), i.Reason)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", strings.Join(i.Names, ", "), state, dash(i.Issuer), day(i.Until), day(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
 	}
 	switch {
 	case list.ACME == nil:
@@ -145,7 +188,8 @@ func (a *app) certPut() *cobra.Command {
 
 It holds for the names in it, and goes before one that a server has made. The files are PEM or
 DER, in any order; one file with both will do, and so will the chain in a file of its own. The
-key is kept sealed. A new one for the same names takes the place of the old one.`,
+key is kept sealed. If several of your certificates list a name, the one that was put last is
+served. A wildcard does not replace a certificate that lists the name itself.`,
 		Example: "  orchctl cert put fullchain.pem privkey.pem",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var files [][]byte
@@ -161,7 +205,11 @@ key is kept sealed. A new one for the same names takes the place of the old one.
 				if err != nil {
 					return err
 				}
-				return a.say(i, "every node shows it for %s, until %s", strings.Join(i.Names, ", "), day(i.Until))
+				except := ""
+				if len(i.Overridden) > 0 {
+					except = ", except that " + describeOverrides(i)
+				}
+				return a.say(i, "every node shows it for %s, until %s%s", strings.Join(i.Names, ", "), day(i.Until), except)
 			})
 		},
 	}

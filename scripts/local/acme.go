@@ -41,6 +41,13 @@ type ACMEServer struct {
 // cannot be built the test is skipped, but not in CI.
 func ACME(t *testing.T, port int, life time.Duration, addresses func(name string) []net.IP) ACMEServer {
 	t.Helper()
+	return ACMEWithBinding(t, port, life, addresses, nil)
+}
+
+// ACMEWithBinding is ACME for a server that requires external account binding with one of
+// hmacKeys (base64url, by key ID), unless there are none.
+func ACMEWithBinding(t *testing.T, port int, life time.Duration, addresses func(name string) []net.IP, hmacKeys map[string]string) ACMEServer {
+	t.Helper()
 	dir := t.TempDir()
 	if err := buildTool(t.Context(), pebble, dir); err != nil {
 		if os.Getenv("CI") == "true" {
@@ -52,6 +59,7 @@ func ACME(t *testing.T, port int, life time.Duration, addresses func(name string
 	cert, key := Certificate(t, dir, "127.0.0.2") // of FreeAddr
 	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
 		"listenAddress": public, "managementListenAddress": private, "certificate": cert, "privateKey": key, "httpPort": port, "tlsPort": 1, "keyAlgorithm": "ecdsa",
+		"externalAccountBindingRequired": len(hmacKeys) > 0, "externalAccountMACKeys": hmacKeys,
 		"retryAfter": map[string]int{"authz": 1, "order": 1},
 		"profiles":   map[string]any{"default": map[string]any{"description": "", "validityPeriod": int(life.Seconds())}},
 	}})

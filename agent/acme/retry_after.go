@@ -1,0 +1,95 @@
+package acme
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+)
+
+const (
+	// maxInlineWait is the longest Retry-After that is waited for within a call. A longer one
+	// ends the call with a Limited error, so that the caller can store the time.
+	maxInlineWait = 10 * time.Second
+	// maxRetryAfter keeps a wrong header from stopping renewals for good. Let's Encrypt's
+	// longest rate limit lasts a week.
+	maxRetryAfter = 7 * 24 * time.Hour
+)
+
+// retryAfter returns the delay that a 429 or 503 response asks for, or 0.
+func retryAfter(r *http.Response, now time.Time) time.Duration {
+	if r == nil || r.StatusCode != http.StatusTooManyRequests && r.StatusCode != http.StatusServiceUnavailable {
+		return 0
+	}
+	value := r.Header.Get("Retry-After")
+	if seconds, err := strconv.ParseUint(value, 10, 64); err == nil || errors.Is(err, strconv.ErrRange) {
+		return time.Duration(min(seconds, uint64(maxRetryAfter/time.Second))) * time.Second
+	}
+	if at, err := http.ParseTime(value); err == nil {
+		return min(max(at.Sub(now), 0), maxRetryAfter)
+	}
+	return 0
+}
+
+// pacedTransport sends no request before the server's last Retry-After has passed. It sits below
+// the ACME library because that ignores the failure of some requests, such as the account lookup.
+type pacedTransport struct {
+	next http.RoundTripper
+
+	mu     sync.Mutex
+	until  time.Time
+	status int // of the response that set until
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *pacedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	if err := t.wait(req); err != nil {
+		if req.Body != nil {
+			req.Body.Close()
+		}
+		return nil, err
+	}
+	resp, err := t.next.RoundTrip(req)
+	if delay := retryAfter(resp, time.Now()); delay > 0 {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.until, t.status = time.Now().Add(delay), resp.StatusCode
+	}
+	return resp, err
+}
+
+func (t *pacedTransport) wait(req *http.Request) error {
+	left, status := t.pending()
+	if left <= 0 {
+		return nil
+	}
+	if left > maxInlineWait {
+		return fmt.Errorf("the server responded with %d %s", status, http.StatusText(status))
+	}
+	select {
+	case <-time.After(left):
+		return nil
+	case <-req.Context().Done():
+		return req.Context().Err()
+	}
+}
+
+func (t *pacedTransport) pending() (left time.Duration, status int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Until(t.until), t.status
+}
+
+// withDelay turns the error of a call into a Limited error if a Retry-After is still pending.
+func (t *pacedTransport) withDelay(err error) error {
+	left, status := t.pending()
+	if err == nil || left <= 0 {
+		return err
+	}
+	return &Limited{
+		Reason: fmt.Sprintf("%s (retry after %s)", err, left.Round(time.Second)),
+		Wait:   left, Unavailable: status == http.StatusServiceUnavailable,
+	}
+}

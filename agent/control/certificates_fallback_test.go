@@ -1,0 +1,67 @@
+package control
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"orch/fsm"
+)
+
+func TestExpiringOwnCertificateIsReplacedInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, i := newCluster(t, "a"), &issuer{}
+		c.must(server)
+		own := fsm.Pair{Chain: []byte("own"), Key: "own", From: stamp(), Until: stamp() + (8 * time.Minute).Milliseconds()}
+		c.must(fsm.PutCertificate{Names: []string{"shop.example"}, Pair: own})
+		c.site("shop.example")
+		start := time.Now()
+		defer c.ordering("a", i)()
+		c.always(10*time.Minute, "there is a valid certificate", func(v *fsm.State) bool {
+			x, _ := v.Certificate("shop.example")
+			return max(x.Pair.Until, x.Fallback.Until) > stamp()
+		})
+		if times := i.times("shop.example"); len(times) != 1 || times[0].Sub(start) < 6*time.Minute {
+			t.Errorf("orders at %v, want one, six minutes after %v", times, start)
+		}
+	})
+}
+
+type unavailableError struct{}
+
+func (unavailableError) Error() string           { return "down for maintenance" }
+func (unavailableError) ServerUnavailable() bool { return true }
+
+// unavailableIssuer fails each order with a Retry-After of ten minutes.
+type unavailableIssuer struct{ orders atomic.Int32 }
+
+func (i *unavailableIssuer) Issue(context.Context, fsm.ACME, string, Present) (fsm.Pair, time.Duration, error) {
+	i.orders.Add(1)
+	return fsm.Pair{}, 10 * time.Minute, unavailableError{}
+}
+
+func TestRetryAfterPausesAllNamesUnderTheNextLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, down, up := newCluster(t, "a", "b"), &unavailableIssuer{}, &issuer{}
+		c.must(server)
+		c.site("first.example")
+		leader := c.control("a")
+		leader.cfg.Issuer = down
+		start, stop := time.Now(), run(t, leader, true)
+		c.within(10*time.Second, "the order fails", func(v *fsm.State) bool { x, _ := v.Certificate("first.example"); return x.Reason != "" })
+		stop()
+		c.site("first.example", "second.example")
+		defer c.ordering("b", up)()
+		<-time.After(11 * time.Minute)
+		for _, name := range []string{"first.example", "second.example"} {
+			if times := up.times(name); len(times) != 1 || times[0].Sub(start) < 10*time.Minute {
+				t.Errorf("%s: orders at %v, want one, ten minutes after %v", name, times, start)
+			}
+		}
+		if n := down.orders.Load(); n != 1 {
+			t.Errorf("the unavailable server got %d orders, want 1", n)
+		}
+	})
+}

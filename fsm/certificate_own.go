@@ -1,0 +1,79 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// certificatePriorityLevel is the level from which the own certificate that was put last is
+// served, an own certificate can have a fallback from ACME, and orders can be paused.
+const certificatePriorityLevel = 12
+
+// maxExpiryMargin is how long before its expiry a long-lived certificate counts as expiring.
+const maxExpiryMargin = 15 * 24 * time.Hour
+
+// ExpiringAt returns the time (ms) from which a certificate counts as about to expire.
+func (p Pair) ExpiringAt() int64 {
+	return p.Until - min(maxExpiryMargin.Milliseconds(), (p.Until-p.From)/4)
+}
+
+// ACMEPair returns the certificate that the ACME server issued for this entry, if any.
+func (c Certificate) ACMEPair() Pair {
+	if c.Own {
+		return c.Fallback
+	}
+	return c.Pair
+}
+
+// ACMENames returns, sorted, the names that need a certificate from the ACME server at now (ms):
+// the hosts of services and the names that were ordered by hand, except those with an own
+// certificate that is not about to expire.
+func (s *State) ACMENames(now int64) []string {
+	names, covered := s.hosted(), map[string]bool{}
+	for _, c := range s.Certificates {
+		if c.Asked {
+			names = append(names, c.Names...)
+		}
+		if c.Own && (now < c.Pair.ExpiringAt() || len(c.Names) == 1 && c.Names[0][0] != '*' && s.blocksOrders(c)) {
+			for _, name := range c.Names {
+				covered[name] = true
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		return covered[name] || covered[anyBeside(name)]
+	})
+}
+
+// blocksOrders reports whether an entry cannot hold the state of an order. An own certificate for
+// a single name has the same key as the order for that name, and older releases keep only one.
+func (s *State) blocksOrders(c Certificate) bool {
+	return c.Own && s.AtLevel() < certificatePriorityLevel
+}
+
+// PreferredCertificate returns the own certificate that is served among those that list name and
+// have not expired at now (ms). The proxy makes the same choice for each handshake.
+func (s *State) PreferredCertificate(name string, now int64) (best Certificate, found bool) {
+	for _, c := range s.Certificates {
+		if !c.Own || c.Pair.Until <= now || !slices.Contains(c.Names, name) {
+			continue
+		}
+		if !found || cmp.Or(cmp.Compare(c.Priority, best.Priority), cmp.Compare(c.Pair.Until, best.Pair.Until)) > 0 {
+			best, found = c, true
+		}
+	}
+	return best, found
+}
+
+// nextCertificatePriority returns the priority of a certificate that is put now.
+func (s *State) nextCertificatePriority() (next uint64) {
+	if s.AtLevel() < certificatePriorityLevel {
+		return 0
+	}
+	for _, c := range s.Certificates {
+		next = max(next, c.Priority)
+	}
+	return next + 1
+}

@@ -1,0 +1,61 @@
+package fsm
+
+import (
+	"errors"
+	"slices"
+	"testing"
+)
+
+func TestLastOwnCertificateIsPreferredFromLevel12(t *testing.T) {
+	s := table(t)
+	s.Level = certificatePriorityLevel - 1
+	put := func(key string, until int64, names ...string) {
+		s = must(t, s, PutCertificate{Names: names, Pair: Pair{Chain: []byte(key), Key: key, Until: until}})
+	}
+	expect := func(when string, now int64, want string) {
+		t.Helper()
+		if c, _ := s.PreferredCertificate("a.example", now); c.Pair.Key != want {
+			t.Errorf("%s: preferred = %q, want %q", when, c.Pair.Key, want)
+		}
+	}
+	put("old", 365, "a.example", "b.example")
+	put("new", 90, "a.example", "b.example", "c.example")
+	expect("before the upgrade", 1, "old")
+	s = must(t, s, SetLevel{Level: certificatePriorityLevel, Seen: s.Applied})
+	expect("after the upgrade", 1, "old")
+	put("new again", 90, "a.example", "b.example", "c.example")
+	expect("after another put", 1, "new again")
+	expect("after the newer one expired", 90, "old")
+}
+
+func TestExpiringOwnCertificateGetsFallback(t *testing.T) {
+	s := table(t)
+	s.Level = certificatePriorityLevel - 1
+	s = must(t, s, PutService{Spec: Spec{Name: "shop", Image: "x", Hosts: []string{"a.example", "b.example", "x.c.example"}}.WithDefaults()})
+	own := Pair{Chain: []byte("own"), Key: "own", From: s.Stamp, Until: s.Stamp + 400_000}
+	for _, names := range [][]string{{"a.example"}, {"b.example", "unused.example"}, {"*.c.example"}} {
+		s = must(t, s, PutCertificate{Names: names, Pair: own})
+	}
+	expect := func(now int64, want ...string) {
+		t.Helper()
+		if got := s.ACMENames(now); !slices.Equal(got, want) {
+			t.Errorf("level %d: ACMENames(%d) = %q, want %q", s.Level, now, got, want)
+		}
+	}
+	expect(own.ExpiringAt(), "b.example", "x.c.example")
+	s = must(t, s, SetLevel{Level: certificatePriorityLevel, Seen: s.Applied})
+	expect(own.ExpiringAt() - 1)
+	expect(own.ExpiringAt(), "a.example", "b.example", "x.c.example")
+
+	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, AskCertificate{Name: "a.example"}); !errors.Is(err, ErrExists) {
+		t.Errorf("order beside a fresh own certificate: err = %v, want ErrExists", err)
+	}
+	s.Stamp = own.ExpiringAt()
+	issued := Pair{Chain: []byte("issued"), Key: "issued", From: s.Stamp, Until: s.Stamp + 900_000}
+	s = must(t, s, AskCertificate{Name: "a.example"})
+	s = must(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
+	s = must(t, s, EndOrder{Name: "a.example", Pair: issued})
+	if c, _ := s.Certificate("a.example"); !c.Own || !c.Pair.same(own) || !c.Fallback.same(issued) || c.Due() != issued.From+600_000 {
+		t.Errorf("entry = %+v, want the own certificate, and a fallback that is renewed after two thirds of its life", c)
+	}
+}

@@ -1,0 +1,31 @@
+package proxy
+
+import (
+	"testing"
+	"time"
+)
+
+func TestCertificateWithHighestPriorityIsServed(t *testing.T) {
+	own := func(serial int64, priority uint64, life time.Duration, names ...string) Certificate {
+		c := certificateOf(t, true, serial, life, names...)
+		c.Priority = priority
+		return c
+	}
+	p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{})
+	p.SetTable(Table{Names: &Names{Certificates: []Certificate{
+		own(1, 0, time.Hour, "upgraded.example"),
+		own(2, 0, 9*time.Hour, "upgraded.example", "replaced.example", "expired.example"),
+		own(3, 1, time.Hour, "replaced.example"),
+		own(4, 2, -time.Hour, "expired.example"),
+		own(5, 3, time.Hour, "*.example"),
+	}}})
+	for name, want := range map[string]int64{"upgraded.example": 2, "replaced.example": 3, "expired.example": 2, "other.example": 5} {
+		c, err := p.certificate(name, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Leaf.SerialNumber.Int64(); got != want {
+			t.Errorf("%s: certificate = %d, want %d", name, got, want)
+		}
+	}
+}
