@@ -3,7 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
-
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -70,6 +70,11 @@ const (
 	maxArguments = 32 << 10
 )
 
+var (
+	errInputCut        = errors.New("the connection closed before the end of the input")
+	errInputUnreadable = errors.New("the command was killed, because its input could not be read")
+)
+
 // exec runs a command for somebody who talks with it over a WebSocket.
 func (s *Server) exec(w http.ResponseWriter, r *http.Request) { s.talk(w, r, false) }
 
@@ -101,9 +106,10 @@ func (s *Server) talk(w http.ResponseWriter, r *http.Request, own bool) {
 	heard := make(chan struct{})
 	go func() { // ends with the connection
 		defer close(heard)
-		defer cancel() // nobody is there any more
-		defer feed.Close()
 		hearInput(ctx, c, feed, resized)
+		cancel() // nobody is there any more
+		// Only the client says that the input is complete. This does not undo an end that it has sent.
+		feed.CloseWithError(errInputCut)
 	}()
 	s.log.Info("a command is run", "by", s.by(r), "service", first.Order.Service, "number", first.Order.Number, "program", first.Order.program())
 	code, err := s.node.Exec(ctx, *first.Order, talk)
@@ -180,6 +186,25 @@ func (o *execOut) stream(number byte) io.Writer {
 	})
 }
 
+// sendInput sends the input, and announces its end only if all of it was read. It returns the
+// error of a read; sending fails when the command has ended, which the caller learns by itself.
+func (o *execOut) sendInput(in io.Reader) error {
+	buffer, to := make([]byte, execMessage/2), o.stream(0)
+	for {
+		n, err := in.Read(buffer)
+		if _, sendErr := to.Write(buffer[:n]); sendErr != nil {
+			return nil
+		}
+		if err == io.EOF {
+			o.say(execWord{End: true})
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
 type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
@@ -187,8 +212,8 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 // Exec runs a command in a container and returns its exit code. A reader of talk.In that has
 // nothing to give when the command ends is left waiting.
 func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	conn, resp, err := websocket.Dial(ctx, "ws"+strings.TrimPrefix(c.base, "http")+o.route(), &websocket.DialOptions{HTTPClient: c.http})
 	if err != nil {
 		if resp != nil && resp.Body != nil {
@@ -206,8 +231,9 @@ func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int
 	}
 	if talk.In != nil {
 		go func() {
-			io.Copy(out.stream(0), talk.In)
-			out.say(execWord{End: true}) // fails where the command has ended
+			if err := out.sendInput(talk.In); err != nil {
+				cancel(fmt.Errorf("%w: %w", errInputUnreadable, err))
+			}
 		}()
 	}
 	go func() {
@@ -225,6 +251,9 @@ func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int
 	}()
 	for {
 		kind, b, err := conn.Read(ctx)
+		if cause := context.Cause(ctx); err != nil && errors.Is(cause, errInputUnreadable) {
+			return 0, cause
+		}
 		if err != nil {
 			return 0, fmt.Errorf("%w of %s: the command was cut off: %w", ErrUnreachable, c.name, err)
 		}

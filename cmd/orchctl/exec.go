@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -55,7 +57,7 @@ func (a *app) talks(cmd *cobra.Command, own bool) *cobra.Command {
 		defer c.Close()
 		talk := api.ExecTalk{Out: a.stdout, Err: a.stderr}
 		if input {
-			talk.In = cmd.InOrStdin()
+			talk.In = interruptibleInput{cmd.Context(), cmd.InOrStdin()}
 		}
 		if tty {
 			if !input || !atTerminal(cmd) {
@@ -77,6 +79,29 @@ func (a *app) talks(cmd *cobra.Command, own bool) *cobra.Command {
 	f.BoolVarP(&input, "stdin", "i", false, "give it what comes by standard input")
 	f.BoolVarP(&tty, "tty", "t", false, "give it a terminal")
 	return cmd
+}
+
+// interruptWait is how long the end of the input waits for a signal that may have caused it.
+const interruptWait = 200 * time.Millisecond
+
+// interruptibleInput tells an interruption from the end of the input. Ctrl-C ends all programs of a
+// pipeline, so the pipe may close just before this one has handled its own signal.
+type interruptibleInput struct {
+	ctx context.Context
+	in  io.Reader
+}
+
+func (r interruptibleInput) Read(b []byte) (int, error) {
+	n, err := r.in.Read(b)
+	if err != io.EOF {
+		return n, err
+	}
+	select {
+	case <-r.ctx.Done():
+		return n, context.Cause(r.ctx)
+	case <-time.After(interruptWait):
+		return n, io.EOF
+	}
 }
 
 // borrowTerminal hands this terminal over: its keys and its size. back takes it back.
