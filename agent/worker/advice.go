@@ -15,6 +15,14 @@ const (
 	adviceLines = 20
 )
 
+const (
+	ownInit     = "its image has an init that must be process 1: set init: false"
+	tooManyPids = "it could not start a process or thread: raise resources.pids"
+)
+
+// initFailedRE matches what Docker's init prints if it cannot start the container's program.
+var initFailedRE = regexp.MustCompile(`^\[FATAL tini \(\d+\)\] (exec [\w./-]{1,100} failed: [A-Za-z ]{1,50})`)
+
 // walls are what a container meets that was made for more than ours may do by themselves: how
 // programs and C libraries say it, and the key of its spec that allows it.
 var walls = []struct{ said, key string }{
@@ -22,6 +30,10 @@ var walls = []struct{ said, key string }{
 	{"erofs", "its image is read-only: name the folder in tmpfs, or set read_only: false"},
 	{"operation not permitted", "it wants more of root than it has: capabilities: [default] gives that"},
 	{"eperm", "it wants more of root than it has: capabilities: [default] gives that"},
+	{"as pid 1", ownInit}, {"must be pid 1", ownInit}, // s6-overlay, runit and others
+	{"telinit implementation", ownInit}, {"run as user instance", ownInit}, {"run as user manager", ownInit}, // systemd
+	{"can't fork", tooManyPids}, {"cannot fork", tooManyPids}, {"fork: retry", tooManyPids}, {"fork: resource temporarily unavailable", tooManyPids},
+	{"failed to create new os thread", tooManyPids}, {"unable to create native thread", tooManyPids}, {"can't start new thread", tooManyPids},
 }
 
 // quotedPath is the path that programs name beside it. Nothing else of what they print leaves
@@ -33,6 +45,9 @@ var quotedPath = regexp.MustCompile("[\"'`](/[A-Za-z0-9._/-]{1,100})[\"'`:]")
 func advice(printed string) string {
 	lines := strings.Split(strings.TrimSpace(printed), "\n")
 	for i := len(lines) - 1; i >= 0; i-- {
+		if failed := initFailedRE.FindStringSubmatch(lines[i]); failed != nil {
+			return failed[1] + ": check entrypoint and command"
+		}
 		line := strings.ToLower(lines[i])
 		for _, w := range walls {
 			if !strings.Contains(line, w.said) {

@@ -1,0 +1,21 @@
+package worker
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestAdviceNamesInitAndPids(t *testing.T) {
+	for printed, want := range map[string]string{
+		"s6-overlay-suexec: fatal: can only run as pid 1":                     "init: false",
+		"Couldn't find an alternative telinit implementation to spawn.":       "init: false",
+		"Explicit --user argument required to run as user manager.":           "init: false",
+		"[FATAL tini (7)] exec /srv/shop failed: No such file or directory\n": "exec /srv/shop failed: No such file or directory",
+		"sh: 1: Cannot fork": "resources.pids",
+		"runtime: failed to create new OS thread (have 16 already; errno=11)": "resources.pids",
+	} {
+		if got := advice(printed); !strings.Contains(got, want) {
+			t.Errorf("advice(%q) = %q, want %q in it", printed, got, want)
+		}
+	}
+}
