@@ -20,6 +20,8 @@ type File struct {
 	Encoding   string `json:"encoding,omitempty" yaml:"encoding,omitempty"`
 	Secret     bool   `json:"secret,omitempty" yaml:"secret,omitempty"`
 	Executable bool   `json:"executable,omitempty" yaml:"executable,omitempty"`
+	// Mode overrides the default permissions and Executable.
+	Mode FileMode `json:"mode,omitempty" yaml:"mode,omitempty" level:"12"`
 }
 
 // Base64 is the Encoding of what is no text.

@@ -92,7 +92,11 @@ func newer(err error, level int) error {
 
 // Needs is the level from which on a command may be proposed, and the key for which.
 func Needs(c Command) (level int, key string) {
-	return highest(reflect.ValueOf(c), formats[c.Kind()].newer, "")
+	level, key = highest(reflect.ValueOf(c), formats[c.Kind()].newer, "")
+	if put, is := c.(PutService); is && level < ContainerOptionsLevel && put.Spec.namesUser() {
+		return ContainerOptionsLevel, "spec.user by name"
+	}
+	return level, key
 }
 
 // newKey is a field of a struct that came after level 1, or has such a field below it.

@@ -67,6 +67,9 @@ func TestNeeds(t *testing.T) {
 			"05-put-service-before-timeout": {12, "spec.before_timeout"},
 			"26-end-task-canceled":          {12, "canceled"},
 			"28-time-out-task":              {12, "service"},
+
+			"05-put-service-named-user":        {12, "spec.user by name"},
+			"05-put-service-container-options": {12, "spec.hostname"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

@@ -233,6 +233,7 @@ func TestSameContainers(t *testing.T) {
 	base.Nodes = map[string]string{"disk": "ssd"}
 	base.Private, base.Protocol, base.PublicPort = true, TCP, 5432
 	base.Files = samples()["05-put-service-level-8"].(PutService).Spec.Files
+	base.Hostname, base.Init, base.ShmSize, base.Ulimits, base.DefaultsLevel = "broker", new(false), "1g", map[string]Ulimit{"core": {}}, ContainerOptionsLevel
 	v := reflect.TypeOf(base)
 	for i := range v.NumField() {
 		changed := base

@@ -3,7 +3,11 @@ package fsm
 // level12Snapshots are states that together set every field of level 12, by the name of their fixture.
 func level12Snapshots() map[string]*State {
 	limited := samples()["05-put-service-before-timeout"].(PutService).Spec
+	options := samples()["05-put-service-container-options"].(PutService).Spec
 	return map[string]*State{
+		"snapshot-container-options": {Level: 12, Applied: 9, Services: []Service{
+			{Name: "db", Spec: options, Revisions: []Revision{{Number: 1, Build: 1, Spec: options}}},
+		}},
 		"snapshot-before-timeout": {Level: 12, Applied: 9, Services: []Service{
 			{Name: "cart", Task: Task{Build: 1, Attempt: 1, Node: "n1", Phase: Stopped, Canceled: true}, Revisions: []Revision{{Number: 1, Build: 1}}},
 			{Name: "shop", Spec: limited, Revisions: []Revision{{Number: 2, Build: 1, BeforeFrom: 2, Spec: limited}},

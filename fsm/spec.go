@@ -36,7 +36,7 @@ type Spec struct {
 	Env     map[string]string `json:"env,omitempty" yaml:"env,omitempty"`
 	// SecretEnv is environment too, whose values are sealed wherever they are kept.
 	SecretEnv map[string]string `json:"secret_env,omitempty" yaml:"secret_env,omitempty"`
-	User      string            `json:"user,omitempty" yaml:"user,omitempty"` // numeric uid or uid:gid
+	User      string            `json:"user,omitempty" yaml:"user,omitempty"` // USER or USER:GROUP, by name or number
 
 	// What follows to Labels is the image's own where it is absent; inside.go checks it.
 	Entrypoint []string `json:"entrypoint,omitempty" yaml:"entrypoint,omitempty" level:"7"`
@@ -49,6 +49,15 @@ type Spec struct {
 	// Capabilities of root that it keeps, of DefaultCapabilities; absent is none.
 	Capabilities []string          `json:"capabilities,omitempty" yaml:"capabilities,omitempty" level:"7"`
 	Labels       map[string]string `json:"labels,omitempty" yaml:"labels,omitempty" level:"7"`
+
+	// Hostname and Init override the defaults of DefaultsLevel; see HostnameOf and HasInit.
+	Hostname string            `json:"hostname,omitempty" yaml:"hostname,omitempty" level:"12"`
+	Init     *bool             `json:"init,omitempty" yaml:"init,omitempty" level:"12"`
+	ShmSize  Size              `json:"shm_size,omitempty" yaml:"shm_size,omitempty" level:"12"`
+	Ulimits  map[string]Ulimit `json:"ulimits,omitempty" yaml:"ulimits,omitempty" level:"12"`
+	// DefaultsLevel is the level whose defaults the service has; 0 is those before level 12. The
+	// server sets it when the service is added, so that a later default changes no existing service.
+	DefaultsLevel int `json:"defaults_level,omitempty" yaml:"-" level:"12"`
 
 	// ContainerPort is where the service listens inside its container.
 	ContainerPort int `json:"container_port,omitempty" yaml:"container_port,omitempty"`
@@ -285,7 +294,6 @@ func (e SpecError) Error() string {
 var (
 	nameRE    = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
 	projectRE = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,62}$`)
-	userRE    = regexp.MustCompile(`^([0-9]{1,7}(:[0-9]{1,7})?)?$`)
 	hostRE    = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?(:[0-9]{1,5})?$`)
 	envRE     = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
 )
@@ -308,7 +316,6 @@ func (s Spec) Validate() error {
 	check(nameRE.MatchString(s.Name), "name", fmt.Sprintf("%q", s.Name), "a lower-case letter, then up to 30 lower-case letters, digits and dashes")
 	check(s.Image != "" && len(s.Image) <= 255 && !strings.ContainsAny(s.Image, " \t\r\n"), "image", fmt.Sprintf("%q", s.Image), "an image reference such as acts:latest")
 	check(s.Project == "" || projectRE.MatchString(s.Project), "project", fmt.Sprintf("%q", s.Project), "a name such as shop: lower-case letters, digits, dashes and underscores")
-	check(userRE.MatchString(s.User), "user", fmt.Sprintf("%q", s.User), "a numeric uid, or uid:gid")
 	check(slices.Contains([]string{"", PullMissing, PullAlways, PullNever}, s.Pull), "pull", fmt.Sprintf("%q", s.Pull), `"missing", "always" or "never"`)
 	between("container_port", int64(s.ContainerPort), 1, 65535, "")
 	between("port_base", int64(s.PortBase), 8000, MaxPort, "")
@@ -356,6 +363,7 @@ func (s Spec) Validate() error {
 	s.checkMounts(check)
 	s.checkBefore(check)
 	s.checkInside(check)
+	s.checkContainerOptions(check)
 	s.checkFiles(check)
 	for i, r := range s.Routes {
 		path(fmt.Sprintf("routes[%d]", i), r)

@@ -25,7 +25,7 @@ func TestValidateNamesTheKey(t *testing.T) {
 	for key, edit := range map[string]func(*Spec){
 		"name":                         func(s *Spec) { s.Name = "Acts" },
 		"image":                        func(s *Spec) { s.Image = "a b" },
-		"user":                         func(s *Spec) { s.User = "root" },
+		"user":                         func(s *Spec) { s.User = "a/b" },
 		"container_port":               func(s *Spec) { s.ContainerPort = 70000 },
 		"port_base":                    func(s *Spec) { s.PortBase = 80 },
 		"health.path":                  func(s *Spec) { s.Health.Path = "health" },
