@@ -92,6 +92,13 @@ func engineSpec(s worker.Spec) engine.Spec {
 		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, Tmpfs: s.Tmpfs, Writable: s.Writable, Capabilities: s.Capabilities, HostIP: s.HostIP, HostPort: s.HostPort,
 		ContainerPort: s.ContainerPort, Unpublished: s.Unpublished, MemoryBytes: s.MemoryBytes, NanoCPUs: s.NanoCPUs, PidsLimit: s.PidsLimit,
 		DNS: s.DNS, Search: s.Search, Hosts: s.Hosts, User: s.User, LogMaxSize: s.LogMaxSize, LogMaxFiles: s.LogMaxFiles, Room: s.Room, Heir: s.Heir,
+		Hostname: s.Hostname, Init: s.Init, InitOptional: s.InitOptional, ShmBytes: s.ShmBytes, Ulimits: map[string]engine.Ulimit{},
+	}
+	for name, limit := range s.Ulimits {
+		spec.Ulimits[name] = engine.Ulimit(limit)
+	}
+	for _, f := range s.OwnedFiles {
+		spec.OwnedFiles = append(spec.OwnedFiles, engine.OwnedFile(f))
 	}
 	for _, m := range s.Mounts {
 		spec.Mounts = append(spec.Mounts, engine.Mount(m))

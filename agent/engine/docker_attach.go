@@ -2,8 +2,11 @@ package engine
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/container"
@@ -38,10 +41,11 @@ func (s *Session) start(ctx context.Context, cli *client.Client, id string) erro
 	})
 }
 
-// carry takes what is said to and fro, until the other side closes its output or ctx ends.
+// carry copies input and output until the other side closes its output, a stream fails or ctx ends.
+// Only the end of ctx closes the connection: the command would take that for the end of its input,
+// so the caller kills it first.
 func (s *Session) carry(ctx context.Context, r types.HijackedResponse, resize func(context.Context, container.ResizeOptions) error) (err error) {
-	defer r.Close()
-	defer context.AfterFunc(ctx, r.Close)()
+	context.AfterFunc(ctx, r.Close)
 	var resizing sync.WaitGroup
 	defer resizing.Wait()
 	ctx, end := context.WithCancel(ctx)
@@ -56,16 +60,54 @@ func (s *Session) carry(ctx context.Context, r types.HijackedResponse, resize fu
 			}
 		}
 	})
+	inputFailed, copied := make(chan error, 1), make(chan error, 1)
 	if s.In != nil {
 		go func() { // ends with In, which is the caller's to close
-			io.Copy(r.Conn, s.In)
+			in := &failingReader{Reader: s.In}
+			io.Copy(r.Conn, in) // writing fails if the command has ended
+			if in.err != nil {
+				inputFailed <- in.err
+				return
+			}
 			r.CloseWrite()
 		}()
 	}
+	go func() { copied <- s.copyOutput(r.Reader) }()
+	select {
+	case err = <-copied:
+	case err = <-inputFailed:
+		r.Conn.SetReadDeadline(time.Now())
+		<-copied
+		r.Conn.SetReadDeadline(time.Time{})
+	}
+	if err == nil {
+		return nil
+	}
+	go io.Copy(io.Discard, r.Reader) // until ctx ends: output that nobody reads would delay the kill
+	return fmt.Errorf("%w: %w", errStreamFailed, err)
+}
+
+var errStreamFailed = errors.New("its input or output failed")
+
+func (s *Session) copyOutput(from io.Reader) (err error) {
 	if s.Terminal {
-		_, err = io.Copy(s.Out, r.Reader)
+		_, err = io.Copy(s.Out, from)
 		return err
 	}
-	_, err = stdcopy.StdCopy(s.Out, s.Err, r.Reader)
+	_, err = stdcopy.StdCopy(s.Out, s.Err, from)
 	return err
+}
+
+// failingReader keeps the error of a read, which io.Copy does not tell from that of a write.
+type failingReader struct {
+	io.Reader
+	err error
+}
+
+func (r *failingReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	if err != io.EOF {
+		r.err = err
+	}
+	return n, err
 }

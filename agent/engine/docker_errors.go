@@ -42,6 +42,12 @@ func classifyStart(err error) error {
 	switch {
 	case strings.Contains(text, "port is already allocated"), strings.Contains(text, "address already in use"):
 		return fmt.Errorf("%w: %w", ErrPortTaken, err)
+	case strings.Contains(text, `docker-init": executable file not found`):
+		return fmt.Errorf("%w: %w", errNoInit, err)
+	case strings.Contains(text, "error setting rlimit"):
+		return fmt.Errorf("ulimits: a limit is higher than this node allows: %w", err)
+	case strings.Contains(text, "no matching entries in"):
+		return fmt.Errorf("user: name a user and group that the image has, or numbers: %w", err)
 	case strings.Contains(text, "cannot assign requested address"):
 		return fmt.Errorf("publish on an address of this machine: %w", err)
 	}

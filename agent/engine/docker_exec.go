@@ -1,16 +1,13 @@
 package engine
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"strconv"
 	"syscall"
 	"time"
 
-	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/client"
 )
 
@@ -22,7 +19,11 @@ func (d *Docker) Exec(ctx context.Context, id string, command []string) (Ended, 
 	if err != nil {
 		return Ended{}, err
 	}
-	return Ended{Code: code, Output: out.String(), Late: late}, nil
+	end := Ended{Code: code, Output: out.String(), Late: late}
+	if code != 0 && !late {
+		end.Output = cmp.Or(d.pidsNote(ctx, id), end.Output)
+	}
+	return end, nil
 }
 
 // talk runs a command to its end; late says that it was killed.
@@ -35,13 +36,19 @@ func (d *Docker) talk(ctx context.Context, id string, s Session) (code int, late
 	if err != nil {
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
+	// Closing the connection ends the command's input, so it stays open until the command is killed.
+	attached, detach := context.WithCancel(context.WithoutCancel(ctx))
+	defer detach()
 	printed := make(chan error, 1) // an engine that hangs holds its sender, and not the caller
-	go func() { printed <- s.start(ctx, cli, made.ID) }()
+	go func() { printed <- s.start(attached, cli, made.ID) }()
 	select {
 	case err = <-printed:
 	case <-ctx.Done():
 	}
 	if err != nil && ctx.Err() == nil {
+		if errors.Is(err, errStreamFailed) {
+			err = errors.Join(err, d.endExec(cli, id, made.ID))
+		}
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
 	code, ended, err := exitCode(ctx, cli, made.ID)
@@ -70,51 +77,4 @@ func exitCode(ctx context.Context, cli *client.Client, id string) (code int, end
 		case <-time.After(execPause):
 		}
 	}
-}
-
-// endExec kills a command. The engine has no call for that, but says which process of this
-// machine it is. Where that is somebody else's to kill, the container does it to itself.
-func (d *Docker) endExec(cli *client.Client, id, exec string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), execBegins)
-	defer cancel()
-	i, err := cli.ContainerExecInspect(ctx, exec)
-	for err == nil && i.Pid == 0 && i.ExitCode == 0 { // it is about to begin
-		<-time.After(execPause)
-		i, err = cli.ContainerExecInspect(ctx, exec)
-	}
-	if err != nil || !i.Running || i.Pid <= 1 {
-		return classify(err)
-	}
-	inside, err := numberInside(i.Pid, i.ContainerID)
-	if err != nil {
-		return err
-	}
-	if err := syscall.Kill(-i.Pid, syscall.SIGKILL); err == nil || errors.Is(err, syscall.ESRCH) {
-		return nil
-	}
-	made, err := cli.ContainerExecCreate(ctx, id, container.ExecOptions{Cmd: []string{"sh", "-c", "kill -9 -" + strconv.Itoa(inside)}})
-	if err == nil {
-		err = cli.ContainerExecStart(ctx, made.ID, container.ExecStartOptions{Detach: true})
-	}
-	return classify(err)
-}
-
-// numberInside is the number that a process has in its container. An engine elsewhere, or in a
-// machine of its own, names numbers that mean nothing here, or another process.
-func numberInside(pid int, container string) (int, error) {
-	groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
-	if err != nil || !bytes.Contains(groups, []byte(container)) {
-		return 0, fmt.Errorf("process %d is not one of this machine's containers", pid)
-	}
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return 0, fmt.Errorf("read the numbers of a process: %w", err)
-	}
-	_, line, _ := bytes.Cut(status, []byte("\nNSpid:"))
-	line, _, _ = bytes.Cut(line, []byte("\n"))
-	numbers := bytes.Fields(line)
-	if len(numbers) == 0 {
-		return 0, fmt.Errorf("process %d has no number in its container", pid)
-	}
-	return strconv.Atoi(string(numbers[len(numbers)-1]))
 }

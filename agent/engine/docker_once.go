@@ -1,9 +1,11 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
@@ -13,12 +15,25 @@ import (
 // its exit code. One that outlives ctx is killed. The command of the session is not used: what runs
 // is the spec's.
 func (d *Docker) RunOnce(ctx context.Context, s Spec) (code int, err error) {
+	code, err = d.runOnce(ctx, s)
+	if d.dropInit(&s, err) {
+		return d.runOnce(ctx, s)
+	}
+	return code, err
+}
+
+func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 	id, err := d.createOnce(ctx, s)
 	if err != nil {
 		return 0, fmt.Errorf("run %s: %w", s.Name, err)
 	}
+	// Closing the connection ends the container's input, so it stays open until the container is gone.
+	attached, detach := context.WithCancel(context.WithoutCancel(ctx))
+	var carrying sync.WaitGroup
 	defer func() {
 		err = errors.Join(err, d.Kill(context.WithoutCancel(ctx), id))
+		detach()
+		carrying.Wait()
 	}()
 	cli := d.api()
 	r, err := cli.ContainerAttach(ctx, id, container.AttachOptions{Stream: true, Stdin: s.Talks.In != nil, Stdout: true, Stderr: true})
@@ -35,25 +50,31 @@ func (d *Docker) RunOnce(ctx context.Context, s Spec) (code int, err error) {
 		case <-ended:
 		case <-failed:
 		}
-		if errdefs.IsInvalidArgument(err) { // its program is not there, or is none
+		if errdefs.IsInvalidArgument(err) && !errors.Is(err, errNoInit) { // its program is not there, or is none
 			fmt.Fprintln(s.Talks.Err, err)
 			return notStarted, nil
 		}
 		return 0, fmt.Errorf("run %s: %w", s.Name, err)
 	}
 	heard := make(chan error, 1)
-	go func() { // ends with the container, or with ctx
-		heard <- s.Talks.carry(ctx, r, func(ctx context.Context, size container.ResizeOptions) error {
+	carrying.Go(func() {
+		heard <- s.Talks.carry(attached, r, func(ctx context.Context, size container.ResizeOptions) error {
 			return cli.ContainerResize(ctx, id, size)
 		})
-	}()
+	})
+	select { // the last output may come after the end
+	case err = <-heard:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
+		leave()
+	}
 	select {
 	case end := <-ended:
-		return int(end.StatusCode), <-heard // the last words may come after the end
-	case err := <-failed:
-		leave()
-		<-heard
-		return 0, fmt.Errorf("wait for the end of %s: %w", s.Name, classify(err))
+		return int(end.StatusCode), err
+	case waitErr := <-failed:
+		return 0, fmt.Errorf("wait for the end of %s: %w", s.Name, classify(cmp.Or(err, waitErr)))
 	}
 }
 
@@ -71,6 +92,9 @@ func (d *Docker) createOnce(ctx context.Context, s Spec) (id string, err error) 
 		return "", err
 	}
 	if err := d.prepareVolumes(ctx, p); err != nil {
+		return "", err
+	}
+	if err := d.giveFiles(ctx, p); err != nil {
 		return "", err
 	}
 	id, err = d.create(ctx, p)

@@ -12,7 +12,6 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/image"
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/go-connections/nat"
 )
 
@@ -29,6 +28,10 @@ func (d *Docker) Run(ctx context.Context, s Spec) (Container, error) {
 	c, err := d.run(ctx, s)
 	if errors.Is(err, errEarly) { // a new one: the engine may not undo all of a start that fails
 		s.Room, s.Heir = nil, false
+		c, err = d.run(ctx, s)
+	}
+	if d.dropInit(&s, err) {
+		s.Room, s.Heir = nil, false // room was made before the start that failed
 		c, err = d.run(ctx, s)
 	}
 	if err != nil {
@@ -105,6 +108,9 @@ func (d *Docker) prepare(ctx context.Context, s Spec) (p containerPlan, adopted 
 	if err == nil {
 		err = d.prepareVolumes(ctx, p)
 	}
+	if err == nil {
+		err = d.giveFiles(ctx, p)
+	}
 	return p, Container{}, err
 }
 
@@ -172,12 +178,13 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	for _, folder := range tmpfs {
 		host.Tmpfs[folder] = tmpfsOptions
 	}
-	for _, m := range binds {
-		host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly})
+	if err := d.addMounts(host, binds); err != nil {
+		return "", err
 	}
+	p.setOptions(host)
 	cfg := &container.Config{
 		Image: p.image.name, Labels: s.Labels, Env: s.Env, Entrypoint: s.Entrypoint, Cmd: s.Command, User: s.User,
-		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, ExposedPorts: nat.PortSet{port: {}},
+		Hostname: s.Hostname, WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, ExposedPorts: nat.PortSet{port: {}},
 	}
 	if s.Unpublished {
 		cfg.ExposedPorts = nil

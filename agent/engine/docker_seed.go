@@ -128,7 +128,7 @@ func (d *Docker) seed(ctx context.Context, p containerPlan, target, parent strin
 	})
 }
 
-// setOwner gives the top of a new volume to the spec's numeric user. If the image lacks the path,
+// setOwner gives the top of a new volume to the spec's user. If the image lacks the path,
 // it goes to whoever runs the container, with Docker's mode 0755.
 func (d *Docker) setOwner(ctx context.Context, helper, staged string, p containerPlan) error {
 	info, err := os.Stat(staged)
@@ -139,7 +139,7 @@ func (d *Docker) setOwner(ctx context.Context, helper, staged string, p containe
 	mode := int64(info.Sys().(*syscall.Stat_t).Mode&0o7777 | 0o700)
 	if info.Mode() == untouchedMode {
 		mode = 0o755
-	} else if !numeric {
+	} else if p.User == "" {
 		return nil
 	}
 	if name := cmp.Or(p.User, p.image.user); !numeric && name != "" {

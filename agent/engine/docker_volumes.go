@@ -33,6 +33,8 @@ type imageConfig struct {
 	name, id string // name is what Docker is given: a tag or the ID
 	user     string
 	volumes  []string
+
+	entrypoint, command []string
 }
 
 func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, error) {
@@ -43,6 +45,7 @@ func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, er
 	image := imageConfig{name: name, id: found.ID}
 	if found.Config != nil {
 		image.user, image.volumes = found.Config.User, imageVolumePaths(found.Config.Volumes)
+		image.entrypoint, image.command = found.Config.Entrypoint, found.Config.Cmd
 	}
 	return image, nil
 }

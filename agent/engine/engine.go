@@ -11,6 +11,7 @@ package engine
 
 import (
 	"errors"
+	"io/fs"
 	"time"
 )
 
@@ -54,7 +55,7 @@ type Spec struct {
 	Mounts        []Mount
 	DNS, Search   []string // servers that it asks, and ends of names; the engine's own where they are empty
 	Hosts         []string // NAME:ADDRESS
-	User          string   // uid or uid:gid; the image's own when empty
+	User          string   // USER or USER:GROUP, by name or number; the image's own when empty
 	LogMaxSize    string   // of one log file, as "10m"; empty: DefaultLogSize
 	LogMaxFiles   int      // 0: DefaultLogFiles
 	Talks         *Session // somebody waits for its end: see RunOnce
@@ -64,6 +65,25 @@ type Spec struct {
 	// Heir says that all that Room ends has no process any more, or has this one's port. So it may
 	// start as soon as the port is free.
 	Heir bool
+
+	Hostname string // the engine's choice when empty
+	// Init runs the engine's init as process 1. With InitOptional it is left out if the engine has
+	// none, or if the container's program is an init itself.
+	Init, InitOptional bool
+	ShmBytes           int64 // size of /dev/shm; 0: the engine's default
+	Ulimits            map[string]Ulimit
+	OwnedFiles         []OwnedFile // all in one directory
+}
+
+// Ulimit is a resource limit of each process; -1 is no limit.
+type Ulimit struct{ Soft, Hard int64 }
+
+// OwnedFile is the source of a mount that goes to the container's user, with that mode.
+type OwnedFile struct {
+	Path string
+	Mode fs.FileMode
+	// UnlessRoot leaves the file as it is if that user is root, whose program may change its user.
+	UnlessRoot bool
 }
 
 func (s Spec) room() error {
@@ -75,7 +95,7 @@ func (s Spec) room() error {
 
 // Mount is a host path in the container. Unless it is There or ReadOnly, it is a volume: a missing
 // Source is created with the content, owner and mode that the image has at Target, and its top
-// directory goes to the spec's user if that is a number. An existing Source keeps its owner and mode.
+// directory goes to the spec's user if it names one. An existing Source keeps its owner and mode.
 type Mount struct {
 	Source, Target  string
 	There, ReadOnly bool

@@ -3,7 +3,10 @@ package worker
 import (
 	"context"
 	"io"
+	"io/fs"
 	"time"
+
+	"orch/fsm"
 )
 
 // Engine runs containers on this machine. Doing twice is doing once: Kill and
@@ -53,6 +56,19 @@ type Spec struct {
 	LogMaxFiles   int
 	Room          func() error // is waited for between its creation and its start, unless it is nil
 	Heir          bool         // all that Room ends is over or has its port: it may start as soon as that is free
+	Hostname      string
+	Init          bool
+	InitOptional  bool // it is only the default, so the engine may leave it out
+	ShmBytes      int64
+	Ulimits       map[string]fsm.Ulimit
+	OwnedFiles    []OwnedFile
+}
+
+// OwnedFile is a file that the engine gives to the container's user, with that mode.
+type OwnedFile struct {
+	Path       string
+	Mode       fs.FileMode
+	UnlessRoot bool // it stays as it is if that user is root
 }
 
 // Mount is a folder of the machine in the container. One that is There, or ReadOnly, is not made

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,28 +14,28 @@ import (
 	"orch/fsm"
 )
 
-// layFiles writes the files of a container that is about to start, in a folder of its name.
-// Nobody but root gets into that; in the container each process can read them, or only those
-// of its user where the spec names one.
-func (w *Worker) layFiles(name string, s fsm.Spec) (mounts []Mount, err error) {
-	if len(s.Files) == 0 {
-		return nil, nil
+// layFiles writes the files of a container that is about to start, and adds them to its spec. Their
+// directory has the container's name, and is closed to other users of the host.
+func (w *Worker) layFiles(spec *Spec, files []fsm.File) error {
+	if len(files) == 0 {
+		return nil
 	}
-	dir := filepath.Join(w.cfg.FilesDir, name)
+	dir := filepath.Join(w.cfg.FilesDir, spec.Name)
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
-		return nil, fmt.Errorf("make a folder for files: %w", err)
+		return fmt.Errorf("make a folder for files: %w", err)
 	}
-	for i, f := range s.Files {
+	for i, f := range files {
 		path := filepath.Join(dir, strconv.Itoa(i))
-		if err := layFile(path, f, s.User); err != nil {
-			return nil, fmt.Errorf("files: %s: %w", f.Target, err)
+		if err := layFile(spec, path, f); err != nil {
+			return fmt.Errorf("files: %s: %w", f.Target, err)
 		}
-		mounts = append(mounts, Mount{Source: path, Target: f.Target, ReadOnly: true})
+		spec.Mounts = append(spec.Mounts, Mount{Source: path, Target: f.Target, ReadOnly: true})
 	}
-	return mounts, nil
+	return nil
 }
 
-func layFile(path string, f fsm.File, user string) error {
+// layFile writes one file. If it cannot give the file to its owner, it leaves that to the engine.
+func layFile(spec *Spec, path string, f fsm.File) error {
 	content, err := f.Bytes()
 	if err != nil {
 		return err
@@ -42,18 +43,19 @@ func layFile(path string, f fsm.File, user string) error {
 	if err := os.WriteFile(path, content, 0o600); err != nil {
 		return err
 	}
-	mode := os.FileMode(0o444)
-	uid, _, _ := strings.Cut(user, ":")
-	if owner, err := strconv.Atoi(uid); err == nil && owner > 0 && os.Geteuid() == 0 {
-		if err := os.Chown(path, owner, -1); err != nil {
-			return err
-		}
-		mode = 0o400
-	}
+	public := fs.FileMode(0o444)
 	if f.Executable {
-		mode |= mode >> 2
+		public = 0o555
 	}
-	return os.Chmod(path, mode)
+	owned := OwnedFile{Path: path, Mode: cmp.Or(f.Mode.Perm(), public&0o700), UnlessRoot: f.Mode == ""}
+	user, _, _ := strings.Cut(spec.User, ":")
+	switch uid, err := strconv.Atoi(user); {
+	case f.Mode == "" && err == nil && uid > 0 && os.Geteuid() == 0: // the group has no access, and need not be looked up
+		return errors.Join(os.Chown(path, uid, -1), os.Chmod(path, owned.Mode))
+	case f.Mode != "" || user != "0" && (user != "" || f.Secret):
+		spec.OwnedFiles = append(spec.OwnedFiles, owned)
+	}
+	return os.Chmod(path, public)
 }
 
 // sweepFiles removes the files of containers that are gone, also those that a former life of

@@ -30,6 +30,7 @@ func (w *Worker) spec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) 
 		HostIP: w.cfg.HostIP, HostPort: row.Port, ContainerPort: s.ContainerPort,
 		MemoryBytes: s.Resources.MemoryMiB << 20, NanoCPUs: int64(s.Resources.CPUs * 1e9), PidsLimit: s.Resources.Pids,
 		LogMaxSize: logMaxSize, LogMaxFiles: logMaxFiles,
+		Hostname: s.HostnameOf(row.Number), Init: s.HasInit(), InitOptional: s.HasInit() && s.Init == nil, ShmBytes: s.ShmSize.Bytes(), Ulimits: s.Ulimits,
 	}
 	if w.cfg.NamesFor != nil {
 		out.DNS, out.Search, out.Hosts = w.cfg.NamesFor(s)

@@ -79,8 +79,7 @@ func (w *Worker) prepareAs(ctx context.Context, row fsm.Container, made fsm.Revi
 			return spec, err
 		}
 	}
-	files, err := w.layFiles(spec.Name, made.Spec)
-	spec.Mounts = append(spec.Mounts, files...)
+	err = w.layFiles(&spec, made.Spec.Files)
 	return spec, err
 }
 

@@ -1,0 +1,116 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"orch/scripts/local"
+)
+
+// withShell gives a container this host's programs, and a directory at /work that it returns.
+func withShell(t *testing.T, s *Spec) (work string) {
+	t.Helper()
+	for _, dir := range []string{"/usr", "/bin", "/lib", "/lib64"} {
+		if source, err := filepath.EvalSymlinks(dir); err == nil {
+			s.Mounts = append(s.Mounts, Mount{Source: source, Target: dir, There: true, ReadOnly: true})
+		}
+	}
+	work = t.TempDir()
+	mustAll(t, os.Chmod(work, 0o777))
+	s.Mounts = append(s.Mounts, Mount{Source: work, Target: "/work", There: true})
+	return work
+}
+
+// processesIn returns the state and name of each process in a container, with the zombies that
+// docker top leaves out.
+func processesIn(t *testing.T, d *Docker, id string) string {
+	t.Helper()
+	end, err := d.Exec(t.Context(), id, []string{"sh", "-c", `for f in /proc/[0-9]*/stat; do read pid name state rest < $f && [ $pid != $$ ] && echo $name; done; true`})
+	mustAll(t, err)
+	return strings.Join(strings.Fields(end.Output), " ")
+}
+
+// The test service does not reap orphans, so each one that a kill leaves to it stays as a zombie.
+func TestKilledCommandLeavesNoOrphans(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root may stop the processes of a container")
+	}
+	b, d := dockerBench(t), newDockerT(t)
+	s := b.spec(t)
+	work := withShell(t, &s)
+	const script = "sleep 600 | sh -c 'sleep 601 | sleep 602; true'\n: > /work/went-on\nmv /work/script /work/went-on\n"
+	mustAll(t, os.WriteFile(filepath.Join(work, "script"), []byte(script), 0o644))
+	c := b.run(t, s)
+	for name, session := range map[string]Session{
+		"sh -c":               {Command: []string{"sh", "-c", script}},
+		"sh script":           {Command: []string{"sh", "/work/script"}},
+		"bash script":         {Command: []string{"bash", "/work/script"}},
+		"bash, in a terminal": {Command: []string{"bash", "--norc"}, Terminal: true},
+	} {
+		in, keys := io.Pipe()
+		session.In, session.Out, session.Err = io.MultiReader(strings.NewReader(script), in), io.Discard, io.Discard
+		ctx, interrupt := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() {
+			_, err := d.Attach(ctx, c.ID, session)
+			ended <- err
+		}()
+		local.Until(t, "three sleeping processes", func() bool { return strings.Count(processesIn(t, d, c.ID), "(sleep)") == 3 })
+		interrupt()
+		mustAll(t, <-ended, keys.Close())
+		if left := processesIn(t, d, c.ID); strings.Contains(left, "(sleep)") {
+			t.Fatalf("%s: the container has %s, want no child of the command", name, left)
+		}
+		local.Until(t, "the end of the shell", func() bool { return processesIn(t, d, c.ID) == "(served)" })
+		wantEntries(t, work, "script")
+	}
+}
+
+func TestInterruptedInputIsNotItsEnd(t *testing.T) {
+	b, d := dockerBench(t), newDockerT(t)
+	s := b.spec(t)
+	s.Init = true
+	work := withShell(t, &s)
+	c := b.run(t, s)
+	command := []string{"sh", "-c", "cat > /work/part && : > /work/complete"}
+	once := s
+	once.Name, once.Unpublished, once.Entrypoint = s.Name+"-once", true, command
+	for name, talk := range map[string]func(context.Context, Session) (int, error){
+		"exec": func(ctx context.Context, session Session) (int, error) { return d.Attach(ctx, c.ID, session) },
+		"run": func(ctx context.Context, session Session) (int, error) {
+			once.Talks = &session
+			return d.RunOnce(ctx, once)
+		},
+	} {
+		for _, fault := range []string{"cancelled", "unreadable"} {
+			in, feed := io.Pipe()
+			ctx, cancel := context.WithCancel(t.Context())
+			succeeded := make(chan bool, 1)
+			go func() {
+				code, err := talk(ctx, Session{Command: command, In: io.MultiReader(strings.NewReader("half"), in), Out: io.Discard, Err: io.Discard})
+				succeeded <- code == 0 && err == nil
+			}()
+			local.Until(t, "the first part", func() bool { got, _ := os.ReadFile(filepath.Join(work, "part")); return string(got) == "half" })
+			if fault == "cancelled" {
+				cancel()
+			} else {
+				feed.CloseWithError(errors.New("connection reset"))
+			}
+			if <-succeeded {
+				t.Errorf("%s, %s: it succeeded, want a failure", name, fault)
+			}
+			cancel()
+			feed.Close()
+			local.Until(t, "the end of the command", func() bool { return processesIn(t, d, c.ID) == "(docker-init) (served)" })
+			if os.Remove(filepath.Join(work, "complete")) == nil {
+				t.Errorf("%s, %s: the command took the part for the whole", name, fault)
+			}
+			mustAll(t, os.Remove(filepath.Join(work, "part")))
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package engine
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+)
+
+// giveFiles hands the spec's OwnedFiles to the container's user. Only the image knows what a name
+// means, and only dockerd may be able to change an owner, so this takes a helper container.
+func (d *Docker) giveFiles(ctx context.Context, p containerPlan) error {
+	name := cmp.Or(p.User, p.image.user, "0")
+	hasMode := slices.ContainsFunc(p.OwnedFiles, func(f OwnedFile) bool { return !f.UnlessRoot })
+	if len(p.OwnedFiles) == 0 || !hasMode && (name == "0" || name == "root") {
+		return nil
+	}
+	dir := filepath.Dir(p.OwnedFiles[0].Path)
+	mounts := []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: helperMount}}
+	// Nothing is staged, but withStaging removes the helpers that a crash has left.
+	err := d.withStaging(ctx, filepath.Dir(dir), func(staged string) error {
+		return d.withHelper(ctx, p.image, staged, mounts, func(id string) error {
+			uid, gid, err := d.lookUpUser(ctx, id, name)
+			if err != nil {
+				return err
+			}
+			archive, err := archiveFiles(p.OwnedFiles, uid, gid)
+			if err != nil {
+				return err
+			}
+			return classify(d.api().CopyToContainer(ctx, id, helperMount, archive, container.CopyToContainerOptions{}))
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("set the owner of files: %w", err)
+	}
+	return nil
+}
+
+// archiveFiles returns a tar archive that replaces the files with copies of that owner.
+func archiveFiles(files []OwnedFile, uid, gid int) (*bytes.Buffer, error) {
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for _, f := range files {
+		if f.UnlessRoot && uid == 0 {
+			continue
+		}
+		content, err := os.ReadFile(f.Path)
+		if err != nil {
+			return nil, err
+		}
+		err = w.WriteHeader(&tar.Header{Name: filepath.Base(f.Path), Mode: int64(f.Mode), Uid: uid, Gid: gid, Size: int64(len(content)), ModTime: time.Now()})
+		if _, werr := w.Write(content); err != nil || werr != nil {
+			return nil, errors.Join(err, werr)
+		}
+	}
+	return &archive, w.Close()
+}

@@ -1,0 +1,75 @@
+package engine
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/docker/docker/api/types/container"
+)
+
+// errNoInit means that the engine cannot find its init program.
+var errNoInit = errors.New("this Docker Engine has no docker-init: install it (Debian: tini), or set init: false")
+
+// initPrograms are the usual names of programs that are made to be process 1. s6-overlay's is /init.
+var initPrograms = []string{"init", "systemd", "s6-svscan", "runit", "runit-init", "openrc-init", "my_init", "tini", "tini-static", "dumb-init", "catatonit"}
+
+// runsInit reports whether the container gets Docker's init process.
+func (p containerPlan) runsInit() bool {
+	if !p.Init || !p.InitOptional {
+		return p.Init
+	}
+	// Docker ignores the image's command if the entrypoint is replaced, but then that comes first.
+	words := slices.Concat(p.Entrypoint, p.image.entrypoint, p.Command, p.image.command)
+	return len(words) == 0 || !slices.Contains(initPrograms, path.Base(words[0]))
+}
+
+// dropInit takes an optional init process out of a spec that has failed for the lack of docker-init.
+func (d *Docker) dropInit(s *Spec, err error) (dropped bool) {
+	if !errors.Is(err, errNoInit) || !s.Init || !s.InitOptional {
+		return false
+	}
+	d.volumes.log().Warn("the container runs without an init process", "container", s.Name, "reason", errNoInit)
+	s.Init = false
+	return true
+}
+
+// setOptions adds the init process, the size of /dev/shm and the ulimits.
+func (p containerPlan) setOptions(host *container.HostConfig) {
+	host.ShmSize = p.ShmBytes
+	for _, name := range slices.Sorted(maps.Keys(p.Ulimits)) {
+		host.Ulimits = append(host.Ulimits, &container.Ulimit{Name: name, Soft: p.Ulimits[name].Soft, Hard: p.Ulimits[name].Hard})
+	}
+	if !p.runsInit() {
+		return
+	}
+	host.Init = new(true)
+	// Without KILL, init could not forward the stop signal to a program that has changed its user.
+	// Whoever has SETUID can signal every process of the container anyway.
+	if slices.Contains(p.Capabilities, "SETUID") && !slices.Contains(p.Capabilities, "KILL") {
+		host.CapAdd = append(slices.Clone(p.Capabilities), "KILL")
+	}
+}
+
+// execThreads is about how many threads the runtime needs in a container to start a command.
+const execThreads = 8
+
+// pidsNote names the process limit if a container is too close to it to run a command.
+func (d *Docker) pidsNote(ctx context.Context, id string) string {
+	r, err := d.api().ContainerStatsOneShot(ctx, id)
+	if err != nil {
+		return ""
+	}
+	defer r.Body.Close()
+	var stats container.StatsResponse
+	err = json.NewDecoder(r.Body).Decode(&stats)
+	pids := stats.PidsStats
+	if err != nil || pids.Limit == 0 || pids.Current+min(execThreads, pids.Limit/4) < pids.Limit {
+		return ""
+	}
+	return fmt.Sprintf("the container has %d of the %d processes that resources.pids allows: raise it, or set init: true if they are zombies", pids.Current, pids.Limit)
+}
