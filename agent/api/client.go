@@ -130,7 +130,7 @@ func (c *Client) Status(ctx context.Context) (s Status, err error) {
 
 // Apply adds a service or changes it.
 func (c *Client) Apply(ctx context.Context, s fsm.Spec, o ApplyOptions) error {
-	_, err := c.postSpec(ctx, "/v1/services", s, o, nil)
+	_, err := c.sendSpec(ctx, "/v1/services", s, o, nil)
 	return err
 }
 
@@ -175,9 +175,9 @@ func (o ApplyOptions) query() url.Values {
 
 // Plan says what applying a spec would do.
 func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (p Plan, err error) {
-	downgraded, err := c.postSpec(ctx, "/v1/plan", s, o, &p)
-	if downgraded {
-		p.Note = strings.TrimPrefix(p.Note+"; "+scopesIgnored, "; ")
+	notes, err := c.sendSpec(ctx, "/v1/plan", s, o, &p)
+	for _, note := range notes {
+		p.Note = strings.TrimPrefix(p.Note+"; "+note, "; ")
 	}
 	return p, err
 }

@@ -54,7 +54,7 @@ func TestWrongSpecsNameFileLineAndKey(t *testing.T) {
 		"a number of two":   {"name: acts\nimage: a\nscale: {min: \"2 3\", max: \"3.5\"}\n", []string{`scale.min: "2 3" is wrong; a whole number`, `scale.max: 3.5 is wrong; a whole number`}},
 		"a zero": {"name: acts\nimage: a\nscale: {min: 0}\ndrain: 0s\ncommand: []\n", []string{
 			"f.yaml:3: scale.min: 0 is wrong; it stands for the default, 1:", `f.yaml:4: drain: "0s" is wrong; it stands for the default, 30s:`}},
-		"no mapping":          {"- a\n- b\n", []string{"f.yaml:1: a list is no spec; keys and values, one a line: before, capabilities, command,"}},
+		"no mapping":          {"- a\n- b\n", []string{"f.yaml:1: a list is no spec; keys and values, one a line: before, before_timeout, capabilities,"}},
 		"a value for a group": {"name: acts\nimage: a\nscale: 3\n", []string{"f.yaml:3: scale: 3 is wrong; keys and values, one a line: cooldown, count, cpu, in_flight, max, min"}},
 		"a value for a list":  {"name: acts\nimage: a\ncommand: run\nenv: [A]\n", []string{`f.yaml:3: command: "run" is wrong; a list`, "f.yaml:4: env: a list is wrong; keys and values"}},
 		"in a list":           {"name: acts\nimage: a\nvolumes:\n  - name: x\n    target: y\n", []string{`f.yaml:5: volumes[0].target: "y" is wrong`}},

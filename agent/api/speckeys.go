@@ -73,6 +73,7 @@ func (w *specWalk) value(n *yaml.Node, def reflect.Value, path string) {
 	switch {
 	case n.Kind == yaml.AliasNode:
 		w.wrong(n, path, shown(n), "aliases are not read here: write the value out")
+	case def.Type() == reflect.TypeFor[fsm.Ulimit]() && !w.ulimit(n, path):
 	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null": // as good as left out
 	case def.Kind() == reflect.Struct && n.Kind != yaml.MappingNode:
 		w.wrong(n, path, shown(n), "keys and values, one a line: "+strings.Join(slices.Sorted(maps.Keys(keysOf(def.Type()))), ", "))
@@ -251,7 +252,7 @@ func wanted(def reflect.Value, n *yaml.Node) (string, bool) {
 		return "a whole number", isScalar && tag == "!!int"
 	case def.Kind() == reflect.Float64:
 		return "a number", isScalar && (tag == "!!int" || tag == "!!float")
-	case def.Kind() == reflect.Bool:
+	case def.Kind() == reflect.Bool || def.Type() == reflect.TypeFor[*bool]():
 		return "true or false", isScalar
 	}
 	return "a text", isScalar

@@ -19,6 +19,7 @@ import (
 // WriteSpec writes a spec as a file that ParseSpecs reads as the same one, without what is the
 // default anyway.
 func WriteSpec(spec fsm.Spec) ([]byte, error) {
+	spec.DefaultsLevel = 0 // the cluster that the file is applied to decides it
 	var root yaml.Node
 	if err := root.Encode(spec); err != nil {
 		return nil, err
@@ -84,11 +85,13 @@ func (s *Server) specOf(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if revision == 0 {
+		sv.Spec.DefaultsLevel = 0 // it is no key of a file
 		answer(w, http.StatusOK, sv.Spec)
 		return
 	}
 	for _, v := range sv.Revisions {
 		if v.Number == uint64(revision) {
+			v.Spec.DefaultsLevel = 0
 			answer(w, http.StatusOK, v.Spec)
 			return
 		}

@@ -17,5 +17,5 @@ func typed(spec fsm.Spec) fsm.Spec {
 	case "h2c", "grpc":
 		spec.Protocol = fsm.HTTP2
 	}
-	return sentHosts(spec.WithDefaults())
+	return sentHosts(normalizeOptions(spec).WithDefaults())
 }

@@ -79,7 +79,7 @@ func TestAShop(t *testing.T) {
 	if worker.HealthType() != fsm.AskNothing || !slices.Equal(worker.Command, []string{"celery", "-A", "shop", "worker", "--loglevel", "info"}) {
 		t.Errorf("worker: %+v", worker)
 	}
-	for _, note := range []string{"compose.yaml:46: services.db.shm_size: not kept", "compose.yaml:13: services.proxy.ports[1]: the nodes speak HTTPS"} {
+	for _, note := range []string{"compose.yaml:13: services.proxy.ports[1]: the nodes speak HTTPS"} {
 		if !strings.Contains(strings.Join(p.Notes, "\n"), note) {
 			t.Errorf("no note %q in %q", note, p.Notes)
 		}
@@ -175,7 +175,7 @@ services:
 		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: fsm.Duration(90e9), Tmpfs: []string{"/run"}, Capabilities: []string{"NET_BIND_SERVICE"},
 		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: fsm.Health{Path: "/health", StartTimeout: fsm.Duration(60e9)}, Scale: fsm.Scale{Min: 2},
 		Resources: fsm.Resources{MemoryMiB: 64, Pids: pids}, Files: []fsm.File{
-			{Target: "/etc/app.yml", Content: "a: 1\n", Executable: true}, {Target: "/inline", Content: "of demo"},
+			{Target: "/etc/app.yml", Content: "a: 1\n", Executable: true, Mode: "0555"}, {Target: "/inline", Content: "of demo"},
 			{Target: "/run/secrets/pass", Content: "hunter2", Secret: true}, {Target: "/run/secrets/server.key", Content: "k", Secret: true},
 		},
 	}.WithDefaults()
@@ -222,7 +222,7 @@ func TestFaults(t *testing.T) {
 		"imgae: x\n    prots: [80]":  {`3: services.web.imgae: unknown key; did you mean "image"?`, `4: services.web.prots: unknown key; did you mean "ports"?`},
 		"build: .":                   {"3: services.web.build: give what it makes a name, with image: web:1"},
 		"image: x\n    privileged: true\n    network_mode: host":                                          {"4: services.web.privileged: ", "5: services.web.network_mode: "},
-		"image: x\n    user: node":                                                                        {`4: services.web: user: "node" is wrong; a numeric uid`},
+		"image: x\n    user: no/de":                                                                       {`4: services.web: user: "no/de" is wrong; a user of the image`},
 		"image: x\n    volumes:\n    - .:/app\n    - ./no.conf:/etc/x":                                    {"5: services.web.volumes[0]: the nodes do not have the folder", "6: services.web.volumes[1]: there is no file"},
 		"image: x\n    volumes: ['/var/run/docker.sock:/var/run/docker.sock']":                            {"4: services.web.volumes[0]: no container gets the engine's socket"},
 		"image: x\n    x-orch:\n      healht: {path: /x}\n      port_base: 1":                             {`5: services.web: healht: unknown key; did you mean "health"?`, "6: services.web: port_base: 1 is wrong"},

@@ -14,7 +14,8 @@ import (
 // a cluster.
 var kept = strings.Fields(`name profiles deploy restart scale attach container_name extends links networks
 	cap_add cap_drop command configs cpus entrypoint environment env_file image labels label_file mem_limit pids_limit pull_policy
-	read_only secrets stop_grace_period stop_signal tmpfs user volumes working_dir build depends_on expose healthcheck ports`)
+	read_only secrets stop_grace_period stop_signal tmpfs user volumes working_dir build depends_on expose healthcheck ports
+	hostname init shm_size ulimits`)
 
 // Reasons that several keys share.
 const (
@@ -37,13 +38,13 @@ var notes = map[string]string{
 	"blkio_config": noLimit, "cgroup_parent": noLimit, "cgroup": noLimit, "cpu_count": noLimit, "cpu_percent": noLimit, "cpu_period": noLimit, "cpu_quota": noLimit,
 	"cpu_rt_period": noLimit, "cpu_rt_runtime": noLimit, "cpuset": noLimit, "cpu_shares": noLimit, "mem_reservation": noLimit, "memswap_limit": noLimit,
 	"mem_swappiness": noLimit, "oom_kill_disable": noLimit, "oom_score_adj": noLimit, "storage_opt": noLimit,
-	"dns": noDNS, "dns_opt": noDNS, "dns_search": noDNS, "domainname": noOwn, "hostname": noOwn, "mac_address": noOwn, "uts": noOwn,
+	"dns": noDNS, "dns_opt": noDNS, "dns_search": noDNS, "domainname": noOwn, "mac_address": noOwn, "uts": noOwn,
 	"extra_hosts": "not kept: the container does not know these names", "external_links": "not kept: the container does not know these names",
-	"group_add": "not kept: user: UID:GID gives it one group", "init": "not kept: the program is the first process of its container",
+	"group_add": "not kept: user: UID:GID gives it one group",
 	"isolation": "for Windows alone", "log_driver": noLogs, "log_opt": noLogs, "logging": noLogs,
 	"platform": "not kept: a node runs images for its own processor", "pull_refresh_after": "a registry is asked at each 'orchctl apply', and not between",
-	"security_opt": "not kept: every container has no-new-privileges and the engine's own profile", "shm_size": "not kept: /dev/shm has 64 MiB",
-	"stdin_open": "not kept: there is no terminal", "tty": "not kept: there is no terminal", "sysctls": "not kept: the engine's own hold", "ulimits": "not kept: the engine's own hold",
+	"security_opt": "not kept: every container has no-new-privileges and the engine's own profile",
+	"stdin_open":   "not kept: there is no terminal", "tty": "not kept: there is no terminal", "sysctls": "not kept: the engine's own hold",
 	"umask": "not kept: the image's own holds", "userns_mode": "not kept: the engine's own holds",
 }
 

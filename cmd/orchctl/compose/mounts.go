@@ -52,13 +52,13 @@ func (r *reader) mounts(s types.ServiceConfig, d draft) {
 	}
 	for i, c := range s.Configs {
 		from := types.FileObjectConfig(r.project.Configs[c.Source])
-		if f, ok := r.given(from, cmp.Or(c.Target, c.Source), c.Mode, "services", s.Name, "configs", strconv.Itoa(i)); ok {
+		if f, ok := r.given(from, cmp.Or(c.Target, c.Source), types.FileReferenceConfig(c), "services", s.Name, "configs", strconv.Itoa(i)); ok {
 			files = append(files, f)
 		}
 	}
 	for i, c := range s.Secrets {
 		from := types.FileObjectConfig(r.project.Secrets[c.Source])
-		f, ok := r.given(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), c.Mode, "services", s.Name, "secrets", strconv.Itoa(i))
+		f, ok := r.given(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), "services", s.Name, "secrets", strconv.Itoa(i))
 		if path.IsAbs(c.Target) {
 			f.Target = whole(c.Target)
 		}
@@ -131,7 +131,7 @@ func inFolder(folder string) (names []string) {
 }
 
 // given is a config or a secret of the project.
-func (r *reader) given(from types.FileObjectConfig, target string, mode *types.FileMode, at ...string) (fsm.File, bool) {
+func (r *reader) given(from types.FileObjectConfig, target string, ref types.FileReferenceConfig, at ...string) (fsm.File, bool) {
 	content := []byte(from.Content)
 	fault := ""
 	switch {
@@ -147,7 +147,7 @@ func (r *reader) given(from types.FileObjectConfig, target string, mode *types.F
 		return fsm.File{}, false
 	}
 	f := fsm.FileOf(whole(target), content)
-	f.Executable = mode != nil && *mode&0o111 != 0
+	f.Executable, f.Mode = ref.Mode != nil && *ref.Mode&0o111 != 0, r.fileMode(ref, at...)
 	return f, true
 }
 

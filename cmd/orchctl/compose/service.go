@@ -119,9 +119,7 @@ func (r *reader) inside(s types.ServiceConfig, d draft, at func(...string) int) 
 	if s.WorkingDir != "" {
 		d.set(at("working_dir"), whole(s.WorkingDir), "working_dir")
 	}
-	if s.User != "" {
-		d.set(at("user"), strings.ReplaceAll(s.User, "root", "0"), "user")
-	}
+	r.containerOptions(s, d, at)
 	if s.StopSignal != "" {
 		signal := strings.ToUpper(s.StopSignal)
 		if _, err := strconv.Atoi(signal); err != nil && !strings.HasPrefix(signal, "SIG") {

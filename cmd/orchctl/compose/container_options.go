@@ -1,0 +1,74 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/fsm"
+)
+
+// containerOptions converts user, hostname, init, shm_size and ulimits.
+func (r *reader) containerOptions(s types.ServiceConfig, d draft, at func(...string) int) {
+	if s.User != "" {
+		d.set(at("user"), numericRoot(s.User), "user")
+	}
+	if s.Init != nil && *s.Init { // without it, the server gives a Compose service none
+		d.set(at("init"), true, "init")
+	}
+	// Docker takes some values that a spec does not. A service works without them.
+	keep := func(probe fsm.Spec, value any, key ...string) {
+		probe.Name, probe.Image = "probe", "probe"
+		if faults, wrong := probe.WithDefaults().Validate().(fsm.SpecError); wrong {
+			r.note("not kept: expected "+faults[0].Want, append([]string{"services", s.Name}, key...)...)
+			return
+		}
+		d.set(at(key...), value, key...)
+	}
+	if s.Hostname != "" {
+		keep(fsm.Spec{Hostname: s.Hostname}, s.Hostname, "hostname")
+	}
+	if size := fsm.Size(strconv.FormatInt(int64(s.ShmSize), 10)); s.ShmSize != 0 {
+		keep(fsm.Spec{ShmSize: size}, size, "shm_size")
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Ulimits)) {
+		if given := s.Ulimits[name]; given != nil {
+			limit := fsm.Ulimit{Soft: int64(cmp.Or(given.Single, given.Soft)), Hard: int64(cmp.Or(given.Single, given.Hard))}
+			keep(fsm.Spec{Ulimits: map[string]fsm.Ulimit{name: limit}}, limit, "ulimits", name)
+		}
+	}
+}
+
+// numericRoot writes root as 0, which also works in an image without /etc/passwd.
+func numericRoot(user string) string {
+	names := strings.Split(user, ":")
+	for i, name := range names {
+		if name == "root" {
+			names[i] = "0"
+		}
+	}
+	return strings.Join(names, ":")
+}
+
+// fileMode converts the mode of a config or secret. A mode that is meant for another owner could
+// lock the program out, so it is left out.
+func (r *reader) fileMode(ref types.FileReferenceConfig, at ...string) fsm.FileMode {
+	if ref.UID != "" || ref.GID != "" {
+		r.note("uid, gid and mode are not kept: a file belongs to the service's user; name that in user, and remove uid and gid", at...)
+		return ""
+	}
+	if ref.Mode == nil {
+		return ""
+	}
+	mode := fsm.FileMode(fmt.Sprintf("%04o", int64(*ref.Mode)))
+	if mode.Perm() == 0 {
+		r.note("its mode is not kept: expected an octal mode from 0400 to 0777", at...)
+		return ""
+	}
+	return mode
+}

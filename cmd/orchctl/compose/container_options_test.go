@@ -1,0 +1,48 @@
+package compose
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestContainerOptionsAreKept(t *testing.T) {
+	p := read(t, folder(t, map[string]string{"key": "k", "compose.yaml": `services:
+  db:
+    image: db:1
+    user: nonroot:root
+    hostname: broker
+    init: true
+    shm_size: 1gb
+    ulimits: {nproc: 512, core: 0, memlock: -1, nofile: {soft: 1024, hard: 4096}, rtprio: 99}
+    secrets:
+      - {source: key, target: a, mode: 0440}
+      - {source: key, target: b, mode: 0400, uid: "999"}
+      - key
+  plain: {image: db:1, init: false}
+secrets: {key: {file: ./key}}
+`}))
+	db := service(t, p, "db")
+	if db.User != "nonroot:0" || db.Hostname != "broker" || !db.HasInit() || db.ShmSize != "1g" {
+		t.Errorf("user %q, hostname %q, init %t, shm_size %q; want those of the file", db.User, db.Hostname, db.HasInit(), db.ShmSize)
+	}
+	want := map[string]fsm.Ulimit{"nproc": {Soft: 512, Hard: 512}, "core": {}, "memlock": {Soft: -1, Hard: -1}, "nofile": {Soft: 1024, Hard: 4096}}
+	if !maps.Equal(db.Ulimits, want) {
+		t.Errorf("ulimits = %v, want %v", db.Ulimits, want)
+	}
+	for i, want := range []fsm.FileMode{"0440", "", ""} {
+		if got := db.Files[i].Mode; got != want {
+			t.Errorf("mode of %s = %q, want %q", db.Files[i].Target, got, want)
+		}
+	}
+	for _, note := range []string{":8: services.db.ulimits.rtprio: not kept", ":11: services.db.secrets[1]: uid, gid and mode are not kept"} {
+		if !strings.Contains(strings.Join(p.Notes, "\n"), note) {
+			t.Errorf("no note %q in %q", note, p.Notes)
+		}
+	}
+	if level, key := fsm.Needs(fsm.PutService{Spec: service(t, p, "plain")}); level >= fsm.ContainerOptionsLevel {
+		t.Errorf("a service with init: false needs level %d for %s, want an earlier one", level, key)
+	}
+}
