@@ -1,10 +1,10 @@
 package engine
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"time"
 
@@ -21,7 +21,7 @@ func (d *Docker) Exec(ctx context.Context, id string, command []string) (Ended, 
 	}
 	end := Ended{Code: code, Output: out.String(), Late: late}
 	if code != 0 && !late {
-		end.Output = cmp.Or(d.pidsNote(ctx, id), end.Output)
+		end.Output = strings.TrimSpace(end.Output + "\n" + d.pidsNote(ctx, id)) // last, because a long reason loses its middle
 	}
 	return end, nil
 }

@@ -71,5 +71,5 @@ func (d *Docker) pidsNote(ctx context.Context, id string) string {
 	if err != nil || pids.Limit == 0 || pids.Current+min(execThreads, pids.Limit/4) < pids.Limit {
 		return ""
 	}
-	return fmt.Sprintf("the container has %d of the %d processes that resources.pids allows: raise it, or set init: true if they are zombies", pids.Current, pids.Limit)
+	return fmt.Sprintf("(the container has %d of the %d processes that resources.pids allows: raise it, or set init: true if they are zombies)", pids.Current, pids.Limit)
 }
