@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"path"
 	"slices"
@@ -95,9 +96,12 @@ func storesPath(spec fsm.Spec, target string) bool {
 
 // unusedVolumeName suggests a name that fits the 31 characters of a volume's.
 func unusedVolumeName(service string, taken []string) string {
-	name := fmt.Sprintf("%.23s-data", service)
+	if len(service) > 23 { // services that differ only in their ends must not get one volume
+		service = fmt.Sprintf("%.16s-%.3x", service, sha256.Sum256([]byte(service)))
+	}
+	name := service + "-data"
 	for n := 2; slices.Contains(taken, name); n++ {
-		name = fmt.Sprintf("%.23s-data%d", service, n)
+		name = fmt.Sprintf("%s-data%d", service, n)
 	}
 	return name
 }

@@ -256,6 +256,7 @@ func (s *Server) routes() http.Handler {
 	to(access{fsm.RoleDeploy, true})("GET /v1/run", s.run)
 	deploy("GET /v1/owners", s.owners)
 	deploy("POST /v1/plan", s.plan)
+	deploy("POST /v1/check", s.checkTogether)
 	deploy("POST /v1/services", s.apply)
 	deploy("POST /v1/services/{name}/rollback", s.rollBack)
 	deploy("POST /v1/services/{name}/restart", s.restart)

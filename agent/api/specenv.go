@@ -52,10 +52,16 @@ func (w *specWalk) readEnvFiles(root *yaml.Node) {
 	if env.Kind != yaml.MappingNode {
 		return // which is a fault of its own
 	}
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if child(env, name) == nil && (secret == nil || child(secret, name) == nil) {
-			put(env, name, values[name], lines[name])
+	for _, n := range []*yaml.Node{env, secret} {
+		for i := 0; n != nil && n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
+			delete(values, n.Content[i].Value)
 		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		put(env, name, values[name], lines[name])
+	}
+	if faults := checkEntries(w.file, env, "env with env_file"); faults != nil {
+		w.faults, env.Content = append(w.faults, faults...), nil
 	}
 }
 
@@ -66,6 +72,20 @@ var (
 	openEnd  = regexp.MustCompile(`(?s)^line \d+: unterminated quoted value .*$`)
 	openText = "a quoted value has no end"
 )
+
+var (
+	bareName         = regexp.MustCompile(`(?m)^[^\S\n]*(?:export[^\S\n]+)?(\S+)[^\S\n]*$`)
+	nameWithFallback = regexp.MustCompile(`\$\{(\w+):?[-+?]`)
+)
+
+// namesMatching collects the first group of each match.
+func namesMatching(re *regexp.Regexp, content []byte) map[string]bool {
+	names := map[string]bool{}
+	for _, m := range re.FindAllSubmatch(content, -1) {
+		names[string(m[1])] = true
+	}
+	return names
+}
 
 // envOf reads KEY=value lines as Docker Compose does. A value may name variables of the same
 // file, and no others: the same file means the same wherever it is applied.
@@ -83,11 +103,10 @@ func envOf(content []byte) (values map[string]string, fault string) {
 		return err
 	}
 	err := parse(true) // the parser would print which variables it misses
+	bare, withFallback := namesMatching(bareName, content), namesMatching(nameWithFallback, content)
 	for _, name := range slices.Sorted(maps.Keys(asked)) {
 		_, here := values[name]
-		byItself := regexp.MustCompile(`(?m)^\s*(export\s+)?` + regexp.QuoteMeta(name) + `\s*$`).Match(content)
-		otherwise := regexp.MustCompile(`\$\{` + regexp.QuoteMeta(name) + `:?[-+?]`).Match(content)
-		if err == nil && (byItself || !here && !otherwise) {
+		if err == nil && (bare[name] || !here && !withFallback[name]) {
 			return nil, fmt.Sprintf("it gives %s no value: write %s=value, and $$ or single quotes for a $ that is one", name, name)
 		}
 	}

@@ -91,6 +91,9 @@ func ParseSpecs(file string, content []byte) ([]fsm.Spec, error) {
 // ParseSpec reads one document. What is wrong is taken out of it, so that the rest is
 // checked too.
 func ParseSpec(file string, root *yaml.Node) (spec fsm.Spec, faults SpecFileError) {
+	if faults := CheckEntries(file, root); faults != nil {
+		return spec, faults
+	}
 	w := newSpecWalk(file)
 	w.readBeside(root)
 	w.value(root, w.spec, "")

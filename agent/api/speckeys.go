@@ -135,10 +135,11 @@ func (w *specWalk) entries(n *yaml.Node, elem reflect.Type, path string) {
 // not keep.
 func (w *specWalk) pairs(n *yaml.Node, path string, keep func(k, v *yaml.Node, at string) bool) {
 	var kept []*yaml.Node
+	seen := map[string]int{} // by the whole key: at may be shortened
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k, v := n.Content[i], n.Content[i+1]
 		at := join(path, word(k))
-		first, twice := w.lines[at]
+		first, twice := seen[k.Value]
 		switch {
 		case k.Kind != yaml.ScalarNode || k.ShortTag() == "!!merge":
 			w.faults = append(w.faults, SpecFault{w.file, k.Line, at + ": is no plain word; aliases and merges are not read here: write keys and values out"})
@@ -147,7 +148,8 @@ func (w *specWalk) pairs(n *yaml.Node, path string, keep func(k, v *yaml.Node, a
 			w.faults = append(w.faults, SpecFault{w.file, k.Line, fmt.Sprintf("%s: stands here and in line %d; keep one of them", at, first)})
 			continue
 		}
-		w.lines[at] = k.Line
+		whole := join(path, k.Value) // as Validate names it
+		seen[k.Value], w.lines[at], w.lines[whole] = k.Line, k.Line, k.Line
 		if keep(k, v, at) {
 			kept = append(kept, k, v)
 		}
@@ -160,10 +162,13 @@ var mayBeNone = map[string]bool{"routes": true, "uncounted": true}
 
 func join(path, key string) string { return strings.TrimPrefix(path+"."+key, ".") }
 
+// maxShownKey is longer than maxShown, because names often differ only in their ends.
+const maxShownKey = 120
+
 // word is a key as a fault names it.
 func word(k *yaml.Node) string {
 	plain := func(r rune) bool { return r > ' ' && r <= '~' }
-	if k.Kind == yaml.ScalarNode && len(k.Value) <= maxShown && strings.IndexFunc(k.Value, func(r rune) bool { return !plain(r) }) < 0 {
+	if k.Kind == yaml.ScalarNode && len(k.Value) <= maxShownKey && strings.IndexFunc(k.Value, func(r rune) bool { return !plain(r) }) < 0 {
 		return k.Value
 	}
 	return shown(k)

@@ -43,7 +43,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 		"GET /-/healthy": all, "GET /-/ready": all, "POST /v1/admit": all,
 		"GET /v1/ps": see, "GET /v1/nodes": see, "GET /v1/status": see, "GET /v1/events": see, "GET /v1/logs": see, "GET /v1/last-words": see, "GET /v1/node/report": see,
 		"GET /v1/services/none/revisions": see, "GET /v1/recover": see, "GET /v1/trust": see,
-		"GET /v1/owners": deploy, "POST /v1/plan": deploy, "POST /v1/services": deploy, "DELETE /v1/services/none": deploy, "POST /v1/services/none/scale": deploy,
+		"GET /v1/owners": deploy, "POST /v1/plan": deploy, "POST /v1/check": deploy, "POST /v1/services": deploy, "DELETE /v1/services/none": deploy, "POST /v1/services/none/scale": deploy,
 		"POST /v1/services/none/rollback": deploy, "POST /v1/services/none/restart": deploy,
 		"POST /v1/init": admin, "POST /v1/join": admin, "POST /v1/leave": admin, "POST /v1/nodes/n1/drain": admin, "POST /v1/nodes/n1/undrain": admin,
 		"DELETE /v1/nodes/n7": admin, "GET /v1/snapshot": admin, "POST /v1/recover": admin, "GET /v1/token": admin, "POST /v1/token": admin,

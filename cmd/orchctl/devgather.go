@@ -83,7 +83,7 @@ func (d *devCluster) runActs(cmd *cobra.Command, n int, acts fsm.Spec) error {
 	quiet.stdout = io.Discard
 	specs := []fsm.Spec{acts}
 	return d.ask(cmd.Context(), n, func(ctx context.Context, c *api.Client) error {
-		plans, err := plansOf(ctx, c, specs, false)
+		plans, err := plansOf(ctx, c, specs, api.ApplyOptions{})
 		if err != nil {
 			return err
 		}

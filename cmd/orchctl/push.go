@@ -243,7 +243,7 @@ func (a *app) pushMissing(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, p
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 	defer cancel()
-	return plansOf(ctx, c, specs, force)
+	return plansOf(ctx, c, specs, api.ApplyOptions{Restart: force})
 }
 
 // dockerHost is the engine that the docker command would ask; empty is that of $DOCKER_HOST,

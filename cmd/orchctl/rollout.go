@@ -66,7 +66,7 @@ func (a *app) apply() *cobra.Command {
 				}
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // the user may have been asked
 				defer cancel()
-				plans, err := plansOf(ctx, c, specs, force)
+				plans, err := plansOf(ctx, c, specs, api.ApplyOptions{Restart: force, Why: why})
 				if err != nil {
 					return err
 				}
@@ -105,10 +105,10 @@ func (a *app) apply() *cobra.Command {
 	return cmd
 }
 
-func plansOf(ctx context.Context, c *api.Client, specs []fsm.Spec, force bool) ([]applied, error) {
+func plansOf(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.ApplyOptions) ([]applied, error) {
 	plans := make([]applied, len(specs))
 	for i, s := range specs {
-		p, err := c.Plan(ctx, s, api.ApplyOptions{Restart: force})
+		p, err := c.Plan(ctx, s, o)
 		if errors.Is(err, fsm.ErrRouteTaken) && len(specs) > 1 {
 			err = fmt.Errorf("%w; where another service of this file lets go of it, apply that one alone first", err)
 		}
@@ -116,6 +116,9 @@ func plansOf(ctx context.Context, c *api.Client, specs []fsm.Spec, force bool) (
 			return nil, fmt.Errorf("service %s: %w", s.Name, err)
 		}
 		plans[i].Plan = p
+	}
+	if len(specs) > 1 {
+		return plans, c.CheckTogether(ctx, specs)
 	}
 	return plans, nil
 }

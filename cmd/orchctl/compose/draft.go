@@ -16,6 +16,12 @@ func newDraft(line int) draft {
 
 // set writes a key, below another one where at has two.
 func (d draft) set(line int, value any, at ...string) {
+	remove(d.parent(line, at), at[len(at)-1])
+	d.setNew(line, value, at...)
+}
+
+// parent is the mapping that holds the last key of at. It is created if it is missing.
+func (d draft) parent(line int, at []string) *yaml.Node {
 	n := d.root
 	for _, key := range at[:len(at)-1] {
 		inner := entry(n, key)
@@ -25,13 +31,17 @@ func (d draft) set(line int, value any, at ...string) {
 		}
 		n = inner
 	}
+	return n
+}
+
+// setNew is set for a key that is not there yet, which saves a search through the others.
+func (d draft) setNew(line int, value any, at ...string) {
 	var v yaml.Node
 	if v.Encode(value) != nil {
 		return // no value that a reader of this package sets
 	}
 	onLine(&v, line)
-	remove(n, at[len(at)-1])
-	add(n, at[len(at)-1], &v)
+	add(d.parent(line, at), at[len(at)-1], &v)
 }
 
 // merged are the keys of x-orch whose own keys win one by one; others win as a whole.

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"bytes"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,14 +11,17 @@ import (
 )
 
 // lines knows where the keys of a file stand, which its parser forgets.
-type lines struct{ root *yaml.Node }
+type lines struct {
+	root    *yaml.Node
+	indexes map[*yaml.Node]keyIndex
+}
 
 func readLines(content []byte) lines {
 	var doc yaml.Node
 	if yaml.NewDecoder(bytes.NewReader(content)).Decode(&doc) != nil || len(doc.Content) == 0 {
-		return lines{&yaml.Node{}}
+		return lines{&yaml.Node{}, map[*yaml.Node]keyIndex{}}
 	}
-	return lines{doc.Content[0]}
+	return lines{doc.Content[0], map[*yaml.Node]keyIndex{}}
 }
 
 // of is the line of a key, or of the nearest one above it that is written. An element of a list
@@ -25,7 +29,7 @@ func readLines(content []byte) lines {
 func (l lines) of(at ...string) int {
 	n, line := l.root, 1
 	for _, key := range at {
-		next, found := below(n, key, 0)
+		next, found := l.below(n, key, 0)
 		if next == nil {
 			break
 		}
@@ -37,41 +41,63 @@ func (l lines) of(at ...string) int {
 // maxMerged bounds how deep merges are followed, which may name themselves.
 const maxMerged = 16
 
-func below(n *yaml.Node, key string, depth int) (*yaml.Node, int) {
+// keyIndex finds the keys of one mapping, or the items of one list, without a search.
+type keyIndex struct {
+	entries map[string]position
+	merged  []*yaml.Node
+}
+
+type position struct {
+	value *yaml.Node
+	line  int
+}
+
+func (l lines) indexOf(n *yaml.Node) keyIndex {
+	if index, ok := l.indexes[n]; ok {
+		return index
+	}
+	index := keyIndex{entries: map[string]position{}}
+	add := func(key string, value *yaml.Node, line int) {
+		if _, seen := index.entries[key]; !seen {
+			index.entries[key] = position{value, line}
+		}
+	}
+	for i, c := range n.Content {
+		switch {
+		case n.Kind == yaml.SequenceNode && c.Kind == yaml.ScalarNode: // KEY=value, and a short form that begins with it
+			name, _, _ := strings.Cut(c.Value, "=")
+			add(c.Value, c, c.Line)
+			add(name, c, c.Line)
+		case n.Kind != yaml.MappingNode || i%2 == 0:
+		case n.Content[i-1].ShortTag() != "!!merge":
+			add(n.Content[i-1].Value, c, n.Content[i-1].Line)
+		case c.Kind == yaml.SequenceNode:
+			index.merged = append(index.merged, c.Content...)
+		default:
+			index.merged = append(index.merged, c)
+		}
+	}
+	l.indexes[n] = index
+	return index
+}
+
+func (l lines) below(n *yaml.Node, key string, depth int) (*yaml.Node, int) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
-	if n.Kind == yaml.SequenceNode {
-		if i, err := strconv.Atoi(key); err == nil && i < len(n.Content) {
-			return n.Content[i], n.Content[i].Line
-		}
-		for _, item := range n.Content { // KEY=value, and a short form that begins with it
-			if item.Kind == yaml.ScalarNode && (item.Value == key || strings.HasPrefix(item.Value, key+"=")) {
-				return item, item.Line
-			}
-		}
+	if i, err := strconv.Atoi(key); n.Kind == yaml.SequenceNode && err == nil && i >= 0 && i < len(n.Content) {
+		return n.Content[i], n.Content[i].Line
+	}
+	if depth > maxMerged {
 		return nil, 0
 	}
-	if n.Kind != yaml.MappingNode || depth > maxMerged {
-		return nil, 0
+	index := l.indexOf(n)
+	if at, ok := index.entries[key]; ok {
+		return at.value, at.line
 	}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Value == key {
-			return n.Content[i+1], n.Content[i].Line
-		}
-	}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		if n.Content[i].ShortTag() != "!!merge" {
-			continue
-		}
-		merged := []*yaml.Node{n.Content[i+1]}
-		if merged[0].Kind == yaml.SequenceNode {
-			merged = merged[0].Content
-		}
-		for _, m := range merged {
-			if v, line := below(m, key, depth+1); v != nil {
-				return v, line
-			}
+	for _, m := range index.merged {
+		if v, line := l.below(m, key, depth+1); v != nil {
+			return v, line
 		}
 	}
 	return nil, 0
@@ -94,21 +120,20 @@ func endless(n *yaml.Node, above []*yaml.Node) int {
 	return 0
 }
 
-// naming is the first line that names a variable, or 0.
-func naming(content []byte, variable string) int {
-	for i, line := range strings.Split(string(content), "\n") {
-		for _, form := range []string{"${" + variable, "$" + variable} {
-			_, rest, found := strings.Cut(line, form)
-			if found && (rest == "" || !isName(rest[0])) {
-				return i + 1
+var variableUse = regexp.MustCompile(`\$\{?(\w+)`)
+
+// variableLines has the first line that uses each variable.
+func variableLines(content []byte) map[string]int {
+	first, number := map[string]int{}, 0
+	for line := range bytes.Lines(content) {
+		number++
+		for _, m := range variableUse.FindAllSubmatch(line, -1) {
+			if name := string(m[1]); first[name] == 0 {
+				first[name] = number
 			}
 		}
 	}
-	return 0
-}
-
-func isName(c byte) bool {
-	return c == '_' || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+	return first
 }
 
 // dotted is the path of a key as people write it.

@@ -24,6 +24,9 @@ var unset = regexp.MustCompile(`The "([^"]+)" variable is not set`)
 
 // load has the parser read the project as 'docker compose' does, with the .env beside the file.
 func (r *reader) load(ctx context.Context, content []byte, env map[string]string) (err error) {
+	if faults := api.CheckEntries(r.file, r.lines.root); faults != nil {
+		return faults
+	}
 	if line := endless(r.lines.root, nil); line > 0 {
 		return api.SpecFileError{{File: r.file, Line: line, Text: "this alias names what it stands in: write the value out"}}
 	}
@@ -66,9 +69,16 @@ func (r *reader) load(ctx context.Context, content []byte, env map[string]string
 	if err != nil {
 		return api.SpecFileError{r.located(err, content)}
 	}
+	for _, name := range r.project.ServiceNames() { // env_file, extends and merges add to what was counted
+		if n := len(r.project.Services[name].Environment); n > api.MaxEntries {
+			r.fault(fmt.Sprintf("has %d variables; at most %d are allowed", n, api.MaxEntries), "services", name)
+			return r.faults
+		}
+	}
+	firstUse := variableLines(content)
 	for _, w := range warnings {
 		if m := unset.FindStringSubmatch(w); m != nil {
-			r.notes = append(r.notes, api.SpecFault{File: r.file, Line: naming(content, m[1]), Text: fmt.Sprintf("the variable %s is not set: it stands for nothing", m[1])})
+			r.notes = append(r.notes, api.SpecFault{File: r.file, Line: firstUse[m[1]], Text: fmt.Sprintf("the variable %s is not set: it stands for nothing", m[1])})
 		}
 	}
 	return nil

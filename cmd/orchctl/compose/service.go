@@ -178,7 +178,7 @@ func (r *reader) environment(s types.ServiceConfig, d draft) {
 		if secretName.MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValue.MatchString(*value) {
 			key = "secret_env"
 		}
-		d.set(line, *value, key, name)
+		d.setNew(line, *value, key, name)
 	}
 }
 

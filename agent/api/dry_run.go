@@ -1,0 +1,111 @@
+package api
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"orch/fsm"
+)
+
+// putCommand is the command that applying a spec proposes. A plan checks the same one.
+func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image Meaning, base uint64) fsm.PutService {
+	query, level := r.URL.Query(), s.node.View().AtLevel()
+	c := fsm.PutService{Spec: spec, Base: base, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.by(r), Why: query.Get("why")}
+	if query.Get("restart") == "1" {
+		c.Restart = rand.Text()
+	}
+	c.Stopped = query.Get("stopped") == "1"
+	c.Shadowed = query.Get("shadowed") == "1" && level >= 2 // below, no route is refused
+	if level >= fsm.VolumeLevel {
+		c.DataFrom = spec.Source.DataFrom
+	}
+	return c
+}
+
+// checkSize refuses a command that does not fit into the log.
+func checkSize(c fsm.PutService) error {
+	if _, err := fsm.Encode(0, c); err != nil {
+		return fmt.Errorf("%w: %w; move large values of env and files into the image or a volume", ErrTooLarge, err)
+	}
+	return nil
+}
+
+// dryRun takes c through the steps of a proposal, on a copy of the state.
+func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) error {
+	if err := checkSize(c); err != nil {
+		return err
+	}
+	if err := s.node.Understood(ctx, c); err != nil {
+		return err
+	}
+	_, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, c)
+	return err
+}
+
+// checkedSpec is one service in the body of POST /v1/check. Query has the parameters of a plan.
+type checkedSpec struct {
+	Spec  fsm.Spec `json:"spec"`
+	Query string   `json:"query,omitempty"`
+}
+
+// checkTogether applies specs in order to a copy of the state. It finds the conflicts between them,
+// which the plan of each cannot see.
+func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
+	var list []checkedSpec
+	if err := read(w, r, &list); err != nil {
+		fail(w, err)
+		return
+	}
+	v := s.node.View()
+	for _, item := range list {
+		var err error
+		if v, err = item.applyTo(v); err != nil {
+			fail(w, fmt.Errorf("service %.40s: %w", item.Spec.Name, err))
+			return
+		}
+		if r.Context().Err() != nil {
+			return
+		}
+	}
+	answer(w, http.StatusOK, struct{}{})
+}
+
+func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
+	query, err := url.ParseQuery(c.Query)
+	if err != nil {
+		return nil, fmt.Errorf("%w: query: %w", ErrBad, err)
+	}
+	c.Spec.Source = decodeSource(query)
+	spec := typed(c.Spec)
+	if err := spec.Validate(); err != nil {
+		return nil, err
+	}
+	if v.AtLevel() < fsm.VolumeLevel {
+		spec = withoutScopes(spec, v.AtLevel()) // as the client will send it
+	}
+	if len(spec.Volumes) > 0 {
+		spec = resolveScopes(v, spec)
+	}
+	next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, fsm.PutService{Spec: spec, DataFrom: spec.Source.DataFrom})
+	return next, err
+}
+
+// CheckTogether returns the error that applying specs in order would meet because of a conflict
+// between them. An older node cannot tell, and that is no error.
+func (c *Client) CheckTogether(ctx context.Context, specs []fsm.Spec) error {
+	list := make([]checkedSpec, len(specs))
+	for i, spec := range specs {
+		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
+		query := url.Values{}
+		encodeSource(query, spec)
+		list[i] = checkedSpec{spec, query.Encode()}
+	}
+	if err := c.call(ctx, http.MethodPost, "/v1/check", list, nil); !errors.Is(err, ErrNoRoute) {
+		return err
+	}
+	return nil
+}

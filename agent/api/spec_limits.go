@@ -1,0 +1,33 @@
+package api
+
+import (
+	"fmt"
+
+	"gopkg.in/yaml.v3"
+)
+
+// MaxEntries is the most keys of one mapping, or items of one list, in a spec or Compose file. More
+// never fit into a command, and YAML decoders compare each key of a mapping with every other.
+const MaxEntries = 10_000
+
+// CheckEntries returns a fault if a mapping or list below n has more than MaxEntries entries.
+func CheckEntries(file string, n *yaml.Node) SpecFileError { return checkEntries(file, n, "the file") }
+
+func checkEntries(file string, n *yaml.Node, name string) SpecFileError {
+	count := len(n.Content)
+	if n.Kind == yaml.MappingNode {
+		count /= 2
+	}
+	if count > MaxEntries {
+		return SpecFileError{{file, n.Line, fmt.Sprintf("%s has %d entries; at most %d are allowed: move them into a file in the image or a volume", name, count, MaxEntries)}}
+	}
+	for i, c := range n.Content {
+		if n.Kind == yaml.MappingNode && i%2 == 0 {
+			name = word(c)
+		}
+		if faults := checkEntries(file, c, name); faults != nil {
+			return faults
+		}
+	}
+	return nil
+}
