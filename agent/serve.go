@@ -74,6 +74,7 @@ func (n *Node) serve(ctx context.Context, l listeners) error {
 	base.Go(func() error { return n.views.serve(baseCtx, n.proxy, n.before, n.moved, n.certificates, n.names) })
 	base.Go(func() error { return n.recovery.standsAside(baseCtx) })
 	base.Go(func() error { return introduction.run(baseCtx) })
+	base.Go(func() error { return n.reportMemory(baseCtx) })
 	base.Go(func() error { return n.relay.run(baseCtx) })
 	base.Go(func() error { return n.guard.run(baseCtx) })
 	base.Go(func() error { return n.stock.keeper.Run(baseCtx) })

@@ -118,7 +118,7 @@ func (c *condition) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.Impaired = append(s.Impaired, impairedRoutes(v)...)
 	s.Impaired = append(s.Impaired, missingImages(v)...)
-	s.Impaired, s.Notes = append(s.Impaired, impairedVolumes(v)...), volumeNotes(v)
+	s.Impaired, s.Notes = append(s.Impaired, impairedVolumes(v)...), append(volumeNotes(v), control.MemoryNotes(v)...)
 	s.Impaired = append(append(s.Impaired, impairedCertificates(v, time.Now())...), c.https.impaired()...)
 	return s
 }
@@ -177,7 +177,7 @@ func (c *condition) nodes(v *fsm.State, leader string, reports map[string]api.Re
 	out := make([]api.NodeInfo, len(v.Nodes))
 	for i, o := range v.Nodes {
 		out[i] = api.NodeInfo{ID: o.ID, Addr: o.Addr, ProxyAddr: o.ProxyAddr, Role: role[o.ID], Status: shownStatus(o), Version: o.Version, AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].Knows(), Labels: o.LabelSet()}
-		out[i].SharesVolumes = o.SharedWith()
+		out[i].SharesVolumes, out[i].MemoryMiB = o.SharedWith(), o.MemoryMiB
 		if o.Leaving() {
 			out[i].Data, out[i].Blocked = control.DrainedData(v, o.ID), control.DrainObstacles(v, o.ID, c.clock.now())
 		}

@@ -72,7 +72,7 @@ func TestGoldenCommands(t *testing.T) {
 
 // decidedElsewhere are fields of Node that a PutNode carries and apply sets.
 var decidedElsewhere = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, "Person.Since": true,
-	"Node.SharesVolumes": true, "Node.VolumesUnknown": true, "Node.AbandonData": true}
+	"Node.SharesVolumes": true, "Node.VolumesUnknown": true, "Node.AbandonData": true, "Node.MemoryMiB": true}
 
 // fields visits each field of a struct and of what it holds, as Type.Field.
 func fields(v reflect.Value, visit func(name string, zero bool)) {

@@ -78,6 +78,9 @@ const (
 	KindFreezeMove    Kind = 67
 	KindFinishMove    Kind = 68
 	KindAbortMove     Kind = 69
+
+	// The resources of nodes have 80 to 89.
+	KindReportMemory Kind = 80
 )
 
 // format is how one kind of command stands in the log.
@@ -160,6 +163,8 @@ var formats = [256]format{
 	KindFreezeMove:    written[FreezeMove](1),
 	KindFinishMove:    written[FinishMove](1),
 	KindAbortMove:     written[AbortMove](1),
+
+	KindReportMemory: written[ReportMemory](1),
 }
 
 // Command is one change of the state.

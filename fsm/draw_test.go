@@ -121,7 +121,12 @@ func command(t *rapid.T, s *State) Command {
 			}
 			return BeginTask{Service: service, Build: older(t, sv.Newest().Build), Attempt: sv.Task.Attempt - roll(t, 2), Node: node, Reason: reason(t)}
 		}},
-		{1, func() Command { return DrainNode{ID: node, Deadline: oneOf(t, 0, s.Stamp+1000)} }},
+		{1, func() Command {
+			if s.AtLevel() >= MemoryLevel && roll(t, 3) == 0 {
+				return ReportMemory{Node: node, MemoryMiB: oneOf[int64](t, 0, 1024, 4096)}
+			}
+			return DrainNode{ID: node, Deadline: oneOf(t, 0, s.Stamp+1000)}
+		}},
 		{1, func() Command { return RemoveService{Name: service} }},
 		{oneOf(t, 0, 2), func() Command { return drawImages(t, s, node) }},
 		{oneOf(t, 0, 2), func() Command { return drawCertificates(t, s) }},

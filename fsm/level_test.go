@@ -67,6 +67,7 @@ func TestNeeds(t *testing.T) {
 			"05-put-service-before-timeout": {12, "spec.before_timeout"},
 			"26-end-task-canceled":          {12, "canceled"},
 			"28-time-out-task":              {12, "service"},
+			"80-report-memory":              {12, "node"},
 
 			"05-put-service-named-user":        {12, "spec.user by name"},
 			"05-put-service-container-options": {12, "spec.hostname"},

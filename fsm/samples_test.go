@@ -140,6 +140,8 @@ func samples() map[string]Command {
 		"26-end-task-canceled":          EndTask{Service: "acts", Build: 4, Attempt: 2, Node: "n1", Canceled: true, Reason: "canceled"},
 		"28-time-out-task":              TimeOutTask{Service: "acts", Build: 4, Attempt: 2, Reason: "it did not finish within before_timeout (1m0s)"},
 
+		"80-report-memory": ReportMemory{Node: "n1", MemoryMiB: 3900},
+
 		"05-put-service-named-user": PutService{Spec: Spec{Name: "db", Image: "postgres:16", User: "postgres"}},
 		"05-put-service-container-options": PutService{Spec: Spec{
 			Name: "db", Image: "postgres:16", Hostname: "primary", Init: new(false), ShmSize: "256m", Ulimits: map[string]Ulimit{"nofile": {1024, 4096}},

@@ -13,6 +13,7 @@ func level12Snapshots() map[string]*State {
 			{Name: "shop", Spec: limited, Revisions: []Revision{{Number: 2, Build: 1, BeforeFrom: 2, Spec: limited}},
 				Task: Task{Build: 2, Attempt: 1, Node: "n1", Phase: Running, Began: 1_700_000_000_000, TimedOut: true}},
 		}},
+		"snapshot-node-memory":        {Level: 12, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive, MemoryMiB: 3900}}},
 		"snapshot-reserved-addresses": {Level: 12, Applied: 9, Inside: 1, ReservedAddresses: []ReservedAddress{{Service: "users", Number: 1}}},
 	}
 }

@@ -288,6 +288,8 @@ type Node struct {
 	VolumesUnknown bool `json:"volumes_unknown,omitempty" level:"11"`
 	// AbandonData lets containers leave this node without their volumes that have no scope.
 	AbandonData bool `json:"abandon_data,omitempty" level:"11"`
+	// MemoryMiB is the memory of its machine; 0 until it has reported that.
+	MemoryMiB int64 `json:"memory_mib,omitempty" level:"12"`
 }
 
 // Lease is the last run of turns that a node took of a service. It makes a

@@ -192,6 +192,7 @@ func (n Node) Keeping(old Node) Node {
 	n.Status, n.Reason, n.Since, n.Index = old.Status, old.Reason, old.Since, old.Index
 	n.DrainDeadline, n.Leaves, n.Labels = old.DrainDeadline, old.Leaves, old.Labels
 	n.SharesVolumes, n.VolumesUnknown, n.AbandonData = old.SharesVolumes, old.VolumesUnknown, old.AbandonData
+	n.MemoryMiB = old.MemoryMiB // see ReportMemory
 	return n
 }
 

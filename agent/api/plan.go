@@ -34,6 +34,8 @@ type Plan struct {
 	Missing bool `json:"missing,omitempty"`
 	// Volumes are all volumes of the spec.
 	Volumes []PlanVolume `json:"volumes,omitempty"`
+	// Memory is a warning that its containers fit on no node.
+	Memory string `json:"memory,omitempty"`
 	// Pause: the service is down from the stop of its container until the new one is healthy.
 	Pause bool `json:"pause,omitempty"`
 	// Stopped: the service is stopped, and runs the new revision when it is started.
@@ -65,6 +67,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	after := applied(v, spec)
 	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Removing
 	p.Before = planBefore(v, spec, image, restart)
+	p.Memory = memoryWarning(v, after, spec)
 	if !there {
 		p.Revision = 1
 		for n := 1; n <= spec.Scale.Min; n++ {

@@ -39,6 +39,8 @@ func mayPropose(who Identity, v *fsm.State, c fsm.Command) error {
 		return own(c.Node)
 	case fsm.EndTask:
 		return own(c.Node)
+	case fsm.ReportMemory:
+		return own(c.Node)
 	case fsm.ReportVolumes:
 		return own(c.Node)
 	case fsm.ShareVolumes:

@@ -16,6 +16,7 @@ type placing struct {
 	unfit   map[post]int64    // those that could not run it, and when that was seen
 	barred  map[post]bool     // those whose labels are not what it asks for
 	most    map[string]int    // rows of a service on one node; 0: no limit
+	memory  memoryUse
 	zone    map[string]string
 	in      map[post]int // rows of a service in a zone
 	ports   map[int]bool
@@ -36,9 +37,12 @@ func newPlacing(v *fsm.State) *placing {
 	for _, n := range v.Nodes {
 		p.zone[n.ID] = n.Zone()
 	}
+	p.memory = newMemoryUse(v)
 	for _, sv := range v.Services {
 		p.most[sv.Name] = sv.Spec.Scale.PerNode
-		if s := splitRows(v, sv); !s.alone {
+		s := splitRows(v, sv)
+		p.memory.count(s, sv.Spec.Resources.MemoryMiB)
+		if !s.alone {
 			for _, row := range s.extra {
 				p.extra[post{home(row), sv.Name}]++
 			}
@@ -73,27 +77,35 @@ func (p *placing) full(at post) bool {
 	return most > 0 && p.of[at]-p.extra[at] >= most
 }
 
-// node returns the alive node in the zone with the fewest rows of a service, then with the fewest
-// of them itself, then with the fewest of all, then the first by name; one that could not run it
-// only where there is no other, the one that has not been tried for longest, and never the one
-// called except.
+// node returns the alive node that best fits the memory limit of a service, then the one in the zone
+// with the fewest of its rows, then with the fewest of them itself, then with the fewest of all, then
+// the first by name; one that could not run it only where there is no other, the one that has not
+// been tried for longest, and never the one called except.
 func (p *placing) node(except, service string) (string, bool) {
 	return p.best(func(at post) bool { return at.node == except || p.full(at) }, service)
 }
 
 // standIn is node for a row that is there for a while: it may be one more than a node shall have.
 func (p *placing) standIn(service string) (string, bool) {
-	return p.best(func(post) bool { return false }, service)
+	return p.choose(func(post) bool { return false }, service, true)
 }
 
 func (p *placing) best(not func(post) bool, service string) (string, bool) {
-	best := ""
+	return p.choose(not, service, false)
+}
+
+// choose picks the best node that not allows, and counts the new row on it.
+func (p *placing) choose(not func(post) bool, service string, standIn bool) (string, bool) {
+	sv, _ := p.view.Service(service)
+	best, limit := "", sv.Spec.Resources.MemoryMiB
+	fit := func(node string) memoryFit { return p.memory.fit(node, limit, standIn) }
 	for id := range p.rows {
-		if at := (post{id, service}); !p.barred[at] && !not(at) && (best == "" || p.emptier(id, best, service)) {
+		if at := (post{id, service}); !p.barred[at] && !not(at) && (best == "" || p.emptier(id, best, service, fit)) {
 			best = id
 		}
 	}
 	if best != "" {
+		p.memory.add(best, limit, standIn)
 		p.rows[best]++
 		p.of[post{best, service}]++
 		p.in[post{p.zone[best], service}]++
@@ -101,9 +113,10 @@ func (p *placing) best(not func(post) bool, service string) (string, bool) {
 	return best, best != ""
 }
 
-func (p *placing) emptier(a, b, service string) bool {
+func (p *placing) emptier(a, b, service string, fit func(node string) memoryFit) bool {
 	return cmp.Or(
 		cmp.Compare(p.unfit[post{a, service}], p.unfit[post{b, service}]),
+		cmp.Compare(fit(a), fit(b)),
 		cmp.Compare(p.in[post{p.zone[a], service}], p.in[post{p.zone[b], service}]),
 		cmp.Compare(p.of[post{a, service}], p.of[post{b, service}]),
 		cmp.Compare(p.rows[a], p.rows[b]),

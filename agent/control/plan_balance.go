@@ -19,7 +19,8 @@ func (m move) is(row fsm.Container) bool { return m.service == row.Service && m.
 // balance finds the row that moves next, so that a node that has returned, or has joined,
 // gets its share. First each service is spread: a row goes where its service has at least
 // two fewer. Then all rows are, by services that lie more on the one node than on the
-// other. A row stays where its data are. It waits for quiet: one row at a time,
+// other. A row stays where its data are, and goes to no node with less memory for it
+// (see allowsRebalance). It waits for quiet: one row at a time,
 // every row healthy for a while, no roll-out and no drain. Rows that only stand in do not
 // count, or each move would seem done before it has begun.
 func balance(v *fsm.State, now int64) move {
@@ -30,12 +31,14 @@ func balance(v *fsm.State, now int64) move {
 	var kept []fsm.Container  // those that may move
 	tied := map[string]bool{} // services that stay at the location of a volume
 	all, of := map[string]int{}, map[post]int{}
+	memory, limit := newMemoryUse(v), map[string]int64{}
 	for _, sv := range v.Services {
 		s := staffOf(v, sv, move{}, now)
 		if len(s.kept) < s.wanted || s.renewing+len(s.wrong)+s.mute > 0 {
 			return move{}
 		}
-		tied[sv.Name] = hasData(v, sv.Spec)
+		tied[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.MemoryMiB
+		memory.count(s, limit[sv.Name])
 		stays := s.alone || hasUnscoped(v, sv.Spec)
 		for _, row := range s.kept {
 			if !row.Status || now-row.Since < fsm.StableAfter {
@@ -57,7 +60,7 @@ func balance(v *fsm.State, now int64) move {
 	}
 	may := func(from, to, service string) bool {
 		at := post{to, service}
-		if tied[service] && !v.SameLocation(from, to) {
+		if tied[service] && !v.SameLocation(from, to) || !memory.allowsRebalance(from, to, limit[service]) {
 			return false
 		}
 		return not[at] == 0 && !bars[at] && (zone[from] == zone[to] || in[post{zone[from], service}] > in[post{zone[to], service}])

@@ -152,6 +152,9 @@ func (s staff) nextNode(v *fsm.State, p *placing, mover move, row fsm.Container)
 	case mover.is(row):
 		return mover.to, fmt.Sprintf("moves from node %s to %s, which has fewer", row.Node, mover.to), true
 	}
+	if node, ok := p.roomierNode(s.service, row); ok {
+		return node, fmt.Sprintf("%s; it moves to %s, which has memory for its new limit", why, node), true
+	}
 	return row.Node, why, true
 }
 

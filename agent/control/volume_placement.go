@@ -27,9 +27,9 @@ func (p *placing) nodeFor(s slot) (string, bool) {
 	}
 	service := s.spec.Name
 	full := func(at post) bool { return !s.standIn && p.full(at) }
-	node, ok := p.best(func(at post) bool {
+	node, ok := p.choose(func(at post) bool {
 		return at.node == s.except || full(at) || owner != "" && !p.view.SameLocation(owner, at.node)
-	}, service)
+	}, service, s.standIn)
 	// Data outrank labels and a drain: the container runs there until they have moved.
 	if n, _ := p.view.Node(owner); !ok && s.except == "" && running(n) && !full(post{owner, service}) {
 		node, ok = owner, true

@@ -15,7 +15,8 @@ import (
 	"orch/fsm"
 )
 
-// volumeLines prints what a plan means for the data of a service, and whether it pauses.
+// volumeLines prints what a plan means for the data of a service, whether it fits into memory, and
+// whether it pauses.
 func volumeLines(w io.Writer, p api.Plan) {
 	for _, v := range p.Volumes {
 		label, scope := "volume", ""
@@ -26,6 +27,9 @@ func volumeLines(w io.Writer, p api.Plan) {
 			scope = ", scope " + v.Scope
 		}
 		fmt.Fprintf(w, "  %s:\t%s at %s%s: %s\n", label, v.Name, v.Target, scope, v.Note)
+	}
+	if p.Memory != "" {
+		fmt.Fprintf(w, "  warning:\t%s\n", p.Memory)
 	}
 	if p.Pause {
 		fmt.Fprintf(w, "  pause:\tthe service is down from the stop of the old container until the new one is healthy\n")

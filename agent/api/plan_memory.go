@@ -1,0 +1,61 @@
+package api
+
+import (
+	"fmt"
+
+	"orch/fsm"
+)
+
+// memoryWarning says that containers of a spec fit on no node, or is empty. Only explicit limits
+// count. after is the state with the spec applied.
+func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
+	limit := spec.Resources.ExplicitMemoryMiB()
+	if limit == 0 {
+		return ""
+	}
+	used := memoryOfOtherServices(v, spec.Name)
+	var largest fsm.Node
+	var places int64
+	for _, n := range v.Nodes {
+		if !mayRun(after, spec, n) {
+			continue
+		}
+		if n.MemoryMiB == 0 { // not reported yet
+			return ""
+		}
+		if n.MemoryMiB > largest.MemoryMiB {
+			largest = n
+		}
+		places += max(0, n.MemoryMiB-used[n.ID]) / limit
+	}
+	sv, _ := v.Service(spec.Name)
+	wanted := int64(max(spec.Scale.Min, min(sv.Decision.Desired, spec.Scale.Max)))
+	switch {
+	case largest.ID == "" || places >= wanted:
+		return ""
+	case limit > largest.MemoryMiB:
+		return fmt.Sprintf("resources.memory_mib is %d, but the largest node that can run it, %s, has %d MiB; it starts anyway, and may be killed for lack of memory", limit, largest.ID, largest.MemoryMiB)
+	}
+	return fmt.Sprintf("resources.memory_mib is %d, and the nodes have room for %d of its %d containers; all start anyway, and may be killed for lack of memory", limit, places, wanted)
+}
+
+// mayRun reports whether a node can get containers of a spec, given its labels and their cluster volumes.
+func mayRun(v *fsm.State, spec fsm.Spec, n fsm.Node) bool {
+	for _, volume := range spec.Volumes {
+		if r, _ := v.Volume(volume.Name); v.ScopeOf(volume) == fsm.ScopeCluster && r.Node != "" {
+			return v.SameLocation(r.Node, n.ID)
+		}
+	}
+	return n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && !n.Leaving() && spec.Takes(n)
+}
+
+// memoryOfOtherServices adds up their explicit limits by node, in MiB.
+func memoryOfOtherServices(v *fsm.State, except string) map[string]int64 {
+	used := map[string]int64{}
+	for _, row := range v.Containers {
+		if sv, _ := v.Service(row.Service); row.Service != except && row.Desired == fsm.Running && !row.StandIn {
+			used[row.Node] += sv.Spec.Resources.ExplicitMemoryMiB()
+		}
+	}
+	return used
+}

@@ -1,0 +1,40 @@
+package api
+
+import (
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestPlanWarnsWhenAContainerFitsNowhere(t *testing.T) {
+	v := &fsm.State{
+		Level: fsm.NewestLevel,
+		Nodes: []fsm.Node{
+			{ID: "n1", Status: fsm.NodeAlive, MemoryMiB: 4000},
+			{ID: "n2", Status: fsm.NodeAlive, MemoryMiB: 900, Labels: "size=small"},
+			{ID: "n3", Status: fsm.NodeDead, MemoryMiB: 64000},
+		},
+		Services:   []fsm.Service{{Name: "db", Spec: fsm.Spec{Name: "db", Resources: fsm.Resources{MemoryMiB: 2000}}}},
+		Containers: []fsm.Container{{Service: "db", Number: 1, Node: "n1", Desired: fsm.Running}},
+	}
+	small := map[string]string{"size": "small"}
+	for name, c := range map[string]struct {
+		resources  fsm.Resources
+		containers int
+		nodes      map[string]string
+		want       string
+	}{
+		"fits":                      {fsm.Resources{MemoryMiB: 900}, 3, nil, ""},
+		"larger than every node":    {fsm.Resources{MemoryMiB: 5000}, 1, nil, "n1, has 4000 MiB"},
+		"larger than its own nodes": {fsm.Resources{MemoryMiB: 1000}, 1, small, "n2, has 900 MiB"},
+		"no room beside the others": {fsm.Resources{MemoryMiB: 1500}, 2, nil, "room for 1 of its 2 containers"},
+		"the default limit":         {fsm.Resources{}, 20, small, ""},
+		"Compose's default limit":   {fsm.Resources{MemoryMiB: 1024, Pids: 1024}, 1, small, ""},
+	} {
+		spec := fsm.Spec{Name: "web", Image: "web", Resources: c.resources, Nodes: c.nodes, Scale: fsm.Scale{Min: c.containers}}.WithDefaults()
+		if got := PlanOf(v, spec, fsm.Image{}, false).Memory; !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: warning = %q, want %q", name, got, c.want)
+		}
+	}
+}

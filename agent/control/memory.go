@@ -1,0 +1,155 @@
+package control
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// memoryFit says how well a container's memory limit fits on a node. Lower is better.
+type memoryFit int
+
+const (
+	hasRoom       memoryFit = iota
+	overcommitted           // it would fit if the node had fewer containers
+	tooSmall
+)
+
+// memoryUse adds up the memory limits of the containers on each node, in MiB.
+type memoryUse struct {
+	total map[string]int64 // 0 if the node has not reported it
+	kept  map[string]int64
+	// extra is that of stand-ins. They count only for other stand-ins, since they are about to go.
+	extra map[string]int64
+}
+
+func newMemoryUse(v *fsm.State) memoryUse {
+	m := memoryUse{total: map[string]int64{}, kept: map[string]int64{}, extra: map[string]int64{}}
+	for _, n := range v.Nodes {
+		m.total[n.ID] = n.MemoryMiB
+	}
+	return m
+}
+
+// count adds the rows of a service, each with limit.
+func (m memoryUse) count(s staff, limit int64) {
+	for _, row := range s.kept {
+		m.add(home(row), limit, false)
+	}
+	for _, row := range s.extra {
+		m.add(home(row), limit, true)
+	}
+}
+
+func (m memoryUse) add(node string, limit int64, standIn bool) {
+	if standIn {
+		m.extra[node] += limit
+	} else {
+		m.kept[node] += limit
+	}
+}
+
+// fit rates a node for one more container. A node of unknown size has room.
+func (m memoryUse) fit(node string, limit int64, standIn bool) memoryFit {
+	used, total := m.kept[node], m.total[node]
+	if standIn {
+		used += m.extra[node]
+	}
+	switch {
+	case total == 0 || used+limit <= total:
+		return hasRoom
+	case limit <= total:
+		return overcommitted
+	}
+	return tooSmall
+}
+
+// allowsRebalance reports whether a container may move only to even out the numbers of containers.
+// The target needs room, unless the source is at least as overcommitted as the target will be:
+// that keeps small machines balanced, where default limits leave room on no node.
+func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
+	switch fit := m.fit(to, limit, false); {
+	case fit == hasRoom:
+		return true
+	case fit == tooSmall && limit <= m.total[from], m.total[from] == 0:
+		return false
+	}
+	return (m.kept[to]+limit)*m.total[from] <= m.kept[from]*m.total[to]
+}
+
+// roomierNode finds a node with room for a row whose update raises its memory limit beyond what its
+// own node has left. Nothing else moves a running container because of memory.
+func (p *placing) roomierNode(sv fsm.Service, row fsm.Container) (string, bool) {
+	limit := sv.Spec.Resources.MemoryMiB
+	if limit <= sv.SpecOf(row).Resources.MemoryMiB || p.memory.fit(row.Node, 0, false) == hasRoom || hasData(p.view, sv.Spec) {
+		return "", false
+	}
+	node, ok := p.best(func(at post) bool {
+		return p.memory.fit(at.node, limit, false) != hasRoom || p.full(at) || p.unfit[at] != 0
+	}, sv.Name)
+	if ok {
+		p.memory.kept[row.Node] -= limit
+	}
+	return node, ok
+}
+
+// MemoryNotes says which nodes are overcommitted, and whose containers the other nodes could not
+// hold if it were lost. Only explicit limits count.
+func MemoryNotes(v *fsm.State) (notes []string) {
+	m, movable := newMemoryUse(v), map[string][]fsm.Spec{}
+	for _, sv := range v.Services {
+		s, limit := splitRows(v, sv), sv.Spec.Resources.ExplicitMemoryMiB()
+		m.count(s, limit)
+		for _, row := range s.kept {
+			if limit > 0 && len(v.RowVolumes(row)) == 0 && awaitsNode(v, sv, row) == "" {
+				movable[home(row)] = append(movable[home(row)], sv.Spec)
+			}
+		}
+	}
+	var over, uncovered []string
+	for _, n := range v.Nodes {
+		if !gone(n.Status) && m.fit(n.ID, 0, false) != hasRoom {
+			over = append(over, fmt.Sprintf("%s (%d of %d MiB)", n.ID, m.kept[n.ID], n.MemoryMiB))
+		}
+		if services := m.withoutRoom(v, n.ID, movable[n.ID]); len(services) > 0 {
+			uncovered = append(uncovered, fmt.Sprintf("%s (%s)", n.ID, strings.Join(services, ", ")))
+		}
+	}
+	const advice = "add a node or memory, or lower resources.memory_mib"
+	if len(over) > 0 {
+		notes = append(notes, fmt.Sprintf("memory limits add up to more than the node has on %s; containers may be killed for lack of memory: %s", list(over), advice))
+	}
+	if len(uncovered) > 0 {
+		notes = append(notes, fmt.Sprintf("the other nodes do not have the memory for the containers of %s if that node is lost; they would start anyway: %s", list(uncovered), advice))
+	}
+	return notes
+}
+
+// withoutRoom packs the containers of a lost node onto the others, the largest first, and returns
+// the services of those that are left over. One that no other node may run is not about memory.
+func (m memoryUse) withoutRoom(v *fsm.State, lost string, containers []fsm.Spec) (services []string) {
+	m.kept = maps.Clone(m.kept)
+	slices.SortStableFunc(containers, func(a, b fsm.Spec) int { return cmp.Compare(b.Resources.MemoryMiB, a.Resources.MemoryMiB) })
+	for _, spec := range containers {
+		limit, candidates, best := spec.Resources.MemoryMiB, 0, ""
+		for _, n := range v.Nodes {
+			if n.ID == lost || !eligible(spec, n) {
+				continue
+			}
+			candidates++
+			if m.fit(n.ID, limit, false) == hasRoom && (best == "" || m.total[n.ID]-m.kept[n.ID] < m.total[best]-m.kept[best]) {
+				best = n.ID
+			}
+		}
+		if best != "" {
+			m.add(best, limit, false)
+		} else if candidates > 0 && !slices.Contains(services, spec.Name) {
+			services = append(services, spec.Name)
+		}
+	}
+	return services
+}

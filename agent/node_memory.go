@@ -1,0 +1,54 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"orch/fsm"
+)
+
+// machineMemoryMiB is the memory that the kernel can give to programs.
+func machineMemoryMiB() (int64, error) {
+	f, err := os.Open("/proc/meminfo")
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	var kiB int64
+	if _, err := fmt.Fscanf(f, "MemTotal: %d kB", &kiB); err != nil {
+		return 0, fmt.Errorf("read MemTotal in %s: %w", f.Name(), err)
+	}
+	return kiB >> 10, nil
+}
+
+// reportMemory keeps this node's memory in the state until ctx ends. It goes on after the first
+// report, because the level may be raised, or the node may join again, at any time.
+func (n *Node) reportMemory(ctx context.Context) error {
+	total, err := machineMemoryMiB()
+	if err != nil {
+		n.log.Warn("memory unknown; placement assumes that this node has room", "reason", err)
+		return nil
+	}
+	changed, unsubscribe := n.views.Subscribe()
+	defer unsubscribe()
+	for {
+		wake, retry := changed, (<-chan time.Time)(nil)
+		v := n.views.committed()
+		if self, member := v.Node(n.cfg.NodeID); member && v.AtLevel() >= fsm.MemoryLevel && self.MemoryMiB != total {
+			limited, cancel := context.WithTimeout(ctx, probeInterval)
+			if _, err := n.proposals.Propose(limited, fsm.ReportMemory{Node: self.ID, MemoryMiB: total}); err != nil {
+				n.log.Debug("memory not reported; retrying", "reason", err)
+			}
+			cancel()
+			wake, retry = nil, time.After(probeInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-wake:
+		case <-retry:
+		}
+	}
+}

@@ -1,0 +1,47 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// MemoryLevel is the level from which nodes report their memory.
+const MemoryLevel = 12
+
+// maxNodeMemoryMiB is 1 PiB, which keeps sums of memory far from an overflow.
+const maxNodeMemoryMiB = 1 << 30
+
+// ReportMemory records how much memory the machine of a node has.
+type ReportMemory struct {
+	Node      string `json:"node" level:"12"`
+	MemoryMiB int64  `json:"memory_mib"`
+}
+
+// Kind of the command.
+func (ReportMemory) Kind() Kind { return KindReportMemory }
+
+// apply leaves the node's index alone, so that a command about its status does not become stale.
+func (c ReportMemory) apply(d *draft) (any, error) {
+	i, ok := findNode(d.Nodes, c.Node)
+	switch {
+	case !ok:
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, clip(c.Node))
+	case c.MemoryMiB < 1 || c.MemoryMiB > maxNodeMemoryMiB:
+		return nil, fmt.Errorf("%w: memory_mib is %d, expected 1 to %d", ErrOutOfRange, c.MemoryMiB, maxNodeMemoryMiB)
+	case d.Nodes[i].MemoryMiB != c.MemoryMiB:
+		d.Nodes, d.Changed = slices.Clone(d.Nodes), d.index
+		d.Nodes[i].MemoryMiB = c.MemoryMiB
+	}
+	return nil, nil
+}
+
+// ExplicitMemoryMiB is the memory limit, or 0 if it is a default. A default says nothing about what
+// the program needs, and on a small machine a few of them add up to more than it has. Stored specs
+// have their defaults filled in, so these are recognised by their values: 256 MiB, and for a Compose
+// file 1 GiB together with 1,024 processes.
+func (r Resources) ExplicitMemoryMiB() int64 {
+	if r.MemoryMiB == 256 || r.MemoryMiB == 1024 && r.Pids == 1024 {
+		return 0
+	}
+	return r.MemoryMiB
+}
