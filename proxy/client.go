@@ -32,6 +32,7 @@ type client struct {
 	broken   bool   // the answer came to no end, and only a reset tells the client
 	farewell bool   // what is written next is the last, and the end follows at once
 	final    []byte // what is written last; not nil: its end is waited for
+	bodyLeft bool   // final is followed by the rest of a request body that nobody reads
 	known    bool   // it has sent a request of HTTP/1.1
 	preface  []byte // what has come of a connection that speaks HTTP/2
 	step     func(fd uintptr) bool

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"os"
@@ -24,7 +25,7 @@ func (c *client) answer(u *upstream, rc *rowConn, p *pump) outcome {
 		}
 	}
 	if a.code == 101 {
-		if !w.req.upgrades() || !a.websock || !a.upgrade {
+		if !w.req.upgrades() || !bytes.EqualFold(a.protocol, w.req.protocol) || !a.upgrade {
 			return c.spoilt(rc, p, errBadAnswer)
 		}
 		return c.tunnel(rc)
@@ -98,6 +99,9 @@ func (c *client) deliver(rc *rowConn, p *pump, none bool) outcome {
 	p.hear()
 	o := outcome{code: a.code, sent: something, answered: true}
 	end := !r.keepAlive() || c.draining() || !p.taken() || !none && a.length < 0 && r.minor == 0
+	if r.cut > 0 {
+		w.restoreLocation()
+	}
 	w.resp = a.append(w.resp[:0], r, &w.trip, end)
 	keep := a.reusable()
 	c.awaitClient()
@@ -123,7 +127,7 @@ func (c *client) deliver(rc *rowConn, p *pump, none bool) outcome {
 	c.broken = o.err != nil && !none && a.length < 0 && r.minor == 0
 	if p != nil && !p.taken() {
 		keep = false
-		c.final = []byte{} // its body is not read: see that it gets the answer
+		c.final, c.bodyLeft = []byte{}, true // its body is not read: see that it gets the answer
 	}
 	if e := p.stop(rc); e != nil || p.cut() {
 		keep = false
@@ -328,7 +332,7 @@ func (c *client) endChunks() error {
 	return c.flush()
 }
 
-// tunnel carries a WebSocket until both sides have ended it.
+// tunnel carries an upgraded connection until both sides have ended it.
 func (c *client) tunnel(rc *rowConn) outcome {
 	w := c.w
 	o := outcome{code: 101, answered: true, sent: something}

@@ -39,6 +39,13 @@ func (c *client) linger(answer []byte) {
 		return
 	}
 	b := make([]byte, lingerRead)
+	if c.bodyLeft {
+		ended := c.discardBody(b)
+		end, last = time.Now().Add(lingerTime), time.Now().Add(c.proxy.cfg.BodyTimeout)
+		if ended || c.conn.SetDeadline(end) != nil {
+			return
+		}
+	}
 	untaken := c.untaken()
 	for n := 0; ; {
 		m, err := c.conn.Read(b)

@@ -157,12 +157,12 @@ type head struct {
 	minor    byte  // of HTTP/1.x
 	length   int64 // of the body; -1: none is given
 	chunked  bool
-	close    bool // Connection: close
-	keep     bool // Connection: keep-alive
-	upgrade  bool // Connection: upgrade
-	trailers bool // TE: trailers
-	websock  bool // Upgrade: websocket
-	coded    int  // Transfer-Encoding fields
+	close    bool   // Connection: close
+	keep     bool   // Connection: keep-alive
+	upgrade  bool   // Connection: upgrade
+	trailers bool   // TE: trailers
+	protocol []byte // the value of Upgrade
+	coded    int    // Transfer-Encoding fields
 	dated    bool
 	kept     int64 // seconds that Keep-Alive names
 	bounds   *bounds
@@ -248,7 +248,7 @@ func (h *head) note(f field) error {
 	case fieldTE:
 		h.trailers = h.trailers || hasToken(f.value, "trailers")
 	case fieldUpgrade:
-		h.websock = fold(f.value, "websocket")
+		h.protocol = f.value
 	case fieldDate:
 		h.dated = true
 	case fieldKeep:

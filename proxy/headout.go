@@ -116,7 +116,7 @@ func (r *request) append(b []byte, o *origin) []byte {
 		b = appendLength(b, r.length)
 	}
 	if r.upgrades() {
-		b = append(b, "Connection: Upgrade\r\nUpgrade: websocket\r\n"...)
+		b = r.appendUpgrade(b)
 	} else if r.trailers {
 		b = append(b, "Connection: TE\r\nTE: trailers\r\n"...)
 	}
@@ -188,7 +188,7 @@ func (a *answer) append(b []byte, r *request, t *trip, end bool) []byte {
 		}
 	}
 	if a.code == 101 {
-		return append(b, "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"...)
+		return append(a.appendUpgrade(b), "\r\n"...)
 	}
 	if a.code < 200 {
 		return append(b, "\r\n"...)

@@ -92,7 +92,7 @@ func (x *exchange) admit(r *http.Request) error {
 	case dropsTooMuch(r.Header):
 		return errConnection
 	case r.ContentLength > s.MaxBody && s.MaxBody > 0:
-		return errTooLarge
+		return bodyTooLarge(s.MaxBody)
 	}
 	if n, counts := forwards(r); counts {
 		return lastStop(r.Method, n)
@@ -149,7 +149,7 @@ func (x *exchange) forward(w *recorder, r *http.Request) {
 		defer x.body.end()
 		r.Body = x.body
 	}
-	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") || r.Method != http.MethodGet || x.body != nil || !r.ProtoAtLeast(1, 1) {
+	if !upgradeAllowed(r.Method, r.Header.Get("Upgrade")) || x.body != nil || !r.ProtoAtLeast(1, 1) {
 		r.Header.Del("Upgrade") // h2c and the like would hide what follows
 	}
 	proxy := httputil.ReverseProxy{
@@ -336,8 +336,16 @@ func (x *exchange) mark(resp *http.Response) error {
 	}
 	t := &x.trip
 	for _, h := range t.service.Headers {
-		if resp.Header.Del(h.Name); h.Value != "" {
-			resp.Header.Set(h.Name, h.Value)
+		if h.replaces() {
+			resp.Header.Del(h.Name)
+		}
+		if h.Value != "" {
+			resp.Header.Add(h.Name, h.Value)
+		}
+	}
+	if t.cut > 0 {
+		for i, location := range resp.Header["Location"] {
+			resp.Header["Location"][i] = t.restorePrefix(location, x.in.URL.EscapedPath())
 		}
 	}
 	if t.service.DebugHeaders {

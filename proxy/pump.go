@@ -225,7 +225,7 @@ func (p *pump) chunked() error {
 			}
 			p.total += int64(len(piece))
 			if limit > 0 && p.total > limit {
-				return errTooLarge
+				return bodyTooLarge(limit)
 			}
 			if len(piece) > 0 {
 				out = appendChunk(out, piece)

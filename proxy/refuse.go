@@ -30,7 +30,6 @@ var (
 	errNoService   = &refusal{status: http.StatusNotFound, message: "no service has a route for this path"}
 	errNoHost      = &refusal{status: http.StatusNotFound, message: "no service answers to this host name; whoever runs the cluster can add it to the hosts of one"}
 	errInternal    = &refusal{status: http.StatusForbidden, message: "this path is internal to the service and closed on the public port"}
-	errTooLarge    = &refusal{status: http.StatusRequestEntityTooLarge, message: "the body is larger than this service accepts", limit: limitBody}
 	errConnection  = &refusal{status: http.StatusBadRequest, message: "the Connection header names a header that may not be dropped"}
 	errUnreached   = &refusal{status: http.StatusBadGateway, message: "no container could be reached"}
 	errCut         = &refusal{status: http.StatusBadGateway, message: "the container ended the connection before it answered; the request may have been carried out"}
@@ -78,7 +77,7 @@ func clientFault(err error) error {
 	var r *refusal
 	switch {
 	case errors.As(err, &tooLarge):
-		return errTooLarge
+		return bodyTooLarge(tooLarge.Limit)
 	case errors.As(err, &r):
 		return r
 	}
@@ -95,7 +94,7 @@ func status(err error) *refusal {
 	case errors.As(err, &r):
 		return r
 	case errors.As(err, &tooLarge):
-		return errTooLarge
+		return bodyTooLarge(tooLarge.Limit)
 	case errors.Is(err, errGone):
 		return errLeft
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():

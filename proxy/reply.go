@@ -7,16 +7,20 @@ import (
 )
 
 // Header is one that every answer of a service has, in place of the row's own; an empty value
-// takes that away.
+// takes that away. Only Vary is added to the row's own.
 type Header struct{ Name, Value string }
+
+// replaces reports whether the container's header of that name is dropped. Without its Vary, a
+// cache could serve one user's response to another.
+func (h Header) replaces() bool { return h.Value == "" || !fold(h.Name, "vary") }
 
 // Redirect sends clients elsewhere: those of a host, or of what is below a path.
 type Redirect struct{ From, To string }
 
-// sets says whether the service has a word of its own on a header.
+// sets says whether the service replaces or removes a header.
 func (s *service) sets(name []byte) bool {
 	for i := range s.Headers {
-		if h := s.Headers[i].Name; len(h) == len(name) && strings.EqualFold(h, text(name)) {
+		if h := s.Headers[i].Name; len(h) == len(name) && strings.EqualFold(h, text(name)) && s.Headers[i].replaces() {
 			return true
 		}
 	}
@@ -59,6 +63,9 @@ func (s *service) elsewhere(host, path, target string) error {
 // onward is where a redirect leads with what was behind the part that it replaces. Two slashes, or
 // what browsers take for them, would name another host.
 func onward(to, rest string) string {
+	if rest == "" || rest[0] == '?' {
+		return to + rest
+	}
 	to = strings.TrimSuffix(to, "/")
 	if path := strings.TrimLeft(rest, `/\`); to == "" || path != rest {
 		rest = "/" + path

@@ -57,10 +57,11 @@ func TestSentElsewhere(t *testing.T) { both(t, testSentElsewhere) }
 
 func testSentElsewhere(t *testing.T) {
 	table := acts(1, rows(t, 1)...)
-	table.Services[0].Redirects = []Redirect{{"/old", "/new"}, {"/old/blog", "https://blog.example"}, {"/home", "/"}, {"/über", "/about"}, {"www.shop.example", "https://shop.example/"}}
+	table.Services[0].Redirects = []Redirect{{"/old", "/new"}, {"/old/blog", "https://blog.example"}, {"/home", "/"}, {"/docs", "/manual/"}, {"/über", "/about"}, {"www.shop.example", "https://shop.example/"}}
 	p := start(t, "n1", &counter{}, table)
 	for from, want := range map[string]string{
 		"h/old": "/new", "h/old/": "/new/", "h/old/a%20b?q=1": "/new/a%20b?q=1", "h/older": "", "h/old/blog/7": "https://blog.example/7", "h/%C3%BCber/x": "/about/x",
+		"h/docs": "/manual/", "h/docs?q": "/manual/?q", "h/docs/a": "/manual/a",
 		"h/home": "/", "h/home?q": "/?q", "h/home/a": "/a",
 		"WWW.shop.example:80/cart?x": "https://shop.example/cart?x", "www.shop.example/old": "/new", "shop.example/": "",
 	} {

@@ -217,7 +217,7 @@ func (r *request) keepAlive() bool {
 // bodiless says that no body follows the head.
 func (r *request) bodiless() bool { return !r.chunked && r.length <= 0 }
 
-// upgrades says whether the request asks for a WebSocket.
+// upgrades says whether the request asks for a switch of protocols that is passed on.
 func (r *request) upgrades() bool {
-	return r.websock && r.upgrade && r.minor == 1 && r.method == "GET" && r.bodiless()
+	return r.upgrade && r.minor == 1 && r.bodiless() && upgradeAllowed(r.method, text(r.protocol))
 }

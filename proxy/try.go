@@ -3,6 +3,7 @@ package proxy
 import (
 	"errors"
 	"io"
+	"net/http"
 	"os"
 	"time"
 )
@@ -64,7 +65,7 @@ func (c *client) admit() error {
 		}
 	}
 	if most := c.w.trip.service.MaxBody; most > 0 && c.w.req.length > most {
-		return errTooLarge
+		return bodyTooLarge(most)
 	}
 	return lastStop(c.w.req.method, c.w.req.forwards)
 }
@@ -81,6 +82,8 @@ func (c *client) refuse(err error, end bool) {
 	if end {
 		c.ended = true
 		c.final = r.append(nil, &c.w.req, true)
+		// A body that is malformed or too slow gets no more time.
+		c.bodyLeft = !c.w.req.bodiless() && r.status != http.StatusBadRequest && r.status != http.StatusRequestTimeout
 		return
 	}
 	c.limit(c.proxy.cfg.BodyTimeout)

@@ -18,7 +18,7 @@ func TestWireLimits(t *testing.T) {
 	target := func(n int) string { return "/" + strings.Repeat("t", n-1) }
 	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{ours}Transfer-Encoding: chunked\r\n\r\n"
 	const hint = "HTTP/1.1 103 Early Hints\r\n\r\n"
-	tooLarge := refusedWith(413, errTooLarge)
+	tooLarge := refusedWith(413, bodyTooLarge(5))
 	runWires(t, []wire{
 		{name: "a head at the limit", limit: heads, sent: head(1024), row: []talk{{saw: strings.Replace(head(1024), "\r\n\r\n", "\r\n{ours}\r\n", 1), says: empty}}, got: empty},
 		{name: "a head above the limit", limit: heads, sent: head(1025) + second, got: refusedWith(431, errHeadSize), ends: true},
@@ -32,7 +32,7 @@ func TestWireLimits(t *testing.T) {
 		{name: "a long line that is no request", limit: heads, sent: strings.Repeat("x", 2000), got: refusedWith(414, errTargetSize), ends: true},
 
 		{name: "a body at the limit", limit: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", row: []talk{{saw: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\nhello", says: empty}}, got: empty},
-		{name: "a body above the limit that has come", limit: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\n\r\nhello!", got: refusedOn(413, errTooLarge, "")},
+		{name: "a body above the limit that has come", limit: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\n\r\nhello!", got: refusedOn(413, bodyTooLarge(5), "")},
 		{name: "a body above the limit that has not", limit: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 600\r\n\r\n" + second, got: tooLarge, ends: true},
 		{name: "a body above the limit that waits for 100", limit: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 6\r\n\r\n", got: tooLarge, ends: true},
 		{name: "chunks at the limit", limit: body, sent: chunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", row: []talk{{saw: gotChunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", says: empty}}, got: empty},

@@ -1,0 +1,48 @@
+package proxy
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"time"
+)
+
+// Limits on the rest of a request body that is discarded after an early response.
+const (
+	discardBytes = 64 << 20
+	discardTime  = 30 * time.Second
+	discardIdle  = 2 * time.Second
+)
+
+// bodyTooLarge is the response to a body above a service's limit.
+func bodyTooLarge(limit int64) *refusal {
+	size := fmt.Sprintf("%d bytes", limit)
+	if limit%(1<<20) == 0 {
+		size += fmt.Sprintf(" (%d MiB)", limit>>20)
+	}
+	return &refusal{status: http.StatusRequestEntityTooLarge, message: "the body is larger than the " + size + " that this service accepts", limit: limitBody}
+}
+
+// discardBody reads and drops what a client still sends after its response. Many clients read
+// nothing before they have written the whole body, and would see a reset instead of the response.
+// It reports whether the connection has ended.
+func (c *client) discardBody(buf []byte) (ended bool) {
+	start := time.Now()
+	last := start
+	for total := 0; total < discardBytes && time.Since(start) < discardTime && !c.draining(); {
+		if c.conn.SetReadDeadline(last.Add(discardIdle)) != nil {
+			return true
+		}
+		n, err := c.conn.Read(buf)
+		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) || c.ctx.Err() != nil {
+			return true
+		}
+		if total += n; n > 0 {
+			last = time.Now()
+		} else if time.Since(last) >= discardIdle {
+			break
+		}
+	}
+	return false
+}

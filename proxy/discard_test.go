@@ -1,0 +1,65 @@
+package proxy
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"orch/scripts/local"
+)
+
+// TestEarlyResponseReachesClientThatIsStillWriting uses a client that reads only after it has
+// written its whole body, as Python's http.client does.
+func TestEarlyResponseReachesClientThatIsStillWriting(t *testing.T) {
+	body := strings.Repeat("x", 15<<20)
+	withLength := fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(body), body)
+	for name, c := range map[string]struct {
+		limit      int64
+		rest, want string
+	}{
+		"with a length":    {1 << 20, withLength, "1048576 bytes (1 MiB)"},
+		"in chunks":        {1000, fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", len(body), body), "1000 bytes"},
+		"by the container": {16 << 20, withLength, "the container's limit"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			table := patient(backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+				if r.ContentLength < 0 {
+					io.Copy(io.Discard, r.Body)
+				}
+				http.Error(w, "the container's limit", http.StatusRequestEntityTooLarge)
+			}))
+			table.Services[0].MaxBody = c.limit
+			conn := call(t, start(t, "n1", &counter{}, table))
+			if _, err := io.WriteString(conn, "POST / HTTP/1.1\r\nHost: h\r\n"+c.rest); err != nil {
+				t.Fatalf("writing the request: %v", err)
+			}
+			got, err := io.ReadAll(conn.in)
+			if err != nil || !strings.HasPrefix(string(got), "HTTP/1.1 413 ") || !strings.Contains(string(got), c.want) {
+				t.Errorf("response = %q, %v, want 413 with %q", got, err, c.want)
+			}
+		})
+	}
+}
+
+func TestDiscardingIsBounded(t *testing.T) {
+	const kernelBuffers = 64 << 20
+	table := patient(backend(t, 1, nil))
+	table.Services[0].MaxBody = 1000
+	p := start(t, "n1", &counter{}, table)
+	silent, endless := call(t, p), call(t, p)
+	for _, conn := range []*speaker{silent, endless} {
+		conn.say("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000000\r\n\r\n")
+		conn.head()
+	}
+	for sent, piece := 0, make([]byte, 1<<20); ; sent += len(piece) {
+		if _, err := endless.Write(piece); err != nil {
+			break
+		}
+		if sent > discardBytes+kernelBuffers {
+			t.Fatalf("the proxy took %d bytes, want about %d", sent, discardBytes)
+		}
+	}
+	local.Until(t, "both connections end", func() bool { return p.metrics.conns.Load() == 0 })
+}

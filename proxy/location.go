@@ -1,0 +1,44 @@
+package proxy
+
+import "strings"
+
+// restorePrefix returns the Location of a response to a request whose route was stripped, with
+// that prefix put back if the container evidently meant one of its own paths. target is the
+// request's, as it was sent.
+//
+// A container may also add the prefix itself, or send clients to another service on the same
+// host. So only two cases change: a redirect that appends a slash to the requested path, and a
+// path that no service has a route for.
+func (t *trip) restorePrefix(location, target string) string {
+	origin, rest := "", location
+	for _, scheme := range [...]string{"http://", "https://"} {
+		if own := scheme + t.host; strings.HasPrefix(location, own+"/") {
+			origin, rest = own, location[len(own):]
+		}
+	}
+	if !strings.HasPrefix(rest, "/") || strings.HasPrefix(rest, "//") || strings.HasPrefix(rest, `/\`) {
+		return location // relative, or another host
+	}
+	path := rest
+	if i := strings.IndexAny(path, "?#"); i >= 0 {
+		path = path[:i]
+	}
+	path = decode(path)
+	if strings.Contains(path+"/", t.path[:t.cut]+"/") {
+		return location
+	}
+	appendsSlash := path == inner(t.path, t.cut)+"/"
+	if !appendsSlash && (origin != "" || t.routing.match(t.host, path) != nil) {
+		return location
+	}
+	return origin + target[:sentCut(target, t.cut)] + rest
+}
+
+// restoreLocation applies restorePrefix to the response that has been parsed.
+func (w *work) restoreLocation() {
+	for i := range w.ans.fields {
+		if f := &w.ans.fields[i]; fold(f.name, "location") {
+			f.value = []byte(w.trip.restorePrefix(text(f.value), text(w.req.target)))
+		}
+	}
+}
