@@ -43,7 +43,7 @@ func (c Place) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	s := d.Services[si]
-	made, ok := d.Placeable(s)
+	made, ok := d.RevisionToPlace(s)
 	if !ok {
 		return nil, fmt.Errorf("%w: service %s waits for its before command", ErrStale, s.Name)
 	}

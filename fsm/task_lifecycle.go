@@ -39,10 +39,10 @@ func (s *State) AwaitsTask(sv Service) bool {
 	return sv.Unprepared() || s.AtLevel() >= TaskLevel && sv.Task.Phase == Running
 }
 
-// Placeable is the revision that a new container of a service is made from. While the newest one
+// RevisionToPlace is the revision that a new container of a service is made from. While the newest one
 // awaits a task, that is a version which still has containers: the last good one, or else the last
 // that has been healthy. It reports false if there is none.
-func (s *State) Placeable(sv Service) (Revision, bool) {
+func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
 	if s.AtLevel() < TaskLevel || !s.AwaitsTask(sv) {
 		return sv.Newest(), true
 	}

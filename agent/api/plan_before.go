@@ -48,5 +48,8 @@ func planBefore(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) *Pla
 	default:
 		p.Note = "does not run: neither it nor the containers change"
 	}
+	if volume, single := after.SingleWriter(sv.Spec); single && p.Runs && len(v.VolumeRows(volume)) > 0 {
+		p.Note += fmt.Sprintf(", while the running container has volume %s too", volume)
+	}
 	return &p
 }

@@ -74,7 +74,7 @@ func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action 
 // before command, it treats the version that serves as the newest, so that this one still scales
 // and leaves nodes that drain.
 func staffBesideTask(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
-	serving, ok := v.Placeable(sv)
+	serving, ok := v.RevisionToPlace(sv)
 	if v.AtLevel() < fsm.TaskLevel || !v.AwaitsTask(sv) || !ok || wouldAddWriter(v, sv) {
 		return staffOf(v, sv, mover, now)
 	}
