@@ -1,0 +1,37 @@
+package worker
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestFilesThatTheEngineGivesToTheUser(t *testing.T) {
+	for name, tc := range map[string]struct {
+		user string
+		file fsm.File
+		want []OwnedFile
+	}{
+		"plain":                {"", fsm.File{}, nil},
+		"secret":               {"", fsm.File{Secret: true}, []OwnedFile{{Mode: 0o400, UnlessRoot: true}}},
+		"secret, of root":      {"0:0", fsm.File{Secret: true}, nil},
+		"user by name":         {"app", fsm.File{Executable: true}, []OwnedFile{{Mode: 0o500, UnlessRoot: true}}},
+		"mode":                 {"", fsm.File{Mode: "0640", Executable: true}, []OwnedFile{{Mode: 0o640}}},
+		"mode, user by number": {"1000:1000", fsm.File{Mode: "0440"}, []OwnedFile{{Mode: 0o440}}},
+	} {
+		spec, path := Spec{User: tc.user}, filepath.Join(t.TempDir(), "0")
+		tc.file.Content = "text"
+		for i := range tc.want {
+			tc.want[i].Path = path
+		}
+		if err := layFile(&spec, path, tc.file); err != nil || !slices.Equal(spec.OwnedFiles, tc.want) {
+			t.Errorf("%s: owned files = %+v, %v; want %+v", name, spec.OwnedFiles, err, tc.want)
+		}
+		if got, err := os.ReadFile(path); err != nil || string(got) != "text" {
+			t.Errorf("%s: the file has %q, %v; want its content", name, got, err)
+		}
+	}
+}
