@@ -77,6 +77,7 @@ var rare = []string{
 	"PUT /api/v1/feed/{actId}/caption 408", "PUT /api/v1/feed/{actId}/caption 413", "PUT /api/v1/feed/{actId}/caption 415", "PUT /api/v1/feed/{actId}/caption 503", "GET /api/v1/feed 503", "GET /api/v1/feed/{actId} 503",
 	"POST /api/v1/acts 401", "POST /api/v1/acts 403", "POST /api/v1/acts/upvote 401", "DELETE /api/v1/acts/{actId} 401", "DELETE /api/v1/acts/{actId} 403",
 	"DELETE /api/v1/users/{username} 401", "DELETE /api/v1/users/{username} 403", "DELETE /api/v1/categories/{category} 401", "DELETE /api/v1/categories/{category} 403",
+	"POST /api/v1/categories 401", "GET /api/v1/acts/{actId}/image 403",
 	"GET /api/v1/_health 500", "POST /api/v1/_crash 200", "GET /api/openapi.yaml 200",
 }
 

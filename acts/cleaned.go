@@ -5,26 +5,47 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"orch/acts/internal/gps"
 )
 
-// prepare checks the photo of an upload, and takes out of it what is private.
+// maxUnpacked is how much of a compressed file is searched for a GPS position, in bytes. It
+// costs about three times as much memory, which is within maxDecoded.
+const maxUnpacked = 16 << 20
+
+// withheld is the reason why a stored file is not served.
+type withheld struct{ reason error }
+
+func (w withheld) Error() string {
+	return fmt.Sprintf("the file is not served because %v; upload the photo as a JPEG, PNG, GIF or WebP", w.reason)
+}
+
+// prepare checks an uploaded photo and removes its private metadata. A file that may still
+// have a position is accepted, as the API promises, and left for cleaned to decide. That
+// includes all compressed files: many uploads run at once, so they have no memory to unpack.
 func (s *Service) prepare(a *act, photo []byte) ([]byte, error) {
-	if err := checkImage(photo, a.Photo.Type, s.strict); err != nil || a.Photo.Type == "" {
-		return photo, err
+	if err := checkImage(photo, a.Photo.Type, s.strict); err != nil {
+		return nil, err
 	}
 	photo, ended := bare(photo, a.Photo.Type)
 	if s.strict && !ended {
-		return nil, wrong("imgB64: ends too early, the file is damaged; choose the photo again, or another one")
+		return nil, wrong("imgB64: the file is damaged: it ends too early; choose the photo again, or a different one")
 	}
-	a.Photo.Size, a.Photo.Bare = int64(len(photo)), true
+	if clean, err := gps.Remove(photo, 0); err == nil {
+		photo, a.Photo.Bare = clean, true
+	}
+	a.Photo.Size = int64(len(photo))
 	return photo, nil
 }
 
-// cleaned is the photo of an act as it may be given out. One of a release that stored
-// photos as they came is looked at once, and stored anew where it says too much.
+// cleaned returns an act's photo as it may be served, or a withheld error. A file that is not
+// known to be clean is checked once, and replaced if it has private metadata.
 func (s *Service) cleaned(ctx context.Context, id int64, p photo) (photo, error) {
-	if p.Bare || p.Type == "" {
+	if p.Bare {
 		return p, nil
+	}
+	if e, ok := s.photos.cache.get(p.withheldKey()); ok {
+		return p, e.err
 	}
 	select {
 	case s.shrinking <- struct{}{}: // it is in memory, as one for a thumbnail is
@@ -36,35 +57,49 @@ func (s *Service) cleaned(ctx context.Context, id int64, p photo) (photo, error)
 	if err != nil || p.Bare {
 		return p, err
 	}
-	whole, err := s.photos.whole(ctx, p)
+	if e, ok := s.photos.cache.get(p.withheldKey()); ok {
+		return p, e.err
+	}
+	stored, err := s.photos.whole(ctx, p)
 	if err != nil {
 		return p, err
 	}
+	clean := stored
+	if p.Type != "" {
+		clean, _ = bare(bytes.Clone(stored), p.Type)
+	}
+	if clean, err = gps.Remove(clean, maxUnpacked); err != nil {
+		s.photos.cache.put(p.withheldKey(), nil, withheld{err})
+		return p, withheld{err}
+	}
 	now := p
-	now.Bare = true
-	if len(whole) <= cachedPhoto {
-		whole = bytes.Clone(whole) // others have it
+	now.Size, now.Bare = int64(len(clean)), true
+	if !bytes.Equal(clean, stored) {
+		return s.replace(ctx, id, p.Key, now, clean)
 	}
-	whole, _ = bare(whole, p.Type)
-	if now.Size = int64(len(whole)); now.Size == p.Size {
-		if err := s.store.setPhoto(ctx, id, p.Key, now); err != nil {
-			s.log.Warn("photo is looked at again next time", "reason", err)
-		}
-		return now, nil
+	if err := s.store.setPhoto(ctx, id, p.Key, now); err != nil {
+		s.log.Warn("photo is looked at again next time", "reason", err)
 	}
-	return s.replace(ctx, id, p.Key, now, whole)
+	return now, nil
 }
 
-// cleanedAll leaves out the acts that were removed meanwhile.
+// withheldKey is where the cache remembers that a file is not served.
+func (p photo) withheldKey() string { return p.Key + "?withheld" }
+
+// cleanedAll leaves out the acts that were removed meanwhile, and marks the withheld files.
 func (s *Service) cleanedAll(ctx context.Context, list []act) (all []act, err error) {
 	for _, a := range list {
 		a.Photo, err = s.cleaned(ctx, a.ID, a.Photo)
 		switch {
 		case err == nil:
-			all = append(all, a)
-		case !errors.Is(err, errUnknown):
+		case errors.As(err, new(withheld)):
+			a.Withheld = err.Error()
+		case errors.Is(err, errUnknown):
+			continue
+		default:
 			return nil, err
 		}
+		all = append(all, a)
 	}
 	return all, nil
 }
@@ -82,7 +117,10 @@ func (s *Service) replace(ctx context.Context, id int64, old string, now photo, 
 	}
 	s.photos.remove(ctx, s.log, now.Key)
 	if errors.Is(err, errUnknown) { // another process was first, or the act is gone
-		return s.store.photo(ctx, id)
+		if now, err = s.store.photo(ctx, id); err == nil && !now.Bare { // a new act has its ID
+			err = errUnknown
+		}
+		return now, err
 	}
 	return now, fmt.Errorf("store photo anew: %w", err)
 }

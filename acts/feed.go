@@ -231,7 +231,7 @@ func (s *Service) feed(ctx context.Context, into io.Writer, list []act, aside []
 func (s *Service) feedOne(ctx context.Context, out *bufio.Writer, a act, aside *io.SectionReader, images, first bool) (wrote bool, err error) {
 	var whole []byte
 	var reader io.ReadSeekCloser
-	if images {
+	if images && a.Withheld == "" {
 		whole, reader, err = s.photos.get(ctx, a.Photo)
 		if errors.Is(err, errUnknown) {
 			return false, nil
@@ -264,6 +264,9 @@ func (s *Service) feedOne(ctx context.Context, out *bufio.Writer, a act, aside *
 	}
 	if !images {
 		return true, out.WriteByte('}')
+	}
+	if a.Withheld != "" {
+		fmt.Fprintf(out, `,"imgWithheld":%q`, a.Withheld)
 	}
 	out.WriteString(`,"imgB64":"`)
 	if reader == nil {

@@ -161,6 +161,9 @@ func (s *Service) addCategory(w http.ResponseWriter, r *http.Request) {
 	defer release() // as in addUser
 	name, err := parseCategory(body)
 	if err == nil {
+		_, err = s.owner(r)
+	}
+	if err == nil {
 		err = s.newCategory(r.Context(), name)
 	}
 	s.done(w, r, http.StatusCreated, "category", name, err)
@@ -180,7 +183,7 @@ func (s *Service) removeCategory(w http.ResponseWriter, r *http.Request) {
 	case err == nil:
 		s.photos.remove(r.Context(), s.log, photos...)
 	case errors.Is(err, errNotTheirs):
-		err = refuse(http.StatusForbidden, "category: %.80q has acts of others; it can be removed when they are gone", name)
+		err = refuse(http.StatusForbidden, "category: %.80q contains other users' acts; it can be deleted once they are gone", name)
 	}
 	s.done(w, r, http.StatusOK, "category", name, err)
 }

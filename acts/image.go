@@ -36,9 +36,9 @@ func checkImage(photo []byte, kind string, strict bool) error {
 	c, _, err := image.DecodeConfig(bytes.NewReader(photo))
 	switch {
 	case err == nil && int64(c.Width)*int64(c.Height) > maxPixels:
-		return wrong("imgB64: the photo has %d by %d pixels, more than %d; give a smaller one", c.Width, c.Height, maxPixels)
+		return wrong("imgB64: the photo has %d by %d pixels, more than %d; choose a smaller one", c.Width, c.Height, maxPixels)
 	case strict && (err != nil || c.Width < 1 || c.Height < 1):
-		return wrong("imgB64: begins as an %s, but its head can not be read, the file is damaged; choose the photo again, or another one", kind)
+		return wrong("imgB64: the file is damaged: it starts like an %s, but its header cannot be read; choose the photo again, or a different one", kind)
 	}
 	return nil
 }
@@ -102,6 +102,8 @@ func (s *Service) image(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case errors.Is(err, errUnknown):
 		fail(w, http.StatusNotFound, "actId: there is no %d", id)
+	case errors.As(err, new(withheld)):
+		fail(w, http.StatusForbidden, "actId %d: %v", id, err)
 	case errors.As(err, &no):
 		fail(w, http.StatusUnprocessableEntity, "w: the photo of %d %v; ask for it without w", id, no)
 	case err != nil:

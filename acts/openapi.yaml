@@ -53,6 +53,7 @@ paths:
       responses:
         "201": {$ref: '#/components/responses/Done'}
         "400": {$ref: '#/components/responses/Wrong'}
+        "401": {$ref: '#/components/responses/SignIn'}
         "408": {$ref: '#/components/responses/Slow'}
         "413": {$ref: '#/components/responses/TooMuch'}
         "415": {$ref: '#/components/responses/NoJSON'}
@@ -140,6 +141,7 @@ paths:
         "206": {description: 'A part of them, as Range asks'}
         "304": {description: It is what If-None-Match names}
         "400": {$ref: '#/components/responses/Wrong'}
+        "403": {description: The file may contain a GPS position that cannot be removed, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
         "404": {description: There is no such act, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
         "412": {description: It is not what If-Match names, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
         "416": {description: Range is beyond its end; Content-Range says where that is, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
@@ -149,7 +151,7 @@ paths:
     get:
       summary: Who is signed in by the cookie acts_session, and whether what belongs to users needs that
       responses:
-        "200": {description: 'username is not there for nobody', content: {application/json: {schema: {type: object, required: [accounts], properties: {username: {type: string}, accounts: {type: boolean, description: 'posting as a user, voting and deleting need the session of the owner (--accounts)'}}}}}}
+        "200": {description: 'username is not there for nobody', content: {application/json: {schema: {type: object, required: [accounts], properties: {username: {type: string}, accounts: {type: boolean, description: 'creating a category, posting as a user, voting and deleting need the session of the owner (--accounts)'}}}}}}
         "503": {$ref: '#/components/responses/Later'}
     post:
       summary: Sign in
@@ -309,6 +311,7 @@ components:
         caption: {type: string}
         categoryName: {type: string}
         imgB64: {type: string, contentEncoding: base64, description: 'The photo without what it says beside its picture, such as where it was taken. Not there with images=0'}
+        imgWithheld: {type: string, description: 'Why imgB64 is empty. Only present if the file may contain a GPS position that cannot be removed'}
         upvotes: {type: integer, format: int64, minimum: 0}
     RecentAct:
       type: object

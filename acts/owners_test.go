@@ -50,7 +50,9 @@ func TestAccounts(t *testing.T) {
 	const foreign = "http://elsewhere.example"
 	nobody.does(t, "GET", "/api/v1/sessions", "", "", 200, `{"accounts":true}`)
 	ann.does(t, "GET", "/api/v1/sessions", "", "", 200, `{"username":"ann","accounts":true}`)
-	nobody.does(t, "POST", "/api/v1/categories", `["green"]`, "", 201, "{}")
+	nobody.does(t, "POST", "/api/v1/categories", `["green"]`, "", 401, "sign in")
+	ann.does(t, "POST", "/api/v1/categories", `["green"]`, foreign, 401, "sign in")
+	ann.does(t, "POST", "/api/v1/categories", `["green"]`, "", 201, "{}")
 	nobody.does(t, "POST", "/api/v1/acts", anAct(1, nil), "", 401, "sign in")
 	bob.does(t, "POST", "/api/v1/acts", anAct(1, nil), "", 403, "username")
 	ann.does(t, "POST", "/api/v1/acts", anAct(1, nil), foreign, 401, "sign in")

@@ -33,7 +33,8 @@ type act struct {
 	Upvotes   int64
 	At        time.Time
 	Photo     photo
-	LongText  int64 // bytes of Username and Caption where they are longer than longText; else 0
+	LongText  int64  // bytes of Username and Caption where they are longer than longText; else 0
+	Withheld  string // why a list leaves its file out; not stored
 }
 
 // photo is where the bytes of a photo are, and what they are.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/http/cookiejar"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,11 +61,15 @@ func TestInstalledUp(t *testing.T) {
 	if info, err := os.Stat(x.folder); err != nil || info.Mode().Perm() != 0o700 || len(x.urls) != 2 {
 		t.Fatalf("%v, %v, and it prints %q", info, err, x.urls)
 	}
-	resp, err := http.Post(x.urls[0]+"api/v1/categories", "application/json", strings.NewReader(`["tried"]`))
-	if err != nil {
-		t.Fatal(err)
+	jar, _ := cookiejar.New(nil)   // never fails without options
+	user := &http.Client{Jar: jar} // the installed acts has accounts
+	var resp *http.Response
+	for _, post := range [][2]string{{"users", `{"username":"ann","password":"` + strings.Repeat("0", 40) + `"}`}, {"categories", `["tried"]`}} {
+		if resp, err = user.Post(x.urls[0]+"api/v1/"+post[0], "application/json", strings.NewReader(post[1])); err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
 	}
-	resp.Body.Close()
 	said, err := http.Get(x.urls[1] + "api/v1/categories")
 	if err != nil {
 		t.Fatal(err)
