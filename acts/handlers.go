@@ -62,11 +62,11 @@ func (s *Service) done(w http.ResponseWriter, r *http.Request, status int, field
 	case err == nil:
 		empty(w, status)
 	case errors.Is(err, errExists):
-		fail(w, http.StatusBadRequest, "%s: %.80q exists already; choose another", field, value)
+		fail(w, http.StatusBadRequest, "%s: %.80q exists already; choose a different one", field, value)
 	case errors.Is(err, errUnknown):
-		fail(w, http.StatusBadRequest, "%s: there is no %.80q; give one that exists", field, value)
+		fail(w, http.StatusBadRequest, "%s: there is no %.80q; choose one that exists", field, value)
 	case errors.Is(err, errTooLong):
-		fail(w, http.StatusBadRequest, "%s: %d bytes are too long for this service's database; choose a shorter one", field, len(value))
+		fail(w, http.StatusBadRequest, "%s: the name is too long for this service's database (%d bytes); choose a shorter one", field, len(value))
 	default:
 		s.refused(w, r, err)
 	}

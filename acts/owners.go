@@ -6,7 +6,7 @@ import (
 )
 
 var (
-	errSignIn = refuse(http.StatusUnauthorized, "session: nobody is signed in; sign in first (POST /api/v1/sessions with username and password) and send its cookie")
+	errSignIn = refuse(http.StatusUnauthorized, "session: you are not signed in; sign in first (POST /api/v1/sessions with username and password) and send its cookie")
 	errOthers = refuse(http.StatusForbidden, "session: this belongs to somebody else; sign in as its owner")
 )
 
@@ -32,7 +32,7 @@ func (s *Service) owner(r *http.Request) (string, error) {
 func (s *Service) allowed(r *http.Request, username string) error {
 	owner, err := s.owner(r)
 	if err == nil && owner != "" && owner != username {
-		err = refuse(http.StatusForbidden, "username: %.80q is not who is signed in; sign in as that user", username)
+		err = refuse(http.StatusForbidden, "username: %.80q is not the signed-in user; sign in as that user", username)
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"mime"
 	"net/http"
 	"path"
+	"strings"
 )
 
 //go:embed page
@@ -53,10 +54,23 @@ func (s *Service) pageRoutes(m *mux) {
 	m.handle("GET", "/assets/{file}", func(w http.ResponseWriter, r *http.Request) { s.asset(w, r, r.PathValue("file")) })
 }
 
+// notFound serves a page to a browser, and JSON to programs and below /api/.
+func (s *Service) notFound(w http.ResponseWriter, r *http.Request) {
+	page, hasPage := s.assets["not-found.html"]
+	w.Header().Add("Vary", "Accept")
+	if !hasPage || strings.HasPrefix(r.URL.Path, "/api/") || !strings.Contains(r.Header.Get("Accept"), "text/html") {
+		fail(w, http.StatusNotFound, "no such path: %s", r.URL.Path)
+		return
+	}
+	w.Header().Set("Content-Type", page.contentType)
+	w.WriteHeader(http.StatusNotFound)
+	w.Write(page.body)
+}
+
 func (s *Service) asset(w http.ResponseWriter, r *http.Request, name string) {
 	a, ok := s.assets[name]
 	if !ok {
-		fail(w, http.StatusNotFound, "no such path: %s", r.URL.Path)
+		s.notFound(w, r)
 		return
 	}
 	h := w.Header()

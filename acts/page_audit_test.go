@@ -146,7 +146,7 @@ func TestPageLooks(t *testing.T) {
 			v.do("open", chromedp.Navigate(base))
 			v.until("empty", onPage(0))
 			v.audit("empty")
-			v.do("sign up", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-send")))
+			v.do("sign up", chromedp.Click(chromedp.CSS("#account-new")), chromedp.Click(chromedp.CSS("#account-send")))
 			v.audit("sign-up-refused")
 			v.do("close", chromedp.KeyEvent("\u001b"))
 			lived(t, base, file)

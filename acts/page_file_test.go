@@ -31,7 +31,7 @@ func TestPageNamesWhatIsNoPhoto(t *testing.T) {
 		{"IMG_0002.mov", "This is a video.", []byte("\x00\x00\x00\x14ftypqt  \x00\x00\x00\x00qt  ")},
 		{"half.jpg", "This photo is damaged.", photo[:len(photo)/2]},
 		{"mixed.jpg", "This photo is damaged.", append([]byte("\xff\xd8\xff\xe0"), bytes.Repeat([]byte("no photo"), 100)...)},
-		{"letter.jpg", "This is no photo", []byte("Dear neighbour")},
+		{"letter.jpg", "This file isn’t a supported photo", []byte("Dear neighbour")},
 	} {
 		path := filepath.Join(dir, c.name)
 		if err := os.WriteFile(path, c.body, 0o600); err != nil {
@@ -91,7 +91,11 @@ func TestPageKeepsADraft(t *testing.T) {
 	v.do("write", chromedp.SendKeys(chromedp.CSS("#caption"), "held the door"), chromedp.Click(chromedp.CSS("#post .close")))
 	v.until("asked", "document.querySelector('#confirm-title').textContent === 'Leave without sharing?'")
 	v.picture("leave")
-	v.do("keep them", chromedp.Click(chromedp.CSS("#confirm-no")))
+	v.do("keep editing", chromedp.Click(chromedp.CSS("#confirm-no")))
+	v.until("the question is gone", "!document.querySelector('#confirm').open")
+	v.do("leave again, from the form that stayed open", chromedp.Click(chromedp.CSS("#post .close")))
+	v.until("asked again", "document.querySelector('#confirm').open && document.querySelector('#post').open")
+	v.do("save the draft", chromedp.Click(chromedp.CSS("#confirm-other")))
 	v.until("closed", "!document.querySelector('#post').open")
 	v.do("go on", chromedp.Click(chromedp.CSS("#post-open")))
 	v.until("still there", "document.querySelector('#caption').value === 'held the door' && "+blue)
@@ -135,8 +139,10 @@ func TestPageSignsIn(t *testing.T) {
 	}
 	v.do("sign in", chromedp.Click(chromedp.CSS("#account-open")))
 	try("eve", "wrong horse")
-	says("There is no eve with this password.")
+	says("Incorrect username or password.")
 	v.do("as somebody new", chromedp.Click(chromedp.CSS("#account-switch")))
+	try("pat", "x")
+	says("Choose a password with at least 8 characters.")
 	try("ann", "correct horse")
 	says("The name ann is taken.")
 	v.do("as oneself", chromedp.Click(chromedp.CSS("#account-switch")))
@@ -152,7 +158,7 @@ func TestPageSignsIn(t *testing.T) {
 	}
 	v.do("sign in", chromedp.Click(chromedp.CSS("#account-open")))
 	try("ann", "correct horse")
-	says("Too many tries. Please wait")
+	says("Too many attempts. Please wait")
 	v.picture("too-many")
 	v.clean()
 }

@@ -49,7 +49,7 @@ func TestPageNeedsNoPointer(t *testing.T) {
 
 	v.press(kb.Tab, "the first stop leads past the header", focused+"('.skip')")
 	v.press(kb.Enter, "to the photos", focused+"('#feed')")
-	v.reach("#account-open")
+	v.reach("#account-new")
 	v.press(" ", "sign up", "document.querySelector('#account').open")
 	v.reach("#username")
 	v.typed("kay")
@@ -113,7 +113,7 @@ func TestPageDeletesTheAccount(t *testing.T) {
 		t.Errorf("users: %s", got)
 	}
 	v.do("meant", chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-yes")))
-	v.until("told", "document.querySelector('#toast').textContent === 'Your account is deleted.' && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#account').open")
+	v.until("told", "document.querySelector('#toast').textContent === 'Your account has been deleted.' && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#account').open")
 	if got := value[string](v, users); got != "ann" {
 		t.Errorf("users: %s", got)
 	}
@@ -132,7 +132,7 @@ func TestPageRemovesACategory(t *testing.T) {
 	v.do("again", chromedp.Reload())
 	v.until("listed", "document.querySelectorAll('#categories li').length === 3")
 	v.do("remove", chromedp.Click(chromedp.CSS("#categories li:last-child a")), chromedp.Click(chromedp.CSS("#category-remove")))
-	v.until("asked", "document.querySelector('#confirm-title').textContent === 'Remove “"+name+"”?'")
+	v.until("asked", "document.querySelector('#confirm-title').textContent === 'Delete “"+name+"”?'")
 	v.do("no", chromedp.Click(chromedp.CSS("#confirm-no")))
 	v.until("kept", "!document.querySelector('#confirm').open && fetch('/api/v1/categories').then(r => r.json()).then(o => Object.keys(o).length === 2)")
 	v.do("yes", chromedp.Click(chromedp.CSS("#category-remove")), chromedp.Click(chromedp.CSS("#confirm-yes")))

@@ -139,7 +139,7 @@ func TestPageShowsHowFarTheUploadIs(t *testing.T) {
 	var steps []float64
 	for _, step := range told {
 		n, label := step[0].(float64), step[1].(string)
-		if want := fmt.Sprintf("Sending, %v%%", n); n < 100 && label != want || step[2] != true {
+		if want := fmt.Sprintf("Uploading, %v%%", n); n < 100 && label != want || step[2] != true {
 			t.Errorf("at %v%% it says %q; the button is disabled: %v", n, label, step[2])
 		}
 		steps = append(steps, n)
@@ -147,7 +147,7 @@ func TestPageShowsHowFarTheUploadIs(t *testing.T) {
 	if steps = slices.Compact(steps); len(steps) < 4 || !slices.IsSorted(steps) || steps[0] != 0 || steps[len(steps)-1] != 100 {
 		t.Errorf("the bar went %v", steps)
 	}
-	if last := told[len(told)-1][1]; !strings.HasPrefix(fmt.Sprint(last), "Sent") {
+	if last := told[len(told)-1][1]; !strings.HasPrefix(fmt.Sprint(last), "Finishing") {
 		t.Errorf("the last word was %q", last)
 	}
 	if value[bool](v, "document.querySelector('#sending').checkVisibility() || document.querySelector('#post-send').disabled") {

@@ -82,7 +82,7 @@ func TestPageRunsNoStrangersScript(t *testing.T) {
 	v.do("sign up as the stranger", chromedp.Click(chromedp.CSS("#account-open")))
 	v.isNew(user)
 	v.until("taken, it says", "document.querySelector('#account-error').textContent !== ''")
-	v.reads("#account-error", "The name "+user+" is taken. If it is yours, sign in with its password.")
+	v.reads("#account-error", "The name "+user+" is taken. If it’s yours, sign in instead.")
 	v.do("sign in", chromedp.Click(chromedp.CSS("#account-switch")), chromedp.Click(chromedp.CSS("#account-send")))
 	v.until("signed in", "!document.querySelector('#account').open")
 	v.strangersDialogs(user, category, caption)
@@ -127,7 +127,7 @@ func (v *visitor) strangersDialogs(user, category, caption string) {
 	v.until("listed", "!document.querySelector('#photo').open && "+onPage(1))
 	v.reads("#title", category)
 	v.do("remove", chromedp.Click(chromedp.CSS("#category-remove")))
-	v.reads("#confirm-title", "Remove “"+category+"”?")
+	v.reads("#confirm-title", "Delete “"+category+"”?")
 	v.do("no, but the stranger's photos", chromedp.Click(chromedp.CSS("#confirm-no")), chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-acts")))
 	v.until("listed", "location.hash.startsWith('#/u/') && "+onPage(1))
 }

@@ -24,7 +24,7 @@ func TestPage(t *testing.T) {
 			v.picture("empty")
 			v.share(file, "Carried the shopping up five floors")
 			v.do("without a category", chromedp.Click(chromedp.CSS("#post-send")))
-			v.until("asked for", "document.querySelector('#post-error').textContent.startsWith('Give the new category a name') && document.activeElement.id === 'category-new'")
+			v.until("asked for", "document.querySelector('#post-error').textContent.startsWith('Enter a name for the new category') && document.activeElement.id === 'category-new'")
 			v.picture("share")
 			v.do("name it", chromedp.SendKeys(chromedp.CSS("#category-new"), "Neighbours"), chromedp.Click(chromedp.CSS("#post-send")))
 			v.until("asked who it is from", "document.querySelector('#account').open")

@@ -70,7 +70,7 @@ func TestPageInTrouble(t *testing.T) {
 	for _, c := range []struct {
 		status int
 		says   string
-	}{{http.StatusServiceUnavailable, "The service is busy."}, {http.StatusInternalServerError, "A container crashed"}} {
+	}{{http.StatusServiceUnavailable, "The service is busy."}, {http.StatusInternalServerError, "Something went wrong"}} {
 		x.answers(1<<30, &fault{status: c.status})
 		v.do("open", chromedp.Navigate(base))
 		v.until(c.says, fmt.Sprintf("!document.querySelector('#net').hidden && document.querySelector('#net').textContent.startsWith(%s)", quoted(c.says)))
@@ -94,14 +94,14 @@ func TestPageInTrouble(t *testing.T) {
 		t.Fatal("not deleted behind its back")
 	}
 	v.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
-	v.until("taken back, and told", "document.querySelector('#acts .vote').textContent === '0' && document.querySelector('#toast').textContent.startsWith('Your vote was not counted')")
+	v.until("taken back, and told", "document.querySelector('#acts .vote').textContent === '0' && document.querySelector('#toast').textContent.startsWith('Your vote wasn’t counted')")
 
 	// Nothing comes through at all: what was written is still there.
 	v.share(jpegFile(t), "paid for two")
 	x.answers(1<<30, &fault{status: http.StatusInternalServerError, only: "POST"})
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
 	v.until("told inside the dialog, where alone it is seen and read out", "document.querySelector('#post').contains(document.querySelector('#net')) && !document.querySelector('#net').hidden")
-	v.until("told", "document.querySelector('#post-error').textContent.startsWith('It was not shared')")
+	v.until("told", "document.querySelector('#post-error').textContent.startsWith('Couldn’t share your photo')")
 	v.picture("not-shared")
 	if got := value[string](v, "document.querySelector('#caption').value"); got != "paid for two" || value[bool](v, "document.querySelector('#preview').hidden") {
 		t.Errorf("what was written is gone: %q", got)
@@ -201,7 +201,7 @@ func TestPageSendsAgainWhatIsSafe(t *testing.T) {
 	if got := value[string](v, vote); got != "done" || sent.Load() != 2 {
 		t.Errorf("after a crash: %q, sent %d times", got, sent.Load())
 	}
-	if got := value[string](v, vote); got != "The service does not answer. Please try again." || sent.Load() != 3 {
+	if got := value[string](v, vote); got != "The service isn’t responding. Please try again." || sent.Load() != 3 {
 		t.Errorf("with no answer: %q, sent %d times", got, sent.Load())
 	}
 }
@@ -227,7 +227,7 @@ func TestPageRetriesWhateverHappens(t *testing.T) {
 	settled(t, base)
 	fill(t, base, 1, 1)
 	v := visit(t, ctx, "retry", 1000, 800, false)
-	for status, says := range map[int]string{0: "No connection.", 429: "The service is busy.", 503: "The service is busy.", 500: "A container crashed", 502: "The service does not answer.", 504: "The service does not answer."} {
+	for status, says := range map[int]string{0: "No connection.", 429: "The service is busy.", 503: "The service is busy.", 500: "Something went wrong", 502: "The service isn’t responding.", 504: "The service isn’t responding."} {
 		fault.Store(status)
 		faults.Store(1 << 30) // browsers repeat some requests by themselves
 		v.do("open", chromedp.Navigate(base))

@@ -96,7 +96,7 @@ func (p *remote) known(ctx context.Context, name, origin string) (string, error)
 			return form, nil
 		}
 	}
-	return "", wrong("username: there is no %.80q; give a user that exists", name)
+	return "", wrong("username: there is no %.80q; choose a user that exists", name)
 }
 
 func silent(err error) error {

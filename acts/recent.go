@@ -121,7 +121,7 @@ func writeRecent(x *spool, a recentAct, viewer string) error {
 // noAct says that there is none, where that is the error.
 func noAct(err error, id int64) error {
 	if errors.Is(err, errUnknown) {
-		return refuse(http.StatusNotFound, "actId: there is no %d", id)
+		return refuse(http.StatusNotFound, "actId: there is no act with the ID %d", id)
 	}
 	return err
 }

@@ -198,7 +198,7 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, x route, known b
 		return
 	}
 	if !known {
-		fail(w, http.StatusNotFound, "no such path: %s", r.URL.Path)
+		s.notFound(w, r)
 		return
 	}
 	method := r.Method

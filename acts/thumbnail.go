@@ -120,7 +120,7 @@ func shrink(whole []byte, width int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return drawn(upright(from, held), size, profileOf(whole))
+	return drawn(upright(from, held), size, whole)
 }
 
 // fromJPEG decodes a photo as small as its thumbnail allows, or smaller where there is no
@@ -174,8 +174,7 @@ func fromAll(whole []byte, c image.Config, format string, width int) ([]byte, er
 	if err != nil {
 		return nil, errNoImage
 	}
-	from = upright(from, held)
-	b := from.Bounds() // the first picture of a GIF may be a part of what its head says
+	b := uprightSize(from.Bounds(), held) // the first picture of a GIF may be a part of what its head says
 	if b.Dx() <= width {
 		return nil, nil
 	}
@@ -183,17 +182,27 @@ func fromAll(whole []byte, c image.Config, format string, width int) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	return drawn(from, size, profileOf(whole))
+	if format == "webp" {
+		expandVideoRange(from)
+	}
+	if factor := b.Dx() / width; factor > 1 {
+		reducedCost := 4 * int64(b.Dx()/factor+1) * int64(b.Dy()/factor+1)
+		if _, err := thumbnailSize(b, width, cost+reducedCost); err == nil {
+			from = averageBlocks(from, factor)
+		}
+	}
+	return drawn(upright(from, held), size, whole)
 }
 
-func drawn(from image.Image, size image.Rectangle, profile []byte) ([]byte, error) {
+func drawn(from image.Image, size image.Rectangle, whole []byte) ([]byte, error) {
 	to := image.NewRGBA(size)
 	draw.ApproxBiLinear.Scale(to, size, from, from.Bounds(), draw.Src, nil)
+	applyGamma(to, whole)
 	body, err := encode(to)
 	if err != nil {
 		return nil, err
 	}
-	return withProfile(body, profile), nil
+	return withProfile(body, profileOf(whole)), nil
 }
 
 func encode(m *image.RGBA) ([]byte, error) {

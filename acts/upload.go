@@ -225,7 +225,7 @@ func unread(err error) error {
 	case errors.As(err, &long):
 		return tooLarge(long.Limit)
 	case errors.Is(err, errSlow):
-		return refuse(http.StatusRequestTimeout, "body: it came too slowly; send at least %d bytes a second", slowest)
+		return refuse(http.StatusRequestTimeout, "body: the upload was too slow; send at least %d bytes a second", slowest)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return wrong("body: it ends before its Content-Length; send all of it")
 	}

@@ -16,6 +16,9 @@ const last = {
 };
 let isNew = last.name === ""; // who comes has no name yet
 
+const whyAccount = "Your username appears next to the photos you share.";
+const minPassword = 8; // characters; only the page can check this, because the API gets a hash
+
 export function onAccount(f) { changed = f; }
 
 let asked; // the question who one is; none while nobody could tell
@@ -25,15 +28,17 @@ export const learn = () => asked ??= api.session().then((s) => { me.name = s.use
 
 function draw() {
   const sign = isNew ? "Sign up" : "Sign in";
-  $("account-open").textContent = me.name || sign;
-  $("account-open").setAttribute("aria-label", me.name ? `Account: ${me.name}` : sign);
+  $("account-open").textContent = me.name || "Sign in";
+  if (me.name && document.activeElement === $("account-new")) $("account-open").focus();
+  $("account-new").hidden = me.name !== "";
+  $("account-open").setAttribute("aria-label", me.name ? `Account: ${me.name}` : "Sign in");
   $("account-title").textContent = me.name ? "Account" : sign;
   $("signing").hidden = me.name !== "";
   $("signed").hidden = me.name === "";
   $("me").textContent = me.name;
   $("account-acts").href = toPerson(me.name);
   $("account-send").textContent = sign;
-  $("account-switch").textContent = isNew ? "I have a name" : "I am new here";
+  $("account-switch").textContent = isNew ? "I already have an account" : "Create an account";
   $("password").autocomplete = isNew ? "new-password" : "current-password";
 }
 
@@ -75,9 +80,9 @@ async function iAm(name) {
 }
 
 function explain(e, name) {
-  if (api.nameTaken(e)) return `The name ${name} is taken. If it is yours, sign in with its password.`;
-  if (e.status === 403) return `There is no ${name} with this password.`;
-  if (e.status === 429) return `Too many tries. Please wait ${e.after > 90 ? `${Math.ceil(e.after / 60)} minutes` : "a minute"}.`;
+  if (api.nameTaken(e)) return `The name ${name} is taken. If it’s yours, sign in instead.`;
+  if (e.status === 403) return "Incorrect username or password.";
+  if (e.status === 429) return `Too many attempts. Please wait ${e.after > 90 ? `${Math.ceil(e.after / 60)} minutes` : "a minute"}.`;
   return e.message;
 }
 
@@ -87,15 +92,20 @@ $("account-form").addEventListener("submit", async (e) => {
   const password = $("password").value;
   $("account-error").textContent = "";
   if (!name || !password) {
-    $("account-error").textContent = name ? "Give a password." : "Give a name.";
+    $("account-error").textContent = name ? "Enter a password." : "Enter a username.";
     $(name ? "password" : "username").focus();
+    return;
+  }
+  if (isNew && [...password].length < minPassword) {
+    $("account-error").textContent = `Choose a password with at least ${minPassword} characters.`;
+    $("password").focus();
     return;
   }
   $("account-send").disabled = true;
   try {
     // A sign-up whose answer was lost has made the user, but no session here.
     if (!isNew || await api.addUser(name, sha1(password)) === null) await api.signIn(name, sha1(password));
-    say(isNew ? `Welcome, ${name}.` : `Hello again, ${name}.`);
+    say(isNew ? `Welcome, ${name}.` : `Welcome back, ${name}.`);
     $("account-send").disabled = false;
     await iAm(name);
   } catch (err) {
@@ -107,9 +117,10 @@ $("account-form").addEventListener("submit", async (e) => {
 
 $("account").addEventListener("close", () => { if (!$("account").open) then = null; });
 $("account-switch").addEventListener("click", () => { isNew = !isNew; $("account-error").textContent = ""; draw(); $("username").focus(); });
-$("account-open").addEventListener("click", () => openAccount("Your name stands beside what you share."));
+$("account-open").addEventListener("click", () => { isNew = false; openAccount(whyAccount); });
+$("account-new").addEventListener("click", () => { isNew = true; openAccount(whyAccount); });
 $("account-acts").addEventListener("click", () => $("account").close());
-$("account-forget").addEventListener("click", () => signOut("You are signed out."));
+$("account-forget").addEventListener("click", () => signOut("You’ve been signed out."));
 
 async function signOut(text) {
   try {
@@ -122,7 +133,7 @@ async function signOut(text) {
 }
 
 $("account-remove").addEventListener("click", async () => {
-  if (!await confirm("Delete your account?", "You can not sign in any more. What you have shared stays; delete it first if it should go.", "Delete account")) return;
+  if (!await confirm("Delete your account?", "You won’t be able to sign in again. Your photos will stay online unless you delete them first.", "Delete account")) return;
   try {
     await api.removeUser(me.name);
   } catch (err) {
@@ -131,7 +142,7 @@ $("account-remove").addEventListener("click", async () => {
       return;
     }
   }
-  await signOut("Your account is deleted.");
+  await signOut("Your account has been deleted.");
 });
 
 draw();

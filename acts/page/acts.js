@@ -33,7 +33,7 @@ function drawVote(b, a) {
 }
 
 export function voteButton(a) {
-  const b = make("button", { type: "button", class: "vote", "data-vote": a.actId, onclick: () => needName("Sign in to vote.", () => vote(a)) });
+  const b = make("button", { type: "button", class: "vote", "data-vote": a.actId, onclick: () => needName("You need an account to vote.", () => vote(a)) });
   drawVote(b, a);
   return b;
 }
@@ -52,7 +52,7 @@ async function vote(a) {
     }
   } catch (e) {
     if (e.status === 401) throw e;
-    say(`${a.wanted ? "Your vote was not counted." : "Your vote was not taken back."} ${e.message}`);
+    say(`${a.wanted ? "Your vote wasn’t counted." : "Your vote wasn’t removed."} ${e.message}`);
   } finally {
     a.wanted = null;
     draw(a);
@@ -76,17 +76,17 @@ export async function link(a) {
     field.remove();
     if (!copied) { say(url); return; }
   }
-  say("The link is copied.");
+  say("Link copied.");
 }
 
 // remove asks, and says whether the act is gone.
 export async function remove(a) {
-  if (!await confirm("Delete this photo?", "It is gone for everybody, and can not be brought back.", "Delete")) return false;
+  if (!await confirm("Delete this photo?", "It will be deleted for everyone. This can’t be undone.", "Delete")) return false;
   try {
     await api.removeAct(a.actId);
   } catch (e) {
     if (!api.isGone(e)) {
-      say(`It was not deleted. ${e.message}`);
+      say(`Couldn’t delete the photo. ${e.message}`);
       return false;
     }
   }

@@ -9,7 +9,17 @@ const patienceUpload = 420000; // ms: 1 MiB is 1.4 MB in base64, and takes 341 s
 // Refused is an answer that blames the request; its message is for people.
 // after is the time to wait before another try, in seconds, where the answer says so.
 export class Refused extends Error {
-  constructor(status, message, after) { super(message); this.status = status; this.after = Number(after ?? 0); }
+  constructor(status, message, after) { super(toSentence(message)); this.detail = message; this.status = status; this.after = Number(after ?? 0); }
+}
+
+/**
+ * Turns a message of the API into a sentence, without the name of the field that it starts with.
+ * @param {string} message
+ * @returns {string}
+ */
+function toSentence(message) {
+  const text = message.replace(/^\w+: (?=the |there |this |you |["“])/, "");
+  return text.replace(/^(?!\w+:)[a-z]/, (first) => first.toUpperCase()) + (text.endsWith(".") ? "" : ".");
 }
 
 // Unknown is an outcome that nobody knows: it may have been done. Its message says what to
@@ -35,8 +45,8 @@ function pause(n, after) {
 function why(status) {
   if (status === 0) return "No connection.";
   if (status === 503 || status === 429) return "The service is busy.";
-  if (status === 500) return "A container crashed under this request.";
-  return "The service does not answer.";
+  if (status === 500) return "Something went wrong on our end.";
+  return "The service isn’t responding.";
 }
 
 // send asks once: {status, text, header}. Status 0 is no answer at all.
@@ -66,7 +76,7 @@ const failing = (a) => a.status === 0 || a.status >= 500 || a.status === 429;
 function understood(text) {
   if (text === "") return null;
   const value = json(text);
-  if (value === null) throw new Unknown("The service gave an answer that makes no sense.");
+  if (value === null) throw new Unknown("The service sent an unexpected response.");
   return value;
 }
 
@@ -82,13 +92,13 @@ export async function ask(method, path, { body, again = method === "GET", once, 
       if (!failing(a) || a.status === final) {
         if (a.status < 400) return understood(a.text);
         if (unsure && once?.(a)) return null;
-        throw new Refused(a.status, json(a.text)?.error?.message ?? `The service answered ${a.status}.`, a.header("Retry-After"));
+        throw new Refused(a.status, json(a.text)?.error?.message ?? `The request failed (error ${a.status}).`, a.header("Retry-After"));
       }
       if (!untouched(a)) unsure = true;
       if (n + 1 === tries || !(again || untouched(a))) throw new Unknown(why(a.status));
       const wait = pause(n, a.header("Retry-After"));
       if (!told) { told = true; waiting++; }
-      tell(`${why(a.status)} Trying again${wait >= 1000 ? ` in ${Math.round(wait / 1000)}\u00a0s` : ""}\u00a0…`);
+      tell(`${why(a.status)} Trying again${wait >= 1000 ? ` in ${Math.round(wait / 1000)}\u00a0s` : ""}…`);
       await sleep(wait);
     }
   } finally {
@@ -111,7 +121,7 @@ export const upload = (progress) => (method, path, body) => new Promise((done) =
 // part of a path. Browsers take "." and "..", encoded or not, for steps in the path: what
 // bears such a name would become another request.
 function part(name) {
-  if (name === "." || name === "..") throw new Refused(400, `A browser can not ask for the name “${name}”.`);
+  if (name === "." || name === "..") throw new Refused(400, `The name “${name}” can’t be used in a browser.`);
   return encodeURIComponent(name);
 }
 
@@ -141,7 +151,7 @@ const gone = (a) => a.status === 400 && /there is no/.test(a.text);
 
 // addAct may be sent twice: its number is its own.
 export const addAct = (act, progress) => ask("POST", "/api/v1/acts", { body: act, again: true, once: taken, sender: upload(progress) });
-export const isThere = (e) => e instanceof Refused && taken({ status: e.status, text: e.message });
-export const isGone = (e) => e instanceof Refused && gone({ status: e.status, text: e.message });
-export const isTaken = (e) => e instanceof Refused && e.status === 400 && /actId.*exists already/.test(e.message);
-export const nameTaken = (e) => e instanceof Refused && e.status === 400 && /username.*exists already/.test(e.message);
+export const isThere = (e) => e instanceof Refused && taken({ status: e.status, text: e.detail });
+export const isGone = (e) => e instanceof Refused && gone({ status: e.status, text: e.detail });
+export const isTaken = (e) => e instanceof Refused && e.status === 400 && /actId.*exists already/.test(e.detail);
+export const nameTaken = (e) => e instanceof Refused && e.status === 400 && /username.*exists already/.test(e.detail);

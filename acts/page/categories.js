@@ -16,6 +16,7 @@ const plain = (name) => name.normalize("NFC").trim().replace(/\s+/g, " ");
 
 // shownAs makes blanks visible where two names differ by nothing else.
 export function shownAs(name) {
+  if (plain(name) === "") return "␣".repeat(name.length);
   if (names().filter((n) => plain(n) === plain(name)).length < 2) return name;
   return name.replace(/^\s+|\s+$|\s{2,}|[^\S ]/g, (blanks) => "␣".repeat(blanks.length));
 }
@@ -47,15 +48,15 @@ export const mayRemove = (acts, complete) => me.name !== "" && (!me.accounts || 
 // removeCategory asks, and says whether it is gone.
 export async function removeCategory(name) {
   const n = size(name) ?? 0;
-  const too = n === 0 ? "It is empty." : n === 1 ? "Its photo goes too, for everybody." : `Its ${n} photos go too, for everybody.`;
-  if (!await confirm(`Remove “${name}”?`, `${too} This can not be undone.`, "Remove")) return false;
+  const too = n === 0 ? "This category is empty." : `${n === 1 ? "The photo" : `All ${n} photos`} in it will be deleted too.`;
+  if (!await confirm(`Delete “${name}”?`, `${too} This can’t be undone.`, "Delete")) return false;
   try {
     await api.removeCategory(name);
-    say(`${name} is removed.`);
+    say(`Deleted “${name}”.`);
     return true;
   } catch (err) {
     if (api.isGone(err)) return true;
-    say(`It was not removed. ${err.message}`);
+    say(`Couldn’t delete the category. ${err.message}`);
     return false;
   }
 }

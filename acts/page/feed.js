@@ -88,7 +88,7 @@ export async function show(l, { back = false, nothing, gone, drawn }) {
     if (e instanceof api.Refused) {
       empty(gone(e));
     } else {
-      empty({ title: "The photos do not come", text: `${e.why ?? e.message} This page goes on trying.`, label: "Try now", act: retry });
+      empty({ title: "Couldn’t load the photos", text: `${e.why ?? e.message} We’ll keep trying.`, label: "Try again", act: retry });
       timer = setTimeout(retry, again);
     }
   }
@@ -159,8 +159,9 @@ function card(a, now) {
   const t = when(a.timestamp);
   const img = make("img", { alt: words(a), loading: now ? "eager" : "lazy" });
   const frame = make("a", { class: "shot", href: toAct(a.actId) }, img);
-  patient(img, () => img.replaceWith(make("span", { class: "none" }, "No picture to show")));
+  patient(img, () => img.replaceWith(make("span", { class: "none" }, "Photo unavailable")));
   img.addEventListener("load", () => fit(frame, img));
+  img.srcset = `${api.image(a.actId, 640)} 1x, ${api.image(a.actId, 1280)} 2x`; // 1280 also fills a phone at 3x
   img.src = api.image(a.actId, 640);
   return make("li", { class: "card", "data-act": a.actId },
     frame,

@@ -35,15 +35,15 @@ async function nothing() {
   const { category, user } = feed.current();
   if (category !== undefined && size(category) === undefined) await loadNames();
   if (category !== undefined && size(category) === undefined) return gone();
-  if (user !== undefined && user !== me.name) return { title: "Nothing here", text: `${user} has shared no photos.`, label: "See the newest photos", act: () => go("/") };
-  if (category !== undefined || user !== undefined) return { ...share, title: "Nothing here yet", text: "Have you seen somebody do something good? Share a photo of it." };
-  return { ...share, title: "Be the first", text: "Have you seen somebody do something good? Share a photo of it, and others will see it too.", picture: true };
+  if (user !== undefined && user !== me.name) return { title: "Nothing here", text: `${user} hasn’t shared any photos yet.`, label: "See the newest photos", act: () => go("/") };
+  if (category !== undefined || user !== undefined) return { ...share, title: "Nothing here yet", text: "Seen someone do something kind? Share a photo." };
+  return { ...share, title: "Be the first", text: "Seen someone do something kind? Share a photo so others can see it too.", picture: true };
 }
 
 function gone() {
   const { category, user } = feed.current();
-  const what = category !== undefined ? `There is no category “${category}” any more.` : `There is nobody called ${user} any more.`;
-  return { title: "This is gone", text: what, label: "See the newest photos", act: () => go("/") };
+  const what = category !== undefined ? `The category “${category}” no longer exists.` : `The user ${user} no longer exists.`;
+  return { title: "Not found", text: what, label: "See the newest photos", act: () => go("/") };
 }
 
 // drawn: a list has come. What could not be had before can be had now.

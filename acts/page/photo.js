@@ -43,8 +43,8 @@ function frame(img) {
 
 function missing(e) {
   const gone = e instanceof api.Refused;
-  $("photo-by").textContent = gone ? "This photo is gone" : "The photo does not come";
-  $("photo-meta").textContent = gone ? "Whoever shared it has deleted it, or the address is not right." : e.message;
+  $("photo-by").textContent = gone ? "Photo not found" : "Couldn’t load the photo";
+  $("photo-meta").textContent = gone ? "It may have been deleted, or the link may be wrong." : e.message;
   $("photo-image").removeAttribute("src");
   for (const part of ["photo-words", "edit-form"]) $(part).hidden = true;
   $("photo-does").replaceChildren(make("a", { class: "button primary", href: "/" }, "See the newest photos"));
@@ -113,7 +113,7 @@ $("edit-form").addEventListener("submit", (e) => {
       say("Saved.");
     } catch (err) {
       if (err.status === 401) throw err;
-      $("edit-error").textContent = `It was not saved. ${err.message}`;
+      $("edit-error").textContent = `Couldn’t save your changes. ${err.message}`;
     }
   });
 });
@@ -122,9 +122,9 @@ async function drop(a) {
   if (!await remove(a)) return;
   removed(a);
   leaveAct();
-  say("Deleted.");
+  say("Photo deleted.");
 }
 
 $("photo-image").addEventListener("load", () => { frame($("photo-image")); $("photo-image").parentElement.style.backgroundImage = ""; });
-patient($("photo-image"), () => { $("photo-image").alt = "No picture to show"; });
+patient($("photo-image"), () => { $("photo-image").alt = "Photo unavailable"; });
 $("photo").addEventListener("close", () => { if (shown && !$("photo").open) leaveAct(); });

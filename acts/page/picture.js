@@ -4,14 +4,14 @@ const longestSide = 1600; // pixels
 const quality = 0.85;
 
 const sentences = {
-  empty: "This file is empty. If the photo is still in the cloud, open it on your device first, then choose it again.",
-  pdf: "This is a PDF, not a photo. Take a screenshot of its page, and choose that.",
-  tiff: "This is a TIFF, which browsers do not show. Save it as a JPEG, and choose that.",
-  heic: "This is a HEIC photo, which this browser can not read. On the iPhone, under Settings › Camera, tap “Formats”, then “Most Compatible”: new photos will work. This one works if you share it from the iPhone itself.",
-  video: "This is a video. Take a screenshot of its best moment, and choose that.",
-  damaged: "This photo is damaged. If your device still shows it, take a screenshot of it, and choose that.",
-  other: "This is no photo that a browser can read. Choose a JPEG, PNG, GIF or WebP.",
-  gone: "This file can not be read. It may have been moved; choose it again.",
+  empty: "This file is empty. If the photo is stored in the cloud, download it first and try again.",
+  pdf: "This is a PDF, not a photo. Take a screenshot of the page and use that instead.",
+  tiff: "This is a TIFF, which browsers can’t display. Save it as a JPEG and try again.",
+  heic: "This is a HEIC photo, which this browser can’t open. Share it directly from your iPhone, or save it as a JPEG first.",
+  video: "This is a video. Take a screenshot of the best moment and use that instead.",
+  damaged: "This photo is damaged. If it still opens on your device, take a screenshot and use that instead.",
+  other: "This file isn’t a supported photo. Choose a JPEG, PNG, GIF or WebP.",
+  gone: "This file can’t be opened. It may have been moved, so try choosing it again.",
 };
 
 // kindOf a file, by its first bytes: names and types lie.

@@ -6,7 +6,7 @@ import { meant, names, shownAs } from "./categories.js";
 import { draft } from "./draft.js";
 import { read } from "./picture.js";
 import { stamp } from "./time.js";
-import { $, confirm, open, say } from "./ui.js";
+import { $, choose, open, say } from "./ui.js";
 
 let coming = null; // the promise of the photo that was chosen last, until it has been read
 let sending = false;
@@ -28,7 +28,7 @@ export const resume = () => { if (draft.open) openPost(); };
 
 function fillCategories(chosen) {
   const isNew = chosen && !names().includes(chosen);
-  $("category").replaceChildren(...names().map((c) => new Option(shownAs(c), c, false, c === chosen)), new Option("New category …", "", false, isNew));
+  $("category").replaceChildren(...names().map((c) => new Option(shownAs(c), c, false, c === chosen)), new Option("New category…", "", false, isNew));
   $("category-new").value = isNew ? chosen : "";
   drawCategory();
 }
@@ -61,8 +61,18 @@ export async function take(file) {
   if (mine !== coming) return;
   coming = null;
   draft.photo = photo;
-  $("post-error").textContent = error;
+  showError(error, "drop");
   drawPhoto();
+}
+
+/**
+ * Shows an error below the part of the form that it is about.
+ * @param {string} text
+ * @param {"drop" | "sending"} below the ID of that part
+ */
+function showError(text, below) {
+  $(below).after($("post-error"));
+  $("post-error").textContent = text;
 }
 
 function clear() {
@@ -91,7 +101,9 @@ const hold = (e) => { if (sending || coming || draft.photo || draft.caption.trim
 
 async function leave() {
   if (!sending && (coming || draft.photo || draft.caption.trim())) {
-    if (await confirm("Leave without sharing?", "Your photo and words can wait here, until you close this tab.", "Throw them away", "Keep them")) clear();
+    const answer = await choose("Leave without sharing?", "You can save your photo and caption as a draft until you close this tab.", { no: "Keep editing", other: "Save draft", yes: "Discard" });
+    if (answer === "no") return;
+    if (answer === "yes") clear();
   }
   close();
 }
@@ -107,7 +119,8 @@ $("post").addEventListener("close", () => {
   draft.open = "";
   if (!sending) removeEventListener("beforeunload", hold);
 });
-$("post").addEventListener("cancel", (e) => { if (e.target === $("post")) { e.preventDefault(); leave(); } });
+$("post").addEventListener("cancel", (e) => { if (e.target === $("post") && e.cancelable) { e.preventDefault(); leave(); } });
+addEventListener("popstate", close); // Back leaves the form too, and keeps the draft
 for (const b of $("post").querySelectorAll("[data-leave]")) b.addEventListener("click", leave);
 
 // Dropped anywhere a picture opens the dialog: beside it the browser would leave the page
@@ -144,7 +157,7 @@ function busy(is) {
 function progress(share) {
   const percent = Math.round(share * 100);
   $("progress").value = percent;
-  $("progress-label").textContent = percent < 100 ? `Sending, ${percent}%` : "Sent, waiting for the answer";
+  $("progress-label").textContent = percent < 100 ? `Uploading, ${percent}%` : "Finishing up…";
 }
 
 // newest number first: a number is the time in ms, and if two share one the next is
@@ -169,7 +182,7 @@ function missing(category) {
   }
   if (!category) {
     $("category-new").focus();
-    return "Give the new category a name, such as Neighbours.";
+    return "Enter a name for the new category.";
   }
   return "";
 }
@@ -181,11 +194,12 @@ $("post-form").addEventListener("submit", async (e) => {
   const category = $("category").value || meant($("category-new").value.trim());
   const lacks = missing(category);
   if (lacks) {
-    $("post-error").textContent ||= lacks;
+    if (draft.photo) showError(lacks, "sending");
+    else showError($("post-error").textContent || lacks, "drop");
     return;
   }
   $("post-error").textContent = "";
-  needName("Your name will stand beside your photo.", () => send(category));
+  needName("You need an account to share. Your username will appear next to your photo.", () => send(category));
 });
 
 async function send(category) {
@@ -202,7 +216,7 @@ async function send(category) {
     sent(act);
   } catch (err) {
     if (err.status === 401) throw err; // asked for again
-    $("post-error").textContent = `It was not shared: ${err.message} Your photo and words are still here.`;
+    showError(`Couldn’t share your photo. ${err.message} Your photo and caption are still here.`, "sending");
     if (!$("post").open) say($("post-error").textContent);
   } finally {
     busy(false);

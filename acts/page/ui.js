@@ -48,19 +48,37 @@ export function open(dialog) {
 for (const b of document.querySelectorAll("[data-close]")) b.addEventListener("click", () => b.closest("dialog").close());
 for (const d of document.querySelectorAll("dialog")) d.addEventListener("click", (e) => { if (e.target === d && d.id === "photo") d.close(); });
 
-// confirm asks before something is gone for good.
-export function confirm(title, text, yes, no = "Keep it") {
+/**
+ * Asks before something is deleted for good.
+ * @param {string} title
+ * @param {string} text
+ * @param {string} yes the label of the button that deletes
+ * @returns {Promise<boolean>}
+ */
+export const confirm = async (title, text, yes) => await choose(title, text, { yes, no: "Cancel" }) === "yes";
+
+/**
+ * Asks a question with two or three answers. Escape answers "no".
+ * @param {string} title
+ * @param {string} text
+ * @param {{yes: string, no: string, other?: string}} labels
+ * @returns {Promise<"yes" | "no" | "other">}
+ */
+export function choose(title, text, labels) {
   $("confirm-title").textContent = title;
   $("confirm-text").textContent = text;
-  $("confirm-yes").textContent = yes;
-  $("confirm-no").textContent = no;
   const d = $("confirm");
+  /** @type {"yes" | "no" | "other"} */
+  let answer = "no";
+  for (const key of /** @type {const} */ (["yes", "no", "other"])) {
+    const button = $(`confirm-${key}`);
+    button.textContent = labels[key] ?? "";
+    button.hidden = !labels[key];
+    button.onclick = () => { answer = key; d.close(); };
+  }
   open(d);
   $("confirm-no").focus();
   return new Promise((done) => {
-    let answer = false;
-    $("confirm-yes").onclick = () => { answer = true; d.close(); };
-    $("confirm-no").onclick = () => d.close();
     const closed = () => {
       if (d.open) return; // an earlier closing is told late: the dialog is open again
       d.removeEventListener("close", closed);
