@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/engine"
 	"orch/agent/worker"
+	"orch/fsm"
 )
 
 // asked is an engine that keeps what it is asked to run.
@@ -27,6 +28,7 @@ func TestEngineIsAskedAllOfIt(t *testing.T) {
 		WorkingDir: "j", StopSignal: "k", Tmpfs: []string{"l"}, Writable: true, Capabilities: []string{"m"}, HostIP: "n", HostPort: 1, ContainerPort: 2, Unpublished: true,
 		MemoryBytes: 3, NanoCPUs: 4, PidsLimit: 5, Mounts: []worker.Mount{{Source: "o", Target: "p"}}, User: "q", LogMaxSize: "r", LogMaxFiles: 6, DNS: []string{"s"}, Search: []string{"t"}, Hosts: []string{"u"},
 		Room: func() error { return nil }, Heir: true,
+		Hostname: "v", Init: true, InitOptional: true, ShmBytes: 7, Ulimits: map[string]fsm.Ulimit{"w": {}}, OwnedFiles: []worker.OwnedFile{{Path: "x"}},
 	}
 	e := &asked{}
 	if _, err := (workerEngine{e}).Run(t.Context(), s); err != nil {

@@ -76,7 +76,7 @@ func withoutDockerInit(t *testing.T, real *Docker) *Docker {
 			return real.api().Dialer()(ctx)
 		}},
 	}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if container, starts := strings.CutSuffix(r.URL.Path, "/start"); starts {
 			if c, err := real.api().ContainerInspect(r.Context(), filepath.Base(container)); err == nil && c.HostConfig.Init != nil {
 				http.Error(w, `exec: "docker-init": executable file not found in $PATH`, http.StatusInternalServerError)
@@ -85,6 +85,8 @@ func withoutDockerInit(t *testing.T, real *Docker) *Docker {
 		}
 		proxy.ServeHTTP(w, r)
 	}))
+	server.Config.BaseContext = func(net.Listener) context.Context { return t.Context() } // ends attached connections
+	server.Start()
 	t.Cleanup(server.Close)
 	d, err := NewDocker("tcp://" + server.Listener.Addr().String())
 	mustAll(t, err)
