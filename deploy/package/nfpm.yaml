@@ -12,10 +12,15 @@ license: Apache-2.0
 description: |
   Runs HTTP services in containers on equal nodes.
   Every node answers on port 80, any of them may be lost, and containers that die are replaced within a second.
-recommends: [docker.io]
 overrides:
-  deb: {depends: [iptables, passwd]}
-  rpm: {depends: [iptables, shadow-utils], recommends: [moby-engine]}
+  deb:
+    depends: [iptables, passwd]
+    # apt installs the first one unless another is installed. The others conflict with docker.io,
+    # and apt may remove one that is not listed.
+    recommends: ["docker.io | docker-ce | docker-ce-cli | moby-engine | podman-docker"]
+  rpm:
+    depends: [iptables, shadow-utils]
+    recommends: ["(moby-engine or docker-ce or docker)"]
 rpm: {buildhost: localhost} # else the name of whatever machine builds it
 contents:
   - {src: usr/bin/orchd, dst: /usr/bin/orchd}

@@ -20,6 +20,8 @@ works() {
 	on orchctl version && on orchd version || fail "$1: a program does not run"
 }
 
+[ "$(rpm -qp --recommends /tmp/orch.rpm)" = '(moby-engine or docker-ce or docker)' ] ||
+	fail "it recommends $(rpm -qp --recommends /tmp/orch.rpm), want one of the Docker Engines"
 rpm -i --nodeps /tmp/orch.rpm
 works installed
 on getent group orch || fail "there is no group orch"
