@@ -119,6 +119,9 @@ func (p *photoService) pass(ctx context.Context) (time.Duration, error) {
 		}
 		// A cluster with a service is given up by nobody, so this one must be there to stay.
 		if n, err := gather.Newest(ctx, p.board, 1); err != nil || n.Cluster != here.Cluster || !n.Settled {
+			if len(here.Nodes) < 3 {
+				p.says(slog.LevelInfo, fmt.Sprintf("acts starts when three machines have joined, and there are %d; if 'tofu apply' could not create one, check the account's vCPU quota", len(here.Nodes)))
+			}
 			return interval, err
 		}
 	}
@@ -166,12 +169,14 @@ func (p *photoService) apply(ctx context.Context, file []byte, maker string) (sa
 	if err := yaml.Unmarshal(file, &spec); err != nil || spec.Image == "" {
 		return "", fmt.Errorf("%s of %s is no file of a service: 'tofu apply' makes it anew", actsFile, p.Notices)
 	}
-	built := command(ctx, "docker", "build", "-q", "-t", spec.Image, p.Acts) // it may be there, or be had from a registry
-	dir, err := os.MkdirTemp("", "orchaws")                                  // mode 0700
+	dir, err := os.MkdirTemp("", "orchaws") // mode 0700
 	if err != nil {
 		return "", err
 	}
 	defer os.RemoveAll(dir)
+	// buildx writes to Docker's configuration directory, and the unit hides the home directories.
+	// If the build fails, the image may still exist here or in a registry.
+	built := command(ctx, "env", "DOCKER_CONFIG="+filepath.Join(dir, "docker"), "docker", "build", "-q", "-t", spec.Image, p.Acts)
 	path := filepath.Join(dir, actsFile)
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		return "", err

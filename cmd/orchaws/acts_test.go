@@ -16,8 +16,10 @@ import (
 func TestApplyActs(t *testing.T) {
 	bin := t.TempDir()
 	note := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + bin + "/asked'\nfor f; do case $f in */acts.yaml) stat -c %a \"$f\" >>'" + bin + "/asked'; cat \"$f\";; esac; done\n"
-	for _, name := range []string{"docker", "orchctl"} {
-		if err := os.WriteFile(filepath.Join(bin, name), []byte(note), 0o755); err != nil {
+	// As buildx does where the home directory is hidden.
+	buildx := "#!/bin/sh\ncase $DOCKER_CONFIG in \"$TMPDIR\"/*) mkdir -p \"$DOCKER_CONFIG\";; *) exit 1;; esac\n"
+	for name, script := range map[string]string{"docker": buildx + note, "orchctl": note} {
+		if err := os.WriteFile(filepath.Join(bin, name), []byte(script), 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/url"
 	"sync/atomic"
@@ -83,55 +84,77 @@ func newKeeper(a *addresses, n *node, log *slog.Logger) *signpost.Keeper {
 	return signpost.New(signpost.Config{Name: "the Elastic IPs", Logger: log, Cuts: true}, cluster{n, &a.room}, a)
 }
 
-// secondInterval is how often a machine sees to its second private address: one may be added,
-// and somebody may have cleared the rules of the firewall.
+// secondInterval is how often a machine asks EC2 for its second private address: one may be added.
 const secondInterval = 30 * time.Second
 
-// seconds has what comes to the second private address of this machine be as if it had come to
-// the first: orchd listens there alone, and so does SSH.
+// seconds keeps the NAT rules for the second private address of this machine. It checks them much
+// more often than it asks EC2, because a restart of Docker can cut containers off until then.
 func seconds(ctx context.Context, a *addresses, n *node, x *aws.Instances, log *slog.Logger) error {
-	said := ""
+	var (
+		seats     []aws.Seat
+		asked     time.Time
+		lookupErr error
+		said      string
+	)
 	for {
-		err := second(ctx, a, n, x)
+		if time.Since(asked) >= secondInterval {
+			if id := nodeID(ctx, n); id != "" {
+				asked = time.Now()
+				seats, lookupErr = lookUpSeats(ctx, x, id, seats)
+			}
+		}
+		err := ensureAllNAT(ctx, seats)
 		if ctx.Err() != nil {
 			return nil
 		}
+		if err == nil {
+			a.room.Store(len(seats) > 0)
+		}
 		text := ""
-		if err != nil {
+		if err = errors.Join(lookupErr, err); err != nil {
 			text = err.Error()
 		}
 		if err != nil && text != said {
-			log.Warn("an Elastic IP that moves here would not be answered", "reason", err)
+			log.Warn("cannot set up the second private address; a moving Elastic IP may not be answered here, and containers may not reach the internet", "reason", err)
 		}
 		said = text
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(secondInterval):
+		case <-time.After(interval):
 		}
 	}
 }
 
-func second(ctx context.Context, a *addresses, n *node, x *aws.Instances) error {
+// nodeID is empty while orchd does not answer, which gather reports.
+func nodeID(ctx context.Context, n *node) string {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	r, err := n.Report(ctx)
 	if err != nil {
-		return nil // gather says so
+		return ""
 	}
-	seats, err := x.Seats(ctx, []string{r.Node})
+	return r.Node
+}
+
+// lookUpSeats returns the known addresses if EC2 does not answer.
+func lookUpSeats(ctx context.Context, x *aws.Instances, instance string, known []aws.Seat) ([]aws.Seat, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	seats, err := x.Seats(ctx, []string{instance})
 	if err != nil {
-		return err
+		return known, err
 	}
-	for _, s := range seats {
-		rule := []string{"PREROUTING", "-d", s.Private + "/32", "-m", "comment", "--comment", "orchaws", "-j", "DNAT", "--to-destination", s.Primary}
-		if command(ctx, append([]string{"iptables", "-w", "-t", "nat", "-C"}, rule...)...) == nil {
-			continue
-		}
-		if err := command(ctx, append([]string{"iptables", "-w", "-t", "nat", "-I"}, rule...)...); err != nil {
+	return seats, nil
+}
+
+func ensureAllNAT(ctx context.Context, seats []aws.Seat) error {
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	for _, seat := range seats {
+		if err := ensureNAT(ctx, seat); err != nil {
 			return err
 		}
 	}
-	a.room.Store(len(seats) > 0)
 	return nil
 }

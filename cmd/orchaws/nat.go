@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"orch/agent/aws"
+)
+
+// natComment marks the rules of this program.
+const natComment = "orchaws"
+
+// ensureNAT makes a machine with a secondary private address behave as if it had only its primary.
+func ensureNAT(ctx context.Context, seat aws.Seat) error {
+	// orchd listens on the primary address alone.
+	inbound := []string{"PREROUTING", "-d", seat.Private + "/32", "-m", "comment", "--comment", natComment, "-j", "DNAT", "--to-destination", seat.Primary}
+	if natCommand(ctx, "-C", inbound) != nil {
+		if err := natCommand(ctx, "-I", inbound); err != nil {
+			return err
+		}
+	}
+	return ensureSourceNAT(ctx, seat.Primary)
+}
+
+// ensureSourceNAT sends the traffic of containers out from the primary address. Docker's MASQUERADE
+// takes the interface's first address, which after a boot is the secondary one, and that has no
+// way to the internet unless an Elastic IP happens to point to it.
+func ensureSourceNAT(ctx context.Context, primary string) error {
+	listing, err := exec.CommandContext(ctx, "iptables", "-w", "-t", "nat", "-S", "POSTROUTING").CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("list the NAT rules: %w: %s", err, strings.TrimSpace(string(listing)))
+	}
+	rules := strings.Split(string(listing), "\n")
+	ours := slices.IndexFunc(rules, func(rule string) bool { return strings.Contains(rule, "--comment "+natComment+" ") })
+	masquerades := func(rule string) bool { return strings.Contains(rule, "-j MASQUERADE") }
+	if ours >= 0 && !slices.ContainsFunc(rules[:ours], masquerades) {
+		return nil
+	}
+	device, err := interfaceWithAddress(primary)
+	if err != nil {
+		return err
+	}
+	rule := []string{"POSTROUTING", "-o", device, "-m", "addrtype", "!", "--src-type", "LOCAL", "-m", "comment", "--comment", natComment, "-j", "SNAT", "--to-source", primary}
+	if ours >= 0 { // Docker inserts its rule at the top when it starts or creates a network
+		if err := natCommand(ctx, "-D", rule); err != nil {
+			return err
+		}
+	}
+	return natCommand(ctx, "-I", rule)
+}
+
+func natCommand(ctx context.Context, operation string, rule []string) error {
+	return command(ctx, append([]string{"iptables", "-w", "-t", "nat", operation}, rule...)...)
+}
+
+func interfaceWithAddress(address string) (string, error) {
+	devices, err := net.Interfaces()
+	if err != nil {
+		return "", fmt.Errorf("list the network interfaces: %w", err)
+	}
+	for _, device := range devices {
+		addrs, _ := device.Addrs() // that of a container may be gone by now
+		for _, a := range addrs {
+			if n, ok := a.(*net.IPNet); ok && n.IP.String() == address {
+				return device.Name, nil
+			}
+		}
+	}
+	return "", fmt.Errorf("no network interface has the primary address %s", address)
+}
