@@ -12,6 +12,9 @@ locals {
       ACTS_STRICT_IMAGES = "true"
     }
   })
+  # db.t4g.micro leaves about 72 connections to clients. That is enough for 14 containers: ten,
+  # and those that a rolling update adds or a lost machine leaves behind.
+  connections_per_container = 5
   # From a secret that is there: so the module needs no provider but that of AWS.
   password = local.shared ? sha256("database ${aws_iam_access_key.photos[0].secret}") : ""
   acts = local.shared ? yamlencode(merge(local.own, {
@@ -20,7 +23,7 @@ locals {
       ACTS_PHOTOS = "s3://${aws_s3_bucket.photos[0].id}?region=${var.region}"
     })
     secret_env = {
-      ACTS_DATABASE         = "postgres://acts:${local.password}@${aws_db_instance.acts[0].endpoint}/acts?sslmode=require"
+      ACTS_DATABASE         = "postgres://acts:${local.password}@${aws_db_instance.acts[0].endpoint}/acts?sslmode=require&pool_max_conns=${local.connections_per_container}"
       AWS_ACCESS_KEY_ID     = aws_iam_access_key.photos[0].id
       AWS_SECRET_ACCESS_KEY = aws_iam_access_key.photos[0].secret
     }
@@ -56,10 +59,17 @@ resource "aws_db_instance" "acts" {
   password                 = local.password
   db_subnet_group_name     = aws_db_subnet_group.acts[0].name
   vpc_security_group_ids   = [aws_security_group.database[0].id]
-  backup_retention_period  = 7
+  multi_az                 = var.database_multi_az
+  backup_retention_period  = var.backup_days
   delete_automated_backups = true
   skip_final_snapshot      = true
   apply_immediately        = true
+  lifecycle {
+    precondition {
+      condition     = !strcontains("${var.name}-", "--")
+      error_message = "name: RDS refuses ${var.name}. Use a name that has no two dashes in a row and does not end in one."
+    }
+  }
 }
 
 resource "aws_db_subnet_group" "acts" {

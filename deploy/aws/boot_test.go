@@ -44,23 +44,26 @@ func rendered(t *testing.T, values map[string]string) string {
 	return text.AsString()
 }
 
-// TestFirstBoot runs the user data in a folder: all of it is real but the package manager and
-// systemctl, which note what they are asked.
+// TestFirstBoot runs the user data in a folder: all of it is real but the package manager,
+// systemctl and aws, which note what they are asked. The machines of scripts/machines run the real ones.
 func TestFirstBoot(t *testing.T) {
-	web := httptest.NewServer(http.FileServerFS(os.DirFS("testdata"))) // any file will do for a package
+	web := httptest.NewServer(http.FileServerFS(os.DirFS("testdata")))
 	defer web.Close()
-	content, err := os.ReadFile("testdata/provider.yaml")
+	const deb = "testdata/orch_0.1+abc_arm64.deb"
+	content, err := os.ReadFile(deb)
 	if err != nil {
 		t.Fatal(err)
 	}
 	sum := sha256.Sum256(content)
 	right := hex.EncodeToString(sum[:])
 	for name, c := range map[string]struct {
+		url  string
 		sum  string
 		want string // the last things that are asked
 	}{
-		"installs":           {right, "apt-get install -y /tmp/PACKAGE\nsystemctl enable --now orchaws.service\n"},
-		"another's checksum": {strings.Repeat("0", 64), "apt-get install -y ca-certificates curl docker.io\n"},
+		"from the bucket":      {"s3://orch-notices-1/orch.deb", right, "apt-get install -y awscli\naws s3 --region eu-west-1 cp --only-show-errors s3://orch-notices-1/orch.deb /tmp/PACKAGE\napt-get install -y /tmp/PACKAGE\nsystemctl enable --now orchaws.service\n"},
+		"from a presigned URL": {web.URL + "/orch_0.1%2Babc_arm64.deb?X-Amz-Expires=60&X-Amz-Signature=$1", right, "apt-get install -y /tmp/PACKAGE\nsystemctl enable --now orchaws.service\n"},
+		"another's checksum":   {web.URL + "/orch_0.1%2Babc_arm64.deb", strings.Repeat("0", 64), "apt-get install -y ca-certificates curl docker.io\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root, bin := t.TempDir(), t.TempDir()
@@ -69,18 +72,19 @@ func TestFirstBoot(t *testing.T) {
 				t.Fatal(err)
 			}
 			note := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + root + "/asked'\n"
-			for path, text := range map[string]string{id: "i-0123456789abcdef0\n", filepath.Join(bin, "apt-get"): note, filepath.Join(bin, "systemctl"): note} {
+			download := `for to; do :; done; cp "$OLDPWD/` + deb + `" "$to"`
+			for path, text := range map[string]string{id: "i-0123456789abcdef0\n", filepath.Join(bin, "apt-get"): note, filepath.Join(bin, "systemctl"): note, filepath.Join(bin, "aws"): note + download} {
 				if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
 					t.Fatal(err)
 				}
 			}
 			script := rendered(t, map[string]string{
-				"package_url": web.URL + "/provider.yaml", "package_sha256": c.sum,
+				"package_url": c.url, "region": "eu-west-1", "package_sha256": c.sum,
 				"notices": "s3://orch-notices-1?region=eu-west-1", "snapshots": "s3://orch-snapshots-1?region=eu-west-1",
 			})
 			cmd := exec.CommandContext(t.Context(), "bash")
 			cmd.Stdin = strings.NewReader(script)
-			cmd.Env = append(os.Environ(), "ROOT="+root, "PATH="+bin+":"+os.Getenv("PATH"), "TMPDIR="+t.TempDir())
+			cmd.Env = append(os.Environ(), "ROOT="+root, "AWS_ENDPOINT_URL_S3=", "PATH="+bin+":"+os.Getenv("PATH"), "TMPDIR="+t.TempDir())
 			if out, err := cmd.CombinedOutput(); (err == nil) != (c.sum == right) {
 				t.Fatalf("%v\n%s", err, out)
 			}

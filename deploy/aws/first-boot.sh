@@ -1,6 +1,6 @@
 #!/bin/bash
-# What each machine does at its first boot, the same on all of them. Nothing in here is secret:
-# whoever is on the machine can read it.
+# What each machine does at its first boot, the same on all of them. Whoever is on the machine
+# can read it, so it has no secret but the signature of a presigned package URL.
 cd "$ROOT/" # the tests have one of their own
 set -euo pipefail
 export DEBIAN_FRONTEND=noninteractive
@@ -22,7 +22,20 @@ for try in $(seq 30); do # Debian's own timers may hold the lists
 done
 $apt install -y ca-certificates curl docker.io
 package=$(mktemp -d)/orch.deb
-curl -fsSL --retry 20 --retry-all-errors --retry-max-time 600 -o "$package" '${package_url}'
+url='${package_url}'
+case $url in
+s3://*)
+  $apt install -y awscli
+  # Debian 12's awscli does not read AWS_ENDPOINT_URL_S3 by itself.
+  s3="aws s3 --region ${region} $${AWS_ENDPOINT_URL_S3:+--endpoint-url $AWS_ENDPOINT_URL_S3}"
+  for try in $(seq 60); do # a new role takes some time to work
+    $s3 cp --only-show-errors "$url" "$package" && break || sleep 5
+  done
+  ;;
+*)
+  curl -fsSL --retry 20 --retry-all-errors --retry-max-time 600 -o "$package" "$url"
+  ;;
+esac
 echo "${package_sha256}  $package" | sha256sum -c --quiet
 chmod 755 "$(dirname "$package")" # apt reads it as another user
 $apt install -y "$package"

@@ -5,7 +5,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = ">= 6.22"
+      version = "~> 6.22"
     }
   }
 }
@@ -26,8 +26,8 @@ data "aws_ec2_instance_type_offerings" "size" {
   }
 }
 
+# In any state: the list must not change while a zone is impaired.
 data "aws_availability_zones" "region" {
-  state = "available"
   filter {
     name   = "opt-in-status"
     values = ["opt-in-not-required"]
@@ -49,8 +49,8 @@ data "aws_ami" "debian" {
 
 locals {
   arch  = contains(data.aws_ec2_instance_type.size.supported_architectures, "arm64") ? "arm64" : "amd64"
-  zones = slice(sort(setintersection(data.aws_ec2_instance_type_offerings.size.locations, data.aws_availability_zones.region.names)), 0, 3)
-  nodes = { for i, zone in local.zones : "n${i + 1}" => { zone = zone, net = i } }
+  zones = length(var.zones) > 0 ? var.zones : sort(setintersection(data.aws_ec2_instance_type_offerings.size.locations, data.aws_availability_zones.region.names))
+  nodes = { n1 = 0, n2 = 1, n3 = 2 }
 }
 
 resource "aws_instance" "node" {
@@ -60,8 +60,9 @@ resource "aws_instance" "node" {
   iam_instance_profile = aws_iam_instance_profile.node.name
   key_name             = one(aws_key_pair.admin[*].key_name)
   user_data = templatefile("${path.module}/first-boot.sh", {
-    package_url    = var.package_url
-    package_sha256 = var.package_sha256
+    package_url    = local.from_file ? "s3://${aws_s3_object.package[0].bucket}/${aws_s3_object.package[0].key}" : local.package_url
+    package_sha256 = local.from_file ? local.file_sha256 : var.package_sha256
+    region         = var.region
     notices        = "s3://${aws_s3_bucket.state["notices"].id}?region=${var.region}"
     snapshots      = "s3://${aws_s3_bucket.state["snapshots"].id}?region=${var.region}"
   })
@@ -80,11 +81,20 @@ resource "aws_instance" "node" {
   }
   tags = { Name = "${var.name}-${each.key}" }
   lifecycle {
-    # A newer Debian or another package must not replace all three at once, disks and all.
-    ignore_changes = [ami, user_data]
+    # A newer Debian, another package or another SSH key must not replace all three at once,
+    # disks and all. A machine gets them when it is replaced.
+    ignore_changes = [ami, key_name, user_data]
     precondition {
-      condition     = endswith(var.package_url, "_${local.arch}.deb")
-      error_message = "package_url: ${var.size} is a machine of ${local.arch}; give the URL of the package that ends in _${local.arch}.deb."
+      condition     = local.from_file ? var.package_url == "" : var.package_url != "" && var.package_sha256 != ""
+      error_message = "Give either package_file, or package_url and package_sha256."
+    }
+    precondition {
+      condition     = local.package_name == "" || endswith(local.package_name, "_${local.arch}.deb")
+      error_message = "${local.from_file ? "package_file" : "package_url"}: ${var.size} is an ${local.arch} machine; give the package whose name ends in _${local.arch}.deb, not ${local.package_name}."
+    }
+    precondition {
+      condition     = length(distinct([for s in aws_subnet.node : s.availability_zone])) == length(local.nodes)
+      error_message = "size: fewer than three zones of ${var.region} offer ${var.size}. Choose another size or region."
     }
     precondition {
       condition     = !var.https || var.domain != ""
@@ -96,7 +106,7 @@ resource "aws_instance" "node" {
     }
   }
   # The first boot needs the network.
-  depends_on = [aws_eip.node, aws_route_table_association.node, aws_vpc_security_group_egress_rule.all, aws_iam_role_policy.node, aws_iam_role_policy.moving]
+  depends_on = [aws_eip.node, aws_route_table_association.node, aws_vpc_security_group_egress_rule.all, aws_iam_role_policy.node, aws_iam_role_policy.moving, terraform_data.first_apply]
 }
 
 resource "aws_key_pair" "admin" {

@@ -14,8 +14,26 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// schema is testdata/provider.yaml: kind of block, name, argument.
+// schema is by kind of block, name, argument.
 type schema map[string]map[string]map[string]any
+
+// providerFile is testdata/provider.yaml.
+type providerFile struct {
+	Replaces map[string][]string
+	Schema   schema `yaml:",inline"`
+}
+
+func readProvider(t *testing.T) (file providerFile) {
+	t.Helper()
+	b, err := os.ReadFile("testdata/provider.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := yaml.Unmarshal(b, &file); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
 
 // ofLanguage are what every resource may have.
 var ofLanguage = []string{"count", "for_each", "depends_on", "lifecycle"}
@@ -37,14 +55,7 @@ func (m *module) fault(r hcl.Range, words ...string) {
 // not take of the names in it.
 func check(t *testing.T, files map[string][]byte) []string {
 	t.Helper()
-	b, err := os.ReadFile("testdata/provider.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := &module{declared: map[string]bool{}, used: map[string]bool{}}
-	if err := yaml.Unmarshal(b, &m.provider); err != nil {
-		t.Fatal(err)
-	}
+	m := &module{provider: readProvider(t).Schema, declared: map[string]bool{}, used: map[string]bool{}}
 	for name, source := range files {
 		if !bytes.Equal(source, hclwrite.Format(source)) {
 			m.faults = append(m.faults, name+": not formatted: tofu fmt")

@@ -19,8 +19,16 @@ resource "aws_route_table" "net" {
 resource "aws_subnet" "node" {
   for_each          = local.nodes
   vpc_id            = aws_vpc.net.id
-  availability_zone = each.value.zone
-  cidr_block        = cidrsubnet(aws_vpc.net.cidr_block, 8, each.value.net)
+  availability_zone = try(element(local.zones, each.value), "none")
+  cidr_block        = cidrsubnet(aws_vpc.net.cidr_block, 8, each.value)
+  lifecycle {
+    # The zones are chosen once. In another zone the subnet would be replaced, and its machine too.
+    ignore_changes = [availability_zone]
+    postcondition {
+      condition     = length(var.zones) == 0 || self.availability_zone == try(var.zones[each.value], "")
+      error_message = "zones: ${each.key} is in ${self.availability_zone} and cannot move. Name that zone, leave zones out, or run 'tofu destroy' first."
+    }
+  }
 }
 
 resource "aws_route_table_association" "node" {

@@ -8,6 +8,11 @@ output "addresses" {
   value       = { for name, ip in aws_eip.node : name => ip.public_ip }
 }
 
+output "instances" {
+  description = "Instance ID of each machine, which is also the name of its node."
+  value       = { for name, machine in aws_instance.node : name => machine.id }
+}
+
 output "public" {
   description = "What clients are given: the addresses that the name means."
   value       = values(local.public)

@@ -1,13 +1,25 @@
+variable "package_file" {
+  type        = string
+  default     = ""
+  description = "Path of the package that 'make package' wrote: ../../dist/orch_VERSION_arm64.deb. Give this or package_url."
+}
+
 variable "package_url" {
   type        = string
-  description = "Where the machines get the package from: https://…/orch_VERSION_arm64.deb, as 'make package' makes it."
+  default     = ""
+  description = "URL that the machines download the package from, which may be presigned: https://…/orch_VERSION_arm64.deb. Needs package_sha256."
+  validation {
+    condition     = can(regex("^[^'\\s]*$", var.package_url))
+    error_message = "package_url: write a space as %20 and a quote as %27."
+  }
 }
 
 variable "package_sha256" {
   type        = string
-  description = "Its checksum, of dist/SHA256SUMS."
+  default     = ""
+  description = "Checksum of the package at package_url, from dist/SHA256SUMS."
   validation {
-    condition     = can(regex("^[0-9a-f]{64}$", var.package_sha256))
+    condition     = can(regex("^([0-9a-f]{64})?$", var.package_sha256))
     error_message = "package_sha256: give the 64 digits that dist/SHA256SUMS has before the package's name."
   }
 }
@@ -16,6 +28,16 @@ variable "region" {
   type        = string
   default     = "us-east-1"
   description = "A region with three zones."
+}
+
+variable "zones" {
+  type        = list(string)
+  default     = []
+  description = "Availability zones of n1, n2 and n3; by default the first three that offer the size. They cannot change after the first apply."
+  validation {
+    condition     = contains([0, 3], length(var.zones)) && length(distinct(var.zones)) == length(var.zones)
+    error_message = "zones: give three different availability zones, or none."
+  }
 }
 
 variable "name" {
@@ -34,6 +56,12 @@ variable "size" {
   description = "Kind of machine. t4g.micro is the smallest that is of use."
 }
 
+variable "check_vcpu_quota" {
+  type        = bool
+  default     = true
+  description = "Stop the plan if the account's vCPU quota is too low for three machines. Needs permission to read Service Quotas."
+}
+
 variable "disk_gib" {
   type        = number
   default     = 10
@@ -50,6 +78,28 @@ variable "database" {
   type        = string
   default     = "db.t4g.micro"
   description = "Kind of machine of the PostgreSQL that acts shares; empty for none, and acts on one machine."
+}
+
+variable "database_multi_az" {
+  type        = bool
+  default     = false
+  description = "Keep a standby of the database in a second zone, at twice the price. Without it acts is down while the database's zone is."
+}
+
+variable "backup_days" {
+  type        = number
+  default     = 1
+  description = "Days that RDS keeps backups of the database. An account on the Free plan may not keep more than 1."
+  validation {
+    condition     = contains(range(36), var.backup_days)
+    error_message = "backup_days: give a whole number from 1 to 35, or 0 for no backups."
+  }
+}
+
+variable "ecr_repositories" {
+  type        = list(string)
+  default     = ["*"]
+  description = "ECR repositories that the machines may pull from: names in this account, which may contain *, or ARNs. [] allows none."
 }
 
 variable "domain" {
@@ -79,7 +129,7 @@ variable "moving_addresses" {
 variable "ssh_key" {
   type        = string
   default     = ""
-  description = "Public key that may log in as admin: ssh-ed25519 …"
+  description = "Public key that may log in as admin: ssh-ed25519 …. Only new machines get a changed key."
 }
 
 variable "ssh_from" {

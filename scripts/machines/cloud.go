@@ -32,8 +32,12 @@ const (
 	snapshots = "lab-snapshots"
 )
 
+// packageObject is where package.tf uploads the package.
+const packageObject = notices + "/orch.deb"
+
 // cloud starts the machine that is AWS to the others (scripts/machines/cloud), which fetch the
-// package from it, and writes their user data. The domain means their places.
+// package from its bucket as with package_file, and writes their user data. The domain means
+// their places.
 func (l *Lab) cloud(ctx context.Context, root, deb string, machines int) error {
 	at := "http://" + l.addr(cloudPlace)
 	l.env = map[string]string{
@@ -69,7 +73,12 @@ func (l *Lab) cloud(ctx context.Context, root, deb string, machines int) error {
 		return err
 	}
 	with = append(with, file{"srv/buckets/" + notices + "/acts.yaml", service})
-	if l.userData, err = userData(root, deb, l.env["PACKAGES"]); err != nil {
+	content, err := os.ReadFile(deb)
+	if err != nil {
+		return err
+	}
+	with = append(with, file{"srv/buckets/" + packageObject, content})
+	if l.userData, err = userData(root, content); err != nil {
 		return err
 	}
 	var public []string
@@ -108,19 +117,19 @@ func acts(root string) ([]byte, error) {
 }
 
 // userData is first-boot.sh as main.tf gives it to each machine.
-func userData(root, deb, from string) (string, error) {
+func userData(root string, deb []byte) (string, error) {
 	source, err := os.ReadFile(filepath.Join(root, "deploy/aws/first-boot.sh"))
-	content, err2 := os.ReadFile(deb)
-	if err := errors.Join(err, err2); err != nil {
+	if err != nil {
 		return "", err
 	}
-	sum := sha256.Sum256(content)
+	sum := sha256.Sum256(deb)
 	template, diags := hclsyntax.ParseTemplate(source, "first-boot.sh", hcl.InitialPos)
 	if diags.HasErrors() {
 		return "", diags
 	}
 	text, diags := template.Value(&hcl.EvalContext{Variables: map[string]cty.Value{
-		"package_url":    cty.StringVal(from + "/" + filepath.Base(deb)),
+		"package_url":    cty.StringVal("s3://" + packageObject),
+		"region":         cty.StringVal("us-east-1"),
 		"package_sha256": cty.StringVal(hex.EncodeToString(sum[:])),
 		"notices":        cty.StringVal("s3://" + notices + "?region=us-east-1"),
 		"snapshots":      cty.StringVal("s3://" + snapshots + "?region=us-east-1"),

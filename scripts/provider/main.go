@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"os"
 	"strings"
@@ -31,6 +32,7 @@ func main() {
 type provider struct {
 	tfprotov5.ProviderServer
 	resources, data map[string]*tfprotov5.Schema
+	replaces        map[string][]string // by resource, the arguments whose change replaces it
 	made            atomic.Int64
 }
 
@@ -99,7 +101,11 @@ func (p *provider) PlanResourceChange(_ context.Context, r *tfprotov5.PlanResour
 	s := p.resources[r.TypeName]
 	before, err := r.PriorState.Unmarshal(s.ValueType())
 	if err != nil || !before.IsNull() { // what was made up stays
-		return &tfprotov5.PlanResourceChangeResponse{PlannedState: r.ProposedNewState}, err
+		response := &tfprotov5.PlanResourceChangeResponse{PlannedState: r.ProposedNewState}
+		for _, name := range p.replaces[r.TypeName] { // OpenTofu drops those that have not changed
+			response.RequiresReplace = append(response.RequiresReplace, tftypes.NewAttributePath().WithAttributeName(name))
+		}
+		return response, err
 	}
 	planned, err := p.fill(s, r.ProposedNewState, func(string, tftypes.Type) any { return tftypes.UnknownValue })
 	return &tfprotov5.PlanResourceChangeResponse{PlannedState: planned}, err
@@ -146,6 +152,12 @@ func (p *provider) answer(name string, kind tftypes.Type) any {
 	switch {
 	case name == "supported_architectures":
 		return several("arm64")
+	case name == "default_vcpus":
+		return 2
+	case name == "value": // of a quota
+		return 32
+	case name == "id" || name == "key_name": // OpenTofu starts a new process for each plan and apply
+		return name + "-" + rand.Text()
 	case !kind.Is(tftypes.String): // zones
 		return several("zone-d", "zone-b", "zone-a", "zone-c")
 	case strings.HasSuffix(name, "_ip"):

@@ -15,11 +15,14 @@ func load(path string) (*provider, error) {
 	if err != nil {
 		return nil, fmt.Errorf("$PROVIDER_SCHEMA: %w", err)
 	}
-	var file struct{ Resources, Data map[string]map[string]any }
+	var file struct {
+		Resources, Data map[string]map[string]any
+		Replaces        map[string][]string
+	}
 	if err := yaml.Unmarshal(text, &file); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	p := &provider{resources: map[string]*tfprotov5.Schema{}, data: map[string]*tfprotov5.Schema{}}
+	p := &provider{replaces: file.Replaces, resources: map[string]*tfprotov5.Schema{}, data: map[string]*tfprotov5.Schema{}}
 	for name, parts := range file.Resources {
 		p.resources[name] = &tfprotov5.Schema{Block: block(parts)}
 	}

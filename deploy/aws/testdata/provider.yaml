@@ -1,6 +1,15 @@
 # What the module uses of the AWS provider, by its public documentation
 # (https://registry.terraform.io/providers/hashicorp/aws/latest/docs): the provider itself is
 # not had offline. ! is required, = only read; a map is a block.
+#
+# replaces: the arguments whose change replaces the resource (ForceNew in the provider's source),
+# for the machines and all that they stand on.
+replaces:
+  aws_instance: [ami, key_name, primary_network_interface]
+  aws_key_pair: [key_name_prefix, public_key]
+  aws_network_interface: [subnet_id]
+  aws_subnet: [vpc_id, availability_zone, cidr_block]
+  aws_vpc: [cidr_block]
 resources:
   aws_db_instance:
     identifier_prefix: string
@@ -14,6 +23,7 @@ resources:
     password: string
     db_subnet_group_name: string
     vpc_security_group_ids: set
+    multi_az: bool
     backup_retention_period: number
     delete_automated_backups: bool
     skip_final_snapshot: bool
@@ -63,7 +73,7 @@ resources:
   aws_route_table_association: {subnet_id: string, route_table_id: string!}
   aws_s3_bucket: {bucket_prefix: string, force_destroy: bool, id: string=, arn: string=}
   aws_s3_bucket_public_access_block: {bucket: string!, block_public_acls: bool, block_public_policy: bool, ignore_public_acls: bool, restrict_public_buckets: bool}
-  aws_s3_object: {bucket: string!, key: string!, content: string}
+  aws_s3_object: {bucket: string!, key: string!, content: string, source: string, source_hash: string}
   aws_security_group: {name_prefix: string, description: string, vpc_id: string, id: string=}
   aws_subnet: {vpc_id: string!, availability_zone: string, cidr_block: string, id: string=}
   aws_vpc: {cidr_block: string, enable_dns_support: bool, enable_dns_hostnames: bool, id: string=}
@@ -75,8 +85,11 @@ resources:
     ip_protocol: string!
     from_port: number
     to_port: number
+  terraform_data: {input: map} # built into OpenTofu
 data:
   aws_ami: {owners: list, most_recent: bool, id: string=, filter: {name: string!, values: set!}}
   aws_availability_zones: {state: string, names: list=, filter: {name: string!, values: set!}}
-  aws_ec2_instance_type: {instance_type: string!, supported_architectures: list=}
+  aws_caller_identity: {account_id: string=}
+  aws_ec2_instance_type: {instance_type: string!, default_vcpus: number=, supported_architectures: list=}
   aws_ec2_instance_type_offerings: {location_type: string, locations: list=, filter: {name: string!, values: set!}}
+  aws_servicequotas_service_quota: {service_code: string!, quota_code: string, value: number=}

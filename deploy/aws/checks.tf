@@ -1,0 +1,47 @@
+# These stop a plan before anything is created or destroyed.
+
+# Remembers the values of the first apply. A change of one of them would replace all machines, or
+# the buckets and the database, at once.
+resource "terraform_data" "first_apply" {
+  input = { name = var.name, region = var.region, arch = local.arch }
+  lifecycle {
+    ignore_changes = [input]
+    postcondition {
+      condition     = self.input.name == var.name
+      error_message = "name: changing ${self.input.name} to ${var.name} would delete the buckets and the database. Keep the name, or run 'tofu destroy' with it first."
+    }
+    postcondition {
+      condition     = self.input.region == var.region
+      error_message = "region: changing ${self.input.region} to ${var.region} would replace all machines and their data. Keep the region, or run 'tofu destroy' with it first."
+    }
+    postcondition {
+      condition     = self.input.arch == local.arch
+      error_message = "size: ${var.size} is ${local.arch} and the machines are ${self.input.arch}, so all of them would be replaced with their disks. Choose an ${self.input.arch} size, or run 'tofu destroy' first."
+    }
+  }
+}
+
+locals {
+  vcpus = length(local.nodes) * data.aws_ec2_instance_type.size.default_vcpus
+  # Other families, such as those with a GPU, have quotas of their own.
+  standard_family = can(regex("^([acdhimrtz]|im|is)[0-9]", var.size))
+}
+
+# A new account may run 5 vCPUs. It would get two machines, which wait for the third forever.
+data "aws_servicequotas_service_quota" "vcpus" {
+  count        = var.check_vcpu_quota && local.standard_family ? 1 : 0
+  service_code = "ec2"
+  quota_code   = "L-1216C47A" # Running On-Demand Standard instances
+  lifecycle {
+    postcondition {
+      condition     = self.value >= local.vcpus
+      error_message = <<-END
+        size: three ${var.size} need ${local.vcpus} vCPUs, and this account may run ${self.value} in ${var.region}. Request more, and apply again when AWS has granted it:
+
+          aws service-quotas request-service-quota-increase --region ${var.region} --service-code ec2 --quota-code L-1216C47A --desired-value ${local.vcpus}
+
+        Or choose a size with one vCPU, such as c6g.medium. check_vcpu_quota = false skips this check.
+      END
+    }
+  }
+}
