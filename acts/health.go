@@ -17,6 +17,15 @@ const (
 	leastFiles = 64      // that can be made; each photo, body on its way and log of SQLite is one
 )
 
+const (
+	// databasePause is how long PostgreSQL may give no answer before the health check fails. RDS
+	// suspends I/O for seconds at its daily backup, and all containers notice that at once.
+	databasePause = 30 * time.Second
+	// postgresPingTimeout is far longer than a health request waits, because a ping that times
+	// out loses its connection, and a paused server would collect a new one with each check.
+	postgresPingTimeout = 5 * time.Second
+)
+
 // errSilent: a check has had no answer in time.
 var errSilent = fmt.Errorf("no answer from the database or a disk within %s", healthTimeout)
 
@@ -44,7 +53,7 @@ func (s *Service) health(w http.ResponseWriter, r *http.Request) {
 // silence tells a disk that has much to do from one that hangs: the containers beside this
 // one have the same disk, and to replace them all would be worse than to wait.
 type silence struct {
-	limit time.Duration // how long it is borne; a database elsewhere has none, unless it has the photos too
+	limit time.Duration // how long it is borne
 
 	mu    sync.Mutex
 	since time.Time // of the first check without an answer after the last one that had one
@@ -69,7 +78,11 @@ func (q *silence) bear(err error, now time.Time) error {
 
 // check whether this process can read and write what it works on.
 func (s *Service) check() error {
-	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
+	timeout := healthTimeout
+	if _, ok := s.store.(*postgresStore); ok {
+		timeout = postgresPingTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	for _, folder := range s.folders {
 		if err := s.room(folder, s.maxPhoto); err != nil {
@@ -77,7 +90,7 @@ func (s *Service) check() error {
 		}
 	}
 	err := s.store.ping(ctx)
-	if err != nil && ctx.Err() != nil {
+	if err != nil && (ctx.Err() != nil || outOfConnections(err)) {
 		err = fmt.Errorf("%w: %w", errSilent, err)
 	}
 	return err

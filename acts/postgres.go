@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -15,8 +16,10 @@ import (
 )
 
 const (
-	// poolSize of one process: ten containers stay below a default server's 100.
-	poolSize = 8
+	// defaultPoolSize of one process: ten containers stay below a default server's 100.
+	defaultPoolSize = 8
+	// minPoolSize is one connection for requests and one for the health check.
+	minPoolSize = 2
 	// migrationLock is the advisory lock that processes queue for while they start.
 	migrationLock = 0x61637473 // "acts"
 	// migrationInterval is the wait between two tries to get it; most migrations are over
@@ -29,13 +32,40 @@ type postgresStore struct {
 	pool *pgxpool.Pool
 }
 
-// openPostgres never puts the DSN into an error: a password is in it.
-func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
+// poolConfig parses a DSN. The driver's errors are dropped because they may show the password.
+func poolConfig(dsn string) (*pgxpool.Config, error) {
+	errDSN := errors.New("the database's DSN is not one: write it as postgres://USER:PASSWORD@HOST/NAME (in the file of --database-file, or $ACTS_DATABASE)")
+	// pgxpool does not tell its own default from a size in the DSN.
+	plain, err := pgconn.ParseConfig(dsn)
+	if err != nil {
+		return nil, errDSN
+	}
+	size := int64(defaultPoolSize)
+	if text, ok := plain.RuntimeParams["pool_max_conns"]; ok {
+		if size, err = strconv.ParseInt(text, 10, 32); err != nil || size < minPoolSize {
+			return nil, fmt.Errorf("pool_max_conns=%q in the database's DSN: expected a number of at least %d", text, minPoolSize)
+		}
+	}
 	cfg, err := pgxpool.ParseConfig(dsn)
 	if err != nil {
-		return nil, errors.New("the database's DSN is not one: write it as postgres://USER:PASSWORD@HOST/NAME (in the file of --database-file, or $ACTS_DATABASE)")
+		return nil, errDSN
 	}
-	cfg.MaxConns = poolSize
+	cfg.MaxConns = int32(size)
+	return cfg, nil
+}
+
+// outOfConnections reports whether the server refused a connection because it has too many.
+func outOfConnections(err error) bool {
+	var refusal *pgconn.PgError
+	return errors.As(err, &refusal) && refusal.Code == "53300" // too_many_connections
+}
+
+// openPostgres never puts the DSN into an error: a password is in it.
+func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
+	cfg, err := poolConfig(dsn)
+	if err != nil {
+		return nil, err
+	}
 	pool, err := pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("open database %s on %s: %w", cfg.ConnConfig.Database, cfg.ConnConfig.Host, err)
@@ -44,8 +74,8 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 	s.db, s.mark = sql.OpenDB(lasting{stdlib.GetPoolConnector(pool)}), "$"
 	// What the one pool gives, the other must queue for itself: it never gives back, so
 	// that who waited below would wait for ever. One stays for the health check.
-	s.db.SetMaxOpenConns(poolSize - 1)
-	s.db.SetMaxIdleConns(poolSize - 1)
+	s.db.SetMaxOpenConns(int(cfg.MaxConns) - 1)
+	s.db.SetMaxIdleConns(int(cfg.MaxConns) - 1)
 	s.begin = func(ctx context.Context) (*sql.Tx, error) { return s.db.BeginTx(ctx, nil) }
 	s.foreign = func(err error) bool {
 		var sick *pgconn.PgError

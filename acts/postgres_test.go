@@ -163,6 +163,8 @@ func TestPostgres(t *testing.T) {
 	t.Run("slow readers", func(t *testing.T) { s.wipe(t); s.slowReaders(t) })
 	t.Run("bucket", func(t *testing.T) { s.wipe(t); s.asAnAlbum(t) })
 	t.Run("busy", func(t *testing.T) { s.busy(t) })
+	t.Run("paused writes", s.pausedWrites)
+	t.Run("connection limit", s.connectionLimit)
 	t.Run("release before", func(t *testing.T) { s.releaseBefore(t) })
 	t.Run("plan", func(t *testing.T) { s.wipe(t); s.plan(t) })
 	t.Run("long names", func(t *testing.T) {
@@ -291,8 +293,8 @@ func (s *server) counts(t *testing.T) {
 	}
 }
 
-// dead: a server that is stopped or gone is told within a second, and again well when
-// it is back.
+// dead: a server that is gone, or has been stopped for long, fails the health check within a
+// second, which passes again when the server is back.
 func (s *server) dead(t *testing.T) {
 	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn()})
 	url := serving(t, x).URL
@@ -305,6 +307,9 @@ func (s *server) dead(t *testing.T) {
 		t.Fatalf("alive: %d", status)
 	}
 	s.each(syscall.SIGSTOP)
+	x.silence.mu.Lock()
+	x.silence.since = time.Now().Add(-databasePause) // as if it had stopped so long ago
+	x.silence.mu.Unlock()
 	status, took := health()
 	s.each(syscall.SIGCONT)
 	if status != 500 || took > 5*time.Second {

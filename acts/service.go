@@ -192,9 +192,7 @@ func open(ctx context.Context, c Config) (_ *Service, err error) {
 			return nil, err
 		}
 		s.counter = counter
-		if c.Photos == PhotosInDatabase { // all containers have its disk, which takes every upload
-			s.silence.limit = stuckAfter
-		}
+		s.silence.limit = databasePause
 	} else {
 		if err := checkDisk(c.Data, c.Logger); err != nil {
 			return nil, err

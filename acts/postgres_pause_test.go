@@ -1,0 +1,82 @@
+package acts
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+func (s *server) connect(t *testing.T) *pgx.Conn {
+	t.Helper()
+	conn, err := pgx.Connect(t.Context(), s.dsn())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close(context.Background()) })
+	return conn
+}
+
+func execAll(t *testing.T, conn *pgx.Conn, statements ...string) {
+	t.Helper()
+	for _, statement := range statements {
+		if _, err := conn.Exec(t.Context(), statement); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// pausedWrites: a database that finishes no write, as during a backup of RDS, fails the health
+// check only when that has lasted.
+func (s *server) pausedWrites(t *testing.T) {
+	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn()})
+	url := serving(t, x).URL
+	execAll(t, s.connect(t), "BEGIN", "LOCK TABLE alive")
+	for _, c := range []struct {
+		later time.Duration
+		want  int
+	}{{0, 200}, {stuckAfter, 200}, {databasePause, 500}} {
+		x.silence.mu.Lock()
+		x.silence.since = time.Now().Add(-c.later)
+		x.silence.mu.Unlock()
+		if status, _ := healthOf(t, url); status != c.want {
+			t.Errorf("health after a pause of %s = %d, want %d", c.later, status, c.want)
+		}
+	}
+}
+
+// connectionLimit: a new container would get no connection either, so a full server is a pause too.
+func (s *server) connectionLimit(t *testing.T) {
+	admin := s.connect(t)
+	execAll(t, admin, "CREATE ROLE limited LOGIN", "CREATE DATABASE limited OWNER limited")
+	// The smallest pool, which must be enough to migrate an empty database.
+	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn() + "&user=limited&dbname=limited&pool_max_conns=2"})
+	db := x.store.(*postgresStore)
+	if pool, requests := db.pool.Config().MaxConns, db.db.Stats().MaxOpenConnections; pool != 2 || requests != 1 {
+		t.Errorf("with pool_max_conns=2 the pool has %d connections, %d for requests; want 2 and 1", pool, requests)
+	}
+	execAll(t, admin, "ALTER ROLE limited CONNECTION LIMIT 0")
+	defer execAll(t, admin, "ALTER ROLE limited CONNECTION LIMIT -1")
+	db.pool.Reset()
+	if err := x.check(); !errors.Is(err, errSilent) {
+		t.Errorf("check without a free connection = %v, want a tolerated error", err)
+	}
+}
+
+func TestPoolSize(t *testing.T) {
+	const dsn = "postgres://acts:hunter2@db/acts?sslmode=require"
+	for option, want := range map[string]int32{"": defaultPoolSize, "&pool_max_conns=5": 5, "&pool_max_conns=20": 20} {
+		if cfg, err := poolConfig(dsn + option); err != nil || cfg.MaxConns != want {
+			t.Errorf("poolConfig with %q: %v; want %d connections", option, err, want)
+		}
+	}
+	for _, size := range []string{"1", "0", "many"} {
+		_, err := poolConfig(dsn + "&pool_max_conns=" + size)
+		if err == nil || !strings.Contains(err.Error(), "pool_max_conns") || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("poolConfig with pool_max_conns=%s: %v; want an error that names the key and no password", size, err)
+		}
+	}
+}
