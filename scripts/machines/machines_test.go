@@ -170,6 +170,9 @@ func TestMachines(t *testing.T) {
 	s.serves()
 	s.done("acts answers on all, and by its name")
 
+	s.pullAfterDockerLogin()
+	s.done("an image is pulled with the credentials of docker login")
+
 	s.moveVolume()
 	s.done("a volume has moved")
 
