@@ -44,7 +44,7 @@ func (s *Service) cleaned(ctx context.Context, id int64, p photo) (photo, error)
 	if p.Bare {
 		return p, nil
 	}
-	if e, ok := s.photos.cache.get(p.withheldKey()); ok {
+	if e, ok := s.photos.cache.get(p.verdictKey()); ok {
 		return p, e.err
 	}
 	select {
@@ -53,38 +53,74 @@ func (s *Service) cleaned(ctx context.Context, id int64, p photo) (photo, error)
 	case <-ctx.Done():
 		return p, context.Cause(ctx)
 	}
-	p, err := s.store.photo(ctx, id) // another request may have seen to it
+	if e, ok := s.photos.cache.get(p.verdictKey()); ok { // checked while this request waited
+		return p, e.err
+	}
+	p, err := s.store.photo(ctx, id) // another request may have replaced it
 	if err != nil || p.Bare {
 		return p, err
 	}
-	if e, ok := s.photos.cache.get(p.withheldKey()); ok {
-		return p, e.err
-	}
-	stored, err := s.photos.whole(ctx, p)
+	stripped, err := s.photos.whole(ctx, p)
 	if err != nil {
 		return p, err
 	}
-	clean := stored
-	if p.Type != "" {
-		clean, _ = bare(bytes.Clone(stored), p.Type)
+	if len(stripped) <= cachedPhoto {
+		stripped = bytes.Clone(stripped) // others have it, and bare works in place
 	}
-	if clean, err = gps.Remove(clean, maxUnpacked); err != nil {
-		s.photos.cache.put(p.withheldKey(), nil, withheld{err})
+	stripped, _ = bare(stripped, p.Type)
+	clean, err := gps.Remove(stripped, maxUnpacked)
+	if err != nil {
+		s.photos.cache.put(p.verdictKey(), nil, withheld{err})
 		return p, withheld{err}
 	}
 	now := p
 	now.Size, now.Bare = int64(len(clean)), true
-	if !bytes.Equal(clean, stored) {
+	if now.Size != p.Size || !bytes.Equal(clean, stripped) {
 		return s.replace(ctx, id, p.Key, now, clean)
 	}
+	s.photos.cache.put(p.verdictKey(), nil, nil)
 	if err := s.store.setPhoto(ctx, id, p.Key, now); err != nil {
 		s.log.Warn("photo is looked at again next time", "reason", err)
 	}
 	return now, nil
 }
 
-// withheldKey is where the cache remembers that a file is not served.
-func (p photo) withheldKey() string { return p.Key + "?withheld" }
+// verdictKey is where the cache remembers that a file is withheld, or is served as it is stored.
+// Lists that were read before the check then need not query the database for each act.
+func (p photo) verdictKey() string { return p.Key + "?verdict" }
+
+// readPart returns the acts of a page. If their photos are wanted, those are safe to serve.
+func (s *Service) readPart(ctx context.Context, p part) ([]act, error) {
+	read := func() ([]act, error) { return s.store.newest(ctx, p.category, p.start-1, p.end-p.start+1) }
+	list, err := read()
+	if err != nil || !p.images {
+		return list, err
+	}
+	// Files are checked one at a time. The requests that wait must not hold their captions in
+	// memory meanwhile, so they read the list again afterwards.
+	if unchecked := s.uncheckedPhotos(list); len(unchecked) > 0 {
+		if _, err := s.cleanedAll(ctx, unchecked); err != nil {
+			return nil, err
+		}
+		if list, err = read(); err != nil {
+			return nil, err
+		}
+	}
+	return s.cleanedAll(ctx, list)
+}
+
+// uncheckedPhotos returns the acts for which cleaned would wait, with only their ID and photo.
+func (s *Service) uncheckedPhotos(list []act) (unchecked []act) {
+	for _, a := range list {
+		if a.Photo.Bare {
+			continue
+		}
+		if _, checked := s.photos.cache.get(a.Photo.verdictKey()); !checked {
+			unchecked = append(unchecked, act{ID: a.ID, Photo: a.Photo})
+		}
+	}
+	return unchecked
+}
 
 // cleanedAll leaves out the acts that were removed meanwhile, and marks the withheld files.
 func (s *Service) cleanedAll(ctx context.Context, list []act) (all []act, err error) {

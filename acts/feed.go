@@ -56,16 +56,10 @@ func (s *Service) page(w http.ResponseWriter, r *http.Request, p part) {
 			return
 		}
 	}
-	list, err := s.store.newest(r.Context(), p.category, p.start-1, p.end-p.start+1) // as new as the version, or newer
+	list, err := s.readPart(r.Context(), p) // as new as the version, or newer
 	if err != nil {
-		s.broken(w, r, err)
+		s.refused(w, r, err)
 		return
-	}
-	if p.images {
-		if list, err = s.cleanedAll(r.Context(), list); err != nil {
-			s.refused(w, r, err)
-			return
-		}
 	}
 	if s.fromMemory(w, r, key, list, p.images) {
 		return
