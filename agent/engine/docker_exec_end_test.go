@@ -12,18 +12,18 @@ import (
 	"orch/scripts/local"
 )
 
-// withShell gives a container this host's programs, and a directory at /work that it returns.
-func withShell(t *testing.T, s *Spec) (work string) {
+// withShell gives a container this host's programs, and a directory at /shared that it returns.
+func withShell(t *testing.T, s *Spec) (shared string) {
 	t.Helper()
 	for _, dir := range []string{"/usr", "/bin", "/lib", "/lib64"} {
 		if source, err := filepath.EvalSymlinks(dir); err == nil {
 			s.Mounts = append(s.Mounts, Mount{Source: source, Target: dir, There: true, ReadOnly: true})
 		}
 	}
-	work = t.TempDir()
-	mustAll(t, os.Chmod(work, 0o777))
-	s.Mounts = append(s.Mounts, Mount{Source: work, Target: "/work", There: true})
-	return work
+	shared = t.TempDir()
+	mustAll(t, os.Chmod(shared, 0o777))
+	s.Mounts = append(s.Mounts, Mount{Source: shared, Target: "/shared", There: true})
+	return shared
 }
 
 // processesIn returns the state and name of each process in a container, with the zombies that
@@ -42,14 +42,14 @@ func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 	}
 	b, d := dockerBench(t), newDockerT(t)
 	s := b.spec(t)
-	work := withShell(t, &s)
-	const script = "sleep 600 | sh -c 'sleep 601 | sleep 602; true'\n: > /work/went-on\nmv /work/script /work/went-on\n"
-	mustAll(t, os.WriteFile(filepath.Join(work, "script"), []byte(script), 0o644))
+	shared := withShell(t, &s)
+	const script = "sleep 600 | sh -c 'sleep 601 | sleep 602; true'\n: > /shared/went-on\nmv /shared/script /shared/went-on\n"
+	mustAll(t, os.WriteFile(filepath.Join(shared, "script"), []byte(script), 0o644))
 	c := b.run(t, s)
 	for name, session := range map[string]Session{
 		"sh -c":               {Command: []string{"sh", "-c", script}},
-		"sh script":           {Command: []string{"sh", "/work/script"}},
-		"bash script":         {Command: []string{"bash", "/work/script"}},
+		"sh script":           {Command: []string{"sh", "/shared/script"}},
+		"bash script":         {Command: []string{"bash", "/shared/script"}},
 		"bash, in a terminal": {Command: []string{"bash", "--norc"}, Terminal: true},
 	} {
 		in, keys := io.Pipe()
@@ -67,7 +67,7 @@ func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 			t.Fatalf("%s: the container has %s, want no child of the command", name, left)
 		}
 		local.Until(t, "the end of the shell", func() bool { return processesIn(t, d, c.ID) == "(served)" })
-		wantEntries(t, work, "script")
+		wantEntries(t, shared, "script")
 	}
 }
 
@@ -75,9 +75,9 @@ func TestInterruptedInputIsNotItsEnd(t *testing.T) {
 	b, d := dockerBench(t), newDockerT(t)
 	s := b.spec(t)
 	s.Init = true
-	work := withShell(t, &s)
+	shared := withShell(t, &s)
 	c := b.run(t, s)
-	command := []string{"sh", "-c", "cat > /work/part && : > /work/complete"}
+	command := []string{"sh", "-c", "cat > /shared/part && : > /shared/complete"}
 	once := s
 	once.Name, once.Unpublished, once.Entrypoint = s.Name+"-once", true, command
 	for name, talk := range map[string]func(context.Context, Session) (int, error){
@@ -95,7 +95,7 @@ func TestInterruptedInputIsNotItsEnd(t *testing.T) {
 				code, err := talk(ctx, Session{Command: command, In: io.MultiReader(strings.NewReader("half"), in), Out: io.Discard, Err: io.Discard})
 				succeeded <- code == 0 && err == nil
 			}()
-			local.Until(t, "the first part", func() bool { got, _ := os.ReadFile(filepath.Join(work, "part")); return string(got) == "half" })
+			local.Until(t, "the first part", func() bool { got, _ := os.ReadFile(filepath.Join(shared, "part")); return string(got) == "half" })
 			if fault == "cancelled" {
 				cancel()
 			} else {
@@ -107,10 +107,10 @@ func TestInterruptedInputIsNotItsEnd(t *testing.T) {
 			cancel()
 			feed.Close()
 			local.Until(t, "the end of the command", func() bool { return processesIn(t, d, c.ID) == "(docker-init) (served)" })
-			if os.Remove(filepath.Join(work, "complete")) == nil {
+			if os.Remove(filepath.Join(shared, "complete")) == nil {
 				t.Errorf("%s, %s: the command took the part for the whole", name, fault)
 			}
-			mustAll(t, os.Remove(filepath.Join(work, "part")))
+			mustAll(t, os.Remove(filepath.Join(shared, "part")))
 		}
 	}
 }

@@ -37,13 +37,13 @@ func TestContainerOptions(t *testing.T) {
 func TestInitForwardsTheStopSignalToAnotherUser(t *testing.T) {
 	b, d := dockerBench(t), newDockerT(t)
 	s := b.spec(t)
-	work := withShell(t, &s)
+	shared := withShell(t, &s)
 	s.Init, s.Capabilities = true, []string{"SETUID"}
-	s.Entrypoint = []string{"setpriv", "--reuid=1000", "sh", "-c", "trap ': > /work/stopped; exit' TERM; : > /work/started; sleep 600 & wait"}
+	s.Entrypoint = []string{"setpriv", "--reuid=1000", "sh", "-c", "trap ': > /shared/stopped; exit' TERM; : > /shared/started; sleep 600 & wait"}
 	c := b.run(t, s)
-	local.Until(t, "the program's start", func() bool { return !isMissing(filepath.Join(work, "started")) })
+	local.Until(t, "the program's start", func() bool { return !isMissing(filepath.Join(shared, "started")) })
 	mustAll(t, d.Stop(t.Context(), c.ID, time.Minute))
-	wantEntries(t, work, "started", "stopped")
+	wantEntries(t, shared, "started", "stopped")
 }
 
 func TestDefaultInitYieldsToTheImagesOwn(t *testing.T) {
