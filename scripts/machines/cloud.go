@@ -43,7 +43,7 @@ func (l *Lab) cloud(ctx context.Context, root, deb string, machines int) error {
 	l.env = map[string]string{
 		"PACKAGES":                          at + ":80",
 		"AWS_ENDPOINT_URL_EC2":              at + ":8001",
-		"AWS_EC2_METADATA_SERVICE_ENDPOINT": at + ":8002",
+		"AWS_EC2_METADATA_SERVICE_ENDPOINT": at + ":8002/", // awscli appends a path without a slash
 		"AWS_ENDPOINT_URL_S3":               at + ":8003",
 		"AWS_ENDPOINT_URL":                  at + ":1", // nobody listens there
 	}
