@@ -55,14 +55,27 @@ func (s *stock) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.
 		return m, fmt.Errorf("%w: digest=%.80q: give it as the plan does, or leave it out", api.ErrBad, digest)
 	}
 	digest = cmp.Or(name.Digest, digest)
+	containerd := s.docker.UsesContainerdStore()
 	if digest == "" {
-		if own, note, ok := s.own(v, spec.Image, local); ok && spec.Pull != fsm.PullAlways {
-			return api.Meaning{Image: own, Note: note}, nil
+		// An image without a platform is one whose pull skipped layers.
+		if containerd && local.ID != "" && (local.Platform == "" || s.knownAsPulled(ctx, v, spec.Image, local.ID)) {
+			local.Digest = local.ID
 		}
-		digest, m.Note, err = s.resolve(ctx, v, spec, name, local.Digest)
+		own, note, ok := s.own(v, spec.Image, local)
+		_, pushed := v.PushedImage(spec.Image)
+		switch {
+		case !ok || spec.Pull == fsm.PullAlways:
+			digest, m.Note, err = s.resolve(ctx, v, spec, name, local.Digest)
+		case !containerd || pushed || own.ID == "" || !s.asks || spec.Pull == fsm.PullNever:
+			return api.Meaning{Image: own, Note: note}, nil
+		default:
+			if digest, note = s.digestIfPulled(ctx, spec.Image, name, own.ID); digest == "" {
+				return api.Meaning{Image: own, Note: note}, nil
+			}
+		}
 	}
-	if digest != "" && digest != local.Digest {
-		m.ID, m.Fingerprint = "", ""
+	if digest != "" && digest != local.Digest && digest != local.ID {
+		m.ID, m.Fingerprint = sameImageByID(v, spec.Image, digest)
 	}
 	m.Digest = digest
 	if m.Missing = m.Image == (fsm.Image{}) && err == nil; m.Missing {
@@ -118,7 +131,8 @@ func (s *stock) own(v *fsm.State, name string, local engine.Image) (i fsm.Image,
 }
 
 // resolve asks the registry what a name means, as the spec's pull says. Where that is silent
-// the name goes on meaning what it did.
+// the name goes on meaning what it did. Rejected credentials are an error, because otherwise a
+// deployment would succeed with the old image.
 func (s *stock) resolve(ctx context.Context, v *fsm.State, spec fsm.Spec, name registry.Name, here string) (digest, note string, err error) {
 	known := here
 	for _, sv := range v.Services {
@@ -138,15 +152,21 @@ func (s *stock) resolve(ctx context.Context, v *fsm.State, spec fsm.Spec, name r
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	auth, err := s.keys.For(ctx, name)
+	refused := err != nil && ctx.Err() == nil // the credentials cannot be read
 	if err == nil {
 		digest, err = s.docker.Resolve(ctx, spec.Image, auth)
 		err = registry.Said(name.Registry, err)
+		refused = errors.Is(err, registry.ErrUnauthorized) || errors.Is(err, registry.ErrDenied)
 	}
 	switch {
 	case err == nil:
 		return digest, "", nil
 	case spec.Pull == fsm.PullAlways:
 		return "", "", fmt.Errorf("%w: %w; or say 'pull: missing' to go on with what the cluster has", api.ErrBad, err)
+	// For an image that is new to the cluster, a refusal may only mean that the registry does not
+	// have it. Unless a password was rejected, the plan goes on and offers a push.
+	case refused && known != "", auth != "" && errors.Is(err, registry.ErrUnauthorized):
+		return "", "", fmt.Errorf("%w: %w %s: %w", api.ErrBad, api.ErrRegistryAccess, spec.Image, err)
 	case known != "":
 		return known, fmt.Sprintf("%v; %s goes on meaning what it did", err, spec.Image), nil
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,24 +48,28 @@ func newStock(n *Node, eng containerEngine) *stock {
 	s.keys = registry.NewKeys(s.password)
 	cfg := images.Config{
 		Node: n.cfg.NodeID, Dir: filepath.Join(n.cfg.DataDir, stagingFolder), Logger: n.log, Life: n.life,
-		Disks: func() []string {
-			if s.docker == nil {
-				return []string{n.cfg.DataDir}
-			}
-			return []string{n.cfg.DataDir, s.docker.Root()}
-		},
+		Disks:      func() []string { return []string{n.cfg.DataDir} },
 		Settled:    func() bool { return n.worker.Ready() },
 		Repository: func() string { return repository(n.seat.clusterID()) },
 	}
 	var store images.Engine
 	switch eng := eng.(type) {
 	case *engine.Docker:
-		s.docker, store = eng, dockerImages{eng}
+		store = s.useDocker(eng, &cfg)
 	case *engine.Process:
 		cfg.Programs, store = true, programs{eng}
 	}
 	s.keeper = images.New(cfg, orders{n.views}, n.proposals, store, s, s)
 	return s
+}
+
+// useDocker adds what depends on a Docker Engine to the keeper's configuration.
+func (s *stock) useDocker(d *engine.Docker, cfg *images.Config) images.Engine {
+	s.docker = d
+	ownDisks := cfg.Disks
+	cfg.Disks = func() []string { return append(ownDisks(), d.DataDirs()...) }
+	cfg.ContainerdStore, cfg.Download = d.UsesContainerdStore, s.download
+	return dockerImages{d}
 }
 
 // repository begins the names that an engine keeps images of a cluster by.
@@ -90,6 +95,24 @@ type dockerImages struct{ *engine.Docker }
 func (d dockerImages) Image(ctx context.Context, name string) (images.Local, error) {
 	i, err := d.Docker.Image(ctx, name)
 	return images.Local(i), err
+}
+
+// Untag also checks the result, because the engine succeeds whether or not it deleted the image.
+func (d dockerImages) Untag(ctx context.Context, name string) error {
+	before, err := d.Docker.Image(ctx, name)
+	if err != nil || before.ID == "" {
+		return err
+	}
+	if err := d.Docker.Untag(ctx, name); err != nil {
+		return err
+	}
+	if named, err := d.HasImage(ctx, name); err != nil || named {
+		return cmp.Or(err, images.ErrInUse)
+	}
+	if present, err := d.HasImage(ctx, before.ID); err != nil || present {
+		return cmp.Or(err, images.ErrOnlyUntagged)
+	}
+	return nil
 }
 
 // programs stand for images, and can not be moved.
@@ -182,6 +205,18 @@ func (s *stock) Pull(ctx context.Context, name, digest string, progress func(don
 		return images.Later{Reason: err, At: l.Until}
 	}
 	return err
+}
+
+// download writes an image from its registry as an archive, without the engine.
+func (s *stock) download(ctx context.Context, name, digest string, w io.Writer) error {
+	if !s.asks {
+		return fmt.Errorf("%s contacts no registry (--registries=off)", s.node)
+	}
+	platform, err := s.docker.Platform(ctx)
+	if err != nil {
+		return err
+	}
+	return s.keys.WriteArchive(ctx, s.Pinned(name, digest), platform, w)
 }
 
 // About implements images.Peers.

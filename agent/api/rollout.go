@@ -84,6 +84,10 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	s.write(w, r, c)
 }
 
+// ErrRegistryAccess means that a tag could not be resolved because the credentials for its registry
+// were rejected or could not be read.
+var ErrRegistryAccess = errors.New("no access to image")
+
 func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Why string `json:"why"`
@@ -98,6 +102,10 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	var image Meaning
 	if err == nil {
 		image, err = s.node.Image(r.Context(), sv.Spec, "")
+	}
+	if errors.Is(err, ErrRegistryAccess) { // a restart promises no new image, so it keeps the current one
+		s.log.Warn("restarting with the current image", "service", sv.Name, "reason", err)
+		image, err = Meaning{}, nil
 	}
 	if err != nil {
 		fail(w, err)

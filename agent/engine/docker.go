@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -26,13 +27,18 @@ type Docker struct {
 	mu     sync.Mutex
 	cli    *client.Client
 	agreed string // API version of the engine when cli agreed on one; empty until then
-	renew  bool   // the engine may be another one by now
+	// disconnects counts broken connections. While checked is behind it, the engine may have
+	// restarted with another version or configuration.
+	disconnects, checked int
 	// rootless: its containers are in a network of their own, where this machine reaches
 	// none by the address that it has there.
 	rootless bool
 	// contained: it stores images as containerd does.
 	contained bool
 	root      string // folder of its data
+	// containerdRoot holds the images if they are in a containerd that runs as its own service.
+	containerdRoot string
+	unpackedSizes  map[string]int64 // by image ID
 }
 
 // Limits of one call to the Docker Engine.
@@ -81,16 +87,19 @@ func (d *Docker) Close() error {
 // Ping says whether the engine answers, and agrees on the API version: the client drops the
 // error of its own negotiation and would go on with a version that an older engine refuses.
 // It never raises a version again either, so that an engine which has been exchanged gets a
-// new client.
+// new client. After a broken connection it also reads the engine's configuration again.
 func (d *Docker) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerLimit)
 	defer cancel()
+	d.mu.Lock()
+	disconnects, stale := d.disconnects, d.checked != d.disconnects
+	d.mu.Unlock()
 	p, err := d.api().Ping(ctx)
 	if err != nil {
 		return fmt.Errorf("ping: %w: %w", ErrUnavailable, err)
 	}
 	cli, known, err := d.agree(p)
-	if known || err != nil {
+	if known && !stale || err != nil {
 		return err
 	}
 	info, err := cli.Info(ctx)
@@ -100,8 +109,12 @@ func (d *Docker) Ping(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.agreed, d.rootless = p.APIVersion, slices.Contains(info.SecurityOptions, "name=rootless")
-	d.root = info.DockerRootDir
+	d.root, d.checked = info.DockerRootDir, max(d.checked, disconnects)
 	d.contained = slices.ContainsFunc(info.DriverStatus, func(about [2]string) bool { return about[0] == "driver-type" })
+	d.containerdRoot = ""
+	if d.contained {
+		d.containerdRoot = systemContainerdRoot(info.Containerd, containerdConfigFile)
+	}
 	return nil
 }
 
@@ -110,7 +123,6 @@ func (d *Docker) Ping(ctx context.Context) error {
 func (d *Docker) agree(p types.Ping) (cli *client.Client, known bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.renew = false
 	if d.agreed == p.APIVersion && d.agreed != "" {
 		return d.cli, true, nil
 	}
@@ -130,13 +142,13 @@ func (d *Docker) agree(p types.Ping) (cli *client.Client, known bool, err error)
 func (d *Docker) lost() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.renew = true
+	d.disconnects++
 }
 
 // connect makes sure that the API version is agreed before anything is asked.
 func (d *Docker) connect(ctx context.Context) error {
 	d.mu.Lock()
-	done := d.agreed != "" && !d.renew
+	done := d.agreed != "" && d.checked == d.disconnects
 	d.mu.Unlock()
 	if done {
 		return nil
@@ -171,10 +183,14 @@ func (d *Docker) Image(ctx context.Context, image string) (Image, error) {
 	if err != nil {
 		return Image{}, fmt.Errorf("inspect image %s: %w", image, classify(err))
 	}
-	return Image{
+	i := Image{
 		ID: found.ID, Fingerprint: fingerprint(found), Digest: d.digestOf(image, found.RepoDigests),
 		Layers: found.RootFS.Layers, Platform: platform(found.Os, found.Architecture, found.Variant), Size: found.Size,
-	}, nil
+	}
+	if d.UsesContainerdStore() {
+		i.Size = cmp.Or(d.unpackedSize(ctx, i.ID), i.Size)
+	}
+	return i, nil
 }
 
 // HasImage says whether the engine can run image without a registry.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -46,17 +47,11 @@ func (d *Docker) Root() string {
 	return d.root
 }
 
-func (d *Docker) isContained() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.contained
-}
-
 // digestOf finds the digest at the registry that a name is of. An engine that stores images
 // as containerd does gives one to those that were built there too, which says nothing.
 func (d *Docker) digestOf(image string, digests []string) string {
 	named, err := reference.ParseNormalizedNamed(image)
-	if err != nil || d.isContained() {
+	if err != nil || d.UsesContainerdStore() {
 		return ""
 	}
 	for _, known := range digests {
@@ -104,6 +99,7 @@ func follow(r io.Reader, progress func(done, all int64)) error {
 		var line struct {
 			ID       string `json:"id"`
 			Status   string `json:"status"`
+			Stream   string `json:"stream"`
 			Error    string `json:"error"`
 			Progress struct {
 				Current int64 `json:"current"`
@@ -117,6 +113,8 @@ func follow(r io.Reader, progress func(done, all int64)) error {
 			return err
 		case line.Error != "":
 			return errors.New(line.Error)
+		case strings.HasPrefix(line.Stream, "Error unpacking image"): // the containerd store's only sign of it
+			return errors.New(strings.TrimSpace(line.Stream))
 		}
 		p := parts[line.ID]
 		switch line.Status {
@@ -193,16 +191,30 @@ func (d *Docker) Untag(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("inspect image %s: %w", name, classify(err))
 	}
-	names := []string{name}
-	if len(found.RepoTags) == 1 {
-		names = append(found.RepoDigests, name)
-	}
-	for _, n := range names {
+	for _, n := range referencesToRemove(name, found) {
 		if _, err := d.api().ImageRemove(ctx, n, image.RemoveOptions{PruneChildren: true}); err != nil && !errdefs.IsNotFound(err) && !errdefs.IsConflict(err) {
 			return fmt.Errorf("remove image %s: %w", n, classify(err))
 		}
 	}
 	return nil
+}
+
+// referencesToRemove lists what Untag removes, in order: with an image's last tag go its
+// digest references. The tag comes last, so it remains if a container uses the image.
+func referencesToRemove(name string, found image.InspectResponse) (references []string) {
+	// Since Docker 28 the containerd store also lists digest references as tags.
+	tags := slices.DeleteFunc(slices.Clone(found.RepoTags), func(tag string) bool { return strings.Contains(tag, "@") })
+	if len(tags) != 1 {
+		return []string{name}
+	}
+	// That store makes up a digest reference for every tag, and removing it would remove the tag.
+	repository := tags[0][:max(0, strings.LastIndex(tags[0], ":"))]
+	for _, digest := range found.RepoDigests {
+		if !strings.HasPrefix(digest, repository+"@") {
+			references = append(references, digest)
+		}
+	}
+	return append(references, name)
 }
 
 // Names lists the names of images that begin with a repository.
@@ -241,7 +253,7 @@ func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if d.isContained() {
+	if d.UsesContainerdStore() {
 		return 0, nil
 	}
 	most := 0

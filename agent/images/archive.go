@@ -59,19 +59,31 @@ func Unpack(r io.Reader, dir string, layers []string, each func(layer, file stri
 			return nil, err
 		}
 	}
+	configFile, err := configPath(texts["manifest.json"])
+	if err != nil {
+		return nil, err
+	}
+	switch config = texts[configFile]; {
+	case config == nil && texts["index.json"] != nil:
+		return nil, errors.New("the engine has saved only the manifest: " + incompleteAdvice)
+	case config == nil:
+		return nil, errors.New("the engine has saved no configuration")
+	}
 	for _, l := range layers {
 		if !seen[l] {
 			return nil, fmt.Errorf("the engine has not saved layer %s", l)
 		}
 	}
-	var list []struct{ Config string }
-	if err := json.Unmarshal(texts["manifest.json"], &list); err != nil || len(list) != 1 {
-		return nil, errors.Join(err, fmt.Errorf("the engine has saved %d images, want one", len(list)))
-	}
-	if config = texts[path.Clean(list[0].Config)]; config == nil {
-		return nil, errors.New("the engine has saved no configuration")
-	}
 	return config, nil
+}
+
+// configPath finds the image's configuration in the manifest.json of an archive.
+func configPath(manifest []byte) (string, error) {
+	var list []struct{ Config string }
+	if err := json.Unmarshal(manifest, &list); err != nil || len(list) != 1 {
+		return "", errors.Join(err, fmt.Errorf("the engine has saved %d images, want one", len(list)))
+	}
+	return path.Clean(list[0].Config), nil
 }
 
 // spool writes r, unpacked, into a file, and returns the digest of what is in it.

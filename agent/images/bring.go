@@ -58,7 +58,8 @@ func (k *Keeper) find(ctx context.Context, image fsm.KeptImage) (Local, error) {
 		if found.ID == "" || !ofRegistry(image.Key) && found.Fingerprint != image.Key {
 			continue
 		}
-		if ofRegistry(image.Key) && name != kept {
+		// The containerd store deletes an image when the next build takes its only tag.
+		if name != kept && (ofRegistry(image.Key) || k.usesContainerdStore()) {
 			err = k.engine.Tag(ctx, found.ID, kept)
 		}
 		return found, err
@@ -177,7 +178,17 @@ func (k *Keeper) take(ctx context.Context, node string, image fsm.KeptImage, pro
 		return err
 	}
 	defer r.Close()
-	return k.engine.Load(ctx, &counted{r: r, all: about.Size, progress: progress})
+	return k.load(ctx, image.Key, &counted{r: r, all: about.Size, progress: progress})
+}
+
+// load has the engine read an archive with the image of that key. The containerd store keeps an
+// image that it failed to unpack, which would then count as present, so that one is removed.
+func (k *Keeper) load(ctx context.Context, key string, archive io.Reader) error {
+	err := k.engine.Load(ctx, archive)
+	if err != nil && ctx.Err() == nil && k.usesContainerdStore() {
+		err = errors.Join(err, k.engine.Untag(ctx, k.name(key)))
+	}
+	return err
 }
 
 // fits compares platforms; a variant of a processor is the engine's to judge.

@@ -3,7 +3,7 @@
 //
 // It owns the names under which the engine keeps what was brought, and a folder for what is
 // on its way. It promises: each image is fetched once, however many containers want it;
-// what was begun and failed leaves nothing behind; what orch did not bring is never removed.
+// what was begun and failed leaves nothing behind; an image that has a name of the user is never removed.
 // It never decides which image a service has, and no registry is asked what a name means.
 package images
 
@@ -51,6 +51,10 @@ type Config struct {
 	Disks func() []string
 	// Room of the disk of a folder, in bytes; nil asks the kernel.
 	Room func(dir string) (free, all int64, err error)
+	// ContainerdStore reports whether the engine uses the containerd image store; nil means no.
+	ContainerdStore func() bool
+	// Download writes an image from its registry as an archive. It is needed with that store.
+	Download func(ctx context.Context, name, digest string, w io.Writer) error
 	// Programs: the engine has no images but programs, of which none can be fetched.
 	Programs bool
 	// Life ends when this node does: for work that outlives the request for it.
@@ -83,6 +87,7 @@ type Local struct {
 type Engine interface {
 	Image(ctx context.Context, name string) (Local, error)
 	Tag(ctx context.Context, id, name string) error
+	// Untag removes a name and the image. It returns ErrInUse or ErrOnlyUntagged if the image stays.
 	Untag(ctx context.Context, name string) error
 	Names(ctx context.Context, repository string) ([]string, error)
 	Mover
@@ -149,6 +154,10 @@ type task struct {
 	holders int       // nodes that had it at the last try
 	told    time.Time // when its progress was
 	changed chan struct{}
+
+	completeID    string // the ID that is known to be exportable
+	completing    bool
+	completeAgain time.Time
 }
 
 // New returns a keeper that does nothing until Run.
@@ -309,8 +318,12 @@ func (k *Keeper) look(ctx context.Context, image fsm.KeptImage, t *task) {
 		if t.known = true; !errors.Is(err, errUnknown) {
 			t.id = found.ID
 		}
+		if how != "" { // it was fetched again
+			t.completeID = ""
+		}
 		if err == nil {
 			t.failed, t.tries, t.how, t.again = false, 0, how, time.Now().Add(interval)
+			k.completeLater(image, t)
 			return
 		}
 		t.tries++

@@ -37,6 +37,8 @@ var (
 func (o Offer) check() error {
 	wrong := slices.IndexFunc(o.Layers, func(l string) bool { return !layerRE.MatchString(l) })
 	switch {
+	case len(o.Layers) == 0 && o.Platform == "": // all that Docker 28 shows of such an image
+		return fmt.Errorf("%w: the engine reports no layers for the image: %s", ErrOffer, incompleteAdvice)
 	case len(o.Layers) == 0:
 		return fmt.Errorf("%w: the image has no layers", ErrOffer)
 	case wrong >= 0:
@@ -222,7 +224,7 @@ func (k *Keeper) Pushed(ctx context.Context, o Offer, config []byte) error {
 	}
 	r, w := io.Pipe()
 	go func() { w.CloseWithError(it.write(ctx, w, k.name(o.Key), o.Layers, have)) }()
-	err = k.engine.Load(ctx, r)
+	err = k.load(ctx, o.Key, r)
 	r.CloseWithError(err) // ends the writer, where the engine has not read to the end
 	if err != nil {
 		return err

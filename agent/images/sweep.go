@@ -1,7 +1,9 @@
 package images
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -44,8 +46,10 @@ func (k *Keeper) sweep(ctx context.Context, v *fsm.State, now time.Time) {
 			delete(k.unused, name)
 		case !known:
 			k.unused[name] = now
-		case now.Sub(since) >= unusedFor && k.remove(ctx, name, "no revision names it any more"):
-			delete(k.unused, name)
+		case now.Sub(since) >= unusedFor:
+			if untagged, _ := k.remove(ctx, name, "no revision names it any more"); untagged {
+				delete(k.unused, name)
+			}
 		}
 	}
 	if short := k.measure(now); short != "" {
@@ -53,29 +57,54 @@ func (k *Keeper) sweep(ctx context.Context, v *fsm.State, now time.Time) {
 	}
 }
 
-func (k *Keeper) remove(ctx context.Context, name, reason string) bool {
-	if err := k.engine.Untag(ctx, name); err != nil {
+// Errors of Engine.Untag that say why no space was freed.
+var (
+	// ErrInUse means that the image keeps the name, because a container uses it.
+	ErrInUse = errors.New("a container uses the image")
+	// ErrOnlyUntagged means that the name is gone and the image is not.
+	ErrOnlyUntagged = errors.New("the image has another name, or another image is built on it")
+)
+
+// remove takes orch's name from an image, and reports whether the name and the image are gone.
+func (k *Keeper) remove(ctx context.Context, name, reason string) (untagged, deleted bool) {
+	switch err := k.engine.Untag(ctx, name); {
+	case err == nil:
+		k.log.Info("image removed", "image", name, "reason", reason)
+		return true, true
+	case errors.Is(err, ErrOnlyUntagged):
+		k.log.Info("image untagged", "image", name, "reason", reason, "kept", err)
+		return true, false
+	case !errors.Is(err, ErrInUse):
 		k.log.Warn("image not removed; it is tried again", "image", name, "reason", err)
-		return false
 	}
-	k.log.Info("image removed", "image", name, "reason", reason)
-	return true
+	return false, false
 }
 
-// makeRoom removes the oldest image that only former revisions name, and tells the table.
+// makeRoom removes the oldest image that only former revisions name and that can be deleted, and
+// reports that to the cluster.
 func (k *Keeper) makeRoom(ctx context.Context, v *fsm.State, names []string, short string) {
 	wanted := v.Wanted()
-	oldest, at := fsm.KeptImage{}, int64(0)
+	var former []fsm.Revision
 	for _, sv := range v.Services {
 		for _, r := range sv.Revisions {
 			i, kept := v.Image(r.ImageKey())
-			if kept && !slices.Contains(wanted, i.Key) && slices.Contains(names, k.name(i.Key)) && (at == 0 || r.At < at) {
-				oldest, at = i, r.At
+			if kept && !slices.Contains(wanted, i.Key) && slices.Contains(names, k.name(i.Key)) {
+				former = append(former, r)
 			}
 		}
 	}
-	if at != 0 && k.remove(ctx, k.name(oldest.Key), short) {
-		k.tell(ctx, fsm.HaveImage{Node: k.cfg.Node, Key: oldest.Key, Reason: "removed, for the disk is short"})
+	slices.SortStableFunc(former, func(a, b fsm.Revision) int { return cmp.Compare(a.At, b.At) })
+	tried := map[string]bool{}
+	for _, r := range former {
+		key := r.ImageKey()
+		if tried[key] {
+			continue
+		}
+		tried[key] = true
+		if _, deleted := k.remove(ctx, k.name(key), short); deleted {
+			k.tell(ctx, fsm.HaveImage{Node: k.cfg.Node, Key: key, Reason: "removed, for the disk is short"})
+			return
+		}
 	}
 }
 

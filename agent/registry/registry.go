@@ -12,10 +12,8 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"io"
 	"strings"
 
-	ecr "github.com/awslabs/amazon-ecr-credential-helper/ecr-login"
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 )
@@ -77,7 +75,7 @@ type Keys struct {
 // machine: Docker's config.json with the helpers that it names, and for Amazon ECR the role
 // of the machine.
 func NewKeys(known func(host string) (user, password string, ok bool, err error)) *Keys {
-	return &Keys{known, authn.NewMultiKeychain(authn.DefaultKeychain, authn.NewKeychainFromHelper(ecr.NewECRHelper(ecr.WithLogger(io.Discard))))}
+	return &Keys{known, authn.NewMultiKeychain(authn.DefaultKeychain, ecrKeychain{})}
 }
 
 // For returns who an image's registry is asked by, as the Docker Engine takes it; empty is

@@ -1,0 +1,136 @@
+package images
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"orch/fsm"
+)
+
+// removingEngine deletes an image with its last name, and keeps all names of an image in use.
+type removingEngine struct {
+	*machine
+	inUse   string // an ID
+	loadErr error
+}
+
+func (e removingEngine) Untag(_ context.Context, name string) error {
+	id := e.images[name].ID
+	if id == e.inUse {
+		return ErrInUse
+	}
+	delete(e.images, name)
+	for other, image := range e.images {
+		if image.ID == id && other != id {
+			return ErrOnlyUntagged
+		}
+	}
+	delete(e.images, id)
+	return nil
+}
+
+func (e removingEngine) Load(ctx context.Context, r io.Reader) error {
+	return errors.Join(e.machine.Load(ctx, r), e.loadErr)
+}
+
+// idleKeeper returns a keeper for the containerd store that is not running, and its log.
+func idleKeeper(t *testing.T, e removingEngine) (*Keeper, *cluster, *bytes.Buffer) {
+	c, log := &cluster{Store: fsm.NewStore()}, &bytes.Buffer{}
+	mustPropose(t, c, fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
+	mustPropose(t, c, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "n1", APIAddr: "n1", RaftAddr: "n1"}})
+	return New(Config{
+		Node: "n1", Life: t.Context(), Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.NewTextHandler(log, nil)),
+		ContainerdStore: func() bool { return true },
+	}, c, c, e, e, e), c, log
+}
+
+func mustPropose(t *testing.T, c *cluster, cmd fsm.Command) {
+	t.Helper()
+	if _, err := c.Propose(t.Context(), cmd); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOnlyDeletedImagesAreReportedAsRemoved(t *testing.T) {
+	e := removingEngine{machine: &machine{images: map[string]Local{}}, inUse: "sha256:used"}
+	k, c, log := idleKeeper(t, e)
+	var names []string
+	for _, key := range []string{"sha256:used", "sha256:tagged", "sha256:free", "sha256:later", "sha256:current"} {
+		mustPropose(t, c, fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults(), Digest: key})
+		mustPropose(t, c, fsm.HaveImage{Node: "n1", Key: key, Has: true})
+		e.have(k.name(key), Local{ID: key})
+		names = append(names, k.name(key))
+	}
+	e.have("users:1", Local{ID: "sha256:tagged"})
+
+	k.makeRoom(t.Context(), c.View(), names, "the disk is full")
+	for _, image := range c.View().Images {
+		if got, want := c.copy(image.Key).Has, image.Key != "sha256:free"; got != want {
+			t.Errorf("%s: reported as present = %t, want %t", image.Key, got, want)
+		}
+	}
+	if strings.Count(log.String(), `"image removed"`) != 1 || !strings.Contains(log.String(), `"image removed" image=orch/c1:free`) {
+		t.Errorf("log = %s, want one removal, of orch/c1:free", log)
+	}
+}
+
+func TestImageThatFailedToUnpackIsNotPresent(t *testing.T) {
+	e := removingEngine{machine: &machine{images: map[string]Local{}}, loadErr: errors.New("no space left on device")}
+	k, _, _ := idleKeeper(t, e)
+	image := fsm.KeptImage{Key: byHand, Name: "shop:7", Copies: []fsm.Copy{{Node: "n2", Has: true}}}
+	if err := k.take(t.Context(), "n2", image, func(int64, int64) {}); !errors.Is(err, e.loadErr) {
+		t.Errorf("take = %v, want %v", err, e.loadErr)
+	}
+	if found, err := k.find(t.Context(), image); err != nil || found.ID != "" {
+		t.Errorf("find = %+v, %v; want no image", found, err)
+	}
+}
+
+// manifestOnly is what the containerd store saves of an image that lacks a layer.
+func manifestOnly(t *testing.T) *bytes.Buffer {
+	return archive(t, file{"index.json", []byte("{}")}, file{"manifest.json", []byte(`[{"Config":"blobs/sha256/c0"}]`)})
+}
+
+func TestIncompleteExportIsExplained(t *testing.T) {
+	_, err := Unpack(manifestOnly(t), t.TempDir(), []string{digestOf(low)}, func(_, file string, _ int64) error { return os.Remove(file) })
+	for _, err := range []error{err, Offer{Name: "shop:7"}.check()} {
+		if err == nil || !strings.Contains(err.Error(), "get it from its registry") {
+			t.Errorf("error = %v, want the cause and the advice", err)
+		}
+	}
+}
+
+func TestSkippedLayersAreDownloadedOnceAndRetriedSlowly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := removingEngine{machine: &machine{images: map[string]Local{}, saved: manifestOnly(t).Bytes()}}
+		k, _, _ := idleKeeper(t, e)
+		e.have(k.name(pinned), Local{ID: pinned})
+		downloads := 0
+		k.cfg.Download = func(context.Context, string, string, io.Writer) error {
+			if downloads++; downloads == 1 {
+				return errors.New("the registry is down")
+			}
+			return nil
+		}
+		state := &task{changed: make(chan struct{})}
+		for i, step := range []struct {
+			wait time.Duration
+			want int
+		}{{0, 1}, {interval, 1}, {completeRetry, 2}, {completeRetry, 2}} {
+			time.Sleep(step.wait)
+			k.look(t.Context(), fsm.KeptImage{Key: pinned, Name: "shop:7"}, state)
+			k.work.Wait()
+			if downloads != step.want || state.id != pinned {
+				t.Errorf("step %d: %d downloads and ID %q, want %d and %q", i, downloads, state.id, step.want, pinned)
+			}
+		}
+	})
+}
