@@ -48,10 +48,10 @@ var buffers = sync.Pool{New: func() any { b := make([]byte, readBuffer); return 
 // is there until release is called. An error is a refusal, or of this machine.
 func (s *Service) receive(w http.ResponseWriter, r *http.Request) (body []byte, release func(), err error) {
 	if err := contentType(r.Header); err != nil {
-		return nil, nil, err
+		return nil, nil, refuseUnread(w, r, err)
 	}
 	if r.ContentLength > s.maxBody {
-		return nil, nil, tooLarge(s.maxBody)
+		return nil, nil, refuseUnread(w, r, tooLarge(s.maxBody))
 	}
 	from := &patient{r: http.MaxBytesReader(w, r.Body, s.maxBody), c: http.NewResponseController(w), begin: time.Now(), idle: s.idleBody}
 	defer func() {
@@ -69,6 +69,9 @@ func (s *Service) receive(w http.ResponseWriter, r *http.Request) (body []byte, 
 		return b, func() {}, unread(err)
 	}
 	body, err = s.spooled(from)
+	if long := (*http.MaxBytesError)(nil); errors.As(err, &long) {
+		discardBody(w, r)
+	}
 	if err != nil {
 		return nil, nil, unread(err)
 	}

@@ -1,0 +1,38 @@
+package acts
+
+import (
+	"io"
+	"net/http"
+	"time"
+)
+
+// Limits on the rest of a refused request body.
+const (
+	discardBytes = 64 << 20
+	discardTime  = 30 * time.Second
+	discardIdle  = 2 * time.Second
+)
+
+// discardBody reads and drops the rest of a body that is refused. Many clients read nothing before
+// they have written all of it, and would see a reset instead of the response.
+func discardBody(w http.ResponseWriter, r *http.Request) {
+	if r.ContentLength > discardBytes {
+		return
+	}
+	c := http.NewResponseController(w)
+	for left, end := int64(discardBytes), time.Now().Add(discardTime); left > 0 && time.Now().Before(end); left -= readBuffer {
+		c.SetReadDeadline(time.Now().Add(discardIdle)) // a recorder in a test has none
+		if _, err := io.CopyN(io.Discard, r.Body, readBuffer); err != nil {
+			return
+		}
+	}
+}
+
+// refuseUnread returns err for a request of whose body nothing has been read. A client that waits
+// for 100 Continue is not asked to send it.
+func refuseUnread(w http.ResponseWriter, r *http.Request, err error) error {
+	if r.Header.Get("Expect") == "" {
+		discardBody(w, r)
+	}
+	return err
+}
