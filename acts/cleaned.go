@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"orch/acts/internal/gps"
+	"orch/acts/gps"
 )
 
 // maxUnpacked is how much of a compressed file is searched for a GPS position, in bytes. It

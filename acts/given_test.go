@@ -37,6 +37,7 @@ func TestNoImages(t *testing.T) {
 	for file, says := range map[string]string{
 		"": "is empty", "\x00\x00\x00\x18ftypheic\x00\x00\x00\x00": "Most Compatible", "\x00\x00\x00\x18ftypmif1": "Most Compatible", "\x00\x00\x00\x18ftypavif": "AVIF", "\x00\x00\x00\x14ftypqt  ": "a film", "%PDF-1.7": "a PDF",
 		"II*\x00\x08\x00": "a TIFF", "MM\x00*\x00": "a TIFF", "hello": "is no image", photo[:12]: "damaged", photo[:len(photo)-20]: "damaged",
+		strings.Replace(photo, "\xff\xc0", "\xff\xc9", 1): "arithmetic coding",
 	} {
 		status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(1, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(file))}))
 		if status != 400 || !strings.Contains(answer, "imgB64: ") || !strings.Contains(answer, says) {

@@ -47,7 +47,7 @@ func TestNoRouteServesAGPSPosition(t *testing.T) {
 	}
 	for _, format := range []string{"heic", "avif", "tiff", "jxl", "mov"} {
 		for name, want := range map[string]string{"located." + format: cleaned, "plain." + format: unchanged} {
-			body, err := os.ReadFile("internal/gps/testdata/" + name)
+			body, err := os.ReadFile("gps/testdata/" + name)
 			if err != nil {
 				t.Fatal(err)
 			}

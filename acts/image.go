@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"image"
+	"image/jpeg"
 	"io"
 	"net/http"
 	"slices"
@@ -37,6 +38,8 @@ func checkImage(photo []byte, kind string, strict bool) error {
 	switch {
 	case err == nil && int64(c.Width)*int64(c.Height) > maxPixels:
 		return wrong("imgB64: the photo has %d by %d pixels, more than %d; choose a smaller one", c.Width, c.Height, maxPixels)
+	case strict && errors.As(err, new(jpeg.UnsupportedError)):
+		return wrong("imgB64: this kind of JPEG, such as 12-bit or arithmetic coding, is not supported; save it as a standard JPEG")
 	case strict && (err != nil || c.Width < 1 || c.Height < 1):
 		return wrong("imgB64: the file is damaged: it starts like an %s, but its header cannot be read; choose the photo again, or a different one", kind)
 	}
