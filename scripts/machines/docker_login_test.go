@@ -31,8 +31,8 @@ orchctl delete --yes private
 systemctl stop private-registry
 docker logout 127.0.0.1:5001
 
-touch /root/private-file
-nsenter -m -t $(systemctl show -P MainPID orchd) test ! -e /root/private-file
+touch ~root/private-file
+nsenter -m -t $(systemctl show -P MainPID orchd) test ! -e ~root/private-file
 if journalctl -u orchd | grep 'unset environment variable'; then exit 1; fi`
 
 // pullAfterDockerLogin checks that orchd, under its packaged unit, uses what a plain `docker login`
