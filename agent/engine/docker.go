@@ -33,6 +33,7 @@ type Docker struct {
 	// rootless: its containers are in a network of their own, where this machine reaches
 	// none by the address that it has there.
 	rootless bool
+	selinux  bool // it confines its containers with SELinux
 	// contained: it stores images as containerd does.
 	contained bool
 	root      string // folder of its data
@@ -109,6 +110,7 @@ func (d *Docker) Ping(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.agreed, d.rootless = p.APIVersion, slices.Contains(info.SecurityOptions, "name=rootless")
+	d.selinux = slices.Contains(info.SecurityOptions, "name=selinux")
 	d.root, d.checked = info.DockerRootDir, max(d.checked, disconnects)
 	d.contained = slices.ContainsFunc(info.DriverStatus, func(about [2]string) bool { return about[0] == "driver-type" })
 	d.containerdRoot = ""

@@ -1,14 +1,63 @@
 package engine
 
 import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 )
 
-// addMounts adds bind mounts to a container.
+// Under SELinux a container can only use files that are labelled for containers. Docker labels the
+// source of a bind with the option z, which its Mounts API lacks. But it also creates the missing
+// source of such a bind, and a volume that was moved away would come back empty. So the source is a
+// symbolic link in bindLinksDir: Docker labels what it points to, and fails if that is missing.
+const bindLinksDir = ".binds"
+
+// addMounts adds bind mounts to a container. Docker sorts both kinds together, by their targets.
 func (d *Docker) addMounts(host *container.HostConfig, mounts []Mount) error {
+	d.mu.Lock()
+	selinux := d.selinux
+	d.mu.Unlock()
 	for _, m := range mounts {
-		host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly})
+		// A user's own path keeps its label, which other programs of the host may need.
+		if !selinux || m.There {
+			host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly})
+			continue
+		}
+		bind, err := d.labelledBind(m)
+		if err != nil {
+			return fmt.Errorf("label %s for SELinux: %w", m.Source, err)
+		}
+		host.Binds = append(host.Binds, bind)
 	}
 	return nil
+}
+
+// labelledBind returns SOURCE:TARGET:OPTIONS with the label that all containers share.
+func (d *Docker) labelledBind(m Mount) (string, error) {
+	if strings.Contains(m.Source+m.Target, ":") {
+		return "", fmt.Errorf("neither it nor its target %s may contain a colon", m.Target)
+	}
+	if _, err := os.Stat(m.Source); err != nil {
+		return "", err
+	}
+	if m.ReadOnly { // it lives as long as its container
+		return m.Source + ":" + m.Target + ":ro,z", nil
+	}
+	dir := filepath.Join(cmp.Or(d.volumes.Dir, filepath.Dir(m.Source)), bindLinksDir)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", err
+	}
+	link := filepath.Join(dir, fmt.Sprintf("%s-%.8x", filepath.Base(m.Source), sha256.Sum256([]byte(m.Source))))
+	if err := os.Symlink(m.Source, link); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	return link + ":" + m.Target + ":z", nil
 }

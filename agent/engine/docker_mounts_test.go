@@ -1,0 +1,38 @@
+package engine
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Docker ignores the option z on a host without SELinux. There this shows everything but the labels.
+func TestSELinuxBinds(t *testing.T) {
+	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	mustAll(t, b.d.Ping(t.Context()))
+	b.d.selinux = true
+	s, config := b.rowSpec(t, "1", "/store"), filepath.Join(t.TempDir(), "config")
+	mustAll(t, os.WriteFile(config, []byte("setting"), 0o644))
+	s.Mounts = append(s.Mounts, Mount{Source: config, Target: "/store/config", ReadOnly: true}, Mount{Source: config, Target: "/store/users", There: true, ReadOnly: true})
+	c := b.serve(t, s)
+	wantIn(t, s, "/store/config", "setting")
+	wantIn(t, s, "/store/users", "setting")
+	writeIn(t, s, "/store/data/note", "kept")
+	wantOnHost(t, b.path("data", "note"), "kept")
+	found, err := b.d.api().ContainerInspect(t.Context(), c.ID)
+	mustAll(t, err)
+	for _, m := range found.Mounts {
+		if labelled := slices.Contains(strings.Split(m.Mode, ","), "z"); m.Type == "bind" && labelled == strings.HasSuffix(m.Destination, "/users") {
+			t.Errorf("%s has the options %q; want z on every bind but the user's own", m.Destination, m.Mode)
+		}
+	}
+
+	// The volume moves away between the creation of a container and its start.
+	mustAll(t, b.Kill(t.Context(), c.ID))
+	s.Room = func() error { return os.Rename(b.path(), b.path()+"-moved") }
+	if _, err := b.Run(t.Context(), s); err == nil || !isMissing(b.path()) {
+		t.Errorf("without its volume: error %v, directory missing: %t; want an error and no new directory", err, isMissing(b.path()))
+	}
+}
