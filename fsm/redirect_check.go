@@ -1,0 +1,60 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+)
+
+// CheckRedirects returns a SpecError for the redirects of spec that no request can reach, or nil.
+// It is not part of Validate because earlier releases accepted them: one that was already
+// unreachable in the stored spec must not block other changes to the service.
+func (s *State) CheckRedirects(spec Spec) error {
+	stored, _ := s.Service(spec.Name)
+	var faults SpecError
+	for _, from := range sortedKeys(spec.Redirect) {
+		if _, had := stored.Spec.Redirect[from]; had && stored.Spec.unreachableRedirect(from) != "" {
+			continue
+		}
+		if want := spec.unreachableRedirect(from); want != "" {
+			faults = append(faults, Fault{"redirect." + from, "a redirect that no request reaches", want})
+		}
+	}
+	if len(faults) == 0 {
+		return nil
+	}
+	return faults
+}
+
+// unreachableRedirect returns what would make the redirect of from work; empty if it does.
+func (s Spec) unreachableRedirect(from string) (want string) {
+	isPath, source := strings.HasPrefix(from, "/"), redirectSource(from)
+	switch {
+	case !s.Public():
+		return "only a public HTTP service redirects: remove it, or remove private or protocol: tcp"
+	case strings.HasPrefix(from, "*"):
+		return "a host without *, listed in hosts"
+	case strings.ContainsAny(from, "?#"):
+		return "a path without ? or #"
+	case isPath && !slices.ContainsFunc(s.routes(), func(r Route) bool { return pathWithin(source, r.Path) || pathWithin(r.Path, source) }):
+		return "a path below one of the service's routes; add " + source + " to routes"
+	}
+	for _, other := range sortedKeys(s.Redirect) {
+		if other < from && redirectSource(other) == source || !isPath && redirectSource(other) == "/" {
+			return "redirect." + other + " takes the same requests: remove one of them"
+		}
+	}
+	return ""
+}
+
+// redirectSource returns the host or path of a redirect as the proxy compares it.
+func redirectSource(from string) string {
+	if strings.HasPrefix(from, "/") {
+		return NormalRoute("", from).Path
+	}
+	return NormalHost(from)
+}
+
+// pathWithin reports whether a normalised path is prefix or lies below it.
+func pathWithin(path, prefix string) bool {
+	return strings.HasPrefix(path+"/", strings.TrimSuffix(prefix, "/")+"/")
+}
