@@ -1,0 +1,35 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"orch/fsm"
+)
+
+// lockedOut is a node whose registry rejects its password.
+type lockedOut struct{ *one }
+
+func (lockedOut) Image(_ context.Context, spec fsm.Spec, _ string) (Meaning, error) {
+	return Meaning{}, fmt.Errorf("%w: %w %s", ErrBad, ErrRegistryAccess, spec.Image)
+}
+
+func TestRejectedPasswordFailsApplyButNotRestart(t *testing.T) {
+	n, _ := leading(t)
+	spec := fsm.Spec{Name: "shop", Image: "shop:1"}.WithDefaults()
+	if _, err := n.Propose(t.Context(), fsm.PutService{Spec: spec, Digest: "sha256:d1", Shadowed: true}); err != nil {
+		t.Fatal(err)
+	}
+	c := serve(t, lockedOut{n})
+	if err := c.Apply(t.Context(), spec, ApplyOptions{Shadowed: true}); !errors.Is(err, ErrBad) {
+		t.Errorf("apply = %v, want %v", err, ErrBad)
+	}
+	if err := c.Restart(t.Context(), "shop", ""); err != nil {
+		t.Fatal(err)
+	}
+	if sv, _ := n.View().Service("shop"); sv.Newest().Build != 2 || sv.Newest().Digest != "sha256:d1" {
+		t.Errorf("after the restart: %+v, want build 2 with the same digest", sv.Newest())
+	}
+}
