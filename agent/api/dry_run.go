@@ -12,7 +12,7 @@ import (
 )
 
 // putCommand is the command that applying a spec proposes. A plan checks the same one.
-func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image Meaning, base uint64) fsm.PutService {
+func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, base uint64) fsm.PutService {
 	query, level := r.URL.Query(), s.node.View().AtLevel()
 	c := fsm.PutService{Spec: spec, Base: base, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.by(r), Why: query.Get("why")}
 	if query.Get("restart") == "1" {

@@ -52,7 +52,15 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	p := PlanOf(s.node.View(), spec, image.Image, r.URL.Query().Get("restart") == "1")
+	v := s.node.View()
+	p := PlanOf(v, spec, image.Image, r.URL.Query().Get("restart") == "1")
+	if !p.Idle() {
+		c := s.putCommand(r, spec, image.Image, p.Base)
+		if err := s.dryRun(r.Context(), v, c); err != nil {
+			fail(w, err)
+			return
+		}
+	}
 	p.Digest, p.Missing = image.Digest, image.Missing
 	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumes(s.node.View(), spec), droppedVolumes(s.node.View(), spec)), warnOfTakeover(s.node.View(), spec, image.Note)), func(s string) bool { return s == "" })
 	p.Note = strings.Join(notes, "; ")
@@ -71,15 +79,10 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	c := fsm.PutService{Spec: spec, Base: uint64(base), ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.by(r), Why: r.URL.Query().Get("why")}
-	if r.URL.Query().Get("restart") == "1" {
-		c.Restart = rand.Text()
-	}
-	c.Stopped = r.URL.Query().Get("stopped") == "1"
-	// Below level 2 no route is refused.
-	c.Shadowed = r.URL.Query().Get("shadowed") == "1" && s.node.View().AtLevel() >= 2
-	if s.node.View().AtLevel() >= fsm.VolumeLevel {
-		c.DataFrom = spec.Source.DataFrom
+	c := s.putCommand(r, spec, image.Image, uint64(base))
+	if err := checkSize(c); err != nil {
+		fail(w, err)
+		return
 	}
 	s.write(w, r, c)
 }

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func runningAtNewestLevel(t *testing.T) *leader {
+	t.Helper()
+	l := running(t)
+	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+func TestDryRunRefusesWhatApplyRefuses(t *testing.T) {
+	l := runningAtNewestLevel(t)
+	const two = "name: a\nimage: x\n%s\n---\nname: b\nimage: x\n%s\n"
+	const volume = "private: true\nvolumes: [{name: data, target: /data, scope: %s}]"
+	for want, file := range map[string]string{
+		"at most 65536": "name: a\nimage: x\nprivate: true\nenv: {BIG: " + strings.Repeat("x", fsm.MaxCommand) + "}\n",
+		"/shop":         fmt.Sprintf(two, "routes: [/shop]", "routes: [/shop]"),
+		"5432":          fmt.Sprintf(two, "protocol: tcp\npublic_port: 5432", "protocol: tcp\npublic_port: 5432"),
+		"scope":         fmt.Sprintf(two, fmt.Sprintf(volume, "cluster"), fmt.Sprintf(volume, "node")),
+	} {
+		write(t, "refused.yaml", file)
+		for _, flag := range []string{"--dry-run", "--yes"} {
+			if _, err := ctl(t, "apply", "-f", "refused.yaml", flag); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("apply %s: error = %v, want one with %q", flag, err, want)
+			}
+		}
+		if n := len(l.View().Services); n != 1 {
+			t.Fatalf("%d services after the refusal about %q, want no new one", n, want)
+		}
+	}
+}
+
+func TestVariablesWithTheSameLongPrefixAreDistinct(t *testing.T) {
+	l := runningAtNewestLevel(t)
+	for _, prefix := range []string{"STORAGE_BACKEND_PRIMARY_CONNECTION_POOL_SIZE", strings.Repeat("X", 300)} {
+		env := fmt.Sprintf("{%s_MIN: '1', %[1]s_MAX: '9'}", prefix)
+		for _, file := range []string{"name: app\nimage: x\nprivate: true\nenv: " + env, "services: {app: {image: x, environment: " + env + "}}"} {
+			write(t, "long.yaml", file)
+			must(t, "apply", "-f", "long.yaml", "--yes", "--adopt")
+			if sv, _ := l.View().Service("app"); sv.Spec.Env[prefix+"_MIN"] != "1" || sv.Spec.Env[prefix+"_MAX"] != "9" {
+				t.Errorf("env = %v, want both variables", sv.Spec.Env)
+			}
+		}
+	}
+}
+
+func TestRestartAcceptsYes(t *testing.T) {
+	l := running(t)
+	must(t, "restart", "acts", "--yes")
+	if sv, _ := l.View().Service("acts"); sv.Newest().Restart == "" {
+		t.Errorf("newest revision = %+v, want a restart", sv.Newest())
+	}
+}
+
+func TestPlanSaysWhatHappensToBefore(t *testing.T) {
+	l := runningAtNewestLevel(t)
+	plan := func(keys, flag string, want ...string) {
+		t.Helper()
+		write(t, "before.yaml", "name: acts\nimage: acts:1\n"+keys)
+		out := must(t, "apply", "-f", "before.yaml", flag)
+		for _, text := range want {
+			if !strings.Contains(out, text) {
+				t.Errorf("the plan for %q lacks %q:\n%s", keys, text, out)
+			}
+		}
+	}
+	propose := func(c fsm.Command) {
+		t.Helper()
+		if _, err := l.ProposeHere(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	plan("before: [one]", "--yes", "before command runs first, with no time limit", "keep")
+	propose(fsm.BeginTask{Service: "acts", Build: 2, Node: "n1"})
+	plan("before: [one]\nscale: {max: 3}", "--dry-run", "is running on n1, and continues")
+	plan("before: [two]\nbefore_timeout: 5m", "--dry-run", "for at most 5m0s", "revision 2 is still running on n1", "killed after 10s")
+	plan("", "--dry-run", "revision 2 is still running on n1")
+	propose(fsm.EndTask{Service: "acts", Build: 2, Attempt: 1, Node: "n1", Good: true})
+	plan("before: [one]\nscale: {max: 3}", "--dry-run", "before command does not run")
+	const volume = "\nvolumes: [{name: data, target: /data}]"
+	for _, n := range l.View().Nodes {
+		propose(fsm.ReportVolumes{Node: n.ID, Seen: l.View().Applied})
+	}
+	plan("before: [one]"+volume, "--yes")
+	propose(fsm.BeginTask{Service: "acts", Build: 3, Node: "n1"})
+	propose(fsm.EndTask{Service: "acts", Build: 3, Attempt: 1, Node: "n1", Good: true})
+	row, _ := l.View().Container("acts", 1)
+	propose(fsm.Renew{Row: row.Row(), Node: "n1", Build: 3})
+	row, _ = l.View().Container("acts", 1)
+	propose(fsm.Forget{Row: row.Row()})
+	plan("before: [two]"+volume, "--dry-run", "while the running container has volume data too")
+}
