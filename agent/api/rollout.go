@@ -23,8 +23,9 @@ func (s *Server) spec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) 
 	if err := spec.Validate(); err != nil {
 		return spec, err
 	}
+	s.node.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
+	spec = resolveDefaults(s.node.View(), spec, r.URL.Query().Get("shadowed") == "1")
 	if len(spec.Volumes) > 0 {
-		s.node.CatchUp(r.Context()) // scopes depend on what was applied a moment ago, through any node
 		spec = resolveScopes(s.node.View(), spec)
 	}
 	if err := s.checkProject(r, spec); err != nil {
