@@ -195,8 +195,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 			host.ConsoleSize = [2]uint{s.Talks.Size.Height, s.Talks.Size.Width}
 		}
 	}
-	made, err := d.api().ContainerCreate(ctx, cfg, host, nil, nil, s.Name)
-	return made.ID, err
+	return d.createContainer(ctx, cfg, host, s.Name)
 }
 
 func (d *Docker) start(ctx context.Context, id string) error {
