@@ -28,7 +28,7 @@ const (
 	// EngineVariable names the environment variable that selects the kind that tests start.
 	EngineVariable = "ORCH_TEST_ENGINE"
 	// ProgramsVariable names the environment variable for a directory with another release of
-	// dockerd, containerd or runc, which then takes the place of Debian 13's.
+	// dockerd, docker-proxy and containerd, which takes the place of Debian 13's.
 	ProgramsVariable = "ORCH_TEST_ENGINE_PROGRAMS"
 )
 

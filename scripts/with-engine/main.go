@@ -1,4 +1,4 @@
-// With-engine runs a command against a temporary Docker Engine of Debian 13:
+// Command with-engine runs a command against a temporary Docker Engine of Debian 13:
 //
 //	go run ./scripts/with-engine -store containerd go test -count=1 ./agent/engine
 //
