@@ -25,10 +25,10 @@ func (s *stock) knownAsPulled(ctx context.Context, v *fsm.State, name, id string
 	if since.IsZero() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, imageTimeout)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	tagged, err := s.docker.LastTagged(ctx, name)
-	return err == nil && tagged.Before(since)
+	return err != nil || tagged.Before(since) // in doubt, keep following the registry
 }
 
 // fromRegistrySince returns when a service got the digest that it now has for an image name, or
@@ -58,6 +58,12 @@ func (s *stock) digestIfPulled(ctx context.Context, image string, name registry.
 		digest, err = s.docker.Resolve(ctx, image, auth)
 		err = registry.Said(name.Registry, err)
 	}
+	if err == nil && digest != id { // the tag may have moved since the pull
+		_, err = s.docker.Resolve(ctx, name.Pinned(id), auth)
+		if err = registry.Said(name.Registry, err); errors.Is(err, registry.ErrNotFound) {
+			return "", fmt.Sprintf("%s is used as a locally built image; registry %s has another image with that name, which 'pull: always' selects", image, name.Registry)
+		}
+	}
 	switch {
 	case errors.Is(err, registry.ErrNotFound):
 		return "", ""
@@ -65,11 +71,6 @@ func (s *stock) digestIfPulled(ctx context.Context, image string, name registry.
 		return "", "" // Docker Hub's answer for a name like shop:7, which it does not have
 	case err != nil:
 		return "", fmt.Sprintf("%s is used as a locally built image, because the registry could not be checked: %v", image, err)
-	case digest == id:
-		return digest, ""
-	}
-	if _, err := s.docker.Resolve(ctx, name.Pinned(id), auth); err != nil {
-		return "", fmt.Sprintf("%s is used as a locally built image; registry %s has another image with that name, which 'pull: always' selects", image, name.Registry)
 	}
 	return digest, ""
 }

@@ -55,6 +55,13 @@ func TestMovedTagIsSeenAfterManualPull(t *testing.T) {
 		t.Errorf("after the tag moved: digest %q, want %s", got, want)
 	}
 
+	other := r.host + "/other:1"
+	r.publish(t, other, withRandomLayer(t, nil))
+	n.load(t, other, withRandomLayer(t, nil))
+	if m := c.resolveImage(n, other); m.Digest != "" || !strings.Contains(m.Note, "has another image") {
+		t.Errorf("a local build with a name of the registry: %+v, want the local image and a note", m)
+	}
+
 	r.Close()
 	if m := c.resolveImage(n, tag); m.Digest != want {
 		t.Errorf("with the registry down: %+v, want digest %s and not the older local tag", m, want)
