@@ -327,6 +327,9 @@ func (x *exchange) send(r *http.Request, u *upstream) (*http.Response, sent, err
 
 // mark adds the headers that show where a request went, where the spec asks.
 func (x *exchange) mark(resp *http.Response) error {
+	if resp.StatusCode == http.StatusSwitchingProtocols && !strings.EqualFold(resp.Header.Get("Upgrade"), x.in.Header.Get("Upgrade")) {
+		return errBadAnswer // the reverse proxy refuses it too, but leaves the container's connection open
+	}
 	x.out.empty = resp.ContentLength == 0
 	for _, h := range [3]string{"X-Orch-Node", "X-Orch-Container", "X-Orch-Turn"} {
 		resp.Header.Del(h)
