@@ -46,6 +46,7 @@ func TestNeeds(t *testing.T) {
 			"53-remove-certificate":  {7, "names"},
 			"54-begin-order":         {7, "name"},
 			"55-end-order":           {7, "name"},
+			"55-end-order-paused":    {12, "pause_until"},
 			"55-end-order-failed":    {7, "name"},
 
 			"05-put-service-level-11": {11, "spec.volumes[0].scope"},

@@ -98,6 +98,7 @@ func samples() map[string]Command {
 		"53-remove-certificate":  RemoveCertificate{Names: []string{"shop.example"}, Reason: "nobody needs it", By: "alice"},
 		"54-begin-order":         BeginOrder{Name: "shop.example", Tries: 2, RetryAt: 1_700_000_060_000, Token: "tok", Answer: "tok.thumb"},
 		"55-end-order":           EndOrder{Name: "shop.example", Pair: pair},
+		"55-end-order-paused":    EndOrder{Name: "shop.example", RetryAt: 1_700_000_060_000, Reason: "maintenance", PauseUntil: 1_700_000_060_000},
 		"55-end-order-failed":    EndOrder{Name: "shop.example", RetryAt: 1_700_000_060_000, Reason: "connection refused"},
 		"16-observe-image":       Observe{Node: "n1", Service: "acts", Number: 3, Generation: 2, Phase: Running, ImageID: "sha256:17fd", Fingerprint: "1:a0b1"},
 		"11-relaunch-unfit":      Relaunch{Row: r, Node: "n2", Port: 8002, Reason: "can not run on n1: no such image", Unfit: true},

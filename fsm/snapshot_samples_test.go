@@ -4,7 +4,12 @@ package fsm
 func level12Snapshots() map[string]*State {
 	limited := samples()["05-put-service-before-timeout"].(PutService).Spec
 	options := samples()["05-put-service-container-options"].(PutService).Spec
+	pair := samples()["55-end-order"].(EndOrder).Pair
 	return map[string]*State{
+		"snapshot-certificate-fallback": {Level: 12, Applied: 9,
+			ACME:         ACME{Directory: "https://acme.example/dir", Key: "sealed:00", PausedUntil: 1_700_000_060_000},
+			Certificates: []Certificate{{Names: []string{"shop.example"}, Own: true, Pair: pair, Priority: 2, Fallback: pair}},
+		},
 		"snapshot-container-options": {Level: 12, Applied: 9, Services: []Service{
 			{Name: "db", Spec: options, Revisions: []Revision{{Number: 1, Build: 1, Spec: options}}},
 		}},
