@@ -41,6 +41,7 @@ func TestNeeds(t *testing.T) {
 			"43-remove-registry":     {5, "host"},
 			"44-drop-image":          {5, "key"},
 			"50-set-acme":            {7, "by"},
+			"50-set-acme-paused":     {12, "acme.paused_until"},
 			"51-put-certificate":     {7, "names"},
 			"52-ask-certificate":     {7, "name"},
 			"53-remove-certificate":  {7, "names"},

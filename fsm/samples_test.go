@@ -93,6 +93,7 @@ func samples() map[string]Command {
 		"44-drop-image":          DropImage{Key: "1:a0b1", By: "alice"},
 		"43-remove-registry":     RemoveRegistry{Host: "registry.example", By: "alice"},
 		"50-set-acme":            SetACME{ACME: acme, By: "alice"},
+		"50-set-acme-paused":     SetACME{ACME: ACME{Directory: "https://acme.example/dir", Key: "sealed:00", PausedUntil: 1_700_000_060_000}, By: "alice"},
 		"51-put-certificate":     PutCertificate{Names: []string{"*.shop.example", "shop.example"}, Pair: pair, By: "alice"},
 		"52-ask-certificate":     AskCertificate{Name: "shop.example", By: "alice"},
 		"53-remove-certificate":  RemoveCertificate{Names: []string{"shop.example"}, Reason: "nobody needs it", By: "alice"},
