@@ -52,7 +52,7 @@ func TestABodyThatStops(t *testing.T) {
 			t.Fatal(err)
 		}
 		b, _ := io.ReadAll(resp.Body)
-		if resp.StatusCode != http.StatusRequestTimeout || !strings.Contains(string(b), "too slowly") || !resp.Close {
+		if resp.StatusCode != http.StatusRequestTimeout || !strings.Contains(string(b), "too slow") || !resp.Close {
 			t.Errorf("%s, %d bytes: %s %s, closed: %t", x.path, x.n, resp.Status, b, resp.Close)
 		}
 		if _, err := from.ReadByte(); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
