@@ -211,6 +211,39 @@ func TestApplications(t *testing.T) {
 	if out, err := c.Nodes[2].Ctl(ctx, append(etcdctl, "get", "deed")...); err != nil || out != "deed\ngood\n" {
 		t.Errorf("in a container of its own: %v\n%s", err, out)
 	}
+	reachesRecreatedService(t, ctx, c, strings.ReplaceAll(ledger, "IMAGE", image))
+}
+
+// reachesRecreatedService deletes ledger and applies it again. The container of greeter is older
+// than the new service, and has the name in /etc/hosts.
+func reachesRecreatedService(t *testing.T, ctx context.Context, c *lab.Cluster, spec string) {
+	n := c.Nodes[0]
+	if _, err := n.Ctl(ctx, "exec", "greeter", "--", "grep", "ledger", "/etc/hosts"); err != nil {
+		t.Fatalf("greeter has no entry for ledger: %v", err)
+	}
+	if _, err := n.Ctl(ctx, "delete", "ledger", "--yes"); err != nil {
+		t.Fatal(err)
+	}
+	err := lab.Until(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
+		status, err := n.Status(ctx)
+		for _, s := range status.Services {
+			if s.Name == "ledger" {
+				return errors.New("ledger still exists")
+			}
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	apply(t, c, n, "again", spec)
+	err = lab.Until(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
+		_, err := n.Ctl(ctx, "exec", "greeter", "--", "etcdctl", "--endpoints", "http://ledger:2379", "put", "deed", "again")
+		return err
+	})
+	if err != nil {
+		t.Errorf("a running container does not reach the new ledger: %v", err)
+	}
 }
 
 // busy has some people ask for a path until there is one container more for that reason.
