@@ -11,40 +11,43 @@ import (
 	"orch/fsm"
 )
 
-// The containerd image store does not tell whether an image was pulled or built: both have a
-// digest, which is also the ID. This file finds it out from the cluster's state and the registry.
+// The containerd image store gives a digest, which is also the ID, to pulled and built images
+// alike. This file tells them apart by the cluster's state, the engine and, last, the registry.
 
-// knownAsPulled reports whether the state shows that the local image of that name is not a new
-// local build: either the cluster got the same image from a registry, or it got a later one under
+// actsRepository is the image that orch ships. It is built on the machines and is in no registry.
+const actsRepository = registry.Hub + "/library/acts"
+
+// knownAsPulled reports whether the state shows that the spec's local image is not a new local
+// build: either the cluster got the same image from a registry, or the service got a later one under
 // that name. Without the second rule a tag left over from a 'docker pull' would roll a service back.
-func (s *stock) knownAsPulled(ctx context.Context, v *fsm.State, name, id string) bool {
+func (s *stock) knownAsPulled(ctx context.Context, v *fsm.State, spec fsm.Spec, id string) bool {
 	if _, kept := v.Image(id); kept {
 		return true
 	}
-	since := fromRegistrySince(v, name)
+	since := fromRegistrySince(v, spec)
 	if since.IsZero() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	tagged, err := s.docker.LastTagged(ctx, name)
+	tagged, err := s.docker.LastTagged(ctx, spec.Image)
 	return err != nil || tagged.Before(since) // in doubt, keep following the registry
 }
 
-// fromRegistrySince returns when a service got the digest that it now has for an image name, or
-// the zero time if no service has that name from a registry.
-func fromRegistrySince(v *fsm.State, name string) (since time.Time) {
-	for _, sv := range v.Services {
-		newest := sv.Newest()
-		if newest.Spec.Image != name || newest.Digest == "" {
-			continue
-		}
-		first := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Digest == newest.Digest })
-		if at := time.UnixMilli(sv.Revisions[first].At); at.After(since) {
-			since = at
-		}
+// fromRegistrySince returns when a service got the digest that it now has, or the zero time if it
+// does not have the spec's image from a registry. Other services do not count: they may use the
+// registry's image while this one uses a local image with the same name.
+func fromRegistrySince(v *fsm.State, spec fsm.Spec) time.Time {
+	sv, ok := v.Service(spec.Name)
+	if !ok {
+		return time.Time{}
 	}
-	return since
+	newest := sv.Newest()
+	if newest.Spec.Image != spec.Image || newest.Digest == "" {
+		return time.Time{}
+	}
+	first := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Digest == newest.Digest })
+	return time.UnixMilli(sv.Revisions[first].At)
 }
 
 // digestIfPulled returns the digest that a name has at its registry now, if that registry also has
@@ -53,6 +56,9 @@ func fromRegistrySince(v *fsm.State, name string) (since time.Time) {
 func (s *stock) digestIfPulled(ctx context.Context, image string, name registry.Name, id string) (digest, note string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
+	if name.Repository == actsRepository || s.docker.NeverPulled(ctx, id) {
+		return "", ""
+	}
 	auth, err := s.keys.For(ctx, name)
 	if err == nil {
 		digest, err = s.docker.Resolve(ctx, image, auth)

@@ -7,13 +7,16 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/docker/docker/api/types/versions"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 
 	"orch/agent/api"
 	"orch/agent/images"
+	"orch/agent/registry"
 	"orch/fsm"
 	"orch/scripts/local"
 )
@@ -58,8 +61,10 @@ func TestMovedTagIsSeenAfterManualPull(t *testing.T) {
 	other := r.host + "/other:1"
 	r.publish(t, other, withRandomLayer(t, nil))
 	n.load(t, other, withRandomLayer(t, nil))
-	if m := c.resolveImage(n, other); m.Digest != "" || !strings.Contains(m.Note, "has another image") {
-		t.Errorf("a local build with a name of the registry: %+v, want the local image and a note", m)
+	// An engine that knows where its images came from leaves no doubt to note.
+	inDoubt := versions.LessThan(n.run(t, "version", "--format", "{{.Server.APIVersion}}"), "1.53")
+	if m := c.resolveImage(n, other); m.Digest != "" || strings.Contains(m.Note, "has another image") != inDoubt {
+		t.Errorf("a local build with a name of the registry: %+v, want the local image (with a note: %t)", m, inDoubt)
 	}
 
 	r.Close()
@@ -67,8 +72,8 @@ func TestMovedTagIsSeenAfterManualPull(t *testing.T) {
 		t.Errorf("with the registry down: %+v, want digest %s and not the older local tag", m, want)
 	}
 	n.load(t, tag, withRandomLayer(t, nil))
-	if m := c.resolveImage(n, tag); m.Digest != "" || !strings.Contains(m.Note, "locally built") {
-		t.Errorf("after a local build: %+v, want the local image and a note", m)
+	if m := c.resolveImage(n, tag); m.Digest != "" || strings.Contains(m.Note, "locally built") != inDoubt {
+		t.Errorf("after a local build: %+v, want the local image (with a note: %t)", m, inDoubt)
 	}
 }
 
@@ -187,5 +192,34 @@ func TestRejectedPasswordFailsApply(t *testing.T) {
 	r.Close()
 	if m := c.resolveImage(n, deployed); m.Digest != digest || !strings.Contains(m.Note, "does not answer") {
 		t.Errorf("with the registry down: %+v, want digest %s and a note", m, digest)
+	}
+}
+
+func TestLocalImageIsNotReplacedForAnotherService(t *testing.T) {
+	c := newImageCluster(t)
+	n := c.addNode("n1", local.ContainerdStore)
+	r := startRegistry(t)
+	tag := r.host + "/shop:1"
+	digest := r.publish(t, tag, withRandomLayer(t, nil))
+	n.load(t, tag, withRandomLayer(t, nil))
+	want := c.apply(n, tag).Fingerprint
+	tagged := time.Now().UnixMilli()
+	local.Until(t, "the next millisecond", func() bool { return time.Now().UnixMilli() > tagged })
+	c.commit(fsm.PutService{Spec: fsm.Spec{Name: "other", Image: tag, Pull: fsm.PullAlways, Hosts: []string{"other.example"}}.WithDefaults(), Digest: digest})
+	if m := c.resolveImage(n, tag); m.Digest != "" || m.Fingerprint != want {
+		t.Errorf("after another service got the registry's image: %+v, want the local image %s", m, want)
+	}
+}
+
+func TestNoRegistryIsAskedForActs(t *testing.T) {
+	c := newImageCluster(t)
+	n := c.addNode("n1", local.ContainerdStore)
+	n.keys = registry.NewKeys(func(host string) (string, string, bool, error) {
+		t.Errorf("registry %s was about to be asked", host)
+		return "", "", false, errors.New("stopped before any request")
+	})
+	n.load(t, "acts:latest", withRandomLayer(t, nil))
+	if m := c.resolveImage(n, "acts:latest"); m.Fingerprint == "" || m.Digest != "" || m.Note != "" {
+		t.Errorf("acts resolves to %+v, want the local image and no note", m)
 	}
 }

@@ -58,7 +58,7 @@ func (s *stock) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.
 	containerd := s.docker.UsesContainerdStore()
 	if digest == "" {
 		// An image without a platform is one whose pull skipped layers.
-		if containerd && local.ID != "" && (local.Platform == "" || s.knownAsPulled(ctx, v, spec.Image, local.ID)) {
+		if containerd && local.ID != "" && (local.Platform == "" || s.knownAsPulled(ctx, v, spec, local.ID)) {
 			local.Digest = local.ID
 		}
 		own, note, ok := s.own(v, spec.Image, local)
@@ -151,13 +151,14 @@ func (s *stock) resolve(ctx context.Context, v *fsm.State, spec fsm.Spec, name r
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	auth, err := s.keys.For(ctx, name)
-	refused := err != nil && ctx.Err() == nil // the credentials cannot be read
-	if err == nil {
+	var requested, authenticated bool
+	err = s.keys.WithAuth(ctx, name, func(auth string) (err error) {
+		requested, authenticated = true, auth != ""
 		digest, err = s.docker.Resolve(ctx, spec.Image, auth)
-		err = registry.Said(name.Registry, err)
-		refused = errors.Is(err, registry.ErrUnauthorized) || errors.Is(err, registry.ErrDenied)
-	}
+		return registry.Said(name.Registry, err)
+	})
+	unreadable := !requested && ctx.Err() == nil
+	refused := unreadable || errors.Is(err, registry.ErrUnauthorized) || errors.Is(err, registry.ErrDenied)
 	switch {
 	case err == nil:
 		return digest, "", nil
@@ -165,7 +166,7 @@ func (s *stock) resolve(ctx context.Context, v *fsm.State, spec fsm.Spec, name r
 		return "", "", fmt.Errorf("%w: %w; or say 'pull: missing' to go on with what the cluster has", api.ErrBad, err)
 	// For an image that is new to the cluster, a refusal may only mean that the registry does not
 	// have it. Unless a password was rejected, the plan goes on and offers a push.
-	case refused && known != "", auth != "" && errors.Is(err, registry.ErrUnauthorized):
+	case refused && known != "", authenticated && errors.Is(err, registry.ErrUnauthorized):
 		return "", "", fmt.Errorf("%w: %w %s: %w", api.ErrBad, api.ErrRegistryAccess, spec.Image, err)
 	case known != "":
 		return known, fmt.Sprintf("%v; %s goes on meaning what it did", err, spec.Image), nil

@@ -196,11 +196,9 @@ func (s *stock) Pull(ctx context.Context, name, digest string, progress func(don
 	if !s.asks {
 		return fmt.Errorf("registry %s is not asked by %s (--registries=off)", n.Registry, s.node)
 	}
-	auth, err := s.keys.For(ctx, n)
-	if err != nil {
-		return err
-	}
-	err = s.keys.Limit(ctx, n.Pinned(digest), registry.Said(n.Registry, s.docker.Pull(ctx, n.Pinned(digest), auth, progress)))
+	err = s.keys.WithAuth(ctx, n, func(auth string) error {
+		return s.keys.Limit(ctx, n.Pinned(digest), registry.Said(n.Registry, s.docker.Pull(ctx, n.Pinned(digest), auth, progress)))
+	})
 	if l := (*registry.Limited)(nil); errors.As(err, &l) {
 		return images.Later{Reason: err, At: l.Until}
 	}

@@ -1,14 +1,19 @@
 package engine
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/BurntSushi/toml"
 	"github.com/docker/docker/api/types/system"
+	"github.com/docker/docker/api/types/versions"
+	"github.com/docker/docker/client"
 )
 
 const (
@@ -16,6 +21,8 @@ const (
 	defaultContainerdRoot = "/var/lib/containerd"
 	// maxCachedSizes limits the cache of unpacked sizes, which is emptied when it is full.
 	maxCachedSizes = 1024
+	// identityAPIVersion is the first in which the engine reports where an image came from.
+	identityAPIVersion = "1.53"
 )
 
 // UsesContainerdStore reports whether the engine keeps its images in containerd, as of the last
@@ -86,4 +93,29 @@ func (d *Docker) LastTagged(ctx context.Context, name string) (time.Time, error)
 		return time.Time{}, fmt.Errorf("inspect image %s: %w", name, classify(err))
 	}
 	return found.Metadata.LastTagTime, nil
+}
+
+// NeverPulled reports whether the engine knows that an image in the containerd store was built or
+// loaded, and has not been in a registry. It is false if the engine is too old to tell, or fails.
+func (d *Docker) NeverPulled(ctx context.Context, id string) bool {
+	d.mu.Lock()
+	supported := d.contained && versions.GreaterThanOrEqualTo(d.agreed, identityAPIVersion)
+	d.mu.Unlock()
+	if !supported {
+		return false
+	}
+	// The client library knows neither this version nor the field.
+	cli, err := client.NewClientWithOpts(append(slices.Clone(d.opts), client.WithVersion(identityAPIVersion))...)
+	if err != nil {
+		return false
+	}
+	defer cli.Close()
+	var raw bytes.Buffer
+	if _, err := cli.ImageInspect(ctx, id, client.ImageInspectWithRawResponse(&raw)); err != nil {
+		return false
+	}
+	var found struct {
+		Identity struct{ Pull []json.RawMessage }
+	}
+	return json.Unmarshal(raw.Bytes(), &found) == nil && len(found.Identity.Pull) == 0
 }

@@ -16,16 +16,9 @@ func isPrivateECR(host string) bool {
 	return err == nil && r.Service == ecr.ServiceECR
 }
 
-// ecrKeychain gets a token for Amazon ECR with the role of the machine. It calls the API behind
+// ecrAuthenticator gets a token for Amazon ECR with the role of the machine. It calls the API behind
 // Amazon's credential helper, because the helper reports every failure as "no credentials".
-type ecrKeychain struct{}
-
-func (k ecrKeychain) Resolve(target authn.Resource) (authn.Authenticator, error) {
-	return k.ResolveContext(context.Background(), target)
-}
-
-func (ecrKeychain) ResolveContext(ctx context.Context, target authn.Resource) (authn.Authenticator, error) {
-	host := target.RegistryStr()
+func ecrAuthenticator(ctx context.Context, host string) (authn.Authenticator, error) {
 	r, err := ecr.ExtractRegistry(host)
 	if err != nil {
 		return authn.Anonymous, nil // another registry

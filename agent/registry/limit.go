@@ -66,11 +66,8 @@ func limited(text string) bool {
 
 // Resolve implements authn.Keychain, with the same credentials as For.
 func (k *Keys) Resolve(target authn.Resource) (authn.Authenticator, error) {
-	user, password, ok, err := k.known(Host(target.RegistryStr()))
-	if err != nil || ok {
-		return authn.FromConfig(authn.AuthConfig{Username: user, Password: password}), err
-	}
-	return k.others.Resolve(target)
+	a, _, err := k.authenticator(context.Background(), target)
+	return a, err
 }
 
 // hearing notes for how long an answer wants its sender to be left alone.

@@ -11,6 +11,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -67,39 +68,62 @@ func ParseHost(text string) (string, error) {
 
 // Keys finds credentials.
 type Keys struct {
-	known  func(host string) (user, password string, ok bool, err error)
-	others authn.Keychain
+	known func(host string) (user, password string, ok bool, err error)
 }
 
 // NewKeys returns keys that begin with those that known has. Then come those of this
 // machine: Docker's config.json with the helpers that it names, and for Amazon ECR the role
 // of the machine.
 func NewKeys(known func(host string) (user, password string, ok bool, err error)) *Keys {
-	return &Keys{known, authn.NewMultiKeychain(authn.DefaultKeychain, ecrKeychain{})}
+	return &Keys{known}
 }
 
 // For returns who an image's registry is asked by, as the Docker Engine takes it; empty is
 // nobody.
-func (k *Keys) For(ctx context.Context, n Name) (string, error) {
-	user, password, ok, err := k.known(n.Registry)
+func (k *Keys) For(ctx context.Context, n Name) (auth string, err error) {
+	err = k.WithAuth(ctx, n, func(found string) error {
+		auth = found
+		return nil
+	})
+	return auth, err
+}
+
+// WithAuth calls request with the credentials that For returns. If Docker's configuration or its
+// credential helper fails, the request is anonymous, because the image may be public. That
+// failure is reported only if request returns an error of Said for a refusal.
+func (k *Keys) WithAuth(ctx context.Context, n Name, request func(auth string) error) error {
+	a, configErr, err := k.authenticator(ctx, n.target)
 	if err != nil {
-		return "", err
-	}
-	if ok {
-		return encode(authn.AuthConfig{Username: user, Password: password}, n.Registry)
-	}
-	a, err := authn.Resolve(ctx, k.others, n.target)
-	if err != nil {
-		return "", fmt.Errorf("credentials for %s: %w", n.Registry, err)
+		return fmt.Errorf("credentials for %s: %w", n.Registry, err)
 	}
 	c, err := authn.Authorization(ctx, a)
 	if err != nil {
-		return "", fmt.Errorf("credentials for %s: %w", n.Registry, err)
+		return fmt.Errorf("credentials for %s: %w", n.Registry, err)
 	}
-	if *c == (authn.AuthConfig{}) {
-		return "", nil
+	auth := ""
+	if *c != (authn.AuthConfig{}) {
+		if auth, err = encode(*c, n.Registry); err != nil {
+			return err
+		}
 	}
-	return encode(*c, n.Registry)
+	err = request(auth)
+	if configErr != nil && (errors.Is(err, ErrUnauthorized) || errors.Is(err, ErrDenied) || errors.Is(err, ErrNotFound)) {
+		return fmt.Errorf("%w; Docker's credentials on this node could not be read: %w", err, plain{configErr})
+	}
+	return err
+}
+
+// authenticator finds the credentials for a registry. configErr says why Docker's were skipped.
+func (k *Keys) authenticator(ctx context.Context, target authn.Resource) (a authn.Authenticator, configErr, err error) {
+	user, password, ok, err := k.known(Host(target.RegistryStr()))
+	if err != nil || ok {
+		return authn.FromConfig(authn.AuthConfig{Username: user, Password: password}), nil, err
+	}
+	if a, configErr = authn.Resolve(ctx, authn.DefaultKeychain, target); configErr == nil && a != authn.Anonymous {
+		return a, nil, nil
+	}
+	a, err = ecrAuthenticator(ctx, target.RegistryStr())
+	return a, configErr, err
 }
 
 // encode is the header X-Registry-Auth of the engine's API.
