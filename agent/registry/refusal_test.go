@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -53,6 +55,10 @@ func TestECRTokenErrorIsReported(t *testing.T) {
 		"AWS_ECR_DISABLE_CACHE": "true", "HOME": t.TempDir(), "DOCKER_CONFIG": t.TempDir(),
 	} {
 		t.Setenv(name, value)
+	}
+	// A broken helper must not hide the role.
+	if err := os.WriteFile(filepath.Join(os.Getenv("DOCKER_CONFIG"), "config.json"), []byte(`{"credsStore": "missing"}`), 0o600); err != nil {
+		t.Fatal(err)
 	}
 	keys := NewKeys(func(string) (string, string, bool, error) { return "", "", false, nil })
 	credentialsFor := func(image string) (string, error) {
