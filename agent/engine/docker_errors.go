@@ -45,9 +45,9 @@ func classifyStart(err error) error {
 	case strings.Contains(text, `docker-init": executable file not found`):
 		return fmt.Errorf("%w: %w", errNoInit, err)
 	case strings.Contains(text, "error setting rlimit"):
-		return fmt.Errorf("ulimits: a limit is higher than this node allows: %w", err)
+		return specError{"ulimits: a limit is higher than this node allows", err}
 	case strings.Contains(text, "no matching entries in"):
-		return fmt.Errorf("user: name a user and group that the image has, or numbers: %w", err)
+		return explainUserError(err)
 	case strings.Contains(text, "cannot assign requested address"):
 		return fmt.Errorf("publish on an address of this machine: %w", err)
 	}

@@ -171,7 +171,7 @@ func (d *Docker) lookUpUser(ctx context.Context, id, name string) (uid, gid int,
 	}
 	found, err := user.GetExecUser(name, nil, bytes.NewReader(passwd), bytes.NewReader(group))
 	if err != nil {
-		return 0, 0, fmt.Errorf("user %q: %w; name a user that the image has, or a number", name, err)
+		return 0, 0, explainUserError(err)
 	}
 	return found.Uid, found.Gid, nil
 }

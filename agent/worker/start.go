@@ -159,6 +159,10 @@ func (w *Worker) judge(ctx context.Context, row fsm.Container, err error) verdic
 	if shut := notAllowed(""); errors.As(err, &shut) {
 		return verdict{reason: fmt.Sprintf("%s%s: %v", fsm.CanNotRun, row.Node, err)}
 	}
+	// A reason is cut to fit the state, which would drop the advice from the engine's long text.
+	if explained := interface{ Reason() string }(nil); errors.As(err, &explained) {
+		return verdict{reason: fmt.Sprintf("%s%s: %s", fsm.CanNotRun, row.Node, explained.Reason())}
+	}
 	switch w.cfg.Classify(err) {
 	case PortTaken:
 		return verdict{taken: true, reason: fmt.Sprintf("port %d is taken on %s", row.Port, row.Node)}

@@ -1,0 +1,30 @@
+package engine
+
+import (
+	"fmt"
+	"regexp"
+)
+
+// specError is an error of the engine that a key of the spec has caused.
+type specError struct {
+	reason string
+	err    error
+}
+
+func (e specError) Error() string { return e.reason + ": " + e.err.Error() }
+func (e specError) Unwrap() error { return e.err }
+
+// Reason says what to change, without the engine's own text.
+func (e specError) Reason() string { return e.reason }
+
+// missingAccount matches the text of moby/sys/user, which dockerd uses too.
+var missingAccount = regexp.MustCompile(`unable to find (user|group) ([^\s:]+)`)
+
+// explainUserError names the user or group that an image lacks.
+func explainUserError(err error) error {
+	m := missingAccount.FindStringSubmatch(err.Error())
+	if m == nil {
+		return fmt.Errorf("look up the user in the image: %w", err)
+	}
+	return specError{fmt.Sprintf("the image has no %s %s; name a %[1]s that it has, or a numeric ID", m[1], m[2]), err}
+}
