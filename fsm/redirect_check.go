@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -16,7 +17,7 @@ func (s *State) CheckRedirects(spec Spec) error {
 			continue
 		}
 		if want := spec.unreachableRedirect(from); want != "" {
-			faults = append(faults, Fault{"redirect." + from, "a redirect that no request reaches", want})
+			faults = append(faults, Fault{"redirect." + from, strconv.Quote(spec.Redirect[from]), "no request reaches this redirect: " + want})
 		}
 	}
 	if len(faults) == 0 {
@@ -32,11 +33,11 @@ func (s Spec) unreachableRedirect(from string) (want string) {
 	case !s.Public():
 		return "only a public HTTP service redirects: remove it, or remove private or protocol: tcp"
 	case strings.HasPrefix(from, "*"):
-		return "a host without *, listed in hosts"
+		return "use a host without *, listed in hosts"
 	case strings.ContainsAny(from, "?#"):
-		return "a path without ? or #"
+		return "use a path without ? or #"
 	case isPath && !slices.ContainsFunc(s.routes(), func(r Route) bool { return pathWithin(source, r.Path) || pathWithin(r.Path, source) }):
-		return "a path below one of the service's routes; add " + source + " to routes"
+		return "use a path below one of the service's routes, or add " + source + " to routes"
 	}
 	for _, other := range sortedKeys(s.Redirect) {
 		if other < from && redirectSource(other) == source || !isPath && redirectSource(other) == "/" {

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -29,7 +30,9 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 // checkSize refuses a command that does not fit into the log.
 func checkSize(c fsm.PutService) error {
 	if _, err := fsm.Encode(0, c); err != nil {
-		return fmt.Errorf("%w: %w; move large values of env and files into the image or a volume", ErrTooLarge, err)
+		body, _ := json.Marshal(c) // Encode has marshalled it already
+		return fmt.Errorf("%w: the service has %d bytes as JSON; at most %d are allowed, with orch's own fields: move large values of env and files into the image or a volume",
+			ErrTooLarge, len(body), fsm.MaxCommand)
 	}
 	return nil
 }

@@ -189,9 +189,13 @@ func flatten(out map[string]string, path string, m map[string]json.RawMessage) {
 			flatten(out, path+k+".", below)
 			continue
 		}
-		out[path+k] = strings.Trim(string(raw), `"`)
+		out[path+k] = unescapeHTML.Replace(strings.Trim(string(raw), `"`))
 	}
 }
+
+// unescapeHTML undoes the escapes that json.Marshal adds for HTML, which hide the operators of a
+// shell command. The first pair skips an escaped backslash.
+var unescapeHTML = strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&")
 
 // RevisionInfo is a revision as `history` shows it.
 type RevisionInfo struct {

@@ -70,6 +70,9 @@ func (a *app) talks(cmd *cobra.Command, own bool) *cobra.Command {
 			defer back()
 		}
 		code, err := c.Exec(cmd.Context(), o, talk)
+		if err != nil && cmd.Context().Err() != nil {
+			return fmt.Errorf("interrupted before %s had finished", o.Command[0])
+		}
 		if err == nil && code != 0 {
 			return exit{code, fmt.Errorf("%s ended with %d", o.Command[0], code)}
 		}
