@@ -57,6 +57,7 @@ func findBox(b []byte, kind string) (box, bool) {
 
 // free turns a box into padding, so that all offsets in the file stay valid.
 func (e *eraser) free(x box) {
+	e.inspect(x.body, hasPrefix(x.kind, "Exif", "jbrd") || isXMP(x.body))
 	copy(x.kind, "free")
 	e.zero(x.body)
 }

@@ -2,13 +2,15 @@
 // raw photos, videos, documents and anything else that a client uploads.
 //
 // It overwrites the metadata of the formats whose structure it knows, without moving a byte,
-// and then searches the result for a position. A file without metadata is never changed.
+// and then searches the result for a position. A file is not changed if it has no metadata, or
+// only EXIF, XMP and IPTC data without a position.
 // Time and memory are proportional to the size of the file and the caller's limit.
 package gps
 
 import (
 	"bytes"
 	"errors"
+	"slices"
 )
 
 // The reasons why a file must not be served.
@@ -20,20 +22,27 @@ var (
 // Remove returns the file without its GPS position, or ErrPosition or ErrUnchecked. It never
 // modifies its argument. Up to maxUnpacked bytes of compressed content are searched too.
 func Remove(file []byte, maxUnpacked int) ([]byte, error) {
+	search := func(b []byte) error { return (&searcher{unpackBudget: maxUnpacked}).search(b, 0) }
 	if isTIFF(file) || isBoxFile(file) {
-		file = bytes.Clone(file)
-		if err := eraseMetadata(file); err != nil {
+		erased, suspect, err := eraseMetadata(file)
+		if err != nil {
 			return nil, err
 		}
+		if !suspect && search(file) == nil {
+			return file, nil
+		}
+		file = erased
 	}
-	s := &searcher{unpackBudget: maxUnpacked}
-	if err := s.search(file, 0); err != nil {
+	if err := search(file); err != nil {
 		return nil, err
 	}
 	return file, nil
 }
 
-func eraseMetadata(file []byte) error {
+// eraseMetadata returns a copy of the file without its metadata, and whether that metadata may
+// hold a position that a search would miss.
+func eraseMetadata(original []byte) (file []byte, suspect bool, err error) {
+	file = bytes.Clone(original)
 	e := &eraser{budget: 4*len(file) + 1<<16}
 	if isTIFF(file) {
 		e.eraseTIFF(file)
@@ -42,9 +51,9 @@ func eraseMetadata(file []byte) error {
 	}
 	e.erasePreviews(file)
 	if e.unchecked {
-		return ErrUnchecked
+		return nil, false, ErrUnchecked
 	}
-	return nil
+	return file, e.suspect, nil
 }
 
 // eraser overwrites metadata in place.
@@ -53,6 +62,22 @@ type eraser struct {
 	// point to the same bytes many times.
 	budget    int
 	unchecked bool // a position may be left in a place that no search would recognise
+	suspect   bool // something was erased that may hold a position
+}
+
+// gpsMarkers are the names of XMP's GPS properties, and EXIF's entry that points to its GPS
+// directory, in both byte orders and with both types.
+var gpsMarkers = []string{"GPS", "Gps", "\x88\x25\x00\x04", "\x25\x88\x04\x00", "\x88\x25\x00\x0d", "\x25\x88\x0d\x00"}
+
+// inspect is called with metadata that is about to be erased. Metadata is searchable if it is
+// known to be uncompressed and to store positions in a standard way.
+func (e *eraser) inspect(metadata []byte, searchable bool) {
+	e.suspect = e.suspect || !searchable ||
+		slices.ContainsFunc(gpsMarkers, func(m string) bool { return bytes.Contains(metadata, []byte(m)) })
+}
+
+func isXMP(b []byte) bool {
+	return hasPrefix(b, "<") && bytes.Contains(section(b, 0, 512), []byte("<rdf:RDF"))
 }
 
 // spend reports whether n more bytes may be visited.

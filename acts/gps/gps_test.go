@@ -133,7 +133,7 @@ func TestPositionThatCannotBeRemovedIsReported(t *testing.T) {
 	const fractions = "\x00\x05\x00\x00\x00\x03\x00\x00\x01\x00"
 	for name, content := range map[string]string{
 		"TIFF":          string(sample(t, "located.tiff")),
-		"EXIF alone":    "\x00\x02" + fractions + "\x00\x04" + fractions,
+		"EXIF alone":    "\x00\x02" + fractions + "\x00\x04" + fractions[:9] + "\x18",
 		"latitude only": "\x00\x01\x00\x02\x00\x00\x00\x02N\x00\x00\x00\x00\x02" + fractions,
 		"XMP element":   "<exif:GPSLatitude>52,30.978N</exif:GPSLatitude>",
 		"XMP attribute": `drone-dji:GpsLatitude="+52.5163"`,

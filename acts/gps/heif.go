@@ -96,18 +96,19 @@ func (e *eraser) eraseItems(items map[uint64]string, iloc, file, idat []byte) {
 			if length == 0 { // up to the end
 				length = uint64(len(source))
 			}
-			content = e.overwrite(section(source, base+offset, length), content, kind == "mime")
+			content = e.overwrite(section(source, base+offset, length), content, kind)
 		}
 	}
 }
 
 // overwrite fills an extent with content and padding, and returns the content that did not fit.
-func (e *eraser) overwrite(extent []byte, content string, isText bool) string {
+func (e *eraser) overwrite(extent []byte, content, kind string) string {
 	if !e.spend(len(extent)) {
 		return ""
 	}
+	e.inspect(extent, kind == "Exif" || isXMP(extent))
 	padding := byte(0)
-	if isText {
+	if kind == "mime" {
 		padding = ' '
 	}
 	for i := range extent {

@@ -23,8 +23,8 @@ var (
 )
 
 var textPatterns = []textPattern{
-	{"atitude", assignedNumber}, {"ATITUDE", assignedNumber}, {"ongitude", assignedNumber}, // XMP, JSON, subtitles
-	{"GPSCoordinates", assignedNumber},
+	{"latitude", assignedNumber}, {"Latitude", assignedNumber}, {"LATITUDE", assignedNumber}, // XMP, JSON, subtitles
+	{"ongitude", assignedNumber}, {"GPSCoordinates", assignedNumber},
 	{"a\x00t\x00i\x00t\x00u\x00d\x00e\x00", regexp.MustCompile(`^[=>]\x00(["']\x00)?([-+]\x00)?\d`)}, // XMP in UTF-16
 	{"lat=", regexp.MustCompile(`^["'][-+]?\d+\.\d`)},                                                // GPX
 	{"<coordinates", assignedNumber}, {"<gx:coord", assignedNumber},                                  // KML
@@ -72,10 +72,25 @@ func containsISO6709(b []byte) bool {
 	return anyOccurrence(b, []byte("+"), match) || anyOccurrence(b, []byte("-"), match)
 }
 
+type byteOrder interface {
+	binary.ByteOrder
+	binary.AppendByteOrder
+}
+
+// areNeighbours reports whether two offsets can be those of a latitude and its longitude. The
+// rest of their entries also occurs by chance, in the 16-bit samples of a dark picture.
+func areNeighbours(order binary.ByteOrder, a, b []byte) bool {
+	const valueSize, maxDistance = 24, 4096
+	t := tiff{order: order}
+	x, y := t.number(a), t.number(b)
+	distance := max(x, y) - min(x, y)
+	return a != nil && b != nil && valueSize <= distance && distance <= maxDistance
+}
+
 // containsGPSDirectory looks for EXIF's entry for a latitude, which is three fractions, beside
 // the entry for its hemisphere or the one for the longitude. That works whichever format the
 // EXIF data is wrapped in.
-func containsGPSDirectory(b []byte, order binary.AppendByteOrder) bool {
+func containsGPSDirectory(b []byte, order byteOrder) bool {
 	const ascii, rational, signedRational = 2, 5, 10
 	const latitudeTag, destinationLatitudeTag = 2, 20
 	for _, big := range []bool{false, true} { // BigTIFF
@@ -90,12 +105,21 @@ func containsGPSDirectory(b []byte, order binary.AppendByteOrder) bool {
 			}
 			return order.AppendUint32(start, count)
 		}
-		isAt := func(i int, want []byte) bool { return i >= 0 && i < len(b) && bytes.HasPrefix(b[i:], want) }
+		// valueAt returns the last field of the entry at i, or nil if it does not begin with start.
+		valueAt := func(i int, start []byte) []byte {
+			if i < 0 || i+size > len(b) || !bytes.HasPrefix(b[i:], start) {
+				return nil
+			}
+			return b[i+len(start) : i+size]
+		}
 		for _, kind := range []uint16{rational, signedRational} {
 			for _, tag := range []uint16{latitudeTag, destinationLatitudeTag} {
-				hemisphere, longitude := entry(tag-1, ascii, 2), entry(tag+2, kind, 3)
-				if anyOccurrence(b, entry(tag, kind, 3), func(i int) bool {
-					return isAt(i-size, hemisphere) || isAt(i+size, longitude) || isAt(i+2*size, longitude)
+				hemisphere, latitude, longitude := entry(tag-1, ascii, 2), entry(tag, kind, 3), entry(tag+2, kind, 3)
+				if anyOccurrence(b, latitude, func(i int) bool {
+					offset := valueAt(i, latitude)
+					return hasPrefix(valueAt(i-size, hemisphere), "N", "S", "n", "s") ||
+						areNeighbours(order, offset, valueAt(i+size, longitude)) ||
+						areNeighbours(order, offset, valueAt(i+2*size, longitude))
 				}) {
 					return true
 				}

@@ -21,6 +21,9 @@ var privateTags = []uint64{
 	50828, // DNG: a compressed copy of the original raw file
 }
 
+// searchableTags are the private tags in which a search finds a position.
+var searchableTags = []uint64{700, 33723, 34377}
+
 // typeSizes are the sizes of TIFF's field types in bytes, by their number.
 var typeSizes = [...]uint64{0, 1, 1, 2, 4, 8, 1, 1, 2, 4, 8, 4, 8, 4, 0, 0, 8, 8, 8}
 
@@ -134,7 +137,10 @@ func (t tiff) eraseDirectory(offset uint64, depth int) uint64 {
 			}
 		}
 		if slices.Contains(privateTags, tag) {
-			t.zero(value)
+			if t.spend(len(value)) {
+				t.inspect(value, slices.Contains(searchableTags, tag))
+				clear(value)
+			}
 		} else {
 			kept += copy(entries[kept:], entry)
 		}

@@ -30,8 +30,7 @@ func (s *searcher) search(b []byte, depth int) error {
 	case depth > maxNesting, hasPrefix(b, opaqueFormats...), hasPrefix(section(b, 8, 4), ".FIT"): // FIT: sports watches
 		return ErrUnchecked
 	case depth > 0 && (isTIFF(b) || isBoxFile(b)): // its metadata cannot be erased where it is
-		erased := bytes.Clone(b)
-		if eraseMetadata(erased) != nil || !bytes.Equal(erased, b) {
+		if _, suspect, err := eraseMetadata(b); err != nil || suspect {
 			return ErrUnchecked
 		}
 	case hasPrefix(b, "\x1f\x8b\x08"):
