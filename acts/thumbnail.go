@@ -101,9 +101,10 @@ func shrink(whole []byte, width int) ([]byte, error) {
 	}
 	held := orientation(whole)
 	said := uprightSize(image.Rect(0, 0, c.Width, c.Height), held)
-	if said.Dx() <= width {
+	if said.Dx() <= width && !needsRotation(format, held) {
 		return nil, nil
 	}
+	width = min(width, said.Dx())
 	var from image.Image
 	switch {
 	case format == "jpeg":
@@ -122,6 +123,10 @@ func shrink(whole []byte, width int) ([]byte, error) {
 	}
 	return drawn(upright(from, held), size, whole)
 }
+
+// needsRotation reports whether even a small photo must be redrawn. Chromium ignores the
+// orientation of a WebP, so it would be upright at some widths and on its side at others.
+func needsRotation(format string, orientation int) bool { return format == "webp" && orientation != 1 }
 
 // fromJPEG decodes a photo as small as its thumbnail allows, or smaller where there is no
 // memory for that.
@@ -175,7 +180,7 @@ func fromAll(whole []byte, c image.Config, format string, width int) ([]byte, er
 		return nil, errNoImage
 	}
 	b := uprightSize(from.Bounds(), held) // the first picture of a GIF may be a part of what its head says
-	if b.Dx() <= width {
+	if b.Dx() <= width && !needsRotation(format, held) {
 		return nil, nil
 	}
 	size, err := thumbnailSize(b, width, cost)
