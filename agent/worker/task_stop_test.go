@@ -121,3 +121,21 @@ func TestBeforeOutputOutlivesItsContainer(t *testing.T) {
 		})
 	}
 }
+
+// A program that handles its stop signal may exit with any code, and has not finished its work.
+func TestBeforeThatExitsOnItsStopSignalDuringARestartIsCanceled(t *testing.T) {
+	for _, code := range []int{0, 143} {
+		inBubble(t, func(h *home) {
+			runStubbornTask(h, fsm.TaskLevel, shopSpec("acts:1"))
+			h.apply(fsm.StopService{Service: "shop", Stopped: true})
+			h.elapse(time.Second)
+			h.stop()
+			h.engine.end(tasked(h)[0].ID, code, "")
+			h.start()
+			h.elapse(2 * shopGrace)
+			if got := h.task(); !got.Canceled || got.Good || len(tasked(h)) != 0 {
+				t.Errorf("exit code %d: task = %+v with %d containers, want it canceled and removed", code, got, len(tasked(h)))
+			}
+		})
+	}
+}

@@ -158,12 +158,12 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 		switch {
 		case err != nil:
 			return false, err
+		case !wanted: // even if it has exited: an earlier orchd may have sent the stop signal
+			return false, nil
 		case len(found) > 0 && found[0].State == stateExited:
 			w.saveTaskOutput(k, w.readTaskOutput(ctx, found[0]))
 			end.Good, end.Reason = found[0].ExitCode == 0, fsm.Brief(w.taskEnd(ctx, found[0]), 0)
 			return true, nil
-		case !wanted:
-			return false, nil
 		case len(found) == 0 && started:
 			end.Reason = "somebody has removed its container"
 			return true, nil
