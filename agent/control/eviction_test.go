@@ -279,3 +279,17 @@ func TestLeaveFinishesOrSaysWhy(t *testing.T) {
 		}
 	})
 }
+
+func TestBlockedContainerIsUpdatedOnItsDrainedNode(t *testing.T) {
+	spec := onePerNode(3)
+	m := newModel(t, spec)
+	m.try(fsm.DrainNode{ID: "b", Deadline: m.now + 1000})
+	m.run(time.Minute)
+	spec.Image += "1"
+	m.try(fsm.PutService{Spec: spec})
+	m.run(5*time.Minute, m.serving("web", 3))
+	if sv, _ := m.s.Service("web"); sv.Newest().Outcome != fsm.Good {
+		t.Errorf("the update is %s, want it good; upcoming = %+v", sv.Newest().Outcome, Upcoming(m.s, m.now, nil))
+	}
+	m.wantNodes("web", "a b c")
+}

@@ -150,6 +150,9 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, places *placing, now int64) (
 	if !sv.Removing && newest.Number == 1 && s.waits {
 		return Pending{"start " + sv.Name, s.supply.why, waiting}, true
 	}
+	if sv.Removing && sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel {
+		return Pending{"delete " + sv.Name, untasked(v, sv), waiting}, true
+	}
 	if sv.Removing || sv.Stopped || newest.Outcome != fsm.Rolling && newest.Outcome != fsm.Failed || newest.Number <= 1 {
 		return Pending{}, false
 	}

@@ -95,7 +95,7 @@ func (s *staff) renew(v *fsm.State, p *placing, mover move, now int64) []Action 
 		n, _ := v.Node(row.Node)
 		older := row.Build != s.service.Newest().Build
 		// A row with the wrong directory takes writes that are lost, so it does not wait either.
-		over := n.DrainDeadline != 0 && now >= n.DrainDeadline && !gone(n.Status) && evicted(v, s.service, row) || displaced(v, row)
+		over := n.DrainDeadline != 0 && now >= n.DrainDeadline && !gone(n.Status) && s.leavesNode(v, row) || displaced(v, row)
 		full := busy >= max(1, s.service.Spec.Rollout.Parallel)
 		bare := row.Status && standIns <= covered && !s.alone
 		if s.unprepared || older && !s.proven && !s.alone || !over && (older && full || row.Status && full || bare) {
@@ -123,6 +123,13 @@ func (s *staff) renew(v *fsm.State, p *placing, mover move, now int64) []Action 
 	return plan
 }
 
+// leavesNode reports whether a row is renewed on another node because its own is drained. One that no
+// other node can take is updated where it is, so that a blocked drain does not block rollouts.
+func (s staff) leavesNode(v *fsm.State, row fsm.Container) bool {
+	n, _ := v.Node(row.Node)
+	return evicted(v, s.service, row) && !(s.isBlocked(row) && s.service.Spec.Takes(n))
+}
+
 // nextNode is where a row that is renewed starts again, and why.
 func (s staff) nextNode(v *fsm.State, p *placing, mover move, row fsm.Container) (node, why string, ok bool) {
 	n, _ := v.Node(row.Node)
@@ -132,7 +139,7 @@ func (s staff) nextNode(v *fsm.State, p *placing, mover move, row fsm.Container)
 	switch {
 	case !ok:
 		return "", "", false
-	case evicted(v, s.service, row) || gone(n.Status) || misplaced(v, s.service, row):
+	case s.leavesNode(v, row) || gone(n.Status) || misplaced(v, s.service, row):
 		next.except = row.Node
 		if !gone(n.Status) && anchor(v, s.service, row) != "" {
 			next.beside = row.Node

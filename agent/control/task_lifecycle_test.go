@@ -205,3 +205,26 @@ func TestBeforeRunsAgainAfterStopAndStart(t *testing.T) {
 	c.wantRunningTask(2, 2)
 	c.wantRows(0, "")
 }
+
+func TestDeleteSaysThatItWaitsForBefore(t *testing.T) {
+	c := newBeforeCluster(t, unchanged)
+	c.put(nextImage)
+	c.apply(fsm.RemoveService{Name: "shop"})
+	c.run(time.Minute)
+	want := "before command of revision 2 has stopped on " + c.service().Task.Node
+	if all := Upcoming(c.s, c.now, nil); len(all) != 1 || all[0].What != "delete shop" || !strings.Contains(all[0].Reason, want) {
+		t.Errorf("upcoming = %+v, want the deletion with %q", all, want)
+	}
+}
+
+func TestOldVersionIsReplacedOffADeadDaemonWhileBeforeRuns(t *testing.T) {
+	c := newBeforeCluster(t, unchanged)
+	c.put(nextImage)
+	row, _ := c.s.Container("shop", 1)
+	c.apply(fsm.SetNodeStatus{ID: row.Node, Seen: c.s.Applied, Status: fsm.NodeDead})
+	c.run(10 * time.Minute)
+	c.wantRows(1, "shop:1")
+	if rows := c.s.RowsOn(row.Node); len(rows) > 0 {
+		t.Errorf("the dead node still has %+v", rows)
+	}
+}
