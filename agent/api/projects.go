@@ -66,8 +66,7 @@ func (c *Client) Owners(ctx context.Context) (o Owners, err error) {
 }
 
 // checkProject refuses a spec that would take what is another project's. A client that does not
-// send keep_project may move a service between projects, as it always could. It also refuses new
-// redirects that no request can reach, which a restored snapshot is exempt from too.
+// send keep_project may move a service between projects, as it always could.
 func (s *Server) checkProject(r *http.Request, spec fsm.Spec) error {
 	v, query := s.node.View(), r.URL.Query()
 	if query.Get("shadowed") == "1" { // a snapshot is restored as it is
@@ -75,9 +74,6 @@ func (s *Server) checkProject(r *http.Request, spec fsm.Spec) error {
 	}
 	if owner := otherOwner(v, spec); owner != "" && query.Get("keep_project") == "1" {
 		return fmt.Errorf("%w: service %s belongs to project %s: apply the file again, with --separate or --adopt", fsm.ErrProjectConflict, spec.Name, owner)
-	}
-	if err := v.CheckRedirects(spec); err != nil {
-		return err
 	}
 	return checkPlainNames(v, spec)
 }

@@ -24,9 +24,13 @@ func (s *Server) spec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) 
 		return spec, err
 	}
 	s.node.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
-	spec = resolveDefaults(s.node.View(), spec, r.URL.Query().Get("shadowed") == "1")
+	v, restored := s.node.View(), r.URL.Query().Get("shadowed") == "1"
+	if err := v.CheckRedirects(spec); err != nil && !restored { // a snapshot is restored as it is
+		return spec, err
+	}
+	spec = resolveDefaults(v, spec, restored)
 	if len(spec.Volumes) > 0 {
-		spec = resolveScopes(s.node.View(), spec)
+		spec = resolveScopes(v, spec)
 	}
 	if err := s.checkProject(r, spec); err != nil {
 		return spec, err
