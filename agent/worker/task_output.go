@@ -42,6 +42,9 @@ func (w *Worker) readTaskOutput(ctx context.Context, c Container) string {
 // finish after that.
 func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func() string) {
 	sofar := w.readTaskOutput(ctx, c) // in case the container is gone before the stream opens
+	if k, isTask := taskKeyOf(c); isTask {
+		w.saveTaskOutput(k, sofar) // for TaskLogs, while the engine removes the container
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	var out tailBuffer
@@ -91,12 +94,34 @@ func (w *Worker) TaskLogs(ctx context.Context, service string, o Output, out io.
 		case err != nil:
 			return err
 		case len(found) > 0 && found[0].State != stateCreated:
-			return w.engine.Logs(ctx, found[0].ID, o, out)
+			return w.liveTaskOutput(ctx, k, found[0], o, out)
 		case !o.Follow || !pause(ctx, taskInterval):
-			return nil
+			return w.savedTaskOutput(k, o, out) // its container may just have been removed
 		}
 	}
 	return nil
+}
+
+// liveTaskOutput falls back to the saved output of a command that is being stopped, because Docker
+// refuses the logs of a container while it removes it.
+func (w *Worker) liveTaskOutput(ctx context.Context, k taskKey, c Container, o Output, out io.Writer) error {
+	tracked := &trackingWriter{Writer: out}
+	err := w.engine.Logs(ctx, c.ID, o, tracked)
+	if _, _, wanted := w.taskState(k); err != nil && !wanted && !tracked.written {
+		return w.savedTaskOutput(k, o, out)
+	}
+	return err
+}
+
+// trackingWriter records whether anything was written to it.
+type trackingWriter struct {
+	io.Writer
+	written bool
+}
+
+func (t *trackingWriter) Write(p []byte) (int, error) {
+	t.written = true
+	return t.Writer.Write(p)
 }
 
 func (w *Worker) savedTaskOutput(k taskKey, o Output, out io.Writer) error {
