@@ -45,7 +45,12 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
-	s.write(w, r, fsm.DrainNode{ID: r.PathValue("id"), By: s.by(r)})
+	id := r.PathValue("id")
+	if n, _ := s.node.View().Node(id); n.ToldToLeave() {
+		reply(w, struct{}{}, fmt.Errorf("%w: node %s is leaving the cluster, and undrain cannot cancel that: join it again after it has left", ErrBad, id))
+		return
+	}
+	s.write(w, r, fsm.DrainNode{ID: id, By: s.by(r)})
 }
 
 // DrainNodeAbandoningData is DrainNode that also moves the containers whose volumes have no scope,

@@ -1,0 +1,21 @@
+package api
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestUndrainRefusesANodeThatLeaves(t *testing.T) {
+	n, c := leading(t)
+	for _, status := range []fsm.NodeStatus{fsm.NodeDraining, fsm.NodeDead} {
+		if _, err := n.Propose(t.Context(), fsm.SetNodeStatus{ID: "n1", Seen: n.View().Applied, Status: status}); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.UndrainNode(t.Context(), "n1"); !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "is leaving") {
+			t.Errorf("%s: error = %v, want a refusal", status, err)
+		}
+	}
+}
