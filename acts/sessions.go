@@ -121,7 +121,7 @@ func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {
 	wait, err := s.tried(r, u, key)
 	switch {
 	case errors.Is(err, errWrong):
-		fail(w, http.StatusForbidden, "username, password: there is no user with both; give the name and the password of the sign-up")
+		fail(w, http.StatusForbidden, "username, password: incorrect username or password")
 	case err != nil:
 		s.refused(w, r, err)
 	case wait > 0:
