@@ -54,7 +54,7 @@ func TestInstalledUp(t *testing.T) {
 	}
 	install(t, top)
 	ctl := filepath.Join(top, "usr/bin/orchctl")
-	x := &tryout{t: t, top: top, dir: "/", up: []string{ctl, "dev", "up", "--nodes", "2", "--network", anyNetwork()}, down: []string{ctl, "dev", "down"},
+	x := &tryout{t: t, top: top, dir: "/", up: []string{ctl, "dev", "up", "--nodes", "2", "--network", lab.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
 		env: append(os.Environ(), "XDG_STATE_HOME="+top), folder: filepath.Join(top, "orch-dev")}
 	x.endsWithTest()
 	x.start()

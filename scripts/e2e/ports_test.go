@@ -198,7 +198,7 @@ func (s *street) serves(from string, row lab.Row, within time.Duration) error {
 // settle lays out a node on this side and its peer on the other.
 func (s *street) settle(c *lab.Cluster) *lab.Node {
 	n, peer := lab.Add(c, "n1", s.here), lab.Add(c, "n2", s.node)
-	metrics := fmt.Sprintf("127.%d.%d.1:7483", 10+mrand.IntN(240), mrand.IntN(256))
+	metrics := lab.ReserveNetwork() + ".1:7483"
 	n.Extra = []string{"--metrics-addr=" + metrics}
 	peer.Extra = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes on this side only
 	peer.Under = []string{"ip", "netns", "exec", s.ns}

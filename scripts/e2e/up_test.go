@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
@@ -33,9 +32,6 @@ type tryout struct {
 	urls     []string
 }
 
-// anyNetwork is one that no other cluster of this machine has.
-func anyNetwork() string { return fmt.Sprintf("127.%d.%d", 10+rand.IntN(240), rand.IntN(256)) }
-
 // newClone is a checkout as `make up` sees it, with the programs built.
 func newClone(t *testing.T, engine string, nodes int) *tryout {
 	t.Helper()
@@ -60,7 +56,7 @@ func newClone(t *testing.T, engine string, nodes int) *tryout {
 		t.Fatal(err)
 	}
 	x := &tryout{t: t, top: dir, dir: dir, up: append(do, "up"), down: append(slices.Clone(do), "down"), folder: filepath.Join(dir, "run"),
-		env: append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+anyNetwork())}
+		env: append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+lab.ReserveNetwork())}
 	x.endsWithTest()
 	return x
 }
@@ -295,7 +291,7 @@ func (x *tryout) nothingAfterDown() {
 func TestHalfUp(t *testing.T) {
 	works(t)
 	x := newClone(t, "process", 3)
-	up := exec.CommandContext(t.Context(), "bin/orchctl", "dev", "up", "--engine", "process", "--network", anyNetwork())
+	up := exec.CommandContext(t.Context(), "bin/orchctl", "dev", "up", "--engine", "process", "--network", lab.ReserveNetwork())
 	up.Dir = x.dir
 	if err := up.Start(); err != nil {
 		t.Fatal(err)

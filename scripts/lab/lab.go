@@ -117,7 +117,7 @@ type Cluster struct {
 // (127.R.R.1 to n, R chosen by chance); it starts nothing.
 func New(p *Programs, dir string, n int) *Cluster {
 	c := &Cluster{Programs: p, Dir: dir, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 256}}}
-	net := fmt.Sprintf("127.%d.%d", 10+rand.IntN(240), rand.IntN(256))
+	net := ReserveNetwork()
 	for i := 1; i <= n; i++ {
 		Add(c, fmt.Sprintf("n%d", i), fmt.Sprintf("%s.%d", net, i))
 	}
