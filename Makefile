@@ -137,25 +137,25 @@ bench: ## Go benchmarks: the pick of a request, turns and snapshots of the state
 	go test -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
 
 bench-repair: build image ## 20 kills, crashes and lost leaders each: median and worst time to repair, and the cost at rest; ARGS='-profile cloud -runs 0'
-	@$(STATIC) go run ./scripts/repair $(ARGS)
+	@$(STATIC) go run ./scripts/bench/repair $(ARGS)
 
 bench-chaos: ## times of repair on three machines, under load, beside their bounds; RUNS=10 PROFILE=lan, CASE=timed-kill for one
 	@go run ./scripts/chaos/run -runs '$(or $(RUNS),10)' -case '$(CASE)' -seed '$(SEED)' -profile '$(or $(PROFILE),lan)'
 
 bench-acts: bin/acts ## the photo service alone, on SQLite and PostgreSQL: pages, uploads, memory; ARGS='-flood 0', -help lists them
-	@go run ./scripts/bench-acts $(ARGS)
+	@go run ./scripts/bench/acts $(ARGS)
 
 bench-images: ## images to three nodes with engines of their own, beside docker save and load
-	@go run ./scripts/bench-images
+	@go run ./scripts/bench/images
 
 bench-volumes: ## a copy of a volume beside rsync -a; ARGS='-memory-files 1000000', -help lists them
-	@$(STATIC) go run ./scripts/bench-volumes $(ARGS)
+	@$(STATIC) go run ./scripts/bench/volumes $(ARGS)
 
 bench-proxy: ## the proxy against HAProxy, nginx and Caddy, as far as they are installed; ARGS='-loads small -rounds 5', -help lists them
-	@$(STATIC) go run ./scripts/bench-proxy $(ARGS)
+	@$(STATIC) go run ./scripts/bench/proxy $(ARGS)
 
 simulate: ## the leader alone with 100 nodes and 1,000 rows: each of its passes, and how many containers it can poll; ARGS='-span 20s', -help lists them
-	@$(STATIC) go run ./scripts/simulate $(ARGS)
+	@$(STATIC) go run ./scripts/bench/leader $(ARGS)
 
 load: ## visit the service on 127.0.0.1 as people do, in bursts; ARGS='-for 10m -rate 20', -help lists them
 	@go run ./scripts/load $(ARGS)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"orch/scripts/chaos/seen"
+	"orch/scripts/chaos/observed"
 )
 
 // promise is what must hold: a function of the record alone, which says what has broken it.
@@ -24,10 +24,12 @@ var (
 		return nil
 	}}
 	untouched = promise{"no container is replaced", func(r *Record) (broken []string) {
-		return compare(r, func(a, b seen.Row) bool { return a.Node == b.Node && a.Port == b.Port && a.Generation == b.Generation })
+		return compare(r, func(a, b observed.Row) bool {
+			return a.Node == b.Node && a.Port == b.Port && a.Generation == b.Generation
+		})
 	}}
 	samePorts = promise{"numbers and ports stay", func(r *Record) (broken []string) {
-		return compare(r, func(a, b seen.Row) bool { return a.Port == b.Port })
+		return compare(r, func(a, b observed.Row) bool { return a.Port == b.Port })
 	}}
 	answers   = promise{"hit machines still answer", goesOn}
 	meanwhile = promise{"all are healthy before the fault ends", func(r *Record) []string {
@@ -51,12 +53,12 @@ var (
 )
 
 // compare holds the service's rows of the end against those of the beginning.
-func compare(r *Record, same func(a, b seen.Row) bool) (broken []string) {
+func compare(r *Record, same func(a, b observed.Row) bool) (broken []string) {
 	all := r.glimpses()
 	if len(all) == 0 {
 		return []string{"no node was seen"}
 	}
-	after := map[int]seen.Row{}
+	after := map[int]observed.Row{}
 	for _, row := range all[len(all)-1].Rows {
 		if row.Service == service {
 			after[row.Number] = row

@@ -25,7 +25,7 @@ docker rm -f $(docker ps -aq --filter ancestor=$i); docker rmi -f $i; ! docker i
 	slowToStart = successors("the next one stands still for 8 s at its start", "docker pause $c; sleep 8; docker unpause $c; break")
 	endsAtOnce  = successors("each next one ends at its start", "docker kill $c")
 	portStolen  = ending(shell("a container is killed, and another program takes its port",
-		"c="+some+"; at=$(docker port $c | head -n 1 | cut -d' ' -f3); "+background("squat")+"-p Type=exec inside squat $at; docker kill $c; "+until("ss -Hltp src $at | grep -q inside"),
+		"c="+some+"; at=$(docker port $c | head -n 1 | cut -d' ' -f3); "+background("squat")+"-p Type=exec chaostool squat $at; docker kill $c; "+until("ss -Hltp src $at | grep -q chaostool"),
 		"systemctl stop squat"))
 	// Another process fills its memory, and the kernel picks the container's own.
 	outOfMemory = ending(shell("a container runs out of memory", "p=$(docker inspect -f '{{.State.Pid}}' "+some+`)

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"orch/scripts/lab"
 	"orch/scripts/machines"
+	"orch/scripts/testcluster"
 )
 
 // Loads that a machine has to bear beside its clients.
@@ -18,11 +18,11 @@ var (
 )
 
 func pressed(name, load string) Fault {
-	return Fault{Name: name, Presses: true, strike: typed("inside press " + load + " $IP:80 " + host + " 20s < <(sleep 30)")}
+	return Fault{Name: name, Presses: true, strike: typed("chaostool press " + load + " $IP:80 " + host + " 20s < <(sleep 30)")}
 }
 
 // flood comes to all machines from the client: on one of them it would take the node's memory.
 func flood(m *machines.Machine, ctx context.Context) error {
-	_, err := lab.Docker(ctx, "exec", m.Client(), "bash", "-c", "inside flood "+strings.Join(append(m.Peers(), m.IP), ",")+" "+host+" 1m < <(sleep 120 2>&-)")
+	_, err := testcluster.Docker(ctx, "exec", m.Client(), "bash", "-c", "chaostool flood "+strings.Join(append(m.Peers(), m.IP), ",")+" "+host+" 1m < <(sleep 120 2>&-)")
 	return err
 }

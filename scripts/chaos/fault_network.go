@@ -23,7 +23,7 @@ var (
 	withoutContainers = ending(dropped("the containers of the other machines are cut off", "-", "-d $PEERS -p tcp --dport 8000:8999"))
 	// Not every kernel has netem. The last ping shows that packets do wait.
 	delayed = shell("each packet takes 100 ms ± 50 ms",
-		"rm -f /run/delay; "+background("delay")+"-p StandardOutput=file:/run/delay inside delay 100ms 50ms; "+until("grep -qs ready /run/delay")+
+		"rm -f /run/delay; "+background("delay")+"-p StandardOutput=file:/run/delay chaostool delay 100ms 50ms; "+until("grep -qs ready /run/delay")+
 			"; iptables -w -t raw -I "+queued+"; "+until("ping -U -c 1 $NEXT | grep -Eq 'time=([5-9][0-9]|[0-9]{3})'"),
 		"iptables -w -t raw -D "+queued+"; systemctl stop delay")
 	registryDead = shell("the registry does not answer", "systemctl kill --signal=STOP registry", "systemctl kill --signal=CONT registry").in(fromRegistry)

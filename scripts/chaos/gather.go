@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/scripts/chaos/seen"
-	"orch/scripts/lab"
+	"orch/scripts/chaos/observed"
 	"orch/scripts/machines"
+	"orch/scripts/testcluster"
 )
 
 // aftermath is how long what was left behind may take to go: containers without a row 30 s, and
@@ -25,8 +25,8 @@ import (
 const aftermath = 45 * time.Second
 
 // looks are the newest of each machine.
-func (r *run) looks() map[*machines.Machine]seen.Look {
-	all := map[*machines.Machine]seen.Look{}
+func (r *run) looks() map[*machines.Machine]observed.Look {
+	all := map[*machines.Machine]observed.Look{}
 	for m, eye := range r.eyes {
 		all[m] = eye.last()
 	}
@@ -34,7 +34,7 @@ func (r *run) looks() map[*machines.Machine]seen.Look {
 }
 
 // rest is what the machines take while nothing is done to them.
-func (r *run) rest() (map[*machines.Machine]seen.Look, error) {
+func (r *run) rest() (map[*machines.Machine]observed.Look, error) {
 	all := r.looks()
 	for m, l := range all {
 		if err := room(r.ctx, m, &l); err != nil {
@@ -46,7 +46,7 @@ func (r *run) rest() (map[*machines.Machine]seen.Look, error) {
 }
 
 // room notes what a machine's disk holds of its node.
-func room(ctx context.Context, m *machines.Machine, l *seen.Look) error {
+func room(ctx context.Context, m *machines.Machine, l *observed.Look) error {
 	text, err := m.Do(ctx, "du -sm --exclude=volumes /var/lib/orchd | cut -f 1; docker ps -a --filter label=orch.service --format '{{.Names}} {{.State}}'")
 	if err == nil {
 		l.Dead = dead(text)
@@ -62,10 +62,10 @@ func dead(listing string) int {
 }
 
 // gather looks at what the nodes hold, until nothing is wrong with that or its time is over.
-func (r *run) gather(rest map[*machines.Machine]seen.Look) {
+func (r *run) gather(rest map[*machines.Machine]observed.Look) {
 	ctx, cancel := context.WithTimeout(r.ctx, aftermath)
 	defer cancel()
-	lab.Until(ctx, time.Second, func() error {
+	testcluster.Until(ctx, time.Second, func() error {
 		r.record.Left, r.record.Nodes, r.record.Elections = nil, nil, nil
 		looks := r.looks()
 		for _, m := range r.Machines {

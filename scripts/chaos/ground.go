@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"orch/scripts/chaos/seen"
-	"orch/scripts/lab"
+	"orch/scripts/chaos/observed"
 	"orch/scripts/local"
 	"orch/scripts/machines"
+	"orch/scripts/testcluster"
 )
 
 // The services of a lab that is broken: one that clients visit, and one that operators write.
@@ -47,7 +47,7 @@ type Ground struct {
 // the image of acts. dir keeps programs until the last case has run.
 func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Ground, error) {
 	g := &Ground{Lab: l, root: root, dir: dir}
-	if err := g.build(ctx, "./scripts/chaos/inside"); err != nil {
+	if err := g.build(ctx, "./scripts/chaos/chaostool"); err != nil {
 		return nil, err
 	}
 	if err := g.equip(ctx, l.Client); err != nil {
@@ -58,7 +58,7 @@ func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Ground, e
 			return nil, err
 		}
 	}
-	for _, text := range []string{spec, seen.Ledger("the first")} {
+	for _, text := range []string{spec, observed.Ledger("the first")} {
 		if _, err := l.Machines[0].Do(ctx, "orchctl apply --yes --wait 5m -f - <<'END'\n"+text+"END"); err != nil {
 			return nil, err
 		}
@@ -77,13 +77,13 @@ func (g *Ground) build(ctx context.Context, args ...string) error {
 
 // bring gives a container a program that was built.
 func (g *Ground) bring(ctx context.Context, program, container, path string) error {
-	_, err := lab.Docker(ctx, "cp", filepath.Join(g.dir, program), container+":"+path)
+	_, err := testcluster.Docker(ctx, "cp", filepath.Join(g.dir, program), container+":"+path)
 	return err
 }
 
 // equip gives a container what runs inside.
 func (g *Ground) equip(ctx context.Context, container string) error {
-	return g.bring(ctx, "inside", container, "/usr/local/bin/inside")
+	return g.bring(ctx, "chaostool", container, "/usr/local/bin/chaostool")
 }
 
 // status is what a machine says of the cluster.
@@ -140,7 +140,7 @@ func (s status) trouble(nodes int) error {
 func (g *Ground) well(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return lab.Until(ctx, time.Second, func() error {
+	return testcluster.Until(ctx, time.Second, func() error {
 		for _, m := range g.Machines {
 			s, err := statusOf(ctx, m)
 			if err == nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"orch/fsm"
-	"orch/scripts/chaos/seen"
+	"orch/scripts/chaos/observed"
 )
 
 // acknowledged: every revision that orchctl was told of is there, as it was written. Only the
@@ -97,7 +97,7 @@ func linearizable(r *Record) []string {
 // ended are the writes that have come to pass. Of some nobody was told: they are the ones that a
 // node still names, and those that the numbers between the others ask for, first come first served:
 // any later one would explain less. The rest may never have happened, which is always possible.
-func ended(r *Record) (all []seen.Write) {
+func ended(r *Record) (all []observed.Write) {
 	missing, newest := map[uint64]bool{}, r.Ledger.Revision
 	named := map[string]uint64{}
 	for _, l := range r.Left {
@@ -108,7 +108,7 @@ func ended(r *Record) (all []seen.Write) {
 	for n := r.Ledger.Revision + 1; n <= newest; n++ {
 		missing[n] = true
 	}
-	var unknown []seen.Write
+	var unknown []observed.Write
 	for _, w := range r.Writes {
 		if w.Ended == 0 {
 			w.Revision = named[w.Why]
@@ -122,7 +122,7 @@ func ended(r *Record) (all []seen.Write) {
 			all = append(all, w)
 		}
 	}
-	slices.SortFunc(unknown, func(a, b seen.Write) int { return cmp.Compare(a.At, b.At) })
+	slices.SortFunc(unknown, func(a, b observed.Write) int { return cmp.Compare(a.At, b.At) })
 	for i, n := range slices.Sorted(maps.Keys(missing)) {
 		if i < len(unknown) {
 			unknown[i].Revision = n
@@ -133,8 +133,8 @@ func ended(r *Record) (all []seen.Write) {
 }
 
 // known merges what an operator told at the beginning and at the end of each write.
-func known(told []seen.Write) []seen.Write {
-	var all []seen.Write
+func known(told []observed.Write) []observed.Write {
+	var all []observed.Write
 	at := map[string]int{}
 	for _, w := range told {
 		if i, ok := at[w.Why]; ok {

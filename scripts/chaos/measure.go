@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"orch/scripts/chaos/seen"
+	"orch/scripts/chaos/observed"
 )
 
 // Numbers are what a run has cost, in the columns of its table.
@@ -112,8 +112,8 @@ const (
 )
 
 // cause says why a request failed: what died under it, or else what the client was told.
-func cause(r *Record, q seen.Request) string {
-	if q.Fault == seen.Gone {
+func cause(r *Record, q observed.Request) string {
+	if q.Fault == observed.Gone {
 		return toTheLost
 	}
 	for _, b := range r.Strikes {
@@ -123,10 +123,10 @@ func cause(r *Record, q seen.Request) string {
 		if b.Ends && q.At <= b.Struck && q.End() >= b.From {
 			return inFlight
 		}
-		if b.Hangs && q.End() >= b.From && q.Took >= seen.Patience.Microseconds() && q.At <= r.outAfter(b.From) {
+		if b.Hangs && q.End() >= b.From && q.Took >= observed.Patience.Microseconds() && q.At <= r.outAfter(b.From) {
 			return inFlight
 		}
-		if b.Overloads && q.At <= b.Struck && q.End() >= b.From && (q.Code == http.StatusServiceUnavailable || q.Took >= seen.Patience.Microseconds()) {
+		if b.Overloads && q.At <= b.Struck && q.End() >= b.From && (q.Code == http.StatusServiceUnavailable || q.Took >= observed.Patience.Microseconds()) {
 			return tooMany
 		}
 	}

@@ -6,26 +6,26 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/scripts/chaos/seen"
+	"orch/scripts/chaos/observed"
 )
 
 // Record is what was done to the machines, and what was seen of it. Times are microseconds since
 // 1970, on the one clock that all machines of a lab have.
 type Record struct {
-	Case     string         `json:"case"`
-	Seed     uint64         `json:"seed"`
-	Began    int64          `json:"began"`
-	Ended    int64          `json:"ended"`
-	Nodes    []Node         `json:"nodes"`
-	Strikes  []Blow         `json:"strikes"`
-	Wanted   int            `json:"wanted"`  // containers, at the end
-	Counted  []fsm.Bucket   `json:"counted"` // requests, by the cluster
-	Within   int64          `json:"within"`  // µs that healing may take
-	Healed   int64          `json:"healed"`  // when all nodes said that all is as it should be; 0 is never
-	Unhealed string         `json:"unhealed,omitempty"`
-	Requests []seen.Request `json:"-"`      // the timeline and the numbers have what matters of them
-	Ledger   Version        `json:"ledger"` // before the first write
-	Writes   []seen.Write   `json:"writes"`
+	Case     string             `json:"case"`
+	Seed     uint64             `json:"seed"`
+	Began    int64              `json:"began"`
+	Ended    int64              `json:"ended"`
+	Nodes    []Node             `json:"nodes"`
+	Strikes  []Blow             `json:"strikes"`
+	Wanted   int                `json:"wanted"`  // containers, at the end
+	Counted  []fsm.Bucket       `json:"counted"` // requests, by the cluster
+	Within   int64              `json:"within"`  // µs that healing may take
+	Healed   int64              `json:"healed"`  // when all nodes said that all is as it should be; 0 is never
+	Unhealed string             `json:"unhealed,omitempty"`
+	Requests []observed.Request `json:"-"`      // the timeline and the numbers have what matters of them
+	Ledger   Version            `json:"ledger"` // before the first write
+	Writes   []observed.Write   `json:"writes"`
 
 	Elections []Election `json:"elections"`
 	Left      []Left     `json:"-"`
@@ -33,11 +33,11 @@ type Record struct {
 
 // Node is one of the three, from the first look to the last.
 type Node struct {
-	ID    string      `json:"id"`
-	IP    string      `json:"ip"`
-	Looks []seen.Look `json:"-"`
-	Rest  seen.Look   `json:"rest"`  // before anything was done
-	Again seen.Look   `json:"again"` // after all of it
+	ID    string          `json:"id"`
+	IP    string          `json:"ip"`
+	Looks []observed.Look `json:"-"`
+	Rest  observed.Look   `json:"rest"`  // before anything was done
+	Again observed.Look   `json:"again"` // after all of it
 }
 
 // Blow is a fault that was made.
@@ -94,7 +94,7 @@ func now() int64 { return time.Now().UnixMicro() }
 
 // glimpse is a look that knows more than all before it, and who made it.
 type glimpse struct {
-	seen.Look
+	observed.Look
 	node string
 }
 

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"orch/scripts/chaos/seen"
-	"orch/scripts/lab"
+	"orch/scripts/chaos/observed"
 	"orch/scripts/machines"
+	"orch/scripts/testcluster"
 )
 
 // Times of a run that no case chooses.
@@ -32,8 +32,8 @@ type run struct {
 	ctx     context.Context // of the case; mends outlive it
 	say     func(format string, args ...any)
 	targets map[Target]*machines.Machine
-	eyes    map[*machines.Machine]*stream[seen.Look]
-	client  *stream[seen.Request]
+	eyes    map[*machines.Machine]*stream[observed.Look]
+	client  *stream[observed.Request]
 
 	mu     sync.Mutex
 	record *Record
@@ -55,7 +55,7 @@ func (g *Ground) Run(ctx context.Context, c Case, seed uint64, say func(format s
 }
 
 func (g *Ground) run(ctx context.Context, c Case, seed uint64, say func(format string, args ...any)) (*Record, error) {
-	r := &run{Ground: g, ctx: ctx, say: say, eyes: map[*machines.Machine]*stream[seen.Look]{}, lost: map[string]bool{},
+	r := &run{Ground: g, ctx: ctx, say: say, eyes: map[*machines.Machine]*stream[observed.Look]{}, lost: map[string]bool{},
 		record: &Record{Case: c.Name, Seed: seed, Within: c.Within.Microseconds()}}
 	var err error
 	if r.record.Ledger, err = newestLine(ctx, g.Machines[0]); err != nil {
@@ -64,7 +64,7 @@ func (g *Ground) run(ctx context.Context, c Case, seed uint64, say func(format s
 	watching, endWatch := context.WithCancel(ctx)
 	defer endWatch()
 	for _, m := range g.Machines {
-		r.eyes[m] = listen[seen.Look](watching, m.Name, "watch")
+		r.eyes[m] = listen[observed.Look](watching, m.Name, "watch")
 	}
 	if err := r.choose(seed); err != nil {
 		return nil, err
@@ -77,11 +77,11 @@ func (g *Ground) run(ctx context.Context, c Case, seed uint64, say func(format s
 	working, endWork := context.WithCancel(ctx)
 	defer endWork()
 	r.record.Began = now()
-	r.client = listen[seen.Request](working, g.Client, "visit", host)
+	r.client = listen[observed.Request](working, g.Client, "visit", host)
 	r.visit()
-	var operators []*stream[seen.Write]
+	var operators []*stream[observed.Write]
 	for i, m := range g.Machines {
-		operators = append(operators, listen[seen.Write](working, m.Name, "write", fmt.Sprintf("%s-%d", c.Name, i)))
+		operators = append(operators, listen[observed.Write](working, m.Name, "write", fmt.Sprintf("%s-%d", c.Name, i)))
 	}
 
 	broken := r.carryOut(c.Steps(seed))
@@ -111,7 +111,7 @@ func (g *Ground) run(ctx context.Context, c Case, seed uint64, say func(format s
 func (r *run) choose(seed uint64) error {
 	ctx, cancel := context.WithTimeout(r.ctx, search)
 	defer cancel()
-	err := lab.Until(ctx, 50*time.Millisecond, func() error {
+	err := testcluster.Until(ctx, 50*time.Millisecond, func() error {
 		for m, eye := range r.eyes {
 			if l := eye.last(); l.At == 0 || l.Fault != "" {
 				return fmt.Errorf("%s shows nothing of itself: %s", m.Instance, l.Fault)
@@ -139,7 +139,7 @@ func (r *run) choose(seed uint64) error {
 func (r *run) leader() (leader *machines.Machine, err error) {
 	ctx, cancel := context.WithTimeout(r.ctx, search)
 	defer cancel()
-	err = lab.Until(ctx, 50*time.Millisecond, func() error {
+	err = testcluster.Until(ctx, 50*time.Millisecond, func() error {
 		newest := uint64(0)
 		for m, eye := range r.eyes {
 			if l := eye.last(); l.Leads && l.Applied >= newest && l.At > r.lastBlow(m) && now()-l.At < time.Second.Microseconds() && !r.isLost(m.IP) {
@@ -170,8 +170,8 @@ func (r *run) lastBlow(m *machines.Machine) (at int64) {
 func (r *run) comeBack(m *machines.Machine, blow int) {
 	ctx, cancel := context.WithTimeout(r.ctx, settled)
 	defer cancel()
-	if err := lab.Until(ctx, 200*time.Millisecond, func() error {
-		_, err := lab.Docker(ctx, "exec", r.Client, "curl", "-fsS", "-m", "1", "-o", "/dev/null", "http://"+m.IP+"/-/alive")
+	if err := testcluster.Until(ctx, 200*time.Millisecond, func() error {
+		_, err := testcluster.Docker(ctx, "exec", r.Client, "curl", "-fsS", "-m", "1", "-o", "/dev/null", "http://"+m.IP+"/-/alive")
 		return err
 	}); err != nil {
 		r.say("%5.1f s  %s takes no requests: %v", r.since(), m.Instance, err)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/scripts/chaos/seen"
+	"orch/scripts/chaos/observed"
 )
 
 // edge is by how much the cluster's window may differ from the clients': it has whole seconds,
@@ -78,7 +78,7 @@ func (r *Record) made(from, to int64) (n int) {
 
 // unanswered requests may have been counted or not. Each client has one of them at its end.
 func (r *Record) unanswered() int {
-	return len(r.Requests) - r.made(0, r.Ended) + seen.Clients*len(r.Nodes)
+	return len(r.Requests) - r.made(0, r.Ended) + observed.Clients*len(r.Nodes)
 }
 
 // untold are the requests of the last second of what has died, whose count may have died with it.

@@ -26,7 +26,7 @@ var (
 	testBuildAtHand = &setting{testBuild: true, each: keepPackaged, undo: installPackaged}
 	testBuild       = &setting{testBuild: true, each: keepPackaged + "; " + installTestBuild, undo: installPackaged}
 	smallDisk       = &setting{
-		each: `systemctl stop orchd; cd /var/lib; inside compact orchd/raft.db; mv orchd orchd.large; mkdir orchd; mount -t tmpfs -o size=200m,mode=700 small orchd
+		each: `systemctl stop orchd; cd /var/lib; chaostool compact orchd/raft.db; mv orchd orchd.large; mkdir orchd; mount -t tmpfs -o size=200m,mode=700 small orchd
 mkdir -p -m 700 orchd.large/volumes orchd/volumes; mount --bind orchd.large/volumes orchd/volumes
 ` + moveData("orchd", "orchd.large") + "; systemctl start orchd",
 		undo: "systemctl stop orchd; cd /var/lib; " + moveData("orchd.large", "orchd") + "; umount -lR orchd; rmdir orchd; mv orchd.large orchd; systemctl start orchd",

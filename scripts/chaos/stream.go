@@ -34,7 +34,7 @@ func listen[T any](ctx context.Context, container string, args ...string) *strea
 		tick := time.NewTicker(restartPause)
 		defer tick.Stop()
 		for ctx.Err() == nil {
-			s.run(ctx, append([]string{"exec", "-i", container, "inside"}, args...))
+			s.run(ctx, append([]string{"exec", "-i", container, "chaostool"}, args...))
 			select {
 			case <-ctx.Done():
 			case <-tick.C:

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/scripts/chaos/seen"
+	"orch/scripts/chaos/observed"
 	"orch/scripts/machines"
 )
 
@@ -89,7 +89,7 @@ func (r *run) strike(f Fault, m *machines.Machine) (mend func() error, err error
 	}
 	r.mu.Lock()
 	if f.writes {
-		r.record.Writes = append(r.record.Writes, seen.Write{At: b.From, Why: f.Name})
+		r.record.Writes = append(r.record.Writes, observed.Write{At: b.From, Why: f.Name})
 	}
 	i := len(r.record.Strikes)
 	r.record.Strikes = append(r.record.Strikes, b)

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"orch/fsm"
-	"orch/scripts/chaos/seen"
+	"orch/scripts/chaos/observed"
 )
 
 // Finding is one way in which a promise was broken.
@@ -76,7 +76,7 @@ func invariants(r *Record) (broken []string) {
 
 // turns of the cluster; local ones are each node's own, and may be equal.
 func turns(r *Record) (broken []string) {
-	had := map[string]seen.Request{}
+	had := map[string]observed.Request{}
 	for _, q := range r.Requests {
 		if q.Turn == "" || strings.HasSuffix(q.Turn, " local") {
 			continue

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/scripts/chaos/seen"
+	"orch/scripts/chaos/observed"
 )
 
 const second = int64(1e6)
@@ -29,13 +29,13 @@ func sound(t *testing.T) *Record {
 	}
 	for i := range 3 {
 		id := fmt.Sprintf("n%d", i+1)
-		n := Node{ID: id, IP: "10.0.0." + id[1:], Rest: seen.Look{At: 1, Goroutines: 200, Descriptors: 50, Memory: 60 << 20, Disk: 20}}
+		n := Node{ID: id, IP: "10.0.0." + id[1:], Rest: observed.Look{At: 1, Goroutines: 200, Descriptors: 50, Memory: 60 << 20, Disk: 20}}
 		n.Again = n.Rest
 		for at := r.Began; at < r.Ended; at += 200_000 {
-			l := seen.Look{At: at + int64(i), Applied: uint64(at / 1000), Leads: id == "n1" && at < 105*second || id == "n2" && at >= 106*second}
+			l := observed.Look{At: at + int64(i), Applied: uint64(at / 1000), Leads: id == "n1" && at < 105*second || id == "n2" && at >= 106*second}
 			for c := 1; c <= 3; c++ {
 				out := c == 1 && at >= 106*second && at < 107*second
-				l.Rows = append(l.Rows, seen.Row{Service: service, Number: c, Node: fmt.Sprintf("n%d", c), Port: 8200 + c, Status: !out, Generation: 1})
+				l.Rows = append(l.Rows, observed.Row{Service: service, Number: c, Node: fmt.Sprintf("n%d", c), Port: 8200 + c, Status: !out, Generation: 1})
 			}
 			n.Looks = append(n.Looks, l)
 		}
@@ -43,11 +43,11 @@ func sound(t *testing.T) *Record {
 		r.Left = append(r.Left, held(t, id))
 	}
 	for i := range 2000 {
-		r.Requests = append(r.Requests, seen.Request{At: r.Began + int64(i)*10_000, Took: 5000, To: "10.0.0.2", Code: 200, Container: "chaos/1", Turn: fmt.Sprintf("%d leased", i)})
+		r.Requests = append(r.Requests, observed.Request{At: r.Began + int64(i)*10_000, Took: 5000, To: "10.0.0.2", Code: 200, Container: "chaos/1", Turn: fmt.Sprintf("%d leased", i)})
 	}
-	r.Requests = append(r.Requests, seen.Request{At: 105*second - 1000, Took: 90_000, To: "10.0.0.1", Fault: "EOF"},
-		seen.Request{At: 107 * second, Took: 5000, To: "10.0.0.1", Code: 200, Turn: "5 local"})
-	r.Writes = []seen.Write{
+	r.Requests = append(r.Requests, observed.Request{At: 105*second - 1000, Took: 90_000, To: "10.0.0.1", Fault: "EOF"},
+		observed.Request{At: 107 * second, Took: 5000, To: "10.0.0.1", Code: 200, Turn: "5 local"})
+	r.Writes = []observed.Write{
 		{At: 101 * second, Ended: 102 * second, Why: "a-1", Revision: 5},
 		{At: 101 * second, Why: "b-1", Fault: "outcome unknown"}, // it was the sixth
 		{At: 102 * second, Why: "c-1", Fault: "outcome unknown"}, // it never came to pass
@@ -97,14 +97,14 @@ func TestPromisesCanBreak(t *testing.T) {
 			r.Left[1].State.Services[1].Revisions = all[:1]
 		}},
 		{"what was acknowledged is on every node", `n1 has "b-1" as revision 6`, func(r *Record) {
-			r.Writes = append(r.Writes, seen.Write{At: 101 * second, Ended: 104 * second, Why: "c-1", Revision: 6})
+			r.Writes = append(r.Writes, observed.Write{At: 101 * second, Ended: 104 * second, Why: "c-1", Revision: 6})
 		}},
 		{"equal state at equal index", "n3 and n1 differ at index 900", func(r *Record) { r.Left[2].Bytes = []byte("stale") }},
 		{"equal state at equal index", "n2 stands at index 899, n1 at 900", func(r *Record) { r.Left[1].State.Applied = 899 }},
 		{"equal state at equal index", "2 of 3 nodes", func(r *Record) { r.Left = r.Left[:2] }},
 		{"the invariants of the state", "share port 8201", func(r *Record) { r.Left[0].State.Containers[1].Port = 8201 }},
 		{"each turn is issued once", "turn 5 went to chaos/1 through 10.0.0.2 and to chaos/2 through 10.0.0.3", func(r *Record) {
-			r.Requests = append(r.Requests, seen.Request{At: r.Began, To: "10.0.0.3", Code: 200, Container: "chaos/2", Turn: "5 exact"})
+			r.Requests = append(r.Requests, observed.Request{At: r.Began, To: "10.0.0.3", Code: 200, Container: "chaos/2", Turn: "5 exact"})
 		}},
 		{"writes are linearizable", "no order explains", func(r *Record) { r.Writes[0].Revision, r.Writes[3].Revision = 7, 5 }},
 		{"writes are linearizable", "no order explains", func(r *Record) { r.Ledger.Revision = 2 }},         // two writes that nobody made
@@ -132,15 +132,15 @@ func TestPromisesCanBreak(t *testing.T) {
 		{"memory, disk, goroutines and descriptors as before", "n2 had 20 MiB on its disk and has 120", func(r *Record) { r.Nodes[1].Again.Disk = 120 }},
 		{"memory, disk, goroutines and descriptors as before", "n2 had 0 dead containers and has 9", func(r *Record) { r.Nodes[1].Again.Dead = 9 }},
 		{"only what was in flight on what died has failed", "9.00 s after the beginning, through 10.0.0.1, after 0.09 s: EOF", func(r *Record) {
-			r.Requests = append(r.Requests, seen.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "EOF"})
+			r.Requests = append(r.Requests, observed.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "EOF"})
 		}},
 		{"only what was in flight on what died has failed", "6.50 s after the beginning", func(r *Record) { // it was out of rotation by then
 			r.Strikes[0].Hangs = true
-			r.Requests = append(r.Requests, seen.Request{At: 106*second + 500_000, Took: 15 * second, To: "10.0.0.1", Fault: "timeout"})
+			r.Requests = append(r.Requests, observed.Request{At: 106*second + 500_000, Took: 15 * second, To: "10.0.0.1", Fault: "timeout"})
 		}},
 		{"only what was in flight on what died has failed", "502", func(r *Record) { // too much load excuses a refusal only
 			r.Strikes = append(r.Strikes, Blow{Overloads: true, From: 110 * second, Struck: 115 * second})
-			r.Requests = append(r.Requests, seen.Request{At: 112 * second, To: "10.0.0.1", Code: 502, Fault: "502"})
+			r.Requests = append(r.Requests, observed.Request{At: 112 * second, To: "10.0.0.1", Code: 502, Fault: "502"})
 		}},
 		{"only what was in flight on what died has failed", "no request", func(r *Record) { r.Requests = nil }},
 		{anotherLeads.name, "none was seen to", func(r *Record) {
@@ -148,8 +148,8 @@ func TestPromisesCanBreak(t *testing.T) {
 				r.Nodes[1].Looks[i].Leads = false
 			}
 		}},
-		{untouched.name, "chaos/2 was on n2, port 8202, generation 1, and is on n2, port 8202, generation 2", func(r *Record) { atLast(r, seen.Row{Generation: 2, Port: 8202}) }},
-		{samePorts.name, "and is on n2, port 8209, generation 1", func(r *Record) { atLast(r, seen.Row{Generation: 1, Port: 8209}) }},
+		{untouched.name, "chaos/2 was on n2, port 8202, generation 1, and is on n2, port 8202, generation 2", func(r *Record) { atLast(r, observed.Row{Generation: 2, Port: 8202}) }},
+		{samePorts.name, "and is on n2, port 8209, generation 1", func(r *Record) { atLast(r, observed.Row{Generation: 1, Port: 8209}) }},
 		{answers.name, `n1 has answered nothing for 15 s after "orchd is killed"`, func(r *Record) { r.Requests = r.Requests[:len(r.Requests)-1] }},
 	} {
 		r := sound(t)
@@ -175,7 +175,7 @@ func TestPromisesCanBreak(t *testing.T) {
 }
 
 // atLast has the last look of all show the second container with another generation and port.
-func atLast(r *Record, as seen.Row) {
+func atLast(r *Record, as observed.Row) {
 	looks := r.Nodes[2].Looks
 	row := &looks[len(looks)-1].Rows[1]
 	row.Generation, row.Port = as.Generation, as.Port
@@ -184,7 +184,7 @@ func atLast(r *Record, as seen.Row) {
 func TestMeasure(t *testing.T) {
 	r := sound(t)
 	r.Strikes[0].Lost, r.Strikes[0].Back = true, 108*second
-	r.Requests = append(r.Requests, seen.Request{At: 106 * second, To: "10.0.0.1", Fault: "connection refused"}, seen.Request{At: 106 * second, To: "10.0.0.3", Fault: "502"})
+	r.Requests = append(r.Requests, observed.Request{At: 106 * second, To: "10.0.0.1", Fault: "connection refused"}, observed.Request{At: 106 * second, To: "10.0.0.3", Fault: "502"})
 	n := Measure(r)
 	if n.Made != 2004 || n.Failed[toTheLost] != 2 || n.Failed["502"] != 1 {
 		t.Errorf("%d requests, failed %v", n.Made, n.Failed)
@@ -205,7 +205,7 @@ func TestMeasure(t *testing.T) {
 
 func TestResultIsKept(t *testing.T) {
 	r, dir := sound(t), t.TempDir()
-	r.Requests = append(r.Requests, seen.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "<502>"})
+	r.Requests = append(r.Requests, observed.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "<502>"})
 	result := Judge(Case{}, r)
 	path, err := result.Keep(dir)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // applications makes an image of programs that others have written, as Debian has them, and
@@ -34,7 +34,7 @@ func applications(t *testing.T, packages ...string) string {
 	recipe := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"", "--dpkgopt=force-unsafe-io",
 		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm"}
 	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(recipe, " "))))
-	if _, err := lab.Docker(ctx, "image", "inspect", image); err == nil {
+	if _, err := testcluster.Docker(ctx, "image", "inspect", image); err == nil {
 		return image
 	}
 	file := filepath.Join(local.Folder(t), "apps.tar")
@@ -152,7 +152,7 @@ func TestApplications(t *testing.T) {
 	roots.AppendCertsFromPEM(shown)
 
 	last := 0
-	counts := func(n *lab.Node) error {
+	counts := func(n *testcluster.Node) error {
 		text, err := askFor(c, ctx, n, "", "/")
 		count, nerr := strconv.Atoi(strings.TrimPrefix(text, "200 "))
 		if err = errors.Join(err, nerr); err == nil && count <= last {
@@ -161,8 +161,8 @@ func TestApplications(t *testing.T) {
 		last = max(last, count)
 		return err
 	}
-	answers := func(host, path, want string) func(*lab.Node) error {
-		return func(n *lab.Node) error {
+	answers := func(host, path, want string) func(*testcluster.Node) error {
+		return func(n *testcluster.Node) error {
 			got, err := askFor(c, ctx, n, host, path)
 			if err == nil && !strings.HasPrefix(got, want) {
 				err = fmt.Errorf("%s%s is answered by %s, want %s", host, path, got, want)
@@ -170,19 +170,19 @@ func TestApplications(t *testing.T) {
 			return err
 		}
 	}
-	for name, check := range map[string]func(*lab.Node) error{
+	for name, check := range map[string]func(*testcluster.Node) error{
 		"flask counts in redis":   counts,
 		"nginx has its file":      answers("", "/manual/page", "200 the manual at /page"),
 		"and what is mounted":     answers("", "/manual/pictures/one", "200 a picture"),
 		"nobody asks etcd by web": answers("ledger.orch", "/etcdserverpb.KV/Range", "404 "),
-		"caddy by its name, over TLS": func(n *lab.Node) error {
-			b := newBrowser([]*lab.Node{n}, roots)
+		"caddy by its name, over TLS": func(n *testcluster.Node) error {
+			b := newBrowser([]*testcluster.Node{n}, roots)
 			_, _, err := b.visit(ctx, "https://shop.example/")
 			return err
 		},
 	} {
 		for _, n := range c.Nodes {
-			if err := lab.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error { return check(n) }); err != nil {
+			if err := testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error { return check(n) }); err != nil {
 				t.Errorf("%s, through %s: %v", name, n.ID, err)
 			}
 		}
@@ -216,7 +216,7 @@ func TestApplications(t *testing.T) {
 
 // reachesRecreatedService deletes ledger and applies it again. The container of greeter is older
 // than the new service, and has the name in /etc/hosts.
-func reachesRecreatedService(t *testing.T, ctx context.Context, c *lab.Cluster, spec string) {
+func reachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.Cluster, spec string) {
 	n := c.Nodes[0]
 	if _, err := n.Ctl(ctx, "exec", "greeter", "--", "grep", "ledger", "/etc/hosts"); err != nil {
 		t.Fatalf("greeter has no entry for ledger: %v", err)
@@ -224,7 +224,7 @@ func reachesRecreatedService(t *testing.T, ctx context.Context, c *lab.Cluster, 
 	if _, err := n.Ctl(ctx, "delete", "ledger", "--yes"); err != nil {
 		t.Fatal(err)
 	}
-	err := lab.Until(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
 		status, err := n.Status(ctx)
 		for _, s := range status.Services {
 			if s.Name == "ledger" {
@@ -237,7 +237,7 @@ func reachesRecreatedService(t *testing.T, ctx context.Context, c *lab.Cluster, 
 		t.Fatal(err)
 	}
 	apply(t, c, n, "again", spec)
-	err = lab.Until(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
 		_, err := n.Ctl(ctx, "exec", "greeter", "--", "etcdctl", "--endpoints", "http://ledger:2379", "put", "deed", "again")
 		return err
 	})
@@ -247,7 +247,7 @@ func reachesRecreatedService(t *testing.T, ctx context.Context, c *lab.Cluster, 
 }
 
 // busy has some people ask for a path until there is one container more for that reason.
-func busy(t *testing.T, ctx context.Context, c *lab.Cluster, n int, path, reason string) {
+func busy(t *testing.T, ctx context.Context, c *testcluster.Cluster, n int, path, reason string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	var people sync.WaitGroup
@@ -258,7 +258,7 @@ func busy(t *testing.T, ctx context.Context, c *lab.Cluster, n int, path, reason
 			}
 		})
 	}
-	if err := lab.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	if err := testcluster.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := c.Nodes[1].Ctl(ctx, "events")
 		if err == nil && !strings.Contains(out, reason) {
 			err = errors.New("no container more")
@@ -272,7 +272,7 @@ func busy(t *testing.T, ctx context.Context, c *lab.Cluster, n int, path, reason
 }
 
 // gitServes: what is pushed through one node is cloned through another.
-func gitServes(t *testing.T, ctx context.Context, c *lab.Cluster) {
+func gitServes(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	t.Helper()
 	if out, err := c.Nodes[0].Ctl(ctx, "run", "code", "--", "git", "init", "-q", "--bare", "-b", "main", "/srv/deeds.git"); err != nil {
 		t.Fatalf("%v\n%s", err, out)

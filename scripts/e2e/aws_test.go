@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // account is what the machines of a test have of AWS: a real server of S3, and a stand-in that
@@ -25,7 +25,7 @@ import (
 type account struct {
 	t       *testing.T
 	ctx     context.Context
-	cluster *lab.Cluster
+	cluster *testcluster.Cluster
 	bucket  string
 	folder  string // of the bucket, on this machine
 	env     []string
@@ -36,7 +36,7 @@ type account struct {
 
 // instance is a machine: orchd, and orchaws beside it.
 type instance struct {
-	*lab.Node
+	*testcluster.Node
 	account *account
 	stop    func()
 }
@@ -51,7 +51,7 @@ func newAccount(t *testing.T) *account {
 	t.Cleanup(ec2.Close)
 	a.api = ec2.Listener.Addr().String()
 	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://127.0.0.1:1") // nobody listens there
-	a.cluster = lab.New(programs, local.Folder(t), 0)
+	a.cluster = testcluster.New(programs, local.Folder(t), 0)
 	takeDown(t, a.cluster)
 	// As orchd is built for the tests, whose packages Go has kept.
 	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(programs.Dir, "orchaws"), "-race", "./cmd/orchaws")
@@ -66,7 +66,7 @@ func newAccount(t *testing.T) *account {
 // that are replaced.
 func (a *account) launch(ip string) *instance {
 	a.last++
-	n := lab.Add(a.cluster, fmt.Sprintf("i-%017x", a.last), ip)
+	n := testcluster.Add(a.cluster, fmt.Sprintf("i-%017x", a.last), ip)
 	n.Dir = filepath.Join(a.cluster.Dir, fmt.Sprint(a.last)) // the path of a socket is short
 	n.Socket = filepath.Join(n.Dir, "s")
 	n.Extra = []string{"--profile=cloud", "--snapshot-every=10s", "--snapshot-to=" + a.bucket + "&prefix=snapshots/"}
@@ -125,7 +125,7 @@ func (i *instance) gather() {
 
 func (i *instance) manage(ctx context.Context) {
 	asked := filepath.Join(i.Dir, "asked")
-	lab.Until(ctx, 50*time.Millisecond, func() error {
+	testcluster.Until(ctx, 50*time.Millisecond, func() error {
 		b, err := os.ReadFile(asked)
 		if err != nil {
 			return err
@@ -186,9 +186,9 @@ func (a *account) terminate(machines ...*instance) {
 		if programs.Engine != "docker" {
 			continue
 		}
-		ids, err := lab.Docker(a.ctx, "ps", "-aq", "--filter", "label=orch.node="+i.ID)
+		ids, err := testcluster.Docker(a.ctx, "ps", "-aq", "--filter", "label=orch.node="+i.ID)
 		if err == nil && ids != "" {
-			_, err = lab.Docker(a.ctx, append([]string{"rm", "-f"}, strings.Fields(ids)...)...)
+			_, err = testcluster.Docker(a.ctx, append([]string{"rm", "-f"}, strings.Fields(ids)...)...)
 		}
 		if err != nil {
 			a.t.Error(err)
@@ -206,7 +206,7 @@ func (a *account) gathered(limit time.Duration, machines ...*instance) string {
 		want = append(want, i.ID)
 	}
 	slices.Sort(want)
-	err := lab.Until(within(a.t, a.ctx, limit), 200*time.Millisecond, func() error {
+	err := testcluster.Until(within(a.t, a.ctx, limit), 200*time.Millisecond, func() error {
 		for _, i := range machines {
 			s, err := i.Status(a.ctx)
 			if err != nil {
@@ -245,7 +245,7 @@ func (a *account) gathered(limit time.Duration, machines ...*instance) string {
 func TestMachinesOnAWS(t *testing.T) {
 	mostlyWaits(t)
 	a := newAccount(t)
-	at := lab.New(programs, "", 3).Nodes // for their addresses
+	at := testcluster.New(programs, "", 3).Nodes // for their addresses
 	one, two, three := a.launch(at[0].IP), a.launch(at[1].IP), a.launch(at[2].IP)
 	a.serves(withSecret(spec(1, 1), secret))
 	a.boot(one, two, three)
@@ -290,7 +290,7 @@ func TestMachinesOnAWS(t *testing.T) {
 		t.Errorf("cluster %s was lost with its disks, and is back", id)
 	}
 	// The volume was lost with the disks, and does not start empty by itself.
-	if err := lab.Until(within(t, a.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	if err := testcluster.Until(within(t, a.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := five.Ctl(a.ctx, "status")
 		if err == nil && !strings.Contains(out, "no node has the data of volume acts") {
 			err = fmt.Errorf("status does not say what acts waits for:\n%s", out)

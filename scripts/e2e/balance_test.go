@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestEqualShares: 30,000 GETs over three nodes give each container its share,
@@ -45,10 +45,10 @@ func TestEqualShares(t *testing.T) {
 
 // burst is a load whose turns are the cluster's but for a few. Where other work starves the
 // leader, nodes take more turns of their own, which say nothing of the shares: then another one.
-func burst(t *testing.T, ctx context.Context, c *lab.Cluster, total int) *lab.Load {
+func burst(t *testing.T, ctx context.Context, c *testcluster.Cluster, total int) *testcluster.Load {
 	t.Helper()
 	for range 5 {
-		load := new(lab.Load)
+		load := new(testcluster.Load)
 		load.Burst(ctx, c.Nodes, "/api/v1/categories", total)
 		if f := load.Failures(); len(f) > 0 {
 			t.Fatalf("%d failed: %v", len(f), f[0])
@@ -72,7 +72,7 @@ func TestScalesByTheCount(t *testing.T) {
 		t.Fatal(err)
 	}
 	serving(t, c)
-	var load lab.Load
+	var load testcluster.Load
 	load.Burst(ctx, c.Nodes, "/api/v1/categories", 20)
 	rows, err := n.Healthy(within(t, ctx, 20*time.Second), 2)
 	if err != nil {
@@ -86,14 +86,14 @@ func TestScalesByTheCount(t *testing.T) {
 		t.Fatal(err)
 	}
 	leader.Kill()
-	var alive []*lab.Node
+	var alive []*testcluster.Node
 	for _, m := range c.Nodes {
 		if m != leader {
 			alive = append(alive, m)
 		}
 	}
 	load.Burst(ctx, alive, "/api/v1/categories", 45)
-	err = lab.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		s, err := alive[0].Status(ctx)
 		if err != nil {
 			return err
@@ -143,10 +143,10 @@ func TestScaleByHandLosesNothing(t *testing.T) {
 }
 
 // serving waits until every node answers on its public port.
-func serving(t *testing.T, c *lab.Cluster) {
+func serving(t *testing.T, c *testcluster.Cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		err := lab.Until(within(t, t.Context(), 30*time.Second), 20*time.Millisecond, func() error {
+		err := testcluster.Until(within(t, t.Context(), 30*time.Second), 20*time.Millisecond, func() error {
 			resp, err := c.HTTP.Get(n.URL("/"))
 			if err != nil {
 				return err

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestBeforeIsStoppedGracefully follows a hanging before command through the logs of both nodes,
@@ -18,7 +18,7 @@ func TestBeforeIsStoppedGracefully(t *testing.T) {
 	logsShow := func(want string) {
 		t.Helper()
 		for _, n := range c.Nodes {
-			if err := lab.Until(within(t, ctx, 2*time.Minute), 200*time.Millisecond, func() error {
+			if err := testcluster.Until(within(t, ctx, 2*time.Minute), 200*time.Millisecond, func() error {
 				out, err := n.Ctl(ctx, "logs", "shop")
 				if err == nil && strings.Count(out, "shop/before | "+want) != 1 {
 					err = fmt.Errorf("logs = %q, want %q once", out, want)

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestBreakOnPurpose: `orchctl chaos` kills the leader's daemon, crashes and pauses a container,
@@ -44,7 +44,7 @@ func TestBreakOnPurpose(t *testing.T) {
 		Healthy                      float64 `json:"healthy_s"`
 	}
 	var out string
-	if err := lab.Until(ctx, 200*time.Millisecond, func() error { // the first version is being rolled out
+	if err := testcluster.Until(ctx, 200*time.Millisecond, func() error { // the first version is being rolled out
 		out, err = chaos("--pause", "1s", "-o", "json")
 		if err != nil && !strings.Contains(out, "nothing was done") {
 			t.Fatalf("%v\n%s", err, out)
@@ -81,19 +81,19 @@ func TestBreakOnPurpose(t *testing.T) {
 }
 
 // chaosNode asks the first node.
-func (x *tryout) chaosNode() *lab.Node {
-	return &lab.Node{ID: "n1", Socket: filepath.Join(x.folder, "node1/orchd.sock")}
+func (x *tryout) chaosNode() *testcluster.Node {
+	return &testcluster.Node{ID: "n1", Socket: filepath.Join(x.folder, "node1/orchd.sock")}
 }
 
 // killedInAPause kills orchctl as soon as the cluster misses the container that it has paused.
-func (x *tryout) killedInAPause(ctx context.Context, n *lab.Node) {
+func (x *tryout) killedInAPause(ctx context.Context, n *testcluster.Node) {
 	x.t.Helper()
 	cmd := exec.CommandContext(ctx, "bin/orchctl", "chaos", "pause", "--service", "acts/2", "--pause", "1m", "--rate", "0", "--yes")
 	cmd.Dir, cmd.Env = x.dir, x.env
 	if err := cmd.Start(); err != nil {
 		x.t.Fatal(err)
 	}
-	err := lab.Until(ctx, 20*time.Millisecond, func() error {
+	err := testcluster.Until(ctx, 20*time.Millisecond, func() error {
 		rows, err := n.PS(ctx)
 		if err != nil {
 			return err

@@ -18,19 +18,19 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // browser visits a name through one node after the other, as one that trusts some roots. It keeps no
 // connection, so that each visit sees the certificate of its moment.
 type browser struct {
-	nodes []*lab.Node
+	nodes []*testcluster.Node
 	next  atomic.Int64
 	http  http.Client
 }
 
-func newBrowser(nodes []*lab.Node, roots *x509.CertPool) *browser {
+func newBrowser(nodes []*testcluster.Node, roots *x509.CertPool) *browser {
 	b := &browser{nodes: nodes}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		_, port, err := net.SplitHostPort(addr)
@@ -39,7 +39,7 @@ func newBrowser(nodes []*lab.Node, roots *x509.CertPool) *browser {
 		}
 		switch port {
 		case "80":
-			port = lab.ProxyPort()
+			port = testcluster.ProxyPort()
 		case "443":
 			port = tlsPort()
 		}
@@ -72,8 +72,8 @@ func (b *browser) visit(ctx context.Context, url string) (container string, show
 func (b *browser) everywhere(t *testing.T, ctx context.Context, url string, fits func(*x509.Certificate) bool) {
 	t.Helper()
 	for _, n := range b.nodes {
-		one := newBrowser([]*lab.Node{n}, b.http.Transport.(*http.Transport).TLSClientConfig.RootCAs)
-		if err := lab.Until(ctx, 50*time.Millisecond, func() error {
+		one := newBrowser([]*testcluster.Node{n}, b.http.Transport.(*http.Transport).TLSClientConfig.RootCAs)
+		if err := testcluster.Until(ctx, 50*time.Millisecond, func() error {
 			_, c, err := one.visit(ctx, url)
 			if err == nil && !fits(c) {
 				err = fmt.Errorf("%s shows a certificate by %s until %s", n.ID, c.Issuer.CommonName, c.NotAfter)
@@ -94,16 +94,16 @@ func TestHTTPSByItself(t *testing.T) {
 	mostlyWaits(t)
 	var asked atomic.Int64
 	var hold sync.Mutex // while it is held no name has an address
-	c, ctx := clusterOf(t, 3, site("shop", "hosts: [shop.example]"), func(n *lab.Node) {
+	c, ctx := clusterOf(t, 3, site("shop", "hosts: [shop.example]"), func(n *testcluster.Node) {
 		if tlsPort() != "443" {
 			n.Extra = []string{"--tls-addr=" + net.JoinHostPort(n.IP, tlsPort())}
 		}
 	})
-	port, err := strconv.Atoi(lab.ProxyPort())
+	port, err := strconv.Atoi(testcluster.ProxyPort())
 	if err != nil {
 		t.Fatal(err)
 	}
-	var up atomic.Pointer[[]*lab.Node] // that the names lead to
+	var up atomic.Pointer[[]*testcluster.Node] // that the names lead to
 	up.Store(&c.Nodes)
 	const life = 90 * time.Second
 	server := local.ACME(t, port, life, func(string) []net.IP {
@@ -134,8 +134,8 @@ func TestHTTPSByItself(t *testing.T) {
 	}
 	hold.Lock()
 	apply(t, c, c.Nodes[0], "blog", site("blog", "hosts: [blog.example]"))
-	err = lab.Until(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error { return tried(ctx, leader, "blog.example") })
-	left := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *lab.Node) bool { return n == leader })
+	err = testcluster.Until(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error { return tried(ctx, leader, "blog.example") })
+	left := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == leader })
 	end() // who is connected to a node that is killed fails by it
 	if what := failed(); what != "" {
 		t.Error(what)
@@ -189,7 +189,7 @@ func (b *browser) keepVisiting(ctx context.Context, url string) (failed func() s
 }
 
 // tried says whether an order for a name has begun, as a node knows it.
-func tried(ctx context.Context, n *lab.Node, name string) error {
+func tried(ctx context.Context, n *testcluster.Node, name string) error {
 	out, err := n.Ctl(ctx, "cert", "list", "-o", "json")
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func tried(ctx context.Context, n *lab.Node, name string) error {
 
 // ownGoesBefore: a certificate that somebody puts is shown in place of the one that was made, also
 // by a node that has started again, until it is removed.
-func ownGoesBefore(t *testing.T, ctx context.Context, c *lab.Cluster, server local.ACMEServer) {
+func ownGoesBefore(t *testing.T, ctx context.Context, c *testcluster.Cluster, server local.ACMEServer) {
 	t.Helper()
 	cert, key := local.Certificate(t, t.TempDir(), "shop.example")
 	own, err := os.ReadFile(cert)
@@ -244,7 +244,7 @@ func ownGoesBefore(t *testing.T, ctx context.Context, c *lab.Cluster, server loc
 
 // tlsPort is 443 for root.
 func tlsPort() string {
-	if lab.ProxyPort() == "80" {
+	if testcluster.ProxyPort() == "80" {
 		return "443"
 	}
 	return "8443"

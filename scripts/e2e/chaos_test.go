@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestThreeNodesUnderLoad is the main promise: three nodes, six containers, load
@@ -41,7 +41,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 	}
 	load.forget(leader) // requests to a dead node fail, and are not ours to count
 	leader.Kill()
-	var others []*lab.Node
+	var others []*testcluster.Node
 	for _, n := range c.Nodes {
 		if n != leader {
 			others = append(others, n)
@@ -55,7 +55,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 		t.Fatalf("%s leads although it was killed", leader.ID)
 	}
 	served := load.OK.Load()
-	if err := lab.Until(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error {
+	if err := testcluster.Until(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error {
 		if got := load.OK.Load(); got < served+200 {
 			return fmt.Errorf("%d requests served since the leader was lost, want 200", got-served)
 		}
@@ -64,9 +64,9 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The new leader polls and relaunches: a crash now is healed by it.
-	crashOn(t, ctx, c, others[0], func(r lab.Row) bool { return r.Node != leader.ID })
+	crashOn(t, ctx, c, others[0], func(r testcluster.Row) bool { return r.Node != leader.ID })
 
-	var adopted []lab.Row
+	var adopted []testcluster.Row
 	if docker {
 		adopted = rowsOn(before, leader.ID)
 	}
@@ -86,13 +86,13 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 
 // running is a load in the background, one canceller a node.
 type running struct {
-	lab.Load
-	cancel map[*lab.Node]context.CancelFunc
+	testcluster.Load
+	cancel map[*testcluster.Node]context.CancelFunc
 	wg     sync.WaitGroup
 }
 
-func start(ctx context.Context, c *lab.Cluster) *running {
-	l := &running{cancel: map[*lab.Node]context.CancelFunc{}}
+func start(ctx context.Context, c *testcluster.Cluster) *running {
+	l := &running{cancel: map[*testcluster.Node]context.CancelFunc{}}
 	for _, n := range c.Nodes {
 		ctx, cancel := context.WithCancel(ctx)
 		l.cancel[n] = cancel
@@ -101,7 +101,7 @@ func start(ctx context.Context, c *lab.Cluster) *running {
 	return l
 }
 
-func (l *running) forget(n *lab.Node) { l.cancel[n]() }
+func (l *running) forget(n *testcluster.Node) { l.cancel[n]() }
 
 func (l *running) end() {
 	for _, cancel := range l.cancel {
@@ -115,7 +115,7 @@ func report(t *testing.T, l *running) {
 	t.Helper()
 	failures := l.Failures()
 	t.Logf("%d requests answered, %d failed", l.OK.Load(), len(failures))
-	if len(failures) > lab.Workers*3 {
+	if len(failures) > testcluster.Workers*3 {
 		t.Errorf("more failed than were in flight: %v", failures)
 	}
 	for _, f := range failures {
@@ -125,12 +125,12 @@ func report(t *testing.T, l *running) {
 
 // crash posts to _crash through the first node and waits until that container is
 // replaced on its port.
-func crash(t *testing.T, ctx context.Context, c *lab.Cluster) {
+func crash(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	t.Helper()
-	crashOn(t, ctx, c, c.Nodes[0], func(lab.Row) bool { return true })
+	crashOn(t, ctx, c, c.Nodes[0], func(testcluster.Row) bool { return true })
 }
 
-func crashOn(t *testing.T, ctx context.Context, c *lab.Cluster, via *lab.Node, fits func(lab.Row) bool) {
+func crashOn(t *testing.T, ctx context.Context, c *testcluster.Cluster, via *testcluster.Node, fits func(testcluster.Row) bool) {
 	t.Helper()
 	before, err := via.PS(ctx)
 	if err != nil {
@@ -152,25 +152,25 @@ func crashOn(t *testing.T, ctx context.Context, c *lab.Cluster, via *lab.Node, f
 }
 
 // kill kills one container from outside, as the kernel would.
-func kill(t *testing.T, ctx context.Context, c *lab.Cluster) {
+func kill(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	t.Helper()
 	rows, err := c.Nodes[1].PS(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := rows[len(rows)-1]
-	if _, err := lab.Docker(ctx, "kill", containerIDs(t, ctx, []lab.Row{r})[0]); err != nil {
+	if _, err := testcluster.Docker(ctx, "kill", containerIDs(t, ctx, []testcluster.Row{r})[0]); err != nil {
 		t.Fatal(err)
 	}
 	replaced(t, ctx, c.Nodes[1], r)
 }
 
 // replaced waits until a row is healthy again, on its port, one generation on.
-func replaced(t *testing.T, ctx context.Context, n *lab.Node, old lab.Row) lab.Row {
+func replaced(t *testing.T, ctx context.Context, n *testcluster.Node, old testcluster.Row) testcluster.Row {
 	t.Helper()
-	var now lab.Row
+	var now testcluster.Row
 	began := time.Now()
-	err := lab.Until(within(t, ctx, 20*time.Second), 10*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 20*time.Second), 10*time.Millisecond, func() error {
 		rows, err := n.PS(ctx)
 		if err != nil {
 			return err
@@ -193,7 +193,7 @@ func replaced(t *testing.T, ctx context.Context, n *lab.Node, old lab.Row) lab.R
 	return now
 }
 
-func rowsOn(rows []lab.Row, node string) (on []lab.Row) {
+func rowsOn(rows []testcluster.Row, node string) (on []testcluster.Row) {
 	for _, r := range rows {
 		if r.Node == node {
 			on = append(on, r)
@@ -202,10 +202,10 @@ func rowsOn(rows []lab.Row, node string) (on []lab.Row) {
 	return on
 }
 
-func containerIDs(t *testing.T, ctx context.Context, rows []lab.Row) (ids []string) {
+func containerIDs(t *testing.T, ctx context.Context, rows []testcluster.Row) (ids []string) {
 	t.Helper()
 	for _, r := range rows {
-		id, err := lab.ContainerID(ctx, r)
+		id, err := testcluster.ContainerID(ctx, r)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"orch/acts/contract"
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestContractThroughPort80: five containers in rotation keep the whole contract on three nodes with
@@ -32,7 +32,7 @@ func TestContractThroughPort80(t *testing.T) {
 func TestUsersApart(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 0, "")
-	n := lab.Add(c, "n1", "127.0.77.1")
+	n := testcluster.Add(c, "n1", "127.0.77.1")
 	if err := c.Up(ctx, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -53,8 +53,8 @@ func TestUsersApart(t *testing.T) {
 	if _, err := n.Healthy(within(t, ctx, 60*time.Second), 4); err != nil {
 		t.Fatal(err)
 	}
-	base := "http://" + n.IP + ":" + lab.ProxyPort()
-	err = lab.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	base := "http://" + n.IP + ":" + testcluster.ProxyPort()
+	err = testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		resp, err := c.HTTP.Get(base + "/api/v1/users")
 		if err == nil {
 			resp.Body.Close()
@@ -80,14 +80,14 @@ func TestImageHasActsAlone(t *testing.T) {
 		"{{json .Config.Entrypoint}}": `["/acts"]`,
 		"{{json .Config.Volumes}}":    "null",
 	} {
-		if got, err := lab.Docker(t.Context(), "image", "inspect", "-f", field, programs.Image); err != nil || got != want {
+		if got, err := testcluster.Docker(t.Context(), "image", "inspect", "-f", field, programs.Image); err != nil || got != want {
 			t.Errorf("%s of the image is %s, %v; want %s", field, got, err, want)
 		}
 	}
-	if out, err := lab.Docker(t.Context(), "run", "--rm", "--read-only", "--cap-drop", "ALL", "--network", "none", programs.Image, "--version"); err != nil || !strings.Contains(out, "acts version") {
+	if out, err := testcluster.Docker(t.Context(), "run", "--rm", "--read-only", "--cap-drop", "ALL", "--network", "none", programs.Image, "--version"); err != nil || !strings.Contains(out, "acts version") {
 		t.Errorf("it says %s, %v", out, err)
 	}
-	id, err := lab.Docker(t.Context(), "create", programs.Image)
+	id, err := testcluster.Docker(t.Context(), "create", programs.Image)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestDamagedLog: a byte of a command changes on a disk. The node says so, names the folder and
@@ -43,10 +43,10 @@ func TestDamagedLog(t *testing.T) {
 	if err := os.WriteFile(log, bytes.ReplaceAll(b, []byte("ACTS_DATA"), []byte("ACTS_DATE")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := hit.Start(ctx); err != nil && !errors.Is(err, lab.ErrEnded) {
+	if err := hit.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrEnded) {
 		t.Fatal(err)
 	}
-	err = lab.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		if hit.Running() {
 			return errors.New("it runs with a damaged log")
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestRequestsAvoidADeadDaemon checks that a container whose orchd is dead gets no requests and is
@@ -24,12 +24,12 @@ func TestRequestsAvoidADeadDaemon(t *testing.T) {
 	// await waits until status says something and requests are spread over so many containers.
 	await := func(status string, containers int) {
 		t.Helper()
-		err := lab.Until(within(t, ctx, time.Minute), 100*time.Millisecond, func() error {
+		err := testcluster.Until(within(t, ctx, time.Minute), 100*time.Millisecond, func() error {
 			if out, _ := via.Ctl(ctx, "status"); !strings.Contains(out, status) {
 				return errors.New(out)
 			}
-			var load lab.Load
-			load.Burst(ctx, []*lab.Node{via}, "/api/v1/categories", 30)
+			var load testcluster.Load
+			load.Burst(ctx, []*testcluster.Node{via}, "/api/v1/categories", 30)
 			if failed := load.Failures(); len(failed) > 0 {
 				t.Fatalf("%d requests failed: %v", len(failed), failed[0])
 			}
@@ -55,7 +55,7 @@ func TestRequestsAvoidADeadDaemon(t *testing.T) {
 	}
 	await("3 of 3 nodes", 3)
 	after, err := via.Healthy(within(t, ctx, time.Minute), 3)
-	if err != nil || !slices.EqualFunc(before, after, func(a, b lab.Row) bool { return a.Node == b.Node && a.Generation == b.Generation }) {
+	if err != nil || !slices.EqualFunc(before, after, func(a, b testcluster.Row) bool { return a.Node == b.Node && a.Generation == b.Generation }) {
 		t.Errorf("containers = %+v, %v; want %+v", after, err, before)
 	}
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestFullDisk: the leader's disk is full. It steps down, goes on serving, says so, and
@@ -21,7 +21,7 @@ import (
 func TestFullDisk(t *testing.T) {
 	works(t)
 	c, ctx, leader, small := withSmallDisk(t, 3)
-	err := lab.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		_, err := leader.Ctl(ctx, "transfer", small.ID)
 		return err
 	})
@@ -31,7 +31,7 @@ func TestFullDisk(t *testing.T) {
 	free := fillDisk(t, small)
 	impaired := func(want bool) { impairment(t, ctx, c, small, want) }
 	impaired(true)
-	err = lab.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		if now, err := c.Leader(ctx); err != nil || now == small {
 			return fmt.Errorf("leader is %+v (%v)", now, err)
 		}
@@ -59,8 +59,8 @@ func TestFullDisk(t *testing.T) {
 func TestDrainOfANodeWithAFullDisk(t *testing.T) {
 	works(t)
 	c, ctx, leader, small := withSmallDisk(t, 6)
-	var before []lab.Row
-	err := lab.Until(within(t, ctx, 90*time.Second), 50*time.Millisecond, func() error {
+	var before []testcluster.Row
+	err := testcluster.Until(within(t, ctx, 90*time.Second), 50*time.Millisecond, func() error {
 		rows, err := leader.PS(ctx)
 		if before = rowsOn(rows, small.ID); err == nil && len(before) != 2 {
 			err = fmt.Errorf("%d rows on %s", len(before), small.ID)
@@ -77,7 +77,7 @@ func TestDrainOfANodeWithAFullDisk(t *testing.T) {
 	if out, err := leader.Ctl(ctx, "drain", small.ID, "--deadline", "5m"); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
-	err = lab.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := leader.PS(ctx)
 		if err == nil && len(rowsOn(rows, small.ID)) > 0 {
 			err = fmt.Errorf("still there: %+v", rowsOn(rows, small.ID))
@@ -104,7 +104,7 @@ func TestDrainOfANodeWithAFullDisk(t *testing.T) {
 
 // withSmallDisk is a cluster of three with so many containers, its leader, and a node that
 // does not lead and has its data on a small disk.
-func withSmallDisk(t *testing.T, containers int) (c *lab.Cluster, ctx context.Context, leader, small *lab.Node) {
+func withSmallDisk(t *testing.T, containers int) (c *testcluster.Cluster, ctx context.Context, leader, small *testcluster.Node) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		if os.Getenv("CI") == "true" {
@@ -129,7 +129,7 @@ func withSmallDisk(t *testing.T, containers int) (c *lab.Cluster, ctx context.Co
 }
 
 // restartOnSmallDisk moves a node's data to a small disk.
-func restartOnSmallDisk(t *testing.T, ctx context.Context, c *lab.Cluster, small *lab.Node) {
+func restartOnSmallDisk(t *testing.T, ctx context.Context, c *testcluster.Cluster, small *testcluster.Node) {
 	t.Helper()
 	if err := small.Stop(10 * time.Second); err != nil {
 		t.Fatal(err)
@@ -142,7 +142,7 @@ func restartOnSmallDisk(t *testing.T, ctx context.Context, c *lab.Cluster, small
 }
 
 // fillDisk leaves no room beside a node's data until the function it returns is called.
-func fillDisk(t *testing.T, small *lab.Node) (free func()) {
+func fillDisk(t *testing.T, small *testcluster.Node) (free func()) {
 	t.Helper()
 	fill := filepath.Join(small.Dir, "data", "fill")
 	f, err := os.Create(fill)
@@ -164,9 +164,9 @@ func fillDisk(t *testing.T, small *lab.Node) (free func()) {
 var fenced = regexp.MustCompile(`IMPAIRED\s+fenced`)
 
 // impairment waits until a node says that it is fenced, or that it is not.
-func impairment(t *testing.T, ctx context.Context, c *lab.Cluster, n *lab.Node, want bool) {
+func impairment(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node, want bool) {
 	t.Helper()
-	err := lab.Until(within(t, ctx, 40*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 40*time.Second), 50*time.Millisecond, func() error {
 		// Something to write: the log of a cluster at rest needs no room.
 		resp, err := c.HTTP.Get(c.Nodes[2].URL("/api/v1/categories"))
 		if err != nil {
@@ -186,7 +186,7 @@ func impairment(t *testing.T, ctx context.Context, c *lab.Cluster, n *lab.Node, 
 
 // ontoSmallDisk copies a node's data to a file system of 32 MiB mounted over it; at the
 // end the old data is put back, by which the node's containers are found and removed.
-func ontoSmallDisk(t *testing.T, n *lab.Node, dir string) {
+func ontoSmallDisk(t *testing.T, n *testcluster.Node, dir string) {
 	t.Helper()
 	aside := dir + ".aside"
 	if err := os.Rename(dir, aside); err != nil {

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/interop/grpc_testing"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // imageOf builds an image of nothing but a program of this folder's testdata.
@@ -37,10 +37,10 @@ func imageOf(t *testing.T, name string) string {
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), fmt.Appendf(nil, "FROM scratch\nCOPY %s /\nENTRYPOINT [\"/%s\"]\n", name, name), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := lab.Docker(t.Context(), "build", "-q", "--no-cache", "--label", "test="+image, "-t", image, dir); err != nil {
+	if _, err := testcluster.Docker(t.Context(), "build", "-q", "--no-cache", "--label", "test="+image, "-t", image, dir); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { lab.Docker(context.Background(), "rmi", "-f", image) })
+	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", image) })
 	return image
 }
 
@@ -65,7 +65,7 @@ func TestGRPCService(t *testing.T) {
 		}
 		defer conn.Close()
 		client := grpc_testing.NewTestServiceClient(conn)
-		err = lab.Until(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { return call(ctx, client) }) // a node hears of the table in a moment
+		err = testcluster.Until(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { return call(ctx, client) }) // a node hears of the table in a moment
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +82,7 @@ func TestGRPCService(t *testing.T) {
 	if _, err := c.Nodes[1].Ctl(ctx, "restart", "echo"); err != nil {
 		t.Fatal(err)
 	}
-	err := lab.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		rows, err := c.Nodes[1].PS(ctx)
 		if err != nil || len(rows) != 2 || rows[0].Generation != 2 || rows[1].Generation != 2 || !rows[0].Status || !rows[1].Status {
 			return fmt.Errorf("%+v, %w", rows, err)

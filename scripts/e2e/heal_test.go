@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestHealsWhateverEndsAContainer: killed, removed, paused or stopped by somebody
@@ -23,7 +23,7 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 	for _, fault := range [][]string{{"kill"}, {"rm", "-f"}, {"pause"}, {"stop", "-t", "1"}} {
 		t.Run(fault[0], func(t *testing.T) {
 			old := containerIDs(t, ctx, rows[1:])[0]
-			if _, err := lab.Docker(ctx, append(fault, old)...); err != nil {
+			if _, err := testcluster.Docker(ctx, append(fault, old)...); err != nil {
 				t.Fatal(err)
 			}
 			rows[1] = replaced(t, ctx, n, rows[1])
@@ -34,7 +34,7 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 				return
 			}
 			// They are kept when the old one is gone, which may be after the new one serves.
-			if err := lab.Until(within(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
+			if err := testcluster.Until(within(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
 				out, err := n.Ctl(ctx, "logs", "acts", "--previous")
 				ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": refused)") // a slow engine says the first later
 				if err != nil || !strings.Contains(out, "acts/2 | ") || !ended {
@@ -65,7 +65,7 @@ image: IMAGE
 command: ["--no-such-flag"]
 routes: ["/dying"]
 `)
-	row := rowWith(t, n, within(t, ctx, 40*time.Second), "dying", func(r lab.Row) error {
+	row := rowWith(t, n, within(t, ctx, 40*time.Second), "dying", func(r testcluster.Row) error {
 		if r.Generation < 3 || !strings.Contains(r.Reason, "exit") {
 			return fmt.Errorf("%+v", r)
 		}
@@ -94,7 +94,7 @@ routes: ["/dying"]
 func TestMissingImageSaysWhy(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 1, "name: ghost\nimage: ghost:never-built\n")
-	row := rowWith(t, c.Nodes[0], within(t, ctx, 30*time.Second), "ghost", func(r lab.Row) error {
+	row := rowWith(t, c.Nodes[0], within(t, ctx, 30*time.Second), "ghost", func(r testcluster.Row) error {
 		if !strings.Contains(r.Reason, "ghost:never-built") {
 			return fmt.Errorf("%+v", r)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestWaysOfHealth: containers are asked by a connection, by a command that their own node runs,
@@ -25,14 +25,14 @@ func TestWaysOfHealth(t *testing.T) {
 		apply(t, c, c.Nodes[0], name, site(name, "routes: [/"+name+"]", "strip_prefix: true", "health: "+health))
 	}
 	for _, name := range []string{"by-tcp", "by-command", "unasked"} {
-		rowWith(t, c.Nodes[1], within(t, ctx, 20*time.Second), name, func(r lab.Row) error {
+		rowWith(t, c.Nodes[1], within(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
 			if !r.Status || r.Generation != 1 {
 				return fmt.Errorf("%+v", r)
 			}
 			return nil
 		})
 		for _, n := range c.Nodes {
-			err := lab.Until(within(t, ctx, 5*time.Second), 20*time.Millisecond, func() error {
+			err := testcluster.Until(within(t, ctx, 5*time.Second), 20*time.Millisecond, func() error {
 				resp, err := c.HTTP.Get(n.URL("/" + name + "/api/v1/_health"))
 				if err == nil {
 					resp.Body.Close()
@@ -48,7 +48,7 @@ func TestWaysOfHealth(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{"ill": "health.command ended with 1: acts: unknown flag: --help-me", "deaf": "does it listen on container_port 81?"} {
-		rowWith(t, c.Nodes[1], within(t, ctx, 20*time.Second), name, func(r lab.Row) error {
+		rowWith(t, c.Nodes[1], within(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
 			if r.Status || !strings.Contains(r.Reason, want) {
 				return fmt.Errorf("%+v, want %s", r, want)
 			}

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
-func apply(t *testing.T, c *lab.Cluster, n *lab.Node, name, yaml string) {
+func apply(t *testing.T, c *testcluster.Cluster, n *testcluster.Node, name, yaml string) {
 	t.Helper()
 	path, err := c.Spec(name, yaml)
 	if err != nil {
@@ -21,10 +21,10 @@ func apply(t *testing.T, c *lab.Cluster, n *lab.Node, name, yaml string) {
 }
 
 // rowWith waits for the first row of a service to fit.
-func rowWith(t *testing.T, n *lab.Node, ctx context.Context, service string, fits func(lab.Row) error) lab.Row {
+func rowWith(t *testing.T, n *testcluster.Node, ctx context.Context, service string, fits func(testcluster.Row) error) testcluster.Row {
 	t.Helper()
-	var row lab.Row
-	err := lab.Until(ctx, 50*time.Millisecond, func() error {
+	var row testcluster.Row
+	err := testcluster.Until(ctx, 50*time.Millisecond, func() error {
 		rows, err := n.PS(t.Context()) // not ctx: the last look shall show a row
 		if err != nil {
 			return err

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // site is a spec of acts under another name.
@@ -19,7 +19,7 @@ func site(name string, lines ...string) string {
 
 // askFor is a GET of a path through a node, as a client that knows it by host; it returns who
 // answered, or the status and what it says.
-func askFor(c *lab.Cluster, ctx context.Context, n *lab.Node, host, path string) (string, error) {
+func askFor(c *testcluster.Cluster, ctx context.Context, n *testcluster.Node, host, path string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL(path), nil)
 	if err != nil {
 		return "", err
@@ -48,9 +48,9 @@ func TestTwoSites(t *testing.T) {
 		t.Fatal(err)
 	}
 	type visit struct{ host, path, want string }
-	seen := func(through []*lab.Node, visits ...visit) {
+	seen := func(through []*testcluster.Node, visits ...visit) {
 		t.Helper()
-		err := lab.Until(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { // a node hears of the table in a moment
+		err := testcluster.Until(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { // a node hears of the table in a moment
 			for _, n := range through {
 				for _, v := range visits {
 					if got, err := askFor(c, ctx, n, v.host, v.path); err != nil || !strings.HasPrefix(got, v.want) {
@@ -102,8 +102,8 @@ func TestTwoSites(t *testing.T) {
 	if err := again.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := lab.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error { return again.Ready(ctx) }); err != nil {
+	if err := testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error { return again.Ready(ctx) }); err != nil {
 		t.Fatal(err)
 	}
-	seen([]*lab.Node{again}, moved...)
+	seen([]*testcluster.Node{again}, moved...)
 }

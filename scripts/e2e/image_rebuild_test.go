@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestRebuildUnderSameTag: on a single node, which has no peer to fetch a lost image from, a crash
@@ -28,14 +28,14 @@ func TestRebuildUnderSameTag(t *testing.T) {
 	// On Docker 26 a load drops the tag's previous image, as BuildKit does.
 	build := func(release string) {
 		archive := filepath.Join(t.TempDir(), "image.tar")
-		must(lab.Docker(ctx, "tag", derived(t, "release"+release, "LABEL release="+release), tag))
-		defer lab.Docker(context.Background(), "rmi", tag)
-		must(lab.Docker(ctx, "save", "-o", archive, tag))
+		must(testcluster.Docker(ctx, "tag", derived(t, "release"+release, "LABEL release="+release), tag))
+		defer testcluster.Docker(context.Background(), "rmi", tag)
+		must(testcluster.Docker(ctx, "save", "-o", archive, tag))
 		must(n.Engine.Docker(ctx, "load", "-i", archive))
 	}
 	waitForRelease := func(release, except string) (id string) {
 		t.Helper()
-		err := lab.Until(within(t, ctx, 2*time.Minute), 100*time.Millisecond, func() (err error) {
+		err := testcluster.Until(within(t, ctx, 2*time.Minute), 100*time.Millisecond, func() (err error) {
 			id, err = n.Engine.Docker(ctx, "ps", "-q", "--filter", "label=release="+release)
 			if err == nil && (id == "" || id == except) {
 				err = errors.New("no new container of release " + release)

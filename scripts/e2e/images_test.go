@@ -18,13 +18,13 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // machines starts n nodes, each with a Docker Engine of its own, which has no images; further
 // ones are started by another call.
-func machines(t *testing.T, n int, flags ...string) (*lab.Cluster, context.Context) {
+func machines(t *testing.T, n int, flags ...string) (*testcluster.Cluster, context.Context) {
 	t.Helper()
 	if programs.Engine != "docker" || os.Getuid() != 0 {
 		t.Skip("engines of one's own take Docker and root")
@@ -35,7 +35,7 @@ func machines(t *testing.T, n int, flags ...string) (*lab.Cluster, context.Conte
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := lab.New(programs, dir, n)
+	c := testcluster.New(programs, dir, n)
 	takeDown(t, c)
 	for _, n := range c.Nodes {
 		n.Extra = flags
@@ -48,10 +48,10 @@ func machines(t *testing.T, n int, flags ...string) (*lab.Cluster, context.Conte
 }
 
 // ownEngine gives a node an engine, which ends with the cluster.
-func ownEngine(t *testing.T, ctx context.Context, n *lab.Node) {
+func ownEngine(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
 	net, i := 100+rand.IntN(100), rand.IntN(250)
-	e, err := lab.StartEngine(within(t, ctx, 30*time.Second), filepath.Join(os.TempDir(), fmt.Sprintf("engine-%d-%d", net, i)), net, i)
+	e, err := testcluster.StartEngine(within(t, ctx, 30*time.Second), filepath.Join(os.TempDir(), fmt.Sprintf("engine-%d-%d", net, i)), net, i)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,10 +68,10 @@ func grown(t *testing.T, name string, size int) string {
 			t.Fatal(err)
 		}
 	}
-	if _, err := lab.Docker(t.Context(), "build", "-q", "-t", tag, dir); err != nil {
+	if _, err := testcluster.Docker(t.Context(), "build", "-q", "-t", tag, dir); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { lab.Docker(context.Background(), "rmi", "-f", tag) })
+	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", tag) })
 	return tag
 }
 
@@ -91,7 +91,7 @@ func TestPush(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Log(out)
-	if err := lab.Until(within(t, ctx, 3*time.Minute), 100*time.Millisecond, func() error { // a node that got it late has its share later
+	if err := testcluster.Until(within(t, ctx, 3*time.Minute), 100*time.Millisecond, func() error { // a node that got it late has its share later
 		rows, err := n1.Healthy(ctx, 3)
 		at := map[string]bool{}
 		for _, r := range rows {
@@ -152,7 +152,7 @@ auth: {htpasswd: {realm: test, path: %s}}
 		wait()
 	})
 	t.Cleanup(stop)
-	err = lab.Until(within(t, t.Context(), 10*time.Second), 20*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, t.Context(), 10*time.Second), 20*time.Millisecond, func() error {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			c.Close()
@@ -175,7 +175,7 @@ func publish(t *testing.T, image, name string) {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"tag", image, name}, {"--config", config, "push", name}, {"rmi", name}} {
-		if _, err := lab.Docker(t.Context(), args...); err != nil {
+		if _, err := testcluster.Docker(t.Context(), args...); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -223,7 +223,7 @@ func TestFromRegistry(t *testing.T) {
 
 	stop()
 	apply("goes on meaning what it did")
-	late := lab.Add(c, "n4", strings.TrimSuffix(n1.IP, "1")+"4")
+	late := testcluster.Add(c, "n4", strings.TrimSuffix(n1.IP, "1")+"4")
 	late.Extra = n1.Extra
 	ownEngine(t, ctx, late)
 	if err := late.Start(ctx); err != nil {
@@ -232,7 +232,7 @@ func TestFromRegistry(t *testing.T) {
 	if _, err := late.Join(ctx, n1); err != nil {
 		t.Fatal(err)
 	}
-	err = lab.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		events, err := late.Events(ctx)
 		if err != nil {
 			return err

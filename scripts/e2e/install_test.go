@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // install does what somebody does who has the URL of a git repository: clone it, and
@@ -54,7 +54,7 @@ func TestInstalledUp(t *testing.T) {
 	}
 	install(t, top)
 	ctl := filepath.Join(top, "usr/bin/orchctl")
-	x := &tryout{t: t, top: top, dir: "/", up: []string{ctl, "dev", "up", "--nodes", "2", "--network", lab.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
+	x := &tryout{t: t, top: top, dir: "/", up: []string{ctl, "dev", "up", "--nodes", "2", "--network", testcluster.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
 		env: append(os.Environ(), "XDG_STATE_HOME="+top), folder: filepath.Join(top, "orch-dev")}
 	x.endsWithTest()
 	x.start()
@@ -83,7 +83,7 @@ func TestInstalledUp(t *testing.T) {
 	if programs.Engine != "docker" {
 		return
 	}
-	if left, err := lab.Docker(t.Context(), "images", "-q", strings.TrimSpace(string(image))); err != nil || left != "" || len(image) == 0 {
+	if left, err := testcluster.Docker(t.Context(), "images", "-q", strings.TrimSpace(string(image))); err != nil || left != "" || len(image) == 0 {
 		t.Errorf("image %q after down: %q, %v", image, left, err)
 	}
 }
@@ -135,10 +135,10 @@ func TestInstalled(t *testing.T) {
 	c, ctx := cluster(t, 1, "")
 	n := c.Nodes[0]
 	image := programs.Image + "-installed"
-	if _, err := lab.Docker(ctx, "build", "-q", "-t", image, filepath.Join(root, "usr/lib/orch/acts")); err != nil {
+	if _, err := testcluster.Docker(ctx, "build", "-q", "-t", image, filepath.Join(root, "usr/lib/orch/acts")); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { lab.Docker(context.Background(), "rmi", "-f", image) })
+	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", image) })
 	spec = strings.Replace(spec, "image: acts:latest", "image: "+image, 1)
 	path := filepath.Join(root, "acts.yaml")
 	if err := os.WriteFile(path, []byte(spec), 0o600); err != nil {

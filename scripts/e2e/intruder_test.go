@@ -24,7 +24,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/pki"
 	"orch/fsm"
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // listening are the TCP addresses at which a process listens, by the kernel's own tables.
@@ -153,7 +153,7 @@ func TestNothingAnswersStrangers(t *testing.T) {
 	if len(ports) < 5 {
 		t.Fatalf("only %v are listened on", ports)
 	}
-	public := net.JoinHostPort(n.IP, lab.ProxyPort())
+	public := net.JoinHostPort(n.IP, testcluster.ProxyPort())
 	for _, addr := range ports {
 		host, port, _ := net.SplitHostPort(addr)
 		get := []byte("GET /v1/ps HTTP/1.1\r\nHost: " + addr + "\r\nConnection: close\r\n\r\n")
@@ -201,7 +201,7 @@ func TestNothingAnswersStrangers(t *testing.T) {
 }
 
 // metrics are a node's, as text.
-func metrics(n *lab.Node) (string, error) {
+func metrics(n *testcluster.Node) (string, error) {
 	resp, err := http.Get("http://" + net.JoinHostPort(n.IP, "7483") + "/metrics")
 	if err != nil {
 		return "", err
@@ -212,7 +212,7 @@ func metrics(n *lab.Node) (string, error) {
 }
 
 // metric reads one number of a node's metrics.
-func metric(t *testing.T, n *lab.Node, name string) float64 {
+func metric(t *testing.T, n *testcluster.Node, name string) float64 {
 	t.Helper()
 	text, err := metrics(n)
 	if err != nil {
@@ -251,7 +251,7 @@ func TestSiege(t *testing.T) {
 		t.Fatal(err)
 	}
 	load, stop := context.WithCancel(ctx)
-	var l lab.Load
+	var l testcluster.Load
 	var loading sync.WaitGroup
 	served := c.Nodes[1]
 	loading.Go(func() { l.Run(load, served, "/api/v1/categories", 5*time.Millisecond) })
@@ -290,7 +290,7 @@ func TestSiege(t *testing.T) {
 	}
 	read := hoard(t, leader, from, s.ClusterID)
 	fails := flood(t, ctx, leader, from, 10_000)
-	late := lab.Add(c, "n4", leader.IP[:strings.LastIndex(leader.IP, ".")]+".44")
+	late := testcluster.Add(c, "n4", leader.IP[:strings.LastIndex(leader.IP, ".")]+".44")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -318,7 +318,7 @@ func TestSiege(t *testing.T) {
 	if lines := strings.Count(leader.Log(100_000), "connections refused"); lines < 1 || lines > 5 {
 		t.Errorf("%d lines of refusals", lines)
 	}
-	err = lab.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		out, err := leader.Ctl(ctx, "nodes")
 		if err != nil || strings.Count(out, "alive") != 4 || strings.Contains(out, "intruder") {
 			return fmt.Errorf("%v\n%s", err, out)
@@ -328,7 +328,7 @@ func TestSiege(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	err = lab.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		if now := metric(t, leader, "go_goroutines"); now > goroutines+60 {
 			return fmt.Errorf("%v goroutines, %v before", now, goroutines)
 		}
@@ -346,7 +346,7 @@ func TestSiege(t *testing.T) {
 // who has no key but knows the cluster's ID, which a node's certificate tells everybody. It
 // returns a function that waits until all have been sent or refused, and says how many
 // were sent to their end.
-func hoard(t *testing.T, n *lab.Node, from net.IP, cluster string) func() int64 {
+func hoard(t *testing.T, n *testcluster.Node, from net.IP, cluster string) func() int64 {
 	t.Helper()
 	const size = 4 << 20
 	// The label, the kind of what is encrypted, and its length.
@@ -372,7 +372,7 @@ func hoard(t *testing.T, n *lab.Node, from net.IP, cluster string) func() int64 
 }
 
 // waits: from the address that a flood came from the right token is refused unseen too.
-func waits(t *testing.T, ctx context.Context, n *lab.Node, from net.IP, token string) {
+func waits(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, token string) {
 	t.Helper()
 	good, err := pki.ParseToken(strings.TrimSpace(token))
 	if err != nil {
@@ -397,7 +397,7 @@ func dialsFrom(t *testing.T, from net.IP) *http.Transport {
 // flood begins to send joins with forged tokens from an address, and returns a function
 // that waits until all have been refused, or a minute is over, and says how many were.
 // All but those of two windows are refused unseen.
-func flood(t *testing.T, ctx context.Context, n *lab.Node, from net.IP, total int64) func() int64 {
+func flood(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, total int64) func() int64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	var left, refused, seen atomic.Int64

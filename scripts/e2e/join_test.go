@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestWriteWhileTheLeaderIsLost: an election is no reason to fail a command.
@@ -64,7 +64,7 @@ func TestWipedVoterBeginsWithoutAVote(t *testing.T) {
 	if out, err := wiped.Join(ctx, via); err == nil || !strings.Contains(out, "orchctl remove "+wiped.ID) {
 		t.Fatalf("joined with another key: %v, %s", err, out)
 	}
-	err = lab.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		_, err := via.Ctl(ctx, "remove", wiped.ID)
 		return err
 	})
@@ -85,7 +85,7 @@ func TestWipedVoterBeginsWithoutAVote(t *testing.T) {
 func TestInitThatWasCutOff(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 1, "")
-	stranger := lab.New(programs, filepath.Join(c.Dir, "x"), 1).Nodes[0]
+	stranger := testcluster.New(programs, filepath.Join(c.Dir, "x"), 1).Nodes[0]
 	stranger.ID = "n2"
 	t.Cleanup(stranger.Kill)
 	if err := stranger.Start(ctx); err != nil {
@@ -133,7 +133,7 @@ func TestJoinWhileTheLeaderIsLost(t *testing.T) {
 	if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	late := lab.Add(c, "n4", via.IP[:strings.LastIndex(via.IP, ".")]+".4")
+	late := testcluster.Add(c, "n4", via.IP[:strings.LastIndex(via.IP, ".")]+".4")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

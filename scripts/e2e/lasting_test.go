@@ -14,8 +14,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // talking is the flags of nodes that run a service whose requests last, and its spec. It gives
@@ -24,7 +24,7 @@ func talking(t *testing.T, rows int, drain time.Duration) (flags []string, yaml 
 	t.Helper()
 	dir := t.TempDir()
 	program, image := filepath.Join(dir, "talk"), programs.Image+"-talk"
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../talk")
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../streamserver")
 	build.Env = local.Static()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -33,10 +33,10 @@ func talking(t *testing.T, rows int, drain time.Duration) (flags []string, yaml 
 		if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM scratch\nCOPY talk /\nENTRYPOINT [\"/talk\"]\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := lab.Docker(t.Context(), "build", "-q", "-t", image, dir); err != nil {
+		if _, err := testcluster.Docker(t.Context(), "build", "-q", "-t", image, dir); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { lab.Docker(context.Background(), "rmi", "-f", image) })
+		t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", image) })
 	}
 	return []string{"--process-image=" + image + "=" + program}, fmt.Sprintf(`name: talk
 image: %s
@@ -56,7 +56,7 @@ type conversation struct {
 	ended chan time.Time // when the other side was silent
 }
 
-func converse(t *testing.T, ctx context.Context, c *lab.Cluster, n *lab.Node) *conversation {
+func converse(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node) *conversation {
 	t.Helper()
 	conn, _, err := websocket.Dial(ctx, n.URL("/talk/socket"), &websocket.DialOptions{HTTPClient: &http.Client{Transport: c.HTTP.Transport}})
 	if err != nil {
@@ -96,7 +96,7 @@ func (x *conversation) still() error {
 }
 
 // download begins a slow one, and says how it has ended.
-func download(c *lab.Cluster, n *lab.Node) <-chan error {
+func download(c *testcluster.Cluster, n *testcluster.Node) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
 		resp, err := c.HTTP.Get(n.URL("/talk/download"))

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestSIGTERM: leadership is handed over, the request in flight ends, the exit is 0
@@ -59,9 +59,9 @@ func TestSIGTERM(t *testing.T) {
 
 // slowRequest posts a body of which the rest is sent only when the returned
 // function is called; that returns whether the answer came.
-func slowRequest(t *testing.T, n *lab.Node) func() error {
+func slowRequest(t *testing.T, n *testcluster.Node) func() error {
 	t.Helper()
-	conn, err := net.Dial("tcp", net.JoinHostPort(n.IP, lab.ProxyPort()))
+	conn, err := net.Dial("tcp", net.JoinHostPort(n.IP, testcluster.ProxyPort()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func slowRequest(t *testing.T, n *lab.Node) func() error {
 	body := `["slow"]`
 	fmt.Fprintf(conn, "POST /api/v1/categories HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", n.IP, len(body), body[:4])
 	// A connection that the node has not taken yet would be refused with its listener.
-	err = lab.Until(within(t, t.Context(), 20*time.Second), 5*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, t.Context(), 20*time.Second), 5*time.Millisecond, func() error {
 		text, err := metrics(n)
 		if err == nil && !strings.Contains(text, "\norch_proxy_in_flight{") {
 			err = errors.New("the request is not in flight")
@@ -97,25 +97,25 @@ func slowRequest(t *testing.T, n *lab.Node) func() error {
 
 // startsAgain kills the container of a node that has no leader, and waits until it answers
 // again.
-func startsAgain(t *testing.T, ctx context.Context, n *lab.Node) {
+func startsAgain(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
 	rows, err := n.PS(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := slices.IndexFunc(rows, func(r lab.Row) bool { return r.Node == n.ID })
+	i := slices.IndexFunc(rows, func(r testcluster.Row) bool { return r.Node == n.ID })
 	if i < 0 {
 		t.Fatalf("no container on %s: %+v", n.ID, rows)
 	}
-	id, err := lab.ContainerID(ctx, rows[i])
+	id, err := testcluster.ContainerID(ctx, rows[i])
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := lab.Docker(ctx, "kill", id); err != nil {
+	if _, err := testcluster.Docker(ctx, "kill", id); err != nil {
 		t.Fatal(err)
 	}
-	err = lab.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
-		now, err := lab.ContainerID(ctx, rows[i])
+	err = testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+		now, err := testcluster.ContainerID(ctx, rows[i])
 		if err == nil && now == id {
 			err = errors.New("it is still the one that was killed")
 		}
@@ -137,7 +137,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 	}
 	serving(t, c)
 	// Not each node has a container at first: one that is late with the image is passed over.
-	var last *lab.Node
+	var last *testcluster.Node
 	for _, n := range c.Nodes {
 		if len(rowsOn(rows, n.ID)) > 0 {
 			last = n
@@ -151,7 +151,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 			n.Kill()
 		}
 	}
-	err = lab.Until(within(t, ctx, 15*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 15*time.Second), 50*time.Millisecond, func() error {
 		s, err := last.Status(ctx)
 		if err != nil {
 			return err
@@ -189,7 +189,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 	if err := last.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err = lab.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		resp, err := c.HTTP.Get(last.URL("/api/v1/categories"))
 		if err != nil {
 			return err
@@ -209,7 +209,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 func TestSecondNodeWithOneIDOrAddress(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 2, "")
-	stranger := lab.New(programs, filepath.Join(c.Dir, "x"), 1).Nodes[0]
+	stranger := testcluster.New(programs, filepath.Join(c.Dir, "x"), 1).Nodes[0]
 	t.Cleanup(stranger.Kill)
 	stranger.ID = c.Nodes[1].ID
 	if err := stranger.Start(ctx); err != nil {
@@ -224,7 +224,7 @@ func TestSecondNodeWithOneIDOrAddress(t *testing.T) {
 		t.Error(err)
 	}
 	n := c.Nodes[1]
-	twin := lab.New(programs, filepath.Join(c.Dir, "y"), 1).Nodes[0]
+	twin := testcluster.New(programs, filepath.Join(c.Dir, "y"), 1).Nodes[0]
 	twin.ID, twin.IP = "n9", n.IP
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

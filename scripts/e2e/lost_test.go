@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"orch/agent/dns"
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // Clients as people write them; each prints how many seconds its request took.
@@ -125,7 +125,7 @@ func TestClientsOfALostMachine(t *testing.T) {
 			r.resolves(d)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			t.Cleanup(cancel)
-			c := lab.New(programs, local.Folder(t), 0)
+			c := testcluster.New(programs, local.Folder(t), 0)
 			takeDown(t, c)
 			for i, s := range r.machines {
 				s.forward(d.Addr, d.Addr)
@@ -190,7 +190,7 @@ func TestAddressesMove(t *testing.T) {
 	held := func(what string, not *instance) {
 		t.Helper()
 		began := time.Now()
-		err := lab.Until(within(t, a.ctx, 30*time.Second), 20*time.Millisecond, func() error {
+		err := testcluster.Until(within(t, a.ctx, 30*time.Second), 20*time.Millisecond, func() error {
 			one, two := a.ec2.At(public1), a.ec2.At(public2)
 			if one == "" || two == "" || one == two || not != nil && (one == not.ID || two == not.ID) {
 				return fmt.Errorf("%s is at %q, %s at %q", public1, one, public2, two)

@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // programs are built once for all tests; TestMain is their owner.
-var programs *lab.Programs
+var programs *testcluster.Programs
 
 func TestMain(m *testing.M) {
 	os.Exit(run(m))
@@ -43,7 +43,7 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	programs, err = lab.Build(ctx, root, dir, true)
+	programs, err = testcluster.Build(ctx, root, dir, true)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1
@@ -80,17 +80,17 @@ func movable(minimum, maximum int) string {
 // cluster starts n nodes with acts on them and takes all down at the end; where
 // the test has failed it shows each node's last lines first. flags are further ones of
 // each node.
-func cluster(t *testing.T, n int, yaml string, flags ...string) (*lab.Cluster, context.Context) {
+func cluster(t *testing.T, n int, yaml string, flags ...string) (*testcluster.Cluster, context.Context) {
 	t.Helper()
-	return clusterOf(t, n, yaml, func(n *lab.Node) { n.Extra = flags })
+	return clusterOf(t, n, yaml, func(n *testcluster.Node) { n.Extra = flags })
 }
 
 // clusterOf is cluster of nodes to which something is done before they start.
-func clusterOf(t *testing.T, n int, yaml string, before func(*lab.Node)) (*lab.Cluster, context.Context) {
+func clusterOf(t *testing.T, n int, yaml string, before func(*testcluster.Node)) (*testcluster.Cluster, context.Context) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
-	c := lab.New(programs, local.Folder(t), n)
+	c := testcluster.New(programs, local.Folder(t), n)
 	for _, n := range c.Nodes {
 		before(n)
 	}
@@ -109,7 +109,7 @@ func clusterOf(t *testing.T, n int, yaml string, before func(*lab.Node)) (*lab.C
 }
 
 // takeDown ends a cluster with its test, and removes its folder.
-func takeDown(t *testing.T, c *lab.Cluster) {
+func takeDown(t *testing.T, c *testcluster.Cluster) {
 	t.Cleanup(func() {
 		if t.Failed() {
 			for _, n := range c.Nodes {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestNodeComesBackElsewhere: a machine reboots with another IP. Its node is found
@@ -25,7 +25,7 @@ func TestNodeComesBackElsewhere(t *testing.T) {
 	if err := n.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err := lab.Until(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
 		out, err := c.Nodes[0].Ctl(ctx, "nodes", "-o", "json")
 		if err != nil {
 			return err
@@ -53,7 +53,7 @@ func TestNodeComesBackElsewhere(t *testing.T) {
 			t.Errorf("a row is still at the old address: %+v", r)
 		}
 	}
-	fresh := lab.Add(c, "n9", old)
+	fresh := testcluster.Add(c, "n9", old)
 	if err := fresh.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

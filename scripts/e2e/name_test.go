@@ -9,21 +9,21 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 const actsName = "acts.example.com"
 
 // means waits until the name means these nodes and no others.
-func means(t *testing.T, ctx context.Context, d *local.DNS, what string, nodes ...*lab.Node) {
+func means(t *testing.T, ctx context.Context, d *local.DNS, what string, nodes ...*testcluster.Node) {
 	t.Helper()
 	var want []string
 	for _, n := range nodes {
 		want = append(want, n.IP)
 	}
 	began := time.Now()
-	err := lab.Until(within(t, ctx, 30*time.Second), 20*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 30*time.Second), 20*time.Millisecond, func() error {
 		now, err := d.Resolver().LookupHost(ctx, actsName)
 		slices.Sort(now)
 		if err != nil || !slices.Equal(now, want) {
@@ -45,8 +45,8 @@ func TestName(t *testing.T) {
 	c, ctx := cluster(t, 3, "", "--dns-name="+actsName, "--dns-server="+d.Addr, "--dns-key="+d.Key)
 	means(t, ctx, d, "a new cluster", c.Nodes...)
 
-	others := func(not *lab.Node) []*lab.Node {
-		return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *lab.Node) bool { return n == not })
+	others := func(not *testcluster.Node) []*testcluster.Node {
+		return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == not })
 	}
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -86,10 +86,10 @@ func TestName(t *testing.T) {
 }
 
 // told waits until `orchctl status` says what is wrong with the name, on every node.
-func told(t *testing.T, ctx context.Context, nodes []*lab.Node, want string) {
+func told(t *testing.T, ctx context.Context, nodes []*testcluster.Node, want string) {
 	t.Helper()
 	for _, n := range nodes {
-		err := lab.Until(within(t, ctx, 60*time.Second), 200*time.Millisecond, func() error {
+		err := testcluster.Until(within(t, ctx, 60*time.Second), 200*time.Millisecond, func() error {
 			if out, _ := n.Ctl(ctx, "status"); !strings.Contains(out, actsName+": ") || !strings.Contains(out, want) {
 				return fmt.Errorf("%s does not say %q:\n%s", n.ID, want, out)
 			}

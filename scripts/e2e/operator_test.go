@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestOperatorsDay: what a person types, on a cluster of three under load: nodes,
@@ -69,7 +69,7 @@ func TestOperatorsDay(t *testing.T) {
 	if to == leader {
 		to = c.Nodes[2]
 	}
-	err = lab.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error { // on a slow disk one may not be done in time
+	err = testcluster.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error { // on a slow disk one may not be done in time
 		if out, err := n.Ctl(ctx, "transfer", to.ID); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -90,7 +90,7 @@ func TestOperatorsDay(t *testing.T) {
 	if _, err := leaver.Ctl(ctx, "leave"); err != nil {
 		t.Fatal(err)
 	}
-	err = lab.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		if leaver.Running() {
 			rows, _ := n.PS(ctx)
 			return fmt.Errorf("%s has not left yet: %+v", leaver.ID, rows)

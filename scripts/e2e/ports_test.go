@@ -25,7 +25,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // street is a network beside this machine: a namespace with two addresses, and a cable
@@ -180,7 +180,7 @@ func (s *street) hears(from string, port int, config *tls.Config, what []byte) [
 }
 
 // serves says whether a container's port answers an address.
-func (s *street) serves(from string, row lab.Row, within time.Duration) error {
+func (s *street) serves(from string, row testcluster.Row, within time.Duration) error {
 	c, err := s.dial(from, "tcp", row.Addr, within)
 	if err != nil {
 		return err
@@ -196,9 +196,9 @@ func (s *street) serves(from string, row lab.Row, within time.Duration) error {
 }
 
 // settle lays out a node on this side and its peer on the other.
-func (s *street) settle(c *lab.Cluster) *lab.Node {
-	n, peer := lab.Add(c, "n1", s.here), lab.Add(c, "n2", s.node)
-	metrics := lab.ReserveNetwork() + ".1:7483"
+func (s *street) settle(c *testcluster.Cluster) *testcluster.Node {
+	n, peer := testcluster.Add(c, "n1", s.here), testcluster.Add(c, "n2", s.node)
+	metrics := testcluster.ReserveNetwork() + ".1:7483"
 	n.Extra = []string{"--metrics-addr=" + metrics}
 	peer.Extra = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes on this side only
 	peer.Under = []string{"ip", "netns", "exec", s.ns}
@@ -216,7 +216,7 @@ func TestAllPortsFromAnotherMachine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := lab.New(programs, dir, 0)
+	c := testcluster.New(programs, dir, 0)
 	takeDown(t, c)
 	foreign := s.scan(s.stranger) // what this machine has besides
 	n := s.settle(c)
@@ -231,13 +231,13 @@ func TestAllPortsFromAnotherMachine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := slices.IndexFunc(rows, func(r lab.Row) bool { return r.Node == n.ID })
+	i := slices.IndexFunc(rows, func(r testcluster.Row) bool { return r.Node == n.ID })
 	if i < 0 {
 		t.Fatalf("no container on %s: %+v", n.ID, rows)
 	}
 	own := rows[i]
 	guarded := func() error {
-		return lab.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+		return testcluster.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 			if err := s.serves(s.stranger, own, silence); err == nil {
 				return fmt.Errorf("%s answers a stranger", own.Addr)
 			}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // projectFile is a Compose file whose db appends the project's name to a file in its volume, and
@@ -61,7 +61,7 @@ func TestTwoProjectsWithTheSameNames(t *testing.T) {
 
 	ctl(0, "delete", "db", "--yes")
 	ctl(0, "delete", "shop-db", "--yes")
-	if err := lab.Until(within(t, ctx, time.Minute), 100*time.Millisecond, func() error {
+	if err := testcluster.Until(within(t, ctx, time.Minute), 100*time.Millisecond, func() error {
 		rows, err := c.Nodes[1].PS(ctx)
 		if err == nil && len(rows) != 2 {
 			err = fmt.Errorf("containers = %+v, want only the two clients", rows)

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestRecover: three of five nodes are lost for good. 'orchctl recover' shows what is
@@ -54,12 +54,12 @@ func TestRecover(t *testing.T) {
 		other = survivors[1]
 	}
 	roles(t, ctx, n, map[string]string{n.ID: "leader", other.ID: "voter"})
-	for _, x := range []*lab.Node{n, other} {
+	for _, x := range []*testcluster.Node{n, other} {
 		if _, err := x.Ctl(ctx, "scale", "acts", "4"); err != nil {
 			t.Error(err)
 		}
 	}
-	for _, x := range []*lab.Node{n, other} {
+	for _, x := range []*testcluster.Node{n, other} {
 		if _, err := x.Healthy(within(t, ctx, 60*time.Second), 4); err != nil {
 			t.Fatal(err)
 		}
@@ -74,12 +74,12 @@ func TestRecover(t *testing.T) {
 
 // comesBack starts a node with the log of before, which must not be heard, and has it
 // join anew.
-func comesBack(t *testing.T, ctx context.Context, old, leader, other *lab.Node) {
+func comesBack(t *testing.T, ctx context.Context, old, leader, other *testcluster.Node) {
 	t.Helper()
 	if err := old.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err := lab.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		out, err := old.Ctl(ctx, "status")
 		if err == nil && (!strings.Contains(out, "excluded") || !strings.Contains(out, "join anew")) {
 			err = fmt.Errorf("it does not stand aside:\n%s", out)
@@ -106,7 +106,7 @@ func comesBack(t *testing.T, ctx context.Context, old, leader, other *lab.Node) 
 }
 
 // holder is the survivor at which the cluster can be recovered.
-func holder(t *testing.T, ctx context.Context, survivors []*lab.Node) *lab.Node {
+func holder(t *testing.T, ctx context.Context, survivors []*testcluster.Node) *testcluster.Node {
 	t.Helper()
 	for _, n := range survivors {
 		if out, err := n.Ctl(ctx, "recover"); err != nil && strings.Contains(out, "give --yes") {
@@ -119,9 +119,9 @@ func holder(t *testing.T, ctx context.Context, survivors []*lab.Node) *lab.Node 
 	return nil
 }
 
-func leaderless(t *testing.T, ctx context.Context, n *lab.Node) {
+func leaderless(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
-	err := lab.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		s, err := n.Status(ctx)
 		if err == nil && s.Leader != "" {
 			err = fmt.Errorf("%s still knows the leader %s", n.ID, s.Leader)
@@ -134,9 +134,9 @@ func leaderless(t *testing.T, ctx context.Context, n *lab.Node) {
 }
 
 // loading sends GETs through nodes until stop is called, which waits for their end.
-func loading(t *testing.T, ctx context.Context, nodes []*lab.Node) (stop func(), load *lab.Load) {
+func loading(t *testing.T, ctx context.Context, nodes []*testcluster.Node) (stop func(), load *testcluster.Load) {
 	t.Helper()
-	load = &lab.Load{}
+	load = &testcluster.Load{}
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{}, len(nodes))
 	for _, n := range nodes {
@@ -156,9 +156,9 @@ func loading(t *testing.T, ctx context.Context, nodes []*lab.Node) (stop func(),
 
 // roles waits until nodes have the roles that are wanted. Who of the voters leads may
 // change at any time.
-func roles(t *testing.T, ctx context.Context, n *lab.Node, want map[string]string) {
+func roles(t *testing.T, ctx context.Context, n *testcluster.Node, want map[string]string) {
 	t.Helper()
-	err := lab.Until(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
 		out, err := n.Ctl(ctx, "nodes", "-o", "json")
 		if err != nil {
 			return err

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"testing"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // region is a network of a cloud in namespaces of its own: machines with two private addresses
@@ -96,7 +96,7 @@ func (r *region) lead(public, private string) {
 }
 
 // lose has a machine answer nothing any more, and ends what runs there.
-func (r *region) lose(machine int, n *lab.Node) {
+func (r *region) lose(machine int, n *testcluster.Node) {
 	r.do("ip", "netns exec "+r.machines[machine].ns+" iptables -w -I INPUT ! -i lo -j DROP")
 	n.Kill()
 }
@@ -160,8 +160,8 @@ func (r *region) resolves(d *local.DNS) {
 }
 
 // node lays out the orchd of a machine.
-func (r *region) node(c *lab.Cluster, machine int, id string, flags ...string) *lab.Node {
-	n := lab.Add(c, id, private(machine))
+func (r *region) node(c *testcluster.Cluster, machine int, id string, flags ...string) *testcluster.Node {
+	n := testcluster.Add(c, id, private(machine))
 	n.Under = []string{"ip", "netns", "exec", r.machines[machine].ns}
 	n.Extra = append([]string{"--metrics-addr=127.0.0.1:7483", "--engine=process"}, flags...)
 	return n

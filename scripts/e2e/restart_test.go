@@ -7,15 +7,15 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // underLoad is a cluster whose nodes have a service manager, and which is asked on all addresses,
 // on kept and on new connections. end says what has failed since.
-func underLoad(t *testing.T, flags []string) (c *lab.Cluster, ctx context.Context, end func() (longest time.Duration)) {
+func underLoad(t *testing.T, flags []string) (c *testcluster.Cluster, ctx context.Context, end func() (longest time.Duration)) {
 	t.Helper()
-	c, ctx = clusterOf(t, 3, spec(3, 3), func(n *lab.Node) {
+	c, ctx = clusterOf(t, 3, spec(3, 3), func(n *testcluster.Node) {
 		m, err := local.NewManager(local.Folder(t))
 		if err != nil {
 			t.Fatal(err)
@@ -30,7 +30,7 @@ func underLoad(t *testing.T, flags []string) (c *lab.Cluster, ctx context.Contex
 	clients := steadily(t, ctx, c)
 	stop, load := loading(t, ctx, c.Nodes)
 	stopPosts := posting(t, ctx, c, c.Nodes)
-	fresh := &lab.Load{Fresh: true}
+	fresh := &testcluster.Load{Fresh: true}
 	arriving, leave := context.WithCancel(ctx)
 	var arrivals sync.WaitGroup
 	for _, n := range c.Nodes {
@@ -64,7 +64,7 @@ func TestRestartFailsNothing(t *testing.T) {
 		if err := n.Start(within(t, ctx, 20*time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		if err := lab.Until(within(t, ctx, 20*time.Second), 10*time.Millisecond, func() error { return n.Ready(ctx) }); err != nil {
+		if err := testcluster.Until(within(t, ctx, 20*time.Second), 10*time.Millisecond, func() error { return n.Ready(ctx) }); err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("%s ended after %s and took requests after %s", n.ID, ended.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
@@ -84,7 +84,7 @@ func TestUpgradeIsNotFelt(t *testing.T) {
 	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
-	relieve := func(n *lab.Node) {
+	relieve := func(n *testcluster.Node) {
 		t.Helper()
 		began := time.Now()
 		if err := n.Reload(); err != nil {

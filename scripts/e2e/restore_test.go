@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestSnapshotIntoANewCluster: all nodes are lost, and what is left is a file that the
@@ -23,7 +23,7 @@ func TestSnapshotIntoANewCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	// typed runs a command that stands on the page; there is no terminal to be asked at.
-	typed := func(ctx context.Context, n *lab.Node, command string) (string, error) {
+	typed := func(ctx context.Context, n *testcluster.Node, command string) (string, error) {
 		t.Helper()
 		if !bytes.Contains(page, []byte("\n    orchctl "+command+" ")) {
 			t.Errorf("docs/operate.md does not say 'orchctl %s': let the page and this test be the same", command)
@@ -95,7 +95,7 @@ func savesWithSecret(t *testing.T, file, key string) string {
 		t.Fatal(err)
 	}
 	var scheduled []string
-	err = lab.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() (err error) {
+	err = testcluster.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() (err error) {
 		scheduled, err = filepath.Glob(filepath.Join(kept, "orch-*.snap"))
 		if err == nil && len(scheduled) == 0 {
 			err = fmt.Errorf("nothing in %s", kept)
@@ -139,16 +139,16 @@ func withSecret(spec, value string) string {
 }
 
 // given looks whether the container of a row was given an environment variable.
-func given(t *testing.T, ctx context.Context, r lab.Row, variable string) {
+func given(t *testing.T, ctx context.Context, r testcluster.Row, variable string) {
 	t.Helper()
 	if programs.Engine != "docker" {
 		return
 	}
-	id, err := lab.ContainerID(ctx, r)
+	id, err := testcluster.ContainerID(ctx, r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if env, err := lab.Docker(ctx, "inspect", "-f", "{{.Config.Env}}", id); err != nil || !strings.Contains(env, variable) {
+	if env, err := testcluster.Docker(ctx, "inspect", "-f", "{{.Config.Env}}", id); err != nil || !strings.Contains(env, variable) {
 		t.Errorf("container %d was not given %s: %v, %s", r.Number, variable, err, env)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // derived builds an image of acts that is another one by the lines of a Dockerfile.
@@ -34,7 +34,7 @@ func derived(t *testing.T, name string, lines ...string) string {
 // posting sends POSTs of new categories through nodes, one at a time through each, until
 // it is stopped; what is not answered 201 is an error of the test. No POST is sent twice
 // by a proxy that cannot know what became of the first.
-func posting(t *testing.T, ctx context.Context, c *lab.Cluster, nodes []*lab.Node) (stop func() int64) {
+func posting(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes []*testcluster.Node) (stop func() int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	var done atomic.Int64
@@ -83,7 +83,7 @@ type revision struct {
 	Reason   string `json:"reason"`
 }
 
-func history(t *testing.T, n *lab.Node, service string) ([]revision, error) {
+func history(t *testing.T, n *testcluster.Node, service string) ([]revision, error) {
 	t.Helper()
 	out, err := n.Ctl(t.Context(), "history", service, "-o", "json")
 	if err != nil {
@@ -94,15 +94,15 @@ func history(t *testing.T, n *lab.Node, service string) ([]revision, error) {
 }
 
 // ends waits until the newest revision of acts is number, with that outcome.
-func ends(t *testing.T, ctx context.Context, n *lab.Node, number uint64, outcome string) []revision {
+func ends(t *testing.T, ctx context.Context, n *testcluster.Node, number uint64, outcome string) []revision {
 	t.Helper()
 	return endsOf(t, ctx, n, "acts", number, outcome)
 }
 
-func endsOf(t *testing.T, ctx context.Context, n *lab.Node, service string, number uint64, outcome string) []revision {
+func endsOf(t *testing.T, ctx context.Context, n *testcluster.Node, service string, number uint64, outcome string) []revision {
 	t.Helper()
 	var list []revision
-	err := lab.Until(ctx, 200*time.Millisecond, func() (err error) {
+	err := testcluster.Until(ctx, 200*time.Millisecond, func() (err error) {
 		if list, err = history(t, n, service); err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func endsOf(t *testing.T, ctx context.Context, n *lab.Node, service string, numb
 }
 
 // allOf checks that rows 1 to want stand in their ports and run image.
-func allOf(rows []lab.Row, want int, image string) error {
+func allOf(rows []testcluster.Row, want int, image string) error {
 	for i, r := range rows {
 		if r.Number != i+1 || r.Port != 8000+i || r.Image != image || !r.Status {
 			return fmt.Errorf("row %+v", r)
@@ -152,7 +152,7 @@ func TestRollOutLosesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var others []*lab.Node
+	var others []*testcluster.Node
 	for _, n := range c.Nodes {
 		if n != leader {
 			others = append(others, n)
@@ -188,7 +188,7 @@ func TestRollOutLosesNothing(t *testing.T) {
 		t.Errorf("what concerns no container replaced one: %+v, %v", rows, err)
 	}
 	apply(t, c, others[0], "fourth", strings.Replace(changed(base, second), "env: {", "env: {NEW: yes, ", 1))
-	err = lab.Until(within(t, ctx, 60*time.Second), 10*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 60*time.Second), 10*time.Millisecond, func() error {
 		rows, err := others[0].PS(ctx)
 		if err != nil {
 			return err
@@ -293,7 +293,7 @@ func TestDrainNodeLosesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	serving(t, c)
-	on := func(rows []lab.Row, id string) (n int) {
+	on := func(rows []testcluster.Row, id string) (n int) {
 		for _, r := range rows {
 			if r.Node == id {
 				n++
@@ -306,7 +306,7 @@ func TestDrainNodeLosesNothing(t *testing.T) {
 	await := func(what string, n int, limit time.Duration) {
 		t.Helper()
 		began := time.Now()
-		err := lab.Until(within(t, ctx, limit), 50*time.Millisecond, func() error {
+		err := testcluster.Until(within(t, ctx, limit), 50*time.Millisecond, func() error {
 			rows, err := c.Nodes[0].PS(ctx)
 			if err == nil && on(rows, "n2") == n {
 				err = allOf(rows, 6, programs.Image)
@@ -354,7 +354,7 @@ func TestRowsComeBack(t *testing.T) {
 	lost := c.Nodes[2]
 	gone := containerIDs(t, ctx, rowsOn(rows, lost.ID))
 	lost.Kill()
-	if _, err := lab.Docker(ctx, append([]string{"rm", "-f"}, gone...)...); err != nil {
+	if _, err := testcluster.Docker(ctx, append([]string{"rm", "-f"}, gone...)...); err != nil {
 		t.Fatal(err)
 	}
 	on := func(want int) func() error {
@@ -369,7 +369,7 @@ func TestRowsComeBack(t *testing.T) {
 			return err
 		}
 	}
-	if err := lab.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, on(0)); err != nil {
+	if err := testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, on(0)); err != nil {
 		t.Fatalf("made elsewhere: %v", err)
 	}
 	stop, load := loading(t, ctx, c.Nodes[:2])
@@ -377,7 +377,7 @@ func TestRowsComeBack(t *testing.T) {
 	if err := lost.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := lab.Until(within(t, ctx, 90*time.Second), 50*time.Millisecond, on(2)); err != nil {
+	if err := testcluster.Until(within(t, ctx, 90*time.Second), 50*time.Millisecond, on(2)); err != nil {
 		t.Fatalf("back: %v", err)
 	}
 	stop()
@@ -407,9 +407,9 @@ func TestImageBuiltAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, err := lab.ContainerID(ctx, rows[0])
+		id, err := testcluster.ContainerID(ctx, rows[0])
 		if err == nil {
-			id, err = lab.Docker(ctx, "inspect", "--format", "{{.Image}}", id)
+			id, err = testcluster.Docker(ctx, "inspect", "--format", "{{.Image}}", id)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // TestPhotosOfAllNodes: containers on three nodes share nothing but a PostgreSQL. A photo that
@@ -27,14 +27,14 @@ func TestPhotosOfAllNodes(t *testing.T) {
 		t.Skip("a container that is lost with its node is Docker's")
 	}
 	db := local.NewPostgres(t)
-	c, ctx := clusterOf(t, 3, "", func(n *lab.Node) { n.Extra = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })
+	c, ctx := clusterOf(t, 3, "", func(n *testcluster.Node) { n.Extra = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })
 	// The one volume has the server's socket: nodes on loopback have no address for containers.
 	socket := filepath.Join(db.Dir, "volumes", "database")
 	if err := errors.Join(os.Chmod(db.Dir, 0o711), os.MkdirAll(socket, 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	const name = ".s.PGSQL.5432"
-	if err := lab.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error { return os.Link(filepath.Join(db.Dir, name), filepath.Join(socket, name)) }); err != nil {
+	if err := testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error { return os.Link(filepath.Join(db.Dir, name), filepath.Join(socket, name)) }); err != nil {
 		t.Fatal(err)
 	}
 	yaml := strings.Replace(movable(3, 3), "env: {ACTS_DATA: /tmp}", "env: {ACTS_DATA: /tmp, ACTS_PHOTOS: database}\nsecret_env: {ACTS_DATABASE: '"+db.DSN("/database")+"'}\nvolumes: [{name: database, target: /database, if_lost: begin}]", 1)
@@ -49,7 +49,7 @@ func TestPhotosOfAllNodes(t *testing.T) {
 	rows := seenBy(t, ctx, c, c.Nodes, photo)
 	lost := rows[0].Node
 	ids := containerIDs(t, ctx, rowsOn(rows, lost))
-	var left []*lab.Node
+	var left []*testcluster.Node
 	for _, n := range c.Nodes {
 		if n.ID == lost {
 			n.Kill()
@@ -57,10 +57,10 @@ func TestPhotosOfAllNodes(t *testing.T) {
 			left = append(left, n)
 		}
 	}
-	if _, err := lab.Docker(ctx, append([]string{"rm", "-f"}, ids...)...); err != nil {
+	if _, err := testcluster.Docker(ctx, append([]string{"rm", "-f"}, ids...)...); err != nil {
 		t.Fatal(err)
 	}
-	err := lab.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := left[0].PS(ctx)
 		if on := rowsOn(rows, lost); len(on) > 0 {
 			return fmt.Errorf("%+v is on a node that is gone", on)
@@ -73,7 +73,7 @@ func TestPhotosOfAllNodes(t *testing.T) {
 	seenBy(t, ctx, c, left, photo)
 }
 
-func send(t *testing.T, ctx context.Context, c *lab.Cluster, path, body string) {
+func send(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.Nodes[0].URL(path), strings.NewReader(body))
 	if err != nil {
@@ -91,14 +91,14 @@ func send(t *testing.T, ctx context.Context, c *lab.Cluster, path, body string) 
 
 // seenBy reads the photo through each of the nodes until each of three containers has given
 // it out, and returns their rows.
-func seenBy(t *testing.T, ctx context.Context, c *lab.Cluster, through []*lab.Node, photo []byte) []lab.Row {
+func seenBy(t *testing.T, ctx context.Context, c *testcluster.Cluster, through []*testcluster.Node, photo []byte) []testcluster.Row {
 	t.Helper()
 	rows, err := through[0].Healthy(within(t, ctx, 60*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	by := map[string]bool{}
-	err = lab.Until(within(t, ctx, 30*time.Second), 10*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 30*time.Second), 10*time.Millisecond, func() error {
 		for _, n := range through {
 			resp, err := c.HTTP.Get(n.URL("/api/v1/acts/1/image"))
 			if err != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // steady sends a request again that was lost while this machine held its clients up: a node
@@ -30,7 +30,7 @@ const (
 )
 
 // steadily has the clients of a cluster be steady until the test ends.
-func steadily(t *testing.T, ctx context.Context, c *lab.Cluster) *steady {
+func steadily(t *testing.T, ctx context.Context, c *testcluster.Cluster) *steady {
 	s := &steady{Transport: c.HTTP.Transport.(*http.Transport), fresh: &http.Transport{DisableKeepAlives: true}}
 	s.posts = &http.Transport{IdleConnTimeout: heldUp / 2}
 	s.beat.Store(time.Now().UnixNano())

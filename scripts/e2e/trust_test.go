@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // person runs orchctl as somebody on another machine: with a home of their own and no
@@ -31,7 +31,7 @@ func (p person) ctl(ctx context.Context, args ...string) (string, error) {
 }
 
 // granted is a person with a role, who has logged in.
-func granted(t *testing.T, ctx context.Context, by *lab.Node, name, role string) person {
+func granted(t *testing.T, ctx context.Context, by *testcluster.Node, name, role string) person {
 	t.Helper()
 	p := person{t.TempDir()}
 	bundle := filepath.Join(p.home, name+".bundle")
@@ -91,7 +91,7 @@ func TestRoles(t *testing.T) {
 	if out, err := people["admin"].ctl(ctx, "revoke", "p-deploy"); err != nil {
 		t.Fatal(out)
 	}
-	err := lab.Until(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error {
 		for _, n := range c.Nodes {
 			if out, err := people["deploy"].ctl(ctx, "--addr", n.IP+":7480", "ps"); err == nil || !strings.Contains(out, "no grant") {
 				return fmt.Errorf("revoked, and let in by %s: %s", n.ID, out)
@@ -119,7 +119,7 @@ func TestTokens(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 1, "")
 	n1 := c.Nodes[0]
-	other := lab.New(programs, filepath.Join(c.Dir, "o"), 1).Nodes[0]
+	other := testcluster.New(programs, filepath.Join(c.Dir, "o"), 1).Nodes[0]
 	other.ID = "n1"
 	t.Cleanup(other.Kill)
 	if err := other.Start(ctx); err != nil {
@@ -142,7 +142,7 @@ func TestTokens(t *testing.T) {
 	}
 	void := rotate()
 	expired := rotate("--ttl", "1s")
-	joiner := lab.Add(c, "n2", strings.TrimSuffix(n1.IP, ".1")+".2")
+	joiner := testcluster.Add(c, "n2", strings.TrimSuffix(n1.IP, ".1")+".2")
 	if err := joiner.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +156,7 @@ func TestTokens(t *testing.T) {
 			t.Errorf("%s: the token is shown: %s", name, out)
 		}
 	}
-	err = lab.Until(within(t, ctx, 20*time.Second), 200*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 20*time.Second), 200*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "token", "show")
 		if err == nil && !strings.Contains(out, "void") {
 			err = fmt.Errorf("it is still valid: %s", out)
@@ -187,7 +187,7 @@ func TestTokens(t *testing.T) {
 	if out, err := joiner.JoinBy(ctx, n1, good); err != nil {
 		t.Errorf("the join was not finished: %s", out)
 	}
-	late := lab.Add(c, "n3", strings.TrimSuffix(n1.IP, ".1")+".3")
+	late := testcluster.Add(c, "n3", strings.TrimSuffix(n1.IP, ".1")+".3")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -229,7 +229,7 @@ func TestRemovedNode(t *testing.T) {
 	if out, err := n1.Ctl(ctx, "remove", gone.ID, "--force"); err != nil {
 		t.Fatal(out)
 	}
-	err := lab.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		if gone.Running() {
 			return fmt.Errorf("the removed node goes on: %s", gone.Log(3))
 		}
@@ -241,7 +241,7 @@ func TestRemovedNode(t *testing.T) {
 	if log := gone.Log(20); !strings.Contains(log, "set aside") {
 		t.Errorf("it does not say what it did:\n%s", log)
 	}
-	err = lab.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := n1.Healthy(ctx, 3)
 		for _, r := range rows {
 			if r.Node == gone.ID {
@@ -254,7 +254,7 @@ func TestRemovedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The gossip key that it knew is exchanged, without anybody asking.
-	err = lab.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "events")
 		if err == nil && !strings.Contains(out, "the old gossip key is gone") {
 			err = fmt.Errorf("%s", out)
@@ -285,7 +285,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	p := granted(t, ctx, n1, "bob", "read")
 	before := term(t, ctx, n1)
 	load, stop := context.WithCancel(ctx)
-	var l lab.Load
+	var l testcluster.Load
 	ended := make(chan struct{})
 	go func() { l.Run(load, c.Nodes[1], "/api/v1/categories", 2*time.Millisecond); close(ended) }()
 	if out, err := n1.Ctl(ctx, "ca", "rotate"); err != nil || !strings.Contains(out, "orchctl grant bob --role read") {
@@ -295,7 +295,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 		t.Fatal(out)
 	}
 	issuers := map[string]bool{}
-	err := lab.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		clear(issuers)
 		for _, n := range c.Nodes {
 			out, err := n.Ctl(ctx, "trust", "-o", "json")
@@ -338,7 +338,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	if out, err := p.ctl(ctx, "ps"); err != nil {
 		t.Error(out)
 	}
-	late := lab.Add(c, "n4", strings.TrimSuffix(n1.IP, ".1")+".4")
+	late := testcluster.Add(c, "n4", strings.TrimSuffix(n1.IP, ".1")+".4")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -347,7 +347,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	}
 }
 
-func term(t *testing.T, ctx context.Context, n *lab.Node) uint64 {
+func term(t *testing.T, ctx context.Context, n *testcluster.Node) uint64 {
 	t.Helper()
 	s, err := n.Status(ctx)
 	if err != nil {

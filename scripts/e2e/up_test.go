@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // tryout is a cluster to try as people have one: by two commands, in a clone or installed.
@@ -56,7 +56,7 @@ func newClone(t *testing.T, engine string, nodes int) *tryout {
 		t.Fatal(err)
 	}
 	x := &tryout{t: t, top: dir, dir: dir, up: append(do, "up"), down: append(slices.Clone(do), "down"), folder: filepath.Join(dir, "run"),
-		env: append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+lab.ReserveNetwork())}
+		env: append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+testcluster.ReserveNetwork())}
 	x.endsWithTest()
 	return x
 }
@@ -184,9 +184,9 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 	x := newClone(t, "process", 3)
 	x.start()
 	ctx := within(t, t.Context(), time.Minute)
-	nodes := map[string]*lab.Node{}
+	nodes := map[string]*testcluster.Node{}
 	for _, number := range []string{"1", "2", "3"} {
-		nodes["n"+number] = &lab.Node{Socket: filepath.Join(x.folder, "node"+number, "orchd.sock")}
+		nodes["n"+number] = &testcluster.Node{Socket: filepath.Join(x.folder, "node"+number, "orchd.sock")}
 	}
 	rows, err := nodes["n1"].Healthy(ctx, 1)
 	if err != nil {
@@ -222,9 +222,9 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
-	err = lab.Until(ctx, 100*time.Millisecond, func() error {
+	err = testcluster.Until(ctx, 100*time.Millisecond, func() error {
 		rows, err := nodes[survivor].PS(ctx)
-		healthy := slices.DeleteFunc(slices.Clone(rows), func(r lab.Row) bool { return !r.Status || r.Node == owner })
+		healthy := slices.DeleteFunc(slices.Clone(rows), func(r testcluster.Row) bool { return !r.Status || r.Node == owner })
 		if err == nil && len(healthy) != 3 {
 			err = fmt.Errorf("containers = %+v, want three healthy ones without %s", rows, owner)
 		}
@@ -236,7 +236,7 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 }
 
 // nodesOfRows lists the nodes that have a container, each once.
-func nodesOfRows(rows []lab.Row) []string {
+func nodesOfRows(rows []testcluster.Row) []string {
 	var nodes []string
 	for _, row := range rows {
 		nodes = append(nodes, row.Node)
@@ -260,7 +260,7 @@ func (x *tryout) end(engine string) {
 	if engine != "docker" {
 		return
 	}
-	left, err := lab.Docker(x.t.Context(), "ps", "-aq", "--filter", "label=orch.cluster="+string(m[1]))
+	left, err := testcluster.Docker(x.t.Context(), "ps", "-aq", "--filter", "label=orch.cluster="+string(m[1]))
 	if err != nil || left != "" {
 		x.t.Errorf("containers after down: %q, %v", left, err)
 	}
@@ -291,12 +291,12 @@ func (x *tryout) nothingAfterDown() {
 func TestHalfUp(t *testing.T) {
 	works(t)
 	x := newClone(t, "process", 3)
-	up := exec.CommandContext(t.Context(), "bin/orchctl", "dev", "up", "--engine", "process", "--network", lab.ReserveNetwork())
+	up := exec.CommandContext(t.Context(), "bin/orchctl", "dev", "up", "--engine", "process", "--network", testcluster.ReserveNetwork())
 	up.Dir = x.dir
 	if err := up.Start(); err != nil {
 		t.Fatal(err)
 	}
-	err := lab.Until(within(t, t.Context(), 20*time.Second), time.Millisecond, func() error {
+	err := testcluster.Until(within(t, t.Context(), 20*time.Second), time.Millisecond, func() error {
 		_, err := os.Stat(filepath.Join(x.folder, "node2/pid"))
 		return err
 	})

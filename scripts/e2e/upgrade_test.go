@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // The commits of the releases. The first one knows nothing of levels.
@@ -60,7 +60,7 @@ func TestUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := lab.New(programs, dir, 3)
+	c := testcluster.New(programs, dir, 3)
 	takeDown(t, c)
 	old, first, late := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	old.Program, late.Program = before, before
@@ -113,7 +113,7 @@ func TestUpgrade(t *testing.T) {
 	if err := old.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err = lab.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		_, err := old.Ctl(ctx, "upgrade", "--finish")
 		return err
 	})
@@ -127,10 +127,10 @@ func TestUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	old.Program = before
-	if err := old.Start(ctx); err != nil && !errors.Is(err, lab.ErrEnded) {
+	if err := old.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrEnded) {
 		t.Fatal(err)
 	}
-	err = lab.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		if old.Running() {
 			return fmt.Errorf("%s runs on", old.ID)
 		}
@@ -149,7 +149,7 @@ func TestUpgrade(t *testing.T) {
 	roles(t, ctx, old, map[string]string{old.ID: "leader", first.ID: "leader"})
 }
 
-func refused(t *testing.T, ctx context.Context, n *lab.Node, want string, command ...string) {
+func refused(t *testing.T, ctx context.Context, n *testcluster.Node, want string, command ...string) {
 	t.Helper()
 	if out, err := n.Ctl(ctx, command...); err == nil || !strings.Contains(out, want) {
 		t.Errorf("%v: %v, want %q", command, err, want)
@@ -158,7 +158,7 @@ func refused(t *testing.T, ctx context.Context, n *lab.Node, want string, comman
 
 // getsSnapshot has a node lose its data and join the other one anew, which has nothing but
 // a snapshot to send: its log began anew when it was recovered.
-func getsSnapshot(t *testing.T, ctx context.Context, n, from *lab.Node) {
+func getsSnapshot(t *testing.T, ctx context.Context, n, from *testcluster.Node) {
 	t.Helper()
 	n.Kill()
 	leaderless(t, ctx, from)

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // upgradeScenario is a cluster of two nodes with separate volume directories, on its way from a
@@ -20,8 +20,8 @@ import (
 type upgradeScenario struct {
 	t       *testing.T
 	ctx     context.Context
-	cluster *lab.Cluster
-	first   *lab.Node
+	cluster *testcluster.Cluster
+	first   *testcluster.Node
 	// files are the paths of the specs, by service.
 	files map[string]string
 	// dataOn names the nodes that had the data of each service before the upgrade.
@@ -38,7 +38,7 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 		t.Run(release, func(t *testing.T) {
 			mostlyWaits(t)
 			program := ofRelease(t, within(t, t.Context(), 5*time.Minute), release)
-			c, ctx := clusterOf(t, 2, "", func(n *lab.Node) { n.Program, n.Extra = program, flags })
+			c, ctx := clusterOf(t, 2, "", func(n *testcluster.Node) { n.Program, n.Extra = program, flags })
 			s := &upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0], files: map[string]string{}, dataOn: map[string][]string{}}
 			s.deployOnRelease()
 			before := s.containers(4)
@@ -123,7 +123,7 @@ rollout: {healthy_within: 5m}
 
 // witnessFile is a file in a node's directory of a volume, which holds the node's name.
 func (s *upgradeScenario) witnessFile(node, volume string) string {
-	i := slices.IndexFunc(s.cluster.Nodes, func(n *lab.Node) bool { return n.ID == node })
+	i := slices.IndexFunc(s.cluster.Nodes, func(n *testcluster.Node) bool { return n.ID == node })
 	return filepath.Join(s.cluster.Nodes[i].VolumeDir(), volume, "witness")
 }
 
@@ -138,14 +138,14 @@ func (s *upgradeScenario) checkDataUntouched() {
 	}
 }
 
-func (s *upgradeScenario) upgradeNode(n *lab.Node) {
+func (s *upgradeScenario) upgradeNode(n *testcluster.Node) {
 	s.t.Helper()
 	s.must(n.Stop(time.Minute))
 	n.Program, n.Extra = "", nil
 	s.must(n.Start(s.ctx))
 	for _, n := range s.cluster.Nodes {
 		ctx := within(s.t, s.ctx, 30*time.Second)
-		s.must(lab.Until(ctx, 50*time.Millisecond, func() error {
+		s.must(testcluster.Until(ctx, 50*time.Millisecond, func() error {
 			status, err := n.Status(ctx)
 			if err == nil && !status.Quorum {
 				err = fmt.Errorf("%s has no quorum", n.ID)
@@ -164,9 +164,9 @@ func (s *upgradeScenario) containers(count int) map[string]string {
 	for _, row := range rows {
 		text := fmt.Sprintf("%s generation %d", row.Node, row.Generation)
 		if programs.Engine == "docker" {
-			id, err := lab.ContainerID(s.ctx, row)
+			id, err := testcluster.ContainerID(s.ctx, row)
 			s.must(err)
-			started, err := lab.Docker(s.ctx, "inspect", "-f", "{{.State.StartedAt}}", id)
+			started, err := testcluster.Docker(s.ctx, "inspect", "-f", "{{.State.StartedAt}}", id)
 			s.must(err)
 			text += " started " + started
 		}
@@ -178,7 +178,7 @@ func (s *upgradeScenario) containers(count int) map[string]string {
 // awaitService waits until the containers of a service are healthy and on exactly these nodes.
 func (s *upgradeScenario) awaitService(service string, nodes ...string) {
 	s.t.Helper()
-	s.must(lab.Until(within(s.t, s.ctx, time.Minute), 100*time.Millisecond, func() error {
+	s.must(testcluster.Until(within(s.t, s.ctx, time.Minute), 100*time.Millisecond, func() error {
 		rows, err := s.first.PS(s.ctx)
 		var got []string
 		for _, row := range rows {
@@ -198,7 +198,7 @@ func (s *upgradeScenario) awaitService(service string, nodes ...string) {
 // checkAdopted waits until a volume is a cluster volume that its node has confirmed.
 func (s *upgradeScenario) checkAdopted(volume string) {
 	s.t.Helper()
-	s.must(lab.Until(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	s.must(testcluster.Until(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := s.first.Ctl(s.ctx, "volume", "ls", "-o", "json")
 		if err != nil {
 			return err
@@ -216,7 +216,7 @@ func (s *upgradeScenario) checkAdopted(volume string) {
 }
 
 // expect runs orchctl, which has to succeed and print want.
-func (s *upgradeScenario) expect(n *lab.Node, want string, command ...string) string {
+func (s *upgradeScenario) expect(n *testcluster.Node, want string, command ...string) string {
 	s.t.Helper()
 	out, err := n.Ctl(s.ctx, command...)
 	if err != nil || !strings.Contains(out, want) {
@@ -228,7 +228,7 @@ func (s *upgradeScenario) expect(n *lab.Node, want string, command ...string) st
 // eventually repeats a command until it succeeds and prints want.
 func (s *upgradeScenario) eventually(want string, command ...string) {
 	s.t.Helper()
-	s.must(lab.Until(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	s.must(testcluster.Until(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := s.first.Ctl(s.ctx, command...)
 		if err == nil && !strings.Contains(out, want) {
 			err = fmt.Errorf("%v: want %q in:\n%s", command, want, out)

@@ -13,18 +13,18 @@ import (
 	"syscall"
 	"testing"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // moveTrial is a move of the volume of a service that takes writes. Source, target and leader are
 // three different nodes.
 type moveTrial struct {
 	*volumeCluster
-	source, target, leader *lab.Node
+	source, target, leader *testcluster.Node
 	writer                 *numberedWriter
 	checkOneContainer      func() int
-	files                  map[string][]byte // what the test has put into the volume
-	groups                 map[*lab.Node]int // the group ID that tells a node's packets from others
+	files                  map[string][]byte         // what the test has put into the volume
+	groups                 map[*testcluster.Node]int // the group ID that tells a node's packets from others
 }
 
 // movePhase holds a move in one phase until release is called. reach fails if the move is elsewhere.
@@ -84,8 +84,8 @@ func newMoveTrial(t *testing.T, image string) *moveTrial {
 		}
 		t.Skip("only root can hold a move in a phase")
 	}
-	m := &moveTrial{files: map[string][]byte{}, groups: map[*lab.Node]int{}}
-	m.volumeCluster = newVolumeCluster(t, 3, image, func(n *lab.Node) {
+	m := &moveTrial{files: map[string][]byte{}, groups: map[*testcluster.Node]int{}}
+	m.volumeCluster = newVolumeCluster(t, 3, image, func(n *testcluster.Node) {
 		m.groups[n] = 1<<20 + rand.IntN(1<<30)
 		n.Under = []string{"setpriv", "--regid", strconv.Itoa(m.groups[n]), "--clear-groups", "--pdeathsig", "keep"}
 	})
@@ -111,7 +111,7 @@ func newMoveTrial(t *testing.T, image string) *moveTrial {
 }
 
 // outage takes a node away in a phase, until the cluster has dealt with that.
-func (m *moveTrial) outage(phase movePhase, victim *lab.Node, fault func(*lab.Node) (repair func())) {
+func (m *moveTrial) outage(phase movePhase, victim *testcluster.Node, fault func(*testcluster.Node) (repair func())) {
 	release := phase.reach(m)
 	if leader, err := m.Leader(m.ctx); err != nil || leader != m.leader {
 		m.t.Fatalf("leader = %v, %v; want %s", leader, err, m.leader.ID)
@@ -123,7 +123,7 @@ func (m *moveTrial) outage(phase movePhase, victim *lab.Node, fault func(*lab.No
 	if phase.switched || victim == m.leader {
 		owner = m.target
 	}
-	m.awaitVolume("store", "rests on "+owner.ID, func(v lab.Volume) bool {
+	m.awaitVolume("store", "rests on "+owner.ID, func(v testcluster.Volume) bool {
 		return v.Node == owner.ID && v.Move.To == "" && (owner == m.target || v.Failure.Reason != "") && (owner != victim || v.Status == "node_down")
 	})
 	if owner != victim {
@@ -136,12 +136,12 @@ func (m *moveTrial) outage(phase movePhase, victim *lab.Node, fault func(*lab.No
 }
 
 // restart kills a node in a phase and starts it at once. The move may go on or fail.
-func (m *moveTrial) restart(phase movePhase, victim *lab.Node) {
+func (m *moveTrial) restart(phase movePhase, victim *testcluster.Node) {
 	release := phase.reach(m)
 	start := m.kill(victim)
 	release()
 	start()
-	ended := m.awaitVolume("store", "rests", func(v lab.Volume) bool { return v.Status == "ready" })
+	ended := m.awaitVolume("store", "rests", func(v testcluster.Volume) bool { return v.Status == "ready" })
 	m.t.Logf("the volume is on %s (source %s): %s", ended.Node, m.source.ID, ended.Message)
 	if phase.switched && ended.Node != m.target.ID {
 		m.t.Fatalf("owner after the switch = %s, want %s", ended.Node, m.target.ID)
@@ -151,7 +151,7 @@ func (m *moveTrial) restart(phase movePhase, victim *lab.Node) {
 }
 
 // kill ends a node's orchd. Its containers keep running, and may still write.
-func (m *moveTrial) kill(n *lab.Node) (start func()) {
+func (m *moveTrial) kill(n *testcluster.Node) (start func()) {
 	n.Kill()
 	return func() { m.must(n.Start(m.ctx)) }
 }
@@ -177,7 +177,7 @@ func (m *moveTrial) fullDiskInLastRound() {
 	release := m.holdStop()
 	m.addFile("large", tooLarge)
 	release()
-	m.awaitVolume("store", "has failed to move", func(v lab.Volume) bool { return strings.Contains(v.Failure.Reason, "not enough free space") })
+	m.awaitVolume("store", "has failed to move", func(v testcluster.Volume) bool { return strings.Contains(v.Failure.Reason, "not enough free space") })
 	m.verify(m.source)
 	grow()
 	m.moveAgain()
@@ -196,10 +196,10 @@ func (m *moveTrial) shrinkTargetDisk() (grow func()) {
 }
 
 // verify checks that all nodes name one owner, which alone has the directory, with all data in it.
-func (m *moveTrial) verify(owner *lab.Node) {
+func (m *moveTrial) verify(owner *testcluster.Node) {
 	m.t.Helper()
 	for _, m.via = range m.Nodes {
-		m.awaitVolume("store", "is ready on "+owner.ID, func(v lab.Volume) bool { return v.Status == "ready" && v.Node == owner.ID })
+		m.awaitVolume("store", "is ready on "+owner.ID, func(v testcluster.Volume) bool { return v.Status == "ready" && v.Node == owner.ID })
 	}
 	m.awaitHealthy("store", 1, owner)
 	m.verifyWrites("on " + owner.ID)

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 func (m *moveTrial) sourceFile(name string) string {
@@ -32,7 +32,7 @@ func (m *moveTrial) beginMove() { m.ctl("volume", "move", "store", m.target.ID, 
 // wantPhase checks the phase of the move, and how many containers run in it.
 func (m *moveTrial) wantPhase(phase string, containers int) {
 	m.t.Helper()
-	m.awaitVolume("store", "is in phase "+phase, func(v lab.Volume) bool { return v.Node == m.source.ID && v.Move.Phase == phase })
+	m.awaitVolume("store", "is in phase "+phase, func(v testcluster.Volume) bool { return v.Node == m.source.ID && v.Move.Phase == phase })
 	if running := m.containers("store"); len(running) != containers {
 		m.t.Fatalf("containers in phase %s = %v, want %d", phase, running, containers)
 	}
@@ -81,7 +81,7 @@ func (m *moveTrial) holdInstall() (release func()) {
 	m.must(unix.Flock(int(lock.Fd()), unix.LOCK_EX))
 	m.addFile("large", 1<<20)
 	m.beginMove()
-	m.awaitVolume("store", "has switched", func(v lab.Volume) bool { return v.Node == m.target.ID && v.Status == "unconfirmed" })
+	m.awaitVolume("store", "has switched", func(v testcluster.Volume) bool { return v.Node == m.target.ID && v.Status == "unconfirmed" })
 	m.awaitDirectories("store", m.source)
 	return release
 }
@@ -119,7 +119,7 @@ func (m *moveTrial) addBlockingFile() (awaitReader, release func()) {
 
 // cutOff drops the packets between a node and the other nodes. Each rule names an address of this
 // cluster and the group of one of its processes, because all connections start from 127.0.0.1.
-func (m *moveTrial) cutOff(victim *lab.Node) (repair func()) {
+func (m *moveTrial) cutOff(victim *testcluster.Node) (repair func()) {
 	m.t.Helper()
 	var rules [][]string
 	repair = sync.OnceFunc(func() {
@@ -131,7 +131,7 @@ func (m *moveTrial) cutOff(victim *lab.Node) (repair func()) {
 	})
 	m.t.Cleanup(repair)
 	for _, other := range m.others(victim) {
-		for from, to := range map[*lab.Node]*lab.Node{victim: other, other: victim} {
+		for from, to := range map[*testcluster.Node]*testcluster.Node{victim: other, other: victim} {
 			rule := strings.Fields(fmt.Sprintf("OUTPUT -o lo -d %s -m owner --gid-owner %d -j DROP", to.IP, m.groups[from]))
 			_, err := command("iptables", append([]string{"-w", "-I"}, rule...)...)
 			m.must(err)

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // volumeWait is how long one step of these tests takes on a busy machine.
@@ -28,18 +28,18 @@ const volumeWait = 30 * time.Second
 // volumeCluster is a cluster whose nodes have separate volume directories. Its methods end the test
 // when they fail.
 type volumeCluster struct {
-	*lab.Cluster
+	*testcluster.Cluster
 	t     *testing.T
 	ctx   context.Context
 	image string
-	via   *lab.Node // takes the commands and the requests
+	via   *testcluster.Node // takes the commands and the requests
 }
 
 // newVolumeCluster starts nodes for containers of an image. The cloud profile keeps a busy machine
 // from looking like a dead node, which would abort a move.
-func newVolumeCluster(t *testing.T, nodes int, image string, prepare ...func(*lab.Node)) *volumeCluster {
+func newVolumeCluster(t *testing.T, nodes int, image string, prepare ...func(*testcluster.Node)) *volumeCluster {
 	t.Helper()
-	c, ctx := clusterOf(t, nodes, "", func(n *lab.Node) {
+	c, ctx := clusterOf(t, nodes, "", func(n *testcluster.Node) {
 		n.Extra = []string{"--profile=cloud"}
 		for _, f := range prepare {
 			f(n)
@@ -77,7 +77,7 @@ func (c *volumeCluster) must(err error) {
 
 func (c *volumeCluster) await(what string, condition func() error) {
 	c.t.Helper()
-	if err := lab.Until(within(c.t, c.ctx, volumeWait), 50*time.Millisecond, condition); err != nil {
+	if err := testcluster.Until(within(c.t, c.ctx, volumeWait), 50*time.Millisecond, condition); err != nil {
 		c.t.Fatalf("%s: %v", what, err)
 	}
 }
@@ -128,9 +128,9 @@ func (c *volumeCluster) delete(service string) {
 	})
 }
 
-func (c *volumeCluster) node(id string) *lab.Node {
+func (c *volumeCluster) node(id string) *testcluster.Node {
 	c.t.Helper()
-	i := slices.IndexFunc(c.Nodes, func(n *lab.Node) bool { return n.ID == id })
+	i := slices.IndexFunc(c.Nodes, func(n *testcluster.Node) bool { return n.ID == id })
 	if i < 0 {
 		c.t.Fatalf("there is no node %q", id)
 	}
@@ -138,20 +138,20 @@ func (c *volumeCluster) node(id string) *lab.Node {
 }
 
 // others are the running nodes except the given ones.
-func (c *volumeCluster) others(except ...*lab.Node) []*lab.Node {
-	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *lab.Node) bool { return !n.Running() || slices.Contains(except, n) })
+func (c *volumeCluster) others(except ...*testcluster.Node) []*testcluster.Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return !n.Running() || slices.Contains(except, n) })
 }
 
-func (c *volumeCluster) rows(service string) ([]lab.Row, error) {
+func (c *volumeCluster) rows(service string) ([]testcluster.Row, error) {
 	rows, err := c.via.PS(c.ctx)
-	return slices.DeleteFunc(rows, func(r lab.Row) bool { return r.Service != service }), err
+	return slices.DeleteFunc(rows, func(r testcluster.Row) bool { return r.Service != service }), err
 }
 
 // awaitHealthy waits until a service has exactly count containers, all healthy, on the given nodes
 // if there are any.
-func (c *volumeCluster) awaitHealthy(service string, count int, on ...*lab.Node) (rows []lab.Row) {
+func (c *volumeCluster) awaitHealthy(service string, count int, on ...*testcluster.Node) (rows []testcluster.Row) {
 	c.t.Helper()
-	misfit := func(r lab.Row) bool {
+	misfit := func(r testcluster.Row) bool {
 		return !r.Status || r.Phase != "running" || len(on) > 0 && !slices.Contains(on, c.node(r.Node))
 	}
 	c.await(fmt.Sprintf("%s has %d healthy containers in place", service, count), func() (err error) {
@@ -164,11 +164,11 @@ func (c *volumeCluster) awaitHealthy(service string, count int, on ...*lab.Node)
 }
 
 // awaitVolume waits until the record of a volume, as the node via knows it, fits.
-func (c *volumeCluster) awaitVolume(name, what string, fits func(lab.Volume) bool) (found lab.Volume) {
+func (c *volumeCluster) awaitVolume(name, what string, fits func(testcluster.Volume) bool) (found testcluster.Volume) {
 	c.t.Helper()
 	c.await(fmt.Sprintf("volume %s %s, as %s sees it", name, what, c.via.ID), func() error {
 		all, err := c.via.Volumes(c.ctx)
-		records := slices.DeleteFunc(slices.Clone(all), func(v lab.Volume) bool { return v.Name != name || !v.Recorded })
+		records := slices.DeleteFunc(slices.Clone(all), func(v testcluster.Volume) bool { return v.Name != name || !v.Recorded })
 		if len(records) != 1 || !fits(records[0]) {
 			return errors.Join(err, fmt.Errorf("volumes = %+v", all))
 		}
@@ -179,13 +179,13 @@ func (c *volumeCluster) awaitVolume(name, what string, fits func(lab.Volume) boo
 }
 
 // owner waits until a volume is ready, and returns its node.
-func (c *volumeCluster) owner(name string) *lab.Node {
+func (c *volumeCluster) owner(name string) *testcluster.Node {
 	c.t.Helper()
-	return c.node(c.awaitVolume(name, "is ready", func(v lab.Volume) bool { return v.Status == "ready" }).Node)
+	return c.node(c.awaitVolume(name, "is ready", func(v testcluster.Volume) bool { return v.Status == "ready" }).Node)
 }
 
 // awaitDirectories waits until exactly the given nodes have a directory of that name on their disks.
-func (c *volumeCluster) awaitDirectories(name string, on ...*lab.Node) {
+func (c *volumeCluster) awaitDirectories(name string, on ...*testcluster.Node) {
 	c.t.Helper()
 	c.await("directories of volume "+name, func() error {
 		for _, n := range c.Nodes {
@@ -201,7 +201,7 @@ func (c *volumeCluster) awaitDirectories(name string, on ...*lab.Node) {
 // containers lists the IDs of the running containers of a service, as Docker knows them.
 func (c *volumeCluster) containers(service string) []string {
 	c.t.Helper()
-	out, err := lab.Docker(c.ctx, append([]string{"ps", "-q", "--no-trunc"}, c.dockerFilter(service)...)...)
+	out, err := testcluster.Docker(c.ctx, append([]string{"ps", "-q", "--no-trunc"}, c.dockerFilter(service)...)...)
 	c.must(err)
 	return strings.Fields(out)
 }
@@ -282,7 +282,7 @@ func requestNotes(ctx context.Context, client *http.Client, addr, service, note 
 	return strings.Fields(string(body)), err
 }
 
-func publicAddr(n *lab.Node) string { return n.IP + ":" + lab.ProxyPort() }
+func publicAddr(n *testcluster.Node) string { return n.IP + ":" + testcluster.ProxyPort() }
 
 // notes waits until a service responds, and returns its notes.
 func (c *volumeCluster) notes(service string) (notes []string) {

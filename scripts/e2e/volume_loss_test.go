@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // TestLostVolumeNeverStartsEmpty loses the data of a service in four ways. Each time it waits,
@@ -47,7 +47,7 @@ func TestVolumeWaitsForANodeLeftBehindByRecover(t *testing.T) {
 	c.awaitOutput("2 of 2", "status") // both have a vote, so the survivor has no quorum
 	containers := c.containers("store")
 	owner.Kill()
-	_, err := lab.Docker(c.ctx, append([]string{"rm", "-f"}, containers...)...)
+	_, err := testcluster.Docker(c.ctx, append([]string{"rm", "-f"}, containers...)...)
 	c.must(err)
 	c.await("recover on the survivor", func() error {
 		_, err := c.via.Ctl(c.ctx, "recover", "--yes")
@@ -72,7 +72,7 @@ func wipeVolumeDirectory(c *volumeCluster) {
 	c.via = c.others(owner)[0]
 	containers := c.containers("store")
 	owner.Kill()
-	_, err := lab.Docker(c.ctx, append([]string{"rm", "-f"}, containers...)...)
+	_, err := testcluster.Docker(c.ctx, append([]string{"rm", "-f"}, containers...)...)
 	c.must(err)
 	c.must(os.RemoveAll(owner.VolumeDir()))
 	c.must(owner.Start(c.ctx))
@@ -85,15 +85,15 @@ func wipeVolumeDirectory(c *volumeCluster) {
 }
 
 // powerOffOwner leaves a note on the owner, and ends its orchd and its container.
-func powerOffOwner(c *volumeCluster, note string) *lab.Node {
+func powerOffOwner(c *volumeCluster, note string) *testcluster.Node {
 	c.addNote("store", note)
 	owner := c.owner("store")
 	c.via = c.others(owner)[0]
 	containers := c.containers("store")
 	owner.Kill()
-	_, err := lab.Docker(c.ctx, append([]string{"kill"}, containers...)...)
+	_, err := testcluster.Docker(c.ctx, append([]string{"kill"}, containers...)...)
 	c.must(err)
-	c.awaitVolume("store", "is on a dead node", func(v lab.Volume) bool { return v.Status == "node_down" })
+	c.awaitVolume("store", "is on a dead node", func(v testcluster.Volume) bool { return v.Status == "node_down" })
 	return owner
 }
 
@@ -143,7 +143,7 @@ func removeDeadOwner(c *volumeCluster) {
 }
 
 // wantNotesOnDisk checks that abandoned data are still on their node.
-func (c *volumeCluster) wantNotesOnDisk(n *lab.Node, volume, want string) {
+func (c *volumeCluster) wantNotesOnDisk(n *testcluster.Node, volume, want string) {
 	c.t.Helper()
 	if got, err := os.ReadFile(filepath.Join(n.VolumeDir(), volume, "notes")); err != nil || string(got) != want {
 		c.t.Errorf("notes of volume %s on %s = %q, %v; want %q", volume, n.ID, got, err, want)
@@ -151,7 +151,7 @@ func (c *volumeCluster) wantNotesOnDisk(n *lab.Node, volume, want string) {
 }
 
 // standsAside is nil once a removed node has ended, or says that it is excluded.
-func standsAside(c *volumeCluster, n *lab.Node) error {
+func standsAside(c *volumeCluster, n *testcluster.Node) error {
 	if out, _ := n.Ctl(c.ctx, "status"); n.Running() && !strings.Contains(out, "excluded") {
 		return fmt.Errorf("status on %s:\n%s", n.ID, out)
 	}

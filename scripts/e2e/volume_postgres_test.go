@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // postgresSpec says nothing of scale or scope. Its drain is longer than the test may take, so a
@@ -41,7 +41,7 @@ func TestPostgresKeepsAcknowledgedRows(t *testing.T) {
 	c.refuses("scope: replica", "scale", "db", "2")
 	writer := c.startWriter(postgresInserter(c))
 	// step runs a change that replaces the server while a connection is idle, and returns its node.
-	step := func(name string, change func(owner *lab.Node)) *lab.Node {
+	step := func(name string, change func(owner *testcluster.Node)) *testcluster.Node {
 		t.Helper()
 		owner, servers := c.owner("pg"), checkOneServer()
 		c.via = c.others(owner)[0]
@@ -59,24 +59,24 @@ func TestPostgresKeepsAcknowledgedRows(t *testing.T) {
 	}
 
 	first := c.owner("pg")
-	if now := step("update", func(*lab.Node) {
+	if now := step("update", func(*testcluster.Node) {
 		c.apply(postgresSpec + "env: {RELEASE: two}\n")
 		endsOf(t, within(t, c.ctx, volumeWait), c.via, "db", 2, "good")
 	}); now != first {
 		t.Errorf("the update moved the volume from %s to %s", first.ID, now.ID)
 	}
-	second := step("drain", func(owner *lab.Node) {
+	second := step("drain", func(owner *testcluster.Node) {
 		c.ctl("drain", owner.ID, "--deadline", "1s") // a deadline never skips the copy
 		c.awaitHealthy("db", 1, c.others(owner)...)
 		c.ctl("undrain", owner.ID)
 	})
-	if now := step("delete and apply", func(*lab.Node) {
+	if now := step("delete and apply", func(*testcluster.Node) {
 		c.delete("db")
 		c.apply(postgresSpec) // on a cluster without containers, as the first time
 	}); now != second {
 		t.Errorf("delete and apply moved the volume from %s to %s", second.ID, now.ID)
 	}
-	step("leave", func(owner *lab.Node) {
+	step("leave", func(owner *testcluster.Node) {
 		_, err := owner.Ctl(c.ctx, "leave")
 		c.must(err)
 		c.await(owner.ID+" has left", func() error {
@@ -88,7 +88,7 @@ func TestPostgresKeepsAcknowledgedRows(t *testing.T) {
 	})
 }
 
-func dialPostgres(ctx context.Context, n *lab.Node) (*pgx.Conn, error) {
+func dialPostgres(ctx context.Context, n *testcluster.Node) (*pgx.Conn, error) {
 	return pgx.Connect(ctx, "postgres://postgres@"+n.IP+":15432/postgres?sslmode=disable")
 }
 
@@ -146,6 +146,6 @@ func postgresImage(t *testing.T) string {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v\n%s", image, err, out)
 	}
-	t.Cleanup(func() { lab.Docker(context.Background(), "rmi", "-f", image) })
+	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", image) })
 	return image
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // sharedUploads is a Compose file with two services on one volume.
@@ -95,7 +95,7 @@ func replicasKeepData(c *volumeCluster) {
 		_, err := requestNotes(c.ctx, c.HTTP, row.Addr, "member", fmt.Sprint("replica-", row.Number))
 		c.must(err)
 	}
-	check := func(on ...*lab.Node) {
+	check := func(on ...*testcluster.Node) {
 		c.t.Helper()
 		for i, row := range c.awaitHealthy("member", 3, on...) {
 			got, err := requestNotes(c.ctx, c.HTTP, row.Addr, "member", "")
@@ -124,7 +124,7 @@ func nodeScopeSpreadsAgain(c *volumeCluster) {
 	c.ctl("undrain", drained.ID)
 	c.await("each node has a container again", func() error {
 		rows := c.awaitHealthy("cache", 3)
-		if slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool { return len(rowsOn(rows, n.ID)) != 1 }) {
+		if slices.ContainsFunc(c.Nodes, func(n *testcluster.Node) bool { return len(rowsOn(rows, n.ID)) != 1 }) {
 			return fmt.Errorf("containers = %+v", rows)
 		}
 		return nil
@@ -196,7 +196,7 @@ func exportImportRemove(c *volumeCluster) {
 // TestSharedDirectoryIsNotCopied drains the owner among nodes that have one volume directory.
 func TestSharedDirectoryIsNotCopied(t *testing.T) {
 	works(t)
-	c := newVolumeCluster(t, 2, imageOf(t, "notes"), func(n *lab.Node) { n.SharedVolumes = true })
+	c := newVolumeCluster(t, 2, imageOf(t, "notes"), func(n *testcluster.Node) { n.SharedVolumes = true })
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))
 	c.addNote("store", "kept")
 	c.awaitOutput("shared_with", "volume", "ls", "-o", "json")

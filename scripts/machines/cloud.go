@@ -19,8 +19,8 @@ import (
 	"github.com/zclconf/go-cty/cty"
 	"gopkg.in/yaml.v3"
 
-	"orch/scripts/lab"
 	"orch/scripts/local"
+	"orch/scripts/testcluster"
 )
 
 // Domain is the name of the machines, as the module's variable has it.
@@ -89,11 +89,11 @@ func (l *Lab) cloud(ctx context.Context, root, deb string, machines int) error {
 	if err := l.run(ctx, name, cloudPlace, with, nil, "cloud", Domain, strings.Join(public, ","), notices, snapshots); err != nil {
 		return err
 	}
-	return lab.Until(ctx, 100*time.Millisecond, func() error {
+	return testcluster.Until(ctx, 100*time.Millisecond, func() error {
 		err := get(ctx, l.env["PACKAGES"])
-		if running, _ := lab.Docker(ctx, "inspect", "-f", "{{.State.Running}}", name); err != nil && running == "false" {
-			said, _ := lab.Docker(ctx, "logs", name)
-			return fmt.Errorf("%s %w: %s", name, lab.ErrEnded, said)
+		if running, _ := testcluster.Docker(ctx, "inspect", "-f", "{{.State.Running}}", name); err != nil && running == "false" {
+			said, _ := testcluster.Docker(ctx, "logs", name)
+			return fmt.Errorf("%s %w: %s", name, testcluster.ErrEnded, said)
 		}
 		return err
 	})

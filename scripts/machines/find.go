@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // ErrNone says that there is no lab of a name.
@@ -19,14 +19,14 @@ var ErrNone = errors.New("there is no such lab")
 // Find returns a lab that is up, whoever made it. Machines can be broken and mended in it, and not
 // launched: what they are made of is known to its maker alone.
 func Find(ctx context.Context, name string) (*Lab, error) {
-	ids, err := lab.Docker(ctx, "ps", "-q", "--filter", "label="+label+"="+name)
+	ids, err := testcluster.Docker(ctx, "ps", "-q", "--filter", "label="+label+"="+name)
 	if err != nil {
 		return nil, err
 	}
 	if ids == "" {
 		return nil, ErrNone
 	}
-	text, err := lab.Docker(ctx, append([]string{"inspect"}, strings.Fields(ids)...)...)
+	text, err := testcluster.Docker(ctx, append([]string{"inspect"}, strings.Fields(ids)...)...)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // Machine is one that user data has made a node.
@@ -62,38 +62,38 @@ func (l *Lab) Replace(ctx context.Context, m *Machine) (*Machine, error) {
 
 // Terminate has a machine be gone for good, and EC2 know it.
 func (m *Machine) Terminate(ctx context.Context) error {
-	m.lab.Machines = slices.DeleteFunc(m.lab.Machines, func(x *Machine) bool { return x == m })
-	_, err := lab.Docker(ctx, "rm", "-fv", m.Name)
+	m.testcluster.Machines = slices.DeleteFunc(m.testcluster.Machines, func(x *Machine) bool { return x == m })
+	_, err := testcluster.Docker(ctx, "rm", "-fv", m.Name)
 	return errors.Join(err, m.lab.terminated(ctx, m.Instance))
 }
 
 // Kill is a power cut: the disk stays.
 func (m *Machine) Kill(ctx context.Context) error {
-	_, err := lab.Docker(ctx, "kill", m.Name)
+	_, err := testcluster.Docker(ctx, "kill", m.Name)
 	return err
 }
 
 // Start boots one that was killed or has ended.
 func (m *Machine) Start(ctx context.Context) error {
-	_, err := lab.Docker(ctx, "start", m.Name)
+	_, err := testcluster.Docker(ctx, "start", m.Name)
 	return err
 }
 
 // Reboot ends what runs on it in good order, and boots it.
 func (m *Machine) Reboot(ctx context.Context) error {
-	_, err := lab.Docker(ctx, "restart", "--time", "60", m.Name)
+	_, err := testcluster.Docker(ctx, "restart", "--time", "60", m.Name)
 	return err
 }
 
 // Freeze has everything on the machine stand still until Thaw, which it does not notice.
 func (m *Machine) Freeze(ctx context.Context) error {
-	_, err := lab.Docker(ctx, "pause", m.Name)
+	_, err := testcluster.Docker(ctx, "pause", m.Name)
 	return err
 }
 
 // Thaw ends a Freeze.
 func (m *Machine) Thaw(ctx context.Context) error {
-	_, err := lab.Docker(ctx, "unpause", m.Name)
+	_, err := testcluster.Docker(ctx, "unpause", m.Name)
 	return err
 }
 
@@ -111,11 +111,11 @@ func (m *Machine) Mend(ctx context.Context) error {
 
 // Others are the other machines.
 func (m *Machine) Others() []*Machine {
-	return slices.DeleteFunc(slices.Clone(m.lab.Machines), func(o *Machine) bool { return o == m })
+	return slices.DeleteFunc(slices.Clone(m.testcluster.Machines), func(o *Machine) bool { return o == m })
 }
 
 // Client is the container of the machine's client.
-func (m *Machine) Client() string { return m.lab.Client }
+func (m *Machine) Client() string { return m.testcluster.Client }
 
 // Peers are the addresses of the other machines.
 func (m *Machine) Peers() (all []string) {
@@ -127,7 +127,7 @@ func (m *Machine) Peers() (all []string) {
 
 // Do runs a line of shell on the machine, as root, and returns what it says.
 func (m *Machine) Do(ctx context.Context, line string) (string, error) {
-	return lab.Docker(ctx, "exec", m.Name, "bash", "-c", line)
+	return testcluster.Docker(ctx, "exec", m.Name, "bash", "-c", line)
 }
 
 // Log is what somebody looks at who wonders about the machine.
@@ -146,7 +146,7 @@ func (l *Lab) Gathered(ctx context.Context) error {
 		want = append(want, m.Instance)
 	}
 	slices.Sort(want)
-	return lab.Until(ctx, time.Second, func() error {
+	return testcluster.Until(ctx, time.Second, func() error {
 		for _, m := range l.Machines {
 			out, err := m.Do(ctx, "orchctl nodes -o json")
 			if err != nil {
@@ -179,8 +179,8 @@ func (l *Lab) Serves(ctx context.Context) error {
 		ways = append(ways, m.IP)
 	}
 	for _, ip := range ways {
-		if err := lab.Until(ctx, 500*time.Millisecond, func() error {
-			_, err := lab.Docker(ctx, "exec", l.Client, "curl", "-fsS", "-m", "5", "-o", "/dev/null", "--connect-to", "::"+ip+":", "http://"+Domain+"/")
+		if err := testcluster.Until(ctx, 500*time.Millisecond, func() error {
+			_, err := testcluster.Docker(ctx, "exec", l.Client, "curl", "-fsS", "-m", "5", "-o", "/dev/null", "--connect-to", "::"+ip+":", "http://"+Domain+"/")
 			return err
 		}); err != nil {
 			return err

@@ -4,7 +4,7 @@
 //
 // All of it is in one network of its own without a way out, and has the lab's name as a label:
 // Down finds it by that, also after whoever made it has died. Methods block until what they
-// name is done, or ctx ends. Nodes that are plain processes, for most tests, are in scripts/lab.
+// name is done, or ctx ends. Nodes that are plain processes, for most tests, are in scripts/testcluster.
 package machines
 
 import (
@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/scripts/lab"
+	"orch/scripts/testcluster"
 )
 
 // Lab is a network with machines in it.
@@ -57,7 +57,7 @@ func (l *Lab) addr(place int) string {
 // waits for none of them to have booted. What it made is gone again if it fails.
 func Up(ctx context.Context, name, root, deb string, n int) (l *Lab, err error) {
 	l = &Lab{Name: name, Client: name + "-client"}
-	if there, err := lab.Docker(ctx, "ps", "-aq", "--filter", "label="+label+"="+name); err != nil || there != "" {
+	if there, err := testcluster.Docker(ctx, "ps", "-aq", "--filter", "label="+label+"="+name); err != nil || there != "" {
 		return nil, errors.Join(err, ErrThere)
 	}
 	if l.image, err = image(ctx, root); err != nil {
@@ -100,7 +100,7 @@ next:
 			}
 		}
 		// Another one may take it at this moment; Docker does not tell that from other faults.
-		_, err = lab.Docker(ctx, "network", "create", "--internal", "--subnet", l.net.String(), "--label", label+"="+l.Name, l.Name)
+		_, err = testcluster.Docker(ctx, "network", "create", "--internal", "--subnet", l.net.String(), "--label", label+"="+l.Name, l.Name)
 		if err == nil || !strings.Contains(err.Error(), "overlap") {
 			return err
 		}
@@ -116,13 +116,13 @@ func (l *Lab) run(ctx context.Context, name string, place int, files []file, opt
 		args = append(args, "--env", name+"="+value)
 	}
 	args = append(append(append(args, options...), l.image), command...)
-	if _, err := lab.Docker(ctx, args...); err != nil {
+	if _, err := testcluster.Docker(ctx, args...); err != nil {
 		return err
 	}
 	if err := put(ctx, name, files); err != nil {
 		return err
 	}
-	_, err := lab.Docker(ctx, "start", name)
+	_, err := testcluster.Docker(ctx, "start", name)
 	return err
 }
 
@@ -133,9 +133,9 @@ func Down(ctx context.Context, name string) error {
 		{[]string{"ps", "-aq"}, []string{"rm", "-fv"}},
 		{[]string{"network", "ls", "-q"}, []string{"network", "rm"}},
 	} {
-		ids, err := lab.Docker(ctx, append(kind.list, "--filter", "label="+label+"="+name)...)
+		ids, err := testcluster.Docker(ctx, append(kind.list, "--filter", "label="+label+"="+name)...)
 		if err == nil && ids != "" {
-			_, err = lab.Docker(ctx, append(kind.remove, strings.Fields(ids)...)...)
+			_, err = testcluster.Docker(ctx, append(kind.remove, strings.Fields(ids)...)...)
 		}
 		faults = append(faults, err)
 	}

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/lab"
 	"orch/scripts/machines"
+	"orch/scripts/testcluster"
 )
 
 // story is what happens to the machines of one lab.
@@ -49,7 +49,7 @@ func begin(t *testing.T, deb string) *story {
 			t.Error(err)
 		}
 		for _, kind := range []string{"ps -aq --filter name=", "network ls -q --filter name="} {
-			if left, err := lab.Docker(context.Background(), strings.Fields(kind+name)...); err != nil || left != "" {
+			if left, err := testcluster.Docker(context.Background(), strings.Fields(kind+name)...); err != nil || left != "" {
 				t.Errorf("docker %s%s: %q, %v", kind, name, left, err)
 			}
 		}
@@ -73,7 +73,7 @@ func (s *story) done(what string) {
 // other work take their time.
 func (s *story) until(f func() error) {
 	s.t.Helper()
-	s.must(lab.Until(s.ctx, 500*time.Millisecond, f))
+	s.must(testcluster.Until(s.ctx, 500*time.Millisecond, f))
 }
 
 // on has a person type lines on a machine.
@@ -102,7 +102,7 @@ func (s *story) other(instance string) *machines.Machine {
 }
 
 // rows of a service, as a machine knows them.
-func rows(ctx context.Context, by *machines.Machine, service string) (all []lab.Row, err error) {
+func rows(ctx context.Context, by *machines.Machine, service string) (all []testcluster.Row, err error) {
 	out, err := by.Do(ctx, "orchctl ps -o json "+service)
 	return all, errors.Join(err, json.Unmarshal([]byte(out), &all))
 }
@@ -116,7 +116,7 @@ func (s *story) healed(lost *machines.Machine) {
 		if err != nil {
 			return err
 		}
-		well := slices.DeleteFunc(slices.Clone(all), func(r lab.Row) bool { return !r.Status || r.Node == lost.Instance })
+		well := slices.DeleteFunc(slices.Clone(all), func(r testcluster.Row) bool { return !r.Status || r.Node == lost.Instance })
 		if len(well) != 3 || len(all) != 3 {
 			return fmt.Errorf("%v without %s", all, lost.Instance)
 		}

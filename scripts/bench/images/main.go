@@ -1,0 +1,275 @@
+// Command images measures how long images take to get to every node, beside what
+// `docker save` and `docker load` take for the same: three nodes, each with a Docker Engine
+// of its own. It prints ratios; it judges nothing.
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"orch/scripts/testcluster"
+)
+
+const spec = `name: acts
+image: IMAGE
+env: {ACTS_DATA: /tmp}
+scale: {min: 3, max: 3}
+rollout: {steady: 1s}
+`
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	defer stop()
+	if err := run(ctx, os.Stdout); err != nil {
+		fmt.Fprintln(os.Stderr, "bench-images:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, out io.Writer) (err error) {
+	if os.Getuid() != 0 {
+		return errors.New("engines of one's own take root")
+	}
+	p, remove, err := testcluster.BuildHere(ctx)
+	if err != nil {
+		return err
+	}
+	defer remove()
+	if p.Engine != "docker" {
+		return errors.New("no Docker Engine answers")
+	}
+	c := testcluster.New(p, p.Dir, 3)
+	defer func() {
+		err = errors.Join(err, c.Down())
+		for _, n := range c.Nodes {
+			if n.Engine != nil {
+				err = errors.Join(err, n.Engine.Stop())
+			}
+		}
+	}()
+	for i, n := range c.Nodes {
+		if n.Engine, err = testcluster.StartEngine(ctx, filepath.Join(p.Dir, "engine"+strconv.Itoa(i)), 99, i); err != nil {
+			return err
+		}
+	}
+	b := &bench{ctx: ctx, c: c, out: out, base: p.Image}
+	defer testcluster.Docker(context.Background(), "rmi", "-f", b.name(1), b.name(2))
+	path, err := c.Spec("acts", spec)
+	if err != nil {
+		return err
+	}
+	if err := c.Up(ctx, path); err != nil {
+		return err
+	}
+	if _, err := c.Nodes[0].Healthy(ctx, 3); err != nil {
+		return err
+	}
+	return b.measure(p.Dir)
+}
+
+// bench is one run.
+type bench struct {
+	ctx  context.Context
+	c    *testcluster.Cluster
+	out  io.Writer
+	base string
+}
+
+func (b *bench) name(version int) string { return b.base + "-bench-" + strconv.Itoa(version) }
+
+func (b *bench) say(format string, args ...any) { fmt.Fprintf(b.out, format+"\n", args...) }
+
+func (b *bench) measure(dir string) error {
+	if err := b.build(dir, b.name(1), b.base, 120, 60, 20); err != nil {
+		return err
+	}
+	if err := b.build(dir, b.name(2), b.name(1), 1); err != nil {
+		return err
+	}
+	one, others := b.c.Nodes[0], b.c.Nodes[1:]
+	if err := b.copy("", one.Engine.Host, b.name(1)); err != nil {
+		return err
+	}
+	quiet := b.latency(5 * time.Second)
+
+	stop, beside := b.loaded()
+	plain, err := took(func() error {
+		var g errgroup.Group
+		for _, n := range others {
+			g.Go(func() error { return b.copy(one.Engine.Host, n.Engine.Host, b.name(1)) })
+		}
+		return g.Wait()
+	})
+	stop()
+	for _, n := range others {
+		_, rerr := n.Engine.Docker(b.ctx, "rmi", b.name(1))
+		err = errors.Join(err, rerr)
+	}
+	if err != nil {
+		return err
+	}
+	stop, busy := b.loaded()
+	spread, err := took(func() error { return b.push(one.Engine.Host, b.name(1)) })
+	if err != nil {
+		return err
+	}
+	b.say("200 MB that one node has, to both others: %.1f s; two 'docker save | docker load' side by side: %.1f s; ratio %.2f", spread, plain, spread/plain)
+
+	save, err := took(func() error {
+		return exec.CommandContext(b.ctx, "docker", "save", "-o", filepath.Join(dir, "saved"), b.name(2)).Run()
+	})
+	if err != nil {
+		return err
+	}
+	change, err := took(func() error { return b.push("", b.name(2)) })
+	if err != nil {
+		return err
+	}
+	b.say("1 MB of it changed, pushed to every node: %.1f s; one 'docker save': %.1f s; difference %.1f s", change, save, change-save)
+	stop()
+	slices.Sort(*busy)
+	slices.Sort(*beside)
+	b.say("requests on port 80 meanwhile: p99 %.1f ms; beside 'docker save | docker load' %.1f ms; quiet %.1f ms", at99(*busy), at99(*beside), at99(quiet))
+	for _, n := range b.c.Nodes {
+		b.say("orchd on %s: %s of memory at most", n.ID, peak(n.Pid()))
+	}
+	return nil
+}
+
+func took(f func() error) (seconds float64, err error) {
+	began := time.Now()
+	err = f()
+	return time.Since(began).Seconds(), err
+}
+
+// build makes an image with layers of so many MB, which do not compress.
+func (b *bench) build(dir, name, from string, sizes ...int) error {
+	context, err := os.MkdirTemp(dir, "build")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(context)
+	file := "FROM " + from + "\n"
+	for i, mb := range sizes {
+		data := make([]byte, mb<<20)
+		rand.Read(data)
+		layer := fmt.Sprintf("more-%d-%d", len(sizes), i)
+		if err := os.WriteFile(filepath.Join(context, layer), data, 0o600); err != nil {
+			return err
+		}
+		file += "COPY " + layer + " /" + layer + "\n"
+	}
+	if err := os.WriteFile(filepath.Join(context, "Dockerfile"), []byte(file), 0o600); err != nil {
+		return err
+	}
+	_, err = testcluster.Docker(b.ctx, "build", "-q", "-t", name, context)
+	return err
+}
+
+// copy brings an image from one engine to another, whole; empty is the machine's own.
+func (b *bench) copy(from, to, name string) error {
+	save, load := exec.CommandContext(b.ctx, "docker", "save", name), exec.CommandContext(b.ctx, "docker", "load", "-q")
+	save.Env, load.Env = engine(from), engine(to)
+	r, w := io.Pipe()
+	save.Stdout, load.Stdin = w, r
+	var g errgroup.Group
+	g.Go(func() error { err := save.Run(); w.CloseWithError(err); return err })
+	g.Go(func() error { err := load.Run(); r.CloseWithError(err); return err })
+	return g.Wait()
+}
+
+func engine(host string) []string {
+	if host == "" {
+		return nil
+	}
+	return append(os.Environ(), "DOCKER_HOST="+host)
+}
+
+// push brings an image of an engine to every node, and returns when all have it.
+func (b *bench) push(host, name string) error {
+	cmd := exec.CommandContext(b.ctx, filepath.Join(b.c.Programs.Dir, "orchctl"), "--addr", b.c.Nodes[0].Socket, "push", name)
+	cmd.Env = engine(host)
+	said, err := cmd.CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("push %s: %w: %s", name, err, said)
+	}
+	b.say("  %s", strings.TrimSpace(string(said)))
+	return nil
+}
+
+// get times one request, in ms.
+func (b *bench) get() (float64, bool) {
+	began := time.Now()
+	resp, err := b.c.HTTP.Get(b.c.Nodes[1].URL("/api/v1/categories"))
+	if err != nil {
+		return 0, false
+	}
+	defer resp.Body.Close()
+	io.Copy(io.Discard, resp.Body)
+	return float64(time.Since(began).Microseconds()) / 1000, resp.StatusCode < http.StatusInternalServerError
+}
+
+// latency asks 200 times a second for a while.
+func (b *bench) latency(d time.Duration) (ms []float64) {
+	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(5 * time.Millisecond) {
+		if took, ok := b.get(); ok {
+			ms = append(ms, took)
+		}
+	}
+	slices.Sort(ms)
+	return ms
+}
+
+// loaded does so until it is stopped.
+func (b *bench) loaded() (stop func(), ms *[]float64) {
+	ms = new([]float64)
+	end := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			select {
+			case <-end:
+				return
+			case <-time.After(5 * time.Millisecond):
+			}
+			if took, ok := b.get(); ok {
+				*ms = append(*ms, took)
+			}
+		}
+	})
+	return func() { close(end); running.Wait() }, ms
+}
+
+func at99(sorted []float64) float64 {
+	if len(sorted) == 0 {
+		return 0
+	}
+	return sorted[len(sorted)*99/100]
+}
+
+// peak is the most memory that a process has had.
+func peak(pid int) string {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	for line := range strings.Lines(string(b)) {
+		if text, ok := strings.CutPrefix(line, "VmHWM:"); ok {
+			return strings.TrimSpace(text)
+		}
+	}
+	return "an unknown amount"
+}

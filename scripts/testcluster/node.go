@@ -1,0 +1,352 @@
+package testcluster
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"orch/proxy"
+)
+
+// Node is one orchd process.
+type Node struct {
+	ID, IP, Dir, Socket string
+	// Program is the orchd of another release; empty for the one that was built.
+	Program string
+	// Extra are further flags of orchd.
+	Extra []string
+	// Engine is the node's own; nil is the machine's.
+	Engine *Engine
+	// Manager keeps the node's public port open over restarts; nil for none.
+	Manager Manager
+	// Under is a command that orchd is run by, with its arguments; empty for none.
+	Under []string
+	// SharedVolumes gives the node the one volume directory of all nodes that set it, as under
+	// `orchctl dev up`. By default it has its own, as a machine does.
+	SharedVolumes bool
+
+	cluster *Cluster
+	life
+	before []life // processes that were relieved, and may still end connections
+}
+
+// life is one process of a node.
+type life struct {
+	process *os.Process
+	done    chan struct{} // closed when it has ended
+	exit    *error        // of it
+}
+
+// Row is one line of `orchctl ps -o json`.
+type Row struct {
+	Service    string `json:"service"`
+	Number     int    `json:"number"`
+	Node       string `json:"node"`
+	Addr       string `json:"addr"`
+	Port       int    `json:"port"`
+	Status     bool   `json:"status"`
+	Turn       int    `json:"turn"`
+	Generation uint64 `json:"generation"`
+	Phase      string `json:"phase"`
+	Image      string `json:"image"`
+	Degraded   bool   `json:"degraded"`
+	Reason     string `json:"reason"`
+}
+
+// Status is what the lab reads of `orchctl status -o json`.
+type Status struct {
+	ClusterID string `json:"cluster_id"`
+	Leader    string `json:"leader"`
+	Term      uint64 `json:"term"`
+	Quorum    bool   `json:"quorum"`
+	TurnMode  string `json:"turn_mode"`
+	Services  []struct {
+		Name             string `json:"name"`
+		Desired          int    `json:"desired"`
+		Healthy          int    `json:"healthy"`
+		Degraded         int    `json:"degraded"`
+		Turn             uint64 `json:"turn"`
+		RequestsInWindow uint64 `json:"requests_in_window"`
+		ScaleReason      string `json:"scale_reason"`
+	} `json:"services"`
+}
+
+// Event is one line of `orchctl events -o json`.
+type Event struct {
+	Index   uint64 `json:"index"`
+	At      any    `json:"at"`
+	Kind    string `json:"kind"`
+	Service string `json:"service"`
+	Number  int    `json:"number"`
+	Node    string `json:"node"`
+	Reason  string `json:"reason"`
+}
+
+// ProxyPort is the public port: 80 for root, else 8080.
+func ProxyPort() string {
+	if os.Getuid() == 0 {
+		return "80"
+	}
+	return "8080"
+}
+
+// URL of a path on the node's public port.
+func (n *Node) URL(path string) string { return "http://" + net.JoinHostPort(n.IP, ProxyPort()) + path }
+
+// VolumeDir is the node's volume directory. It is outside the data directory, so that a test can
+// lose either one without the other.
+func (n *Node) VolumeDir() string {
+	if n.SharedVolumes {
+		return filepath.Join(n.cluster.Dir, "volumes")
+	}
+	return filepath.Join(n.Dir, "volumes")
+}
+
+func (n *Node) args() []string {
+	args := []string{
+		"--node-id=" + n.ID, "--addr=" + n.IP, "--data-dir=" + filepath.Join(n.Dir, "data"),
+		"--volume-dir=" + n.VolumeDir(), "--socket=" + n.Socket,
+		"--proxy-addr=" + net.JoinHostPort(n.IP, ProxyPort()), "--metrics-addr=" + net.JoinHostPort(n.IP, "7483"),
+		"--engine=" + n.cluster.Programs.Engine,
+		"--process-image=" + n.cluster.Programs.Image + "=" + filepath.Join(n.cluster.Programs.Dir, "acts"),
+	}
+	if n.Program == "" { // tests ask nobody outside
+		args = append(args, "--registries=off")
+	}
+	return append(args, n.Extra...)
+}
+
+func (n *Node) env() []string {
+	if n.Engine == nil {
+		return nil
+	}
+	return append(os.Environ(), "DOCKER_HOST="+n.Engine.Host)
+}
+
+// Start runs orchd and waits until its API answers; if it ends instead, the
+// error holds the end of its log.
+func (n *Node) Start(ctx context.Context) error {
+	if err := os.MkdirAll(filepath.Join(n.Dir, "data"), 0o700); err != nil {
+		return err
+	}
+	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	cmd := n.command(log)
+	if n.Manager != nil {
+		kept, err := managed(cmd, n.Manager)
+		if err != nil {
+			return err
+		}
+		defer kept()
+	}
+	// A test binary that is killed takes its nodes with it.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	started, l := make(chan error, 1), life{done: make(chan struct{}), exit: new(error)}
+	go func() {
+		// The kernel takes the end of the thread that starts it for that of the parent.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread() // the thread must not end: it may have started others too
+		// proxy.Tune does nothing in a program with the race detector, so the node inherits the slack.
+		unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(proxy.TimerSlack), 0, 0, 0)
+		defer unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0) // as it was
+		err := cmd.Start()
+		started <- err
+		if err == nil {
+			*l.exit = cmd.Wait()
+			close(l.done)
+		}
+	}()
+	if err := <-started; err != nil {
+		return err
+	}
+	l.process = cmd.Process
+	n.life = l
+	return Until(ctx, 10*time.Millisecond, func() error {
+		if !n.Running() {
+			return fmt.Errorf("%s %w: %v\n%s", n.ID, ErrEnded, *n.exit, n.Log(20))
+		}
+		return n.get(ctx, "/-/healthy", nil)
+	})
+}
+
+// command is orchd with its flags.
+func (n *Node) command(log *os.File, more ...string) *exec.Cmd {
+	words := append(append(slices.Clone(n.Under), cmp.Or(n.Program, filepath.Join(n.cluster.Programs.Dir, "orchd"))), n.args()...)
+	cmd := exec.Command(words[0], append(words[1:], more...)...)
+	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, n.env()
+	return cmd
+}
+
+// Running says whether the process lives.
+func (l life) Running() bool {
+	if l.done == nil {
+		return false
+	}
+	select {
+	case <-l.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// Pid of the process.
+func (l life) Pid() int { return l.process.Pid }
+
+// Kill sends SIGKILL and waits.
+func (n *Node) Kill() {
+	for _, l := range append(n.before, n.life) {
+		if l.Running() {
+			l.process.Kill()
+			<-l.done
+		}
+	}
+}
+
+// Stop sends SIGTERM and returns how the process ended, or an error after limit.
+func (n *Node) Stop(limit time.Duration) error {
+	if err := n.process.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	select {
+	case <-n.done:
+		return *n.exit
+	case <-time.After(limit):
+		return fmt.Errorf("%s still runs %s after SIGTERM", n.ID, limit)
+	}
+}
+
+// LogFile is where the node logs.
+func (n *Node) LogFile() string { return filepath.Join(n.Dir, "orchd.log") }
+
+// Log returns the last lines of the node's log.
+func (n *Node) Log(lines int) string {
+	b, err := os.ReadFile(n.LogFile())
+	if err != nil {
+		return err.Error()
+	}
+	all := strings.Split(strings.TrimRight(string(b), "\n"), "\n")
+	return strings.Join(all[max(0, len(all)-lines):], "\n")
+}
+
+// Ctl runs orchctl against this node and returns what it printed.
+func (n *Node) Ctl(ctx context.Context, args ...string) (string, error) {
+	out, err := exec.CommandContext(ctx, filepath.Join(n.cluster.Programs.Dir, "orchctl"), append([]string{"--addr", n.Socket}, args...)...).CombinedOutput()
+	if err != nil {
+		return string(out), fmt.Errorf("orchctl %s on %s: %w: %s", strings.Join(args, " "), n.ID, err, out)
+	}
+	return string(out), nil
+}
+
+// Join has this node join the cluster of via, by the token that via shows, and returns
+// what orchctl printed.
+func (n *Node) Join(ctx context.Context, via *Node) (string, error) {
+	token, err := via.Ctl(ctx, "token", "show", "-q")
+	if err != nil {
+		return "", err
+	}
+	return n.JoinBy(ctx, via, token)
+}
+
+// JoinBy is Join with a token of the caller's.
+func (n *Node) JoinBy(ctx context.Context, via *Node, token string) (string, error) {
+	cmd := exec.CommandContext(ctx, filepath.Join(n.cluster.Programs.Dir, "orchctl"), "--addr", n.Socket, "join", via.IP+":7480")
+	cmd.Stdin = strings.NewReader(token)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("%s joins %s: %w: %s", n.ID, via.ID, err, out)
+	}
+	return string(out), err
+}
+
+// get asks the node's API over its socket, without the cost of a process.
+func (n *Node) get(ctx context.Context, path string, into any) error {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, "unix", n.Socket)
+	}
+	tr := &http.Transport{DialContext: dial, DisableKeepAlives: true}
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://orchd"+path, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := tr.RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	defer drain(resp.Body)
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s%s: %s", n.ID, path, resp.Status)
+	}
+	if into == nil {
+		return nil
+	}
+	return json.NewDecoder(resp.Body).Decode(into)
+}
+
+// Ready is nil once the node has caught up and takes requests.
+func (n *Node) Ready(ctx context.Context) error { return n.get(ctx, "/-/ready", nil) }
+
+// PS returns the container table as this node knows it.
+func (n *Node) PS(ctx context.Context) (rows []Row, err error) {
+	return rows, n.get(ctx, "/v1/ps", &rows)
+}
+
+// Status returns the state of the cluster as this node knows it.
+func (n *Node) Status(ctx context.Context) (s Status, err error) {
+	return s, n.get(ctx, "/v1/status", &s)
+}
+
+// Events returns the ring of events through orchctl.
+func (n *Node) Events(ctx context.Context) ([]Event, error) {
+	out, err := n.Ctl(ctx, "events", "-o", "json")
+	if err != nil {
+		return nil, err
+	}
+	var events []Event
+	for d := json.NewDecoder(strings.NewReader(out)); d.More(); {
+		var e Event
+		if err := d.Decode(&e); err != nil {
+			return nil, err
+		}
+		events = append(events, e)
+	}
+	return events, nil
+}
+
+// Healthy waits until exactly want rows are healthy and no others are there.
+func (n *Node) Healthy(ctx context.Context, want int) ([]Row, error) {
+	var rows []Row
+	return rows, Until(ctx, 100*time.Millisecond, func() (err error) {
+		if rows, err = n.PS(ctx); err != nil {
+			return err
+		}
+		healthy := 0
+		for _, r := range rows {
+			if r.Status && r.Phase == "running" {
+				healthy++
+			}
+		}
+		if healthy != want || len(rows) != want {
+			return fmt.Errorf("%d of %d rows are healthy, want %d of %d: %+v", healthy, len(rows), want, want, rows)
+		}
+		return nil
+	})
+}
