@@ -62,7 +62,7 @@ func (l *Lab) Replace(ctx context.Context, m *Machine) (*Machine, error) {
 
 // Terminate has a machine be gone for good, and EC2 know it.
 func (m *Machine) Terminate(ctx context.Context) error {
-	m.testcluster.Machines = slices.DeleteFunc(m.testcluster.Machines, func(x *Machine) bool { return x == m })
+	m.lab.Machines = slices.DeleteFunc(m.lab.Machines, func(x *Machine) bool { return x == m })
 	_, err := testcluster.Docker(ctx, "rm", "-fv", m.Name)
 	return errors.Join(err, m.lab.terminated(ctx, m.Instance))
 }
@@ -111,11 +111,11 @@ func (m *Machine) Mend(ctx context.Context) error {
 
 // Others are the other machines.
 func (m *Machine) Others() []*Machine {
-	return slices.DeleteFunc(slices.Clone(m.testcluster.Machines), func(o *Machine) bool { return o == m })
+	return slices.DeleteFunc(slices.Clone(m.lab.Machines), func(o *Machine) bool { return o == m })
 }
 
 // Client is the container of the machine's client.
-func (m *Machine) Client() string { return m.testcluster.Client }
+func (m *Machine) Client() string { return m.lab.Client }
 
 // Peers are the addresses of the other machines.
 func (m *Machine) Peers() (all []string) {
