@@ -11,44 +11,44 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// accept serves the connections of a listener until ctx ends, and those that wait in its
+// acceptLoop serves the connections of a listener until ctx ends, and those that wait in its
 // queue by then. Connections that speak HTTP/2 are handed over. last is called when no
 // other connection will come.
-func (p *Proxy) accept(ctx, cut context.Context, l net.Listener, inside string, http2 *handover, last func()) error {
-	serving := newCrew(func(conn net.Conn) {
+func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, listenerService string, http2 *connListener, onDone func()) error {
+	workers := newWorkerPool(func(conn net.Conn) {
 		defer p.metrics.conns.Add(-1)
-		p.converse(cut, conn, inside, http2)
+		p.serveConn(abortCtx, conn, listenerService, http2)
 	})
-	defer serving.dismiss()
-	defer last()
-	take := func(conn net.Conn) {
+	defer workers.close()
+	defer onDone()
+	dispatch := func(conn net.Conn) {
 		p.metrics.accepted.Add(1)
 		if int(p.metrics.conns.Add(1)) > p.cfg.MaxConns {
 			p.metrics.conns.Add(-1)
-			p.metrics.met(limitConns)
-			turnAway(conn)
+			p.metrics.countLimit(limitConns)
+			rejectConn(conn)
 			return
 		}
-		serving.take(conn)
+		workers.dispatch(conn)
 	}
 	for {
 		conn, err := l.Accept()
 		switch {
 		case err == nil:
-			take(conn)
+			dispatch(conn)
 		case ctx.Err() != nil:
-			if _, kept := under(l).(Kept); kept {
+			if _, kept := unwrapTLS(l).(Kept); kept {
 				l.Close() // may be closed already
 				return nil
 			}
-			acceptRest(l, take, p.cfg.DrainTimeout)
+			acceptQueued(l, dispatch, p.cfg.DrainTimeout)
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return nil
 		default:
 			p.cfg.Logger.Warn("a connection was not accepted", "reason", err)
 			select { // out of descriptors: some will end
-			case <-time.After(acceptPause):
+			case <-time.After(acceptRetryDelay):
 			case <-ctx.Done():
 			}
 		}
@@ -56,54 +56,54 @@ func (p *Proxy) accept(ctx, cut context.Context, l net.Listener, inside string, 
 }
 
 const (
-	// acceptPause is the wait after a failed accept.
-	acceptPause = 20 * time.Millisecond
-	// acceptRestTime bounds the accepting of those that connect while the node ends, where
+	// acceptRetryDelay is the wait after a failed accept.
+	acceptRetryDelay = 20 * time.Millisecond
+	// acceptQueuedTimeout bounds the accepting of those that connect while the node ends, where
 	// they never stop to come.
-	acceptRestTime = 500 * time.Millisecond
+	acceptQueuedTimeout = 500 * time.Millisecond
 )
 
-// acceptRest takes the connections that the kernel has made, and closes the listener. To
+// acceptQueued takes the connections that the kernel has made, and closes the listener. To
 // close it before would reset them, and the requests that they have sent. Those that wait by now
 // are taken even if the node is held up, unless that lasts longer than most.
-func acceptRest(l net.Listener, take func(net.Conn), most time.Duration) {
+func acceptQueued(l net.Listener, dispatch func(net.Conn), timeout time.Duration) {
 	defer l.Close() // may be closed already
-	raw := listening(l)
+	raw := listenerSocket(l)
 	info, _ := tcpInfo(raw)
-	owed, began := int(info.Unacked), time.Now() // of a listener, that is the length of its queue
+	queued, start := int(info.Unacked), time.Now() // of a listener, that is the length of its queue
 	inTime := func() bool {
-		took := time.Since(began)
-		return took < acceptRestTime || owed > 0 && took < most
+		took := time.Since(start)
+		return took < acceptQueuedTimeout || queued > 0 && took < timeout
 	}
-	for inTime() && acceptUntil(l, time.Now().Add(acceptRestTime)) && oneWaits(raw) {
+	for inTime() && setAcceptDeadline(l, time.Now().Add(acceptQueuedTimeout)) && hasQueuedConn(raw) {
 		conn, err := l.Accept()
 		switch {
 		case err == nil:
-			owed--
-			take(conn)
-		case errors.Is(err, os.ErrDeadlineExceeded): // endAccept came between, or it is over
+			queued--
+			dispatch(conn)
+		case errors.Is(err, os.ErrDeadlineExceeded): // interruptAccept came between, or it is over
 		default: // out of descriptors: those that end now give some back
-			owed = 0 // idle connections give theirs back only after this has returned
-			<-time.After(acceptPause)
+			queued = 0 // idle connections give theirs back only after this has returned
+			<-time.After(acceptRetryDelay)
 		}
 	}
 }
 
-// endAccept makes the accept at hand fail, without a loss where the listener can do that.
-func endAccept(l net.Listener) {
-	if !acceptUntil(l, longAgo) {
+// interruptAccept makes the accept at hand fail, without a loss where the listener can do that.
+func interruptAccept(l net.Listener) {
+	if !setAcceptDeadline(l, longAgo) {
 		l.Close()
 	}
 }
 
-func acceptUntil(l net.Listener, t time.Time) bool {
-	d, ok := plain(l).(interface{ SetDeadline(time.Time) error })
+func setAcceptDeadline(l net.Listener, t time.Time) bool {
+	d, ok := baseListener(l).(interface{ SetDeadline(time.Time) error })
 	return ok && d.SetDeadline(t) == nil
 }
 
-// listening is the socket of a listener; nil where it has none, or is closed.
-func listening(l net.Listener) syscall.RawConn {
-	s, ok := plain(l).(syscall.Conn)
+// listenerSocket is the socket of a listener; nil where it has none, or is closed.
+func listenerSocket(l net.Listener) syscall.RawConn {
+	s, ok := baseListener(l).(syscall.Conn)
 	if !ok {
 		return nil
 	}
@@ -114,8 +114,8 @@ func listening(l net.Listener) syscall.RawConn {
 	return raw
 }
 
-// oneWaits says whether a connection can be accepted.
-func oneWaits(raw syscall.RawConn) bool {
+// hasQueuedConn says whether a connection can be accepted.
+func hasQueuedConn(raw syscall.RawConn) bool {
 	if raw == nil {
 		return false
 	}
@@ -130,18 +130,18 @@ func oneWaits(raw syscall.RawConn) bool {
 // process.
 type Kept struct{ net.Listener }
 
-// under is the listener below TLS.
-func under(l net.Listener) net.Listener {
+// unwrapTLS is the listener below TLS.
+func unwrapTLS(l net.Listener) net.Listener {
 	if t, ok := l.(*tlsListener); ok {
 		return t.Listener
 	}
 	return l
 }
 
-// plain is the one that accepts.
-func plain(l net.Listener) net.Listener {
-	if k, ok := under(l).(Kept); ok {
+// baseListener is the one that accepts.
+func baseListener(l net.Listener) net.Listener {
+	if k, ok := unwrapTLS(l).(Kept); ok {
 		return k.Listener
 	}
-	return under(l)
+	return unwrapTLS(l)
 }

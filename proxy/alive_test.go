@@ -28,13 +28,13 @@ func TestAlive(t *testing.T) {
 				t.Errorf("net/http %v, %s: %d %q, %v, want %d", netHTTP, path, resp.StatusCode, b, err, want)
 			}
 		}
-		ask(Table{}, alive, 200)
-		ask(acts(2, Row{Number: 1, Generation: 1, Addr: "127.0.0.1:1"}), alive, 200)
-		ask(Table{Away: true}, alive, 503)
+		ask(Table{}, alivePath, 200)
+		ask(acts(2, Row{Number: 1, Generation: 1, Addr: "127.0.0.1:1"}), alivePath, 200)
+		ask(Table{Away: true}, alivePath, 503)
 		ask(Table{Away: true}, "/photos", 503)
 		ask(Table{}, "/photos", 404)
 		ask(Table{}, "/%2d/%61live", 200)
-		ask(Table{}, alive+"/", 404)
+		ask(Table{}, alivePath+"/", 404)
 		if netHTTP { // it closes what waits at its end, also in the middle of a head
 			continue
 		}
@@ -44,7 +44,7 @@ func TestAlive(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		io.WriteString(conn, "GET "+alive+" HTTP/1.1\r\nHost: h\r\n\r\nGET "+alive) // the second one is not whole
+		io.WriteString(conn, "GET "+alivePath+" HTTP/1.1\r\nHost: h\r\n\r\nGET "+alivePath) // the second one is not whole
 		in := bufio.NewReader(conn)
 		if resp, err := http.ReadResponse(in, nil); err != nil || resp.StatusCode != 200 {
 			t.Fatalf("before the end: %v, %v", resp, err)

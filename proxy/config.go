@@ -75,19 +75,19 @@ type Config struct {
 
 // Limits that are the same everywhere.
 const (
-	maxHead        = 64 << 10 // bytes of an answer's head
-	maxFields      = 128      // fields of an answer's head
-	maxTarget      = 16 << 10 // bytes of a target where nothing else is said
-	idleRowTimeout = 30 * time.Second
+	maxHeaderBytes      = 64 << 10 // bytes of an answer's head
+	maxHeaderFields     = 128      // fields of an answer's head
+	maxTargetBytes      = 16 << 10 // bytes of a target where nothing else is said
+	upstreamIdleTimeout = 30 * time.Second
 	// continueTimeout is how long net/http's path waits for a row's 100 before it sends
 	// the body unasked; the own path leaves that to the client. As http.DefaultTransport.
 	continueTimeout = time.Second
 )
 
-// bounds of a head.
-type bounds struct{ head, fields, target int }
+// headerLimits of a head.
+type headerLimits struct{ size, fields, target int }
 
-var usual = bounds{maxHead, maxFields, maxTarget}
+var defaultHeaderLimits = headerLimits{maxHeaderBytes, maxHeaderFields, maxTargetBytes}
 
 func (c Config) withDefaults() Config {
 	duration := func(d *time.Duration, v time.Duration) {
@@ -102,7 +102,7 @@ func (c Config) withDefaults() Config {
 	}
 	duration(&c.Hold, 2*time.Second)
 	duration(&c.DrainTimeout, 8*time.Second)
-	duration(&c.LastCall, lastCall)
+	duration(&c.LastCall, defaultLastCall)
 	duration(&c.DialTimeout, 500*time.Millisecond)
 	duration(&c.HeadTimeout, 10*time.Second)
 	duration(&c.IdleTimeout, 75*time.Second)
@@ -114,9 +114,9 @@ func (c Config) withDefaults() Config {
 	duration(&c.MinBodyAfter, 30*time.Second)
 	number(&c.MaxInFlight, 1024)
 	number(&c.MaxQueue, 1024)
-	number(&c.MaxHead, maxHead)
-	number(&c.MaxFields, maxFields)
-	number(&c.MaxTarget, maxTarget)
+	number(&c.MaxHead, maxHeaderBytes)
+	number(&c.MaxFields, maxHeaderFields)
+	number(&c.MaxTarget, maxTargetBytes)
 	c.Redirects = cmp.Or(c.Redirects, RedirectNames)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -84,7 +84,7 @@ func TestSlowHealthIsNoCrash(t *testing.T) { both(t, testSlowHealthIsNoCrash) }
 func testSlowHealthIsNoCrash(t *testing.T) {
 	slow := backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/health" {
-			<-time.After(2 * healthTimeout)
+			<-time.After(2 * defaultHealthTimeout)
 			return
 		}
 		w.WriteHeader(http.StatusInternalServerError)
@@ -110,13 +110,13 @@ func testNoCrashWithoutAHealthAPI(t *testing.T) {
 	unasked := backend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
 	unasked.Unasked = true
 	pathless := backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == unnamedHealth {
+		if r.URL.Path == defaultHealthPath {
 			http.NotFound(w, r)
 			return
 		}
 		w.WriteHeader(http.StatusInternalServerError)
 	})
-	pathless.HealthPath = unnamedHealth
+	pathless.HealthPath = defaultHealthPath
 	for _, row := range []Row{unasked, pathless} {
 		p := start(t, "n1", &counter{}, acts(1, row, backend(t, 2, nil)))
 		if resp, _ := do(t, "GET", p.url+"/api/v1/photos", ""); resp.StatusCode != http.StatusInternalServerError || p.heard.count() > 0 {
@@ -152,20 +152,20 @@ func (hanging) Suspect(string, int, uint64, string) {}
 // TestTurnsThatHang cost the first requests a wait, and the others none.
 func TestTurnsThatHang(t *testing.T) {
 	for _, mode := range []string{"leased", "exact"} {
-		turns := newTurns("acts", "n1", hanging{}, new(atomic.Uint64))
+		turns := newTurnAllocator("acts", "n1", hanging{}, new(atomic.Uint64))
 		ctx, cancel := context.WithCancel(t.Context())
 		kept := make(chan struct{})
-		go func() { defer close(kept); turns.keep(ctx) }()
+		go func() { defer close(kept); turns.runRefiller(ctx) }()
 		if _, source := turns.take(ctx, mode == "exact"); source != Local {
 			t.Errorf("%s: %s", mode, source)
 		}
-		began := time.Now()
+		start := time.Now()
 		for range 1000 {
 			if _, source := turns.take(ctx, mode == "exact"); source != Local {
 				t.Errorf("%s: %s", mode, source)
 			}
 		}
-		if took := time.Since(began); took > dryWait {
+		if took := time.Since(start); took > leaseWaitTimeout {
 			t.Errorf("%s: 1000 further turns took %v", mode, took)
 		}
 		cancel()

@@ -79,7 +79,7 @@ var errWaits = errors.New("the head is not whole")
 
 // ownHead reads a request's head as the own path does.
 func ownHead(p *Proxy, b []byte) (end int, what reading, err error) {
-	if end, _, err = scanHead(b, 0); err == nil && end == 0 {
+	if end, _, err = scanHeader(b, 0); err == nil && end == 0 {
 		err = errWaits
 	}
 	var r request
@@ -89,15 +89,15 @@ func ownHead(p *Proxy, b []byte) (end int, what reading, err error) {
 	if err != nil {
 		return 0, what, err
 	}
-	var t trip
-	if err := t.begin(p, "", r.method, text(r.host), r.path, time.Now(), nil); err != nil {
+	var t requestState
+	if err := t.begin(p, "", r.method, unsafeString(r.host), r.path, time.Now(), nil); err != nil {
 		return 0, what, err
 	}
 	length := max(r.length, 0)
 	if r.chunked {
 		length = -1
 	}
-	return end, reading{method: r.method, target: string(r.target), path: r.path, host: string(r.host), length: length, chunked: r.chunked, expect: r.expect && !r.bodiless()}, nil
+	return end, reading{method: r.method, target: string(r.target), path: r.path, host: string(r.host), length: length, chunked: r.chunked, expect: r.expect && !r.hasNoBody()}, nil
 }
 
 // theirHead reads a request's head as net/http's server and the reference path do.
@@ -110,10 +110,10 @@ func theirHead(p *Proxy, b []byte) (what reading, err error) {
 			return
 		}
 		took = true
-		x := &exchange{proxy: p}
+		x := &httpExchange{proxy: p}
 		if err = x.admit(r); err == nil {
 			expect := r.Header.Get("Expect") != "" && r.ContentLength != 0 && r.ProtoMinor == 1
-			what = reading{method: r.Method, target: r.URL.RequestURI(), path: x.trip.path, host: r.Host, length: r.ContentLength, chunked: len(r.TransferEncoding) > 0, expect: expect}
+			what = reading{method: r.Method, target: r.URL.RequestURI(), path: x.state.path, host: r.Host, length: r.ContentLength, chunked: len(r.TransferEncoding) > 0, expect: expect}
 		}
 	})}
 	ended := make(chan struct{})
@@ -146,8 +146,8 @@ func requestVerdict(p *Proxy, b []byte) *verdict {
 func answerVerdict(b []byte) *verdict {
 	v := &verdict{in: b}
 	var end int
-	var a answer
-	if end, _, v.own = scanHead(b, 0); v.own == nil && end == 0 {
+	var a response
+	if end, _, v.own = scanHeader(b, 0); v.own == nil && end == 0 {
 		v.own = errWaits
 	}
 	if v.own == nil {
@@ -156,7 +156,7 @@ func answerVerdict(b []byte) *verdict {
 	}
 	if v.own == nil {
 		v.ours = reading{code: a.code, length: a.length, chunked: a.chunked}
-		if a.bodiless(http.MethodGet) {
+		if a.hasNoBody(http.MethodGet) {
 			v.ours = reading{code: a.code}
 		}
 	}
@@ -190,7 +190,7 @@ func chunksVerdict(b []byte) *verdict {
 	return v
 }
 
-var nobody = origin{ip: "192.0.2.1", forwarded: forwardedFor(netip.MustParseAddr("192.0.2.1")), scheme: "http"}
+var nobody = peerInfo{ip: "192.0.2.1", forwarded: forwardedFor(netip.MustParseAddr("192.0.2.1")), scheme: "http"}
 
 // TestDifferencesAreReal: each of the list shows in its example, and what refuses is
 // the side that the list names.

@@ -16,18 +16,18 @@ const (
 )
 
 // bodyTooLarge is the response to a body above a service's limit.
-func bodyTooLarge(limit int64) *refusal {
+func bodyTooLarge(limit int64) *localResponse {
 	size := fmt.Sprintf("%d bytes", limit)
 	if limit%(1<<20) == 0 {
 		size += fmt.Sprintf(" (%d MiB)", limit>>20)
 	}
-	return &refusal{status: http.StatusRequestEntityTooLarge, message: "the body is larger than the " + size + " that this service accepts", limit: limitBody}
+	return &localResponse{status: http.StatusRequestEntityTooLarge, message: "the body is larger than the " + size + " that this service accepts", limit: limitBody}
 }
 
 // discardBody reads and drops what a client still sends after its response. Many clients read
 // nothing before they have written the whole body, and would see a reset instead of the response.
 // It reports whether the connection has ended.
-func (c *client) discardBody(buf []byte) (ended bool) {
+func (c *clientConn) discardBody(buf []byte) (ended bool) {
 	start := time.Now()
 	last := start
 	for total := 0; total < discardBytes && time.Since(start) < discardTime && !c.draining(); {

@@ -53,8 +53,8 @@ func TestDiscardingIsBounded(t *testing.T) {
 		conn.say("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000000\r\n\r\n")
 		conn.head()
 	}
-	for sent, piece := 0, make([]byte, 1<<20); ; sent += len(piece) {
-		if _, err := endless.Write(piece); err != nil {
+	for sent, data := 0, make([]byte, 1<<20); ; sent += len(data) {
+		if _, err := endless.Write(data); err != nil {
 			break
 		}
 		if sent > discardBytes+kernelBuffers {

@@ -169,7 +169,7 @@ func TestWebSocketEndsByTheDeadline(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.CloseNow()
-	began := time.Now()
+	start := time.Now()
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
 	echoed := 0
@@ -182,7 +182,7 @@ func TestWebSocketEndsByTheDeadline(t *testing.T) {
 		}
 		echoed++
 	}
-	took := time.Since(began)
+	took := time.Since(start)
 	<-stopped
 	if took < time.Second || ctx.Err() != nil || echoed == 0 || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("it ended after %s and %d echoes: %v", took, echoed, err)

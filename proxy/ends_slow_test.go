@@ -42,9 +42,9 @@ func TestDrainCutsWhatIsSilent(t *testing.T) {
 			c := call(t, p)
 			c.say(sent)
 			await(t, entered, "the request")
-			began := time.Now()
+			start := time.Now()
 			p.stop()
-			if took := time.Since(began); took > 5*time.Second {
+			if took := time.Since(start); took > 5*time.Second {
 				t.Errorf("the end took %s", took)
 			}
 			if n := p.InFlight(); len(n) > 0 {
@@ -94,7 +94,7 @@ func TestSlowTakersSpoilNoRow(t *testing.T) {
 		now := served.Load()
 		still := now == was && now > 0
 		was = now
-		past := time.NewTimer(gone + 3*askAgain/2)
+		past := time.NewTimer(gone + 3*maxProbeInterval/2)
 		defer past.Stop()
 		<-past.C
 		return still
@@ -124,7 +124,7 @@ func TestTunnelOutlivesItsHalf(t *testing.T) {
 		if b, err := io.ReadAll(c.in); err != nil || string(b) != "bye" {
 			t.Errorf("the row hears %q, %v", b, err)
 		}
-		past := time.NewTimer(gone + 2*askAgain)
+		past := time.NewTimer(gone + 2*maxProbeInterval)
 		defer past.Stop()
 		<-past.C
 		c.say("and bye")

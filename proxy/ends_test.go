@@ -78,8 +78,8 @@ func TestLargeEarlyAnswer(t *testing.T) {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		for piece := noise(64 << 10); ; {
-			if _, err := w.Write(piece); err != nil {
+		for data := noise(64 << 10); ; {
+			if _, err := w.Write(data); err != nil {
 				return // the proxy has closed
 			}
 		}
@@ -88,13 +88,13 @@ func TestLargeEarlyAnswer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, piece, paused := 0, make([]byte, 32<<10), false
-	for want := range slices.Chunk(body, len(piece)) {
-		if n, err := io.ReadFull(resp.Body, piece); err != nil || !bytes.Equal(piece, want) {
+	got, data, paused := 0, make([]byte, 32<<10), false
+	for want := range slices.Chunk(body, len(data)) {
+		if n, err := io.ReadFull(resp.Body, data); err != nil || !bytes.Equal(data, want) {
 			t.Errorf("%d bytes of %d came: %v", got+n, len(body), err)
 			break
 		}
-		if got += len(piece); !paused && len(p.InFlight()) == 0 {
+		if got += len(data); !paused && len(p.InFlight()) == 0 {
 			paused = true
 			<-time.After(3 * lingerTime)
 		}

@@ -243,7 +243,7 @@ func FuzzExchange(f *testing.F) {
 	}
 	l := newPair(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) < maxHead/2 {
+		if len(b) < maxHeaderBytes/2 {
 			l.hold(t, b)
 		}
 	})

@@ -14,7 +14,7 @@ const (
 	isID                 // of a request ID that is kept
 )
 
-var classes = func() (t [256]byte) {
+var byteClasses = func() (t [256]byte) {
 	set := func(class byte, s string) {
 		for i := range len(s) {
 			t[s[i]] |= class
@@ -28,17 +28,17 @@ var classes = func() (t [256]byte) {
 	return t
 }()
 
-func all(b []byte, class byte) bool {
+func allInClass(b []byte, class byte) bool {
 	for _, c := range b {
-		if classes[c]&class == 0 {
+		if byteClasses[c]&class == 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// validValue says whether b has no control byte but the tab; eight bytes at a time.
-func validValue(b []byte) bool {
+// validFieldValue says whether b has no control byte but the tab; eight bytes at a time.
+func validFieldValue(b []byte) bool {
 	const ones = 0x0101010101010101
 	for len(b) >= 8 {
 		x := binary.LittleEndian.Uint64(b)
@@ -57,8 +57,8 @@ func validValue(b []byte) bool {
 	return true
 }
 
-// trim removes spaces and tabs at both ends.
-func trim(b []byte) []byte {
+// trimOWS removes spaces and tabs at both ends.
+func trimOWS(b []byte) []byte {
 	for len(b) > 0 && (b[0] == ' ' || b[0] == '\t') {
 		b = b[1:]
 	}
@@ -68,8 +68,8 @@ func trim(b []byte) []byte {
 	return b
 }
 
-// fold says whether b is s in any case; s is in lower case.
-func fold[T []byte | string](b T, s string) bool {
+// equalFold says whether b is s in any case; s is in lower case.
+func equalFold[T []byte | string](b T, s string) bool {
 	if len(b) != len(s) {
 		return false
 	}
@@ -85,8 +85,8 @@ func fold[T []byte | string](b T, s string) bool {
 	return true
 }
 
-// decimal reads a Content-Length: digits only, and no more than 2^62.
-func decimal(b []byte) (int64, bool) {
+// parseDecimal reads a Content-Length: digits only, and no more than 2^62.
+func parseDecimal(b []byte) (int64, bool) {
 	if len(b) == 0 || len(b) > 18 {
 		return 0, false
 	}

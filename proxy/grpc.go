@@ -11,55 +11,55 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// speaksGRPC says whether the client of a request reads a refusal as gRPC has it.
-func speaksGRPC(r *http.Request) bool { return r.ProtoMajor > 1 && isGRPC(r.Header) }
+// isGRPCRequest says whether the client of a request reads a refusal as gRPC has it.
+func isGRPCRequest(r *http.Request) bool { return r.ProtoMajor > 1 && isGRPC(r.Header) }
 
 func isGRPC(h http.Header) bool {
 	rest, ok := strings.CutPrefix(h.Get("Content-Type"), "application/grpc")
 	return ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
 }
 
-// talks says whether what clients send may take as long, and become as large, as they like: a
+// usesHTTP2 says whether what clients send may take as long, and become as large, as they like: a
 // stream of messages is no upload.
-func (s *service) talks() bool { return len(s.rows) > 0 && s.rows[0].HTTP2 }
+func (s *service) usesHTTP2() bool { return len(s.rows) > 0 && s.rows[0].HTTP2 }
 
-// givenUp is what an error of a row means that speaks HTTP/2 and has reset one stream, which says
+// streamResetError is what an error of a row means that speaks HTTP/2 and has reset one stream, which says
 // nothing against the row; nil is another error. Servers of gRPC do so when a call's time is over.
-func givenUp(r *http.Request, err error) error {
+func streamResetError(r *http.Request, err error) error {
 	var reset http2.StreamError
 	switch {
 	case !errors.As(err, &reset), reset.Code == http2.ErrCodeRefusedStream:
 		return nil
 	case reset.Code == http2.ErrCodeCancel && r.Header.Get("Grpc-Timeout") != "":
-		return errLate
+		return errGRPCDeadline
 	}
-	return errReset
+	return errStreamReset
 }
 
 // grpcBody is an answer of gRPC. Where its row does not bring it to an end, the client is told so
 // as gRPC has it: behind what has come.
 type grpcBody struct {
 	io.ReadCloser
-	in     *http.Request
-	answer *http.Response
+	req  *http.Request
+	resp *http.Response
 }
 
 func (b *grpcBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if err == nil || err == io.EOF || b.in.Context().Err() != nil {
+	if err == nil || err == io.EOF || b.req.Context().Err() != nil {
 		return n, err
 	}
-	r := errBroken
-	if given := givenUp(b.in, err); given != nil {
-		r = status(given)
+	r := errResponseTruncated
+	if resetErr := streamResetError(b.req, err); resetErr != nil {
+		r = responseFor(resetErr)
 	}
-	b.answer.Trailer = http.Header{"Grpc-Status": {fmt.Sprint(uint32(r.grpcCode()))}, "Grpc-Message": {r.message}}
+	b.resp.Trailer = http.Header{"Grpc-Status": {fmt.Sprint(uint32(r.grpcCode()))}, "Grpc-Message": {r.message}}
 	return n, io.EOF
 }
 
 // grpcCode is what a refusal is called there.
-func (r *refusal) grpcCode() codes.Code {
-	if r == errReset {
+func (r *localResponse) grpcCode() codes.Code {
+	if r == errStreamReset {
 		return codes.Internal
 	}
 	switch r.status {
@@ -79,8 +79,8 @@ func (r *refusal) grpcCode() codes.Code {
 	return codes.Internal
 }
 
-// refuseGRPC answers with a refusal: the status of HTTP is always 200, and the head says all.
-func (w *recorder) refuseGRPC(r *refusal) {
+// writeGRPCError answers with a refusal: the status of HTTP is always 200, and the head says all.
+func (w *responseRecorder) writeGRPCError(r *localResponse) {
 	message := r.message
 	if r.location != "" { // where no client of gRPC goes by itself
 		message = "this is served at " + r.location

@@ -55,8 +55,8 @@ func TestGRPCReadsRefusals(t *testing.T) {
 // TestGRPCIsNotSentAway: its clients follow no redirection, but show what they are told.
 func TestGRPCIsNotSentAway(t *testing.T) {
 	w := httptest.NewRecorder()
-	rec := &recorder{ResponseWriter: w}
-	rec.refuseGRPC(moved("https://a.example", "/s/m%20n").(*refusal))
+	rec := &responseRecorder{ResponseWriter: w}
+	rec.writeGRPCError(redirectResponse("https://a.example", "/s/m%20n").(*localResponse))
 	if w.Code != http.StatusOK || rec.status != http.StatusPermanentRedirect || w.Header().Get("Grpc-Status") != "9" || w.Header().Get("Grpc-Message") != "this is served at https://a.example/s/m%2520n" {
 		t.Errorf("%d %v, counted as %d", w.Code, w.Header(), rec.status)
 	}
@@ -86,9 +86,9 @@ func TestPrefaceIsTheFirst(t *testing.T) {
 		}
 		defer conn.Close()
 		in := bufio.NewReader(conn)
-		first, rest := get+preface, "SM\r\n\r\n"
+		first, rest := get+http2Preface, "SM\r\n\r\n"
 		if apart {
-			first, rest = get, preface+rest
+			first, rest = get, http2Preface+rest
 		}
 		fmt.Fprint(conn, first)
 		for _, want := range []int{http.StatusOK, http.StatusHTTPVersionNotSupported} {
@@ -171,7 +171,7 @@ func TestGRPCRowDies(t *testing.T) {
 		t.Fatal(err)
 	}
 	stop()
-	if _, err := both.Recv(); grpcstatus.Code(err) != codes.Unavailable || grpcstatus.Convert(err).Message() != errBroken.message {
+	if _, err := both.Recv(); grpcstatus.Code(err) != codes.Unavailable || grpcstatus.Convert(err).Message() != errResponseTruncated.message {
 		t.Error(err)
 	}
 }

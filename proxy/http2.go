@@ -24,63 +24,63 @@ import (
 
 // ServeHTTP serves one request.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	rec := &recorder{ResponseWriter: w}
+	rec := &responseRecorder{ResponseWriter: w}
 	if r.ProtoMajor > 1 {
-		rec.pause = p.cfg.BodyTimeout
-		defer rec.limit() // what is left goes when this returns
+		rec.writeTimeout = p.cfg.BodyTimeout
+		defer rec.extendDeadline() // what is left goes when this returns
 	}
 	if r.ProtoMajor == 1 { // without it the server would read all of a body before it sends an answer
 		if err := http.NewResponseController(w).EnableFullDuplex(); err != nil {
 			p.cfg.Logger.Debug("answers wait for the end of bodies", "reason", err)
 		}
 	}
-	x := &exchange{proxy: p, in: r, out: rec}
+	x := &httpExchange{proxy: p, in: r, out: rec}
 	defer func() {
-		x.trip.settle()
+		x.state.releaseUpstream()
 		host, _, _ := net.SplitHostPort(r.RemoteAddr)
-		p.settled(&x.trip, rec.status, r.Method, r.RequestURI, host, x.id)
+		p.recordRequest(&x.state, rec.status, r.Method, r.RequestURI, host, x.id)
 	}()
 	if err := x.admit(r); err != nil {
-		x.refuse(rec, err)
+		x.writeError(rec, err)
 	} else {
 		x.forward(rec, r)
 	}
 }
 
-// exchange is a request and its body.
-type exchange struct {
+// httpExchange is a request and its body.
+type httpExchange struct {
 	proxy *Proxy
 	in    *http.Request
-	trip  trip
-	id    string // X-Request-Id, once the request has been sent
-	body  *body  // nil where there is none, or it may not be read
-	out   *recorder
+	state requestState
+	id    string       // X-Request-Id, once the request has been sent
+	body  *requestBody // nil where there is none, or it may not be read
+	out   *responseRecorder
 }
 
-// leaves says whether part of the request's body is not read. The connection must end
+// hasUnreadBody says whether part of the request's body is not read. The connection must end
 // then: net/http, told to answer early, would go on behind the answer and panic over
 // what is left.
-func (x *exchange) leaves() bool {
-	return x.in.ProtoMajor == 1 && x.in.Body != http.NoBody && (x.body == nil || !x.body.whole.Load())
+func (x *httpExchange) hasUnreadBody() bool {
+	return x.in.ProtoMajor == 1 && x.in.Body != http.NoBody && (x.body == nil || !x.body.complete.Load())
 }
 
 // admit checks a request and finds its service.
-func (x *exchange) admit(r *http.Request) error {
+func (x *httpExchange) admit(r *http.Request) error {
 	path := r.URL.Path
 	if r.URL.Host != "" {
 		path = cmp.Or(path, "/") // http://host has none
 	}
-	if err := x.trip.begin(x.proxy, doorOf(r.Context()), r.Method, r.Host, path, time.Now(), x.aside(r, path)); err != nil {
+	if err := x.state.begin(x.proxy, listenerServiceFrom(r.Context()), r.Method, r.Host, path, time.Now(), x.intercept(r, path)); err != nil {
 		return err
 	}
-	s := x.trip.service
-	if x.trip.inside == "" {
-		if err := s.elsewhere(r.Host, path, r.URL.RequestURI()); err != nil {
+	s := x.state.service
+	if x.state.listenerService == "" {
+		if err := s.matchRedirect(r.Host, path, r.URL.RequestURI()); err != nil {
 			return err
 		}
 	}
 	if r.ProtoMajor > 1 {
-		if err := x.bounded(r); err != nil {
+		if err := x.checkHeaderLimits(r); err != nil {
 			return err
 		}
 	}
@@ -89,36 +89,36 @@ func (x *exchange) admit(r *http.Request) error {
 		return errConnect
 	case r.Host == "" && r.ProtoAtLeast(1, 1):
 		return errHost
-	case dropsTooMuch(r.Header):
-		return errConnection
+	case dropsEssentialField(r.Header):
+		return errConnectionHeader
 	case r.ContentLength > s.MaxBody && s.MaxBody > 0:
 		return bodyTooLarge(s.MaxBody)
 	}
-	if n, counts := forwards(r); counts {
-		return lastStop(r.Method, n)
+	if n, counts := maxForwards(r); counts {
+		return checkMaxForwards(r.Method, n)
 	}
 	return nil
 }
 
-// forwards is how many may pass a request on, where its method counts them.
-func forwards(r *http.Request) (n int64, counts bool) {
+// maxForwards is how many may pass a request on, where its method counts them.
+func maxForwards(r *http.Request) (n int64, counts bool) {
 	if r.Method != http.MethodOptions && r.Method != http.MethodTrace {
 		return 0, false
 	}
-	return decimal([]byte(r.Header.Get("Max-Forwards")))
+	return parseDecimal([]byte(r.Header.Get("Max-Forwards")))
 }
 
-// bounded is what the own path's parser sees to.
-func (x *exchange) bounded(r *http.Request) error {
+// checkHeaderLimits is what the own path's parser sees to.
+func (x *httpExchange) checkHeaderLimits(r *http.Request) error {
 	fields := 0
 	for _, values := range r.Header {
 		fields += len(values)
 	}
-	switch most := x.proxy.bounds; {
-	case len(r.RequestURI) > most.target:
-		return errTargetSize
-	case fields > most.fields:
-		return errFields
+	switch limits := x.proxy.limits; {
+	case len(r.RequestURI) > limits.target:
+		return errTargetTooLong
+	case fields > limits.fields:
+		return errTooManyFields
 	case !validHost([]byte(r.Host)):
 		return errHost
 	}
@@ -132,21 +132,21 @@ func (x *exchange) bounded(r *http.Request) error {
 
 // forward sends the request by net/http's reverse proxy, whose transport is the
 // exchange: it removes hop-by-hop headers, carries upgrades and streams both ways.
-func (x *exchange) forward(w *recorder, r *http.Request) {
+func (x *httpExchange) forward(w *responseRecorder, r *http.Request) {
 	if r.Body != nil && r.Body != http.NoBody {
-		limited, call := r.Body, x.trip.service.talks() && speaksGRPC(r)
-		if n := x.trip.service.MaxBody; n > 0 && !call {
+		limited, isGRPCCall := r.Body, x.state.service.usesHTTP2() && isGRPCRequest(r)
+		if n := x.state.service.MaxBody; n > 0 && !isGRPCCall {
 			limited = http.MaxBytesReader(w, r.Body, n)
 		}
-		x.body = &body{ReadCloser: limited, cfg: &x.proxy.cfg, left: r.ContentLength, began: time.Now(), waits: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), wanted: make(chan struct{}), over: make(chan struct{})}
-		if call {
-			x.body.cfg = &x.proxy.calls
+		x.body = &requestBody{ReadCloser: limited, cfg: &x.proxy.cfg, remaining: r.ContentLength, start: time.Now(), expectContinue: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), continueSent: make(chan struct{}), done: make(chan struct{})}
+		if isGRPCCall {
+			x.body.cfg = &x.proxy.grpcCfg
 		}
 		if r.ProtoMajor > 1 {
-			x.body.pause = http.NewResponseController(w).SetReadDeadline
+			x.body.setDeadline = http.NewResponseController(w).SetReadDeadline
 		}
-		w.told = sync.OnceFunc(func() { close(x.body.wanted) })
-		defer x.body.end()
+		w.onContinue = sync.OnceFunc(func() { close(x.body.continueSent) })
+		defer x.body.finish()
 		r.Body = x.body
 	}
 	if !upgradeAllowed(r.Method, r.Header.Get("Upgrade")) || x.body != nil || !r.ProtoAtLeast(1, 1) {
@@ -156,33 +156,33 @@ func (x *exchange) forward(w *recorder, r *http.Request) {
 		Transport:      x,
 		Rewrite:        x.rewrite,
 		FlushInterval:  -1,
-		ModifyResponse: x.mark,
-		ErrorHandler:   func(w http.ResponseWriter, _ *http.Request, err error) { x.refuse(w, err) },
+		ModifyResponse: x.modifyResponse,
+		ErrorHandler:   func(w http.ResponseWriter, _ *http.Request, err error) { x.writeError(w, err) },
 		ErrorLog:       log.New(io.Discard, "", 0), // what matters is answered or counted
 	}
 	proxy.ServeHTTP(w, r)
 }
 
 // rewrite says for whom the node asks; a trusted peer's word comes first.
-func (x *exchange) rewrite(r *httputil.ProxyRequest) {
+func (x *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.Scheme, r.Out.Host = "http", r.In.Host
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // also what net/url cannot read: the row may
 	if r.In.ContentLength == 0 || r.In.ProtoMajor == 1 && r.In.ProtoMinor == 0 {
 		r.Out.Header.Del("Expect") // there is nothing to wait with, or nobody who would
 	}
-	if cut := x.trip.cut; cut > 0 {
+	if stripLen := x.state.stripLen; stripLen > 0 {
 		sent := r.In.URL.EscapedPath()
-		end := sentCut(sent, cut)
-		r.Out.URL.Path, r.Out.URL.RawPath = inner(r.In.URL.Path, cut), inner(sent, end)
-		defer r.Out.Header.Add(prefixField, sent[:end]) // behind what clients say
+		end := encodedPrefixLen(sent, stripLen)
+		r.Out.URL.Path, r.Out.URL.RawPath = stripPath(r.In.URL.Path, stripLen), stripPath(sent, end)
+		defer r.Out.Header.Add(forwardedPrefixHeader, sent[:end]) // behind what clients say
 	}
 	peer, err := netip.ParseAddrPort(r.In.RemoteAddr)
 	trusted := err == nil && x.proxy.cfg.trusts(peer.Addr().Unmap())
 	for name := range r.Out.Header {
-		switch known([]byte(name)) {
-		case fieldKeep, fieldHop, fieldAlias, fieldOurs:
+		switch classifyField([]byte(name)) {
+		case fieldKeepAlive, fieldHopByHop, fieldAlias, fieldOrch:
 			delete(r.Out.Header, name)
-		case fieldClaim:
+		case fieldProxyInfo:
 			if !trusted {
 				delete(r.Out.Header, name)
 			}
@@ -211,64 +211,64 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 	}
 	r.Out.Header.Add("Forwarded", forwardedFor(peer.Addr().Unmap())+string(appendForwarded(nil, r.In.Host, scheme)))
 	for _, v := range r.In.Header.Values("X-Request-Id") {
-		if plainID(v) {
+		if validRequestID(v) {
 			x.id = v
 		}
 	}
 	if x.id == "" {
-		x.id = string(appendID(nil))
+		x.id = string(appendRequestID(nil))
 	}
 	r.Out.Header.Set("X-Request-Id", x.id)
 	r.Out.Header.Add("Via", fmt.Sprintf("%d.%d orchd", r.In.ProtoMajor, r.In.ProtoMinor))
-	if n, counts := forwards(r.In); counts {
+	if n, counts := maxForwards(r.In); counts {
 		r.Out.Header.Set("Max-Forwards", strconv.FormatInt(n-1, 10))
 	}
 }
 
 // RoundTrip sends the request to the row whose turn it is, and to the next ones where
 // that is safe; each row at most once.
-func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
+func (x *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	for {
-		if err := x.trip.next(r.Context()); err != nil {
+		if err := x.state.claimUpstream(r.Context()); err != nil {
 			return nil, err
 		}
-		u := x.trip.row
+		u := x.state.upstream
 		resp, reached, err := x.send(r, u)
 		if err != nil {
 			if r.Context().Err() != nil {
-				err = errGone
+				err = errClientGone
 			}
-			if x.body != nil && x.body.bad.Load() != nil { // not the row's fault
-				return nil, clientFault(*x.body.bad.Load())
+			if x.body != nil && x.body.clientErr.Load() != nil { // not the row's fault
+				return nil, requestBodyError(*x.body.clientErr.Load())
 			}
-			if err := x.trip.failed(u, err, reached, x.body == nil || !x.body.read.Load()); err != nil {
+			if err := x.state.handleFailure(u, err, reached, x.body == nil || !x.body.read.Load()); err != nil {
 				return nil, err
 			}
 			continue
 		}
 		if resp.StatusCode >= 500 {
-			browser := wantsPage(r.Method, []byte(r.Header.Get("Accept")))
-			switch retry, err := x.trip.afterServerError(r.Context(), resp.StatusCode, u, x.body == nil, browser); {
+			browser := acceptsHTML(r.Method, []byte(r.Header.Get("Accept")))
+			switch retry, err := x.state.afterServerError(r.Context(), resp.StatusCode, u, x.body == nil, browser); {
 			case err != nil:
 				resp.Body.Close()
 				return nil, err
 			case retry:
 				resp.Body.Close()
-				x.trip.again(u, errUnreached)
+				x.state.prepareRetry(u, errUnreachable)
 				continue
 			}
 		}
-		x.trip.answered = u
+		x.state.servedBy = u
 		return resp, nil
 	}
 }
 
 // send sends the request to a row, and says how much of it may have reached it.
-func (x *exchange) send(r *http.Request, u *upstream) (*http.Response, sent, error) {
+func (x *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendState, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	var wrote atomic.Bool // it may still be written when the answer is there
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
-	wait := newAllowance(x.trip.patience(), func() { cancel(errSlow) })
+	timer := newResponseTimer(x.state.responseTimeout(), func() { cancel(errResponseTimeout) })
 	out := r.WithContext(ctx)
 	url := *r.URL
 	url.Host = u.Addr
@@ -276,12 +276,12 @@ func (x *exchange) send(r *http.Request, u *upstream) (*http.Response, sent, err
 	if x.body != nil {
 		out.Body = x.body // the reverse proxy's own would not survive a try that failed
 		if u.HTTP2 {
-			out.Body = x.body.lend()
+			out.Body = x.body.forAttempt()
 		}
 	}
 	if x.body != nil {
-		x.body.asked, x.body.wait, x.body.answer = time.Now(), wait, x.trip.service.Timeout
-		x.body.from, x.body.trailers = x.in.Trailer, out.Trailer
+		x.body.sentAt, x.body.timer, x.body.responseTimeout = time.Now(), timer, x.state.service.Timeout
+		x.body.clientTrailers, x.body.trailers = x.in.Trailer, out.Trailer
 		clear(out.Trailer) // of those announced, what has come and may be passed on
 		for name := range x.in.Trailer {
 			if pass, err := trailerAllowed([]byte(name + ":")); pass && err == nil {
@@ -289,55 +289,55 @@ func (x *exchange) send(r *http.Request, u *upstream) (*http.Response, sent, err
 			}
 		}
 	}
-	by := x.proxy.transport
+	transport := x.proxy.transport
 	if u.HTTP2 {
-		by = x.proxy.prior
-	} else if !idempotent(r.Method) || x.trip.taken {
-		by = x.proxy.surely
+		transport = x.proxy.h2cTransport
+	} else if !isIdempotent(r.Method) || x.state.delivered {
+		transport = x.proxy.recentTransport
 	}
-	resp, err := by.RoundTrip(out)
-	wait.end()
+	resp, err := transport.RoundTrip(out)
+	timer.stop()
 	if x.body != nil && err == nil {
-		x.body.hear()
+		x.body.markResponded()
 	}
 	if err != nil {
-		if cause := context.Cause(ctx); errors.Is(cause, errSlow) {
-			err = errSlow
-		} else if given := givenUp(x.in, err); given != nil {
-			err = given
+		if cause := context.Cause(ctx); errors.Is(cause, errResponseTimeout) {
+			err = errResponseTimeout
+		} else if resetErr := streamResetError(x.in, err); resetErr != nil {
+			err = resetErr
 		}
 		cancel(nil)
 		if wrote.Load() {
-			return nil, something, err
+			return nil, sentMaybe, err
 		}
-		return nil, nothing, err
+		return nil, sentNothing, err
 	}
 	if _, upgraded := resp.Body.(io.ReadWriteCloser); !upgraded {
-		resp.Body = newQuietBody(resp.Body, x.proxy.cfg.QuietTimeout, func() {
-			x.proxy.metrics.met(limitQuiet)
-			cancel(errSlow)
+		resp.Body = newIdleTimeoutBody(resp.Body, x.proxy.cfg.QuietTimeout, func() {
+			x.proxy.metrics.countLimit(limitUpstreamIdle)
+			cancel(errResponseTimeout)
 		})
 	}
-	resp.Body = closing(resp.Body, func() { cancel(nil) })
+	resp.Body = withOnClose(resp.Body, func() { cancel(nil) })
 	if u.HTTP2 && isGRPC(resp.Header) {
 		resp.Body = &grpcBody{resp.Body, x.in, resp}
 	}
-	return resp, something, nil
+	return resp, sentMaybe, nil
 }
 
-// mark adds the headers that show where a request went, where the spec asks.
-func (x *exchange) mark(resp *http.Response) error {
+// modifyResponse adds the headers that show where a request went, where the spec asks.
+func (x *httpExchange) modifyResponse(resp *http.Response) error {
 	if resp.StatusCode == http.StatusSwitchingProtocols && !strings.EqualFold(resp.Header.Get("Upgrade"), x.in.Header.Get("Upgrade")) {
-		return errBadAnswer // the reverse proxy refuses it too, but leaves the container's connection open
+		return errBadResponse // the reverse proxy refuses it too, but leaves the container's connection open
 	}
-	x.out.empty = resp.ContentLength == 0
+	x.out.headerOnly = resp.ContentLength == 0
 	for _, h := range [3]string{"X-Orch-Node", "X-Orch-Container", "X-Orch-Turn"} {
 		resp.Header.Del(h)
 	}
-	if x.leaves() {
+	if x.hasUnreadBody() {
 		resp.Header.Set("Connection", "close")
 	}
-	t := &x.trip
+	t := &x.state
 	for _, h := range t.service.Headers {
 		if h.replaces() {
 			resp.Header.Del(h.Name)
@@ -346,25 +346,25 @@ func (x *exchange) mark(resp *http.Response) error {
 			resp.Header.Add(h.Name, h.Value)
 		}
 	}
-	if t.cut > 0 {
+	if t.stripLen > 0 {
 		for i, location := range resp.Header["Location"] {
 			resp.Header["Location"][i] = t.restorePrefix(location, x.in.URL.EscapedPath())
 		}
 	}
 	if t.service.DebugHeaders {
 		resp.Header.Set("X-Orch-Node", x.proxy.cfg.Node)
-		resp.Header.Set("X-Orch-Container", t.service.Name+"/"+strconv.Itoa(t.row.Number))
+		resp.Header.Set("X-Orch-Container", t.service.Name+"/"+strconv.Itoa(t.upstream.Number))
 		resp.Header.Set("X-Orch-Turn", strconv.FormatUint(t.turn, 10)+" "+string(t.source))
 	}
 	return nil
 }
 
-// dropsTooMuch says whether Connection names a header without which the message
+// dropsEssentialField says whether Connection names a header without which the message
 // means something else (RFC 9110, 7.6.1 lets it name any).
-func dropsTooMuch(h http.Header) bool {
+func dropsEssentialField(h http.Header) bool {
 	for _, line := range h.Values("Connection") {
 		for name := range strings.SplitSeq(line, ",") {
-			if essential(strings.TrimSpace(name)) {
+			if isEssentialField(strings.TrimSpace(name)) {
 				return true
 			}
 		}

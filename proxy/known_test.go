@@ -50,11 +50,11 @@ func (d *difference) about(of kind) bool {
 const to = " HTTP/1.1\r\nHost: h\r\n\r\n"
 
 var differences = []difference{
-	{requests, "a line that ends with LF alone", ownPath, "GET / HTTP/1.1\nHost: h\n\n", refused(errLine), nil},
+	{requests, "a line that ends with LF alone", ownPath, "GET / HTTP/1.1\nHost: h\n\n", refused(errLineEnding), nil},
 	{requests, "a folded field", ownPath, "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n", refused(nil, `\n[ \t]`), nil},
 	{requests, "both lengths", ownPath, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", refused(errBothLengths), nil},
-	{requests, "chunks in HTTP/1.0", ownPath, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", refused(errCoding, `HTTP/1\.0\r\n`), nil},
-	{requests, "a length of more than 18 digits", ownPath, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", refused(errLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{requests, "chunks in HTTP/1.0", ownPath, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", refused(errTransferEncoding, `HTTP/1\.0\r\n`), nil},
+	{requests, "a length of more than 18 digits", ownPath, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", refused(errContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
 	{requests, "a version other than 1.0 and 1.1", ownPath, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", refused(errVersion, ` HTTP/1\.[2-9]\r\n`), nil},
 	{requests, "bytes that no target has", ownPath, "GET /a#b" + to, refused(errTarget, `^\S+ \S*(#|[^\x00-\x7f])`), nil},
 	{requests, "a target of another scheme", ownPath, "GET ftp://h/" + to, refused(errTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
@@ -62,9 +62,9 @@ var differences = []difference{
 	{requests, "an absolute target that disagrees with Host", ownPath, "GET http://other/" + to, refused(errHost, `^\S+ (?i:http)://`), nil},
 	{requests, "a Host that is no name, address and port", ownPath, "GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", refused(errHost, `(?i)\nhost:[^\r]*[^\r]`), nil},
 	{requests, "an expectation beside 100-continue", ownPath, "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue, x\r\nContent-Length: 3\r\n\r\n", refused(errExpect), nil},
-	{requests, "more fields than the limit", ownPath, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", maxFields) + "\r\n", refused(errFields), nil},
-	{requests, "Connection with more than 64 members", ownPath, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", refused(errOptions), nil},
-	{requests, "a target above the limit", ownPath, "GET /" + strings.Repeat("x", maxTarget) + to, refused(errTargetSize), nil},
+	{requests, "more fields than the limit", ownPath, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields) + "\r\n", refused(errTooManyFields), nil},
+	{requests, "Connection with more than 64 members", ownPath, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", refused(errTooManyOptions), nil},
+	{requests, "a target above the limit", ownPath, "GET /" + strings.Repeat("x", maxTargetBytes) + to, refused(errTargetTooLong), nil},
 	{requests, "bytes of a target that URLs escape", neither, "GET /{" + to, nil, escaped},
 	{requests, "an absolute target with Host in another case", neither, "GET http://H/" + to, nil, func(ours, theirs *reading) {
 		theirs.host = strings.ToLower(theirs.host)
@@ -82,19 +82,19 @@ var differences = []difference{
 	{bodies, "a space in a trailer's name", ownPath, "0\r\nX : y\r\n\r\n", refused(errChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
 	{bodies, "a folded trailer", ownPath, "0\r\nX: y\r\n z\r\n\r\n", refused(errChunk, `\n[ \t]`), nil},
 
-	{answers, "an answer's line that ends with LF alone", ownPath, "HTTP/1.1 200 OK\nContent-Length: 0\n\n", refused(errLine), nil},
-	{answers, "a folded field of an answer", ownPath, "HTTP/1.1 200 OK\r\nX: a\r\n b\r\n\r\n", refused(errBadAnswer, `\n[ \t]`), nil},
-	{answers, "a space in a field's name", ownPath, "HTTP/1.1 200 OK\r\nX : a\r\n\r\n", refused(errBadAnswer, `\n[^\n: ]+ [^\n:]*:`), nil},
-	{answers, "both lengths of an answer", ownPath, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", refused(errBadAnswer, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
-	{answers, "an answer in chunks of HTTP/1.0", ownPath, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", refused(errBadAnswer, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
-	{answers, "a body where none may be", ownPath, "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", refused(errBadAnswer, `^HTTP/1\.[01] (1..|204)`, `(?i)\n(content-length|transfer-encoding):`), nil},
-	{answers, "an answer of another version", ownPath, "HTTP/1.7 200 OK\r\n\r\n", refused(errBadAnswer, `^HTTP/([^1]\.|1\.[^01])`), nil},
-	{answers, "a status that is no number from 100", ownPath, "HTTP/1.1 099 X\r\n\r\n", refused(errBadAnswer, `^HTTP/1\.[01] *[0+-]`), nil},
-	{answers, "spaces before the status", ownPath, "HTTP/1.1  200 OK\r\n\r\n", refused(errBadAnswer, `^HTTP/1\.[01]  `), nil},
-	{answers, "control bytes in the reason", ownPath, "HTTP/1.1 200 O\x00K\r\n\r\n", refused(errBadAnswer, `^HTTP/1\.[01] [0-9]+ [^\n]*[\x00-\x08\x0b-\x1f\x7f][^\n]`), nil},
-	{answers, "an answer's length of more than 18 digits", ownPath, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", refused(errBadAnswer, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
-	{answers, "an answer whose Connection names what it needs", ownPath, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", refused(errBadAnswer, `(?i)\nconnection:`), nil},
-	{answers, "an answer's Connection with more than 64 members", ownPath, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", refused(errBadAnswer, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
+	{answers, "an answer's line that ends with LF alone", ownPath, "HTTP/1.1 200 OK\nContent-Length: 0\n\n", refused(errLineEnding), nil},
+	{answers, "a folded field of an answer", ownPath, "HTTP/1.1 200 OK\r\nX: a\r\n b\r\n\r\n", refused(errBadResponse, `\n[ \t]`), nil},
+	{answers, "a space in a field's name", ownPath, "HTTP/1.1 200 OK\r\nX : a\r\n\r\n", refused(errBadResponse, `\n[^\n: ]+ [^\n:]*:`), nil},
+	{answers, "both lengths of an answer", ownPath, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", refused(errBadResponse, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
+	{answers, "an answer in chunks of HTTP/1.0", ownPath, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", refused(errBadResponse, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
+	{answers, "a body where none may be", ownPath, "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", refused(errBadResponse, `^HTTP/1\.[01] (1..|204)`, `(?i)\n(content-length|transfer-encoding):`), nil},
+	{answers, "an answer of another version", ownPath, "HTTP/1.7 200 OK\r\n\r\n", refused(errBadResponse, `^HTTP/([^1]\.|1\.[^01])`), nil},
+	{answers, "a status that is no number from 100", ownPath, "HTTP/1.1 099 X\r\n\r\n", refused(errBadResponse, `^HTTP/1\.[01] *[0+-]`), nil},
+	{answers, "spaces before the status", ownPath, "HTTP/1.1  200 OK\r\n\r\n", refused(errBadResponse, `^HTTP/1\.[01]  `), nil},
+	{answers, "control bytes in the reason", ownPath, "HTTP/1.1 200 O\x00K\r\n\r\n", refused(errBadResponse, `^HTTP/1\.[01] [0-9]+ [^\n]*[\x00-\x08\x0b-\x1f\x7f][^\n]`), nil},
+	{answers, "an answer's length of more than 18 digits", ownPath, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", refused(errBadResponse, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{answers, "an answer whose Connection names what it needs", ownPath, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", refused(errBadResponse, `(?i)\nconnection:`), nil},
+	{answers, "an answer's Connection with more than 64 members", ownPath, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", refused(errBadResponse, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
 	{answers, "an answer's length written in two ways", netHTTP, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", theyRefused(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
 	{exchanges, "a request without Host", neither, "GET / HTTP/1.0\r\n\r\n", nil, func(ours, theirs *reading) {
 		if ours.host == "" {
@@ -108,7 +108,7 @@ var differences = []difference{
 		}
 	}},
 	{exchanges, "empty lines before a request", netHTTP, "GET / HTTP/1.1\r\nHost: h\r\n\r\n\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", theyRefused(`^\r\n|\r\n\r\n\r\n|[^\n]\r\n[!-~]+ \S+ HTTP/1\.[01]\r\n`), nil},
-	{answers, "an answer with more fields than the limit", ownPath, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxFields+1) + "\r\n", refused(errBadAnswer, `(?:\n[^\n]*){129}`), nil},
+	{answers, "an answer with more fields than the limit", ownPath, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields+1) + "\r\n", refused(errBadResponse, `(?:\n[^\n]*){129}`), nil},
 }
 
 // refused says that the own path refused with err, or with any where it is nil, what net/http took, and that the

@@ -41,7 +41,7 @@ func testLargeBodies(t *testing.T) {
 		}
 		w.Write(b)
 	})))
-	for _, size := range []int{1, spliceFrom - 1, spliceFrom + 1, 100_000, 1 << 20} {
+	for _, size := range []int{1, spliceThreshold - 1, spliceThreshold + 1, 100_000, 1 << 20} {
 		body := noise(size)
 		for _, chunked := range []bool{false, true} {
 			var r io.Reader = bytes.NewReader(body)
@@ -100,11 +100,11 @@ func TestSlowReaderIsNotIdle(t *testing.T) {
 		t.Fatal(err)
 	}
 	// No buffer that grows: with the race detector that is a pause of a second.
-	got, piece := 0, make([]byte, 15_000)
+	got, data := 0, make([]byte, 15_000)
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
-	for want := range slices.Chunk(body, len(piece)) {
-		if n, err := io.ReadFull(resp.Body, piece[:len(want)]); err != nil || !bytes.Equal(piece[:n], want) {
+	for want := range slices.Chunk(body, len(data)) {
+		if n, err := io.ReadFull(resp.Body, data[:len(want)]); err != nil || !bytes.Equal(data[:n], want) {
 			t.Fatalf("after %d bytes, %d are not those of the row: %v", got, n, err)
 		}
 		if got += len(want); got > 4<<20 && got < 5<<20 { // first the kernel's buffer grows

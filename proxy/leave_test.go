@@ -30,7 +30,7 @@ func hasEnded(t *testing.T, c net.Conn) bool {
 	t.Helper()
 	ended := false
 	var b [1]byte
-	if err := sock(c).Control(func(fd uintptr) {
+	if err := rawSocket(c).Control(func(fd uintptr) {
 		n, err := recv(fd, b[:], syscall.MSG_PEEK)
 		ended = n == 0 && err == 0
 	}); err != nil {
@@ -53,7 +53,7 @@ func TestNodeEndsUnderLoad(t *testing.T) {
 				c.say(post)
 				gap := time.Since(last)
 				resp, err := http.ReadResponse(c.in, nil)
-				if err != nil && gap >= lastCall-sweepInterval {
+				if err != nil && gap >= defaultLastCall-sweepInterval {
 					return // this machine has kept it from asking for longer than is waited for
 				}
 				if err != nil {
@@ -171,12 +171,12 @@ func TestQueueOfTheListener(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
-			began := time.Now()
+			start := time.Now()
 			if err := p.Run(ctx, l); err != nil {
 				t.Error(err)
 			}
 			clients.Wait()
-			if took := time.Since(began); took > patience/2 {
+			if took := time.Since(start); took > patience/2 {
 				t.Errorf("who sends nothing keeps the node for %s", took)
 			}
 		})
@@ -188,19 +188,19 @@ func TestQueueOfTheListener(t *testing.T) {
 func TestLastLook(t *testing.T) {
 	cert, key := certify(t, t.TempDir(), 1)
 	for _, secure := range []bool{false, true} {
-		for name, end := range map[string]func(t *testing.T, c *client, dialled time.Time){
-			"the node ends": func(t *testing.T, c *client, dialled time.Time) {
+		for name, end := range map[string]func(t *testing.T, c *clientConn, dialled time.Time){
+			"the node ends": func(t *testing.T, c *clientConn, dialled time.Time) {
 				c.proxy.clients.stopping.Store(true)
-				if c.interrupted(); c.ended || c.look.Load() == 0 {
+				if c.handleInterrupt(); c.closing || c.recheckAt.Load() == 0 {
 					t.Error("it ends as soon as it has been used, or is not looked at again")
 				}
-				c.proxy.clients.now.Add(lastCall.Milliseconds() + 1) // as when the node was held up
-				local.Until(t, "it may go", c.mayGo)
-				if waited := time.Since(dialled); waited < lastCall-sweepInterval {
+				c.proxy.clients.now.Add(defaultLastCall.Milliseconds() + 1) // as when the node was held up
+				local.Until(t, "it may go", c.mayCloseIdle)
+				if waited := time.Since(dialled); waited < defaultLastCall-sweepInterval {
 					t.Errorf("it may go after %s, for the clock has leapt", waited)
 				}
 			},
-			"its time is over": func(_ *testing.T, c *client, _ time.Time) { c.due.Store(overdue) },
+			"its time is over": func(_ *testing.T, c *clientConn, _ time.Time) { c.deadline.Store(overdue) },
 		} {
 			for _, comes := range []bool{true, false} {
 				t.Run(fmt.Sprintf("%s, tls %t, a request %t", name, secure, comes), func(t *testing.T) {
@@ -229,11 +229,11 @@ func TestLastLook(t *testing.T) {
 					defer conn.Close()
 					p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{}) // without Run, its clock stands still
 					p.SetTable(acts(1, backend(t, 1, nil)))
-					p.routing.Load().services["acts"].turns.spare.Store(&run{end: 1, half: 1})
+					p.routing.Load().services["acts"].turns.spare.Store(&turnLease{end: 1, half: 1})
 					defer p.transport.CloseIdleConnections()
-					c := &client{proxy: p, ctx: t.Context(), conn: conn}
+					c := &clientConn{proxy: p, ctx: t.Context(), conn: conn}
 					if s, ok := conn.(*tlsConn); ok {
-						c.sock = sock(s.under.Conn)
+						c.sock = rawSocket(s.tracked.Conn)
 						shaken := make(chan error, 1)
 						go func() { shaken <- far.(*tls.Conn).Handshake() }()
 						if err := s.Handshake(); err != nil {
@@ -243,19 +243,19 @@ func TestLastLook(t *testing.T) {
 							t.Fatal(err)
 						}
 					} else {
-						c.sock = sock(conn)
+						c.sock = rawSocket(conn)
 						c.raw = c.sock
 					}
-					c.idle()
+					c.enterIdle()
 					if comes {
 						io.WriteString(far, strings.Replace(post, "\r\n\r\n", "\r\nConnection: close\r\n\r\n", 1))
-						local.Until(t, "it is there", c.came)
+						local.Until(t, "it is there", c.hasPendingInput)
 					}
 					end(t, c, dialled)
 					conn.SetDeadline(longAgo)
-					c.interrupted()
-					if c.ended == comes {
-						t.Fatalf("the connection ends: %t", c.ended)
+					c.handleInterrupt()
+					if c.closing == comes {
+						t.Fatalf("the connection ends: %t", c.closing)
 					}
 					if !comes {
 						return
@@ -293,11 +293,11 @@ func TestHandshakeAtTheEnd(t *testing.T) {
 		c.SetDeadline(time.Now().Add(patience))
 		local.Until(t, "it is accepted", func() bool {
 			n := 0
-			p.clients.each(func(*client) { n++ })
+			p.clients.each(func(*clientConn) { n++ })
 			return n == 1
 		})
 		stopped := make(chan struct{})
-		began := time.Now()
+		start := time.Now()
 		go func() { p.stop(); close(stopped) }()
 		local.Until(t, "it drains", p.clients.stopping.Load)
 		if !silent {
@@ -310,7 +310,7 @@ func TestHandshakeAtTheEnd(t *testing.T) {
 			s.Close()
 		}
 		await(t, stopped, "the end")
-		if took := time.Since(began); took > patience/2 {
+		if took := time.Since(start); took > patience/2 {
 			t.Errorf("silent %t: the end took %s", silent, took)
 		}
 	}
@@ -337,9 +337,9 @@ func TestHTTP2ComesTooLate(t *testing.T) {
 		if err != nil {
 			return
 		}
-		closed := newHandover()
+		closed := newConnListener()
 		closed.Close()
-		p.converse(context.WithoutCancel(t.Context()), conn, "", closed)
+		p.serveConn(context.WithoutCancel(t.Context()), conn, "", closed)
 	}()
 	f := speak(t, l.Addr().String(), 1<<16)
 	f.ask(true, ":method", "GET", ":scheme", "https", ":path", "/", ":authority", "h")

@@ -261,11 +261,11 @@ func TestSlowSenders(t *testing.T) {
 	})
 	var took []time.Duration
 	for range 500 {
-		began := time.Now()
+		start := time.Now()
 		if resp, body := do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 			t.Errorf("%s %s", resp.Status, body)
 		}
-		took = append(took, time.Since(began))
+		took = append(took, time.Since(start))
 	}
 	close(stop)
 	sending.Wait()

@@ -9,7 +9,7 @@ import "strings"
 // A container may also add the prefix itself, or send clients to another service on the same
 // host. So only two cases change: a redirect that appends a slash to the requested path, and a
 // path that no service has a route for.
-func (t *trip) restorePrefix(location, target string) string {
+func (t *requestState) restorePrefix(location, target string) string {
 	origin, rest := "", location
 	for _, scheme := range [...]string{"http://", "https://"} {
 		if own := scheme + t.host; strings.HasPrefix(location, own+"/") {
@@ -23,22 +23,22 @@ func (t *trip) restorePrefix(location, target string) string {
 	if i := strings.IndexAny(path, "?#"); i >= 0 {
 		path = path[:i]
 	}
-	path = decode(path)
-	if strings.Contains(path+"/", t.path[:t.cut]+"/") {
+	path = percentDecode(path)
+	if strings.Contains(path+"/", t.path[:t.stripLen]+"/") {
 		return location
 	}
-	appendsSlash := path == inner(t.path, t.cut)+"/"
+	appendsSlash := path == stripPath(t.path, t.stripLen)+"/"
 	if !appendsSlash && (origin != "" || t.routing.match(t.host, path) != nil) {
 		return location
 	}
-	return origin + target[:sentCut(target, t.cut)] + rest
+	return origin + target[:encodedPrefixLen(target, t.stripLen)] + rest
 }
 
 // restoreLocation applies restorePrefix to the response that has been parsed.
-func (w *work) restoreLocation() {
-	for i := range w.ans.fields {
-		if f := &w.ans.fields[i]; fold(f.name, "location") {
-			f.value = []byte(w.trip.restorePrefix(text(f.value), text(w.req.target)))
+func (w *requestBuffers) restoreLocation() {
+	for i := range w.resp.fields {
+		if f := &w.resp.fields[i]; equalFold(f.name, "location") {
+			f.value = []byte(w.state.restorePrefix(unsafeString(f.value), unsafeString(w.req.target)))
 		}
 	}
 }

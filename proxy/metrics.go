@@ -8,53 +8,53 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics of a proxy; they are read when somebody collects them.
-type metrics struct {
+// proxyMetrics of a proxy; they are read when somebody collects them.
+type proxyMetrics struct {
 	proxy *Proxy
 
-	retries   atomic.Uint64
-	ejections atomic.Uint64
-	refused   [limits]atomic.Uint64
-	conns     atomic.Int64
-	accepted  atomic.Uint64
-	unlogged  atomic.Uint64
+	retries     atomic.Uint64
+	ejections   atomic.Uint64
+	limitHits   [numLimits]atomic.Uint64
+	conns       atomic.Int64
+	accepted    atomic.Uint64
+	droppedLogs atomic.Uint64
 
-	requests, seconds, turns, lease, inFlight, waiting, throttled  *prometheus.Desc
-	retried, ejectedDesc, refusedDesc, open, taken, bound, dropped *prometheus.Desc
+	requests, seconds, turns, lease, inFlight, waiting, throttled               *prometheus.Desc
+	retried, ejectedDesc, limitHitsDesc, open, acceptedDesc, limitDesc, dropped *prometheus.Desc
 }
 
-func newMetrics(p *Proxy) *metrics {
+func newMetrics(p *Proxy) *proxyMetrics {
 	d := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("orch_proxy_"+name, help, labels, nil)
 	}
-	return &metrics{
-		proxy:       p,
-		requests:    d("requests_total", "Requests answered, by service, row (0: the proxy itself) and status code (499: the client left before).", "service", "number", "code"),
-		seconds:     d("request_seconds", "Time from the head of a request to the end of its answer.", "service"),
-		turns:       d("turns_total", "Turns spent, by where they came from: leased, exact or local.", "service", "source"),
-		lease:       d("lease_size", "Turns in the last lease taken.", "service"),
-		inFlight:    d("in_flight", "Requests in flight to a row.", "service", "number", "generation"),
-		waiting:     d("waiting", "Requests that wait for a row with room.", "service"),
-		throttled:   d("throttled", "Rows that get fewer requests at a time, because their health check is late under load.", "service"),
-		retried:     d("retries_total", "Requests sent again: to another row, or to the same one on a new connection."),
-		ejectedDesc: d("ejections_total", "Rows passed over here after a failure."),
-		refusedDesc: d("limits_total", "Requests and connections turned away, by the limit they met.", "limit"),
-		open:        d("connections", "Client connections open."),
-		taken:       d("connections_total", "Client connections accepted."),
-		bound:       d("limit", "Limits in force: bytes, seconds, or how many.", "limit"),
-		dropped:     d("access_log_dropped_total", "Lines of the access log that its writer was too slow for."),
+	return &proxyMetrics{
+		proxy:         p,
+		requests:      d("requests_total", "Requests answered, by service, row (0: the proxy itself) and status code (499: the client left before).", "service", "number", "code"),
+		seconds:       d("request_seconds", "Time from the head of a request to the end of its answer.", "service"),
+		turns:         d("turns_total", "Turns spent, by where they came from: leased, exact or local.", "service", "source"),
+		lease:         d("lease_size", "Turns in the last lease taken.", "service"),
+		inFlight:      d("in_flight", "Requests in flight to a row.", "service", "number", "generation"),
+		waiting:       d("waiting", "Requests that wait for a row with room.", "service"),
+		throttled:     d("throttled", "Rows that get fewer requests at a time, because their health check is late under load.", "service"),
+		retried:       d("retries_total", "Requests sent again: to another row, or to the same one on a new connection."),
+		ejectedDesc:   d("ejections_total", "Rows passed over here after a failure."),
+		limitHitsDesc: d("limits_total", "Requests and connections turned away, by the limit they met.", "limit"),
+		open:          d("connections", "Client connections open."),
+		acceptedDesc:  d("connections_total", "Client connections accepted."),
+		limitDesc:     d("limit", "Limits in force: bytes, seconds, or how many.", "limit"),
+		dropped:       d("access_log_dropped_total", "Lines of the access log that its writer was too slow for."),
 	}
 }
 
 // Describe implements prometheus.Collector.
-func (m *metrics) Describe(c chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.requests, m.seconds, m.turns, m.lease, m.inFlight, m.waiting, m.throttled, m.retried, m.ejectedDesc, m.refusedDesc, m.open, m.taken, m.bound, m.dropped} {
+func (m *proxyMetrics) Describe(c chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{m.requests, m.seconds, m.turns, m.lease, m.inFlight, m.waiting, m.throttled, m.retried, m.ejectedDesc, m.limitHitsDesc, m.open, m.acceptedDesc, m.limitDesc, m.dropped} {
 		c <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (m *metrics) Collect(c chan<- prometheus.Metric) {
+func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 	count := func(d *prometheus.Desc, v uint64, labels ...string) {
 		c <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
 	}
@@ -62,7 +62,7 @@ func (m *metrics) Collect(c chan<- prometheus.Metric) {
 		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	p := m.proxy
-	p.setting.Lock()
+	p.mu.Lock()
 	times := map[string]*[timeBuckets]uint64{}
 	nanos := map[string]uint64{}
 	for k, s := range p.stats {
@@ -91,10 +91,10 @@ func (m *metrics) Collect(c chan<- prometheus.Metric) {
 		gauge(m.lease, float64(t.leaseSize.Load()), name)
 	}
 	for name, s := range p.routing.Load().services {
-		gauge(m.waiting, float64(s.line.waiting.Load()), name)
+		gauge(m.waiting, float64(s.queue.waiting.Load()), name)
 		gauge(m.throttled, float64(s.throttledRows()), name)
 	}
-	p.setting.Unlock()
+	p.mu.Unlock()
 	for _, l := range p.InFlight() {
 		gauge(m.inFlight, float64(l.InFlight), l.Service, strconv.Itoa(l.Number), strconv.FormatUint(l.Generation, 10))
 	}
@@ -111,52 +111,52 @@ func (m *metrics) Collect(c chan<- prometheus.Metric) {
 	}
 	count(m.retried, m.retries.Load())
 	count(m.ejectedDesc, m.ejections.Load())
-	for i := noLimit + 1; i < limits; i++ {
-		count(m.refusedDesc, m.refused[i].Load(), limitNames[i])
+	for i := noLimit + 1; i < numLimits; i++ {
+		count(m.limitHitsDesc, m.limitHits[i].Load(), limitNames[i])
 	}
-	for name, v := range m.proxy.cfg.set() {
-		gauge(m.bound, v, name)
+	for name, v := range m.proxy.cfg.limitValues() {
+		gauge(m.limitDesc, v, name)
 	}
 	gauge(m.open, float64(m.conns.Load()))
-	count(m.taken, m.accepted.Load())
-	count(m.dropped, m.unlogged.Load())
+	count(m.acceptedDesc, m.accepted.Load())
+	count(m.dropped, m.droppedLogs.Load())
 }
 
-// limit is one that a request or a connection may meet.
-type limit uint8
+// limitKind is one that a request or a connection may meet.
+type limitKind uint8
 
 const (
-	noLimit limit = iota
+	noLimit limitKind = iota
 	limitConns
-	limitRow
+	limitInFlight
 	limitQueue
 	limitHold
-	limitHead
+	limitHeaderSize
 	limitFields
 	limitTarget
 	limitBody
-	limitHeadTime
+	limitHeaderTime
 	limitBodyTime
 	limitIdle
-	limitAnswer
-	limitQuiet
-	limitGone
+	limitResponseTime
+	limitUpstreamIdle
+	limitClientGone
 	limitDial
 	limitRetry
-	limits
+	numLimits
 )
 
-var limitNames = [limits]string{"", "connections", "in_flight", "queue", "hold", "head", "fields", "target", "body", "head_time", "body_time", "idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries"}
+var limitNames = [numLimits]string{"", "connections", "in_flight", "queue", "hold", "head", "fields", "target", "body", "head_time", "body_time", "idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries"}
 
-// met counts a limit that was met.
-func (m *metrics) met(l limit) {
+// countLimit counts a limit that was met.
+func (m *proxyMetrics) countLimit(l limitKind) {
 	if l != noLimit {
-		m.refused[l].Add(1)
+		m.limitHits[l].Add(1)
 	}
 }
 
-// set are the limits of the configuration, by name.
-func (c *Config) set() map[string]float64 {
+// limitValues are the limits of the configuration, by name.
+func (c *Config) limitValues() map[string]float64 {
 	return map[string]float64{
 		"connections": float64(c.MaxConns), "in_flight": float64(c.MaxInFlight), "queue": float64(c.MaxQueue),
 		"head": float64(c.MaxHead), "fields": float64(c.MaxFields), "target": float64(c.MaxTarget), "body_rate": float64(c.MinBodyRate),

@@ -20,7 +20,7 @@ func TestCertificateWithHighestPriorityIsServed(t *testing.T) {
 		own(5, 3, time.Hour, "*.example"),
 	}}})
 	for name, want := range map[string]int64{"upgraded.example": 2, "replaced.example": 3, "expired.example": 2, "other.example": 5} {
-		c, err := p.certificate(name, nil)
+		c, err := p.selectCertificate(name, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

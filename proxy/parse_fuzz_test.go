@@ -37,11 +37,11 @@ func FuzzRequestHead(f *testing.F) {
 	}
 	p := catchAll(false)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) > maxHead/2 {
+		if len(b) > maxHeaderBytes/2 {
 			return // sizes have tests of their own
 		}
 		requestVerdict(p, b).explained(t, requests)
-		end, _, err := scanHead(b, 0)
+		end, _, err := scanHeader(b, 0)
 		if pieces, perr := scanPieces(b); pieces != end || (perr == nil) != (err == nil) {
 			t.Fatalf("%q ends at %d (%v) as a whole and at %d (%v) byte by byte", b, end, err, pieces, perr)
 		}
@@ -74,7 +74,7 @@ func FuzzRequestHead(f *testing.F) {
 func scanPieces(b []byte) (end int, err error) {
 	next := 0
 	for n := 1; n <= len(b); n++ {
-		if end, next, err = scanHead(b[:n], next); end > 0 || err != nil {
+		if end, next, err = scanHeader(b[:n], next); end > 0 || err != nil {
 			return end, err
 		}
 	}
@@ -133,11 +133,11 @@ func decodeAll(b []byte, n int) (body, trailers []byte, rest int, err error) {
 	c.reset()
 	at, have := 0, 0
 	for {
-		piece, taken, done, err := c.next(b[at:have])
+		data, taken, done, err := c.next(b[at:have])
 		if err != nil {
 			return nil, nil, 0, err
 		}
-		body = append(body, piece...)
+		body = append(body, data...)
 		if at += taken; done {
 			return body, c.trailers, len(b) - at, nil
 		}
@@ -168,16 +168,16 @@ func FuzzAnswerHead(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		answerVerdict(b).explained(t, answers)
-		end, _, err := scanHead(b, 0)
+		end, _, err := scanHeader(b, 0)
 		if err != nil || end == 0 {
 			return
 		}
-		var a answer
+		var a response
 		if a.parse(b[:end]) != nil || a.code < 200 {
 			return
 		}
-		r := request{head: head{minor: 1}, method: http.MethodGet}
-		out := a.append(nil, &r, &trip{service: &service{}}, false)
+		r := request{header: header{minor: 1}, method: http.MethodGet}
+		out := a.append(nil, &r, &requestState{service: &service{}}, false)
 		got, err := http.ReadResponse(bufio.NewReader(io.MultiReader(bytes.NewReader(out), strings.NewReader("0\r\n\r\n"))), nil)
 		if err != nil {
 			t.Fatalf("%q goes on as %q, which net/http refuses: %v", b[:end], out, err)
@@ -186,7 +186,7 @@ func FuzzAnswerHead(f *testing.F) {
 		if got.StatusCode != a.code || got.Header.Get("X-Orch-Node") != "" || got.Close {
 			t.Fatalf("%q goes on as %q, read as %d", b[:end], out, got.StatusCode)
 		}
-		if !a.bodiless(http.MethodGet) && a.length >= 0 && got.ContentLength != a.length {
+		if !a.hasNoBody(http.MethodGet) && a.length >= 0 && got.ContentLength != a.length {
 			t.Fatalf("%q goes on as %q, with length %d", b[:end], out, got.ContentLength)
 		}
 	})

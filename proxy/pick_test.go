@@ -31,18 +31,18 @@ func TestEjectedRowsAreTheLastResort(t *testing.T) {
 	three := pick(3, "the one after it")
 	pick(0, "both are full")
 	pick(0, "one is full, one has been tried", two)
-	three.settle()
+	three.release()
 	pick(3, "there is room")
 	two.drain()
 	pick(1, "no other is left", three)
 	pick(0, "it is full too", three)
-	one.settle()
+	one.release()
 	three.eject(time.Now())
 	pick(1, "all have failed")
-	one.settle()
-	one.until.Store(0)
+	one.release()
+	one.ejectedUntil.Store(0)
 	pick(1, "its time is over")
-	if one.state.Load()&ejected != 0 {
+	if one.state.Load()&stateEjected != 0 {
 		t.Error("it is still passed over")
 	}
 }
@@ -80,7 +80,7 @@ func testEjectedRowServes(t *testing.T) {
 func (l *lab) ejectFor(number int, d time.Duration) {
 	for _, u := range l.routing.Load().services["acts"].rows {
 		if u.Number == number {
-			u.eject(time.Now().Add(d - ejection))
+			u.eject(time.Now().Add(d - ejectionTime))
 		}
 	}
 }

@@ -26,66 +26,66 @@ import (
 // Proxy serves requests on one node.
 type Proxy struct {
 	cfg       Config
-	calls     Config // cfg for calls of gRPC, which may be silent as long as answers
-	bounds    bounds // of a request's head
+	grpcCfg     Config // cfg for calls of gRPC, which may be silent as long as answers
+	limits    headerLimits // of a request's head
 	source    Turns
 	suspects  Suspects
 	dialer    net.Dialer
 	transport *http.Transport
-	surely    *http.Transport // on connections that are surely open
-	prior     *http.Transport // for rows that speak HTTP/2
-	metrics   *metrics
-	clients   registry
-	pipes     pipes
-	works     sync.Pool     // *work
-	buffers   sync.Pool     // *[copySize]byte
+	recentTransport    *http.Transport // on connections that are surely open
+	h2cTransport     *http.Transport // for rows that speak HTTP/2
+	metrics   *proxyMetrics
+	clients   connRegistry
+	pipes     pipePool
+	requestBufs     sync.Pool     // *work
+	copyBufs   sync.Pool     // *[copySize]byte
 	unrouted  rowStats      // answers to requests that no service was found for
-	seen      atomic.Uint64 // requests, for the access log's sample
-	budget    budget        // of requests that are sent again
-	visits    chan visit    // that wait to be logged
-	routing   atomic.Pointer[routing]
-	ending    atomic.Bool             // Run is about to return
-	secure    atomic.Pointer[offered] // where TLS is spoken; nil for nowhere
-	more      chan net.Listener       // for Run
+	requestCount      atomic.Uint64 // requests, for the access log's sample
+	retryBudget    retryBudget        // of requests that are sent again
+	accessLog    chan accessLogEntry    // that wait to be logged
+	routing   atomic.Pointer[routingTable]
+	shuttingDown    atomic.Bool             // Run is about to return
+	tlsEndpoint    atomic.Pointer[tlsEndpoint] // where TLS is spoken; nil for nowhere
+	newListeners      chan net.Listener       // for Run
 
-	setting sync.Mutex // one SetTable at a time; guards what follows
+	mu sync.Mutex // one SetTable at a time; guards what follows
 	pool    map[rowKey]*upstream
-	turns   map[string]*turns
-	lines   map[string]*line
+	turns   map[string]*turnAllocator
+	queues   map[string]*waitQueue
 	seqs    map[string]*atomic.Uint64 // of commands of turns, for the life of the proxy
 	stats   map[statsKey]*rowStats
-	begin   func(*turns) // starts keeping a service's turns, once Run is on
+	startRefiller   func(*turnAllocator) // starts keeping a service's turns, once Run is on
 }
 
 // New returns a proxy; Run starts it.
 func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	cfg = cfg.withDefaults()
-	p := &Proxy{cfg: cfg, source: source, suspects: suspects, pool: map[rowKey]*upstream{}, turns: map[string]*turns{}, lines: map[string]*line{}, seqs: map[string]*atomic.Uint64{}, stats: map[statsKey]*rowStats{}, visits: make(chan visit, accessBuffer), more: make(chan net.Listener)}
+	p := &Proxy{cfg: cfg, source: source, suspects: suspects, pool: map[rowKey]*upstream{}, turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{}, stats: map[statsKey]*rowStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer), newListeners: make(chan net.Listener)}
 	p.dialer = net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
 	p.transport = &http.Transport{
 		DialContext:            p.connect,
-		MaxIdleConnsPerHost:    idlePerRow,
-		IdleConnTimeout:        idleRowTimeout,
+		MaxIdleConnsPerHost:    maxIdlePerUpstream,
+		IdleConnTimeout:        upstreamIdleTimeout,
 		ExpectContinueTimeout:  continueTimeout,
 		DisableCompression:     true, // what the client asked for is what the row is asked for
-		MaxResponseHeaderBytes: maxHead,
+		MaxResponseHeaderBytes: maxHeaderBytes,
 		ReadBufferSize:         16 << 10,
 		WriteBufferSize:        16 << 10,
 	}
-	p.budget.left.Store(retryFloor * retryGather)
-	p.surely = p.transport.Clone()
-	p.surely.IdleConnTimeout = surelyOpen * time.Millisecond
-	p.calls = cfg
-	p.calls.BodyTimeout, p.calls.MinBodyRate = cfg.QuietTimeout, 0
-	p.prior = p.transport.Clone()
-	p.prior.Protocols = new(http.Protocols)
-	p.prior.Protocols.SetUnencryptedHTTP2(true)
-	p.prior.HTTP2 = &http.HTTP2Config{SendPingTimeout: rowPing, PingTimeout: rowPing}
-	p.bounds = bounds{cfg.MaxHead, cfg.MaxFields, cfg.MaxTarget}
-	p.works.New = func() any { return newWork(&p.bounds) }
-	p.buffers.New = func() any { return new([copySize]byte) }
+	p.retryBudget.tokens.Store(minRetriesPerSecond * retryBurstSeconds)
+	p.recentTransport = p.transport.Clone()
+	p.recentTransport.IdleConnTimeout = safeIdleMillis * time.Millisecond
+	p.grpcCfg = cfg
+	p.grpcCfg.BodyTimeout, p.grpcCfg.MinBodyRate = cfg.QuietTimeout, 0
+	p.h2cTransport = p.transport.Clone()
+	p.h2cTransport.Protocols = new(http.Protocols)
+	p.h2cTransport.Protocols.SetUnencryptedHTTP2(true)
+	p.h2cTransport.HTTP2 = &http.HTTP2Config{SendPingTimeout: upstreamPingTimeout, PingTimeout: upstreamPingTimeout}
+	p.limits = headerLimits{cfg.MaxHead, cfg.MaxFields, cfg.MaxTarget}
+	p.requestBufs.New = func() any { return newRequestBuffers(&p.limits) }
+	p.copyBufs.New = func() any { return new([copySize]byte) }
 	p.metrics = newMetrics(p)
-	p.clients.began, p.clients.woken = time.Now(), make(chan struct{}, 1)
+	p.clients.start, p.clients.wakeup = time.Now(), make(chan struct{}, 1)
 	p.SetTable(Table{})
 	if cfg.Registry != nil {
 		cfg.Registry.MustRegister(p.metrics)
@@ -98,32 +98,32 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 // served, and returns.
 func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 	// Requests in flight still take turns while they drain.
-	keep, stop := context.WithCancel(context.WithoutCancel(ctx))
+	refillCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	var keepers sync.WaitGroup
-	p.setting.Lock()
-	p.begin = func(t *turns) { keepers.Go(func() { t.keep(keep) }) }
+	var refillers sync.WaitGroup
+	p.mu.Lock()
+	p.startRefiller = func(t *turnAllocator) { refillers.Go(func() { t.runRefiller(refillCtx) }) }
 	for _, t := range p.turns {
-		p.begin(t)
+		p.startRefiller(t)
 	}
-	p.setting.Unlock()
-	endLog := p.logVisits()
+	p.mu.Unlock()
+	stopAccessLog := p.startAccessLog()
 	err := p.serve(ctx, listeners)
-	endLog()
-	p.setting.Lock()
-	p.begin = func(*turns) {}
-	p.setting.Unlock()
+	stopAccessLog()
+	p.mu.Lock()
+	p.startRefiller = func(*turnAllocator) {}
+	p.mu.Unlock()
 	stop()
-	keepers.Wait()
+	refillers.Wait()
 	p.transport.CloseIdleConnections()
-	p.surely.CloseIdleConnections()
-	p.prior.CloseIdleConnections()
+	p.recentTransport.CloseIdleConnections()
+	p.h2cTransport.CloseIdleConnections()
 	p.pipes.close()
-	p.setting.Lock()
+	p.mu.Lock()
 	for _, u := range p.pool {
 		u.idle.close()
 	}
-	p.setting.Unlock()
+	p.mu.Unlock()
 	return err
 }
 
@@ -131,7 +131,7 @@ func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 // where ctx ends before.
 func (p *Proxy) Also(ctx context.Context, l net.Listener) error {
 	select {
-	case p.more <- l:
+	case p.newListeners <- l:
 		return nil
 	case <-ctx.Done():
 		return errors.Join(context.Cause(ctx), l.Close())
@@ -140,56 +140,56 @@ func (p *Proxy) Also(ctx context.Context, l net.Listener) error {
 
 // serve returns when every connection has been closed.
 func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
-	cut, stop := context.WithCancelCause(context.WithoutCancel(ctx)) // ends what outlives the drain timeout
+	abortCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx)) // ends what outlives the drain timeout
 	defer stop(nil)
 	g, ctx := errgroup.WithContext(ctx)
-	server := p.server(cut)
-	taken := newHandover()
-	g.Go(func() error { return ended(server.Serve(taken)) })
-	g.Go(func() error { p.clients.sweep(cut, p); return nil })
+	server := p.newHTTPServer(abortCtx)
+	http2Conns := newConnListener()
+	g.Go(func() error { return wrapServeError(server.Serve(http2Conns)) })
+	g.Go(func() error { p.clients.sweep(abortCtx, p); return nil })
 	var own []net.Listener
 	var accepting sync.WaitGroup
-	begin := func(l net.Listener) {
-		door, inside := l.(Door)
-		if inside {
-			l = door.Listener
+	startListener := func(l net.Listener) {
+		serviceListener, forService := l.(Door)
+		if forService {
+			l = serviceListener.Listener
 		}
 		secure, tls := l.(*tlsListener)
 		if tls {
-			p.offer(secure)
-		} else if p.cfg.NetHTTP && !inside {
-			g.Go(func() error { return ended(server.Serve(l)) })
+			p.registerTLSListener(secure)
+		} else if p.cfg.NetHTTP && !forService {
+			g.Go(func() error { return wrapServeError(server.Serve(l)) })
 			return
 		}
 		own = append(own, l)
 		accepting.Add(1)
-		g.Go(func() error { return p.accept(ctx, cut, l, door.Service, taken, accepting.Done) })
+		g.Go(func() error { return p.acceptLoop(ctx, abortCtx, l, serviceListener.Service, http2Conns, accepting.Done) })
 	}
 	for _, l := range listeners {
-		begin(l)
+		startListener(l)
 	}
 	for ctx.Err() == nil {
 		select {
-		case l := <-p.more:
-			begin(l)
+		case l := <-p.newListeners:
+			startListener(l)
 		case <-ctx.Done():
 		}
 	}
-	relief, relieved := context.Cause(ctx).(Relieved)
-	p.clients.calm.Store(relieved)
-	p.ending.Store(!relieved) // new clients are to go to other nodes, or to the next process here
+	takeover, takenOver := context.Cause(ctx).(Relieved)
+	p.clients.takenOver.Store(takenOver)
+	p.shuttingDown.Store(!takenOver) // new clients are to go to other nodes, or to the next process here
 	for _, l := range own {
-		endAccept(l)
+		interruptAccept(l)
 	}
 	accepting.Wait() // the others are served in any case
-	drain, cancel := relief.Until, context.CancelFunc(func() {})
-	if !relieved {
+	drain, cancel := takeover.Until, context.CancelFunc(func() {})
+	if !takenOver {
 		drain, cancel = context.WithTimeout(context.WithoutCancel(ctx), p.cfg.DrainTimeout)
 	}
 	defer cancel()
-	late := make(chan struct{})
+	serverDone := make(chan struct{})
 	go func() {
-		defer close(late)
+		defer close(serverDone)
 		if server.Shutdown(drain) != nil {
 			server.Close()
 		}
@@ -197,33 +197,33 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	if !p.clients.drain(drain, &p.metrics.conns) {
 		p.cfg.Logger.Warn("requests cut off at the end of the drain")
 	}
-	<-late
+	<-serverDone
 	stop(errDraining)
-	p.clients.cut()
+	p.clients.abortAll()
 	return g.Wait()
 }
 
-// rowPing is how long a row that speaks HTTP/2 may be silent until it is asked whether it is there,
+// upstreamPingTimeout is how long a row that speaks HTTP/2 may be silent until it is asked whether it is there,
 // and how long it has to say so: the one connection to it is used for all requests.
-const rowPing = 15 * time.Second
+const upstreamPingTimeout = 15 * time.Second
 
 var errDraining = errors.New("the node shuts down")
 
-// server is net/http's, for the connections that it serves.
-func (p *Proxy) server(cut context.Context) *http.Server {
+// newHTTPServer is net/http's, for the connections that it serves.
+func (p *Proxy) newHTTPServer(abortCtx context.Context) *http.Server {
 	all := new(http.Protocols)
 	all.SetHTTP1(true)
 	all.SetHTTP2(true)
 	all.SetUnencryptedHTTP2(true)
 	return &http.Server{
-		Protocols: all, ConnContext: withDoor,
+		Protocols: all, ConnContext: withListenerService,
 		Handler: http.HandlerFunc(p.ServeHTTP), ReadHeaderTimeout: p.cfg.HeadTimeout, IdleTimeout: p.cfg.IdleTimeout, MaxHeaderBytes: p.cfg.MaxHead,
 		ErrorLog:    slog.NewLogLogger(p.cfg.Logger.Handler(), slog.LevelDebug),
-		BaseContext: func(net.Listener) context.Context { return cut },
+		BaseContext: func(net.Listener) context.Context { return abortCtx },
 	}
 }
 
-func ended(err error) error {
+func wrapServeError(err error) error {
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
@@ -243,7 +243,7 @@ func (p *Proxy) Status() []Mode {
 	r := p.routing.Load()
 	for _, s := range r.table.Services {
 		m := Mode{Service: s.Name, Source: Source(s.Mode)}
-		if since := r.services[s.Name].turns.alone.Load(); since != 0 {
+		if since := r.services[s.Name].turns.localSince.Load(); since != 0 {
 			m.Source, m.Since = Local, time.Unix(0, since)
 		}
 		out = append(out, m)

@@ -7,70 +7,70 @@ import (
 
 // request is a parsed head of a request; its bytes stay in the client's buffer.
 type request struct {
-	head
+	header
 	method string
 	target []byte // origin-form, as it came
 	path   string // decoded
 	host   []byte
 	expect bool
 	id     []byte // X-Request-Id: the client's, where it is kept, or made from the first try on
-	made   [idSize]byte
-	// forwards is how many may pass the request on, where its method counts them; -1 is any.
-	forwards int64
-	cut      int // bytes of target that the row does not get
+	idBuf  [requestIDLen]byte
+	// maxForwards is how many may pass the request on, where its method counts them; -1 is any.
+	maxForwards int64
+	stripLen    int // bytes of target that the row does not get
 }
 
-// text is b as a string for as long as b is not written.
-func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+// unsafeString is b as a string for as long as b is not written.
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // parse reads a whole head. secure says whether it came over TLS.
 func (r *request) parse(b []byte, secure bool) error {
 	r.reset()
-	*r = request{head: r.head, forwards: -1}
+	*r = request{header: r.header, maxForwards: -1}
 	end := bytes.IndexByte(b, '\n')
 	line, rest := b[:end-1], b[end+1:]
-	if err := r.parseStart(line); err != nil {
+	if err := r.parseRequestLine(line); err != nil {
 		return err
 	}
 	if err := r.parseFields(rest); err != nil {
 		return err
 	}
-	if err := r.settle(); err != nil {
+	if err := r.finishParse(); err != nil {
 		return err
 	}
-	return r.check(secure)
+	return r.validate(secure)
 }
 
-// parseStart reads METHOD SP target SP HTTP/1.x.
-func (r *request) parseStart(line []byte) error {
+// parseRequestLine reads METHOD SP target SP HTTP/1.x.
+func (r *request) parseRequestLine(line []byte) error {
 	i := bytes.IndexByte(line, ' ')
 	j := bytes.LastIndexByte(line, ' ')
-	if i < 1 || j == i || !all(line[:i], isToken) {
-		return errStart
+	if i < 1 || j == i || !allInClass(line[:i], isToken) {
+		return errRequestLine
 	}
 	version, target := line[j+1:], line[i+1:j]
-	if len(version) != 8 || text(version[:5]) != "HTTP/" || version[6] != '.' {
-		return errStart
+	if len(version) != 8 || unsafeString(version[:5]) != "HTTP/" || version[6] != '.' {
+		return errRequestLine
 	}
-	if text(version) != "HTTP/1.1" && text(version) != "HTTP/1.0" {
+	if unsafeString(version) != "HTTP/1.1" && unsafeString(version) != "HTTP/1.0" {
 		return errVersion
 	}
 	r.minor = version[7] - '0'
-	if len(target) > r.bounds.target {
-		return errTargetSize
+	if len(target) > r.limits.target {
+		return errTargetTooLong
 	}
-	if len(target) == 0 || !all(target, isTarget) {
+	if len(target) == 0 || !allInClass(target, isTarget) {
 		return errTarget
 	}
-	r.method, r.target = text(line[:i]), target
+	r.method, r.target = unsafeString(line[:i]), target
 	if r.method == "CONNECT" {
 		return errConnect
 	}
 	return nil
 }
 
-// check is what the target and the fields must be together.
-func (r *request) check(secure bool) error {
+// validate is what the target and the fields must be together.
+func (r *request) validate(secure bool) error {
 	hosts := 0
 	for i := range r.fields {
 		switch f := &r.fields[i]; f.id {
@@ -78,19 +78,19 @@ func (r *request) check(secure bool) error {
 			hosts++
 			r.host = f.value
 			if f.drop {
-				return errConnection
+				return errConnectionHeader
 			}
 		case fieldExpect:
-			if !fold(f.value, "100-continue") {
+			if !equalFold(f.value, "100-continue") {
 				return errExpect
 			}
 			r.expect = r.minor == 1
-		case fieldForwards:
-			if n, ok := decimal(f.value); ok && r.countsForwards() {
-				r.forwards = n
+		case fieldMaxForwards:
+			if n, ok := parseDecimal(f.value); ok && r.usesMaxForwards() {
+				r.maxForwards = n
 			}
 		case fieldRequestID:
-			if plainID(f.value) {
+			if validRequestID(f.value) {
 				r.id = f.value
 			}
 		}
@@ -99,7 +99,7 @@ func (r *request) check(secure bool) error {
 		return errHost
 	}
 	if r.target[0] != '/' {
-		if err := r.absolute(secure); err != nil {
+		if err := r.parseAbsoluteForm(secure); err != nil {
 			return err
 		}
 	}
@@ -108,19 +108,19 @@ func (r *request) check(secure bool) error {
 		path = path[:i]
 	}
 	if bytes.IndexByte(path, '%') < 0 {
-		r.path = text(path)
+		r.path = unsafeString(path)
 		return nil
 	}
 	if !escapesValid(path) {
 		return errTarget
 	}
-	r.path = decode(text(path))
+	r.path = percentDecode(unsafeString(path))
 	return nil
 }
 
-// absolute turns a target with scheme and host into one without; they must agree with
+// parseAbsoluteForm turns a target with scheme and host into one without; they must agree with
 // the connection and with Host. An asterisk is left to OPTIONS.
-func (r *request) absolute(secure bool) error {
+func (r *request) parseAbsoluteForm(secure bool) error {
 	scheme := "http://"
 	if secure {
 		scheme = "https://"
@@ -129,7 +129,7 @@ func (r *request) absolute(secure bool) error {
 	if r.method == "OPTIONS" && len(t) == 1 && t[0] == '*' {
 		return nil
 	}
-	if len(t) < len(scheme) || !fold(t[:len(scheme)], scheme) {
+	if len(t) < len(scheme) || !equalFold(t[:len(scheme)], scheme) {
 		return errTarget
 	}
 	t = t[len(scheme):]
@@ -156,7 +156,7 @@ func (r *request) absolute(secure bool) error {
 func validHost(b []byte) bool {
 	if len(b) > 0 && b[0] == '[' {
 		i := bytes.IndexByte(b, ']')
-		if i < 2 || !all(b[:i], isHost) {
+		if i < 2 || !allInClass(b[:i], isHost) {
 			return false
 		}
 		return validPort(b[i+1:])
@@ -164,7 +164,7 @@ func validHost(b []byte) bool {
 	if i := bytes.IndexByte(b, ':'); i >= 0 {
 		return i > 0 && validPort(b[i:]) && validHost(b[:i])
 	}
-	return all(b, isHost) && !bytes.ContainsAny(b, "[]") && escapesValid(b)
+	return allInClass(b, isHost) && !bytes.ContainsAny(b, "[]") && escapesValid(b)
 }
 
 func validPort(b []byte) bool {
@@ -179,45 +179,45 @@ func validPort(b []byte) bool {
 	return b[0] == ':' && len(b) <= 6
 }
 
-// plainID says whether a request ID is kept: others might be written to a log.
-func plainID[T []byte | string](b T) bool {
+// validRequestID says whether a request ID is kept: others might be written to a log.
+func validRequestID[T []byte | string](b T) bool {
 	if len(b) == 0 || len(b) > 128 {
 		return false
 	}
 	for i := range len(b) {
-		if classes[b[i]]&isID == 0 {
+		if byteClasses[b[i]]&isID == 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// countsForwards says whether Max-Forwards counts for the request (RFC 9110, 7.6.2).
-func (r *request) countsForwards() bool { return r.method == "OPTIONS" || r.method == "TRACE" }
+// usesMaxForwards says whether Max-Forwards counts for the request (RFC 9110, 7.6.2).
+func (r *request) usesMaxForwards() bool { return r.method == "OPTIONS" || r.method == "TRACE" }
 
-// lastStop is the answer to a request that may go no further, or nil.
-func lastStop(method string, forwards int64) error {
+// checkMaxForwards is the answer to a request that may go no further, or nil.
+func checkMaxForwards(method string, forwards int64) error {
 	switch {
 	case forwards != 0:
 		return nil
 	case method == "TRACE":
 		return errTrace
 	}
-	return errEndsHere
+	return errFinalRecipient
 }
 
-// keepAlive says whether the client's connection goes on after the answer.
+// enableKeepAlive says whether the client's connection goes on after the answer.
 func (r *request) keepAlive() bool {
 	if r.minor == 0 {
-		return r.keep && !r.close
+		return r.connKeepAlive && !r.connClose
 	}
-	return !r.close
+	return !r.connClose
 }
 
-// bodiless says that no body follows the head.
-func (r *request) bodiless() bool { return !r.chunked && r.length <= 0 }
+// hasNoBody says that no body follows the head.
+func (r *request) hasNoBody() bool { return !r.chunked && r.length <= 0 }
 
-// upgrades says whether the request asks for a switch of protocols that is passed on.
-func (r *request) upgrades() bool {
-	return r.upgrade && r.minor == 1 && r.bodiless() && upgradeAllowed(r.method, text(r.protocol))
+// wantsUpgrade says whether the request asks for a switch of protocols that is passed on.
+func (r *request) wantsUpgrade() bool {
+	return r.connUpgrade && r.minor == 1 && r.hasNoBody() && upgradeAllowed(r.method, unsafeString(r.protocol))
 }

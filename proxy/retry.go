@@ -9,60 +9,60 @@ import (
 
 // What may be sent again, and how often.
 
-// sent is how much of a request may have reached a row.
-type sent int
+// sendState is how much of a request may have reached a row.
+type sendState int
 
 const (
-	nothing   sent = iota // no byte of it
-	something             // perhaps all of it
+	sentNothing sendState = iota // no byte of it
+	sentMaybe                    // perhaps all of it
 )
 
-// failed settles a try that ended with err, passes the row over for a moment and tells the
+// handleFailure settles a try that ended with err, passes the row over for a moment and tells the
 // leader. It returns nil where another row may have the request, else what the client is
 // told. whole means that all of the request's body is still at hand.
-func (t *trip) failed(u *upstream, err error, s sent, whole bool) error {
-	t.settle()
-	if !blames(err) {
+func (t *requestState) handleFailure(u *upstream, err error, s sendState, replayable bool) error {
+	t.releaseUpstream()
+	if !isUpstreamFault(err) {
 		return err
 	}
-	t.blame(u, err)
-	tell := err
-	if s == something {
-		tell = errCut
+	t.reportFailure(u, err)
+	clientErr := err
+	if s == sentMaybe {
+		clientErr = errUpstreamClosed
 	}
-	if !mayRetry(t.method, s, whole) || s == something && !lost(err) && !t.oneMore() {
-		return tell
+	if !mayRetry(t.method, s, replayable) || s == sentMaybe && !isNetworkUnreachable(err) && !t.allowResend() {
+		return clientErr
 	}
-	t.again(u, tell)
+	t.prepareRetry(u, clientErr)
 	return nil
 }
 
 // mayRetry is the one place that says whether another row may get a request: when
 // nothing was sent, any method; after that only an idempotent one; and never when part
 // of its body is gone.
-func mayRetry(method string, s sent, whole bool) bool {
-	return whole && (s == nothing || idempotent(method))
+func mayRetry(method string, s sendState, replayable bool) bool {
+	return replayable && (s == sentNothing || isIdempotent(method))
 }
 
-// blames says whether err is surely the row's fault.
-func blames(err error) bool {
-	var r *refusal
+// isUpstreamFault says whether err is surely the row's fault.
+func isUpstreamFault(err error) bool {
+	var r *localResponse
 	var tooLarge *http.MaxBytesError
-	return !errors.As(err, &r) && !errors.As(err, &tooLarge) && !errors.Is(err, errGone)
+	return !errors.As(err, &r) && !errors.As(err, &tooLarge) && !errors.Is(err, errClientGone)
 }
 
-// lost says whether err speaks of the way to a row, not of its process: no container took
+// isNetworkUnreachable says whether err speaks of the way to a row, not of its process: no container took
 // what was sent.
-func lost(err error) bool {
-	for _, way := range [...]error{syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.ETIMEDOUT} {
-		if errors.Is(err, way) {
+func isNetworkUnreachable(err error) bool {
+	for _, target := range [...]error{syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.ETIMEDOUT} {
+		if errors.Is(err, target) {
 			return true
 		}
 	}
 	return false
 }
 
-func idempotent(method string) bool {
+func isIdempotent(method string) bool {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodPut, http.MethodDelete, http.MethodOptions, http.MethodTrace:
 		return true
@@ -70,56 +70,56 @@ func idempotent(method string) bool {
 	return false
 }
 
-// safe says whether a request may be answered by another row after one has answered.
-func safe(method string) bool { return method == http.MethodGet || method == http.MethodHead }
+// isSafeMethod says whether a request may be answered by another row after one has answered.
+func isSafeMethod(method string) bool { return method == http.MethodGet || method == http.MethodHead }
 
-// again has the next row get the request, one of another node where there is one: what ended
+// prepareRetry has the next row get the request, one of another node where there is one: what ended
 // this row may have ended all of its node. tell is for the client if there is no other.
-func (t *trip) again(u *upstream, tell error) {
-	t.settle()
-	t.avoid, t.last = u.Node, tell
+func (t *requestState) prepareRetry(u *upstream, clientErr error) {
+	t.releaseUpstream()
+	t.avoidNode, t.lastErr = u.Node, clientErr
 	t.proxy.metrics.retries.Add(1)
 }
 
-// oneMore says whether a request may go on that a container has taken and not answered: only
+// allowResend says whether a request may go on that a container has taken and not answered: only
 // once, for it may be what ends them, and within the budget of this node.
-func (t *trip) oneMore() bool {
-	if t.taken {
+func (t *requestState) allowResend() bool {
+	if t.delivered {
 		return false
 	}
-	t.taken = true
-	if !t.proxy.budget.spend() {
-		t.proxy.metrics.met(limitRetry)
+	t.delivered = true
+	if !t.proxy.retryBudget.spend() {
+		t.proxy.metrics.countLimit(limitRetry)
 		return false
 	}
 	return true
 }
 
-// budget bounds the requests that are sent again after a container took them, or an overload
-// would double itself: one in retryShare of those answered lately, and retryFloor a second.
-type budget struct{ left atomic.Int64 }
+// retryBudget bounds the requests that are sent again after a container took them, or an overload
+// would double itself: one in responsesPerRetry of those answered lately, and minRetriesPerSecond a second.
+type retryBudget struct{ tokens atomic.Int64 }
 
 const (
-	retryShare  = 5
-	retryFloor  = 10
-	retryGather = 10 // seconds' worth that is kept
+	responsesPerRetry   = 5
+	minRetriesPerSecond = 10
+	retryBurstSeconds   = 10 // seconds' worth that is kept
 )
 
-func (b *budget) spend() bool {
+func (b *retryBudget) spend() bool {
 	for {
-		left := b.left.Load()
+		left := b.tokens.Load()
 		if left <= 0 {
 			return false
 		}
-		if b.left.CompareAndSwap(left, left-1) {
+		if b.tokens.CompareAndSwap(left, left-1) {
 			return true
 		}
 	}
 }
 
-// fill is called each second, with the requests answered in it. What is spent meanwhile may
+// refill is called each second, with the requests answered in it. What is spent meanwhile may
 // be forgotten.
-func (b *budget) fill(answered uint64) {
-	gain := int64(answered/retryShare) + retryFloor
-	b.left.Store(min(b.left.Load()+gain, gain*retryGather))
+func (b *retryBudget) refill(responses uint64) {
+	gain := int64(responses/responsesPerRetry) + minRetriesPerSecond
+	b.tokens.Store(min(b.tokens.Load()+gain, gain*retryBurstSeconds))
 }

@@ -86,7 +86,7 @@ func testRetriesHaveABudget(t *testing.T) {
 	var died atomic.Int64
 	registry := prometheus.NewRegistry()
 	p := startLimited(t, Config{Registry: registry}, patient(mortal(t, 1, &died), mortal(t, 2, &died)))
-	p.budget.left.Store(-1 << 40)
+	p.retryBudget.tokens.Store(-1 << 40)
 	if resp, _ := do(t, "GET", p.url+"/die", ""); resp.StatusCode != 502 || died.Load() != 1 {
 		t.Errorf("%s, and %d died", resp.Status, died.Load())
 	}
@@ -97,19 +97,19 @@ func testRetriesHaveABudget(t *testing.T) {
 }
 
 func TestBudget(t *testing.T) {
-	var b budget
-	for range 3 * retryGather {
-		b.fill(100)
+	var b retryBudget
+	for range 3 * retryBurstSeconds {
+		b.refill(100)
 	}
 	spent := 0
 	for b.spend() {
 		spent++
 	}
-	if want := (100/retryShare + retryFloor) * retryGather; spent != want {
+	if want := (100/responsesPerRetry + minRetriesPerSecond) * retryBurstSeconds; spent != want {
 		t.Errorf("%d are kept, want %d", spent, want)
 	}
-	b.fill(0)
-	for range retryFloor {
+	b.refill(0)
+	for range minRetriesPerSecond {
 		if !b.spend() {
 			t.Fatal("less than the floor")
 		}
@@ -139,7 +139,7 @@ func testSurelyOpen(t *testing.T) {
 			if resp, body := do(t, method, p.url+"/", ""); resp.StatusCode != 200 {
 				t.Errorf("%s: %s %s", method, resp.Status, body)
 			}
-			<-time.After((surelyOpen + 200) * time.Millisecond)
+			<-time.After((safeIdleMillis + 200) * time.Millisecond)
 		}
 		if n := len(conns); n != 3 || p.metrics.retries.Load() != 0 {
 			t.Errorf("%s: %d connections, want 3; %d sent again", method, n, p.metrics.retries.Load())

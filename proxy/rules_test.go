@@ -343,11 +343,11 @@ func testRunDrains(t *testing.T) {
 
 // picked is a service of three rows with turns without end.
 func picked() *service {
-	s := &service{turns: newTurns("acts", "n1", nil, new(atomic.Uint64))}
+	s := &service{turns: newTurnAllocator("acts", "n1", nil, new(atomic.Uint64))}
 	for i := range 3 {
 		s.rows = append(s.rows, &upstream{Row: Row{Number: i + 1}, limit: 1024})
 	}
-	s.turns.current.Store(&run{end: 1 << 62, half: 1 << 61})
+	s.turns.current.Store(&turnLease{end: 1 << 62, half: 1 << 61})
 	return s
 }
 
@@ -358,7 +358,7 @@ func BenchmarkPick(b *testing.B) {
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			turn, _ := s.turns.spend()
-			s.pick(turn, nil, "").settle()
+			s.pick(turn, nil, "").release()
 		}
 	})
 }

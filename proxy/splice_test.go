@@ -35,8 +35,8 @@ func pipesKept(t *testing.T, p *lab) int {
 	p.pipes.mu.Lock()
 	defer p.pipes.mu.Unlock()
 	for _, s := range p.pipes.free {
-		if n, err := unix.IoctlGetInt(s.r, unix.TIOCINQ); err != nil || n != 0 || s.held != 0 || s.faulty {
-			t.Errorf("a pipe is kept that holds %d bytes, by its own count %d (faulty: %t), %v", n, s.held, s.faulty, err)
+		if n, err := unix.IoctlGetInt(s.r, unix.TIOCINQ); err != nil || n != 0 || s.buffered != 0 || s.faulty {
+			t.Errorf("a pipe is kept that holds %d bytes, by its own count %d (faulty: %t), %v", n, s.buffered, s.faulty, err)
 		}
 	}
 	return len(p.pipes.free)
@@ -117,11 +117,11 @@ func TestSplicerCountsNoErrors(t *testing.T) {
 	defer near.Close()
 	far.(*net.TCPConn).SetLinger(0)
 	far.Close()
-	s := newSplicer()
-	if n, err := s.in(sock(near), 1<<20); n != 0 || err == nil || s.held != 0 {
-		t.Errorf("%d bytes, %v; the pipe holds %d", n, err, s.held)
+	s := newSplicePipe()
+	if n, err := s.fillFrom(rawSocket(near), 1<<20); n != 0 || err == nil || s.buffered != 0 {
+		t.Errorf("%d bytes, %v; the pipe holds %d", n, err, s.buffered)
 	}
-	var kept pipes
+	var kept pipePool
 	kept.put(s)
 	if len(kept.free) != 0 {
 		t.Error("it is kept")
@@ -152,18 +152,18 @@ func TestSplicedBodyThenRequest(t *testing.T) {
 }
 
 func TestPipesThatNobodyNeedsAreClosed(t *testing.T) {
-	var p pipes
+	var p pipePool
 	defer p.close()
-	for _, s := range []*splicer{p.get(), p.get(), p.get()} {
+	for _, s := range []*splicePipe{p.get(), p.get(), p.get()} {
 		p.put(s)
 	}
 	for i, want := range []int{3, 3, 1, 1, 1} {
 		p.put(p.get())
-		if p.trim(pipeRest + int64(i)*pipeRest/2); len(p.free) != want {
+		if p.trim(pipeIdleMillis + int64(i)*pipeIdleMillis/2); len(p.free) != want {
 			t.Fatalf("trim %d keeps %d, want %d", i, len(p.free), want)
 		}
 	}
-	if p.trim(4 * pipeRest); len(p.free) != 0 {
+	if p.trim(4 * pipeIdleMillis); len(p.free) != 0 {
 		t.Errorf("%d are kept at rest", len(p.free))
 	}
 }

@@ -20,7 +20,7 @@ const (
 	firstBucket = 17 // log2 of the first bound in ns
 )
 
-func (s *rowStats) answered(code int, d time.Duration) {
+func (s *rowStats) record(code int, d time.Duration) {
 	if code < 100 || code > 599 {
 		code = 599
 	}
@@ -37,10 +37,10 @@ func (s *rowStats) count() (n uint64) {
 	return n
 }
 
-// answered counts the requests that rows have answered.
-func (p *Proxy) answered() (n uint64) {
-	p.setting.Lock()
-	defer p.setting.Unlock()
+// upstreamResponseCount counts the requests that rows have answered.
+func (p *Proxy) upstreamResponseCount() (n uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for k, s := range p.stats {
 		if k.number != 0 {
 			n += s.count()

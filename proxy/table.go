@@ -38,7 +38,7 @@ type Service struct {
 	Rows          []Row         // in rotation order, and draining ones
 	HealthPath    string        // empty where it is not asked by HTTP
 	HealthHost    string        // the Host header that it is asked with; empty: its address
-	HealthTimeout time.Duration // of one question; 0: healthTimeout
+	HealthTimeout time.Duration // of one question; 0: defaultHealthTimeout
 	StripPrefix   bool          // rows do not see the route
 	TCP           bool          `json:",omitzero"` // it speaks no HTTP: connections are passed on as they are
 	// Inside is an address of this machine that is the service's alone, on whatever port.

@@ -24,7 +24,7 @@ func TestRoomFollowsHealth(t *testing.T) {
 	}{
 		"late: half of what it has":      {1024, 100, 1, 0, 50},
 		"late again: half of its room":   {50, 100, 1, 0, 25},
-		"never nothing":                  {2, 0, 1, 0, leastRoom},
+		"never nothing":                  {2, 0, 1, 0, minCapacity},
 		"just in time":                   {16, 16, 0.9, 0, 12},
 		"in time, and not throttled":     {1024, 1000, 0.9, 0, 1024},
 		"in time":                        {16, 16, 0.4, 0, 16},
@@ -33,19 +33,19 @@ func TestRoomFollowsHealth(t *testing.T) {
 		"never above the limit":          {1000, 1000, 0.01, 0, 1024},
 		"what it bears takes no room":    {2, 400, 0.1, 0, 451},
 		"room that is not used stays":    {16, 3, 0.01, time.Second, 16},
-		"until it has not been for long": {16, 3, 0.01, throttleRest, 1024},
+		"until it has not been for long": {16, 3, 0.01, throttleCooldown, 1024},
 	} {
-		th := throttle{margin: 1, needed: now.Add(-c.calm)}
-		if got := th.next(c.room, 1024, c.inFlight, c.share, now); got != c.want {
+		th := throttleState{margin: 1, neededAt: now.Add(-c.calm)}
+		if got := th.nextCapacity(c.room, 1024, c.inFlight, c.share, now); got != c.want {
 			t.Errorf("%s: room for %d, want %d", name, got, c.want)
 		}
 	}
 }
 
 func TestHealthThatIsAlwaysSlowHoldsNothingBack(t *testing.T) {
-	th, room := throttle{margin: 1}, uint64(16)
+	th, room := throttleState{margin: 1}, uint64(16)
 	for range 200 {
-		room = th.next(room, 1024, room, 0.6, time.Now())
+		room = th.nextCapacity(room, 1024, room, 0.6, time.Now())
 	}
 	if room != 1024 {
 		t.Errorf("room for %d", room)
@@ -53,18 +53,18 @@ func TestHealthThatIsAlwaysSlowHoldsNothingBack(t *testing.T) {
 }
 
 func TestOnlyAPileIsWorthAQuestion(t *testing.T) {
-	var th throttle
-	if th.piles(pile-1, 0) || th.piles(500, 10_000) {
+	var th throttleState
+	if th.isBacklogged(backlogThreshold-1, 0) || th.isBacklogged(500, 10_000) {
 		t.Error("a few requests, or many that are answered, are a pile")
 	}
-	if !th.piles(500, 10_010) {
+	if !th.isBacklogged(500, 10_010) {
 		t.Error("500 requests of which ten were answered are no pile")
 	}
-	th.next(1024, 1024, 500, 0.01, time.Now())
-	if th.piles(505, 10_010) {
+	th.nextCapacity(1024, 1024, 500, 0.01, time.Now())
+	if th.isBacklogged(505, 10_010) {
 		t.Error("a row is asked again about what it bears")
 	}
-	if th.piles(0, 10_515) || !th.piles(100, 10_515) {
+	if th.isBacklogged(0, 10_515) || !th.isBacklogged(100, 10_515) {
 		t.Error("what it bore once still counts after it has ended")
 	}
 }
@@ -80,7 +80,7 @@ type swamp struct {
 // swamped returns when a pile of requests has had the row throttled.
 func swamped(t *testing.T, timeout time.Duration) *swamp {
 	s := piledUp(t, 50*time.Millisecond)
-	local.Until(t, "the row is throttled", func() bool { return s.service().rows[0].room() < pile })
+	local.Until(t, "the row is throttled", func() bool { return s.service().rows[0].capacity() < backlogThreshold })
 	s.change(func(sv *Service) { sv.Timeout = timeout })
 	return s
 }
@@ -97,10 +97,10 @@ func piledUp(t *testing.T, healthTimeout time.Duration) *swamp {
 	s.table.Services[0].HealthTimeout = healthTimeout
 	s.lab = startLimited(t, Config{Hold: 10 * time.Millisecond}, s.table)
 	t.Cleanup(s.free)
-	for range pile {
+	for range backlogThreshold {
 		s.send(t)
 	}
-	local.Until(t, "the row is asked", func() bool { return s.entered.Load() == pile && s.service().throttledRows() == 1 })
+	local.Until(t, "the row is asked", func() bool { return s.entered.Load() == backlogThreshold && s.service().throttledRows() == 1 })
 	return s
 }
 
@@ -135,10 +135,10 @@ func TestThrottledRowGetsNoMore(t *testing.T) {
 	both(t, func(t *testing.T) {
 		const timeout = 200 * time.Millisecond
 		s := swamped(t, timeout)
-		began := time.Now()
+		start := time.Now()
 		wantStatus(t, s.send(t), http.StatusServiceUnavailable)
-		if took := time.Since(began); took < timeout || s.entered.Load() != pile {
-			t.Errorf("refused after %v, want %v; the row has %d requests, want %d", took, timeout, s.entered.Load(), pile)
+		if took := time.Since(start); took < timeout || s.entered.Load() != backlogThreshold {
+			t.Errorf("refused after %v, want %v; the row has %d requests, want %d", took, timeout, s.entered.Load(), backlogThreshold)
 		}
 	})
 }
@@ -155,8 +155,8 @@ func TestThrottleKeepsOnlyClientsThatWait(t *testing.T) {
 func TestNewRowBesideAThrottledOneBeginsSlowly(t *testing.T) {
 	s := swamped(t, 0)
 	s.change(func(sv *Service) { sv.Rows = append(sv.Rows, backend(t, 2, nil)) })
-	if room := s.service().rows[1].room(); room != leastRoom {
-		t.Errorf("room for %d, want %d", room, leastRoom)
+	if room := s.service().rows[1].capacity(); room != minCapacity {
+		t.Errorf("room for %d, want %d", room, minCapacity)
 	}
 	wantStatus(t, s.send(t), http.StatusOK)
 	s.change(func(sv *Service) { sv.HealthPath = "" })
@@ -166,10 +166,10 @@ func TestNewRowBesideAThrottledOneBeginsSlowly(t *testing.T) {
 func TestPileGrowsLittleWhileItsRowIsAsked(t *testing.T) {
 	s := piledUp(t, time.Hour)
 	var more []net.Conn
-	for range 2 * pile {
+	for range 2 * backlogThreshold {
 		more = append(more, s.send(t))
 	}
-	local.Until(t, "half of them wait", func() bool { return s.entered.Load() == 2*pile && s.service().line.waiting.Load() == pile })
+	local.Until(t, "half of them wait", func() bool { return s.entered.Load() == 2*backlogThreshold && s.service().queue.waiting.Load() == backlogThreshold })
 	s.free()
 	for _, c := range more {
 		wantStatus(t, c, http.StatusOK)

@@ -22,7 +22,7 @@ func Secure(l net.Listener, certFile, keyFile string) (net.Listener, error) {
 	if certFile == "" && keyFile == "" {
 		return t, nil
 	}
-	t.files = &certificate{certFile: certFile, keyFile: keyFile}
+	t.files = &certFiles{certFile: certFile, keyFile: keyFile}
 	t.config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.files.get() } // until a proxy has it
 	if _, err := t.files.get(); err != nil {
 		return nil, err
@@ -34,7 +34,7 @@ func Secure(l net.Listener, certFile, keyFile string) (net.Listener, error) {
 // the listener, from which connections inherit it: that spares system calls for each.
 func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	c := net.ListenConfig{KeepAlive: -1, Control: func(_, _ string, raw syscall.RawConn) (err error) {
-		if cerr := raw.Control(func(fd uintptr) { err = keepAlive(int(fd)) }); cerr != nil {
+		if cerr := raw.Control(func(fd uintptr) { err = enableKeepAlive(int(fd)) }); cerr != nil {
 			return cerr
 		}
 		return err
@@ -42,9 +42,9 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	return c.Listen(ctx, "tcp", addr)
 }
 
-// keepAlive makes the kernel ask after peers that are silent: one that has vanished is
+// enableKeepAlive makes the kernel ask after peers that are silent: one that has vanished is
 // found after 15 + 9 × 15 s.
-func keepAlive(fd int) error {
+func enableKeepAlive(fd int) error {
 	return errors.Join(
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1),
 		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, 15),
@@ -56,7 +56,7 @@ func keepAlive(fd int) error {
 type tlsListener struct {
 	net.Listener
 	config *tls.Config
-	files  *certificate // nil where there are none
+	files  *certFiles // nil where there are none
 }
 
 // Accept returns a connection whose handshake is still to come.
@@ -65,19 +65,19 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	under := newNoted(c)
-	return &tlsConn{tls.Server(under, l.config), under}, nil
+	tracked := newTrackedConn(c)
+	return &tlsConn{tls.Server(tracked, l.config), tracked}, nil
 }
 
 type tlsConn struct {
 	*tls.Conn
-	under *noted
+	tracked *trackedConn
 }
 
-// turnAway closes a connection that is one too many, and says so where that costs nothing.
-func turnAway(conn net.Conn) {
-	if raw := sock(conn); raw != nil {
-		full := errFull.append(nil, nil, true)
+// rejectConn closes a connection that is one too many, and says so where that costs nothing.
+func rejectConn(conn net.Conn) {
+	if raw := rawSocket(conn); raw != nil {
+		full := errTooManyConns.append(nil, nil, true)
 		if err := raw.Control(func(fd uintptr) { send(fd, full, 0) }); err == nil {
 			conn.(*net.TCPConn).CloseWrite() // the close follows at once
 		}
@@ -85,41 +85,41 @@ func turnAway(conn net.Conn) {
 	conn.Close()
 }
 
-// certificate is a pair of files, read again when one has changed.
-type certificate struct {
+// certFiles is a pair of files, read again when one has changed.
+type certFiles struct {
 	certFile, keyFile string
 
-	mu     sync.Mutex
-	pair   *tls.Certificate
-	looked time.Time
-	stamp  [2]time.Time
+	mu        sync.Mutex
+	pair      *tls.Certificate
+	checkedAt time.Time
+	modTimes  [2]time.Time
 }
 
-// lookInterval bounds how often the files are looked at.
-const lookInterval = time.Second
+// certReloadInterval bounds how often the files are looked at.
+const certReloadInterval = time.Second
 
 // get returns the newest pair; a pair that does not fit, as in the middle of a change,
 // leaves the last one in force.
-func (c *certificate) get() (*tls.Certificate, error) {
+func (c *certFiles) get() (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pair != nil && time.Since(c.looked) < lookInterval {
+	if c.pair != nil && time.Since(c.checkedAt) < certReloadInterval {
 		return c.pair, nil
 	}
-	c.looked = time.Now()
-	var stamp [2]time.Time
+	c.checkedAt = time.Now()
+	var modTimes [2]time.Time
 	for i, f := range [2]string{c.certFile, c.keyFile} {
 		if st, err := os.Stat(f); err == nil {
-			stamp[i] = st.ModTime()
+			modTimes[i] = st.ModTime()
 		}
 	}
-	if c.pair != nil && stamp == c.stamp {
+	if c.pair != nil && modTimes == c.modTimes {
 		return c.pair, nil
 	}
 	pair, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
 	switch {
 	case err == nil:
-		c.pair, c.stamp = &pair, stamp
+		c.pair, c.modTimes = &pair, modTimes
 	case c.pair == nil:
 		return nil, fmt.Errorf("read certificate %s and key %s: %w; give a PEM certificate and the key that belongs to it", c.certFile, c.keyFile, err)
 	}

@@ -179,7 +179,7 @@ func TestCertificateChanges(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "key.pem"), []byte("none"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(lookInterval + lookInterval/2); time.Now().Before(end); {
+	for end := time.Now().Add(certReloadInterval + certReloadInterval/2); time.Now().Before(end); {
 		if n := serial(); n != 2 {
 			t.Fatalf("serial %d with a key that is none", n)
 		}

@@ -14,14 +14,14 @@ const (
 	leaseSpan = 50 * time.Millisecond
 	// maxLease bounds a lease, in turns: 50 ms at 80,000 req/s.
 	maxLease = 4096
-	// dryWait is how long requests wait, once, for a lease that is on its way; a
+	// leaseWaitTimeout is how long requests wait, once, for a lease that is on its way; a
 	// command takes 1 to 20 ms. After it the node goes on by local turns until the
 	// lease comes.
-	dryWait = 100 * time.Millisecond
-	// exactWait is the same for a request's own turn: two elections of the lan profile.
-	exactWait = time.Second
-	// takeRetry is the pause after a command that failed.
-	takeRetry = 100 * time.Millisecond
+	leaseWaitTimeout = 100 * time.Millisecond
+	// exactWaitTimeout is the same for a request's own turn: two elections of the lan profile.
+	exactWaitTimeout = time.Second
+	// takeRetryDelay is the pause after a command that failed.
+	takeRetryDelay = 100 * time.Millisecond
 	// reportInterval is how long served requests may go unreported.
 	reportInterval = time.Second
 	// maxWaiting bounds the requests that wait for exact turns, and the turns of one
@@ -41,8 +41,8 @@ const (
 
 var sources = [3]Source{Leased, Exact, Local}
 
-// run is a stretch of turns in hand. next may pass end; what is past it is not a turn.
-type run struct {
+// turnLease is a stretch of turns in hand. next may pass end; what is past it is not a turn.
+type turnLease struct {
 	_    [64]byte
 	next atomic.Uint64 // every request writes it: a cache line of its own
 	_    [64]byte
@@ -50,36 +50,36 @@ type run struct {
 	half uint64
 }
 
-// left is how many turns of the run nobody has spent.
-func (r *run) left() uint64 { return r.end - min(r.next.Load(), r.end) }
+// remaining is how many turns of the run nobody has spent.
+func (r *turnLease) remaining() uint64 { return r.end - min(r.next.Load(), r.end) }
 
-// turns is what this node has in hand of one service's turn.
+// turnAllocator is what this node has in hand of one service's turn.
 //
 // Shares stay even because every node spends consecutive turns, leased and local ones
 // alike: what keeps a row from its exact share is only where stretches begin and end.
 // So a lease in hand is spent to its end, never thrown away, and at most two are held.
-type turns struct {
+type turnAllocator struct {
 	name   string
 	source Turns
 	seq    *atomic.Uint64 // of the last command; a service that comes again goes on with it
 
-	current atomic.Pointer[run]
-	spare   atomic.Pointer[run]
-	local   atomic.Uint64 // the next local turn; it begins at an offset of this node's own
-	first   uint64        // that offset
-	issued  atomic.Uint64 // turns of all leases taken
-	exactly atomic.Uint64 // exact turns handed out
-	// alone is the time (ns since the epoch) since which the node goes on by local
+	current    atomic.Pointer[turnLease]
+	spare      atomic.Pointer[turnLease]
+	local      atomic.Uint64 // the next local turn; it begins at an offset of this node's own
+	first      uint64        // that offset
+	issued     atomic.Uint64 // turns of all leases taken
+	exactCount atomic.Uint64 // exact turns handed out
+	// localSince is the time (ns since the epoch) since which the node goes on by local
 	// turns: a command failed, or takes too long. 0 is well.
-	alone  atomic.Int64
-	served atomic.Uint64 // counted, not yet in a report
-	busy   atomic.Uint64 // as served; see AddLoad
-	worked atomic.Uint64
-	// hungry is set when a lease is half spent or missing, and only then is another
+	localSince atomic.Int64
+	served     atomic.Uint64 // counted, not yet in a report
+	busy       atomic.Uint64 // as served; see AddLoad
+	worked     atomic.Uint64
+	// needsLease is set when a lease is half spent or missing, and only then is another
 	// one taken: turns that nobody spends would be turns that some row misses.
-	hungry    atomic.Bool
-	dry       atomic.Int64 // requests that wait for a lease
-	leaseSize atomic.Int64 // of the last one
+	needsLease   atomic.Bool
+	leaseWaiters atomic.Int64 // requests that wait for a lease
+	leaseSize    atomic.Int64 // of the last one
 
 	kick chan struct{}
 	quit chan struct{}
@@ -89,75 +89,75 @@ type turns struct {
 	waiting []chan uint64 // for exact turns
 }
 
-func newTurns(name, node string, source Turns, seq *atomic.Uint64) *turns {
+func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turnAllocator {
 	h := fnv.New64a()
 	h.Write([]byte(node + "\x00" + name))
-	t := &turns{name: name, source: source, seq: seq, kick: make(chan struct{}, 1), quit: make(chan struct{}), filled: make(chan struct{}), first: h.Sum64() >> 16}
+	t := &turnAllocator{name: name, source: source, seq: seq, kick: make(chan struct{}, 1), quit: make(chan struct{}), filled: make(chan struct{}), first: h.Sum64() >> 16}
 	t.local.Store(t.first)
-	t.current.Store(&run{})
+	t.current.Store(&turnLease{})
 	return t
 }
 
-func (t *turns) stop() { close(t.quit) }
+func (t *turnAllocator) stop() { close(t.quit) }
 
 // take returns the turn of one request, from the source its service asks for if that
 // is to be had.
-func (t *turns) take(ctx context.Context, exact bool) (uint64, Source) {
+func (t *turnAllocator) take(ctx context.Context, exact bool) (uint64, Source) {
 	if exact {
-		return t.exact(ctx)
+		return t.takeExact(ctx)
 	}
 	if turn, ok := t.spend(); ok {
 		return turn, Leased
 	}
-	return t.wait(ctx)
+	return t.waitForLease(ctx)
 }
 
-// wait is for a request that finds no lease in hand: it waits for the one on its way,
+// waitForLease is for a request that finds no lease in hand: it waits for the one on its way,
 // and without a quorum it goes on by a local turn at once.
-func (t *turns) wait(ctx context.Context) (uint64, Source) {
-	if t.alone.Load() == 0 {
-		t.dry.Add(1)
-		defer t.dry.Add(-1)
-		timeout := time.NewTimer(dryWait)
+func (t *turnAllocator) waitForLease(ctx context.Context) (uint64, Source) {
+	if t.localSince.Load() == 0 {
+		t.leaseWaiters.Add(1)
+		defer t.leaseWaiters.Add(-1)
+		timeout := time.NewTimer(leaseWaitTimeout)
 		defer timeout.Stop()
-		for t.alone.Load() == 0 {
+		for t.localSince.Load() == 0 {
 			t.mu.Lock()
 			filled := t.filled
 			t.mu.Unlock()
 			if turn, ok := t.spend(); ok {
 				return turn, Leased
 			}
-			t.hunger()
+			t.requestLease()
 			select {
 			case <-filled:
 				continue
 			case <-timeout.C:
-				t.goAlone()
+				t.fallBackToLocal()
 			case <-ctx.Done():
 			}
 			break
 		}
 	}
-	t.hunger()
+	t.requestLease()
 	return t.local.Add(1) - 1, Local
 }
 
-func (t *turns) goAlone() { t.alone.CompareAndSwap(0, time.Now().UnixNano()) }
+func (t *turnAllocator) fallBackToLocal() { t.localSince.CompareAndSwap(0, time.Now().UnixNano()) }
 
-func (t *turns) hunger() {
-	if !t.hungry.Swap(true) {
-		t.poke()
+func (t *turnAllocator) requestLease() {
+	if !t.needsLease.Swap(true) {
+		t.wakeRefiller()
 	}
 }
 
 // spend takes a turn from memory: no wait, no lock, no allocation.
-func (t *turns) spend() (uint64, bool) {
+func (t *turnAllocator) spend() (uint64, bool) {
 	for {
 		r := t.current.Load()
 		turn := r.next.Add(1) - 1
 		if turn < r.end {
 			if turn == r.half {
-				t.hunger()
+				t.requestLease()
 			}
 			return turn, true
 		}
@@ -171,29 +171,29 @@ func (t *turns) spend() (uint64, bool) {
 	}
 }
 
-// inHand is how many leased turns nobody has spent.
-func (t *turns) inHand() uint64 {
+// unspent is how many leased turns nobody has spent.
+func (t *turnAllocator) unspent() uint64 {
 	r, next := t.current.Load(), t.spare.Load()
-	n := r.left()
+	n := r.remaining()
 	if next != nil && next != r {
-		n += next.left()
+		n += next.remaining()
 	}
 	return n
 }
 
 // spent is how many turns of a source requests have got.
-func (t *turns) spent(s Source) uint64 {
+func (t *turnAllocator) spent(s Source) uint64 {
 	switch s {
 	case Leased:
 		issued := t.issued.Load()
-		return issued - min(t.inHand(), issued)
+		return issued - min(t.unspent(), issued)
 	case Exact:
-		return t.exactly.Load()
+		return t.exactCount.Load()
 	}
 	return t.local.Load() - t.first
 }
 
-func (t *turns) poke() {
+func (t *turnAllocator) wakeRefiller() {
 	select {
 	case t.kick <- struct{}{}:
 	default:

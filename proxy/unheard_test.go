@@ -54,19 +54,19 @@ func TestUnheardRequest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	idle.keep(p.clients.now.Load(), 0)
+	idle.markIdle(p.clients.now.Load(), 0)
 	if !p.routing.Load().services["acts"].rows[0].idle.put(idle) {
 		t.Fatal("the connection was not kept")
 	}
 	cutOff()
-	began := time.Now()
+	start := time.Now()
 	for range 4 {
 		if resp, body := do(t, "GET", p.url, ""); resp.StatusCode != http.StatusOK || body != "2" {
 			t.Errorf("%s %s", resp.Status, body)
 		}
 	}
-	if took := time.Since(began); took < unheardAfter || took > patience/2 {
-		t.Errorf("it took %s; want some more than %s", took, unheardAfter)
+	if took := time.Since(start); took < ackTimeout || took > patience/2 {
+		t.Errorf("it took %s; want some more than %s", took, ackTimeout)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestStranded(t *testing.T) {
 		"no room at a slow row":  {unix.TCPInfo{Notsent_bytes: 300, Last_ack_recv: 60_000}, false},
 		"all came, and it works": {unix.TCPInfo{Snd_wnd: 65483, Last_ack_recv: 60_000}, false},
 	} {
-		if got := stranded(&tc.info); got != tc.want {
+		if got := sendStalled(&tc.info); got != tc.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
@@ -109,7 +109,7 @@ func TestUnheardOrSlow(t *testing.T) {
 		}
 	}
 	run("ip link set lo up")
-	dial := func() (*rowConn, string) {
+	dial := func() (*upstreamConn, string) {
 		l, err := net.Listen("tcp", "127.0.0.1:0") // its connections are accepted, and not read
 		if err != nil {
 			t.Fatal(err)
@@ -133,9 +133,9 @@ func TestUnheardOrSlow(t *testing.T) {
 		if _, err := away.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
 			t.Fatal(err)
 		}
-		local.Until(t, "it is found that nothing gets there: "+rule, away.unheard)
+		local.Until(t, "it is found that nothing gets there: "+rule, away.ackTimedOut)
 	}
-	if slow.unheard() {
+	if slow.ackTimedOut() {
 		t.Error("a row that does not read is taken for one that is cut off")
 	}
 }

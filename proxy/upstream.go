@@ -22,10 +22,10 @@ type upstream struct {
 	limit   uint64 // most requests in flight
 	stats   *rowStats
 	idle    idlePool
-	health  opinion
+	health  sharedProbe
 	// withheld is the part of limit that the throttle takes.
 	withheld atomic.Uint64
-	throttle throttle
+	throttle throttleState
 
 	_ [64]byte // state is written by every request: a cache line of its own
 	// state is the number of requests in flight, with the flags drained and ejected
@@ -33,21 +33,21 @@ type upstream struct {
 	// every limit. A claim that fails leaves no trace: another's could fail by it.
 	state atomic.Uint64
 	_     [64]byte
-	// until is when an ejection ends, in ns since the epoch.
-	until atomic.Int64
+	// ejectedUntil is when an ejection ends, in ns since the epoch.
+	ejectedUntil atomic.Int64
 }
 
 const (
-	drained  = 1 << 63
-	ejected  = 1 << 62
-	counting = ejected - 1 // the bits that count
+	stateDrained = 1 << 63
+	stateEjected = 1 << 62
+	inFlightMask = stateEjected - 1 // the bits that count
 )
 
 // claim counts a request in, unless the row drains, is ejected or is full.
 func (u *upstream) claim() bool {
 	for {
 		was := u.state.Load()
-		if was >= u.room() {
+		if was >= u.capacity() {
 			return false
 		}
 		if u.state.CompareAndSwap(was, was+1) {
@@ -60,7 +60,7 @@ func (u *upstream) claim() bool {
 func (u *upstream) claimEjected() bool {
 	for {
 		was := u.state.Load()
-		if was&^ejected >= u.room() {
+		if was&^stateEjected >= u.capacity() {
 			return false
 		}
 		if u.state.CompareAndSwap(was, was+1) {
@@ -69,39 +69,39 @@ func (u *upstream) claimEjected() bool {
 	}
 }
 
-// room is how many requests may be in flight now.
-func (u *upstream) room() uint64 { return u.limit - u.withheld.Load() }
+// capacity is how many requests may be in flight now.
+func (u *upstream) capacity() uint64 { return u.limit - u.withheld.Load() }
 
-func (u *upstream) setRoom(n uint64) { u.withheld.Store(u.limit - n) }
+func (u *upstream) setCapacity(n uint64) { u.withheld.Store(u.limit - n) }
 
 func (u *upstream) throttled() bool { return u.withheld.Load() > 0 }
 
-func (u *upstream) settle() { u.state.Add(^uint64(0)) }
+func (u *upstream) release() { u.state.Add(^uint64(0)) }
 
-func (u *upstream) drain() { u.state.Or(drained) }
+func (u *upstream) drain() { u.state.Or(stateDrained) }
 
 // restore lets a row be picked again: one that was out of rotation and is back in the
 // same generation. A row that is to drain never comes back so: its table says so first.
-func (u *upstream) restore() { u.state.And(^uint64(drained)) }
+func (u *upstream) restore() { u.state.And(^uint64(stateDrained)) }
 
-func (u *upstream) inFlight() int { return int(u.state.Load() & counting) }
+func (u *upstream) inFlight() int { return int(u.state.Load() & inFlightMask) }
 
 // eject passes the row over for a moment; false when it already was.
 func (u *upstream) eject(now time.Time) bool {
-	u.until.Store(now.Add(ejection).UnixNano())
-	return u.state.Or(ejected)&ejected == 0
+	u.ejectedUntil.Store(now.Add(ejectionTime).UnixNano())
+	return u.state.Or(stateEjected)&stateEjected == 0
 }
 
 // readmit ends an ejection whose time is over.
 func (u *upstream) readmit(now time.Time) {
-	if u.state.Load()&ejected != 0 && u.until.Load() <= now.UnixNano() {
-		u.state.And(^uint64(ejected))
+	if u.state.Load()&stateEjected != 0 && u.ejectedUntil.Load() <= now.UnixNano() {
+		u.state.And(^uint64(stateEjected))
 	}
 }
 
-// ejection is how long a row that failed is passed over here: two of the leader's
+// ejectionTime is how long a row that failed is passed over here: two of the leader's
 // polls, so that its verdict is in the table before.
-const ejection = 2 * time.Second
+const ejectionTime = 2 * time.Second
 
 // pick claims a row for turn: the (turn mod n)-th, or the next one after it that may
 // be tried. A row that was ejected is taken only where no other is left, so that the last
@@ -137,7 +137,7 @@ func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (
 			if u.claim() {
 				return u, false
 			}
-			full = full || u.state.Load()&(drained|ejected) == 0
+			full = full || u.state.Load()&(stateDrained|stateEjected) == 0
 		}
 	}
 	return nil, full
@@ -164,23 +164,23 @@ func contains(list []*upstream, u *upstream) bool {
 	return false
 }
 
-// opinion is what this proxy last heard from a row's health API. Requests that fail
+// sharedProbe is what this proxy last heard from a row's health API. Requests that fail
 // together share one question, which was asked after all of them had failed.
-type opinion struct {
-	mu      sync.Mutex
-	asked   time.Time
-	healthy bool
+type sharedProbe struct {
+	mu        sync.Mutex
+	startedAt time.Time
+	healthy   bool
 }
 
-// ask returns whether the row is healthy, by a question that began no earlier than
+// check returns whether the row is healthy, by a question that began no earlier than
 // the call.
-func (o *opinion) ask(question func() bool) bool {
-	began := time.Now()
+func (o *sharedProbe) check(probe func() bool) bool {
+	start := time.Now()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.asked.Before(began) {
-		o.asked = time.Now()
-		o.healthy = question()
+	if o.startedAt.Before(start) {
+		o.startedAt = time.Now()
+		o.healthy = probe()
 	}
 	return o.healthy
 }

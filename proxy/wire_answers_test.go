@@ -38,8 +38,8 @@ var badAnswers = []odd{
 	{"a status below 100", "HTTP/1.1 099 X\r\nContent-Length: 2\r\n\r\nok"},
 	{"a status below 100 before another", "HTTP/1.1 099 X\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"},
 	{"a NUL in the reason", "HTTP/1.1 200 O\x00K\r\nContent-Length: 2\r\n\r\nok"},
-	{"a head above 64 KiB", okLine + "X: " + strings.Repeat("x", maxHead) + "\r\n\r\n"},
-	{"more than 128 fields", okLine + strings.Repeat("X: y\r\n", maxFields) + "Content-Length: 0\r\n\r\n"},
+	{"a head above 64 KiB", okLine + "X: " + strings.Repeat("x", maxHeaderBytes) + "\r\n\r\n"},
+	{"more than 128 fields", okLine + strings.Repeat("X: y\r\n", maxHeaderFields) + "Content-Length: 0\r\n\r\n"},
 	{"a 101 that nobody asked for", "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello"},
 	{"a 103 with a length", "HTTP/1.1 103 Early Hints\r\nContent-Length: 2\r\n\r\nok"},
 	{"a 204 with a length", "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\nhello"},
@@ -69,7 +69,7 @@ var badAnswers = []odd{
 func TestWireBadAnswers(t *testing.T) {
 	var wires []wire
 	for _, c := range badAnswers {
-		wires = append(wires, wire{name: c.name, sent: get, row: []talk{{saw: gotten, says: c.sent}}, got: refusedOn(502, errBadAnswer, ""), spent: true})
+		wires = append(wires, wire{name: c.name, sent: get, row: []talk{{saw: gotten, says: c.sent}}, got: refusedOn(502, errBadResponse, ""), spent: true})
 	}
 	const upgrade = "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	const upgraded = "GET / HTTP/1.1\r\nHost: h\r\n{ours}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
@@ -80,16 +80,16 @@ func TestWireBadAnswers(t *testing.T) {
 		{"an upgrade to nothing", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"},
 		{"an upgrade that Connection does not name", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"},
 	} {
-		got := refusedOn(502, errBadAnswer, "")
+		got := refusedOn(502, errBadResponse, "")
 		if strings.HasPrefix(c.sent, "HEAD") {
 			got = headOnly(got)
 		}
 		wires = append(wires, wire{name: c.name, sent: c.sent, row: []talk{{saw: c.saw, says: c.says}}, got: got, spent: true})
 	}
 	runWires(t, append(wires,
-		wire{name: "nothing at all", sent: get, row: []talk{{saw: gotten, hangup: true}}, got: refusedOn(502, errCut, "")},
-		wire{name: "half a head", sent: get, row: []talk{{saw: gotten, says: okLine + "Content-", hangup: true}}, got: refusedOn(502, errCut, "")},
-		wire{name: "an upgrade of a POST", sent: "POST / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nContent-Length: 0\r\n\r\n", spent: true, got: refusedOn(502, errBadAnswer, ""),
+		wire{name: "nothing at all", sent: get, row: []talk{{saw: gotten, hangup: true}}, got: refusedOn(502, errUpstreamClosed, "")},
+		wire{name: "half a head", sent: get, row: []talk{{saw: gotten, says: okLine + "Content-", hangup: true}}, got: refusedOn(502, errUpstreamClosed, "")},
+		wire{name: "an upgrade of a POST", sent: "POST / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nContent-Length: 0\r\n\r\n", spent: true, got: refusedOn(502, errBadResponse, ""),
 			row: []talk{{saw: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 0\r\n\r\n", says: "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"}}},
 	))
 }
@@ -122,7 +122,7 @@ func TestWireAnswers(t *testing.T) {
 		{name: "103", sent: get, row: []talk{{saw: gotten, says: "HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\nConnection: x\r\nX: 1\r\n\r\n" + ok("")}}, got: "HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n" + ok("")},
 		{name: "102 and 103", sent: get, row: []talk{{saw: gotten, says: "HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n" + ok("")}}, got: "HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n" + ok("")},
 		{name: "100 that nobody waits for", sent: get, row: []talk{{saw: gotten, says: "HTTP/1.1 100 Continue\r\n\r\n" + ok("")}}, got: ok("")},
-		{name: "103 and a bad answer", sent: get, row: []talk{{saw: gotten, says: "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}}, got: "HTTP/1.1 103 Early Hints\r\n\r\n" + refusedOn(502, errBadAnswer, ""), spent: true},
+		{name: "103 and a bad answer", sent: get, row: []talk{{saw: gotten, says: "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}}, got: "HTTP/1.1 103 Early Hints\r\n\r\n" + refusedOn(502, errBadResponse, ""), spent: true},
 
 		{name: "trailers that nobody wants", sent: get, row: []talk{{saw: gotten, says: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"}}, got: chunks + "0\r\n\r\n"},
 		{name: "trailers", sent: te, row: []talk{{saw: teGotten, says: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"}}, got: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"},

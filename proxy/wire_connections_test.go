@@ -40,7 +40,7 @@ func TestWirePipelines(t *testing.T) {
 		{name: "bodies between", sent: post + get + post, row: []talk{{saw: gotPost, says: one}, {saw: gotten, says: two}, {saw: gotPost, says: three}}, got: one + two + three},
 		{name: "chunks between", sent: chunked + "\r\n" + get + chunked, row: []talk{{saw: gotChunked, says: one}, {saw: gotten, says: two}, {saw: gotChunked, says: three}}, got: one + two + three},
 		{name: "a row that closes between", sent: get + second, row: []talk{{saw: gotten, says: "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\n1"}, {saw: gotSecond, says: two, anew: true}}, got: one + two},
-		{name: "a bad answer between", sent: get + second, row: []talk{{saw: gotten, says: "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}, {saw: gotSecond, says: two, anew: true}}, got: refusedOn(502, errBadAnswer, "") + two},
+		{name: "a bad answer between", sent: get + second, row: []talk{{saw: gotten, says: "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}, {saw: gotSecond, says: two, anew: true}}, got: refusedOn(502, errBadResponse, "") + two},
 		{name: "a refused one behind", sent: get + "GET / HTTP/1.1\r\nHost : h\r\n\r\n" + second, row: []talk{{saw: gotten, says: one}}, got: one + refusedWith(400, errField), ends: true},
 		{name: "half of one behind", sent: get + "GET /second HT", row: []talk{{saw: gotten, says: one}, {saw: gotSecond, says: two}}, got: one, more: []leg{{"TP/1.1\r\nHost: h\r\n\r\n", two}}},
 		{name: "one behind an upgrade that is not taken", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n" + second,
@@ -66,7 +66,7 @@ func TestWireBodies(t *testing.T) {
 		{name: "an answer before the body", sent: post, row: []talk{{saw: gotPost, says: early}}, got: earlyEnd, ends: true, spent: true},
 		{name: "an answer within the body", sent: post + "he", row: []talk{{saw: gotPost + "he", says: early}}, got: earlyEnd, ends: true, spent: true},
 		{name: "an answer within the chunks", sent: chunked + "5\r\nhello\r\n", row: []talk{{saw: gotChunked + "5\r\nhello\r\n", says: early}}, got: earlyEnd, ends: true, spent: true},
-		{name: "a bad answer before the body", sent: post, row: []talk{{saw: gotPost, says: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"}}, got: refusedWith(502, errBadAnswer), ends: true, spent: true},
+		{name: "a bad answer before the body", sent: post, row: []talk{{saw: gotPost, says: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"}}, got: refusedWith(502, errBadResponse), ends: true, spent: true},
 		{name: "a bad chunk after an answer", sent: chunked + "5\r\nhello\r\n", row: []talk{{saw: gotChunked + "5\r\nhello\r\n", says: hint}}, got: hint, more: []leg{{"zz\r\n" + second, refusedWith(400, errChunk)}}, ends: true, spent: true},
 	})
 }

@@ -60,7 +60,7 @@ const (
 type badRequest struct {
 	name, sent string
 	code       int
-	err        *refusal
+	err        *localResponse
 }
 
 // passing is what goes on, and how; odd is what does not.
@@ -70,11 +70,11 @@ type (
 )
 
 // refusedWith is what the client gets that is refused with err; the status is said once more.
-func refusedWith(code int, err *refusal) string {
+func refusedWith(code int, err *localResponse) string {
 	return refusedOn(code, err, "Connection: close\r\n")
 }
 
-func refusedOn(code int, err *refusal, fields string) string {
+func refusedOn(code int, err *localResponse, fields string) string {
 	body := fmt.Sprintf("{\"error\":{\"code\":%d,\"message\":\"%s\"}}\n", code, err.message)
 	return fmt.Sprintf("HTTP/1.1 %d %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s", code, http.StatusText(code), len(body), fields, body)
 }

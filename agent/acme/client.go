@@ -39,22 +39,22 @@ var ErrRoots = errors.New("no certificate in PEM in it")
 
 // Limits of what a server is asked.
 const (
-	// answerTimeout bounds one answer.
-	answerTimeout = 30 * time.Second
-	// retries of one request that a server was too busy for; what fails for longer is the
+	// responseTimeout bounds one answer.
+	responseTimeout = 30 * time.Second
+	// maxRetries of one request that a server was too busy for; what fails for longer is the
 	// caller's to try again.
-	retries = 3
-	// nonceRetries of one whose nonce it refused, which it may do at any time (RFC 8555, 6.5).
-	nonceRetries = 10
+	maxRetries = 3
+	// maxNonceRetries of one whose nonce it refused, which it may do at any time (RFC 8555, 6.5).
+	maxNonceRetries = 10
 )
 
 // backoff is the wait before the n-th retry of a request; 0 gives up. pacedTransport adds
 // what is left of a Retry-After.
 func backoff(n int, _ *http.Request, r *http.Response) time.Duration {
 	switch {
-	case r != nil && r.StatusCode == http.StatusBadRequest && n <= nonceRetries: // no other 400 comes here
+	case r != nil && r.StatusCode == http.StatusBadRequest && n <= maxNonceRetries: // no other 400 comes here
 		return 50 * time.Millisecond
-	case n > retries, retryAfter(r, time.Now()) > maxInlineWait:
+	case n > maxRetries, retryAfter(r, time.Now()) > maxInlineWait:
 		return 0
 	case r != nil && r.StatusCode == http.StatusTooManyRequests && retryAfter(r, time.Now()) == 0:
 		return 0
@@ -62,9 +62,9 @@ func backoff(n int, _ *http.Request, r *http.Response) time.Duration {
 	return time.Duration(n) * 200 * time.Millisecond
 }
 
-// client makes a client. done closes its connections, and adds a pending Retry-After to the
+// newClient makes a client. done closes its connections, and adds a pending Retry-After to the
 // caller's error.
-func (s Server) client() (c *acme.Client, done func(*error), err error) {
+func (s Server) newClient() (c *acme.Client, done func(*error), err error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	if len(s.Roots) > 0 {
 		pool := x509.NewCertPool()
@@ -79,32 +79,32 @@ func (s Server) client() (c *acme.Client, done func(*error), err error) {
 		*err = paced.withDelay(*err)
 	}
 	return &acme.Client{
-		Key: s.Key, DirectoryURL: s.Directory, UserAgent: s.Agent, HTTPClient: &http.Client{Transport: paced, Timeout: answerTimeout},
+		Key: s.Key, DirectoryURL: s.Directory, UserAgent: s.Agent, HTTPClient: &http.Client{Transport: paced, Timeout: responseTimeout},
 		RetryBackoff: backoff,
 	}, done, nil
 }
 
 // Terms returns where the terms of the server stand, empty where it has none.
 func (s Server) Terms(ctx context.Context) (url string, err error) {
-	c, done, err := s.client()
+	c, done, err := s.newClient()
 	if err != nil {
 		return "", err
 	}
 	defer done(&err)
 	d, err := c.Discover(ctx)
-	return d.Terms, said(err)
+	return d.Terms, explainError(err)
 }
 
 // Register makes the account, and agrees to the server's terms. One that is there stays.
-func (s Server) Register(ctx context.Context, mail string) (err error) {
-	c, done, err := s.client()
+func (s Server) Register(ctx context.Context, email string) (err error) {
+	c, done, err := s.newClient()
 	if err != nil {
 		return err
 	}
 	defer done(&err)
 	directory, err := c.Discover(ctx)
 	if err != nil {
-		return said(err)
+		return explainError(err)
 	}
 	account := &acme.Account{}
 	if b := s.Binding; b != nil {
@@ -113,16 +113,16 @@ func (s Server) Register(ctx context.Context, mail string) (err error) {
 		if _, err = c.GetReg(ctx, ""); errors.Is(err, acme.ErrNoAccount) {
 			return ErrBindingRequired
 		}
-		return said(err)
+		return explainError(err)
 	}
-	if mail != "" {
-		account.Contact = []string{"mailto:" + mail}
+	if email != "" {
+		account.Contact = []string{"mailto:" + email}
 	}
 	_, err = c.Register(ctx, account, acme.AcceptTOS)
 	if errors.Is(err, acme.ErrAccountAlreadyExists) {
 		return nil
 	}
-	return said(err)
+	return explainError(err)
 }
 
 // Made is a certificate with its key.
@@ -133,23 +133,23 @@ type Made struct {
 
 // Obtain has a certificate made for a name. Before the server asks http://NAME/PATH, present is
 // called, which returns once it is answered there, and with what.
-func (s Server) Obtain(ctx context.Context, name string, present func(ctx context.Context, token, answer string) error) (_ Made, err error) {
-	c, done, err := s.client()
+func (s Server) Obtain(ctx context.Context, name string, present func(ctx context.Context, token, keyAuth string) error) (_ Made, err error) {
+	c, done, err := s.newClient()
 	if err != nil {
 		return Made{}, err
 	}
 	defer done(&err)
 	order, err := c.AuthorizeOrder(ctx, acme.DomainIDs(name))
 	if err != nil {
-		return Made{}, said(err)
+		return Made{}, explainError(err)
 	}
 	for _, url := range order.AuthzURLs {
 		if err := authorize(ctx, c, url, present); err != nil {
-			return Made{}, said(err)
+			return Made{}, explainError(err)
 		}
 	}
 	if order, err = c.WaitOrder(ctx, order.URI); err != nil {
-		return Made{}, said(err)
+		return Made{}, explainError(err)
 	}
 	key, err := NewKey()
 	if err != nil {
@@ -160,24 +160,24 @@ func (s Server) Obtain(ctx context.Context, name string, present func(ctx contex
 		return Made{}, err
 	}
 	chain, _, err := c.CreateCertFromOrder(ctx, order, csr, true)
-	return Made{chain, key}, said(err)
+	return Made{chain, key}, explainError(err)
 }
 
 // authorize shows the server that the name is ours.
-func authorize(ctx context.Context, c *acme.Client, url string, present func(ctx context.Context, token, answer string) error) error {
-	z, err := c.GetAuthorization(ctx, url)
-	if err != nil || z.Status == acme.StatusValid {
+func authorize(ctx context.Context, c *acme.Client, url string, present func(ctx context.Context, token, keyAuth string) error) error {
+	authz, err := c.GetAuthorization(ctx, url)
+	if err != nil || authz.Status == acme.StatusValid {
 		return err
 	}
-	for _, ch := range z.Challenges {
+	for _, ch := range authz.Challenges {
 		if ch.Type != "http-01" {
 			continue
 		}
-		answer, err := c.HTTP01ChallengeResponse(ch.Token)
+		keyAuth, err := c.HTTP01ChallengeResponse(ch.Token)
 		if err != nil {
 			return err
 		}
-		if err := present(ctx, ch.Token, answer); err != nil {
+		if err := present(ctx, ch.Token, keyAuth); err != nil {
 			return err
 		}
 		if _, err := c.Accept(ctx, ch); err != nil {
@@ -186,5 +186,5 @@ func authorize(ctx context.Context, c *acme.Client, url string, present func(ctx
 		_, err = c.WaitAuthorization(ctx, url)
 		return err
 	}
-	return fmt.Errorf("the server does not ask port 80 (HTTP-01) whose %s is, and nothing else is answered", z.Identifier.Value)
+	return fmt.Errorf("the server does not ask port 80 (HTTP-01) whose %s is, and nothing else is answered", authz.Identifier.Value)
 }

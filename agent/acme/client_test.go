@@ -99,7 +99,7 @@ func TestObtain(t *testing.T) {
 
 // TestRefusedNonces are tried again, and not for ever.
 func TestRefusedNonces(t *testing.T) {
-	for refusals, gets := range map[int32]bool{nonceRetries: true, nonceRetries + 1: false} {
+	for refusals, gets := range map[int32]bool{maxNonceRetries: true, maxNonceRetries + 1: false} {
 		var asked atomic.Int32
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Replay-Nonce", "one")

@@ -40,7 +40,7 @@ func TestName(t *testing.T) {
 			t.Errorf("told %q: %t, %v; it is %q, %v; want %q", c.to, changed, err, now, rerr, c.want)
 		}
 	}
-	stale := n.update("example.com.", []change{{want: must(t, n, "127.0.0.4")}})
+	stale := n.buildUpdate("example.com.", []rrsetChange{{want: must(t, n, "127.0.0.4")}})
 	if _, err := n.exchange(t.Context(), stale); err == nil || !strings.Contains(err.Error(), "has changed since it was read") {
 		t.Errorf("written over what another has written: %v", err)
 	}
@@ -48,7 +48,7 @@ func TestName(t *testing.T) {
 
 func must(t *testing.T, n *Name, to ...string) []dns.RR {
 	t.Helper()
-	records, err := n.wanted(to, dns.TypeA)
+	records, err := n.desiredRecords(to, dns.TypeA)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestRefusals(t *testing.T) {
 
 // TestParseKey: as the tools of BIND and Knot write it.
 func TestParseKey(t *testing.T) {
-	want := key{"orch.", "hmac-sha256.", "c2VjcmV0"}
+	want := tsigKey{"orch.", "hmac-sha256.", "c2VjcmV0"}
 	for _, text := range []string{
 		"key \"orch\" {\n\talgorithm hmac-sha256;\n\tsecret \"c2VjcmV0\";\n};\n",
 		"# by hand\nkey orch { secret c2VjcmV0; algorithm HMAC-SHA256; }",

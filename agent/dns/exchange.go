@@ -10,8 +10,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// fudge is how many seconds the clocks of here and there may differ (RFC 8945, 10).
-const fudge = 300
+// tsigFudge is how many seconds the clocks of here and there may differ (RFC 8945, 10).
+const tsigFudge = 300
 
 // exchange asks the server, with a signature, and takes no answer that has none.
 func (n *Name) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
@@ -19,12 +19,12 @@ func (n *Name) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.SetTsig(k.name, k.algorithm, fudge, time.Now().Unix())
-	c := &dns.Client{Net: "tcp", Timeout: askTimeout, TsigSecret: map[string]string{k.name: k.secret}}
+	m.SetTsig(k.name, k.algorithm, tsigFudge, time.Now().Unix())
+	c := &dns.Client{Net: "tcp", Timeout: queryTimeout, TsigSecret: map[string]string{k.name: k.secret}}
 	r, _, err := c.ExchangeContext(ctx, m, n.server)
 	if r != nil { // a refusal says more than that its signature is wrong, or missing
-		if why := n.refusal(r, k); why != "" {
-			return nil, fmt.Errorf("server %s: %s", n.server, why)
+		if reason := n.rejectionReason(r, k); reason != "" {
+			return nil, fmt.Errorf("server %s: %s", n.server, reason)
 		}
 	}
 	if err == nil && r.IsTsig() == nil {
@@ -36,15 +36,15 @@ func (n *Name) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 	return r, nil
 }
 
-// refusal says why the server does not do what it was asked, and what to mend.
-func (n *Name) refusal(r *dns.Msg, k key) string {
-	name, signed := strings.TrimSuffix(n.name, "."), strings.TrimSuffix(k.name, ".")
+// rejectionReason says why the server does not do what it was asked, and what to mend.
+func (n *Name) rejectionReason(r *dns.Msg, k tsigKey) string {
+	name, keyName := strings.TrimSuffix(n.name, "."), strings.TrimSuffix(k.name, ".")
 	if t := r.IsTsig(); t != nil {
 		switch t.Error {
 		case dns.RcodeBadKey:
-			return fmt.Sprintf("it does not take key %s: see that it has the key of %s, and lets that update %s", signed, n.keyFile, name)
+			return fmt.Sprintf("it does not take key %s: see that it has the key of %s, and lets that update %s", keyName, n.keyFile, name)
 		case dns.RcodeBadSig:
-			return fmt.Sprintf("the secret of key %s in %s is not the server's", signed, n.keyFile)
+			return fmt.Sprintf("the secret of key %s in %s is not the server's", keyName, n.keyFile)
 		case dns.RcodeBadTime:
 			return "its clock and this machine's differ by more than five minutes"
 		}
@@ -53,7 +53,7 @@ func (n *Name) refusal(r *dns.Msg, k key) string {
 	case dns.RcodeSuccess, dns.RcodeNameError: // there is no such name yet
 		return ""
 	case dns.RcodeRefused, dns.RcodeNotAuth:
-		return fmt.Sprintf("it refuses: see that it keeps the zone of %s, and lets key %s update it", name, signed)
+		return fmt.Sprintf("it refuses: see that it keeps the zone of %s, and lets key %s update it", name, keyName)
 	case dns.RcodeNXRrset, dns.RcodeYXRrset:
 		return name + " has changed since it was read"
 	}

@@ -39,10 +39,10 @@ func serve(t *testing.T, s *Server) string {
 	return addr
 }
 
-func asked(t *testing.T, addr, network, name string, kind uint16) *dns.Msg {
+func asked(t *testing.T, addr, network, name string, rrtype uint16) *dns.Msg {
 	t.Helper()
 	c := dns.Client{Net: network}
-	reply, _, err := c.Exchange(new(dns.Msg).SetQuestion(name, kind), addr)
+	reply, _, err := c.Exchange(new(dns.Msg).SetQuestion(name, rrtype), addr)
 	if err != nil {
 		t.Fatalf("%s by %s: %v", name, network, err)
 	}

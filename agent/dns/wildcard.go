@@ -11,17 +11,17 @@ import (
 
 // fromWildcard reports whether the server made up an answer for the name from a wildcard record.
 // Queries cannot tell, but the prerequisites of an update ignore wildcards (RFC 2136, 1.1.3).
-func (n *Name) fromWildcard(ctx context.Context, kind uint16, answer []dns.RR) (bool, error) {
+func (n *Name) fromWildcard(ctx context.Context, rrtype uint16, answer []dns.RR) (bool, error) {
 	if len(answer) == 0 {
 		return false, nil
 	}
-	zone, err := n.zone(ctx)
+	zone, err := n.findZone(ctx)
 	if err != nil || zone == n.name {
 		return false, err
 	}
 	// Servers log updates, so send one only if a wildcard would give this answer.
-	wildcard, err := n.exchange(ctx, new(dns.Msg).SetQuestion("*."+parentOf(n.name), kind))
-	if err != nil || len(wildcard.Answer) == 0 || !slices.Equal(addresses(wildcard.Answer), addresses(answer)) {
+	wildcard, err := n.exchange(ctx, new(dns.Msg).SetQuestion("*."+parentOf(n.name), rrtype))
+	if err != nil || len(wildcard.Answer) == 0 || !slices.Equal(sortedAddresses(wildcard.Answer), sortedAddresses(answer)) {
 		return false, err
 	}
 	probe := new(dns.Msg).SetUpdate(zone)
@@ -30,9 +30,9 @@ func (n *Name) fromWildcard(ctx context.Context, kind uint16, answer []dns.RR) (
 	return err == nil && r.Rcode == dns.RcodeNameError, err
 }
 
-// zone returns the zone that contains the name. An answer with a CNAME has the zone of its
+// findZone returns the zone that contains the name. An answer with a CNAME has the zone of its
 // target or none, so then the parent is queried.
-func (n *Name) zone(ctx context.Context) (string, error) {
+func (n *Name) findZone(ctx context.Context) (string, error) {
 	for name := n.name; name != ""; name = parentOf(name) {
 		r, err := n.exchange(ctx, new(dns.Msg).SetQuestion(name, dns.TypeSOA))
 		if err != nil {

@@ -26,8 +26,8 @@ const (
 	backdateCA = 365 * 24 * time.Hour
 	// MaxSkew is how far the clocks of two nodes may be apart.
 	MaxSkew = 5 * time.Minute
-	// strangerLife is that of the certificate a joiner shows; nobody looks at it.
-	strangerLife = time.Hour
+	// joinerCertLifetime is that of the certificate a joiner shows; nobody looks at it.
+	joinerCertLifetime = time.Hour
 )
 
 // ErrPEM means that a file is not what its name says.
@@ -50,7 +50,7 @@ func NewCA(cluster string, now time.Time) (*CA, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make CA: %w", err)
 	}
-	c, err := template(pkix.Name{CommonName: "orch cluster " + cluster}, now, LifeCA)
+	c, err := newTemplate(pkix.Name{CommonName: "orch cluster " + cluster}, now, LifeCA)
 	if err != nil {
 		return nil, fmt.Errorf("make CA: %w", err)
 	}
@@ -84,26 +84,26 @@ func OpenCA(cert *x509.Certificate, keyDER []byte) (*CA, error) {
 func (c *CA) Key() ([]byte, error) { return x509.MarshalECPrivateKey(c.key) }
 
 // Digest names a CA, in tokens and in the table: SHA-256 of its certificate, in hex.
-func Digest(ca *x509.Certificate) string { return digest(ca.Raw) }
+func Digest(ca *x509.Certificate) string { return hexDigest(ca.Raw) }
 
 // Sign certifies that the owner of a public key is who. All of the certificate but the
 // key is the signer's word.
-func (c *CA) Sign(who Identity, public crypto.PublicKey, now time.Time, life time.Duration) (*x509.Certificate, error) {
+func (c *CA) Sign(identity Identity, public crypto.PublicKey, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
 	if _, err := KeyDigest(public); err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
-	uri, err := who.uri()
+	uri, err := identity.uri()
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
-	t, err := template(pkix.Name{CommonName: who.String()}, now, life)
+	t, err := newTemplate(pkix.Name{CommonName: identity.String()}, now, lifetime)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
 	t.URIs = append(t.URIs, uri)
 	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-	if who.Node != "" {
+	if identity.Node != "" {
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, t, c.Cert, public, c.key)
@@ -113,12 +113,12 @@ func (c *CA) Sign(who Identity, public crypto.PublicKey, now time.Time, life tim
 	return x509.ParseCertificate(der)
 }
 
-func template(name pkix.Name, now time.Time, life time.Duration) (*x509.Certificate, error) {
+func newTemplate(name pkix.Name, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, err
 	}
-	return &x509.Certificate{SerialNumber: serial, Subject: name, NotBefore: now.Add(-backdate), NotAfter: now.Add(life)}, nil
+	return &x509.Certificate{SerialNumber: serial, Subject: name, NotBefore: now.Add(-backdate), NotAfter: now.Add(lifetime)}, nil
 }
 
 // Request makes a signing request (PKCS #10) that says nothing but the key.

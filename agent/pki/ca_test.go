@@ -28,17 +28,17 @@ func newCA(t testing.TB, cluster string) *CA {
 }
 
 // issued are credentials of who, signed by ca at a time, trusting cas besides.
-func issued(t testing.TB, ca *CA, who Identity, at time.Time, cas ...*CA) *Credentials {
+func issued(t testing.TB, ca *CA, identity Identity, at time.Time, cas ...*CA) *Credentials {
 	t.Helper()
 	key, err := NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, err := ca.Sign(who, key.Public(), at, LifeNode)
+	cert, err := ca.Sign(identity, key.Public(), at, LifeNode)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := Credentials{Cluster: who.Cluster, Key: key, Cert: cert, CAs: []*x509.Certificate{ca.Cert}}
+	c := Credentials{Cluster: identity.Cluster, Key: key, Cert: cert, CAs: []*x509.Certificate{ca.Cert}}
 	for _, x := range cas {
 		c.CAs = append(c.CAs, x.Cert)
 	}
@@ -58,7 +58,7 @@ func TestSignerTakesOnlyTheKey(t *testing.T) {
 	}
 	greedy, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
 		Subject: pkix.Name{CommonName: "node n1"}, DNSNames: []string{"evil"}, IPAddresses: []net.IP{{10, 0, 0, 1}},
-		URIs:            []*url.URL{{Scheme: scheme, Host: cluster, Path: "/node/n1"}},
+		URIs:            []*url.URL{{Scheme: identityScheme, Host: cluster, Path: "/node/n1"}},
 		ExtraExtensions: []pkix.Extension{{Id: []int{2, 5, 29, 19}, Critical: true, Value: []byte{0x30, 0x03, 0x01, 0x01, 0xff}}}, // a CA
 	}, key)
 	if err != nil {
@@ -80,8 +80,8 @@ func TestSignerTakesOnlyTheKey(t *testing.T) {
 	if c.IsCA || len(c.DNSNames)+len(c.IPAddresses) > 0 || c.Subject.CommonName != "node n2" || len(c.URIs) != 1 {
 		t.Errorf("the request got through: %+v", c.Subject)
 	}
-	if life := c.NotAfter.Sub(now); life > LifeNode || life < LifeNode-time.Minute {
-		t.Errorf("it lives for %s", life)
+	if lifetime := c.NotAfter.Sub(now); lifetime > LifeNode || lifetime < LifeNode-time.Minute {
+		t.Errorf("it lives for %s", lifetime)
 	}
 }
 
@@ -109,9 +109,9 @@ func TestWrongRequests(t *testing.T) {
 			t.Errorf("%s: it passed", name)
 		}
 	}
-	for _, who := range []Identity{{}, {Cluster: cluster}, {Cluster: cluster, Node: "../x"}, {Cluster: "x", Node: "n1"}, {Cluster: cluster, Node: "a", Person: "b"}, {Cluster: cluster, Person: "a?role=admin"}} {
-		if _, err := newCA(t, cluster).Sign(who, key.Public(), time.Now(), LifeNode); err == nil {
-			t.Errorf("%+v was signed", who)
+	for _, identity := range []Identity{{}, {Cluster: cluster}, {Cluster: cluster, Node: "../x"}, {Cluster: "x", Node: "n1"}, {Cluster: cluster, Node: "a", Person: "b"}, {Cluster: cluster, Person: "a?role=admin"}} {
+		if _, err := newCA(t, cluster).Sign(identity, key.Public(), time.Now(), LifeNode); err == nil {
+			t.Errorf("%+v was signed", identity)
 		}
 	}
 }
@@ -131,8 +131,8 @@ func TestCAKeyOpens(t *testing.T) {
 	if _, err := OpenCA(ca.Cert, b[1:]); err == nil {
 		t.Error("a damaged key passed")
 	}
-	if life := time.Until(ca.Cert.NotAfter); life < LifeCA-time.Minute || life > LifeCA {
-		t.Errorf("the CA lives for %s", life)
+	if lifetime := time.Until(ca.Cert.NotAfter); lifetime < LifeCA-time.Minute || lifetime > LifeCA {
+		t.Errorf("the CA lives for %s", lifetime)
 	}
 	// One that is made while a machine's clock is ahead is of use to the others at once.
 	if ahead, err := NewCA(cluster, time.Now().Add(90*24*time.Hour)); err != nil || time.Now().Before(ahead.Cert.NotBefore) {
@@ -205,7 +205,7 @@ func TestIdentityOfOddURIs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		tpl, err := template(pkix.Name{CommonName: "x"}, time.Now(), time.Hour)
+		tpl, err := newTemplate(pkix.Name{CommonName: "x"}, time.Now(), time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -259,8 +259,8 @@ func TestThreeYearsOfRenewals(t *testing.T) {
 	ca := newCA(t, cluster)
 	now := time.Now()
 	end := now.Add(3 * 365 * 24 * time.Hour)
-	who := Identity{Cluster: cluster, Node: "n1"}
-	cert := issued(t, ca, who, now).Cert
+	identity := Identity{Cluster: cluster, Node: "n1"}
+	cert := issued(t, ca, identity, now).Cert
 	renewals, tries := 0, 0
 	for now.Before(end) {
 		now = now.Add(Next(cert, 0.5, now))
@@ -268,16 +268,16 @@ func TestThreeYearsOfRenewals(t *testing.T) {
 			t.Fatalf("at %s the certificate (%s to %s) is not in force", now, cert.NotBefore, cert.NotAfter)
 		}
 		if tries++; tries%2 == 0 {
-			cert = issued(t, ca, who, now).Cert
+			cert = issued(t, ca, identity, now).Cert
 			renewals++
 		}
 	}
 	if renewals < 15 || renewals > 19 { // 1095 days by 60 to 68
 		t.Errorf("%d renewals in three years", renewals)
 	}
-	for _, chance := range []float64{-1, 0, 1, 2} {
-		if at := RenewAt(cert, chance).Sub(cert.NotBefore); at < 60*24*time.Hour || at > 68*24*time.Hour {
-			t.Errorf("chance %v: renewed after %s", chance, at)
+	for _, jitter := range []float64{-1, 0, 1, 2} {
+		if at := RenewAt(cert, jitter).Sub(cert.NotBefore); at < 60*24*time.Hour || at > 68*24*time.Hour {
+			t.Errorf("chance %v: renewed after %s", jitter, at)
 		}
 	}
 }

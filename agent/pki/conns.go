@@ -15,43 +15,43 @@ const (
 	// MaxHandshakes is how many peers may be in their handshake with one listener. One
 	// more, and the oldest is let go: those who mean it need milliseconds.
 	MaxHandshakes = 64
-	// handshakeTime is what a handshake may take: a round trip of the wan profile and
+	// handshakeTimeout is what a handshake may take: a round trip of the wan profile and
 	// some lost packets.
-	handshakeTime = 5 * time.Second
-	// maxStrangers is how many connections without an identity are kept, of all
+	handshakeTimeout = 5 * time.Second
+	// maxAnonymousConns is how many connections without an identity are kept, of all
 	// listeners together: there is nothing for them but to join.
-	maxStrangers = 512
+	maxAnonymousConns = 512
 )
 
 // Conns knows every connection that is up, and who is at its other end.
 type Conns struct {
 	mu        sync.Mutex
-	up        map[*Conn]struct{}
-	strangers []*Conn // oldest first
+	open      map[*Conn]struct{}
+	anonymous []*Conn // oldest first
 }
 
 // NewConns returns an empty list.
-func NewConns() *Conns { return &Conns{up: map[*Conn]struct{}{}} }
+func NewConns() *Conns { return &Conns{open: map[*Conn]struct{}{}} }
 
 // Conn is the raw connection below TLS.
 type Conn struct {
 	net.Conn
-	conns *Conns
-	peer  Identity
-	again func() error // what let the peer in, asked anew
+	conns    *Conns
+	peer     Identity
+	reverify func() error // what let the peer in, asked anew
 }
 
 // Close takes the connection off the list.
 func (c *Conn) Close() error {
-	c.conns.forget(c)
+	c.conns.remove(c)
 	return c.Conn.Close()
 }
 
-func (c *Conns) forget(x *Conn) {
+func (c *Conns) remove(x *Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.up, x)
-	c.strangers = slices.DeleteFunc(c.strangers, func(s *Conn) bool { return s == x })
+	delete(c.open, x)
+	c.anonymous = slices.DeleteFunc(c.anonymous, func(s *Conn) bool { return s == x })
 }
 
 // add puts a connection on the list once its handshake is over.
@@ -59,16 +59,16 @@ func (c *Conns) add(x *Conn, t *tls.Conn, config *tls.Config) {
 	cs := t.ConnectionState()
 	peer, _ := PeerOf(&cs)
 	c.mu.Lock()
-	x.peer, x.again = peer, func() error { return nil }
+	x.peer, x.reverify = peer, func() error { return nil }
 	if config.VerifyConnection != nil {
-		x.again = func() error { return config.VerifyConnection(cs) }
+		x.reverify = func() error { return config.VerifyConnection(cs) }
 	}
-	c.up[x] = struct{}{}
+	c.open[x] = struct{}{}
 	var surplus *Conn
 	if peer.Stranger() {
-		c.strangers = append(c.strangers, x)
-		if len(c.strangers) > maxStrangers {
-			surplus = c.strangers[0]
+		c.anonymous = append(c.anonymous, x)
+		if len(c.anonymous) > maxAnonymousConns {
+			surplus = c.anonymous[0]
 		}
 	}
 	c.mu.Unlock()
@@ -82,27 +82,27 @@ func (c *Conns) add(x *Conn, t *tls.Conn, config *tls.Config) {
 // refuses, and returns whose they were.
 func (c *Conns) Recheck(check Check) []Identity {
 	c.mu.Lock()
-	all := slices.Collect(maps.Keys(c.up))
+	all := slices.Collect(maps.Keys(c.open))
 	c.mu.Unlock()
-	var who []Identity
+	var identity []Identity
 	for _, x := range all {
-		if x.peer.Stranger() || x.again() == nil && check(x.peer) == nil {
+		if x.peer.Stranger() || x.reverify() == nil && check(x.peer) == nil {
 			continue
 		}
 		x.Close() // the raw connection: TLS would wait for a peer that does not read
-		if !slices.Contains(who, x.peer) {
-			who = append(who, x.peer)
+		if !slices.Contains(identity, x.peer) {
+			identity = append(identity, x.peer)
 		}
 	}
-	return who
+	return identity
 }
 
 // Up says whether a connection of a peer is up.
-func (c *Conns) Up(who Identity) bool {
+func (c *Conns) Up(identity Identity) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for x := range c.up {
-		if x.peer == who {
+	for x := range c.open {
+		if x.peer == identity {
 			return true
 		}
 	}
@@ -123,7 +123,7 @@ func (c *Conns) Dial(ctx context.Context, addr string, config *tls.Config) (*tls
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: raw.RemoteAddr(), Err: err}
 	}
 	c.add(x, t, config)
-	if err := x.again(); err != nil { // the table may have changed between the check and add
+	if err := x.reverify(); err != nil { // the table may have changed between the check and add
 		x.Close()
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: raw.RemoteAddr(), Err: err}
 	}

@@ -55,9 +55,9 @@ func FuzzHandshake(f *testing.F) {
 	f.Add([]byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n"))
 	f.Add([]byte{22, 3, 1, 0, 5, 1, 0, 0, 1, 3})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		for _, strangers := range []bool{false, true} {
+		for _, allowAnonymous := range []bool{false, true} {
 			conn := &said{Reader: bytes.NewReader(data)}
-			if tls.Server(conn, live.Server(strangers, nil)).Handshake() == nil {
+			if tls.Server(conn, live.Server(allowAnonymous, nil)).Handshake() == nil {
 				t.Fatal("a handshake without a key")
 			}
 			if conn.back > 4096 {

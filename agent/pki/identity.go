@@ -47,8 +47,8 @@ func (i Identity) String() string {
 	return "a stranger"
 }
 
-// scheme of the URI that holds an identity: orch://CLUSTER/node/ID, or /person/NAME.
-const scheme = "orch"
+// identityScheme of the URI that holds an identity: orch://CLUSTER/node/ID, or /person/NAME.
+const identityScheme = "orch"
 
 var (
 	clusterRE = regexp.MustCompile(`^[0-9a-f]{8,64}$`)
@@ -66,7 +66,7 @@ func (i Identity) uri() (*url.URL, error) {
 	if !clusterRE.MatchString(i.Cluster) || !ValidName(name) || i.Node != "" && i.Person != "" {
 		return nil, fmt.Errorf("%w: cluster %q, %s %q", ErrIdentity, i.Cluster, kind, name)
 	}
-	return &url.URL{Scheme: scheme, Host: i.Cluster, Path: "/" + kind + "/" + name}, nil
+	return &url.URL{Scheme: identityScheme, Host: i.Cluster, Path: "/" + kind + "/" + name}, nil
 }
 
 // IdentityOf reads the identity of a certificate that has been verified. A certificate
@@ -107,10 +107,10 @@ func KeyDigest(public any) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", ErrIdentity, err)
 	}
-	return digest(der), nil
+	return hexDigest(der), nil
 }
 
-func digest(b []byte) string {
+func hexDigest(b []byte) string {
 	sum := sha256.Sum256(b)
 	return hex.EncodeToString(sum[:])
 }

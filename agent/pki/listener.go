@@ -14,14 +14,14 @@ import (
 // each other, so that a peer that says nothing keeps nobody waiting.
 type Listener struct {
 	net.Listener
-	config *tls.Config
-	conns  *Conns
-	refuse func(from net.Addr, err error)
+	config   *tls.Config
+	conns    *Conns
+	onReject func(from net.Addr, err error)
 
-	ready chan *tls.Conn
-	ended chan struct{}
-	stop  context.CancelFunc
-	err   error // why Accept ends
+	ready   chan *tls.Conn
+	stopped chan struct{}
+	stop    context.CancelFunc
+	err     error // why Accept ends
 
 	mu      sync.Mutex
 	pending []*Conn // oldest first
@@ -30,23 +30,23 @@ type Listener struct {
 
 // Listen starts to take connections from l; Close ends that and l. refuse, where it is
 // not nil, hears of each handshake that failed; it must not block.
-func Listen(l net.Listener, config *tls.Config, conns *Conns, refuse func(from net.Addr, err error)) *Listener {
+func Listen(l net.Listener, config *tls.Config, conns *Conns, onReject func(from net.Addr, err error)) *Listener {
 	ctx, stop := context.WithCancel(context.Background())
 	out := &Listener{
-		Listener: l, config: config, conns: conns, refuse: refuse, stop: stop,
-		ready: make(chan *tls.Conn), ended: make(chan struct{}),
+		Listener: l, config: config, conns: conns, onReject: onReject, stop: stop,
+		ready: make(chan *tls.Conn), stopped: make(chan struct{}),
 	}
-	go out.take(ctx)
+	go out.acceptLoop(ctx)
 	return out
 }
 
-// acceptPause is the wait after a failed accept: out of file descriptors, mostly.
-const acceptPause = 50 * time.Millisecond
+// acceptRetryDelay is the wait after a failed accept: out of file descriptors, mostly.
+const acceptRetryDelay = 50 * time.Millisecond
 
-func (l *Listener) take(ctx context.Context) {
-	defer close(l.ended)
+func (l *Listener) acceptLoop(ctx context.Context) {
+	defer close(l.stopped)
 	defer l.wg.Wait()
-	defer l.drop()
+	defer l.closePending()
 	for {
 		raw, err := l.Listener.Accept()
 		if errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
@@ -59,18 +59,18 @@ func (l *Listener) take(ctx context.Context) {
 		if err != nil {
 			select {
 			case <-ctx.Done():
-			case <-time.After(acceptPause):
+			case <-time.After(acceptRetryDelay):
 			}
 			continue
 		}
 		c := &Conn{Conn: raw, conns: l.conns}
-		l.begin(c)
-		l.wg.Go(func() { l.shake(ctx, c) })
+		l.addPending(c)
+		l.wg.Go(func() { l.handshake(ctx, c) })
 	}
 }
 
-// begin notes a handshake, and lets the oldest go where there are too many.
-func (l *Listener) begin(c *Conn) {
+// addPending notes a handshake, and lets the oldest go where there are too many.
+func (l *Listener) addPending(c *Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.pending) >= MaxHandshakes {
@@ -80,14 +80,14 @@ func (l *Listener) begin(c *Conn) {
 	l.pending = append(l.pending, c)
 }
 
-func (l *Listener) done(c *Conn) {
+func (l *Listener) removePending(c *Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pending = slices.DeleteFunc(l.pending, func(p *Conn) bool { return p == c })
 }
 
-// drop ends every handshake.
-func (l *Listener) drop() {
+// closePending ends every handshake.
+func (l *Listener) closePending() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range l.pending {
@@ -95,20 +95,20 @@ func (l *Listener) drop() {
 	}
 }
 
-func (l *Listener) shake(ctx context.Context, c *Conn) {
+func (l *Listener) handshake(ctx context.Context, c *Conn) {
 	t := tls.Server(c, l.config)
-	limit, cancel := context.WithTimeout(ctx, handshakeTime)
+	limit, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	err := t.HandshakeContext(limit)
 	cancel()
-	l.done(c)
+	l.removePending(c)
 	if err == nil {
 		l.conns.add(c, t, l.config)
-		err = c.again() // the table may have changed just now
+		err = c.reverify() // the table may have changed just now
 	}
 	if err != nil {
 		c.Close()
-		if l.refuse != nil {
-			l.refuse(c.RemoteAddr(), err)
+		if l.onReject != nil {
+			l.onReject(c.RemoteAddr(), err)
 		}
 		return
 	}
@@ -124,7 +124,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.ready:
 		return c, nil
-	case <-l.ended:
+	case <-l.stopped:
 		return nil, l.err
 	}
 }
@@ -133,6 +133,6 @@ func (l *Listener) Accept() (net.Conn, error) {
 func (l *Listener) Close() error {
 	l.stop()
 	err := l.Listener.Close()
-	<-l.ended
+	<-l.stopped
 	return err
 }

@@ -33,7 +33,7 @@ func NewSealKey() []byte {
 // Seal hides text from everybody without key. purpose says what the text is for; it
 // opens for no other.
 func Seal(key []byte, purpose string, text []byte) ([]byte, error) {
-	aead, mac, err := sealers(key)
+	aead, mac, err := deriveKeys(key)
 	if err != nil {
 		return nil, err
 	}
@@ -47,22 +47,22 @@ func Seal(key []byte, purpose string, text []byte) ([]byte, error) {
 
 // Open returns what Seal hid.
 func Open(key []byte, purpose string, sealed []byte) ([]byte, error) {
-	aead, _, err := sealers(key)
+	aead, _, err := deriveKeys(key)
 	if err != nil {
 		return nil, err
 	}
-	head := 1 + aead.NonceSize()
-	if len(sealed) < head || sealed[0] != sealVersion {
+	headerLen := 1 + aead.NonceSize()
+	if len(sealed) < headerLen || sealed[0] != sealVersion {
 		return nil, fmt.Errorf("%w: %s: unknown form", ErrSealed, purpose)
 	}
-	text, err := aead.Open(nil, sealed[1:head], sealed[head:], []byte(purpose))
+	text, err := aead.Open(nil, sealed[1:headerLen], sealed[headerLen:], []byte(purpose))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: another key, or damaged", ErrSealed, purpose)
 	}
 	return text, nil
 }
 
-func sealers(key []byte) (cipher.AEAD, []byte, error) {
+func deriveKeys(key []byte) (cipher.AEAD, []byte, error) {
 	if len(key) != SealKeyLen {
 		return nil, nil, fmt.Errorf("%w: a cluster's key has %d bytes, this one %d", ErrSealed, SealKeyLen, len(key))
 	}

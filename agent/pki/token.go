@@ -30,8 +30,8 @@ const (
 )
 
 var (
-	tokenText = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
-	tokenCRC  = crc32.MakeTable(crc32.Castagnoli)
+	tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+	tokenCRC      = crc32.MakeTable(crc32.Castagnoli)
 )
 
 // NewToken makes a token for the cluster of a CA, given by its Digest.
@@ -40,7 +40,7 @@ func NewToken(ca string) (Token, error) {
 	if _, err := rand.Read(t.Secret[:]); err != nil {
 		return t, err
 	}
-	return t, t.pin(ca)
+	return t, t.setCADigest(ca)
 }
 
 // TokenOf puts a token together from its parts.
@@ -49,10 +49,10 @@ func TokenOf(ca string, secret []byte) (Token, error) {
 	if copy(t.Secret[:], secret) != len(t.Secret) || len(secret) != len(t.Secret) {
 		return t, ErrToken
 	}
-	return t, t.pin(ca)
+	return t, t.setCADigest(ca)
 }
 
-func (t *Token) pin(ca string) error {
+func (t *Token) setCADigest(ca string) error {
 	b, err := hex.DecodeString(ca)
 	if err != nil || copy(t.CA[:], b) != len(t.CA) {
 		return fmt.Errorf("token: digest of the CA %q: give SHA-256 in hex", ca)
@@ -63,17 +63,17 @@ func (t *Token) pin(ca string) error {
 // String is the whole token, secret included: for the one who shall have it.
 func (t Token) String() string {
 	b := append(append(make([]byte, 0, tokenLen), t.CA[:]...), t.Secret[:]...)
-	b = binary.BigEndian.AppendUint32(b, tokenSum(b))
-	return tokenPrefix + tokenText.EncodeToString(b)
+	b = binary.BigEndian.AppendUint32(b, tokenChecksum(b))
+	return tokenPrefix + tokenEncoding.EncodeToString(b)
 }
 
 // Digest names the secret in the table, where the secret itself stands only sealed.
-func (t Token) Digest() string { return digest(t.Secret[:]) }
+func (t Token) Digest() string { return hexDigest(t.Secret[:]) }
 
 // PinnedCA is the Digest of the CA.
 func (t Token) PinnedCA() string { return hex.EncodeToString(t.CA[:]) }
 
-func tokenSum(b []byte) uint32 {
+func tokenChecksum(b []byte) uint32 {
 	return crc32.Update(crc32.Checksum([]byte(tokenPrefix), tokenCRC), tokenCRC, b)
 }
 
@@ -87,14 +87,14 @@ func ParseToken(text string) (Token, error) {
 		return t, fmt.Errorf("%w: it is empty; 'orchctl token show' on a node of the cluster prints one", ErrToken)
 	case !ok:
 		return t, fmt.Errorf("%w: one begins with %q; 'orchctl token show' on a node of the cluster prints it", ErrToken, tokenPrefix)
-	case len(body) != tokenText.EncodedLen(tokenLen):
-		return t, fmt.Errorf("%w: it has %d letters instead of %d: copy all of the line", ErrToken, len(text), len(tokenPrefix)+tokenText.EncodedLen(tokenLen))
+	case len(body) != tokenEncoding.EncodedLen(tokenLen):
+		return t, fmt.Errorf("%w: it has %d letters instead of %d: copy all of the line", ErrToken, len(text), len(tokenPrefix)+tokenEncoding.EncodedLen(tokenLen))
 	}
-	b, err := tokenText.DecodeString(body)
-	if err != nil || tokenText.EncodeToString(b) != body { // spare bits must be zero
+	b, err := tokenEncoding.DecodeString(body)
+	if err != nil || tokenEncoding.EncodeToString(b) != body { // spare bits must be zero
 		return t, fmt.Errorf("%w: a letter in it is none that a token has: copy it again", ErrToken)
 	}
-	if binary.BigEndian.Uint32(b[tokenLen-4:]) != tokenSum(b[:tokenLen-4]) {
+	if binary.BigEndian.Uint32(b[tokenLen-4:]) != tokenChecksum(b[:tokenLen-4]) {
 		return t, fmt.Errorf("%w: a letter in it is wrong (its checksum does not fit): copy it again", ErrToken)
 	}
 	copy(t.CA[:], b)
@@ -103,4 +103,4 @@ func ParseToken(text string) (Token, error) {
 }
 
 // SecretDigest is the Digest of a token with that secret.
-func SecretDigest(secret []byte) string { return digest(secret) }
+func SecretDigest(secret []byte) string { return hexDigest(secret) }

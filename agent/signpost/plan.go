@@ -17,20 +17,20 @@ type Node struct {
 	Dead bool
 }
 
-// fact is what is so of a node at the moment.
-type fact string
+// nodeState is what is so of a node at the moment.
+type nodeState string
 
 const (
-	takes  fact = "takes requests"
-	goes   fact = "goes"               // it serves what it has, and wants nobody new
-	silent fact = "does not answer"    // a connection opens: its daemon begins anew, or hangs
-	gone   fact = "can not be reached" // no connection opens
+	stateServing      nodeState = "takes requests"
+	stateLeaving      nodeState = "goes"               // it serves what it has, and wants nobody new
+	stateUnresponsive nodeState = "does not answer"    // a connection opens: its daemon begins anew, or hangs
+	stateUnreachable  nodeState = "can not be reached" // no connection opens
 )
 
-// sight is a node with all that is remembered of it since this node leads.
-type sight struct {
+// observation is a node with all that is remembered of it since this node leads.
+type observation struct {
 	Node
-	Is    fact
+	Is    nodeState
 	For   time.Duration // how long it has been so
 	In    bool          // clients are led to it
 	Pause time.Duration // how long it has to take requests before it is let in
@@ -38,60 +38,60 @@ type sight struct {
 
 // Limits of patience.
 const (
-	// goneFor is longer than a lost packet takes to be sent again, and than a leader goes on
+	// unreachableGrace is longer than a lost packet takes to be sent again, and than a leader goes on
 	// that is cut off from the others (the lease of Raft).
-	goneFor = 2 * time.Second
-	// silentFor is longer than an upgrade takes: the service manager keeps the port open, and
+	unreachableGrace = 2 * time.Second
+	// unresponsiveGrace is longer than an upgrade takes: the service manager keeps the port open, and
 	// who connects meanwhile is served after it.
-	silentFor = 15 * time.Second
+	unresponsiveGrace = 15 * time.Second
 )
 
-// stays says whether clients are led to a node. How it is has to last for a while; cuts says
+// shouldPublish says whether clients are led to a node. How it is has to last for a while; cuts says
 // that its connections end as soon as nobody is led to it.
-func (s sight) stays(cuts bool) bool {
+func (s observation) shouldPublish(cutsConns bool) bool {
 	switch s.Is {
-	case takes:
+	case stateServing:
 		return s.In || !s.Dead && s.For >= s.Pause
-	case goes:
-		return s.In && cuts
-	case silent:
-		return s.In && s.For < silentFor
+	case stateLeaving:
+		return s.In && cutsConns
+	case stateUnresponsive:
+		return s.In && s.For < unresponsiveGrace
 	}
-	return s.In && !s.Dead && s.For < goneFor // the cluster is a witness too
+	return s.In && !s.Dead && s.For < unreachableGrace // the cluster is a witness too
 }
 
-// open says that nothing can be decided yet, for it is not known what clients have of a node.
-func (s sight) open() bool {
+// undecided says that nothing can be decided yet, for it is not known what clients have of a node.
+func (s observation) undecided() bool {
 	switch {
-	case len(s.To) > 0 || s.Is == goes:
+	case len(s.To) > 0 || s.Is == stateLeaving:
 		return false
-	case s.Is == gone:
-		return !s.Dead && s.For < goneFor
+	case s.Is == stateUnreachable:
+		return !s.Dead && s.For < unreachableGrace
 	}
-	return s.For < silentFor
+	return s.For < unresponsiveGrace
 }
 
-// plan returns the nodes that clients are to be led to. Where none of them takes requests it
+// selectNodes returns the nodes that clients are to be led to. Where none of them takes requests it
 // is whoever does, and nil, which means that all stays as it is, where nobody does: a name
 // with a wrong address is better than one that has none.
-func plan(all []sight, cuts bool) []string {
-	var in, able []string
-	serves := false
+func selectNodes(all []observation, cutsConns bool) []string {
+	var selected, serving []string
+	anyServing := false
 	for _, s := range all {
-		if s.open() {
+		if s.undecided() {
 			return nil
 		}
-		if s.Is == takes {
-			able = append(able, s.ID)
+		if s.Is == stateServing {
+			serving = append(serving, s.ID)
 		}
-		if s.stays(cuts) {
-			in = append(in, s.ID)
-			serves = serves || s.Is == takes
+		if s.shouldPublish(cutsConns) {
+			selected = append(selected, s.ID)
+			anyServing = anyServing || s.Is == stateServing
 		}
 	}
-	if !serves {
-		in = able
+	if !anyServing {
+		selected = serving
 	}
-	slices.Sort(in)
-	return in
+	slices.Sort(selected)
+	return selected
 }

@@ -1,0 +1,93 @@
+package proxy
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"time"
+)
+
+// accessLogEntry is a line of the access log.
+type accessLogEntry struct {
+	service, method, host, path, peer, id string
+	number, code                          int
+	took                                  time.Duration
+	turn                                  uint64
+	source                                Source
+}
+
+const (
+	// accessLogBuffer is how many lines may wait for a writer that is slow: a tenth of a
+	// second at 10,000 req/s. What comes when it is full is not logged, and counted.
+	accessLogBuffer = 1024
+	// accessLogFlushTimeout is how long the last lines may take at the end.
+	accessLogFlushTimeout = time.Second
+)
+
+// recordRequest counts a request that has been answered, or given up, and logs it if it is
+// the sampled one.
+func (p *Proxy) recordRequest(t *requestState, code int, method, target, peer, id string) {
+	took := time.Since(t.start)
+	stats, number := &p.unrouted, 0
+	if t.service != nil {
+		stats = t.service.localStats
+	}
+	if t.servedBy != nil {
+		stats, number = t.servedBy.stats, t.servedBy.Number
+	}
+	stats.record(code, took)
+	if p.cfg.AccessLog <= 0 || p.requestCount.Add(1)%uint64(p.cfg.AccessLog) != 0 {
+		return
+	}
+	// A query may hold what is nobody's business: tokens, names, words searched for.
+	path, _, _ := strings.Cut(target, "?")
+	// The buffer that these point into is used again.
+	v := accessLogEntry{method: strings.Clone(method), host: strings.Clone(t.host), path: strings.Clone(path), peer: peer, id: strings.Clone(id), number: number, code: code, took: took, turn: t.turn, source: t.source}
+	if t.service != nil {
+		v.service = strings.Clone(t.service.Name)
+	}
+	select {
+	case p.accessLog <- v:
+	default:
+		p.metrics.droppedLogs.Add(1)
+	}
+}
+
+// startAccessLog writes the access log beside the requests, so that a writer that hangs keeps
+// none of them waiting. The function that it returns ends that, after the lines that wait.
+func (p *Proxy) startAccessLog() (end func()) {
+	if p.cfg.AccessLog <= 0 {
+		return func() {}
+	}
+	ended, stop := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		for {
+			select {
+			case v := <-p.accessLog:
+				v.log(p.cfg.Logger)
+				continue
+			default:
+			}
+			select {
+			case v := <-p.accessLog:
+				v.log(p.cfg.Logger)
+			case <-stop:
+				return
+			}
+		}
+	}()
+	return func() {
+		close(stop)
+		select {
+		case <-ended:
+		case <-time.After(accessLogFlushTimeout): // the writer hangs; it keeps one goroutine and nothing else
+		}
+	}
+}
+
+func (v accessLogEntry) log(l *slog.Logger) {
+	l.LogAttrs(context.Background(), slog.LevelInfo, "request",
+		slog.String("service", v.service), slog.Int("number", v.number), slog.String("method", v.method), slog.String("host", v.host), slog.String("path", v.path),
+		slog.Int("status", v.code), slog.Duration("took", v.took), slog.String("peer", v.peer), slog.Uint64("turn", v.turn), slog.String("source", string(v.source)), slog.String("request_id", v.id))
+}

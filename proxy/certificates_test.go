@@ -1,0 +1,171 @@
+package proxy
+
+import (
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/scripts/local"
+)
+
+// certificateOf makes a certificate for names, as the table has it, that lives so long.
+func certificateOf(t *testing.T, own bool, serial int64, life time.Duration, names ...string) Certificate {
+	t.Helper()
+	cert, key := certifyFor(t, t.TempDir(), serial, life, names...)
+	pair, err := tls.LoadX509KeyPair(cert, key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Certificate{Names: names, Own: own, Certificate: pair}
+}
+
+// TestCertificateByName: one's own first, then that of the files, then those that were made; the
+// very name before the *, what holds before what has ended.
+func TestCertificateByName(t *testing.T) {
+	p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{})
+	cert, key := certifyFor(t, t.TempDir(), 1, time.Hour, "files.example", "both.example", "*.wide.example")
+	files := &certFiles{certFile: cert, keyFile: key}
+	serial := func(name string, f *certFiles) int64 {
+		t.Helper()
+		c, err := p.selectCertificate(name, f)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c == nil {
+			return 0
+		}
+		return c.Leaf.SerialNumber.Int64()
+	}
+	if serial("a.example", nil) != 0 || serial("a.example", files) != 1 {
+		t.Error("without names there is what the files have")
+	}
+	p.SetTable(Table{Names: &Names{Certificates: []Certificate{
+		certificateOf(t, false, 2, time.Hour, "made.example"), certificateOf(t, false, 3, time.Hour, "both.example"),
+		certificateOf(t, true, 4, time.Hour, "*.own.example"), certificateOf(t, true, 5, time.Hour, "a.own.example"), certificateOf(t, false, 6, time.Hour, "b.own.example"),
+		certificateOf(t, true, 7, -time.Hour, "old.example"), certificateOf(t, false, 8, time.Hour, "old.example"),
+		certificateOf(t, true, 9, -time.Hour, "c.own.example"), certificateOf(t, true, 10, -time.Hour, "gone.example"),
+	}}})
+	for name, want := range map[string]int64{
+		"made.example": 2, "MADE.example.": 2, "both.example": 1, "x.wide.example": 1, "a.own.example": 5, "b.own.example": 4, "c.own.example": 4,
+		"old.example": 8, "gone.example": 1, "a.b.own.example": 1, "": 1, "nobody.example": 1,
+	} {
+		if got := serial(name, files); got != want {
+			t.Errorf("%q is shown certificate %d, want %d", name, got, want)
+		}
+	}
+	if serial("nobody.example", nil) != 0 || serial("gone.example", nil) != 10 {
+		t.Error("without files")
+	}
+}
+
+// TestOneMoreListener: TLS begins while the proxy runs; then, and only then, http is sent there,
+// by names that have a certificate that holds, and never what is asked by http alone.
+func TestOneMoreListener(t *testing.T) {
+	for _, netHTTP := range []bool{false, true} {
+		table := acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "service "+r.URL.Path) }))
+		table.Names = &Names{
+			Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example"), certificateOf(t, false, 3, -time.Hour, "old.example")},
+			Answers:      map[string]string{"tok": "tok.thumb"},
+		}
+		p := startWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &counter{}, table)
+		c := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+		defer c.CloseIdleConnections()
+		ask := func(host, path, want string, header ...string) {
+			t.Helper()
+			r, err := http.NewRequest(http.MethodGet, p.url+path, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Host = host
+			for i := 0; i < len(header); i += 2 {
+				r.Header.Set(header[i], header[i+1])
+			}
+			resp, err := c.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			b, err := io.ReadAll(resp.Body)
+			if got := strings.TrimSpace(resp.Status[:4] + resp.Header.Get("Location") + string(b)); err != nil || got != want {
+				t.Errorf("net/http %v, %s%s: %q, %v, want %q", netHTTP, host, path, got, err, want)
+			}
+		}
+		ask("made.example", "/x", "200 service /x")
+		l, err := Listen(t.Context(), "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		secure, err := Secure(l, "", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := p.Also(t.Context(), secure); err != nil {
+			t.Fatal(err)
+		}
+		local.Until(t, "TLS to be offered", func() bool { return p.tlsEndpoint.Load() != nil })
+		_, port, err := net.SplitHostPort(l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		ask("Made.example:80", "/x%2Fy?q=%31&r", "308 https://made.example:"+port+"/x%2Fy?q=%31&r")
+		ask("made.example", "/x", "200 service /x", "X-Forwarded-Proto", "https")
+		ask("old.example", "/x", "200 service /x")
+		ask("other.example", "/x", "200 service /x")
+		ask("made.example", alivePath, "200")
+		ask("made.example", acmeChallengePath+"tok", "200 tok.thumb")
+		ask("other.example", acmeChallengePath+"tok", "200 tok.thumb")
+		ask("made.example", acmeChallengePath+"other", "200 service "+acmeChallengePath+"other")
+
+		conn, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "made.example", InsecureSkipVerify: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := conn.ConnectionState().PeerCertificates[0].SerialNumber.Int64(); n != 2 {
+			t.Errorf("certificate %d", n)
+		}
+		conn.Close()
+		if _, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "other.example", InsecureSkipVerify: true}); err == nil || !strings.Contains(err.Error(), "unrecognized name") {
+			t.Errorf("a name without a certificate: %v", err)
+		}
+		p.SetTable(acts(2))
+		local.Until(t, "the last certificate to go", func() bool {
+			_, err := p.selectCertificate("made.example", nil)
+			return err == nil && p.routing.Load().certs == nil
+		})
+	}
+}
+
+// TestRedirects: who has files alone is sent to https only where that is asked for.
+func TestRedirects(t *testing.T) {
+	cert, key := certify(t, t.TempDir(), 1)
+	made := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}})
+	for redirects, want := range map[Redirects][2]string{RedirectNames: {"", "https://made.example"}, RedirectAll: {"https://h", "https://made.example"}, RedirectNobody: {}} {
+		p := New(Config{Node: "n1", Redirects: redirects}, node{&counter{}, "n1"}, &heard{})
+		p.tlsEndpoint.Store(&tlsEndpoint{443, &certFiles{certFile: cert, keyFile: key}})
+		if got := [2]string{p.httpsOrigin(nil, "h", "/"), p.httpsOrigin(made, "made.example:80", "/")}; got != want {
+			t.Errorf("%s: %q, want %q", redirects, got, want)
+		}
+	}
+}
+
+// TestPlainHTTPAllocatesNothing: who asks by http for a name without a certificate pays nothing for
+// those of others.
+func TestPlainHTTPAllocatesNothing(t *testing.T) {
+	if raceDetector {
+		t.Skip("the race detector allocates")
+	}
+	p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{})
+	p.tlsEndpoint.Store(&tlsEndpoint{port: 443})
+	made := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}, Answers: map[string]string{"tok": "x"}})
+	if n := perRun(100_000, func() {
+		if made.challengeResponse("/api/v1/photos") != nil || p.httpsOrigin(made, "www.other.example:80", "/api/v1/photos") != "" {
+			t.Fatal("it is sent away")
+		}
+	}); n > 0.01 {
+		t.Errorf("%v allocations a request", n)
+	}
+}

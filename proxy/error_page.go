@@ -1,0 +1,84 @@
+package proxy
+
+import (
+	"bytes"
+	"net/http"
+	"strings"
+)
+
+// errorPageTemplate is what a person sees where a program reads JSON: what it is about, and nothing of the
+// machines behind it.
+const errorPageTemplate = `<!doctype html>
+<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><meta name="color-scheme" content="light dark">AGAIN<title>TITLE</title>
+<link rel="icon" href="data:,">
+<style>
+:root{--page:#fbf9f4;--card:#fff;--text:#1d2420;--muted:#5c665f;--line:#dfd9cc;--accent:#1d5c46}
+@media (prefers-color-scheme:dark){:root{--page:#121614;--card:#1b211e;--text:#eceee9;--muted:#a5afa8;--line:#353e39;--accent:#8fd0ae}}
+body{margin:0;min-height:90vh;display:grid;place-items:center;background:var(--page);color:var(--text);font:1rem/1.5 system-ui,sans-serif}
+main{max-width:24rem;margin:1rem;padding:2.5rem 2rem;border:1px solid var(--line);border-radius:1.1rem;background:var(--card);text-align:center}
+svg{width:3rem;height:3rem;fill:none;stroke:var(--accent);stroke-width:1.5;stroke-linecap:round;stroke-linejoin:round}
+h1{margin:.8rem 0 .6rem;font:600 1.6rem/1.2 Georgia,serif;text-wrap:balance}
+p{margin:0;color:var(--muted)}
+</style></head>
+<body><main><svg viewBox="0 0 24 24" aria-hidden="true"><circle cx="12" cy="12" r="10"/><path d="ICON"/></svg><h1>TITLE</h1><p>TEXT</p></main></body></html>
+`
+
+// autoRefresh has a browser ask anew by itself; a new container takes about as long.
+const autoRefresh = `<meta http-equiv="refresh" content="3">`
+
+func renderErrorPage(title, text, icon, refresh string) []byte {
+	return []byte(strings.NewReplacer("TITLE", title, "TEXT", text, "ICON", icon, "AGAIN", refresh).Replace(errorPageTemplate))
+}
+
+// SVG paths that the page draws inside a circle.
+const (
+	iconClock   = "M12 6.5V12l3.5 2"
+	iconCompass = "M16 8l-2.5 5.5L8 16l2.5-5.5z"
+)
+
+var (
+	pageNotFound    = renderErrorPage("Page not found", "There is no such page here. Check the address for typos.", iconCompass, "")
+	pageUnavailable = renderErrorPage("One moment, please", "This site is temporarily unavailable. The page will reload automatically when it’s back.", iconClock, autoRefresh)
+)
+
+// errorPage is what a browser shows of a refusal; nil where JSON says it to whoever has made the
+// request by hand.
+func (r *localResponse) errorPage() []byte {
+	if r.customPage != nil {
+		return r.customPage
+	}
+	switch r.status {
+	case http.StatusNotFound:
+		return pageNotFound
+	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return pageUnavailable
+	}
+	return nil
+}
+
+// acceptsHTML says whether a browser is about to show the answer: those alone name HTML in
+// Accept, and only for pages.
+func acceptsHTML(method string, accept []byte) bool {
+	return (method == http.MethodGet || method == http.MethodHead) && bytes.Contains(accept, []byte("text/html"))
+}
+
+// acceptsHTML says the same of a parsed request.
+func (r *request) acceptsHTML() bool {
+	for i := range r.fields {
+		if f := &r.fields[i]; equalFold(f.name, "accept") {
+			return acceptsHTML(r.method, f.value)
+		}
+	}
+	return false
+}
+
+// content is the body of a refusal, and the fields that describe it.
+func (r *localResponse) content(browser bool) (fields string, body []byte) {
+	if body = r.errorPage(); browser && body != nil {
+		return "Content-Type: text/html; charset=utf-8\r\nCache-Control: no-store\r\nVary: Accept\r\n", body
+	}
+	if kind := r.contentType(); kind != "" {
+		fields = "Content-Type: " + kind + "\r\n"
+	}
+	return fields, r.body()
+}

@@ -1,0 +1,94 @@
+package proxy
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestPeopleSeeAPage where nothing answers, which comes again by itself; whoever asks for data
+// has JSON as ever.
+func TestPeopleSeeAPage(t *testing.T) {
+	const person = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
+	for _, c := range []struct {
+		method, path, accept string
+		code                 int
+		want                 string // in the body
+	}{
+		{"GET", "/", person, 503, "One moment, please"},
+		{"GET", "/", "*/*", 503, `"code":503`},
+		{"GET", "/", "", 503, `"code":503`},
+		{"POST", "/", person, 503, `"code":503`},
+		{"GET", "/api/v1/_crash", person, 403, `"code":403`},
+		{"GET", "/elsewhere", person, 404, "There is no such page"},
+		{"HEAD", "/elsewhere", person, 404, ""},
+	} {
+		for _, own := range []bool{true, false} {
+			table := acts(1)
+			if c.code == http.StatusNotFound {
+				table.Services = nil
+			}
+			p := startWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: !own}, &counter{}, table)
+			r, err := http.NewRequest(c.method, p.url+c.path, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if c.accept != "" {
+				r.Header.Set("Accept", c.accept)
+			}
+			a, err := browser.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, err := io.ReadAll(a.Body)
+			a.Body.Close()
+			page := strings.HasPrefix(a.Header.Get("Content-Type"), "text/html")
+			if err != nil || a.StatusCode != c.code || !strings.Contains(string(body), c.want) || c.method != "HEAD" && page != strings.HasPrefix(string(body), "<!doctype") {
+				t.Errorf("own path %t, %s %s for %q: %d %v %q, %v", own, c.method, c.path, c.accept, a.StatusCode, a.Header, body, err)
+			}
+		}
+	}
+}
+
+func TestBrowserGetsWaitingPageAfterCrash(t *testing.T) {
+	both(t, testBrowserGetsWaitingPageAfterCrash)
+}
+
+func testBrowserGetsWaitingPageAfterCrash(t *testing.T) {
+	const own = `{"error":"from the container"}`
+	for _, c := range []struct {
+		name, accept string
+		healthy      bool
+		code         int
+		want         string
+	}{
+		{"browser", "text/html,*/*", false, 503, autoRefresh},
+		{"program", "*/*", false, 500, own},
+		{"browser, and an error that is no crash", "text/html,*/*", true, 500, own},
+	} {
+		only := backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			if !c.healthy || r.URL.Path != "/health" {
+				http.Error(w, own, http.StatusInternalServerError)
+			}
+		})
+		table := acts(1, only)
+		table.Services[0].HealthTimeout = patience
+		p := startWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: reference}, &counter{}, table)
+		r, err := http.NewRequestWithContext(t.Context(), "GET", p.url+"/", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Accept", c.accept)
+		resp, err := browser.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil || resp.StatusCode != c.code || !strings.Contains(string(body), c.want) {
+			t.Errorf("%s: got %d %.80q, %v; want %d with %q", c.name, resp.StatusCode, body, err, c.code, c.want)
+		}
+	}
+}

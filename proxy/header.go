@@ -1,0 +1,366 @@
+package proxy
+
+import "bytes"
+
+// fieldID is a field name that the proxy knows.
+type fieldID uint8
+
+const (
+	fieldOther fieldID = iota
+	fieldHost
+	fieldConnection
+	fieldContentLength
+	fieldTransferEncoding
+	fieldTE
+	fieldTrailer
+	fieldUpgrade
+	fieldExpect
+	fieldDate
+	fieldMaxForwards // Max-Forwards
+	fieldForwarded
+	fieldForwardedFor
+	fieldForwardedProto
+	fieldForwardedHost
+	fieldProxyInfo // who asks, or what for, in the words of some proxy
+	fieldAlias     // another field to CGI programs, or one they should not have
+	fieldRequestID
+	fieldKeepAlive // Keep-Alive
+	fieldHopByHop  // ends here, whatever it says
+	fieldOrch      // only this node sets it
+)
+
+// classifyField is the name that b is. One with underscores is the name with dashes to whoever
+// makes environment variables of fields: what is not to be said with those may not be
+// said with these either.
+func classifyField(b []byte) fieldID {
+	if n := lookupField(b); n != fieldOther {
+		return n
+	}
+	if isProxyInfoField(b) {
+		return fieldProxyInfo
+	}
+	if i := bytes.IndexByte(b, '_'); i >= 0 && len(b) <= maxKnownFieldLen {
+		var dashed [maxKnownFieldLen]byte
+		copy(dashed[:], b)
+		for ; i < len(b); i++ {
+			if b[i] == '_' {
+				dashed[i] = '-'
+			}
+		}
+		if lookupField(dashed[:len(b)]) != fieldOther || isProxyInfoField(dashed[:len(b)]) {
+			return fieldAlias
+		}
+	}
+	return fieldOther
+}
+
+const maxKnownFieldLen = 32 // bytes of a name, with room
+
+// isProxyInfoField says whether b is a field in which proxies say for whom they ask, or what was
+// asked for before they changed it. X-Forwarded- has no end of them.
+func isProxyInfoField(b []byte) bool {
+	if len(b) < 9 {
+		return false
+	}
+	switch b[0] | 0x20 {
+	case 'x':
+		for _, s := range [...]string{"x-real-ip", "x-client-ip", "x-cluster-client-ip", "x-original-url", "x-rewrite-url"} {
+			if equalFold(b, s) {
+				return true
+			}
+		}
+		return len(b) > 12 && equalFold(b[:12], "x-forwarded-")
+	case 't':
+		return equalFold(b, "true-client-ip")
+	case 'c':
+		return equalFold(b, "cf-connecting-ip")
+	case 'f':
+		return equalFold(b, "fastly-client-ip")
+	}
+	return false
+}
+
+// lookupField is a switch on the length first: most names are told by it alone.
+func lookupField(b []byte) fieldID {
+	is := func(s string, n fieldID) fieldID {
+		if equalFold(b, s) {
+			return n
+		}
+		return fieldOther
+	}
+	switch len(b) {
+	case 2:
+		return is("te", fieldTE)
+	case 4:
+		return max(is("host", fieldHost), is("date", fieldDate))
+	case 5:
+		return is("proxy", fieldAlias) // becomes HTTP_PROXY, which CGI programs obey
+	case 6:
+		return is("expect", fieldExpect)
+	case 7:
+		return max(is("upgrade", fieldUpgrade), is("trailer", fieldTrailer))
+	case 9:
+		return is("forwarded", fieldForwarded)
+	case 10:
+		return max(is("connection", fieldConnection), is("keep-alive", fieldKeepAlive))
+	case 11:
+		return max(is("x-orch-node", fieldOrch), is("x-orch-turn", fieldOrch))
+	case 12:
+		return max(is("x-request-id", fieldRequestID), is("max-forwards", fieldMaxForwards))
+	case 14:
+		return max(is("content-length", fieldContentLength), is("http2-settings", fieldHopByHop))
+	case 15:
+		return is("x-forwarded-for", fieldForwardedFor)
+	case 16:
+		switch b[0] | 0x20 {
+		case 'x':
+			return max(is("x-forwarded-host", fieldForwardedHost), is("x-orch-container", fieldOrch))
+		case 'p':
+			return is("proxy-connection", fieldHopByHop)
+		}
+	case 17:
+		switch b[0] | 0x20 {
+		case 't':
+			return is("transfer-encoding", fieldTransferEncoding)
+		case 'x':
+			return is("x-forwarded-proto", fieldForwardedProto)
+		}
+	case 18:
+		return is("proxy-authenticate", fieldHopByHop)
+	case 19:
+		return is("proxy-authorization", fieldHopByHop)
+	}
+	return fieldOther
+}
+
+// isEssentialField says whether a message would mean something else without the named field:
+// Connection may not name it.
+func isEssentialField[T []byte | string](b T) bool {
+	for _, s := range [...]string{"host", "content-length", "transfer-encoding", "authorization", "cookie", "forwarded", "x-real-ip"} {
+		if equalFold(b, s) {
+			return true
+		}
+	}
+	return len(b) > 12 && equalFold(b[:12], "x-forwarded-")
+}
+
+// headerField is one line of a head; its bytes stay in the buffer they came in.
+type headerField struct {
+	name, value []byte
+	id          fieldID
+	drop        bool // Connection names it
+}
+
+// header is what requests and answers have in common.
+type header struct {
+	fields            []headerField
+	minor             byte  // of HTTP/1.x
+	length            int64 // of the body; -1: none is given
+	chunked           bool
+	connClose         bool   // Connection: close
+	connKeepAlive     bool   // Connection: keep-alive
+	connUpgrade       bool   // Connection: upgrade
+	trailers          bool   // TE: trailers
+	protocol          []byte // the value of Upgrade
+	transferEncodings int    // Transfer-Encoding fields
+	hasDate           bool
+	keepAliveSeconds  int64 // seconds that Keep-Alive names
+	limits            *headerLimits
+}
+
+func (h *header) reset() {
+	*h = header{fields: h.fields[:0], length: -1, limits: h.limits}
+	if h.limits == nil {
+		h.limits = &defaultHeaderLimits
+	}
+}
+
+// scanHeader looks for the end of a head in b; what is before from has been looked at.
+// It returns the length of the head, 0 where it is not whole yet, and where to look
+// next. A line that does not end with CR LF is an error at once.
+func scanHeader(b []byte, from int) (end, next int, err error) {
+	for {
+		i := bytes.IndexByte(b[from:], '\n')
+		if i < 0 {
+			return 0, from, nil
+		}
+		i += from
+		if i == 0 || b[i-1] != '\r' {
+			return 0, 0, errLineEnding
+		}
+		if i >= 3 && b[i-2] == '\n' || i == 1 {
+			return i + 1, 0, nil
+		}
+		from = i + 1
+	}
+}
+
+// parseFields reads the lines of b, which ends with the empty one.
+func (h *header) parseFields(b []byte) error {
+	for {
+		end := bytes.IndexByte(b, '\n')
+		if end < 1 || b[end-1] != '\r' {
+			return errField
+		}
+		line := b[:end-1]
+		b = b[end+1:]
+		if len(line) == 0 {
+			return nil
+		}
+		if len(h.fields) >= h.limits.fields {
+			return errTooManyFields
+		}
+		colon := bytes.IndexByte(line, ':')
+		if colon < 1 || !allInClass(line[:colon], isToken) {
+			return errField // obs-fold and a space before the colon too
+		}
+		value := trimOWS(line[colon+1:])
+		if !validFieldValue(value) {
+			return errField
+		}
+		f := headerField{name: line[:colon], value: value, id: classifyField(line[:colon])}
+		h.fields = append(h.fields, f)
+		if f.id != fieldOther {
+			if err := h.applyField(f); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// applyField takes in what a field says about the message itself.
+func (h *header) applyField(f headerField) error {
+	switch f.id {
+	case fieldContentLength:
+		n, ok := parseDecimal(f.value)
+		if !ok || h.length >= 0 && h.length != n {
+			return errContentLength
+		}
+		h.length = n
+	case fieldTransferEncoding:
+		h.transferEncodings++
+		h.chunked = equalFold(f.value, "chunked")
+		if !h.chunked || h.transferEncodings > 1 {
+			return errTransferEncoding
+		}
+	case fieldConnection:
+		return h.parseConnectionOptions(f.value)
+	case fieldTE:
+		h.trailers = h.trailers || hasToken(f.value, "trailers")
+	case fieldUpgrade:
+		h.protocol = f.value
+	case fieldDate:
+		h.hasDate = true
+	case fieldKeepAlive:
+		h.keepAliveSeconds = parseKeepAliveTimeout(f.value)
+	}
+	return nil
+}
+
+// parseKeepAliveTimeout is the timeout that Keep-Alive names, in seconds; 0 is none.
+func parseKeepAliveTimeout(value []byte) int64 {
+	for len(value) > 0 {
+		var t []byte
+		t, value = cutToken(value)
+		if i := bytes.IndexByte(t, '='); i > 0 && equalFold(trimOWS(t[:i]), "timeout") {
+			n, _ := parseDecimal(trimOWS(t[i+1:]))
+			return min(n, 1e6)
+		}
+	}
+	return 0
+}
+
+// parseConnectionOptions takes in what Connection says.
+func (h *header) parseConnectionOptions(value []byte) error {
+	for len(value) > 0 {
+		var t []byte
+		t, value = cutToken(value)
+		switch {
+		case equalFold(t, "close"):
+			h.connClose = true
+		case equalFold(t, "keep-alive"):
+			h.connKeepAlive = true
+		case equalFold(t, "upgrade"):
+			h.connUpgrade = true
+		case isEssentialField(t):
+			return errConnectionHeader
+		}
+	}
+	return nil
+}
+
+// maxConnectionOptions bounds what Connection lists: each is looked for among all fields. Nobody
+// lists more than three or four.
+const maxConnectionOptions = 64
+
+// finishParse checks what only the whole head can tell, and marks the fields that
+// Connection names.
+func (h *header) finishParse() error {
+	if h.chunked && h.length >= 0 {
+		return errBothLengths
+	}
+	if h.chunked && h.minor == 0 {
+		return errTransferEncoding
+	}
+	options := 0
+	for i := range h.fields {
+		if h.chunked && h.fields[i].id == fieldTrailer && announcesFraming(h.fields[i].value) {
+			return errField
+		}
+		if h.fields[i].id != fieldConnection {
+			continue
+		}
+		for value := h.fields[i].value; len(value) > 0; {
+			var t []byte
+			t, value = cutToken(value)
+			if options++; options > maxConnectionOptions {
+				return errTooManyOptions
+			}
+			if len(t) == 0 || equalFold(t, "close") || equalFold(t, "keep-alive") || equalFold(t, "upgrade") {
+				continue
+			}
+			for j := range h.fields {
+				if f := &h.fields[j]; len(f.name) == len(t) && bytes.EqualFold(f.name, t) {
+					f.drop = true
+					h.hasDate = h.hasDate && f.id != fieldDate
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// announcesFraming says whether Trailer names a field that would say after the body where
+// it ends.
+func announcesFraming(value []byte) bool {
+	for len(value) > 0 {
+		var t []byte
+		t, value = cutToken(value)
+		if id := classifyField(t); id == fieldContentLength || id == fieldTransferEncoding || id == fieldTrailer {
+			return true
+		}
+	}
+	return false
+}
+
+func cutToken(value []byte) (token, rest []byte) {
+	if i := bytes.IndexByte(value, ','); i >= 0 {
+		return trimOWS(value[:i]), value[i+1:]
+	}
+	return trimOWS(value), nil
+}
+
+// hasToken says whether a list has a member, whatever its parameters.
+func hasToken(value []byte, want string) bool {
+	for len(value) > 0 {
+		var t []byte
+		t, value = cutToken(value)
+		if i := bytes.IndexByte(t, ';'); i >= 0 {
+			t = trimOWS(t[:i])
+		}
+		if equalFold(t, want) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,263 @@
+package proxy
+
+import (
+	"math/rand/v2"
+	"net/netip"
+	"strconv"
+)
+
+// What is sent is written anew from what was parsed.
+
+// peerInfo is what a client's connection says of all its requests.
+type peerInfo struct {
+	ip        string
+	forwarded string // for=…
+	scheme    string
+	trusted   bool
+}
+
+func (p *Proxy) newPeerInfo(peer netip.Addr, secure bool) peerInfo {
+	o := peerInfo{ip: peer.String(), forwarded: forwardedFor(peer), scheme: "http", trusted: p.cfg.trusts(peer)}
+	if secure {
+		o.scheme = "https"
+	}
+	return o
+}
+
+// forwardedFor is a node of RFC 7239: an IPv6 address is quoted.
+func forwardedFor(peer netip.Addr) string {
+	switch {
+	case !peer.IsValid():
+		return "for=unknown"
+	case peer.Is4():
+		return "for=" + peer.String()
+	}
+	return `for="[` + peer.String() + `]"`
+}
+
+// appendForwarded appends the host and the scheme of a request (RFC 7239).
+func appendForwarded[T []byte | string](b []byte, host T, scheme string) []byte {
+	if len(host) > 0 {
+		b = append(b, `;host="`...)
+		b = append(b, host...)
+		b = append(b, '"')
+	}
+	b = append(b, ";proto="...)
+	return append(b, scheme...)
+}
+
+// requestIDLen is the length of a request ID that is made: 64 random bits are enough to find a request.
+const requestIDLen = 16
+
+// appendRequestID appends a new request ID.
+func appendRequestID(b []byte) []byte {
+	n := rand.Uint64()
+	for range requestIDLen {
+		b = append(b, "0123456789abcdef"[n&15])
+		n >>= 4
+	}
+	return b
+}
+
+func appendField(b []byte, name string, value []byte) []byte {
+	b = append(b, name...)
+	b = append(b, ": "...)
+	b = append(b, value...)
+	return append(b, "\r\n"...)
+}
+
+func (f *headerField) append(b []byte) []byte {
+	b = append(b, f.name...)
+	b = append(b, ": "...)
+	b = append(b, f.value...)
+	return append(b, "\r\n"...)
+}
+
+// append appends the request's head as it goes to a row.
+func (r *request) append(b []byte, o *peerInfo) []byte {
+	b = append(b, r.method...)
+	b = append(b, ' ')
+	b = r.appendTarget(b)
+	b = append(b, " HTTP/1.1\r\nHost: "...)
+	b = append(b, r.host...)
+	b = append(b, "\r\n"...)
+	for i := range r.fields {
+		f := &r.fields[i]
+		switch {
+		case f.drop:
+		case f.id == fieldOther, f.id == fieldDate, f.id == fieldMaxForwards && !r.usesMaxForwards(),
+			(f.id == fieldForwarded || f.id == fieldProxyInfo) && o.trusted,
+			f.id == fieldTrailer && r.chunked,
+			f.id == fieldExpect && !r.hasNoBody() && r.minor == 1:
+			b = f.append(b)
+		}
+	}
+	b = r.appendForwarded(b, o)
+	if r.stripLen > 0 {
+		b = appendField(b, forwardedPrefixHeader, r.target[:r.stripLen])
+	}
+	b = append(b, "Via: 1."...)
+	b = append(b, '0'+r.minor)
+	b = append(b, " orchd\r\nX-Request-Id: "...)
+	if r.id == nil {
+		r.id = appendRequestID(r.idBuf[:0])
+	}
+	b = append(b, r.id...)
+	b = append(b, "\r\n"...)
+	if r.usesMaxForwards() && r.maxForwards >= 0 {
+		b = append(b, "Max-Forwards: "...)
+		b = strconv.AppendInt(b, r.maxForwards-1, 10)
+		b = append(b, "\r\n"...)
+	}
+	switch {
+	case r.chunked:
+		b = append(b, "Transfer-Encoding: chunked\r\n"...)
+	case r.length >= 0:
+		b = appendLength(b, r.length)
+	}
+	if r.wantsUpgrade() {
+		b = r.appendUpgrade(b)
+	} else if r.trailers {
+		b = append(b, "Connection: TE\r\nTE: trailers\r\n"...)
+	}
+	return append(b, "\r\n"...)
+}
+
+// appendForwarded appends for whom the node asks. What a peer says of that is passed on
+// only when it is trusted.
+func (r *request) appendForwarded(b []byte, o *peerInfo) []byte {
+	proto, host := false, false
+	b = append(b, "X-Forwarded-For: "...)
+	if o.trusted {
+		for i := range r.fields {
+			if f := &r.fields[i]; f.id == fieldForwardedFor && !f.drop && len(f.value) > 0 {
+				b = append(b, f.value...)
+				b = append(b, ", "...)
+			}
+		}
+	}
+	b = append(b, o.ip...)
+	b = append(b, "\r\n"...)
+	if o.trusted {
+		for i := range r.fields {
+			switch f := &r.fields[i]; {
+			case f.id == fieldForwardedProto && !proto:
+				proto, b = true, f.append(b)
+			case f.id == fieldForwardedHost && !host:
+				host, b = true, f.append(b)
+			}
+		}
+	}
+	if !proto {
+		b = append(b, "X-Forwarded-Proto: "...)
+		b = append(b, o.scheme...)
+		b = append(b, "\r\n"...)
+	}
+	if !host && len(r.host) > 0 {
+		b = appendField(b, "X-Forwarded-Host", r.host)
+	}
+	b = append(b, "Forwarded: "...)
+	b = append(b, o.forwarded...)
+	b = appendForwarded(b, r.host, o.scheme)
+	return append(b, "\r\n"...)
+}
+
+func appendLength(b []byte, n int64) []byte {
+	b = append(b, "Content-Length: "...)
+	b = strconv.AppendInt(b, n, 10)
+	return append(b, "\r\n"...)
+}
+
+// append appends the answer's head as it goes to the client that sent r. end says that
+// the client's connection ends with it.
+func (a *response) append(b []byte, r *request, t *requestState, end bool) []byte {
+	b = append(b, "HTTP/1.1 "...)
+	b = strconv.AppendInt(b, int64(a.code), 10)
+	b = append(b, ' ')
+	b = append(b, a.reason...)
+	b = append(b, "\r\n"...)
+	if a.code >= 200 && !a.hasDate {
+		b = appendDate(b)
+	}
+	for i := range a.fields {
+		f := &a.fields[i]
+		switch {
+		case f.drop, len(t.service.Headers) > 0 && t.service.overridesHeader(f.name):
+		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID, f.id == fieldTrailer && a.chunked && r.trailers && r.minor == 1:
+			b = f.append(b)
+		}
+	}
+	if a.code == 101 {
+		return append(a.appendUpgrade(b), "\r\n"...)
+	}
+	if a.code < 200 {
+		return append(b, "\r\n"...)
+	}
+	b = append(b, t.service.headerLines...)
+	if t.service.DebugHeaders {
+		b = t.appendDebugHeaders(b)
+	}
+	switch {
+	case a.code == 204:
+	case a.length >= 0:
+		b = appendLength(b, a.length)
+	case a.hasNoBody(r.method):
+	case r.minor == 1:
+		b = append(b, "Transfer-Encoding: chunked\r\n"...)
+	}
+	switch {
+	case end:
+		b = append(b, "Connection: close\r\n"...)
+	case r.minor == 0:
+		b = append(b, "Connection: keep-alive\r\n"...)
+	}
+	return append(b, "\r\n"...)
+}
+
+// appendDebugHeaders appends the headers that show where a request went.
+func (t *requestState) appendDebugHeaders(b []byte) []byte {
+	b = append(b, "X-Orch-Node: "...)
+	b = append(b, t.proxy.cfg.Node...)
+	b = append(b, "\r\nX-Orch-Container: "...)
+	b = append(b, t.service.Name...)
+	b = append(b, '/')
+	b = strconv.AppendInt(b, int64(t.upstream.Number), 10)
+	b = append(b, "\r\nX-Orch-Turn: "...)
+	b = strconv.AppendUint(b, t.turn, 10)
+	b = append(b, ' ')
+	b = append(b, t.source...)
+	return append(b, "\r\n"...)
+}
+
+// append appends a refusal with its head, in answer to q; nil is a request that was not
+// understood, after which the connection ends in any case.
+func (r *localResponse) append(b []byte, q *request, end bool) []byte {
+	fields, body := r.content(q != nil && q.acceptsHTML())
+	b = append(b, "HTTP/1.1 "...)
+	b = strconv.AppendInt(b, int64(r.status), 10)
+	b = append(b, ' ')
+	b = append(b, r.reasonPhrase()...)
+	b = append(b, "\r\n"...)
+	b = appendDate(b)
+	b = append(b, fields...)
+	if r.location != "" {
+		b = append(b, "Location: "...)
+		b = append(b, r.location...)
+		b = append(b, "\r\n"...)
+	}
+	b = appendLength(b, int64(len(body)))
+	if r.retryAfter() {
+		b = append(b, "Retry-After: 1\r\n"...)
+	}
+	switch {
+	case end:
+		b = append(b, "Connection: close\r\n"...)
+	case q.minor == 0:
+		b = append(b, "Connection: keep-alive\r\n"...)
+	}
+	b = append(b, "\r\n"...)
+	if q != nil && q.method == "HEAD" {
+		return b // what followed would be taken for the next answer
+	}
+	return append(b, body...)
+}

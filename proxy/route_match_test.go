@@ -1,0 +1,231 @@
+package proxy
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// sites are services by their routes, in order, with one row each that answers with its
+// number: 1 is the first.
+func sites(row func(number int) Row, routes ...[]string) Table {
+	t := Table{Index: 1}
+	for i, r := range routes {
+		s := acts(1, row(i+1)).Services[0]
+		s.Name, s.Routes = fmt.Sprint("s", i+1), r
+		t.Services = append(t.Services, s)
+	}
+	return t
+}
+
+// visited are hosts and paths, and the number of the service that answers or the status.
+var visited = []struct{ host, path, want string }{
+	{"shop.example.com", "/", "1"},
+	{"SHOP.Example.com.", "/x", "1"},
+	{"shop.example.com:8080", "/", "1"},
+	{"shop.example.com", "/cart/1", "2"},
+	{"shop.example.com", "/carts", "1"},
+	{"a.shop.example.com", "/", "3"},
+	{"a.b.shop.example.com.:80", "/", "3"},
+	{"other.example.com", "/", "4"},
+	{"other.example.com", "/cart", "4"},
+	{"example.com", "/", "404"},
+	{"example.com", "/all/1", "5"},
+	{"10.0.0.1", "/all", "5"},
+	{"[::1]:80", "/all", "5"},
+	{"10.0.0.1", "/", "404"},
+	{"shop.example.com", "/all", "1"},
+	{"only.example.org", "/x/y", "6"},
+	{"only.example.org", "/all", "5"},
+	{"only.example.org", "/", "404"},
+	{"nobody.example.org", alivePath, ""},
+	{"shop.example.com", alivePath, ""},
+}
+
+// sited is the table that they are for.
+func sited(row func(number int) Row) Table {
+	return sites(row,
+		[]string{"shop.example.com/"}, []string{"shop.example.com/cart"}, []string{"*.shop.example.com/"},
+		[]string{"*.example.com/x", "*.example.com/", "*.example.com/cart"}, []string{"/all"}, []string{"only.example.org/x"})
+}
+
+// TestSites: the name that a client asks for decides, then the path, on both ways of a
+// request; and whatever the name is, the node answers for itself.
+func TestSites(t *testing.T) { both(t, testSites) }
+
+func testSites(t *testing.T) {
+	row := func(n int) Row { return backend(t, n, nil) }
+	p := start(t, "n1", &counter{}, sited(row))
+	for _, v := range visited {
+		for _, target := range []string{v.path, "http://" + v.host + v.path} {
+			if code, got := askFor(t, p, target, v.host); got != v.want && fmt.Sprint(code) != v.want {
+				t.Errorf("%s at %s: %d %q, want %q", target, v.host, code, got, v.want)
+			}
+		}
+	}
+	p.SetTable(sites(row, []string{"shop.example.com/x"}))
+	for host, want := range map[string]string{"other.example.com": "no service answers to this host name", "shop.example.com": "no service has a route for this path"} {
+		if code, got := askFor(t, p, "/", host); code != 404 || !strings.Contains(got, want) {
+			t.Errorf("%s: %d %s, want %q", host, code, got, want)
+		}
+	}
+}
+
+// askFor sends a target and a host as they are.
+func askFor(t *testing.T, p *lab, target, host string) (code int, body string) {
+	t.Helper()
+	conn := dialWire(t, p)
+	defer conn.Close()
+	fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", target, host)
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(b)
+}
+
+// TestSitesOverHTTP2, where :authority has the name.
+func TestSitesOverHTTP2(t *testing.T) {
+	addr := startTLS(t, t.TempDir(), sited(func(n int) Row { return backend(t, n, nil) }))
+	client := http2Client(t)
+	for _, v := range visited {
+		req, err := http.NewRequest("GET", "https://"+addr+v.path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Host = v.host
+		resp, err := client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil || resp.ProtoMajor != 2 || string(body) != v.want && fmt.Sprint(resp.StatusCode) != v.want {
+			t.Errorf("%s at %s: %s %s %q, %v, want %q", v.path, v.host, resp.Proto, resp.Status, body, err, v.want)
+		}
+	}
+}
+
+// TestMatch finds what a look at each route alone finds.
+func TestMatch(t *testing.T) {
+	hosts := []string{"", "", "a.b", "b", "c.a.b", "*.b", "*.a.b"}
+	prefixes := []string{"/", "/x", "/x/", "/x/y"}
+	rapid.Check(t, func(t *rapid.T) {
+		r, owner := &routingTable{}, map[[2]string]*service{}
+		for range rapid.IntRange(0, 12).Draw(t, "routes") {
+			of := [2]string{rapid.SampledFrom(hosts).Draw(t, "host"), rapid.SampledFrom(prefixes).Draw(t, "prefix")}
+			if owner[of] == nil {
+				owner[of] = &service{Service: Service{Name: of[0] + of[1]}}
+				r.addRoute(of[0]+of[1], owner[of])
+			}
+		}
+		r.sortRoutes()
+		name := rapid.SampledFrom([]string{"a.b", "b", "c.a.b", "d.c.a.b", "e.b", "ab", "", "c"}).Draw(t, "name")
+		path := rapid.SampledFrom([]string{"/", "/x", "/x/", "/x/y/z", "/xy", "*"}).Draw(t, "path")
+		sent := rapid.SampledFrom([]string{name, strings.ToUpper(name), name + ".", name + ":80", name + ".:"}).Draw(t, "sent")
+
+		var want *service
+		best := [3]int{-1}
+		for of, s := range owner {
+			rank := [3]int{0, 0, len(of[1])} // its very host, those below a name, all of them
+			switch below, wild := strings.CutPrefix(of[0], "*"); {
+			case of[0] == "":
+			case wild && strings.HasSuffix(name, below):
+				rank[0], rank[1] = 1, len(below)
+			case of[0] == name:
+				rank[0] = 2
+			default:
+				continue
+			}
+			under := path == of[1] || strings.HasPrefix(path, strings.TrimSuffix(of[1], "/")+"/")
+			if under && slices.Compare(rank[:], best[:]) > 0 {
+				want, best = s, rank
+			}
+		}
+		if got := r.match(sent, path); got != want {
+			t.Fatalf("%q %s goes to %+v, want %+v", sent, path, got, want)
+		}
+	})
+}
+
+// FuzzPlainHost: whatever a client sends as its host is cut to a name or to nothing, and never
+// goes beyond the room that there is.
+func FuzzPlainHost(f *testing.F) {
+	for _, h := range []string{"Shop.example.com.:80", "[::1]:80", ":", ".", "%41", strings.Repeat("a.", 200)} {
+		f.Add(h)
+	}
+	r := &routingTable{}
+	r.addRoute("*.b/", &service{})
+	f.Fuzz(func(t *testing.T, host string) {
+		var room [maxHostLen]byte
+		got := string(appendNormalizedHost(room[:0], host))
+		if len(got) > maxHostLen || strings.ContainsAny(got, ":ABCDEFGHIJKLMNOPQRSTUVWXYZ") {
+			t.Errorf("%q becomes %q", host, got)
+		}
+		if s := r.match(host, "/"); (s != nil) != strings.HasSuffix(got, ".b") {
+			t.Errorf("%q goes to %v", host, s)
+		}
+	})
+}
+
+// asked are requests for the benchmark and for what they allocate.
+var asked = map[string]struct {
+	table Table
+	host  string
+}{
+	"no hosts": {sites(func(int) Row { return Row{} }, []string{"/"}, []string{"/api/v1/users"}), "shop.example.com"},
+	"its host": {sited(func(int) Row { return Row{} }), "Shop.example.com:80"},
+	"below it": {sited(func(int) Row { return Row{} }), "a.b.shop.example.com"},
+}
+
+func routingOf(t Table) *routingTable {
+	r := &routingTable{}
+	for _, s := range t.Services {
+		for _, x := range s.Routes {
+			r.addRoute(x, &service{Service: s})
+		}
+	}
+	r.sortRoutes()
+	return r
+}
+
+// TestMatchAllocatesNothing, with hosts or without.
+func TestMatchAllocatesNothing(t *testing.T) {
+	if raceDetector {
+		t.Skip("the race detector allocates")
+	}
+	for name, a := range asked {
+		r := routingOf(a.table)
+		if n := perRun(100_000, func() {
+			if r.match(a.host, "/api/v1/photos") == nil {
+				t.Fatal("nobody has it")
+			}
+		}); n > 0.01 {
+			t.Errorf("%s: %v allocations a request", name, n)
+		}
+	}
+}
+
+// BenchmarkMatch is the choice of the service.
+func BenchmarkMatch(b *testing.B) {
+	for name, a := range asked {
+		b.Run(name, func(b *testing.B) {
+			r := routingOf(a.table)
+			b.ReportAllocs()
+			for b.Loop() {
+				r.match(a.host, "/api/v1/photos")
+			}
+		})
+	}
+}

@@ -1,0 +1,208 @@
+package proxy
+
+import (
+	"net/netip"
+	"slices"
+	"sync/atomic"
+)
+
+// routingTable is a Table made ready to be read by requests.
+type routingTable struct {
+	index    atomic.Uint64
+	table    Table
+	routes   []route            // for every host, the longest prefix first
+	hosts    map[string][]route // likewise of one host, or with a dot before of those below it; nil where there are none
+	services map[string]*service
+	byAddr   map[netip.Addr]string // the services that have an address of their own
+	certs    *certStore            // nil where the table has no names for TLS
+	changed  chan struct{}         // closed when another one is in force
+}
+
+// service is a Service with its upstreams and its turns.
+type service struct {
+	Service
+	rows []*upstream // in rotation
+	// fallbacks is how many rows at the end get no turns. It is 0 if there are no other rows.
+	fallbacks int
+
+	exact       bool
+	turns       *turnAllocator
+	queue       *waitQueue
+	headerLines []byte    // Headers on the wire
+	localStats  *rowStats // answers that no row gave
+}
+
+// SetTable puts a table in force. After it returns no new claim lands on a row that
+// is absent or draining. A table that says nothing new costs a comparison.
+func (p *Proxy) SetTable(t Table) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	old := p.routing.Load()
+	if old != nil && old.table.Away == t.Away && old.table.Names == t.Names && slices.EqualFunc(old.table.Services, t.Services, sameService) {
+		old.index.Store(t.Index)
+		p.pruneUpstreams()
+		return
+	}
+	next := &routingTable{table: t, services: map[string]*service{}, byAddr: map[netip.Addr]string{}, certs: newCertStore(t.Names), changed: make(chan struct{})}
+	next.index.Store(t.Index)
+	keep := map[rowKey]bool{}
+	for _, s := range t.Services {
+		x := p.buildService(s, keep)
+		next.services[s.Name] = x
+		if s.Inside.IsValid() {
+			next.byAddr[s.Inside] = s.Name
+		}
+		for _, r := range s.Routes {
+			next.addRoute(r, x)
+		}
+	}
+	next.sortRoutes()
+	p.routing.Store(next)
+	for k, u := range p.pool {
+		if !keep[k] {
+			u.drain()
+			u.idle.close()
+		}
+	}
+	p.pruneUpstreams()
+	for name, t := range p.turns {
+		if next.services[name] == nil {
+			t.stop()
+			delete(p.turns, name)
+			delete(p.queues, name)
+		}
+	}
+	if old != nil {
+		close(old.changed)
+	}
+}
+
+// buildService is called with setting held. It marks the rows of s in keep.
+func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
+	x := &service{Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name], localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers)}
+	x.Redirects = sortRedirects(s.Redirects)
+	var fallbacks []*upstream
+	for _, r := range s.Rows {
+		k := rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct}
+		u := p.pool[k]
+		if u == nil {
+			u = &upstream{Row: r, service: s.Name, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, r.Number)}
+			x.slowStart(u)
+			p.pool[k] = u
+		}
+		keep[k] = true
+		if r.Draining {
+			u.drain()
+			u.idle.close()
+			continue
+		}
+		u.idle.open()
+		u.restore()
+		if r.Fallback { // not u.Fallback, which is from the first table that had the row
+			fallbacks = append(fallbacks, u)
+			continue
+		}
+		x.rows = append(x.rows, u)
+	}
+	if len(x.rows) > 0 {
+		x.fallbacks = len(fallbacks)
+	}
+	x.rows = append(x.rows, fallbacks...)
+	return x
+}
+
+// pruneUpstreams lets go of rows that have left the table and have nothing in flight.
+func (p *Proxy) pruneUpstreams() {
+	if len(p.pool) == p.tableRowCount() {
+		return
+	}
+	known := map[rowKey]bool{}
+	for _, s := range p.routing.Load().table.Services {
+		for _, r := range s.Rows {
+			known[rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct}] = true
+		}
+	}
+	for k, u := range p.pool {
+		if !known[k] && u.inFlight() == 0 {
+			delete(p.pool, k)
+		}
+	}
+}
+
+func (p *Proxy) tableRowCount() int {
+	n := 0
+	for _, s := range p.routing.Load().table.Services {
+		n += len(s.Rows)
+	}
+	return n
+}
+
+func sameService(a, b Service) bool {
+	return a.Name == b.Name && a.Mode == b.Mode && a.HealthPath == b.HealthPath && a.HealthHost == b.HealthHost && a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix && a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) && a.CountAll == b.CountAll && a.Inside == b.Inside &&
+		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout &&
+		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
+}
+
+// turnsOf is called with setting held.
+func (p *Proxy) turnsOf(service string) *turnAllocator {
+	t := p.turns[service]
+	if t == nil {
+		if p.seqs[service] == nil {
+			p.seqs[service] = new(atomic.Uint64)
+		}
+		t = newTurnAllocator(service, p.cfg.Node, p.source, p.seqs[service])
+		p.turns[service] = t
+		p.queues[service] = newWaitQueue(p.cfg.MaxQueue)
+		if p.startRefiller != nil {
+			p.startRefiller(t)
+		}
+	}
+	return t
+}
+
+// statsOf is called with setting held.
+func (p *Proxy) statsOf(service string, number int) *rowStats {
+	k := statsKey{service, number}
+	s := p.stats[k]
+	if s == nil {
+		s = &rowStats{}
+		p.stats[k] = s
+	}
+	return s
+}
+
+// Serving is the index of the table that every pick since uses.
+func (p *Proxy) Serving() uint64 { return p.routing.Load().index.Load() }
+
+// RowLoad is what this proxy has in flight on a row.
+type RowLoad struct {
+	Service    string
+	Number     int
+	Generation uint64
+	InFlight   int
+}
+
+// InFlight returns the rows with requests in flight, also those that have gone from
+// the table.
+func (p *Proxy) InFlight() []RowLoad {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var out []RowLoad
+	for k, u := range p.pool {
+		if n := u.inFlight(); n > 0 {
+			out = append(out, RowLoad{k.service, k.number, k.generation, n})
+		}
+	}
+	return out
+}
+
+// AddLoad has it reported for how long (ms) requests of a service have been in flight at this
+// node, and processors of this node have worked for its containers.
+func (p *Proxy) AddLoad(service string, busy, worked uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.turns[service]; t != nil {
+		t.busy.Add(busy)
+		t.worked.Add(worked)
+	}
+}

@@ -1,0 +1,53 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// calendar has no leader until a moment, and notes in which second each request is said to have been.
+type calendar struct {
+	from     time.Time
+	seconds  map[int64]uint64
+	commands int
+}
+
+func (c *calendar) Take(_ context.Context, r TakeRequest) (uint64, error) {
+	if time.Now().Before(c.from) {
+		return 0, errors.New("no quorum")
+	}
+	c.seconds[time.Now().Add(-r.Ago).Unix()] += r.Served
+	c.commands++
+	return 0, nil
+}
+
+func TestWhatWasServedAloneIsNoBurst(t *testing.T) {
+	for _, alone := range []time.Duration{30 * time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			source := &calendar{from: time.Now().Add(alone), seconds: map[int64]uint64{}}
+			turns := newTurnAllocator("acts", "n1", source, new(atomic.Uint64))
+			go turns.runRefiller(t.Context())
+			made := uint64(0)
+			for ; time.Since(source.from) < 2*time.Second; made++ {
+				turns.served.Add(1)
+				time.Sleep(100 * time.Millisecond)
+			}
+			turns.stop()
+			synctest.Wait()
+			counted := uint64(0)
+			for second, n := range source.seconds {
+				counted += n
+				if ago := time.Now().Unix() - second; ago < maxBacklog && n > 22 {
+					t.Errorf("alone for %s: %d requests are said to have come %d s ago; ten came each second", alone, n, ago)
+				}
+			}
+			if counted != made || source.commands > maxBacklog+5 {
+				t.Errorf("alone for %s: %d of %d requests were counted, by %d commands", alone, counted, made, source.commands)
+			}
+		})
+	}
+}

@@ -1,0 +1,40 @@
+package proxy
+
+import (
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestCrewServesAllAtOnceAndKeepsFew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var begun atomic.Int32
+		done := make(chan struct{})
+		c := newWorkerPool(func(net.Conn) { begun.Add(1); <-done })
+		defer c.close()
+		defer close(done)
+		want := func(served, idle int32) {
+			t.Helper()
+			synctest.Wait()
+			if begun.Load() != served || c.idle.Load() != idle {
+				t.Fatalf("%d were served and %d wait, want %d and %d", begun.Load(), c.idle.Load(), served, idle)
+			}
+		}
+		const many = 3 * maxIdleWorkers
+		for range many {
+			c.dispatch(new(net.TCPConn))
+		}
+		want(many, 0)
+		for range many {
+			done <- struct{}{}
+			synctest.Wait()
+		}
+		want(many, maxIdleWorkers)
+		c.dispatch(new(net.TCPConn))
+		want(many+1, maxIdleWorkers-1)
+		<-time.After(workerLifetime)
+		want(many+1, 0)
+	})
+}
