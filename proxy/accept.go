@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// acceptLoop serves the connections of a listener until ctx ends, and those that wait in its
-// queue by then. Connections that speak HTTP/2 are handed over. last is called when no
-// other connection will come.
+// acceptLoop serves a listener's connections until ctx is done, including those in the accept queue
+// at that point. HTTP/2 connections go to net/http through http2. onDone is called once no more
+// connections will be accepted.
 func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, listenerService string, http2 *connListener, onDone func()) error {
 	workers := newWorkerPool(func(conn net.Conn) {
 		defer p.metrics.conns.Add(-1)
@@ -46,8 +46,8 @@ func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, listen
 		case errors.Is(err, net.ErrClosed):
 			return nil
 		default:
-			p.cfg.Logger.Warn("a connection was not accepted", "reason", err)
-			select { // out of descriptors: some will end
+			p.cfg.Logger.Warn("failed to accept connection", "reason", err)
+			select { // out of file descriptors; wait for some to be closed
 			case <-time.After(acceptRetryDelay):
 			case <-ctx.Done():
 			}
@@ -56,21 +56,21 @@ func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, listen
 }
 
 const (
-	// acceptRetryDelay is the wait after a failed accept.
+	// acceptRetryDelay is the delay after a failed accept.
 	acceptRetryDelay = 20 * time.Millisecond
-	// acceptQueuedTimeout bounds the accepting of those that connect while the node ends, where
-	// they never stop to come.
+	// acceptQueuedTimeout limits how long a shutdown keeps accepting when new clients keep
+	// arriving.
 	acceptQueuedTimeout = 500 * time.Millisecond
 )
 
-// acceptQueued takes the connections that the kernel has made, and closes the listener. To
-// close it before would reset them, and the requests that they have sent. Those that wait by now
-// are taken even if the node is held up, unless that lasts longer than most.
+// acceptQueued accepts the connections that the kernel has already established, and then closes the
+// listener. Closing it first would reset them and lose their requests. Connections that are queued
+// on entry are accepted even if the process stalls, for up to timeout.
 func acceptQueued(l net.Listener, dispatch func(net.Conn), timeout time.Duration) {
 	defer l.Close() // may be closed already
 	raw := listenerSocket(l)
 	info, _ := tcpInfo(raw)
-	queued, start := int(info.Unacked), time.Now() // of a listener, that is the length of its queue
+	queued, start := int(info.Unacked), time.Now() // for a listener, Unacked is the length of the accept queue
 	inTime := func() bool {
 		took := time.Since(start)
 		return took < acceptQueuedTimeout || queued > 0 && took < timeout
@@ -81,15 +81,16 @@ func acceptQueued(l net.Listener, dispatch func(net.Conn), timeout time.Duration
 		case err == nil:
 			queued--
 			dispatch(conn)
-		case errors.Is(err, os.ErrDeadlineExceeded): // interruptAccept came between, or it is over
-		default: // out of descriptors: those that end now give some back
-			queued = 0 // idle connections give theirs back only after this has returned
+		case errors.Is(err, os.ErrDeadlineExceeded): // interruptAccept raced with this call, or the time is up
+		default: // out of file descriptors; connections that finish now free some
+			queued = 0 // idle connections are only closed after this function returns
 			<-time.After(acceptRetryDelay)
 		}
 	}
 }
 
-// interruptAccept makes the accept at hand fail, without a loss where the listener can do that.
+// interruptAccept makes a pending Accept fail. If the listener supports deadlines, no queued
+// connection is lost.
 func interruptAccept(l net.Listener) {
 	if !setAcceptDeadline(l, longAgo) {
 		l.Close()
@@ -101,7 +102,7 @@ func setAcceptDeadline(l net.Listener, t time.Time) bool {
 	return ok && d.SetDeadline(t) == nil
 }
 
-// listenerSocket is the socket of a listener; nil where it has none, or is closed.
+// listenerSocket returns a listener's socket, or nil if it has none or is closed.
 func listenerSocket(l net.Listener) syscall.RawConn {
 	s, ok := baseListener(l).(syscall.Conn)
 	if !ok {
@@ -114,23 +115,23 @@ func listenerSocket(l net.Listener) syscall.RawConn {
 	return raw
 }
 
-// hasQueuedConn says whether a connection can be accepted.
+// hasQueuedConn reports whether a connection is waiting to be accepted.
 func hasQueuedConn(raw syscall.RawConn) bool {
 	if raw == nil {
 		return false
 	}
 	n := 0
 	err := raw.Control(func(fd uintptr) {
-		n, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // -1 or 0: there is none
+		n, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // -1 or 0 means none
 	})
 	return err == nil && n > 0
 }
 
-// Kept is a listener whose port stays open when it is closed: who waits there is for the next
-// process.
+// InheritedListener is a listener whose socket stays open after Close. Queued connections are left
+// for the next process.
 type Kept struct{ net.Listener }
 
-// unwrapTLS is the listener below TLS.
+// unwrapTLS returns the listener below TLS.
 func unwrapTLS(l net.Listener) net.Listener {
 	if t, ok := l.(*tlsListener); ok {
 		return t.Listener
@@ -138,7 +139,7 @@ func unwrapTLS(l net.Listener) net.Listener {
 	return l
 }
 
-// baseListener is the one that accepts.
+// baseListener returns the innermost listener.
 func baseListener(l net.Listener) net.Listener {
 	if k, ok := unwrapTLS(l).(Kept); ok {
 		return k.Listener

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// accessLogEntry is a line of the access log.
+// accessLogEntry is one line of the access log.
 type accessLogEntry struct {
 	service, method, host, path, peer, id string
 	number, code                          int
@@ -17,15 +17,14 @@ type accessLogEntry struct {
 }
 
 const (
-	// accessLogBuffer is how many lines may wait for a writer that is slow: a tenth of a
-	// second at 10,000 req/s. What comes when it is full is not logged, and counted.
+	// accessLogBuffer is how many entries can wait for a slow writer: 100 ms at 10,000 req/s.
+	// Further entries are dropped and counted.
 	accessLogBuffer = 1024
-	// accessLogFlushTimeout is how long the last lines may take at the end.
+	// accessLogFlushTimeout limits the time for writing the remaining entries at shutdown.
 	accessLogFlushTimeout = time.Second
 )
 
-// recordRequest counts a request that has been answered, or given up, and logs it if it is
-// the sampled one.
+// recordRequest counts a completed or abandoned request, and logs it if it is sampled.
 func (p *Proxy) recordRequest(t *requestState, code int, method, target, peer, id string) {
 	took := time.Since(t.start)
 	stats, number := &p.unrouted, 0
@@ -39,9 +38,9 @@ func (p *Proxy) recordRequest(t *requestState, code int, method, target, peer, i
 	if p.cfg.AccessLog <= 0 || p.requestCount.Add(1)%uint64(p.cfg.AccessLog) != 0 {
 		return
 	}
-	// A query may hold what is nobody's business: tokens, names, words searched for.
+	// The query may contain private data such as tokens, names and search terms.
 	path, _, _ := strings.Cut(target, "?")
-	// The buffer that these point into is used again.
+	// Clone the strings, because they point into a buffer that is reused.
 	v := accessLogEntry{method: strings.Clone(method), host: strings.Clone(t.host), path: strings.Clone(path), peer: peer, id: strings.Clone(id), number: number, code: code, took: took, turn: t.turn, source: t.source}
 	if t.service != nil {
 		v.service = strings.Clone(t.service.Name)
@@ -53,8 +52,8 @@ func (p *Proxy) recordRequest(t *requestState, code int, method, target, peer, i
 	}
 }
 
-// startAccessLog writes the access log beside the requests, so that a writer that hangs keeps
-// none of them waiting. The function that it returns ends that, after the lines that wait.
+// startAccessLog writes the access log in the background, so that a blocked writer does not delay
+// requests. The returned function flushes pending entries and stops it.
 func (p *Proxy) startAccessLog() (end func()) {
 	if p.cfg.AccessLog <= 0 {
 		return func() {}
@@ -81,7 +80,7 @@ func (p *Proxy) startAccessLog() (end func()) {
 		close(stop)
 		select {
 		case <-ended:
-		case <-time.After(accessLogFlushTimeout): // the writer hangs; it keeps one goroutine and nothing else
+		case <-time.After(accessLogFlushTimeout): // the writer is blocked; only its goroutine leaks
 		}
 	}
 }

@@ -1,11 +1,11 @@
 package proxy
 
-// alivePath is the path at which the node itself says whether it takes requests, for load
-// balancers and the health checks of DNS. No service has it.
+// alivePath is where the node reports whether it accepts requests, for load balancers and DNS
+// health checks. It is never routed to a service.
 const alivePath = "/-/alive"
 
-// aliveResponse is the answer there. The health of services plays no part: a node without containers
-// passes requests on.
+// aliveResponse returns the response for alivePath. Service health is irrelevant, because a node
+// without containers still forwards requests.
 func (p *Proxy) aliveResponse(r *routingTable) error {
 	if r.table.Away || p.shuttingDown.Load() {
 		return errNodeUnavailable

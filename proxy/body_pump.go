@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// bodyPump sends the body of a request to a row while the answer is read: a row may answer
-// before it has read everything, and both may stream. A nil pump is a request whose body
-// went with its head.
+// bodyPump streams a request body upstream while the response is read. A row may respond before it
+// has read the whole body, and both directions may stream. A nil bodyPump means that any body was
+// sent together with the header.
 type bodyPump struct {
 	c         *clientConn
 	rc        *upstreamConn
@@ -20,22 +20,22 @@ type bodyPump struct {
 	done      chan struct{} // nil until it is started
 	err       error         // set before done is closed
 	stopping  atomic.Bool
-	consumed  atomic.Bool // all of the body has been read
+	consumed  atomic.Bool // the whole body has been read
 
 	mu        sync.Mutex
-	responded bool // the row has begun to answer: the time is the answer's from here on
+	responded bool // the row has started to respond, so the response's timeouts apply
 }
 
-var errStopped = errors.New("the rest of the body is of no use")
+var errStopped = errors.New("the rest of the request body is no longer needed")
 
-const copySize = 32 << 10 // bytes of a read of a body
+const copySize = 32 << 10 // size of a body copy buffer
 
 func newBodyPump(c *clientConn) *bodyPump { return &bodyPump{c: c} }
 
-// started says whether part of the body may be gone.
+// started reports whether part of the body may have been consumed.
 func (p *bodyPump) started() bool { return p != nil && p.done != nil }
 
-// fullyRead says whether the body has been read to its end.
+// fullyRead reports whether the whole body has been read.
 func (p *bodyPump) fullyRead() bool { return p == nil || p.consumed.Load() }
 
 func (p *bodyPump) start(rc *upstreamConn) {
@@ -44,8 +44,8 @@ func (p *bodyPump) start(rc *upstreamConn) {
 	go p.run()
 }
 
-// setTimeout gives what begins now d to end, as long as the row has not begun to answer; it
-// returns false once it has.
+// setTimeout sets the connection's timeout to d. Once the row has started to respond, it does
+// nothing and returns false.
 func (p *bodyPump) setTimeout(d time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,7 +55,7 @@ func (p *bodyPump) setTimeout(d time.Duration) bool {
 	return !p.responded
 }
 
-// markResponded ends the pump's say over the time.
+// markResponded stops the pump from changing the connection's timeout.
 func (p *bodyPump) markResponded() {
 	if p == nil {
 		return
@@ -65,8 +65,8 @@ func (p *bodyPump) markResponded() {
 	p.responded = true
 }
 
-// stop ends the pump, and the row's connection where the row does not take what is left,
-// and returns what was wrong with the body, if anything was.
+// stop stops the pump, closing the upstream connection if the row does not accept the rest of the
+// body. It returns an error only if the client's body was at fault.
 func (p *bodyPump) stop(rc *upstreamConn) error {
 	if !p.started() {
 		return nil
@@ -86,9 +86,9 @@ func (p *bodyPump) stop(rc *upstreamConn) error {
 	return nil
 }
 
-// finishes says whether the pump ends by itself, which is when the row takes the last of a
-// body that has been read to its end. A row that answers has done so, as a rule, but for
-// the pump to notice, and a busy processor may keep it from that for long.
+// finishes reports whether the pump completes on its own, which requires that the body has been
+// fully read and that the row accepts the last write. A row that responds has usually done so, but
+// on a busy CPU the pump may take a long time to notice.
 func (p *bodyPump) finishes() bool {
 	if !p.consumed.Load() {
 		return false
@@ -105,15 +105,15 @@ func (p *bodyPump) finishes() bool {
 		return true
 	case <-grace.C:
 	}
-	p.rc.SetWriteDeadline(longAgo) // fails on a closed connection only; a write that is done stays so
+	p.rc.SetWriteDeadline(longAgo) // fails only on a closed connection; does not affect a completed write
 	<-p.done
 	return p.err == nil && p.rc.SetWriteDeadline(time.Time{}) == nil
 }
 
-// finalWriteGrace is how long a row that has answered may take for the last of the body.
+// finalWriteGrace is how long a row that has responded may take to accept the end of the body.
 const finalWriteGrace = 10 * time.Millisecond
 
-// aborted says whether stop has closed the row's connection.
+// aborted reports whether stop closed the upstream connection.
 func (p *bodyPump) aborted() bool { return p != nil && p.stopping.Load() }
 
 func (p *bodyPump) run() {
@@ -128,7 +128,7 @@ func (p *bodyPump) run() {
 	if p.err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if !p.responded { // from here on the row is waited for
+		if !p.responded { // now wait for the response
 			p.c.w.state.restartResponseDeadline()
 			p.c.setTimeout(p.c.w.state.service.Timeout)
 			p.c.startProbing()
@@ -137,11 +137,11 @@ func (p *bodyPump) run() {
 	}
 	var local *localResponse
 	if errors.As(p.err, &local) || errors.Is(p.err, errClientGone) {
-		p.rc.Close() // wakes who waits for the answer
+		p.rc.Close() // unblocks the goroutine that waits for the response
 	}
 }
 
-// sendFixedLength sends a body whose length is known.
+// sendFixedLength sends a body of known length.
 func (p *bodyPump) sendFixedLength(left int64) error {
 	c, w := p.c, p.c.w
 	if n := int(min(left, int64(w.w-w.r))); n > 0 {
@@ -174,7 +174,7 @@ func (p *bodyPump) sendFixedLength(left int64) error {
 	return nil
 }
 
-// splice moves the rest of the body inside the kernel.
+// splice moves the rest of the body with splice(2).
 func (p *bodyPump) splice(s *splicePipe, left int64) error {
 	for left > 0 {
 		n, err := s.fillFrom(p.c.raw, left)
@@ -201,7 +201,7 @@ func (p *bodyPump) splice(s *splicePipe, left int64) error {
 	return nil
 }
 
-// sendChunked decodes a chunked body and encodes it anew.
+// sendChunked decodes a chunked body and re-encodes it for the upstream.
 func (p *bodyPump) sendChunked() error {
 	w := p.c.w
 	limit := w.state.service.MaxBody
@@ -211,7 +211,7 @@ func (p *bodyPump) sendChunked() error {
 	w.upload.reset()
 	have := 0
 	for {
-		buffered := w.r < w.w // it came together with the head
+		buffered := w.r < w.w // the data arrived together with the header
 		n, err := p.readBuffered(buf[have:])
 		if err != nil {
 			return err
@@ -251,8 +251,8 @@ func (p *bodyPump) sendChunked() error {
 	}
 }
 
-// unread leaves what belongs to the next request in the client's buffer. early says
-// that it comes from there.
+// unread returns bytes of the next request to the client's input buffer. buffered means that they
+// were read from that buffer.
 func (p *bodyPump) unread(b []byte, buffered bool) {
 	w := p.c.w
 	if buffered {
@@ -268,7 +268,7 @@ func (p *bodyPump) unread(b []byte, buffered bool) {
 	w.w += copy(w.in[w.w:], b)
 }
 
-// send writes a piece to the row. last says that no more is to be read.
+// send writes body data upstream. last means that the whole body has been read.
 func (p *bodyPump) send(b []byte, last bool) error {
 	if last {
 		p.consumed.Store(true)
@@ -280,7 +280,7 @@ func (p *bodyPump) send(b []byte, last bool) error {
 	return err
 }
 
-// readBuffered reads what came together with the head, then from the connection.
+// readBuffered reads the data that arrived with the header first, and then from the connection.
 func (p *bodyPump) readBuffered(b []byte) (int, error) {
 	w := p.c.w
 	if w.r == w.w {
@@ -303,7 +303,8 @@ func (p *bodyPump) read(b []byte) (int, error) {
 	}
 }
 
-// readError is what an error of the client's connection means; nil is to go on.
+// readError translates a read error on the client connection. nil means that the read should be
+// retried.
 func (p *bodyPump) readError(err error) error {
 	switch {
 	case errors.Is(err, io.EOF):
@@ -316,14 +317,14 @@ func (p *bodyPump) readError(err error) error {
 		return errStopped
 	}
 	p.c.clearInterrupt()
-	if p.stopping.Load() { // it may have been said just before
+	if p.stopping.Load() { // stop may have been called just before clearInterrupt
 		return errStopped
 	}
 	return nil
 }
 
-// recordProgress gives the body its time anew, if it is fast enough over all. Once the row
-// answers, neither is held to the pace of the other.
+// recordProgress restarts the body timeout and enforces the minimum body rate. Neither applies once
+// the row has started to respond.
 func (p *bodyPump) recordProgress(n int) error {
 	if !p.c.w.req.chunked {
 		p.total += int64(n)

@@ -1,12 +1,12 @@
 package proxy
 
-// requestBuffers is what a request in progress needs: buffers, and its parsed heads.
+// requestBuffers holds the buffers and parsed headers of a request in progress.
 type requestBuffers struct {
-	in      []byte // from the client; [r:w] has not been taken
+	in      []byte // input from the client; in[r:w] is unconsumed
 	r, w    int
-	scan    int // where to look on for the end of a head
+	scan    int // offset at which to resume scanning for the end of the header
 	out     []byte
-	respIn  []byte // from the row; [br:bw] has not been taken
+	respIn  []byte // input from the upstream; respIn[respR:respW] is unconsumed
 	respR   int
 	respW   int
 	respOut []byte
@@ -18,10 +18,10 @@ type requestBuffers struct {
 }
 
 const (
-	initialBufferSize  = 4 << 10 // bytes: most heads with room; it grows to maxHeaderBytes
-	tlsReadSize        = 1 << 10 // bytes: most heads in one read
+	initialBufferSize  = 4 << 10 // fits most headers; grows up to maxHeaderBytes
+	tlsReadSize        = 1 << 10 // fits most headers in one read
 	responseBufferSize = 16 << 10
-	maxPooledBuffer    = 32 << 10 // a buffer that grew beyond is not kept
+	maxPooledBuffer    = 32 << 10 // larger buffers are not returned to the pool
 )
 
 func newRequestBuffers(limits *headerLimits) *requestBuffers {
@@ -30,7 +30,7 @@ func newRequestBuffers(limits *headerLimits) *requestBuffers {
 	return w
 }
 
-// acquireBuffers sees that there is a buffer with room in it.
+// acquireBuffers makes sure that the connection has buffers, with free space for input.
 func (c *clientConn) acquireBuffers() {
 	if c.w == nil {
 		c.w = c.proxy.requestBufs.Get().(*requestBuffers)
@@ -50,7 +50,7 @@ func (c *clientConn) acquireBuffers() {
 	w.in = in
 }
 
-// restorePartialHeader goes on with the beginning of a head.
+// restorePartialHeader moves a saved partial header back into the input buffer.
 func (c *clientConn) restorePartialHeader() {
 	if len(c.partialHeader) == 0 {
 		return
@@ -65,12 +65,12 @@ func (c *clientConn) restorePartialHeader() {
 	c.partialHeader = nil
 }
 
-// maxCopiedHeader is from how many bytes on the beginning of a head keeps the buffer it came
-// in: to copy it for each byte that comes would be a client's way to keep a core busy.
+// maxCopiedHeader is the size from which a partial header keeps its buffer instead of being copied.
+// Copying it for every byte received would let a client keep a core busy.
 const maxCopiedHeader = initialBufferSize / 2
 
-// releaseBuffers gives the buffers back when nothing is in them but the beginning of a head,
-// of which only the bytes are kept: who sends a head slowly costs what it has sent.
+// releaseBuffers returns the buffers to the pool if they hold at most a partial header. Only that
+// header's bytes are kept, so a slow client costs only as much memory as it has sent.
 func (c *clientConn) releaseBuffers() {
 	w := c.w
 	if w == nil {
@@ -92,7 +92,7 @@ func (c *clientConn) releaseBuffers() {
 	c.proxy.requestBufs.Put(w)
 }
 
-// savePartialHeader keeps the beginning of a head.
+// savePartialHeader keeps an incomplete header while the buffers are released.
 func (c *clientConn) savePartialHeader(w *requestBuffers) {
 	c.scan = w.scan
 	if w.w-w.r < maxCopiedHeader {

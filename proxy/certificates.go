@@ -11,10 +11,11 @@ import (
 	"time"
 )
 
-// Certificate is one that the proxy shows over TLS for some names.
+// Certificate is a TLS certificate that the proxy serves for some names.
 type Certificate struct {
-	Names []string // in lower case; in *.example.com the * stands for one label
-	// Own: it goes before that in the files of the listener, which goes before all others.
+	Names []string // lower case; the * in *.example.com matches one label
+	// Own marks a certificate that a user uploaded. It takes precedence over the listener's
+	// certificate files, which take precedence over all other certificates.
 	Own bool
 	// Priority decides between certificates that list the same name and are valid: the highest is
 	// served, and among equals the one that expires last.
@@ -22,28 +23,29 @@ type Certificate struct {
 	tls.Certificate
 }
 
-// Names are what a proxy has for TLS beside the files of its listeners. They are not changed
-// once given.
+// TLSMaterial holds the certificates and ACME challenges that the proxy serves in addition to its
+// listeners' certificate files. It must not be modified after it is passed to the proxy.
 type Names struct {
 	Certificates []Certificate
-	// Answers are those to the questions of ACME servers, by token (RFC 8555, 8.3).
+	// Answers maps ACME HTTP-01 tokens to their key authorizations (RFC 8555, 8.3).
 	Answers map[string]string
 }
 
-// Redirects say who is sent from http to https.
+// RedirectMode selects when HTTP requests are redirected to HTTPS.
 type Redirects string
 
-// The values of Redirects.
+// The redirect modes.
 const (
-	RedirectNames  Redirects = "auto"   // who asks for a name that Names has a certificate for
-	RedirectAll    Redirects = "always" // or one that the files of the listener are for
+	RedirectNames  Redirects = "auto"   // for names that TLSMaterial has a certificate for
+	RedirectAll    Redirects = "always" // also for names in the listener's certificate files
 	RedirectNobody Redirects = "off"
 )
 
-// acmeChallengePath is where ACME servers ask. Without an answer at hand the path is the service's.
+// acmeChallengePath is the prefix of HTTP-01 challenges. Requests for unknown tokens go to the
+// service.
 const acmeChallengePath = "/.well-known/acme-challenge/"
 
-// certStore are Names ready to be read by requests.
+// certStore is TLSMaterial indexed for lookups.
 type certStore struct {
 	own, issued map[string][]*Certificate // by name, the preferred one first
 	challenges  map[string]string
@@ -83,8 +85,8 @@ func firstValid(candidates []*Certificate, now time.Time) *tls.Certificate {
 	return &candidates[0].Certificate
 }
 
-// findCertificate finds the certificate for a name: that of the very name, unless only the one for
-// all beside it still holds.
+// findCertificate returns the certificate for a name. An exact match wins, unless only the wildcard
+// certificate is still valid.
 func findCertificate(in map[string][]*Certificate, name []byte, now time.Time) *tls.Certificate {
 	exact := firstValid(in[string(name)], now)
 	if exact != nil && isValidAt(exact, now) {
@@ -106,8 +108,8 @@ func isValidAt(c *tls.Certificate, now time.Time) bool {
 	return now.Before(c.Leaf.NotAfter) && !now.Before(c.Leaf.NotBefore)
 }
 
-// selectCertificate is what a client is shown that asks for a name; f may be nil, and so may be what
-// is returned: then the client hears that the name is not known.
+// selectCertificate returns the certificate to serve for an SNI name. f may be nil. If the result
+// is nil, the client gets an unrecognized_name alert.
 func (p *Proxy) selectCertificate(name string, f *certFiles) (*tls.Certificate, error) {
 	var files *tls.Certificate
 	if f != nil {
@@ -134,7 +136,7 @@ func (p *Proxy) selectCertificate(name string, f *certFiles) (*tls.Certificate, 
 	return first, nil
 }
 
-// certIfMatches is c if it is for that name.
+// certIfMatches returns c if it covers name, and otherwise nil.
 func certIfMatches(c *tls.Certificate, name string) *tls.Certificate {
 	if c == nil || c.Leaf.VerifyHostname(name) != nil {
 		return nil
@@ -142,7 +144,7 @@ func certIfMatches(c *tls.Certificate, name string) *tls.Certificate {
 	return c
 }
 
-// registerTLSListener notes where TLS is spoken from now on, and has the listener show what the proxy has.
+// registerTLSListener makes l serve the proxy's certificates, and records its port for redirects.
 func (p *Proxy) registerTLSListener(l *tlsListener) {
 	files := l.files
 	l.config.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -153,13 +155,14 @@ func (p *Proxy) registerTLSListener(l *tlsListener) {
 	}
 }
 
-// tlsEndpoint is a port with TLS, and the files of its certificate, or nil.
+// tlsEndpoint is a TLS port and its certificate files, which may be nil.
 type tlsEndpoint struct {
 	port  int
 	files *certFiles
 }
 
-// challengeResponse is what an ACME server is told, or nil where it asks for nothing that is known here.
+// challengeResponse returns the response to an ACME challenge, or nil if path is not a known
+// challenge.
 func (n *certStore) challengeResponse(path string) error {
 	if n == nil || len(n.challenges) == 0 || !strings.HasPrefix(path, acmeChallengePath) {
 		return nil
@@ -171,8 +174,8 @@ func (n *certStore) challengeResponse(path string) error {
 	return &localResponse{status: 200, text: text}
 }
 
-// httpsOrigin is the beginning of the URL by which a request over http is to come again; empty
-// where it may stay. Nobody is sent away from what is asked by http alone.
+// httpsOrigin returns the origin to which an HTTP request should be redirected, or "" if it should
+// not be. Liveness checks and ACME challenges are never redirected.
 func (p *Proxy) httpsOrigin(n *certStore, host, path string) string {
 	at := p.tlsEndpoint.Load()
 	if at == nil || p.cfg.Redirects == RedirectNobody || path == alivePath || strings.HasPrefix(path, acmeChallengePath) {
@@ -190,8 +193,8 @@ func (p *Proxy) httpsOrigin(n *certStore, host, path string) string {
 	return to
 }
 
-// hasCertificateFor says whether a client that asks for a name gets a certificate that holds, and is to be
-// sent there.
+// hasCertificateFor reports whether there is a valid certificate for name that warrants a redirect
+// in the configured mode.
 func (p *Proxy) hasCertificateFor(n *certStore, at *tlsEndpoint, name []byte, now time.Time) bool {
 	if n != nil {
 		for _, in := range [...]map[string][]*Certificate{n.own, n.issued} {
@@ -207,7 +210,7 @@ func (p *Proxy) hasCertificateFor(n *certStore, at *tlsEndpoint, name []byte, no
 	return err == nil && isValidAt(c, now) && certIfMatches(c, string(name)) != nil
 }
 
-// redirectResponse is the answer that sends a client to https with the same request.
+// redirectResponse returns a redirect that repeats the request at the origin to.
 func redirectResponse(to, target string) error {
 	if !strings.HasPrefix(target, "/") {
 		return nil // OPTIONS *
@@ -215,7 +218,8 @@ func redirectResponse(to, target string) error {
 	return &localResponse{status: 308, location: to + target}
 }
 
-// intercept is the answer to a request that no service gets, or nil.
+// intercept returns the response to an ACME challenge or the redirect to HTTPS, or nil if the
+// request should go to a service.
 func (c *clientConn) intercept() error {
 	r := &c.w.req
 	n := c.proxy.routing.Load().certs
@@ -232,8 +236,8 @@ func (c *clientConn) intercept() error {
 	return redirectResponse(to, unsafeString(r.target))
 }
 
-// forwardedAsHTTPS says whether somebody before this node has ended TLS. Whoever says so is believed:
-// who lies is not sent to https, and harms nobody else.
+// forwardedAsHTTPS reports whether a proxy in front terminated TLS. Any peer is believed, because a
+// client that lies only loses its own redirect.
 func (r *request) forwardedAsHTTPS() bool {
 	for i := range r.fields {
 		if f := &r.fields[i]; f.id == fieldForwardedProto && equalFold(f.value, "https") {
@@ -243,7 +247,7 @@ func (r *request) forwardedAsHTTPS() bool {
 	return false
 }
 
-// intercept is client.aside over net/http.
+// intercept is clientConn.intercept for the net/http path.
 func (x *httpExchange) intercept(r *http.Request, path string) error {
 	n := x.proxy.routing.Load().certs
 	if a := n.challengeResponse(path); a != nil || r.TLS != nil {

@@ -2,16 +2,15 @@ package proxy
 
 import "bytes"
 
-// chunkReader decodes a chunked body (RFC 9112, 7.1) from the bytes it is given, a
-// piece at a time, and holds none of them.
+// chunkReader incrementally decodes a chunked body (RFC 9112, 7.1). It does not buffer body data.
 type chunkReader struct {
 	state      chunkState
-	remaining  int64 // of the chunk
-	overhead   int64 // bytes that were no body, beyond what chunks need
-	lineLen    int   // bytes of the line so far
+	remaining  int64 // bytes left in the current chunk
+	overhead   int64 // non-body bytes beyond what the chunks need
+	lineLen    int   // bytes of the current line so far
 	trailerLen int   // bytes of the trailer section so far
 	digits     int
-	trailers   []byte // lines that may be passed on, with their ends
+	trailers   []byte // trailer lines to forward, including line endings
 }
 
 func (c *chunkReader) done() bool { return c.state == chunksDone }
@@ -33,17 +32,17 @@ const (
 	chunksDone
 )
 
-// Limits of a chunked body.
+// Limits on a chunked body.
 const (
 	maxChunkLine     = 256      // bytes of a chunk's size and extensions
-	maxChunkOverhead = 16 << 10 // bytes of extensions in all, less 16 and twice its data for each chunk: nobody has a use for more
+	maxChunkOverhead = 16 << 10 // total bytes of extensions, after an allowance per chunk of 16 plus twice its data
 	maxTrailer       = 8 << 10  // bytes of the trailer section
 	maxChunk         = 1 << 50  // bytes of a chunk
 )
 
-// next decodes the beginning of b: it returns a piece of the body, which may be empty,
-// how much of b that took, and whether the body is whole. A trailer line is taken when
-// b holds all of it.
+// next decodes the start of b. It returns body data, which may be empty, the number of bytes
+// consumed, and whether the body is complete. A trailer line is only consumed once b holds all of
+// it.
 func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err error) {
 	for i := 0; i < len(b); {
 		switch c.state {
@@ -89,7 +88,7 @@ func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err 
 	return nil, consumed, false, nil
 }
 
-// step takes one byte between the data of two chunks.
+// step consumes one framing byte between the data of two chunks.
 func (c *chunkReader) step(x byte) error {
 	if c.lineLen++; c.lineLen > maxChunkLine {
 		return errChunk
@@ -142,7 +141,8 @@ func (c *chunkReader) step(x byte) error {
 	return nil
 }
 
-// skipExtension skips what nobody uses; a quoted string may hold what would end it.
+// skipExtension consumes one byte of a chunk extension. Extensions are ignored, but quoted strings
+// must be tracked because they may contain delimiters.
 func (c *chunkReader) skipExtension(x byte) error {
 	if x < ' ' && x != '\t' && (x != '\r' || c.state != inExtension) || x == 0x7f {
 		return errChunk
@@ -162,8 +162,8 @@ func (c *chunkReader) skipExtension(x byte) error {
 	return nil
 }
 
-// trailerAllowed says whether a trailer line is well formed and may be passed on:
-// nothing that frames, routes, or speaks of the connection (RFC 9110, 6.5.1).
+// trailerAllowed validates a trailer line and reports whether it may be forwarded. Fields that
+// affect framing, routing or the connection are not (RFC 9110, 6.5.1).
 func trailerAllowed(line []byte) (pass bool, err error) {
 	colon := bytes.IndexByte(line, ':')
 	if colon < 1 || !allInClass(line[:colon], isToken) || !validFieldValue(line[colon+1:]) {

@@ -13,36 +13,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clientConn is one connection of a client, served by one goroutine. While it waits for a
-// request it holds no buffer.
+// clientConn is a client connection, served by one goroutine. It holds no buffers while idle.
 type clientConn struct {
 	proxy           *Proxy
-	ctx             context.Context // ends when the drain timeout is over
+	ctx             context.Context // done when the drain timeout expires
 	conn            net.Conn
-	sock            syscall.RawConn // of the TCP connection
-	raw             syscall.RawConn // the same; nil over TLS
-	fd              uintptr         // only within step
+	sock            syscall.RawConn // the underlying TCP socket
+	raw             syscall.RawConn // same as sock, but nil over TLS
+	fd              uintptr         // valid only within onReadable
 	peer            peerInfo
-	listenerService string          // name of the service whose door it came by; "" at the public ports
-	w               *requestBuffers // nil while it waits
-	partialHeader   []byte          // the beginning of a head, while the rest is waited for
-	savedBuffer     []byte          // the work's own buffer, where begun took the place of a grown one
-	scan            int             // where to look on for its end
-	closing         bool            // the connection has no further request
-	truncated       bool            // the answer came to no end, and only a reset tells the client
-	lastWrite       bool            // what is written next is the last, and the end follows at once
-	finalResponse   []byte          // what is written last; not nil: its end is waited for
-	bodyLeft        bool            // final is followed by the rest of a request body that nobody reads
-	sawHTTP1        bool            // it has sent a request of HTTP/1.1
-	preface         []byte          // what has come of a connection that speaks HTTP/2
+	listenerService string          // service whose ServiceListener accepted the connection; "" on public ports
+	w               *requestBuffers // nil while idle
+	partialHeader   []byte          // start of an incomplete header
+	savedBuffer     []byte          // the pooled input buffer, while partialHeader replaces it
+	scan            int             // offset at which to resume scanning partialHeader
+	closing         bool            // no further request will be served
+	truncated       bool            // the response is incomplete, and only a TCP reset can signal that
+	lastWrite       bool            // the next write is the last, and FIN follows immediately
+	finalResponse   []byte          // if not nil, written last, followed by a lingering close
+	bodyLeft        bool            // the client is still sending a request body that will not be read
+	sawHTTP1        bool            // the client has sent an HTTP/1.x request
+	preface         []byte          // bytes already read from an HTTP/2 connection
 	onReadable      func(fd uintptr) bool
-	tlsReadBuf      []byte // what a read over TLS brings
+	tlsReadBuf      []byte // read buffer for TLS connections
 
 	connTimer
-	registryEntry // in the registry
+	registryEntry // position in connRegistry
 }
 
-// serveConn serves one connection to its end.
+// serveConn serves one connection until it closes.
 func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listenerService string, http2 *connListener) {
 	c := &clientConn{proxy: p, ctx: ctx, conn: conn, listenerService: listenerService}
 	peer, _ := conn.RemoteAddr().(*net.TCPAddr)
@@ -79,13 +78,13 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listenerService st
 	} else if c.finalResponse != nil {
 		c.lingerClose(c.finalResponse)
 	} else if tcp, ok := conn.(*net.TCPConn); ok && c.lastWrite {
-		tcp.CloseWrite() // sends what was held back, which a close over unread bytes would drop
+		tcp.CloseWrite() // flushes corked data, which Close would drop if there is unread input
 	}
 	conn.Close()
 }
 
-// handshake makes the handshake of a connection over TLS. It returns false where it has been
-// closed since: the handshake failed, or net/http served the connection.
+// handshake performs the TLS handshake. It returns false if the connection is finished, because the
+// handshake failed or because net/http has served it as HTTP/2.
 func (c *clientConn) handshake(secure *tlsConn, http2 *connListener) bool {
 	c.setTimeout(c.proxy.cfg.HeadTimeout)
 	if c.draining() {
@@ -104,7 +103,7 @@ func (c *clientConn) handshake(secure *tlsConn, http2 *connListener) bool {
 	return secure.ConnectionState().NegotiatedProtocol != "h2" || !c.serveHTTP2(http2)
 }
 
-// rawSocket is the socket of a connection; nil where it has none.
+// rawSocket returns a connection's socket, or nil if it has none.
 func rawSocket(conn net.Conn) syscall.RawConn {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
@@ -112,17 +111,17 @@ func rawSocket(conn net.Conn) syscall.RawConn {
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
-		return nil // it is closed, as whoever reads it will see
+		return nil // the connection is closed, which the next read will report
 	}
 	return raw
 }
 
-// tcpInfo is what the kernel knows of a socket; nothing where there is none, or it is closed.
+// tcpInfo returns a socket's TCP_INFO. ok is false if s is nil or closed.
 func tcpInfo(s syscall.RawConn) (info unix.TCPInfo, ok bool) {
 	if s == nil {
 		return info, false
 	}
-	s.Control(func(fd uintptr) { // fails on a closed connection only
+	s.Control(func(fd uintptr) { // fails only on a closed connection
 		if known, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 			info, ok = *known, true
 		}
@@ -130,29 +129,29 @@ func tcpInfo(s syscall.RawConn) (info unix.TCPInfo, ok bool) {
 	return info, ok
 }
 
-// recoverConn keeps a fault in the handling of one connection from ending the node.
+// recoverConn keeps a panic in one connection from crashing the node.
 func (c *clientConn) recoverConn() {
 	if r := recover(); r != nil {
 		c.conn.Close()
 		if c.w != nil {
 			c.w.state.releaseUpstream()
 		}
-		c.proxy.cfg.Logger.Error("a connection was given up", "reason", r, "stack", string(debug.Stack()))
+		c.proxy.cfg.Logger.Error("panic while serving connection", "reason", r, "stack", string(debug.Stack()))
 	}
 }
 
-// recoverRequest is rescue for what is done beside the connection's own goroutine: the row's
-// connection ends, and with it the request.
+// recoverRequest is like recoverConn, for a request's helper goroutines. It closes the upstream
+// connection, which fails the request.
 func (c *clientConn) recoverRequest(rc *upstreamConn) {
 	if r := recover(); r != nil {
 		rc.Close()
 		c.interrupt()
-		c.proxy.cfg.Logger.Error("a request was given up", "reason", r, "stack", string(debug.Stack()))
+		c.proxy.cfg.Logger.Error("panic while serving request", "reason", r, "stack", string(debug.Stack()))
 	}
 }
 
-// serve serves requests until the connection ends. Over plain TCP the loop runs inside
-// the poller's wait: as long as reads leave nothing behind, none is made in vain.
+// serve serves requests until the connection ends. Over plain TCP the loop runs inside the
+// netpoller's read callback, which avoids reads that would only return EAGAIN.
 func (c *clientConn) serve() {
 	c.enterIdle()
 	if c.raw == nil {
@@ -177,8 +176,8 @@ func (c *clientConn) serve() {
 	}
 }
 
-// pollRead is called by the poller when there may be something to read. It returns true
-// when the request at hand needs the connection itself, or there is none to come.
+// pollRead is the netpoller's callback for when the socket may be readable. It returns true if the
+// current request needs the connection itself, or if there will be no more requests.
 func (c *clientConn) pollRead(fd uintptr) bool {
 	c.fd = fd
 	for {
@@ -187,8 +186,8 @@ func (c *clientConn) pollRead(fd uintptr) bool {
 		n, err := recv(fd, w.in[w.w:], 0)
 		switch {
 		case err == syscall.EAGAIN:
-			if !c.draining() { // then it is the look that ends it
-				c.recheckAt.Store(0) // nothing waits, no end either
+			if !c.draining() { // while draining, the recheck is what closes the connection
+				c.recheckAt.Store(0) // no data and no EOF is pending
 			}
 			c.releaseBuffers()
 			return false
@@ -208,8 +207,8 @@ func (c *clientConn) pollRead(fd uintptr) bool {
 	}
 }
 
-// blockingRead is ready for a connection that the poller does not show us. It waits for
-// a request, or for what is missing of its head, with the smallest of buffers.
+// blockingRead is the equivalent of pollRead for connections without raw socket access. It waits
+// for a request, or the rest of its header, using a small buffer.
 func (c *clientConn) blockingRead() {
 	n, err := c.conn.Read(c.tlsReadBuf)
 	for b := c.tlsReadBuf[:n]; len(b) > 0; {
@@ -231,8 +230,8 @@ func (c *clientConn) blockingRead() {
 	c.releaseBuffers()
 }
 
-// serveBuffered serves the requests that are whole in the buffer. It returns true when the
-// next one needs the connection for its body, or the connection has no other.
+// serveBuffered serves the requests that are completely buffered. It returns true if the next
+// request needs the connection for its body, or if there will be no more requests.
 func (c *clientConn) serveBuffered() bool {
 	w := c.w
 	for w.r < w.w {
@@ -277,17 +276,17 @@ func (c *clientConn) serveBuffered() bool {
 	if c.phase == phaseForwarding {
 		c.sawHTTP1 = true
 		c.enterIdle()
-	} else { // an empty line is no request: the wait for one goes on, and so does its limit
+	} else { // an empty line is not a request, so the idle timeout keeps running
 		c.scheduleRecheck()
 	}
 	return false
 }
 
-// checkPartialHeader says what is wrong with a head that is not whole, or too large: its first
-// line, or its size. What is before seen has been looked at.
+// checkPartialHeader checks the request line and size of an incomplete or oversized header. The
+// bytes before seen have already been checked.
 func checkPartialHeader(b []byte, seen int, limits *headerLimits) error {
 	if seen == 0 {
-		const lineOverhead = 64 // of the line: a method, and the version
+		const lineOverhead = 64 // room in the request line for the method and version
 		line := bytes.IndexByte(b[:min(len(b), limits.target+lineOverhead)], '\n')
 		if line < 0 && len(b) > limits.target+lineOverhead {
 			return errTargetTooLong
@@ -306,8 +305,8 @@ func checkPartialHeader(b []byte, seen int, limits *headerLimits) error {
 	return nil
 }
 
-// serveStreaming goes on where the poller's wait could not: with a request that has a body
-// to be streamed.
+// serveStreaming serves requests with streamed bodies, which cannot be done inside the netpoller's
+// callback.
 func (c *clientConn) serveStreaming() {
 	for !c.closing && c.w != nil {
 		c.serveRequest(true)
@@ -318,16 +317,16 @@ func (c *clientConn) serveStreaming() {
 	c.releaseBuffers()
 }
 
-// enterIdle begins the wait for the next request.
+// enterIdle starts waiting for the next request.
 func (c *clientConn) enterIdle() {
 	c.phase = phaseIdle
 	c.setTimeout(c.proxy.cfg.IdleTimeout)
 	c.scheduleRecheck()
 }
 
-// handleInterrupt is called when a wait for a request was ended from outside: its time is
-// over, the node shuts down, or somebody only wants it to look again. What has come by
-// then is a request like any other: a close over it would reset it, unread.
+// handleInterrupt is called when the wait for a request is interrupted by a timeout, a shutdown or
+// a recheck. Any data that has arrived by then is served as a normal request, because closing with
+// unread data would reset the connection.
 func (c *clientConn) handleInterrupt() {
 	timedOut := c.timedOut()
 	if timedOut && c.phase == phaseHeader {
@@ -352,19 +351,19 @@ func (c *clientConn) handleInterrupt() {
 		c.proxy.metrics.countLimit(limitIdle)
 	default:
 		c.closing = true
-		c.lastWrite = true // what comes from now on meets the end of the stream, not a reset
+		c.lastWrite = true // later data then gets a FIN rather than a reset
 	}
 }
 
-// hasPendingInput says whether something of the client's waits to be read, or the end of its side.
+// hasPendingInput reports whether data or EOF is waiting to be read from the client.
 func (c *clientConn) hasPendingInput() bool { return c.sock != nil && !nothingToRead(c.sock) }
 
-// write writes to the client; within the poller's wait straight to the socket first.
+// write writes to the client. Inside the netpoller's callback it first tries the socket directly.
 func (c *clientConn) write(b []byte) error {
 	if c.fd != 0 {
 		flags := uintptr(0)
 		if c.lastWrite {
-			flags = unix.MSG_MORE // leaves with the end of the stream, in one segment
+			flags = unix.MSG_MORE // send the data and the FIN in one segment
 		}
 		n, err := send(c.fd, b, flags)
 		if n == len(b) {

@@ -9,82 +9,85 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Config of a proxy; zero fields take their defaults.
+// Config configures a Proxy. Zero fields take their defaults.
 type Config struct {
 	Node     string
 	Logger   *slog.Logger
-	Registry prometheus.Registerer // nil: no metrics
-	// Hold is how long a request waits for a row when none is in rotation, or all
-	// are full. 2 s: a container is replaced in about 1.
+	Registry prometheus.Registerer // nil disables metrics
+	// Hold is how long a request waits for a row when none is in rotation or all are full. The
+	// default is 2 s; replacing a container takes about 1 s.
 	Hold time.Duration
-	// DrainTimeout is how long requests in flight may go on after Run is to end.
-	// 8 s, so that a node is gone in 10.
+	// DrainTimeout is how long in-flight requests may continue after Run's context is done. The
+	// default is 8 s, so that a node stops within 10 s.
 	DrainTimeout time.Duration
-	// LastCall is how long the end of a node waits for a request on a connection that has
-	// just been made or used. 500 ms: longer than the way around the world and back.
+	// LastCall is how long a shutdown waits for a request on a connection that was just opened or
+	// used. The default is 500 ms, longer than a round trip around the world.
 	LastCall time.Duration
-	// DialTimeout bounds a connection to a row. 500 ms: the address of a container
-	// that was removed is silent for 3 s.
+	// DialTimeout limits connecting to a row. The default is 500 ms; connecting to a removed
+	// container's address would otherwise hang for 3 s.
 	DialTimeout time.Duration
-	// HeadTimeout is how long a request's head may take from its first byte. 10 s.
+	// HeadTimeout limits reading a request header, from its first byte. The default is 10 s.
 	HeadTimeout time.Duration
-	// IdleTimeout is how long a client's connection may wait for its next request.
-	// 75 s, above that of common load balancers (60 s).
+	// IdleTimeout is how long a client connection may be idle between requests. The default is 75
+	// s, above the 60 s of common load balancers.
 	IdleTimeout time.Duration
-	// BodyTimeout is how long a request's body, or a client that takes an answer,
-	// may pause. 60 s: a phone that changes networks is back by then.
+	// BodyTimeout is how long a client may stall while sending a body or reading a response. The
+	// default is 60 s, enough for a phone to switch networks.
 	BodyTimeout time.Duration
-	// MinBodyRate is the least bytes a second of a request's body, counted from half
-	// a minute on: one that sends a byte a minute would hold a row for hours. 256.
+	// MinBodyRate is the minimum average rate of a request body in bytes per second, enforced after
+	// MinBodyAfter. Without it, a client that sends a byte per minute could occupy a row for hours.
+	// The default is 256.
 	MinBodyRate int
-	// MinBodyAfter is from when on MinBodyRate counts. 30 s.
+	// MinBodyAfter is the grace period before MinBodyRate is enforced. The default is 30 s.
 	MinBodyAfter time.Duration
-	// QuietTimeout is how long a row may send nothing in the middle of an answer.
-	// 10 min: event streams are quiet for long.
+	// QuietTimeout is how long a row may send nothing in the middle of a response. The default is
+	// 10 min, because event streams can be idle for long.
 	QuietTimeout time.Duration
-	// GoneAfter is how long a row may be silent before its client is asked for: one that
-	// has closed its side by then is taken to have left, and the row is let go. 10 s: who
-	// only closed its sending side gets what comes before.
+	// GoneAfter is how long to wait for a silent row after the client has half-closed. After that
+	// the client is assumed to be gone and the row is released. The default is 10 s, so a client
+	// that only closed its sending side still gets any earlier response.
 	GoneAfter time.Duration
-	// MaxConns bounds the client connections of this node. 20,000: at 10 KiB each
-	// when idle they are 200 MiB.
+	// MaxConns limits this node's client connections. The default is 20,000, which is 200 MiB at 10
+	// KiB per idle connection.
 	MaxConns int
-	// MaxInFlight bounds the requests in flight from here on one row; more wait in a queue.
-	// 1,024: above it a container of one CPU only answers later.
+	// MaxInFlight limits this node's in-flight requests per row; further requests are queued. The
+	// default is 1,024; beyond that, a single-CPU container only responds more slowly.
 	MaxInFlight int
-	// MaxQueue bounds the requests of a service that wait for a row with room. 1,024.
+	// MaxQueue limits the requests per service that wait for a row with spare capacity. The default
+	// is 1,024.
 	MaxQueue int
-	// MaxHead bounds the head of a request, in bytes. 64 KiB: eight times what
-	// browsers send at worst.
+	// MaxHead limits the size of a request header in bytes. The default is 64 KiB, eight times the
+	// most that browsers send.
 	MaxHead int
-	// MaxFields bounds the fields of a request's head. 128.
+	// MaxFields limits the number of request header fields. The default is 128.
 	MaxFields int
-	// MaxTarget bounds the target of a request, in bytes. 16 KiB: four times what
-	// browsers send.
+	// MaxTarget limits the request target in bytes. The default is 16 KiB, four times what browsers
+	// send.
 	MaxTarget int
-	// TrustedProxies may set X-Forwarded-… and Forwarded; of others they are replaced.
+	// TrustedProxies lists the peers that may set X-Forwarded-* and Forwarded. Those headers are
+	// replaced for all other peers.
 	TrustedProxies []netip.Prefix
-	// AccessLog logs one of this many requests; 0 is off, 1 is all.
+	// AccessLog logs one in this many requests. 0 disables the log, and 1 logs every request.
 	AccessLog int
-	// Redirects say who is sent from http to https. RedirectNames.
+	// Redirects selects when to redirect HTTP to HTTPS. The default is RedirectAuto.
 	Redirects Redirects
-	// NetHTTP serves every connection by net/http. It is the reference that the
-	// proxy's own HTTP/1.1 path is held against; HTTP/2 always goes by it.
+	// NetHTTP serves every connection with net/http. That path is the reference that the proxy's
+	// native HTTP/1.1 path is tested against. HTTP/2 always uses it.
 	NetHTTP bool
 }
 
-// Limits that are the same everywhere.
+// Limits that are not configurable.
 const (
-	maxHeaderBytes      = 64 << 10 // bytes of an answer's head
-	maxHeaderFields     = 128      // fields of an answer's head
-	maxTargetBytes      = 16 << 10 // bytes of a target where nothing else is said
+	maxHeaderBytes      = 64 << 10 // size of a response header
+	maxHeaderFields     = 128      // fields in a response header
+	maxTargetBytes      = 16 << 10 // default size of a request target
 	upstreamIdleTimeout = 30 * time.Second
-	// continueTimeout is how long net/http's path waits for a row's 100 before it sends
-	// the body unasked; the own path leaves that to the client. As http.DefaultTransport.
+	// continueTimeout is how long the net/http path waits for a row's 100 Continue before it sends
+	// the body anyway, as in http.DefaultTransport. The native path leaves that to the client.
 	continueTimeout = time.Second
 )
 
-// headerLimits of a head.
+// headerLimits limits a header's size, its number of fields, and the request target's size.
 type headerLimits struct{ size, fields, target int }
 
 var defaultHeaderLimits = headerLimits{maxHeaderBytes, maxHeaderFields, maxTargetBytes}
@@ -124,10 +127,10 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Default is a configuration with every default in it.
+// Default returns a Config with all defaults filled in.
 func Default() Config { return Config{}.withDefaults() }
 
-// trusts says whether a peer may say for whom it asks.
+// trusts reports whether peer is a trusted proxy.
 func (c *Config) trusts(peer netip.Addr) bool {
 	for _, p := range c.TrustedProxies {
 		if p.Contains(peer) {

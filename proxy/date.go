@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// appendDate appends the time of an answer, which each one needs (RFC 9110, 6.6.1).
+// appendDate appends the Date field, which every response needs (RFC 9110, 6.6.1).
 func appendDate(b []byte) []byte {
 	b = append(b, "Date: "...)
 	b = time.Now().UTC().AppendFormat(b, http.TimeFormat)

@@ -15,7 +15,7 @@ const (
 	discardIdle  = 2 * time.Second
 )
 
-// bodyTooLarge is the response to a body above a service's limit.
+// bodyTooLarge returns the response to a body that exceeds a service's limit.
 func bodyTooLarge(limit int64) *localResponse {
 	size := fmt.Sprintf("%d bytes", limit)
 	if limit%(1<<20) == 0 {
@@ -25,8 +25,8 @@ func bodyTooLarge(limit int64) *localResponse {
 }
 
 // discardBody reads and drops what a client still sends after its response. Many clients read
-// nothing before they have written the whole body, and would see a reset instead of the response.
-// It reports whether the connection has ended.
+// nothing until they have written the whole body, and would see a reset instead of the response. It
+// reports whether the connection has ended.
 func (c *clientConn) discardBody(buf []byte) (ended bool) {
 	start := time.Now()
 	last := start

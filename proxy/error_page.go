@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// errorPageTemplate is what a person sees where a program reads JSON: what it is about, and nothing of the
-// machines behind it.
+// errorPageTemplate is the HTML that browsers get instead of a JSON error. It reveals nothing about
+// the cluster.
 const errorPageTemplate = `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><meta name="color-scheme" content="light dark">AGAIN<title>TITLE</title>
 <link rel="icon" href="data:,">
@@ -23,7 +23,7 @@ p{margin:0;color:var(--muted)}
 <body><main><svg viewBox="0 0 24 24" aria-hidden="true"><circle cx="12" cy="12" r="10"/><path d="ICON"/></svg><h1>TITLE</h1><p>TEXT</p></main></body></html>
 `
 
-// autoRefresh has a browser ask anew by itself; a new container takes about as long.
+// autoRefresh makes the browser reload after about as long as a new container needs to start.
 const autoRefresh = `<meta http-equiv="refresh" content="3">`
 
 func renderErrorPage(title, text, icon, refresh string) []byte {
@@ -41,8 +41,8 @@ var (
 	pageUnavailable = renderErrorPage("One moment, please", "This site is temporarily unavailable. The page will reload automatically when it’s back.", iconClock, autoRefresh)
 )
 
-// errorPage is what a browser shows of a refusal; nil where JSON says it to whoever has made the
-// request by hand.
+// errorPage returns the HTML page for the response, or nil if browsers get the JSON error too, as
+// for errors that only hand-made requests cause.
 func (r *localResponse) errorPage() []byte {
 	if r.customPage != nil {
 		return r.customPage
@@ -56,13 +56,13 @@ func (r *localResponse) errorPage() []byte {
 	return nil
 }
 
-// acceptsHTML says whether a browser is about to show the answer: those alone name HTML in
-// Accept, and only for pages.
+// acceptsHTML reports whether the request is a browser's page load. Only those list text/html in
+// Accept.
 func acceptsHTML(method string, accept []byte) bool {
 	return (method == http.MethodGet || method == http.MethodHead) && bytes.Contains(accept, []byte("text/html"))
 }
 
-// acceptsHTML says the same of a parsed request.
+// acceptsHTML calls the function of the same name for a parsed request.
 func (r *request) acceptsHTML() bool {
 	for i := range r.fields {
 		if f := &r.fields[i]; equalFold(f.name, "accept") {
@@ -72,7 +72,7 @@ func (r *request) acceptsHTML() bool {
 	return false
 }
 
-// content is the body of a refusal, and the fields that describe it.
+// content returns the response body and the header fields that describe it.
 func (r *localResponse) content(browser bool) (fields string, body []byte) {
 	if body = r.errorPage(); browser && body != nil {
 		return "Content-Type: text/html; charset=utf-8\r\nCache-Control: no-store\r\nVary: Accept\r\n", body

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// serveRequest serves the request that has been parsed. streaming says that its body is not
-// whole in the buffer, or that the connection is to be given over.
+// serveRequest serves the parsed request. streaming means that its body is not completely buffered,
+// or that it asks for an upgrade.
 func (c *clientConn) serveRequest(streaming bool) {
 	w := c.w
 	t := &w.state
 	c.recheckAt.Store(0)
 	c.silentSince.Store(0)
 	c.phase = phaseForwarding
-	if !c.setTimeout(0) { // the time of what was before; a request that came in time has its own
+	if !c.setTimeout(0) { // the previous phase timed out, but a request that has arrived gets its own timeouts
 		c.clearTimeout()
 	}
 	err := t.begin(c.proxy, c.listenerService, w.req.method, unsafeString(w.req.host), w.req.path, time.Now(), c.intercept())
@@ -46,7 +46,7 @@ func (c *clientConn) serveRequest(streaming bool) {
 	c.finishRequest(c.forwardWithRetries(p))
 }
 
-// finishRequest counts the request that has been answered with code.
+// finishRequest releases and records a request that completed with the given status code.
 func (c *clientConn) finishRequest(code int) {
 	w := c.w
 	w.state.releaseUpstream()
@@ -57,7 +57,7 @@ func (c *clientConn) finishRequest(code int) {
 	}
 }
 
-// admit checks a request against its service.
+// admit checks a request against its service's redirects and limits.
 func (c *clientConn) admit() error {
 	if t := &c.w.state; t.listenerService == "" {
 		if err := t.service.matchRedirect(t.host, t.path, unsafeString(c.w.req.target)); err != nil {
@@ -70,7 +70,7 @@ func (c *clientConn) admit() error {
 	return checkMaxForwards(c.w.req.method, c.w.req.maxForwards)
 }
 
-// writeError answers with err. end says that the connection cannot go on.
+// writeError writes the response for err. end means that the connection must be closed.
 func (c *clientConn) writeError(err error, end bool) {
 	if errors.Is(err, errClientGone) {
 		c.closing = true
@@ -82,7 +82,7 @@ func (c *clientConn) writeError(err error, end bool) {
 	if end {
 		c.closing = true
 		c.finalResponse = r.append(nil, &c.w.req, true)
-		// A body that is malformed or too slow gets no more time.
+		// Do not wait for the rest of a body that is malformed or too slow.
 		c.bodyLeft = !c.w.req.hasNoBody() && r.status != http.StatusBadRequest && r.status != http.StatusRequestTimeout
 		return
 	}
@@ -92,8 +92,8 @@ func (c *clientConn) writeError(err error, end bool) {
 	}
 }
 
-// forwardWithRetries sends the request to the row whose turn it is, and to the next ones where that
-// is safe; it returns the status that the client got.
+// forwardWithRetries sends the request to the row whose turn it is, and retries on other rows when
+// that is safe. It returns the status code that the client got.
 func (c *clientConn) forwardWithRetries(p *bodyPump) int {
 	t := &c.w.state
 	for {
@@ -111,7 +111,7 @@ func (c *clientConn) forwardWithRetries(p *bodyPump) int {
 			return o.code
 		}
 		if o.responded {
-			c.closing = true // it has half an answer: no other can follow
+			c.closing = true // the client has a partial response, so no other can follow
 			return o.code
 		}
 		if o.retry {
@@ -125,25 +125,25 @@ func (c *clientConn) forwardWithRetries(p *bodyPump) int {
 	}
 }
 
-// attemptResult is how one try went.
+// attemptResult is the result of one attempt to forward a request.
 type attemptResult struct {
-	code      int   // of the answer
-	err       error // none came to an end
+	code      int   // status code of the response
+	err       error // set if the response was not completed
 	sent      sendState
-	responded bool // part of the answer has been written
-	retry     bool // the row has crashed and another may answer
+	responded bool // part of the response has been written to the client
+	retry     bool // the row has crashed, and another one may be tried
 }
 
-// attempt sends the request to one row and its answer to the client. What may go only to one
-// container goes on a connection that is surely open.
+// attempt sends the request to one row and its response to the client. A request that cannot be
+// retried only reuses a connection that is assumed to be open.
 func (c *clientConn) attempt(u *upstream, p *bodyPump) attemptResult {
-	reached := sentNothing // over all connections
+	reached := sentNothing // across all connections of this attempt
 	recentOnly := !isIdempotent(c.w.req.method) || c.w.state.delivered
 	for rc := u.idle.get(c.proxy.clients.now.Load(), recentOnly); ; rc = nil {
 		if rc == nil {
 			var err error
 			if rc, err = c.proxy.dial(c.ctx, u.Addr); err != nil {
-				if c.ctx.Err() != nil { // the node ends; that is no fault of the row
+				if c.ctx.Err() != nil { // the node is shutting down, which is not the row's fault
 					err = errClientGone
 				}
 				return attemptResult{err: err, sent: reached}
@@ -156,11 +156,11 @@ func (c *clientConn) attempt(u *upstream, p *bodyPump) attemptResult {
 			reached = max(reached, o.sent)
 			o.sent = reached
 		}
-		// An idle connection that the row closed just now says nothing about the
-		// row: a new one does.
+		// The row may have just closed the idle connection. That says nothing about its health, so
+		// try a new connection.
 		if reused && noResponse && !p.started() && (errors.Is(o.err, errStaleConn) || isIdempotent(c.w.req.method) && !errors.Is(o.err, errResponseTimeout) && !errors.Is(o.err, errClientGone)) {
 			c.releaseConn(rc, false)
-			if !errors.Is(o.err, errStaleConn) { // it may have had it
+			if !errors.Is(o.err, errStaleConn) { // the row may have received the request
 				c.proxy.metrics.retries.Add(1)
 			}
 			continue
@@ -169,7 +169,7 @@ func (c *clientConn) attempt(u *upstream, p *bodyPump) attemptResult {
 	}
 }
 
-// releaseConn gives the row's connection back, or closes it.
+// releaseConn returns an upstream connection to the idle pool, or closes it.
 func (c *clientConn) releaseConn(rc *upstreamConn, keep bool) {
 	if !c.attachUpstream(nil) || !keep {
 		rc.Close()
@@ -181,7 +181,8 @@ func (c *clientConn) releaseConn(rc *upstreamConn, keep bool) {
 	}
 }
 
-// forward speaks with the row over rc. silent says that it answered nothing at all.
+// forward sends the request and handles the response on rc. noResponse means that the row sent
+// nothing at all.
 func (c *clientConn) forward(u *upstream, rc *upstreamConn, p *bodyPump) (o attemptResult, noResponse bool) {
 	w := c.w
 	w.respR, w.respW = 0, 0
@@ -218,13 +219,13 @@ func (c *clientConn) forward(u *upstream, rc *upstreamConn, p *bodyPump) (o atte
 	return o, false
 }
 
-// sendHeader sends a head whose body is streamed.
+// sendHeader sends the header of a request whose body is streamed.
 func (c *clientConn) sendHeader(rc *upstreamConn) (int, error) {
 	c.setTimeout(c.proxy.cfg.BodyTimeout)
 	return rc.Write(c.w.out)
 }
 
-// upstreamError is what an error of the row's connection means.
+// upstreamError translates an error on the upstream connection.
 func (c *clientConn) upstreamError(err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		switch {

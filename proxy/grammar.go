@@ -5,13 +5,13 @@ import (
 	"math/bits"
 )
 
-// The bytes that RFC 9110 and 9112 allow, and nothing else.
+// Byte classes. They allow only what RFC 9110 and RFC 9112 allow.
 
 const (
-	isToken  = 1 << iota // of methods and field names (RFC 9110, 5.6.2)
-	isTarget             // of a request target: visible ASCII but for what no URI has
-	isHost               // of a Host: reg-name, IP-literal, port (RFC 3986, 3.2.2)
-	isID                 // of a request ID that is kept
+	isToken  = 1 << iota // methods and field names (RFC 9110, 5.6.2)
+	isTarget             // request targets: visible ASCII, except what no URI contains
+	isHost               // Host: reg-name, IP-literal and port (RFC 3986, 3.2.2)
+	isID                 // client-supplied request IDs
 )
 
 var byteClasses = func() (t [256]byte) {
@@ -37,12 +37,13 @@ func allInClass(b []byte, class byte) bool {
 	return true
 }
 
-// validFieldValue says whether b has no control byte but the tab; eight bytes at a time.
+// validFieldValue reports whether b has no control bytes other than tab. It checks eight bytes at a
+// time.
 func validFieldValue(b []byte) bool {
 	const ones = 0x0101010101010101
 	for len(b) >= 8 {
 		x := binary.LittleEndian.Uint64(b)
-		low := (x - ones*0x20) &^ x & (ones * 0x80) // any below a space
+		low := (x - ones*0x20) &^ x & (ones * 0x80) // any byte below 0x20
 		del := x ^ ones*0x7f
 		if low|((del-ones)&^del&(ones*0x80)) != 0 {
 			break
@@ -57,7 +58,7 @@ func validFieldValue(b []byte) bool {
 	return true
 }
 
-// trimOWS removes spaces and tabs at both ends.
+// trimOWS removes leading and trailing spaces and tabs.
 func trimOWS(b []byte) []byte {
 	for len(b) > 0 && (b[0] == ' ' || b[0] == '\t') {
 		b = b[1:]
@@ -68,7 +69,7 @@ func trimOWS(b []byte) []byte {
 	return b
 }
 
-// equalFold says whether b is s in any case; s is in lower case.
+// equalFold reports whether b equals s, ignoring ASCII case. s must be lower case.
 func equalFold[T []byte | string](b T, s string) bool {
 	if len(b) != len(s) {
 		return false
@@ -85,7 +86,8 @@ func equalFold[T []byte | string](b T, s string) bool {
 	return true
 }
 
-// parseDecimal reads a Content-Length: digits only, and no more than 2^62.
+// parseDecimal parses a number such as a Content-Length. It accepts 1 to 18 digits, so the result
+// is below 2^62.
 func parseDecimal(b []byte) (int64, bool) {
 	if len(b) == 0 || len(b) > 18 {
 		return 0, false
@@ -108,7 +110,7 @@ func appendHex(b []byte, n uint64) []byte {
 	return b
 }
 
-// escapesValid says whether every % of a target begins an escape.
+// escapesValid reports whether every % in b starts a valid percent-encoding.
 func escapesValid(b []byte) bool {
 	for i, c := range b {
 		if c == '%' && (i+2 >= len(b) || unhex(b[i+1]) < 0 || unhex(b[i+2]) < 0) {

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// isGRPCRequest says whether the client of a request reads a refusal as gRPC has it.
+// isGRPCRequest reports whether the client expects errors in gRPC form.
 func isGRPCRequest(r *http.Request) bool { return r.ProtoMajor > 1 && isGRPC(r.Header) }
 
 func isGRPC(h http.Header) bool {
@@ -19,12 +19,13 @@ func isGRPC(h http.Header) bool {
 	return ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
 }
 
-// usesHTTP2 says whether what clients send may take as long, and become as large, as they like: a
-// stream of messages is no upload.
+// usesHTTP2 reports whether the service's rows use HTTP/2. Their gRPC calls are message streams
+// rather than uploads, so body size and rate limits do not apply.
 func (s *service) usesHTTP2() bool { return len(s.rows) > 0 && s.rows[0].HTTP2 }
 
-// streamResetError is what an error of a row means that speaks HTTP/2 and has reset one stream, which says
-// nothing against the row; nil is another error. Servers of gRPC do so when a call's time is over.
+// streamResetError maps an HTTP/2 stream reset by a row to a response, and returns nil for other
+// errors. A reset does not count against the row: gRPC servers send one when a call's deadline
+// expires.
 func streamResetError(r *http.Request, err error) error {
 	var reset http2.StreamError
 	switch {
@@ -36,8 +37,8 @@ func streamResetError(r *http.Request, err error) error {
 	return errStreamReset
 }
 
-// grpcBody is an answer of gRPC. Where its row does not bring it to an end, the client is told so
-// as gRPC has it: behind what has come.
+// grpcBody wraps a gRPC response body. If the row fails to complete it, the client gets the error
+// in gRPC trailers after the data received so far.
 type grpcBody struct {
 	io.ReadCloser
 	req  *http.Request
@@ -57,7 +58,7 @@ func (b *grpcBody) Read(p []byte) (int, error) {
 	return n, io.EOF
 }
 
-// grpcCode is what a refusal is called there.
+// grpcCode returns the gRPC status code that corresponds to the response.
 func (r *localResponse) grpcCode() codes.Code {
 	if r == errStreamReset {
 		return codes.Internal
@@ -79,16 +80,16 @@ func (r *localResponse) grpcCode() codes.Code {
 	return codes.Internal
 }
 
-// writeGRPCError answers with a refusal: the status of HTTP is always 200, and the head says all.
+// writeGRPCError writes a trailers-only gRPC response, whose HTTP status is always 200.
 func (w *responseRecorder) writeGRPCError(r *localResponse) {
 	message := r.message
-	if r.location != "" { // where no client of gRPC goes by itself
-		message = "this is served at " + r.location
+	if r.location != "" { // gRPC clients do not follow redirects
+		message = "redirected to " + r.location
 	}
 	h := w.Header()
 	h.Set("Content-Type", "application/grpc")
 	h.Set("Grpc-Status", fmt.Sprint(uint32(r.grpcCode())))
 	h.Set("Grpc-Message", strings.ReplaceAll(message, "%", "%25"))
 	w.WriteHeader(http.StatusOK)
-	w.status = r.status // by which it is counted
+	w.status = r.status // for metrics and the access log
 }

@@ -2,7 +2,7 @@ package proxy
 
 import "bytes"
 
-// fieldID is a field name that the proxy knows.
+// fieldID identifies a header field that the proxy treats specially.
 type fieldID uint8
 
 const (
@@ -16,22 +16,22 @@ const (
 	fieldUpgrade
 	fieldExpect
 	fieldDate
-	fieldMaxForwards // Max-Forwards
+	fieldMaxForwards
 	fieldForwarded
 	fieldForwardedFor
 	fieldForwardedProto
 	fieldForwardedHost
-	fieldProxyInfo // who asks, or what for, in the words of some proxy
-	fieldAlias     // another field to CGI programs, or one they should not have
+	fieldProxyInfo // client address or original URL as reported by some proxy
+	fieldAlias     // looks like another field to CGI programs, or is unsafe for them
 	fieldRequestID
-	fieldKeepAlive // Keep-Alive
-	fieldHopByHop  // ends here, whatever it says
-	fieldOrch      // only this node sets it
+	fieldKeepAlive
+	fieldHopByHop // other hop-by-hop fields, which are never forwarded
+	fieldOrch     // X-Orch-* fields, which only this node may set
 )
 
-// classifyField is the name that b is. One with underscores is the name with dashes to whoever
-// makes environment variables of fields: what is not to be said with those may not be
-// said with these either.
+// classifyField returns the ID of a field name. Servers that turn fields into environment variables
+// treat underscores like dashes, so an underscore spelling of a known field is an alias and must
+// not be forwarded.
 func classifyField(b []byte) fieldID {
 	if n := lookupField(b); n != fieldOther {
 		return n
@@ -54,10 +54,10 @@ func classifyField(b []byte) fieldID {
 	return fieldOther
 }
 
-const maxKnownFieldLen = 32 // bytes of a name, with room
+const maxKnownFieldLen = 32 // at least the length of the longest known field name
 
-// isProxyInfoField says whether b is a field in which proxies say for whom they ask, or what was
-// asked for before they changed it. X-Forwarded- has no end of them.
+// isProxyInfoField reports whether b names a field in which proxies report the original client or
+// request. That includes everything that starts with X-Forwarded-.
 func isProxyInfoField(b []byte) bool {
 	if len(b) < 9 {
 		return false
@@ -80,7 +80,7 @@ func isProxyInfoField(b []byte) bool {
 	return false
 }
 
-// lookupField is a switch on the length first: most names are told by it alone.
+// lookupField switches on the length first, which is enough to rule out most names.
 func lookupField(b []byte) fieldID {
 	is := func(s string, n fieldID) fieldID {
 		if equalFold(b, s) {
@@ -133,8 +133,8 @@ func lookupField(b []byte) fieldID {
 	return fieldOther
 }
 
-// isEssentialField says whether a message would mean something else without the named field:
-// Connection may not name it.
+// isEssentialField reports whether dropping the named field would change the message's meaning.
+// Connection may not list such a field.
 func isEssentialField[T []byte | string](b T) bool {
 	for _, s := range [...]string{"host", "content-length", "transfer-encoding", "authorization", "cookie", "forwarded", "x-real-ip"} {
 		if equalFold(b, s) {
@@ -144,27 +144,27 @@ func isEssentialField[T []byte | string](b T) bool {
 	return len(b) > 12 && equalFold(b[:12], "x-forwarded-")
 }
 
-// headerField is one line of a head; its bytes stay in the buffer they came in.
+// headerField is one header line. Its slices point into the read buffer.
 type headerField struct {
 	name, value []byte
 	id          fieldID
-	drop        bool // Connection names it
+	drop        bool // listed in Connection
 }
 
-// header is what requests and answers have in common.
+// header holds what request and response headers have in common.
 type header struct {
 	fields            []headerField
-	minor             byte  // of HTTP/1.x
-	length            int64 // of the body; -1: none is given
+	minor             byte  // minor version of HTTP/1.x
+	length            int64 // Content-Length, or -1 if absent
 	chunked           bool
 	connClose         bool   // Connection: close
 	connKeepAlive     bool   // Connection: keep-alive
 	connUpgrade       bool   // Connection: upgrade
 	trailers          bool   // TE: trailers
 	protocol          []byte // the value of Upgrade
-	transferEncodings int    // Transfer-Encoding fields
+	transferEncodings int    // number of Transfer-Encoding fields
 	hasDate           bool
-	keepAliveSeconds  int64 // seconds that Keep-Alive names
+	keepAliveSeconds  int64 // timeout parameter of Keep-Alive
 	limits            *headerLimits
 }
 
@@ -175,9 +175,9 @@ func (h *header) reset() {
 	}
 }
 
-// scanHeader looks for the end of a head in b; what is before from has been looked at.
-// It returns the length of the head, 0 where it is not whole yet, and where to look
-// next. A line that does not end with CR LF is an error at once.
+// scanHeader searches b for the end of a header, starting at from. It returns the header's length,
+// or 0 and the offset at which to resume if the header is incomplete. A line that does not end in
+// CRLF is an immediate error.
 func scanHeader(b []byte, from int) (end, next int, err error) {
 	for {
 		i := bytes.IndexByte(b[from:], '\n')
@@ -195,7 +195,7 @@ func scanHeader(b []byte, from int) (end, next int, err error) {
 	}
 }
 
-// parseFields reads the lines of b, which ends with the empty one.
+// parseFields parses the field lines in b, which ends with the empty line.
 func (h *header) parseFields(b []byte) error {
 	for {
 		end := bytes.IndexByte(b, '\n')
@@ -212,7 +212,7 @@ func (h *header) parseFields(b []byte) error {
 		}
 		colon := bytes.IndexByte(line, ':')
 		if colon < 1 || !allInClass(line[:colon], isToken) {
-			return errField // obs-fold and a space before the colon too
+			return errField // includes obs-fold and whitespace before the colon
 		}
 		value := trimOWS(line[colon+1:])
 		if !validFieldValue(value) {
@@ -228,7 +228,7 @@ func (h *header) parseFields(b []byte) error {
 	}
 }
 
-// applyField takes in what a field says about the message itself.
+// applyField records what a field says about the message's framing and connection.
 func (h *header) applyField(f headerField) error {
 	switch f.id {
 	case fieldContentLength:
@@ -257,7 +257,8 @@ func (h *header) applyField(f headerField) error {
 	return nil
 }
 
-// parseKeepAliveTimeout is the timeout that Keep-Alive names, in seconds; 0 is none.
+// parseKeepAliveTimeout returns the timeout parameter of Keep-Alive in seconds, or 0 if there is
+// none.
 func parseKeepAliveTimeout(value []byte) int64 {
 	for len(value) > 0 {
 		var t []byte
@@ -270,7 +271,7 @@ func parseKeepAliveTimeout(value []byte) int64 {
 	return 0
 }
 
-// parseConnectionOptions takes in what Connection says.
+// parseConnectionOptions records the options in a Connection field.
 func (h *header) parseConnectionOptions(value []byte) error {
 	for len(value) > 0 {
 		var t []byte
@@ -289,12 +290,12 @@ func (h *header) parseConnectionOptions(value []byte) error {
 	return nil
 }
 
-// maxConnectionOptions bounds what Connection lists: each is looked for among all fields. Nobody
-// lists more than three or four.
+// maxConnectionOptions limits the options in Connection, because each is compared with all fields.
+// Real clients send three or four at most.
 const maxConnectionOptions = 64
 
-// finishParse checks what only the whole head can tell, and marks the fields that
-// Connection names.
+// finishParse runs the checks that need the complete header, and marks the fields listed in
+// Connection.
 func (h *header) finishParse() error {
 	if h.chunked && h.length >= 0 {
 		return errBothLengths
@@ -330,8 +331,7 @@ func (h *header) finishParse() error {
 	return nil
 }
 
-// announcesFraming says whether Trailer names a field that would say after the body where
-// it ends.
+// announcesFraming reports whether a Trailer value lists a field that affects message framing.
 func announcesFraming(value []byte) bool {
 	for len(value) > 0 {
 		var t []byte
@@ -350,7 +350,7 @@ func cutToken(value []byte) (token, rest []byte) {
 	return trimOWS(value), nil
 }
 
-// hasToken says whether a list has a member, whatever its parameters.
+// hasToken reports whether a comma-separated list contains want, ignoring parameters.
 func hasToken(value []byte, want string) bool {
 	for len(value) > 0 {
 		var t []byte

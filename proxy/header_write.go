@@ -6,9 +6,9 @@ import (
 	"strconv"
 )
 
-// What is sent is written anew from what was parsed.
+// Outgoing headers are always rebuilt from the parsed form.
 
-// peerInfo is what a client's connection says of all its requests.
+// peerInfo holds the client details that are the same for all requests on a connection.
 type peerInfo struct {
 	ip        string
 	forwarded string // for=…
@@ -24,7 +24,7 @@ func (p *Proxy) newPeerInfo(peer netip.Addr, secure bool) peerInfo {
 	return o
 }
 
-// forwardedFor is a node of RFC 7239: an IPv6 address is quoted.
+// forwardedFor returns the for= parameter of Forwarded (RFC 7239). IPv6 addresses are quoted.
 func forwardedFor(peer netip.Addr) string {
 	switch {
 	case !peer.IsValid():
@@ -35,7 +35,7 @@ func forwardedFor(peer netip.Addr) string {
 	return `for="[` + peer.String() + `]"`
 }
 
-// appendForwarded appends the host and the scheme of a request (RFC 7239).
+// appendForwarded appends the host and proto parameters of Forwarded (RFC 7239).
 func appendForwarded[T []byte | string](b []byte, host T, scheme string) []byte {
 	if len(host) > 0 {
 		b = append(b, `;host="`...)
@@ -46,7 +46,8 @@ func appendForwarded[T []byte | string](b []byte, host T, scheme string) []byte 
 	return append(b, scheme...)
 }
 
-// requestIDLen is the length of a request ID that is made: 64 random bits are enough to find a request.
+// requestIDLen is the length of a generated request ID. 64 random bits are enough to find a
+// request.
 const requestIDLen = 16
 
 // appendRequestID appends a new request ID.
@@ -73,7 +74,7 @@ func (f *headerField) append(b []byte) []byte {
 	return append(b, "\r\n"...)
 }
 
-// append appends the request's head as it goes to a row.
+// append appends the request header to send upstream.
 func (r *request) append(b []byte, o *peerInfo) []byte {
 	b = append(b, r.method...)
 	b = append(b, ' ')
@@ -123,8 +124,8 @@ func (r *request) append(b []byte, o *peerInfo) []byte {
 	return append(b, "\r\n"...)
 }
 
-// appendForwarded appends for whom the node asks. What a peer says of that is passed on
-// only when it is trusted.
+// appendForwarded appends the X-Forwarded-* and Forwarded fields. The peer's own values are kept
+// only if it is trusted.
 func (r *request) appendForwarded(b []byte, o *peerInfo) []byte {
 	proto, host := false, false
 	b = append(b, "X-Forwarded-For: "...)
@@ -168,8 +169,8 @@ func appendLength(b []byte, n int64) []byte {
 	return append(b, "\r\n"...)
 }
 
-// append appends the answer's head as it goes to the client that sent r. end says that
-// the client's connection ends with it.
+// append appends the response header for the client that sent r. end means that the connection
+// closes after this response.
 func (a *response) append(b []byte, r *request, t *requestState, end bool) []byte {
 	b = append(b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(a.code), 10)
@@ -214,7 +215,7 @@ func (a *response) append(b []byte, r *request, t *requestState, end bool) []byt
 	return append(b, "\r\n"...)
 }
 
-// appendDebugHeaders appends the headers that show where a request went.
+// appendDebugHeaders appends the headers that show which node and container served the request.
 func (t *requestState) appendDebugHeaders(b []byte) []byte {
 	b = append(b, "X-Orch-Node: "...)
 	b = append(b, t.proxy.cfg.Node...)
@@ -229,8 +230,8 @@ func (t *requestState) appendDebugHeaders(b []byte) []byte {
 	return append(b, "\r\n"...)
 }
 
-// append appends a refusal with its head, in answer to q; nil is a request that was not
-// understood, after which the connection ends in any case.
+// append appends the complete response to q. q is nil if the request could not be parsed, in which
+// case the connection always closes.
 func (r *localResponse) append(b []byte, q *request, end bool) []byte {
 	fields, body := r.content(q != nil && q.acceptsHTML())
 	b = append(b, "HTTP/1.1 "...)
@@ -257,7 +258,7 @@ func (r *localResponse) append(b []byte, q *request, end bool) []byte {
 	}
 	b = append(b, "\r\n"...)
 	if q != nil && q.method == "HEAD" {
-		return b // what followed would be taken for the next answer
+		return b // a body would be read as the next response
 	}
 	return append(b, body...)
 }

@@ -19,19 +19,19 @@ import (
 	"time"
 )
 
-// The reference path: net/http's server and reverse proxy around the same trip. It
-// serves HTTP/2, and what the own path is compared with.
+// This file is the net/http path: net/http's server and reverse proxy around the same requestState
+// as the native path. It serves HTTP/2, and is the reference in tests of the native path.
 
 // ServeHTTP serves one request.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rec := &responseRecorder{ResponseWriter: w}
 	if r.ProtoMajor > 1 {
 		rec.writeTimeout = p.cfg.BodyTimeout
-		defer rec.extendDeadline() // what is left goes when this returns
+		defer rec.extendDeadline() // buffered output is written after the handler returns
 	}
-	if r.ProtoMajor == 1 { // without it the server would read all of a body before it sends an answer
+	if r.ProtoMajor == 1 { // otherwise the server reads the whole body before it sends a response
 		if err := http.NewResponseController(w).EnableFullDuplex(); err != nil {
-			p.cfg.Logger.Debug("answers wait for the end of bodies", "reason", err)
+			p.cfg.Logger.Debug("failed to enable full duplex", "reason", err)
 		}
 	}
 	x := &httpExchange{proxy: p, in: r, out: rec}
@@ -47,28 +47,28 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// httpExchange is a request and its body.
+// httpExchange is the state of one request on the net/http path.
 type httpExchange struct {
 	proxy *Proxy
 	in    *http.Request
 	state requestState
 	id    string       // X-Request-Id, once the request has been sent
-	body  *requestBody // nil where there is none, or it may not be read
+	body  *requestBody // nil if there is no body or it must not be read
 	out   *responseRecorder
 }
 
-// hasUnreadBody says whether part of the request's body is not read. The connection must end
-// then: net/http, told to answer early, would go on behind the answer and panic over
-// what is left.
+// hasUnreadBody reports whether part of an HTTP/1 request body is unread. The connection must then
+// be closed, because in full-duplex mode net/http would keep reading after the response and panic
+// on the leftover data.
 func (x *httpExchange) hasUnreadBody() bool {
 	return x.in.ProtoMajor == 1 && x.in.Body != http.NoBody && (x.body == nil || !x.body.complete.Load())
 }
 
-// admit checks a request and finds its service.
+// admit validates a request and finds its service.
 func (x *httpExchange) admit(r *http.Request) error {
 	path := r.URL.Path
 	if r.URL.Host != "" {
-		path = cmp.Or(path, "/") // http://host has none
+		path = cmp.Or(path, "/") // http://host has an empty path
 	}
 	if err := x.state.begin(x.proxy, listenerServiceFrom(r.Context()), r.Method, r.Host, path, time.Now(), x.intercept(r, path)); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (x *httpExchange) admit(r *http.Request) error {
 	return nil
 }
 
-// maxForwards is how many may pass a request on, where its method counts them.
+// maxForwards returns the value of Max-Forwards, if it applies to the request's method.
 func maxForwards(r *http.Request) (n int64, counts bool) {
 	if r.Method != http.MethodOptions && r.Method != http.MethodTrace {
 		return 0, false
@@ -108,7 +108,7 @@ func maxForwards(r *http.Request) (n int64, counts bool) {
 	return parseDecimal([]byte(r.Header.Get("Max-Forwards")))
 }
 
-// checkHeaderLimits is what the own path's parser sees to.
+// checkHeaderLimits enforces the limits that the parser enforces on the native path.
 func (x *httpExchange) checkHeaderLimits(r *http.Request) error {
 	fields := 0
 	for _, values := range r.Header {
@@ -122,7 +122,7 @@ func (x *httpExchange) checkHeaderLimits(r *http.Request) error {
 	case !validHost([]byte(r.Host)):
 		return errHost
 	}
-	for _, host := range r.Header["Host"] { // beside :authority, which is in r.Host
+	for _, host := range r.Header["Host"] { // must match :authority, which is in r.Host
 		if !strings.EqualFold(host, r.Host) {
 			return errHost
 		}
@@ -130,8 +130,8 @@ func (x *httpExchange) checkHeaderLimits(r *http.Request) error {
 	return nil
 }
 
-// forward sends the request by net/http's reverse proxy, whose transport is the
-// exchange: it removes hop-by-hop headers, carries upgrades and streams both ways.
+// forward sends the request through httputil.ReverseProxy with x as the transport. The reverse
+// proxy removes hop-by-hop headers, handles upgrades, and streams in both directions.
 func (x *httpExchange) forward(w *responseRecorder, r *http.Request) {
 	if r.Body != nil && r.Body != http.NoBody {
 		limited, isGRPCCall := r.Body, x.state.service.usesHTTP2() && isGRPCRequest(r)
@@ -150,7 +150,7 @@ func (x *httpExchange) forward(w *responseRecorder, r *http.Request) {
 		r.Body = x.body
 	}
 	if !upgradeAllowed(r.Method, r.Header.Get("Upgrade")) || x.body != nil || !r.ProtoAtLeast(1, 1) {
-		r.Header.Del("Upgrade") // h2c and the like would hide what follows
+		r.Header.Del("Upgrade") // protocols such as h2c would hide later requests from the proxy
 	}
 	proxy := httputil.ReverseProxy{
 		Transport:      x,
@@ -158,23 +158,24 @@ func (x *httpExchange) forward(w *responseRecorder, r *http.Request) {
 		FlushInterval:  -1,
 		ModifyResponse: x.modifyResponse,
 		ErrorHandler:   func(w http.ResponseWriter, _ *http.Request, err error) { x.writeError(w, err) },
-		ErrorLog:       log.New(io.Discard, "", 0), // what matters is answered or counted
+		ErrorLog:       log.New(io.Discard, "", 0), // relevant errors already appear in responses or metrics
 	}
 	proxy.ServeHTTP(w, r)
 }
 
-// rewrite says for whom the node asks; a trusted peer's word comes first.
+// rewrite prepares the upstream request and sets its forwarding headers. A trusted peer's values
+// take precedence.
 func (x *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.Scheme, r.Out.Host = "http", r.In.Host
-	r.Out.URL.RawQuery = r.In.URL.RawQuery // also what net/url cannot read: the row may
+	r.Out.URL.RawQuery = r.In.URL.RawQuery // keep what net/url cannot parse; the container may understand it
 	if r.In.ContentLength == 0 || r.In.ProtoMajor == 1 && r.In.ProtoMinor == 0 {
-		r.Out.Header.Del("Expect") // there is nothing to wait with, or nobody who would
+		r.Out.Header.Del("Expect") // there is no body, or the client does not support 100 Continue
 	}
 	if stripLen := x.state.stripLen; stripLen > 0 {
 		sent := r.In.URL.EscapedPath()
 		end := encodedPrefixLen(sent, stripLen)
 		r.Out.URL.Path, r.Out.URL.RawPath = stripPath(r.In.URL.Path, stripLen), stripPath(sent, end)
-		defer r.Out.Header.Add(forwardedPrefixHeader, sent[:end]) // behind what clients say
+		defer r.Out.Header.Add(forwardedPrefixHeader, sent[:end]) // after any values from the client
 	}
 	peer, err := netip.ParseAddrPort(r.In.RemoteAddr)
 	trusted := err == nil && x.proxy.cfg.trusts(peer.Addr().Unmap())
@@ -225,8 +226,8 @@ func (x *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	}
 }
 
-// RoundTrip sends the request to the row whose turn it is, and to the next ones where
-// that is safe; each row at most once.
+// RoundTrip sends the request to the row whose turn it is, and retries on other rows when that is
+// safe. Each row is tried at most once.
 func (x *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	for {
 		if err := x.state.claimUpstream(r.Context()); err != nil {
@@ -263,10 +264,10 @@ func (x *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// send sends the request to a row, and says how much of it may have reached it.
+// send sends the request to one row, and reports whether any of it may have arrived.
 func (x *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendState, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
-	var wrote atomic.Bool // it may still be written when the answer is there
+	var wrote atomic.Bool // may be set concurrently, even after the response has arrived
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
 	timer := newResponseTimer(x.state.responseTimeout(), func() { cancel(errResponseTimeout) })
 	out := r.WithContext(ctx)
@@ -274,7 +275,7 @@ func (x *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	url.Host = u.Addr
 	out.URL = &url
 	if x.body != nil {
-		out.Body = x.body // the reverse proxy's own would not survive a try that failed
+		out.Body = x.body // the reverse proxy's wrapper would not survive a failed attempt
 		if u.HTTP2 {
 			out.Body = x.body.forAttempt()
 		}
@@ -282,7 +283,7 @@ func (x *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	if x.body != nil {
 		x.body.sentAt, x.body.timer, x.body.responseTimeout = time.Now(), timer, x.state.service.Timeout
 		x.body.clientTrailers, x.body.trailers = x.in.Trailer, out.Trailer
-		clear(out.Trailer) // of those announced, what has come and may be passed on
+		clear(out.Trailer) // keep only the declared trailers that may be forwarded
 		for name := range x.in.Trailer {
 			if pass, err := trailerAllowed([]byte(name + ":")); pass && err == nil {
 				out.Trailer[name] = nil
@@ -325,10 +326,11 @@ func (x *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	return resp, sentMaybe, nil
 }
 
-// modifyResponse adds the headers that show where a request went, where the spec asks.
+// modifyResponse applies the service's header rules, restores a stripped prefix in Location, and
+// adds the debug headers if they are enabled.
 func (x *httpExchange) modifyResponse(resp *http.Response) error {
 	if resp.StatusCode == http.StatusSwitchingProtocols && !strings.EqualFold(resp.Header.Get("Upgrade"), x.in.Header.Get("Upgrade")) {
-		return errBadResponse // the reverse proxy refuses it too, but leaves the container's connection open
+		return errBadResponse // the reverse proxy also rejects this, but leaves the container's connection open
 	}
 	x.out.headerOnly = resp.ContentLength == 0
 	for _, h := range [3]string{"X-Orch-Node", "X-Orch-Container", "X-Orch-Turn"} {
@@ -359,8 +361,8 @@ func (x *httpExchange) modifyResponse(resp *http.Response) error {
 	return nil
 }
 
-// dropsEssentialField says whether Connection names a header without which the message
-// means something else (RFC 9110, 7.6.1 lets it name any).
+// dropsEssentialField reports whether Connection lists a field whose removal would change the
+// message's meaning. RFC 9110, 7.6.1 allows it to list any field.
 func dropsEssentialField(h http.Header) bool {
 	for _, line := range h.Values("Connection") {
 		for name := range strings.SplitSeq(line, ",") {

@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// responseRecorder remembers the status of an answer.
+// responseRecorder records the status of a response and applies write timeouts.
 type responseRecorder struct {
 	http.ResponseWriter
 	status       int
-	writeTimeout time.Duration // of a client that takes an answer; 0: the connection's own limits hold
-	headerOnly   bool          // the answer ends with its head, as errors of gRPC do: the two go together
-	onContinue   func()        // is called when the client has been told to go on; nil where it does not wait
+	writeTimeout time.Duration // 0 means that only the connection's timeouts apply
+	headerOnly   bool          // the response has no body, like a gRPC error, so its header must not be flushed separately
+	onContinue   func()        // called after 100 Continue has been sent; may be nil
 }
 
-// extendDeadline gives the client a pause to take what is written next. Only HTTP/2 has it by stream.
+// extendDeadline sets the deadline for the next write. Only HTTP/2 has per-stream deadlines.
 func (r *responseRecorder) extendDeadline() { r.setDeadline(time.Now().Add(r.writeTimeout)) }
 
 func (r *responseRecorder) setDeadline(t time.Time) {
-	http.NewResponseController(r.ResponseWriter).SetWriteDeadline(t) // fails on a stream that has ended only
+	http.NewResponseController(r.ResponseWriter).SetWriteDeadline(t) // fails only on a closed stream
 }
 
 // Write implements http.ResponseWriter.
@@ -35,7 +35,7 @@ func (r *responseRecorder) Write(b []byte) (int, error) {
 	return r.ResponseWriter.Write(b)
 }
 
-// FlushError is what http.ResponseController flushes by.
+// FlushError is called by http.ResponseController to flush.
 func (r *responseRecorder) FlushError() error {
 	if r.headerOnly {
 		return nil
@@ -60,44 +60,44 @@ func (r *responseRecorder) WriteHeader(status int) {
 // Unwrap lets http.ResponseController reach the connection.
 func (r *responseRecorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 
-// requestBody is a request's body that knows whether any of it has been read, and that a
-// failed try does not close.
+// requestBody wraps a request body. It records whether it has been read, and a failed attempt does
+// not close it.
 type requestBody struct {
 	io.ReadCloser
 	cfg             *Config
 	start           time.Time
 	total           int64
-	setDeadline     func(time.Time) error // limits the next read; nil: the connection's own limits hold
-	timer           *responseTimer        // of the try at hand
-	responseTimeout time.Duration         // what the row has from the end of the body on
-	remaining       int64                 // below 0: until its end
-	expectContinue  bool                  // for the row to want it
-	sentAt          time.Time             // when it was asked
-	responded       atomic.Bool           // the row has answered
-	continueSent    chan struct{}         // closed when the client has been told to go on
-	done            chan struct{}         // closed when the request has been served
-	clientTrailers  http.Header           // the client's trailers, once its body has been read
-	trailers        http.Header           // those that go on
+	setDeadline     func(time.Time) error // sets the read deadline; nil means that only the connection's timeouts apply
+	timer           *responseTimer        // timer of the current attempt
+	responseTimeout time.Duration         // the row's time to respond after the end of the body
+	remaining       int64                 // negative if the length is unknown
+	expectContinue  bool                  // the client is waiting for 100 Continue
+	sentAt          time.Time             // when the current attempt started
+	responded       atomic.Bool           // the row has responded
+	continueSent    chan struct{}         // closed once 100 Continue has been sent to the client
+	done            chan struct{}         // closed once the request has been served
+	clientTrailers  http.Header           // filled in once the body has been read
+	trailers        http.Header           // trailers to forward
 	read            atomic.Bool
-	complete        atomic.Bool           // all of it has been read
-	clientErr       atomic.Pointer[error] // what the client's side of it broke with
+	complete        atomic.Bool           // the whole body has been read
+	clientErr       atomic.Pointer[error] // first error from reading the client's body
 
 	mu          sync.Mutex
-	closed      bool // the request has been served: its stream may be another's
-	attemptDone bool // the try that read it has ended
+	closed      bool // the request has been served, so its stream may have been reused
+	attemptDone bool // the attempt that was reading the body has ended
 }
 
-// attemptBody is a body in the hands of a try by HTTP/2. net/http ends one only when its read of the body
-// has come back, which a client that waits for the answer would keep.
+// attemptBody is the request body for one HTTP/2 attempt. net/http only ends an attempt once its
+// body read returns, which a client that is waiting for the response would block.
 type attemptBody struct{ *requestBody }
 
-// Close ends the read at hand, and those to come.
+// Close aborts the current read and all later ones.
 func (b attemptBody) Close() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.attemptDone = true
 	if b.read.Load() && !b.closed && b.setDeadline != nil {
-		b.setDeadline(longAgo) // for good: what has been read once goes to no other row
+		b.setDeadline(longAgo) // permanent, since a partly read body is never sent to another row
 	}
 	return nil
 }
@@ -112,8 +112,8 @@ func (b *requestBody) forAttempt() io.ReadCloser {
 func (b *requestBody) Read(p []byte) (int, error) {
 	b.read.Store(true)
 	if b.expectContinue {
-		// net/http tells the client to go on at the first read, and reads also when the row
-		// has answered without: the row's own word is waited for.
+		// net/http sends 100 Continue on the first read, and reads even if the row responded
+		// without one. So wait for the row's own 100 Continue.
 		select {
 		case <-b.continueSent:
 		case <-b.done:
@@ -131,7 +131,7 @@ func (b *requestBody) Read(p []byte) (int, error) {
 		b.timer.reset(b.responseTimeout)
 	}
 	if err == io.EOF {
-		for name := range b.trailers { // net/http has them in the request it gave us only
+		for name := range b.trailers { // net/http only fills in the trailers of the incoming request
 			b.trailers[name] = b.clientTrailers[name]
 		}
 	}
@@ -141,7 +141,7 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// readWithTimeout reads, with the limits that the own path has.
+// readWithTimeout reads with the same timeouts as the native path.
 func (b *requestBody) readWithTimeout(p []byte) (int, error) {
 	b.timer.reset(b.cfg.BodyTimeout)
 	if b.setDeadline == nil {
@@ -151,7 +151,7 @@ func (b *requestBody) readWithTimeout(p []byte) (int, error) {
 		return 0, errStopped
 	}
 	n, err := b.ReadCloser.Read(p)
-	if !b.setReadDeadline(time.Time{}) { // that the row takes its time is not the client's fault
+	if !b.setReadDeadline(time.Time{}) { // a slow row must not count against the client
 		return 0, errStopped
 	}
 	b.total += int64(n)
@@ -164,8 +164,8 @@ func (b *requestBody) readWithTimeout(p []byte) (int, error) {
 	return n, err
 }
 
-// setReadDeadline sets the time limit of reads; false: the request has been served, or its try has ended,
-// and whoever still reads for the row is late.
+// setReadDeadline sets the read deadline. It returns false if the request has been served or the
+// attempt has ended, in which case the caller must stop reading.
 func (b *requestBody) setReadDeadline(t time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -173,21 +173,21 @@ func (b *requestBody) setReadDeadline(t time.Time) bool {
 		return false
 	}
 	if b.responded.Load() {
-		t = time.Time{} // from here on the time is the answer's
+		t = time.Time{} // the response's timeouts apply from now on
 	}
 	if !b.closed && b.setDeadline != nil {
-		b.setDeadline(t) // fails on a stream that has ended, as the read does
+		b.setDeadline(t) // fails on a closed stream, as the read will
 	}
 	return !b.closed
 }
 
-// markResponded is called when the row has begun to answer.
+// markResponded is called when the row has started to respond.
 func (b *requestBody) markResponded() {
 	b.responded.Store(true)
 	b.setReadDeadline(time.Time{})
 }
 
-// finish is called before the request has been served.
+// finish must be called before the handler returns.
 func (b *requestBody) finish() {
 	close(b.done)
 	b.mu.Lock()
@@ -195,7 +195,7 @@ func (b *requestBody) finish() {
 	b.closed = true
 }
 
-// responseTimer is how long a row has, by now, to begin its answer. A nil one is for ever.
+// responseTimer limits how long a row may take to start its response. A nil timer never fires.
 type responseTimer struct {
 	mu      sync.Mutex
 	timer   *time.Timer
@@ -209,7 +209,7 @@ func newResponseTimer(d time.Duration, onExpire func()) *responseTimer {
 	return &responseTimer{timer: time.AfterFunc(d, onExpire)}
 }
 
-// reset begins the time anew.
+// reset restarts the timer with duration d.
 func (a *responseTimer) reset(d time.Duration) {
 	if a == nil || d <= 0 {
 		return
@@ -221,7 +221,7 @@ func (a *responseTimer) reset(d time.Duration) {
 	}
 }
 
-// stop is called when the answer has begun, or will not.
+// stop is called when the response has started or the attempt has failed.
 func (a *responseTimer) stop() {
 	if a == nil {
 		return
@@ -234,7 +234,7 @@ func (a *responseTimer) stop() {
 
 func (b *requestBody) Close() error { return nil } // the server closes it
 
-// idleTimeoutBody is an answer's body in which the row may pause for so long.
+// idleTimeoutBody is a response body whose reads time out if the row sends nothing.
 type idleTimeoutBody struct {
 	io.ReadCloser
 	timeout time.Duration
@@ -253,8 +253,8 @@ func (q *idleTimeoutBody) Read(p []byte) (int, error) {
 	return q.ReadCloser.Read(p)
 }
 
-// withOnClose returns b with done called once, at its close. An upgraded connection
-// stays one that can be written.
+// withOnClose wraps b so that done is called once when it is closed. An upgraded connection stays
+// writable.
 func withOnClose(b io.ReadCloser, done func()) io.ReadCloser {
 	once := sync.OnceFunc(done)
 	if rw, ok := b.(io.ReadWriteCloser); ok {

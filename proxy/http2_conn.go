@@ -10,22 +10,24 @@ import (
 	"sync"
 )
 
-// Connections that speak HTTP/2 are served by net/http: over TLS where the handshake says so,
-// without it where the client begins with the preface of HTTP/2.
+// HTTP/2 connections are served by net/http. They are detected by ALPN over TLS, and otherwise by
+// the HTTP/2 connection preface.
 
-// trackedConn is a connection that tells when it has been closed.
+// trackedConn is a connection that signals when it has been closed.
 type trackedConn struct {
 	net.Conn
-	listenerService string // name of the service whose door it came by
-	unread  []byte // what has been read of it before
-	// retryRead is asked when a read is interrupted, for TLS takes up no handshake again that has
-	// seen an error; nil: the read fails.
+	listenerService string // service whose ServiceListener accepted the connection
+	unread          []byte // bytes that were read earlier, which Read returns first
+	// retryRead reports whether to retry an interrupted read, because crypto/tls cannot resume a
+	// handshake after an error. If it is nil, the read fails.
 	retryRead func() bool
-	closed chan struct{}
-	once   sync.Once
+	closed    chan struct{}
+	once      sync.Once
 }
 
-func newTrackedConn(c net.Conn) *trackedConn { return &trackedConn{Conn: c, closed: make(chan struct{})} }
+func newTrackedConn(c net.Conn) *trackedConn {
+	return &trackedConn{Conn: c, closed: make(chan struct{})}
+}
 
 // Read implements net.Conn.
 func (c *trackedConn) Read(b []byte) (int, error) {
@@ -48,11 +50,12 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// http2Preface is the part of HTTP/2's that looks like a request (RFC 9113, 3.4).
+// http2Preface is the part of the connection preface that looks like an HTTP/1 request (RFC 9113,
+// 3.4).
 const http2Preface = "PRI * HTTP/2.0\r\n\r\n"
 
-// detectHTTP2 says whether a connection has begun with that. What comes behind a request is
-// none: a proxy before this one may have been made to send it.
+// detectHTTP2 reports whether the connection starts with the HTTP/2 preface. A preface after an
+// earlier request is not accepted, because it may have been smuggled through a proxy in front.
 func (c *clientConn) detectHTTP2(b []byte) bool {
 	if c.sawHTTP1 || c.phase == phaseForwarding || c.raw == nil || !bytes.HasPrefix(b, []byte(http2Preface)) {
 		return false
@@ -61,8 +64,8 @@ func (c *clientConn) detectHTTP2(b []byte) bool {
 	return true
 }
 
-// serveHTTP2 gives a connection to net/http and waits until it is closed. It returns false where
-// net/http takes no other: then the client is to be told.
+// serveHTTP2 passes the connection to net/http and waits until it is closed. It returns false if
+// net/http no longer accepts connections, in which case the client still has to be notified.
 func (c *clientConn) serveHTTP2(http2 *connListener) bool {
 	c.setTimeout(0)
 	c.recheckAt.Store(0)
@@ -71,7 +74,7 @@ func (c *clientConn) serveHTTP2(http2 *connListener) bool {
 	var conn net.Conn
 	tracked := newTrackedConn(c.conn)
 	if secure, ok := c.conn.(*tlsConn); ok {
-		conn, tracked = secure.Conn, secure.tracked // the server knows HTTP/2 by this type alone
+		conn, tracked = secure.Conn, secure.tracked // net/http only detects HTTP/2 on a *tls.Conn
 	} else {
 		conn, tracked.unread = tracked, c.preface
 	}
@@ -83,8 +86,7 @@ func (c *clientConn) serveHTTP2(http2 *connListener) bool {
 	return false
 }
 
-// connListener is the listener of net/http's server: connections that speak HTTP/2 are put
-// into it.
+// connListener is the net.Listener through which HTTP/2 connections are passed to net/http.
 type connListener struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -95,8 +97,8 @@ func newConnListener() *connListener {
 	return &connListener{conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
-// serve gives a connection to net/http and waits until it is closed. It returns false, and
-// leaves the connection as it is, where net/http takes no other.
+// serve passes a connection to net/http and waits until it is closed. If net/http no longer accepts
+// connections, it returns false and leaves the connection untouched.
 func (h *connListener) serve(ctx context.Context, c net.Conn, closed <-chan struct{}) bool {
 	select {
 	case h.conns <- c:
@@ -111,8 +113,8 @@ func (h *connListener) serve(ctx context.Context, c net.Conn, closed <-chan stru
 	return true
 }
 
-// goAwayFrames are the frames that tell a client of HTTP/2 that none of its requests was taken,
-// so that it may send them elsewhere (RFC 9113, 6.8): empty settings, and a GOAWAY.
+// goAwayFrames is an empty SETTINGS frame followed by GOAWAY. It tells an HTTP/2 client that none
+// of its requests were processed, so it can retry them elsewhere (RFC 9113, 6.8).
 const goAwayFrames = "\x00\x00\x00\x04\x00\x00\x00\x00\x00" + "\x00\x00\x08\x07\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
 // Accept implements net.Listener.
@@ -134,11 +136,11 @@ func (h *connListener) Close() error {
 // Addr implements net.Listener.
 func (h *connListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// listenerServiceKey is the key of a context that has the name of the service whose door a connection
-// came by.
+// listenerServiceKey is the context key for the service whose ServiceListener accepted a
+// connection.
 type listenerServiceKey struct{}
 
-// withListenerService is http.Server's ConnContext.
+// withListenerService implements http.Server.ConnContext.
 func withListenerService(ctx context.Context, c net.Conn) context.Context {
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn()

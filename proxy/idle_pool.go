@@ -2,24 +2,24 @@ package proxy
 
 import "sync"
 
-// idlePool is the connections to a row that wait for the next request, the one used
-// last on top: the others grow old and are closed.
+// idlePool is a stack of idle connections to a row. The most recently used one is reused first, so
+// the others expire.
 type idlePool struct {
 	mu     sync.Mutex
 	conns  []*upstreamConn
 	closed bool
 }
 
-// maxIdlePerUpstream bounds the connections kept to one row: as many as requests are in
-// flight on it at a busy moment.
+// maxIdlePerUpstream limits the idle connections per row. It matches the in-flight requests of a
+// busy row.
 const maxIdlePerUpstream = 512
 
-// safeIdleMillis (ms) is how long an idle connection is taken to be open: no server closes one
-// so soon after an answer.
+// safeIdleMillis is how long an idle connection is assumed to be open. No server closes a
+// connection that soon after a response.
 const safeIdleMillis = 500
 
-// markIdle notes that a connection is idle from now (ticks) on, and that its row keeps it for so
-// many seconds more; 0 is unknown.
+// markIdle records that the connection became idle at now (in registry milliseconds), and that the
+// row will keep it open for the given number of seconds, or 0 if unknown.
 func (c *upstreamConn) markIdle(now, seconds int64) {
 	c.fresh, c.idleSince, c.expiresAt = false, now, 0
 	if seconds > 0 {
@@ -27,8 +27,8 @@ func (c *upstreamConn) markIdle(now, seconds int64) {
 	}
 }
 
-// get returns the connection used last, or nil; surely asks for one that is open still. One
-// that its row is about to close is none.
+// get returns the most recently used connection, or nil. It skips connections that the row is about
+// to close. If recentOnly is true, it only returns one that is assumed to be open.
 func (p *idlePool) get(now int64, recentOnly bool) *upstreamConn {
 	for {
 		c := p.pop(now, recentOnly)
@@ -52,7 +52,7 @@ func (p *idlePool) pop(now int64, recentOnly bool) *upstreamConn {
 	return c
 }
 
-// put keeps a connection, or returns false.
+// put adds a connection to the pool. It returns false if the pool is full or closed.
 func (p *idlePool) put(c *upstreamConn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -63,7 +63,7 @@ func (p *idlePool) put(c *upstreamConn) bool {
 	return true
 }
 
-// close closes what is kept, and keeps nothing more until open.
+// close closes all pooled connections. The pool rejects new ones until open is called.
 func (p *idlePool) close() {
 	p.mu.Lock()
 	conns := p.conns

@@ -2,11 +2,10 @@ package proxy
 
 import "strings"
 
-// internalPrefix is where a service's own paths begin.
+// internalPrefix is the prefix of a service's internal paths.
 const internalPrefix = "/api/v1/_"
 
-// isInternalPath says whether a path, as it was sent or decoded, is of the service's internals
-// to any server that might come to read it.
+// isInternalPath reports whether any server might interpret p, raw or decoded, as an internal path.
 func isInternalPath(p string) bool {
 	if isCanonicalPath(p) {
 		return len(p) >= len(internalPrefix) && strings.EqualFold(p[:len(internalPrefix)], internalPrefix)
@@ -14,7 +13,7 @@ func isInternalPath(p string) bool {
 	return traversesInternal(p)
 }
 
-// isCanonicalPath says that a path has nothing in it that servers read in different ways.
+// isCanonicalPath reports whether p contains nothing that servers interpret differently.
 func isCanonicalPath(p string) bool {
 	if p == "" || p[0] != '/' {
 		return false
@@ -30,10 +29,10 @@ func isCanonicalPath(p string) bool {
 	return true
 }
 
-// traversesInternal walks a path as any server might: decoded as often as it can be, in
-// any case, without empty, dot and parameter segments. It says whether the walk comes by
-// the internals, also when it leaves them again: a server that does not resolve what
-// follows them, as in /api/v1/_crash/.., stays there.
+// traversesInternal resolves a path as any server might: fully decoded, case-insensitively, and
+// without empty segments, dot segments or parameters. It reports whether the path enters the
+// internal prefix at any point, even if it leaves again, because some servers do not resolve the
+// rest, as in /api/v1/_crash/.. for example.
 func traversesInternal(p string) bool {
 	for layer := 0; ; layer++ {
 		next := percentDecode(p)
@@ -41,7 +40,7 @@ func traversesInternal(p string) bool {
 			break
 		}
 		if p = next; layer == maxDecodes {
-			return true // nobody encodes so often who has nothing to hide
+			return true // no legitimate client encodes this many times
 		}
 	}
 	var segments []string
@@ -62,11 +61,11 @@ func traversesInternal(p string) bool {
 }
 
 const (
-	maxDecodes    = 8 // more layers of percent-encoding than any chain of servers undoes
-	internalDepth = 3 // segments of internals
+	maxDecodes    = 8 // more layers of percent-encoding than any chain of servers decodes
+	internalDepth = 3 // segments in internalPrefix
 )
 
-// percentDecode undoes percent-encoding, and leaves what is not well encoded as it is.
+// percentDecode decodes percent-encoding and leaves invalid escapes unchanged.
 func percentDecode(p string) string {
 	if !strings.Contains(p, "%") {
 		return p
@@ -95,8 +94,8 @@ func unhex(c byte) int {
 	return -1
 }
 
-// countsForScaling says whether a request that is not internal counts for scaling: those for the
-// API, or all, but for what the spec leaves out.
+// countsForScaling reports whether a non-internal request counts for autoscaling. Requests under
+// /api/ count, or all requests with CountAll, except for the prefixes in Uncounted.
 func countsForScaling(s *service, path string) bool {
 	if !s.CountAll && !strings.HasPrefix(path, "/api/") {
 		return false

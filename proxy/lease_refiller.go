@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// leaseRefiller takes a service's turns and reports what was served: one command at a time.
+// leaseRefiller acquires a service's turns and reports its usage, one command at a time.
 type leaseRefiller struct {
 	*turnAllocator
-	size        float64   // of the next lease
+	size        float64   // size of the next lease
 	last        time.Time // when the last lease was taken
-	spentAtLast uint64    // leased turns spent and local ones, by then
+	spentAtLast uint64    // leased and local turns spent by then
 	backlog     usageBacklog
 }
 
-// runRefiller runs until ctx ends or the service goes; then it reports once more.
+// runRefiller runs until ctx is done or the service is removed, and then sends a final report.
 func (t *turnAllocator) runRefiller(ctx context.Context) {
 	k := &leaseRefiller{turnAllocator: t, size: 1, last: time.Now()}
 	report := time.NewTicker(reportInterval)
@@ -54,8 +54,8 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 	}
 }
 
-// nextSample is what the next command reports. The backlog has those that are not due; the last
-// command has all that is left.
+// nextSample returns the usage for the next command. Commands other than periodic reports carry a
+// sample from the backlog, and the last command carries everything that is left.
 func (k *leaseRefiller) nextSample(due, last bool) usageSample {
 	if !due && !last && len(k.backlog) > 0 {
 		return k.backlog.pop()
@@ -67,7 +67,7 @@ func (k *leaseRefiller) nextSample(due, last bool) usageSample {
 	return all
 }
 
-// takeSample takes what was served since the last one.
+// takeSample returns and resets the usage since the previous sample.
 func (t *turnAllocator) takeSample() usageSample {
 	return usageSample{time.Now(), t.served.Swap(0), t.busy.Swap(0), t.worked.Swap(0)}
 }
@@ -85,16 +85,16 @@ func (t *turnAllocator) stopped() bool {
 	}
 }
 
-// nextLeaseSize is how many turns are wanted now: none while there is a spare lease, else what
-// was spent since the last one at that pace for leaseSpan; at most four times the last,
-// at least half of it, and no less than the requests that wait.
+// nextLeaseSize returns how many turns to request now, which is 0 while there is a spare lease.
+// Otherwise it is enough for leaseSpan at the rate since the previous lease: at most four times
+// that lease, at least half of it, and no fewer than the waiting requests.
 func (k *leaseRefiller) nextLeaseSize(now time.Time) int {
 	if !k.needsLease.Swap(false) {
 		return 0
 	}
 	r, next := k.current.Load(), k.spare.Load()
 	if next != nil && next != r || r.end > 0 && r.next.Load() <= r.half {
-		return 0 // the hunger was the last run's
+		return 0 // the demand came from the previous lease
 	}
 	spent := k.spent(Leased) + k.spent(Local)
 	pace := float64(spent-k.spentAtLast) * float64(leaseSpan) / float64(max(now.Sub(k.last), time.Millisecond))
@@ -104,8 +104,8 @@ func (k *leaseRefiller) nextLeaseSize(now time.Time) int {
 	return int(k.size)
 }
 
-// propose sends one request until it is answered: a repeat counts once, so that what was
-// served is neither lost nor counted twice. At the end it tries once more.
+// propose retries one request until it succeeds. Repeats count only once, so usage is neither lost
+// nor counted twice. During shutdown it makes one last attempt.
 func (k *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usageSample, waiting []chan uint64) {
 	req.Served, req.Busy, req.Worked = sample.served, sample.busy, sample.worked
 	for {
@@ -136,7 +136,7 @@ func (k *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usa
 	}
 }
 
-// distribute hands out what a command brought: to the requests that waited, or as a lease.
+// distribute gives new turns to the waiting requests, and stores the rest as the spare lease.
 func (t *turnAllocator) distribute(from uint64, count int, waiting []chan uint64) {
 	for i, w := range waiting {
 		w <- from + uint64(i)

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rejectMalformed answers a request that was not understood, and ends the connection: where it
-// ends cannot be known.
+// rejectMalformed responds to a request that could not be parsed and closes the connection, because
+// the start of the next request is unknown.
 func (c *clientConn) rejectMalformed(err error) {
 	c.closing = true
 	r := responseFor(err)
@@ -19,8 +19,8 @@ func (c *clientConn) rejectMalformed(err error) {
 	c.finalResponse = r.append(nil, nil, true)
 }
 
-// lingerClose writes the last answer of a connection and waits a moment for the client to
-// read it: closing over unread bytes would reset it.
+// lingerClose writes a connection's last response and waits briefly for the client to read it.
+// Closing with unread input would reset the connection.
 func (c *clientConn) lingerClose(resp []byte) {
 	if c.ctx.Err() != nil {
 		return
@@ -55,13 +55,14 @@ func (c *clientConn) lingerClose(resp []byte) {
 		n += m
 		now := time.Now()
 		if n < lingerBytes && now.Before(end) {
-			if err != nil && c.conn.SetDeadline(end) != nil { // somebody only wanted it to look up
+			if err != nil && c.conn.SetDeadline(end) != nil { // an interrupt, not the deadline
 				return
 			}
 			continue
 		}
-		// A long answer is still on its way. A client that sends would lose it by a close, so it may
-		// pause as in any answer; a silent one is waited for as long as it takes of it.
+		// A long response may still be in transit. A client that is sending would lose it on close,
+		// so it gets the usual body timeout. A silent client is waited for as long as it keeps
+		// reading.
 		was := unacked
 		if unacked = c.unackedBytes(); unacked == 0 || n == 0 && unacked >= was || now.After(last) {
 			return
@@ -73,8 +74,8 @@ func (c *clientConn) lingerClose(resp []byte) {
 	}
 }
 
-// unackedBytes is how many bytes the client's machine has not acknowledged. A close over
-// unread bytes would drop them.
+// unackedBytes returns how many bytes the client has not acknowledged. Closing with unread input
+// would drop them.
 func (c *clientConn) unackedBytes() int {
 	if c.sock == nil {
 		return 0
@@ -83,24 +84,24 @@ func (c *clientConn) unackedBytes() int {
 	err := c.sock.Control(func(fd uintptr) {
 		var err error
 		if n, err = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ); err != nil {
-			n = 0 // not a socket that tells
+			n = 0 // the socket does not support the query
 		}
 	})
 	if err != nil {
-		return 0 // it is closed
+		return 0 // the connection is closed
 	}
 	return n
 }
 
-// resetConn ends the connection so that it cannot be taken for the end of an answer: without
-// a length or chunks nothing else tells.
+// resetConn closes the connection with a TCP reset. For a response without a length or chunks, that
+// is the only way to signal truncation.
 func (c *clientConn) resetConn() {
 	conn := c.conn
 	if secure, ok := c.conn.(*tlsConn); ok {
-		conn = secure.tracked.Conn // TLS would say goodbye
+		conn = secure.tracked.Conn // bypass TLS, which would send close_notify
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		tcp.SetLinger(0) // fails on a closed connection only
+		tcp.SetLinger(0) // fails only on a closed connection
 	}
 	conn.Close()
 }
@@ -108,5 +109,5 @@ func (c *clientConn) resetConn() {
 const (
 	lingerTime  = 500 * time.Millisecond
 	lingerBytes = 64 << 10
-	lingerRead  = 2 << 10 // bytes of a read: at the end of a node all its connections may linger
+	lingerRead  = 2 << 10 // read size; small, because all connections may linger at once during shutdown
 )

@@ -9,69 +9,71 @@ import (
 	"strings"
 )
 
-// localResponse is an answer that the proxy gives itself.
+// localResponse is a response that the proxy generates itself. It is usually an error, but can also
+// be a redirect or a 200. It implements error so that it can end the processing of a request.
 type localResponse struct {
 	status  int
 	message string
-	limit   limitKind // that the request met
-	// text is the body in place of the message, location where the client is sent.
+	limit   limitKind // the limit that the request hit, if any
+	// text, if set, is a plain-text body that replaces the JSON error. location is the redirect
+	// target.
 	text, location string
-	customPage     []byte // page of the service
+	customPage     []byte // the service's own error page
 }
 
 func (r *localResponse) Error() string { return r.message }
 
 var (
-	errNoUpstream        = &localResponse{status: http.StatusServiceUnavailable, message: "no container is in rotation; try again in a moment", limit: limitHold}
+	errNoUpstream        = &localResponse{status: http.StatusServiceUnavailable, message: "no container is available; try again in a moment", limit: limitHold}
 	errBusy              = &localResponse{status: http.StatusServiceUnavailable, message: "all containers are busy; try again in a moment", limit: limitInFlight}
-	errQueueFull         = &localResponse{status: http.StatusServiceUnavailable, message: "all containers are busy, and as many requests wait as may; try again in a moment", limit: limitQueue}
-	errNodeResources     = &localResponse{status: http.StatusServiceUnavailable, message: "this node has no room for another connection to a container; try again in a moment"}
-	errTooManyConns      = &localResponse{status: http.StatusServiceUnavailable, message: "this node has as many connections as it may; try again in a moment"}
+	errQueueFull         = &localResponse{status: http.StatusServiceUnavailable, message: "all containers are busy and the queue is full; try again in a moment", limit: limitQueue}
+	errNodeResources     = &localResponse{status: http.StatusServiceUnavailable, message: "this node is out of resources for connections to containers; try again in a moment"}
+	errTooManyConns      = &localResponse{status: http.StatusServiceUnavailable, message: "this node has too many connections; try again in a moment"}
 	errNoService         = &localResponse{status: http.StatusNotFound, message: "no service has a route for this path"}
-	errNoHost            = &localResponse{status: http.StatusNotFound, message: "no service answers to this host name; whoever runs the cluster can add it to the hosts of one"}
-	errInternalPath      = &localResponse{status: http.StatusForbidden, message: "this path is internal to the service and closed on the public port"}
-	errConnectionHeader  = &localResponse{status: http.StatusBadRequest, message: "the Connection header names a header that may not be dropped"}
+	errNoHost            = &localResponse{status: http.StatusNotFound, message: "no service is configured for this host name; an operator can add it to a service's hosts"}
+	errInternalPath      = &localResponse{status: http.StatusForbidden, message: "this path is internal to the service and not available on the public port"}
+	errConnectionHeader  = &localResponse{status: http.StatusBadRequest, message: "the Connection header lists a header that must not be dropped"}
 	errUnreachable       = &localResponse{status: http.StatusBadGateway, message: "no container could be reached"}
-	errUpstreamClosed    = &localResponse{status: http.StatusBadGateway, message: "the container ended the connection before it answered; the request may have been carried out"}
-	errBadResponse       = &localResponse{status: http.StatusBadGateway, message: "the container's answer is not valid HTTP"}
-	errResponseTimeout   = &localResponse{status: http.StatusGatewayTimeout, message: "the container took too long to answer", limit: limitResponseTime}
-	errHeaderTimeout     = &localResponse{status: http.StatusRequestTimeout, message: "the request's header did not come in time", limit: limitHeaderTime}
-	errBodyTimeout       = &localResponse{status: http.StatusRequestTimeout, message: "the request's body did not come in time", limit: limitBodyTime}
-	errHeaderTooLarge    = &localResponse{status: http.StatusRequestHeaderFieldsTooLarge, message: "the request's header is too large", limit: limitHeaderSize}
-	errTooManyFields     = &localResponse{status: http.StatusRequestHeaderFieldsTooLarge, message: "the request's header has too many fields", limit: limitFields}
-	errTooManyOptions    = &localResponse{status: http.StatusBadRequest, message: "the Connection header names more than it may"}
-	errTargetTooLong     = &localResponse{status: http.StatusRequestURITooLong, message: "the request's target is too long", limit: limitTarget}
-	errVersion           = &localResponse{status: http.StatusHTTPVersionNotSupported, message: "this port speaks HTTP/1.1 and HTTP/1.0"}
-	errHTTP2Required     = &localResponse{status: http.StatusHTTPVersionNotSupported, message: "this service speaks HTTP/2 only, as gRPC does; ask it over https, or by HTTP/2 from the first byte on"}
-	errStreamReset       = &localResponse{status: http.StatusBadGateway, message: "the container gave the request up"}
-	errGRPCDeadline      = &localResponse{status: http.StatusGatewayTimeout, message: "the container gave the request up, for its time was over"}
-	errResponseTruncated = &localResponse{status: http.StatusBadGateway, message: "the container ended the connection within its answer"}
+	errUpstreamClosed    = &localResponse{status: http.StatusBadGateway, message: "the container closed the connection before responding; the request may have been processed"}
+	errBadResponse       = &localResponse{status: http.StatusBadGateway, message: "the container sent an invalid HTTP response"}
+	errResponseTimeout   = &localResponse{status: http.StatusGatewayTimeout, message: "the container took too long to respond", limit: limitResponseTime}
+	errHeaderTimeout     = &localResponse{status: http.StatusRequestTimeout, message: "timed out reading the request header", limit: limitHeaderTime}
+	errBodyTimeout       = &localResponse{status: http.StatusRequestTimeout, message: "timed out reading the request body", limit: limitBodyTime}
+	errHeaderTooLarge    = &localResponse{status: http.StatusRequestHeaderFieldsTooLarge, message: "the request header is too large", limit: limitHeaderSize}
+	errTooManyFields     = &localResponse{status: http.StatusRequestHeaderFieldsTooLarge, message: "the request header has too many fields", limit: limitFields}
+	errTooManyOptions    = &localResponse{status: http.StatusBadRequest, message: "the Connection header lists too many options"}
+	errTargetTooLong     = &localResponse{status: http.StatusRequestURITooLong, message: "the request target is too long", limit: limitTarget}
+	errVersion           = &localResponse{status: http.StatusHTTPVersionNotSupported, message: "unsupported HTTP version: expected HTTP/1.1 or HTTP/1.0"}
+	errHTTP2Required     = &localResponse{status: http.StatusHTTPVersionNotSupported, message: "this service requires HTTP/2, as for gRPC; connect over HTTPS or use HTTP/2 with prior knowledge"}
+	errStreamReset       = &localResponse{status: http.StatusBadGateway, message: "the container reset the stream"}
+	errGRPCDeadline      = &localResponse{status: http.StatusGatewayTimeout, message: "the container canceled the request because its deadline expired"}
+	errResponseTruncated = &localResponse{status: http.StatusBadGateway, message: "the container closed the connection in the middle of its response"}
 	errFinalRecipient    = &localResponse{status: http.StatusOK}
 	errAlive             = &localResponse{status: http.StatusOK}
-	errNodeUnavailable   = &localResponse{status: http.StatusServiceUnavailable, message: "this node is in no cluster, or about to go; ask another"}
-	errTrace             = &localResponse{status: http.StatusNotImplemented, message: "this node does not answer TRACE"}
-	errConnect           = &localResponse{status: http.StatusNotImplemented, message: "CONNECT is not for a gateway"}
-	errExpect            = &localResponse{status: http.StatusExpectationFailed, message: "only 100-continue may be expected"}
+	errNodeUnavailable   = &localResponse{status: http.StatusServiceUnavailable, message: "this node is not in a cluster or is about to leave; use another node"}
+	errTrace             = &localResponse{status: http.StatusNotImplemented, message: "TRACE is not supported by this node"}
+	errConnect           = &localResponse{status: http.StatusNotImplemented, message: "CONNECT is not supported"}
+	errExpect            = &localResponse{status: http.StatusExpectationFailed, message: "unsupported Expect header: expected 100-continue"}
 	errRequestLine       = &localResponse{status: http.StatusBadRequest, message: "the request line is malformed"}
-	errTarget            = &localResponse{status: http.StatusBadRequest, message: "the request's target is malformed"}
+	errTarget            = &localResponse{status: http.StatusBadRequest, message: "the request target is malformed"}
 	errField             = &localResponse{status: http.StatusBadRequest, message: "a header field is malformed"}
-	errLineEnding        = &localResponse{status: http.StatusBadRequest, message: "a line of the header does not end with CR LF"}
-	errHost              = &localResponse{status: http.StatusBadRequest, message: "exactly one valid Host is needed, and it must agree with the target"}
-	errContentLength     = &localResponse{status: http.StatusBadRequest, message: "Content-Length is malformed or contradicts itself"}
-	errBothLengths       = &localResponse{status: http.StatusBadRequest, message: "Content-Length and Transfer-Encoding exclude each other"}
-	errTransferEncoding  = &localResponse{status: http.StatusBadRequest, message: "Transfer-Encoding may only be a single chunked, in HTTP/1.1"}
+	errLineEnding        = &localResponse{status: http.StatusBadRequest, message: "a header line does not end with CRLF"}
+	errHost              = &localResponse{status: http.StatusBadRequest, message: "expected exactly one valid Host header that matches the request target"}
+	errContentLength     = &localResponse{status: http.StatusBadRequest, message: "Content-Length is malformed or has conflicting values"}
+	errBothLengths       = &localResponse{status: http.StatusBadRequest, message: "a request cannot have both Content-Length and Transfer-Encoding"}
+	errTransferEncoding  = &localResponse{status: http.StatusBadRequest, message: "unsupported Transfer-Encoding: expected a single chunked, and only in HTTP/1.1"}
 	errChunk             = &localResponse{status: http.StatusBadRequest, message: "the chunked body is malformed"}
-	errBodyTruncated     = &localResponse{status: http.StatusBadRequest, message: "the body ended before its length"}
+	errBodyTruncated     = &localResponse{status: http.StatusBadRequest, message: "the request body is incomplete"}
 )
 
-// errClientGone says that the client has hung up: there is nobody to answer.
-var errClientGone = errors.New("the client has gone")
+// errClientGone means that the client disconnected, so no response can be sent.
+var errClientGone = errors.New("the client disconnected")
 
-// errClientClosedRequest is how such a request is counted: by the code that nginx gave to them, for no row
-// is to blame, and a 502 would say that one is.
+// errClientClosedRequest counts such a request under nginx's status 499. A 502 would wrongly blame
+// the container.
 var errClientClosedRequest = &localResponse{status: 499, message: errClientGone.Error()}
 
-// requestBodyError is a refusal for a body that net/http could not read to its end.
+// requestBodyError returns the response for a request body that net/http failed to read.
 func requestBodyError(err error) error {
 	var tooLarge *http.MaxBytesError
 	var r *localResponse
@@ -84,8 +86,8 @@ func requestBodyError(err error) error {
 	return errChunk
 }
 
-// responseFor is the one place where an error becomes an answer; what is not meant for
-// clients stays here.
+// responseFor is the only place that maps errors to responses. It never exposes internal error
+// details to clients.
 func responseFor(err error) *localResponse {
 	var r *localResponse
 	var tooLarge *http.MaxBytesError
@@ -103,7 +105,7 @@ func responseFor(err error) *localResponse {
 	return errUnreachable
 }
 
-// body is what the client of a refused request reads.
+// body returns the plain-text or JSON body of the response.
 func (r *localResponse) body() []byte {
 	if r.text != "" {
 		return []byte(r.text)
@@ -118,7 +120,7 @@ func (r *localResponse) body() []byte {
 	return append(b, '\n')
 }
 
-// contentType is the type of the body; empty where there is none.
+// contentType returns the media type of the body, or "" if there is no body.
 func (r *localResponse) contentType() string {
 	switch {
 	case r.text != "":
@@ -129,10 +131,10 @@ func (r *localResponse) contentType() string {
 	return ""
 }
 
-// retryAfter says whether the client should come again in a second.
+// retryAfter reports whether the client should retry after a second.
 func (r *localResponse) retryAfter() bool { return r.status == http.StatusServiceUnavailable }
 
-// writeError answers err over net/http.
+// writeError writes the response for err on the net/http path.
 func (x *httpExchange) writeError(w http.ResponseWriter, err error) {
 	r := responseFor(err)
 	x.proxy.metrics.countLimit(r.limit)
@@ -156,5 +158,5 @@ func (x *httpExchange) writeError(w http.ResponseWriter, err error) {
 		h.Set("Retry-After", "1")
 	}
 	w.WriteHeader(r.status)
-	w.Write(body) // the client is gone where this fails
+	w.Write(body) // fails only if the client is gone
 }

@@ -2,13 +2,13 @@ package proxy
 
 import "strings"
 
-// restorePrefix returns the Location of a response to a request whose route was stripped, with
-// that prefix put back if the container evidently meant one of its own paths. target is the
-// request's, as it was sent.
+// restorePrefix returns the Location of a response to a request whose route was stripped, with that
+// prefix restored if the container evidently meant one of its own paths. target is the request
+// target as the client sent it.
 //
-// A container may also add the prefix itself, or send clients to another service on the same
-// host. So only two cases change: a redirect that appends a slash to the requested path, and a
-// path that no service has a route for.
+// A container may also add the prefix itself, or redirect to another service on the same host. So
+// only two cases change: a redirect that appends a slash to the requested path, and a path that no
+// service has a route for.
 func (t *requestState) restorePrefix(location, target string) string {
 	origin, rest := "", location
 	for _, scheme := range [...]string{"http://", "https://"} {
@@ -34,7 +34,7 @@ func (t *requestState) restorePrefix(location, target string) string {
 	return origin + target[:encodedPrefixLen(target, t.stripLen)] + rest
 }
 
-// restoreLocation applies restorePrefix to the response that has been parsed.
+// restoreLocation applies restorePrefix to the parsed response.
 func (w *requestBuffers) restoreLocation() {
 	for i := range w.resp.fields {
 		if f := &w.resp.fields[i]; equalFold(f.name, "location") {

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// proxyMetrics of a proxy; they are read when somebody collects them.
+// proxyMetrics is the proxy's prometheus.Collector. Values are read at collection time.
 type proxyMetrics struct {
 	proxy *Proxy
 
@@ -29,20 +29,20 @@ func newMetrics(p *Proxy) *proxyMetrics {
 	}
 	return &proxyMetrics{
 		proxy:         p,
-		requests:      d("requests_total", "Requests answered, by service, row (0: the proxy itself) and status code (499: the client left before).", "service", "number", "code"),
-		seconds:       d("request_seconds", "Time from the head of a request to the end of its answer.", "service"),
-		turns:         d("turns_total", "Turns spent, by where they came from: leased, exact or local.", "service", "source"),
-		lease:         d("lease_size", "Turns in the last lease taken.", "service"),
-		inFlight:      d("in_flight", "Requests in flight to a row.", "service", "number", "generation"),
-		waiting:       d("waiting", "Requests that wait for a row with room.", "service"),
-		throttled:     d("throttled", "Rows that get fewer requests at a time, because their health check is late under load.", "service"),
-		retried:       d("retries_total", "Requests sent again: to another row, or to the same one on a new connection."),
-		ejectedDesc:   d("ejections_total", "Rows passed over here after a failure."),
-		limitHitsDesc: d("limits_total", "Requests and connections turned away, by the limit they met.", "limit"),
-		open:          d("connections", "Client connections open."),
-		acceptedDesc:  d("connections_total", "Client connections accepted."),
-		limitDesc:     d("limit", "Limits in force: bytes, seconds, or how many.", "limit"),
-		dropped:       d("access_log_dropped_total", "Lines of the access log that its writer was too slow for."),
+		requests:      d("requests_total", "Total requests by service, container number (0 if the proxy responded) and status code (499 if the client disconnected first).", "service", "number", "code"),
+		seconds:       d("request_seconds", "Time from receiving a request header to the end of the response.", "service"),
+		turns:         d("turns_total", "Total turns used, by source: leased, exact or local.", "service", "source"),
+		lease:         d("lease_size", "Number of turns in the most recent lease.", "service"),
+		inFlight:      d("in_flight", "Number of in-flight requests per container.", "service", "number", "generation"),
+		waiting:       d("waiting", "Number of requests waiting for a container with spare capacity.", "service"),
+		throttled:     d("throttled", "Number of containers with reduced concurrency because their health check is slow under load.", "service"),
+		retried:       d("retries_total", "Total request retries, on another container or on a new connection to the same one."),
+		ejectedDesc:   d("ejections_total", "Total times this node temporarily ejected a container after a failure."),
+		limitHitsDesc: d("limits_total", "Total requests and connections rejected, by the limit they hit.", "limit"),
+		open:          d("connections", "Number of open client connections."),
+		acceptedDesc:  d("connections_total", "Total client connections accepted."),
+		limitDesc:     d("limit", "Configured limits, in bytes, seconds or as a count.", "limit"),
+		dropped:       d("access_log_dropped_total", "Total access log lines dropped because the writer was too slow."),
 	}
 }
 
@@ -122,7 +122,7 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 	count(m.dropped, m.droppedLogs.Load())
 }
 
-// limitKind is one that a request or a connection may meet.
+// limitKind identifies a limit that a request or connection can hit.
 type limitKind uint8
 
 const (
@@ -148,14 +148,14 @@ const (
 
 var limitNames = [numLimits]string{"", "connections", "in_flight", "queue", "hold", "head", "fields", "target", "body", "head_time", "body_time", "idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries"}
 
-// countLimit counts a limit that was met.
+// countLimit records that a limit was hit.
 func (m *proxyMetrics) countLimit(l limitKind) {
 	if l != noLimit {
 		m.limitHits[l].Add(1)
 	}
 }
 
-// limitValues are the limits of the configuration, by name.
+// limitValues returns the configured limits by metric label.
 func (c *Config) limitValues() map[string]float64 {
 	return map[string]float64{
 		"connections": float64(c.MaxConns), "in_flight": float64(c.MaxInFlight), "queue": float64(c.MaxQueue),

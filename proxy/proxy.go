@@ -1,12 +1,18 @@
-// Package proxy is the data plane of a node: it picks a container for each request
-// by the replicated turn, claims it, sends the request and settles.
+// Package proxy is a node's data plane: a reverse proxy and load balancer. For each request it uses
+// the replicated turn to pick a row (a container), claims a slot on it, forwards the request, and
+// releases the slot.
 //
-// It owns turns in hand (leases), the pool of upstreams, and the count of requests
-// served. It promises that a request never waits for the leader except where its
-// service asks for exact turns, that no claim lands on a row after a table without
-// it has been set, and that a row answers a request at most once: it gets one
-// again only on a new connection, where it ended an idle one without a word. It imports
-// nothing of ours and knows nothing of Raft, Docker or gossip.
+// It owns the leased turns, the upstream pool and the request counts. It guarantees that a request
+// never waits for the leader unless its service uses exact turns, that a row gets no new request
+// once a table without it has been set, and that a row responds to a request at most once. A
+// request is only resent to the same row on a new connection, after the row closed an idle one
+// without responding.
+//
+// There are two request paths, which share requestState. The native path (clientConn) serves
+// HTTP/1.x. The net/http path (httpExchange) serves HTTP/2.
+//
+// The package imports no other package of this project and knows nothing about Raft, Docker or
+// gossip.
 package proxy
 
 import (
@@ -25,39 +31,39 @@ import (
 
 // Proxy serves requests on one node.
 type Proxy struct {
-	cfg       Config
-	grpcCfg     Config // cfg for calls of gRPC, which may be silent as long as answers
-	limits    headerLimits // of a request's head
-	source    Turns
-	suspects  Suspects
-	dialer    net.Dialer
-	transport *http.Transport
-	recentTransport    *http.Transport // on connections that are surely open
-	h2cTransport     *http.Transport // for rows that speak HTTP/2
-	metrics   *proxyMetrics
-	clients   connRegistry
-	pipes     pipePool
-	requestBufs     sync.Pool     // *work
-	copyBufs   sync.Pool     // *[copySize]byte
-	unrouted  rowStats      // answers to requests that no service was found for
-	requestCount      atomic.Uint64 // requests, for the access log's sample
-	retryBudget    retryBudget        // of requests that are sent again
-	accessLog    chan accessLogEntry    // that wait to be logged
-	routing   atomic.Pointer[routingTable]
-	shuttingDown    atomic.Bool             // Run is about to return
-	tlsEndpoint    atomic.Pointer[tlsEndpoint] // where TLS is spoken; nil for nowhere
-	newListeners      chan net.Listener       // for Run
+	cfg             Config
+	grpcCfg         Config       // cfg for gRPC calls, whose requests may be idle as long as responses
+	limits          headerLimits // for request headers
+	source          Turns
+	suspects        Suspects
+	dialer          net.Dialer
+	transport       *http.Transport
+	recentTransport *http.Transport // reuses only connections that are assumed to be open
+	h2cTransport    *http.Transport // for rows that use HTTP/2
+	metrics         *proxyMetrics
+	clients         connRegistry
+	pipes           pipePool
+	requestBufs     sync.Pool     // *requestBuffers
+	copyBufs        sync.Pool     // *[copySize]byte
+	unrouted        rowStats      // responses to requests that matched no service
+	requestCount    atomic.Uint64 // for access log sampling
+	retryBudget     retryBudget
+	accessLog       chan accessLogEntry // entries waiting to be written
+	routing         atomic.Pointer[routingTable]
+	shuttingDown    atomic.Bool                 // Run is about to return, and clients should use other nodes
+	tlsEndpoint     atomic.Pointer[tlsEndpoint] // nil without a TLS listener
+	newListeners    chan net.Listener           // from AddListener to Run
 
-	mu sync.Mutex // one SetTable at a time; guards what follows
-	pool    map[rowKey]*upstream
-	turns   map[string]*turnAllocator
-	queues   map[string]*waitQueue
-	seqs    map[string]*atomic.Uint64 // of commands of turns, for the life of the proxy
-	stats   map[statsKey]*rowStats
-	startRefiller   func(*turnAllocator) // starts keeping a service's turns, once Run is on
+	mu            sync.Mutex // serializes SetTable and guards the fields below
+	pool          map[rowKey]*upstream
+	turns         map[string]*turnAllocator
+	queues        map[string]*waitQueue
+	seqs          map[string]*atomic.Uint64 // sequence numbers of turn commands, kept for the proxy's lifetime
+	stats         map[statsKey]*rowStats
+	startRefiller func(*turnAllocator) // starts a service's lease refiller; nil before Run
 }
 
-// New returns a proxy; Run starts it.
+// New returns a Proxy. Call Run to start it.
 func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	cfg = cfg.withDefaults()
 	p := &Proxy{cfg: cfg, source: source, suspects: suspects, pool: map[rowKey]*upstream{}, turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{}, stats: map[statsKey]*rowStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer), newListeners: make(chan net.Listener)}
@@ -67,7 +73,7 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 		MaxIdleConnsPerHost:    maxIdlePerUpstream,
 		IdleConnTimeout:        upstreamIdleTimeout,
 		ExpectContinueTimeout:  continueTimeout,
-		DisableCompression:     true, // what the client asked for is what the row is asked for
+		DisableCompression:     true, // forward the client's Accept-Encoding unchanged
 		MaxResponseHeaderBytes: maxHeaderBytes,
 		ReadBufferSize:         16 << 10,
 		WriteBufferSize:        16 << 10,
@@ -93,11 +99,10 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	return p
 }
 
-// Run serves on every listener until ctx ends; then it accepts nothing more, lets
-// what is in flight end within the drain timeout, or until Relieved says, reports what was
-// served, and returns.
+// Run serves on the listeners until ctx is done. It then stops accepting, waits for in-flight
+// requests until the drain timeout or TakenOver.Until, reports the remaining usage, and returns.
 func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
-	// Requests in flight still take turns while they drain.
+	// Draining requests still need turns, so the refillers outlive ctx.
 	refillCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	var refillers sync.WaitGroup
@@ -127,8 +132,8 @@ func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 	return err
 }
 
-// Also has Run serve on another listener. It waits for Run to have begun, and closes the listener
-// where ctx ends before.
+// AddListener makes Run serve on another listener. It waits for Run to start, and closes the
+// listener if ctx is done first.
 func (p *Proxy) Also(ctx context.Context, l net.Listener) error {
 	select {
 	case p.newListeners <- l:
@@ -140,7 +145,7 @@ func (p *Proxy) Also(ctx context.Context, l net.Listener) error {
 
 // serve returns when every connection has been closed.
 func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
-	abortCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx)) // ends what outlives the drain timeout
+	abortCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx)) // canceled to abort whatever outlives the drain timeout
 	defer stop(nil)
 	g, ctx := errgroup.WithContext(ctx)
 	server := p.newHTTPServer(abortCtx)
@@ -163,7 +168,9 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 		}
 		own = append(own, l)
 		accepting.Add(1)
-		g.Go(func() error { return p.acceptLoop(ctx, abortCtx, l, serviceListener.Service, http2Conns, accepting.Done) })
+		g.Go(func() error {
+			return p.acceptLoop(ctx, abortCtx, l, serviceListener.Service, http2Conns, accepting.Done)
+		})
 	}
 	for _, l := range listeners {
 		startListener(l)
@@ -177,11 +184,11 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	}
 	takeover, takenOver := context.Cause(ctx).(Relieved)
 	p.clients.takenOver.Store(takenOver)
-	p.shuttingDown.Store(!takenOver) // new clients are to go to other nodes, or to the next process here
+	p.shuttingDown.Store(!takenOver) // send new clients to other nodes, unless the next process serves them here
 	for _, l := range own {
 		interruptAccept(l)
 	}
-	accepting.Wait() // the others are served in any case
+	accepting.Wait() // accepted connections are always served
 	drain, cancel := takeover.Until, context.CancelFunc(func() {})
 	if !takenOver {
 		drain, cancel = context.WithTimeout(context.WithoutCancel(ctx), p.cfg.DrainTimeout)
@@ -195,7 +202,7 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 		}
 	}()
 	if !p.clients.drain(drain, &p.metrics.conns) {
-		p.cfg.Logger.Warn("requests cut off at the end of the drain")
+		p.cfg.Logger.Warn("drain timed out; aborting remaining requests")
 	}
 	<-serverDone
 	stop(errDraining)
@@ -203,13 +210,13 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	return g.Wait()
 }
 
-// upstreamPingTimeout is how long a row that speaks HTTP/2 may be silent until it is asked whether it is there,
-// and how long it has to say so: the one connection to it is used for all requests.
+// upstreamPingTimeout is both how long an HTTP/2 upstream connection may be idle before it is
+// pinged, and how long the ping may take. That one connection carries all requests to the row.
 const upstreamPingTimeout = 15 * time.Second
 
-var errDraining = errors.New("the node shuts down")
+var errDraining = errors.New("the node is shutting down")
 
-// newHTTPServer is net/http's, for the connections that it serves.
+// newHTTPServer returns the server for the net/http path.
 func (p *Proxy) newHTTPServer(abortCtx context.Context) *http.Server {
 	all := new(http.Protocols)
 	all.SetHTTP1(true)
@@ -230,11 +237,11 @@ func wrapServeError(err error) error {
 	return fmt.Errorf("serve requests: %w", err)
 }
 
-// Mode is the source of turns in force for a service.
+// Mode is the source of turns that a service currently uses.
 type Mode struct {
 	Service string
 	Source  Source
-	Since   time.Time // of local turns; zero otherwise
+	Since   time.Time // when it fell back to local turns; zero otherwise
 }
 
 // Status returns the modes of all services.

@@ -5,25 +5,25 @@ import (
 	"unsafe"
 )
 
-// request is a parsed head of a request; its bytes stay in the client's buffer.
+// request is a parsed request header. Its slices point into the client's input buffer.
 type request struct {
 	header
 	method string
-	target []byte // origin-form, as it came
+	target []byte // origin-form, not decoded
 	path   string // decoded
 	host   []byte
 	expect bool
-	id     []byte // X-Request-Id: the client's, where it is kept, or made from the first try on
+	id     []byte // X-Request-Id: the client's if valid, otherwise generated for the first attempt
 	idBuf  [requestIDLen]byte
-	// maxForwards is how many may pass the request on, where its method counts them; -1 is any.
+	// maxForwards is the value of Max-Forwards if it applies to the method, and otherwise -1.
 	maxForwards int64
-	stripLen    int // bytes of target that the row does not get
+	stripLen    int // bytes of target to strip before forwarding
 }
 
-// unsafeString is b as a string for as long as b is not written.
+// unsafeString returns b as a string without copying. It is valid only until b is modified.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// parse reads a whole head. secure says whether it came over TLS.
+// parse parses a complete request header. secure is true if it arrived over TLS.
 func (r *request) parse(b []byte, secure bool) error {
 	r.reset()
 	*r = request{header: r.header, maxForwards: -1}
@@ -41,7 +41,7 @@ func (r *request) parse(b []byte, secure bool) error {
 	return r.validate(secure)
 }
 
-// parseRequestLine reads METHOD SP target SP HTTP/1.x.
+// parseRequestLine parses METHOD SP target SP HTTP/1.x.
 func (r *request) parseRequestLine(line []byte) error {
 	i := bytes.IndexByte(line, ' ')
 	j := bytes.LastIndexByte(line, ' ')
@@ -69,7 +69,7 @@ func (r *request) parseRequestLine(line []byte) error {
 	return nil
 }
 
-// validate is what the target and the fields must be together.
+// validate checks the target and fields together, and extracts the host, path and request ID.
 func (r *request) validate(secure bool) error {
 	hosts := 0
 	for i := range r.fields {
@@ -118,8 +118,8 @@ func (r *request) validate(secure bool) error {
 	return nil
 }
 
-// parseAbsoluteForm turns a target with scheme and host into one without; they must agree with
-// the connection and with Host. An asterisk is left to OPTIONS.
+// parseAbsoluteForm converts an absolute-form target to origin-form. Its scheme must match the
+// connection, and its host must match Host. The asterisk-form is allowed for OPTIONS.
 func (r *request) parseAbsoluteForm(secure bool) error {
 	scheme := "http://"
 	if secure {
@@ -145,14 +145,14 @@ func (r *request) parseAbsoluteForm(secure bool) error {
 	case i < 0:
 		r.target = []byte("/")
 	case t[i] == '?':
-		return errTarget // needs a byte more than it has; nobody sends it
+		return errTarget // would need a slash to be inserted; no real client sends this
 	default:
 		r.target = t[i:]
 	}
 	return nil
 }
 
-// validHost says whether b may stand in Host: a name or an address, and a port.
+// validHost reports whether b is a valid Host value: a name or address with an optional port.
 func validHost(b []byte) bool {
 	if len(b) > 0 && b[0] == '[' {
 		i := bytes.IndexByte(b, ']')
@@ -179,7 +179,7 @@ func validPort(b []byte) bool {
 	return b[0] == ':' && len(b) <= 6
 }
 
-// validRequestID says whether a request ID is kept: others might be written to a log.
+// validRequestID reports whether a client's request ID is safe to keep and write to logs.
 func validRequestID[T []byte | string](b T) bool {
 	if len(b) == 0 || len(b) > 128 {
 		return false
@@ -192,10 +192,10 @@ func validRequestID[T []byte | string](b T) bool {
 	return true
 }
 
-// usesMaxForwards says whether Max-Forwards counts for the request (RFC 9110, 7.6.2).
+// usesMaxForwards reports whether Max-Forwards applies to the request (RFC 9110, 7.6.2).
 func (r *request) usesMaxForwards() bool { return r.method == "OPTIONS" || r.method == "TRACE" }
 
-// checkMaxForwards is the answer to a request that may go no further, or nil.
+// checkMaxForwards returns the response to a request that must not be forwarded further, or nil.
 func checkMaxForwards(method string, forwards int64) error {
 	switch {
 	case forwards != 0:
@@ -206,7 +206,7 @@ func checkMaxForwards(method string, forwards int64) error {
 	return errFinalRecipient
 }
 
-// enableKeepAlive says whether the client's connection goes on after the answer.
+// keepAlive reports whether the client connection stays open after the response.
 func (r *request) keepAlive() bool {
 	if r.minor == 0 {
 		return r.connKeepAlive && !r.connClose
@@ -214,10 +214,10 @@ func (r *request) keepAlive() bool {
 	return !r.connClose
 }
 
-// hasNoBody says that no body follows the head.
+// hasNoBody reports whether the request has no body.
 func (r *request) hasNoBody() bool { return !r.chunked && r.length <= 0 }
 
-// wantsUpgrade says whether the request asks for a switch of protocols that is passed on.
+// wantsUpgrade reports whether the request asks for a protocol upgrade that may be forwarded.
 func (r *request) wantsUpgrade() bool {
 	return r.connUpgrade && r.minor == 1 && r.hasNoBody() && upgradeAllowed(r.method, unsafeString(r.protocol))
 }

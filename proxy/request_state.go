@@ -9,32 +9,33 @@ import (
 	"time"
 )
 
-// requestState is one request on its way: where it may go and where it went. Both paths use it.
+// requestState is the routing and retry state of one request. Both request paths use it.
 type requestState struct {
 	proxy            *Proxy
-	client           *clientConn   // nil where the context tells that it has gone
-	routing          *routingTable // that service is from
+	client           *clientConn   // nil on the net/http path, where the context signals a disconnect
+	routing          *routingTable // the table that service came from
 	service          *service
-	listenerService  string // name of the service whose door it came by
-	host             string // as it was sent
+	listenerService  string // service whose ServiceListener accepted the request
+	host             string // as the client sent it
 	path             string // decoded
-	stripLen         int    // bytes of it that the service does not see
+	stripLen         int    // bytes of path to strip before forwarding
 	method           string
 	start            time.Time
-	holdDeadline     time.Time // when the wait for a row ends; zero until one is needed
-	responseDeadline time.Time // when an answer has to have begun; zero: no limit
+	holdDeadline     time.Time // end of the wait for a row; zero until a wait is needed
+	responseDeadline time.Time // when the response must have started; zero means no limit
 	turn             uint64
-	source           Source      // "" until there is a turn
-	upstream         *upstream   // claimed
-	servedBy         *upstream   // the row that answered
-	tried            []*upstream // at most once a row
-	delivered        bool        // a container has had the request and did not answer
-	avoidNode        string      // node of the row that failed last
-	lastErr          error       // what the client is told if there is no other row
+	source           Source      // "" until a turn has been taken
+	upstream         *upstream   // the currently claimed row
+	servedBy         *upstream   // the row that responded
+	tried            []*upstream // each row is tried at most once
+	delivered        bool        // a container received the request but did not respond
+	avoidNode        string      // node of the last row that failed
+	lastErr          error       // error for the client if no other row is left
 }
 
-// begin finds the service and counts the request, or refuses it. Where aside is not nil that
-// is the answer, and no service gets it. The trip's memory of rows is reused.
+// begin resets the state, finds the service and counts the request, or returns the response that
+// rejects it. If intercepted is not nil, it is the response on public ports and no service gets the
+// request. The tried slice is reused.
 func (t *requestState) begin(p *Proxy, listenerService, method, host, path string, now time.Time, intercepted error) error {
 	r := p.routing.Load()
 	*t = requestState{proxy: p, routing: r, listenerService: listenerService, host: host, path: path, method: method, start: now, tried: t.tried[:0]}
@@ -68,7 +69,7 @@ func (t *requestState) begin(p *Proxy, listenerService, method, host, path strin
 	return nil
 }
 
-// findService is the service that the request is for, by that table.
+// findService returns the request's service in r.
 func (t *requestState) findService(r *routingTable) *service {
 	if t.listenerService != "" {
 		return r.services[t.listenerService]
@@ -76,8 +77,8 @@ func (t *requestState) findService(r *routingTable) *service {
 	return r.match(t.host, t.path)
 }
 
-// claimUpstream claims the next row: that of the request's turn, then the ones after it. It
-// waits where none is in rotation, or all are full.
+// claimUpstream claims the row whose turn it is, or else one of the following rows. It waits if no
+// row is in rotation or all are full.
 func (t *requestState) claimUpstream(ctx context.Context) error {
 	if len(t.tried) > 0 {
 		t.refresh()
@@ -87,13 +88,14 @@ func (t *requestState) claimUpstream(ctx context.Context) error {
 			return nil
 		}
 		r := t.proxy.routing.Load()
-		if r != t.routing { // it is not from the newest table that there was none
+		if r != t.routing { // the claim failed on an outdated table
 			t.refresh()
 			continue
 		}
 		if t.hasUntried() {
 			err := t.service.queue.wait(ctx, t.holdRemaining(), t.tableChanged, func() bool { t.refresh(); return t.tryClaim(ctx) })
-			// Before the last try for a row, or a throttle that ends between both would refuse the request.
+			// Check this before the last claim. Otherwise a throttle that ends in between would
+			// fail the request.
 			extended := err == errBusy && ctx.Err() == nil && t.extendHold()
 			if err != nil && ctx.Err() == nil && t.tryClaimEjected() {
 				return nil
@@ -110,11 +112,10 @@ func (t *requestState) claimUpstream(ctx context.Context) error {
 	}
 }
 
-// tableChanged returns what is closed when another table than the one in force comes.
+// tableChanged returns a channel that is closed when the current table is replaced.
 func (t *requestState) tableChanged() <-chan struct{} { return t.proxy.routing.Load().changed }
 
-// waitForUntried says whether there is a row that has not been tried, and waits for one as
-// long as the hold allows.
+// waitForUntried reports whether there is an untried row, waiting for one until the hold deadline.
 func (t *requestState) waitForUntried(ctx context.Context) bool {
 	for {
 		r := t.proxy.routing.Load()
@@ -128,7 +129,7 @@ func (t *requestState) waitForUntried(ctx context.Context) bool {
 	}
 }
 
-// tryClaim claims a row, after it has taken the request's turn.
+// tryClaim takes the request's turn if it has none yet, and tries to claim a row.
 func (t *requestState) tryClaim(ctx context.Context) bool {
 	if len(t.service.rows) == 0 {
 		return false
@@ -143,8 +144,8 @@ func (t *requestState) tryClaim(ctx context.Context) bool {
 	return true
 }
 
-// tryClaimEjected claims a row that was passed over, when the others have had no room for as long
-// as the request may wait: an answer is likelier from there than from here.
+// tryClaimEjected claims an ejected row after the others have been full for the whole hold time.
+// That is more likely to succeed than failing the request here.
 func (t *requestState) tryClaimEjected() bool {
 	if t.source == "" {
 		return false
@@ -156,8 +157,8 @@ func (t *requestState) tryClaimEjected() bool {
 	return true
 }
 
-// hasUntried says whether a row of the rotation has not been tried. One that could not be
-// claimed has no room, or drains, as the next table says.
+// hasUntried reports whether a row in rotation has not been tried. If such a row could not be
+// claimed, it is full, or the next table will show that it is draining.
 func (t *requestState) hasUntried() bool {
 	for _, u := range t.service.rows {
 		if !contains(t.tried, u) {
@@ -167,7 +168,7 @@ func (t *requestState) hasUntried() bool {
 	return false
 }
 
-// waitForNewTable waits for another table than r; false when the hold is over.
+// waitForNewTable waits until r is replaced. It returns false if the hold deadline passes first.
 func (t *requestState) waitForNewTable(ctx context.Context, r *routingTable) bool {
 	timeout := time.NewTimer(t.holdRemaining())
 	defer timeout.Stop()
@@ -180,7 +181,7 @@ func (t *requestState) waitForNewTable(ctx context.Context, r *routingTable) boo
 	return false
 }
 
-// holdRemaining is what is left of the hold, which begins when it is first needed.
+// holdRemaining returns the remaining hold time, which starts on the first call.
 func (t *requestState) holdRemaining() time.Duration {
 	if t.holdDeadline.IsZero() {
 		t.holdDeadline = time.Now().Add(t.proxy.cfg.Hold)
@@ -191,8 +192,8 @@ func (t *requestState) holdRemaining() time.Duration {
 	return time.Until(t.holdDeadline)
 }
 
-// responseTimeout is how long the row at hand has to begin its answer: all tries and waits of
-// a request share one limit. 0 is for ever.
+// responseTimeout returns how long the current row has to start its response, or 0 for no limit.
+// All attempts and waits of a request share one deadline.
 func (t *requestState) responseTimeout() time.Duration {
 	if t.responseDeadline.IsZero() || len(t.tried) < 2 && t.holdDeadline.IsZero() {
 		return t.service.Timeout
@@ -200,15 +201,15 @@ func (t *requestState) responseTimeout() time.Duration {
 	return max(time.Until(t.responseDeadline), time.Millisecond)
 }
 
-// restartResponseDeadline begins the wait for the answer anew: what the client took to send its body
-// is not the row's time.
+// restartResponseDeadline is called when the request body has been sent, so that the client's
+// upload time does not count against the row.
 func (t *requestState) restartResponseDeadline() {
 	if d := t.service.Timeout; d > 0 {
 		t.responseDeadline = time.Now().Add(d)
 	}
 }
 
-// refresh goes on with the newest table. A service that has gone has no rows.
+// refresh switches to the latest table. A service that was removed has no rows.
 func (t *requestState) refresh() {
 	t.routing = t.proxy.routing.Load()
 	if s := t.findService(t.routing); s != nil && s.Name == t.service.Name {
@@ -220,7 +221,7 @@ func (t *requestState) refresh() {
 	t.service = &gone
 }
 
-// releaseUpstream counts the request out of the row it was on.
+// releaseUpstream releases the request's claim on its row.
 func (t *requestState) releaseUpstream() {
 	if u := t.upstream; u != nil {
 		t.upstream = nil
@@ -254,8 +255,8 @@ func (t *requestState) afterServerError(ctx context.Context, code int, u *upstre
 	return false, nil
 }
 
-// detectCrash says whether a 5xx answer of u comes of a crash: its health API fails too,
-// asked after the answer. Then u is passed over, and the leader told.
+// detectCrash reports whether a 5xx response from u is due to a crash, meaning that a health check
+// started after the response fails too. In that case it ejects u and notifies the leader.
 func (t *requestState) detectCrash(ctx context.Context, code int, u *upstream) bool {
 	path, host := t.service.healthEndpoint(u)
 	if code < 500 || path == "" {
@@ -266,11 +267,12 @@ func (t *requestState) detectCrash(ctx context.Context, code int, u *upstream) b
 	}) || ctx.Err() != nil {
 		return false
 	}
-	t.reportFailure(u, errors.New("answered "+http.StatusText(code)+" and is not healthy"))
+	t.reportFailure(u, errors.New("responded with "+http.StatusText(code)+" and failed its health check"))
 	return true
 }
 
-// healthEndpoint is where a row is asked for its health; no path where it is not by HTTP.
+// healthEndpoint returns the path and Host header of a row's health check. path is empty if it has
+// no HTTP health check.
 func (s *service) healthEndpoint(u *upstream) (path, host string) {
 	switch {
 	case u.Unasked:
@@ -281,8 +283,8 @@ func (s *service) healthEndpoint(u *upstream) (path, host string) {
 	return s.HealthPath, s.HealthHost
 }
 
-// defaultHealthTimeout bounds the question whether a row that answered 5xx has crashed, where its
-// service does not say how long it may take: a row that is slow is not one that fails.
+// defaultHealthTimeout limits the health check after a 5xx response if the service sets no timeout
+// of its own. The service's timeout comes first, because a slow row is not a failed one.
 const defaultHealthTimeout = 300 * time.Millisecond
 
 func (p *Proxy) probeHealth(ctx context.Context, u *upstream, path, host string, limit time.Duration) bool {
@@ -299,12 +301,13 @@ func (p *Proxy) probeHealth(ctx context.Context, u *upstream, path, host string,
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return errors.Is(err, errNodeResources) // it could not be asked
+		return errors.Is(err, errNodeResources) // a local failure says nothing about the row
 	}
 	defer resp.Body.Close()
-	io.Copy(io.Discard, io.LimitReader(resp.Body, maxHeaderBytes)) // so that the connection is kept
+	io.Copy(io.Discard, io.LimitReader(resp.Body, maxHeaderBytes)) // so that the connection can be reused
 	return resp.StatusCode >= 200 && resp.StatusCode <= 299 || resp.StatusCode == http.StatusNotFound && path == defaultHealthPath
 }
 
-// defaultHealthPath is what rows are asked for whose spec names no path. Most have none, and are well.
+// defaultHealthPath is probed if the spec names no path. Most containers do not serve it, so a 404
+// counts as healthy.
 const defaultHealthPath = internalPrefix + "health"

@@ -2,14 +2,14 @@ package proxy
 
 import "bytes"
 
-// response is a parsed head of an answer; its bytes stay in the row's buffer.
+// response is a parsed response header. Its slices point into the upstream read buffer.
 type response struct {
 	header
 	code   int
 	reason []byte
 }
 
-// parse reads a whole head. Whatever is wrong with it, the answer is not used.
+// parse parses a complete response header. Any defect makes the response unusable.
 func (a *response) parse(b []byte) error {
 	a.reset()
 	*a = response{header: a.header}
@@ -36,12 +36,12 @@ func (a *response) parse(b []byte) error {
 	return nil
 }
 
-// hasNoBody says whether the answer to a method has no body (RFC 9112, 6.3).
+// hasNoBody reports whether the response to the given method has no body (RFC 9112, 6.3).
 func (a *response) hasNoBody(method string) bool {
 	return method == "HEAD" || a.code < 200 || a.code == 204 || a.code == 304 || a.length == 0
 }
 
-// reusable says whether the row's connection may have another request after this.
+// reusable reports whether the upstream connection can carry another request.
 func (a *response) reusable() bool {
 	if a.minor == 0 {
 		return a.connKeepAlive && !a.connClose

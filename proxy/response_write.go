@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// handleResponse reads the row's answer and writes it to the client.
+// handleResponse reads the upstream's response and writes it to the client.
 func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, p *bodyPump) attemptResult {
 	w, a := c.w, &c.w.resp
 	for {
@@ -32,7 +32,7 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, p *bodyPump) 
 	}
 	noBody := a.hasNoBody(w.req.method)
 	if have := int64(w.respW - w.respR); noBody && have > 0 || !noBody && a.length >= 0 && have > a.length {
-		return c.abortAttempt(rc, p, errBadResponse) // more than it announced
+		return c.abortAttempt(rc, p, errBadResponse) // more data than the header declared
 	}
 	if a.code >= 500 {
 		switch retry, err := w.state.afterServerError(c.ctx, a.code, u, p == nil, w.req.acceptsHTML()); {
@@ -46,7 +46,7 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, p *bodyPump) 
 	return c.writeResponse(rc, p, noBody)
 }
 
-// abortAttempt ends a try of which the client has seen nothing.
+// abortAttempt ends an attempt whose response the client has not started to receive.
 func (c *clientConn) abortAttempt(rc *upstreamConn, p *bodyPump, err error) attemptResult {
 	if e := p.stop(rc); e != nil {
 		err = e
@@ -55,7 +55,7 @@ func (c *clientConn) abortAttempt(rc *upstreamConn, p *bodyPump, err error) atte
 	return attemptResult{err: err, sent: sentMaybe}
 }
 
-// readResponseHeader reads and parses the next head of an answer.
+// readResponseHeader reads and parses the next response header.
 func (c *clientConn) readResponseHeader(rc *upstreamConn) error {
 	w := c.w
 	scan := 0
@@ -79,7 +79,7 @@ func (c *clientConn) readResponseHeader(rc *upstreamConn) error {
 	}
 }
 
-// makeReadSpace sees that something can be read from the row behind what is there.
+// makeReadSpace compacts or grows the response buffer so that more can be read into it.
 func (c *clientConn) makeReadSpace() {
 	w := c.w
 	if w.respR > 0 {
@@ -93,7 +93,7 @@ func (c *clientConn) makeReadSpace() {
 	}
 }
 
-// writeResponse writes a final answer to the client. none says that it has no body.
+// writeResponse writes a final response to the client. noBody means that it has no body.
 func (c *clientConn) writeResponse(rc *upstreamConn, p *bodyPump, noBody bool) attemptResult {
 	w, a, r := c.w, &c.w.resp, &c.w.req
 	p.markResponded()
@@ -112,7 +112,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, p *bodyPump, noBody bool) a
 	case a.chunked:
 		w.chunks.reset()
 		if c.decodeChunks() != nil || w.chunks.done() && w.respR < w.respW {
-			return c.abortAttempt(rc, p, errBadResponse) // the client has seen nothing of it yet
+			return c.abortAttempt(rc, p, errBadResponse) // nothing has been written to the client yet
 		}
 		o.err = c.copyChunked(rc)
 	case a.length >= 0:
@@ -127,20 +127,20 @@ func (c *clientConn) writeResponse(rc *upstreamConn, p *bodyPump, noBody bool) a
 	c.truncated = o.err != nil && !noBody && a.length < 0 && r.minor == 0
 	if p != nil && !p.fullyRead() {
 		keep = false
-		c.finalResponse, c.bodyLeft = []byte{}, true // its body is not read: see that it gets the answer
+		c.finalResponse, c.bodyLeft = []byte{}, true // the request body is unread, so linger to make sure that the client gets the response
 	}
 	if e := p.stop(rc); e != nil || p.aborted() {
 		keep = false
 	}
 	c.closing = c.closing || end
 	if end && o.err == nil && c.finalResponse == nil && (r.keepAlive() || w.r < w.w) {
-		c.finalResponse = []byte{} // there may be more to come: a close over it would drop what is on its way
+		c.finalResponse = []byte{} // the client may send more, and closing with unread input would drop the response in transit
 	}
 	c.releaseConn(rc, keep && o.err == nil && w.respR == w.respW)
 	return o
 }
 
-// countResponseTimeout counts the limit that an answer broke off for.
+// countResponseTimeout counts the limit, if any, that aborted a response.
 func (c *clientConn) countResponseTimeout(err error) {
 	switch {
 	case errors.Is(err, errResponseTimeout):
@@ -150,7 +150,7 @@ func (c *clientConn) countResponseTimeout(err error) {
 	}
 }
 
-// flush writes what has been gathered for the client.
+// flush writes the buffered output to the client.
 func (c *clientConn) flush() error {
 	b := c.w.respOut
 	c.w.respOut = b[:0]
@@ -163,19 +163,19 @@ func (c *clientConn) flush() error {
 	return nil
 }
 
-// awaitUpstream begins a wait for more of an answer.
+// awaitUpstream starts the timeout for more response data from the upstream.
 func (c *clientConn) awaitUpstream() {
 	c.setTimeout(c.proxy.cfg.QuietTimeout)
 	c.startProbing()
 }
 
-// awaitClient begins a wait for the client to take what has come.
+// awaitClient starts the timeout for the client to read pending output.
 func (c *clientConn) awaitClient() {
 	c.silentSince.Store(writingToClient)
 	c.setTimeout(c.proxy.cfg.BodyTimeout)
 }
 
-// readMore reads from the row into the buffer.
+// readMore reads from the upstream into the response buffer.
 func (c *clientConn) readMore(rc *upstreamConn) error {
 	w := c.w
 	c.awaitUpstream()
@@ -192,7 +192,7 @@ func (c *clientConn) readMore(rc *upstreamConn) error {
 	}
 }
 
-// copyFixedLength copies a body whose length is known.
+// copyFixedLength copies a body of known length.
 func (c *clientConn) copyFixedLength(rc *upstreamConn, left int64) error {
 	w := c.w
 	w.respOut = append(w.respOut, w.respIn[w.respR:w.respW]...)
@@ -224,9 +224,9 @@ func (c *clientConn) copyFixedLength(rc *upstreamConn, left int64) error {
 	return nil
 }
 
-// spliceResponse moves the rest of a body from the row to the client inside the kernel.
+// spliceResponse moves the rest of a body from the upstream to the client with splice(2).
 func (c *clientConn) spliceResponse(s *splicePipe, rc *upstreamConn, left int64) error {
-	s.onProgress = c.awaitClient // slow is not idle
+	s.onProgress = c.awaitClient // a slow client is not an idle one
 	for left > 0 {
 		c.awaitUpstream()
 		n, err := s.fillFrom(rc.raw, left)
@@ -245,7 +245,7 @@ func (c *clientConn) spliceResponse(s *splicePipe, rc *upstreamConn, left int64)
 	return nil
 }
 
-// copyUntilEOF copies a body that ends with the row's connection.
+// copyUntilEOF copies a body that ends when the upstream closes the connection.
 func (c *clientConn) copyUntilEOF(rc *upstreamConn) error {
 	w := c.w
 	for {
@@ -268,7 +268,8 @@ func (c *clientConn) copyUntilEOF(rc *upstreamConn) error {
 	return c.flush()
 }
 
-// appendBodyData adds a piece of a body of unknown length: as a chunk, for who knows them.
+// appendBodyData buffers part of a body of unknown length, as a chunk unless the client uses
+// HTTP/1.0.
 func (c *clientConn) appendBodyData(data []byte) {
 	w := c.w
 	if w.req.minor == 0 {
@@ -285,7 +286,7 @@ func appendChunk(b, data []byte) []byte {
 	return append(b, "\r\n"...)
 }
 
-// decodeChunks decodes what has come of a chunked body, and encodes it anew.
+// decodeChunks decodes the buffered part of a chunked body and re-encodes it for the client.
 func (c *clientConn) decodeChunks() error {
 	w := c.w
 	for w.respR < w.respW {
@@ -303,7 +304,7 @@ func (c *clientConn) decodeChunks() error {
 	return nil
 }
 
-// copyChunked copies the rest of a chunked body, a read at a time.
+// copyChunked copies the rest of a chunked body, flushing after each read.
 func (c *clientConn) copyChunked(rc *upstreamConn) error {
 	for !c.w.chunks.done() {
 		if err := c.flush(); err != nil {
@@ -332,7 +333,7 @@ func (c *clientConn) endChunks() error {
 	return c.flush()
 }
 
-// tunnel carries an upgraded connection until both sides have ended it.
+// tunnel relays an upgraded connection until both sides have closed it.
 func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 	w := c.w
 	o := attemptResult{code: 101, responded: true, sent: sentMaybe}
@@ -348,7 +349,7 @@ func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 	}
 	w.r, w.w = 0, 0
 	c.setTimeout(0)
-	c.silentSince.Store(0) // who has closed one side may still hear
+	c.silentSince.Store(0) // a half-closed client may still be reading
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -357,12 +358,12 @@ func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 		if half, ok := c.conn.(interface{ CloseWrite() error }); err == nil && ok && half.CloseWrite() == nil {
 			return
 		}
-		c.conn.Close() // the other direction ends too
+		c.conn.Close() // also ends the other direction
 	}()
 	for {
 		_, err := io.Copy(rc.TCPConn, c.conn)
 		if errors.Is(err, os.ErrDeadlineExceeded) && c.ctx.Err() == nil {
-			c.clearInterrupt() // the node drains: what is open may end by itself
+			c.clearInterrupt() // the node is draining; let the tunnel finish on its own
 			continue
 		}
 		if err != nil || rc.CloseWrite() != nil {

@@ -7,19 +7,19 @@ import (
 	"syscall"
 )
 
-// What may be sent again, and how often.
+// This file decides which requests may be retried, and how often.
 
-// sendState is how much of a request may have reached a row.
+// sendState says how much of a request may have reached a row.
 type sendState int
 
 const (
-	sentNothing sendState = iota // no byte of it
-	sentMaybe                    // perhaps all of it
+	sentNothing sendState = iota // no bytes
+	sentMaybe                    // possibly all of it
 )
 
-// handleFailure settles a try that ended with err, passes the row over for a moment and tells the
-// leader. It returns nil where another row may have the request, else what the client is
-// told. whole means that all of the request's body is still at hand.
+// handleFailure releases a failed attempt. If the row is at fault, it is ejected and reported to
+// the leader. The result is nil if the request may be retried on another row, and otherwise the
+// error for the client. replayable means that the whole request body is still available.
 func (t *requestState) handleFailure(u *upstream, err error, s sendState, replayable bool) error {
 	t.releaseUpstream()
 	if !isUpstreamFault(err) {
@@ -37,22 +37,22 @@ func (t *requestState) handleFailure(u *upstream, err error, s sendState, replay
 	return nil
 }
 
-// mayRetry is the one place that says whether another row may get a request: when
-// nothing was sent, any method; after that only an idempotent one; and never when part
-// of its body is gone.
+// mayRetry is the only place that decides whether another row may get a request. Any method may be
+// retried if nothing was sent, and otherwise only an idempotent one. A request whose body is partly
+// consumed is never retried.
 func mayRetry(method string, s sendState, replayable bool) bool {
 	return replayable && (s == sentNothing || isIdempotent(method))
 }
 
-// isUpstreamFault says whether err is surely the row's fault.
+// isUpstreamFault reports whether err is certainly the row's fault.
 func isUpstreamFault(err error) bool {
 	var r *localResponse
 	var tooLarge *http.MaxBytesError
 	return !errors.As(err, &r) && !errors.As(err, &tooLarge) && !errors.Is(err, errClientGone)
 }
 
-// isNetworkUnreachable says whether err speaks of the way to a row, not of its process: no container took
-// what was sent.
+// isNetworkUnreachable reports whether err comes from the network path rather than from the
+// container, which means that no container received the request.
 func isNetworkUnreachable(err error) bool {
 	for _, target := range [...]error{syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.ETIMEDOUT} {
 		if errors.Is(err, target) {
@@ -70,19 +70,20 @@ func isIdempotent(method string) bool {
 	return false
 }
 
-// isSafeMethod says whether a request may be answered by another row after one has answered.
+// isSafeMethod reports whether a request may be retried even after a row has responded.
 func isSafeMethod(method string) bool { return method == http.MethodGet || method == http.MethodHead }
 
-// prepareRetry has the next row get the request, one of another node where there is one: what ended
-// this row may have ended all of its node. tell is for the client if there is no other.
+// prepareRetry sets up an attempt on the next row. It prefers another node, because the failure may
+// affect the whole node. clientErr is returned to the client if no other row is left.
 func (t *requestState) prepareRetry(u *upstream, clientErr error) {
 	t.releaseUpstream()
 	t.avoidNode, t.lastErr = u.Node, clientErr
 	t.proxy.metrics.retries.Add(1)
 }
 
-// allowResend says whether a request may go on that a container has taken and not answered: only
-// once, for it may be what ends them, and within the budget of this node.
+// allowResend reports whether to resend a request that a container received but did not respond to.
+// That happens at most once, because the request may be what crashes containers, and only within
+// the node's retry budget.
 func (t *requestState) allowResend() bool {
 	if t.delivered {
 		return false
@@ -95,14 +96,15 @@ func (t *requestState) allowResend() bool {
 	return true
 }
 
-// retryBudget bounds the requests that are sent again after a container took them, or an overload
-// would double itself: one in responsesPerRetry of those answered lately, and minRetriesPerSecond a second.
+// retryBudget limits resends of requests that a container has already received, so that retries
+// cannot double an overload. It allows one per responsesPerRetry recent responses, plus
+// minRetriesPerSecond.
 type retryBudget struct{ tokens atomic.Int64 }
 
 const (
 	responsesPerRetry   = 5
 	minRetriesPerSecond = 10
-	retryBurstSeconds   = 10 // seconds' worth that is kept
+	retryBurstSeconds   = 10 // seconds of unused budget that can accumulate
 )
 
 func (b *retryBudget) spend() bool {
@@ -117,8 +119,8 @@ func (b *retryBudget) spend() bool {
 	}
 }
 
-// refill is called each second, with the requests answered in it. What is spent meanwhile may
-// be forgotten.
+// refill is called every second with the number of responses in that second. It may overwrite a
+// concurrent spend.
 func (b *retryBudget) refill(responses uint64) {
 	gain := int64(responses/responsesPerRetry) + minRetriesPerSecond
 	b.tokens.Store(min(b.tokens.Load()+gain, gain*retryBurstSeconds))

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// route is a path prefix and whose it is, under the hosts of the list that it stands in.
+// route maps a path prefix to a service. The list that holds it determines the hosts it applies to.
 type route struct {
 	prefix  string
 	service *service
 }
 
-// addRoute takes in a route as Service.Routes has it.
+// addRoute adds a route in the format of Service.Routes.
 func (r *routingTable) addRoute(text string, s *service) {
 	slash := max(strings.IndexByte(text, '/'), 0)
 	host, x := text[:slash], route{text[slash:], s}
@@ -23,11 +23,11 @@ func (r *routingTable) addRoute(text string, s *service) {
 	if r.hosts == nil {
 		r.hosts = map[string][]route{}
 	}
-	host = strings.TrimPrefix(host, "*") // no name begins with the dot that is left
+	host = strings.TrimPrefix(host, "*") // the remaining leading dot cannot collide with a real host name
 	r.hosts[host] = append(r.hosts[host], x)
 }
 
-// sortRoutes is called when all routes have been added.
+// sortRoutes must be called after all routes have been added.
 func (r *routingTable) sortRoutes() {
 	longestFirst := func(a, b route) int { return len(b.prefix) - len(a.prefix) }
 	slices.SortStableFunc(r.routes, longestFirst)
@@ -36,9 +36,9 @@ func (r *routingTable) sortRoutes() {
 	}
 }
 
-// match finds the service for a request: of the routes that fit, one of its very host goes
-// before one of the hosts below a name, the longest first, and that before one for every
-// host; then the longest prefix wins.
+// match returns the service for a request. Routes for the exact host come first, then wildcard
+// hosts from longest to shortest, then routes for all hosts. Within each group the longest prefix
+// wins.
 func (r *routingTable) match(host, path string) *service {
 	if r.hosts != nil {
 		if s, _ := r.matchHost(host, path); s != nil {
@@ -48,7 +48,7 @@ func (r *routingTable) match(host, path string) *service {
 	return matchPrefix(r.routes, path)
 }
 
-// matchHost finds it among the routes that have a host, and says whether the host is one of theirs.
+// matchHost searches the routes that have a host. known reports whether any of them covers host.
 func (r *routingTable) matchHost(host, path string) (s *service, known bool) {
 	var buf [maxHostLen]byte
 	for name := appendNormalizedHost(buf[:0], host); len(name) > 0; {
@@ -67,9 +67,9 @@ func (r *routingTable) matchHost(host, path string) (s *service, known bool) {
 	return nil, known
 }
 
-// noRouteError says what a request is told for which there is no service.
+// noRouteError returns the response to a request that matches no service.
 func (r *routingTable) noRouteError(host string) error {
-	if r.table.Away { // other nodes may know of one
+	if r.table.Away { // other nodes may have a route
 		return errNodeUnavailable
 	}
 	if r.hosts != nil && len(r.routes) == 0 {
@@ -80,7 +80,7 @@ func (r *routingTable) noRouteError(host string) error {
 	return errNoService
 }
 
-// matchPrefix finds the service of a path: the longest prefix that ends at a segment.
+// matchPrefix returns the service with the longest prefix of path that ends at a segment boundary.
 func matchPrefix(routes []route, path string) *service {
 	for i := range routes {
 		x := &routes[i]
@@ -92,14 +92,14 @@ func matchPrefix(routes []route, path string) *service {
 	return nil
 }
 
-// maxHostLen is the most that a name in DNS can have, in bytes.
+// maxHostLen is the maximum length of a DNS name in bytes.
 const maxHostLen = 253
 
-// appendNormalizedHost appends what Host names, in lower case, without the port and the dot at its end;
-// nothing where that can be no name.
+// appendNormalizedHost appends host in lower case, without its port and trailing dot. It returns
+// nil if host is too long for a DNS name.
 func appendNormalizedHost(b []byte, host string) []byte {
 	if i := strings.IndexByte(host, ':'); i >= 0 {
-		host = host[:i] // an IPv6 address too, which no service has
+		host = host[:i] // also truncates IPv6 addresses, which no service uses as a host
 	}
 	host = strings.TrimSuffix(host, ".")
 	if len(host) > maxHostLen {

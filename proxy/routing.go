@@ -6,34 +6,35 @@ import (
 	"sync/atomic"
 )
 
-// routingTable is a Table made ready to be read by requests.
+// routingTable is a Table indexed for request lookups.
 type routingTable struct {
 	index    atomic.Uint64
 	table    Table
-	routes   []route            // for every host, the longest prefix first
-	hosts    map[string][]route // likewise of one host, or with a dot before of those below it; nil where there are none
+	routes   []route            // routes for all hosts, longest prefix first
+	hosts    map[string][]route // routes by host, with a leading dot for wildcards; nil if there are none
 	services map[string]*service
-	byAddr   map[netip.Addr]string // the services that have an address of their own
-	certs    *certStore            // nil where the table has no names for TLS
-	changed  chan struct{}         // closed when another one is in force
+	byAddr   map[netip.Addr]string // service names by service discovery address
+	certs    *certStore            // nil if the table has no TLS material
+	changed  chan struct{}         // closed when this table is replaced
 }
 
 // service is a Service with its upstreams and its turns.
 type service struct {
 	Service
 	rows []*upstream // in rotation
-	// fallbacks is how many rows at the end get no turns. It is 0 if there are no other rows.
+	// fallbacks is the number of rows at the end that get no turns. It is 0 if there are no other
+	// rows.
 	fallbacks int
 
 	exact       bool
 	turns       *turnAllocator
 	queue       *waitQueue
-	headerLines []byte    // Headers on the wire
-	localStats  *rowStats // answers that no row gave
+	headerLines []byte    // Headers in wire format
+	localStats  *rowStats // responses that the proxy generated itself
 }
 
-// SetTable puts a table in force. After it returns no new claim lands on a row that
-// is absent or draining. A table that says nothing new costs a comparison.
+// SetTable installs a new table. After it returns, no new request claims a row that is absent or
+// draining. Setting an unchanged table costs only a comparison.
 func (p *Proxy) SetTable(t Table) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -77,7 +78,7 @@ func (p *Proxy) SetTable(t Table) {
 	}
 }
 
-// buildService is called with setting held. It marks the rows of s in keep.
+// buildService builds the routing state for s and marks its rows in keep. p.mu must be held.
 func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	x := &service{Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name], localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers)}
 	x.Redirects = sortRedirects(s.Redirects)
@@ -111,7 +112,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	return x
 }
 
-// pruneUpstreams lets go of rows that have left the table and have nothing in flight.
+// pruneUpstreams drops the upstreams that have left the table and have no requests in flight.
 func (p *Proxy) pruneUpstreams() {
 	if len(p.pool) == p.tableRowCount() {
 		return
@@ -143,7 +144,7 @@ func sameService(a, b Service) bool {
 		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
 }
 
-// turnsOf is called with setting held.
+// turnsOf returns a service's turn allocator, creating it if needed. p.mu must be held.
 func (p *Proxy) turnsOf(service string) *turnAllocator {
 	t := p.turns[service]
 	if t == nil {
@@ -160,7 +161,7 @@ func (p *Proxy) turnsOf(service string) *turnAllocator {
 	return t
 }
 
-// statsOf is called with setting held.
+// statsOf returns a row's statistics, creating them if needed. p.mu must be held.
 func (p *Proxy) statsOf(service string, number int) *rowStats {
 	k := statsKey{service, number}
 	s := p.stats[k]
@@ -171,10 +172,10 @@ func (p *Proxy) statsOf(service string, number int) *rowStats {
 	return s
 }
 
-// Serving is the index of the table that every pick since uses.
+// TableIndex returns the index of the table that all new requests use.
 func (p *Proxy) Serving() uint64 { return p.routing.Load().index.Load() }
 
-// RowLoad is what this proxy has in flight on a row.
+// RowLoad is the number of this proxy's in-flight requests on a row.
 type RowLoad struct {
 	Service    string
 	Number     int
@@ -182,8 +183,7 @@ type RowLoad struct {
 	InFlight   int
 }
 
-// InFlight returns the rows with requests in flight, also those that have gone from
-// the table.
+// InFlight returns the rows with in-flight requests, including rows that have left the table.
 func (p *Proxy) InFlight() []RowLoad {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -196,8 +196,8 @@ func (p *Proxy) InFlight() []RowLoad {
 	return out
 }
 
-// AddLoad has it reported for how long (ms) requests of a service have been in flight at this
-// node, and processors of this node have worked for its containers.
+// AddLoad adds to a service's next usage report. busy is the time that its requests were in flight
+// on this node, and worked is the CPU time of its containers on this node, both in milliseconds.
 func (p *Proxy) AddLoad(service string, busy, worked uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

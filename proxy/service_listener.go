@@ -2,15 +2,15 @@ package proxy
 
 import "net"
 
-// Door is a listener whose connections are all for one service, whatever host and path they
-// ask for. Where that service speaks no HTTP they are passed on as they are.
+// ServiceListener is a listener whose connections all go to one service, regardless of host and
+// path. If the service does not use HTTP, they are proxied as plain TCP.
 type Door struct {
 	net.Listener
 	Service string
 }
 
-// serviceByLocalAddr names the service that a connection is for by the address that it came to; "" where
-// that is the node's own.
+// serviceByLocalAddr returns the service that owns the connection's local address, or "" if it is
+// one of the node's own addresses.
 func (r *routingTable) serviceByLocalAddr(conn net.Conn) string {
 	if len(r.byAddr) == 0 {
 		return ""

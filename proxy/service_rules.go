@@ -6,18 +6,18 @@ import (
 	"strings"
 )
 
-// Header is one that every answer of a service has, in place of the row's own; an empty value
-// takes that away. Only Vary is added to the row's own.
+// Header is set on every response of a service, replacing the container's value. An empty value
+// removes the header. Vary is the exception: it is added to the container's value.
 type Header struct{ Name, Value string }
 
 // replaces reports whether the container's header of that name is dropped. Without its Vary, a
 // cache could serve one user's response to another.
 func (h Header) replaces() bool { return h.Value == "" || !equalFold(h.Name, "vary") }
 
-// Redirect sends clients elsewhere: those of a host, or of what is below a path.
+// Redirect redirects the requests for a host or a path prefix.
 type Redirect struct{ From, To string }
 
-// overridesHeader says whether the service replaces or removes a header.
+// overridesHeader reports whether the service replaces or removes the named header.
 func (s *service) overridesHeader(name []byte) bool {
 	for i := range s.Headers {
 		if h := s.Headers[i].Name; len(h) == len(name) && strings.EqualFold(h, unsafeString(name)) && s.Headers[i].replaces() {
@@ -27,7 +27,7 @@ func (s *service) overridesHeader(name []byte) bool {
 	return false
 }
 
-// encodeHeaders are the service's headers as they go on the wire.
+// encodeHeaders returns the service's headers in wire format.
 func encodeHeaders(headers []Header) (b []byte) {
 	for _, h := range headers {
 		if h.Value != "" {
@@ -37,15 +37,15 @@ func encodeHeaders(headers []Header) (b []byte) {
 	return b
 }
 
-// matchRedirect is where a request has to go instead, or nil. The path is decoded, the target as it was
-// sent; what is behind the part that is replaced stays, the query too.
+// matchRedirect returns the redirect for a request, or nil. path is decoded, and target is as the
+// client sent it. Everything after the replaced part is kept, including the query.
 func (s *service) matchRedirect(host, path, target string) error {
 	if len(s.Redirects) == 0 || !strings.HasPrefix(target, "/") {
 		return nil
 	}
 	var buf [maxHostLen]byte
 	name := appendNormalizedHost(buf[:0], host)
-	for _, r := range s.Redirects { // the longest path first, then the hosts
+	for _, r := range s.Redirects { // longest path first, then hosts
 		if !strings.HasPrefix(r.From, "/") {
 			if r.From == string(name) {
 				return &localResponse{status: http.StatusPermanentRedirect, location: redirectLocation(r.To, target)}
@@ -60,8 +60,8 @@ func (s *service) matchRedirect(host, path, target string) error {
 	return nil
 }
 
-// redirectLocation is where a redirect leads with what was behind the part that it replaces. Two slashes, or
-// what browsers take for them, would name another host.
+// redirectLocation joins a redirect's destination with the rest of the request target. It collapses
+// leading slashes and backslashes, which browsers would read as another host.
 func redirectLocation(to, rest string) string {
 	if rest == "" || rest[0] == '?' {
 		return to + rest
@@ -87,7 +87,8 @@ func sortRedirects(redirects []Redirect) []Redirect {
 	return out
 }
 
-// withServicePage is the refusal with the page of the service that could not answer.
+// withServicePage returns the response with the service's own error page, if it has one and the
+// status is 502 to 504.
 func (r *localResponse) withServicePage(s *service) *localResponse {
 	if s == nil || s.Page == "" || r.status < http.StatusBadGateway || r.status > http.StatusGatewayTimeout {
 		return r

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// The end of a node waits a moment for clients that have no request in flight. That moment is the
-// client's: the time for which the node itself is held up does not count.
+// During shutdown, the node waits briefly for requests on idle connections. The grace period is the
+// client's, so time in which the node itself is stalled does not count.
 
 // defaultLastCall is the default of Config.LastCall.
 const defaultLastCall = 10 * sweepInterval
 
-// handoverLastCall is the same where another process serves already, and nobody waits for the end: a
-// client that is held up for longer than its way takes would lose its request.
+// handoverLastCall is the grace period when another process is already serving, so there is no
+// hurry. With a shorter one, a client that stalls for longer than a round trip would lose its
+// request.
 const handoverLastCall = 3 * time.Second
 
 func (p *Proxy) shutdownGrace() time.Duration {
@@ -22,16 +23,15 @@ func (p *Proxy) shutdownGrace() time.Duration {
 	return p.cfg.LastCall
 }
 
-// mayCloseIdle says whether a connection that waits for a request may end because the node does.
-// Who was answered, or accepted, just now has a request on its way perhaps, and is looked
-// at again.
+// mayCloseIdle reports whether an idle connection may be closed for shutdown. A client that just
+// connected or got a response may have a request in transit, so it is checked again later.
 func (c *clientConn) mayCloseIdle() bool {
 	if !c.draining() || c.phase != phaseIdle {
 		return false
 	}
 	since := c.deadline.Load() - c.proxy.cfg.IdleTimeout.Milliseconds()
 	now := c.proxy.clients.now.Load()
-	// The sweep's clock stands still while the node is held up, and then leaps; the kernel's does not.
+	// The sweep's clock stops while the process is stalled and then jumps. The kernel's does not.
 	left := c.proxy.shutdownGrace().Milliseconds() - min(now-since, c.millisSinceLastSend())
 	if left <= 0 {
 		return true
@@ -40,9 +40,9 @@ func (c *clientConn) mayCloseIdle() bool {
 	return false
 }
 
-// handshakeRetryFunc returns what says whether a handshake goes on whose read was interrupted. At the end of
-// the node a client has two last calls for each of its steps: who does its part gets a connection,
-// who sends nothing does not keep the node.
+// handshakeRetryFunc returns a function that reports whether to continue a TLS handshake after an
+// interrupted read. During shutdown, a client gets two grace periods for each step, so that an
+// active client completes the handshake and a silent one does not delay the shutdown.
 func (c *clientConn) handshakeRetryFunc() func() bool {
 	var first time.Time
 	return func() bool {
@@ -59,7 +59,8 @@ func (c *clientConn) handshakeRetryFunc() func() bool {
 	}
 }
 
-// millisSinceLastSend is for how many ms nothing has been sent to the client, at most since it connected.
+// millisSinceLastSend returns the time since data was last sent to the client, or since it
+// connected.
 func (c *clientConn) millisSinceLastSend() int64 {
 	info, ok := tcpInfo(c.sock)
 	if !ok {

@@ -9,17 +9,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spliceThreshold is the rest of a body, in bytes, from which it is moved by splice(2): less
-// is copied as fast.
+// spliceThreshold is the remaining body size in bytes from which splice(2) is used. Below it,
+// copying is just as fast.
 const spliceThreshold = 32 << 10
 
-// pipeSize is what one system call may move; a pipe has 64 KiB unless asked.
+// pipeSize is the most that one system call can move. The default pipe size is 64 KiB.
 const pipeSize = 256 << 10
 
-// maxPipes bounds the pipes that are kept: each holds two descriptors.
+// maxPipes limits the pooled pipes. Each holds two file descriptors.
 const maxPipes = 128
 
-// pipeIdleMillis (ms) is how long one is kept at least.
+// pipeIdleMillis is the minimum time that an unused pipe stays in the pool.
 const pipeIdleMillis = 10_000
 
 // splicePipe moves bytes between two sockets through a pipe.
@@ -29,18 +29,18 @@ type splicePipe struct {
 	want       int
 	n          int
 	err        error
-	faulty     bool // an error came in the middle: what is in the pipe is not known
+	faulty     bool // a transfer failed, so the pipe's contents are unknown
 	fill       func(fd uintptr) bool
 	drain      func(fd uintptr) bool
-	onProgress func() // is told of each part that was taken; may be nil
+	onProgress func() // called after each successful write; may be nil
 }
 
 func newSplicePipe() *splicePipe {
 	var fds [2]int
 	if unix.Pipe2(fds[:], unix.O_NONBLOCK|unix.O_CLOEXEC) != nil {
-		return nil // out of descriptors: the body is copied
+		return nil // out of file descriptors; the caller copies instead
 	}
-	unix.FcntlInt(uintptr(fds[1]), unix.F_SETPIPE_SZ, pipeSize) // refused above a limit of the user: 64 KiB do too
+	unix.FcntlInt(uintptr(fds[1]), unix.F_SETPIPE_SZ, pipeSize) // may fail above the per-user limit; 64 KiB also works
 	s := &splicePipe{r: fds[0], w: fds[1]}
 	s.fill = func(fd uintptr) bool { return s.move(int(fd), s.w, s.want) }
 	s.drain = func(fd uintptr) bool {
@@ -76,8 +76,8 @@ func (s *splicePipe) move(from, to, n int) bool {
 	}
 }
 
-// fillFrom waits for bytes from a socket, and takes at most left of them into the pipe; 0 is
-// the end of the stream.
+// fillFrom waits for data on a socket and moves at most left bytes into the pipe. It returns 0 at
+// EOF.
 func (s *splicePipe) fillFrom(from syscall.RawConn, left int64) (int, error) {
 	s.want, s.n, s.err = int(min(left, pipeSize)), 0, nil
 	if err := from.Read(s.fill); err != nil {
@@ -87,7 +87,7 @@ func (s *splicePipe) fillFrom(from syscall.RawConn, left int64) (int, error) {
 	return s.n, s.err
 }
 
-// drainTo writes all that is in the pipe to a socket.
+// drainTo writes the pipe's contents to a socket.
 func (s *splicePipe) drainTo(to syscall.RawConn) error {
 	s.err = nil
 	if err := to.Write(s.drain); err != nil {
@@ -104,12 +104,12 @@ func (s *splicePipe) close() {
 	unix.Close(s.w)
 }
 
-// pipePool keeps pipes that are empty.
+// pipePool is a pool of empty pipes.
 type pipePool struct {
 	mu      sync.Mutex
 	free    []*splicePipe
-	unused  int   // so many of the first have not been taken since the last trim
-	trimmed int64 // tick of that
+	unused  int   // number of leading entries in free that have not been used since the last trim
+	trimmed int64 // time of the last trim, in registry milliseconds
 }
 
 func (p *pipePool) get() *splicePipe {
@@ -134,7 +134,7 @@ func (p *pipePool) put(s *splicePipe) {
 	p.free = append(p.free, s)
 }
 
-// trim closes the pipes that nobody has needed for pipeIdleMillis.
+// trim closes the pipes that have been unused for pipeIdleMillis.
 func (p *pipePool) trim(now int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// rowStats counts the answers of one row of a service over all its generations; those
-// of number 0 were given by the proxy itself. Requests add to it without a lock.
+// rowStats counts the responses of one row across all its generations, without locking. Row number
+// 0 holds the responses that the proxy generated itself.
 type rowStats struct {
-	codes [500]atomic.Uint64 // of status 100 to 599
-	// times is a histogram: bucket i holds what took less than 128 µs << i.
+	codes [500]atomic.Uint64 // for status codes 100 to 599
+	// times is a histogram. Bucket i counts durations below 128 µs << i.
 	times [timeBuckets]atomic.Uint64
 	nanos atomic.Uint64
 }
@@ -37,7 +37,7 @@ func (s *rowStats) count() (n uint64) {
 	return n
 }
 
-// upstreamResponseCount counts the requests that rows have answered.
+// upstreamResponseCount returns the total number of responses from rows.
 func (p *Proxy) upstreamResponseCount() (n uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

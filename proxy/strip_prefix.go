@@ -2,11 +2,11 @@ package proxy
 
 import "strings"
 
-// forwardedPrefixHeader tells a service what was cut, for the links that it writes.
+// forwardedPrefixHeader tells a service which prefix was stripped, so that it can generate links.
 const forwardedPrefixHeader = "X-Forwarded-Prefix"
 
-// stripLength is how much of a decoded path a service does not get to see: the route that it came by,
-// where the service wants to be asked as if it were alone.
+// stripLength returns how many bytes to strip from a decoded path: the length of the matching route
+// if the service has StripPrefix, and otherwise 0.
 func (s *service) stripLength(path string) int {
 	if !s.StripPrefix {
 		return 0
@@ -21,12 +21,13 @@ func (s *service) stripLength(path string) int {
 	return longest
 }
 
-// pathSuffix is what is left of a path, or of a target, behind its first n bytes.
+// pathSuffix returns a path or target without its first n bytes, and whether the result needs a
+// leading slash.
 func pathSuffix[T []byte | string](path T, n int) (rest T, slash bool) {
 	return path[n:], n == len(path) || path[n] != '/'
 }
 
-// stripPath is the path as the service sees it.
+// stripPath returns the path as the service sees it.
 func stripPath(path string, stripLen int) string {
 	if stripLen == 0 {
 		return path
@@ -38,7 +39,7 @@ func stripPath(path string, stripLen int) string {
 	return rest
 }
 
-// encodedPrefixLen is how many bytes of a target, as it was sent, stand for the first n of its decoded
+// encodedPrefixLen returns how many bytes of a raw target encode the first n bytes of its decoded
 // path.
 func encodedPrefixLen[T []byte | string](target T, n int) int {
 	i := 0
@@ -51,7 +52,7 @@ func encodedPrefixLen[T []byte | string](target T, n int) int {
 	return min(i, len(target))
 }
 
-// appendTarget appends a request's target as its row gets it.
+// appendTarget appends the request target to send upstream.
 func (r *request) appendTarget(b []byte) []byte {
 	if r.stripLen == 0 {
 		return append(b, r.target...)

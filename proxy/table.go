@@ -6,81 +6,85 @@ import (
 	"time"
 )
 
-// Row is one container that requests may go to.
+// Row is a container that requests can be sent to.
 type Row struct {
 	Number     int
 	Generation uint64
 	Node       string
 	Addr       string // host:port to dial
-	// Direct is true where Addr is the container's own: a connection proves that
-	// it got it. A published port is accepted by Docker's proxy before it dials.
+	// Direct is true if Addr is the container's own address, so that a successful connect proves
+	// that the container accepted it. With a published port, Docker's proxy accepts before it
+	// dials.
 	Direct bool
-	// HTTP2 rows speak it without TLS, and nothing else.
+	// HTTP2 is true if the row only supports HTTP/2 without TLS (h2c).
 	HTTP2 bool `json:",omitempty"`
-	// HealthPath, and HealthHost with it, are the row's own where they are not its
-	// service's: in the middle of a roll-out that changes them there are both.
+	// HealthPath and HealthHost override those of the service. Rows can differ during a rolling
+	// update that changes them.
 	HealthPath, HealthHost string
-	// Unasked rows have no health API of HTTP, though their service has one.
+	// Unasked is true if the row has no HTTP health check although its service has one.
 	Unasked bool `json:",omitempty"`
-	// Draining rows finish what they have and get nothing new.
+	// Draining rows finish their in-flight requests and get no new ones.
 	Draining bool
 	// Fallback rows get a request only when no other row can take it.
 	Fallback bool `json:",omitempty"`
 }
 
-// Service is where requests below its routes go.
+// Service describes a service's routes, rows and proxy options.
 type Service struct {
 	Name string
-	// Routes are path prefixes, after a host in lower case where it is not for all of them:
-	// /cart, shop.example/cart, *.shop.example/. See match.
+	// Routes are path prefixes, optionally preceded by a lower-case host: /cart, shop.example/cart
+	// or *.shop.example/. See routingTable.match for their precedence.
 	Routes        []string
 	Mode          string        // leased or exact
-	Rows          []Row         // in rotation order, and draining ones
-	HealthPath    string        // empty where it is not asked by HTTP
-	HealthHost    string        // the Host header that it is asked with; empty: its address
-	HealthTimeout time.Duration // of one question; 0: defaultHealthTimeout
-	StripPrefix   bool          // rows do not see the route
-	TCP           bool          `json:",omitzero"` // it speaks no HTTP: connections are passed on as they are
-	// Inside is an address of this machine that is the service's alone, on whatever port.
+	Rows          []Row         // in rotation order, including draining rows
+	HealthPath    string        // empty if there is no HTTP health check
+	HealthHost    string        // Host header for health checks; empty means the row's address
+	HealthTimeout time.Duration // timeout of one health check; 0 means defaultHealthTimeout
+	StripPrefix   bool          // remove the route's prefix before forwarding
+	TCP           bool          `json:",omitzero"` // proxy connections as plain TCP
+	// Inside is the service's service discovery address on this host. All of its ports belong to
+	// the service.
 	Inside         netip.Addr `json:",omitzero"`
 	Headers        []Header   `json:",omitempty"`
 	Redirects      []Redirect `json:",omitempty"`
-	Page           string     `json:",omitempty"` // HTML for people, while no row answers
+	Page           string     `json:",omitempty"` // HTML error page for browsers when no row responds
 	ExposeInternal bool
 	DebugHeaders   bool
-	CountAll       bool     `json:",omitzero"` // every request counts for scaling, not only those below /api/
-	Uncounted      []string // path prefixes that do not count for scaling
+	CountAll       bool     `json:",omitzero"` // count all requests for autoscaling, not only those under /api/
+	Uncounted      []string // path prefixes that do not count for autoscaling
 	MaxBody        int64    // bytes
 	Timeout        time.Duration
 }
 
-// Table is what a proxy serves from. It is not changed once given.
+// Table is the routing configuration of a proxy. It must not be modified after it is passed to the
+// proxy.
 type Table struct {
 	Index    uint64
 	Services []Service
-	Away     bool // this node is to get no new clients
-	// Names are for TLS, nil where there are none. Another pointer means that they have changed.
-	Names *Names `json:"-"` // there are keys in it
+	Away     bool // this node should get no new clients
+	// Names holds the TLS material, or nil if there is none. Changes are detected by comparing
+	// pointers.
+	Names *Names `json:"-"` // contains private keys
 }
 
-// TakeRequest asks for turns and reports what was served; the same Seq again counts
-// once and gives the same run.
+// TakeRequest requests turns and reports usage. A repeated request with the same Seq is counted
+// once and returns the same turns.
 type TakeRequest struct {
 	Service string
-	Count   int           // turns wanted; 0 only reports
+	Count   int           // number of turns wanted; 0 only reports usage
 	Served  uint64        // counted requests since the last report
-	Busy    uint64        // ms that requests were in flight since then, as AddLoad says
-	Worked  uint64        // ms of processor time
-	Ago     time.Duration // how long these three have waited for a leader
+	Busy    uint64        // milliseconds that requests were in flight since the last report; see AddLoad
+	Worked  uint64        // milliseconds of CPU time
+	Ago     time.Duration // age of Served, Busy and Worked, if they had to wait for a leader
 	Seq     uint64
 }
 
-// Turns is the replicated turn.
+// Turns allocates turns from the replicated counter.
 type Turns interface {
 	Take(ctx context.Context, r TakeRequest) (from uint64, err error)
 }
 
-// Suspects hears of rows that failed a request. It must not block.
+// Suspects is notified of rows that failed a request. It must not block.
 type Suspects interface {
 	Suspect(service string, number int, generation uint64, reason string)
 }

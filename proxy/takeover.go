@@ -2,14 +2,14 @@ package proxy
 
 import "context"
 
-// Relieved is the cause of an end that no client is to feel: another process serves at the
-// same ports. What is in flight here goes on until Until ends.
+// TakenOver is the cancellation cause for a shutdown that clients should not notice, because
+// another process now serves the same ports. In-flight requests continue until Until is done.
 type Relieved struct{ Until context.Context }
 
 func (Relieved) Error() string { return "another process has taken over" }
 
-// AddServed counts requests of a service that another process of this node has served, so
-// that they are reported with those served here.
+// AddServed adds requests that another process of this node served for a service, so that they are
+// included in this proxy's reports.
 func (p *Proxy) AddServed(service string, n uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -18,8 +18,8 @@ func (p *Proxy) AddServed(service string, n uint64) {
 	}
 }
 
-// Follow is SetTable, for a table of the process that has taken over. What that has for TLS it
-// does not pass on: there are keys in it, and this one has its own.
+// Follow is like SetTable, for a table from the process that has taken over. That table omits the
+// TLS material because it contains private keys, so this proxy keeps its own.
 func (p *Proxy) Follow(t Table) {
 	if r := p.routing.Load(); r != nil {
 		t.Names = r.table.Names

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// proxyTCP gives the client's connection to the row whose turn it is, or to the next one that
-// takes connections, and carries bytes both ways until both sides have ended. It is one request
-// in flight on that row for as long.
+// proxyTCP connects the client to the row whose turn it is, or to the next one that accepts, and
+// copies data both ways until both sides have closed. The connection counts as one in-flight
+// request on that row.
 func (c *clientConn) proxyTCP(s *service) {
-	c.detached.Store(true) // it ends by itself, or with the node
+	c.detached.Store(true) // a drain does not interrupt it before the drain timeout
 	p := c.proxy
 	t := &requestState{proxy: p, routing: p.routing.Load(), service: s, listenerService: s.Name, start: time.Now()}
 	if s.CountAll {
@@ -33,11 +33,11 @@ func (c *clientConn) proxyTCP(s *service) {
 	defer rc.Close()
 	defer c.conn.Close()
 	t.servedBy = t.upstream
-	c.attachUpstream(rc) // so that the end of the node ends both
+	c.attachUpstream(rc) // so that a shutdown aborts both connections
 	c.copyBothWays(rc)
 }
 
-// dialAnyUpstream connects to a row.
+// dialAnyUpstream connects to a row, trying each in turn.
 func (c *clientConn) dialAnyUpstream(t *requestState) (*upstreamConn, error) {
 	for {
 		if err := t.claimUpstream(c.ctx); err != nil {
@@ -47,7 +47,7 @@ func (c *clientConn) dialAnyUpstream(t *requestState) (*upstreamConn, error) {
 		if err == nil {
 			return rc, nil
 		}
-		if c.ctx.Err() != nil { // the node ends; that is no fault of the row
+		if c.ctx.Err() != nil { // the node is shutting down, which is not the row's fault
 			return nil, errClientGone
 		}
 		if err := t.handleFailure(t.upstream, err, sentNothing, true); err != nil {
@@ -56,8 +56,8 @@ func (c *clientConn) dialAnyUpstream(t *requestState) (*upstreamConn, error) {
 	}
 }
 
-// copyBothWays copies both ways. A side that has said its last may still hear the other; only a client
-// whose row has ended does not stay for ever.
+// copyBothWays relays data in both directions and supports half-close. After the row has closed its
+// side, the client has QuietTimeout to finish.
 func (c *clientConn) copyBothWays(rc *upstreamConn) {
 	client, ok := c.conn.(*net.TCPConn)
 	if !ok {
@@ -66,7 +66,7 @@ func (c *clientConn) copyBothWays(rc *upstreamConn) {
 	var up sync.WaitGroup
 	up.Go(func() {
 		if _, err := io.Copy(rc.TCPConn, client); err != nil {
-			rc.SetDeadline(longAgo) // fails on a closed connection only, as do the others
+			rc.SetDeadline(longAgo) // fails only on a closed connection, like the calls below
 			return
 		}
 		rc.CloseWrite()

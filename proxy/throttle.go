@@ -7,45 +7,53 @@ import (
 	"time"
 )
 
-// A container that is given more than it can do answers everything late: clients that have left,
-// and the leader, who takes it for hung. So where requests pile up on a row its health API is asked,
-// and while that is late the row gets fewer at a time. The others wait here. How long requests take
-// would not do as a sign: some are meant to last.
+// An overloaded container responds late to everything: to clients that have already left, and to
+// the leader, which concludes that it is hung. So when requests pile up on a row, the proxy probes
+// its health endpoint and lowers its concurrency limit while the probe is slow. The other requests
+// wait in the proxy. Request latency would not work as the signal, because some requests are meant
+// to take long.
 
 const (
-	// throttleCheckInterval is between two looks at the rows. Ten times too much is a second's work by then.
+	// throttleCheckInterval is the time between checks of all rows. At ten times its capacity, a
+	// row accumulates one second of work in that time.
 	throttleCheckInterval = 100 * time.Millisecond
-	// throttleProbeInterval is between two questions to a row: a third of the usual health.timeout.
+	// throttleProbeInterval is the minimum time between probes of a row: a third of the default
+	// health.timeout.
 	throttleProbeInterval = 250 * time.Millisecond
-	// backlogThreshold is how many more requests than a row is known to bear are worth a question.
+	// backlogThreshold is how many requests above a row's known sustained load trigger a probe.
 	backlogThreshold = 16
-	// fastProbeRatio is the share of health.timeout within which an answer has waited for nothing.
+	// fastProbeRatio is the fraction of health.timeout below which a probe is assumed not to have
+	// queued.
 	fastProbeRatio = 0.02
-	// minCapacity is what a throttled row still gets at a time, so that it never waits for work.
+	// minCapacity is the lowest concurrency limit of a throttled row, chosen so that it never sits
+	// idle.
 	minCapacity = 2
-	// throttleCooldown is how long a throttle outlasts the need for it: longer than a relaunch.
+	// throttleCooldown is how long a throttle stays after it was last needed. It is longer than
+	// replacing a container takes.
 	throttleCooldown = 5 * time.Second
 )
 
-// throttleState is what is known of how much a row bears. The sweep owns it, and adjust while asking is set.
+// throttleState tracks how much load a row can sustain. The sweep owns it, except that
+// adjustThrottle does while probing is set.
 type throttleState struct {
 	probing   atomic.Bool
-	responses uint64  // by the row, at the last look
-	sustained uint64  // in flight while its health was in time
-	margin    float64 // share of its time that its health API leaves at best
+	responses uint64  // the row's response count at the last check
+	sustained uint64  // requests in flight while the probe was on time
+	margin    float64 // best observed fraction of the timeout that a probe left unused
 	probedAt  time.Time
 	logged    bool
-	neededAt  time.Time // when it was last late, or nearly full
+	neededAt  time.Time // when the row was last slow or nearly full
 }
 
-// isBacklogged says whether more is in flight than the row has borne, and than it has answered since the last look.
+// isBacklogged reports whether the row has more requests in flight than it is known to sustain, and
+// more than it completed since the last check.
 func (t *throttleState) isBacklogged(inFlight, responses uint64) bool {
 	since := responses - t.responses
 	t.responses, t.sustained = responses, min(t.sustained, inFlight)
 	return inFlight >= t.sustained+backlogThreshold && inFlight > since
 }
 
-// nextCapacity is the room of a row whose health API has taken a share of the time that it has.
+// nextCapacity returns a row's new concurrency limit after a probe that took ratio of its timeout.
 func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio float64, now time.Time) uint64 {
 	if ratio >= 1 {
 		t.sustained, t.neededAt = 0, now
@@ -59,7 +67,7 @@ func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio flo
 		return capacity
 	}
 	t.neededAt = now
-	base := max(capacity, inFlight) // what lasts and costs nothing, such as WebSockets, takes no room
+	base := max(capacity, inFlight) // cheap long-lived requests, such as WebSockets, should not use up capacity
 	switch left := (1 - ratio) / t.margin; {
 	case ratio < fastProbeRatio:
 		capacity = base + base/2 + 1
@@ -68,11 +76,11 @@ func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio flo
 	case left < 0.5:
 		capacity = max(minCapacity, capacity*3/4)
 	}
-	t.margin *= 0.99 // a health API may become slower for good
+	t.margin *= 0.99 // the health endpoint may have become permanently slower
 	return min(limit, capacity)
 }
 
-// checkThrottles asks the rows on which requests pile up, and those that are throttled.
+// checkThrottles probes the rows that are backlogged or throttled.
 func (p *Proxy) checkThrottles(ctx context.Context, probes *sync.WaitGroup) {
 	for _, s := range p.routing.Load().services {
 		for _, u := range s.rows {
@@ -87,7 +95,8 @@ func (p *Proxy) checkThrottles(ctx context.Context, probes *sync.WaitGroup) {
 	}
 }
 
-// needsProbe says whether a row is to be asked now. One that can not be has all its room.
+// needsProbe reports whether to probe a row now. A row that cannot be probed gets its full
+// capacity.
 func (s *service) needsProbe(u *upstream) bool {
 	if !s.canThrottle(u) {
 		u.setCapacity(u.limit)
@@ -97,11 +106,11 @@ func (s *service) needsProbe(u *upstream) bool {
 	return (backlogged || u.throttled()) && time.Since(u.throttle.probedAt) >= throttleProbeInterval
 }
 
-// adjustThrottle gives a row the room that its health calls for. Whether the answer is a good one is the
-// leader's to judge.
+// adjustThrottle probes a row and sets its capacity from the probe's latency. It ignores the
+// probe's result, because only the leader judges health.
 func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 	t, inFlight, unthrottled := &u.throttle, uint64(u.inFlight()), !u.throttled()
-	if unthrottled { // or it would have work for many seconds when it is known to be late
+	if unthrottled { // cap it during the probe, or it could have many seconds of work queued by the time it proves slow
 		u.setCapacity(min(u.limit, inFlight+max(backlogThreshold, inFlight/4)))
 	}
 	path, host := s.healthEndpoint(u)
@@ -123,14 +132,14 @@ func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 	switch {
 	case capacity < was && !t.logged:
 		t.logged = true
-		p.cfg.Logger.Warn("container throttled", "service", s.Name, "number", u.Number, "reason", "requests pile up on it, and its health check is late")
+		p.cfg.Logger.Warn("container throttled", "service", s.Name, "number", u.Number, "reason", "requests are piling up and the health check is slow")
 	case capacity == u.limit && t.logged:
 		t.logged = false
-		p.cfg.Logger.Info("container is throttled no more", "service", s.Name, "number", u.Number)
+		p.cfg.Logger.Info("container no longer throttled", "service", s.Name, "number", u.Number)
 	}
 }
 
-// canThrottle says whether it can be told when a row is late.
+// canThrottle reports whether the row has a health check that can reveal overload.
 func (s *service) canThrottle(u *upstream) bool {
 	path, _ := s.healthEndpoint(u)
 	return path != "" && s.HealthTimeout > 0 && !s.TCP
@@ -145,7 +154,8 @@ func (s *service) throttledRows() (n int) {
 	return n
 }
 
-// slowStart has a new row begin with little room beside throttled ones: all who wait would fall on it.
+// slowStart gives a new row minimal capacity if other rows are throttled. Otherwise all waiting
+// requests would hit it at once.
 func (s *service) slowStart(u *upstream) {
 	if s.queue.throttled() && s.canThrottle(u) {
 		u.throttle.neededAt = time.Now()
@@ -153,14 +163,14 @@ func (s *service) slowStart(u *upstream) {
 	}
 }
 
-// throttled says whether a row of the service is, or was a moment ago.
+// throttled reports whether one of the service's rows is throttled or was recently.
 func (l *waitQueue) throttled() bool {
 	at := l.throttledAt.Load()
 	return at != nil && time.Since(*at) < throttleCooldown
 }
 
-// extendHold gives a request another hold while rows are throttled: it waits here for as long as it
-// would have waited in a container, if its client does.
+// extendHold restarts a request's hold time while rows are throttled and the client is still
+// connected. The request then waits in the proxy as long as it would have waited in a container.
 func (t *requestState) extendHold() bool {
 	if t.service.throttledRows() == 0 {
 		return false

@@ -169,7 +169,9 @@ func TestPileGrowsLittleWhileItsRowIsAsked(t *testing.T) {
 	for range 2 * backlogThreshold {
 		more = append(more, s.send(t))
 	}
-	local.Until(t, "half of them wait", func() bool { return s.entered.Load() == 2*backlogThreshold && s.service().queue.waiting.Load() == backlogThreshold })
+	local.Until(t, "half of them wait", func() bool {
+		return s.entered.Load() == 2*backlogThreshold && s.service().queue.waiting.Load() == backlogThreshold
+	})
 	s.free()
 	for _, c := range more {
 		wantStatus(t, c, http.StatusOK)

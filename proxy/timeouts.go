@@ -9,36 +9,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The time limits of connections are kept by one loop that looks at all of them now and
-// then: a limit set is one store, where a timer for each phase of each request would
-// cost more than the rest of the proxy.
+// Connection timeouts are enforced by one loop that periodically sweeps all connections. Setting a
+// timeout is then a single atomic write. A timer for each phase of each request would cost more
+// than the rest of the proxy.
 
 const (
-	// sweepInterval is how exact the limits are.
+	// sweepInterval is the resolution of the timeouts.
 	sweepInterval = 50 * time.Millisecond
-	// idleSweepInterval is between two sweeps while there is no client: what is left to do is done
-	// once a second.
+	// idleSweepInterval is the sweep interval while there are no clients. The remaining work only
+	// runs once per second.
 	idleSweepInterval = time.Second
 )
 
-// overdue stands in due when the time is over.
+// overdue is the value of connTimer.deadline after the timeout has expired.
 const overdue = -1
 
-// connTimer is the time limit of what a client's connection is at.
+// connTimer holds a client connection's timeout state. Times are in milliseconds on the registry's
+// clock.
 type connTimer struct {
-	phase         connPhase     // its goroutine's
-	deadline      atomic.Int64  // ms on the registry's clock; 0: no limit
-	recheckAt     atomic.Int64  // ms at which the connection reads once more; 0: never
-	silentSince   atomic.Int64  // ms since which its row is silent and the client is asked for; 0: it is not; or taking
-	probedSince   int64         // the quiet of which next is; the sweep's, as next is
-	nextProbe     int64         // ms at which the client is asked for next
-	ackedDeadline int64         // the due before which acked was read; the sweep's too
-	acked         int64         // bytes that the client's machine had acknowledged then
-	clientGone    atomic.Bool   // the client was found to have gone
-	detached      atomic.Bool   // net/http has it
-	mu            sync.Mutex    // held while deadlines are set from outside
-	aborted       bool          // the node ends: no limit is lifted any more; guarded by mu
-	upstreamConn  *upstreamConn // that is waited for too; guarded by mu
+	phase         connPhase     // owned by the connection's goroutine
+	deadline      atomic.Int64  // 0 means no timeout
+	recheckAt     atomic.Int64  // when to interrupt the read so that it is retried; 0 means never
+	silentSince   atomic.Int64  // when the wait for the upstream began; 0 if not waiting, or writingToClient
+	probedSince   int64         // the silentSince that nextProbe belongs to; owned by the sweep
+	nextProbe     int64         // when to probe the sockets next; owned by the sweep
+	ackedDeadline int64         // the deadline for which acked was sampled; owned by the sweep
+	acked         int64         // bytes that the client had acknowledged at that point
+	clientGone    atomic.Bool   // a probe found that the client has disconnected
+	detached      atomic.Bool   // served by net/http or proxied as plain TCP
+	mu            sync.Mutex    // held while other goroutines set socket deadlines
+	aborted       bool          // the drain has ended, so timeouts can no longer be cleared; guarded by mu
+	upstreamConn  *upstreamConn // also interrupted on timeout; guarded by mu
 }
 
 type connPhase uint8
@@ -49,8 +50,9 @@ const (
 	phaseForwarding
 )
 
-// setTimeout gives what begins now d to end; 0 is for ever. It is for the goroutine of the
-// connection, or that of its request's body. It returns false where the time is over.
+// setTimeout sets the connection's deadline to d from now; 0 means no timeout. Only the
+// connection's goroutine and its body pump may call it. It returns false if the previous timeout
+// has already expired.
 func (c *clientConn) setTimeout(d time.Duration) bool {
 	due := int64(0)
 	if d > 0 {
@@ -59,7 +61,7 @@ func (c *clientConn) setTimeout(d time.Duration) bool {
 	for {
 		old := c.deadline.Load()
 		if old == overdue {
-			return false // what is over stays over
+			return false // an expired timeout stays expired
 		}
 		if c.deadline.CompareAndSwap(old, due) {
 			return true
@@ -67,24 +69,24 @@ func (c *clientConn) setTimeout(d time.Duration) bool {
 	}
 }
 
-// timedOut says whether the time is over.
+// timedOut reports whether the timeout has expired.
 func (c *clientConn) timedOut() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.deadline.Load() == overdue
 }
 
-// scheduleRecheck makes a connection that reads within the poller's wait read once more if
-// nothing comes: an end of the stream that came together with the last bytes raised no
-// event of its own. So does every connection while the node ends.
+// scheduleRecheck makes a connection read again soon even if no event arrives. Reads inside the
+// netpoller's callback need this, because an EOF that arrives together with the last data raises no
+// event of its own. During shutdown it applies to all connections.
 func (c *clientConn) scheduleRecheck() {
 	if c.raw != nil || c.draining() {
 		c.recheckAt.Store(c.proxy.clients.now.Load() + sweepInterval.Milliseconds())
 	}
 }
 
-// clearTimeout lifts the limit, also when it is over: the last answer is still to be written.
-// When the node ends it is not lifted.
+// clearTimeout removes the timeout even if it has expired, so that a last response can be written.
+// It does nothing once the drain has ended.
 func (c *clientConn) clearTimeout() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -94,34 +96,35 @@ func (c *clientConn) clearTimeout() {
 	c.deadline.Store(0)
 	c.recheckAt.Store(0)
 	c.silentSince.Store(0)
-	c.conn.SetDeadline(time.Time{}) // fails on a closed connection, as what follows will
+	c.conn.SetDeadline(time.Time{}) // fails only on a closed connection, as the next operation will
 }
 
-// clearInterrupt goes on after an interruption that was not the end of the time.
+// clearInterrupt resets the socket deadline after an interrupt that was not a timeout.
 func (c *clientConn) clearInterrupt() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.deadline.Load() != overdue {
-		c.conn.SetDeadline(time.Time{}) // as in untimed
+		c.conn.SetDeadline(time.Time{}) // see clearTimeout
 	}
 }
 
-// attachUpstream makes the row's connection end with the client's time; nil lets it go, and
-// says whether it is untouched.
+// attachUpstream makes the client's timeout also interrupt rc; nil detaches it. It reports whether
+// the upstream connection has not been interrupted.
 func (c *clientConn) attachUpstream(rc *upstreamConn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.upstreamConn = rc
 	timedOut := c.deadline.Load() == overdue
 	if timedOut && rc != nil {
-		rc.SetDeadline(longAgo) // fails on a closed connection only
+		rc.SetDeadline(longAgo) // fails only on a closed connection
 	}
 	return !timedOut && !c.clientGone.Load()
 }
 
 var longAgo = time.Unix(1, 0)
 
-// checkTimeouts ends whatever the connection waits for if its time is over.
+// checkTimeouts interrupts the connection if its deadline or recheck is due, and probes the sockets
+// while the upstream is silent.
 func (c *clientConn) checkTimeouts(now int64) {
 	due := c.deadline.Load()
 	if due > 0 && c.silentSince.Load() == writingToClient && c.extendIfReading(due, now) {
@@ -130,7 +133,7 @@ func (c *clientConn) checkTimeouts(now int64) {
 	if due > 0 && due <= now {
 		c.mu.Lock()
 		if c.deadline.CompareAndSwap(due, overdue) {
-			c.conn.SetDeadline(longAgo) // fails on a closed connection only
+			c.conn.SetDeadline(longAgo) // fails only on a closed connection
 			if c.upstreamConn != nil {
 				c.upstreamConn.SetDeadline(longAgo)
 			}
@@ -141,7 +144,7 @@ func (c *clientConn) checkTimeouts(now int64) {
 	if recheckAt := c.recheckAt.Load(); recheckAt > 0 && recheckAt <= now {
 		c.mu.Lock()
 		if c.recheckAt.CompareAndSwap(recheckAt, 0) {
-			c.conn.SetReadDeadline(longAgo) // fails on a closed connection only
+			c.conn.SetReadDeadline(longAgo) // fails only on a closed connection
 		}
 		c.mu.Unlock()
 	}
@@ -150,11 +153,12 @@ func (c *clientConn) checkTimeouts(now int64) {
 	}
 }
 
-// writingToClient stands in quiet while the client is to take what has come.
+// writingToClient is the value of connTimer.silentSince while waiting for the client to read.
 const writingToClient = -1
 
-// extendIfReading gives a client more time that goes on taking an answer. The kernel lets more be written
-// only when a third of its buffer is free, and a slow client may need minutes for that.
+// extendIfReading extends the deadline of a client that is still reading the response, and reports
+// whether it did. The kernel only accepts more data once a third of the send buffer is free, which
+// can take minutes with a slow client.
 func (c *clientConn) extendIfReading(due, now int64) bool {
 	half := c.proxy.cfg.BodyTimeout.Milliseconds() / 2
 	switch {
@@ -176,23 +180,23 @@ func (c *clientConn) extendIfReading(due, now int64) bool {
 	return true
 }
 
-// ackedBytes is how many bytes the client's machine has.
+// ackedBytes returns how many bytes the client has acknowledged.
 func (c *clientConn) ackedBytes() int64 {
 	info, _ := tcpInfo(c.sock)
 	return int64(info.Bytes_acked)
 }
 
-// A client is asked for soon after its row has fallen silent, and then after each eighth of
-// the time that it has waited, at least once in maxProbeInterval.
+// The sockets are first probed minProbeInterval after the upstream falls silent, and then at
+// intervals of an eighth of the time waited, up to maxProbeInterval.
 const (
 	minProbeInterval = 2 * sweepInterval
 	maxProbeInterval = time.Second
 )
 
-// probeSockets ends the wait for a silent row if the client has gone: it would hold the row
-// until its next word. One that has reset its connection has gone at once, one that has
-// closed its side may still hear for a while. It also ends where the row's machine does not
-// even acknowledge the request: another one may have it then.
+// probeSockets aborts the wait for a silent upstream if the client has disconnected, because the
+// request would otherwise occupy the row until it next sends. A reset counts immediately, but a
+// half-closed client gets GoneAfter. It also aborts the wait if the row's host does not acknowledge
+// the request, so that another row can be tried.
 func (c *clientConn) probeSockets(silentSince, now int64) {
 	if c.probedSince != silentSince {
 		c.probedSince, c.nextProbe = silentSince, silentSince+minProbeInterval.Milliseconds()
@@ -215,34 +219,34 @@ func (c *clientConn) probeSockets(silentSince, now int64) {
 	if c.silentSince.CompareAndSwap(silentSince, 0) {
 		c.clientGone.Store(gone)
 		c.upstreamConn.unreachable.Store(!gone)
-		c.upstreamConn.SetDeadline(longAgo) // fails on a closed connection only
+		c.upstreamConn.SetDeadline(longAgo) // fails only on a closed connection
 	}
 }
 
-// startProbing has the client asked for while the row stays silent.
+// startProbing makes the sweep probe the sockets for as long as the upstream is silent.
 func (c *clientConn) startProbing() { c.silentSince.Store(max(1, c.proxy.clients.now.Load())) }
 
-// peerState says whether the client has closed its side of the connection, or has reset it.
+// peerState reports whether the client has half-closed or reset the connection.
 func (c *clientConn) peerState() (closed, reset bool) {
 	info, _ := tcpInfo(c.sock)
 	return info.State == unix.BPF_TCP_CLOSE_WAIT, info.State == unix.BPF_TCP_CLOSE
 }
 
-// interrupt makes the connection's goroutine look up from a wait for the client.
+// interrupt wakes the connection's goroutine from a read on the client connection.
 func (c *clientConn) interrupt() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.conn.SetReadDeadline(longAgo) // fails on a closed connection only
+	c.conn.SetReadDeadline(longAgo) // fails only on a closed connection
 }
 
-// connRegistry is the open connections of clients.
+// connRegistry tracks the open client connections.
 type connRegistry struct {
 	start     time.Time
-	now       atomic.Int64 // ms since began, at the last sweep
+	now       atomic.Int64 // milliseconds since start, as of the last sweep
 	stopping  atomic.Bool
-	takenOver atomic.Bool   // set before stopping: there is no hurry
-	idle      atomic.Bool   // no client was there at the last sweep, and now stands still
-	wakeup    chan struct{} // 1-buffered: a client has come since
+	takenOver atomic.Bool   // another process is serving; set before stopping
+	idle      atomic.Bool   // the last sweep found no clients, so now is not kept current
+	wakeup    chan struct{} // signals that a client arrived while idle; capacity 1
 	shards    [16]registryShard
 	next      atomic.Uint32
 }
@@ -260,7 +264,7 @@ func (r *connRegistry) add(c *clientConn) {
 	if !r.idle.Load() {
 		return
 	}
-	r.now.Store(r.elapsedMillis()) // before the others see that it goes again
+	r.now.Store(r.elapsedMillis()) // update the clock before other goroutines see that it is running
 	if r.idle.CompareAndSwap(true, false) {
 		select {
 		case r.wakeup <- struct{}{}:
@@ -297,8 +301,8 @@ func (r *connRegistry) each(f func(*clientConn)) {
 
 func (r *connRegistry) elapsedMillis() int64 { return time.Since(r.start).Milliseconds() }
 
-// nextSweepInterval is the time until the next sweep. It says that the clock rests before it looks for
-// clients, and add looks for that after it has added one: so one of both sees the other.
+// nextSweepInterval returns the time until the next sweep. It sets idle before it looks for
+// clients, and add reads idle after it adds one, so at least one of them sees the other.
 func (r *connRegistry) nextSweepInterval() time.Duration {
 	r.idle.Store(true)
 	hasClients := false
@@ -312,7 +316,7 @@ func (r *connRegistry) nextSweepInterval() time.Duration {
 
 func (c *clientConn) draining() bool { return c.proxy.clients.stopping.Load() }
 
-// sweep keeps the clock and the limits until ctx ends.
+// sweep advances the clock and enforces timeouts until ctx is done.
 func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
@@ -348,7 +352,7 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 	}
 }
 
-// expireIdle closes connections to rows that were idle since before tick.
+// expireIdle closes the upstream connections that became idle before tick.
 func (p *Proxy) expireIdle(tick int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -357,13 +361,13 @@ func (p *Proxy) expireIdle(tick int64) {
 	}
 }
 
-// drain ends the connections that wait for a request and waits for the others until
-// ctx ends; it says whether all have ended. open counts those too that are not in the
-// registry yet; nothing is accepted any more.
+// drain closes idle connections and waits for the others until ctx is done. It reports whether all
+// of them finished. open also counts connections that are not registered yet. Accepting must have
+// stopped.
 func (r *connRegistry) drain(ctx context.Context, open *atomic.Int64) bool {
 	r.stopping.Store(true)
 	r.each(func(c *clientConn) {
-		if !c.detached.Load() { // net/http lets its requests end by itself
+		if !c.detached.Load() { // detached connections finish on their own
 			c.interrupt()
 		}
 	})
@@ -379,16 +383,15 @@ func (r *connRegistry) drain(ctx context.Context, open *atomic.Int64) bool {
 	return true
 }
 
-// abortAll ends every connection: whatever its goroutine waits for fails at once. It closes
-// none itself: a close waits for who reads within the poller's wait, and that may be
-// waiting for a row.
+// abortAll makes all pending I/O on every connection fail immediately. It does not call Close,
+// which would wait for a netpoller callback that may itself be waiting for a row.
 func (r *connRegistry) abortAll() {
 	r.each(func(c *clientConn) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.aborted = true
 		c.deadline.Store(overdue)
-		c.conn.SetDeadline(longAgo) // fails on a closed connection only, as do the others
+		c.conn.SetDeadline(longAgo) // fails only on a closed connection
 		if c.upstreamConn != nil {
 			c.upstreamConn.SetDeadline(longAgo)
 		}

@@ -7,13 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TimerSlack is how late a thread's sleep may end, so that the kernel wakes for several at once.
-// The runtime's own monitor sleeps 20 µs at a time beside every message: that was a third of what
-// a node at rest costs, and a tenth of a new connection. No clock of a node is as short as this.
+// TimerSlack is how late a thread may wake from sleep, which lets the kernel coalesce wakeups. The
+// Go runtime's monitor thread sleeps in 20 µs steps around every message, which was a third of an
+// idle node's CPU use and a tenth of the cost of a new connection. No timer in a node is this
+// short.
 const TimerSlack = time.Millisecond
 
-// Tune prepares a process that serves requests: it sets the slack of every thread, and so of those
-// to come. It changes nothing in a program with cgo, as tests with the race detector are.
+// Tune sets the timer slack of all current threads, and thereby of future ones. It has no effect in
+// a binary that uses cgo, such as a test with the race detector.
 func Tune() {
 	syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(TimerSlack), 0)
 }

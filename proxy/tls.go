@@ -14,24 +14,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Secure makes a listener of l that speaks TLS with the certificates of the proxy that it is
-// given to, and with that in two PEM files, which are read again when they change. They are
-// read now: what is wrong with them is said at the start. Both may be empty.
+// NewTLSListener wraps l with TLS. It serves the certificates of the proxy that it is passed to,
+// and the one in certFile and keyFile, which may both be empty. The files are loaded now, so that
+// errors surface at startup, and reloaded when they change.
 func Secure(l net.Listener, certFile, keyFile string) (net.Listener, error) {
 	t := &tlsListener{Listener: l, config: &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}}
 	if certFile == "" && keyFile == "" {
 		return t, nil
 	}
 	t.files = &certFiles{certFile: certFile, keyFile: keyFile}
-	t.config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.files.get() } // until a proxy has it
+	t.config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.files.get() } // until a proxy takes over the listener
 	if _, err := t.files.get(); err != nil {
 		return nil, err
 	}
 	return t, nil
 }
 
-// Listen opens a public port. What every connection of it needs of the kernel is set on
-// the listener, from which connections inherit it: that spares system calls for each.
+// Listen opens a public port. It sets socket options on the listener, from which connections
+// inherit them, to save system calls per connection.
 func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	c := net.ListenConfig{KeepAlive: -1, Control: func(_, _ string, raw syscall.RawConn) (err error) {
 		if cerr := raw.Control(func(fd uintptr) { err = enableKeepAlive(int(fd)) }); cerr != nil {
@@ -42,8 +42,7 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	return c.Listen(ctx, "tcp", addr)
 }
 
-// enableKeepAlive makes the kernel ask after peers that are silent: one that has vanished is
-// found after 15 + 9 × 15 s.
+// enableKeepAlive turns on TCP keepalive. A vanished peer is detected after 15 + 9 × 15 s.
 func enableKeepAlive(fd int) error {
 	return errors.Join(
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1),
@@ -56,10 +55,10 @@ func enableKeepAlive(fd int) error {
 type tlsListener struct {
 	net.Listener
 	config *tls.Config
-	files  *certFiles // nil where there are none
+	files  *certFiles // nil if there are none
 }
 
-// Accept returns a connection whose handshake is still to come.
+// Accept returns a connection whose handshake has not started yet.
 func (l *tlsListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
@@ -74,18 +73,19 @@ type tlsConn struct {
 	tracked *trackedConn
 }
 
-// rejectConn closes a connection that is one too many, and says so where that costs nothing.
+// rejectConn closes a connection that exceeds MaxConns. It first sends a 503 if that needs no TLS
+// handshake and does not block.
 func rejectConn(conn net.Conn) {
 	if raw := rawSocket(conn); raw != nil {
 		full := errTooManyConns.append(nil, nil, true)
 		if err := raw.Control(func(fd uintptr) { send(fd, full, 0) }); err == nil {
-			conn.(*net.TCPConn).CloseWrite() // the close follows at once
+			conn.(*net.TCPConn).CloseWrite() // Close follows immediately
 		}
 	}
 	conn.Close()
 }
 
-// certFiles is a pair of files, read again when one has changed.
+// certFiles is a certificate file and key file, reloaded when either changes.
 type certFiles struct {
 	certFile, keyFile string
 
@@ -95,11 +95,11 @@ type certFiles struct {
 	modTimes  [2]time.Time
 }
 
-// certReloadInterval bounds how often the files are looked at.
+// certReloadInterval is the minimum time between checks of the files.
 const certReloadInterval = time.Second
 
-// get returns the newest pair; a pair that does not fit, as in the middle of a change,
-// leaves the last one in force.
+// get returns the latest certificate. If the files do not match, as in the middle of an update, it
+// keeps the previous one.
 func (c *certFiles) get() (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,7 +121,7 @@ func (c *certFiles) get() (*tls.Certificate, error) {
 	case err == nil:
 		c.pair, c.modTimes = &pair, modTimes
 	case c.pair == nil:
-		return nil, fmt.Errorf("read certificate %s and key %s: %w; give a PEM certificate and the key that belongs to it", c.certFile, c.keyFile, err)
+		return nil, fmt.Errorf("read certificate %s and key %s: %w; expected a PEM certificate and its matching key", c.certFile, c.keyFile, err)
 	}
 	return c.pair, nil
 }

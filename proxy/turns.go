@@ -8,24 +8,23 @@ import (
 	"time"
 )
 
-// Limits of turns.
+// Limits on turn allocation.
 const (
-	// leaseSpan is what a lease is meant to last: one command for 50 ms of requests.
+	// leaseSpan is how long a lease should last: one command per 50 ms of requests.
 	leaseSpan = 50 * time.Millisecond
-	// maxLease bounds a lease, in turns: 50 ms at 80,000 req/s.
+	// maxLease limits the turns in a lease: 50 ms at 80,000 req/s.
 	maxLease = 4096
-	// leaseWaitTimeout is how long requests wait, once, for a lease that is on its way; a
-	// command takes 1 to 20 ms. After it the node goes on by local turns until the
-	// lease comes.
+	// leaseWaitTimeout is how long requests wait for a pending lease; a command takes 1 to 20 ms.
+	// After one such timeout, the node uses local turns until the lease arrives.
 	leaseWaitTimeout = 100 * time.Millisecond
-	// exactWaitTimeout is the same for a request's own turn: two elections of the lan profile.
+	// exactWaitTimeout is the same for exact turns. It covers two elections in the lan profile.
 	exactWaitTimeout = time.Second
-	// takeRetryDelay is the pause after a command that failed.
+	// takeRetryDelay is the delay after a failed command.
 	takeRetryDelay = 100 * time.Millisecond
 	// reportInterval is how long served requests may go unreported.
 	reportInterval = time.Second
-	// maxWaiting bounds the requests that wait for exact turns, and the turns of one
-	// command; the next request is served by a leased turn.
+	// maxWaiting limits the requests that wait for exact turns, and thus the turns in one command.
+	// Further requests use leased turns.
 	maxWaiting = 4096
 )
 
@@ -41,52 +40,52 @@ const (
 
 var sources = [3]Source{Leased, Exact, Local}
 
-// turnLease is a stretch of turns in hand. next may pass end; what is past it is not a turn.
+// turnLease is a range of leased turns. next may exceed end; values from end on are not turns.
 type turnLease struct {
 	_    [64]byte
-	next atomic.Uint64 // every request writes it: a cache line of its own
+	next atomic.Uint64 // written by every request, so it has its own cache line
 	_    [64]byte
 	end  uint64
 	half uint64
 }
 
-// remaining is how many turns of the run nobody has spent.
+// remaining returns the number of unspent turns.
 func (r *turnLease) remaining() uint64 { return r.end - min(r.next.Load(), r.end) }
 
-// turnAllocator is what this node has in hand of one service's turn.
+// turnAllocator hands out one service's turns on this node.
 //
-// Shares stay even because every node spends consecutive turns, leased and local ones
-// alike: what keeps a row from its exact share is only where stretches begin and end.
-// So a lease in hand is spent to its end, never thrown away, and at most two are held.
+// Load stays even because every node spends consecutive turns, whether leased or local. A row only
+// deviates from its exact share at the boundaries of a range. A lease is therefore always spent
+// completely, and at most two are held.
 type turnAllocator struct {
 	name   string
 	source Turns
-	seq    *atomic.Uint64 // of the last command; a service that comes again goes on with it
+	seq    *atomic.Uint64 // sequence number of the last command; continues if the service is recreated
 
 	current    atomic.Pointer[turnLease]
 	spare      atomic.Pointer[turnLease]
-	local      atomic.Uint64 // the next local turn; it begins at an offset of this node's own
+	local      atomic.Uint64 // the next local turn; starts at a per-node offset
 	first      uint64        // that offset
-	issued     atomic.Uint64 // turns of all leases taken
+	issued     atomic.Uint64 // total turns in all leases
 	exactCount atomic.Uint64 // exact turns handed out
-	// localSince is the time (ns since the epoch) since which the node goes on by local
-	// turns: a command failed, or takes too long. 0 is well.
+	// localSince is when the node fell back to local turns because a command failed or took too
+	// long, in Unix nanoseconds. It is 0 in normal operation.
 	localSince atomic.Int64
-	served     atomic.Uint64 // counted, not yet in a report
-	busy       atomic.Uint64 // as served; see AddLoad
+	served     atomic.Uint64 // requests counted but not yet reported
+	busy       atomic.Uint64 // also not yet reported; see AddLoad
 	worked     atomic.Uint64
-	// needsLease is set when a lease is half spent or missing, and only then is another
-	// one taken: turns that nobody spends would be turns that some row misses.
+	// needsLease is set when a lease is half spent or missing. Only then is another one requested,
+	// because every unspent turn is one that some row misses.
 	needsLease   atomic.Bool
-	leaseWaiters atomic.Int64 // requests that wait for a lease
-	leaseSize    atomic.Int64 // of the last one
+	leaseWaiters atomic.Int64 // requests waiting for a lease
+	leaseSize    atomic.Int64 // size of the last lease
 
 	kick chan struct{}
 	quit chan struct{}
 
 	mu      sync.Mutex
-	filled  chan struct{} // closed and renewed when a command was answered
-	waiting []chan uint64 // for exact turns
+	filled  chan struct{} // closed and replaced when a command completes
+	waiting []chan uint64 // requests waiting for exact turns
 }
 
 func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turnAllocator {
@@ -100,8 +99,7 @@ func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turn
 
 func (t *turnAllocator) stop() { close(t.quit) }
 
-// take returns the turn of one request, from the source its service asks for if that
-// is to be had.
+// take returns a request's turn, from the service's configured source if that is available.
 func (t *turnAllocator) take(ctx context.Context, exact bool) (uint64, Source) {
 	if exact {
 		return t.takeExact(ctx)
@@ -112,8 +110,8 @@ func (t *turnAllocator) take(ctx context.Context, exact bool) (uint64, Source) {
 	return t.waitForLease(ctx)
 }
 
-// waitForLease is for a request that finds no lease in hand: it waits for the one on its way,
-// and without a quorum it goes on by a local turn at once.
+// waitForLease waits for the pending lease when none is left. Without a quorum it immediately
+// returns a local turn.
 func (t *turnAllocator) waitForLease(ctx context.Context) (uint64, Source) {
 	if t.localSince.Load() == 0 {
 		t.leaseWaiters.Add(1)
@@ -150,7 +148,7 @@ func (t *turnAllocator) requestLease() {
 	}
 }
 
-// spend takes a turn from memory: no wait, no lock, no allocation.
+// spend takes a leased turn without waiting, locking or allocating.
 func (t *turnAllocator) spend() (uint64, bool) {
 	for {
 		r := t.current.Load()
@@ -171,7 +169,7 @@ func (t *turnAllocator) spend() (uint64, bool) {
 	}
 }
 
-// unspent is how many leased turns nobody has spent.
+// unspent returns the number of leased turns that have not been spent.
 func (t *turnAllocator) unspent() uint64 {
 	r, next := t.current.Load(), t.spare.Load()
 	n := r.remaining()
@@ -181,7 +179,7 @@ func (t *turnAllocator) unspent() uint64 {
 	return n
 }
 
-// spent is how many turns of a source requests have got.
+// spent returns how many turns from a source have been given to requests.
 func (t *turnAllocator) spent(s Source) uint64 {
 	switch s {
 	case Leased:

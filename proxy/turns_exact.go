@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// takeExact waits for this request's own turn. Requests that come while a command is under
-// way share the next one. A queue that is full falls back to leased turns, and says so.
+// takeExact waits for a turn that is allocated for this request. Requests that arrive while a
+// command is in flight share the next command. If too many are waiting, it falls back to a leased
+// turn, as the returned Source shows.
 func (t *turnAllocator) takeExact(ctx context.Context) (uint64, Source) {
 	if t.localSince.Load() != 0 {
 		t.requestLease()
@@ -36,7 +37,7 @@ func (t *turnAllocator) takeExact(ctx context.Context) (uint64, Source) {
 	return t.local.Add(1) - 1, Local
 }
 
-// takeWaiters takes over all that wait for exact turns.
+// takeWaiters removes and returns all requests that are waiting for exact turns.
 func (t *turnAllocator) takeWaiters() []chan uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

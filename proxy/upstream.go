@@ -10,40 +10,40 @@ type rowKey struct {
 	service    string
 	number     int
 	generation uint64
-	addr       string // a row that is dialed elsewhere is another upstream
+	addr       string // a row with a different address is a different upstream
 	direct     bool
 }
 
-// upstream is one generation of a row, and what is in flight on it. It outlives the
-// tables that name it.
+// upstream is one generation of a row and its in-flight requests. It outlives the tables that list
+// it.
 type upstream struct {
 	Row
 	service string
-	limit   uint64 // most requests in flight
+	limit   uint64 // maximum requests in flight
 	stats   *rowStats
 	idle    idlePool
 	health  sharedProbe
-	// withheld is the part of limit that the throttle takes.
+	// withheld is the amount by which throttling reduces limit.
 	withheld atomic.Uint64
 	throttle throttleState
 
-	_ [64]byte // state is written by every request: a cache line of its own
-	// state is the number of requests in flight, with the flags drained and ejected
-	// above it: a claim is one comparison and one exchange, since a flag alone exceeds
-	// every limit. A claim that fails leaves no trace: another's could fail by it.
+	_ [64]byte // state is written by every request, so it has its own cache line
+	// state holds the number of in-flight requests, with stateDrained and stateEjected in the high
+	// bits. Either flag exceeds every limit, so a claim is one comparison and one compare-and-swap.
+	// A failed claim must not change state, because that could make another claim fail.
 	state atomic.Uint64
 	_     [64]byte
-	// ejectedUntil is when an ejection ends, in ns since the epoch.
+	// ejectedUntil is when the ejection ends, in Unix nanoseconds.
 	ejectedUntil atomic.Int64
 }
 
 const (
 	stateDrained = 1 << 63
 	stateEjected = 1 << 62
-	inFlightMask = stateEjected - 1 // the bits that count
+	inFlightMask = stateEjected - 1
 )
 
-// claim counts a request in, unless the row drains, is ejected or is full.
+// claim reserves a slot for a request, unless the row is draining, ejected or full.
 func (u *upstream) claim() bool {
 	for {
 		was := u.state.Load()
@@ -56,7 +56,7 @@ func (u *upstream) claim() bool {
 	}
 }
 
-// claimEjected counts a request in on a row that may be ejected.
+// claimEjected is like claim, but ignores an ejection.
 func (u *upstream) claimEjected() bool {
 	for {
 		was := u.state.Load()
@@ -69,7 +69,7 @@ func (u *upstream) claimEjected() bool {
 	}
 }
 
-// capacity is how many requests may be in flight now.
+// capacity returns how many requests may currently be in flight.
 func (u *upstream) capacity() uint64 { return u.limit - u.withheld.Load() }
 
 func (u *upstream) setCapacity(n uint64) { u.withheld.Store(u.limit - n) }
@@ -80,33 +80,33 @@ func (u *upstream) release() { u.state.Add(^uint64(0)) }
 
 func (u *upstream) drain() { u.state.Or(stateDrained) }
 
-// restore lets a row be picked again: one that was out of rotation and is back in the
-// same generation. A row that is to drain never comes back so: its table says so first.
+// restore puts a row back into rotation in the same generation. A row that is meant to drain is
+// never restored, because the table marks it as draining first.
 func (u *upstream) restore() { u.state.And(^uint64(stateDrained)) }
 
 func (u *upstream) inFlight() int { return int(u.state.Load() & inFlightMask) }
 
-// eject passes the row over for a moment; false when it already was.
+// eject takes the row out of rotation for ejectionTime. It returns false if it was already ejected.
 func (u *upstream) eject(now time.Time) bool {
 	u.ejectedUntil.Store(now.Add(ejectionTime).UnixNano())
 	return u.state.Or(stateEjected)&stateEjected == 0
 }
 
-// readmit ends an ejection whose time is over.
+// readmit ends an ejection that has expired.
 func (u *upstream) readmit(now time.Time) {
 	if u.state.Load()&stateEjected != 0 && u.ejectedUntil.Load() <= now.UnixNano() {
 		u.state.And(^uint64(stateEjected))
 	}
 }
 
-// ejectionTime is how long a row that failed is passed over here: two of the leader's
-// polls, so that its verdict is in the table before.
+// ejectionTime is how long this proxy skips a row that failed. It covers two of the leader's health
+// checks, so that the leader's verdict reaches the table first.
 const ejectionTime = 2 * time.Second
 
-// pick claims a row for turn: the (turn mod n)-th, or the next one after it that may
-// be tried. A row that was ejected is taken only where no other is left, so that the last
-// one in rotation is never given up; where another is only full, its room is waited for.
-// Those on the node to avoid come after the others, and fallback rows after those.
+// pick claims the row at index turn mod n, or else the next eligible one. Rows on the node to avoid
+// come after the others, and fallback rows after those. An ejected row is only used if no other is
+// left, so that the last row in rotation is never given up. If another row is merely full, pick
+// returns nil so that the caller waits for it.
 func (s *service) pick(turn uint64, tried []*upstream, avoid string) *upstream {
 	if len(s.rows) == 0 {
 		return nil
@@ -124,7 +124,7 @@ func (s *service) pick(turn uint64, tried []*upstream, avoid string) *upstream {
 }
 
 // claimNext claims the first of rows, counted from turn, that has not been tried and is not
-// ejected. If there is none, full reports whether one of them only lacks room.
+// ejected. If there is none, full reports whether one of them only lacks capacity.
 func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (claimed *upstream, full bool) {
 	n, now := uint64(len(rows)), time.Now()
 	for _, avoided := range [...]bool{false, true} {
@@ -143,7 +143,7 @@ func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (
 	return nil, full
 }
 
-// pickEjected claims a row that was passed over.
+// pickEjected claims an untried row even if it is ejected.
 func (s *service) pickEjected(turn uint64, tried []*upstream) *upstream {
 	n := uint64(len(s.rows))
 	for i := range n {
@@ -164,16 +164,15 @@ func contains(list []*upstream, u *upstream) bool {
 	return false
 }
 
-// sharedProbe is what this proxy last heard from a row's health API. Requests that fail
-// together share one question, which was asked after all of them had failed.
+// sharedProbe holds the result of this proxy's last health check of a row. Requests that fail
+// together share one check, which starts after all of them have failed.
 type sharedProbe struct {
 	mu        sync.Mutex
 	startedAt time.Time
 	healthy   bool
 }
 
-// check returns whether the row is healthy, by a question that began no earlier than
-// the call.
+// check reports whether the row is healthy, based on a probe that started no earlier than the call.
 func (o *sharedProbe) check(probe func() bool) bool {
 	start := time.Now()
 	o.mu.Lock()

@@ -18,12 +18,12 @@ import (
 type upstreamConn struct {
 	*net.TCPConn
 	raw         syscall.RawConn
-	idleSince   int64       // tick at which it became idle
-	expiresAt   int64       // tick from which on its row may close it; 0: it has not said
-	fresh       bool        // it has had no answer yet
-	unreachable atomic.Bool // what was sent has not reached its machine
+	idleSince   int64       // in registry milliseconds
+	expiresAt   int64       // when the row may close it, in registry milliseconds; 0 if unknown
+	fresh       bool        // it has not carried a response yet
+	unreachable atomic.Bool // sent data did not reach the row's host
 
-	// Of the round trip that is under way.
+	// State of the current round trip.
 	out, in     []byte
 	wrote, n    int
 	err         error
@@ -31,12 +31,11 @@ type upstreamConn struct {
 	onReadable  func(fd uintptr) bool
 }
 
-// errStaleConn says that an idle connection may not be used: it was closed, or something
-// came that nobody had asked for.
-var errStaleConn = errors.New("the idle connection is of no use")
+// errStaleConn means that an idle connection was closed or received unsolicited data.
+var errStaleConn = errors.New("the idle connection is stale")
 
-// connect opens a connection to a row. What only this machine lacks, descriptors or ports,
-// is no fault of the row.
+// connect opens a connection to a row. A local shortage of file descriptors or ports is not blamed
+// on the row.
 func (p *Proxy) connect(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := p.dialer.DialContext(ctx, network, addr)
 	if err == nil {
@@ -50,33 +49,33 @@ func (p *Proxy) connect(ctx context.Context, network, addr string) (net.Conn, er
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() && ctx.Err() == nil {
 		p.metrics.countLimit(limitDial)
-		err = &net.OpError{Op: "dial", Net: network, Err: errDialTimeout} // to be told from an answer that is late
+		err = &net.OpError{Op: "dial", Net: network, Err: errDialTimeout} // distinguishes this from a response timeout
 	}
 	return nil, err
 }
 
-var errDialTimeout = errors.New("its address is silent")
+var errDialTimeout = errors.New("connection attempt timed out")
 
 func (p *Proxy) dial(ctx context.Context, addr string) (*upstreamConn, error) {
 	c, err := p.connect(ctx, "tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("connect to a row: %w", err)
+		return nil, fmt.Errorf("connect to container: %w", err)
 	}
 	tcp := c.(*net.TCPConn)
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		tcp.Close()
-		return nil, fmt.Errorf("connect to a row: %w", err)
+		return nil, fmt.Errorf("connect to container: %w", err)
 	}
 	rc := &upstreamConn{TCPConn: tcp, raw: raw, fresh: true}
 	rc.onReadable = rc.pollRoundTrip
 	return rc, nil
 }
 
-// roundTrip sends out and reads the first bytes of the answer into in. Before it sends,
-// it sees that nothing waits to be read: what came unasked would be taken for the
-// answer. That look, the request and the answer are one wait of the runtime's poller,
-// which spares the read that would find nothing yet.
+// roundTrip sends out and reads the first bytes of the response into in. It first checks that
+// nothing is waiting to be read, because unsolicited data would be mistaken for the response. The
+// check, the write and the read share one netpoller wait, which saves a read that would return
+// EAGAIN.
 func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
 	c.out, c.in, c.wrote, c.n, c.err, c.requestSent = out, in, 0, 0, nil, false
 	err = c.raw.Read(c.onReadable)
@@ -85,7 +84,7 @@ func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
 	}
 	n = c.n
 	c.out, c.in, c.err = nil, nil, nil
-	if err == syscall.EAGAIN { // the socket is full: the poller's way
+	if err == syscall.EAGAIN { // the send buffer is full, so fall back to blocking calls
 		m, werr := c.Write(out[c.wrote:])
 		c.wrote += m
 		if werr != nil {
@@ -99,7 +98,7 @@ func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
 	return n, err
 }
 
-// pollRoundTrip is called by the poller until it returns true.
+// pollRoundTrip is called by the netpoller until it returns true.
 func (c *upstreamConn) pollRoundTrip(fd uintptr) bool {
 	if !c.requestSent {
 		c.requestSent = true
@@ -127,30 +126,30 @@ func (c *upstreamConn) pollRoundTrip(fd uintptr) bool {
 	return true
 }
 
-// ackTimeout is when a request that nobody has acknowledged has not arrived: by then it has been
-// sent again three times, and a machine acknowledges however busy its containers are.
+// ackTimeout is how long a request may go unacknowledged before it is considered lost. By then it
+// has been retransmitted three times, and a host sends ACKs however busy its containers are.
 const ackTimeout = 2 * time.Second
 
-// errAckTimeout is told from a row that has a request and is silent.
-var errAckTimeout = fmt.Errorf("its machine does not acknowledge what is sent: %w", syscall.ETIMEDOUT)
+// errAckTimeout distinguishes a lost request from one that a row received but has not responded to.
+var errAckTimeout = fmt.Errorf("the container's host does not acknowledge sent data: %w", syscall.ETIMEDOUT)
 
-// ackTimedOut says whether nothing that is sent gets to the row's machine.
+// ackTimedOut reports whether sent data is failing to reach the row's host.
 func (c *upstreamConn) ackTimedOut() bool {
 	info, ok := tcpInfo(c.raw)
 	return ok && sendStalled(&info)
 }
 
-// sendStalled: what was sent has not been acknowledged for so long, or has not even left this machine
-// though there is room for it at the other end. A row that reads slowly leaves none.
+// sendStalled reports whether no ACK has arrived for ackTimeout while data is unacknowledged, or is
+// unsent although the peer's window has room. A row that merely reads slowly closes its window.
 func sendStalled(i *unix.TCPInfo) bool {
 	return time.Duration(i.Last_ack_recv)*time.Millisecond >= ackTimeout &&
 		(i.Unacked > 0 || i.Notsent_bytes > 0 && i.Notsent_bytes <= i.Snd_wnd)
 }
 
-// isClean says whether nothing waits to be read, so that the connection may be used.
+// isClean reports whether nothing is waiting to be read, so that the connection can be reused.
 func (c *upstreamConn) isClean() bool { return nothingToRead(c.raw) }
 
-// nothingToRead says whether a socket has nothing to be read, no end and no error either.
+// nothingToRead reports whether a socket has no pending data, EOF or error.
 func nothingToRead(raw syscall.RawConn) bool {
 	var b [1]byte
 	ok := false
@@ -161,7 +160,7 @@ func nothingToRead(raw syscall.RawConn) bool {
 	return err == nil && ok
 }
 
-// recv and send never block: they are too short to tell the scheduler of.
+// recv and send never block, so they use raw system calls that bypass the scheduler.
 
 func recv(fd uintptr, b []byte, flags uintptr) (int, syscall.Errno) {
 	for {

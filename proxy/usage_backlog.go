@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// usageSample is what was served around a moment.
+// usageSample is a service's usage around one point in time.
 type usageSample struct {
 	at                   time.Time
 	served, busy, worked uint64
@@ -17,12 +17,12 @@ func (t *usageSample) add(more usageSample) {
 	t.worked += more.worked
 }
 
-// usageBacklog is what was served while no leader could be told, second by second, the oldest first.
-// Told as one sum it would be a burst that never was, and containers would be started for it.
+// usageBacklog holds the usage that could not be reported to a leader, one sample per second,
+// oldest first. Reported as a single sum, it would look like a burst and trigger autoscaling.
 type usageBacklog []usageSample
 
-// maxBacklog seconds are kept apart, and are a command each: five windows of the default length.
-// What is older counts as of the first second.
+// maxBacklog is the most samples kept, each of which costs one command. It covers five scaling
+// windows of the default length. Older usage is merged into the first sample.
 const maxBacklog = 600
 
 func (b *usageBacklog) push(t usageSample) {
@@ -39,7 +39,7 @@ func (b *usageBacklog) push(t usageSample) {
 	}
 }
 
-// pop takes the newest, which scaling needs first.
+// pop removes and returns the newest sample, which autoscaling needs first.
 func (b *usageBacklog) pop() (t usageSample) {
 	last := len(*b) - 1
 	t, *b = (*b)[last], (*b)[:last]

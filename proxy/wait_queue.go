@@ -6,26 +6,28 @@ import (
 	"time"
 )
 
-// waitQueue is where the requests of a service wait while all its rows are full.
+// waitQueue holds a service's requests while all of its rows are full.
 type waitQueue struct {
-	capacity    int64 // that may wait
-	waiting atomic.Int64
-	wakeups    chan int // a token: some row has room, and how many may pass the token on
+	capacity int64 // maximum number of waiters
+	waiting  atomic.Int64
+	wakeups  chan int // each value means that a row has capacity, and is the number of waiters that may see it
 
 	throttledAt atomic.Pointer[time.Time]
 }
 
-func newWaitQueue(capacity int) *waitQueue { return &waitQueue{capacity: int64(capacity), wakeups: make(chan int, capacity)} }
+func newWaitQueue(capacity int) *waitQueue {
+	return &waitQueue{capacity: int64(capacity), wakeups: make(chan int, capacity)}
+}
 
-// queuePollInterval is how often who waits looks again without being told: a token that was
-// lost costs this and no more. It is that much longer for each waitersPerPollStep who wait, since one
-// of them is enough to find the room.
+// Waiters also poll every queuePollInterval, which limits the cost of a lost wakeup. The interval
+// grows by that amount for every waitersPerPollStep waiters, because one of them is enough to find
+// free capacity.
 const (
-	queuePollInterval = 20 * time.Millisecond
-	waitersPerPollStep    = 64
+	queuePollInterval  = 20 * time.Millisecond
+	waitersPerPollStep = 64
 )
 
-// notifyRelease is called after a request has left a row.
+// notifyRelease is called after a request has released a row.
 func (l *waitQueue) notifyRelease() {
 	if n := l.waiting.Load(); n > 0 {
 		l.signal(int(n))
@@ -35,13 +37,13 @@ func (l *waitQueue) notifyRelease() {
 func (l *waitQueue) signal(n int) {
 	select {
 	case l.wakeups <- n:
-	default: // as many as may wait are there
+	default: // there is already a wakeup for every possible waiter
 	}
 }
 
-// wait waits until look succeeds: it is called at once, after every request that ends,
-// and with every change of the table. It fails when the queue is full, or after timeout.
-// Room that is of no use here, since the request has tried that row, is passed on.
+// wait blocks until tryClaim succeeds. It calls tryClaim immediately, after each finished request,
+// and on each table change. It fails if the queue is full or the timeout expires. If this request
+// cannot use the free capacity because it has already tried that row, the wakeup is passed on.
 func (l *waitQueue) wait(ctx context.Context, timeout time.Duration, changed func() <-chan struct{}, tryClaim func() bool) error {
 	defer l.waiting.Add(-1)
 	waiting := l.waiting.Add(1)
@@ -62,7 +64,7 @@ func (l *waitQueue) wait(ctx context.Context, timeout time.Duration, changed fun
 			if tryClaim() {
 				return nil
 			}
-			if n > 1 { // it is not for this one, or was gone: the next is told
+			if n > 1 { // the capacity is unusable or already taken, so wake the next waiter
 				l.signal(n - 1)
 			}
 		case <-tableChanged:

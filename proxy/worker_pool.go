@@ -7,25 +7,28 @@ import (
 	"time"
 )
 
-// workerPool is the goroutines that serve the connections of a listener, one each. Who is done waits for
-// the next: a new goroutine has to grow its stack, which is a tenth of the work for a short connection.
+// workerPool serves a listener's connections, one per goroutine, and reuses the goroutines. Growing
+// a new goroutine's stack would be a tenth of the cost of a short connection.
 type workerPool struct {
 	serve func(net.Conn)
 	next  chan net.Conn
 	idle  atomic.Int32
-	wg   sync.WaitGroup
+	wg    sync.WaitGroup
 }
 
 const (
-	// maxIdleWorkers goroutines wait, with 8 KiB each.
+	// maxIdleWorkers limits the idle goroutines, which use 8 KiB each.
 	maxIdleWorkers = 64
-	// workerLifetime is how long one takes connections, so that none is left when no clients come.
+	// workerLifetime is how long a goroutine accepts further connections, so that none remain once
+	// clients stop arriving.
 	workerLifetime = time.Second
 )
 
-func newWorkerPool(serve func(net.Conn)) *workerPool { return &workerPool{serve: serve, next: make(chan net.Conn)} }
+func newWorkerPool(serve func(net.Conn)) *workerPool {
+	return &workerPool{serve: serve, next: make(chan net.Conn)}
+}
 
-// dispatch has a connection served at once.
+// dispatch serves conn immediately, on an idle goroutine or a new one.
 func (c *workerPool) dispatch(conn net.Conn) {
 	select {
 	case c.next <- conn:
@@ -39,7 +42,8 @@ func (c *workerPool) dispatch(conn net.Conn) {
 	}
 }
 
-// nextConn is nil where enough wait already, the shift is over, or none will come.
+// nextConn waits for another connection. It returns nil if enough workers are idle, the worker has
+// expired, or the pool is closed.
 func (c *workerPool) nextConn(expired <-chan time.Time) net.Conn {
 	defer c.idle.Add(-1)
 	if c.idle.Add(1) > maxIdleWorkers {
@@ -53,7 +57,7 @@ func (c *workerPool) nextConn(expired <-chan time.Time) net.Conn {
 	}
 }
 
-// close returns when all that was taken has been served.
+// close waits until all dispatched connections have been served.
 func (c *workerPool) close() {
 	close(c.next)
 	c.wg.Wait()

@@ -16,8 +16,8 @@ type Binding struct {
 // ErrBindingRequired means that the server creates no account without a Binding.
 var ErrBindingRequired = errors.New("the server requires external account binding: get a key ID and an HMAC key from the CA, and pass --eab-kid ID --eab-key-file FILE")
 
-// ParseBinding decodes the credentials as a CA hands them out. It returns nil if both are empty.
-// Its errors never contain the key.
+// ParseBinding decodes the credentials in the form that a CA issues them. It returns nil if both
+// are empty. Its errors never contain the key.
 func ParseBinding(keyID, hmacKey string) (*Binding, error) {
 	keyID, hmacKey = strings.TrimSpace(keyID), strings.TrimSpace(hmacKey)
 	if keyID == "" && hmacKey == "" {

@@ -1,8 +1,8 @@
-// Package acme speaks to an ACME server (RFC 8555): it makes an account there, and has
-// certificates made by way of port 80 (HTTP-01).
+// Package acme is an ACME client (RFC 8555). It registers accounts and obtains certificates with
+// the HTTP-01 challenge on port 80.
 //
-// It asks the server that it is told and no other, and remembers nothing: what has to outlive
-// a call, its caller keeps. What the server does to see whose a name is, the caller answers.
+// It contacts only the server it is given and keeps no state. The caller stores anything that must
+// outlive a call, and serves the challenge responses.
 package acme
 
 import (
@@ -21,30 +21,31 @@ import (
 	"golang.org/x/crypto/acme"
 )
 
-// Server is an ACME server, and by which account it is asked.
+// Server identifies an ACME server and the account to use with it.
 type Server struct {
 	Directory string // URL
-	Roots     []byte // PEM, by which it is known; empty: those of the machine
+	Roots     []byte // PEM root certificates that verify the server; empty means the system roots
 	Key       crypto.Signer
-	Agent     string   // that asks, as in orchd/1.0
+	Agent     string   // User-Agent, such as orchd/1.0
 	Binding   *Binding // for Register; nil if the server needs none
 }
 
-// NewKey makes the key of an account, or of a certificate: P-256, which every server and every
-// browser takes.
+// NewKey generates an account or certificate key. It uses P-256, which all servers and browsers
+// accept.
 func NewKey() (crypto.Signer, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }
 
-// ErrRoots means that there is no certificate in the roots of a server.
-var ErrRoots = errors.New("no certificate in PEM in it")
+// ErrRoots means that Server.Roots contains no certificate.
+var ErrRoots = errors.New("no PEM certificate found")
 
-// Limits of what a server is asked.
+// Limits on requests to the server.
 const (
-	// responseTimeout bounds one answer.
+	// responseTimeout limits the wait for one response.
 	responseTimeout = 30 * time.Second
-	// maxRetries of one request that a server was too busy for; what fails for longer is the
-	// caller's to try again.
+	// maxRetries limits the retries of a request that the server was too busy to handle. The caller
+	// must retry after longer outages.
 	maxRetries = 3
-	// maxNonceRetries of one whose nonce it refused, which it may do at any time (RFC 8555, 6.5).
+	// maxNonceRetries limits the retries after a rejected nonce. A server may reject a nonce at any
+	// time (RFC 8555, 6.5).
 	maxNonceRetries = 10
 )
 
@@ -52,7 +53,7 @@ const (
 // what is left of a Retry-After.
 func backoff(n int, _ *http.Request, r *http.Response) time.Duration {
 	switch {
-	case r != nil && r.StatusCode == http.StatusBadRequest && n <= maxNonceRetries: // no other 400 comes here
+	case r != nil && r.StatusCode == http.StatusBadRequest && n <= maxNonceRetries: // badNonce is the only 400 that is retried
 		return 50 * time.Millisecond
 	case n > maxRetries, retryAfter(r, time.Now()) > maxInlineWait:
 		return 0
@@ -62,8 +63,8 @@ func backoff(n int, _ *http.Request, r *http.Response) time.Duration {
 	return time.Duration(n) * 200 * time.Millisecond
 }
 
-// newClient makes a client. done closes its connections, and adds a pending Retry-After to the
-// caller's error.
+// newClient returns an ACME client. done closes its connections and adds any pending Retry-After to
+// the caller's error.
 func (s Server) newClient() (c *acme.Client, done func(*error), err error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	if len(s.Roots) > 0 {
@@ -84,7 +85,7 @@ func (s Server) newClient() (c *acme.Client, done func(*error), err error) {
 	}, done, nil
 }
 
-// Terms returns where the terms of the server stand, empty where it has none.
+// Terms returns the URL of the server's terms of service, or "" if it has none.
 func (s Server) Terms(ctx context.Context) (url string, err error) {
 	c, done, err := s.newClient()
 	if err != nil {
@@ -95,7 +96,8 @@ func (s Server) Terms(ctx context.Context) (url string, err error) {
 	return d.Terms, explainError(err)
 }
 
-// Register makes the account, and agrees to the server's terms. One that is there stays.
+// Register creates the account and accepts the server's terms of service. An existing account is
+// left unchanged.
 func (s Server) Register(ctx context.Context, email string) (err error) {
 	c, done, err := s.newClient()
 	if err != nil {
@@ -125,14 +127,14 @@ func (s Server) Register(ctx context.Context, email string) (err error) {
 	return explainError(err)
 }
 
-// Made is a certificate with its key.
+// IssuedCertificate is a certificate chain with its private key.
 type Made struct {
-	Chain [][]byte // DER, that of the name first
+	Chain [][]byte // DER, leaf first
 	Key   crypto.Signer
 }
 
-// Obtain has a certificate made for a name. Before the server asks http://NAME/PATH, present is
-// called, which returns once it is answered there, and with what.
+// Obtain orders a certificate for name. It calls present before the server validates the challenge;
+// present must return only once keyAuth is being served for token.
 func (s Server) Obtain(ctx context.Context, name string, present func(ctx context.Context, token, keyAuth string) error) (_ Made, err error) {
 	c, done, err := s.newClient()
 	if err != nil {
@@ -163,7 +165,7 @@ func (s Server) Obtain(ctx context.Context, name string, present func(ctx contex
 	return Made{chain, key}, explainError(err)
 }
 
-// authorize shows the server that the name is ours.
+// authorize proves control of a name by completing its HTTP-01 challenge.
 func authorize(ctx context.Context, c *acme.Client, url string, present func(ctx context.Context, token, keyAuth string) error) error {
 	authz, err := c.GetAuthorization(ctx, url)
 	if err != nil || authz.Status == acme.StatusValid {
@@ -186,5 +188,5 @@ func authorize(ctx context.Context, c *acme.Client, url string, present func(ctx
 		_, err = c.WaitAuthorization(ctx, url)
 		return err
 	}
-	return fmt.Errorf("the server does not ask port 80 (HTTP-01) whose %s is, and nothing else is answered", authz.Identifier.Value)
+	return fmt.Errorf("the server offers no HTTP-01 challenge (port 80) for %s, and no other challenge type is supported", authz.Identifier.Value)
 }

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/crypto/acme"
 )
 
-// Directory is the URL of the server that somebody names: by its directory, or one of the public
-// ones by name.
+// DirectoryURL returns the directory URL of an ACME server, given either that URL or the name of a
+// well-known public server.
 func Directory(text string) (string, error) {
 	switch strings.ToLower(strings.ReplaceAll(strings.TrimSpace(text), " ", "")) {
 	case "letsencrypt", "let'sencrypt", "letsencrypt.org":
@@ -19,7 +19,7 @@ func Directory(text string) (string, error) {
 	}
 	u, err := url.Parse(strings.TrimSpace(text))
 	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
-		return "", fmt.Errorf("%q is no ACME server: write letsencrypt, letsencrypt-staging, or the URL of its directory, as https://acme.example/directory", text)
+		return "", fmt.Errorf("invalid ACME server %q: expected letsencrypt, letsencrypt-staging, or a directory URL such as https://acme.example/directory", text)
 	}
 	return u.String(), nil
 }

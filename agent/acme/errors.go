@@ -10,10 +10,10 @@ import (
 	"golang.org/x/crypto/acme"
 )
 
-// Limited is what a server says whom too many certificates are asked of.
+// RateLimitError means that the server asked the client to slow down.
 type Limited struct {
 	Reason string
-	Wait   time.Duration // 0 where it does not say how long
+	Wait   time.Duration // 0 if the server did not say how long
 	// Unavailable is true if Wait is for the whole server (503) and not for one rate limit (429).
 	Unavailable bool
 }
@@ -23,15 +23,15 @@ func (l *Limited) ServerUnavailable() bool { return l.Unavailable }
 
 func (l *Limited) Error() string { return l.Reason }
 
-// explainError turns an error of the library into what the server has said, without the words of its
-// protocol.
+// explainError converts an error of the ACME library into the server's own explanation, without
+// protocol details.
 func explainError(err error) error {
 	if err == nil {
 		return nil
 	}
 	var unknown x509.UnknownAuthorityError
 	if errors.As(err, &unknown) {
-		return fmt.Errorf("%w: name the file of its CA with --ca", err)
+		return fmt.Errorf("%w: pass the server's CA certificate with --ca", err)
 	}
 	var authErr *acme.AuthorizationError
 	if errors.As(err, &authErr) {
@@ -42,7 +42,7 @@ func explainError(err error) error {
 		if len(reasons) > 0 {
 			return errors.New(strings.Join(reasons, "; "))
 		}
-		return errors.New("the server does not say why it does not take " + authErr.Identifier + " for ours")
+		return errors.New("the server failed to validate " + authErr.Identifier + " and gave no reason")
 	}
 	var orderErr *acme.OrderError
 	if errors.As(err, &orderErr) && orderErr.Problem != nil {
@@ -58,7 +58,7 @@ func explainError(err error) error {
 	return errors.New(problemDetail(problem))
 }
 
-// problemDetail is what a person reads of a problem document.
+// problemDetail returns the human-readable part of a problem document.
 func problemDetail(err error) string {
 	var e *acme.Error
 	if !errors.As(err, &e) {

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// maxInlineWait is the longest Retry-After that is waited for within a call. A longer one
-	// ends the call with a Limited error, so that the caller can store the time.
+	// maxInlineWait is the longest Retry-After to wait for within a call. A longer one fails the
+	// call with a RateLimitError, so that the caller can store the time.
 	maxInlineWait = 10 * time.Second
-	// maxRetryAfter keeps a wrong header from stopping renewals for good. Let's Encrypt's
-	// longest rate limit lasts a week.
+	// maxRetryAfter keeps a bad header from stopping renewals permanently. Let's Encrypt's longest
+	// rate limit lasts a week.
 	maxRetryAfter = 7 * 24 * time.Hour
 )
 
@@ -82,7 +82,7 @@ func (t *pacedTransport) pending() (left time.Duration, status int) {
 	return time.Until(t.until), t.status
 }
 
-// withDelay turns the error of a call into a Limited error if a Retry-After is still pending.
+// withDelay turns the error of a call into a RateLimitError if a Retry-After is still pending.
 func (t *pacedTransport) withDelay(err error) error {
 	left, status := t.pending()
 	if err == nil || left <= 0 {

@@ -8,19 +8,19 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Conf are the files that name a machine's resolvers; the second counts where the first names only
-// one of systemd's on this machine, which containers do not reach.
+// ResolvConf lists the files that configure a host's resolvers. The second file is used if the
+// first names only systemd's local stub resolver, which containers cannot reach.
 type Conf struct {
 	Files []string
-	Self  netip.Addr // never asked: it is us
+	Self  netip.Addr // this node's own DNS server; queries are never forwarded to it
 }
 
-// Machine is where a Linux machine has them.
+// HostResolvConf returns the standard files of a Linux host.
 func Machine(self netip.Addr) Conf {
 	return Conf{[]string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"}, self}
 }
 
-// forward asks the resolvers in their order.
+// forward sends a query to each resolver in order until one responds.
 func (c Conf) forward(q *dns.Msg, network string) *dns.Msg {
 	conf, err := dns.ClientConfigFromFile(c.Files[0])
 	if err == nil {
@@ -37,11 +37,12 @@ func (c Conf) forward(q *dns.Msg, network string) *dns.Msg {
 	return new(dns.Msg).SetRcode(q, dns.RcodeServerFailure)
 }
 
-// maxNameservers is how many a resolv.conf can name.
+// maxNameservers is the most nameservers that a resolv.conf can list.
 const maxNameservers = 3
 
-// For is what the resolv.conf of a container says: it asks us first, and leaves zone out of names.
-// The machine's own resolvers follow, so that the rest of the world is found where we do not run.
+// ForContainer returns the nameservers and search domains for a container's resolv.conf. This
+// node's server and zone come first. The host's resolvers follow, so that external names still
+// resolve while orchd is not running.
 func (c Conf) For(zone string) (servers, search []string) {
 	servers, search = []string{c.Self.String()}, []string{zone}
 	for _, file := range c.Files {

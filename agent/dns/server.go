@@ -10,20 +10,20 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Server answers for the names of one zone, and asks the machine's own resolvers for all others.
+// Server is authoritative for one zone and forwards all other queries to the host's resolvers.
 type Server struct {
-	Zone string // without a dot at its end
-	// Find gives the address of a name below the zone.
+	Zone string // without a trailing dot
+	// Find returns the address of a name, given relative to the zone.
 	Find func(name string) (a netip.Addr, found bool)
-	// May says who may ask.
+	// May reports whether a client is allowed to send queries.
 	May  func(netip.Addr) bool
 	Conf Conf
 }
 
-// responseTTL of an answer in seconds: a service keeps its address as long as it is there.
+// responseTTL is the TTL in seconds. A service keeps its address for as long as it exists.
 const responseTTL = 30
 
-// Serve answers by UDP and TCP until ctx ends. It closes both.
+// Serve serves DNS over UDP and TCP until ctx is done, and then closes both sockets.
 func (s *Server) Serve(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
 	var g errgroup.Group
 	for _, d := range []*dns.Server{{PacketConn: packets}, {Listener: stream}} {
@@ -32,7 +32,7 @@ func (s *Server) Serve(ctx context.Context, packets net.PacketConn, stream net.L
 		g.Go(func() error {
 			defer context.AfterFunc(ctx, func() {
 				<-up
-				d.Shutdown() // who was asking asks again
+				d.Shutdown() // clients retry interrupted queries
 			})()
 			return d.ActivateAndServe()
 		})
@@ -40,7 +40,7 @@ func (s *Server) Serve(ctx context.Context, packets net.PacketConn, stream net.L
 	return g.Wait()
 }
 
-// handleQuery answers one question.
+// handleQuery responds to one query.
 func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 	from, err := netip.ParseAddrPort(w.RemoteAddr().String())
 	if err != nil || !s.May(from.Addr()) || len(q.Question) != 1 {
@@ -64,7 +64,7 @@ func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 	w.WriteMsg(reply)
 }
 
-// trimZone says whether a name is of the zone, and which.
+// trimZone returns name relative to the zone, and reports whether it is in the zone.
 func (s *Server) trimZone(name string) (relative string, inZone bool) {
 	name = strings.ToLower(strings.TrimSuffix(name, "."))
 	if name == s.Zone {

@@ -11,37 +11,37 @@ import (
 	"github.com/miekg/dns"
 )
 
-// tsigKey signs what the server is asked (TSIG, RFC 8945).
+// tsigKey signs requests to the server (RFC 8945).
 type tsigKey struct{ name, algorithm, secret string }
 
-// tsigAlgorithms that a key may have. Those of MD5 and SHA-1 are not among them.
+// tsigAlgorithms lists the supported algorithms. MD5 and SHA-1 are deliberately left out.
 var tsigAlgorithms = map[string]string{"hmac-sha224": dns.HmacSHA224, "hmac-sha256": dns.HmacSHA256, "hmac-sha384": dns.HmacSHA384, "hmac-sha512": dns.HmacSHA512}
 
 var (
-	// tokenRE matches strings and words too, because base64 can contain the // of a comment.
+	// tokenRE matches strings and words as well as comments, because base64 can contain //.
 	tokenRE        = regexp.MustCompile(`"[^"\n]*"|(?:#|//).*|[^\s"#;{}]+`)
 	keyStatementRE = regexp.MustCompile(`(?s)^key\s+"?([^\s"{]+)"?\s*\{(.*)\}\s*;?$`)
 	keyClauseRE    = regexp.MustCompile(`(algorithm|secret)\s+"?([^\s";]+)"?\s*;`)
 )
 
-const keyFormatHint = "write it as 'tsig-keygen' does, or as one line: hmac-sha256:NAME:SECRET"
+const keyFormatHint = "expected the output of 'tsig-keygen', or one line of the form hmac-sha256:NAME:SECRET"
 
-// readKey takes the file that nsupdate takes (-k), or one line as nsupdate has it (-y). Who can
-// read it can rename the zone: it is for its owner alone.
+// readKey reads a key file in the format of nsupdate -k, or a single line in the format of nsupdate
+// -y. The key allows changes to the zone, so only its owner may have access to the file.
 func readKey(file string) (k tsigKey, err error) {
 	info, err := os.Stat(file)
 	if err != nil {
 		return k, err
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return k, fmt.Errorf("%s can be read by others: chmod 600 %s", file, file)
+		return k, fmt.Errorf("%s is readable by other users: run 'chmod 600 %s'", file, file)
 	}
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return k, err
 	}
 	if k, err = parseKey(string(b)); err != nil {
-		return k, fmt.Errorf("%s: %w", file, err) // never a part of what is in it
+		return k, fmt.Errorf("%s: %w", file, err) // never includes the file's contents
 	}
 	return k, nil
 }
@@ -72,10 +72,10 @@ func parseKey(text string) (k tsigKey, err error) {
 	}
 	algorithm, ok := tsigAlgorithms[strings.ToLower(strings.TrimSuffix(k.algorithm, "."))]
 	if !ok {
-		return tsigKey{}, errors.New("its algorithm has to be one of hmac-sha224, -sha256, -sha384 and -sha512")
+		return tsigKey{}, errors.New("unsupported algorithm: expected hmac-sha224, hmac-sha256, hmac-sha384 or hmac-sha512")
 	}
 	if secret, err := base64.StdEncoding.DecodeString(k.secret); err != nil || len(secret) == 0 {
-		return tsigKey{}, errors.New("its secret is no base64; " + keyFormatHint)
+		return tsigKey{}, errors.New("the secret is not valid base64; " + keyFormatHint)
 	}
 	return tsigKey{name: dns.CanonicalName(k.name), algorithm: algorithm, secret: k.secret}, nil
 }

@@ -1,9 +1,10 @@
-// Package dns speaks DNS. A Name means the addresses that it is told, on any server that takes
-// dynamic updates (RFC 2136) with a shared TSIG key, such as BIND, Knot and PowerDNS. GSS-TSIG,
-// which Windows DNS uses, is not supported. A Server answers for a zone of its own.
+// Package dns provides a dynamic DNS client and a small DNS server. Name sets the addresses of a
+// name on any server that accepts dynamic updates (RFC 2136) with a shared TSIG key, such as BIND,
+// Knot and PowerDNS. GSS-TSIG, which Windows DNS uses, is not supported. Server is authoritative
+// for one zone.
 //
-// It promises that a change is whole or not made, and not made where the name has changed
-// since it was read, so that of two writers one sees the other's work. It knows no nodes.
+// An update is atomic, and fails if the name has changed since it was read, so concurrent writers
+// cannot overwrite each other unnoticed. The package knows nothing about nodes.
 package dns
 
 import (
@@ -17,28 +18,28 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Name is one whose addresses are ours alone: A and AAAA, each of them as soon as it is told
-// one of its kind.
+// Name manages the A and AAAA records of a DNS name. It takes over all records of a type as soon as
+// it is given one address of that type.
 type Name struct {
 	name, server string
 	keyFile      string
 }
 
 const (
-	// recordTTL is how long resolvers keep an address, in seconds: so much longer do clients go to a
-	// node that is lost.
+	// recordTTL is the TTL in seconds. Clients may keep using a lost node for this long.
 	recordTTL = 10
-	// queryTimeout bounds one question and its answer.
+	// queryTimeout limits one query and its response.
 	queryTimeout = 3 * time.Second
 )
 
-// addressTypes of records that addresses are in.
+// addressTypes are the record types that hold addresses.
 var addressTypes = [...]uint16{dns.TypeA, dns.TypeAAAA}
 
-// New asks nobody yet. The key is read each time, so that a new one needs no restart.
+// New returns a Name without contacting the server. The key file is read for every request, so
+// replacing the key needs no restart.
 func New(name, server, keyFile string) (*Name, error) {
 	if _, ok := dns.IsDomainName(name); !ok || name == "" || dns.CountLabel(name) < 2 {
-		return nil, fmt.Errorf("%q is no name of a zone: write it as acts.example.com", name)
+		return nil, fmt.Errorf("invalid DNS name %q: expected a name such as acts.example.com", name)
 	}
 	if _, _, err := net.SplitHostPort(server); err != nil {
 		server = net.JoinHostPort(server, "53")
@@ -46,13 +47,13 @@ func New(name, server, keyFile string) (*Name, error) {
 	return &Name{name: dns.CanonicalName(name), server: server, keyFile: keyFile}, nil
 }
 
-// CheckKey says what is wrong with the file of a key.
+// CheckKey validates a TSIG key file.
 func CheckKey(file string) error {
 	_, err := readKey(file)
 	return err
 }
 
-// Points returns the addresses that the name has now, by the server that keeps the zone.
+// Points returns the name's current addresses according to the authoritative server.
 func (n *Name) Points(ctx context.Context) ([]string, error) {
 	var all []string
 	for _, rrtype := range addressTypes {
@@ -65,11 +66,12 @@ func (n *Name) Points(ctx context.Context) ([]string, error) {
 	return all, nil
 }
 
-// rrsetChange is one kind of record, as it was read and as it shall be.
+// rrsetChange holds the current and the desired records of one type.
 type rrsetChange struct{ have, want []dns.RR }
 
-// Point has the name mean these addresses and no others. A kind of which there is none stays as
-// it is, so that nobody who has only that is left without.
+// Point sets the name's addresses to exactly to. If to has no address of a family, the records of
+// that family are left alone, so that clients that only have that family are not left without an
+// address.
 func (n *Name) Point(ctx context.Context, to []string) (changed bool, err error) {
 	var changes []rrsetChange
 	for _, rrtype := range addressTypes {
@@ -96,7 +98,7 @@ func (n *Name) Point(ctx context.Context, to []string) (changed bool, err error)
 	return err == nil, err
 }
 
-// buildUpdate is one message, which the server does as a whole or not at all.
+// buildUpdate returns a single update message, which the server applies atomically.
 func (n *Name) buildUpdate(zone string, changes []rrsetChange) *dns.Msg {
 	m := new(dns.Msg).SetUpdate(zone)
 	for _, c := range changes {
@@ -111,7 +113,7 @@ func (n *Name) buildUpdate(zone string, changes []rrsetChange) *dns.Msg {
 	return m
 }
 
-// desiredRecords are the records of one kind, in the order of their addresses.
+// desiredRecords returns the records of one type for the given addresses, sorted by address.
 func (n *Name) desiredRecords(to []string, rrtype uint16) (records []dns.RR, err error) {
 	for _, text := range slices.Sorted(slices.Values(to)) {
 		a, err := netip.ParseAddr(text)
@@ -142,7 +144,7 @@ func sortedAddresses(records []dns.RR) (all []string) {
 	return all
 }
 
-// lookupRecords are those of one kind that the name has.
+// lookupRecords returns the name's records of one type.
 func (n *Name) lookupRecords(ctx context.Context, rrtype uint16) (records []dns.RR, err error) {
 	r, err := n.exchange(ctx, new(dns.Msg).SetQuestion(n.name, rrtype))
 	if err != nil {
@@ -153,7 +155,7 @@ func (n *Name) lookupRecords(ctx context.Context, rrtype uint16) (records []dns.
 	}
 	for _, rr := range r.Answer {
 		if c, ok := rr.(*dns.CNAME); ok {
-			return nil, fmt.Errorf("%s is another name for %s: remove that CNAME, for a name has it or addresses", n.name, c.Target)
+			return nil, fmt.Errorf("%s is a CNAME for %s: remove the CNAME, because a name cannot have both a CNAME and addresses", n.name, c.Target)
 		}
 		if rr.Header().Rrtype == rrtype {
 			records = append(records, rr)

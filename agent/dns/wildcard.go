@@ -9,8 +9,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// fromWildcard reports whether the server made up an answer for the name from a wildcard record.
-// Queries cannot tell, but the prerequisites of an update ignore wildcards (RFC 2136, 1.1.3).
+// fromWildcard reports whether the server synthesized the answer from a wildcard record. Queries
+// cannot detect this, but the prerequisites of an update ignore wildcards (RFC 2136, 1.1.3).
 func (n *Name) fromWildcard(ctx context.Context, rrtype uint16, answer []dns.RR) (bool, error) {
 	if len(answer) == 0 {
 		return false, nil
@@ -30,8 +30,8 @@ func (n *Name) fromWildcard(ctx context.Context, rrtype uint16, answer []dns.RR)
 	return err == nil && r.Rcode == dns.RcodeNameError, err
 }
 
-// findZone returns the zone that contains the name. An answer with a CNAME has the zone of its
-// target or none, so then the parent is queried.
+// findZone returns the zone that contains the name. A CNAME answer carries the zone of its target
+// or none at all, so in that case the parent is queried.
 func (n *Name) findZone(ctx context.Context) (string, error) {
 	for name := n.name; name != ""; name = parentOf(name) {
 		r, err := n.exchange(ctx, new(dns.Msg).SetQuestion(name, dns.TypeSOA))
@@ -48,7 +48,7 @@ func (n *Name) findZone(ctx context.Context) (string, error) {
 		}
 		break
 	}
-	return "", errors.New("the server names no zone for " + n.name)
+	return "", errors.New("the server returned no zone for " + n.name)
 }
 
 func parentOf(name string) string {

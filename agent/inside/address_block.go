@@ -17,29 +17,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The blocks lie from 169.254.32.0 to 169.254.159.255: link-local, so that no router passes them on,
-// and apart from what clouds and others have there (169.254.169.254, 169.254.20.10).
+// The blocks span 169.254.32.0 to 169.254.159.255. The range is link-local, so routers do not
+// forward it, and it avoids addresses that clouds and other software use (169.254.169.254,
+// 169.254.20.10).
 const (
-	maxBlocks = 32 // as many nodes can be on one machine
+	maxBlocks = 32 // also the maximum number of nodes on one host
 	blockBits = 22 // 1022 services
 )
 
 var firstBlock = netip.MustParseAddr("169.254.32.0")
 
-// blockFile remembers the number of the block, for containers know its addresses.
+// blockFile stores the block number across restarts, because running containers use its addresses.
 const blockFile = "inside"
 
-// addressBlock is a range of addresses that this process alone has.
+// addressBlock is an address range that this process holds exclusively.
 type addressBlock struct {
 	prefix  netip.Prefix
 	release func()
 }
 
-// acquireBlock takes the block that this node had, or the first that is free, and has the kernel keep its
-// addresses on this machine.
+// acquireBlock locks the block that this node used before, or else the first free one, and routes
+// its addresses to this host.
 func acquireBlock(dataDir string) (*addressBlock, error) {
 	file := filepath.Join(dataDir, blockFile)
-	text, _ := os.ReadFile(file) // none, or no number: as on the first day
+	text, _ := os.ReadFile(file) // a missing or invalid file is treated as a first start
 	previous, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err != nil || previous < 0 || previous >= maxBlocks {
 		previous = -1
@@ -70,7 +71,7 @@ func acquireBlock(dataDir string) (*addressBlock, error) {
 		if number != previous {
 			if err := os.WriteFile(file, []byte(strconv.Itoa(number)+"\n"), 0o600); err != nil {
 				b.release()
-				return nil, fmt.Errorf("remember the addresses of services: %w", err)
+				return nil, fmt.Errorf("save service address block: %w", err)
 			}
 		}
 		return b, nil
@@ -78,14 +79,14 @@ func acquireBlock(dataDir string) (*addressBlock, error) {
 	return nil, errNoBlock
 }
 
-// releaseWait is what the process before gets to give this node's block back.
+// releaseWait is how long to wait for the previous process to release this node's block.
 const releaseWait = time.Second
 
-// lockDir has a file for each block, where nobody but root can make one.
+// lockDir holds one lock file per block. Only root can create files there.
 const lockDir = "/run"
 
-// lockBlock is what only one process of this machine can have at a time: the lock of a file, which
-// ends with it.
+// lockBlock takes the file lock of a block. Only one process on the host can hold it, and it is
+// released when that process exits.
 func lockBlock(number int) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(lockDir, fmt.Sprintf("orchd-inside-%d.lock", number)), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -104,7 +105,7 @@ func blockPrefix(number int) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4(a), blockBits)
 }
 
-// changeLocalRoute changes what the kernel takes for its own.
+// changeLocalRoute applies change to the route that makes the kernel treat p as local.
 func changeLocalRoute(p netip.Prefix, change func(*netlink.Route) error) error {
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {
@@ -116,8 +117,8 @@ func changeLocalRoute(p netip.Prefix, change func(*netlink.Route) error) error {
 	})
 }
 
-// Remove takes back what Open has told the kernel for the node of that folder, where no other one
-// has the block by now.
+// Remove deletes the route that Open added for the node with the given data directory, unless
+// another node now holds the block.
 func Remove(dataDir string) {
 	text, err := os.ReadFile(filepath.Join(dataDir, blockFile))
 	number, nerr := strconv.Atoi(strings.TrimSpace(string(text)))
@@ -129,13 +130,13 @@ func Remove(dataDir string) {
 		return
 	}
 	defer lock.Close()
-	changeLocalRoute(blockPrefix(number), netlink.RouteDel) // fails where it has gone
+	changeLocalRoute(blockPrefix(number), netlink.RouteDel) // fails if the route is already gone
 }
 
-// firstAddr is the address of the DNS server and of the door to all routes.
+// firstAddr returns the address of the DNS server and of the listener that serves all routes.
 func (b *addressBlock) firstAddr() netip.Addr { return b.prefix.Addr().Next() }
 
-// serviceAddr is the address of a service; invalid where it has none.
+// serviceAddr returns the address of a service, or the zero Addr if it has none.
 func (b *addressBlock) serviceAddr(number int) netip.Addr {
 	if number < 1 || number > 1<<(32-blockBits)-3 {
 		return netip.Addr{}

@@ -1,12 +1,12 @@
-// Package inside lets the containers of this machine find services by name: http://users.orch,
-// db:5432.
+// Package inside implements service discovery. It lets containers on this host reach services by
+// name, as in http://users.orch or db:5432.
 //
-// Each service has an address of its own on this node, in a block of link-local addresses that
-// only this machine routes, and doors there, which the proxy serves. The names are told by a DNS
-// server at the first address of the block. Neither answers anybody but this machine and its
-// containers.
+// Each service has its own address on this node, from a block of link-local addresses that only
+// this host routes. The proxy serves the listeners on those addresses, and a DNS server on the
+// block's first address resolves the names. Both accept only this host and its containers.
 //
-// It decides nothing about services: what there is and where it listens is in the table.
+// The package makes no decisions about services. The cluster state says which exist and on which
+// ports they listen.
 package inside
 
 import (
@@ -22,45 +22,46 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Service is one that can be found.
+// Service is a service that can be discovered.
 type Service struct {
 	Name   string
-	Number int   // of its address, from 1
-	Ports  []int // at which it is found there
-	Public int   // port at which everybody finds it; 0: none
-	// Separated maps names to the services that they mean in this service's containers.
+	Number int   // index of its address in the block, starting at 1
+	Ports  []int // ports to serve on that address
+	Public int   // port to serve to external clients; 0 means none
+	// Separated maps names to the services that they resolve to in this service's containers.
 	Separated map[string]string
 }
 
-// Config of the names of one node.
+// Config configures service discovery on one node.
 type Config struct {
-	Folder   string // remembers the block
-	Bridge   string // the network that this machine's containers are in; default docker0
-	Public   string // address of the public ports; empty is every one
-	Covered  int    // port that the proxy has on every address, these too; 0: none
+	Folder   string // data directory, which stores the block number
+	Bridge   string // bridge interface of this host's containers; default docker0
+	Public   string // address for public ports; empty means all addresses
+	Covered  int    // port that the proxy already serves on all addresses, including these; 0 means none
 	Services func() []Service
-	// Changed returns what is poked when Services may say something else, and its end.
+	// Changed returns a channel that is signaled when the result of Services may have changed, and
+	// a function that unsubscribes.
 	Changed func() (<-chan struct{}, func())
-	// Serve takes a door to a service; one to "" is for the routes of all.
+	// Serve takes over a listener for a service. An empty service means the routes of all services.
 	Serve func(ctx context.Context, l net.Listener, service string) error
-	// Answer answers DNS for Find, and who May ask, until ctx ends.
+	// Answer serves DNS until ctx is done, using Find and Allows.
 	Answer func(ctx context.Context, packets net.PacketConn, stream net.Listener) error
 	Logger *slog.Logger
 }
 
-// Names is the room of one node.
+// Discovery runs service discovery on one node.
 type Names struct {
 	cfg   Config
 	block *addressBlock
 	peers *localPeers
 
 	mu     sync.Mutex
-	faults map[string]string // by address, what can not be served there
+	faults map[string]string // why an address cannot be served, keyed by address
 	since  time.Time
 }
 
-// Open takes a block of addresses for this node. Where that can not be had the names are silent,
-// and State says why.
+// Open acquires an address block for this node. If that fails, service discovery is disabled and
+// State reports why.
 func Open(cfg Config) *Names {
 	if cfg.Bridge == "" {
 		cfg.Bridge = "docker0"
@@ -75,8 +76,9 @@ func Open(cfg Config) *Names {
 	return n
 }
 
-// Run answers for names and keeps the doors of services until ctx ends. The block is given back
-// when held ends: the next process of this node takes it then, while this one still serves.
+// Run serves DNS and maintains the service listeners until ctx is done. It releases the address
+// block when held is done, so that the node's next process can acquire it while this one still
+// serves.
 func (n *Names) Run(ctx, held context.Context) error {
 	if n.block == nil {
 		return nil
@@ -88,14 +90,14 @@ func (n *Names) Run(ctx, held context.Context) error {
 	return g.Wait()
 }
 
-// Close gives the block back.
+// Close releases the address block.
 func (n *Names) Close() {
 	if n != nil && n.block != nil {
 		n.block.release()
 	}
 }
 
-// Block is where the addresses of services are; invalid where there are none.
+// Block returns the range of service addresses, or the zero Prefix if there is none.
 func (n *Names) Block() netip.Prefix {
 	if n == nil || n.block == nil {
 		return netip.Prefix{}
@@ -103,7 +105,8 @@ func (n *Names) Block() netip.Prefix {
 	return n.block.prefix
 }
 
-// Address is that of a service, by its number; invalid where it has none.
+// Address returns the address of the service with the given number, or the zero Addr if it has
+// none.
 func (n *Names) Address(number int) netip.Addr {
 	if !n.Block().IsValid() {
 		return netip.Addr{}
@@ -111,7 +114,7 @@ func (n *Names) Address(number int) netip.Addr {
 	return n.block.serviceAddr(number)
 }
 
-// First is where the DNS server answers; invalid where there is none.
+// DNSAddress returns the address of the DNS server, or the zero Addr if there is none.
 func (n *Names) First() netip.Addr {
 	if !n.Block().IsValid() {
 		return netip.Addr{}
@@ -119,7 +122,7 @@ func (n *Names) First() netip.Addr {
 	return n.block.firstAddr()
 }
 
-// Entry is where containers reach the proxy by the routes of all services, or "".
+// ProxyAddress returns the address at which containers reach the routes of all services, or "".
 func (n *Names) Entry() string {
 	if !n.Block().IsValid() {
 		return ""
@@ -127,14 +130,15 @@ func (n *Names) Entry() string {
 	return net.JoinHostPort(n.block.firstAddr().String(), "80")
 }
 
-// State says since when which names or ports can not be served, and why.
+// State reports why names or ports cannot be served, and since when. The reason is empty if all is
+// well.
 func (n *Names) State() (reason string, since time.Time) {
 	if n == nil {
 		return "", time.Time{}
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for addr, fault := range n.faults { // one is enough to begin with
+	for addr, fault := range n.faults { // reporting one fault is enough
 		if addr != "" {
 			fault = addr + ": " + fault
 		}
@@ -143,7 +147,7 @@ func (n *Names) State() (reason string, since time.Time) {
 	return "", time.Time{}
 }
 
-// setFault notes that an address can not be served, or that it is.
+// setFault records that addr cannot be served, or clears the fault if err is nil.
 func (n *Names) setFault(addr string, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -156,13 +160,13 @@ func (n *Names) setFault(addr string, err error) {
 			n.since = time.Now()
 		}
 		n.faults[addr] = err.Error()
-		n.cfg.Logger.Warn("not served inside; it is tried again", "addr", addr, "reason", err)
+		n.cfg.Logger.Warn("failed to serve service discovery address; will retry", "addr", addr, "reason", err)
 	}
 }
 
-// errNoBlock means that as many nodes run on this machine as there are blocks.
-var errNoBlock = errors.New("every block of addresses is taken by another orchd of this machine")
+// errNoBlock means that this host already runs as many nodes as there are blocks.
+var errNoBlock = errors.New("all service address blocks are in use by other orchd processes on this host")
 
 func wrapSetupError(err error) error {
-	return fmt.Errorf("make addresses for services: %w; run orchd as root", err)
+	return fmt.Errorf("set up service addresses: %w; run orchd as root", err)
 }

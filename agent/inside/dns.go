@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// Zone is what the names of services end with.
+// Zone is the DNS zone of service names.
 const Zone = "orch"
 
-// dnsFaultKey stands for the address of the DNS server among the faults.
+// dnsFaultKey is the key of the DNS server in the faults map.
 const dnsFaultKey = "DNS"
 
-// runDNS serves DNS until ctx ends, by UDP and TCP.
+// runDNS serves DNS over UDP and TCP until ctx is done, retrying after failures.
 func (n *Names) runDNS(ctx context.Context) error {
 	for ctx.Err() == nil {
 		n.setFault(dnsFaultKey, n.serveDNS(ctx, net.JoinHostPort(n.block.firstAddr().String(), "53")))
@@ -29,7 +29,7 @@ func (n *Names) runDNS(ctx context.Context) error {
 func (n *Names) serveDNS(ctx context.Context, addr string) error {
 	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
 	if err != nil {
-		return fmt.Errorf("%w; containers find only the services that were there when they began: stop what uses the port", err)
+		return fmt.Errorf("%w; containers can only resolve services that existed when they started: stop the process that uses the port", err)
 	}
 	defer packets.Close()
 	stream, err := reusePort.Listen(ctx, "tcp", addr)
@@ -41,7 +41,7 @@ func (n *Names) serveDNS(ctx context.Context, addr string) error {
 	return n.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), n.peers.contains})
 }
 
-// Find gives the address of a service by its name.
+// Find returns the address of the named service.
 func (n *Names) Find(name string) (netip.Addr, bool) {
 	for _, s := range n.cfg.Services() {
 		if a := n.block.serviceAddr(s.Number); s.Name == name && a.IsValid() {
@@ -51,9 +51,9 @@ func (n *Names) Find(name string) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// May says whether somebody may ask.
+// Allows reports whether a client may use service discovery.
 func (n *Names) May(a netip.Addr) bool { return n.peers.contains(a) }
 
-// Hosts are the names that there are now, each with its address, as Docker writes them into a
-// container: it finds these where no DNS server answers.
+// Hosts returns the current names and their addresses in Docker's extra-hosts format. A container
+// can resolve these even when no DNS server responds.
 func (n *Names) Hosts() []string { return n.HostsFor(nil) }

@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// endpoint is an address and whose it is; the service "" is the one of all routes.
+// endpoint is a listen address and its service. An empty service means the routes of all services.
 type endpoint struct{ addr, service string }
 
-// listenRetryInterval is the wait between two tries to open a door that somebody else has.
+// listenRetryInterval is the delay between attempts to listen on an address that is in use.
 const listenRetryInterval = 5 * time.Second
 
-// runListeners has a door open for each port of each service, and runs the services' own DNS servers,
-// until ctx ends.
+// runListeners keeps a listener open for each port of each service, and runs the per-service DNS
+// servers, until ctx is done.
 func (n *Names) runListeners(ctx context.Context) error {
 	changed, unsubscribe := n.cfg.Changed()
 	defer unsubscribe()
@@ -29,7 +29,7 @@ func (n *Names) runListeners(ctx context.Context) error {
 		wanted := n.wantedEndpoints()
 		for d, l := range open {
 			if !wanted[d] {
-				l.Close() // what came by it stays
+				l.Close() // accepted connections stay open
 				delete(open, d)
 			}
 		}
@@ -45,7 +45,7 @@ func (n *Names) runListeners(ctx context.Context) error {
 				continue
 			}
 			if n.cfg.Serve(ctx, l, d.service) != nil {
-				return nil // the node ends
+				return nil // the node is shutting down
 			}
 			open[d] = l
 		}
@@ -56,14 +56,14 @@ func (n *Names) runListeners(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return nil // the proxy closes them when it has taken who waits there
+			return nil // the proxy closes the listeners after accepting their queued connections
 		case <-changed:
 		case <-retryAfter:
 		}
 	}
 }
 
-// wantedEndpoints are those that there should be.
+// wantedEndpoints returns the endpoints that should have a listener.
 func (n *Names) wantedEndpoints() map[endpoint]bool {
 	all := map[endpoint]bool{}
 	if n.cfg.Covered != 80 {
@@ -73,7 +73,7 @@ func (n *Names) wantedEndpoints() map[endpoint]bool {
 		if a := n.block.serviceAddr(s.Number); a.IsValid() {
 			for _, port := range s.Ports {
 				if port == n.cfg.Covered {
-					continue // the proxy knows the service by the address
+					continue // the proxy's wildcard listener identifies the service by local address
 				}
 				all[endpoint{net.JoinHostPort(a.String(), strconv.Itoa(port)), s.Name}] = true
 			}
@@ -85,7 +85,8 @@ func (n *Names) wantedEndpoints() map[endpoint]bool {
 	return all
 }
 
-// listen listens. The next process of this node does so too before this one ends.
+// listen opens the listener for d. During a handover, the next process listens on the same address
+// before this one exits.
 func (n *Names) listen(ctx context.Context, d endpoint) (net.Listener, error) {
 	l, err := reusePort.Listen(ctx, "tcp", d.addr)
 	if err != nil {
@@ -97,7 +98,8 @@ func (n *Names) listen(ctx context.Context, d endpoint) (net.Listener, error) {
 	return filteredListener{l.(*net.TCPListener), n.peers.contains}, nil
 }
 
-// reusePort opens ports that two processes of one user may have at once.
+// reusePort opens sockets with SO_REUSEPORT, so that two processes of the same user can share a
+// port.
 var reusePort = net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) {
 	if cerr := raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) }); cerr != nil {
 		return cerr
@@ -105,7 +107,7 @@ var reusePort = net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn)
 	return err
 }}
 
-// pruneFaults drops the faults of addresses that nobody wants any more.
+// pruneFaults drops the faults of addresses that are no longer wanted.
 func (n *Names) pruneFaults(wanted map[endpoint]bool) {
 	keep := map[string]bool{dnsFaultKey: true, "": true}
 	for d := range wanted {

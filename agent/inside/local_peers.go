@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// localPeers are those who may ask: this machine and the containers on its bridge. Others could
-// reach the addresses by a route of their own, if they stand on one wire with it.
+// localPeers is the set of allowed clients: this host and the containers on its bridge. Without
+// this filter, other hosts on the same link could reach the service addresses by adding a route.
 type localPeers struct {
 	bridge string
 
@@ -17,7 +17,7 @@ type localPeers struct {
 	ranges      []netip.Prefix
 }
 
-// peerRefreshInterval is how old what is known of this machine's addresses may be.
+// peerRefreshInterval is how long the list of this host's addresses is cached.
 const peerRefreshInterval = 2 * time.Second
 
 func (n *localPeers) contains(a netip.Addr) bool {
@@ -38,20 +38,20 @@ func (n *localPeers) contains(a netip.Addr) bool {
 	return false
 }
 
-// inServiceRange says whether an address is of a block, of any orchd: a program of this machine has it when it
-// asks there.
+// inServiceRange reports whether a is in the block of any orchd. A process on this host gets such a
+// source address when it connects to a service address.
 func inServiceRange(a netip.Addr) bool {
 	return a.Compare(firstBlock) >= 0 && a.Less(blockPrefix(maxBlocks).Addr())
 }
 
-// localPrefixes are the addresses of this machine, and the network of the bridge.
+// localPrefixes returns this host's addresses and the bridge's network.
 func localPrefixes(bridge string) (out []netip.Prefix) {
 	all, err := net.Interfaces()
 	if err != nil {
 		return out
 	}
 	for _, i := range all {
-		addrs, _ := i.Addrs() // none where it has just gone
+		addrs, _ := i.Addrs() // empty if the interface was just removed
 		for _, a := range addrs {
 			p, err := netip.ParsePrefix(a.String())
 			if err != nil {
@@ -66,7 +66,7 @@ func localPrefixes(bridge string) (out []netip.Prefix) {
 	return out
 }
 
-// filteredListener is a listener that lets nobody else in. It is the kernel's in all else.
+// filteredListener is a TCP listener that drops connections from clients that are not allowed.
 type filteredListener struct {
 	*net.TCPListener
 	allow func(netip.Addr) bool

@@ -13,8 +13,8 @@ import (
 // A DNS query does not say which container sent it. So the containers of a service with separated
 // names use a DNS server of their own, on port 53 of that service's address.
 
-// Resolver returns the address of the DNS server for a container of a service whose spec has those
-// separated names.
+// Resolver returns the address of the DNS server for a container of a service whose spec has the
+// given separated names.
 func (n *Names) Resolver(service string, separated map[string]string) netip.Addr {
 	if len(separated) > 0 {
 		if a, ok := n.Find(service); ok {
@@ -24,7 +24,7 @@ func (n *Names) Resolver(service string, separated map[string]string) netip.Addr
 	return n.First()
 }
 
-// FindAt is Find for the clients of the DNS server at that address.
+// FindAt is like Find, for clients of the DNS server at the given address.
 func (n *Names) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
 	for _, s := range n.cfg.Services() {
 		if target, ok := s.Separated[name]; ok && n.block.serviceAddr(s.Number) == server {
@@ -34,8 +34,8 @@ func (n *Names) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
 	return n.Find(name)
 }
 
-// HostsFor is Hosts for a container with those separated names. One whose service does not exist
-// yet is left to DNS: it never means the other project's service.
+// HostsFor is like Hosts, for a container with the given separated names. A name whose service does
+// not exist yet is left to DNS, so that it never resolves to another project's service.
 func (n *Names) HostsFor(separated map[string]string) (out []string) {
 	if !n.Block().IsValid() {
 		return nil
@@ -61,7 +61,7 @@ func (n *Names) HostsFor(separated map[string]string) (out []string) {
 // serviceResolver is the DNS server of one service.
 type serviceResolver struct {
 	addr    netip.Addr
-	udpOnly bool // the service itself has TCP port 53
+	udpOnly bool // the service itself uses TCP port 53
 }
 
 func (r serviceResolver) faultKey() string { return dnsFaultKey + " at " + r.addr.String() }
@@ -76,7 +76,7 @@ func (n *Names) wantedResolvers() map[serviceResolver]bool {
 	return wanted
 }
 
-// resolverSet is the DNS servers of services that are running.
+// resolverSet tracks the running per-service DNS servers.
 type resolverSet struct {
 	running map[serviceResolver]context.CancelFunc
 	wg      sync.WaitGroup

@@ -14,24 +14,25 @@ import (
 	"time"
 )
 
-// Lives of certificates.
+// Certificate lifetimes.
 const (
 	LifeCA   = 10 * 365 * 24 * time.Hour
 	LifeNode = 90 * 24 * time.Hour
-	// backdate lets a certificate begin before it is made, so that a clock that is
-	// behind by no more than MaxSkew can use it at once.
+	// backdate moves a certificate's start into the past, so that a node whose clock is behind by
+	// up to MaxSkew can use it immediately.
 	backdate = 2 * MaxSkew
-	// backdateCA lets a CA begin long before it is made: one of a clock that was ahead
-	// would be of use to nobody else, and all follow it.
+	// backdateCA moves a CA's start far into the past. Otherwise a CA created on a host whose clock
+	// was ahead would be unusable for all other nodes, which depend on it.
 	backdateCA = 365 * 24 * time.Hour
-	// MaxSkew is how far the clocks of two nodes may be apart.
+	// MaxSkew is the largest tolerated clock difference between two nodes.
 	MaxSkew = 5 * time.Minute
-	// joinerCertLifetime is that of the certificate a joiner shows; nobody looks at it.
+	// joinerCertLifetime is the lifetime of a joining node's self-signed certificate. It is never
+	// checked.
 	joinerCertLifetime = time.Hour
 )
 
-// ErrPEM means that a file is not what its name says.
-var ErrPEM = errors.New("not the PEM that was expected")
+// ErrPEM means that a file does not contain the expected PEM data.
+var ErrPEM = errors.New("invalid PEM data")
 
 // CA signs the certificates of one cluster.
 type CA struct {
@@ -39,43 +40,43 @@ type CA struct {
 	key  *ecdsa.PrivateKey
 }
 
-// NewKey makes a key.
+// NewKey generates an ECDSA P-256 key.
 func NewKey() (*ecdsa.PrivateKey, error) {
 	return ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 }
 
-// NewCA makes the authority of a cluster.
+// NewCA creates a cluster's certificate authority.
 func NewCA(cluster string, now time.Time) (*CA, error) {
 	key, err := NewKey()
 	if err != nil {
-		return nil, fmt.Errorf("make CA: %w", err)
+		return nil, fmt.Errorf("create CA: %w", err)
 	}
 	c, err := newTemplate(pkix.Name{CommonName: "orch cluster " + cluster}, now, LifeCA)
 	if err != nil {
-		return nil, fmt.Errorf("make CA: %w", err)
+		return nil, fmt.Errorf("create CA: %w", err)
 	}
 	c.NotBefore = now.Add(-backdateCA)
 	c.IsCA, c.BasicConstraintsValid, c.MaxPathLenZero = true, true, true
 	c.KeyUsage = x509.KeyUsageCertSign
 	der, err := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make CA: %w", err)
+		return nil, fmt.Errorf("create CA: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("make CA: %w", err)
+		return nil, fmt.Errorf("create CA: %w", err)
 	}
 	return &CA{cert, key}, nil
 }
 
-// OpenCA puts a CA together from its certificate and the bytes of Key.
+// OpenCA reassembles a CA from its certificate and the bytes returned by Key.
 func OpenCA(cert *x509.Certificate, keyDER []byte) (*CA, error) {
 	key, err := x509.ParseECPrivateKey(keyDER)
 	if err != nil {
 		return nil, fmt.Errorf("open CA key: %w", err)
 	}
 	if !key.PublicKey.Equal(cert.PublicKey) {
-		return nil, errors.New("open CA key: it is not the key of the CA's certificate")
+		return nil, errors.New("open CA key: the key does not match the CA certificate")
 	}
 	return &CA{cert, key}, nil
 }
@@ -83,11 +84,12 @@ func OpenCA(cert *x509.Certificate, keyDER []byte) (*CA, error) {
 // Key returns the private key for sealing.
 func (c *CA) Key() ([]byte, error) { return x509.MarshalECPrivateKey(c.key) }
 
-// Digest names a CA, in tokens and in the table: SHA-256 of its certificate, in hex.
+// Digest returns the hex SHA-256 of a CA certificate, which identifies the CA in tokens and in the
+// cluster state.
 func Digest(ca *x509.Certificate) string { return hexDigest(ca.Raw) }
 
-// Sign certifies that the owner of a public key is who. All of the certificate but the
-// key is the signer's word.
+// Sign issues a certificate that binds a public key to an identity. The signer determines every
+// field except the key.
 func (c *CA) Sign(identity Identity, public crypto.PublicKey, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
 	if _, err := KeyDigest(public); err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
@@ -121,12 +123,13 @@ func newTemplate(name pkix.Name, now time.Time, lifetime time.Duration) (*x509.C
 	return &x509.Certificate{SerialNumber: serial, Subject: name, NotBefore: now.Add(-backdate), NotAfter: now.Add(lifetime)}, nil
 }
 
-// Request makes a signing request (PKCS #10) that says nothing but the key.
+// NewCSR creates a certificate signing request (PKCS #10) that contains only the public key.
 func Request(key *ecdsa.PrivateKey) ([]byte, error) {
 	return x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 }
 
-// ReadRequest returns the key of a request whose sender has it, and its digest.
+// ParseCSR verifies the signature of a signing request, and returns its public key and the key's
+// digest.
 func ReadRequest(der []byte) (public crypto.PublicKey, key string, err error) {
 	r, err := x509.ParseCertificateRequest(der)
 	if err == nil {
@@ -141,13 +144,13 @@ func ReadRequest(der []byte) (public crypto.PublicKey, key string, err error) {
 	return r.PublicKey, key, nil
 }
 
-// The PEM blocks of the files of a node and of a bundle.
+// PEM block types used in a node's files and in bundles.
 const (
 	blockCert = "CERTIFICATE"
 	blockKey  = "EC PRIVATE KEY"
 )
 
-// EncodeCerts writes certificates as PEM.
+// EncodeCerts encodes certificates as PEM.
 func EncodeCerts(certs ...*x509.Certificate) []byte {
 	var out []byte
 	for _, c := range certs {
@@ -156,27 +159,27 @@ func EncodeCerts(certs ...*x509.Certificate) []byte {
 	return out
 }
 
-// DecodeCerts reads one certificate or more, and nothing else.
+// DecodeCerts decodes one or more PEM certificates. Any other content is an error.
 func DecodeCerts(b []byte) ([]*x509.Certificate, error) {
 	var out []*x509.Certificate
 	for len(b) > 0 {
 		block, rest := pem.Decode(b)
 		if block == nil || block.Type != blockCert {
-			return nil, fmt.Errorf("%w: certificates", ErrPEM)
+			return nil, fmt.Errorf("%w: expected certificates", ErrPEM)
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("%w: certificates: %w", ErrPEM, err)
+			return nil, fmt.Errorf("%w: expected certificates: %w", ErrPEM, err)
 		}
 		out, b = append(out, c), rest
 	}
 	if len(out) == 0 {
-		return nil, fmt.Errorf("%w: certificates, but it is empty", ErrPEM)
+		return nil, fmt.Errorf("%w: expected certificates, got an empty file", ErrPEM)
 	}
 	return out, nil
 }
 
-// EncodeKey writes a private key as PEM.
+// EncodeKey encodes a private key as PEM.
 func EncodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalECPrivateKey(key)
 	if err != nil {
@@ -185,15 +188,15 @@ func EncodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: blockKey, Bytes: der}), nil
 }
 
-// DecodeKey reads what EncodeKey wrote.
+// DecodeKey decodes the output of EncodeKey.
 func DecodeKey(b []byte) (*ecdsa.PrivateKey, error) {
 	block, rest := pem.Decode(b)
 	if block == nil || block.Type != blockKey || len(rest) > 0 {
-		return nil, fmt.Errorf("%w: a private key", ErrPEM)
+		return nil, fmt.Errorf("%w: expected a private key", ErrPEM)
 	}
 	key, err := x509.ParseECPrivateKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("%w: a private key", ErrPEM) // err may show bytes of it
+		return nil, fmt.Errorf("%w: expected a private key", ErrPEM) // err might reveal key bytes
 	}
 	if _, err := KeyDigest(&key.PublicKey); err != nil {
 		return nil, err

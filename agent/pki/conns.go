@@ -10,27 +10,26 @@ import (
 	"time"
 )
 
-// Limits of connections.
+// Connection limits.
 const (
-	// MaxHandshakes is how many peers may be in their handshake with one listener. One
-	// more, and the oldest is let go: those who mean it need milliseconds.
+	// MaxHandshakes limits the concurrent handshakes on one listener. Beyond it the oldest is
+	// dropped, since legitimate peers finish in milliseconds.
 	MaxHandshakes = 64
-	// handshakeTimeout is what a handshake may take: a round trip of the wan profile and
-	// some lost packets.
+	// handshakeTimeout allows for a round trip in the wan profile and some packet loss.
 	handshakeTimeout = 5 * time.Second
-	// maxAnonymousConns is how many connections without an identity are kept, of all
-	// listeners together: there is nothing for them but to join.
+	// maxAnonymousConns limits the connections without an identity across all listeners. Such peers
+	// can only join.
 	maxAnonymousConns = 512
 )
 
-// Conns knows every connection that is up, and who is at its other end.
+// Conns tracks all open connections and their peers' identities.
 type Conns struct {
 	mu        sync.Mutex
 	open      map[*Conn]struct{}
 	anonymous []*Conn // oldest first
 }
 
-// NewConns returns an empty list.
+// NewConns returns an empty Conns.
 func NewConns() *Conns { return &Conns{open: map[*Conn]struct{}{}} }
 
 // Conn is the raw connection below TLS.
@@ -38,10 +37,10 @@ type Conn struct {
 	net.Conn
 	conns    *Conns
 	peer     Identity
-	reverify func() error // what let the peer in, asked anew
+	reverify func() error // repeats the verification that admitted the peer
 }
 
-// Close takes the connection off the list.
+// Close closes the connection and stops tracking it.
 func (c *Conn) Close() error {
 	c.conns.remove(c)
 	return c.Conn.Close()
@@ -54,7 +53,7 @@ func (c *Conns) remove(x *Conn) {
 	c.anonymous = slices.DeleteFunc(c.anonymous, func(s *Conn) bool { return s == x })
 }
 
-// add puts a connection on the list once its handshake is over.
+// add starts tracking a connection after its handshake.
 func (c *Conns) add(x *Conn, t *tls.Conn, config *tls.Config) {
 	cs := t.ConnectionState()
 	peer, _ := PeerOf(&cs)
@@ -77,9 +76,8 @@ func (c *Conns) add(x *Conn, t *tls.Conn, config *tls.Config) {
 	}
 }
 
-// Recheck closes every connection whose peer would not be let in now, because its
-// certificate has ended or leads to no CA that is trusted any more, or whom check
-// refuses, and returns whose they were.
+// Recheck closes every connection whose peer would now be rejected, because its certificate has
+// expired, its CA is no longer trusted, or check fails. It returns the identities of those peers.
 func (c *Conns) Recheck(check Check) []Identity {
 	c.mu.Lock()
 	all := slices.Collect(maps.Keys(c.open))
@@ -89,7 +87,7 @@ func (c *Conns) Recheck(check Check) []Identity {
 		if x.peer.Stranger() || x.reverify() == nil && check(x.peer) == nil {
 			continue
 		}
-		x.Close() // the raw connection: TLS would wait for a peer that does not read
+		x.Close() // close the raw connection, because a TLS close would block on a peer that does not read
 		if !slices.Contains(identity, x.peer) {
 			identity = append(identity, x.peer)
 		}
@@ -97,7 +95,7 @@ func (c *Conns) Recheck(check Check) []Identity {
 	return identity
 }
 
-// Up says whether a connection of a peer is up.
+// Connected reports whether a peer has an open connection.
 func (c *Conns) Up(identity Identity) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,8 +107,8 @@ func (c *Conns) Up(identity Identity) bool {
 	return false
 }
 
-// Dial makes a connection to a node; handshake and all within the time of ctx. Where it
-// fails nothing was sent, so the error is a net.OpError of a dial.
+// Dial connects to a node and completes the handshake before ctx is done. Nothing has been sent if
+// it fails, so the error is a net.OpError with Op "dial".
 func (c *Conns) Dial(ctx context.Context, addr string, config *tls.Config) (*tls.Conn, error) {
 	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -123,7 +121,7 @@ func (c *Conns) Dial(ctx context.Context, addr string, config *tls.Config) (*tls
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: raw.RemoteAddr(), Err: err}
 	}
 	c.add(x, t, config)
-	if err := x.reverify(); err != nil { // the table may have changed between the check and add
+	if err := x.reverify(); err != nil { // the cluster state may have changed between the handshake and add
 		x.Close()
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: raw.RemoteAddr(), Err: err}
 	}

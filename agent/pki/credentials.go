@@ -16,59 +16,60 @@ import (
 )
 
 var (
-	// ErrNoCertificate means that this node is in no cluster yet.
+	// ErrNoCertificate means that this node has not joined a cluster yet.
 	ErrNoCertificate = errors.New("this node has no certificate yet")
-	// ErrUntrusted means that a peer's certificate is none of this cluster, or no more.
-	ErrUntrusted = errors.New("certificate refused")
+	// ErrUntrusted means that a peer's certificate is not, or is no longer, valid in this cluster.
+	ErrUntrusted = errors.New("certificate rejected")
 )
 
-// Check says why a peer whose certificate is in order is refused all the same: it was
-// removed, for example. It is asked at each handshake and must not block.
+// Check returns an error if a peer with a valid certificate must still be rejected, for example
+// because it was removed. It is called for every handshake and must not block.
 type Check func(Identity) error
 
-// Credentials are what a node or a person has: a certificate, its key, and the CAs of
-// the cluster. They are not changed once they are in use.
+// Credentials hold the certificate and key of a node or user, and the cluster's CAs. They must not
+// be modified once in use.
 type Credentials struct {
 	Cluster  string
 	Key      *ecdsa.PrivateKey
 	Cert     *x509.Certificate
-	CAs      []*x509.Certificate // those that are trusted
+	CAs      []*x509.Certificate // trusted CAs
 	pair     tls.Certificate
 	pool     *x509.CertPool
 	verified *verifyCache
 }
 
-// Complete checks that the parts fit, and makes the credentials ready for use.
+// Complete checks that the key, certificate and CAs match, and returns credentials that are ready
+// for use.
 func (c Credentials) Complete() (*Credentials, error) {
 	if c.Key == nil || c.Cert == nil || len(c.CAs) == 0 {
-		return nil, errors.New("credentials: a key, a certificate and a CA are needed")
+		return nil, errors.New("credentials: a key, a certificate and a CA are required")
 	}
 	if !c.Key.PublicKey.Equal(c.Cert.PublicKey) {
-		return nil, errors.New("credentials: the certificate is for another key")
+		return nil, errors.New("credentials: the certificate does not match the key")
 	}
 	c.pool, c.verified = x509.NewCertPool(), &verifyCache{entries: map[verifyCacheKey]validityPeriod{}}
 	c.pair = tls.Certificate{Certificate: [][]byte{c.Cert.Raw}, PrivateKey: c.Key, Leaf: c.Cert}
 	for _, ca := range c.CAs {
 		c.pool.AddCert(ca)
-		// A joiner knows the CA by its digest: it goes along with the certificate.
+		// A joining node only knows the CA's digest, so send the CA with the certificate.
 		if c.Cert.CheckSignatureFrom(ca) == nil {
 			c.pair.Certificate = append(c.pair.Certificate, ca.Raw)
 		}
 	}
 	if len(c.pair.Certificate) == 1 {
-		return nil, errors.New("credentials: the certificate is not signed by a CA among those that are trusted")
+		return nil, errors.New("credentials: the certificate is not signed by a trusted CA")
 	}
 	return &c, nil
 }
 
-// Identity is whom the certificate speaks for.
+// Identity returns the identity in the certificate.
 func (c *Credentials) Identity() (Identity, error) { return IdentityOf(c.Cert) }
 
-// Issuer is the Digest of the CA that signed the certificate.
+// Issuer returns the Digest of the CA that signed the certificate.
 func (c *Credentials) Issuer() string { return hexDigest(c.pair.Certificate[1]) }
 
-// Live holds credentials that may be replaced while connections use them: each
-// handshake takes the newest. The zero Live has none.
+// Live holds credentials that can be replaced while connections use them. Each handshake uses the
+// latest. The zero value has no credentials.
 type Live struct{ current atomic.Pointer[Credentials] }
 
 // Set replaces the credentials.
@@ -77,11 +78,11 @@ func (l *Live) Set(c *Credentials) { l.current.Store(c) }
 // Get returns the credentials, or nil.
 func (l *Live) Get() *Credentials { return l.current.Load() }
 
-// Server is TLS for a listener of this node. Peers show a certificate of the cluster
-// that check lets in; where strangers is true, also one that they made themselves.
+// Server returns the TLS configuration for one of this node's listeners. Peers must present a
+// cluster certificate that check accepts or, if allowAnonymous is true, a self-signed one.
 func (l *Live) Server(allowAnonymous bool, check Check) *tls.Config {
 	c := baseTLSConfig()
-	c.ClientAuth = tls.RequireAnyClientCert // verified below, against the newest CAs
+	c.ClientAuth = tls.RequireAnyClientCert // verified below, against the current CAs
 	c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return l.keyPair() }
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
 		_, err := l.verify(cs, allowAnonymous, x509.ExtKeyUsageClientAuth, check)
@@ -90,7 +91,8 @@ func (l *Live) Server(allowAnonymous bool, check Check) *tls.Config {
 	return c
 }
 
-// Client is TLS to a node of the cluster: the one named, or any where node is empty.
+// Client returns the TLS configuration for connecting to the given node, or to any node of the
+// cluster if node is empty.
 func (l *Live) Client(node string, check Check) *tls.Config {
 	c := baseTLSConfig()
 	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return l.keyPair() }
@@ -100,17 +102,18 @@ func (l *Live) Client(node string, check Check) *tls.Config {
 		case err != nil:
 			return err
 		case id.Node == "":
-			return fmt.Errorf("%w: it is not a node's", ErrUntrusted)
+			return fmt.Errorf("%w: not a node certificate", ErrUntrusted)
 		case node != "" && id.Node != node:
-			return fmt.Errorf("%w: node %s answers where %s is expected", ErrUntrusted, id.Node, node)
+			return fmt.Errorf("%w: connected to node %s, expected %s", ErrUntrusted, id.Node, node)
 		}
 		return nil
 	}
 	return c
 }
 
-// baseTLSConfig is TLS 1.3 without resumption: each connection is a handshake, and checked.
-// Verification is done by VerifyConnection, for names in certificates are not hosts.
+// baseTLSConfig allows only TLS 1.3 and disables resumption, so that every connection is fully
+// verified. VerifyConnection does the verification, because the names in certificates are not host
+// names.
 func baseTLSConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, InsecureSkipVerify: true,
@@ -131,7 +134,7 @@ func (l *Live) verify(cs tls.ConnectionState, allowAnonymous bool, use x509.ExtK
 		return Identity{}, ErrNoCertificate
 	}
 	if len(cs.PeerCertificates) == 0 {
-		return Identity{}, fmt.Errorf("%w: none was shown", ErrUntrusted)
+		return Identity{}, fmt.Errorf("%w: the peer presented no certificate", ErrUntrusted)
 	}
 	leaf := cs.PeerCertificates[0]
 	id, err := IdentityOf(leaf)
@@ -140,33 +143,33 @@ func (l *Live) verify(cs tls.ConnectionState, allowAnonymous bool, use x509.ExtK
 	}
 	if id.Stranger() {
 		if !allowAnonymous || !isSelfSigned(leaf) {
-			return id, fmt.Errorf("%w: it says nothing of who shows it", ErrUntrusted)
+			return id, fmt.Errorf("%w: it contains no identity", ErrUntrusted)
 		}
 		return id, nil
 	}
 	if id.Cluster != own.Cluster {
-		return id, fmt.Errorf("%w: %s is of cluster %s, this is %s", ErrUntrusted, id, id.Cluster, own.Cluster)
+		return id, fmt.Errorf("%w: %s belongs to cluster %s, expected %s", ErrUntrusted, id, id.Cluster, own.Cluster)
 	}
 	if err := own.verifyChain(leaf, use, time.Now()); err != nil {
-		return id, fmt.Errorf("%w: of %s: %w", ErrUntrusted, id, err)
+		return id, fmt.Errorf("%w: %s: %w", ErrUntrusted, id, err)
 	}
 	if check != nil {
 		if err := check(id); err != nil {
-			return id, fmt.Errorf("%w: of %s: %w", ErrUntrusted, id, err)
+			return id, fmt.Errorf("%w: %s: %w", ErrUntrusted, id, err)
 		}
 	}
 	return id, nil
 }
 
-// Again verifies a peer that was let in before: by the CAs that are trusted now, and by
-// the time. It is meant to be asked for each request.
+// Reverify checks a previously admitted peer against the current CAs and the current time. It is
+// meant to be called for every request.
 func (l *Live) Again(cs *tls.ConnectionState) error {
 	_, err := l.verify(*cs, true, x509.ExtKeyUsageClientAuth, nil)
 	return err
 }
 
-// verifyCache are the certificates that these credentials have found to lead to one of their
-// CAs, so that a connection can be verified often.
+// verifyCache remembers the certificates that chain to one of the credentials' CAs, which makes
+// repeated verification cheap.
 type verifyCache struct {
 	mu      sync.Mutex
 	entries map[verifyCacheKey]validityPeriod
@@ -177,14 +180,14 @@ type verifyCacheKey struct {
 	use  x509.ExtKeyUsage
 }
 
-// validityPeriod is when all certificates of a chain are valid.
+// validityPeriod is the period in which all certificates of a chain are valid.
 type validityPeriod struct{ from, to time.Time }
 
-// maxVerifyCacheSize certificates are remembered: more than there are nodes and people. Beyond them
-// all are looked at anew.
+// maxVerifyCacheSize exceeds the expected number of nodes and users. The cache is cleared when it
+// is full.
 const maxVerifyCacheSize = 1024
 
-// verifyChain verifies a certificate against the CAs.
+// verifyChain verifies a certificate against the trusted CAs.
 func (c *Credentials) verifyChain(leaf *x509.Certificate, use x509.ExtKeyUsage, now time.Time) error {
 	key := verifyCacheKey{sha256.Sum256(leaf.Raw), use}
 	c.verified.mu.Lock()
@@ -215,13 +218,13 @@ func (c *Credentials) verifyChain(leaf *x509.Certificate, use x509.ExtKeyUsage, 
 	return nil
 }
 
-// isSelfSigned checks the signature with the certificate's own key: CheckSignatureFrom
-// would want it to be a CA's.
+// isSelfSigned checks the signature against the certificate's own key. CheckSignatureFrom cannot be
+// used, because it requires a CA.
 func isSelfSigned(c *x509.Certificate) bool {
 	return !c.IsCA && c.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil
 }
 
-// PeerOf is who is at the other end of a connection that was verified by a Live.
+// PeerOf returns the peer's identity for a connection that a Live has verified.
 func PeerOf(cs *tls.ConnectionState) (Identity, bool) {
 	if cs == nil || !cs.HandshakeComplete || len(cs.PeerCertificates) == 0 {
 		return Identity{}, false
@@ -230,8 +233,8 @@ func PeerOf(cs *tls.ConnectionState) (Identity, bool) {
 	return id, err == nil
 }
 
-// Joining is TLS of one who is in no cluster yet, to a node of the cluster whose CA
-// has that digest. The joiner shows a certificate that it made of its key by itself.
+// JoinTLSConfig returns the TLS configuration with which a joining node connects to the cluster
+// whose CA has the given digest. The joining node presents a self-signed certificate for its key.
 func Joining(key *ecdsa.PrivateKey, ca [32]byte, now func() time.Time) (*tls.Config, error) {
 	t, err := newTemplate(pkix.Name{CommonName: "orch joiner"}, now(), joinerCertLifetime)
 	if err != nil {
@@ -247,7 +250,7 @@ func Joining(key *ecdsa.PrivateKey, ca [32]byte, now func() time.Time) (*tls.Con
 	return c, nil
 }
 
-// verifyPinnedChain checks a chain against the digest of its CA.
+// verifyPinnedChain verifies a chain against the digest of its CA.
 func verifyPinnedChain(chain []*x509.Certificate, ca [32]byte, now time.Time) error {
 	for _, c := range chain[1:] {
 		d, want := hexDigest(c.Raw), Token{CA: ca}.PinnedCA()
@@ -259,16 +262,16 @@ func verifyPinnedChain(chain []*x509.Certificate, ca [32]byte, now time.Time) er
 		_, err := chain[0].Verify(x509.VerifyOptions{Roots: pool, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 		var invalid x509.CertificateInvalidError
 		if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
-			return fmt.Errorf("%w: by this machine's clock (%s) the certificate of the node there is not valid, but from %s to %s: set the clock ('timedatectl set-ntp true') and try again",
+			return fmt.Errorf("%w: this host's clock says %s, but the remote node's certificate is valid from %s to %s: set the clock ('timedatectl set-ntp true') and try again",
 				ErrUntrusted, now.UTC().Format(time.RFC3339), chain[0].NotBefore.Format(time.RFC3339), chain[0].NotAfter.Format(time.RFC3339))
 		}
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrUntrusted, err)
 		}
 		if id, err := IdentityOf(chain[0]); err != nil || id.Node == "" {
-			return fmt.Errorf("%w: it is not a node's", ErrUntrusted)
+			return fmt.Errorf("%w: not a node certificate", ErrUntrusted)
 		}
 		return nil
 	}
-	return fmt.Errorf("%w: the node there is not of the cluster that made the token (or its CA has been rotated since): 'orchctl token show' on it prints the right one", ErrUntrusted)
+	return fmt.Errorf("%w: the remote node does not belong to the cluster that issued the token, or its CA has been rotated since: run 'orchctl token show' on that node to get the current token", ErrUntrusted)
 }

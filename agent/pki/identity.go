@@ -1,12 +1,12 @@
-// Package pki is who may speak to whom: the cluster's certificate authority, the
-// identities in certificates, join tokens, sealed values, and TLS that looks at all
-// of these anew at each handshake.
+// Package pki authenticates nodes and users. It provides the cluster's certificate authority, the
+// identities in certificates, join tokens, sealed (encrypted) values, and TLS configurations that
+// use the current credentials for every handshake.
 //
-// It owns the formats of keys, certificates, tokens and sealed values. It promises
-// that a signer takes nothing of a request but its key, that only TLS 1.3 is spoken,
-// that a connection is checked again whenever its owner asks, and that no error shows
-// a secret. It imports nothing of ours, keeps no state between two runs and never
-// decides who is a member: it asks the check that it is given.
+// It owns the formats of keys, certificates, tokens and sealed values. It guarantees that a signer
+// takes only the public key from a request, that only TLS 1.3 is used, that open connections can be
+// verified again at any time, and that no error reveals a secret. It imports no other package of
+// this project, keeps no state between runs, and leaves membership decisions to the Check that it
+// is given.
 package pki
 
 import (
@@ -22,19 +22,19 @@ import (
 	"strings"
 )
 
-// ErrIdentity means that a certificate does not say who its owner is in a cluster.
-var ErrIdentity = errors.New("certificate without an identity of a cluster")
+// ErrIdentity means that a certificate does not carry a valid cluster identity.
+var ErrIdentity = errors.New("certificate has no valid cluster identity")
 
-// Identity is who a certificate speaks for: a node or a person of one cluster. One
-// without a name is a stranger's, who has shown nothing but a key.
+// Identity is the subject of a certificate: a node or a user of one cluster. An identity without a
+// name is anonymous: the peer has only proven that it holds a key.
 type Identity struct {
 	Cluster string
-	Node    string // one of Node and Person
+	Node    string // at most one of Node and Person (the user name) is set
 	Person  string
 	Key     string // digest of the public key, see KeyDigest
 }
 
-// Stranger says whether nothing but a key is known.
+// Anonymous reports whether only the peer's key is known.
 func (i Identity) Stranger() bool { return i.Node == "" && i.Person == "" }
 
 func (i Identity) String() string {
@@ -44,10 +44,11 @@ func (i Identity) String() string {
 	case i.Person != "":
 		return i.Person
 	}
-	return "a stranger"
+	return "an anonymous client"
 }
 
-// identityScheme of the URI that holds an identity: orch://CLUSTER/node/ID, or /person/NAME.
+// identityScheme is the scheme of the URI that holds an identity: orch://CLUSTER/node/ID or
+// orch://CLUSTER/person/NAME.
 const identityScheme = "orch"
 
 var (
@@ -55,7 +56,7 @@ var (
 	nameRE    = regexp.MustCompile(`^[a-z0-9]([a-z0-9._-]{0,61}[a-z0-9])?$`)
 )
 
-// ValidName says whether a node or a person may have that name.
+// ValidName reports whether name is a valid node or user name.
 func ValidName(name string) bool { return nameRE.MatchString(name) }
 
 func (i Identity) uri() (*url.URL, error) {
@@ -69,8 +70,8 @@ func (i Identity) uri() (*url.URL, error) {
 	return &url.URL{Scheme: identityScheme, Host: i.Cluster, Path: "/" + kind + "/" + name}, nil
 }
 
-// IdentityOf reads the identity of a certificate that has been verified. A certificate
-// without a URI is a stranger's; anything else that is not an identity is ErrIdentity.
+// IdentityOf returns the identity in a verified certificate. A certificate without a URI is
+// anonymous. Any other certificate without a valid identity yields ErrIdentity.
 func IdentityOf(c *x509.Certificate) (Identity, error) {
 	key, err := KeyDigest(c.PublicKey)
 	if err != nil {
@@ -89,19 +90,19 @@ func IdentityOf(c *x509.Certificate) (Identity, error) {
 	case "person":
 		id.Person = name
 	}
-	// What is read must be what would be written: no query, port or escape besides.
+	// Accept only the canonical form, without a query, port or escapes.
 	if want, err := id.uri(); err != nil || len(c.URIs) != 1 || want.String() != u.String() {
 		return Identity{}, fmt.Errorf("%w: %q", ErrIdentity, c.URIs)
 	}
 	return id, nil
 }
 
-// KeyDigest names a public key: SHA-256 of its PKIX form, in hex. Keys are ECDSA on
-// P-256 and nothing else.
+// KeyDigest returns the hex SHA-256 of a public key in PKIX form. Only ECDSA P-256 keys are
+// accepted.
 func KeyDigest(public any) (string, error) {
 	k, ok := public.(*ecdsa.PublicKey)
 	if !ok || k.Curve != elliptic.P256() {
-		return "", fmt.Errorf("%w: key %T: only ECDSA on P-256 is used", ErrIdentity, public)
+		return "", fmt.Errorf("%w: unsupported key %T: expected ECDSA P-256", ErrIdentity, public)
 	}
 	der, err := x509.MarshalPKIXPublicKey(k)
 	if err != nil {

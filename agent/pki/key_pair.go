@@ -15,15 +15,15 @@ import (
 	"unicode/utf16"
 )
 
-// Pair is a certificate for a public port, with its key.
+// Pair is a certificate chain for a public port, with its private key.
 type Pair struct {
-	Chain []*x509.Certificate // that of the names first, then each by whom the one before is signed
+	Chain []*x509.Certificate // leaf first; each certificate is signed by the next
 	Key   crypto.Signer
 }
 
-// ReadPair finds a certificate and its key in files as people have them: PEM or DER, in any
-// order, together or apart, with the line ends and the marks of other systems. What can not be
-// used is refused with what to do. No error shows any of a key.
+// ReadPair finds a certificate and its key in user-supplied files. They may be PEM or DER, in any
+// order, combined or separate, and may have other systems' line endings and byte order marks.
+// Errors say how to fix the input and never include key material.
 func ReadPair(now time.Time, files ...[]byte) (Pair, error) {
 	var f parsedFiles
 	for _, b := range files {
@@ -38,16 +38,16 @@ func ReadPair(now time.Time, files ...[]byte) (Pair, error) {
 	return p, p.checkValidity(now)
 }
 
-// maxChain is more than any authority gives with a certificate.
+// maxChain exceeds the length of any chain that a CA issues.
 const maxChain = 20
 
-// parsedFiles is what files hold.
+// parsedFiles collects the certificates and keys found in files.
 type parsedFiles struct {
 	certs []*x509.Certificate
 	keys  []crypto.Signer
 }
 
-// addFile takes what one file holds.
+// addFile adds the contents of one file.
 func (f *parsedFiles) addFile(b []byte) error {
 	text := normalizeText(b)
 	if !bytes.Contains(text, []byte("-----BEGIN ")) {
@@ -57,7 +57,7 @@ func (f *parsedFiles) addFile(b []byte) error {
 		block, rest := pem.Decode(text)
 		if block == nil {
 			if bytes.Contains(rest, []byte("-----BEGIN ")) {
-				return errors.New("a part of a PEM file is damaged or cut off: copy the file anew, with all its lines")
+				return errors.New("the PEM file is damaged or truncated: copy it again with all its lines")
 			}
 			return nil
 		}
@@ -68,7 +68,7 @@ func (f *parsedFiles) addFile(b []byte) error {
 	}
 }
 
-// normalizeText is a text as Unix would have saved it.
+// normalizeText converts text to UTF-8 with Unix line endings and no byte order mark.
 func normalizeText(b []byte) []byte {
 	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
 		if len(b) > 1 && order.Uint16(b) == 0xfeff {
@@ -81,7 +81,7 @@ func normalizeText(b []byte) []byte {
 		}
 	}
 	text := string(bytes.TrimPrefix(b, []byte("\xef\xbb\xbf")))
-	text = strings.NewReplacer("\r\n", "\n", "\r", "\n", `\n`, "\n", `"`, "").Replace(text) // also as a value of an environment
+	text = strings.NewReplacer("\r\n", "\n", "\r", "\n", `\n`, "\n", `"`, "").Replace(text) // also accepts a quoted environment value
 	lines := strings.Split(text, "\n")
 	for i := range lines {
 		lines[i] = strings.TrimSpace(lines[i])
@@ -94,32 +94,32 @@ func (f *parsedFiles) addPEMBlock(b *pem.Block) error {
 	case b.Type == "CERTIFICATE" || b.Type == "X509 CERTIFICATE":
 		c, err := x509.ParseCertificate(b.Bytes)
 		if err != nil {
-			return fmt.Errorf("a certificate is damaged: %w", err)
+			return fmt.Errorf("invalid certificate: %w", err)
 		}
 		f.certs = append(f.certs, c)
 	case b.Type == "ENCRYPTED PRIVATE KEY" || b.Headers["DEK-Info"] != "":
-		return errors.New("the key has a password: take it off with 'openssl pkey -in KEY.pem -out PLAIN.pem'")
+		return errors.New("the key is protected by a password: remove it with 'openssl pkey -in KEY.pem -out PLAIN.pem'")
 	case strings.HasSuffix(b.Type, "PRIVATE KEY"):
 		k := parsePrivateKey(b.Bytes)
 		if k == nil {
-			return errors.New("the key is damaged, or of a kind that TLS has no use for: an ECDSA, RSA or Ed25519 key is needed")
+			return errors.New("the key is damaged or unsupported: expected an ECDSA, RSA or Ed25519 key")
 		}
 		f.keys = append(f.keys, k)
 	case strings.HasSuffix(b.Type, "CERTIFICATE REQUEST"):
-		return errors.New("this is the request for a certificate: give the file that the authority has made of it")
+		return errors.New("this is a certificate signing request: pass the certificate that the CA issued for it")
 	case strings.HasPrefix(b.Type, "PKCS7"):
 		return errPKCS7
 	}
-	return nil // parameters, public keys and the like
+	return nil // ignore parameters, public keys and other blocks
 }
 
 var (
-	errPKCS7       = errors.New("this is a PKCS #7 file (.p7b): 'openssl pkcs7 -print_certs -in FILE -out CERT.pem' gives the certificates in it (with -inform DER if it says 'no start line')")
-	errPKCS12      = errors.New("this is a PKCS #12 file (.pfx, .p12): 'openssl pkcs12 -in FILE -nodes -out BOTH.pem' gives the certificate and the key in it")
-	errNoCertOrKey = errors.New("a file holds neither a certificate nor a key: give CERT.pem and KEY.pem")
+	errPKCS7       = errors.New("this is a PKCS #7 file (.p7b): extract its certificates with 'openssl pkcs7 -print_certs -in FILE -out CERT.pem' (add -inform DER if it reports 'no start line')")
+	errPKCS12      = errors.New("this is a PKCS #12 file (.pfx, .p12): extract its certificate and key with 'openssl pkcs12 -in FILE -nodes -out BOTH.pem'")
+	errNoCertOrKey = errors.New("a file contains neither a certificate nor a key: pass CERT.pem and KEY.pem")
 )
 
-// addDER reads a file that is no text.
+// addDER adds the contents of a binary file.
 func (f *parsedFiles) addDER(b []byte) error {
 	if certs, err := x509.ParseCertificates(b); err == nil && len(certs) > 0 {
 		f.certs = append(f.certs, certs...)
@@ -144,7 +144,7 @@ func (f *parsedFiles) addDER(b []byte) error {
 	return errNoCertOrKey
 }
 
-// parsePrivateKey reads a key in any of the forms that there are; nil is none.
+// parsePrivateKey parses a PKCS #8, SEC 1 or PKCS #1 key. It returns nil if der is none of those.
 func parsePrivateKey(der []byte) crypto.Signer {
 	if k, err := x509.ParsePKCS8PrivateKey(der); err == nil {
 		s, _ := k.(crypto.Signer)
@@ -159,17 +159,17 @@ func parsePrivateKey(der []byte) crypto.Signer {
 	return nil
 }
 
-// findPair finds the key that fits a certificate, and puts the others in order.
+// findPair finds a key and its matching certificate, and builds that certificate's chain.
 func (f *parsedFiles) findPair() (Pair, error) {
 	switch {
 	case len(f.certs) > maxChain || len(f.keys) > maxChain:
-		return Pair{}, fmt.Errorf("there are %d certificates and %d keys: give the one for your names, and those that it came with", len(f.certs), len(f.keys))
+		return Pair{}, fmt.Errorf("too many certificates (%d) or keys (%d): pass only the certificate for your names, its chain and its key", len(f.certs), len(f.keys))
 	case len(f.certs) == 0 && len(f.keys) == 0:
 		return Pair{}, errNoCertOrKey
 	case len(f.keys) == 0:
-		return Pair{}, errors.New("there is no key: give the file with the private key too")
+		return Pair{}, errors.New("no private key found: also pass the key file")
 	case len(f.certs) == 0:
-		return Pair{}, errors.New("there is a key, and no certificate: give the file with the certificate too")
+		return Pair{}, errors.New("found a key but no certificate: also pass the certificate file")
 	}
 	for _, k := range f.keys {
 		for _, c := range f.certs {
@@ -178,10 +178,11 @@ func (f *parsedFiles) findPair() (Pair, error) {
 			}
 		}
 	}
-	return Pair{}, fmt.Errorf("the key does not belong to the certificate for %s: give the one that it was made with", displayName(f.certs[0]))
+	return Pair{}, fmt.Errorf("the key does not match the certificate for %s: pass the key that the certificate was issued for", displayName(f.certs[0]))
 }
 
-// buildChain follows the signatures from a certificate up to the root, which clients have themselves.
+// buildChain follows signatures from c towards the root. It omits the root, which clients already
+// have.
 func (f *parsedFiles) buildChain(c *x509.Certificate) []*x509.Certificate {
 	chain := []*x509.Certificate{c}
 	for {
@@ -199,16 +200,16 @@ func (f *parsedFiles) buildChain(c *x509.Certificate) []*x509.Certificate {
 func (p Pair) checkValidity(now time.Time) error {
 	switch c := p.Chain[0]; {
 	case len(c.DNSNames) == 0:
-		return fmt.Errorf("the certificate for %s names no host (DNS) that browsers would take it for: have one made with the names in it", displayName(c))
+		return fmt.Errorf("certificate for %s has no DNS names, so browsers would reject it: request one that lists your host names", displayName(c))
 	case now.After(c.NotAfter):
-		return fmt.Errorf("the certificate for %s has ended on %s: have it renewed", displayName(c), c.NotAfter.Format(time.DateOnly))
+		return fmt.Errorf("certificate for %s expired on %s: renew it", displayName(c), c.NotAfter.Format(time.DateOnly))
 	case now.Before(c.NotBefore.Add(-2 * MaxSkew)):
-		return fmt.Errorf("the certificate for %s holds from %s on only: put it then, or set this machine's clock", displayName(c), c.NotBefore.Format(time.DateTime))
+		return fmt.Errorf("certificate for %s is not valid until %s: upload it then, or correct this host's clock", displayName(c), c.NotBefore.Format(time.DateTime))
 	}
 	return nil
 }
 
-// displayName is what a person knows a certificate by.
+// displayName returns the name by which users recognize a certificate.
 func displayName(c *x509.Certificate) string {
 	if len(c.DNSNames) > 0 {
 		return c.DNSNames[0]
@@ -227,7 +228,7 @@ func ReadRoots(file []byte) ([]byte, error) {
 		out = append(out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
 	}
 	if len(f.certs) == 0 || len(f.certs) > maxChain {
-		return nil, fmt.Errorf("there are %d certificates in the file of the CA: give the one, or the few, that the server's is signed by", len(f.certs))
+		return nil, fmt.Errorf("the CA file contains %d certificates: pass only those that signed the server's certificate", len(f.certs))
 	}
 	return out, nil
 }

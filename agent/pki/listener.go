@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Listener yields connections that have shown who they are. Handshakes go on beside
-// each other, so that a peer that says nothing keeps nobody waiting.
+// Listener returns connections that have completed the TLS handshake. Handshakes run concurrently,
+// so a stalled peer does not block the others.
 type Listener struct {
 	net.Listener
 	config   *tls.Config
@@ -21,15 +21,15 @@ type Listener struct {
 	ready   chan *tls.Conn
 	stopped chan struct{}
 	stop    context.CancelFunc
-	err     error // why Accept ends
+	err     error // returned by Accept once the listener has stopped
 
 	mu      sync.Mutex
 	pending []*Conn // oldest first
 	wg      sync.WaitGroup
 }
 
-// Listen starts to take connections from l; Close ends that and l. refuse, where it is
-// not nil, hears of each handshake that failed; it must not block.
+// Listen starts accepting connections from l. Close stops that and closes l. If onReject is not
+// nil, it is called for each failed handshake and must not block.
 func Listen(l net.Listener, config *tls.Config, conns *Conns, onReject func(from net.Addr, err error)) *Listener {
 	ctx, stop := context.WithCancel(context.Background())
 	out := &Listener{
@@ -40,7 +40,8 @@ func Listen(l net.Listener, config *tls.Config, conns *Conns, onReject func(from
 	return out
 }
 
-// acceptRetryDelay is the wait after a failed accept: out of file descriptors, mostly.
+// acceptRetryDelay is the delay after a failed accept, which usually means that file descriptors
+// have run out.
 const acceptRetryDelay = 50 * time.Millisecond
 
 func (l *Listener) acceptLoop(ctx context.Context) {
@@ -69,7 +70,7 @@ func (l *Listener) acceptLoop(ctx context.Context) {
 	}
 }
 
-// addPending notes a handshake, and lets the oldest go where there are too many.
+// addPending tracks a handshake, and drops the oldest one if there are too many.
 func (l *Listener) addPending(c *Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,7 +87,7 @@ func (l *Listener) removePending(c *Conn) {
 	l.pending = slices.DeleteFunc(l.pending, func(p *Conn) bool { return p == c })
 }
 
-// closePending ends every handshake.
+// closePending aborts all handshakes in progress.
 func (l *Listener) closePending() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -103,7 +104,7 @@ func (l *Listener) handshake(ctx context.Context, c *Conn) {
 	l.removePending(c)
 	if err == nil {
 		l.conns.add(c, t, l.config)
-		err = c.reverify() // the table may have changed just now
+		err = c.reverify() // the cluster state may have just changed
 	}
 	if err != nil {
 		c.Close()
@@ -119,7 +120,7 @@ func (l *Listener) handshake(ctx context.Context, c *Conn) {
 	}
 }
 
-// Accept returns the next connection whose handshake is over: a *tls.Conn.
+// Accept returns the next connection that has completed its handshake, as a *tls.Conn.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.ready:
@@ -129,7 +130,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close returns when no handshake is under way any more.
+// Close closes the listener and waits for all handshakes to stop.
 func (l *Listener) Close() error {
 	l.stop()
 	err := l.Listener.Close()

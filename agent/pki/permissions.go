@@ -8,13 +8,13 @@ import (
 )
 
 var (
-	// ErrLoose means that others could read what only this user may.
-	ErrLoose = errors.New("others can read it")
-	// ErrOwner means that another user could replace what only this one may.
+	// ErrPermissions means that other users have access to a private file.
+	ErrLoose = errors.New("is accessible to other users")
+	// ErrOwner means that a private file belongs to another user, who could replace it.
 	ErrOwner = errors.New("belongs to another user")
 )
 
-// CheckPrivate refuses a file or a folder that others can read or write.
+// CheckPrivate returns an error if other users have access to the file or directory.
 func CheckPrivate(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -25,19 +25,19 @@ func CheckPrivate(path string) error {
 		want = 0o700
 	}
 	if info.Mode().Perm()&^want != 0 {
-		return fmt.Errorf("%s has mode %04o and %w: chmod %04o %s", path, info.Mode().Perm(), ErrLoose, want, path)
+		return fmt.Errorf("%s has mode %04o and %w: run 'chmod %04o %s'", path, info.Mode().Perm(), ErrLoose, want, path)
 	}
 	return nil
 }
 
-// CheckOwner refuses a file or a folder of another user, who may change its mode and
-// replace what is in it. Root may do that anyway, and so may own it.
+// CheckOwner returns an error if the file or directory belongs to another user, who could change
+// its mode and replace its contents. Root can do that anyway, so it is an acceptable owner.
 func CheckOwner(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err
 	}
-	own, uid := info.Sys().(*syscall.Stat_t).Uid, os.Geteuid() // Linux gives nothing else
+	own, uid := info.Sys().(*syscall.Stat_t).Uid, os.Geteuid() // always this type on Linux
 	if own == 0 || int(own) == uid {
 		return nil
 	}
@@ -45,5 +45,5 @@ func CheckOwner(path string) error {
 	if info.IsDir() {
 		what += " " + path + "/*"
 	}
-	return fmt.Errorf("%s %w (uid %d), who can replace what is in it: 'chown %d %s', or run this as that user", path, ErrOwner, own, uid, what)
+	return fmt.Errorf("%s %w (uid %d), who could replace its contents: run 'chown %d %s', or run this command as that user", path, ErrOwner, own, uid, what)
 }

@@ -11,27 +11,25 @@ import (
 	"fmt"
 )
 
-// ErrSealed means that a sealed value can not be opened with this key.
-var ErrSealed = errors.New("sealed value does not open")
+// ErrSealed means that a sealed value cannot be decrypted with this key.
+var ErrSealed = errors.New("cannot decrypt sealed value")
 
-// SealKeyLen is the length of a cluster's key, in bytes.
+// SealKeyLen is the length of a cluster key in bytes.
 const SealKeyLen = 32
 
-// sealVersion opens a sealed value: AES-256-GCM whose nonce is an HMAC of purpose and
-// text. Equal values for one purpose are sealed to equal bytes, so that a spec which
-// has not changed is seen not to have; two different values share a nonce with a
-// chance of 2^-48 after 2^24 values.
+// sealVersion is the first byte of a sealed value. Version 1 is AES-256-GCM with an HMAC of the
+// purpose and plaintext as the nonce. Sealing is therefore deterministic, so an unchanged spec
+// compares as unchanged. After 2^24 values, the probability that two share a nonce is 2^-48.
 const sealVersion = 1
 
-// NewSealKey makes the key of a cluster.
+// NewSealKey generates a cluster key.
 func NewSealKey() []byte {
 	b := make([]byte, SealKeyLen)
 	rand.Read(b) // never fails (crypto/rand)
 	return b
 }
 
-// Seal hides text from everybody without key. purpose says what the text is for; it
-// opens for no other.
+// Seal encrypts text with key. The result can only be opened with the same purpose.
 func Seal(key []byte, purpose string, text []byte) ([]byte, error) {
 	aead, mac, err := deriveKeys(key)
 	if err != nil {
@@ -45,7 +43,7 @@ func Seal(key []byte, purpose string, text []byte) ([]byte, error) {
 	return aead.Seal(append([]byte{sealVersion}, nonce...), nonce, text, []byte(purpose)), nil
 }
 
-// Open returns what Seal hid.
+// Open decrypts the output of Seal.
 func Open(key []byte, purpose string, sealed []byte) ([]byte, error) {
 	aead, _, err := deriveKeys(key)
 	if err != nil {
@@ -53,18 +51,18 @@ func Open(key []byte, purpose string, sealed []byte) ([]byte, error) {
 	}
 	headerLen := 1 + aead.NonceSize()
 	if len(sealed) < headerLen || sealed[0] != sealVersion {
-		return nil, fmt.Errorf("%w: %s: unknown form", ErrSealed, purpose)
+		return nil, fmt.Errorf("%w: %s: unknown format", ErrSealed, purpose)
 	}
 	text, err := aead.Open(nil, sealed[1:headerLen], sealed[headerLen:], []byte(purpose))
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: another key, or damaged", ErrSealed, purpose)
+		return nil, fmt.Errorf("%w: %s: wrong key or corrupt data", ErrSealed, purpose)
 	}
 	return text, nil
 }
 
 func deriveKeys(key []byte) (cipher.AEAD, []byte, error) {
 	if len(key) != SealKeyLen {
-		return nil, nil, fmt.Errorf("%w: a cluster's key has %d bytes, this one %d", ErrSealed, SealKeyLen, len(key))
+		return nil, nil, fmt.Errorf("%w: expected a cluster key of %d bytes, got %d", ErrSealed, SealKeyLen, len(key))
 	}
 	enc, err := hkdf.Key(sha256.New, key, nil, "orch seal", 32)
 	if err != nil {

@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// sealedPrefix marks a value of an environment that is sealed.
+// sealedPrefix marks a sealed environment value.
 const sealedPrefix = "sealed:"
 
-// SealText seals a value as text. purpose says what it is for; it opens for no other.
+// SealText seals a value and encodes it as text. It can only be opened with the same purpose.
 func SealText(key []byte, purpose, value string) (string, error) {
 	sealed, err := Seal(key, purpose, []byte(value))
 	if err != nil {
@@ -22,19 +22,18 @@ func SealText(key []byte, purpose, value string) (string, error) {
 func OpenText(key []byte, purpose, text string) (string, error) {
 	sealed, ok := cutSealed(text)
 	if !ok {
-		return "", fmt.Errorf("%w: %s: it was never sealed", ErrSealed, purpose)
+		return "", fmt.Errorf("%w: %s: the value is not sealed", ErrSealed, purpose)
 	}
 	value, err := Open(key, purpose, sealed)
 	return string(value), err
 }
 
-// SealEnv seals a secret value of a service as text for its spec. Its name is that of a
-// variable, or the path of a file.
+// SealEnv seals a service's secret as text for its spec. name is a variable name or a file path.
 func SealEnv(key []byte, service, name, value string) (string, error) {
 	return SealText(key, envPurpose(service, name), value)
 }
 
-// SealedEnv says whether a value is one that SealEnv made, by whatever key.
+// SealedEnv reports whether value has the form that SealEnv produces, regardless of the key.
 func SealedEnv(value string) bool {
 	_, ok := cutSealed(value)
 	return ok
@@ -56,14 +55,14 @@ func cutSealed(v string) ([]byte, bool) {
 
 func envPurpose(service, name string) string { return "env " + service + " " + name }
 
-// EncodeSealKey writes the key of a cluster as the file cluster.key holds it.
+// EncodeSealKey encodes a cluster key in the format of the cluster.key file.
 func EncodeSealKey(key []byte) []byte { return []byte(hex.EncodeToString(key) + "\n") }
 
-// DecodeSealKey reads what EncodeSealKey wrote. No error shows what was read.
+// DecodeSealKey decodes the output of EncodeSealKey. Its errors never include the input.
 func DecodeSealKey(b []byte) ([]byte, error) {
 	key, err := hex.DecodeString(strings.TrimSpace(string(b)))
 	if err != nil || len(key) != SealKeyLen {
-		return nil, fmt.Errorf("%w: the key of a cluster is %d hex digits", ErrSealed, 2*SealKeyLen)
+		return nil, fmt.Errorf("%w: expected a cluster key of %d hex digits", ErrSealed, 2*SealKeyLen)
 	}
 	return key, nil
 }

@@ -5,49 +5,50 @@ import (
 	"time"
 )
 
-// Node is one of the cluster, as its table and the node itself say.
+// Node describes a cluster node, based on the cluster state and on what the node reports.
 type Node struct {
 	ID     string
-	Public string // host:port at which it is asked whether it takes requests
-	// To is what clients are given for it; empty while that is not known.
+	Public string // host:port at which to probe whether it accepts requests
+	// To holds the addresses to publish for the node. It is empty while they are unknown.
 	To []string
-	// Goes: it was told to leave, or is drained.
+	// Goes is true if the node is leaving or drained.
 	Goes bool
-	// Dead by the table: it is not let in before that is over.
+	// Dead is true if the cluster considers the node dead. A dead node is not published again until
+	// that changes.
 	Dead bool
 }
 
-// nodeState is what is so of a node at the moment.
+// nodeState is the result of probing a node.
 type nodeState string
 
 const (
-	stateServing      nodeState = "takes requests"
-	stateLeaving      nodeState = "goes"               // it serves what it has, and wants nobody new
-	stateUnresponsive nodeState = "does not answer"    // a connection opens: its daemon begins anew, or hangs
-	stateUnreachable  nodeState = "can not be reached" // no connection opens
+	stateServing      nodeState = "serving"
+	stateLeaving      nodeState = "leaving"      // finishes its current requests but wants no new clients
+	stateUnresponsive nodeState = "unresponsive" // accepts connections, but its daemon is restarting or hung
+	stateUnreachable  nodeState = "unreachable"  // does not accept connections
 )
 
-// observation is a node with all that is remembered of it since this node leads.
+// observation is a node's current state together with its history during this leadership term.
 type observation struct {
 	Node
 	Is    nodeState
-	For   time.Duration // how long it has been so
-	In    bool          // clients are led to it
-	Pause time.Duration // how long it has to take requests before it is let in
+	For   time.Duration // how long it has been in this state
+	In    bool          // clients are currently directed to it
+	Pause time.Duration // how long it must be serving before it is published
 }
 
-// Limits of patience.
+// Grace periods before a failing node is withdrawn.
 const (
-	// unreachableGrace is longer than a lost packet takes to be sent again, and than a leader goes on
-	// that is cut off from the others (the lease of Raft).
+	// unreachableGrace is longer than a packet retransmission, and longer than the Raft lease for
+	// which a partitioned leader keeps acting.
 	unreachableGrace = 2 * time.Second
-	// unresponsiveGrace is longer than an upgrade takes: the service manager keeps the port open, and
-	// who connects meanwhile is served after it.
+	// unresponsiveGrace is longer than an upgrade. The service manager keeps the port open during
+	// one, and clients that connect in the meantime are served afterwards.
 	unresponsiveGrace = 15 * time.Second
 )
 
-// shouldPublish says whether clients are led to a node. How it is has to last for a while; cuts says
-// that its connections end as soon as nobody is led to it.
+// shouldPublish reports whether clients should be directed to the node. A state must last for a
+// while before it has an effect. cutsConns means that withdrawing a node breaks its connections.
 func (s observation) shouldPublish(cutsConns bool) bool {
 	switch s.Is {
 	case stateServing:
@@ -57,10 +58,10 @@ func (s observation) shouldPublish(cutsConns bool) bool {
 	case stateUnresponsive:
 		return s.In && s.For < unresponsiveGrace
 	}
-	return s.In && !s.Dead && s.For < unreachableGrace // the cluster is a witness too
+	return s.In && !s.Dead && s.For < unreachableGrace // the cluster's verdict counts as confirmation
 }
 
-// undecided says that nothing can be decided yet, for it is not known what clients have of a node.
+// undecided reports whether decisions must wait because the node's addresses are not known yet.
 func (s observation) undecided() bool {
 	switch {
 	case len(s.To) > 0 || s.Is == stateLeaving:
@@ -71,9 +72,9 @@ func (s observation) undecided() bool {
 	return s.For < unresponsiveGrace
 }
 
-// selectNodes returns the nodes that clients are to be led to. Where none of them takes requests it
-// is whoever does, and nil, which means that all stays as it is, where nobody does: a name
-// with a wrong address is better than one that has none.
+// selectNodes returns the IDs of the nodes to publish. If none of those is serving, it returns all
+// serving nodes instead. If no node is serving it returns nil, which means no change: a stale
+// address is better than none.
 func selectNodes(all []observation, cutsConns bool) []string {
 	var selected, serving []string
 	anyServing := false

@@ -9,23 +9,23 @@ import (
 	"time"
 )
 
-// nodeHistory is what a leader remembers of a node. The next one begins anew with what the post
-// says.
+// nodeHistory is what the leader remembers about a node. A new leader starts over from the target's
+// contents.
 type nodeHistory struct {
 	state         nodeState
 	since         time.Time
 	published     bool
 	holdDown      time.Duration
-	withdrawn     bool      // clients were led elsewhere before
-	republishedAt time.Time // when they were led to it again
+	withdrawn     bool      // it has been withdrawn before
+	republishedAt time.Time // when it was last published after a withdrawal
 }
 
-// observe asks all nodes at once.
-func (k *Keeper) observe(ctx context.Context, nodes []Node) []observation {
+// observe probes all nodes concurrently.
+func (u *Keeper) observe(ctx context.Context, nodes []Node) []observation {
 	states := make([]nodeState, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
-		wg.Go(func() { states[i] = k.probe(ctx, n.Public) })
+		wg.Go(func() { states[i] = u.probe(ctx, n.Public) })
 	}
 	wg.Wait()
 	now, next, out := time.Now(), map[string]nodeHistory{}, make([]observation, len(nodes))
@@ -34,9 +34,9 @@ func (k *Keeper) observe(ctx context.Context, nodes []Node) []observation {
 		if state == stateServing && n.Goes {
 			state = stateLeaving
 		}
-		m, known := k.history[n.ID]
+		m, known := u.history[n.ID]
 		if !known {
-			m.holdDown = k.cfg.Pause
+			m.holdDown = u.cfg.Pause
 		}
 		if !known || m.state != state {
 			m.state, m.since = state, now
@@ -44,12 +44,12 @@ func (k *Keeper) observe(ctx context.Context, nodes []Node) []observation {
 		next[n.ID] = m
 		out[i] = observation{Node: n, Is: state, For: now.Sub(m.since), In: m.published, Pause: m.holdDown}
 	}
-	k.history = next
+	u.history = next
 	return out
 }
 
-// PublicPort is where a node can be asked for requests: one whose proxy listens on every address
-// of its machine has named none of them.
+// ProbeAddress returns the address at which to probe a node's proxy. If the proxy listens on all
+// interfaces, it uses the node's own address.
 func PublicPort(addr, proxyAddr string) string {
 	host, port, err := net.SplitHostPort(proxyAddr)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
@@ -59,16 +59,16 @@ func PublicPort(addr, proxyAddr string) string {
 }
 
 const (
-	// stablePeriod is how long a node has to last for its next pause to be the shortest again.
+	// stablePeriod is how long a node must stay published for its hold-down time to be reset.
 	stablePeriod = 5 * time.Minute
-	// maxHoldDown of a node that comes and goes.
+	// maxHoldDown limits the hold-down time of a flapping node.
 	maxHoldDown = 2 * time.Minute
 )
 
-// setPublished remembers whether clients are led to a node. One that goes soon after it was let in
-// waits twice as long the next time.
-func (k *Keeper) setPublished(id string, published bool) {
-	m := k.history[id]
+// setPublished records whether a node is published. If a node is withdrawn soon after it was
+// published again, its hold-down time doubles.
+func (u *Keeper) setPublished(id string, published bool) {
+	m := u.history[id]
 	switch {
 	case published == m.published:
 	case published && m.withdrawn:
@@ -77,16 +77,16 @@ func (k *Keeper) setPublished(id string, published bool) {
 	case time.Since(m.republishedAt) < stablePeriod:
 		m.holdDown = min(2*m.holdDown, maxHoldDown)
 	default:
-		m.holdDown = k.cfg.Pause
+		m.holdDown = u.cfg.Pause
 	}
 	m.published, m.withdrawn = published, m.withdrawn || !published
-	k.history[id] = m
+	u.history[id] = m
 }
 
-// probeTimeout bounds a question to a node; a part of it is for the connection.
+// probeTimeout limits one probe. Half of it is allowed for connecting.
 const probeTimeout = time.Second
 
-// probeNode learns how a node is from its public port.
+// probeNode determines a node's state from its public port.
 func probeNode(ctx context.Context, addr string) nodeState {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -1,9 +1,9 @@
-// Package signpost keeps clients away from nodes that take no requests: it has a name, or
-// addresses that can move, lead to the others.
+// Package signpost implements failover for clients. It keeps a DNS name, or a set of movable
+// addresses, pointed at the nodes that accept requests.
 //
-// It promises that only the leader changes anything, that nobody is ever led to no node at
-// all, and that what it did before, or another leader, is read from where clients read it: a
-// leader remembers nothing. It knows no DNS and no cloud.
+// Only the leader makes changes, and it never publishes an empty set of nodes. It keeps no state
+// between terms: it reads the current addresses from the same place that clients do. The package
+// knows nothing about DNS or cloud providers.
 package signpost
 
 import (
@@ -16,35 +16,36 @@ import (
 	"time"
 )
 
-// Cluster is what is known of the nodes.
+// Cluster provides information about the nodes.
 type Cluster interface {
-	// Nodes are those that have not left. leads says whether it is for this node to act.
-	Nodes(ctx context.Context) (nodes []Node, leads bool, err error)
-	// Leads asks the others whether this node still leads.
+	// Nodes returns the nodes that have not left, and whether this node is the leader and should
+	// act.
+	Nodes(ctx context.Context) (nodes []Node, isLeader bool, err error)
+	// Leads confirms with the other nodes that this node is still the leader.
 	Leads(ctx context.Context) error
 }
 
-// Post is what clients find the nodes by.
+// Target is the DNS name or set of addresses through which clients find the nodes.
 type Post interface {
-	// Points returns whom it leads to, each as one of a node's To.
+	// Points returns the published addresses, in the form of Node.To.
 	Points(ctx context.Context) ([]string, error)
-	// Point has it lead to these and to nobody else, and says whether it did not before.
+	// Point publishes exactly the given addresses, and reports whether that changed anything.
 	Point(ctx context.Context, to []string) (changed bool, err error)
 }
 
-// Config of a Keeper.
+// Config configures an Updater.
 type Config struct {
-	Name   string // of the post, for people
+	Name   string // name of the target, for logs
 	Logger *slog.Logger
-	// Pause is how long a node that is back takes requests before clients are led to it; it
-	// grows for one that comes and goes.
+	// Pause is the hold-down time: how long a recovered node must be serving before it is published
+	// again. It grows for a flapping node.
 	Pause time.Duration
-	// Cuts: connections to a node end when nobody is led to it any more, so that one that goes
-	// keeps its clients until it has gone.
+	// Cuts is true if withdrawing a node breaks its connections. A leaving node then stays
+	// published until it is gone.
 	Cuts bool
 }
 
-// Keeper keeps one post.
+// Updater keeps one Target pointed at healthy nodes.
 type Keeper struct {
 	cfg     Config
 	cluster Cluster
@@ -52,35 +53,35 @@ type Keeper struct {
 	probe   func(ctx context.Context, addr string) nodeState
 
 	isLeader    bool
-	history     map[string]nodeHistory // of this term, by node
-	lastWritten []string               // whom to lead to, the post; nil after it was read
-	lastRead    time.Time              // when that was; zero before the first time of a term
-	retryAt     time.Time              // until when a failure is left alone
+	history     map[string]nodeHistory // by node ID, for the current term
+	lastWritten []string               // addresses last written to the target; nil after a read
+	lastRead    time.Time              // when the target was last read; zero at the start of a term
+	retryAt     time.Time              // no updates until this time, after a failure
 
 	mu           sync.Mutex
-	failingSince time.Time // of the first of the failures that go on
+	failingSince time.Time // time of the first of the consecutive failures
 	reason       string
 }
 
-// New starts nothing.
-func New(cfg Config, c Cluster, p Post) *Keeper {
-	return &Keeper{cfg: cfg, cluster: c, target: p, probe: probeNode, history: map[string]nodeHistory{}}
+// New returns an Updater. Call Run to start it.
+func New(cfg Config, c Cluster, target Post) *Keeper {
+	return &Keeper{cfg: cfg, cluster: c, target: target, probe: probeNode, history: map[string]nodeHistory{}}
 }
 
 const (
-	// probeInterval between two looks.
+	// probeInterval is the time between reconciliation passes.
 	probeInterval = 500 * time.Millisecond
-	// refreshInterval is how often the post is read though nothing has changed here: somebody may have
-	// changed it there.
+	// refreshInterval is how often the target is read even without local changes, because it may
+	// have been changed externally.
 	refreshInterval = 30 * time.Second
-	// retryDelay is the wait after a failure.
+	// retryDelay is the delay after a failure.
 	retryDelay = 2 * time.Second
-	// targetTimeout bounds one change.
+	// targetTimeout limits one read or update of the target.
 	targetTimeout = 10 * time.Second
 )
 
-// Run goes on until ctx ends.
-func (k *Keeper) Run(ctx context.Context) error {
+// Run updates the target until ctx is done.
+func (u *Keeper) Run(ctx context.Context) error {
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	for {
@@ -88,99 +89,99 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			k.recordResult(ctx, k.reconcile(ctx))
+			u.recordResult(ctx, u.reconcile(ctx))
 		}
 	}
 }
 
-// errSkipped leaves what was said of the last failure as it is.
-var errSkipped = errors.New("waits")
+// errSkipped means that a pass did nothing, so the last reported failure remains.
+var errSkipped = errors.New("skipped")
 
-func (k *Keeper) reconcile(ctx context.Context) error {
-	nodes, isLeader, err := k.cluster.Nodes(ctx)
+func (u *Keeper) reconcile(ctx context.Context) error {
+	nodes, isLeader, err := u.cluster.Nodes(ctx)
 	if err != nil {
 		return err
 	}
-	if isLeader != k.isLeader {
-		k.isLeader, k.history, k.lastRead, k.retryAt = isLeader, map[string]nodeHistory{}, time.Time{}, time.Time{}
+	if isLeader != u.isLeader {
+		u.isLeader, u.history, u.lastRead, u.retryAt = isLeader, map[string]nodeHistory{}, time.Time{}, time.Time{}
 	}
 	if !isLeader {
-		return k.checkAccess(ctx)
+		return u.checkAccess(ctx)
 	}
-	all := k.observe(ctx, nodes)
-	if time.Now().Before(k.retryAt) {
+	all := u.observe(ctx, nodes)
+	if time.Now().Before(u.retryAt) {
 		return errSkipped
 	}
-	if time.Since(k.lastRead) >= refreshInterval {
-		if err := k.readTarget(ctx, all); err != nil {
+	if time.Since(u.lastRead) >= refreshInterval {
+		if err := u.readTarget(ctx, all); err != nil {
 			return err
 		}
 	}
-	selected := selectNodes(all, k.cfg.Cuts)
+	selected := selectNodes(all, u.cfg.Cuts)
 	to := addressesOf(all, selected)
-	if len(to) == 0 || slices.Equal(to, k.lastWritten) {
+	if len(to) == 0 || slices.Equal(to, u.lastWritten) {
 		return nil
 	}
-	return k.writeTarget(ctx, all, selected, to)
+	return u.writeTarget(ctx, all, selected, to)
 }
 
-// checkAccess has a node that does not lead find out whether it could do this if it did: its key or
-// its way to the post may be wrong, and it would be seen when a leader is lost.
-func (k *Keeper) checkAccess(ctx context.Context) error {
-	if time.Since(k.lastRead) < refreshInterval {
+// checkAccess lets a follower verify that it could reach the target. Otherwise a bad key or network
+// path would go unnoticed until the leader is lost.
+func (u *Keeper) checkAccess(ctx context.Context) error {
+	if time.Since(u.lastRead) < refreshInterval {
 		return errSkipped
 	}
-	k.lastRead = time.Now()
+	u.lastRead = time.Now()
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	_, err := k.target.Points(ctx)
+	_, err := u.target.Points(ctx)
 	return err
 }
 
-// readTarget takes over what the post says: by another leader, or by a person.
-func (k *Keeper) readTarget(ctx context.Context, all []observation) error {
+// readTarget adopts the target's current addresses, which another leader or a user may have set.
+func (u *Keeper) readTarget(ctx context.Context, all []observation) error {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	current, err := k.target.Points(ctx)
+	current, err := u.target.Points(ctx)
 	if err != nil {
 		return err
 	}
-	k.lastWritten, k.lastRead = nil, time.Now()
+	u.lastWritten, u.lastRead = nil, time.Now()
 	for i := range all {
 		s := &all[i]
 		s.In = slices.ContainsFunc(s.To, func(to string) bool { return slices.Contains(current, to) })
-		m := k.history[s.ID]
+		m := u.history[s.ID]
 		m.published = s.In
-		k.history[s.ID] = m
+		u.history[s.ID] = m
 	}
 	return nil
 }
 
-func (k *Keeper) writeTarget(ctx context.Context, all []observation, selected, to []string) error {
+func (u *Keeper) writeTarget(ctx context.Context, all []observation, selected, to []string) error {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	if k.cluster.Leads(ctx) != nil { // another one will see to it
+	if u.cluster.Leads(ctx) != nil { // the new leader will do it
 		return errSkipped
 	}
-	changed, err := k.target.Point(ctx, to)
+	changed, err := u.target.Point(ctx, to)
 	if err != nil {
 		return err
 	}
-	k.lastWritten = to
+	u.lastWritten = to
 	var reasons []any
 	for _, s := range all {
 		if published := slices.Contains(selected, s.ID); published != s.In {
 			reasons = append(reasons, s.ID, string(s.Is))
-			k.setPublished(s.ID, published)
+			u.setPublished(s.ID, published)
 		}
 	}
 	if changed {
-		k.cfg.Logger.Info("clients are led elsewhere", "name", k.cfg.Name, "to", strings.Join(to, " "), slog.Group("because", reasons...))
+		u.cfg.Logger.Info("updated failover addresses", "name", u.cfg.Name, "to", strings.Join(to, " "), slog.Group("because", reasons...))
 	}
 	return nil
 }
 
-// addressesOf are what clients are given for these nodes.
+// addressesOf returns the sorted, distinct addresses of the selected nodes.
 func addressesOf(all []observation, selected []string) (to []string) {
 	for _, s := range all {
 		if slices.Contains(selected, s.ID) {
@@ -191,33 +192,34 @@ func addressesOf(all []observation, selected []string) (to []string) {
 	return slices.Compact(to)
 }
 
-// recordResult keeps what came of a pass; it logs the change, not each failure.
-func (k *Keeper) recordResult(ctx context.Context, err error) {
+// recordResult stores the result of a pass. It logs changes rather than every failure.
+func (u *Keeper) recordResult(ctx context.Context, err error) {
 	if errors.Is(err, errSkipped) || ctx.Err() != nil {
 		return
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
 	if err == nil {
-		if k.reason != "" {
-			k.cfg.Logger.Info("clients can be led again", "name", k.cfg.Name)
+		if u.reason != "" {
+			u.cfg.Logger.Info("failover updates recovered", "name", u.cfg.Name)
 		}
-		k.reason, k.failingSince = "", time.Time{}
+		u.reason, u.failingSince = "", time.Time{}
 		return
 	}
-	k.retryAt = time.Now().Add(retryDelay)
-	if k.reason == "" {
-		k.failingSince = time.Now()
+	u.retryAt = time.Now().Add(retryDelay)
+	if u.reason == "" {
+		u.failingSince = time.Now()
 	}
-	if text := err.Error(); text != k.reason {
-		k.reason = text
-		k.cfg.Logger.Error("clients can not be led elsewhere; tried again until it is done", "name", k.cfg.Name, "reason", err)
+	if text := err.Error(); text != u.reason {
+		u.reason = text
+		u.cfg.Logger.Error("failed to update failover addresses; will retry", "name", u.cfg.Name, "reason", err)
 	}
 }
 
-// Impaired says why and since when clients can not be led, if so.
-func (k *Keeper) Impaired() (reason string, since time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.reason, k.failingSince
+// Impaired reports why the target cannot be updated, and since when. The reason is empty if all is
+// well.
+func (u *Keeper) Impaired() (reason string, since time.Time) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.reason, u.failingSince
 }
