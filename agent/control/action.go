@@ -16,15 +16,15 @@ type Action struct {
 	Reason  string
 }
 
-// bounded cuts a plan to what one pass may do; the rest comes with the next.
-func bounded(plan []Action) []Action { return plan[:min(len(plan), maxActions)] }
+// limitActions cuts a plan to what one pass may do; the rest comes with the next.
+func limitActions(plan []Action) []Action { return plan[:min(len(plan), maxActions)] }
 
-// do proposes actions in order. A refusal means that the table has moved on since
+// proposeAll proposes actions in order. A refusal means that the table has moved on since
 // the plan was made: the next pass sees it. Any other error ends this pass, and
 // the term too once nothing has been committed for commitLimit.
-func (t *term) do(ctx context.Context, plan []Action) error {
+func (t *leaderTerm) proposeAll(ctx context.Context, plan []Action) error {
 	for _, a := range plan {
-		if answered, err := t.propose(ctx, a); !answered {
+		if resolved, err := t.propose(ctx, a); !resolved {
 			return err
 		}
 	}
@@ -32,55 +32,55 @@ func (t *term) do(ctx context.Context, plan []Action) error {
 }
 
 // propose commits one action; answered says that the table has taken or refused it.
-func (t *term) propose(ctx context.Context, a Action) (answered bool, err error) {
+func (t *leaderTerm) propose(ctx context.Context, a Action) (resolved bool, err error) {
 	if ctx.Err() != nil {
 		return false, nil
 	}
-	what := commandName(a.Command)
-	limited, cancel := context.WithTimeout(ctx, proposeTimeout)
+	name := commandName(a.Command)
+	proposeCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	switch _, err := t.prop.Propose(limited, a.Command); {
+	switch _, err := t.proposer.Propose(proposeCtx, a.Command); {
 	case err == nil:
-		t.committed()
-		t.metrics.actions.WithLabelValues(what, "done").Inc()
-		t.cfg.Logger.Debug("action", "command", what, "reason", a.Reason)
+		t.recordCommit()
+		t.metrics.actions.WithLabelValues(name, "done").Inc()
+		t.cfg.Logger.Debug("action", "command", name, "reason", a.Reason)
 		return true, nil
-	case refused(err):
-		t.committed()
-		t.metrics.actions.WithLabelValues(what, "refused").Inc()
-		t.cfg.Logger.Debug("action refused", "command", what, "reason", err)
+	case isRefusal(err):
+		t.recordCommit()
+		t.metrics.actions.WithLabelValues(name, "refused").Inc()
+		t.cfg.Logger.Debug("action refused", "command", name, "reason", err)
 		return true, nil
 	case ctx.Err() != nil:
 		return false, nil
 	default:
-		t.metrics.actions.WithLabelValues(what, "failed").Inc()
-		return false, t.uncommitted(err)
+		t.metrics.actions.WithLabelValues(name, "failed").Inc()
+		return false, t.recordCommitFailure(err)
 	}
 }
 
-func (t *term) committed() {
+func (t *leaderTerm) recordCommit() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.failing = time.Time{}
+	t.failingSince = time.Time{}
 }
 
-// uncommitted notes a command that was not committed; it is an error once that has
+// recordCommitFailure notes a command that was not committed; it is an error once that has
 // lasted.
-func (t *term) uncommitted(err error) error {
+func (t *leaderTerm) recordCommitFailure(err error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.failing.IsZero() {
-		t.failing = time.Now()
+	if t.failingSince.IsZero() {
+		t.failingSince = time.Now()
 		t.cfg.Logger.Warn("command not committed; trying again", "reason", err)
 	}
-	if lasting := time.Since(t.failing); lasting >= commitLimit {
-		return fmt.Errorf("nothing committed for %s: %w", lasting.Round(time.Millisecond), err)
+	if elapsed := time.Since(t.failingSince); elapsed >= commitLimit {
+		return fmt.Errorf("nothing committed for %s: %w", elapsed.Round(time.Millisecond), err)
 	}
 	return nil
 }
 
-// refused says whether err is the table's own answer.
-func refused(err error) bool {
+// isRefusal says whether err is the table's own answer.
+func isRefusal(err error) bool {
 	for _, refusal := range []error{
 		fsm.ErrStale, fsm.ErrNoSuchService, fsm.ErrNoSuchRow, fsm.ErrNoSuchNode, fsm.ErrExists, fsm.ErrPortInUse,
 		fsm.ErrAddrInUse, fsm.ErrNodeInUse, fsm.ErrNodeDown, fsm.ErrOutOfRange, fsm.ErrForeign,

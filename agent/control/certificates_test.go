@@ -157,7 +157,7 @@ func TestCertificatePlan(t *testing.T) {
 			_ = w.apply(rapid.SampledFrom([]fsm.Command{
 				server, fsm.SetACME{By: "bob"}, fsm.PutService{Spec: fsm.Spec{Name: "s" + name[:1], Image: "x", Hosts: []string{name}}.WithDefaults()}, fsm.RemoveService{Name: "s" + name[:1]},
 				fsm.AskCertificate{Name: name}, fsm.PutCertificate{Names: []string{name}, Pair: pair}, fsm.RemoveCertificate{Names: []string{name}},
-				beginning(w.s, name, w.now), fsm.EndOrder{Name: name, Pair: pair}, failure(beginning(w.s, name, w.now), w.now, 0, errors.New("no")),
+				beginOrderCommand(w.s, name, w.now), fsm.EndOrder{Name: name, Pair: pair}, failedOrderCommand(beginOrderCommand(w.s, name, w.now), w.now, 0, errors.New("no")),
 			}).Draw(t, "command"))
 		}
 		orders, forget, again := planCertificates(w.s, w.now)
@@ -170,7 +170,7 @@ func TestCertificatePlan(t *testing.T) {
 				t.Fatalf("%s is ordered at %d: %+v", name, w.now, c)
 			}
 			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.Pair{Chain: []byte("new"), Key: "k", From: w.now, Until: w.now + 1e6}})
-			if err := w.apply(beginning(w.s, name, w.now)); err != nil {
+			if err := w.apply(beginOrderCommand(w.s, name, w.now)); err != nil {
 				t.Fatalf("%s can not be ordered: %v", name, err)
 			}
 			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.Pair{Chain: []byte("newer"), Key: "k", From: w.now, Until: w.now + 1e6}})

@@ -132,7 +132,7 @@ type Config struct {
 type Control struct {
 	cfg      Config
 	views    Views
-	prop     Proposer
+	proposer Proposer
 	members  Members
 	peers    Peers
 	voters   Voters
@@ -148,13 +148,13 @@ func New(cfg Config, views Views, prop Proposer, members Members, peers Peers, v
 		cfg.Interval = defaultInterval
 	}
 	if cfg.Stable <= 0 {
-		cfg.Stable = defaultStable
+		cfg.Stable = defaultStableTime
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	return &Control{
-		cfg: cfg, views: views, prop: prop, members: members, peers: peers, voters: voters,
+		cfg: cfg, views: views, proposer: prop, members: members, peers: peers, voters: voters,
 		prober: newProber(cfg.Dial), metrics: newMetrics(cfg.Registry), suspects: make(chan rowKey, maxSuspects),
 	}
 }
@@ -171,6 +171,6 @@ func (c *Control) Suspect(service string, number int, generation uint64) {
 	}
 }
 
-// timeout of a probe: the spec's. One that is longer than the interval was asked for; the
+// probeTimeout of a probe: the spec's. One that is longer than the interval was asked for; the
 // next probe waits for its end.
-func (c *Control) timeout(s fsm.Spec) time.Duration { return time.Duration(s.Health.Timeout) }
+func (c *Control) probeTimeout(s fsm.Spec) time.Duration { return time.Duration(s.Health.Timeout) }

@@ -18,8 +18,8 @@ func (firstReleasePeers) ProbeFrom(context.Context, string, fsm.Container) error
 
 func TestErrUnhealthyCountsAsFailedHealthCheck(t *testing.T) {
 	c := &Control{peers: firstReleasePeers{}}
-	err := c.fromOwner(t.Context(), fsm.Container{}, fsm.Service{})
-	if _, ok := errors.AsType[*Unhealthy](err); !ok || errors.Is(err, errUnasked) {
+	err := c.probeFromOwner(t.Context(), fsm.Container{}, fsm.Service{})
+	if _, ok := errors.AsType[*Unhealthy](err); !ok || errors.Is(err, errProbeUnavailable) {
 		t.Errorf("probe result = %v, want an *Unhealthy", err)
 	}
 	if !errors.Is(&Unhealthy{Reason: "status 500"}, ErrUnhealthy) {

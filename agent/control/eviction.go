@@ -13,20 +13,20 @@ import (
 func mustMove(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) bool {
 	n, _ := v.Node(row.Node)
 	staysDead := n.Status == fsm.NodeDead && now >= replacementDue(n)
-	return evicted(v, sv, row) || misplaced(v, sv, row) || reaped(n, now) || staysDead && replaceable(v, sv, row)
+	return isEvicted(v, sv, row) || violatesLabels(v, sv, row) || deadTooLong(n, now) || staysDead && canReplaceUnstopped(v, sv, row)
 }
 
 // replacementDue is the stamp (ms) from which the containers that answer on a dead node are replaced.
 func replacementDue(n fsm.Node) int64 { return n.Since + replaceAfter.Milliseconds() }
 
-// replaceable reports whether a container may be replaced although nobody can stop it: it has no
+// canReplaceUnstopped reports whether a container may be replaced although nobody can stop it: it has no
 // data, and its service allows the old and the new one to run together.
-func replaceable(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
+func canReplaceUnstopped(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	return !hasData(v, sv.Spec) && !hasData(v, sv.SpecOf(row)) && !v.StopsFirst(sv.Spec)
 }
 
 // blockedRows are the kept rows that have to move, beyond the number that other nodes can take.
-func (s staff) blockedRows(v *fsm.State, now int64) []fsm.Container {
+func (s replicaSet) blockedRows(v *fsm.State, now int64) []fsm.Container {
 	var moving []fsm.Container
 	for _, row := range s.kept {
 		if row.NextNode == "" && mustMove(v, s.service, row, now) {
@@ -39,19 +39,19 @@ func (s staff) blockedRows(v *fsm.State, now int64) []fsm.Container {
 	return moving[min(len(moving), s.freeSlots(v)):]
 }
 
-func (s staff) isBlocked(row fsm.Container) bool {
+func (s replicaSet) isBlocked(row fsm.Container) bool {
 	return slices.ContainsFunc(s.blocked, func(o fsm.Container) bool { return o.Number == row.Number })
 }
 
 // freeSlots is how many rows of the service can move, given the nodes' labels and scale.per_node.
-func (s staff) freeSlots(v *fsm.State) int {
+func (s replicaSet) freeSlots(v *fsm.State) int {
 	perNode, on := s.service.Spec.Scale.PerNode, map[string]int{}
 	for _, row := range s.kept {
-		on[home(row)]++
+		on[targetNode(row)]++
 	}
 	free := len(s.kept) - s.wanted // missing rows are placed first
 	for _, n := range v.Nodes {
-		if !eligible(s.service.Spec, n) {
+		if !isEligible(s.service.Spec, n) {
 			continue
 		}
 		if perNode == 0 {
@@ -62,16 +62,16 @@ func (s staff) freeSlots(v *fsm.State) int {
 	return max(0, free)
 }
 
-// eligible reports whether a node can get containers of a service. A suspect node counts, so that
+// isEligible reports whether a node can get containers of a service. A suspect node counts, so that
 // a moment of doubt does not call off a move.
-func eligible(spec fsm.Spec, n fsm.Node) bool {
-	return !gone(n.Status) && !n.Leaving() && spec.Takes(n)
+func isEligible(spec fsm.Spec, n fsm.Node) bool {
+	return !isDown(n.Status) && !n.Leaving() && spec.Takes(n)
 }
 
 // whyBlocked says why no node can take the blocked rows of a service, and what to do.
 func whyBlocked(v *fsm.State, sv fsm.Service) string {
-	if !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return eligible(sv.Spec, n) }) {
-		return nowhere(sv.Spec)
+	if !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return isEligible(sv.Spec, n) }) {
+		return noNodeReason(sv.Spec)
 	}
 	return fmt.Sprintf("every other node that may run it is at scale.per_node (%d): add a node, raise scale.per_node, or run fewer containers", sv.Spec.Scale.PerNode)
 }
@@ -88,7 +88,7 @@ func DrainObstacles(v *fsm.State, node string, now int64) string {
 		if i < 0 {
 			continue
 		}
-		if why := staffOf(v, sv, move{}, now).moveObstacle(v, node, now); why != "" {
+		if why := replicaSetOf(v, sv, rebalanceMove{}, now).moveObstacle(v, node, now); why != "" {
 			reasons = append(reasons, fmt.Sprintf("%s cannot move: %s", sv.Name, why))
 		}
 	}
@@ -98,8 +98,8 @@ func DrainObstacles(v *fsm.State, node string, now int64) string {
 	return strings.Join(reasons, "; ")
 }
 
-// obstacles is DrainObstacles as the continuation of a sentence.
-func obstacles(v *fsm.State, node string, now int64) string {
+// drainObstaclesSuffix is DrainObstacles as the continuation of a sentence.
+func drainObstaclesSuffix(v *fsm.State, node string, now int64) string {
 	if why := DrainObstacles(v, node, now); why != "" {
 		return "; " + why
 	}
@@ -107,24 +107,24 @@ func obstacles(v *fsm.State, node string, now int64) string {
 }
 
 // moveObstacle says what keeps the rows of a service on a node that they have to leave, or is empty.
-func (s staff) moveObstacle(v *fsm.State, node string, now int64) string {
+func (s replicaSet) moveObstacle(v *fsm.State, node string, now int64) string {
 	if slices.ContainsFunc(s.blocked, func(row fsm.Container) bool { return row.Node == node }) {
 		return whyBlocked(v, s.service)
 	}
-	if s.unprepared || s.supply.failed {
-		return s.supply.why
+	if s.awaitsTask || s.pull.failed {
+		return s.pull.waitReason
 	}
-	if s.alone {
+	if s.stopFirst {
 		return ""
 	}
 	for _, row := range slices.Concat(s.extra, s.kept) {
-		if row.Node != node && !row.Status && (row.Failures > 0 || !s.mayCome(row, now)) {
-			why, _, _ := strings.Cut(orNothing(row.Reason), backOffMark)
+		if row.Node != node && !row.Status && (row.Failures > 0 || !s.mayRecover(row, now)) {
+			why, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
 			return fmt.Sprintf("it waits for %s/%d on %s to become healthy (%s)", row.Service, row.Number, row.Node, why)
 		}
 	}
 	if len(s.extra) == 0 {
-		return noStandIn(newPlacing(v), s)
+		return standInObstacle(newScheduler(v), s)
 	}
 	return ""
 }
@@ -136,14 +136,14 @@ func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now in
 	switch {
 	case awaitsNode(v, sv, row) == "" && mustMove(v, sv, row, now):
 		why := fmt.Sprintf("node %s is dead; a container on another node has to be healthy first", n.ID)
-		if obstacle := staffOf(v, sv, move{}, now).moveObstacle(v, n.ID, now); obstacle != "" {
+		if obstacle := replicaSetOf(v, sv, rebalanceMove{}, now).moveObstacle(v, n.ID, now); obstacle != "" {
 			why = fmt.Sprintf("node %s is dead; %s", n.ID, obstacle)
 		}
-		return Pending{"replace " + name, why, waiting}
-	case replaceable(v, sv, row):
+		return Pending{"replace " + name, why, noDueTime}
+	case canReplaceUnstopped(v, sv, row):
 		return Pending{"replace " + name, fmt.Sprintf("unless node %s is back by then", n.ID), replacementDue(n) - now}
 	case hasData(v, sv.Spec) || hasData(v, sv.SpecOf(row)):
-		return Pending{"keep " + name + " on " + n.ID, "its data are there: start orchd on that node", waiting}
+		return Pending{"keep " + name + " on " + n.ID, "its data are there: start orchd on that node", noDueTime}
 	}
-	return Pending{"keep " + name + " on " + n.ID, "it has to stop before its replacement starts (rollout.order): start orchd on that node", waiting}
+	return Pending{"keep " + name + " on " + n.ID, "it has to stop before its replacement starts (rollout.order): start orchd on that node", noDueTime}
 }

@@ -42,7 +42,7 @@ func (m *model) join(id string) {
 func (m *model) run(d time.Duration, checks ...func()) {
 	for range d / time.Second {
 		m.now += 1000
-		seen, reports := map[rowKey]observation{}, map[string]Report{}
+		seen, reports := map[rowKey]probeState{}, map[string]Report{}
 		for _, row := range m.s.Containers {
 			observed := fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Running}
 			if row.Desired == fsm.Stopped || m.fails(row) {
@@ -51,7 +51,7 @@ func (m *model) run(d time.Duration, checks ...func()) {
 			if m.up(row.Node) {
 				m.try(observed)
 			}
-			seen[keyOf(row)] = observation{Probed: true, Healthy: true, Was: true}
+			seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: true, Was: true}
 		}
 		for _, n := range m.s.Nodes {
 			reports[n.ID] = Report{Serving: m.s.Applied}
@@ -94,7 +94,7 @@ func (m *model) wantNodes(service, want string) {
 func (m *model) unchanged() func() {
 	before := m.s.Containers
 	return func() {
-		if !slices.EqualFunc(before, m.s.Containers, func(a, b fsm.Container) bool { return keyOf(a) == keyOf(b) && a.Desired == b.Desired }) {
+		if !slices.EqualFunc(before, m.s.Containers, func(a, b fsm.Container) bool { return rowKeyOf(a) == rowKeyOf(b) && a.Desired == b.Desired }) {
 			m.t.Fatalf("containers = %+v, want %+v", m.s.Containers, before)
 		}
 	}

@@ -8,22 +8,22 @@ import (
 	"orch/fsm"
 )
 
-// barred are the nodes that do not have the labels that a service asks for.
-func barred(v *fsm.State) map[post]bool {
-	out := map[post]bool{}
+// labelMismatches are the nodes that do not have the labels that a service asks for.
+func labelMismatches(v *fsm.State) map[nodeService]bool {
+	out := map[nodeService]bool{}
 	for _, sv := range v.Services {
 		for _, n := range v.Nodes {
 			if !sv.Spec.Takes(n) {
-				out[post{n.ID, sv.Name}] = true
+				out[nodeService{n.ID, sv.Name}] = true
 			}
 		}
 	}
 	return out
 }
 
-// misplaced says whether a row is on a node that its service does not ask for, while there is one
+// violatesLabels says whether a row is on a node that its service does not ask for, while there is one
 // that it does. What has a volume stays with its data.
-func misplaced(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
+func violatesLabels(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
 	if sv.Spec.Takes(n) || hasData(v, sv.Spec) {
 		return false
@@ -33,8 +33,8 @@ func misplaced(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	})
 }
 
-// nowhere says what a service waits for that has no node to go to.
-func nowhere(s fsm.Spec) string {
+// noNodeReason says what a service waits for that has no node to go to.
+func noNodeReason(s fsm.Spec) string {
 	if len(s.Nodes) == 0 {
 		return "it waits for a node that is alive and not drained: start one, or 'orchctl undrain' one"
 	}

@@ -34,10 +34,10 @@ func TestWhereContainersGo(t *testing.T) {
 	} {
 		s := spec(1)
 		c.edit(&s)
-		p := newPlacing(labelled(fsm.Service{Name: "acts", Spec: s}, c.nodes...))
+		p := newScheduler(labelled(fsm.Service{Name: "acts", Spec: s}, c.nodes...))
 		var got []string
 		for range 6 {
-			if node, ok := p.node("", "acts"); ok {
+			if node, ok := p.pickNode("", "acts"); ok {
 				got = append(got, node)
 			}
 		}
@@ -51,12 +51,12 @@ func TestWhereContainersGo(t *testing.T) {
 func TestStandInMayBeOneMore(t *testing.T) {
 	s := spec(1)
 	s.Scale.PerNode = 1
-	p := newPlacing(labelled(fsm.Service{Name: "acts", Spec: s}, "a"))
-	p.node("", "acts")
-	if _, ok := p.node("", "acts"); ok {
+	p := newScheduler(labelled(fsm.Service{Name: "acts", Spec: s}, "a"))
+	p.pickNode("", "acts")
+	if _, ok := p.pickNode("", "acts"); ok {
 		t.Error("a second one has a place")
 	}
-	if _, ok := p.standIn("acts"); !ok {
+	if _, ok := p.pickStandInNode("acts"); !ok {
 		t.Error("a stand-in has none")
 	}
 }
@@ -69,7 +69,7 @@ func TestLabelsMoveContainers(t *testing.T) {
 	sv := fsm.Service{Name: "acts", Spec: s}
 	row := fsm.Container{Service: "acts", Number: 1, Node: "a"}
 	for want, v := range map[bool]*fsm.State{true: labelled(sv, "a", "b disk=ssd"), false: labelled(sv, "a", "b")} {
-		if got := misplaced(v, sv, row); got != want {
+		if got := violatesLabels(v, sv, row); got != want {
 			t.Errorf("with %+v: %t", v.Nodes, got)
 		}
 	}
@@ -81,11 +81,11 @@ func TestLabelsMoveContainers(t *testing.T) {
 			t.Errorf("with %v: %+v", nodes, plan)
 		}
 	}
-	if why := nowhere(s); !strings.Contains(why, "disk=ssd") || !strings.Contains(why, "orchctl label") {
+	if why := noNodeReason(s); !strings.Contains(why, "disk=ssd") || !strings.Contains(why, "orchctl label") {
 		t.Errorf("it waits, and says %s", why)
 	}
 	sv.Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
-	if misplaced(labelled(sv, "a", "b disk=ssd"), sv, row) {
+	if violatesLabels(labelled(sv, "a", "b disk=ssd"), sv, row) {
 		t.Error("a container leaves its data")
 	}
 }

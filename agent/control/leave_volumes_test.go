@@ -16,7 +16,7 @@ func TestNodeLeavesOnlyAfterItsOldCopyIsSetAside(t *testing.T) {
 		w.try(fsm.ReportVolumes{Node: node, Seen: w.s.Applied, Directories: found})
 	}
 	leaves := func() bool {
-		return slices.ContainsFunc(planVoters(w.s, nil, nil, Config{Now: func() int64 { return w.now }}), func(c change) bool { return c.do == setLeft })
+		return slices.ContainsFunc(planVoters(w.s, nil, nil, Config{Now: func() int64 { return w.now }}), func(c membershipChange) bool { return c.kind == markLeft })
 	}
 	report(source, fsm.FoundDirectory{Key: "db", Epoch: w.s.Volumes[0].Epoch})
 	w.setStatus(source, fsm.NodeDraining)

@@ -13,10 +13,10 @@ const (
 	// replaceAfter is how long a node may be dead before the containers that still answer there are
 	// replaced. It is far longer than a restart of orchd, which must replace nothing.
 	replaceAfter = 2 * time.Minute
-	// defaultStable is how long a new member must have been fit without a break until
+	// defaultStableTime is how long a new member must have been fit without a break until
 	// it gets its vote: of three voters one that comes and goes stops every write. On
 	// one network two seconds are several elections; agent takes it from the profile.
-	defaultStable = 2 * time.Second
+	defaultStableTime = 2 * time.Second
 	// lagLimit is how long a member may take to apply what the leader had applied, and
 	// still count as one that acknowledges: several times what an idle follower hears
 	// late of a commit on the slowest profile (0.4 s).
@@ -32,27 +32,27 @@ const (
 	// wrong plan is seen before it is done.
 	maxActions = 64
 
-	// quickProbe is the time between probes of a container that has not answered
+	// fastProbeInterval is the time between probes of a container that has not answered
 	// yet, and the least between two probes of a suspect: short against a start of 0.2 s.
-	quickProbe = 30 * time.Millisecond
-	// firstProbe is that time at first, when most begin to listen; it grows by 1 ms a probe.
-	firstProbe = 4 * time.Millisecond
+	fastProbeInterval = 30 * time.Millisecond
+	// firstProbeInterval is that time at first, when most begin to listen; it grows by 1 ms a probe.
+	firstProbeInterval = 4 * time.Millisecond
 	// dialTimeout bounds the connecting: a removed container's bridge address says
 	// nothing for 3 s, and a machine on the same network answers within a few ms.
 	dialTimeout = 500 * time.Millisecond
-	// settle is how long a silence waits for the others of its round: those that
+	// failureHold is how long a silence waits for the others of its round: those that
 	// began together time out together, give or take some scheduling.
-	settle = 50 * time.Millisecond
-	// opinionSpare is the time for the way of a question to the owner and back,
+	failureHold = 50 * time.Millisecond
+	// opinionMargin is the time for the way of a question to the owner and back,
 	// beside the probe it asks for.
-	opinionSpare = 250 * time.Millisecond
-	// commandSpare is the same for a command, which has to be started, and ended when it is late.
-	commandSpare = 2 * time.Second
-	// quickCommand is quickProbe for a command, which costs a tenth of a second of a core.
-	quickCommand = 500 * time.Millisecond
-	// massMinimum is the least number of rows of which more than half failing
+	opinionMargin = 250 * time.Millisecond
+	// commandMargin is the same for a command, which has to be started, and ended when it is late.
+	commandMargin = 2 * time.Second
+	// fastCommandInterval is fastProbeInterval for a command, which costs a tenth of a second of a core.
+	fastCommandInterval = 500 * time.Millisecond
+	// minMassFailure is the least number of rows of which more than half failing
 	// looks like a fault of the one who probes.
-	massMinimum = 3
+	minMassFailure = 3
 
 	// proposeTimeout bounds one command; the next pass proposes again.
 	proposeTimeout = 3 * time.Second
@@ -63,10 +63,10 @@ const (
 	barrierTimeout = 10 * time.Second
 	// transferTimeout bounds the handing over of leadership.
 	transferTimeout = 5 * time.Second
-	// firstPause and lastPause bound the wait before a term is tried again where
+	// minTermRetry and maxTermRetry bound the wait before a term is tried again where
 	// leadership could not be moved (a node alone, for one).
-	firstPause = time.Second
-	lastPause  = 30 * time.Second
+	minTermRetry = time.Second
+	maxTermRetry = 30 * time.Second
 
 	// drainInterval is the time between two looks at what is still in flight:
 	// short, for a scale-down ends with the last answer.

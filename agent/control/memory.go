@@ -14,7 +14,7 @@ import (
 type memoryFit int
 
 const (
-	hasRoom       memoryFit = iota
+	hasCapacity   memoryFit = iota
 	overcommitted           // it would fit if the node had fewer containers
 	tooSmall
 )
@@ -35,13 +35,13 @@ func newMemoryUse(v *fsm.State) memoryUse {
 	return m
 }
 
-// count adds the rows of a service, each with limit.
-func (m memoryUse) count(s staff, limit int64) {
+// addService adds the rows of a service, each with limit.
+func (m memoryUse) addService(s replicaSet, limit int64) {
 	for _, row := range s.kept {
-		m.add(home(row), limit, false)
+		m.add(targetNode(row), limit, false)
 	}
 	for _, row := range s.extra {
-		m.add(home(row), limit, true)
+		m.add(targetNode(row), limit, true)
 	}
 }
 
@@ -61,7 +61,7 @@ func (m memoryUse) fit(node string, limit int64, standIn bool) memoryFit {
 	}
 	switch {
 	case total == 0 || used+limit <= total:
-		return hasRoom
+		return hasCapacity
 	case limit <= total:
 		return overcommitted
 	}
@@ -73,7 +73,7 @@ func (m memoryUse) fit(node string, limit int64, standIn bool) memoryFit {
 // that keeps small machines balanced, where default limits leave room on no node.
 func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
 	switch fit := m.fit(to, limit, false); {
-	case fit == hasRoom:
+	case fit == hasCapacity:
 		return true
 	case fit == tooSmall && limit <= m.total[from], m.total[from] == 0:
 		return false
@@ -81,15 +81,15 @@ func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
 	return (m.kept[to]+limit)*m.total[from] <= m.kept[from]*m.total[to]
 }
 
-// roomierNode finds a node with room for a row whose update raises its memory limit beyond what its
+// nodeWithMoreMemory finds a node with room for a row whose update raises its memory limit beyond what its
 // own node has left. Nothing else moves a running container because of memory.
-func (p *placing) roomierNode(sv fsm.Service, row fsm.Container) (string, bool) {
+func (p *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (string, bool) {
 	limit := sv.Spec.Resources.MemoryMiB
-	if limit <= sv.SpecOf(row).Resources.MemoryMiB || p.memory.fit(row.Node, 0, false) == hasRoom || hasData(p.view, sv.Spec) {
+	if limit <= sv.SpecOf(row).Resources.MemoryMiB || p.memory.fit(row.Node, 0, false) == hasCapacity || hasData(p.view, sv.Spec) {
 		return "", false
 	}
-	node, ok := p.best(func(at post) bool {
-		return p.memory.fit(at.node, limit, false) != hasRoom || p.full(at) || p.unfit[at] != 0
+	node, ok := p.pickNodeExcluding(func(at nodeService) bool {
+		return p.memory.fit(at.node, limit, false) != hasCapacity || p.atNodeLimit(at) || p.unfit[at] != 0
 	}, sv.Name)
 	if ok {
 		p.memory.kept[row.Node] -= limit
@@ -103,45 +103,45 @@ func MemoryNotes(v *fsm.State) (notes []string) {
 	m, movable := newMemoryUse(v), map[string][]fsm.Spec{}
 	for _, sv := range v.Services {
 		s, limit := splitRows(v, sv), sv.Spec.Resources.ExplicitMemoryMiB()
-		m.count(s, limit)
+		m.addService(s, limit)
 		for _, row := range s.kept {
 			if limit > 0 && len(v.RowVolumes(row)) == 0 && awaitsNode(v, sv, row) == "" {
-				movable[home(row)] = append(movable[home(row)], sv.Spec)
+				movable[targetNode(row)] = append(movable[targetNode(row)], sv.Spec)
 			}
 		}
 	}
 	var over, uncovered []string
 	for _, n := range v.Nodes {
-		if !gone(n.Status) && m.fit(n.ID, 0, false) != hasRoom {
+		if !isDown(n.Status) && m.fit(n.ID, 0, false) != hasCapacity {
 			over = append(over, fmt.Sprintf("%s (%d of %d MiB)", n.ID, m.kept[n.ID], n.MemoryMiB))
 		}
-		if services := m.withoutRoom(v, n.ID, movable[n.ID]); len(services) > 0 {
+		if services := m.servicesWithoutCapacity(v, n.ID, movable[n.ID]); len(services) > 0 {
 			uncovered = append(uncovered, fmt.Sprintf("%s (%s)", n.ID, strings.Join(services, ", ")))
 		}
 	}
 	const advice = "add a node or memory, or lower resources.memory_mib"
 	if len(over) > 0 {
-		notes = append(notes, fmt.Sprintf("memory limits add up to more than the node has on %s; containers may be killed for lack of memory: %s", list(over), advice))
+		notes = append(notes, fmt.Sprintf("memory limits add up to more than the node has on %s; containers may be killed for lack of memory: %s", joinNames(over), advice))
 	}
 	if len(uncovered) > 0 {
-		notes = append(notes, fmt.Sprintf("the other nodes do not have the memory for the containers of %s if that node is lost; they would start anyway: %s", list(uncovered), advice))
+		notes = append(notes, fmt.Sprintf("the other nodes do not have the memory for the containers of %s if that node is lost; they would start anyway: %s", joinNames(uncovered), advice))
 	}
 	return notes
 }
 
-// withoutRoom packs the containers of a lost node onto the others, the largest first, and returns
+// servicesWithoutCapacity packs the containers of a lost node onto the others, the largest first, and returns
 // the services of those that are left over. One that no other node may run is not about memory.
-func (m memoryUse) withoutRoom(v *fsm.State, lost string, containers []fsm.Spec) (services []string) {
+func (m memoryUse) servicesWithoutCapacity(v *fsm.State, lost string, containers []fsm.Spec) (services []string) {
 	m.kept = maps.Clone(m.kept)
 	slices.SortStableFunc(containers, func(a, b fsm.Spec) int { return cmp.Compare(b.Resources.MemoryMiB, a.Resources.MemoryMiB) })
 	for _, spec := range containers {
 		limit, candidates, best := spec.Resources.MemoryMiB, 0, ""
 		for _, n := range v.Nodes {
-			if n.ID == lost || !eligible(spec, n) {
+			if n.ID == lost || !isEligible(spec, n) {
 				continue
 			}
 			candidates++
-			if m.fit(n.ID, limit, false) == hasRoom && (best == "" || m.total[n.ID]-m.kept[n.ID] < m.total[best]-m.kept[best]) {
+			if m.fit(n.ID, limit, false) == hasCapacity && (best == "" || m.total[n.ID]-m.kept[n.ID] < m.total[best]-m.kept[best]) {
 				best = n.ID
 			}
 		}

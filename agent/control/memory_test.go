@@ -98,7 +98,7 @@ func TestRebalancingWithMemorySettles(t *testing.T) {
 		m.try(fsm.DrainNode{ID: late})
 		m.run(100 * time.Second)
 		m.run(20*time.Second, m.unchanged())
-		if healthy(m.s.Containers) != containers || overcommitted() && !before {
+		if countHealthy(m.s.Containers) != containers || overcommitted() && !before {
 			t.Fatalf("containers = %+v, notes = %q; want %d healthy and no new overcommitment", m.s.Containers, MemoryNotes(m.s), containers)
 		}
 	})

@@ -204,7 +204,7 @@ func TestBalanceSpreadsEachService(t *testing.T) {
 	slices.SortFunc(v.Containers, func(a, b fsm.Container) int {
 		return cmp.Or(strings.Compare(a.Service, b.Service), a.Number-b.Number)
 	})
-	if got, want := balance(v, now), (move{"many", 2, "c"}); got != want {
+	if got, want := nextRebalance(v, now), (rebalanceMove{"many", 2, "c"}); got != want {
 		t.Errorf("%+v moves, want %+v", got, want)
 	}
 }
@@ -241,9 +241,9 @@ func TestNoPlanTakesWhatServes(t *testing.T) {
 			}
 		}
 		health := func() []Action {
-			seen := map[rowKey]observation{}
+			seen := map[rowKey]probeState{}
 			for _, r := range w.s.Containers {
-				seen[keyOf(r)] = observation{Probed: true, Healthy: true, Was: true}
+				seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, Was: true}
 			}
 			return planHealth(w.s, seen, w.now, 0)
 		}

@@ -246,7 +246,7 @@ func (o *owner) tend(ctx context.Context, row fsm.Container, runs map[rowKey]str
 	see := func(p fsm.Phase, reason string, taken bool) {
 		_, _ = o.c.Propose(ctx, fsm.Observe{Node: o.node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: p, Reason: reason, PortTaken: taken})
 	}
-	k := keyOf(row)
+	k := rowKeyOf(row)
 	switch {
 	case row.Desired == fsm.Stopped:
 		o.c.net.stop(address(row))

@@ -6,12 +6,12 @@ import (
 )
 
 func TestNewContainerIsAskedOftenAtFirst(t *testing.T) {
-	var w watch
+	var w rowWatch
 	began := time.Now()
 	for now := began; now.Sub(began) < 2*time.Second; now = w.next {
-		w.take(&Unhealthy{Reason: "refused"}, now, now.Add(time.Second), true, true)
+		w.recordProbe(&Unhealthy{Reason: "refused"}, now, now.Add(time.Second), true, true)
 		age, pause := now.Sub(began), w.next.Sub(now)
-		if age < 100*time.Millisecond && pause > quickProbe/2 || age > time.Second && pause != quickProbe {
+		if age < 100*time.Millisecond && pause > fastProbeInterval/2 || age > time.Second && pause != fastProbeInterval {
 			t.Fatalf("%v after its start it is asked again in %v", age, pause)
 		}
 	}

@@ -16,8 +16,8 @@ type Pending struct {
 	DueMS  int64  `json:"due_in_ms"`
 }
 
-// waiting marks what no clock decides.
-const waiting = 0
+// noDueTime marks what no clock decides.
+const noDueTime = 0
 
 // Upcoming says what will happen next and when, as any node can tell from its
 // view: back-offs, drains, the next scale-down, nodes that are dead or leave. What
@@ -30,12 +30,12 @@ func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 			out = append(out, p)
 		}
 	}
-	places := newPlacing(v)
+	sched := newScheduler(v)
 	for _, sv := range v.Services {
-		if p, ok := scaleDown(sv, now); ok {
+		if p, ok := upcomingScaleDown(sv, now); ok {
 			out = append(out, p)
 		}
-		if p, ok := upcomingRollout(v, sv, places, now); ok {
+		if p, ok := upcomingRollout(v, sv, sched, now); ok {
 			out = append(out, p)
 		}
 	}
@@ -53,7 +53,7 @@ func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 // Stalled is what is upcoming while no leader can do it: no clock decides then.
 func Stalled(list []Pending) []Pending {
 	for i := range list {
-		list[i].DueMS = waiting
+		list[i].DueMS = noDueTime
 		list[i].Reason = "waits for a leader; " + list[i].Reason
 	}
 	return list
@@ -64,24 +64,24 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	n, _ := v.Node(row.Node)
 	sv, _ := v.Service(row.Service)
 	switch {
-	case row.Desired != fsm.Running && gone(n.Status) && unconfirmed(v, row):
-		return Pending{"stop " + name, awaitsNode(v, sv, row), waiting}, true
+	case row.Desired != fsm.Running && isDown(n.Status) && stopUnconfirmed(v, row):
+		return Pending{"stop " + name, awaitsNode(v, sv, row), noDueTime}, true
 	case row.Desired == fsm.Stopped:
 		return Pending{}, false // its node is about to
 	case row.Desired == fsm.Draining && row.NextNode != "":
 		return Pending{"begin " + name + " anew on " + row.NextNode, row.Reason + "; at the latest, when requests are still in flight", max(0, row.DrainDeadline-now)}, true
 	case row.Desired == fsm.Draining:
 		return Pending{"stop " + name, row.Reason + "; at the latest, when requests are still in flight", max(0, row.DrainDeadline-now)}, true
-	case row.Silent != 0 && !gone(n.Status) && row.Observed == fsm.Running:
-		return upcomingSilence(sv, row, now), true
+	case row.Silent != 0 && !isDown(n.Status) && row.Observed == fsm.Running:
+		return upcomingUnresponsive(sv, row, now), true
 	case v.Degraded(row):
 		return upcomingReplacement(v, sv, row, now), true
 	case row.Status:
 		return Pending{}, false
-	case gone(n.Status) && awaitsNode(v, sv, row) != "":
-		return Pending{"relaunch " + name, row.Reason, waiting}, true
-	case gone(n.Status):
-		return Pending{"relaunch " + name, "node " + row.Node + " is " + string(n.Status) + "; it goes to another node that is alive", waiting}, true
+	case isDown(n.Status) && awaitsNode(v, sv, row) != "":
+		return Pending{"relaunch " + name, row.Reason, noDueTime}, true
+	case isDown(n.Status):
+		return Pending{"relaunch " + name, "node " + row.Node + " is " + string(n.Status) + "; it goes to another node that is alive", noDueTime}, true
 	case row.RetryAt > max(row.Since, now):
 		return Pending{"relaunch " + name, row.Reason, row.RetryAt - now}, true
 	case row.Observed == fsm.Running:
@@ -94,22 +94,22 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 
 func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string) (Pending, bool) {
 	rows := len(v.RowsOn(n.ID))
-	holds := occupied(v, n)
+	inUse := nodeInUse(v, n)
 	switch old := oldCopiesOn(v, n.ID); {
-	case n.Status == fsm.NodeDraining && !holds && len(old) > 0:
-		return Pending{"remove node " + n.ID, "it leaves when the new owner has confirmed the data and the old copy is set aside: " + list(old), waiting}, true
-	case n.Status == fsm.NodeDraining && !holds && !majorityWithout(v, n.ID, unable):
-		return Pending{"remove node " + n.ID, "it leaves, but its vote is needed until a majority of the others can acknowledge: start or mend those that can not, or 'orchctl remove' what is lost for good", waiting}, true
+	case n.Status == fsm.NodeDraining && !inUse && len(old) > 0:
+		return Pending{"remove node " + n.ID, "it leaves when the new owner has confirmed the data and the old copy is set aside: " + joinNames(old), noDueTime}, true
+	case n.Status == fsm.NodeDraining && !inUse && !majorityWithout(v, n.ID, unable):
+		return Pending{"remove node " + n.ID, "it leaves, but its vote is needed until a majority of the others can acknowledge: start or mend those that can not, or 'orchctl remove' what is lost for good", noDueTime}, true
 	case n.Status == fsm.NodeDraining:
-		return Pending{"remove node " + n.ID, fmt.Sprintf("it leaves; %d of its containers are still to be moved elsewhere", rows) + obstacles(v, n.ID, now) + dataOf(v, n.ID), waiting}, true
-	case n.DrainDeadline != 0 && holds:
-		return Pending{"move what is left off node " + n.ID, fmt.Sprintf("it is drained; %d of its containers are still to be moved, and then without waiting for a stand-in", rows) + obstacles(v, n.ID, now) + dataOf(v, n.ID), max(0, n.DrainDeadline-now)}, true
+		return Pending{"remove node " + n.ID, fmt.Sprintf("it leaves; %d of its containers are still to be moved elsewhere", rows) + drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), noDueTime}, true
+	case n.DrainDeadline != 0 && inUse:
+		return Pending{"move what is left off node " + n.ID, fmt.Sprintf("it is drained; %d of its containers are still to be moved, and then without waiting for a stand-in", rows) + drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), max(0, n.DrainDeadline-now)}, true
 	case n.Status == fsm.NodeDead && !majorityWithout(v, n.ID, unable):
-		return Pending{"remove node " + n.ID, "it is dead, and keeps its vote until a majority of the others can acknowledge: start or mend those that can not", waiting}, true
-	case n.Status == fsm.NodeDead && len(movable(v, n.ID)) > 0 && reaped(n, now):
-		return Pending{"remove node " + n.ID, fmt.Sprintf("it has been dead for long; %d of its containers still answer and are to be made elsewhere first", len(movable(v, n.ID))) + obstacles(v, n.ID, now), waiting}, true
-	case n.Status == fsm.NodeDead && holds && reaped(n, now):
-		return Pending{"remove node " + n.ID, "it has data that are waited for", waiting}, true
+		return Pending{"remove node " + n.ID, "it is dead, and keeps its vote until a majority of the others can acknowledge: start or mend those that can not", noDueTime}, true
+	case n.Status == fsm.NodeDead && len(movableRows(v, n.ID)) > 0 && deadTooLong(n, now):
+		return Pending{"remove node " + n.ID, fmt.Sprintf("it has been dead for long; %d of its containers still answer and are to be made elsewhere first", len(movableRows(v, n.ID))) + drainObstaclesSuffix(v, n.ID, now), noDueTime}, true
+	case n.Status == fsm.NodeDead && inUse && deadTooLong(n, now):
+		return Pending{"remove node " + n.ID, "it has data that are waited for", noDueTime}, true
 	case n.Status == fsm.NodeDead:
 		why := "it is dead, and loses its vote unless it returns"
 		if n.Leaves {
@@ -129,24 +129,24 @@ func majorityWithout(v *fsm.State, id string, unable map[string]string) bool {
 			continue
 		}
 		all++
-		if _, not := unable[n.ID]; !not && !gone(n.Status) {
+		if _, not := unable[n.ID]; !not && !isDown(n.Status) {
 			alive++
 		}
 	}
 	return fsm.Majority(alive, all)
 }
 
-// scaleDown finds the second at which a service will shrink if no request comes.
-func scaleDown(sv fsm.Service, now int64) (Pending, bool) {
+// upcomingScaleDown finds the second at which a service will shrink if no request comes.
+func upcomingScaleDown(sv fsm.Service, now int64) (Pending, bool) {
 	current := sv.Decision.Desired
 	if sv.Manual != 0 || sv.Removing || sv.Stopped || current <= sv.Spec.Scale.Min {
 		return Pending{}, false
 	}
-	if wanted(sv, now/1000-1) >= current {
+	if replicasForWindow(sv, now/1000-1) >= current {
 		return Pending{}, false // the requests that it has ask for no less
 	}
-	for s := int64(1); s <= seconds(sv.Spec.Scale.Window)+seconds(sv.Spec.Scale.Cooldown)+1; s++ {
-		if d := decide(sv, now+s*1000); d.Desired < current {
+	for s := int64(1); s <= wholeSeconds(sv.Spec.Scale.Window)+wholeSeconds(sv.Spec.Scale.Cooldown)+1; s++ {
+		if d := decideReplicas(sv, now+s*1000); d.Desired < current {
 			return Pending{
 				What:   fmt.Sprintf("scale %s from %d to %d", sv.Name, current, d.Desired),
 				Reason: "fewer requests, unless more come", DueMS: s * 1000,

@@ -55,15 +55,15 @@ func TestNothingIsCountedDownThatCannotBe(t *testing.T) {
 	if p := Upcoming(v, now, nil); len(p) != 1 || p[0].DueMS != reapAfter.Milliseconds() {
 		t.Errorf("%+v", p)
 	}
-	if p := Upcoming(v, now, map[string]string{"b": "is fenced"}); len(p) != 1 || p[0].DueMS != waiting || !strings.Contains(p[0].Reason, "can acknowledge") {
+	if p := Upcoming(v, now, map[string]string{"b": "is fenced"}); len(p) != 1 || p[0].DueMS != noDueTime || !strings.Contains(p[0].Reason, "can acknowledge") {
 		t.Errorf("b is fenced: %+v", p)
 	}
-	if p := Stalled(Upcoming(v, now, nil)); len(p) != 1 || p[0].DueMS != waiting || !strings.HasPrefix(p[0].Reason, "waits for a leader") {
+	if p := Stalled(Upcoming(v, now, nil)); len(p) != 1 || p[0].DueMS != noDueTime || !strings.HasPrefix(p[0].Reason, "waits for a leader") {
 		t.Errorf("without a leader: %+v", p)
 	}
 	onC := fsm.Container{Service: "acts", Number: 1, Node: "c", Status: true, Desired: fsm.Running, Observed: fsm.Running}
 	v.Containers = []fsm.Container{onC}
-	if p := Upcoming(v, now+reapAfter.Milliseconds(), nil); len(p) != 2 || p[0].DueMS != waiting || p[1].DueMS != waiting || !strings.Contains(p[0].Reason, "1 of its containers") {
+	if p := Upcoming(v, now+reapAfter.Milliseconds(), nil); len(p) != 2 || p[0].DueMS != noDueTime || p[1].DueMS != noDueTime || !strings.Contains(p[0].Reason, "1 of its containers") {
 		t.Errorf("dead for a day, with a row: %+v", p)
 	}
 }

@@ -19,14 +19,14 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 			if obstacle := freezeObstacle(v, r.Move); r.Move.Phase == fsm.MoveCopied && obstacle != "" {
 				why += "; waiting: " + obstacle
 			}
-			out = append(out, Pending{fmt.Sprintf("move volume %s from %s to %s", r.Key, r.Node, r.Move.To), why, waiting})
-		case running(owner) && !r.Missing && (owner.Leaving() || split[r.Key] && r.Failure.Count > 0):
+			out = append(out, Pending{fmt.Sprintf("move volume %s from %s to %s", r.Key, r.Node, r.Move.To), why, noDueTime})
+		case nodeRunning(owner) && !r.Missing && (owner.Leaving() || split[r.Key] && r.Failure.Count > 0):
 			out = append(out, upcomingMove(v, r, now))
 		}
 	}
 	for _, sv := range v.Services {
 		if why := startObstacle(v, sv); why != "" {
-			out = append(out, Pending{"start " + sv.Name, why, waiting})
+			out = append(out, Pending{"start " + sv.Name, why, noDueTime})
 		}
 	}
 	return out
@@ -35,13 +35,13 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 // upcomingMove says why a volume that has to move is not moving.
 func upcomingMove(v *fsm.State, r fsm.VolumeRecord, now int64) Pending {
 	p := Pending{What: fmt.Sprintf("move volume %s off node %s", r.Key, r.Node), Reason: "its containers run there until it has been copied"}
-	switch err := uncopyable(v, r); {
+	switch err := checkCopyable(v, r); {
 	case err != nil:
 		p.Reason += "; " + err.Error()
 	case r.Failure.Count > 0:
 		p.Reason += fmt.Sprintf("; the move to %s failed: %s", r.Failure.To, r.Failure.Reason)
-		p.DueMS = max(0, retryAt(r)-now)
-	case neighbor(v, r.Node) == "" && newPlacing(v).moveTarget(r) == "":
+		p.DueMS = max(0, moveRetryAt(r)-now)
+	case sharedStoragePeer(v, r.Node) == "" && newScheduler(v).moveTarget(r) == "":
 		p.Reason += "; no other node can take it: it has to be alive, not drained, and fit nodes: and scale.per_node of each user"
 	}
 	return p
@@ -66,7 +66,7 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 			return why
 		}
 		for _, r := range v.VolumesOf(sv.Spec, number) {
-			if n, member := v.Node(r.Node); r.Node != "" && (!member || gone(n.Status)) && neighbor(v, r.Node) == "" {
+			if n, member := v.Node(r.Node); r.Node != "" && (!member || isDown(n.Status)) && sharedStoragePeer(v, r.Node) == "" {
 				return fmt.Sprintf("volume %s is on node %s, which is lost: start that node, or give up the data with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, r.Node)
 			}
 		}
@@ -75,23 +75,23 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 }
 
 // DrainedData says what becomes of the data on a node that is drained or leaves.
-func DrainedData(v *fsm.State, node string) string { return strings.TrimPrefix(dataOf(v, node), "; ") }
+func DrainedData(v *fsm.State, node string) string { return strings.TrimPrefix(drainedDataSuffix(v, node), "; ") }
 
-// dataOf is DrainedData as the continuation of a sentence.
-func dataOf(v *fsm.State, node string) string {
+// drainedDataSuffix is DrainedData as the continuation of a sentence.
+func drainedDataSuffix(v *fsm.State, node string) string {
 	var keys, held []string
 	var stay string
-	for _, r := range ownedBy(v, node) {
+	for _, r := range volumesOwnedBy(v, node) {
 		keys = append(keys, r.Key)
 	}
 	for _, row := range v.RowsOn(node) {
 		sv, _ := v.Service(row.Service)
 		switch {
 		case len(v.RowVolumes(row)) > 0:
-		case !evicted(v, sv, row):
-			held = append(held, fmt.Sprintf("%s/%d (volume %s)", row.Service, row.Number, anchor(v, sv, row)))
-		case neighbor(v, node) == "" && stay == "":
-			stay = left(v, sv.SpecOf(row), node)
+		case !isEvicted(v, sv, row):
+			held = append(held, fmt.Sprintf("%s/%d (volume %s)", row.Service, row.Number, pinningVolume(v, sv, row)))
+		case sharedStoragePeer(v, node) == "" && stay == "":
+			stay = dataLeftBehindSuffix(v, sv.SpecOf(row), node)
 		}
 	}
 	n, _ := v.Node(node)
@@ -100,18 +100,18 @@ func dataOf(v *fsm.State, node string) string {
 	}
 	text := ""
 	switch {
-	case len(keys) == 0 || neighbor(v, node) != "":
-	case gone(n.Status):
-		text = fmt.Sprintf("; volumes cannot be copied until the node is back: %s", list(keys))
+	case len(keys) == 0 || sharedStoragePeer(v, node) != "":
+	case isDown(n.Status):
+		text = fmt.Sprintf("; volumes cannot be copied until the node is back: %s", joinNames(keys))
 	default:
-		text = fmt.Sprintf("; volumes are copied first, whatever the deadline, and their services pause briefly: %s", list(keys))
+		text = fmt.Sprintf("; volumes are copied first, whatever the deadline, and their services pause briefly: %s", joinNames(keys))
 	}
 	if len(held) > 0 {
-		cure := fmt.Sprintf("apply scope: cluster to move the data too, or leave them behind with 'orchctl drain %s --abandon-data'", node)
+		fix := fmt.Sprintf("apply scope: cluster to move the data too, or leave them behind with 'orchctl drain %s --abandon-data'", node)
 		if v.AtLevel() < fsm.VolumeLevel {
-			cure = "volumes move after 'orchctl upgrade --finish'; if_lost: begin leaves them behind"
+			fix = "volumes move after 'orchctl upgrade --finish'; if_lost: begin leaves them behind"
 		}
-		text += fmt.Sprintf("; kept in place with data that cannot move: %s: %s", list(held), cure)
+		text += fmt.Sprintf("; kept in place with data that cannot move: %s: %s", joinNames(held), fix)
 	}
 	return text + stay
 }
@@ -119,7 +119,7 @@ func dataOf(v *fsm.State, node string) string {
 // maxListed is how many names a message lists.
 const maxListed = 8
 
-func list(names []string) string {
+func joinNames(names []string) string {
 	names = slices.Sorted(slices.Values(names))
 	if len(names) > maxListed {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), len(names)-maxListed)

@@ -7,83 +7,83 @@ import (
 	"orch/fsm"
 )
 
-// move is a row that goes to another node; the zero value is none.
-type move struct {
+// rebalanceMove is a row that goes to another node; the zero value is none.
+type rebalanceMove struct {
 	service string
 	number  int
 	to      string // node
 }
 
-func (m move) is(row fsm.Container) bool { return m.service == row.Service && m.number == row.Number }
+func (m rebalanceMove) matches(row fsm.Container) bool { return m.service == row.Service && m.number == row.Number }
 
-// balance finds the row that moves next, so that a node that has returned, or has joined,
+// nextRebalance finds the row that moves next, so that a node that has returned, or has joined,
 // gets its share. First each service is spread: a row goes where its service has at least
 // two fewer. Then all rows are, by services that lie more on the one node than on the
 // other. A row stays where its data are, and goes to no node with less memory for it
 // (see allowsRebalance). It waits for quiet: one row at a time,
 // every row healthy for a while, no roll-out and no drain. Rows that only stand in do not
 // count, or each move would seem done before it has begun.
-func balance(v *fsm.State, now int64) move {
-	nodes, quiet := resting(v, now)
-	if !quiet {
-		return move{}
+func nextRebalance(v *fsm.State, now int64) rebalanceMove {
+	nodes, stable := stableNodes(v, now)
+	if !stable {
+		return rebalanceMove{}
 	}
-	var kept []fsm.Container  // those that may move
+	var candidates []fsm.Container  // those that may move
 	tied := map[string]bool{} // services that stay at the location of a volume
-	all, of := map[string]int{}, map[post]int{}
+	total, perService := map[string]int{}, map[nodeService]int{}
 	memory, limit := newMemoryUse(v), map[string]int64{}
 	for _, sv := range v.Services {
-		s := staffOf(v, sv, move{}, now)
-		if len(s.kept) < s.wanted || s.renewing+len(s.wrong)+s.mute > 0 {
-			return move{}
+		s := replicaSetOf(v, sv, rebalanceMove{}, now)
+		if len(s.kept) < s.wanted || s.renewing+len(s.outdated)+s.unresponsive > 0 {
+			return rebalanceMove{}
 		}
 		tied[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.MemoryMiB
-		memory.count(s, limit[sv.Name])
-		stays := s.alone || hasUnscoped(v, sv.Spec)
+		memory.addService(s, limit[sv.Name])
+		stays := s.stopFirst || hasUnscoped(v, sv.Spec)
 		for _, row := range s.kept {
 			if !row.Status || now-row.Since < fsm.StableAfter {
-				return move{}
+				return rebalanceMove{}
 			}
-			all[row.Node]++
-			of[post{row.Node, row.Service}]++
+			total[row.Node]++
+			perService[nodeService{row.Node, row.Service}]++
 			if !stays && slices.Contains(nodes, row.Node) {
-				kept = append(kept, row)
+				candidates = append(candidates, row)
 			}
 		}
 	}
-	not, bars, zone, in := unfit(v), barred(v), map[string]string{}, map[post]int{}
+	unfitAt, mismatch, zone, perZone := unfitNodes(v), labelMismatches(v), map[string]string{}, map[nodeService]int{}
 	for _, n := range v.Nodes {
 		zone[n.ID] = n.Zone()
 	}
-	for at, n := range of {
-		in[post{zone[at.node], at.service}] += n
+	for at, n := range perService {
+		perZone[nodeService{zone[at.node], at.service}] += n
 	}
-	may := func(from, to, service string) bool {
-		at := post{to, service}
+	allowed := func(from, to, service string) bool {
+		at := nodeService{to, service}
 		if tied[service] && !v.SameLocation(from, to) || !memory.allowsRebalance(from, to, limit[service]) {
 			return false
 		}
-		return not[at] == 0 && !bars[at] && (zone[from] == zone[to] || in[post{zone[from], service}] > in[post{zone[to], service}])
+		return unfitAt[at] == 0 && !mismatch[at] && (zone[from] == zone[to] || perZone[nodeService{zone[from], service}] > perZone[nodeService{zone[to], service}])
 	}
-	inService := func(from, to, service string) bool {
-		return of[post{from, service}]-of[post{to, service}] >= 2 && may(from, to, service)
+	unevenService := func(from, to, service string) bool {
+		return perService[nodeService{from, service}]-perService[nodeService{to, service}] >= 2 && allowed(from, to, service)
 	}
-	inAll := func(from, to, service string) bool {
-		return all[from]-all[to] >= 2 && of[post{from, service}] > of[post{to, service}] && may(from, to, service)
+	unevenTotal := func(from, to, service string) bool {
+		return total[from]-total[to] >= 2 && perService[nodeService{from, service}] > perService[nodeService{to, service}] && allowed(from, to, service)
 	}
-	for _, uneven := range []func(from, to, service string) bool{inService, inAll} {
-		if m := furthest(kept, nodes, all, uneven); m != (move{}) {
+	for _, uneven := range []func(from, to, service string) bool{unevenService, unevenTotal} {
+		if m := bestRebalance(candidates, nodes, total, uneven); m != (rebalanceMove{}) {
 			return m
 		}
 	}
-	return move{}
+	return rebalanceMove{}
 }
 
-// resting lists the nodes that take rows; quiet says that none has come or gone lately.
-func resting(v *fsm.State, now int64) (nodes []string, quiet bool) {
+// stableNodes lists the nodes that take rows; quiet says that none has come or gone lately.
+func stableNodes(v *fsm.State, now int64) (nodes []string, stable bool) {
 	for _, n := range v.Nodes {
 		switch {
-		case n.Leaving() || gone(n.Status):
+		case n.Leaving() || isDown(n.Status):
 		case n.Status != fsm.NodeAlive || now-n.Since < fsm.StableAfter:
 			return nil, false
 		default:
@@ -93,9 +93,9 @@ func resting(v *fsm.State, now int64) (nodes []string, quiet bool) {
 	return nodes, true
 }
 
-// furthest finds the move from the fullest node to the emptiest, of the row with the
+// bestRebalance finds the move from the fullest node to the emptiest, of the row with the
 // highest port.
-func furthest(rows []fsm.Container, nodes []string, all map[string]int, uneven func(from, to, service string) bool) move {
+func bestRebalance(rows []fsm.Container, nodes []string, total map[string]int, uneven func(from, to, service string) bool) rebalanceMove {
 	var best fsm.Container
 	var to string
 	for _, row := range rows {
@@ -103,13 +103,13 @@ func furthest(rows []fsm.Container, nodes []string, all map[string]int, uneven f
 			if !uneven(row.Node, id, row.Service) {
 				continue
 			}
-			if to == "" || cmp.Or(cmp.Compare(all[row.Node]-all[id], all[best.Node]-all[to]), cmp.Compare(row.Port, best.Port), cmp.Compare(to, id)) > 0 {
+			if to == "" || cmp.Or(cmp.Compare(total[row.Node]-total[id], total[best.Node]-total[to]), cmp.Compare(row.Port, best.Port), cmp.Compare(to, id)) > 0 {
 				best, to = row, id
 			}
 		}
 	}
 	if to == "" {
-		return move{}
+		return rebalanceMove{}
 	}
-	return move{best.Service, best.Number, to}
+	return rebalanceMove{best.Service, best.Number, to}
 }

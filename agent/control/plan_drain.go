@@ -8,18 +8,18 @@ import (
 	"orch/fsm"
 )
 
-// drain stops what nobody sends requests to any more.
-func (t *term) drain(ctx context.Context) error {
-	return t.every(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
+// drainLoop stops what nobody sends requests to any more.
+func (t *leaderTerm) drainLoop(ctx context.Context) error {
+	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 		v := t.views.View()
-		if !leaving(v) {
+		if !anyRowStopping(v) {
 			return t.cfg.Interval, nil
 		}
-		return drainInterval, t.do(ctx, planDrain(v, t.reports(ctx, v), t.cfg.Now()))
+		return drainInterval, t.proposeAll(ctx, planDrain(v, t.collectReports(ctx, v), t.cfg.Now()))
 	})
 }
 
-func leaving(v *fsm.State) bool {
+func anyRowStopping(v *fsm.State) bool {
 	for _, row := range v.Containers {
 		if row.Desired != fsm.Running && !(row.Paused && row.Observed == fsm.Stopped) {
 			return true
@@ -28,13 +28,13 @@ func leaving(v *fsm.State) bool {
 	return false
 }
 
-// reports asks every node that may still serve, all at once.
-func (t *term) reports(ctx context.Context, v *fsm.State) map[string]Report {
+// collectReports asks every node that may still serve, all at once.
+func (t *leaderTerm) collectReports(ctx context.Context, v *fsm.State) map[string]Report {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := map[string]Report{}
 	for _, n := range v.Nodes {
-		if gone(n.Status) {
+		if isDown(n.Status) {
 			continue
 		}
 		wg.Go(func() {
@@ -53,7 +53,7 @@ func (t *term) reports(ctx context.Context, v *fsm.State) map[string]Report {
 	return out
 }
 
-func gone(s fsm.NodeStatus) bool { return s == fsm.NodeDead || s == fsm.NodeLeft }
+func isDown(s fsm.NodeStatus) bool { return s == fsm.NodeDead || s == fsm.NodeLeft }
 
 // planDrain stops each draining row that every live node has let go of, or whose
 // time is up or whose container has ended, and forgets those whose node cannot say
@@ -66,14 +66,14 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 			continue
 		}
 		n, _ := v.Node(row.Node)
-		held := holding(v, row, reports, busy)
-		free, over := held == "", now >= row.DrainDeadline
+		blocker := drainBlocker(v, row, reports, busy)
+		free, expired := blocker == "", now >= row.DrainDeadline
 		stop := func(reason, why string) {
 			plan = append(plan, Action{fsm.Stop{Row: row.Row(), Reason: reason}, why})
 		}
 		switch {
-		case gone(n.Status) && unconfirmed(v, row):
-		case gone(n.Status) && (row.Desired == fsm.Stopped || free || over):
+		case isDown(n.Status) && stopUnconfirmed(v, row):
+		case isDown(n.Status) && (row.Desired == fsm.Stopped || free || expired):
 			why := "node " + row.Node + " is lost and cannot say that it has stopped"
 			plan = append(plan, Action{fsm.Forget{Row: row.Row(), Reason: why}, why})
 		case row.Desired == fsm.Stopped:
@@ -81,55 +81,55 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 			stop(row.Reason, "it has ended")
 		case free:
 			stop(row.Reason, "no node has requests on it")
-		case over:
-			stop(held+" at the end of the drain", "deadline")
+		case expired:
+			stop(blocker+" at the end of the drain", "deadline")
 		}
 	}
-	return bounded(plan)
+	return limitActions(plan)
 }
 
-// unconfirmed reports whether a row of a lost node has to stay in the table, because another
+// stopUnconfirmed reports whether a row of a lost node has to stay in the table, because another
 // container could start on its volume while it still writes. On the lost node itself none can: that
 // ends the old containers first when it returns.
-func unconfirmed(v *fsm.State, row fsm.Container) bool {
+func stopUnconfirmed(v *fsm.State, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
 	sv, _ := v.Service(row.Service)
 	_, exclusive := v.Awaits(sv.SpecOf(row))
-	shared := n.Status == fsm.NodeDead && len(n.SharedWith()) > 0 && len(v.RowVolumes(row)) > 0 && !displaced(v, row)
+	shared := n.Status == fsm.NodeDead && len(n.SharedWith()) > 0 && len(v.RowVolumes(row)) > 0 && !hasStaleVolume(v, row)
 	return row.Paused && v.RowFrozen(row) || exclusive && shared
 }
 
-// sending is a node that has requests in flight on a row.
-type sending struct {
+// nodeRow is a node that has requests in flight on a row.
+type nodeRow struct {
 	node string
 	row  rowKey
 }
 
 // inFlight are the nodes that have requests in flight on rows that are to end.
-func inFlight(v *fsm.State, reports map[string]Report) map[sending]bool {
+func inFlight(v *fsm.State, reports map[string]Report) map[nodeRow]bool {
 	ends := map[rowKey]bool{}
 	for _, row := range v.Containers {
 		if row.Desired != fsm.Running {
-			ends[keyOf(row)] = true
+			ends[rowKeyOf(row)] = true
 		}
 	}
-	out := map[sending]bool{}
+	out := map[nodeRow]bool{}
 	for id, r := range reports {
 		for _, l := range r.Loads {
 			if k := (rowKey{l.Service, l.Number, l.Generation}); l.InFlight > 0 && ends[k] {
-				out[sending{id, k}] = true
+				out[nodeRow{id, k}] = true
 			}
 		}
 	}
 	return out
 }
 
-// holding says which live node does not serve yet from a table in which the row drains, or
+// drainBlocker says which live node does not serve yet from a table in which the row drains, or
 // has requests in flight on it; "" when there is none. The row's index is that of the drain
 // or a later one.
-func holding(v *fsm.State, row fsm.Container, reports map[string]Report, busy map[sending]bool) string {
+func drainBlocker(v *fsm.State, row fsm.Container, reports map[string]Report, busy map[nodeRow]bool) string {
 	for _, n := range v.Nodes {
-		if gone(n.Status) {
+		if isDown(n.Status) {
 			continue
 		}
 		r, ok := reports[n.ID]
@@ -139,7 +139,7 @@ func holding(v *fsm.State, row fsm.Container, reports map[string]Report, busy ma
 		if r.Serving < row.Index {
 			return "node " + n.ID + " still served from an older table"
 		}
-		if busy[sending{n.ID, keyOf(row)}] {
+		if busy[nodeRow{n.ID, rowKeyOf(row)}] {
 			return "requests from node " + n.ID + " were still in flight"
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"orch/fsm"
 )
 
-// keys exchanges keys step by step. It looks each second and not at each change of the
+// keysLoop exchanges keys step by step. It looks each second and not at each change of the
 // table, for it asks every node how far it follows.
-func (t *term) keys(ctx context.Context) error {
+func (t *leaderTerm) keysLoop(ctx context.Context) error {
 	tick := time.NewTicker(t.cfg.Interval)
 	defer tick.Stop()
 	failing := ""
@@ -25,7 +25,7 @@ func (t *term) keys(ctx context.Context) error {
 		v := t.views.View()
 		x := Keys{Now: t.cfg.Now(), Followed: map[string]uint64{}, Fresh: t.cfg.GossipKey}
 		if len(v.Trust.Authorities) > 1 || len(v.Trust.Gossip) > 1 {
-			for id, r := range t.reports(ctx, v) {
+			for id, r := range t.collectReports(ctx, v) {
 				x.Followed[id] = r.Trust
 			}
 		}
@@ -37,15 +37,15 @@ func (t *term) keys(ctx context.Context) error {
 		if c == nil || err != nil {
 			continue
 		}
-		if err := t.do(ctx, []Action{{c, "keys are exchanged"}}); err != nil {
+		if err := t.proposeAll(ctx, []Action{{c, "keys are exchanged"}}); err != nil {
 			return err
 		}
 	}
 }
 
-// gossipLife is how long a gossip key is written with. Keys are exchanged for what may
+// gossipKeyLifetime is how long a gossip key is written with. Keys are exchanged for what may
 // have leaked unseen: old backups, a machine that was given away.
-const gossipLife = 30 * 24 * time.Hour
+const gossipKeyLifetime = 30 * 24 * time.Hour
 
 // Keys is what the leader knows when it looks at the keys of the cluster.
 type Keys struct {
@@ -62,21 +62,21 @@ func (x Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
 	if len(t.Authorities) == 0 {
 		return nil, "", nil
 	}
-	behind := x.behind(v)
+	lagging := x.laggingNodes(v)
 	switch {
-	case len(t.Authorities) > 1 && behind != "":
-		return nil, "the exchange of the CA waits for " + behind, nil
+	case len(t.Authorities) > 1 && lagging != "":
+		return nil, "the exchange of the CA waits for " + lagging, nil
 	case len(t.Authorities) > 1 && t.Signer == t.Authorities[0].Digest:
 		return fsm.SetSigner{Seen: t.Index, Digest: t.Authorities[1].Digest}, "", nil
 	case len(t.Authorities) > 1:
 		return fsm.DropAuthority{Seen: t.Index, Digest: t.Authorities[0].Digest}, "", nil
-	case len(t.Gossip) > 1 && behind != "":
-		return nil, "the exchange of the gossip key waits for " + behind, nil
+	case len(t.Gossip) > 1 && lagging != "":
+		return nil, "the exchange of the gossip key waits for " + lagging, nil
 	case len(t.Gossip) > 1 && t.Gossip[1].Since > t.Gossip[0].Since:
 		return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[1], t.Gossip[0]}, Reason: "gossip is written with the new key"}, "", nil
 	case len(t.Gossip) > 1:
 		return fsm.SetGossipKeys{Seen: t.Index, Keys: t.Gossip[:1], Reason: "the old gossip key is gone"}, "", nil
-	case len(t.Gossip) == 0 || !x.stale(t):
+	case len(t.Gossip) == 0 || !x.gossipKeyStale(t):
 		return nil, "", nil
 	}
 	k, err := x.Fresh()
@@ -86,20 +86,20 @@ func (x Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
 	return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[0], k}, Reason: "a new gossip key is known to all"}, "", nil
 }
 
-// stale says whether the gossip key is old, or known to a node that has left or was
+// gossipKeyStale says whether the gossip key is old, or known to a node that has left or was
 // removed since. One that was lost is to hear of it when it comes back: with others like
 // it, it could else take itself for the cluster.
-func (x Keys) stale(t fsm.Trust) bool {
+func (x Keys) gossipKeyStale(t fsm.Trust) bool {
 	since := t.Gossip[0].Since
-	if x.Now-since > gossipLife.Milliseconds() {
+	if x.Now-since > gossipKeyLifetime.Milliseconds() {
 		return true
 	}
 	return slices.ContainsFunc(t.Revoked, func(r fsm.Revocation) bool { return !r.Lost && r.At() >= since })
 }
 
-// behind names the nodes that do not use the newest keys yet, dead ones too: a node that
+// laggingNodes names the nodes that do not use the newest keys yet, dead ones too: a node that
 // came back to keys that are gone could not speak to anybody.
-func (x Keys) behind(v *fsm.State) string {
+func (x Keys) laggingNodes(v *fsm.State) string {
 	var names []string
 	for _, n := range v.Nodes {
 		if n.Status != fsm.NodeLeft && x.Followed[n.ID] < v.Trust.Index {

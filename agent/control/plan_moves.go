@@ -14,18 +14,18 @@ const (
 	// pause a service, so they get rare quickly.
 	firstMoveRetry = 10 * time.Second
 	lastMoveRetry  = time.Hour
-	// freezeSpare is how long containers may take to stop for a move, beyond their grace period.
-	freezeSpare = time.Minute
-	// copySilence and finalSilence are how long the target may report no progress, while the
+	// freezeMargin is how long containers may take to stop for a move, beyond their grace period.
+	freezeMargin = time.Minute
+	// copyStallTimeout and finalStallTimeout are how long the target may report no progress, while the
 	// containers run and while they are stopped. It may be syncing much at the end of a round.
-	copySilence  = 15 * time.Minute
-	finalSilence = 2 * time.Minute
+	copyStallTimeout  = 15 * time.Minute
+	finalStallTimeout = 2 * time.Minute
 )
 
-// volumes moves volumes off nodes that are drained, and brings each move to an end.
-func (t *term) volumes(ctx context.Context) error {
-	return t.every(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
-		return t.cfg.Interval, t.do(ctx, planMoves(t.views.View(), t.cfg.Now()))
+// volumesLoop moves volumes off nodes that are drained, and brings each move to an end.
+func (t *leaderTerm) volumesLoop(ctx context.Context) error {
+	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
+		return t.cfg.Interval, t.proposeAll(ctx, planMoves(t.views.View(), t.cfg.Now()))
 	})
 }
 
@@ -33,7 +33,7 @@ func (t *term) volumes(ctx context.Context) error {
 // in one move at a time as the source.
 func planMoves(v *fsm.State, now int64) []Action {
 	var plan []Action
-	var p *placing
+	var p *scheduler
 	busy, seen := map[string]bool{}, map[uint64]bool{}
 	for _, r := range v.Volumes {
 		if r.Moving() && !seen[r.Move.ID] {
@@ -44,19 +44,19 @@ func planMoves(v *fsm.State, now int64) []Action {
 	split := splitVolumes(v)
 	for _, r := range v.Volumes {
 		owner, member := v.Node(r.Node)
-		if !member || r.Moving() || r.Missing || !owner.Leaving() && !gone(owner.Status) && !split[r.Key] {
+		if !member || r.Moving() || r.Missing || !owner.Leaving() && !isDown(owner.Status) && !split[r.Key] {
 			continue
 		}
-		if to := neighbor(v, r.Node); to != "" && (owner.Leaving() || gone(owner.Status)) {
+		if to := sharedStoragePeer(v, r.Node); to != "" && (owner.Leaving() || isDown(owner.Status)) {
 			why := fmt.Sprintf("%s has the same directory", to)
 			plan = append(plan, Action{fsm.MoveVolume{Key: r.Key, Seen: r.Index, To: to, Reason: why}, why})
 			continue
 		}
-		if busy[r.Node] || !running(owner) || now < retryAt(r) || uncopyable(v, r) != nil {
+		if busy[r.Node] || !nodeRunning(owner) || now < moveRetryAt(r) || checkCopyable(v, r) != nil {
 			continue
 		}
 		if p == nil {
-			p = newPlacing(v)
+			p = newScheduler(v)
 		}
 		if c, ok := p.nextMove(r, owner); ok {
 			for _, id := range append(owner.SharedWith(), owner.ID) {
@@ -65,18 +65,18 @@ func planMoves(v *fsm.State, now int64) []Action {
 			plan = append(plan, Action{c, c.Reason})
 		}
 	}
-	return bounded(plan)
+	return limitActions(plan)
 }
 
-// retryAt is the stamp (ms) before which the leader does not move a volume again.
-func retryAt(r fsm.VolumeRecord) int64 {
+// moveRetryAt is the stamp (ms) before which the leader does not move a volume again.
+func moveRetryAt(r fsm.VolumeRecord) int64 {
 	if r.Failure.Count == 0 {
 		return 0
 	}
 	return r.Failure.At + min(firstMoveRetry<<min(r.Failure.Count-1, 12), lastMoveRetry).Milliseconds()
 }
 
-func uncopyable(v *fsm.State, r fsm.VolumeRecord) error {
+func checkCopyable(v *fsm.State, r fsm.VolumeRecord) error {
 	for _, member := range v.MoveGroup(r) {
 		if err := v.Copyable(member); err != nil {
 			return err
@@ -94,7 +94,7 @@ func splitVolumes(v *fsm.State) map[string]bool {
 		}
 		for number := 1; number <= max(1, sv.Decision.Desired); number++ {
 			records := slices.DeleteFunc(v.VolumesOf(sv.Spec, number), func(r fsm.VolumeRecord) bool { return r.Node == "" })
-			if len(records) > 1 && elsewhereOwned(v, records, records[0].Node) {
+			if len(records) > 1 && ownedElsewhere(v, records, records[0].Node) {
 				for _, r := range records {
 					split[r.Key] = true
 				}
@@ -106,7 +106,7 @@ func splitVolumes(v *fsm.State) map[string]bool {
 
 // nextMove takes a volume to the first one of its group that stays where it is, or else off a
 // node that is drained.
-func (p *placing) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume, bool) {
+func (p *scheduler) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume, bool) {
 	c := fsm.MoveVolume{Key: r.Key, Seen: r.Index, ForDrain: owner.Leaving()}
 	for _, other := range p.view.VolumeGroup(r.Key) {
 		if other.Moving() {
@@ -114,7 +114,7 @@ func (p *placing) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume, 
 		}
 	}
 	for _, other := range p.view.VolumeGroup(r.Key) {
-		if n, _ := p.view.Node(other.Node); gives(n) {
+		if n, _ := p.view.Node(other.Node); schedulable(n) {
 			c.To, c.Reason = n.ID, fmt.Sprintf("it is mounted together with %s", other.Key)
 			return c, !p.view.SameLocation(r.Node, n.ID)
 		}
@@ -128,7 +128,7 @@ func (p *placing) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume, 
 
 // moveTarget is a node that can run all users of a volume, if possible not the one that the last
 // move failed to reach, nor one with other data of that name. It is empty where there is none.
-func (p *placing) moveTarget(r fsm.VolumeRecord) string {
+func (p *scheduler) moveTarget(r fsm.VolumeRecord) string {
 	var users []string
 	for _, member := range p.view.MoveGroup(r) {
 		users = append(users, p.view.VolumeUsers(member.Name())...)
@@ -138,9 +138,9 @@ func (p *placing) moveTarget(r fsm.VolumeRecord) string {
 		first = users[0]
 	}
 	for _, avoid := range [][]string{append(p.view.DataLocations(r.Key), r.Failure.To), {r.Failure.To}, nil} {
-		node, ok := p.best(func(at post) bool {
+		node, ok := p.pickNodeExcluding(func(at nodeService) bool {
 			return slices.Contains(avoid, at.node) || p.view.SameLocation(r.Node, at.node) || slices.ContainsFunc(users, func(service string) bool {
-				return p.barred[post{at.node, service}] || p.full(post{at.node, service})
+				return p.labelMismatch[nodeService{at.node, service}] || p.atNodeLimit(nodeService{at.node, service})
 			})
 		}, first)
 		if ok {
@@ -152,7 +152,7 @@ func (p *placing) moveTarget(r fsm.VolumeRecord) string {
 
 // advanceMove aborts a move that cannot end well, and stops the users once the target is ready.
 func advanceMove(v *fsm.State, r fsm.VolumeRecord, now int64) []Action {
-	if why := doomed(v, r, now); why != "" {
+	if why := abortReason(v, r, now); why != "" {
 		return []Action{{fsm.AbortMove{ID: r.Move.ID, Reason: why}, why}}
 	}
 	if r.Move.Phase == fsm.MoveCopied && freezeObstacle(v, r.Move) == "" {
@@ -161,37 +161,37 @@ func advanceMove(v *fsm.State, r fsm.VolumeRecord, now int64) []Action {
 	return nil
 }
 
-// doomed says why a move is given up, or is empty.
-func doomed(v *fsm.State, r fsm.VolumeRecord, now int64) string {
+// abortReason says why a move is given up, or is empty.
+func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 	source, sourceKnown := v.Node(r.Node)
 	target, targetKnown := v.Node(r.Move.To)
 	switch {
-	case !sourceKnown || gone(source.Status):
+	case !sourceKnown || isDown(source.Status):
 		return fmt.Sprintf("node %s is down", r.Node)
-	case !targetKnown || gone(target.Status):
+	case !targetKnown || isDown(target.Status):
 		return fmt.Sprintf("node %s is down", r.Move.To)
 	case !r.Frozen() && target.Leaving():
 		return fmt.Sprintf("node %s is drained or leaves", target.ID)
 	case !r.Frozen() && r.Move.ForDrain && !source.Leaving():
 		return fmt.Sprintf("node %s is no longer drained", source.ID)
 	}
-	heard := r.Move.Since
+	lastProgress := r.Move.Since
 	for _, row := range moveRows(v, r.Move) {
 		sv, _ := v.Service(row.Service)
-		made := sv.Made(row)
+		revision := sv.Made(row)
 		if row.Paused { // the last round begins when it has stopped
-			heard = max(heard, row.DrainDeadline+time.Duration(made.Spec.Grace).Milliseconds())
+			lastProgress = max(lastProgress, row.DrainDeadline+time.Duration(revision.Spec.Grace).Milliseconds())
 		}
-		if image, kept := v.Image(made.ImageKey()); kept && !r.Frozen() && image.On(target.ID).Failed {
+		if image, kept := v.Image(revision.ImageKey()); kept && !r.Frozen() && image.On(target.ID).Failed {
 			return fmt.Sprintf("node %s cannot get image %s: %s", target.ID, row.Image, image.On(target.ID).Reason)
 		}
-		limit := time.Duration(made.Spec.Grace) + freezeSpare
+		limit := time.Duration(revision.Spec.Grace) + freezeMargin
 		if r.Frozen() && row.Observed != fsm.Stopped && now-max(r.Move.Since, row.DrainDeadline) >= limit.Milliseconds() {
 			return fmt.Sprintf("%s/%d has not stopped within %s", row.Service, row.Number, limit)
 		}
 	}
-	limit := map[fsm.MovePhase]time.Duration{fsm.MoveCopying: copySilence, fsm.MoveFrozen: finalSilence}[r.Move.Phase]
-	if limit > 0 && now-heard >= limit.Milliseconds() {
+	limit := map[fsm.MovePhase]time.Duration{fsm.MoveCopying: copyStallTimeout, fsm.MoveFrozen: finalStallTimeout}[r.Move.Phase]
+	if limit > 0 && now-lastProgress >= limit.Milliseconds() {
 		return fmt.Sprintf("node %s has reported no progress for %s", target.ID, limit)
 	}
 	return ""
@@ -224,8 +224,8 @@ func moveRows(v *fsm.State, m fsm.VolumeMove) (rows []fsm.Container) {
 	return rows
 }
 
-// ownedBy lists the volumes whose data are on a node.
-func ownedBy(v *fsm.State, node string) []fsm.VolumeRecord {
+// volumesOwnedBy lists the volumes whose data are on a node.
+func volumesOwnedBy(v *fsm.State, node string) []fsm.VolumeRecord {
 	return slices.DeleteFunc(slices.Clone(v.Volumes), func(r fsm.VolumeRecord) bool { return r.Node != node || r.Missing })
 }
 
@@ -241,7 +241,7 @@ func oldCopiesOn(v *fsm.State, node string) (keys []string) {
 	return keys
 }
 
-// occupied reports whether a node still has containers, or data that the cluster needs.
-func occupied(v *fsm.State, n fsm.Node) bool {
-	return len(v.RowsOn(n.ID))+len(ownedBy(v, n.ID))+len(stoppedOn(v, n)) > 0
+// nodeInUse reports whether a node still has containers, or data that the cluster needs.
+func nodeInUse(v *fsm.State, n fsm.Node) bool {
+	return len(v.RowsOn(n.ID))+len(volumesOwnedBy(v, n.ID))+len(stoppedOn(v, n)) > 0
 }

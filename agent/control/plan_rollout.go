@@ -9,9 +9,9 @@ import (
 	"orch/fsm"
 )
 
-// keepsDying is how many relaunches of rows that have been healthy, none for long, say
+// crashLoopRestarts is how many relaunches of rows that have been healthy, none for long, say
 // that their build is no good: the third of one row waits 2 s already.
-const keepsDying = 3
+const crashLoopRestarts = 3
 
 // planRollout says of each service's newest revision that it has become good, or goes
 // back to the last good one when a container of it does not become healthy in time.
@@ -22,35 +22,35 @@ func planRollout(v *fsm.State, now int64) []Action {
 		if sv.Removing || newest.Number == 0 || newest.Outcome == fsm.Good {
 			continue
 		}
-		s := staffOf(v, sv, move{}, now)
-		if !s.unprepared && s.rolledOut(newest, now) {
+		s := replicaSetOf(v, sv, rebalanceMove{}, now)
+		if !s.awaitsTask && s.rolledOut(newest, now) {
 			why := fmt.Sprintf("%d containers are of it and healthy", len(s.kept))
 			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Good, Reason: why}, why})
 			continue
 		}
-		why, bad := failing(v, sv, now)
-		if s.supply.failed && !tried(sv, newest.Build) && len(v.Rows(sv.Name)) > 0 {
-			why, bad = s.supply.why, true
+		why, bad := rolloutFailure(v, sv, now)
+		if s.pull.failed && !buildWasGood(sv, newest.Build) && len(v.Rows(sv.Name)) > 0 {
+			why, bad = s.pull.waitReason, true
 		}
 		if t := sv.Task; sv.Unprepared() && t.Build == newest.TaskID() && t.Failed() {
-			why, bad = untasked(v, sv), true
+			why, bad = taskWaitReason(v, sv), true
 		}
 		if !bad || newest.Outcome != fsm.Rolling {
 			continue
 		}
-		if back, ok := lastGood(v, sv); ok && newest.From == 0 {
+		if back, ok := rollbackTarget(v, sv); ok && newest.From == 0 {
 			plan = append(plan, Action{fsm.RollBack{Service: sv.Name, Left: newest.Number, To: back.Number, Failed: true, By: "orchd", Reason: why}, why})
 			continue
 		}
 		plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Failed, Reason: why}, why})
 	}
-	return bounded(plan)
+	return limitActions(plan)
 }
 
-// noStandIn says why no stand-in has a place, without which no row may begin anew; empty
+// standInObstacle says why no stand-in has a place, without which no row may begin anew; empty
 // where one has, or where one is there already.
-func noStandIn(p *placing, s staff) string {
-	if s.alone {
+func standInObstacle(p *scheduler, s replicaSet) string {
+	if s.stopFirst {
 		return ""
 	}
 	for _, row := range s.kept {
@@ -58,10 +58,10 @@ func noStandIn(p *placing, s staff) string {
 			return ""
 		}
 	}
-	if _, ok := p.standIn(s.service.Name); !ok {
-		return nowhere(s.service.Spec)
+	if _, ok := p.pickStandInNode(s.service.Name); !ok {
+		return noNodeReason(s.service.Spec)
 	}
-	if p.highest >= fsm.MaxPort && p.lowest(firstPort) == 0 {
+	if p.highestPort >= fsm.MaxPort && p.lowestFreePort(firstPort) == 0 {
 		return fmt.Sprintf("it waits for a free port of %d to %d: scale a service down", firstPort, fsm.MaxPort)
 	}
 	return ""
@@ -69,24 +69,24 @@ func noStandIn(p *placing, s staff) string {
 
 // rolledOut: as many rows as are wanted, all of the newest build, and all have stayed
 // healthy.
-func (s staff) rolledOut(newest fsm.Revision, now int64) bool {
+func (s replicaSet) rolledOut(newest fsm.Revision, now int64) bool {
 	for _, row := range s.kept {
-		if row.Build != newest.Build || row.Desired != fsm.Running || !steady(s.service, row, now) {
+		if row.Build != newest.Build || row.Desired != fsm.Running || !isSteady(s.service, row, now) {
 			return false
 		}
 	}
 	return s.wanted > 0 && len(s.kept) == s.wanted
 }
 
-// tried says whether a build has been rolled out to the end once: what happens to its
+// buildWasGood says whether a build has been rolled out to the end once: what happens to its
 // rows after that is not its fault.
-func tried(sv fsm.Service, build uint64) bool {
+func buildWasGood(sv fsm.Service, build uint64) bool {
 	return slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Build == build && r.Outcome == fsm.Good })
 }
 
-// lastGood is the revision to go back to: the newest good one, else one that was replaced
+// rollbackTarget is the revision to go back to: the newest good one, else one that was replaced
 // before it could be called so, and serves.
-func lastGood(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
+func rollbackTarget(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 	if r, ok := sv.LastGood(); ok {
 		return r, true
 	}
@@ -101,11 +101,11 @@ func lastGood(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 	return fsm.Revision{}, false
 }
 
-// failing finds rows that show a service's newest build to be no good; none of a node that
+// rolloutFailure finds rows that show a service's newest build to be no good; none of a node that
 // is lost does. Each death of a row that has been healthy counts.
-func failing(v *fsm.State, sv fsm.Service, now int64) (why string, bad bool) {
+func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (why string, bad bool) {
 	newest := sv.Newest()
-	if tried(sv, newest.Build) {
+	if buildWasGood(sv, newest.Build) {
 		return "", false
 	}
 	within := time.Duration(sv.Spec.Rollout.HealthyWithin)
@@ -115,7 +115,7 @@ func failing(v *fsm.State, sv fsm.Service, now int64) (why string, bad bool) {
 		switch {
 		case row.Build != newest.Build || row.Desired != fsm.Running || n.Status != fsm.NodeAlive:
 		case !row.Status && !row.Proven && now-row.Began >= within.Milliseconds():
-			return because(fmt.Sprintf("%s/%d on %s was not healthy within %s: ", row.Service, row.Number, row.Node, within), row), true
+			return withRowReason(fmt.Sprintf("%s/%d on %s was not healthy within %s: ", row.Service, row.Number, row.Node, within), row), true
 		case row.Proven && row.Failures > 0:
 			deaths += row.Failures
 			if !row.Status && row.Since >= last.Since {
@@ -123,19 +123,19 @@ func failing(v *fsm.State, sv fsm.Service, now int64) (why string, bad bool) {
 			}
 		}
 	}
-	if deaths < keepsDying || last.Service == "" {
+	if deaths < crashLoopRestarts || last.Service == "" {
 		return "", false
 	}
-	return because(fmt.Sprintf("%s/%d on %s keeps dying: ", last.Service, last.Number, last.Node), last), true
+	return withRowReason(fmt.Sprintf("%s/%d on %s keeps dying: ", last.Service, last.Number, last.Node), last), true
 }
 
-// because is what has happened with what a row says of it, both to the end.
-func because(what string, row fsm.Container) string {
-	why, _, _ := strings.Cut(orNothing(row.Reason), backOffMark)
+// withRowReason is what has happened with what a row says of it, both to the end.
+func withRowReason(what string, row fsm.Container) string {
+	why, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
 	return what + fsm.Brief(why, len(what))
 }
 
-func orNothing(reason string) string {
+func reasonOrDefault(reason string) string {
 	if reason == "" {
 		return "its node has not said why"
 	}
@@ -144,26 +144,26 @@ func orNothing(reason string) string {
 
 // upcomingRollout says how far a roll-out is, and when it goes back. The first one of
 // a service is told by its rows.
-func upcomingRollout(v *fsm.State, sv fsm.Service, places *placing, now int64) (Pending, bool) {
+func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) (Pending, bool) {
 	newest := sv.Newest()
-	s := staffOf(v, sv, move{}, now)
-	if !sv.Removing && newest.Number == 1 && s.waits {
-		return Pending{"start " + sv.Name, s.supply.why, waiting}, true
+	s := replicaSetOf(v, sv, rebalanceMove{}, now)
+	if !sv.Removing && newest.Number == 1 && s.awaitsImage {
+		return Pending{"start " + sv.Name, s.pull.waitReason, noDueTime}, true
 	}
 	if sv.Removing && sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel {
-		return Pending{"delete " + sv.Name, untasked(v, sv), waiting}, true
+		return Pending{"delete " + sv.Name, taskWaitReason(v, sv), noDueTime}, true
 	}
 	if sv.Removing || sv.Stopped || newest.Outcome != fsm.Rolling && newest.Outcome != fsm.Failed || newest.Number <= 1 {
 		return Pending{}, false
 	}
-	of := 0
+	updated := 0
 	for _, row := range s.kept {
 		if row.Build == newest.Build && row.Status {
-			of++
+			updated++
 		}
 	}
-	p := Pending{What: fmt.Sprintf("roll out %s revision %d", sv.Name, newest.Number), DueMS: waiting}
-	p.Reason = fmt.Sprintf("%d of %d containers are of it and healthy", of, s.wanted)
+	p := Pending{What: fmt.Sprintf("roll out %s revision %d", sv.Name, newest.Number), DueMS: noDueTime}
+	p.Reason = fmt.Sprintf("%d of %d containers are of it and healthy", updated, s.wanted)
 	if newest.From != 0 {
 		p.What = fmt.Sprintf("roll %s back to what revision %d was", sv.Name, newest.From)
 		p.Reason += "; " + newest.Why
@@ -175,23 +175,23 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, places *placing, now int64) (
 		}
 		return p, true
 	}
-	if s.supply.why != "" && (of < s.wanted || s.unprepared) {
-		p.Reason += "; " + s.supply.why
+	if s.pull.waitReason != "" && (updated < s.wanted || s.awaitsTask) {
+		p.Reason += "; " + s.pull.waitReason
 		return p, true
 	}
-	if why := noStandIn(places, s); why != "" && of < s.wanted {
+	if why := standInObstacle(sched, s); why != "" && updated < s.wanted {
 		p.Reason += "; " + why
 	}
-	back, ok := lastGood(v, sv)
-	if !ok || newest.From != 0 || tried(sv, newest.Build) {
+	back, ok := rollbackTarget(v, sv)
+	if !ok || newest.From != 0 || buildWasGood(sv, newest.Build) {
 		return p, true
 	}
 	for _, row := range v.Rows(sv.Name) {
 		left := row.Began + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() - now
-		if row.Build == newest.Build && row.Desired == fsm.Running && !row.Proven && left > 0 && (p.DueMS == waiting || left < p.DueMS) {
+		if row.Build == newest.Build && row.Desired == fsm.Running && !row.Proven && left > 0 && (p.DueMS == noDueTime || left < p.DueMS) {
 			p.DueMS = left
 			p.What = fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, newest.Number, back.Number)
-			p.Reason = fmt.Sprintf("unless %s/%d is healthy by then (%s)", sv.Name, row.Number, orNothing(row.Reason))
+			p.Reason = fmt.Sprintf("unless %s/%d is healthy by then (%s)", sv.Name, row.Number, reasonOrDefault(row.Reason))
 		}
 	}
 	return p, true

@@ -8,12 +8,12 @@ import (
 	"orch/fsm"
 )
 
-// rows places, renews and drains until each service has as many rows as was decided,
+// rowsLoop places, renews and drains until each service has as many rows as was decided,
 // all of them of its newest build, and says how the roll-out of that has gone.
-func (t *term) rows(ctx context.Context) error {
-	return t.every(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
+func (t *leaderTerm) rowsLoop(ctx context.Context) error {
+	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 		v, now := t.views.View(), t.cfg.Now()
-		return t.cfg.Interval, t.do(ctx, append(planRollout(v, now), planRows(v, now)...))
+		return t.cfg.Interval, t.proposeAll(ctx, append(planRollout(v, now), planRows(v, now)...))
 	})
 }
 
@@ -25,24 +25,24 @@ func (t *term) rows(ctx context.Context) error {
 // again, and when all have done so the stand-in goes, as the row with the highest port.
 func planRows(v *fsm.State, now int64) []Action {
 	var plan []Action
-	p, mover := newPlacing(v), balance(v, now)
+	p, rebalance := newScheduler(v), nextRebalance(v, now)
 	for _, sv := range v.Services {
-		s := staffBesideTask(v, sv, mover, now)
+		s := replicaSetDuringTask(v, sv, rebalance, now)
 		if s.paused {
 			continue // until its volume has moved
 		}
-		plan = append(plan, s.place(p)...)
-		plan = append(plan, s.renew(v, p, mover, now)...)
-		plan = append(plan, s.drain(now)...)
+		plan = append(plan, s.planPlacements(p)...)
+		plan = append(plan, s.planRenewals(v, p, rebalance, now)...)
+		plan = append(plan, s.planDrains(now)...)
 	}
-	return bounded(plan)
+	return limitActions(plan)
 }
 
-// place makes what is missing, stand-ins too.
-func (s staff) place(p *placing) []Action {
+// planPlacements makes what is missing, stand-ins too.
+func (s replicaSet) planPlacements(p *scheduler) []Action {
 	var plan []Action
 	former, blocked := formerNodes(p.view, s.service)
-	if s.waits || s.unprepared || blocked != "" {
+	if s.awaitsImage || s.awaitsTask || blocked != "" {
 		return nil
 	}
 	for i, number := range s.freeNumbers() {
@@ -51,13 +51,13 @@ func (s staff) place(p *placing) []Action {
 			why = "stands in for others"
 		}
 		// A port first: a pass that finds none must not count a node as used.
-		port := p.port(s.service.Spec.PortBase)
+		port := p.allocatePort(s.service.Spec.PortBase)
 		if port == 0 {
 			return plan
 		}
-		next := slot{spec: s.service.Spec, number: number, standIn: standIn}
+		next := placementRequest{spec: s.service.Spec, number: number, standIn: standIn}
 		if i < len(former) {
-			next.beside = former[i]
+			next.near = former[i]
 		}
 		node, ok := p.nodeFor(next)
 		if !ok && s.service.Spec.HasScope(fsm.ScopeReplica) {
@@ -71,44 +71,44 @@ func (s staff) place(p *placing) []Action {
 	return plan
 }
 
-// left says what becomes of the data of a row that goes to another node.
-func left(v *fsm.State, s fsm.Spec, node string) string {
+// dataLeftBehindSuffix says what becomes of the data of a row that goes to another node.
+func dataLeftBehindSuffix(v *fsm.State, s fsm.Spec, node string) string {
 	if !hasUnscoped(v, s) {
 		return ""
 	}
 	return "; the data of its volumes stay on " + node
 }
 
-// renew has rows begin anew, each only while a healthy stand-in takes its place. A
+// planRenewals has rows begin anew, each only while a healthy stand-in takes its place. A
 // build of which no row has stayed healthy yet gets none but the stand-in. A row that is not
 // healthy has nothing to lose; one on a node whose time to drain is over goes as it is,
 // but never into a build that is not proven; what a lost node still runs is freed by no
 // deadline, and waits for its stand-in. Rows for which none can stand in begin anew one after
 // the other, without.
 // What it does is in s afterwards, for drain.
-func (s *staff) renew(v *fsm.State, p *placing, mover move, now int64) []Action {
+func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanceMove, now int64) []Action {
 	var plan []Action
-	var still []fsm.Container
-	defer func() { s.wrong = still }()
-	busy, covered, standIns := s.renewing+s.busy, s.idle, healthy(s.standIns)
-	for _, row := range s.wrong {
+	var remaining []fsm.Container
+	defer func() { s.outdated = remaining }()
+	busy, covered, standIns := s.renewing+s.starting, s.notServing, countHealthy(s.standIns)
+	for _, row := range s.outdated {
 		n, _ := v.Node(row.Node)
 		older := row.Build != s.service.Newest().Build
 		// A row with the wrong directory takes writes that are lost, so it does not wait either.
-		over := n.DrainDeadline != 0 && now >= n.DrainDeadline && !gone(n.Status) && s.leavesNode(v, row) || displaced(v, row)
+		forced := n.DrainDeadline != 0 && now >= n.DrainDeadline && !isDown(n.Status) && s.leavesNode(v, row) || hasStaleVolume(v, row)
 		full := busy >= max(1, s.service.Spec.Rollout.Parallel)
-		bare := row.Status && standIns <= covered && !s.alone
-		if s.unprepared || older && !s.proven && !s.alone || !over && (older && full || row.Status && full || bare) {
-			still = append(still, row)
+		uncovered := row.Status && standIns <= covered && !s.stopFirst
+		if s.awaitsTask || older && !s.proven && !s.stopFirst || !forced && (older && full || row.Status && full || uncovered) {
+			remaining = append(remaining, row)
 			continue
 		}
-		node, why, ok := s.nextNode(v, p, mover, row)
+		node, why, ok := s.nextNode(v, p, rebalance, row)
 		if !ok {
-			still = append(still, row)
+			remaining = append(remaining, row)
 			continue
 		}
 		deadline := now
-		if !over {
+		if !forced {
 			deadline += s.drainTime()
 		}
 		busy++
@@ -116,7 +116,7 @@ func (s *staff) renew(v *fsm.State, p *placing, mover move, now int64) []Action 
 		if row.Status {
 			covered++
 		} else if !row.Proven {
-			s.fresh--
+			s.unproven--
 		}
 		plan = append(plan, Action{fsm.Renew{Row: row.Row(), Node: node, Build: s.service.Newest().Build, Deadline: deadline, Reason: why}, why})
 	}
@@ -125,68 +125,68 @@ func (s *staff) renew(v *fsm.State, p *placing, mover move, now int64) []Action 
 
 // leavesNode reports whether a row is renewed on another node because its own is drained. One that no
 // other node can take is updated where it is, so that a blocked drain does not block rollouts.
-func (s staff) leavesNode(v *fsm.State, row fsm.Container) bool {
+func (s replicaSet) leavesNode(v *fsm.State, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	return evicted(v, s.service, row) && !(s.isBlocked(row) && s.service.Spec.Takes(n))
+	return isEvicted(v, s.service, row) && !(s.isBlocked(row) && s.service.Spec.Takes(n))
 }
 
 // nextNode is where a row that is renewed starts again, and why.
-func (s staff) nextNode(v *fsm.State, p *placing, mover move, row fsm.Container) (node, why string, ok bool) {
+func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove, row fsm.Container) (node, why string, ok bool) {
 	n, _ := v.Node(row.Node)
-	next := slot{spec: s.service.Spec, number: row.Number}
+	next := placementRequest{spec: s.service.Spec, number: row.Number}
 	owner, ok := p.volumeOwner(next.spec, next.number)
 	why = fmt.Sprintf("revision %d", s.service.Newest().Number)
 	switch {
 	case !ok:
 		return "", "", false
-	case s.leavesNode(v, row) || gone(n.Status) || misplaced(v, s.service, row):
+	case s.leavesNode(v, row) || isDown(n.Status) || violatesLabels(v, s.service, row):
 		next.except = row.Node
-		if !gone(n.Status) && anchor(v, s.service, row) != "" {
-			next.beside = row.Node
+		if !isDown(n.Status) && pinningVolume(v, s.service, row) != "" {
+			next.near = row.Node
 		}
 		node, ok = p.nodeFor(next)
 		why = fmt.Sprintf("moves from node %s to %s", row.Node, node)
 		if !v.SameLocation(row.Node, node) {
-			why += left(v, s.service.SpecOf(row), row.Node)
+			why += dataLeftBehindSuffix(v, s.service.SpecOf(row), row.Node)
 		}
 		return node, why, ok
-	case elsewhereOwned(v, v.VolumesOf(next.spec, next.number), row.Node) || owner != "" && !v.SameLocation(owner, row.Node) && !hasData(v, s.service.SpecOf(row)):
+	case ownedElsewhere(v, v.VolumesOf(next.spec, next.number), row.Node) || owner != "" && !v.SameLocation(owner, row.Node) && !hasData(v, s.service.SpecOf(row)):
 		node, ok = p.nodeFor(next)
 		return node, fmt.Sprintf("moves from node %s to %s, which has its volumes", row.Node, node), ok
-	case p.unfit[post{row.Node, row.Service}] != 0 && !hasData(v, next.spec) && p.fits(row.Node, row.Service):
-		node, _ = p.node(row.Node, row.Service)
+	case p.unfit[nodeService{row.Node, row.Service}] != 0 && !hasData(v, next.spec) && p.hasOtherCandidate(row.Node, row.Service):
+		node, _ = p.pickNode(row.Node, row.Service)
 		return node, fmt.Sprintf("%s; it moves to %s, for %s could not run it", why, node, row.Node), true
-	case mover.is(row):
-		return mover.to, fmt.Sprintf("moves from node %s to %s, which has fewer", row.Node, mover.to), true
+	case rebalance.matches(row):
+		return rebalance.to, fmt.Sprintf("moves from node %s to %s, which has fewer", row.Node, rebalance.to), true
 	}
-	if node, ok := p.roomierNode(s.service, row); ok {
+	if node, ok := p.nodeWithMoreMemory(s.service, row); ok {
 		return node, fmt.Sprintf("%s; it moves to %s, which has memory for its new limit", why, node), true
 	}
 	return row.Node, why, true
 }
 
-// drain takes away what is too much, highest port first. A healthy row stays while one that is
+// planDrains takes away what is too much, highest port first. A healthy row stays while one that is
 // to be kept does not serve, whyever that is: no request may fail by it.
-func (s staff) drain(now int64) []Action {
+func (s replicaSet) planDrains(now int64) []Action {
 	var plan []Action
 	deadline := now + s.drainTime()
-	cover := max(s.renewing+s.fresh+s.mute, s.wanted-healthy(s.kept)+s.degraded)
-	over := len(s.standIns) - s.standing() // stand-ins that are too many
-	spare := healthy(s.extra) - cover
+	cover := max(s.renewing+s.unproven+s.unresponsive, s.wanted-countHealthy(s.kept)+s.degraded)
+	surplusStandIns := len(s.standIns) - s.wantedStandIns() // stand-ins that are too many
+	surplusHealthy := countHealthy(s.extra) - cover
 	standIns := map[int]bool{} // by number
 	for _, row := range s.standIns {
 		standIns[row.Number] = true
 	}
 	for _, row := range s.extra {
 		standIn := standIns[row.Number]
-		if row.NextNode != "" || standIn && over <= 0 || row.Status && spare <= 0 && !s.single {
+		if row.NextNode != "" || standIn && surplusStandIns <= 0 || row.Status && surplusHealthy <= 0 && !s.singleWriter {
 			continue
 		}
 		if standIn {
-			over--
+			surplusStandIns--
 		}
 		if row.Status {
-			spare--
+			surplusHealthy--
 		}
 		why := s.service.Decision.Reason
 		if row.StandIn {

@@ -8,16 +8,16 @@ import (
 	"orch/fsm"
 )
 
-// scaleSpare is how long after a second's end its decision is made, so that the
+// scaleDelay is how long after a second's end its decision is made, so that the
 // counts stamped within it have been applied.
-const scaleSpare = 20 * time.Millisecond
+const scaleDelay = 20 * time.Millisecond
 
-// scale decides each second, and at once after the table has changed.
-func (t *term) scale(ctx context.Context) error {
-	return t.every(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
+// scaleLoop decides each second, and at once after the table has changed.
+func (t *leaderTerm) scaleLoop(ctx context.Context) error {
+	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 		now := t.cfg.Now()
-		err := t.do(ctx, planScale(t.views.View(), now))
-		return time.Duration(1000-now%1000)*time.Millisecond + scaleSpare, err
+		err := t.proposeAll(ctx, planScale(t.views.View(), now))
+		return time.Duration(1000-now%1000)*time.Millisecond + scaleDelay, err
 	})
 }
 
@@ -27,7 +27,7 @@ func (t *term) scale(ctx context.Context) error {
 func planScale(v *fsm.State, now int64) []Action {
 	var plan []Action
 	for _, sv := range v.Services {
-		d := decide(sv, now)
+		d := decideReplicas(sv, now)
 		if volume, single := v.SingleWriter(sv.Spec); single && d.Desired > 1 {
 			d.Desired, d.Reason = 1, fmt.Sprintf("volume %s has one writer", volume)
 		}
@@ -35,13 +35,13 @@ func planScale(v *fsm.State, now int64) []Action {
 			plan = append(plan, Action{fsm.Decide{Service: sv.Name, Seen: sv.Index, Decision: d}, d.Reason})
 		}
 	}
-	return bounded(plan)
+	return limitActions(plan)
 }
 
-// decide is the number of containers a service shall have at now (ms): up at once,
+// decideReplicas is the number of containers a service shall have at now (ms): up at once,
 // down only after the lower number has been right for the cooldown on end. It is
 // the highest want of the seconds of the cooldown, so nothing is remembered.
-func decide(sv fsm.Service, now int64) fsm.Decision {
+func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 	d := fsm.Decision{At: now}
 	if sv.Removing {
 		d.Reason = "the service is to be removed"
@@ -57,29 +57,29 @@ func decide(sv fsm.Service, now int64) fsm.Decision {
 		d.Desired, d.Reason = sv.Manual, fmt.Sprintf("%d by hand", sv.Manual)
 		return d
 	}
-	for _, x := range demands(sv.Spec) {
-		now, peak := x.until(sv, second), x.peak(sv, second)
-		desired := x.want(sc, peak)
+	for _, x := range scaleMetrics(sv.Spec) {
+		now, peak := x.windowSum(sv, second), x.peakSum(sv, second)
+		desired := x.desiredReplicas(sc, peak)
 		if desired <= d.Desired {
 			continue
 		}
 		d.Desired = desired
 		busiest := ""
-		if x.want(sc, now) != desired {
-			busiest = fmt.Sprintf("; %s in the busiest of the last %s", x.show(peak), time.Duration(sc.Cooldown))
+		if x.desiredReplicas(sc, now) != desired {
+			busiest = fmt.Sprintf("; %s in the busiest of the last %s", x.format(peak), time.Duration(sc.Cooldown))
 		}
-		d.Reason = fmt.Sprintf("%s %s in %s%s, %s a container", x.show(now), x.what, time.Duration(sc.Window), busiest, x.show(x.each))
+		d.Reason = fmt.Sprintf("%s %s in %s%s, %s a container", x.format(now), x.unit, time.Duration(sc.Window), busiest, x.format(x.perContainer))
 	}
 	return d
 }
 
-// wanted is how many containers the window that ends with second calls for.
-func wanted(sv fsm.Service, second int64) (most int) {
-	for _, x := range demands(sv.Spec) {
-		most = max(most, x.want(sv.Spec.Scale, x.until(sv, second)))
+// replicasForWindow is how many containers the window that ends with second calls for.
+func replicasForWindow(sv fsm.Service, second int64) (most int) {
+	for _, x := range scaleMetrics(sv.Spec) {
+		most = max(most, x.desiredReplicas(sv.Spec.Scale, x.windowSum(sv, second)))
 	}
 	return most
 }
 
 // Wanted says how many containers a service is to have by the requests until now, and why.
-func Wanted(sv fsm.Service, now int64) string { return decide(sv, now).Reason }
+func Wanted(sv fsm.Service, now int64) string { return decideReplicas(sv, now).Reason }

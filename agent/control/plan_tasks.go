@@ -10,10 +10,10 @@ import (
 	"orch/fsm"
 )
 
-// tasks has the commands run that come before a roll-out.
-func (t *term) tasks(ctx context.Context) error {
-	return t.every(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
-		return t.cfg.Interval, t.do(ctx, planTasks(t.views.View(), t.cfg.Now()))
+// tasksLoop has the commands run that come before a roll-out.
+func (t *leaderTerm) tasksLoop(ctx context.Context) error {
+	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
+		return t.cfg.Interval, t.proposeAll(ctx, planTasks(t.views.View(), t.cfg.Now()))
 	})
 }
 
@@ -22,16 +22,16 @@ func (t *term) tasks(ctx context.Context) error {
 // that may still become good, but not without its command.
 func planTasks(v *fsm.State, now int64) []Action {
 	var plan []Action
-	var p *placing
+	var p *scheduler
 	for _, sv := range v.Services {
 		newest, task := sv.Newest(), sv.Task
 		n, member := v.Node(task.Node)
-		lost := !member || gone(n.Status)
+		lost := !member || isDown(n.Status)
 		if task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel && (!lost || !v.TaskWanted(sv)) {
 			plan = append(plan, superviseTask(v, sv, lost, now)...)
 			continue
 		}
-		if sv.Removing || sv.Stopped || !sv.Unprepared() || !supplyOf(v, sv, now).some {
+		if sv.Removing || sv.Stopped || !sv.Unprepared() || !pullProgressOf(v, sv, now).available {
 			continue
 		}
 		c := fsm.BeginTask{Service: sv.Name, Build: newest.TaskID(), Reason: fmt.Sprintf("revision %d", newest.Number)}
@@ -44,14 +44,14 @@ func planTasks(v *fsm.State, now int64) []Action {
 			}
 		}
 		if p == nil {
-			p = newPlacing(v)
+			p = newScheduler(v)
 		}
 		if node, ok := taskNode(v, sv, p); ok {
 			c.Node = node
 			plan = append(plan, Action{c, c.Reason})
 		}
 	}
-	return bounded(plan)
+	return limitActions(plan)
 }
 
 // superviseTask fails a running command at its time limit, and gives up one that a lost node
@@ -70,20 +70,20 @@ func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action 
 	return nil
 }
 
-// staffBesideTask is staffOf for placing, renewing and draining. While the newest revision awaits a
+// replicaSetDuringTask is replicaSetOf for placing, renewing and draining. While the newest revision awaits a
 // before command, it treats the version that serves as the newest, so that this one still scales
 // and leaves nodes that drain.
-func staffBesideTask(v *fsm.State, sv fsm.Service, mover move, now int64) staff {
+func replicaSetDuringTask(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int64) replicaSet {
 	serving, ok := v.RevisionToPlace(sv)
 	if v.AtLevel() < fsm.TaskLevel || !v.AwaitsTask(sv) || !ok || wouldAddWriter(v, sv) {
-		return staffOf(v, sv, mover, now)
+		return replicaSetOf(v, sv, rebalance, now)
 	}
 	// Placement follows the newest spec, as it does for every row.
 	serving.Spec.Nodes, serving.Spec.Scale.PerNode, serving.Spec.Before = sv.Spec.Nodes, sv.Spec.Scale.PerNode, nil
 	sv.Spec, sv.Revisions, sv.Task = serving.Spec, append(slices.Clip(sv.Revisions), serving), fsm.Task{}
 	sv.Decision.Desired = min(sv.Decision.Desired, serving.Spec.Scale.Max)
-	s := staffOf(v, sv, mover, now)
-	s.wrong = slices.DeleteFunc(s.wrong, func(row fsm.Container) bool { return row.Build != serving.Build })
+	s := replicaSetOf(v, sv, rebalance, now)
+	s.outdated = slices.DeleteFunc(s.outdated, func(row fsm.Container) bool { return row.Build != serving.Build })
 	return s
 }
 
@@ -100,32 +100,32 @@ func wouldAddWriter(v *fsm.State, sv fsm.Service) bool {
 }
 
 // taskNode is where a command runs: beside the data of its service, where that has some.
-func taskNode(v *fsm.State, sv fsm.Service, p *placing) (string, bool) {
+func taskNode(v *fsm.State, sv fsm.Service, p *scheduler) (string, bool) {
 	if len(sv.Spec.Volumes) > 0 && len(v.VolumesOf(sv.Spec, 0)) == 0 {
 		for _, row := range v.Rows(sv.Name) {
 			n, _ := v.Node(row.Node)
-			return row.Node, running(n)
+			return row.Node, nodeRunning(n)
 		}
 	}
-	task := slot{spec: sv.Spec, standIn: true}
+	task := placementRequest{spec: sv.Spec, standIn: true}
 	if rows := v.Rows(sv.Name); len(rows) > 0 && len(sv.Spec.Volumes) > 0 {
-		task.beside = rows[0].Node // where a volume that the update adds belongs
+		task.near = rows[0].Node // where a volume that the update adds belongs
 	}
 	former, blocked := formerNodes(v, sv)
 	if blocked != "" {
 		return "", false
 	}
 	if len(former) > 0 {
-		task.beside = former[0]
+		task.near = former[0]
 	}
 	return p.nodeFor(task)
 }
 
-// untasked says why the newest revision of a service, which awaits a task, does not begin yet.
-func untasked(v *fsm.State, sv fsm.Service) string {
+// taskWaitReason says why the newest revision of a service, which awaits a task, does not begin yet.
+func taskWaitReason(v *fsm.State, sv fsm.Service) string {
 	switch own := sv.Task.Build == sv.Newest().TaskID(); {
 	case own && sv.Task.Failed():
-		return "its command under before: failed: " + orNothing(sv.Task.Reason)
+		return "its command under before: failed: " + reasonOrDefault(sv.Task.Reason)
 	case v.TaskWanted(sv):
 		return fmt.Sprintf("its command under before: runs on %s", sv.Task.Node)
 	case sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel:

@@ -125,21 +125,21 @@ func (w *world) observe() {
 	}
 }
 
-func (w *world) observations() map[rowKey]observation {
-	seen := map[rowKey]observation{}
+func (w *world) observations() map[rowKey]probeState {
+	seen := map[rowKey]probeState{}
 	for _, r := range w.s.Containers {
 		if r.Observed != fsm.Running {
 			continue
 		}
 		b := rapid.IntRange(0, 1<<11-1).Draw(w.t, "observation")
-		o := observation{Probed: b&7 != 0, Healthy: b&8 != 0, Was: r.Status || b&16 != 0, Doubt: b&32 != 0, Mass: b&32 != 0 && b&64 != 0, Held: b&896 == 0, Silent: b&1024 != 0}
+		o := probeState{Probed: b&7 != 0, Healthy: b&8 != 0, Was: r.Status || b&16 != 0, Doubt: b&32 != 0, Mass: b&32 != 0 && b&64 != 0, Held: b&896 == 0, Silent: b&1024 != 0}
 		if o.Doubt {
-			o.Owner = opinion(rapid.IntRange(0, 3).Draw(w.t, "owner"))
+			o.Owner = ownerOpinion(rapid.IntRange(0, 3).Draw(w.t, "owner"))
 		}
 		if !o.Healthy && o.Probed {
 			o.Failures, o.Reason = rapid.IntRange(1, 3).Draw(w.t, "in a row"), "500"
 		}
-		seen[keyOf(r)] = o
+		seen[rowKeyOf(r)] = o
 	}
 	return seen
 }
@@ -154,10 +154,10 @@ func (w *world) reports() map[string]Report {
 	return out
 }
 
-func (w *world) sightings() map[string]sighting {
-	out := map[string]sighting{}
+func (w *world) sightings() map[string]nodeObservation {
+	out := map[string]nodeObservation{}
 	for _, n := range w.s.Nodes {
-		out[n.ID] = sighting{
+		out[n.ID] = nodeObservation{
 			Gossip:  rapid.SampledFrom([]string{"alive", "suspect", "dead", "left", "absent"}).Draw(w.t, "gossip"),
 			For:     time.Duration(rapid.IntRange(0, 5).Draw(w.t, "for")) * time.Second,
 			Answers: rapid.Bool().Draw(w.t, "answers"),
@@ -237,7 +237,7 @@ func TestPlansLeadThere(t *testing.T) {
 						return false
 					}
 				}
-				if sv.Newest().Outcome != fsm.Good || len(rows) != sv.Decision.Desired || healthy(rows) != len(rows) || sv.Decision.Desired == 0 {
+				if sv.Newest().Outcome != fsm.Good || len(rows) != sv.Decision.Desired || countHealthy(rows) != len(rows) || sv.Decision.Desired == 0 {
 					return false
 				}
 			}
@@ -254,14 +254,14 @@ func TestPlansLeadThere(t *testing.T) {
 					_ = w.apply(fsm.PutService{Spec: sv.Spec})
 				}
 			}
-			seen := map[rowKey]observation{}
+			seen := map[rowKey]probeState{}
 			for _, r := range w.s.Containers {
 				phase := fsm.Running
 				if r.Desired == fsm.Stopped {
 					phase = fsm.Stopped
 				}
 				_ = w.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase})
-				seen[keyOf(r)] = observation{Probed: true, Healthy: true, Was: true}
+				seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, Was: true}
 			}
 			all := map[string]Report{"a": {Serving: w.index}, "b": {Serving: w.index}, "c": {Serving: w.index}}
 			for _, plan := range []func() []Action{
@@ -288,8 +288,8 @@ func TestPlansLeadThere(t *testing.T) {
 // Verdicts of planHealth on one row, by what is seen of it.
 func TestPlanHealth(t *testing.T) {
 	const now = int64(1_000_000)
-	failing := observation{Probed: true, Was: true, Failures: 1, Reason: "500"}
-	with := func(f func(*observation)) observation {
+	failing := probeState{Probed: true, Was: true, Failures: 1, Reason: "500"}
+	with := func(f func(*probeState)) probeState {
 		o := failing
 		f(&o)
 		return o
@@ -303,22 +303,22 @@ func TestPlanHealth(t *testing.T) {
 	for name, tc := range map[string]struct {
 		row  fsm.Container
 		node fsm.NodeStatus
-		seen observation
+		seen probeState
 		want string
 	}{
 		"fails":                         {row(same), fsm.NodeAlive, failing, "relaunch"},
-		"held":                          {row(same), fsm.NodeAlive, with(func(o *observation) { o.Held = true }), ""},
-		"healthy":                       {row(same), fsm.NodeAlive, observation{Probed: true, Healthy: true, Was: true}, ""},
-		"healthy again":                 {row(func(r *fsm.Container) { r.Status = false }), fsm.NodeAlive, observation{Probed: true, Healthy: true, Was: true}, "setstatus"},
-		"not asked yet":                 {row(same), fsm.NodeAlive, with(func(o *observation) { o.Doubt = true }), ""},
-		"owner agrees":                  {row(same), fsm.NodeAlive, with(func(o *observation) { o.Doubt, o.Owner = true, agrees }), "relaunch"},
-		"owner disagrees":               {row(same), fsm.NodeAlive, with(func(o *observation) { o.Doubt, o.Owner = true, disagrees }), ""},
-		"owner silent":                  {row(same), fsm.NodeAlive, with(func(o *observation) { o.Doubt, o.Owner = true, silent }), "setstatus"},
-		"owner silent, most fail":       {row(same), fsm.NodeAlive, with(func(o *observation) { o.Doubt, o.Mass, o.Owner = true, true, silent }), ""},
-		"owner dead":                    {row(same), fsm.NodeDead, with(func(o *observation) { o.Doubt, o.Owner = true, silent }), "relaunch"},
-		"owner dead, healthy":           {row(same), fsm.NodeDead, observation{Probed: true, Healthy: true, Was: true}, ""},
-		"owner dead, not probed":        {row(same), fsm.NodeDead, observation{}, ""},
-		"owner removed, healthy":        {row(same), fsm.NodeLeft, observation{Probed: true, Healthy: true, Was: true}, "relaunch"},
+		"held":                          {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Held = true }), ""},
+		"healthy":                       {row(same), fsm.NodeAlive, probeState{Probed: true, Healthy: true, Was: true}, ""},
+		"healthy again":                 {row(func(r *fsm.Container) { r.Status = false }), fsm.NodeAlive, probeState{Probed: true, Healthy: true, Was: true}, "setstatus"},
+		"not asked yet":                 {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt = true }), ""},
+		"owner agrees":                  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerAgrees }), "relaunch"},
+		"owner disagrees":               {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerDisagrees }), ""},
+		"owner silent":                  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerUnreachable }), "setstatus"},
+		"owner silent, most fail":       {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Mass, o.Owner = true, true, ownerUnreachable }), ""},
+		"owner dead":                    {row(same), fsm.NodeDead, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerUnreachable }), "relaunch"},
+		"owner dead, healthy":           {row(same), fsm.NodeDead, probeState{Probed: true, Healthy: true, Was: true}, ""},
+		"owner dead, not probed":        {row(same), fsm.NodeDead, probeState{}, ""},
+		"owner removed, healthy":        {row(same), fsm.NodeLeft, probeState{Probed: true, Healthy: true, Was: true}, "relaunch"},
 		"owner leaves":                  {row(same), fsm.NodeDraining, failing, "setstatus"},
 		"keeps dying":                   {row(func(r *fsm.Container) { r.Status, r.Failures = false, 2 }), fsm.NodeAlive, failing, "backoff"},
 		"keeps dying, in rotation":      {row(func(r *fsm.Container) { r.Failures, r.Since = 2, now-5000 }), fsm.NodeAlive, failing, "setstatus"},
@@ -326,13 +326,13 @@ func TestPlanHealth(t *testing.T) {
 		"waits":                         {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now+1 }), fsm.NodeAlive, failing, ""},
 		"has waited":                    {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now }), fsm.NodeAlive, failing, "relaunch"},
 		"has waited for another reason": {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now-70_000 }), fsm.NodeAlive, failing, "backoff"},
-		"starts":                        {row(func(r *fsm.Container) { r.Status, r.Since = false, now-14_000 }), fsm.NodeAlive, with(func(o *observation) { o.Was = false }), ""},
-		"does not start":                {row(func(r *fsm.Container) { r.Status, r.Since = false, now-15_000 }), fsm.NodeAlive, with(func(o *observation) { o.Was = false }), "relaunch"},
-		"not begun with":                {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-74_000 }), fsm.NodeAlive, observation{}, ""},
-		"not begun with for long":       {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-75_000 }), fsm.NodeAlive, observation{}, "relaunch"},
+		"starts":                        {row(func(r *fsm.Container) { r.Status, r.Since = false, now-14_000 }), fsm.NodeAlive, with(func(o *probeState) { o.Was = false }), ""},
+		"does not start":                {row(func(r *fsm.Container) { r.Status, r.Since = false, now-15_000 }), fsm.NodeAlive, with(func(o *probeState) { o.Was = false }), "relaunch"},
+		"not begun with":                {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-74_000 }), fsm.NodeAlive, probeState{}, ""},
+		"not begun with for long":       {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-75_000 }), fsm.NodeAlive, probeState{}, "relaunch"},
 		"its engine does not answer": {row(func(r *fsm.Container) {
 			r.Status, r.Observed, r.Since, r.Reason = false, fsm.Pending, now-5_000, fsm.NoEngine+"refused"
-		}), fsm.NodeAlive, observation{}, "relaunch"},
+		}), fsm.NodeAlive, probeState{}, "relaunch"},
 		"drains": {row(func(r *fsm.Container) { r.Desired = fsm.Draining }), fsm.NodeAlive, failing, ""},
 	} {
 		v := &fsm.State{
@@ -341,7 +341,7 @@ func TestPlanHealth(t *testing.T) {
 			Containers: []fsm.Container{tc.row},
 		}
 		got := ""
-		for _, a := range planHealth(v, map[rowKey]observation{{"acts", 1, 4}: tc.seen}, now, 0) {
+		for _, a := range planHealth(v, map[rowKey]probeState{{"acts", 1, 4}: tc.seen}, now, 0) {
 			got += commandName(a.Command)
 		}
 		if got != tc.want {
@@ -352,10 +352,10 @@ func TestPlanHealth(t *testing.T) {
 
 func TestDelay(t *testing.T) {
 	for failures, want := range map[int]time.Duration{-1: 0, 0: 0, 1: time.Second, 2: 2 * time.Second, 6: 32 * time.Second, 7: time.Minute, 1000: time.Minute} {
-		if got := delay(failures, 0); got != want {
+		if got := restartDelay(failures, 0); got != want {
 			t.Errorf("%d failures: %s, want %s", failures, got, want)
 		}
-		if got := delay(failures, 1); got != want*3/4 {
+		if got := restartDelay(failures, 1); got != want*3/4 {
 			t.Errorf("%d failures, full jitter: %s", failures, got)
 		}
 	}
@@ -365,16 +365,16 @@ func TestDelay(t *testing.T) {
 func TestNeverHealthyNamesTheKey(t *testing.T) {
 	s := fsm.Spec{Name: "web", Image: "nginx"}.WithDefaults()
 	row := fsm.Container{Reason: fsm.Exposes + "80"}
-	for want, o := range map[string]observation{
+	for want, o := range map[string]probeState{
 		"GET /api/v1/_health answered 404; is health.path right?":                                        {Reason: "GET /api/v1/_health answered 404", Answered: true},
 		"GET /api/v1/_health: refused; does it listen on container_port 8000? the image exposes port 80": {Reason: "refused"},
 	} {
-		if got := neverHealthy(row, s, o); got != want {
+		if got := startFailureReason(row, s, o); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
 	s.Protocol = fsm.HTTP2
-	if got := neverHealthy(fsm.Container{}, s, observation{Reason: "refused"}); got != "its health over gRPC: refused; does it listen on container_port 8000, and speak HTTP/2 there without TLS?" {
+	if got := startFailureReason(fsm.Container{}, s, probeState{Reason: "refused"}); got != "its health over gRPC: refused; does it listen on container_port 8000, and speak HTTP/2 there without TLS?" {
 		t.Error(got)
 	}
 }

@@ -21,12 +21,12 @@ type Unhealthy struct {
 	Reason string
 	// Silent: nothing came in time, so the container may only be busy.
 	Silent bool
-	// answered: the container itself said that it is not healthy.
-	answered bool
-	// unconnected: there was no connection, so the link may be bad instead.
-	unconnected bool
-	// pathless: it has no such path, and its spec names none.
-	pathless bool
+	// responded: the container itself said that it is not healthy.
+	responded bool
+	// dialFailed: there was no connection, so the link may be bad instead.
+	dialFailed bool
+	// defaultPathMissing: it has no such path, and its spec names none.
+	defaultPathMissing bool
 }
 
 func (e *Unhealthy) Error() string { return e.Reason }
@@ -70,50 +70,50 @@ func (p *prober) close() { p.http.CloseIdleConnections() }
 // connection where that is none of the network's; nil is healthy, else an *Unhealthy.
 func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout time.Duration) error {
 	if addr == "" {
-		return &Unhealthy{Reason: "no address to probe", unconnected: true}
+		return &Unhealthy{Reason: "no address to probe", dialFailed: true}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var err error
 	switch s.HealthType() {
 	case fsm.AskHTTP:
-		err = p.get(ctx, addr, s)
+		err = p.probeHTTP(ctx, addr, s)
 	case fsm.AskGRPC:
-		err = p.check(ctx, addr)
+		err = p.probeGRPC(ctx, addr)
 	default:
-		err = p.touch(ctx, addr, timeout)
+		err = p.probeTCP(ctx, addr, timeout)
 	}
-	var said *Unhealthy
+	var unhealthy *Unhealthy
 	var dial *dialError
 	switch {
-	case err == nil, errors.As(err, &said):
+	case err == nil, errors.As(err, &unhealthy):
 		return err
 	case errors.As(err, &dial):
-		return &Unhealthy{Reason: brief(err, min(timeout, dialTimeout)), unconnected: true, Silent: late(err)}
+		return &Unhealthy{Reason: shortReason(err, min(timeout, dialTimeout)), dialFailed: true, Silent: isTimeout(err)}
 	}
-	return &Unhealthy{Reason: brief(err, timeout), Silent: late(err)}
+	return &Unhealthy{Reason: shortReason(err, timeout), Silent: isTimeout(err)}
 }
 
-// get asks a health API: only a 2xx is healthy; redirects are not followed.
-func (p *prober) get(ctx context.Context, addr string, s fsm.Spec) error {
+// probeHTTP asks a health API: only a 2xx is healthy; redirects are not followed.
+func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+s.Health.Path, nil)
 	if err != nil {
 		return err
 	}
 	req.Host = s.Health.Host
-	way := p.http
+	transport := p.http
 	if s.Protocol == fsm.HTTP2 {
-		way = p.http2
+		transport = p.http2
 	}
-	resp, err := way.RoundTrip(req)
+	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
 		return &Unhealthy{
-			Reason: fmt.Sprintf("GET %s answered %d", s.Health.Path, resp.StatusCode), answered: true,
-			pathless: resp.StatusCode == http.StatusNotFound && s.HealthUnnamed(),
+			Reason: fmt.Sprintf("GET %s answered %d", s.Health.Path, resp.StatusCode), responded: true,
+			defaultPathMissing: resp.StatusCode == http.StatusNotFound && s.HealthUnnamed(),
 		}
 	}
 	// The verdict is in the head; the body is read so that the connection lives on.
@@ -121,15 +121,15 @@ func (p *prober) get(ctx context.Context, addr string, s fsm.Spec) error {
 	return nil
 }
 
-// late says whether nothing came in time.
-func late(err error) bool {
+// isTimeout says whether nothing came in time.
+func isTimeout(err error) bool {
 	var ne net.Error
 	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &ne) && ne.Timeout()
 }
 
-func brief(err error, timeout time.Duration) string {
+func shortReason(err error, timeout time.Duration) string {
 	switch {
-	case late(err):
+	case isTimeout(err):
 		return "timeout " + timeout.String()
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "refused"

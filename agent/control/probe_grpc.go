@@ -14,21 +14,21 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// grpcHead stands before each message of gRPC: whether it is compressed, and its length.
-const grpcHead = 5
+// grpcHeaderLen stands before each message of gRPC: whether it is compressed, and its length.
+const grpcHeaderLen = 5
 
-// healthCheck is the question of https://github.com/grpc/grpc/blob/master/doc/health-checking.md.
+// grpcHealthPath is the question of https://github.com/grpc/grpc/blob/master/doc/health-checking.md.
 // Its package in Go would link all of gRPC, a tenth of orchd, for one number.
-const healthCheck = "/grpc.health.v1.Health/Check"
+const grpcHealthPath = "/grpc.health.v1.Health/Check"
 
 // servingStatus is what its answers say, by their numbers.
 var servingStatus = []string{"UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"}
 
-// check asks the health service of gRPC for the server as a whole. A server that answers and
+// probeGRPC asks the health service of gRPC for the server as a whole. A server that answers and
 // has no such service, or speaks another protocol over HTTP/2, is healthy.
-func (p *prober) check(ctx context.Context, addr string) error {
-	nothing := bytes.NewReader(make([]byte, grpcHead)) // the whole server is an empty message
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+healthCheck, nothing)
+func (p *prober) probeGRPC(ctx context.Context, addr string) error {
+	emptyMessage := bytes.NewReader(make([]byte, grpcHeaderLen)) // the whole server is an empty message
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+grpcHealthPath, emptyMessage)
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (p *prober) check(ctx context.Context, addr string) error {
 	defer resp.Body.Close()
 	if !strings.HasPrefix(resp.Header.Get("Content-Type"), "application/grpc") {
 		if resp.StatusCode >= http.StatusInternalServerError {
-			return &Unhealthy{Reason: fmt.Sprintf("the question for its health is answered %d", resp.StatusCode), answered: true}
+			return &Unhealthy{Reason: fmt.Sprintf("the question for its health is answered %d", resp.StatusCode), responded: true}
 		}
 		return nil
 	}
@@ -49,34 +49,34 @@ func (p *prober) check(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	said := cmp.Or(resp.Trailer.Get("Grpc-Status"), resp.Header.Get("Grpc-Status"))
-	code, err := strconv.ParseUint(said, 10, 32)
+	rawStatus := cmp.Or(resp.Trailer.Get("Grpc-Status"), resp.Header.Get("Grpc-Status"))
+	code, err := strconv.ParseUint(rawStatus, 10, 32)
 	switch code := codes.Code(code); {
 	case err != nil:
-		return &Unhealthy{Reason: fmt.Sprintf("its answer ends with the status %q, which is none of gRPC", said), answered: true}
+		return &Unhealthy{Reason: fmt.Sprintf("its answer ends with the status %q, which is none of gRPC", rawStatus), responded: true}
 	case code == codes.Unimplemented, code == codes.NotFound:
 		return nil
 	case code != codes.OK:
 		why := cmp.Or(resp.Trailer.Get("Grpc-Message"), resp.Header.Get("Grpc-Message"))
-		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("its health service answers %s: %s", code, why), ": "), answered: true}
+		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("its health service answers %s: %s", code, why), ": "), responded: true}
 	}
-	status, ok := statusOf(body)
+	status, ok := parseServingStatus(body)
 	if !ok {
-		return &Unhealthy{Reason: "its health service answers what is no message", answered: true}
+		return &Unhealthy{Reason: "its health service answers what is no message", responded: true}
 	}
 	if status != "SERVING" {
-		return &Unhealthy{Reason: "its health service says " + status, answered: true}
+		return &Unhealthy{Reason: "its health service says " + status, responded: true}
 	}
 	return nil
 }
 
-// statusOf an answer is its field 1; a message without it has the first of all.
-func statusOf(body []byte) (_ string, ok bool) {
-	if len(body) < grpcHead {
+// parseServingStatus an answer is its field 1; a message without it has the first of all.
+func parseServingStatus(body []byte) (_ string, ok bool) {
+	if len(body) < grpcHeaderLen {
 		return "", false
 	}
 	status := int32(0)
-	for rest := body[grpcHead:]; len(rest) > 0; {
+	for rest := body[grpcHeaderLen:]; len(rest) > 0; {
 		field, kind, n := protowire.ConsumeTag(rest)
 		if n < 0 {
 			return "", false
@@ -86,8 +86,8 @@ func statusOf(body []byte) (_ string, ok bool) {
 			return "", false
 		}
 		if field == 1 && kind == protowire.VarintType {
-			said, _ := protowire.ConsumeVarint(rest)
-			status = int32(said)
+			value, _ := protowire.ConsumeVarint(rest)
+			status = int32(value)
 		}
 		rest = rest[n:]
 	}

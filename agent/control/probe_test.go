@@ -79,7 +79,7 @@ func TestProbe(t *testing.T) {
 			continue
 		}
 		pe, ok := err.(*Unhealthy)
-		if !ok || pe.Reason != tc.want || pe.answered != tc.answered || pe.unconnected != tc.unconnected {
+		if !ok || pe.Reason != tc.want || pe.responded != tc.answered || pe.dialFailed != tc.unconnected {
 			t.Errorf("%s: %+v", name, err)
 		}
 	}

@@ -125,7 +125,7 @@ func TestLeaveOfTheLastNodeWaits(t *testing.T) {
 		n, _ := c.View().Node("a")
 		c.must(fsm.SetNodeStatus{ID: "a", Seen: n.Index, Status: fsm.NodeDraining})
 		c.always(time.Minute, "nowhere to go: it serves on", healthyRows(2))
-		if p := Upcoming(c.View(), stamp(), nil); len(p) != 1 || p[0].What != "remove node a" || p[0].DueMS != waiting {
+		if p := Upcoming(c.View(), stamp(), nil); len(p) != 1 || p[0].What != "remove node a" || p[0].DueMS != noDueTime {
 			t.Errorf("pending: %+v", p)
 		}
 	})
@@ -137,10 +137,10 @@ func TestDrainingRowStandsInForNobody(t *testing.T) {
 		return fsm.Container{Service: "acts", Number: number, Desired: fsm.Running, Status: true, StandIn: true}
 	}
 	drains := fsm.Container{Service: "acts", Number: 2, Desired: fsm.Draining, Status: true, NextNode: "c"}
-	s := staff{wanted: 1, fresh: 1, kept: []fsm.Container{{Service: "acts", Number: 1, Desired: fsm.Running}}}
+	s := replicaSet{wanted: 1, unproven: 1, kept: []fsm.Container{{Service: "acts", Number: 1, Desired: fsm.Running}}}
 	s.standIns = []fsm.Container{standIn(5), standIn(4)}
 	s.extra = append(slices.Clone(s.standIns), drains)
-	if plan := s.drain(0); len(plan) != 1 {
+	if plan := s.planDrains(0); len(plan) != 1 {
 		t.Errorf("one of two has to stay until acts/1 is healthy: %+v", plan)
 	}
 }
@@ -180,7 +180,7 @@ func TestStandInOfWhatIsDown(t *testing.T) {
 	if plan := planRows(v, 0); len(plan) != 1 || plan[0].Command.(fsm.Renew).Row.Number != 2 {
 		t.Errorf("acts/1 serves again: %+v", plan)
 	}
-	v.Containers[0].Status, v.Containers[0].Failures = false, keepsDying
+	v.Containers[0].Status, v.Containers[0].Failures = false, crashLoopRestarts
 	if plan := planRows(v, 0); len(plan) != 1 || !plan[0].Command.(fsm.Place).StandIn {
 		t.Errorf("acts/1 keeps dying: %+v", plan)
 	}
@@ -197,35 +197,35 @@ func TestPlacing(t *testing.T) {
 			{Service: "acts", Number: 1, Node: "a", Port: 8000}, {Service: "acts", Number: 2, Node: "c", Port: 8998},
 		},
 	}
-	p := newPlacing(v)
+	p := newScheduler(v)
 	var nodes []string
 	for range 4 {
-		n, _ := p.node("", "acts")
+		n, _ := p.pickNode("", "acts")
 		nodes = append(nodes, n)
 	}
 	if !slices.Equal(nodes, []string{"b", "a", "b", "a"}) {
 		t.Errorf("nodes %v", nodes)
 	}
-	if n, _ := p.node("a", "acts"); n != "b" {
+	if n, _ := p.pickNode("a", "acts"); n != "b" {
 		t.Errorf("except a: %s", n)
 	}
 	var ports []int
 	for range 3 {
-		ports = append(ports, p.port(8500))
+		ports = append(ports, p.allocatePort(8500))
 	}
 	if !slices.Equal(ports, []int{8999, 8500, 8501}) {
 		t.Errorf("ports %v", ports)
 	}
 	for range 2000 {
-		p.port(8500)
+		p.allocatePort(8500)
 	}
-	if got := p.port(8500); got != 0 {
+	if got := p.allocatePort(8500); got != 0 {
 		t.Errorf("a port beyond all: %d", got)
 	}
-	if got := newPlacing(&fsm.State{}).port(8500); got != 8500 {
+	if got := newScheduler(&fsm.State{}).allocatePort(8500); got != 8500 {
 		t.Errorf("first port %d", got)
 	}
-	if n, ok := newPlacing(&fsm.State{}).node("", "acts"); ok {
+	if n, ok := newScheduler(&fsm.State{}).pickNode("", "acts"); ok {
 		t.Errorf("a node of none: %q", n)
 	}
 }

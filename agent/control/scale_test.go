@@ -185,7 +185,7 @@ func TestDecide(t *testing.T) {
 		"by hand":                       {manual, 3, 500},
 		"removing":                      {gone, 0, 0},
 	} {
-		d := decide(tc.sv, 100_500)
+		d := decideReplicas(tc.sv, 100_500)
 		if d.Desired != tc.desired || d.Requests != tc.requests || d.Reason == "" {
 			t.Errorf("%s: %+v", name, d)
 		}

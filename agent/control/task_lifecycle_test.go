@@ -61,14 +61,14 @@ func (c *beforeCluster) endTask(end fsm.EndTask) {
 func (c *beforeCluster) run(d time.Duration) {
 	for range d / time.Second {
 		c.now += 1000
-		seen, reports := map[rowKey]observation{}, map[string]Report{}
+		seen, reports := map[rowKey]probeState{}, map[string]Report{}
 		for _, r := range c.s.Containers {
 			phase := fsm.Running
 			if r.Desired == fsm.Stopped {
 				phase = fsm.Stopped
 			}
 			c.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase})
-			seen[keyOf(r)] = observation{Probed: true, Healthy: true, Was: true}
+			seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, Was: true}
 		}
 		for _, n := range c.s.Nodes {
 			reports[n.ID] = Report{Serving: c.s.Applied}

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// errLost ends a term whose leadership is gone.
-var errLost = errors.New("leadership lost")
+// errLeadershipLost ends a term whose leadership is gone.
+var errLeadershipLost = errors.New("leadership lost")
 
 // Run leads whenever leadership says so, until ctx ends or the channel is closed.
 // It is the channel's only reader. A second true without a false between means
@@ -25,22 +25,22 @@ func (c *Control) Run(ctx context.Context, leadership <-chan bool) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case leads, open := <-leadership:
+		case isLeader, open := <-leadership:
 			stop()
 			stop = func() {}
 			if !open {
 				return nil
 			}
-			if leads {
-				stop = c.begin(ctx)
+			if isLeader {
+				stop = c.startLeading(ctx)
 			}
 		}
 	}
 }
 
-// begin starts to lead; the function it returns ends that and waits until all of
+// startLeading starts to lead; the function it returns ends that and waits until all of
 // it has returned.
-func (c *Control) begin(ctx context.Context) (stop func()) {
+func (c *Control) startLeading(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	ended := make(chan struct{})
 	go func() {
@@ -48,7 +48,7 @@ func (c *Control) begin(ctx context.Context) (stop func()) {
 		c.lead(ctx)
 	}()
 	return func() {
-		cancel(errLost)
+		cancel(errLeadershipLost)
 		<-ended
 	}
 }
@@ -59,12 +59,12 @@ func (c *Control) lead(ctx context.Context) {
 	c.metrics.leading.Set(1)
 	defer c.metrics.leading.Set(0)
 	log := c.cfg.Logger
-	for pause := firstPause; ; pause = min(2*pause, lastPause) {
+	for pause := minTermRetry; ; pause = min(2*pause, maxTermRetry) {
 		log.Info("leading")
 		began := time.Now()
-		err := c.term(ctx)
-		if time.Since(began) > lastPause {
-			pause = firstPause // it went well for a while
+		err := c.runTerm(ctx)
+		if time.Since(began) > maxTermRetry {
+			pause = minTermRetry // it went well for a while
 		}
 		if ctx.Err() != nil {
 			log.Info("no longer leading", "reason", context.Cause(ctx))
@@ -86,55 +86,55 @@ func (c *Control) lead(ctx context.Context) {
 	}
 }
 
-// term is one term of leadership, and all that lasts no longer than it.
-type term struct {
+// leaderTerm is one term of leadership, and all that lasts no longer than it.
+type leaderTerm struct {
 	*Control
-	began uint64 // index applied after the barrier
+	startIndex uint64 // index applied after the barrier
 
-	mu      sync.Mutex
-	failing time.Time // since when nothing could be committed; zero if something was
+	mu           sync.Mutex
+	failingSince time.Time // since when nothing could be committed; zero if something was
 }
 
-// loop is one of the leader's tasks. Its error ends the term.
-type loop struct {
+// leaderLoop is one of the leader's tasks. Its error ends the term.
+type leaderLoop struct {
 	name string
 	run  func(context.Context) error
 }
 
 // loops lists all that a leader does.
-func (t *term) loops() []loop {
-	return []loop{
-		{"health", newHealth(t).run},
-		{"scale", t.scale},
-		{"rows", t.rows},
-		{"drain", t.drain},
-		{"tasks", t.tasks},
-		{"volumes", t.volumes},
-		{"nodes", newRoll(t).run},
-		{"keys", t.keys},
-		{"certificates", t.certificates},
+func (t *leaderTerm) loops() []leaderLoop {
+	return []leaderLoop{
+		{"health", newHealthChecker(t).run},
+		{"scale", t.scaleLoop},
+		{"rows", t.rowsLoop},
+		{"drain", t.drainLoop},
+		{"tasks", t.tasksLoop},
+		{"volumes", t.volumesLoop},
+		{"nodes", newNodeReconciler(t).run},
+		{"keys", t.keysLoop},
+		{"certificates", t.certificatesLoop},
 	}
 }
 
-func (c *Control) term(ctx context.Context) error {
+func (c *Control) runTerm(ctx context.Context) error {
 	barrier, cancel := context.WithTimeout(ctx, barrierTimeout)
-	err := c.prop.Barrier(barrier)
+	err := c.proposer.Barrier(barrier)
 	cancel()
 	if err != nil {
 		return fmt.Errorf("barrier: %w", err)
 	}
-	t := &term{Control: c, began: c.views.View().Applied}
+	t := &leaderTerm{Control: c, startIndex: c.views.View().Applied}
 	c.leading.Store(true)
-	defer t.end()
+	defer t.finish()
 	g, ctx := errgroup.WithContext(ctx)
 	for _, l := range t.loops() {
-		g.Go(func() error { return guard(ctx, l) })
+		g.Go(func() error { return runLoop(ctx, l) })
 	}
 	return g.Wait()
 }
 
-// end forgets the hints that were meant for this term.
-func (t *term) end() {
+// finish forgets the hints that were meant for this term.
+func (t *leaderTerm) finish() {
 	t.leading.Store(false)
 	for {
 		select {
@@ -145,9 +145,9 @@ func (t *term) end() {
 	}
 }
 
-// guard names the loop in its error, and turns a panic into one: a fault of the
+// runLoop names the loop in its error, and turns a panic into one: a fault of the
 // leader's must not take down the node's proxy.
-func guard(ctx context.Context, l loop) (err error) {
+func runLoop(ctx context.Context, l leaderLoop) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("loop %s: panic: %v\n%s", l.name, p, debug.Stack())
@@ -159,11 +159,11 @@ func guard(ctx context.Context, l loop) (err error) {
 	return nil
 }
 
-// every runs pass now, then after each poke of the table or kick, and when the
+// runPasses runs pass now, then after each poke of the table or kick, and when the
 // time that pass returned is over, until ctx ends or pass fails.
-func (t *term) every(ctx context.Context, kick func() <-chan struct{}, pass func(context.Context) (time.Duration, error)) error {
-	poke, end := t.views.Subscribe()
-	defer end()
+func (t *leaderTerm) runPasses(ctx context.Context, kick func() <-chan struct{}, pass func(context.Context) (time.Duration, error)) error {
+	changed, unsubscribe := t.views.Subscribe()
+	defer unsubscribe()
 	for {
 		wait, err := pass(ctx)
 		if err != nil {
@@ -174,7 +174,7 @@ func (t *term) every(ctx context.Context, kick func() <-chan struct{}, pass func
 		case <-ctx.Done():
 			timer.Stop()
 			return nil
-		case <-poke:
+		case <-changed:
 		case <-kick():
 		case <-timer.C:
 		}

@@ -45,7 +45,7 @@ func TestFlapTrueTrue(t *testing.T) {
 		c := newCluster(t, "a")
 		var running, most atomic.Int32
 		ctl := c.control("a")
-		ctl.prop = countTerms{c, &running, &most}
+		ctl.proposer = countTerms{c, &running, &most}
 		leadership := make(chan bool)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
@@ -121,7 +121,7 @@ func TestLoopErrorMovesLeadership(t *testing.T) {
 			c.must(fsm.PutService{Spec: spec(1)})
 			ctl.cfg.Jitter = func() float64 { panic("no chance") }
 		},
-		"barrier": func(c *cluster, ctl *Control) { ctl.prop = noBarrier{c} },
+		"barrier": func(c *cluster, ctl *Control) { ctl.proposer = noBarrier{c} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -176,7 +176,7 @@ func TestStaleLeaderCannotRelaunch(t *testing.T) {
 		c.must(fsm.PutService{Spec: spec(3)})
 		c.within(2*time.Second, "healthy", healthyRows(3))
 		old := c.View()
-		stale := planHealth(old, map[rowKey]observation{{"acts", 1, 1}: {Probed: true, Was: true, Failures: 1, Reason: "500"}}, stamp(), 0)
+		stale := planHealth(old, map[rowKey]probeState{{"acts", 1, 1}: {Probed: true, Was: true, Failures: 1, Reason: "500"}}, stamp(), 0)
 		if len(stale) != 1 {
 			t.Fatalf("plan: %+v", stale)
 		}

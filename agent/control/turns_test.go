@@ -11,19 +11,19 @@ import (
 // More rows than can be probed at once: who has waited longest comes first, wherever it stands.
 func TestLongestDueIsProbedFirst(t *testing.T) {
 	now := time.Now()
-	h := &health{watches: map[rowKey]*watch{}}
+	h := &healthChecker{watches: map[rowKey]*rowWatch{}}
 	v := &fsm.State{}
 	for i := range maxProbes + 10 {
 		row := fsm.Container{Service: fmt.Sprintf("s%04d", i), Number: 1, Generation: 1}
 		v.Containers = append(v.Containers, row)
-		h.watches[keyOf(row)] = &watch{next: now.Add(-time.Duration(i) * time.Millisecond)}
+		h.watches[rowKeyOf(row)] = &rowWatch{next: now.Add(-time.Duration(i) * time.Millisecond)}
 	}
-	rows := h.turns(v)
+	rows := h.probeOrder(v)
 	if len(rows) != maxProbes+10 || rows[0] != v.Containers[maxProbes+9] || rows[len(rows)-1] != v.Containers[0] {
 		t.Fatalf("%d rows, the first is %s, the last %s", len(rows), rows[0].Service, rows[len(rows)-1].Service)
 	}
-	delete(h.watches, keyOf(rows[0]))
-	if next := h.turns(v); len(next) != len(rows)-1 || next[0] != rows[1] {
+	delete(h.watches, rowKeyOf(rows[0]))
+	if next := h.probeOrder(v); len(next) != len(rows)-1 || next[0] != rows[1] {
 		t.Fatalf("%d rows, the first is %s, with one that is not watched", len(next), next[0].Service)
 	}
 }

@@ -7,36 +7,36 @@ import (
 	"orch/fsm"
 )
 
-// slot is a container that needs a node.
-type slot struct {
+// placementRequest is a container that needs a node.
+type placementRequest struct {
 	spec    fsm.Spec
 	number  int
 	standIn bool   // it may exceed scale.per_node
 	except  string // the node that it leaves
-	beside  string // a node whose volume directory it needs, although no record says so
+	near    string // a node whose volume directory it needs, although no record says so
 }
 
 // nodeFor chooses the node of a container, at the location of its volumes if they have one.
-func (p *placing) nodeFor(s slot) (string, bool) {
+func (p *scheduler) nodeFor(s placementRequest) (string, bool) {
 	owner, ok := p.volumeOwner(s.spec, s.number)
 	if !ok {
 		return "", false
 	}
 	if owner == "" {
-		owner = s.beside
+		owner = s.near
 	}
 	service := s.spec.Name
-	full := func(at post) bool { return !s.standIn && p.full(at) }
-	node, ok := p.choose(func(at post) bool {
+	full := func(at nodeService) bool { return !s.standIn && p.atNodeLimit(at) }
+	node, ok := p.chooseNode(func(at nodeService) bool {
 		return at.node == s.except || full(at) || owner != "" && !p.view.SameLocation(owner, at.node)
 	}, service, s.standIn)
 	// Data outrank labels and a drain: the container runs there until they have moved.
-	if n, _ := p.view.Node(owner); !ok && s.except == "" && running(n) && !full(post{owner, service}) {
+	if n, _ := p.view.Node(owner); !ok && s.except == "" && nodeRunning(n) && !full(nodeService{owner, service}) {
 		node, ok = owner, true
-		p.of[post{owner, service}]++
+		p.serviceRows[nodeService{owner, service}]++
 	}
 	if ok && s.standIn {
-		p.extra[post{node, service}]++
+		p.standIns[nodeService{node, service}]++
 	}
 	for _, v := range s.spec.Volumes {
 		if scope := p.view.ScopeOf(v); ok && (scope == fsm.ScopeCluster || scope == fsm.ScopeReplica) {
@@ -48,7 +48,7 @@ func (p *placing) nodeFor(s slot) (string, bool) {
 
 // volumeOwner is the node that the volumes of a container tie it to, or empty if they do not yet.
 // ok is false while it cannot start anywhere.
-func (p *placing) volumeOwner(spec fsm.Spec, number int) (owner string, ok bool) {
+func (p *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok bool) {
 	if volumeObstacle(p.view, spec, number) != "" {
 		return "", false
 	}
@@ -79,7 +79,7 @@ func (p *placing) volumeOwner(spec fsm.Spec, number int) (owner string, ok bool)
 }
 
 // ownerOf includes what this pass has given away.
-func (p *placing) ownerOf(key string) string {
+func (p *scheduler) ownerOf(key string) string {
 	if r, _ := p.view.Volume(key); r.Node != "" {
 		return r.Node
 	}
@@ -94,7 +94,7 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 		case r.Frozen():
 			return fmt.Sprintf("volume %s is moving to %s", r.Key, r.Move.To)
 		case r.Node == "" && !v.Claimable(r):
-			return unlocated(v, r)
+			return noOwnerReason(v, r)
 		case r.Node == "":
 		case first.Node == "":
 			first = r
@@ -121,26 +121,26 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 	return ""
 }
 
-// unlocated says why a volume that is not claimable has no owner.
-func unlocated(v *fsm.State, r fsm.VolumeRecord) string {
+// noOwnerReason says why a volume that is not claimable has no owner.
+func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
 	switch nodes := v.DataLocations(r.Key); {
 	case v.Unreported() != "":
 		return fmt.Sprintf("node %s may have the data of volume %s, and has not reported since the upgrade: start it, or 'orchctl remove' it", v.Unreported(), r.Key)
 	case len(nodes) > 1:
-		return fmt.Sprintf("volume %s has data on each of %s: choose one with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, list(nodes))
+		return fmt.Sprintf("volume %s has data on each of %s: choose one with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, joinNames(nodes))
 	}
 	return fmt.Sprintf("no node has the data of volume %s: join the node that has them, run 'orchctl volume import %[1]s', or start empty with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key)
 }
 
-// running reports whether a node's orchd is known to run.
-func running(n fsm.Node) bool { return n.Status == fsm.NodeAlive || n.Status == fsm.NodeDraining }
+// nodeRunning reports whether a node's orchd is known to run.
+func nodeRunning(n fsm.Node) bool { return n.Status == fsm.NodeAlive || n.Status == fsm.NodeDraining }
 
-// displaced reports whether a row mounts a directory that is not its volume any more.
-func displaced(v *fsm.State, row fsm.Container) bool {
-	return elsewhereOwned(v, v.RowVolumes(row), row.Node)
+// hasStaleVolume reports whether a row mounts a directory that is not its volume any more.
+func hasStaleVolume(v *fsm.State, row fsm.Container) bool {
+	return ownedElsewhere(v, v.RowVolumes(row), row.Node)
 }
 
-func elsewhereOwned(v *fsm.State, records []fsm.VolumeRecord, node string) bool {
+func ownedElsewhere(v *fsm.State, records []fsm.VolumeRecord, node string) bool {
 	return slices.ContainsFunc(records, func(r fsm.VolumeRecord) bool { return r.Node != "" && !v.SameLocation(r.Node, node) })
 }
 
@@ -154,11 +154,11 @@ func hasUnscoped(v *fsm.State, spec fsm.Spec) bool {
 	return slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) == "" })
 }
 
-// anchor names the volume that a row must not be separated from by a drain, or is empty. A volume
+// pinningVolume names the volume that a row must not be separated from by a drain, or is empty. A volume
 // without a scope counts if the service waits for it, or has no container with another directory.
-func anchor(v *fsm.State, sv fsm.Service, row fsm.Container) string {
+func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	if records := v.RowVolumes(row); len(records) > 0 {
-		if elsewhereOwned(v, records, row.Node) {
+		if ownedElsewhere(v, records, row.Node) {
 			return ""
 		}
 		return records[0].Key
@@ -185,7 +185,7 @@ func anchor(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 func runsElsewhere(v *fsm.State, row fsm.Container) bool {
 	return slices.ContainsFunc(v.Rows(row.Service), func(o fsm.Container) bool {
 		n, _ := v.Node(o.Node)
-		return !o.StandIn && o.Desired == fsm.Running && gives(n) && !v.SameLocation(row.Node, o.Node)
+		return !o.StandIn && o.Desired == fsm.Running && schedulable(n) && !v.SameLocation(row.Node, o.Node)
 	})
 }
 
@@ -209,7 +209,7 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 	case volume == "": // caches and the image's VOLUMEs are worth going back to, but not waiting for
 		return slices.DeleteFunc(slices.Clone(sv.LastNodes), func(id string) bool {
 			n, _ := v.Node(id)
-			return !gives(n) || !sv.Spec.Takes(n)
+			return !schedulable(n) || !sv.Spec.Takes(n)
 		}), ""
 	case len(sv.LastNodes) > 0:
 		nodes = slices.Clone(sv.LastNodes)
@@ -223,7 +223,7 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 	nodes = slices.DeleteFunc(nodes, func(id string) bool {
 		n, member := v.Node(id)
 		givenUp := n.AbandonData || (!member || n.Status == fsm.NodeLeft) && !waits
-		unreachable := !running(n) && neighbor(v, id) == ""
+		unreachable := !nodeRunning(n) && sharedStoragePeer(v, id) == ""
 		if unreachable && !givenUp {
 			lost = id
 		}
@@ -238,29 +238,29 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 // stoppedOn names the stopped services whose only data are on a node, in a volume that cannot move.
 func stoppedOn(v *fsm.State, n fsm.Node) (services []string) {
 	for _, sv := range v.Services {
-		if slices.Equal(sv.LastNodes, []string{n.ID}) && keptUnscoped(v, sv.Spec) != "" && !n.AbandonData && neighbor(v, n.ID) == "" {
+		if slices.Equal(sv.LastNodes, []string{n.ID}) && keptUnscoped(v, sv.Spec) != "" && !n.AbandonData && sharedStoragePeer(v, n.ID) == "" {
 			services = append(services, sv.Name)
 		}
 	}
 	return services
 }
 
-// neighbor is another node that has the same volume directory and takes containers, or is empty.
-func neighbor(v *fsm.State, node string) string {
+// sharedStoragePeer is another node that has the same volume directory and takes containers, or is empty.
+func sharedStoragePeer(v *fsm.State, node string) string {
 	n, _ := v.Node(node)
 	for _, id := range n.SharedWith() {
-		if other, _ := v.Node(id); gives(other) {
+		if other, _ := v.Node(id); schedulable(other) {
 			return id
 		}
 	}
 	return ""
 }
 
-// evicted reports whether a row has to leave its node because that is drained or leaves. A row whose
+// isEvicted reports whether a row has to leave its node because that is drained or leaves. A row whose
 // data are only there stays, and is looked after like any other, until they have moved.
-func evicted(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
+func isEvicted(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	return n.Leaving() && (anchor(v, sv, row) == "" || neighbor(v, row.Node) != "")
+	return n.Leaving() && (pinningVolume(v, sv, row) == "" || sharedStoragePeer(v, row.Node) != "")
 }
 
 // awaitsNode says why a row of a lost node is not replaced on another one, or is empty.
@@ -269,9 +269,9 @@ func awaitsNode(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	n, _ := v.Node(row.Node)
 	records := v.RowVolumes(row)
 	switch {
-	case displaced(v, row):
+	case hasStaleVolume(v, row):
 		return ""
-	case len(records) > 0 && neighbor(v, row.Node) == "":
+	case len(records) > 0 && sharedStoragePeer(v, row.Node) == "":
 		return fmt.Sprintf("node %s is lost with the data of volume %s; it waits for them, or for 'orchctl volume move %[2]s NODE --abandon-data'", row.Node, records[0].Key)
 	case len(records) > 0 && waits && n.Status != fsm.NodeLeft:
 		return fmt.Sprintf("node %s is lost, and its container may still write to volume %s; start that node, or 'orchctl remove %[1]s'", row.Node, records[0].Key)

@@ -17,16 +17,16 @@ type dataWorld struct {
 	t       rapid.TB
 	s       *fsm.State
 	now     int64
-	shared  bool           // nodes a and b have one volume directory
-	disks   map[post]int   // by location and key
-	written map[string]int // acknowledged writes, by key
-	lagging func() bool    // a node or a plan misses this step
+	shared  bool                // nodes a and b have one volume directory
+	disks   map[nodeService]int // by location and key
+	written map[string]int      // acknowledged writes, by key
+	lagging func() bool         // a node or a plan misses this step
 }
 
 var dataNodes = []string{"a", "b", "c"}
 
 func newDataWorld(t rapid.TB, shared bool, specs ...fsm.Spec) *dataWorld {
-	w := &dataWorld{t: t, s: &fsm.State{}, now: 1e12, shared: shared, disks: map[post]int{}, written: map[string]int{}, lagging: func() bool { return false }}
+	w := &dataWorld{t: t, s: &fsm.State{}, now: 1e12, shared: shared, disks: map[nodeService]int{}, written: map[string]int{}, lagging: func() bool { return false }}
 	w.try(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	for _, id := range dataNodes {
 		w.try(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
@@ -55,16 +55,16 @@ func (w *dataWorld) try(c fsm.Command) bool {
 	return err == nil
 }
 
-func (w *dataWorld) dir(node, key string) post {
+func (w *dataWorld) dir(node, key string) nodeService {
 	if w.shared && node == "b" {
 		node = "a"
 	}
-	return post{node, key}
+	return nodeService{node, key}
 }
 
 func (w *dataWorld) up(id string) bool {
 	n, _ := w.s.Node(id)
-	return !gone(n.Status)
+	return !isDown(n.Status)
 }
 
 func (w *dataWorld) setStatus(id string, status fsm.NodeStatus) {
@@ -76,9 +76,9 @@ func (w *dataWorld) step() {
 	w.now += 1000
 	w.runNodes()
 	w.write()
-	seen, reports := map[rowKey]observation{}, map[string]Report{}
+	seen, reports := map[rowKey]probeState{}, map[string]Report{}
 	for _, row := range w.s.Containers {
-		seen[keyOf(row)] = observation{Probed: true, Healthy: w.up(row.Node), Was: true, Failures: 3}
+		seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: w.up(row.Node), Was: true, Failures: 3}
 	}
 	for _, id := range dataNodes {
 		reports[id] = Report{Serving: w.s.Applied}
@@ -138,7 +138,7 @@ func (w *dataWorld) runNodes() {
 
 // write has every running container check its data and add to them. Those of a dead node run on.
 func (w *dataWorld) write() {
-	writers := map[post]int{} // by service and key
+	writers := map[nodeService]int{} // by service and key
 	for _, row := range w.s.Containers {
 		if row.Observed != fsm.Running {
 			continue
@@ -147,7 +147,7 @@ func (w *dataWorld) write() {
 		w.mount(fmt.Sprintf("%s/%d", row.Service, row.Number), row.Node, records)
 		sv, _ := w.s.Service(row.Service)
 		for _, r := range records {
-			at := post{row.Service, r.Key}
+			at := nodeService{row.Service, r.Key}
 			if writers[at]++; writers[at] > 1 && sv.Spec.Scale.Max == 1 {
 				w.t.Fatalf("two writers on %s\n%s", r.Key, w.dump())
 			}
@@ -178,12 +178,12 @@ func (w *dataWorld) dump() string {
 func (w *dataWorld) settled() bool {
 	for _, sv := range w.s.Services {
 		rows := w.s.Rows(sv.Name)
-		if len(rows) != sv.Spec.Scale.Min || healthy(rows) != len(rows) || slices.ContainsFunc(rows, func(r fsm.Container) bool { return r.Build != sv.Newest().Build }) {
+		if len(rows) != sv.Spec.Scale.Min || countHealthy(rows) != len(rows) || slices.ContainsFunc(rows, func(r fsm.Container) bool { return r.Build != sv.Newest().Build }) {
 			return false
 		}
 	}
 	return !slices.ContainsFunc(w.s.Volumes, fsm.VolumeRecord.Moving) && !slices.ContainsFunc(w.s.Nodes, func(n fsm.Node) bool {
-		return n.Leaving() && len(w.s.RowsOn(n.ID))+len(ownedBy(w.s, n.ID)) > 0
+		return n.Leaving() && len(w.s.RowsOn(n.ID))+len(volumesOwnedBy(w.s, n.ID)) > 0
 	})
 }
 
@@ -314,7 +314,7 @@ func TestNodeLeavesOnlyAfterItsUnusedVolumes(t *testing.T) {
 	w.until("it is deleted", func() bool { return len(w.s.Services) == 0 })
 	w.setStatus(owner, fsm.NodeDraining)
 	leaves := func() bool {
-		return slices.ContainsFunc(planVoters(w.s, nil, nil, Config{Now: func() int64 { return w.now }}), func(c change) bool { return c.do == setLeft })
+		return slices.ContainsFunc(planVoters(w.s, nil, nil, Config{Now: func() int64 { return w.now }}), func(c membershipChange) bool { return c.kind == markLeft })
 	}
 	if leaves() {
 		t.Fatal("the node leaves with the volume")
@@ -365,6 +365,6 @@ func TestRenamedServiceWaitsForItsPredecessor(t *testing.T) {
 		if len(w.s.Containers) > 1 {
 			t.Fatalf("two containers\n%s", w.dump())
 		}
-		return healthy(w.s.Rows("postgres")) == 1
+		return countHealthy(w.s.Rows("postgres")) == 1
 	})
 }

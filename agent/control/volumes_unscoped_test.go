@@ -61,7 +61,7 @@ func TestStoppingAUserDoesNotChooseAmongDirectories(t *testing.T) {
 	w.try(fsm.StopService{Service: "two", Stopped: true})
 	w.run(5)
 	w.reportData("a", "b")
-	if n, _ := w.s.Node("b"); !occupied(w.s, n) {
+	if n, _ := w.s.Node("b"); !nodeInUse(w.s, n) {
 		t.Error("node b may leave with the data of the stopped service")
 	}
 	w.try(fsm.StopService{Service: "two"})
@@ -89,13 +89,13 @@ func TestSilentTargetDoesNotKeepAServiceDown(t *testing.T) {
 	w.try(fsm.FreezeMove{ID: id})
 	w.try(fsm.Observe{Node: "a", Service: "db", Number: 1, Generation: 1, Phase: fsm.Stopped})
 	for range 5 {
-		w.now += finalSilence.Milliseconds() / 2
+		w.now += finalStallTimeout.Milliseconds() / 2
 		if plan := planMoves(w.s, w.now); len(plan) > 0 {
 			t.Fatalf("plan = %+v, want none while the target reports progress", plan)
 		}
 		w.try(fsm.ReportMove{ID: id, Node: "b", Bytes: w.now})
 	}
-	silent := planMoves(w.s, w.now+finalSilence.Milliseconds())
+	silent := planMoves(w.s, w.now+finalStallTimeout.Milliseconds())
 	if len(silent) != 1 {
 		t.Fatalf("plan = %+v, want an abort", silent)
 	}

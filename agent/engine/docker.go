@@ -18,15 +18,15 @@ import (
 // else.
 type Docker struct {
 	opts   []client.Opt
-	names  names
-	spares spares
+	names  nameLocks
+	spares spareSet
 
 	volumes   VolumeConfig
-	adoptions adoptions
+	adoptions adoptionGroup
 
-	mu     sync.Mutex
-	cli    *client.Client
-	agreed string // API version of the engine when cli agreed on one; empty until then
+	mu         sync.Mutex
+	cli        *client.Client
+	apiVersion string // API version of the engine when cli agreed on one; empty until then
 	// disconnects counts broken connections. While checked is behind it, the engine may have
 	// restarted with another version or configuration.
 	disconnects, checked int
@@ -34,9 +34,9 @@ type Docker struct {
 	// none by the address that it has there.
 	rootless bool
 	selinux  bool // it confines its containers with SELinux
-	// contained: it stores images as containerd does.
-	contained bool
-	root      string // folder of its data
+	// containerdStore: it stores images as containerd does.
+	containerdStore bool
+	root            string // folder of its data
 	// containerdRoot holds the images if they are in a containerd that runs as its own service.
 	containerdRoot string
 	unpackedSizes  map[string]int64 // by image ID
@@ -44,15 +44,15 @@ type Docker struct {
 
 // Limits of one call to the Docker Engine.
 const (
-	// answerLimit bounds a question (ping, list, inspect): milliseconds on a well
+	// queryTimeout bounds a question (ping, list, inspect): milliseconds on a well
 	// engine, seconds on one that pulls or prunes. A hung engine never answers.
-	answerLimit = 10 * time.Second
-	// changeLimit bounds a create, start or removal, as the slowest disks need.
-	changeLimit = 60 * time.Second
-	// connectTries and connectPause ride out an engine that is just restarting its
+	queryTimeout = 10 * time.Second
+	// changeTimeout bounds a create, start or removal, as the slowest disks need.
+	changeTimeout = 60 * time.Second
+	// connectTries and connectRetryDelay ride out an engine that is just restarting its
 	// listener; longer outages are the caller's to wait for.
-	connectTries = 3
-	connectPause = 100 * time.Millisecond
+	connectTries      = 3
+	connectRetryDelay = 100 * time.Millisecond
 )
 
 // NewDocker returns an engine at host (as unix:///var/run/docker.sock; empty for
@@ -90,7 +90,7 @@ func (d *Docker) Close() error {
 // It never raises a version again either, so that an engine which has been exchanged gets a
 // new client. After a broken connection it also reads the engine's configuration again.
 func (d *Docker) Ping(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	d.mu.Lock()
 	disconnects, stale := d.disconnects, d.checked != d.disconnects
@@ -99,7 +99,7 @@ func (d *Docker) Ping(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("ping: %w: %w", ErrUnavailable, err)
 	}
-	cli, known, err := d.agree(p)
+	cli, known, err := d.negotiateVersion(p)
 	if known && !stale || err != nil {
 		return err
 	}
@@ -109,26 +109,26 @@ func (d *Docker) Ping(ctx context.Context) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.agreed, d.rootless = p.APIVersion, slices.Contains(info.SecurityOptions, "name=rootless")
+	d.apiVersion, d.rootless = p.APIVersion, slices.Contains(info.SecurityOptions, "name=rootless")
 	d.selinux = slices.Contains(info.SecurityOptions, "name=selinux")
 	d.root, d.checked = info.DockerRootDir, max(d.checked, disconnects)
-	d.contained = slices.ContainsFunc(info.DriverStatus, func(about [2]string) bool { return about[0] == "driver-type" })
+	d.containerdStore = slices.ContainsFunc(info.DriverStatus, func(about [2]string) bool { return about[0] == "driver-type" })
 	d.containerdRoot = ""
-	if d.contained {
+	if d.containerdStore {
 		d.containerdRoot = systemContainerdRoot(info.Containerd, containerdConfigFile)
 	}
 	return nil
 }
 
-// agree returns a client of the version that the engine has named; known says that this is
+// negotiateVersion returns a client of the version that the engine has named; known says that this is
 // the one in use.
-func (d *Docker) agree(p types.Ping) (cli *client.Client, known bool, err error) {
+func (d *Docker) negotiateVersion(p types.Ping) (cli *client.Client, known bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.agreed == p.APIVersion && d.agreed != "" {
+	if d.apiVersion == p.APIVersion && d.apiVersion != "" {
 		return d.cli, true, nil
 	}
-	if d.agreed != "" {
+	if d.apiVersion != "" {
 		cli, err := client.NewClientWithOpts(d.opts...)
 		if err != nil {
 			return nil, false, fmt.Errorf("docker client: %w", err)
@@ -140,8 +140,8 @@ func (d *Docker) agree(p types.Ping) (cli *client.Client, known bool, err error)
 	return d.cli, false, nil
 }
 
-// lost says that the way to the engine has broken: it may be upgraded when it is back.
-func (d *Docker) lost() {
+// recordDisconnect says that the way to the engine has broken: it may be upgraded when it is back.
+func (d *Docker) recordDisconnect() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.disconnects++
@@ -150,7 +150,7 @@ func (d *Docker) lost() {
 // connect makes sure that the API version is agreed before anything is asked.
 func (d *Docker) connect(ctx context.Context) error {
 	d.mu.Lock()
-	done := d.agreed != "" && d.checked == d.disconnects
+	done := d.apiVersion != "" && d.checked == d.disconnects
 	d.mu.Unlock()
 	if done {
 		return nil
@@ -161,7 +161,7 @@ func (d *Docker) connect(ctx context.Context) error {
 			select {
 			case <-ctx.Done():
 				return err
-			case <-time.After(connectPause):
+			case <-time.After(connectRetryDelay):
 			}
 		}
 		if err = d.Ping(ctx); err == nil {
@@ -173,7 +173,7 @@ func (d *Docker) connect(ctx context.Context) error {
 
 // Image is what image means on this engine.
 func (d *Docker) Image(ctx context.Context, image string) (Image, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return Image{}, err

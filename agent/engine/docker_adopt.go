@@ -27,33 +27,33 @@ const (
 	recordLeft   = "left in Docker"
 )
 
-// adoptions are the copies under way. They outlive the call that began them, because a large volume
+// adoptionGroup are the copies under way. They outlive the call that began them, because a large volume
 // takes longer than callers wait.
-type adoptions struct {
+type adoptionGroup struct {
 	mu      sync.Mutex
-	running map[string]*adoption // by container ID
+	running map[string]*adoptionJob // by container ID
 }
 
-type adoption struct {
+type adoptionJob struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 	err    error
 }
 
 // join starts adopt unless it is under way for that container, and waits for its end.
-func (all *adoptions) join(ctx context.Context, id string, adopt func(context.Context) error) error {
+func (all *adoptionGroup) join(ctx context.Context, id string, adopt func(context.Context) error) error {
 	all.mu.Lock()
 	a := all.running[id]
 	if a == nil {
-		life, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		a = &adoption{cancel: cancel, done: make(chan struct{})}
+		jobCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		a = &adoptionJob{cancel: cancel, done: make(chan struct{})}
 		if all.running == nil {
-			all.running = map[string]*adoption{}
+			all.running = map[string]*adoptionJob{}
 		}
 		all.running[id] = a
 		go func() {
 			defer cancel()
-			a.err = adopt(life)
+			a.err = adopt(jobCtx)
 			all.mu.Lock()
 			defer all.mu.Unlock()
 			delete(all.running, id)
@@ -70,7 +70,7 @@ func (all *adoptions) join(ctx context.Context, id string, adopt func(context.Co
 }
 
 // cancelAll ends the copies and waits for them.
-func (all *adoptions) cancelAll() {
+func (all *adoptionGroup) cancelAll() {
 	var done []chan struct{}
 	all.mu.Lock()
 	for _, a := range all.running {
@@ -104,7 +104,7 @@ func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, e
 	if d.volumes.KeepIn == nil {
 		return nil, nil
 	}
-	limited, cancel := context.WithTimeout(ctx, changeLimit)
+	limited, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	if err := d.connect(limited); err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, e
 	anonymous := slices.DeleteFunc(slices.Clone(c.Mounts), func(m container.MountPoint) bool {
 		return !isAnonymous(m) || layout.covers(path.Join("/", m.Destination))
 	})
-	if err := d.endProcess(limited, c.ID); err != nil {
+	if err := d.killAndWait(limited, c.ID); err != nil {
 		return nil, err
 	}
 	err = d.adoptions.join(ctx, c.ID, func(ctx context.Context) error {
@@ -157,8 +157,8 @@ func layoutOf(c container.InspectResponse) (l volumeLayout) {
 	return l
 }
 
-// endProcess kills a container's process, if it has one, and waits until Docker has seen it end.
-func (d *Docker) endProcess(ctx context.Context, id string) error {
+// killAndWait kills a container's process, if it has one, and waits until Docker has seen it end.
+func (d *Docker) killAndWait(ctx context.Context, id string) error {
 	killErr := d.api().ContainerKill(ctx, id, "KILL") // refused if it has ended
 	ended, failed := d.api().ContainerWait(ctx, id, container.WaitConditionNotRunning)
 	select {
@@ -181,11 +181,11 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	}
 	target := path.Join("/", m.Destination)
 	kept := keptMount(d.volumes.keepDir(c.Config.Labels), target).Source
-	parent, subpath, beside := filepath.Dir(kept), filepath.Base(kept), kept
+	parent, subpath, sibling := filepath.Dir(kept), filepath.Base(kept), kept
 	var err error
 	// Docker does not tell a volume from a writable host mount, but only volumes are in Dir.
 	if n, nested := layoutOf(c).enclosingVolume(target); nested && isBelow(n.volume.Source, d.volumes.Dir) {
-		parent, subpath, beside = n.volume.Source, n.subpath(), n.volume.Source
+		parent, subpath, sibling = n.volume.Source, n.subpath(), n.volume.Source
 		err = d.checkNestedFree(ctx, n)
 	}
 	if err == nil && stateBelow(parent, subpath) == dirOccupied {
@@ -194,7 +194,7 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	log := d.volumes.log().With("container", path.Base(c.Name), "path", target, "docker_volume", m.Name, "directory", filepath.Join(parent, subpath))
 	if err == nil {
 		log.Info("adopting an anonymous volume")
-		err = d.withStaging(ctx, filepath.Dir(beside), func(staged string) error {
+		err = d.withStaging(ctx, filepath.Dir(sibling), func(staged string) error {
 			copyWith := func(image imageConfig) error { return d.copyVolume(ctx, image, m.Name, staged) }
 			if err := d.withHelperImage(ctx, c.Image, copyWith); err != nil {
 				return err
@@ -202,7 +202,7 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 			if err := renameBelow(staged, parent, subpath); err != nil {
 				return err
 			}
-			return syncDisk(filepath.Dir(beside))
+			return syncDisk(filepath.Dir(sibling))
 		})
 	}
 	record := recordCopied
@@ -273,7 +273,7 @@ func (d *Docker) copyVolume(ctx context.Context, image imageConfig, volume, stag
 // releaseAdopted removes the anonymous volumes of a removed container that were copied, and the
 // records of all.
 func (d *Docker) releaseAdopted(ctx context.Context, names []string) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
 	for _, name := range names {
 		if record, _ := os.ReadFile(d.recordPath(name)); string(record) == recordCopied {

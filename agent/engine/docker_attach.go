@@ -17,11 +17,11 @@ import (
 // Attach runs a command in a container that runs, and returns its exit code. One that outlives ctx
 // is killed.
 func (d *Docker) Attach(ctx context.Context, id string, s Session) (code int, err error) {
-	code, _, err = d.talk(ctx, id, s)
+	code, _, err = d.runExec(ctx, id, s)
 	return code, err
 }
 
-func (s *Session) options() container.ExecOptions {
+func (s *Session) execOptions() container.ExecOptions {
 	o := container.ExecOptions{Cmd: s.Command, Tty: s.Terminal, AttachStdin: s.In != nil, AttachStdout: true, AttachStderr: true}
 	if s.Terminal && s.Size != (Size{}) {
 		o.ConsoleSize = &[2]uint{s.Size.Height, s.Size.Width}
@@ -29,22 +29,22 @@ func (s *Session) options() container.ExecOptions {
 	return o
 }
 
-// start starts a command and carries what it hears and prints, until it closes its output or ctx
+// startExec starts a command and carries what it hears and prints, until it closes its output or ctx
 // ends.
-func (s *Session) start(ctx context.Context, cli *client.Client, id string) error {
-	r, err := cli.ContainerExecAttach(ctx, id, container.ExecAttachOptions{Tty: s.Terminal, ConsoleSize: s.options().ConsoleSize})
+func (s *Session) startExec(ctx context.Context, cli *client.Client, id string) error {
+	r, err := cli.ContainerExecAttach(ctx, id, container.ExecAttachOptions{Tty: s.Terminal, ConsoleSize: s.execOptions().ConsoleSize})
 	if err != nil {
 		return err
 	}
-	return s.carry(ctx, r, func(ctx context.Context, size container.ResizeOptions) error {
+	return s.copyStreams(ctx, r, func(ctx context.Context, size container.ResizeOptions) error {
 		return cli.ContainerExecResize(ctx, id, size)
 	})
 }
 
-// carry copies input and output until the other side closes its output, a stream fails or ctx ends.
+// copyStreams copies input and output until the other side closes its output, a stream fails or ctx ends.
 // Only the end of ctx closes the connection: the command would take that for the end of its input,
 // so the caller kills it first.
-func (s *Session) carry(ctx context.Context, r types.HijackedResponse, resize func(context.Context, container.ResizeOptions) error) (err error) {
+func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse, resize func(context.Context, container.ResizeOptions) error) (err error) {
 	context.AfterFunc(ctx, r.Close)
 	var resizing sync.WaitGroup
 	defer resizing.Wait()

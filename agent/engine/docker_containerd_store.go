@@ -31,7 +31,7 @@ const (
 func (d *Docker) UsesContainerdStore() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.contained
+	return d.containerdStore
 }
 
 // DataDirs lists the directories that images and containers fill. They may be on another machine.
@@ -83,7 +83,7 @@ func (d *Docker) unpackedSize(ctx context.Context, id string) int64 {
 
 // LastTagged returns when an image last got a name: by a build, a pull, a load or a tag.
 func (d *Docker) LastTagged(ctx context.Context, name string) (time.Time, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return time.Time{}, err
@@ -99,7 +99,7 @@ func (d *Docker) LastTagged(ctx context.Context, name string) (time.Time, error)
 // loaded, and has not been in a registry. It is false if the engine is too old to tell, or fails.
 func (d *Docker) NeverPulled(ctx context.Context, id string) bool {
 	d.mu.Lock()
-	supported := d.contained && versions.GreaterThanOrEqualTo(d.agreed, identityAPIVersion)
+	supported := d.containerdStore && versions.GreaterThanOrEqualTo(d.apiVersion, identityAPIVersion)
 	d.mu.Unlock()
 	if !supported {
 		return false

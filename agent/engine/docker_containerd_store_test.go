@@ -73,7 +73,7 @@ func TestContainerdStoreReportsUnpackedSize(t *testing.T) {
 func TestFailedUnpackIsAnError(t *testing.T) {
 	// Docker 28 responds with status 200 and these lines.
 	lines := `{"stream":"Loaded image: test:1\n"}{"stream":"Error unpacking image test:1: no space left on device\n"}`
-	if err := follow(strings.NewReader(lines), func(int64, int64) {}); err == nil || !strings.Contains(err.Error(), "no space left") {
+	if err := readProgress(strings.NewReader(lines), func(int64, int64) {}); err == nil || !strings.Contains(err.Error(), "no space left") {
 		t.Errorf("follow = %v, want the engine's message", err)
 	}
 	d, _ := dockerOfKind(t, local.ContainerdStore)

@@ -15,9 +15,9 @@ const defaultNanoCPUs = 1e9
 // createContainer creates a container and returns its ID. Docker refuses any CPU limit where the
 // kernel has no CPU quota, so there the default limit is left out, and any other is an error.
 func (d *Docker) createContainer(ctx context.Context, cfg *container.Config, host *container.HostConfig, name string) (string, error) {
-	made, err := d.api().ContainerCreate(ctx, cfg, host, nil, nil, name)
+	created, err := d.api().ContainerCreate(ctx, cfg, host, nil, nil, name)
 	if host.NanoCPUs == 0 || !errdefs.IsInvalidArgument(err) {
-		return made.ID, err
+		return created.ID, err
 	}
 	if info, infoErr := d.api().Info(ctx); infoErr != nil || info.CPUCfsQuota && info.CPUCfsPeriod {
 		return "", err
@@ -27,9 +27,9 @@ func (d *Docker) createContainer(ctx context.Context, cfg *container.Config, hos
 	}
 	unlimited := *host
 	unlimited.NanoCPUs = 0
-	made, err = d.api().ContainerCreate(ctx, cfg, &unlimited, nil, nil, name)
+	created, err = d.api().ContainerCreate(ctx, cfg, &unlimited, nil, nil, name)
 	if err == nil {
 		d.volumes.log().Warn("container created without a CPU limit: the Docker Engine has no CPU quota support; enable the cpu controller of cgroups", "container", name)
 	}
-	return made.ID, err
+	return created.ID, err
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/docker/docker/api/types/events"
 )
 
-// eventsPause is the wait before a broken stream of events is opened again.
-const eventsPause = 100 * time.Millisecond
+// eventsRetryDelay is the wait before a broken stream of events is opened again.
+const eventsRetryDelay = 100 * time.Millisecond
 
 // Events returns the events of the containers that have all labels. The engine's
 // stream ends at any hiccup and may lose some; it is opened again from where it
@@ -22,21 +22,21 @@ func (d *Docker) Events(ctx context.Context, labels map[string]string) <-chan Ev
 		defer close(out)
 		since, gap := time.Now(), false
 		for ctx.Err() == nil {
-			since = d.stream(ctx, labels, since, gap, out)
+			since = d.streamEvents(ctx, labels, since, gap, out)
 			gap = true
-			d.lost()
+			d.recordDisconnect()
 			select {
 			case <-ctx.Done():
-			case <-time.After(eventsPause):
+			case <-time.After(eventsRetryDelay):
 			}
 		}
 	}()
 	return out
 }
 
-// stream forwards events until the stream breaks, and returns where to go on.
+// streamEvents forwards events until the stream breaks, and returns where to go on.
 // After a gap it says so as soon as nothing more can be missed.
-func (d *Docker) stream(ctx context.Context, labels map[string]string, since time.Time, gap bool, out chan<- Event) time.Time {
+func (d *Docker) streamEvents(ctx context.Context, labels map[string]string, since time.Time, gap bool, out chan<- Event) time.Time {
 	if d.connect(ctx) != nil {
 		return since
 	}
@@ -58,7 +58,7 @@ func (d *Docker) stream(ctx context.Context, labels map[string]string, since tim
 	default:
 	}
 	if gap {
-		send(ctx, out, Event{Kind: Resync, At: time.Now()})
+		sendEvent(ctx, out, Event{Kind: Resync, At: time.Now()})
 	}
 	for {
 		select {
@@ -66,15 +66,15 @@ func (d *Docker) stream(ctx context.Context, labels map[string]string, since tim
 			return since
 		case e := <-in:
 			since = time.Unix(0, e.TimeNano+1)
-			send(ctx, out, fromMessage(e))
+			sendEvent(ctx, out, eventFromMessage(e))
 		}
 	}
 }
 
-func fromMessage(e events.Message) Event {
+func eventFromMessage(e events.Message) Event {
 	labels := maps.Clone(e.Actor.Attributes)
 	name := labels["name"]
-	// What the engine itself mixes in with the labels; exitCode stays, for a reader who
+	// What the engine itself mixes in with the labels; waitForExec stays, for a reader who
 	// hears of an end before the listing shows it.
 	for _, k := range []string{"name", "image", "signal"} {
 		delete(labels, k)
@@ -82,7 +82,7 @@ func fromMessage(e events.Message) Event {
 	return Event{Name: name, ID: e.Actor.ID, Kind: string(e.Action), Labels: labels, At: time.Unix(0, e.TimeNano)}
 }
 
-func send(ctx context.Context, out chan<- Event, e Event) {
+func sendEvent(ctx context.Context, out chan<- Event, e Event) {
 	select {
 	case out <- e:
 	case <-ctx.Done():

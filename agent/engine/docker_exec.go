@@ -14,55 +14,55 @@ import (
 // Exec runs a command in a container that runs, in its environment and folder. One that
 // outlives ctx is killed, with all that it has begun in its group.
 func (d *Docker) Exec(ctx context.Context, id string, command []string) (Ended, error) {
-	var out ending
-	code, late, err := d.talk(ctx, id, Session{Command: command, Out: &out, Err: &out})
+	var out tailBuffer
+	code, killed, err := d.runExec(ctx, id, Session{Command: command, Out: &out, Err: &out})
 	if err != nil {
 		return Ended{}, err
 	}
-	end := Ended{Code: code, Output: out.String(), Late: late}
-	if code != 0 && !late {
+	end := Ended{Code: code, Output: out.String(), Late: killed}
+	if code != 0 && !killed {
 		end.Output = strings.TrimSpace(end.Output + "\n" + d.pidsNote(ctx, id)) // last, because a long reason loses its middle
 	}
 	return end, nil
 }
 
-// talk runs a command to its end; late says that it was killed.
-func (d *Docker) talk(ctx context.Context, id string, s Session) (code int, late bool, err error) {
+// runExec runs a command to its end; late says that it was killed.
+func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, killed bool, err error) {
 	if err := d.connect(ctx); err != nil {
 		return 0, false, err
 	}
 	cli := d.api()
-	made, err := cli.ContainerExecCreate(ctx, id, s.options())
+	created, err := cli.ContainerExecCreate(ctx, id, s.execOptions())
 	if err != nil {
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
 	// Closing the connection ends the command's input, so it stays open until the command is killed.
 	attached, detach := context.WithCancel(context.WithoutCancel(ctx))
 	defer detach()
-	printed := make(chan error, 1) // an engine that hangs holds its sender, and not the caller
-	go func() { printed <- s.start(attached, cli, made.ID) }()
+	streamDone := make(chan error, 1) // an engine that hangs holds its sender, and not the caller
+	go func() { streamDone <- s.startExec(attached, cli, created.ID) }()
 	select {
-	case err = <-printed:
+	case err = <-streamDone:
 	case <-ctx.Done():
 	}
 	if err != nil && ctx.Err() == nil {
 		if errors.Is(err, errStreamFailed) {
-			err = errors.Join(err, d.endExec(cli, id, made.ID))
+			err = errors.Join(err, d.killExec(cli, id, created.ID))
 		}
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
-	code, ended, err := exitCode(ctx, cli, made.ID)
+	code, ended, err := waitForExec(ctx, cli, created.ID)
 	if ended || err != nil && ctx.Err() == nil {
 		return code, false, err
 	}
-	if err := d.endExec(cli, id, made.ID); err != nil {
+	if err := d.killExec(cli, id, created.ID); err != nil {
 		return 0, true, fmt.Errorf("end a command in %.12s: %w", id, err)
 	}
 	return 128 + int(syscall.SIGKILL), true, nil
 }
 
-// exitCode waits for the end of a command that has closed its output.
-func exitCode(ctx context.Context, cli *client.Client, id string) (code int, ended bool, err error) {
+// waitForExec waits for the end of a command that has closed its output.
+func waitForExec(ctx context.Context, cli *client.Client, id string) (code int, ended bool, err error) {
 	for {
 		i, err := cli.ContainerExecInspect(ctx, id)
 		if err != nil {
@@ -74,7 +74,7 @@ func exitCode(ctx context.Context, cli *client.Client, id string) (code int, end
 		select {
 		case <-ctx.Done():
 			return 0, false, nil
-		case <-time.After(execPause):
+		case <-time.After(execPollInterval):
 		}
 	}
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/docker/docker/api/types/mount"
 )
 
-// giveFiles hands the spec's OwnedFiles to the container's user. Only the image knows what a name
+// chownFiles hands the spec's OwnedFiles to the container's user. Only the image knows what a name
 // means, and only dockerd may be able to change an owner, so this takes a helper container.
-func (d *Docker) giveFiles(ctx context.Context, p containerPlan) error {
+func (d *Docker) chownFiles(ctx context.Context, p containerPlan) error {
 	name := cmp.Or(p.User, p.image.user, "0")
 	hasMode := slices.ContainsFunc(p.OwnedFiles, func(f OwnedFile) bool { return !f.UnlessRoot })
 	if len(p.OwnedFiles) == 0 || !hasMode && (name == "0" || name == "root") {

@@ -34,7 +34,7 @@ func (d *Docker) withHelperImage(ctx context.Context, id string, use func(imageC
 		return fmt.Errorf("create helper image: %w", classify(err))
 	}
 	err = use(imageConfig{name: empty, id: empty})
-	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeLimit)
+	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
 	if _, err := d.api().ImageRemove(removing, empty, image.RemoveOptions{}); err != nil {
 		d.volumes.log().Warn("an empty helper image is left in Docker: remove it with 'docker rmi'", "image", empty, "reason", err)

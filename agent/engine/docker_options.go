@@ -24,8 +24,8 @@ func (p containerPlan) runsInit() bool {
 		return p.Init
 	}
 	// Docker ignores the image's command if the entrypoint is replaced, but then that comes first.
-	words := slices.Concat(p.Entrypoint, p.image.entrypoint, p.Command, p.image.command)
-	return len(words) == 0 || !slices.Contains(initPrograms, path.Base(words[0]))
+	argv := slices.Concat(p.Entrypoint, p.image.entrypoint, p.Command, p.image.command)
+	return len(argv) == 0 || !slices.Contains(initPrograms, path.Base(argv[0]))
 }
 
 // dropInit takes an optional init process out of a spec that has failed for the lack of docker-init.

@@ -23,10 +23,10 @@ const tmpfsOptions = "rw,noexec,nosuid,nodev,size=64m"
 // has all the labels. One of ours by that name that does not run is the remainder
 // of a failed start or has ended: it is removed and made anew.
 func (d *Docker) Run(ctx context.Context, s Spec) (Container, error) {
-	ctx, cancel := context.WithTimeout(ctx, changeLimit)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	c, err := d.run(ctx, s)
-	if errors.Is(err, errEarly) { // a new one: the engine may not undo all of a start that fails
+	if errors.Is(err, errStartedEarly) { // a new one: the engine may not undo all of a start that fails
 		s.Room, s.Heir = nil, false
 		c, err = d.run(ctx, s)
 	}
@@ -42,7 +42,7 @@ func (d *Docker) Run(ctx context.Context, s Spec) (Container, error) {
 
 // run creates the container, waits until room is made for it, and starts it.
 func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
-	if err := s.check(); err != nil {
+	if err := s.validate(); err != nil {
 		return Container{}, err
 	}
 	if err := d.connect(ctx); err != nil {
@@ -57,11 +57,11 @@ func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
 	if err != nil || adopted.ID != "" {
 		return adopted, err
 	}
-	id, adopted, err := d.claim(ctx, p)
+	id, adopted, err := d.claimName(ctx, p)
 	if err != nil || adopted.ID != "" {
 		return adopted, err
 	}
-	if err := d.startInRoom(ctx, id, s); err != nil {
+	if err := d.startInSlot(ctx, id, s); err != nil {
 		// The name and its disk are given back even where ctx has ended.
 		if kerr := d.Kill(context.WithoutCancel(ctx), id); kerr != nil {
 			err = fmt.Errorf("%w (and it was left behind: %w)", err, kerr)
@@ -70,13 +70,13 @@ func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
 	}
 	c, err := d.Inspect(ctx, id)
 	if found, ferr := d.api().ImageInspect(ctx, c.ImageID); err == nil && ferr == nil { // hints: all goes on without
-		c.Fingerprint, c.Exposes = fingerprint(found), exposes(found, s.ContainerPort)
+		c.Fingerprint, c.Exposes = fingerprint(found), otherExposedPorts(found, s.ContainerPort)
 	}
 	return c, err
 }
 
-// exposes lists the TCP ports that an image names, unless port is one of them.
-func exposes(found image.InspectResponse, port int) string {
+// otherExposedPorts lists the TCP ports that an image names, unless port is one of them.
+func otherExposedPorts(found image.InspectResponse, port int) string {
 	if found.Config == nil {
 		return ""
 	}
@@ -109,14 +109,14 @@ func (d *Docker) prepare(ctx context.Context, s Spec) (p containerPlan, adopted 
 		err = d.prepareVolumes(ctx, p)
 	}
 	if err == nil {
-		err = d.giveFiles(ctx, p)
+		err = d.chownFiles(ctx, p)
 	}
 	return p, Container{}, err
 }
 
-// claim takes the name: by the ID of a spare or a new container, or by one that runs already.
-func (d *Docker) claim(ctx context.Context, p containerPlan) (id string, adopted Container, err error) {
-	if id := d.fromSpare(ctx, p); id != "" {
+// claimName takes the name: by the ID of a spare or a new container, or by one that runs already.
+func (d *Docker) claimName(ctx context.Context, p containerPlan) (id string, adopted Container, err error) {
+	if id := d.claimSpare(ctx, p); id != "" {
 		return id, Container{}, nil
 	}
 	for range 2 {
@@ -175,8 +175,8 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 		host.PortBindings = nil
 	}
 	binds, tmpfs := p.layout.dockerMounts(d.linksSource(p.layout))
-	for _, folder := range tmpfs {
-		host.Tmpfs[folder] = tmpfsOptions
+	for _, dir := range tmpfs {
+		host.Tmpfs[dir] = tmpfsOptions
 	}
 	if err := d.addMounts(host, binds); err != nil {
 		return "", err
@@ -220,7 +220,7 @@ func (d *Docker) Kill(ctx context.Context, id string) error {
 }
 
 func (d *Docker) remove(ctx context.Context, id string, withVolumes bool) error {
-	ctx, cancel := context.WithTimeout(ctx, changeLimit)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return err
@@ -231,17 +231,17 @@ func (d *Docker) remove(ctx context.Context, id string, withVolumes bool) error 
 	case err == nil || errdefs.IsNotFound(err):
 		return nil
 	case errdefs.IsConflict(err): // somebody else's removal is under way
-		return d.gone(ctx, id)
+		return d.waitForRemoval(ctx, id)
 	}
 	return fmt.Errorf("kill %.12s: %w", id, classify(err))
 }
 
-// goneInterval is the wait between looks at a removal; one takes about 0.1 s.
-const goneInterval = 20 * time.Millisecond
+// removalPollInterval is the wait between looks at a removal; one takes about 0.1 s.
+const removalPollInterval = 20 * time.Millisecond
 
-// gone waits until a removal that somebody else began has ended.
-func (d *Docker) gone(ctx context.Context, id string) error {
-	tick := time.NewTicker(goneInterval)
+// waitForRemoval waits until a removal that somebody else began has ended.
+func (d *Docker) waitForRemoval(ctx context.Context, id string) error {
+	tick := time.NewTicker(removalPollInterval)
 	defer tick.Stop()
 	for {
 		_, err := d.api().ContainerInspect(ctx, id)
@@ -262,7 +262,7 @@ func (d *Docker) gone(ctx context.Context, id string) error {
 // Stop sends SIGTERM, after grace (rounded up to seconds) SIGKILL, and removes the
 // container; one that is gone is success.
 func (d *Docker) Stop(ctx context.Context, id string, grace time.Duration) error {
-	stopCtx, cancel := context.WithTimeout(ctx, grace+changeLimit)
+	stopCtx, cancel := context.WithTimeout(ctx, grace+changeTimeout)
 	defer cancel()
 	if err := d.connect(stopCtx); err != nil {
 		return err

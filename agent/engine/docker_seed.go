@@ -99,18 +99,18 @@ func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged strin
 	}
 	cfg := &container.Config{Image: image.id, Entrypoint: []string{"/never-started"}, WorkingDir: "/", Labels: map[string]string{helperLabel: filepath.Dir(staged)}}
 	// Docker completes a creation that is cancelled, and nobody would learn the ID.
-	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeLimit)
+	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
-	made, err := d.api().ContainerCreate(creating, cfg, host, nil, nil, "")
+	created, err := d.api().ContainerCreate(creating, cfg, host, nil, nil, "")
 	if err != nil {
 		return fmt.Errorf("create helper container: %w", classifyCreate(err))
 	}
-	return errors.Join(use(made.ID), d.remove(context.WithoutCancel(ctx), made.ID, true))
+	return errors.Join(use(created.ID), d.remove(context.WithoutCancel(ctx), created.ID, true))
 }
 
-// seed fills a staging directory in parent with what the image has at target, and calls publish
+// seedVolume fills a staging directory in parent with what the image has at target, and calls publish
 // to rename it.
-func (d *Docker) seed(ctx context.Context, p containerPlan, target, parent string, publish func(staged string) error) error {
+func (d *Docker) seedVolume(ctx context.Context, p containerPlan, target, parent string, publish func(staged string) error) error {
 	return d.withStaging(ctx, parent, func(staged string) error {
 		if err := os.Chmod(staged, untouchedMode); err != nil {
 			return err

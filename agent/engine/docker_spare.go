@@ -10,16 +10,16 @@ import (
 // Spare creates a container under another name than that of s, and does not start it. A Run of
 // the very same spec then starts this one instead of creating its own. Kill removes it by its name.
 func (d *Docker) Spare(ctx context.Context, name string, s Spec) error {
-	if err := d.spare(ctx, name, s); err != nil {
+	if err := d.createSpare(ctx, name, s); err != nil {
 		return fmt.Errorf("create %s: %w", name, err)
 	}
 	return nil
 }
 
-func (d *Docker) spare(ctx context.Context, name string, s Spec) error {
-	ctx, cancel := context.WithTimeout(ctx, changeLimit)
+func (d *Docker) createSpare(ctx context.Context, name string, s Spec) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	if err := s.check(); err != nil {
+	if err := s.validate(); err != nil {
 		return err
 	}
 	if err := d.connect(ctx); err != nil {
@@ -30,21 +30,21 @@ func (d *Docker) spare(ctx context.Context, name string, s Spec) error {
 	if err != nil {
 		return err
 	}
-	aside := p
-	aside.Name = name
-	id, running, err := d.claim(ctx, aside)
+	renamed := p
+	renamed.Name = name
+	id, running, err := d.claimName(ctx, renamed)
 	if err != nil {
 		return err
 	}
 	if running.ID != "" {
 		return fmt.Errorf("%w: somebody has started it", ErrNameTaken)
 	}
-	d.spares.put(name, spare{id, p})
+	d.spares.put(name, spareContainer{id, p})
 	return nil
 }
 
-// fromSpare gives the spare of p its name, and returns its ID; "" where there is none, or none of use.
-func (d *Docker) fromSpare(ctx context.Context, p containerPlan) string {
+// claimSpare gives the spare of p its name, and returns its ID; "" where there is none, or none of use.
+func (d *Docker) claimSpare(ctx context.Context, p containerPlan) string {
 	id := d.spares.take(p)
 	if id == "" || d.api().ContainerRename(ctx, id, p.Name) != nil { // whoever creates one is told why
 		return ""
@@ -52,42 +52,42 @@ func (d *Docker) fromSpare(ctx context.Context, p containerPlan) string {
 	return id
 }
 
-// spares are those that this process has made, by their names. Of others it is not known what
+// spareSet are those that this process has made, by their names. Of others it is not known what
 // they were made from.
-type spares struct {
-	mu   sync.Mutex
-	made map[string]spare
+type spareSet struct {
+	mu     sync.Mutex
+	byName map[string]spareContainer
 }
 
-type spare struct {
-	id string
-	of containerPlan
+type spareContainer struct {
+	id   string
+	plan containerPlan
 }
 
-func (all *spares) put(name string, s spare) {
+func (all *spareSet) put(name string, s spareContainer) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if all.made == nil {
-		all.made = map[string]spare{}
+	if all.byName == nil {
+		all.byName = map[string]spareContainer{}
 	}
-	all.made[name] = s
+	all.byName[name] = s
 }
 
-func (all *spares) take(of containerPlan) (id string) {
+func (all *spareSet) take(plan containerPlan) (id string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	of.Room, of.Heir = nil, false
-	for name, s := range all.made {
-		if s.of.image.id == of.image.id && reflect.DeepEqual(s.of.Spec, of.Spec) && reflect.DeepEqual(s.of.layout, of.layout) {
-			delete(all.made, name)
+	plan.Room, plan.Heir = nil, false
+	for name, s := range all.byName {
+		if s.plan.image.id == plan.image.id && reflect.DeepEqual(s.plan.Spec, plan.Spec) && reflect.DeepEqual(s.plan.layout, plan.layout) {
+			delete(all.byName, name)
 			return s.id
 		}
 	}
 	return ""
 }
 
-func (all *spares) forget(name string) {
+func (all *spareSet) forget(name string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	delete(all.made, name)
+	delete(all.byName, name)
 }

@@ -45,7 +45,7 @@ func TestSpare(t *testing.T) {
 		b.run(t, s)
 		answers(t, s.addr(), s.Name)
 	})
-	if len(d.spares.made) > 0 {
-		t.Errorf("spares that are gone are remembered: %v", d.spares.made)
+	if len(d.spares.byName) > 0 {
+		t.Errorf("spares that are gone are remembered: %v", d.spares.byName)
 	}
 }

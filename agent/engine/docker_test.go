@@ -387,7 +387,7 @@ func TestExposes(t *testing.T) {
 		t.Errorf("exposes %q, want 81", c.Exposes)
 	}
 	found, err := newDockerT(t).api().ImageInspect(t.Context(), s.Image)
-	if got := exposes(found, 81); err != nil || got != "" {
+	if got := otherExposedPorts(found, 81); err != nil || got != "" {
 		t.Errorf("that port is published, and it exposes %q, %v", got, err)
 	}
 	if i, err := newDockerT(t).Image(t.Context(), s.Image); err != nil || i.ID != c.ImageID || i.Fingerprint != c.Fingerprint || i.ID == "" || i.Fingerprint == "" {

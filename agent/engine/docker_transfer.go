@@ -28,7 +28,7 @@ func (d *Docker) Resolve(ctx context.Context, name, auth string) (digest string,
 
 // Platform is what this machine runs images for, as linux/arm64.
 func (d *Docker) Platform(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return "", err
@@ -87,12 +87,12 @@ func (d *Docker) Pull(ctx context.Context, name, auth string, progress func(done
 		return err
 	}
 	defer r.Close()
-	return follow(r, progress)
+	return readProgress(r, progress)
 }
 
-// follow reads what an engine says of a transfer to its end: one that fails after its first
+// readProgress reads what an engine says of a transfer to its end: one that fails after its first
 // byte says so in there, behind a status of 200.
-func follow(r io.Reader, progress func(done, all int64)) error {
+func readProgress(r io.Reader, progress func(done, all int64)) error {
 	type part struct{ done, all int64 }
 	parts := map[string]part{}
 	for d := json.NewDecoder(r); ; {
@@ -157,7 +157,7 @@ func (d *Docker) Load(ctx context.Context, archive io.Reader) error {
 		_, err := io.Copy(io.Discard, r.Body)
 		return err
 	}
-	if err := follow(r.Body, func(int64, int64) {}); err != nil {
+	if err := readProgress(r.Body, func(int64, int64) {}); err != nil {
 		return fmt.Errorf("load image: %w", err)
 	}
 	return nil
@@ -165,7 +165,7 @@ func (d *Docker) Load(ctx context.Context, archive io.Reader) error {
 
 // Tag gives an image another name.
 func (d *Docker) Tag(ctx context.Context, id, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return err
@@ -179,7 +179,7 @@ func (d *Docker) Tag(ctx context.Context, id, name string) error {
 // Untag takes a name away, and with its last name the image, unless a container has it. The
 // digest that a registry knows it by is no name of its own.
 func (d *Docker) Untag(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, changeLimit)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return err
@@ -219,9 +219,9 @@ func referencesToRemove(name string, found image.InspectResponse) (references []
 
 // Names lists the names of images that begin with a repository.
 func (d *Docker) Names(ctx context.Context, repository string) (names []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	list, err := d.images(ctx)
+	list, err := d.listImages(ctx)
 	for _, i := range list {
 		for _, name := range i.RepoTags {
 			if strings.HasPrefix(name, repository+":") {
@@ -232,7 +232,7 @@ func (d *Docker) Names(ctx context.Context, repository string) (names []string, 
 	return names, err
 }
 
-func (d *Docker) images(ctx context.Context) ([]image.Summary, error) {
+func (d *Docker) listImages(ctx context.Context) ([]image.Summary, error) {
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
@@ -247,16 +247,16 @@ func (d *Docker) images(ctx context.Context) ([]image.Summary, error) {
 // archive that lacks them loads. An engine that stores images as containerd does takes whole
 // ones only.
 func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, changeLimit)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	list, err := d.images(ctx)
+	list, err := d.listImages(ctx)
 	if err != nil {
 		return 0, err
 	}
 	if d.UsesContainerdStore() {
 		return 0, nil
 	}
-	most := 0
+	longest := 0
 	for _, i := range list {
 		found, err := d.api().ImageInspect(ctx, i.ID)
 		if errdefs.IsNotFound(err) {
@@ -269,7 +269,7 @@ func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
 		for n < min(len(layers), len(found.RootFS.Layers)) && layers[n] == found.RootFS.Layers[n] {
 			n++
 		}
-		most = max(most, n)
+		longest = max(longest, n)
 	}
-	return most, nil
+	return longest, nil
 }

@@ -19,7 +19,7 @@ func (d *Docker) ConfigureVolumes(c VolumeConfig) { d.volumes = c }
 
 // ImageVolumes returns the paths of an image's VOLUME instructions, sorted.
 func (d *Docker) ImageVolumes(ctx context.Context, image string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return nil, err
@@ -50,9 +50,9 @@ func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, er
 	return image, nil
 }
 
-// imageOf finds the image by its name, so that users recognise it in a listing, unless the name
+// resolveImage finds the image by its name, so that users recognise it in a listing, unless the name
 // now means another image and the requested one is still here.
-func (d *Docker) imageOf(ctx context.Context, s Spec) (imageConfig, error) {
+func (d *Docker) resolveImage(ctx context.Context, s Spec) (imageConfig, error) {
 	named, err := d.inspectImage(ctx, s.Image)
 	if s.ImageID == "" || named.id == s.ImageID || err != nil && !errdefs.IsNotFound(err) {
 		return named, err
@@ -72,7 +72,7 @@ type containerPlan struct {
 
 // planContainer decides where each VOLUME of the image is stored. It changes nothing.
 func (d *Docker) planContainer(ctx context.Context, s Spec) (containerPlan, error) {
-	image, err := d.imageOf(ctx, s)
+	image, err := d.resolveImage(ctx, s)
 	if err != nil {
 		return containerPlan{}, err
 	}
@@ -117,7 +117,7 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 		}
 		promoted, err := d.promoteKept(p, m)
 		if !promoted && err == nil {
-			err = d.seed(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error { return renameNew(staged, m.Source) })
+			err = d.seedVolume(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error { return renameNew(staged, m.Source) })
 		}
 		if err != nil && !errors.Is(err, errOccupied) { // if so, another container was faster
 			return fmt.Errorf("create volume %s from %s in the image: %w", m.Source, m.Target, err)
@@ -163,7 +163,7 @@ func (d *Docker) seedNested(ctx context.Context, p containerPlan, n nestedVolume
 	if state != dirMissing && state != dirMountPoint {
 		return nil
 	}
-	return d.seed(ctx, p, n.target, filepath.Dir(n.volume.Source), func(staged string) error {
+	return d.seedVolume(ctx, p, n.target, filepath.Dir(n.volume.Source), func(staged string) error {
 		if state == dirMountPoint && stateBelow(staged, ".") == dirMountPoint {
 			return nil // it is the same, and another container may have it open
 		}

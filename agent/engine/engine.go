@@ -86,7 +86,7 @@ type OwnedFile struct {
 	UnlessRoot bool
 }
 
-func (s Spec) room() error {
+func (s Spec) waitForSlot() error {
 	if s.Room == nil {
 		return nil
 	}
@@ -166,7 +166,7 @@ type Output struct {
 type Event struct {
 	Name, ID string
 	Kind     string            // start, die, kill, stop, pause, unpause, oom, destroy, or Resync
-	Labels   map[string]string // the container's, and exitCode on a die
+	Labels   map[string]string // the container's, and waitForExec on a die
 	At       time.Time
 }
 

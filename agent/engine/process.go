@@ -39,12 +39,12 @@ const watchInterval = 100 * time.Millisecond
 // Limits of memory, cores and processes are Docker's: this engine has none.
 type Process struct {
 	cfg   ProcessConfig
-	names names
-	hub   hub
+	names nameLocks
+	hub   eventHub
 
-	mu     sync.Mutex
-	list   map[string]*child // by ID
-	closed bool
+	mu       sync.Mutex
+	children map[string]*childProcess // by ID
+	closed   bool
 
 	stop    context.CancelFunc
 	watched chan struct{}
@@ -62,21 +62,21 @@ func OpenProcess(cfg ProcessConfig) (*Process, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make process folder: %w", err)
 	}
-	p := &Process{cfg: cfg, list: map[string]*child{}, watched: make(chan struct{})}
+	p := &Process{cfg: cfg, children: map[string]*childProcess{}, watched: make(chan struct{})}
 	records, err := loadRecords(cfg.Dir)
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range records {
-		c := &child{record: r, done: make(chan struct{})}
+		c := &childProcess{containerRecord: r, done: make(chan struct{})}
 		if r.State == stateCreated {
 			c.findStarted()
 		}
 		if c.State == stateExited {
 			close(c.done)
 		}
-		p.list[r.ID] = c
-		p.settle(c)
+		p.children[r.ID] = c
+		p.refreshState(c)
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	p.stop = stop
@@ -120,13 +120,13 @@ func (p *Process) HasImage(_ context.Context, image string) (bool, error) {
 }
 
 // find returns the container of an ID or a name.
-func (p *Process) find(id string) (*child, error) {
+func (p *Process) find(id string) (*childProcess, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c, ok := p.list[id]; ok {
+	if c, ok := p.children[id]; ok {
 		return c, nil
 	}
-	for _, c := range p.list {
+	for _, c := range p.children {
 		if c.Name == id {
 			return c, nil
 		}
@@ -140,33 +140,33 @@ func (p *Process) Inspect(_ context.Context, id string) (Container, error) {
 	if err != nil {
 		return Container{}, err
 	}
-	return p.look(c), nil
+	return p.inspectChild(c), nil
 }
 
 // List returns every container that has all labels, running or not.
 func (p *Process) List(_ context.Context, labels map[string]string) ([]Container, error) {
 	out := []Container{}
-	for _, c := range p.all() {
+	for _, c := range p.allChildren() {
 		if hasLabels(c.Labels, labels) {
-			out = append(out, p.look(c))
+			out = append(out, p.inspectChild(c))
 		}
 	}
 	return out, nil
 }
 
-func (p *Process) all() []*child {
+func (p *Process) allChildren() []*childProcess {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	out := make([]*child, 0, len(p.list))
-	for _, c := range p.list {
+	out := make([]*childProcess, 0, len(p.children))
+	for _, c := range p.children {
 		out = append(out, c)
 	}
 	return out
 }
 
-// look reads a container as it is now.
-func (p *Process) look(c *child) Container {
-	p.settle(c)
+// inspectChild reads a container as it is now.
+func (p *Process) inspectChild(c *childProcess) Container {
+	p.refreshState(c)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	out := Container{
@@ -182,37 +182,37 @@ func (p *Process) look(c *child) Container {
 	return out
 }
 
-// settle brings a container's state up to what the kernel says of its process.
-func (p *Process) settle(c *child) {
+// refreshState brings a container's state up to what the kernel says of its process.
+func (p *Process) refreshState(c *childProcess) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c.State != stateRunning {
 		return
 	}
-	alive, paused := c.Process.look()
+	alive, paused := c.Process.status()
 	switch {
 	case alive && paused != c.paused:
 		c.paused = paused
-		p.hub.tell(c.event(map[bool]string{true: "pause", false: "unpause"}[paused]))
+		p.hub.publish(c.event(map[bool]string{true: "pause", false: "unpause"}[paused]))
 	case !alive && !c.own: // of an own child the waiter knows more
-		p.end(c, -1, "its exit code went to an earlier daemon")
+		p.recordExit(c, -1, "its exit code went to an earlier daemon")
 	}
 }
 
-// end writes down that a container's process is gone; p.mu is held.
-func (p *Process) end(c *child, code int, reason string) {
+// recordExit writes down that a container's process is gone; p.mu is held.
+func (p *Process) recordExit(c *childProcess, code int, reason string) {
 	if c.State != stateRunning {
 		return
 	}
 	c.State, c.ExitCode, c.Reason, c.paused = stateExited, code, reason, false
 	close(c.done)
-	if _, known := p.list[c.ID]; !known || p.closed {
+	if _, known := p.children[c.ID]; !known || p.closed {
 		return // forgotten, or the folder is another daemon's now
 	}
 	if err := c.save(p.cfg.Dir); err != nil {
 		c.Reason = fmt.Sprintf("%s; %v", reason, err)
 	}
-	p.hub.tell(c.event("die"))
+	p.hub.publish(c.event("die"))
 }
 
 // watch looks at every container until Close.
@@ -226,10 +226,10 @@ func (p *Process) watch(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		for _, c := range p.all() {
-			p.settle(c)
+		for _, c := range p.allChildren() {
+			p.refreshState(c)
 			// A log that can not be cut is no reason to end a container: next tick.
-			_ = cutLog(c.logPath(p.cfg.Dir), c.LogMaxBytes, c.LogMaxFiles)
+			_ = rotateLog(c.logPath(p.cfg.Dir), c.LogMaxBytes, c.LogMaxFiles)
 		}
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// hub hands events to those who asked for them; a reader that is too slow loses
+// eventHub hands events to those who asked for them; a reader that is too slow loses
 // some and is told so.
-type hub struct {
+type eventHub struct {
 	mu   sync.Mutex
 	subs map[*subscriber]struct{}
 }
@@ -19,8 +19,8 @@ type subscriber struct {
 	lost   bool // hub.mu
 }
 
-// tell never waits.
-func (h *hub) tell(e Event) {
+// publish never waits.
+func (h *eventHub) publish(e Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for s := range h.subs {
@@ -35,8 +35,8 @@ func (h *hub) tell(e Event) {
 	}
 }
 
-// missed says, once, whether s has lost events.
-func (h *hub) missed(s *subscriber) bool {
+// takeLost says, once, whether s has lost events.
+func (h *eventHub) takeLost(s *subscriber) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	was := s.lost
@@ -68,10 +68,10 @@ func (p *Process) Events(ctx context.Context, labels map[string]string) <-chan E
 			case <-ctx.Done():
 				return
 			case e := <-s.in:
-				send(ctx, out, e)
+				sendEvent(ctx, out, e)
 			}
-			if h.missed(s) {
-				send(ctx, out, Event{Kind: Resync, At: time.Now()})
+			if h.takeLost(s) {
+				sendEvent(ctx, out, Event{Kind: Resync, At: time.Now()})
 			}
 		}
 	}()

@@ -10,26 +10,26 @@ import (
 	"syscall"
 )
 
-// markEnv names a container in its process's environment.
-const markEnv = "ORCH_CONTAINER_ID"
+// containerIDEnv names a container in its process's environment.
+const containerIDEnv = "ORCH_CONTAINER_ID"
 
-// process is one process of this machine for good: its number alone comes back.
-type process struct {
+// processIdentity is one process of this machine for good: its number alone comes back.
+type processIdentity struct {
 	Pid   int    `json:"pid"`
 	Start uint64 `json:"start"` // clock ticks since the boot (proc(5), stat, field 22)
 	Boot  string `json:"boot"`  // /proc/sys/kernel/random/boot_id
 }
 
-func identify(pid int) (process, error) {
+func identifyProcess(pid int) (processIdentity, error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return process{Pid: pid}, fmt.Errorf("identify process: %w", err)
+		return processIdentity{Pid: pid}, fmt.Errorf("identify process: %w", err)
 	}
 	_, start, err := procStat(pid)
 	if err != nil {
-		return process{Pid: pid}, fmt.Errorf("identify process: %w", err)
+		return processIdentity{Pid: pid}, fmt.Errorf("identify process: %w", err)
 	}
-	return process{Pid: pid, Start: start, Boot: strings.TrimSpace(string(boot))}, nil
+	return processIdentity{Pid: pid, Start: start, Boot: strings.TrimSpace(string(boot))}, nil
 }
 
 // procStat reads state and start time of a process.
@@ -47,9 +47,9 @@ func procStat(pid int) (state byte, start uint64, err error) {
 	return fields[0][0], start, err
 }
 
-// look says whether the process is there, and whether it is stopped (T).
-func (p process) look() (alive, paused bool) {
-	now, err := identify(p.Pid)
+// status says whether the process is there, and whether it is stopped (T).
+func (p processIdentity) status() (alive, paused bool) {
+	now, err := identifyProcess(p.Pid)
 	if err != nil || now != p {
 		return false, false
 	}
@@ -61,15 +61,15 @@ func (p process) look() (alive, paused bool) {
 }
 
 // signal sends sig to the process, if it is still the same one.
-func (p process) signal(sig syscall.Signal) {
-	if alive, _ := p.look(); alive {
+func (p processIdentity) signal(sig syscall.Signal) {
+	if alive, _ := p.status(); alive {
 		_ = syscall.Kill(p.Pid, sig)
 	}
 }
 
 // killGroup ends the process and all that it started in its group. The kernel
 // gives a number away again only when its group is empty too.
-func (p process) killGroup() {
+func (p processIdentity) killGroup() {
 	if p.Pid > 1 {
 		_ = syscall.Kill(-p.Pid, syscall.SIGKILL)
 	}
@@ -77,9 +77,9 @@ func (p process) killGroup() {
 
 // findStarted looks for the process of a container whose record says "created":
 // the daemon died between starting it and writing that down.
-func (c *child) findStarted() {
+func (c *childProcess) findStarted() {
 	dirs, _ := filepath.Glob("/proc/[0-9]*/environ")
-	mark := []byte(markEnv + "=" + c.ID)
+	mark := []byte(containerIDEnv + "=" + c.ID)
 	for _, path := range dirs {
 		env, err := os.ReadFile(path)
 		if err != nil {
@@ -90,7 +90,7 @@ func (c *child) findStarted() {
 				continue
 			}
 			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(path)))
-			if proc, err := identify(pid); err == nil {
+			if proc, err := identifyProcess(pid); err == nil {
 				c.Process, c.State = proc, stateRunning
 			}
 			return
@@ -98,9 +98,9 @@ func (c *child) findStarted() {
 	}
 }
 
-// mayEnter refuses a folder that the user can not reach: the service would only
+// checkTraversable refuses a folder that the user can not reach: the service would only
 // say that it can not open its data.
-func mayEnter(path string, uid, gid int) error {
+func checkTraversable(path string, uid, gid int) error {
 	for dir := filepath.Clean(path); ; dir = filepath.Dir(dir) {
 		info, err := os.Stat(dir)
 		if err != nil {

@@ -23,10 +23,10 @@ func logFiles(path string, files int) []string {
 	return out
 }
 
-// cutLog copies a log that has grown beyond size to the next file and empties it.
+// rotateLog copies a log that has grown beyond size to the next file and empties it.
 // The process holds it open for appending and goes on at its beginning; what it
 // writes between copy and cut is lost.
-func cutLog(path string, size int64, files int) error {
+func rotateLog(path string, size int64, files int) error {
 	info, err := os.Stat(path)
 	if err != nil || info.Size() <= size {
 		return err
@@ -80,7 +80,7 @@ func (p *Process) Logs(ctx context.Context, id string, o Output, w io.Writer) er
 	return nil
 }
 
-func (p *Process) copyLog(ctx context.Context, c *child, follow bool, tail int, w io.Writer) error {
+func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tail int, w io.Writer) error {
 	var old []byte // at most the spec's log size times its number of files
 	files := logFiles(c.logPath(p.cfg.Dir), c.LogMaxFiles)
 	for i := len(files) - 1; i > 0; i-- {

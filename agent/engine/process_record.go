@@ -14,8 +14,8 @@ import (
 	"orch/agent/whole"
 )
 
-// record is what outlives the daemon of one container, in a file of its own.
-type record struct {
+// containerRecord is what outlives the daemon of one container, in a file of its own.
+type containerRecord struct {
 	ID          string            `json:"id"`
 	Name        string            `json:"name"`
 	Image       string            `json:"image"`
@@ -28,24 +28,24 @@ type record struct {
 	Created     time.Time         `json:"created"`
 	LogMaxBytes int64             `json:"log_max_bytes"`
 	LogMaxFiles int               `json:"log_max_files"`
-	Process     process           `json:"process"`
+	Process     processIdentity   `json:"process"`
 }
 
-// child is a container as this daemon knows it. The record's fields but State,
+// childProcess is a container as this daemon knows it. The record's fields but State,
 // ExitCode, Reason and Process never change; Process.mu guards those and the rest.
-type child struct {
-	record
+type childProcess struct {
+	containerRecord
 	own    bool // started by this daemon, which waits for it
 	paused bool
 	done   chan struct{} // closed at the end of the process
 }
 
-func (c *child) addr() string { return net.JoinHostPort(c.HostIP, strconv.Itoa(c.HostPort)) }
+func (c *childProcess) addr() string { return net.JoinHostPort(c.HostIP, strconv.Itoa(c.HostPort)) }
 
-func (c *child) path(dir string) string    { return filepath.Join(dir, c.ID+".json") }
-func (c *child) logPath(dir string) string { return filepath.Join(dir, c.ID+".log") }
+func (c *childProcess) path(dir string) string    { return filepath.Join(dir, c.ID+".json") }
+func (c *childProcess) logPath(dir string) string { return filepath.Join(dir, c.ID+".log") }
 
-func (c *child) event(kind string) Event {
+func (c *childProcess) event(kind string) Event {
 	labels := c.Labels
 	if kind == "die" {
 		labels = maps.Clone(labels)
@@ -55,8 +55,8 @@ func (c *child) event(kind string) Event {
 }
 
 // save writes the record whole or not at all.
-func (c *child) save(dir string) error {
-	data, err := json.MarshalIndent(c.record, "", "  ")
+func (c *childProcess) save(dir string) error {
+	data, err := json.MarshalIndent(c.containerRecord, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode container record: %w", err)
 	}
@@ -68,20 +68,20 @@ func (c *child) save(dir string) error {
 
 // loadRecords reads every record in dir. One that can not be read stands for a
 // process that nobody would find again, so it is an error.
-func loadRecords(dir string) ([]record, error) {
+func loadRecords(dir string) ([]containerRecord, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.json"))
 	if err != nil {
 		return nil, fmt.Errorf("process folder: %w", err)
 	}
-	var out []record
+	var out []containerRecord
 	for _, path := range files {
 		data, err := os.ReadFile(path)
 		if err != nil {
 			return nil, fmt.Errorf("read container record: %w", err)
 		}
-		var r record
+		var r containerRecord
 		err = json.Unmarshal(data, &r)
-		if err == nil && (!nameForm.MatchString(r.Name) || r.ID != strings.TrimSuffix(filepath.Base(path), ".json")) {
+		if err == nil && (!validNameRE.MatchString(r.Name) || r.ID != strings.TrimSuffix(filepath.Base(path), ".json")) {
 			err = fmt.Errorf("it holds no container of that ID")
 		}
 		if err != nil {

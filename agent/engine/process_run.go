@@ -29,13 +29,13 @@ func (p *Process) Run(ctx context.Context, s Spec) (Container, error) {
 }
 
 func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
-	if err := s.check(); err != nil {
+	if err := s.validate(); err != nil {
 		return Container{}, err
 	}
 	if s.Unpublished {
 		return Container{}, errors.New("before: a plain process is the program that stands for its image, and no other command; leave it out, or use the Docker Engine")
 	}
-	if err := s.room(); err != nil {
+	if err := s.waitForSlot(); err != nil {
 		return Container{}, err
 	}
 	unlock, err := p.names.lock(ctx, s.Name)
@@ -44,7 +44,7 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 	}
 	defer unlock()
 	if c, err := p.find(s.Name); err == nil {
-		now := p.look(c)
+		now := p.inspectChild(c)
 		switch {
 		case !hasLabels(now.Labels, s.Labels):
 			return Container{}, fmt.Errorf("%w: container %.12s", ErrNameTaken, now.ID)
@@ -58,23 +58,23 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 	if ok, err := p.HasImage(ctx, s.Image); err != nil || !ok {
 		return Container{}, errors.Join(err, fmt.Errorf("%w: no executable stands for %s", ErrNoImage, s.Image))
 	}
-	cmd, err := p.command(s)
+	cmd, err := p.buildCommand(s)
 	if err != nil {
 		return Container{}, err
 	}
-	c, err := p.claim(s)
+	c, err := p.reserve(s)
 	if err != nil {
 		return Container{}, err
 	}
 	if err := p.start(c, cmd); err != nil {
-		p.forget(c)
+		p.removeChild(c)
 		return Container{}, err
 	}
-	return p.look(c), nil
+	return p.inspectChild(c), nil
 }
 
-// claim takes the name and the port, in memory and on disk.
-func (p *Process) claim(s Spec) (*child, error) {
+// reserve takes the name and the port, in memory and on disk.
+func (p *Process) reserve(s Spec) (*childProcess, error) {
 	s = s.withDefaults()
 	size, err := units.RAMInBytes(s.LogMaxSize)
 	if err != nil {
@@ -82,7 +82,7 @@ func (p *Process) claim(s Spec) (*child, error) {
 	}
 	var id [16]byte
 	rand.Read(id[:])
-	c := &child{record: record{
+	c := &childProcess{containerRecord: containerRecord{
 		ID: hex.EncodeToString(id[:]), Name: s.Name, Image: s.Image, Labels: s.Labels, State: stateCreated,
 		HostIP: s.HostIP, HostPort: s.HostPort, Created: time.Now(), LogMaxBytes: size, LogMaxFiles: s.LogMaxFiles,
 	}, done: make(chan struct{})}
@@ -90,7 +90,7 @@ func (p *Process) claim(s Spec) (*child, error) {
 	defer p.mu.Unlock()
 	// A process that has just started may not listen yet, so asking the kernel is
 	// not enough.
-	for _, o := range p.list {
+	for _, o := range p.children {
 		if o.State != stateExited && o.addr() == c.addr() {
 			return nil, fmt.Errorf("%w: by container %s", ErrPortTaken, o.Name)
 		}
@@ -106,13 +106,13 @@ func (p *Process) claim(s Spec) (*child, error) {
 	if err := c.save(p.cfg.Dir); err != nil {
 		return nil, err
 	}
-	p.list[c.ID] = c
+	p.children[c.ID] = c
 	return c, nil
 }
 
-// command is what stands for the container: no environment of the daemon's, no
+// buildCommand is what stands for the container: no environment of the daemon's, no
 // terminal, a session of its own.
-func (p *Process) command(s Spec) (*exec.Cmd, error) {
+func (p *Process) buildCommand(s Spec) (*exec.Cmd, error) {
 	user := s.User
 	if p.cfg.KeepUser || os.Geteuid() != 0 {
 		user = ""
@@ -132,7 +132,7 @@ func (p *Process) command(s Spec) (*exec.Cmd, error) {
 	if uid, gid, ok := numericUser(user); ok {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 		for _, m := range s.Mounts {
-			if err := mayEnter(m.Source, uid, gid); err != nil {
+			if err := checkTraversable(m.Source, uid, gid); err != nil {
 				return nil, err
 			}
 		}
@@ -140,7 +140,7 @@ func (p *Process) command(s Spec) (*exec.Cmd, error) {
 	cmd.Env = []string{"PATH=/usr/local/bin:/usr/bin:/bin"}
 	for _, e := range s.Env {
 		k, v, _ := strings.Cut(e, "=")
-		cmd.Env = append(cmd.Env, k+"="+onHost(v, s.Mounts))
+		cmd.Env = append(cmd.Env, k+"="+hostPath(v, s.Mounts))
 	}
 	addr := net.JoinHostPort(s.HostIP, strconv.Itoa(s.HostPort))
 	// Later ones win.
@@ -148,8 +148,8 @@ func (p *Process) command(s Spec) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// onHost turns a path in the container into the folder of the machine behind it.
-func onHost(v string, mounts []Mount) string {
+// hostPath turns a path in the container into the folder of the machine behind it.
+func hostPath(v string, mounts []Mount) string {
 	for _, m := range mounts {
 		if v == m.Target {
 			return m.Source
@@ -163,18 +163,18 @@ func onHost(v string, mounts []Mount) string {
 
 // start runs the process; a record that says "created" and a process that bears
 // its ID find each other again should the daemon die between the two.
-func (p *Process) start(c *child, cmd *exec.Cmd) error {
+func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 	logFile, err := os.OpenFile(c.logPath(p.cfg.Dir), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("open log: %w", err)
 	}
 	defer logFile.Close()
 	cmd.Stdout, cmd.Stderr = logFile, logFile
-	cmd.Env = append(cmd.Env, markEnv+"="+c.ID)
+	cmd.Env = append(cmd.Env, containerIDEnv+"="+c.ID)
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start: %w", err)
 	}
-	proc, err := identify(cmd.Process.Pid) // it is a zombie at least, until waited for
+	proc, err := identifyProcess(cmd.Process.Pid) // it is a zombie at least, until waited for
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.Process, c.State, c.own = proc, stateRunning, true
@@ -186,12 +186,12 @@ func (p *Process) start(c *child, cmd *exec.Cmd) error {
 		proc.killGroup()
 		return err
 	}
-	p.hub.tell(c.event("start"))
+	p.hub.publish(c.event("start"))
 	return nil
 }
 
 // wait ends with the child, which may outlive Close and this daemon.
-func (p *Process) wait(c *child, cmd *exec.Cmd) {
+func (p *Process) wait(c *childProcess, cmd *exec.Cmd) {
 	err := cmd.Wait()
 	c.Process.killGroup() // what it left behind
 	code, reason := cmd.ProcessState.ExitCode(), ""
@@ -203,5 +203,5 @@ func (p *Process) wait(c *child, cmd *exec.Cmd) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.end(c, code, reason)
+	p.recordExit(c, code, reason)
 }

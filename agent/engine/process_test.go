@@ -35,7 +35,7 @@ func processBench(t *testing.T) bench {
 		pause:  func(t *testing.T, c Container) { signal(t, p, c, syscall.SIGSTOP) },
 		murder: func(t *testing.T, c Container) { signal(t, p, c, syscall.SIGKILL) },
 		leave: func(t *testing.T, s Spec) {
-			if _, err := p.claim(s); err != nil {
+			if _, err := p.reserve(s); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -63,11 +63,11 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	unsure.Name, ends.Name = unsure.Name+"-unsure", ends.Name+"-ends"
 	kept, unsureWas, ended := b.run(t, runs), b.run(t, unsure), b.run(t, ends)
 	answers(t, runs.addr(), runs.Name)
-	endedPid := p.list[ended.ID].Process
+	endedPid := p.children[ended.ID].Process
 	p.mu.Lock()
-	before := *p.list[unsureWas.ID]
+	before := *p.children[unsureWas.ID]
 	p.mu.Unlock()
-	before.State, before.Process = stateCreated, process{}
+	before.State, before.Process = stateCreated, processIdentity{}
 	if err := p.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	endedPid.killGroup()
-	local.Until(t, "the end of the process", func() bool { alive, _ := endedPid.look(); return !alive })
+	local.Until(t, "the end of the process", func() bool { alive, _ := endedPid.status(); return !alive })
 
 	q := openProcess(t, dir)
 	b = bench{contract: q, image: processImage}
@@ -121,18 +121,18 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 
 // A number that another process has by now is not the container.
 func TestProcessNumberReused(t *testing.T) {
-	mine, err := identify(os.Getpid())
+	mine, err := identifyProcess(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if alive, paused := mine.look(); !alive || paused {
+	if alive, paused := mine.status(); !alive || paused {
 		t.Fatalf("this process: alive %v, paused %v", alive, paused)
 	}
-	for what, other := range map[string]process{
+	for what, other := range map[string]processIdentity{
 		"an earlier start": {Pid: mine.Pid, Start: mine.Start - 1, Boot: mine.Boot},
 		"an earlier boot":  {Pid: mine.Pid, Start: mine.Start, Boot: "another"},
 	} {
-		if alive, _ := other.look(); alive {
+		if alive, _ := other.status(); alive {
 			t.Errorf("%s is alive", what)
 		}
 		other.signal(syscall.SIGKILL) // would end this test
@@ -249,10 +249,10 @@ func TestProcessVolumeOutOfReach(t *testing.T) {
 	if err := os.Chmod(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := mayEnter(dir, 10001, 10001); err == nil || !strings.Contains(err.Error(), "chmod o+x") {
+	if err := checkTraversable(dir, 10001, 10001); err == nil || !strings.Contains(err.Error(), "chmod o+x") {
 		t.Fatalf("a closed folder: %v", err)
 	}
-	if err := mayEnter("/tmp", 10001, 10001); err != nil {
+	if err := checkTraversable("/tmp", 10001, 10001); err != nil {
 		t.Fatalf("an open folder: %v", err)
 	}
 }
@@ -262,7 +262,7 @@ func TestProcessSlowReaderIsTold(t *testing.T) {
 	var p Process
 	events := p.Events(t.Context(), nil)
 	for range 2*eventBuffer + 2 {
-		p.hub.tell(Event{Kind: "die"})
+		p.hub.publish(Event{Kind: "die"})
 	}
 	for deadline := time.After(5 * time.Second); ; {
 		select {

@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// nameForm is Docker's rule for names. The process engine names files by them, so
+// validNameRE is Docker's rule for names. The process engine names files by them, so
 // no name may hold a slash or begin with a dot.
-var nameForm = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}$`)
+var validNameRE = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}$`)
 
-// check refuses a spec that no engine could run, or that would publish the
+// validate refuses a spec that no engine could run, or that would publish the
 // container on every address: published ports bypass the host's firewall.
-func (s Spec) check() error {
+func (s Spec) validate() error {
 	ip := net.ParseIP(s.HostIP)
 	switch {
-	case !nameForm.MatchString(s.Name):
+	case !validNameRE.MatchString(s.Name):
 		return fmt.Errorf("name %q: use letters, digits, _ . and -, at most 128, a letter or digit first", s.Name)
 	case s.Unpublished:
 	case ip == nil || ip.IsUnspecified():

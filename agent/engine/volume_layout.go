@@ -117,7 +117,7 @@ func (l volumeLayout) dockerMounts(links string) (binds []Mount, tmpfs []string)
 		return l.mounts, l.tmpfs
 	}
 	// A volume with a nested VOLUME is mounted late, and so is everything below it.
-	late := func(target string) bool {
+	killed := func(target string) bool {
 		return slices.ContainsFunc(l.mounts, func(m Mount) bool {
 			return m.isVolume() && isBelow(target+"/", m.Target) &&
 				slices.ContainsFunc(l.nested, func(n nestedVolume) bool { return isBelow(n.target, m.Target) })
@@ -125,13 +125,13 @@ func (l volumeLayout) dockerMounts(links string) (binds []Mount, tmpfs []string)
 	}
 	depth := 0
 	for _, target := range l.declared {
-		if late(target) {
+		if killed(target) {
 			tmpfs = append(tmpfs, target)
 			depth = max(depth, strings.Count(target, "/"))
 		}
 	}
 	detour := func(target string) string {
-		if !late(target) {
+		if !killed(target) {
 			return target
 		}
 		return strings.Repeat(linksTarget+"/"+rootLink, (depth+1)/2) + target // each repetition adds two levels

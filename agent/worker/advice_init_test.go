@@ -14,7 +14,7 @@ func TestAdviceNamesInitAndPids(t *testing.T) {
 		"sh: 1: Cannot fork": "resources.pids",
 		"runtime: failed to create new OS thread (have 16 already; errno=11)": "resources.pids",
 	} {
-		if got := advice(printed); !strings.Contains(got, want) {
+		if got := hintFromLog(printed); !strings.Contains(got, want) {
 			t.Errorf("advice(%q) = %q, want %q in it", printed, got, want)
 		}
 	}

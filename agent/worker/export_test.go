@@ -4,5 +4,5 @@ package worker
 func (w *Worker) Remembered() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.memos)
+	return len(w.rowStates)
 }

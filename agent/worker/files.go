@@ -14,9 +14,9 @@ import (
 	"orch/fsm"
 )
 
-// layFiles writes the files of a container that is about to start, and adds them to its spec. Their
+// writeFiles writes the files of a container that is about to start, and adds them to its spec. Their
 // directory has the container's name, and is closed to other users of the host.
-func (w *Worker) layFiles(spec *Spec, files []fsm.File) error {
+func (w *Worker) writeFiles(spec *Spec, files []fsm.File) error {
 	if len(files) == 0 {
 		return nil
 	}
@@ -26,7 +26,7 @@ func (w *Worker) layFiles(spec *Spec, files []fsm.File) error {
 	}
 	for i, f := range files {
 		path := filepath.Join(dir, strconv.Itoa(i))
-		if err := layFile(spec, path, f); err != nil {
+		if err := writeFile(spec, path, f); err != nil {
 			return fmt.Errorf("files: %s: %w", f.Target, err)
 		}
 		spec.Mounts = append(spec.Mounts, Mount{Source: path, Target: f.Target, ReadOnly: true})
@@ -34,8 +34,8 @@ func (w *Worker) layFiles(spec *Spec, files []fsm.File) error {
 	return nil
 }
 
-// layFile writes one file. If it cannot give the file to its owner, it leaves that to the engine.
-func layFile(spec *Spec, path string, f fsm.File) error {
+// writeFile writes one file. If it cannot give the file to its owner, it leaves that to the engine.
+func writeFile(spec *Spec, path string, f fsm.File) error {
 	content, err := f.Bytes()
 	if err != nil {
 		return err
@@ -60,12 +60,12 @@ func layFile(spec *Spec, path string, f fsm.File) error {
 
 // sweepFiles removes the files of containers that are gone, also those that a former life of
 // this daemon has left. Rows that were busy when the list was made may have a newer one.
-func (w *Worker) sweepFiles(list []Container, busy map[key]bool) {
-	folders, err := os.ReadDir(w.cfg.FilesDir)
+func (w *Worker) sweepFiles(list []Container, busy map[rowKey]bool) {
+	dirs, err := os.ReadDir(w.cfg.FilesDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	for _, f := range folders {
+	for _, f := range dirs {
 		needed := slices.ContainsFunc(list, func(c Container) bool { return c.Name == f.Name() })
 		for k, is := range busy {
 			needed = needed || is && strings.HasPrefix(f.Name(), fmt.Sprintf("%s-%d-", k.service, k.number))
@@ -74,8 +74,8 @@ func (w *Worker) sweepFiles(list []Container, busy map[key]bool) {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(w.cfg.FilesDir, f.Name())))
 		}
 	}
-	if err != nil && !w.littered {
+	if err != nil && !w.sweepFailed {
 		w.log.Warn("files of containers that are gone are left; each pass tries again", "reason", err)
 	}
-	w.littered = err != nil
+	w.sweepFailed = err != nil
 }

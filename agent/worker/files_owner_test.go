@@ -27,7 +27,7 @@ func TestFilesThatTheEngineGivesToTheUser(t *testing.T) {
 		for i := range tc.want {
 			tc.want[i].Path = path
 		}
-		if err := layFile(&spec, path, tc.file); err != nil || !slices.Equal(spec.OwnedFiles, tc.want) {
+		if err := writeFile(&spec, path, tc.file); err != nil || !slices.Equal(spec.OwnedFiles, tc.want) {
 			t.Errorf("%s: owned files = %+v, %v; want %+v", name, spec.OwnedFiles, err, tc.want)
 		}
 		if got, err := os.ReadFile(path); err != nil || string(got) != "text" {

@@ -116,10 +116,10 @@ func (h *home) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return result, nil
 }
 
-func (h *home) setLeader(there bool) {
+func (h *home) setLeader(existing bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.leader = there
+	h.leader = existing
 }
 
 // View is the store's, or an older one while the follower lags.

@@ -53,7 +53,7 @@ func (w *Worker) adoptVolumes(ctx context.Context, present []Container) error {
 	defer cancel()
 	adopter, can := w.engine.(volumeAdopter)
 	for _, c := range present {
-		if can && c.AnonymousVolumes && c.over() {
+		if can && c.AnonymousVolumes && c.hasExited() {
 			if err := adopter.AdoptVolumes(ctx, c.ID); err != nil {
 				return err
 			}
@@ -62,9 +62,9 @@ func (w *Worker) adoptVolumes(ctx context.Context, present []Container) error {
 	return nil
 }
 
-// endsAnonymous reports whether the action ends a container with anonymous volumes. Nothing is
+// stopsAnonymousVolumes reports whether the action ends a container with anonymous volumes. Nothing is
 // created or reported until that is done.
-func (a action) endsAnonymous() bool {
+func (a rowAction) stopsAnonymousVolumes() bool {
 	return slices.ContainsFunc(slices.Concat(a.kill, a.stop), func(c Container) bool { return c.AnonymousVolumes })
 }
 
@@ -76,13 +76,13 @@ type volumeSweeper struct {
 
 // sweepImageVolumes frees the image volumes of rows that this node no longer has. It runs within a
 // pass, so no container starts between the decision and the rename into the trash.
-func (w *Worker) sweepImageVolumes(t table, busy map[key]bool) {
+func (w *Worker) sweepImageVolumes(t passSnapshot, busy map[rowKey]bool) {
 	if w.cfg.VolumeDir == "" || t.now.Before(w.sweeper.next) || w.sweeper.busy.Load() {
 		return
 	}
 	w.sweeper.next = t.now.Add(volumeSweepInterval)
 	dir := filepath.Join(w.cfg.VolumeDir, imageVolumesDir, w.cfg.Node)
-	expired, err := expireImageVolumes(dir, t.now, func(k key) bool {
+	expired, err := expireImageVolumes(dir, t.now, func(k rowKey) bool {
 		_, exists := t.view.Service(k.service)
 		stopped := exists && len(t.view.Rows(k.service)) == 0
 		return stopped || t.row(k) != nil || len(t.present[k]) > 0 || busy[k]
@@ -109,14 +109,14 @@ func (w *Worker) sweepImageVolumes(t table, busy map[key]bool) {
 
 // expireImageVolumes looks at each row's directory below dir, and returns the rows whose data it has
 // moved to the trash.
-func expireImageVolumes(dir string, now time.Time, inUse func(key) bool) (expired []key, err error) {
+func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool) (expired []rowKey, err error) {
 	rows, err := fs.Glob(os.DirFS(dir), "[^.]*/*")
 	for _, row := range rows {
 		number, nerr := strconv.Atoi(filepath.Base(row))
 		if nerr != nil {
 			continue
 		}
-		k, rowDir := key{filepath.Dir(row), number}, filepath.Join(dir, row)
+		k, rowDir := rowKey{filepath.Dir(row), number}, filepath.Join(dir, row)
 		if inUse(k) {
 			if rerr := os.Remove(filepath.Join(rowDir, unusedMarker)); !errors.Is(rerr, fs.ErrNotExist) {
 				err = errors.Join(err, rerr)

@@ -12,15 +12,15 @@ var ErrNoContainer = errors.New("no such container on this node")
 
 // Logs copies what the newest container of that number on this node prints to out.
 func (w *Worker) Logs(ctx context.Context, service string, number int, o Output, out io.Writer) error {
-	k := key{service, number}
-	list, err := w.list(ctx)
+	k := rowKey{service, number}
+	list, err := w.listContainers(ctx)
 	if err != nil {
 		return err
 	}
 	list, _ = withoutSpares(list)
 	var newest *Container
-	for _, c := range byKey(list)[k] {
-		if newest == nil || newer(versionOf(c), versionOf(*newest)) {
+	for _, c := range groupByRow(list)[k] {
+		if newest == nil || isNewer(versionOf(c), versionOf(*newest)) {
 			newest = &c
 		}
 	}
@@ -33,7 +33,7 @@ func (w *Worker) Logs(ctx context.Context, service string, number int, o Output,
 	return nil
 }
 
-func newer(a, b version) bool {
+func isNewer(a, b rowVersion) bool {
 	if a.created != b.created {
 		return a.created > b.created
 	}

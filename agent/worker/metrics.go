@@ -61,12 +61,12 @@ func (m *metrics) unregister(r prometheus.Registerer) {
 	}
 }
 
-func (m *metrics) pass(containers int) {
+func (m *metrics) recordPass(containers int) {
 	m.passes.Inc()
 	m.present.Store(int64(containers))
 }
 
-func (m *metrics) action(v verb, err error) {
+func (m *metrics) recordAction(v actionVerb, err error) {
 	result := "done"
 	if err != nil {
 		result = "failed"

@@ -7,47 +7,47 @@ import (
 	"orch/fsm"
 )
 
-// verb is what an action is for, in logs and metrics.
-type verb string
+// actionVerb is what an action is for, in logs and metrics.
+type actionVerb string
 
 const (
-	rest   verb = ""       // nothing to do
-	report verb = "report" // tell the leader what is there
-	start  verb = "start"  // run the row's container, in place of older ones
-	stop   verb = "stop"   // end the row's container as ordered
-	reap   verb = "reap"   // end what no row stands for
+	verbNone   actionVerb = ""       // nothing to do
+	verbReport actionVerb = "report" // tell the leader what is there
+	verbStart  actionVerb = "start"  // run the row's container, in place of older ones
+	verbStop   actionVerb = "stop"   // end the row's container as ordered
+	verbReap   actionVerb = "reap"   // end what no row stands for
 )
 
-// action is what one row needs. Its parts are done in this order; only where the
+// rowAction is what one row needs. Its parts are done in this order; only where the
 // verb is report does the report come first, since it then says what is there
 // whatever becomes of the rest.
-type action struct {
-	verb   verb
-	reason string
-	kill   []Container // at once, before a run: they may hold its port or name
-	stop   []Container // with grace
-	run    bool
-	again  bool // the run is of a generation that has ended, without a leader
-	report *fsm.Observe
-	sweep  []Container // ended already: only their remains go
-	at     time.Time   // look again then; zero is the next pass
+type rowAction struct {
+	verb         actionVerb
+	reason       string
+	kill         []Container // at once, before a run: they may hold its port or name
+	stop         []Container // with grace
+	run          bool
+	localRestart bool // the run is of a generation that has ended, without a leader
+	report       *fsm.Observe
+	sweep        []Container // ended already: only their remains go
+	recheckAt    time.Time   // look again then; zero is the next pass
 }
 
-// input is all that a plan is made from.
-type input struct {
-	row     *fsm.Container // nil: no row of this node
-	present []Container    // this node's containers of that number
-	memo    memo
-	needed  map[int]bool  // ports of this node's rows
-	blocked bool          // another container of ours still holds the row's port
-	fresh   bool          // this process has not reconciled yet
-	alone   bool          // nobody leads, and has not for a while
-	patient time.Duration // how long an orphan is left alone
-	now     time.Time
+// planInput is all that a plan is made from.
+type planInput struct {
+	row         *fsm.Container // nil: no row of this node
+	present     []Container    // this node's containers of that number
+	state       rowState
+	neededPorts map[int]bool  // ports of this node's rows
+	blocked     bool          // another container of ours still holds the row's port
+	firstPass   bool          // this process has not reconciled yet
+	leaderless  bool          // nobody leads, and has not for a while
+	orphanDelay time.Duration // how long an orphan is left alone
+	now         time.Time
 }
 
-// plan says what a row needs. It is a pure function.
-func plan(in input) action {
+// planAction says what a row needs. It is a pure function.
+func planAction(in planInput) rowAction {
 	if in.row == nil {
 		return planOrphans(in)
 	}
@@ -59,31 +59,31 @@ func plan(in input) action {
 
 // planOrphans ends containers without a row: at once where they are in the way or
 // have ended; at the start, when the view is caught up, without the patience.
-func planOrphans(in input) action {
-	a := action{verb: reap, reason: "no row of this node stands for it"}
-	due := in.memo.orphanSince.Add(in.patient)
+func planOrphans(in planInput) rowAction {
+	a := rowAction{verb: verbReap, reason: "no row of this node stands for it"}
+	due := in.state.orphanSince.Add(in.orphanDelay)
 	for _, c := range in.present {
 		switch {
 		case !c.alive():
 			a.sweep = append(a.sweep, c)
-		case in.needed[c.HostPort]:
+		case in.neededPorts[c.HostPort]:
 			a.kill = append(a.kill, c)
 			a.reason = fmt.Sprintf("it holds port %d, which is a row's of this node", c.HostPort)
-		case in.fresh || !in.now.Before(due):
+		case in.firstPass || !in.now.Before(due):
 			a.stop = append(a.stop, c)
 		default:
-			a.at = due
+			a.recheckAt = due
 		}
 	}
 	if len(a.kill)+len(a.stop)+len(a.sweep) == 0 {
-		a.verb = rest
+		a.verb = verbNone
 	}
 	return a
 }
 
-// sort splits a row's containers: the one of this very version, and the others,
+// splitContainers splits a row's containers: the one of this very version, and the others,
 // ended or not. One that somebody is removing may still hold its port.
-func (in input) sort() (current *Container, living, ended []Container) {
+func (in planInput) splitContainers() (current *Container, living, ended []Container) {
 	for _, c := range in.present {
 		switch {
 		case current == nil && versionOf(c) == versionOfRow(in.row):
@@ -97,9 +97,9 @@ func (in input) sort() (current *Container, living, ended []Container) {
 	return current, living, ended
 }
 
-func planStop(in input) action {
-	current, living, ended := in.sort()
-	a := action{verb: stop, reason: "as ordered", kill: living, sweep: ended}
+func planStop(in planInput) rowAction {
+	current, living, ended := in.splitContainers()
+	a := rowAction{verb: verbStop, reason: "as ordered", kill: living, sweep: ended}
 	switch {
 	case current == nil:
 	case current.State == statePaused || !current.alive():
@@ -107,20 +107,20 @@ func planStop(in input) action {
 	default:
 		a.stop = []Container{*current}
 	}
-	why := in.memo.ended
+	why := in.state.exitReason
 	if why == "" {
 		why = "stopped as ordered"
 	}
 	if in.row.Observed != fsm.Stopped {
-		a.report = in.observe(fsm.Stopped, why)
+		a.report = in.observation(fsm.Stopped, why)
 	}
-	return a.orRest(in)
+	return a.dropIfIdle(in)
 }
 
-func planRow(in input) action {
-	r, m := in.row, in.memo
-	current, living, ended := in.sort()
-	a := action{verb: reap, reason: "an older generation", kill: living, sweep: ended}
+func planRow(in planInput) rowAction {
+	r, m := in.row, in.state
+	current, living, ended := in.splitContainers()
+	a := rowAction{verb: verbReap, reason: "an older generation", kill: living, sweep: ended}
 	if current != nil && current.State == stateCreated && beforeRunning(r.Observed) {
 		// Left by a daemon that ended between its creation and its start.
 		a.kill, current = append(a.kill, *current), nil
@@ -128,34 +128,34 @@ func planRow(in input) action {
 	switch {
 	case current == nil:
 		a = planMissing(in, a)
-	case current.over() && in.heals():
+	case current.hasExited() && in.restartsLocally():
 		a.kill = append(a.kill, *current)
-		a = a.restart(in)
-	case current.over() && r.Observed != fsm.Stopped:
-		a.verb, a.report = report, in.observe(fsm.Stopped, endOf(*current))
-	case current.over():
+		a = a.asLocalRestart(in)
+	case current.hasExited() && r.Observed != fsm.Stopped:
+		a.verb, a.report = verbReport, in.observation(fsm.Stopped, exitReason(*current))
+	case current.hasExited():
 		// Reported. It stays for its logs until the next generation.
-	case r.Observed == fsm.Stopped || m.ended != "":
+	case r.Observed == fsm.Stopped || m.exitReason != "":
 		a.kill = append(a.kill, *current)
 		a.reason = "this generation was reported as stopped; the next one is the leader's"
 	case r.Observed != fsm.Running || r.LocalAddr != current.Addr && current.State == stateRunning:
-		a.verb, a.report = report, in.observe(fsm.Running, "")
+		a.verb, a.report = verbReport, in.observation(fsm.Running, "")
 		a.report.LocalAddr = current.Addr
 	}
-	return a.orRest(in)
+	return a.dropIfIdle(in)
 }
 
 // planMissing: there is no container of this version.
-func planMissing(in input, a action) action {
-	r, m := in.row, in.memo
+func planMissing(in planInput, a rowAction) rowAction {
+	r, m := in.row, in.state
 	why := ""
 	switch {
 	case r.Observed == fsm.Stopped:
 		return a
-	case m.ended == "" && in.heals():
-		return a.restart(in)
-	case m.ended != "":
-		why = m.ended
+	case m.exitReason == "" && in.restartsLocally():
+		return a.asLocalRestart(in)
+	case m.exitReason != "":
+		why = m.exitReason
 	case r.Observed == fsm.Running || m.started:
 		why = "removed from outside"
 	case r.Desired == fsm.Draining:
@@ -163,71 +163,71 @@ func planMissing(in input, a action) action {
 	}
 	switch {
 	case why != "":
-		a.verb, a.report = report, in.observe(fsm.Stopped, why)
-	case m.taken != "" && !r.PortTaken:
-		a.verb, a.report = report, in.observe(r.Observed, m.taken)
+		a.verb, a.report = verbReport, in.observation(fsm.Stopped, why)
+	case m.portTakenReason != "" && !r.PortTaken:
+		a.verb, a.report = verbReport, in.observation(r.Observed, m.portTakenReason)
 		a.report.PortTaken = true
-	case m.taken != "" && in.now.Before(m.tryAt):
-		a.at = m.tryAt
+	case m.portTakenReason != "" && in.now.Before(m.portRetryAt):
+		a.recheckAt = m.portRetryAt
 	case in.blocked:
 		// Its holder is being ended; the end of that wakes the next pass.
 	default:
-		a = a.begin(in)
+		a = a.asStart(in)
 	}
 	return a
 }
 
-// heals says whether a row that was well is this node's to start again: no leader will.
-func (in input) heals() bool {
-	return in.alone && in.row.Desired == fsm.Running && in.row.Observed == fsm.Running
+// restartsLocally says whether a row that was well is this node's to start again: no leader will.
+func (in planInput) restartsLocally() bool {
+	return in.leaderless && in.row.Desired == fsm.Running && in.row.Observed == fsm.Running
 }
 
-// restart turns a into a start of the generation that has ended, when it is time.
-func (a action) restart(in input) action {
-	if in.now.Before(in.memo.againAt) || in.blocked {
-		return action{at: in.memo.againAt}
+// asLocalRestart turns a into a start of the generation that has ended, when it is time.
+func (a rowAction) asLocalRestart(in planInput) rowAction {
+	if in.now.Before(in.state.localRestartAt) || in.blocked {
+		return rowAction{recheckAt: in.state.localRestartAt}
 	}
-	a.verb, a.reason, a.run, a.again = start, "it has ended, and no leader is there to heal it", true, true
+	a.verb, a.reason, a.run, a.localRestart = verbStart, "it has ended, and no leader is there to heal it", true, true
 	return a
 }
 
-// begin turns a into a start.
-func (a action) begin(in input) action {
-	a.verb, a.reason, a.run = start, fmt.Sprintf("generation %d takes its place", in.row.Generation), true
+// asStart turns a into a start.
+func (a rowAction) asStart(in planInput) rowAction {
+	a.verb, a.reason, a.run = verbStart, fmt.Sprintf("generation %d takes its place", in.row.Generation), true
 	return a
 }
 
-// orRest drops a report that was accepted a moment ago, and an action without
+// dropIfIdle drops a report that was accepted a moment ago, and an action without
 // work.
-func (a action) orRest(in input) action {
-	if a.report != nil && *a.report == in.memo.sent {
-		if until := in.memo.sentAt.Add(sentPatience); in.now.Before(until) {
-			a.report, a.at = nil, until
+func (a rowAction) dropIfIdle(in planInput) rowAction {
+	if a.report != nil && *a.report == in.state.sent {
+		if until := in.state.sentAt.Add(reportResendDelay); in.now.Before(until) {
+			a.report, a.recheckAt = nil, until
 		}
 	}
 	if len(a.kill)+len(a.stop)+len(a.sweep) == 0 && !a.run && a.report == nil {
-		a.verb = rest
+		a.verb = verbNone
 	}
 	return a
 }
 
-func (in input) observe(p fsm.Phase, reason string) *fsm.Observe {
+func (in planInput) observation(p fsm.Phase, reason string) *fsm.Observe {
 	r := in.row
-	return &fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Created: r.Created, Phase: p, Reason: brief(reason)}
+	return &fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Created: r.Created, Phase: p, Reason: truncateReason(reason)}
 }
 
-// forLeader is the room of a reason that is left for what the leader adds, in bytes.
-const forLeader = 40
+// leaderReasonReserve is the room of a reason that is left for what the leader adds, in bytes.
+const leaderReasonReserve = 40
 
-func brief(reason string) string { return fsm.Brief(reason, forLeader) }
+func truncateReason(reason string) string { return fsm.Brief(reason, leaderReasonReserve) }
 
 func beforeRunning(p fsm.Phase) bool { return p == fsm.Pending || p == fsm.Starting }
 
-// over: its process has ended, whether or not what it held is free.
-func (c Container) over() bool { return !c.alive() || c.State == stateDying }
+// hasExited: its process has ended, whether or not what it held is free.
+func (c Container) hasExited() bool { return !c.alive() || c.State == stateDying }
 
-// endOf says in one line how a container ended.
-func endOf(c Container) string {
+// exitReason says in one line how a container ended.
+func exitReason(c Container) string {
 	what := fmt.Sprintf("exit code %d", c.ExitCode)
 	switch {
 	case c.State == stateRemoving:

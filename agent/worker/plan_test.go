@@ -11,12 +11,12 @@ import (
 // TestReasonsKeepTheirEnd, where an engine says what was wrong.
 func TestReasonsKeepTheirEnd(t *testing.T) {
 	const short, end = "exit code 3", `exec: "/nope": stat /nope: no such file or directory`
-	if got := brief(short); got != short {
+	if got := truncateReason(short); got != short {
 		t.Errorf("%q", got)
 	}
 	for n := range 4 { // a cut within a character
 		long := "start: Error response from daemon: " + strings.Repeat("x", n) + strings.Repeat("é世", 99) + end
-		got := brief(long)
+		got := truncateReason(long)
 		if len(got) > fsm.MaxReason || !utf8.ValidString(got) || !strings.HasPrefix(got, "start: Error response") || !strings.HasSuffix(got, end) {
 			t.Errorf("%d bytes: %q", len(got), got)
 		}

@@ -80,11 +80,11 @@ func TestRandomLife(t *testing.T) {
 // disturb does one thing that may happen to a node.
 func (h *home) disturb(r *rand.Rand, e watched) {
 	number := r.IntN(4) + 1
-	row, there := h.store.View().Container("acts", number)
+	row, existing := h.store.View().Container("acts", number)
 	port := 8000 + r.IntN(6)
 	container := func(do func(id string)) {
 		h.engine.with(func() {
-			if b := h.engine.find(worker.Name(clusterID, row)); there && b != nil {
+			if b := h.engine.find(worker.Name(clusterID, row)); existing && b != nil {
 				do(b.ID)
 			}
 		})

@@ -15,19 +15,19 @@ import (
 // Nothing depends on it.
 
 const (
-	// spareMark ends the name of a spare. The name without it stays free, for the next generation
+	// spareSuffix ends the name of a spare. The name without it stays free, for the next generation
 	// may be made by another node with the same engine.
-	spareMark = "-spare"
+	spareSuffix = "-spare"
 	// spareAfter is how long a row is healthy before it gets one: a roll-out has the engine first.
 	spareAfter = 10 * time.Second
-	// spareAgain is the wait where one could not be made, or was removed from outside.
-	spareAgain = time.Minute
+	// spareRetry is the wait where one could not be made, or was removed from outside.
+	spareRetry = time.Minute
 	// spareTimeout bounds its creation, for which a node that ends waits: else it would be left behind.
 	spareTimeout = 3 * time.Second
 )
 
-// spares is what the worker remembers of them; but for busy it is of passes alone.
-type spares struct {
+// spareTracker is what the worker remembers of them; but for busy it is of passes alone.
+type spareTracker struct {
 	busy atomic.Bool // one is made or removed
 	due  map[string]spareDue
 }
@@ -38,12 +38,12 @@ type spareDue struct {
 	tried bool
 }
 
-func (c Container) spare() bool { return strings.HasSuffix(c.Name, spareMark) }
+func (c Container) isSpare() bool { return strings.HasSuffix(c.Name, spareSuffix) }
 
 // withoutSpares parts a listing.
 func withoutSpares(list []Container) (others, spares []Container) {
 	for _, c := range list {
-		if c.spare() {
+		if c.isSpare() {
 			spares = append(spares, c)
 		} else {
 			others = append(others, c)
@@ -52,9 +52,9 @@ func withoutSpares(list []Container) (others, spares []Container) {
 	return others, spares
 }
 
-// tendSpares removes one that no row will need, or makes one while nothing else is under way; w.mu
+// reconcileSpares removes one that no row will need, or makes one while nothing else is under way; w.mu
 // is held.
-func (w *Worker) tendSpares(ctx context.Context, t table, there []Container) {
+func (w *Worker) reconcileSpares(ctx context.Context, t passSnapshot, existing []Container) {
 	if w.cfg.Spare == nil || w.spares.busy.Load() {
 		return
 	}
@@ -64,13 +64,13 @@ func (w *Worker) tendSpares(ctx context.Context, t table, there []Container) {
 			row.Generation++
 		}
 		if row.Desired == fsm.Running {
-			wanted[Name(w.cfg.ClusterID(), row)+spareMark] = row
+			wanted[Name(w.cfg.ClusterID(), row)+spareSuffix] = row
 		}
 	}
-	if name := w.spares.needless(wanted, there); name != "" {
+	if name := w.spares.findUnneeded(wanted, existing); name != "" {
 		delete(w.spares.due, name)
 		// By its name: its ID may be that of a row's container by now.
-		w.forSpare(name, func() error { return w.kill(ctx, Container{ID: name, Name: name}) })
+		w.runSpareOp(name, func() error { return w.kill(ctx, Container{ID: name, Name: name}) })
 		return
 	}
 	for name, row := range wanted {
@@ -80,19 +80,19 @@ func (w *Worker) tendSpares(ctx context.Context, t table, there []Container) {
 		case !known:
 			w.spares.due[name] = spareDue{at: t.now.Add(spareAfter)}
 		case w.running > 0 || t.now.Before(due.at):
-		case !due.tried || !slices.ContainsFunc(there, func(c Container) bool { return c.Name == name }):
-			w.spares.due[name] = spareDue{t.now.Add(spareAgain), true}
+		case !due.tried || !slices.ContainsFunc(existing, func(c Container) bool { return c.Name == name }):
+			w.spares.due[name] = spareDue{t.now.Add(spareRetry), true}
 			sv, _ := t.view.Service(row.Service)
-			w.forSpare(name, func() error { return w.makeSpare(ctx, name, row, sv.Made(row)) })
+			w.runSpareOp(name, func() error { return w.createSpare(ctx, name, row, sv.Made(row)) })
 			return
 		}
 	}
 }
 
-// needless names one that is not wanted, or was started by somebody. The engine is also told to
+// findUnneeded names one that is not wanted, or was started by somebody. The engine is also told to
 // let go of those that are gone.
-func (s *spares) needless(wanted map[string]fsm.Container, there []Container) string {
-	for _, c := range there {
+func (s *spareTracker) findUnneeded(wanted map[string]fsm.Container, existing []Container) string {
+	for _, c := range existing {
 		if _, is := wanted[c.Name]; !is || c.State != stateCreated {
 			return c.Name
 		}
@@ -107,7 +107,7 @@ func (s *spares) needless(wanted map[string]fsm.Container, there []Container) st
 	return ""
 }
 
-func (w *Worker) forSpare(name string, do func() error) {
+func (w *Worker) runSpareOp(name string, do func() error) {
 	w.spares.busy.Store(true)
 	w.ops.Go(func() {
 		err := do()
@@ -120,11 +120,11 @@ func (w *Worker) forSpare(name string, do func() error) {
 	})
 }
 
-func (w *Worker) makeSpare(ctx context.Context, name string, next fsm.Container, made fsm.Revision) error {
-	if len(made.Spec.Files) > 0 { // they may be secrets, and lie on the disk only for what runs
+func (w *Worker) createSpare(ctx context.Context, name string, next fsm.Container, revision fsm.Revision) error {
+	if len(revision.Spec.Files) > 0 { // they may be secrets, and lie on the disk only for what runs
 		return nil
 	}
-	spec, err := w.prepare(ctx, next, made)
+	spec, err := w.prepareSpec(ctx, next, revision)
 	if err != nil || spec.ImageID == "" { // a name may mean another image by then
 		return err
 	}

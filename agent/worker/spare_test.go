@@ -12,14 +12,14 @@ import (
 )
 
 // spared runs acts/1 until it has its spare, and returns the name of that and the specs of all.
-func spared(h *home, e worker.Engine) (name string, made chan worker.Spec) {
-	made = make(chan worker.Spec, 10)
+func spared(h *home, e worker.Engine) (name string, revision chan worker.Spec) {
+	revision = make(chan worker.Spec, 10)
 	h.edit = func(c *worker.Config) {
 		c.Image = func(context.Context, fsm.Revision) (string, string, error) { return "sha256:1", "", nil }
 		c.Spare = func(ctx context.Context, name string, s worker.Spec) error {
 			h.engine.Kill(ctx, name)
 			h.engine.plant(worker.Container{Name: name, Labels: s.Labels, State: "created"})
-			made <- s
+			revision <- s
 			return nil
 		}
 	}
@@ -34,10 +34,10 @@ func spared(h *home, e worker.Engine) (name string, made chan worker.Spec) {
 	next.Generation++
 	name = worker.Name(clusterID, next) + "-spare"
 	h.wantContainers(h.name(1)+"=running", name+"=created")
-	if len(made) != 1 {
-		h.t.Fatalf("%d spares were made, want 1", len(made))
+	if len(revision) != 1 {
+		h.t.Fatalf("%d spares were made, want 1", len(revision))
 	}
-	return name, made
+	return name, revision
 }
 
 // asked tells what each container is run from, and what was there a moment later.
@@ -55,8 +55,8 @@ func (a asked) Run(ctx context.Context, s worker.Spec) (worker.Container, error)
 func TestSpareIsWhatARepairRuns(t *testing.T) {
 	inBubble(t, func(h *home) {
 		var ran worker.Spec
-		var there string
-		name, made := spared(h, asked{h.engine, func(s worker.Spec, names []string) { ran, there = s, strings.Join(names, " ") }})
+		var existing string
+		name, revision := spared(h, asked{h.engine, func(s worker.Spec, names []string) { ran, existing = s, strings.Join(names, " ") }})
 		var logs strings.Builder
 		if err := h.w.Logs(h.t.Context(), "acts", 1, worker.Output{}, &logs); err != nil || strings.Contains(logs.String(), "planted") {
 			h.t.Errorf("the logs are those of the spare: %q, %v", logs.String(), err)
@@ -66,8 +66,8 @@ func TestSpareIsWhatARepairRuns(t *testing.T) {
 		h.relaunch(1, "n1", 8000)
 		h.elapse(time.Second)
 		ran.Room, ran.Heir = nil, false
-		if spare := <-made; !reflect.DeepEqual(ran, spare) || !strings.Contains(there, name) {
-			h.t.Errorf("beside %s\n%+v was run, and the spare is\n%+v", there, ran, spare)
+		if spare := <-revision; !reflect.DeepEqual(ran, spare) || !strings.Contains(existing, name) {
+			h.t.Errorf("beside %s\n%+v was run, and the spare is\n%+v", existing, ran, spare)
 		}
 		h.wantContainers(h.name(1) + "=running") // this engine had no use for it
 	})
@@ -118,12 +118,12 @@ func TestSpareIsMadeAgain(t *testing.T) {
 		"of a former life": func(h *home, _ string) { h.stop(); h.start() },
 	} {
 		inBubble(t, func(h *home) {
-			name, made := spared(h, h.engine)
+			name, revision := spared(h, h.engine)
 			spoil(h, name)
 			h.elapse(5 * time.Minute)
 			h.wantContainers(h.name(1)+"=running", name+"=created")
-			if len(made) != 2 {
-				h.t.Errorf("%s: %d were made, want 2", what, len(made))
+			if len(revision) != 2 {
+				h.t.Errorf("%s: %d were made, want 2", what, len(revision))
 			}
 		})
 	}

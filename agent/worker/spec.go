@@ -17,15 +17,15 @@ const (
 	logMaxFiles = 3
 )
 
-// spec is what the engine is asked to run for a row, from the spec of its build, whose
+// containerSpec is what the engine is asked to run for a row, from the spec of its build, whose
 // secret values are open. replica is the container number whose volumes it mounts.
-func (w *Worker) spec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) {
+func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) {
 	env := map[string]string{}
 	maps.Copy(env, s.Env)
 	maps.Copy(env, s.SecretEnv)
 	out := Spec{
 		Name: Name(w.cfg.ClusterID(), row), Image: row.Image, ImageID: row.ImageID, Labels: maps.Clone(s.Labels),
-		Env: environment(row, env, w.cfg.Proxy), Entrypoint: s.Entrypoint, Command: s.Command, User: s.User,
+		Env: containerEnv(row, env, w.cfg.Proxy), Entrypoint: s.Entrypoint, Command: s.Command, User: s.User,
 		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, Tmpfs: s.Tmpfs, Writable: s.Writable(), Capabilities: s.Keeps(),
 		HostIP: w.cfg.HostIP, HostPort: row.Port, ContainerPort: s.ContainerPort,
 		MemoryBytes: s.Resources.MemoryMiB << 20, NanoCPUs: int64(s.Resources.CPUs * 1e9), PidsLimit: s.Resources.Pids,
@@ -51,24 +51,24 @@ func (w *Worker) spec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) 
 	}
 	for _, m := range s.Mounts {
 		if !slices.Contains(w.cfg.Allowed, m.Source) {
-			return Spec{}, notAllowed(m.Source)
+			return Spec{}, mountNotAllowedError(m.Source)
 		}
 		out.Mounts = append(out.Mounts, Mount{Source: m.Source, Target: m.Target, There: true, ReadOnly: !m.Writable})
 	}
 	return out, nil
 }
 
-// notAllowed is a path that containers of this machine do not get.
-type notAllowed string
+// mountNotAllowedError is a path that containers of this machine do not get.
+type mountNotAllowedError string
 
-func (e notAllowed) Error() string {
+func (e mountNotAllowedError) Error() string {
 	return fmt.Sprintf("containers there do not get %s: start orchd with --allow-mount %s, or choose other nodes", string(e), string(e))
 }
 
-// environment is the spec's own, then what tells a container who it is.
+// containerEnv is the spec's own, then what tells a container who it is.
 // A value of the spec may name the proxy of the container's node, by which it reaches
 // every service of the cluster wherever it runs: ${ORCH_PROXY}.
-func environment(row fsm.Container, own map[string]string, proxy string) []string {
+func containerEnv(row fsm.Container, own map[string]string, proxy string) []string {
 	identity := []string{
 		"ORCH_GENERATION=" + fmt.Sprint(row.Generation),
 		"ORCH_NODE=" + row.Node,

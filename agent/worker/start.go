@@ -10,110 +10,110 @@ import (
 	"orch/fsm"
 )
 
-// run starts a row's container and returns what there is to report. An error
+// startContainer starts a row's container and returns what there is to report. An error
 // means that nothing is known of the row: the engine did not answer.
-func (w *Worker) run(ctx context.Context, m *memo, row fsm.Container, made fsm.Revision, room func() error, heir bool) (*fsm.Observe, error) {
-	said := &fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: row.Observed}
-	spec, err := w.prepare(ctx, row, made)
+func (w *Worker) startContainer(ctx context.Context, m *rowState, row fsm.Container, revision fsm.Revision, waitForSlot func() error, whenPortFree bool) (*fsm.Observe, error) {
+	observed := &fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: row.Observed}
+	spec, err := w.prepareSpec(ctx, row, revision)
 	var c Container
 	if err == nil {
-		spec.Room, spec.Heir = room, heir
-		c, err = w.create(ctx, row, spec)
+		spec.Room, spec.Heir = waitForSlot, whenPortFree
+		c, err = w.runContainer(ctx, row, spec)
 	}
-	if err := room(); err != nil { // no fault of the new one
+	if err := waitForSlot(); err != nil { // no fault of the new one
 		return nil, err
 	}
 	if err == nil {
-		m.started, m.taken = true, ""
+		m.started, m.portTakenReason = true, ""
 		w.log.Info("container started", "service", row.Service, "number", row.Number, "generation", row.Generation, "port", row.Port)
-		said.Phase, said.LocalAddr = fsm.Running, c.Addr
+		observed.Phase, observed.LocalAddr = fsm.Running, c.Addr
 		if w.views.View().AtLevel() >= 4 {
-			said.ImageID, said.Fingerprint = c.ImageID, c.Fingerprint
+			observed.ImageID, observed.Fingerprint = c.ImageID, c.Fingerprint
 		}
 		if c.Exposes != "" {
-			said.Reason = fsm.Exposes + c.Exposes
+			observed.Reason = fsm.Exposes + c.Exposes
 		}
 		if !c.alive() {
-			said.Phase, said.LocalAddr, said.Reason = fsm.Stopped, "", endOf(c)
+			observed.Phase, observed.LocalAddr, observed.Reason = fsm.Stopped, "", exitReason(c)
 		}
-		return said, nil
+		return observed, nil
 	}
-	switch why := w.judge(ctx, row, err); {
-	case why.again:
+	switch why := w.classifyStartError(ctx, row, err); {
+	case why.retry:
 		return nil, err
-	case why.taken:
-		again := m.taken == why.reason
-		m.taken, m.tryAt = why.reason, time.Now().Add(portRetry)
-		said.PortTaken, said.Reason = true, why.reason
+	case why.portTaken:
+		again := m.portTakenReason == why.reason
+		m.portTakenReason, m.portRetryAt = why.reason, time.Now().Add(portRetry)
+		observed.PortTaken, observed.Reason = true, why.reason
 		if again {
-			return said, nil
+			return observed, nil
 		}
 	default:
-		m.ended = brief(why.reason)
-		said.Phase, said.Reason = fsm.Stopped, m.ended
+		m.exitReason = truncateReason(why.reason)
+		observed.Phase, observed.Reason = fsm.Stopped, m.exitReason
 	}
-	w.log.Warn("container not started", "service", row.Service, "number", row.Number, "generation", row.Generation, "reason", said.Reason)
-	return said, nil
+	w.log.Warn("container not started", "service", row.Service, "number", row.Number, "generation", row.Generation, "reason", observed.Reason)
+	return observed, nil
 }
 
-// prepare is all that comes before the engine is asked.
-func (w *Worker) prepare(ctx context.Context, row fsm.Container, made fsm.Revision) (Spec, error) {
-	return w.prepareAs(ctx, row, made, row.Number)
+// prepareSpec is all that comes before the engine is asked.
+func (w *Worker) prepareSpec(ctx context.Context, row fsm.Container, revision fsm.Revision) (Spec, error) {
+	return w.prepareSpecAs(ctx, row, revision, row.Number)
 }
 
-// prepareAs is prepare for a container that mounts the volumes of another number.
-func (w *Worker) prepareAs(ctx context.Context, row fsm.Container, made fsm.Revision, replica int) (spec Spec, err error) {
-	if made.Spec.HasSecrets() {
-		if made.Spec, err = w.cfg.Reveal(made.Spec); err != nil {
+// prepareSpecAs is prepare for a container that mounts the volumes of another number.
+func (w *Worker) prepareSpecAs(ctx context.Context, row fsm.Container, revision fsm.Revision, replica int) (spec Spec, err error) {
+	if revision.Spec.HasSecrets() {
+		if revision.Spec, err = w.cfg.Reveal(revision.Spec); err != nil {
 			return spec, err
 		}
 	}
-	if spec, err = w.spec(row, made.Spec, replica); err != nil {
+	if spec, err = w.containerSpec(row, revision.Spec, replica); err != nil {
 		return spec, err
 	}
-	if err := w.imageOf(ctx, &spec, made); err != nil {
+	if err := w.resolveImage(ctx, &spec, revision); err != nil {
 		return spec, err
 	}
-	if w.cfg.PrepareVolumes != nil && len(made.Spec.Volumes) > 0 {
-		if err := w.cfg.PrepareVolumes(made.Spec, replica); err != nil {
+	if w.cfg.PrepareVolumes != nil && len(revision.Spec.Volumes) > 0 {
+		if err := w.cfg.PrepareVolumes(revision.Spec, replica); err != nil {
 			return spec, err
 		}
 	}
-	err = w.layFiles(&spec, made.Spec.Files)
+	err = w.writeFiles(&spec, revision.Spec.Files)
 	return spec, err
 }
 
-// noImage says why the image of a row can not be had on this node.
-type noImage string
+// noImageError says why the image of a row can not be had on this node.
+type noImageError string
 
-func (e noImage) Error() string { return string(e) }
+func (e noImageError) Error() string { return string(e) }
 
-// imageOf has a container be made from what the table says, whatever the name means here.
-func (w *Worker) imageOf(ctx context.Context, s *Spec, made fsm.Revision) error {
+// resolveImage has a container be made from what the table says, whatever the name means here.
+func (w *Worker) resolveImage(ctx context.Context, s *Spec, revision fsm.Revision) error {
 	if w.cfg.Image == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, imageWait)
 	defer cancel()
-	id, why, err := w.cfg.Image(ctx, made)
+	id, why, err := w.cfg.Image(ctx, revision)
 	if why != "" {
-		return noImage(why)
+		return noImageError(why)
 	}
 	s.ImageID = id
 	return err
 }
 
-// create asks the engine, clears a name that a stale container of this cluster
+// runContainer asks the engine, clears a name that a stale container of this cluster
 // holds, and reports Starting where it takes long.
-func (w *Worker) create(ctx context.Context, row fsm.Container, spec Spec) (Container, error) {
+func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 	slow, end := context.WithCancel(ctx)
-	var telling sync.WaitGroup
-	telling.Go(func() {
-		if row.Observed == fsm.Pending && pause(slow, slowStart) {
+	var reporting sync.WaitGroup
+	reporting.Go(func() {
+		if row.Observed == fsm.Pending && sleep(slow, slowStart) {
 			// A report that fails is no loss: the next one says more.
-			_, _ = w.propose.Propose(slow, fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})
+			_, _ = w.proposer.Propose(slow, fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})
 		}
 	})
 	c, err := w.engine.Run(ctx, spec)
@@ -121,7 +121,7 @@ func (w *Worker) create(ctx context.Context, row fsm.Container, spec Spec) (Cont
 		c, err = w.engine.Run(ctx, spec)
 	}
 	end()
-	telling.Wait()
+	reporting.Wait()
 	return c, err
 }
 
@@ -138,47 +138,47 @@ func (w *Worker) clearName(ctx context.Context, row fsm.Container, name string) 
 	}
 	for _, c := range list {
 		if v := versionOf(c); c.Name == name && v.created < row.Created {
-			w.logEnd(key{row.Service, row.Number}, c, "stale container killed", "it bears the name of a newer row; it was made on "+c.Labels[LabelNode])
+			w.logRemoval(rowKey{row.Service, row.Number}, c, "stale container killed", "it bears the name of a newer row; it was made on "+c.Labels[LabelNode])
 			return w.kill(ctx, c) == nil
 		}
 	}
 	return false
 }
 
-// verdict is what a failed start means.
-type verdict struct {
-	again  bool // the engine's fault: the row is not to blame
-	taken  bool
-	reason string
+// startFailure is what a failed start means.
+type startFailure struct {
+	retry     bool // the engine's fault: the row is not to blame
+	portTaken bool
+	reason    string
 }
 
-func (w *Worker) judge(ctx context.Context, row fsm.Container, err error) verdict {
-	if why := noImage(""); errors.As(err, &why) {
-		return verdict{reason: fmt.Sprintf("%s%s: %s", fsm.CanNotRun, row.Node, why)}
+func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err error) startFailure {
+	if why := noImageError(""); errors.As(err, &why) {
+		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.CanNotRun, row.Node, why)}
 	}
-	if shut := notAllowed(""); errors.As(err, &shut) {
-		return verdict{reason: fmt.Sprintf("%s%s: %v", fsm.CanNotRun, row.Node, err)}
+	if denied := mountNotAllowedError(""); errors.As(err, &denied) {
+		return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.CanNotRun, row.Node, err)}
 	}
 	// A reason is cut to fit the state, which would drop the advice from the engine's long text.
 	if explained := interface{ Reason() string }(nil); errors.As(err, &explained) {
-		return verdict{reason: fmt.Sprintf("%s%s: %s", fsm.CanNotRun, row.Node, explained.Reason())}
+		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.CanNotRun, row.Node, explained.Reason())}
 	}
 	switch w.cfg.Classify(err) {
 	case PortTaken:
-		return verdict{taken: true, reason: fmt.Sprintf("port %d is taken on %s", row.Port, row.Node)}
+		return startFailure{portTaken: true, reason: fmt.Sprintf("port %d is taken on %s", row.Port, row.Node)}
 	case NoImage:
-		return verdict{reason: fmt.Sprintf("%s%s: image %s does not exist there: build or load it", fsm.CanNotRun, row.Node, row.Image)}
+		return startFailure{reason: fmt.Sprintf("%s%s: image %s does not exist there: build or load it", fsm.CanNotRun, row.Node, row.Image)}
 	case NameTaken:
-		return verdict{reason: fmt.Sprintf("%s%s: the name %s is taken there by a container that is not ours: remove it", fsm.CanNotRun, row.Node, Name(w.cfg.ClusterID(), row))}
+		return startFailure{reason: fmt.Sprintf("%s%s: the name %s is taken there by a container that is not ours: remove it", fsm.CanNotRun, row.Node, Name(w.cfg.ClusterID(), row))}
 	case Unavailable:
-		return verdict{again: true}
+		return startFailure{retry: true}
 	}
 	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return verdict{again: true}
+		return startFailure{retry: true}
 	}
 	// An engine that breaks in the middle of a start need not say so.
-	if _, lerr := w.list(ctx); lerr != nil {
-		return verdict{again: true}
+	if _, lerr := w.listContainers(ctx); lerr != nil {
+		return startFailure{retry: true}
 	}
-	return verdict{reason: fmt.Sprintf("%s%s: %v", fsm.CanNotRun, row.Node, err)}
+	return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.CanNotRun, row.Node, err)}
 }

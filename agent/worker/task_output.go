@@ -15,24 +15,24 @@ import (
 	"orch/fsm"
 )
 
-// tailBuffer keeps at least the last wordsSize bytes written to it, and at most twice as many.
+// tailBuffer keeps at least the last crashLogSize bytes written to it, and at most twice as many.
 type tailBuffer struct{ data []byte }
 
 func (b *tailBuffer) Write(p []byte) (int, error) {
-	if b.data = append(b.data, p...); len(b.data) > 2*wordsSize {
-		b.data = append(b.data[:0], b.data[len(b.data)-wordsSize-1:]...)
+	if b.data = append(b.data, p...); len(b.data) > 2*crashLogSize {
+		b.data = append(b.data[:0], b.data[len(b.data)-crashLogSize-1:]...)
 	}
 	return len(p), nil
 }
 
-func (b *tailBuffer) String() string { return lastBytes(string(b.data), wordsSize) }
+func (b *tailBuffer) String() string { return lastBytes(string(b.data), crashLogSize) }
 
 // readTaskOutput returns the end of what a container has printed, each line with its time.
 func (w *Worker) readTaskOutput(ctx context.Context, c Container) string {
-	ctx, cancel := context.WithTimeout(ctx, wordsTime)
+	ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 	defer cancel()
 	var out tailBuffer
-	if err := w.engine.Logs(ctx, c.ID, Output{Lines: wordsLines, Times: true}, &out); err != nil {
+	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true}, &out); err != nil {
 		w.log.Warn("output of a before command not read", "container", c.Name, "reason", err)
 	}
 	return out.String()
@@ -41,22 +41,22 @@ func (w *Worker) readTaskOutput(ctx context.Context, c Container) string {
 // followTaskOutput reads the output of a container that is about to be stopped and removed. Call
 // finish after that.
 func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func() string) {
-	sofar := w.readTaskOutput(ctx, c) // in case the container is gone before the stream opens
+	soFar := w.readTaskOutput(ctx, c) // in case the container is gone before the stream opens
 	if k, isTask := taskKeyOf(c); isTask {
-		w.saveTaskOutput(k, sofar) // for TaskLogs, while the engine removes the container
+		w.saveTaskOutput(k, soFar) // for TaskLogs, while the engine removes the container
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	var out tailBuffer
 	go func() {
 		defer close(done)
-		_ = w.engine.Logs(ctx, c.ID, Output{Lines: wordsLines, Times: true, Follow: true}, &out)
+		_ = w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true, Follow: true}, &out)
 	}()
 	return func() string {
 		defer cancel()
-		defer time.AfterFunc(wordsTime, cancel).Stop()
+		defer time.AfterFunc(crashLogTimeout, cancel).Stop()
 		if <-done; len(out.data) == 0 {
-			return sofar
+			return soFar
 		}
 		return out.String()
 	}
@@ -76,7 +76,7 @@ func (w *Worker) saveTaskOutput(k taskKey, text string) {
 	if err == nil {
 		err = whole.Write(w.taskOutputPath(k.service), []byte(k.label()+"\n"+text))
 	}
-	if err = errors.Join(err, w.pruneWords()); err != nil {
+	if err = errors.Join(err, w.pruneCrashLogs()); err != nil {
 		w.log.Warn("output of a before command not kept", "service", k.service, "reason", err)
 	}
 }
@@ -95,7 +95,7 @@ func (w *Worker) TaskLogs(ctx context.Context, service string, o Output, out io.
 			return err
 		case len(found) > 0 && found[0].State != stateCreated:
 			return w.liveTaskOutput(ctx, k, found[0], o, out)
-		case !o.Follow || !pause(ctx, taskInterval):
+		case !o.Follow || !sleep(ctx, taskInterval):
 			return w.savedTaskOutput(k, o, out) // its container may just have been removed
 		}
 	}

@@ -43,8 +43,8 @@ func taskKeyOf(c Container) (taskKey, bool) {
 const (
 	// taskInterval is how often a command is looked at that runs.
 	taskInterval = 200 * time.Millisecond
-	// taskWords is how much of its last output a command is judged by, in lines.
-	taskWords = 10
+	// taskReasonLines is how much of its last output a command is judged by, in lines.
+	taskReasonLines = 10
 	// unlabeledGrace is the default of grace, for a command that an earlier release started.
 	unlabeledGrace = 10 * time.Second
 )
@@ -59,9 +59,9 @@ func (w *Worker) taskState(k taskKey) (sv fsm.Service, awaited, wanted bool) {
 	return sv, wanted || ours && v.AtLevel() >= fsm.TaskLevel, wanted
 }
 
-// tasks starts a goroutine for each before command that this node is to run or has a container of,
+// reconcileTasks starts a goroutine for each before command that this node is to run or has a container of,
 // and returns the containers that have rows. It is for passes alone.
-func (w *Worker) tasks(ctx context.Context, list []Container) (rows []Container) {
+func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []Container) {
 	var keys []taskKey
 	for _, sv := range w.views.View().Services {
 		if sv.Task.Node != w.cfg.Node {
@@ -79,19 +79,19 @@ func (w *Worker) tasks(ctx context.Context, list []Container) (rows []Container)
 			rows = append(rows, c)
 		case isTask:
 			keys = append(keys, k)
-		case w.errands[c.Labels[LabelTask]] != c.Labels[LabelService]: // what a former life of this daemon has left
+		case w.oneOffs[c.Labels[LabelTask]] != c.Labels[LabelService]: // what a former life of this daemon has left
 			w.ops.Go(func() { w.kill(ctx, c) }) // the next pass tries again
 		}
 	}
 	for _, k := range keys {
-		if w.tasked[k] {
+		if w.activeTasks[k] {
 			continue
 		}
-		w.tasked[k] = true
+		w.activeTasks[k] = true
 		w.ops.Go(func() {
-			w.task(ctx, k)
+			w.superviseTask(ctx, k)
 			w.mu.Lock()
-			delete(w.tasked, k)
+			delete(w.activeTasks, k)
 			w.mu.Unlock()
 			w.wake()
 		})
@@ -99,9 +99,9 @@ func (w *Worker) tasks(ctx context.Context, list []Container) (rows []Container)
 	return rows
 }
 
-// task runs a command for as long as it is wanted, stops it otherwise, reports its end and removes
+// superviseTask runs a command for as long as it is wanted, stops it otherwise, reports its end and removes
 // its container. What is cut off by the end of this daemon goes on, and the next one waits for it.
-func (w *Worker) task(ctx context.Context, k taskKey) {
+func (w *Worker) superviseTask(ctx context.Context, k taskKey) {
 	end := fsm.EndTask{Service: k.service, Build: k.build, Attempt: k.attempt, Node: w.cfg.Node}
 	ended := false
 	w.retryTask(ctx, k, func() (err error) {
@@ -118,12 +118,12 @@ func (w *Worker) task(ctx context.Context, k taskKey) {
 			break
 		}
 		limited, cancel := context.WithTimeout(ctx, proposeTimeout)
-		_, err := w.propose.Propose(limited, end)
+		_, err := w.proposer.Propose(limited, end)
 		cancel()
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
 			w.log.Debug("end of a before command not reported yet", "service", k.service, "reason", err)
 		}
-		pause(ctx, backoff(n))
+		sleep(ctx, backoff(n))
 	}
 	if ended {
 		w.retryTask(ctx, k, func() error { return w.removeTask(ctx, k) })
@@ -139,7 +139,7 @@ func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
 		if n == 1 {
 			w.log.Warn("a command before a roll-out is tried again", "service", k.service, "reason", err)
 		}
-		pause(ctx, backoff(n))
+		sleep(ctx, backoff(n))
 	}
 }
 
@@ -162,7 +162,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 			return false, nil
 		case len(found) > 0 && found[0].State == stateExited:
 			w.saveTaskOutput(k, w.readTaskOutput(ctx, found[0]))
-			end.Good, end.Reason = found[0].ExitCode == 0, fsm.Brief(w.taskEnd(ctx, found[0]), 0)
+			end.Good, end.Reason = found[0].ExitCode == 0, fsm.Brief(w.taskExitReason(ctx, found[0]), 0)
 			return true, nil
 		case len(found) == 0 && started:
 			end.Reason = "somebody has removed its container"
@@ -178,7 +178,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 			started = true
 			continue
 		}
-		if !pause(ctx, taskInterval) {
+		if !sleep(ctx, taskInterval) {
 			return false, context.Cause(ctx)
 		}
 	}
@@ -189,7 +189,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 func (w *Worker) hasOtherTask(k taskKey) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for other := range w.tasked {
+	for other := range w.activeTasks {
 		if other != k && other.service == k.service {
 			return true
 		}
@@ -198,22 +198,22 @@ func (w *Worker) hasOtherTask(k taskKey) bool {
 }
 
 // startTask returns why the command cannot run, or an error if that is worth another try.
-func (w *Worker) startTask(ctx context.Context, k taskKey, made fsm.Revision) (failure string, err error) {
+func (w *Worker) startTask(ctx context.Context, k taskKey, revision fsm.Revision) (failure string, err error) {
 	w.log.Info("command before a roll-out", "service", k.service, "build", k.build, "attempt", k.attempt)
-	if len(made.Spec.Before) == 0 { // below fsm.TaskLevel, removing it does not supersede the task
+	if len(revision.Spec.Before) == 0 { // below fsm.TaskLevel, removing it does not supersede the task
 		return "it was removed from the spec", nil
 	}
-	row := fsm.Container{Service: k.service, Generation: k.build<<16 | uint64(k.attempt), Node: w.cfg.Node, Image: made.Spec.Image, ImageID: made.ImageID, Build: made.Build}
-	spec, err := w.prepare(ctx, row, made)
+	row := fsm.Container{Service: k.service, Generation: k.build<<16 | uint64(k.attempt), Node: w.cfg.Node, Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
+	spec, err := w.prepareSpec(ctx, row, revision)
 	if err == nil {
-		spec.alone(w.taskLabels(made.Spec, k.label()), made.Spec.Before)
-		spec.Labels[labelGrace] = time.Duration(made.Spec.Grace).String()
+		spec.setOneOffCommand(w.taskLabels(revision.Spec, k.label()), revision.Spec.Before)
+		spec.Labels[labelGrace] = time.Duration(revision.Spec.Grace).String()
 		limited, cancel := context.WithTimeout(ctx, runTimeout)
 		_, err = w.engine.Run(limited, spec)
 		cancel()
 	}
 	if err != nil {
-		if v := w.judge(ctx, row, err); !v.again {
+		if v := w.classifyStartError(ctx, row, err); !v.retry {
 			return v.reason, nil
 		}
 	}
@@ -260,7 +260,7 @@ func (w *Worker) stoppingTasks(list []Container) (keys []taskKey) {
 }
 
 // taskMayWrite reports whether a command that is being stopped may have a volume of sv mounted.
-func (t table) taskMayWrite(sv fsm.Service) bool {
+func (t passSnapshot) taskMayWrite(sv fsm.Service) bool {
 	return slices.ContainsFunc(t.stopping, func(k taskKey) bool {
 		other, known := t.view.Service(k.service)
 		return !known || k.service == sv.Name || slices.ContainsFunc(sv.Spec.Volumes, func(v fsm.Volume) bool {
@@ -271,29 +271,29 @@ func (t table) taskMayWrite(sv fsm.Service) bool {
 }
 
 // taskLabels mark a container of a service that has no row.
-func (w *Worker) taskLabels(s fsm.Spec, mark string) map[string]string {
+func (w *Worker) taskLabels(s fsm.Spec, id string) map[string]string {
 	labels := map[string]string{}
 	maps.Copy(labels, s.Labels)
-	maps.Copy(labels, w.labels())
-	labels[LabelService], labels[LabelTask] = s.Name, mark
+	maps.Copy(labels, w.nodeLabels())
+	labels[LabelService], labels[LabelTask] = s.Name, id
 	return labels
 }
 
-// alone has a container run another command, which nobody connects to.
-func (s *Spec) alone(labels map[string]string, command []string) {
+// setOneOffCommand has a container run another command, which nobody connects to.
+func (s *Spec) setOneOffCommand(labels map[string]string, command []string) {
 	s.Labels, s.Entrypoint, s.Command, s.Unpublished = labels, command[:1], command[1:], true
 }
 
-// taskEnd says how a command ended, with its last words.
-func (w *Worker) taskEnd(ctx context.Context, c Container) string {
+// taskExitReason says how a command ended, with its last words.
+func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
 	why := fmt.Sprintf("exit code %d", c.ExitCode)
 	if c.Reason != "" {
 		why += ", " + c.Reason
 	}
 	var out bytes.Buffer
-	if w.engine.Logs(ctx, c.ID, Output{Lines: taskWords}, &out) == nil && c.ExitCode != 0 {
-		if said := strings.Join(strings.Fields(strings.ToValidUTF8(out.String(), "")), " "); said != "" {
-			why += ": " + said
+	if w.engine.Logs(ctx, c.ID, Output{Lines: taskReasonLines}, &out) == nil && c.ExitCode != 0 {
+		if output := strings.Join(strings.Fields(strings.ToValidUTF8(out.String(), "")), " "); output != "" {
+			why += ": " + output
 		}
 	}
 	return why

@@ -14,7 +14,7 @@ func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 	if err := w.OneOffUses(key); err != nil {
 		return err
 	}
-	list, err := w.list(ctx)
+	list, err := w.listContainers(ctx)
 	if err != nil {
 		return err
 	}
@@ -26,10 +26,10 @@ func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 		// Nothing says what the container of a deleted service has mounted.
 		sv, known := v.Service(c.Labels[LabelService])
 		spec := sv.Spec
-		if row, ok := v.Container(sv.Name, keyOf(c).number); ok {
+		if row, ok := v.Container(sv.Name, rowKeyOf(c).number); ok {
 			spec = sv.SpecOf(row)
 		}
-		if !known || mountsKey(spec, key, keyOf(c).number) {
+		if !known || mountsKey(spec, key, rowKeyOf(c).number) {
 			return fmt.Errorf("%w: container %s on %s may still write to %s", fsm.ErrVolumeConflict, c.Name, w.cfg.Node, key)
 		}
 	}
@@ -42,7 +42,7 @@ func (w *Worker) OneOffUses(key string) error {
 	users := w.views.View().VolumeUsers(name)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, service := range w.errands {
+	for _, service := range w.oneOffs {
 		if slices.Contains(users, service) {
 			return fmt.Errorf("%w: a command of 'orchctl run %s' uses %s", fsm.ErrVolumeConflict, service, key)
 		}

@@ -39,12 +39,12 @@ const (
 	// passGap is the least time between two passes, so that a storm of events
 	// costs at most a hundred listings a second.
 	passGap = 10 * time.Millisecond
-	// enterInterval is the wait between looks for a cluster at the start.
-	enterInterval = 100 * time.Millisecond
-	// retryFirst and retryMost bound the back-off after an engine or a leader that
+	// joinPollInterval is the wait between looks for a cluster at the start.
+	joinPollInterval = 100 * time.Millisecond
+	// minRetryDelay and maxRetryDelay bound the back-off after an engine or a leader that
 	// did not answer: half of an election first, an interval at most.
-	retryFirst = 150 * time.Millisecond
-	retryMost  = 2 * time.Second
+	minRetryDelay = 150 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
 )
 
 // Config is what a worker is told at its start.
@@ -105,29 +105,29 @@ type Proposer interface {
 
 // Worker reconciles this node's containers with its rows.
 type Worker struct {
-	cfg     Config
-	views   Views
-	propose Proposer
-	engine  Engine
-	log     *slog.Logger
-	metrics *metrics
+	cfg      Config
+	views    Views
+	proposer Proposer
+	engine   Engine
+	log      *slog.Logger
+	metrics  *metrics
 
-	kick       chan struct{} // 1-buffered
-	reconciled chan struct{} // closed once this process has reconciled
-	ops        sync.WaitGroup
-	trouble    impairment
-	spares     spares
-	sweeper    volumeSweeper
-	advices    map[string]string // by ID of a dead container; of passes alone
-	littered   bool              // the last pass could not remove files; of passes alone
+	kick         chan struct{} // 1-buffered
+	reconciled   chan struct{} // closed once this process has reconciled
+	ops          sync.WaitGroup
+	engineHealth engineHealth
+	spares       spareTracker
+	sweeper      volumeSweeper
+	hints        map[string]string // by ID of a dead container; of passes alone
+	sweepFailed  bool              // the last pass could not remove files; of passes alone
 
-	mu      sync.Mutex
-	memos   map[key]*memo
-	tasked  map[taskKey]bool  // commands under way
-	errands map[string]string // the service of each, by its mark
-	deaths  map[string]death  // by container ID
-	running int               // operations under way
-	starts  int               // of these, starts
+	mu          sync.Mutex
+	rowStates   map[rowKey]*rowState
+	activeTasks map[taskKey]bool     // commands under way
+	oneOffs     map[string]string    // the service of each, by its mark
+	exits       map[string]exitEvent // by container ID
+	running     int                  // operations under way
+	starts      int                  // of these, starts
 }
 
 // New returns a worker that does nothing until Run.
@@ -142,10 +142,10 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	w := &Worker{
-		cfg: cfg, views: views, propose: propose, engine: engine,
+		cfg: cfg, views: views, proposer: propose, engine: engine,
 		log:  cfg.Logger.With("node", cfg.Node),
 		kick: make(chan struct{}, 1), reconciled: make(chan struct{}),
-		memos: map[key]*memo{}, tasked: map[taskKey]bool{}, errands: map[string]string{}, deaths: map[string]death{},
+		rowStates: map[rowKey]*rowState{}, activeTasks: map[taskKey]bool{}, oneOffs: map[string]string{}, exits: map[string]exitEvent{},
 	}
 	w.spares.due = map[string]spareDue{}
 	w.metrics = newMetrics(w)
@@ -160,14 +160,14 @@ func (w *Worker) Run(ctx context.Context) error {
 	}
 	defer w.metrics.unregister(w.cfg.Registry)
 	ctx, cancel := context.WithCancel(ctx)
-	pokes, unsubscribe := w.views.Subscribe()
+	changes, unsubscribe := w.views.Subscribe()
 	defer unsubscribe()
-	if !w.enter(ctx) {
+	if !w.waitForCluster(ctx) {
 		cancel()
 		return nil
 	}
-	w.ops.Go(func() { w.watch(ctx) })
-	w.loop(ctx, pokes)
+	w.ops.Go(func() { w.watchEvents(ctx) })
+	w.loop(ctx, changes)
 	cancel()
 	w.ops.Wait()
 	return nil
@@ -187,11 +187,11 @@ func (w *Worker) Ready() bool {
 // Reconciled is closed when Ready turns true.
 func (w *Worker) Reconciled() <-chan struct{} { return w.reconciled }
 
-// enter waits until this node is in a cluster and knows its newest table. It
+// waitForCluster waits until this node is in a cluster and knows its newest table. It
 // returns false when ctx ended first.
-func (w *Worker) enter(ctx context.Context) bool {
+func (w *Worker) waitForCluster(ctx context.Context) bool {
 	for w.cfg.ClusterID() == "" {
-		if !pause(ctx, enterInterval) {
+		if !sleep(ctx, joinPollInterval) {
 			return false
 		}
 	}
@@ -203,32 +203,32 @@ func (w *Worker) enter(ctx context.Context) bool {
 		if n == 1 && ctx.Err() == nil {
 			w.log.Warn("containers are left as they are until the newest table is known", "reason", err)
 		}
-		if !pause(ctx, backoff(n)) {
+		if !sleep(ctx, backoff(n)) {
 			return false
 		}
 	}
 }
 
-func (w *Worker) loop(ctx context.Context, pokes <-chan struct{}) {
+func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 	failures := 0
 	var last time.Time
 	for ctx.Err() == nil {
 		if gap := passGap - time.Since(last); gap > 0 {
-			pause(ctx, gap)
+			sleep(ctx, gap)
 		}
 		wait, err := w.pass(ctx)
-		w.trouble.note(ctx, w.log, err)
+		w.engineHealth.update(ctx, w.log, err)
 		if err != nil {
 			failures++
-			w.handBack(ctx)
-			pause(ctx, backoff(failures))
+			w.reportEngineDown(ctx)
+			sleep(ctx, backoff(failures))
 			continue
 		}
 		failures, last = 0, time.Now()
 		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
-		case <-pokes:
+		case <-changes:
 		case <-w.kick:
 		case <-timer.C:
 		}
@@ -236,16 +236,16 @@ func (w *Worker) loop(ctx context.Context, pokes <-chan struct{}) {
 	}
 }
 
-// watch turns the engine's events into kicks. A stream that has ended is opened
+// watchEvents turns the engine's events into kicks. A stream that has ended is opened
 // again, and what it may have lost is looked for.
-func (w *Worker) watch(ctx context.Context) {
+func (w *Worker) watchEvents(ctx context.Context) {
 	for n := 1; ctx.Err() == nil; n++ {
-		for e := range w.engine.Events(ctx, w.labels()) {
+		for e := range w.engine.Events(ctx, w.nodeLabels()) {
 			n = 1
-			w.hear(e)
+			w.recordEvent(e)
 			w.wake()
 		}
-		pause(ctx, backoff(n))
+		sleep(ctx, backoff(n))
 		w.wake()
 	}
 }
@@ -259,12 +259,12 @@ func (w *Worker) wake() {
 
 // backoff is the wait after the n-th failure in a row, from 1, with jitter.
 func backoff(n int) time.Duration {
-	d := min(retryFirst<<min(n-1, 8), retryMost)
+	d := min(minRetryDelay<<min(n-1, 8), maxRetryDelay)
 	return d/2 + rand.N(d/2+1)
 }
 
-// pause waits for d and says whether ctx still lives.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleep waits for d and says whether ctx still lives.
+func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -275,15 +275,15 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// impairment is why the engine cannot be asked, and since when.
-type impairment struct {
+// engineHealth is why the engine cannot be asked, and since when.
+type engineHealth struct {
 	mu     sync.Mutex
 	reason string
 	since  time.Time
 }
 
-// note logs the change only. An engine that is not waited for has not failed.
-func (i *impairment) note(ctx context.Context, log *slog.Logger, err error) {
+// update logs the change only. An engine that is not waited for has not failed.
+func (i *engineHealth) update(ctx context.Context, log *slog.Logger, err error) {
 	if err != nil && ctx.Err() != nil {
 		return
 	}
@@ -305,10 +305,10 @@ func (i *impairment) note(ctx context.Context, log *slog.Logger, err error) {
 // Impaired returns why this node cannot look after its containers and since
 // when; an empty reason is none.
 func (w *Worker) Impaired() (reason string, since time.Time) {
-	w.trouble.mu.Lock()
-	defer w.trouble.mu.Unlock()
-	if w.trouble.reason == "" {
+	w.engineHealth.mu.Lock()
+	defer w.engineHealth.mu.Unlock()
+	if w.engineHealth.reason == "" {
 		return "", time.Time{}
 	}
-	return w.trouble.reason, w.trouble.since
+	return w.engineHealth.reason, w.engineHealth.since
 }

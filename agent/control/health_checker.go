@@ -1,0 +1,292 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"orch/fsm"
+)
+
+// healthChecker is the loop that probes every container each interval, and proposes the
+// verdicts and relaunches that follow. One goroutine owns the watches.
+type healthChecker struct {
+	*leaderTerm
+	watches            map[rowKey]*rowWatch
+	results            chan probeResult
+	inFlight           int // probes and questions on their way; each sends one result
+	round              uint64
+	roundStart         time.Time // of this round
+	firstRoundRecorded bool      // the first round of the term has been noted
+	tasks              sync.WaitGroup
+	defaultPaths       defaultPathBuilds
+}
+
+// probeResult of a probe, or of a question to the owner (asked).
+type probeResult struct {
+	key       rowKey
+	err       error
+	owner     ownerOpinion
+	isOpinion bool
+}
+
+func newHealthChecker(t *leaderTerm) *healthChecker {
+	return &healthChecker{leaderTerm: t, watches: map[rowKey]*rowWatch{}, results: make(chan probeResult, maxProbes), defaultPaths: defaultPathBuilds{}}
+}
+
+func (h *healthChecker) run(ctx context.Context) error {
+	changed, unsubscribe := h.views.Subscribe()
+	defer unsubscribe()
+	// Tasks end with ctx; the channel has room for each of them.
+	ctx, cancel := context.WithCancel(ctx)
+	defer h.tasks.Wait()
+	defer cancel()
+	for {
+		wait, err := h.pass(ctx)
+		if err != nil {
+			return err
+		}
+		timer := time.NewTimer(wait)
+		select {
+		case <-ctx.Done():
+			timer.Stop()
+			return nil
+		case <-changed:
+		case <-timer.C:
+		case k := <-h.suspects:
+			h.handleSuspect(k)
+		case r := <-h.results:
+			h.handleResult(r)
+		}
+		timer.Stop()
+		h.drainResults()
+	}
+}
+
+func (h *healthChecker) drainResults() {
+	for {
+		select {
+		case r := <-h.results:
+			h.handleResult(r)
+		default:
+			return
+		}
+	}
+}
+
+// pass brings the watches in step with the table, starts what is due and proposes
+// what has been seen. It returns the time until something is due next.
+func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
+	now, v := time.Now(), h.views.View()
+	h.syncWatches(v, now)
+	if now.Sub(h.roundStart) >= h.cfg.Interval {
+		h.roundStart = now
+		h.round++
+	}
+	releaseHeldFailures(h.watches, now)
+	h.startProbes(ctx, v, now)
+	stamp := h.cfg.Now()
+	plan := planHealth(v, h.observations(), stamp, h.cfg.Jitter())
+	if err := h.proposeAll(ctx, plan); err != nil {
+		return 0, err
+	}
+	if err := h.recordFirstRound(ctx); err != nil {
+		return 0, err
+	}
+	return h.nextWakeup(v, time.Now(), h.cfg.Now()), nil
+}
+
+// syncWatches starts to watch new generations at once and forgets old ones.
+func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
+	live := make(map[rowKey]bool, len(v.Containers))
+	for _, row := range v.Containers {
+		if row.Observed != fsm.Running || row.Desired != fsm.Running {
+			continue
+		}
+		k := rowKeyOf(row)
+		live[k] = true
+		w := h.watches[k]
+		if w == nil {
+			w = &rowWatch{next: now}
+			h.watches[k] = w
+		}
+		if n, _ := v.Node(row.Node); isDown(n.Status) != w.nodeDown {
+			w.nodeDown, w.next = !w.nodeDown, now // do its containers live on?
+		}
+		w.row = row
+		w.state.Was = w.state.Was || row.Status || row.Silent != 0
+	}
+	for k := range h.watches {
+		if !live[k] {
+			delete(h.watches, k)
+		}
+	}
+}
+
+// startProbes begins the probes that are due, and the questions that a verdict waits for.
+func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.Time) {
+	for _, row := range h.probeOrder(v) {
+		w := h.watches[rowKeyOf(row)]
+		if w.busy || h.inFlight >= maxProbes {
+			continue
+		}
+		sv, ok := v.Service(row.Service)
+		if !ok {
+			continue
+		}
+		switch needsOpinion := w.state.Doubt && !w.state.Held && w.state.Owner == ownerNotAsked && failureConfirmed(row, sv, w.state, h.cfg.Now()); {
+		case needsOpinion:
+			h.spawn(w, func() probeResult {
+				return probeResult{key: rowKeyOf(row), owner: h.secondOpinion(ctx, v, row, sv), isOpinion: true}
+			})
+		case !now.Before(w.next):
+			w.reprobe, w.round, w.last = false, h.round, now
+			h.spawn(w, func() probeResult {
+				return probeResult{key: rowKeyOf(row), err: h.checkHealth(ctx, v, row, sv)}
+			})
+		}
+	}
+}
+
+// probeOrder are the rows that are watched. Where not all can be probed at once the one that is due
+// for longest comes first: else those that say nothing would keep the others from being asked.
+func (h *healthChecker) probeOrder(v *fsm.State) []fsm.Container {
+	rows := slices.DeleteFunc(slices.Clone(v.Containers), func(row fsm.Container) bool { return h.watches[rowKeyOf(row)] == nil })
+	if len(rows) > maxProbes {
+		slices.SortStableFunc(rows, func(a, b fsm.Container) int {
+			return h.watches[rowKeyOf(a)].next.Compare(h.watches[rowKeyOf(b)].next)
+		})
+	}
+	return rows
+}
+
+func (h *healthChecker) spawn(w *rowWatch, run func() probeResult) {
+	w.busy = true
+	h.inFlight++
+	h.tasks.Go(func() { h.results <- run() })
+}
+
+// secondOpinion has the owner probe a row. The leader's own rows it probes once more itself.
+func (h *healthChecker) secondOpinion(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service) ownerOpinion {
+	var err error
+	if row.Node == h.cfg.Node {
+		err = ignoreMissingDefaultPath(h.checkHealth(ctx, v, row, sv))
+	} else {
+		err = h.probeFromOwner(ctx, row, sv)
+	}
+	switch {
+	case err == nil:
+		return ownerDisagrees
+	case errors.Is(err, errProbeUnavailable):
+		return ownerUnreachable
+	}
+	return ownerAgrees
+}
+
+func (h *healthChecker) handleResult(r probeResult) {
+	h.inFlight--
+	w := h.watches[r.key]
+	if w == nil {
+		return
+	}
+	w.busy = false
+	if r.isOpinion {
+		w.state.Owner = r.owner
+		h.cfg.Logger.Info("second opinion", "service", r.key.service, "number", r.key.number, "owner", w.row.Node, "agrees", r.owner == ownerAgrees, "answered", r.owner != ownerUnreachable, "reason", w.state.Reason)
+		return
+	}
+	now, next := time.Now(), h.roundStart.Add(h.cfg.Interval)
+	sv, _ := h.views.View().Service(r.key.service)
+	if errors.Is(r.err, errProbeUnavailable) {
+		h.handleProbeUnavailable(w, r.err, next)
+		return
+	}
+	w.unavailable = false
+	r.err = h.defaultPaths.interpret(sv, w.row, r.err)
+	starting := !w.state.Was && w.row.Since+startLimit(h.views.View(), w.row) > h.cfg.Now()
+	changed := w.recordProbe(r.err, now, next, starting, w.row.Node == h.cfg.Node)
+	h.scheduleNextProbe(w, sv, now, starting)
+	if w.state.Was && !w.state.Healthy && !w.state.Answered {
+		h.probeAllBy(next)
+	}
+	verdict := "healthy"
+	if r.err != nil {
+		verdict = "failing"
+	}
+	h.metrics.probes.WithLabelValues(verdict).Inc()
+	if changed {
+		h.cfg.Logger.Info("probe changed", "service", r.key.service, "number", r.key.number, "owner", w.row.Node, "verdict", verdict, "reason", w.state.Reason)
+	}
+	if w.reprobe {
+		w.next = now
+	}
+}
+
+// handleSuspect makes a row due, though not more often than fastProbeInterval.
+func (h *healthChecker) handleSuspect(k rowKey) {
+	w := h.watches[k]
+	if w == nil {
+		return
+	}
+	w.reprobe = w.busy
+	if soon := w.last.Add(fastProbeInterval); soon.Before(w.next) {
+		w.next = soon
+	}
+}
+
+func (h *healthChecker) observations() map[rowKey]probeState {
+	out := make(map[rowKey]probeState, len(h.watches))
+	for k, w := range h.watches {
+		out[k] = w.state
+	}
+	return out
+}
+
+// nextWakeup is the time until a probe is due, a hold or a back-off ends, or the next
+// round begins.
+func (h *healthChecker) nextWakeup(v *fsm.State, now time.Time, stamp int64) time.Duration {
+	next := h.roundStart.Add(h.cfg.Interval)
+	soonest := func(t time.Time) {
+		if t.Before(next) {
+			next = t
+		}
+	}
+	for _, w := range h.watches {
+		if !w.busy && h.inFlight < maxProbes {
+			soonest(w.next)
+		}
+		if w.state.Held {
+			soonest(w.heldUntil)
+		}
+	}
+	for _, row := range v.Containers {
+		if row.RetryAt > stamp {
+			soonest(now.Add(time.Duration(row.RetryAt-stamp) * time.Millisecond))
+		}
+	}
+	return max(0, next.Sub(now))
+}
+
+// recordFirstRound writes down, once a term, that the leader has probed every container
+// that runs: until then what it shows is its predecessor's word. Before there is a
+// cluster nothing is written: its ID is the first thing in the log.
+func (h *healthChecker) recordFirstRound(ctx context.Context) error {
+	if h.firstRoundRecorded || h.views.View().ClusterID == "" {
+		return nil
+	}
+	for _, w := range h.watches {
+		if !w.state.Probed {
+			return nil
+		}
+	}
+	note := fsm.Note{
+		ID: fmt.Sprintf("polled-%s-%d", h.cfg.Node, h.leaderTerm.startIndex), What: "polled", Node: h.cfg.Node,
+		Reason: fmt.Sprintf("the new leader has probed every container once: %d", len(h.watches)),
+	}
+	resolved, err := h.propose(ctx, Action{note, "first round"})
+	h.firstRoundRecorded = resolved
+	return err
+}

@@ -1,0 +1,168 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"orch/fsm"
+)
+
+// nodeReconciler is the loop that keeps the table of nodes and Raft's configuration in step
+// with who is there.
+type nodeReconciler struct {
+	*leaderTerm
+	absentSince map[string]time.Time // since when gossip has not known a node of the table
+	progress   map[string]*memberProgress     // of Raft's members, while a change of them is due
+	failing map[string]bool      // changes of members that have failed, by what they are
+}
+
+// nodeObservation is what is known of a node in one pass.
+type nodeObservation struct {
+	Gossip string        // alive, suspect, dead, left or absent
+	For    time.Duration // how long it has said so; absent: in this term
+	// Answers: its API answers; asked only where gossip does not say what the table
+	// says.
+	Answers bool
+}
+
+func newNodeReconciler(t *leaderTerm) *nodeReconciler {
+	return &nodeReconciler{leaderTerm: t, absentSince: map[string]time.Time{}, failing: map[string]bool{}}
+}
+
+func (r *nodeReconciler) run(ctx context.Context) error { return r.runPasses(ctx, r.members.Kick, r.pass) }
+
+func (r *nodeReconciler) pass(ctx context.Context) (time.Duration, error) {
+	v := r.views.View()
+	if err := r.proposeAll(ctx, planNodes(v, r.cfg.Node, r.observeNodes(ctx, v))); err != nil {
+		return 0, err
+	}
+	changed, err := r.changeMembership(ctx)
+	switch {
+	case changed:
+		return fastProbeInterval, err // the next step may follow
+	case len(r.progress) > 0:
+		return catchUpInterval, err // a change waits for members to be fit
+	}
+	return r.cfg.Interval, err
+}
+
+// observeNodes asks gossip about every node, and the node itself where gossip brings news.
+func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[string]nodeObservation {
+	now := time.Now()
+	members := map[string]Member{}
+	for _, m := range r.members.Members() {
+		members[m.ID] = m
+		delete(r.absentSince, m.ID)
+	}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	out := make(map[string]nodeObservation, len(v.Nodes))
+	for _, n := range v.Nodes {
+		m, known := members[n.ID]
+		switch {
+		case n.ID == r.cfg.Node:
+			m, known = Member{Status: "alive", Since: now}, true
+		case known:
+		case r.absentSince[n.ID].IsZero():
+			r.absentSince[n.ID] = now
+			fallthrough
+		default:
+			m = Member{Status: "absent", Since: r.absentSince[n.ID]}
+		}
+		s := nodeObservation{Gossip: m.Status, For: now.Sub(m.Since), Answers: n.ID == r.cfg.Node}
+		if s.Answers || n.Status == fsm.NodeLeft || !s.needsConfirmation(n.Status) {
+			mu.Lock()
+			out[n.ID] = s
+			mu.Unlock()
+			continue
+		}
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+			defer cancel()
+			_, err := r.peers.Report(ctx, n.ID)
+			s.Answers = err == nil
+			mu.Lock()
+			defer mu.Unlock()
+			out[n.ID] = s
+		})
+	}
+	wg.Wait()
+	return out
+}
+
+// needsConfirmation says whether gossip tells something of a node that the table does not have,
+// and that needs a second witness.
+func (s nodeObservation) needsConfirmation(status fsm.NodeStatus) bool {
+	switch s.Gossip {
+	case "alive":
+		return status == fsm.NodeDead
+	case "suspect":
+		return false
+	}
+	return status != fsm.NodeDead
+}
+
+// changeMembership makes one change of Raft's members, if any is due. One that fails is logged
+// once, and tried again after the others.
+func (r *nodeReconciler) changeMembership(ctx context.Context) (changed bool, err error) {
+	v := r.views.View()
+	list, err := r.voters.Voters()
+	if err != nil {
+		r.recordFailure(ctx, "read the list of voters", err)
+		return false, nil
+	}
+	if !r.changeDue(v, list) { // members are asked only when it matters
+		r.progress, r.failing = nil, map[string]bool{}
+		return false, nil
+	}
+	plan := planVoters(v, list, r.checkMembers(ctx, v, list), r.cfg)
+	slices.SortStableFunc(plan, func(a, b membershipChange) int { return compareBool(r.failing[a.describe()], r.failing[b.describe()]) })
+	for _, c := range plan {
+		err := r.applyChange(ctx, v, c)
+		if err == nil {
+			delete(r.failing, c.describe())
+			r.cfg.Logger.Info("members changed", "change", string(c.kind), "member", c.node, "reason", c.reason)
+			return true, nil
+		}
+		r.recordFailure(ctx, c.describe(), err)
+	}
+	return false, nil
+}
+
+// changeDue says whether there would be something to do if every member were fit.
+func (r *nodeReconciler) changeDue(v *fsm.State, list []Voter) bool {
+	return len(planVoters(v, list, assumeAllHealthy(list), r.cfg)) > 0
+}
+
+func (r *nodeReconciler) applyChange(ctx context.Context, v *fsm.State, c membershipChange) error {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	switch c.kind {
+	case addNonvoter:
+		return r.voters.AddNonvoter(ctx, c.node, c.addr)
+	case addVoter:
+		return r.voters.AddVoter(ctx, c.node, c.addr)
+	case removeMember:
+		return r.voters.Remove(ctx, c.node)
+	case transferLeadership:
+		return r.voters.Transfer(ctx, c.node)
+	}
+	n, _ := v.Node(c.node)
+	done, err := r.propose(ctx, Action{fsm.SetNodeStatus{ID: n.ID, Seen: n.Index, Status: fsm.NodeLeft, Reason: c.reason}, c.reason})
+	if err == nil && !done {
+		err = errUncommitted
+	}
+	return err
+}
+
+var errUncommitted = errors.New("not committed")
+
+func (r *nodeReconciler) recordFailure(ctx context.Context, what string, err error) {
+	if !r.failing[what] && ctx.Err() == nil {
+		r.cfg.Logger.Warn("members not changed; trying again", "change", what, "reason", err)
+	}
+	r.failing[what] = true
+}

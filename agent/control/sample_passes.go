@@ -1,0 +1,81 @@
+package control
+
+import (
+	"log/slog"
+	"time"
+
+	"orch/fsm"
+)
+
+// Pass is what one loop of the leader works out each time: without what it asks others, and
+// without the commands that follow.
+type Pass struct {
+	Loop string
+	Plan func() []Action
+}
+
+// Passes are those of all loops on one view. To measure them, every node answers and has a
+// request on every row in rotation; the containers answer too, unless they are mute.
+func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
+	cfg := Config{Interval: defaultInterval, Stable: defaultStableTime, Now: func() int64 { return now }, Logger: slog.New(slog.DiscardHandler)}
+	if len(v.Nodes) > 0 {
+		cfg.Node = v.Nodes[0].ID
+	}
+	reports, seen, members := sampleReports(v), map[string]nodeObservation{}, make([]Voter, 0, len(v.Nodes))
+	for _, n := range v.Nodes {
+		alive := !isDown(n.Status)
+		seen[n.ID] = nodeObservation{Gossip: map[bool]string{true: "alive", false: "dead"}[alive], For: time.Hour, Answers: alive}
+		members = append(members, Voter{ID: n.ID, Addr: n.RaftAddr, Voter: true})
+	}
+	h := newHealthChecker(&leaderTerm{Control: &Control{cfg: cfg}})
+	return []Pass{
+		{"health", func() []Action { return h.samplePass(v, now, unresponsive) }},
+		{"scale", func() []Action { return planScale(v, now) }},
+		{"rows", func() []Action { return append(planRollout(v, now), planRows(v, now)...) }},
+		{"drain", func() []Action { return planDrain(v, reports, now) }},
+		{"tasks", func() []Action { return planTasks(v, now) }},
+		{"volumes", func() []Action { return planMoves(v, now) }},
+		{"nodes", func() []Action {
+			planVoters(v, members, assumeAllHealthy(members), cfg)
+			return planNodes(v, cfg.Node, seen)
+		}},
+		{"certificates", func() []Action {
+			_, forget, _ := planCertificates(v, now)
+			return forget
+		}},
+	}
+}
+
+func sampleReports(v *fsm.State) map[string]Report {
+	var loads []Load
+	for _, row := range v.Containers {
+		if v.InRotation(row) {
+			loads = append(loads, Load{Service: row.Service, Number: row.Number, Generation: row.Generation, InFlight: 1})
+		}
+	}
+	out := map[string]Report{}
+	for _, n := range v.Nodes {
+		if !isDown(n.Status) {
+			out[n.ID] = Report{Applied: v.Applied, Serving: v.Applied, Loads: loads}
+		}
+	}
+	return out
+}
+
+// samplePass is pass of a round whose probes have all come back.
+func (h *healthChecker) samplePass(v *fsm.State, now int64, unresponsive bool) []Action {
+	at := time.UnixMilli(now)
+	h.roundStart = at
+	h.syncWatches(v, at)
+	for _, w := range h.watches {
+		w.next = at.Add(h.cfg.Interval)
+		w.state = probeState{Probed: true, Healthy: !unresponsive, Was: true}
+		if unresponsive {
+			w.state.Failures, w.state.Silent, w.state.Held, w.state.Owner = maxProbeTimeouts, true, true, ownerAgrees
+		}
+	}
+	releaseHeldFailures(h.watches, at)
+	plan := planHealth(v, h.observations(), now, 0)
+	h.nextWakeup(v, at, now)
+	return plan
+}

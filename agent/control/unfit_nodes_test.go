@@ -1,0 +1,280 @@
+package control
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"orch/fsm"
+)
+
+// only has an image be there on one node alone.
+func only(node, image string) func(fsm.Container) (string, bool) {
+	return func(row fsm.Container) (string, bool) {
+		if row.Image == image && row.Node != node {
+			return fsm.CanNotRun + row.Node + ": no such image", false
+		}
+		return "", false
+	}
+}
+
+// TestRowGoesWhereItRuns: nodes that can not run a version do not keep its rows, and get
+// none back by balance; after an hour they are tried again.
+func TestRowGoesWhereItRuns(t *testing.T) {
+	rolling(t, 3, only("c", "acts:2"), func(c *cluster, _ func()) {
+		c.must(fsm.PutService{Spec: release("acts:2")})
+		on := func(node string, n int) func(*fsm.State) bool {
+			return func(v *fsm.State) bool { return rowsOn(v)[node] == n && settled(3, "acts:2")(v) }
+		}
+		c.within(20*time.Second, "all where it runs", keeps(t, 3, 4, on("c", 3)))
+		c.within(3*time.Second, "the revision is good", outcome(2, fsm.Good))
+		c.always(10*time.Minute, "where they stay", on("c", 3))
+	})
+}
+
+// TestVersionThatRunsNowhere goes back as soon as one that does not answer does.
+func TestVersionThatRunsNowhere(t *testing.T) {
+	rolling(t, 3, only("", "acts:2"), func(c *cluster, _ func()) {
+		c.must(fsm.PutService{Spec: release("acts:2")})
+		took := c.within(40*time.Second, "given up", keeps(t, 3, 4, outcome(2, fsm.Failed)))
+		if sv, _ := c.View().Service("acts"); took < 25*time.Second || !strings.Contains(sv.Revisions[1].Reason, "no such image") {
+			t.Errorf("after %s: %s", took, sv.Revisions[1].Reason)
+		}
+		c.within(5*time.Second, "back", keeps(t, 3, 4, settled(3, "acts:1")))
+	})
+}
+
+// TestImageComesToOneNode after all have been tried: the row finds it.
+func TestImageComesToOneNode(t *testing.T) {
+	for _, home := range []string{"a", "b", "c"} {
+		t.Run(home, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, "a", "b", "c")
+				var has atomic.Bool
+				var owners []*owner
+				for _, id := range []string{"a", "b", "c"} {
+					owners = append(owners, &owner{c: c, node: id, fails: func(row fsm.Container) (string, bool) {
+						if has.Load() && row.Node == home {
+							return "", false
+						}
+						return fsm.CanNotRun + row.Node + ": no such image", false
+					}})
+				}
+				defer c.own(owners...)()
+				_, stop := c.lead("a")
+				defer stop()
+				c.must(fsm.PutService{Spec: spec(1)})
+				c.always(5*time.Minute, "it is nowhere", healthyRows(0))
+				if n := len(c.commands()); n > 60 {
+					t.Errorf("%d commands in five minutes", n)
+				}
+				has.Store(true)
+				c.within(5*time.Minute, "it runs on "+home, healthyRows(1))
+			})
+		})
+	}
+}
+
+// TestRowWithDataStays on the node that can not run it, and says why.
+func TestRowWithDataStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b")
+		defer c.own(&owner{c: c, node: "a", fails: only("b", "acts:1")}, &owner{c: c, node: "b"})()
+		_, stop := c.lead("b")
+		defer stop()
+		s := spec(1)
+		s.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
+		c.must(fsm.PutService{Spec: s})
+		says := func(v *fsm.State) bool {
+			r := v.Rows("acts")
+			return len(r) == 1 && r[0].Node == "a" && strings.Contains(r[0].Reason, "no such image") && strings.HasSuffix(r[0].Reason, "; it stays on a, which has its data")
+		}
+		c.within(10*time.Second, "it says why", says)
+		c.always(time.Minute, "on a", func(v *fsm.State) bool { return rowsOn(v)["a"] == 1 })
+	})
+}
+
+// TestNodeThatKillsARow: the same build runs well elsewhere.
+func TestNodeThatKillsARow(t *testing.T) {
+	rolling(t, 3, nil, func(c *cluster, _ func()) {
+		time.Sleep(10 * time.Second) // of the bubble: the others have run well for a while
+		deaths := 0
+		c.within(5*time.Minute, "it is elsewhere", func(v *fsm.State) bool {
+			for _, r := range v.RowsOn("b") {
+				if r.Status && r.Observed == fsm.Running {
+					deaths++
+					_, _ = c.Propose(t.Context(), fsm.Observe{Node: "b", Service: "acts", Number: r.Number, Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 137"})
+				}
+			}
+			return len(v.RowsOn("b")) == 0 && len(v.Rotation("acts")) == 3
+		})
+		if deaths < nodeFaultRestarts || deaths > nodeFaultRestarts+2 {
+			t.Errorf("after %d deaths", deaths)
+		}
+		c.always(10*time.Minute, "and stays there", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 })
+	})
+}
+
+// TestDataAreWaitedFor when their node is lost, where a service has one container; with
+// if_lost: begin it begins elsewhere.
+func TestDataAreWaitedFor(t *testing.T) {
+	for _, test := range []struct {
+		ifLost string
+		max    int
+		moves  bool
+	}{{"", 1, false}, {"", 3, true}, {fsm.Wait, 3, false}, {fsm.Begin, 1, true}} {
+		t.Run(fmt.Sprintf("%q of %d", test.ifLost, test.max), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, "a", "b", "c")
+				defer c.owners("a", "b", "c")()
+				_, stop := c.lead("b")
+				defer stop()
+				s := spec(1)
+				s.Scale.Max, s.Volumes = test.max, []fsm.Volume{{Name: "db", Target: "/data", IfLost: test.ifLost}}
+				c.must(fsm.PutService{Spec: s})
+				c.within(2*time.Second, "healthy", healthyRows(1))
+				c.set(func() { c.gossip["a"], c.silent["a"] = "dead", true })
+				c.net.stop(address(c.View().Rows("acts")[0]))
+				if test.moves {
+					c.within(5*time.Second, "elsewhere", func(v *fsm.State) bool { return rowsOn(v)["a"] == 0 && healthyRows(1)(v) })
+					return
+				}
+				s.Image = "acts:2"
+				c.must(fsm.PutService{Spec: s}) // which does not begin without them either
+				c.within(5*time.Second, "it says what it waits for", func(v *fsm.State) bool {
+					return strings.Contains(v.Rows("acts")[0].Reason, "node a is lost with the data of volume db") && !v.Rows("acts")[0].Status
+				})
+				c.always(time.Minute, "it waits", func(v *fsm.State) bool { return rowsOn(v)["a"] == 1 && len(v.Rows("acts")) == 1 })
+				tomorrow := Config{Node: "b", Now: func() int64 { return stamp() + (25 * time.Hour).Milliseconds() }}
+				fit, voters := map[string]memberHealth{"b": {Fit: true}, "c": {Fit: true}}, []Voter{{"a", "raft-a", true}, {"b", "raft-b", true}, {"c", "raft-c", true}}
+				if plan := planVoters(c.View(), voters, fit, tomorrow); len(plan) != 1 || plan[0].describe() != "remove a" {
+					t.Errorf("its vote: %+v", plan)
+				}
+				if plan := planVoters(c.View(), voters[1:], fit, tomorrow); len(plan) != 0 {
+					t.Errorf("it has not left, for its data are waited for: %+v", plan)
+				}
+				c.set(func() { c.gossip["a"], c.silent["a"] = "alive", false })
+				c.within(time.Minute, "it is back with its data, and of the new version", func(v *fsm.State) bool {
+					if n := len(v.Rows("acts")); n != 1 {
+						t.Fatalf("%d containers of one with data", n)
+					}
+					return rowsOn(v)["a"] == 1 && healthyRows(1)(v) && v.Rows("acts")[0].Image == "acts:2"
+				})
+			})
+		})
+	}
+}
+
+// TestNothingStandsInForData: the only container of a service, with a volume, begins anew
+// without a stand-in, which would serve from an empty folder; a bad version goes back.
+func TestNothingStandsInForData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b")
+		defer c.own(&owner{c: c, node: "a", broken: []string{"broken"}}, &owner{c: c, node: "b"})()
+		_, stop := c.lead("b")
+		defer stop()
+		s := spec(1)
+		s.Scale.Max, s.Volumes = 1, []fsm.Volume{{Name: "db", Target: "/data"}}
+		c.must(fsm.PutService{Spec: s})
+		c.within(2*time.Second, "healthy", healthyRows(1))
+		c.within(3*time.Second, "revision 1 is good", outcome(1, fsm.Good))
+		one := func(ok func(*fsm.State) bool) func(*fsm.State) bool {
+			return func(v *fsm.State) bool {
+				if r := v.Rows("acts"); len(r) != 1 || r[0].Node != "a" {
+					t.Fatalf("there are %+v", r)
+				}
+				return ok(v)
+			}
+		}
+		for i, image := range []string{"acts:2", "acts:3"} {
+			s.Image = image
+			c.must(fsm.PutService{Spec: s})
+			c.within(5*time.Second, image, one(settled(1, image)))
+			c.within(3*time.Second, "it is good", outcome(uint64(2+i), fsm.Good))
+		}
+		s.Image = "broken"
+		c.must(fsm.PutService{Spec: s})
+		c.within(time.Minute, "gone back", one(outcome(4, fsm.Failed)))
+		c.within(time.Minute, "it serves", one(settled(1, "acts:3")))
+	})
+}
+
+// TestImageThatCameLater: a node that had not the image is as good as others once it has it;
+// one that could not run it although it had is not.
+func TestImageThatCameLater(t *testing.T) {
+	const now = int64(10_000_000)
+	v := &fsm.State{Stamp: now, Services: []fsm.Service{{
+		Name: "acts", Revisions: []fsm.Revision{{Number: 1, Build: 1, Fingerprint: "f"}},
+		Unfit: []fsm.Unfit{{Node: "a", Build: 1, At: now - 2000}, {Node: "b", Build: 1, At: now - 2000}, {Node: "c", Build: 1, At: now - 2000}},
+	}}, Images: []fsm.KeptImage{{Key: "f", Copies: []fsm.Copy{{Node: "a", Has: true, At: now - 1000}, {Node: "b", Has: true, At: now - 3000}}}}}
+	got := unfitNodes(v)
+	if got[nodeService{"a", "acts"}] != 0 || got[nodeService{"b", "acts"}] == 0 || got[nodeService{"c", "acts"}] == 0 {
+		t.Errorf("%v", got)
+	}
+}
+
+// TestReasonsOutliveTheWait: what is said when a row begins anew after its back-off is what was
+// wrong, to the end, and not only how the last probe failed; and where its data keep it, that
+// is said too.
+func TestReasonsOutliveTheWait(t *testing.T) {
+	const now = int64(10_000_000)
+	s := spec(2)
+	s.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 7, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Running, Since: now - 20_000, Failures: 6, Build: 1}
+	well := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true, Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
+	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
+	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Answered: true, Reason: "GET /health answered 404 " + strings.Repeat("x", fsm.MaxReason)}}
+	plan := func(row fsm.Container) []Action {
+		v.Containers = []fsm.Container{row, well}
+		return planHealth(v, seen, now, 0)
+	}
+	waits := plan(row)
+	if len(waits) != 1 {
+		t.Fatalf("%+v", waits)
+	}
+	back, is := waits[0].Command.(fsm.BackOff)
+	if !is || len(back.Reason) > fsm.MaxReason || !strings.Contains(back.Reason, "is health.path right?; relaunches so far: 6") || !strings.HasSuffix(back.Reason, "it stays on a, which has its data") {
+		t.Fatalf("%+v", waits)
+	}
+	row.RetryAt, row.Reason, row.Status = now, back.Reason, false
+	begins := plan(row)
+	if len(begins) != 1 {
+		t.Fatalf("%+v", begins)
+	}
+	if r, is := begins[0].Command.(fsm.Relaunch); !is || r.Node != "a" || !strings.HasSuffix(r.Reason, "is health.path right?") {
+		t.Errorf("%+v", begins)
+	}
+}
+
+// TestRowOfAnEngineThatIsDown goes to another node, or says once why it does not.
+func TestRowOfAnEngineThatIsDown(t *testing.T) {
+	const now = int64(10_000_000)
+	s := spec(1)
+	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Pending, Since: now - 5000, Reason: fsm.NoEngine + fsm.Brief(strings.Repeat("x", 300), 80)}
+	v.Containers = []fsm.Container{row}
+	moves := planHealth(v, nil, now, 0)
+	if len(moves) != 1 || moves[0].Command.(fsm.Relaunch).Node != "b" {
+		t.Fatalf("%+v", moves)
+	}
+	moved, _, err := fsm.Apply(v, 1, 1, now, moves[0].Command)
+	if again := planHealth(moved, nil, now, 0); err != nil || len(again) != 0 {
+		t.Errorf("on b, whose engine is well: %+v, %v", again, err)
+	}
+	v.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
+	plan := planHealth(v, nil, now, 0)
+	if len(plan) != 1 {
+		t.Fatalf("%+v", plan)
+	}
+	said, ok := plan[0].Command.(fsm.SetStatus)
+	if !ok || !strings.HasPrefix(said.Reason, fsm.NoEngine) || !strings.HasSuffix(said.Reason, "; it stays on a, which has its data") || len(said.Reason) > fsm.MaxReason {
+		t.Errorf("%+v", plan)
+	}
+	v.Containers[0].Reason = said.Reason
+	if again := planHealth(v, nil, now+1000, 0); len(again) != 0 {
+		t.Errorf("it is said again: %+v", again)
+	}
+}

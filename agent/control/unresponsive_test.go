@@ -1,0 +1,109 @@
+package control
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"orch/fsm"
+)
+
+// TestBusyIsNotDead: a container that says nothing leaves the rotation while another
+// serves, and comes back as it is; only what stays silent is replaced.
+func TestBusyIsNotDead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		defer c.owners("a", "b", "c")()
+		_, stop := c.lead("a")
+		defer stop()
+		s := spec(1)
+		s.Health.Silence = fsm.Duration(20 * time.Second)
+		c.must(fsm.PutService{Spec: s})
+		c.within(2*time.Second, "one serves", healthyRows(1))
+		first := row(t, c, 1)
+
+		c.net.container(address(first)).behave(false, true)
+		c.always(2*time.Second, "busy for a moment: nothing happens", func(v *fsm.State) bool { return row(t, c, 1) == first })
+		c.within(4*time.Second, "a stand-in takes its place", func(v *fsm.State) bool {
+			rotation := v.Rotation("acts")
+			if len(rotation) == 0 {
+				t.Fatal("the last one has left the rotation")
+			}
+			return len(rotation) == 1 && rotation[0].StandIn
+		})
+		if p := Upcoming(c.View(), stamp(), nil); !slices.ContainsFunc(p, func(p Pending) bool { return p.What == "replace acts/1" && p.DueMS > 10_000 }) {
+			t.Errorf("pending: %+v", p)
+		}
+		c.net.container(address(first)).behave(false, false)
+		c.within(3*time.Second, "it is back, and the stand-in goes", func(v *fsm.State) bool { return len(v.Rows("acts")) == 1 && healthyRows(1)(v) })
+		if now := row(t, c, 1); now.Generation != 1 || now.Silent != 0 {
+			t.Errorf("it was replaced: %+v", now)
+		}
+
+		c.net.container(address(first)).behave(false, true)
+		took := c.within(40*time.Second, "it hangs: replaced", func(*fsm.State) bool { return row(t, c, 1).Generation == 2 })
+		if took < 20*time.Second || took > 25*time.Second {
+			t.Errorf("replaced after %s", took)
+		}
+		c.within(3*time.Second, "healthy again", func(*fsm.State) bool { return row(t, c, 1).Status })
+	})
+}
+
+// TestSilenceBeforeItsLevel: an older node could not read it, so the row is relaunched as
+// that would.
+func TestSilenceBeforeItsLevel(t *testing.T) {
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running}
+	v := &fsm.State{Level: 2, Services: []fsm.Service{{Name: "acts", Spec: spec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
+	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Was: true, Silent: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
+	for level, want := range map[int]string{2: "relaunch", 3: "setstatus"} {
+		v.Level = level
+		if plan := planHealth(v, seen, 1, 0); len(plan) != 1 || commandName(plan[0].Command) != want {
+			t.Errorf("level %d: %+v, want %s", level, plan, want)
+		}
+	}
+}
+
+// TestPausedContainerHeals, and the event says how long it was waited for.
+func TestPausedContainerHeals(t *testing.T) {
+	three(t, 3, func(c *cluster, _ *Control) {
+		c.net.container(address(row(t, c, 3))).behave(false, true)
+		c.within(6*time.Second, "relaunched", func(v *fsm.State) bool {
+			return slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
+				return e.Kind == "relaunched" && e.Number == 3 && strings.HasSuffix(e.Reason, "silent for 1s: timeout 750ms")
+			})
+		})
+	})
+}
+
+// TestSilenceOutlivesABackOff: one that has hung before waits for its turn, and does not
+// begin to be silent anew.
+func TestSilenceOutlivesABackOff(t *testing.T) {
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 3, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running, Failures: 2, Since: 1, Silent: 1}
+	v := &fsm.State{Level: 3, Services: []fsm.Service{{Name: "acts", Spec: spec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
+	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Was: true, Silent: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
+	plan := planHealth(v, seen, 1500, 0)
+	if c, ok := plan[0].Command.(fsm.SetStatus); !ok || c.Status || !c.Silent {
+		t.Fatalf("out of rotation first: %+v", plan)
+	}
+	v.Containers[0].Status = false
+	if plan = planHealth(v, seen, 1500, 0); len(plan) != 1 || commandName(plan[0].Command) != "backoff" {
+		t.Errorf("then it waits: %+v", plan)
+	}
+}
+
+// TestStandInOfASilentRow takes no other's place meanwhile: one fewer would serve.
+func TestStandInOfASilentRow(t *testing.T) {
+	old := fsm.Container{Service: "acts", Number: 1, Node: "a", Desired: fsm.Running, Status: true, Proven: true, Build: 1}
+	s := replicaSet{service: fsm.Service{Name: "acts", Spec: spec(2)}, wanted: 2, proven: true, unresponsive: 1, notServing: 1, outdated: []fsm.Container{old}}
+	s.standIns = []fsm.Container{{Service: "acts", Number: 3, Desired: fsm.Running, Status: true, StandIn: true}}
+	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}}
+	if plan := s.planRenewals(v, newScheduler(v), rebalanceMove{}, 0); len(plan) != 0 {
+		t.Errorf("it begins anew: %+v", plan)
+	}
+	s.unresponsive, s.notServing, s.outdated = 0, 0, []fsm.Container{old}
+	if plan := s.planRenewals(v, newScheduler(v), rebalanceMove{}, 0); len(plan) != 1 {
+		t.Errorf("all others answer, and it does not begin anew: %+v", plan)
+	}
+}

@@ -1,0 +1,45 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+
+	"orch/fsm"
+)
+
+// Errand runs a command for a person, in a container of its own that is like a row's of this node.
+// run gets what the engine is to run, and returns at its end.
+func (w *Worker) Errand(ctx context.Context, row fsm.Container, command []string, run func(Spec) (int, error)) (int, error) {
+	sv, ok := w.views.View().Service(row.Service)
+	if !ok {
+		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, row.Service)
+	}
+	revision, replica := sv.Made(row), row.Number
+	row.Number, row.Port, row.Generation, row.Image, row.ImageID = 0, 0, rand.Uint64()|1<<63, revision.Spec.Image, revision.ImageID // above those of tasks
+	id := strconv.FormatUint(row.Generation, 10)
+	defer w.trackOneOff(id, row.Service)()
+	spec, err := w.prepareSpecAs(ctx, row, revision, replica)
+	if err != nil {
+		if v := w.classifyStartError(ctx, row, err); !v.retry {
+			err = fmt.Errorf("%s", v.reason)
+		}
+		return 0, err
+	}
+	spec.setOneOffCommand(w.taskLabels(revision.Spec, id), command)
+	return run(spec)
+}
+
+// trackOneOff has passes leave the container with that mark alone, and its files, until done is called.
+func (w *Worker) trackOneOff(id, service string) (done func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.oneOffs[id] = service
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.oneOffs, id)
+		w.wake()
+	}
+}
