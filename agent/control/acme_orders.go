@@ -10,17 +10,17 @@ import (
 	"orch/fsm"
 )
 
-// acmeOrders are those of certificates that go on in this term.
+// acmeOrders tracks the certificate orders in progress in this term.
 type acmeOrders struct {
 	*leaderTerm
-	ended chan struct{} // gets a value when one has
+	ended chan struct{} // receives a value when an order ends
 
 	mu     sync.Mutex
 	active map[string]bool // by name
 	wg     sync.WaitGroup
 }
 
-// certificatesLoop sees that every name has one.
+// certificatesLoop orders a certificate for every name that needs one.
 func (t *leaderTerm) certificatesLoop(ctx context.Context) error {
 	if t.cfg.Issuer == nil {
 		<-ctx.Done()
@@ -50,7 +50,7 @@ func (o *acmeOrders) pass(ctx context.Context) (time.Duration, error) {
 	return again, nil
 }
 
-// acquire says whether an order for a name may begin; then release has to follow.
+// acquire reports whether an order for name may start. If so, the caller must call release.
 func (o *acmeOrders) acquire(name string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -71,23 +71,23 @@ func (o *acmeOrders) release(name string) {
 	}
 }
 
-// runOrder has a certificate made, and notes what has come of it. If the term ends before, the
-// next leader finds the order begun, and orders anew.
+// runOrder orders a certificate and commits the outcome. If the term ends first, the next leader
+// finds the unfinished order and starts a new one.
 func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 	v := o.views.View()
 	if orders, _, _ := planCertificates(v, o.cfg.Now()); !slices.Contains(orders, name) {
-		return // the pass went by a table from before the end of the last order
+		return // the pass used a view from before the previous order ended
 	}
 	begin := beginOrderCommand(v, name, o.cfg.Now())
-	if !o.commit(ctx, begin, "a certificate is ordered") {
+	if !o.commit(ctx, begin, "certificate order started") {
 		return
 	}
-	orderCtx, cancel := context.WithTimeoutCause(ctx, orderTimeout, errors.New("the ACME server has not made it within "+orderTimeout.String()))
+	orderCtx, cancel := context.WithTimeoutCause(ctx, orderTimeout, errors.New("the ACME server did not issue the certificate within "+orderTimeout.String()))
 	defer cancel()
 	pair, wait, err := o.cfg.Issuer.Issue(orderCtx, v.ACME, name, func(ctx context.Context, token, answer string) error {
 		challenge := begin
 		challenge.Token, challenge.Answer = token, answer
-		if !o.commit(ctx, challenge, "port 80 answers for it") {
+		if !o.commit(ctx, challenge, "serve the ACME challenge on port 80") {
 			return context.Cause(ctx)
 		}
 		o.waitForChallenge(ctx)
@@ -107,16 +107,16 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 				end.PauseUntil = pause
 			}
 		}
-		o.cfg.Logger.Warn("no certificate", "name", name, "tries", begin.Tries, "reason", err)
+		o.cfg.Logger.Warn("failed to obtain certificate", "name", name, "tries", begin.Tries, "reason", err)
 	}
-	o.commit(ctx, end, "the order has ended")
+	o.commit(ctx, end, "certificate order finished")
 }
 
-// commit commits what was learned of an order, however long that takes: servers make few
-// certificates a week for one name. It returns false when the term ends before.
+// commit proposes c until it is resolved, however long that takes, because servers issue only a few
+// certificates per name and week. It returns false if the term ends first.
 func (o *acmeOrders) commit(ctx context.Context, c fsm.Command, reason string) bool {
 	for {
-		if resolved, _ := o.propose(ctx, Action{c, reason}); resolved { // other loops end a term that commits nothing
+		if resolved, _ := o.propose(ctx, Action{c, reason}); resolved { // the other loops end a term that cannot commit
 			return true
 		}
 		select {
@@ -127,7 +127,8 @@ func (o *acmeOrders) commit(ctx context.Context, c fsm.Command, reason string) b
 	}
 }
 
-// waitForChallenge returns once every node that answers serves from a table that has what was noted.
+// waitForChallenge waits, for at most presentTimeout, until every live node serves the committed
+// challenge.
 func (o *acmeOrders) waitForChallenge(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, presentTimeout)
 	defer cancel()
@@ -140,7 +141,7 @@ func (o *acmeOrders) waitForChallenge(ctx context.Context) {
 	}
 }
 
-// allServing says whether every node that is up serves from a table as new as v.
+// allServing reports whether every live node serves from a state at least as new as v.
 func allServing(v *fsm.State, reports map[string]Report) bool {
 	for _, n := range v.Nodes {
 		if !isDown(n.Status) && reports[n.ID].Serving < v.Changed {

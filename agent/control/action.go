@@ -10,18 +10,18 @@ import (
 	"orch/fsm"
 )
 
-// Action is one command that a plan asks for, and why.
+// Action is a command that a plan wants to propose, and the reason for it.
 type Action struct {
 	Command fsm.Command
 	Reason  string
 }
 
-// limitActions cuts a plan to what one pass may do; the rest comes with the next.
+// limitActions truncates a plan to maxActions. The next pass plans the rest.
 func limitActions(plan []Action) []Action { return plan[:min(len(plan), maxActions)] }
 
-// proposeAll proposes actions in order. A refusal means that the table has moved on since
-// the plan was made: the next pass sees it. Any other error ends this pass, and
-// the term too once nothing has been committed for commitLimit.
+// proposeAll proposes actions in order. A refusal means that the state has changed since the plan
+// was made, and the next pass will see that. Any other error ends the pass. It also ends the term
+// if nothing has been committed for commitLimit.
 func (t *leaderTerm) proposeAll(ctx context.Context, plan []Action) error {
 	for _, a := range plan {
 		if resolved, err := t.propose(ctx, a); !resolved {
@@ -31,7 +31,7 @@ func (t *leaderTerm) proposeAll(ctx context.Context, plan []Action) error {
 	return nil
 }
 
-// propose commits one action; answered says that the table has taken or refused it.
+// propose commits one action. resolved reports whether the state machine accepted or refused it.
 func (t *leaderTerm) propose(ctx context.Context, a Action) (resolved bool, err error) {
 	if ctx.Err() != nil {
 		return false, nil
@@ -43,7 +43,7 @@ func (t *leaderTerm) propose(ctx context.Context, a Action) (resolved bool, err 
 	case err == nil:
 		t.recordCommit()
 		t.metrics.actions.WithLabelValues(name, "done").Inc()
-		t.cfg.Logger.Debug("action", "command", name, "reason", a.Reason)
+		t.cfg.Logger.Debug("action committed", "command", name, "reason", a.Reason)
 		return true, nil
 	case isRefusal(err):
 		t.recordCommit()
@@ -64,14 +64,14 @@ func (t *leaderTerm) recordCommit() {
 	t.failingSince = time.Time{}
 }
 
-// recordCommitFailure notes a command that was not committed; it is an error once that has
-// lasted.
+// recordCommitFailure records a failed commit. It returns an error once commits have been failing
+// for commitLimit.
 func (t *leaderTerm) recordCommitFailure(err error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.failingSince.IsZero() {
 		t.failingSince = time.Now()
-		t.cfg.Logger.Warn("command not committed; trying again", "reason", err)
+		t.cfg.Logger.Warn("failed to commit command, retrying", "reason", err)
 	}
 	if elapsed := time.Since(t.failingSince); elapsed >= commitLimit {
 		return fmt.Errorf("nothing committed for %s: %w", elapsed.Round(time.Millisecond), err)
@@ -79,7 +79,7 @@ func (t *leaderTerm) recordCommitFailure(err error) error {
 	return nil
 }
 
-// isRefusal says whether err is the table's own answer.
+// isRefusal reports whether err is a refusal by the state machine.
 func isRefusal(err error) bool {
 	for _, refusal := range []error{
 		fsm.ErrStale, fsm.ErrNoSuchService, fsm.ErrNoSuchRow, fsm.ErrNoSuchNode, fsm.ErrExists, fsm.ErrPortInUse,

@@ -1,15 +1,15 @@
-// Package control is what the leader does: it polls the health of every
-// container, relaunches, scales, places, drains, and keeps the list of nodes and
-// Raft's configuration.
+// Package control implements the leader's control loops. They check the health of every container,
+// restart, scale, schedule and drain containers, and maintain the node list and the Raft
+// configuration.
 //
-// A term is a function: barrier, then loops, and it returns only when all have. A
-// leader remembers nothing across terms; what must last is a column of the table.
-// Deciding and doing are apart: plans are pure functions of a view, observations
-// and the time, and the loops propose what they return. A full pass each interval
-// is the truth; pokes only wake it early.
+// A leadership term is one function call: it waits for a barrier, starts the loops, and returns
+// when all of them have returned. A leader keeps no memory across terms, so anything that must
+// survive one is stored in the replicated state. Planning is separate from execution: plans are
+// pure functions of a view, observations and the time, and the loops propose what the plans return.
+// Correctness relies on a full pass at every interval. Notifications only start a pass early.
 //
-// Control owns no state of the cluster and never touches an engine: its only ways
-// to change anything are commands and changes of Raft's members.
+// The package owns no cluster state and never calls a container engine. It acts only by proposing
+// commands and by changing the Raft configuration.
 package control
 
 import (
@@ -24,34 +24,34 @@ import (
 	"orch/fsm"
 )
 
-// Proposer commits commands as the leader. Refusals are the sentinels of fsm; any
-// other error means "not now" or "perhaps", and the next pass proposes again.
+// Proposer commits commands on the leader. Refusals are the sentinel errors of fsm. Any other error
+// is temporary or leaves the outcome unknown, and the next pass proposes the command again.
 type Proposer interface {
 	Propose(ctx context.Context, c fsm.Command) (any, error)
 	Barrier(ctx context.Context) error
 }
 
-// Views is the replicated table.
+// Views provides the replicated state.
 type Views interface {
 	View() *fsm.State
 	Subscribe() (<-chan struct{}, func())
 }
 
-// Member is a node as gossip sees it.
+// Member is a node as reported by gossip.
 type Member struct {
 	ID     string
 	Status string // alive, suspect, dead or left
 	Since  time.Time
 }
 
-// Members is who is there, by gossip: a hint, never proof.
+// Members provides gossip membership, which is only a hint about which nodes are alive.
 type Members interface {
 	Members() []Member
-	// Kick gets a value after something has changed; it may be nil.
+	// Kick returns a channel that receives a value when membership changes. It may be nil.
 	Kick() <-chan struct{}
 }
 
-// Load is how many requests a node has in flight on a row.
+// Load is the number of requests that a node has in flight to a row.
 type Load struct {
 	Service    string
 	Number     int
@@ -59,76 +59,77 @@ type Load struct {
 	InFlight   int
 }
 
-// Report is what a node says of itself. Serving must be read before Loads.
+// Report is the status that a node reports about itself. Serving must be read before Loads.
 type Report struct {
-	Applied  uint64 // index its state has reached
-	Serving  uint64 // index of the table its proxy serves from
-	Fenced   bool   // its disk takes no writes: it acknowledges nothing
-	NoLeader bool   // it hears no leader: a new one may not know yet whom it does not reach
-	Trust    uint64 // Trust.Index of the keys that it uses
+	Applied  uint64 // last applied index
+	Serving  uint64 // index of the state that its proxy routes by
+	Fenced   bool   // its disk rejects writes, so it acknowledges nothing
+	NoLeader bool   // it has no leader contact, which a new leader may not have noticed yet
+	Trust    uint64 // Trust.Index of the keys in use
 	Loads    []Load
 }
 
-// Peers asks other nodes.
+// Peers queries other nodes.
 type Peers interface {
-	// Report is also the second probe of a node that gossip has lost.
+	// Report fetches a node's status. It also serves to confirm that a node is dead when gossip
+	// says so.
 	Report(ctx context.Context, node string) (Report, error)
-	// ProbeFrom asks a node to probe a row itself: nil is healthy, an *Unhealthy is
-	// not, any other error is no opinion.
+	// ProbeFrom asks a node to run the health check of a row. It returns nil if the row is healthy
+	// and an *Unhealthy if it is not. Any other error means that the result is unknown.
 	ProbeFrom(ctx context.Context, node string, row fsm.Container) error
 }
 
-// Voter is a member of Raft's configuration.
+// Voter is a member of the Raft configuration.
 type Voter struct {
 	ID, Addr string
 	Voter    bool
 }
 
-// Voters changes Raft's configuration.
+// Voters reads and changes the Raft configuration.
 type Voters interface {
 	Voters() ([]Voter, error)
-	// Silent are the members that the leader's heartbeats do not reach, and since when.
+	// Silent returns the members that the leader's heartbeats do not reach, and since when.
 	Silent() map[string]time.Time
 	AddNonvoter(ctx context.Context, id, addr string) error
 	AddVoter(ctx context.Context, id, addr string) error
 	Remove(ctx context.Context, id string) error
-	// Transfer hands leadership to a voter, or to the best one when to is "".
+	// Transfer transfers leadership to a voter, or to the best candidate if to is empty.
 	Transfer(ctx context.Context, to string) error
 }
 
-// Issuer has certificates made.
+// Issuer obtains certificates.
 type Issuer interface {
-	// Issue has an ACME server make one for a name. It calls present with what port 80 is to
-	// answer, which returns once it does. Where it fails, wait is how long the server wants to
-	// be left alone, 0 if it does not say.
+	// Issue orders a certificate for name from an ACME server. It calls present with the HTTP-01
+	// challenge response, and present returns once port 80 serves it. On failure, wait is the retry
+	// delay that the server asked for, or 0.
 	Issue(ctx context.Context, server fsm.ACME, name string, present Present) (p fsm.Pair, wait time.Duration, err error)
 }
 
-// Present has every node answer a question of an ACME server.
+// Present makes every node serve the response to an ACME challenge.
 type Present func(ctx context.Context, token, answer string) error
 
-// Config of control. Zero fields have the defaults of limits.go.
+// Config configures a Control. Zero fields get the defaults in limits.go.
 type Config struct {
 	Node     string
-	Interval time.Duration // between two probes of a container
-	// DialAddr is where this node reaches a row.
+	Interval time.Duration // between health checks of a container
+	// DialAddr returns the address at which this node reaches a row.
 	DialAddr func(v *fsm.State, row fsm.Container) string
-	// Dial connects to a row; net.Dialer's where nil.
+	// Dial connects to a row. If it is nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Exec runs a command in a container of this node until it ends or ctx does; an error means
-	// that this could not be done.
+	// Exec runs a command in a container on this node until it exits or ctx is done. An error means
+	// that the command could not be run.
 	Exec   func(ctx context.Context, row fsm.Container, command []string) (Ended, error)
-	Now    func() int64   // stamp, ms
-	Jitter func() float64 // 0 to 1
-	// GossipKey makes a new one, sealed.
+	Now    func() int64   // cluster time in ms
+	Jitter func() float64 // returns a value from 0 to 1
+	// GossipKey generates a new sealed gossip key.
 	GossipKey func() (fsm.GossipKey, error)
-	Issuer    Issuer        // nil: no certificates are ordered
-	Stable    time.Duration // how long a member must have been fit to get its vote
+	Issuer    Issuer        // if nil, no certificates are ordered
+	Stable    time.Duration // how long a member must be healthy before it becomes a voter
 	Logger    *slog.Logger
 	Registry  prometheus.Registerer // may be nil
 }
 
-// Control of one node; it acts only while that node leads.
+// Control runs the control loops of one node. It acts only while that node is the leader.
 type Control struct {
 	cfg      Config
 	views    Views
@@ -142,7 +143,7 @@ type Control struct {
 	suspects chan rowKey
 }
 
-// New returns a control; Run starts it.
+// New returns a Control. Call Run to start it.
 func New(cfg Config, views Views, prop Proposer, members Members, peers Peers, voters Voters) *Control {
 	if cfg.Interval <= 0 {
 		cfg.Interval = defaultInterval
@@ -159,8 +160,8 @@ func New(cfg Config, views Views, prop Proposer, members Members, peers Peers, v
 	}
 }
 
-// Suspect has a row probed at once. It never blocks; what does not fit is found
-// by the next round. On a node that does not lead it does nothing.
+// Suspect requests an immediate health check of a row. It never blocks: if the queue is full, the
+// row is checked in the next round. It does nothing unless this node is the leader.
 func (c *Control) Suspect(service string, number int, generation uint64) {
 	if !c.leading.Load() {
 		return
@@ -171,6 +172,6 @@ func (c *Control) Suspect(service string, number int, generation uint64) {
 	}
 }
 
-// probeTimeout of a probe: the spec's. One that is longer than the interval was asked for; the
-// next probe waits for its end.
+// probeTimeout returns the health check timeout of a spec. If the user has set it longer than the
+// interval, the next probe waits for the previous one to finish.
 func (c *Control) probeTimeout(s fsm.Spec) time.Duration { return time.Duration(s.Health.Timeout) }

@@ -6,19 +6,20 @@ import (
 	"orch/fsm"
 )
 
-// defaultPathBuilds are the builds that answer at the path of health that no file has named, each the oldest
-// of its service that this term has seen.
+// defaultPathBuilds records, for each service without an explicit health path, the oldest build
+// that this term has seen serve the default path.
 //
-// Most applications have no such path: they say 404, and are well. But where a version has it, a
-// newer one that does not is another program, or a broken one, and must not take its place.
+// Most applications do not have that path, so a 404 counts as healthy. But if one build has it, a
+// newer build that returns 404 is either a different program or broken, and must not replace it.
 type defaultPathBuilds map[serviceKey]uint64
 
 type serviceKey struct {
 	service string
-	added   int64 // tells services of one name apart
+	added   int64 // distinguishes services that had the same name
 }
 
-// interpret returns what the result of a question means.
+// interpret returns the result of a health check, with a 404 for the default path turned into
+// success if that is allowed.
 func (p defaultPathBuilds) interpret(sv fsm.Service, row fsm.Container, err error) error {
 	k := serviceKey{sv.Name, sv.Added}
 	oldest, known := p[k]

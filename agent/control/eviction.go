@@ -16,16 +16,18 @@ func mustMove(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) bool {
 	return isEvicted(v, sv, row) || violatesLabels(v, sv, row) || deadTooLong(n, now) || staysDead && canReplaceUnstopped(v, sv, row)
 }
 
-// replacementDue is the stamp (ms) from which the containers that answer on a dead node are replaced.
+// replacementDue returns the time (ms) from which containers that still respond on a dead node are
+// replaced.
 func replacementDue(n fsm.Node) int64 { return n.Since + replaceAfter.Milliseconds() }
 
-// canReplaceUnstopped reports whether a container may be replaced although nobody can stop it: it has no
-// data, and its service allows the old and the new one to run together.
+// canReplaceUnstopped reports whether a container may be replaced although it cannot be stopped.
+// That requires that it has no data and that its service lets the old and the new container run at
+// the same time.
 func canReplaceUnstopped(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	return !hasData(v, sv.Spec) && !hasData(v, sv.SpecOf(row)) && !v.StopsFirst(sv.Spec)
 }
 
-// blockedRows are the kept rows that have to move, beyond the number that other nodes can take.
+// blockedRows returns the kept rows that have to move but exceed the capacity of the other nodes.
 func (s replicaSet) blockedRows(v *fsm.State, now int64) []fsm.Container {
 	var moving []fsm.Container
 	for _, row := range s.kept {
@@ -43,7 +45,7 @@ func (s replicaSet) isBlocked(row fsm.Container) bool {
 	return slices.ContainsFunc(s.blocked, func(o fsm.Container) bool { return o.Number == row.Number })
 }
 
-// freeSlots is how many rows of the service can move, given the nodes' labels and scale.per_node.
+// freeSlots returns how many rows of the service can move, given node labels and scale.per_node.
 func (s replicaSet) freeSlots(v *fsm.State) int {
 	perNode, on := s.service.Spec.Scale.PerNode, map[string]int{}
 	for _, row := range s.kept {
@@ -62,22 +64,22 @@ func (s replicaSet) freeSlots(v *fsm.State) int {
 	return max(0, free)
 }
 
-// isEligible reports whether a node can get containers of a service. A suspect node counts, so that
-// a moment of doubt does not call off a move.
+// isEligible reports whether a node can receive containers of a service. Suspect nodes count, so
+// that a brief suspicion does not cancel a move.
 func isEligible(spec fsm.Spec, n fsm.Node) bool {
 	return !isDown(n.Status) && !n.Leaving() && spec.Takes(n)
 }
 
-// whyBlocked says why no node can take the blocked rows of a service, and what to do.
+// whyBlocked explains why no node can take the blocked rows of a service, and what to do about it.
 func whyBlocked(v *fsm.State, sv fsm.Service) string {
 	if !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return isEligible(sv.Spec, n) }) {
 		return noNodeReason(sv.Spec)
 	}
-	return fmt.Sprintf("every other node that may run it is at scale.per_node (%d): add a node, raise scale.per_node, or run fewer containers", sv.Spec.Scale.PerNode)
+	return fmt.Sprintf("every other eligible node is at scale.per_node (%d): add a node, raise scale.per_node, or run fewer containers", sv.Spec.Scale.PerNode)
 }
 
-// DrainObstacles says why containers cannot move off a node that is drained or leaves. It is empty
-// while they are moving. DrainedData covers the containers that stay with their data.
+// DrainObstacles explains why containers cannot move off a node that is drained or leaving. It is
+// empty while they are moving. DrainedData covers the containers that stay with their data.
 func DrainObstacles(v *fsm.State, node string, now int64) string {
 	var reasons []string
 	for _, sv := range v.Services {
@@ -98,7 +100,7 @@ func DrainObstacles(v *fsm.State, node string, now int64) string {
 	return strings.Join(reasons, "; ")
 }
 
-// drainObstaclesSuffix is DrainObstacles as the continuation of a sentence.
+// drainObstaclesSuffix formats DrainObstacles for appending to a message.
 func drainObstaclesSuffix(v *fsm.State, node string, now int64) string {
 	if why := DrainObstacles(v, node, now); why != "" {
 		return "; " + why
@@ -106,7 +108,7 @@ func drainObstaclesSuffix(v *fsm.State, node string, now int64) string {
 	return ""
 }
 
-// moveObstacle says what keeps the rows of a service on a node that they have to leave, or is empty.
+// moveObstacle returns what keeps the rows of a service on a node that they have to leave, or "".
 func (s replicaSet) moveObstacle(v *fsm.State, node string, now int64) string {
 	if slices.ContainsFunc(s.blocked, func(row fsm.Container) bool { return row.Node == node }) {
 		return whyBlocked(v, s.service)
@@ -120,7 +122,7 @@ func (s replicaSet) moveObstacle(v *fsm.State, node string, now int64) string {
 	for _, row := range slices.Concat(s.extra, s.kept) {
 		if row.Node != node && !row.Status && (row.Failures > 0 || !s.mayRecover(row, now)) {
 			why, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
-			return fmt.Sprintf("it waits for %s/%d on %s to become healthy (%s)", row.Service, row.Number, row.Node, why)
+			return fmt.Sprintf("waiting for %s/%d on %s to become healthy (%s)", row.Service, row.Number, row.Node, why)
 		}
 	}
 	if len(s.extra) == 0 {
@@ -129,21 +131,22 @@ func (s replicaSet) moveObstacle(v *fsm.State, node string, now int64) string {
 	return ""
 }
 
-// upcomingReplacement says when a container that still answers on a dead node is replaced, or why not.
+// upcomingReplacement describes when a container that still responds on a dead node will be
+// replaced, or why it will not.
 func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) Pending {
 	n, _ := v.Node(row.Node)
 	name := fmt.Sprintf("%s/%d", row.Service, row.Number)
 	switch {
 	case awaitsNode(v, sv, row) == "" && mustMove(v, sv, row, now):
-		why := fmt.Sprintf("node %s is dead; a container on another node has to be healthy first", n.ID)
+		why := fmt.Sprintf("node %s is dead; a replacement on another node must become healthy first", n.ID)
 		if obstacle := replicaSetOf(v, sv, rebalanceMove{}, now).moveObstacle(v, n.ID, now); obstacle != "" {
 			why = fmt.Sprintf("node %s is dead; %s", n.ID, obstacle)
 		}
 		return Pending{"replace " + name, why, noDueTime}
 	case canReplaceUnstopped(v, sv, row):
-		return Pending{"replace " + name, fmt.Sprintf("unless node %s is back by then", n.ID), replacementDue(n) - now}
+		return Pending{"replace " + name, fmt.Sprintf("unless node %s comes back first", n.ID), replacementDue(n) - now}
 	case hasData(v, sv.Spec) || hasData(v, sv.SpecOf(row)):
-		return Pending{"keep " + name + " on " + n.ID, "its data are there: start orchd on that node", noDueTime}
+		return Pending{"keep " + name + " on " + n.ID, "its data is on that node: start orchd there", noDueTime}
 	}
-	return Pending{"keep " + name + " on " + n.ID, "it has to stop before its replacement starts (rollout.order): start orchd on that node", noDueTime}
+	return Pending{"keep " + name + " on " + n.ID, "it must stop before its replacement starts (rollout.order): start orchd on that node", noDueTime}
 }

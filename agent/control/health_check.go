@@ -10,24 +10,25 @@ import (
 	"orch/fsm"
 )
 
-// errProbeUnavailable is no verdict: the container could not be asked, which is no fault of its own.
-var errProbeUnavailable = errors.New("it could not be asked")
+// errProbeUnavailable means that a health check could not be run, which says nothing about the
+// container.
+var errProbeUnavailable = errors.New("cannot run health check")
 
-// Ended is how a command in a container came to its end.
+// ExecResult is the result of a command that ran in a container.
 type Ended struct {
 	Code   int
-	Output string // the end of it
-	Late   bool   // it was killed, for its time was over
+	Output string // the tail of its output
+	Late   bool   // it timed out and was killed
 }
 
-// checkHealth asks a row once whether it is healthy, in the way that its build says: nil is, an
-// *Unhealthy is not, and any other error says nothing of it.
+// checkHealth runs the health check of a row's build once. It returns nil if the row is healthy and
+// an *Unhealthy if it is not. Any other error means that the result is unknown.
 func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service) error {
 	s := sv.SpecOf(row)
 	n, _ := v.Node(row.Node)
 	switch how := s.HealthType(); {
 	case how != fsm.AskCommand && how != fsm.AskNothing:
-	case isDown(n.Status): // and can not say whether it runs; its port may
+	case isDown(n.Status): // the node cannot report on the container, so try its port
 		s.Health.Type = fsm.AskTCP
 	case how == fsm.AskNothing:
 		return nil
@@ -39,7 +40,7 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 	return c.prober.probe(ctx, c.cfg.DialAddr(v, row), s, c.probeTimeout(sv.Spec))
 }
 
-// runHealthCommand runs the health command of a row of this node.
+// runHealthCommand runs the health command of a row on this node.
 func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, command []string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -49,9 +50,9 @@ func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, comma
 	case err != nil:
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)
 	case end.Late:
-		why = "health.command has not ended within " + timeout.String()
+		why = "health.command timed out after " + timeout.String()
 	case end.Code != 0:
-		why = fmt.Sprintf("health.command ended with %d", end.Code)
+		why = fmt.Sprintf("health.command exited with code %d", end.Code)
 	default:
 		return nil
 	}
@@ -61,7 +62,7 @@ func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, comma
 	return &Unhealthy{Reason: why, Silent: end.Late, responded: !end.Late}
 }
 
-// probeFromOwner has the node of a row ask it.
+// probeFromOwner asks a row's node to run its health check.
 func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.Service) error {
 	margin := opinionMargin
 	if sv.SpecOf(row).HealthType() == fsm.AskCommand {
@@ -80,8 +81,8 @@ func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.
 	return nil
 }
 
-// Probe asks a row of this node whether it is healthy, for the leader: nil is, an *Unhealthy is
-// not, and any other error says nothing of it.
+// Probe runs the health check of a row on this node on behalf of the leader. It returns nil if the
+// row is healthy and an *Unhealthy if it is not. Any other error means that the result is unknown.
 func (c *Control) Probe(ctx context.Context, row fsm.Container) error {
 	v := c.views.View()
 	sv, ok := v.Service(row.Service)
@@ -91,7 +92,7 @@ func (c *Control) Probe(ctx context.Context, row fsm.Container) error {
 	return ignoreMissingDefaultPath(c.checkHealth(ctx, v, row, sv))
 }
 
-// ignoreMissingDefaultPath makes a container healthy that only lacks a path which nobody has promised.
+// ignoreMissingDefaultPath treats a 404 for the default health path as healthy.
 func ignoreMissingDefaultPath(err error) error {
 	if unhealthy := (*Unhealthy)(nil); errors.As(err, &unhealthy) && unhealthy.defaultPathMissing {
 		return nil

@@ -11,21 +11,21 @@ import (
 	"orch/fsm"
 )
 
-// healthChecker is the loop that probes every container each interval, and proposes the
-// verdicts and relaunches that follow. One goroutine owns the watches.
+// healthChecker is the loop that probes every container at each interval and proposes the resulting
+// status changes and restarts. A single goroutine owns the watches.
 type healthChecker struct {
 	*leaderTerm
 	watches            map[rowKey]*rowWatch
 	results            chan probeResult
-	inFlight           int // probes and questions on their way; each sends one result
+	inFlight           int // probes and second opinions in flight; each sends one result
 	round              uint64
-	roundStart         time.Time // of this round
-	firstRoundRecorded bool      // the first round of the term has been noted
+	roundStart         time.Time // start of the current round
+	firstRoundRecorded bool      // the "polled" event of this term has been committed
 	tasks              sync.WaitGroup
 	defaultPaths       defaultPathBuilds
 }
 
-// probeResult of a probe, or of a question to the owner (asked).
+// probeResult is the result of a probe or, if isOpinion is set, the owning node's second opinion.
 type probeResult struct {
 	key       rowKey
 	err       error
@@ -40,7 +40,7 @@ func newHealthChecker(t *leaderTerm) *healthChecker {
 func (h *healthChecker) run(ctx context.Context) error {
 	changed, unsubscribe := h.views.Subscribe()
 	defer unsubscribe()
-	// Tasks end with ctx; the channel has room for each of them.
+	// Probes end when ctx is done. They never block on results, which has a slot for each of them.
 	ctx, cancel := context.WithCancel(ctx)
 	defer h.tasks.Wait()
 	defer cancel()
@@ -77,8 +77,8 @@ func (h *healthChecker) drainResults() {
 	}
 }
 
-// pass brings the watches in step with the table, starts what is due and proposes
-// what has been seen. It returns the time until something is due next.
+// pass syncs the watches with the state, starts the probes that are due, and proposes actions for
+// the results so far. It returns the time until the next pass is due.
 func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 	now, v := time.Now(), h.views.View()
 	h.syncWatches(v, now)
@@ -99,7 +99,7 @@ func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 	return h.nextWakeup(v, time.Now(), h.cfg.Now()), nil
 }
 
-// syncWatches starts to watch new generations at once and forgets old ones.
+// syncWatches starts watching new generations immediately and drops the watches of old ones.
 func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 	live := make(map[rowKey]bool, len(v.Containers))
 	for _, row := range v.Containers {
@@ -114,7 +114,7 @@ func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 			h.watches[k] = w
 		}
 		if n, _ := v.Node(row.Node); isDown(n.Status) != w.nodeDown {
-			w.nodeDown, w.next = !w.nodeDown, now // do its containers live on?
+			w.nodeDown, w.next = !w.nodeDown, now // check now whether its containers still respond
 		}
 		w.row = row
 		w.state.Was = w.state.Was || row.Status || row.Silent != 0
@@ -126,7 +126,7 @@ func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 	}
 }
 
-// startProbes begins the probes that are due, and the questions that a verdict waits for.
+// startProbes starts the probes that are due and the second opinions that a decision depends on.
 func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.Time) {
 	for _, row := range h.probeOrder(v) {
 		w := h.watches[rowKeyOf(row)]
@@ -151,8 +151,8 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 	}
 }
 
-// probeOrder are the rows that are watched. Where not all can be probed at once the one that is due
-// for longest comes first: else those that say nothing would keep the others from being asked.
+// probeOrder returns the watched rows. If they cannot all be probed at once, the most overdue come
+// first. Otherwise unresponsive containers would starve the rest.
 func (h *healthChecker) probeOrder(v *fsm.State) []fsm.Container {
 	rows := slices.DeleteFunc(slices.Clone(v.Containers), func(row fsm.Container) bool { return h.watches[rowKeyOf(row)] == nil })
 	if len(rows) > maxProbes {
@@ -169,7 +169,7 @@ func (h *healthChecker) spawn(w *rowWatch, run func() probeResult) {
 	h.tasks.Go(func() { h.results <- run() })
 }
 
-// secondOpinion has the owner probe a row. The leader's own rows it probes once more itself.
+// secondOpinion asks the owning node to probe a row. The leader probes its own rows again itself.
 func (h *healthChecker) secondOpinion(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service) ownerOpinion {
 	var err error
 	if row.Node == h.cfg.Node {
@@ -195,7 +195,7 @@ func (h *healthChecker) handleResult(r probeResult) {
 	w.busy = false
 	if r.isOpinion {
 		w.state.Owner = r.owner
-		h.cfg.Logger.Info("second opinion", "service", r.key.service, "number", r.key.number, "owner", w.row.Node, "agrees", r.owner == ownerAgrees, "answered", r.owner != ownerUnreachable, "reason", w.state.Reason)
+		h.cfg.Logger.Info("received second opinion on failed health check", "service", r.key.service, "number", r.key.number, "owner", w.row.Node, "agrees", r.owner == ownerAgrees, "answered", r.owner != ownerUnreachable, "reason", w.state.Reason)
 		return
 	}
 	now, next := time.Now(), h.roundStart.Add(h.cfg.Interval)
@@ -218,14 +218,14 @@ func (h *healthChecker) handleResult(r probeResult) {
 	}
 	h.metrics.probes.WithLabelValues(verdict).Inc()
 	if changed {
-		h.cfg.Logger.Info("probe changed", "service", r.key.service, "number", r.key.number, "owner", w.row.Node, "verdict", verdict, "reason", w.state.Reason)
+		h.cfg.Logger.Info("health check result changed", "service", r.key.service, "number", r.key.number, "owner", w.row.Node, "verdict", verdict, "reason", w.state.Reason)
 	}
 	if w.reprobe {
 		w.next = now
 	}
 }
 
-// handleSuspect makes a row due, though not more often than fastProbeInterval.
+// handleSuspect makes a row due for a probe, at most once per fastProbeInterval.
 func (h *healthChecker) handleSuspect(k rowKey) {
 	w := h.watches[k]
 	if w == nil {
@@ -245,8 +245,8 @@ func (h *healthChecker) observations() map[rowKey]probeState {
 	return out
 }
 
-// nextWakeup is the time until a probe is due, a hold or a back-off ends, or the next
-// round begins.
+// nextWakeup returns the time until a probe is due, a hold or backoff expires, or the next round
+// starts.
 func (h *healthChecker) nextWakeup(v *fsm.State, now time.Time, stamp int64) time.Duration {
 	next := h.roundStart.Add(h.cfg.Interval)
 	soonest := func(t time.Time) {
@@ -270,9 +270,9 @@ func (h *healthChecker) nextWakeup(v *fsm.State, now time.Time, stamp int64) tim
 	return max(0, next.Sub(now))
 }
 
-// recordFirstRound writes down, once a term, that the leader has probed every container
-// that runs: until then what it shows is its predecessor's word. Before there is a
-// cluster nothing is written: its ID is the first thing in the log.
+// recordFirstRound commits an event, once per term, when the leader has probed every running
+// container. Until then the health in the state comes from the previous leader. Nothing is written
+// before the cluster exists, because the cluster ID must be the first entry in the log.
 func (h *healthChecker) recordFirstRound(ctx context.Context) error {
 	if h.firstRoundRecorded || h.views.View().ClusterID == "" {
 		return nil
@@ -284,7 +284,7 @@ func (h *healthChecker) recordFirstRound(ctx context.Context) error {
 	}
 	note := fsm.Note{
 		ID: fmt.Sprintf("polled-%s-%d", h.cfg.Node, h.leaderTerm.startIndex), What: "polled", Node: h.cfg.Node,
-		Reason: fmt.Sprintf("the new leader has probed every container once: %d", len(h.watches)),
+		Reason: fmt.Sprintf("the new leader has checked the health of all containers (%d)", len(h.watches)),
 	}
 	resolved, err := h.propose(ctx, Action{note, "first round"})
 	h.firstRoundRecorded = resolved

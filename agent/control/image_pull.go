@@ -9,21 +9,22 @@ import (
 	"orch/fsm"
 )
 
-// newNodePullWait is how long nodes are waited for that do not run a service yet: one that has just
-// joined may have much to fetch.
+// newNodePullWait is how long a rollout waits for the image on nodes that do not run the service
+// yet. It is short because a node that has just joined may have a lot to pull.
 const newNodePullWait = 10 * time.Second
 
-// pullProgress is how far the image of a service's newest revision is.
+// pullProgress describes how far the image of a service's newest revision has been distributed.
 type pullProgress struct {
-	// waitReason it does not begin yet; empty once every node has the image that runs the service, but
-	// for those that can not get it.
+	// waitReason says why the rollout cannot start yet. It is empty once every node that runs the
+	// service either has the image or has failed to pull it.
 	waitReason string
-	// available node has it; failed: none does, and none can get it.
+	// available is true if some node has the image. failed is true if no node has it and none can
+	// pull it.
 	available, failed bool
 }
 
-// pullProgressOf says how far the newest image of a service is. Nothing that runs is replaced
-// before every node has it that runs the service; the others are waited for a moment.
+// pullProgressOf returns the pull progress of a service's newest image. No running container is
+// replaced until every node that runs the service has the image. Other nodes get newNodePullWait.
 func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 	image, tracked := v.Image(sv.Newest().ImageKey())
 	if !tracked {
@@ -43,15 +44,15 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 			s.available, s.failed = true, false
 			continue
 		}
-		if c.Failed && !(runs[n.ID] && hasData(v, sv.Spec)) { // where its data are it has to be
-			failure = fmt.Sprintf("no node can get its image; %s: %s", n.ID, c.Reason)
+		if c.Failed && !(runs[n.ID] && hasData(v, sv.Spec)) { // the node with the service's data must get the image
+			failure = fmt.Sprintf("no node can pull the image; %s: %s", n.ID, c.Reason)
 			continue
 		}
 		s.failed = false
 		if otherWait != "" && (s.waitReason != "" || !runs[n.ID]) {
 			continue
 		}
-		why := fmt.Sprintf("its image is on its way; %s: %s", n.ID, reasonOrDefault(c.Reason))
+		why := fmt.Sprintf("waiting for the image; %s: %s", n.ID, reasonOrDefault(c.Reason))
 		if runs[n.ID] {
 			s.waitReason = cmp.Or(s.waitReason, why)
 		}
@@ -66,11 +67,11 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 	return s
 }
 
-// schedulable says whether a node counts for where an image is.
+// schedulable reports whether a node is alive and is neither drained nor leaving.
 func schedulable(n fsm.Node) bool { return n.Status == fsm.NodeAlive && !n.Leaving() }
 
-// addNodesWithoutImage adds the nodes without the newest image of a service to those that can not run it,
-// where another node has it.
+// addNodesWithoutImage marks nodes that lack a service's newest image as unfit for that service,
+// provided that another node has the image.
 func addNodesWithoutImage(v *fsm.State, out map[nodeService]int64) {
 	for _, sv := range v.Services {
 		image, tracked := v.Image(sv.Newest().ImageKey())

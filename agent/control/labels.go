@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// labelMismatches are the nodes that do not have the labels that a service asks for.
+// labelMismatches returns the pairs of node and service for which the node lacks a required label.
 func labelMismatches(v *fsm.State) map[nodeService]bool {
 	out := map[nodeService]bool{}
 	for _, sv := range v.Services {
@@ -21,8 +21,8 @@ func labelMismatches(v *fsm.State) map[nodeService]bool {
 	return out
 }
 
-// violatesLabels says whether a row is on a node that its service does not ask for, while there is one
-// that it does. What has a volume stays with its data.
+// violatesLabels reports whether a row's node lacks the labels that its service requires while
+// another node has them. Rows with volumes stay with their data.
 func violatesLabels(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
 	if sv.Spec.Takes(n) || hasData(v, sv.Spec) {
@@ -33,15 +33,15 @@ func violatesLabels(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	})
 }
 
-// noNodeReason says what a service waits for that has no node to go to.
+// noNodeReason explains what a service is waiting for when no node can run it.
 func noNodeReason(s fsm.Spec) string {
 	if len(s.Nodes) == 0 {
-		return "it waits for a node that is alive and not drained: start one, or 'orchctl undrain' one"
+		return "waiting for a node that is alive and not drained: start one, or run 'orchctl undrain'"
 	}
 	var want []string
 	for k, v := range s.Nodes {
 		want = append(want, k+"="+v)
 	}
 	slices.Sort(want)
-	return fmt.Sprintf("it waits for a node that is alive, not drained and labelled %s: start one, or 'orchctl label' one", strings.Join(want, " "))
+	return fmt.Sprintf("waiting for a node that is alive, not drained and labelled %s: start one, or run 'orchctl label'", strings.Join(want, " "))
 }

@@ -2,98 +2,100 @@ package control
 
 import "time"
 
-// Limits of control. Each bounds one queue, fan-out, wait or pass.
+// Each limit bounds one queue, fan-out, wait or pass.
 const (
-	// defaultInterval is the time between two probes of a container: the original
-	// orchestrator's.
+	// defaultInterval is the time between health checks of a container, as in the original
+	// orchestrator.
 	defaultInterval = time.Second
-	// reapAfter is how long a node may be dead before it loses its vote, and what still
-	// runs on it its place: a day, so that no night of repairs costs a quorum.
+	// reapAfter is how long a node may be dead before it is removed as a voter and whatever still
+	// runs on it is replaced. It is a day so that an overnight repair does not cost a quorum.
 	reapAfter = 24 * time.Hour
-	// replaceAfter is how long a node may be dead before the containers that still answer there are
-	// replaced. It is far longer than a restart of orchd, which must replace nothing.
+	// replaceAfter is how long a node may be dead before containers that still respond there are
+	// replaced. It is much longer than a restart of orchd, which must not replace anything.
 	replaceAfter = 2 * time.Minute
-	// defaultStableTime is how long a new member must have been fit without a break until
-	// it gets its vote: of three voters one that comes and goes stops every write. On
-	// one network two seconds are several elections; agent takes it from the profile.
+	// defaultStableTime is how long a new member must be continuously healthy before it becomes a
+	// voter, because a flapping member among three voters can stop all writes. On a LAN, two
+	// seconds cover several elections. The agent overrides it from the profile.
 	defaultStableTime = 2 * time.Second
-	// lagLimit is how long a member may take to apply what the leader had applied, and
-	// still count as one that acknowledges: several times what an idle follower hears
-	// late of a commit on the slowest profile (0.4 s).
+	// lagLimit is how long a member may take to reach the leader's applied index and still count as
+	// healthy. It is several times the delay with which an idle follower learns of a commit on the
+	// slowest profile (0.4 s).
 	lagLimit = 2 * time.Second
 
-	// maxProbes at once, each a goroutine and a connection: as many as a service
-	// may have containers, so that a round in which none answers still fits into
-	// one interval.
+	// maxProbes limits concurrent probes, each of which uses a goroutine and a connection. It
+	// matches the maximum size of a service, so that a round in which no container responds still
+	// fits in one interval.
 	maxProbes = 512
-	// maxSuspects waiting for a probe; what does not fit is found by the next round.
+	// maxSuspects limits the queue of suspected rows. The rest are probed in the next round.
 	maxSuspects = 256
-	// maxActions of one pass: a cluster that restarts does it in steps, and a
-	// wrong plan is seen before it is done.
+	// maxActions limits the actions of one pass, so that a cluster restarts in steps and a bad plan
+	// is noticed before it is complete.
 	maxActions = 64
 
-	// fastProbeInterval is the time between probes of a container that has not answered
-	// yet, and the least between two probes of a suspect: short against a start of 0.2 s.
+	// fastProbeInterval is the time between probes of a starting container, and the minimum time
+	// between probes of a suspected one. It is short compared with a start of 0.2 s.
 	fastProbeInterval = 30 * time.Millisecond
-	// firstProbeInterval is that time at first, when most begin to listen; it grows by 1 ms a probe.
+	// firstProbeInterval is the initial time between probes of a starting container, when most
+	// start listening. It grows by 1 ms per probe.
 	firstProbeInterval = 4 * time.Millisecond
-	// dialTimeout bounds the connecting: a removed container's bridge address says
-	// nothing for 3 s, and a machine on the same network answers within a few ms.
+	// dialTimeout limits connecting. The bridge address of a removed container takes 3 s to fail,
+	// while a host on the same network responds within a few ms.
 	dialTimeout = 500 * time.Millisecond
-	// failureHold is how long a silence waits for the others of its round: those that
-	// began together time out together, give or take some scheduling.
+	// failureHold is how long a probe that got no response waits for the others in its round.
+	// Probes that started together time out together, apart from scheduling delays.
 	failureHold = 50 * time.Millisecond
-	// opinionMargin is the time for the way of a question to the owner and back,
-	// beside the probe it asks for.
+	// opinionMargin is the round-trip time allowed for a second opinion, on top of the probe's
+	// timeout.
 	opinionMargin = 250 * time.Millisecond
-	// commandMargin is the same for a command, which has to be started, and ended when it is late.
+	// commandMargin is opinionMargin for health commands, which must be started and, on timeout,
+	// killed.
 	commandMargin = 2 * time.Second
-	// fastCommandInterval is fastProbeInterval for a command, which costs a tenth of a second of a core.
+	// fastCommandInterval is fastProbeInterval for health commands, which cost about 0.1 s of CPU
+	// each.
 	fastCommandInterval = 500 * time.Millisecond
-	// minMassFailure is the least number of rows of which more than half failing
-	// looks like a fault of the one who probes.
+	// minMassFailure is the smallest number of rows for which a failing majority suggests that the
+	// prober is at fault.
 	minMassFailure = 3
 
-	// proposeTimeout bounds one command; the next pass proposes again.
+	// proposeTimeout limits one proposal. The next pass proposes it again.
 	proposeTimeout = 3 * time.Second
-	// commitLimit is how long nothing may be committed until the term is given up:
-	// a leader that cannot commit is none.
+	// commitLimit is how long commits may fail before the leader gives up its term.
 	commitLimit = 5 * time.Second
-	// barrierTimeout bounds the catching up of a new leader.
+	// barrierTimeout limits how long a new leader takes to catch up.
 	barrierTimeout = 10 * time.Second
-	// transferTimeout bounds the handing over of leadership.
+	// transferTimeout limits a leadership transfer.
 	transferTimeout = 5 * time.Second
-	// minTermRetry and maxTermRetry bound the wait before a term is tried again where
-	// leadership could not be moved (a node alone, for one).
+	// minTermRetry and maxTermRetry bound the wait before a failed term is retried when leadership
+	// could not be transferred, for example in a single-node cluster.
 	minTermRetry = time.Second
 	maxTermRetry = 30 * time.Second
 
-	// drainInterval is the time between two looks at what is still in flight:
-	// short, for a scale-down ends with the last answer.
+	// drainInterval is the time between checks for in-flight requests. It is short so that a
+	// scale-down finishes soon after the last response.
 	drainInterval = 100 * time.Millisecond
-	// reportTimeout bounds the question to one node. One that does not answer holds
-	// up a drain until its deadline, or until it is known to be dead.
+	// reportTimeout limits the status request to one node. A node that does not respond delays a
+	// drain until the deadline, or until the node is marked dead.
 	reportTimeout = 500 * time.Millisecond
-	// catchUpInterval is the time between two questions to the members while a change
-	// of them is due: a follower hears of a commit within twice of it.
+	// catchUpInterval is the time between status requests to members while a membership change is
+	// due. A follower learns of a commit within two intervals.
 	catchUpInterval = 100 * time.Millisecond
-	// suspectAfter is how long gossip must doubt a node until the table says so:
-	// shorter doubts are the noise of a busy machine.
+	// suspectAfter is how long gossip must suspect a node before the state says so. Shorter
+	// suspicions are noise from a busy host.
 	suspectAfter = time.Second
-	// absentAfter is how long gossip may not know a node of the table before its
-	// silence counts as a death: a new leader's gossip has to meet it first.
+	// absentAfter is how long a node may be unknown to gossip before it counts as dead. A new
+	// leader needs this time to discover it.
 	absentAfter = 3 * time.Second
-	// maxOrders of certificates go on at once: a hundred names are done in some minutes, and
-	// one whose server hangs holds up nothing.
+	// maxOrders limits concurrent certificate orders. A hundred names take a few minutes, and one
+	// hung order does not block the others.
 	maxOrders = 4
-	// orderTimeout bounds one order; a server answers within seconds.
+	// orderTimeout limits one order. Servers normally respond within seconds.
 	orderTimeout = 3 * time.Minute
-	// presentTimeout is how long an order waits for nodes that do not say that they answer for
-	// it: the server may ask another.
+	// presentTimeout is how long an order waits for all nodes to serve its challenge. It continues
+	// after that, because the server may contact another node.
 	presentTimeout = 5 * time.Second
-	// certificateInterval is the longest time between two looks at certificates.
+	// certificateInterval is the maximum time between certificate checks.
 	certificateInterval = time.Hour
-	// launchLimit is how long, beside its start time-out, a node may take to begin
-	// with a row until the row is tried elsewhere.
+	// launchLimit is how long a node may take to start a row, on top of the start timeout, before
+	// the row is moved to another node.
 	launchLimit = time.Minute
 )

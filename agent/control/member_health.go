@@ -8,17 +8,17 @@ import (
 	"orch/fsm"
 )
 
-// memberHealth is whether a member of Raft can acknowledge what the leader writes: gossip
-// takes it for alive, its API answers, its disk takes writes, the leader's heartbeats
-// reach it by its own word and by the leader's, and what it has applied moves with the leader's. Its zero value is "not
-// known yet", which counts as not.
+// memberHealth describes whether a Raft member can acknowledge the leader's writes. A member is
+// healthy if gossip reports it alive, its API responds, its disk accepts writes, both it and the
+// leader report that heartbeats arrive, and its applied index keeps up with the leader's. The zero
+// value means unknown, which counts as unhealthy.
 type memberHealth struct {
 	Fit     bool
-	For     time.Duration // without a break, as far as this term has looked
+	For     time.Duration // how long it has been continuously healthy in this term
 	Applied uint64
 }
 
-// assumeAllHealthy is fit: what would be done if it were so.
+// assumeAllHealthy reports every member as healthy, to find out what would be planned in that case.
 func assumeAllHealthy(list []Voter) map[string]memberHealth {
 	out := map[string]memberHealth{}
 	for _, m := range list {
@@ -27,15 +27,15 @@ func assumeAllHealthy(list []Voter) map[string]memberHealth {
 	return out
 }
 
-// memberProgress is what this term has seen of a member's fitness.
+// memberProgress tracks the health of a Raft member during this term.
 type memberProgress struct {
-	targetIndex  uint64    // index that it is to reach next
-	targetSetAt  time.Time // since when it is to
+	targetIndex  uint64    // next index that it must reach
+	targetSetAt  time.Time // when targetIndex was set
 	applied      uint64
-	healthySince time.Time // since when it has been fit; zero while it is not
+	healthySince time.Time // zero while it is unhealthy
 }
 
-// update takes a member's report; leader is what the leader had applied before it asked.
+// update records a member's report. leader is the leader's applied index from before the request.
 func (f *memberProgress) update(r Report, unreachable bool, leader uint64, now time.Time) {
 	f.applied = r.Applied
 	if f.targetIndex == 0 {
@@ -55,8 +55,8 @@ func (f *memberProgress) update(r Report, unreachable bool, leader uint64, now t
 	}
 }
 
-// checkMembers asks the members how they are, all at once. The leader itself is fit: a
-// fence would have ended its term.
+// checkMembers queries all members concurrently. The leader counts as healthy, because its term
+// would have ended if it were fenced.
 func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []Voter) map[string]memberHealth {
 	unreachable, old := r.voters.Silent(), r.progress
 	r.progress = map[string]*memberProgress{}

@@ -23,7 +23,8 @@ const (
 type memoryUse struct {
 	total map[string]int64 // 0 if the node has not reported it
 	kept  map[string]int64
-	// extra is that of stand-ins. They count only for other stand-ins, since they are about to go.
+	// extra is the memory of stand-ins. It counts only when placing other stand-ins, because they
+	// are temporary.
 	extra map[string]int64
 }
 
@@ -35,7 +36,7 @@ func newMemoryUse(v *fsm.State) memoryUse {
 	return m
 }
 
-// addService adds the rows of a service, each with limit.
+// addService adds limit for each row of a service.
 func (m memoryUse) addService(s replicaSet, limit int64) {
 	for _, row := range s.kept {
 		m.add(targetNode(row), limit, false)
@@ -53,7 +54,7 @@ func (m memoryUse) add(node string, limit int64, standIn bool) {
 	}
 }
 
-// fit rates a node for one more container. A node of unknown size has room.
+// fit rates a node for one more container. A node of unknown size always has capacity.
 func (m memoryUse) fit(node string, limit int64, standIn bool) memoryFit {
 	used, total := m.kept[node], m.total[node]
 	if standIn {
@@ -68,9 +69,9 @@ func (m memoryUse) fit(node string, limit int64, standIn bool) memoryFit {
 	return tooSmall
 }
 
-// allowsRebalance reports whether a container may move only to even out the numbers of containers.
-// The target needs room, unless the source is at least as overcommitted as the target will be:
-// that keeps small machines balanced, where default limits leave room on no node.
+// allowsRebalance reports whether a container may move only to even out container counts. The
+// target needs free capacity, unless the source is at least as overcommitted as the target will be.
+// That exception keeps small machines balanced, where the default limits overcommit every node.
 func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
 	switch fit := m.fit(to, limit, false); {
 	case fit == hasCapacity:
@@ -81,8 +82,9 @@ func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
 	return (m.kept[to]+limit)*m.total[from] <= m.kept[from]*m.total[to]
 }
 
-// nodeWithMoreMemory finds a node with room for a row whose update raises its memory limit beyond what its
-// own node has left. Nothing else moves a running container because of memory.
+// nodeWithMoreMemory finds a node with capacity for a row whose update raises its memory limit
+// beyond what its current node has left. This is the only case in which memory moves a running
+// container.
 func (p *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (string, bool) {
 	limit := sv.Spec.Resources.MemoryMiB
 	if limit <= sv.SpecOf(row).Resources.MemoryMiB || p.memory.fit(row.Node, 0, false) == hasCapacity || hasData(p.view, sv.Spec) {
@@ -97,8 +99,8 @@ func (p *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (strin
 	return node, ok
 }
 
-// MemoryNotes says which nodes are overcommitted, and whose containers the other nodes could not
-// hold if it were lost. Only explicit limits count.
+// MemoryNotes reports nodes that are overcommitted, and nodes whose containers would not fit on the
+// others if they failed. Only explicit limits count.
 func MemoryNotes(v *fsm.State) (notes []string) {
 	m, movable := newMemoryUse(v), map[string][]fsm.Spec{}
 	for _, sv := range v.Services {
@@ -129,8 +131,9 @@ func MemoryNotes(v *fsm.State) (notes []string) {
 	return notes
 }
 
-// servicesWithoutCapacity packs the containers of a lost node onto the others, the largest first, and returns
-// the services of those that are left over. One that no other node may run is not about memory.
+// servicesWithoutCapacity packs the containers of a lost node onto the other nodes, largest first,
+// and returns the services of those that do not fit. Containers that no other node may run are
+// ignored, because memory is not their problem.
 func (m memoryUse) servicesWithoutCapacity(v *fsm.State, lost string, containers []fsm.Spec) (services []string) {
 	m.kept = maps.Clone(m.kept)
 	slices.SortStableFunc(containers, func(a, b fsm.Spec) int { return cmp.Compare(b.Resources.MemoryMiB, a.Resources.MemoryMiB) })

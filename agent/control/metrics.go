@@ -2,7 +2,7 @@ package control
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metrics of the leader; on other nodes they stand still.
+// metrics are updated only on the leader.
 type metrics struct {
 	leading prometheus.Gauge
 	failed  prometheus.Counter
@@ -12,10 +12,10 @@ type metrics struct {
 
 func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
-		leading: prometheus.NewGauge(prometheus.GaugeOpts{Name: "orch_control_leading", Help: "1 while this node leads."}),
-		failed:  prometheus.NewCounter(prometheus.CounterOpts{Name: "orch_control_terms_failed_total", Help: "Terms that a fault of a loop has ended."}),
-		probes:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "orch_control_probes_total", Help: "Probes of containers, by verdict."}, []string{"verdict"}),
-		actions: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "orch_control_actions_total", Help: "Commands that the leader's plans asked for, by outcome."}, []string{"command", "outcome"}),
+		leading: prometheus.NewGauge(prometheus.GaugeOpts{Name: "orch_control_leading", Help: "Whether this node is the leader (1) or not (0)."}),
+		failed:  prometheus.NewCounter(prometheus.CounterOpts{Name: "orch_control_terms_failed_total", Help: "Number of leadership terms that ended because a control loop failed."}),
+		probes:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "orch_control_probes_total", Help: "Number of container health checks, by verdict."}, []string{"verdict"}),
+		actions: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "orch_control_actions_total", Help: "Number of commands proposed by the leader's control loops, by outcome."}, []string{"command", "outcome"}),
 	}
 	if r != nil {
 		r.MustRegister(m.leading, m.failed, m.probes, m.actions)

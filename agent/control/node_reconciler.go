@@ -10,21 +10,20 @@ import (
 	"orch/fsm"
 )
 
-// nodeReconciler is the loop that keeps the table of nodes and Raft's configuration in step
-// with who is there.
+// nodeReconciler is the loop that keeps the node list and the Raft configuration in sync with the
+// nodes that are alive.
 type nodeReconciler struct {
 	*leaderTerm
-	absentSince map[string]time.Time // since when gossip has not known a node of the table
-	progress   map[string]*memberProgress     // of Raft's members, while a change of them is due
-	failing map[string]bool      // changes of members that have failed, by what they are
+	absentSince map[string]time.Time       // since when each node has been unknown to gossip
+	progress    map[string]*memberProgress // by Raft member, while a membership change is due
+	failing     map[string]bool            // failed membership changes, by description
 }
 
-// nodeObservation is what is known of a node in one pass.
+// nodeObservation is what one pass knows about a node.
 type nodeObservation struct {
 	Gossip string        // alive, suspect, dead, left or absent
-	For    time.Duration // how long it has said so; absent: in this term
-	// Answers: its API answers; asked only where gossip does not say what the table
-	// says.
+	For    time.Duration // time in that gossip status; for absent, only this term counts
+	// APIResponds is checked only if gossip disagrees with the state.
 	Answers bool
 }
 
@@ -32,7 +31,9 @@ func newNodeReconciler(t *leaderTerm) *nodeReconciler {
 	return &nodeReconciler{leaderTerm: t, absentSince: map[string]time.Time{}, failing: map[string]bool{}}
 }
 
-func (r *nodeReconciler) run(ctx context.Context) error { return r.runPasses(ctx, r.members.Kick, r.pass) }
+func (r *nodeReconciler) run(ctx context.Context) error {
+	return r.runPasses(ctx, r.members.Kick, r.pass)
+}
 
 func (r *nodeReconciler) pass(ctx context.Context) (time.Duration, error) {
 	v := r.views.View()
@@ -42,14 +43,15 @@ func (r *nodeReconciler) pass(ctx context.Context) (time.Duration, error) {
 	changed, err := r.changeMembership(ctx)
 	switch {
 	case changed:
-		return fastProbeInterval, err // the next step may follow
+		return fastProbeInterval, err // another change may be due
 	case len(r.progress) > 0:
-		return catchUpInterval, err // a change waits for members to be fit
+		return catchUpInterval, err // a change is waiting for members to become healthy
 	}
 	return r.cfg.Interval, err
 }
 
-// observeNodes asks gossip about every node, and the node itself where gossip brings news.
+// observeNodes reads the gossip status of every node, and contacts those for which it differs from
+// the state.
 func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[string]nodeObservation {
 	now := time.Now()
 	members := map[string]Member{}
@@ -93,8 +95,8 @@ func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[str
 	return out
 }
 
-// needsConfirmation says whether gossip tells something of a node that the table does not have,
-// and that needs a second witness.
+// needsConfirmation reports whether gossip disagrees with a node's recorded status in a way that a
+// request to the node must confirm.
 func (s nodeObservation) needsConfirmation(status fsm.NodeStatus) bool {
 	switch s.Gossip {
 	case "alive":
@@ -105,16 +107,16 @@ func (s nodeObservation) needsConfirmation(status fsm.NodeStatus) bool {
 	return status != fsm.NodeDead
 }
 
-// changeMembership makes one change of Raft's members, if any is due. One that fails is logged
-// once, and tried again after the others.
+// changeMembership makes at most one change to the Raft configuration. A change that fails is
+// logged once and retried after the others.
 func (r *nodeReconciler) changeMembership(ctx context.Context) (changed bool, err error) {
 	v := r.views.View()
 	list, err := r.voters.Voters()
 	if err != nil {
-		r.recordFailure(ctx, "read the list of voters", err)
+		r.recordFailure(ctx, "read Raft configuration", err)
 		return false, nil
 	}
-	if !r.changeDue(v, list) { // members are asked only when it matters
+	if !r.changeDue(v, list) { // query members only when a change is due
 		r.progress, r.failing = nil, map[string]bool{}
 		return false, nil
 	}
@@ -124,7 +126,7 @@ func (r *nodeReconciler) changeMembership(ctx context.Context) (changed bool, er
 		err := r.applyChange(ctx, v, c)
 		if err == nil {
 			delete(r.failing, c.describe())
-			r.cfg.Logger.Info("members changed", "change", string(c.kind), "member", c.node, "reason", c.reason)
+			r.cfg.Logger.Info("changed Raft membership", "change", string(c.kind), "member", c.node, "reason", c.reason)
 			return true, nil
 		}
 		r.recordFailure(ctx, c.describe(), err)
@@ -132,7 +134,7 @@ func (r *nodeReconciler) changeMembership(ctx context.Context) (changed bool, er
 	return false, nil
 }
 
-// changeDue says whether there would be something to do if every member were fit.
+// changeDue reports whether there would be a change to make if every member were healthy.
 func (r *nodeReconciler) changeDue(v *fsm.State, list []Voter) bool {
 	return len(planVoters(v, list, assumeAllHealthy(list), r.cfg)) > 0
 }
@@ -162,7 +164,7 @@ var errUncommitted = errors.New("not committed")
 
 func (r *nodeReconciler) recordFailure(ctx context.Context, what string, err error) {
 	if !r.failing[what] && ctx.Err() == nil {
-		r.cfg.Logger.Warn("members not changed; trying again", "change", what, "reason", err)
+		r.cfg.Logger.Warn("failed to change Raft membership, retrying", "change", what, "reason", err)
 	}
 	r.failing[what] = true
 }

@@ -8,21 +8,21 @@ import (
 	"orch/fsm"
 )
 
-// Pending is something that will happen by itself. DueMS is 0 where it waits for
-// something other than time; Reason says for what.
+// Pending is something that the cluster will do automatically. DueMS is 0 if it is waiting for a
+// condition instead of a time, and Reason then names the condition.
 type Pending struct {
 	What   string `json:"what"`
 	Reason string `json:"reason"`
 	DueMS  int64  `json:"due_in_ms"`
 }
 
-// noDueTime marks what no clock decides.
+// noDueTime is the DueMS of something that waits for a condition.
 const noDueTime = 0
 
-// Upcoming says what will happen next and when, as any node can tell from its
-// view: back-offs, drains, the next scale-down, nodes that are dead or leave. What
-// is due first stands first. unable are the nodes that can acknowledge nothing, as far
-// as is known: without a majority no vote is taken, however long a node is dead.
+// Upcoming lists what will happen next and when, soonest first: backoffs, drains, the next
+// scale-down, and the removal of dead or leaving nodes. Any node can compute it from its view.
+// unable holds the nodes that are known to be unable to acknowledge writes. Without a majority no
+// voter is removed, however long it has been dead.
 func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 	out := append([]Pending{}, upcomingVolumes(v, now)...)
 	for _, row := range v.Containers {
@@ -50,11 +50,12 @@ func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 	return out
 }
 
-// Stalled is what is upcoming while no leader can do it: no clock decides then.
+// MarkLeaderless adjusts a list from Upcoming for a cluster without a leader, in which nothing has
+// a due time.
 func Stalled(list []Pending) []Pending {
 	for i := range list {
 		list[i].DueMS = noDueTime
-		list[i].Reason = "waits for a leader; " + list[i].Reason
+		list[i].Reason = "waiting for a leader; " + list[i].Reason
 	}
 	return list
 }
@@ -67,11 +68,11 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	case row.Desired != fsm.Running && isDown(n.Status) && stopUnconfirmed(v, row):
 		return Pending{"stop " + name, awaitsNode(v, sv, row), noDueTime}, true
 	case row.Desired == fsm.Stopped:
-		return Pending{}, false // its node is about to
+		return Pending{}, false // its node is about to stop it
 	case row.Desired == fsm.Draining && row.NextNode != "":
-		return Pending{"begin " + name + " anew on " + row.NextNode, row.Reason + "; at the latest, when requests are still in flight", max(0, row.DrainDeadline-now)}, true
+		return Pending{"restart " + name + " on " + row.NextNode, row.Reason + "; sooner if no requests are in flight", max(0, row.DrainDeadline-now)}, true
 	case row.Desired == fsm.Draining:
-		return Pending{"stop " + name, row.Reason + "; at the latest, when requests are still in flight", max(0, row.DrainDeadline-now)}, true
+		return Pending{"stop " + name, row.Reason + "; sooner if no requests are in flight", max(0, row.DrainDeadline-now)}, true
 	case row.Silent != 0 && !isDown(n.Status) && row.Observed == fsm.Running:
 		return upcomingUnresponsive(sv, row, now), true
 	case v.Degraded(row):
@@ -81,12 +82,12 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	case isDown(n.Status) && awaitsNode(v, sv, row) != "":
 		return Pending{"relaunch " + name, row.Reason, noDueTime}, true
 	case isDown(n.Status):
-		return Pending{"relaunch " + name, "node " + row.Node + " is " + string(n.Status) + "; it goes to another node that is alive", noDueTime}, true
+		return Pending{"relaunch " + name, "node " + row.Node + " is " + string(n.Status) + "; the container moves to a live node", noDueTime}, true
 	case row.RetryAt > max(row.Since, now):
 		return Pending{"relaunch " + name, row.Reason, row.RetryAt - now}, true
 	case row.Observed == fsm.Running:
 		if left := row.Since + startLimit(v, row) - now; left > 0 {
-			return Pending{"relaunch " + name, "unless it answers its health API first", left}, true
+			return Pending{"relaunch " + name, "unless it passes its health check first", left}, true
 		}
 	}
 	return Pending{}, false
@@ -97,31 +98,31 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 	inUse := nodeInUse(v, n)
 	switch old := oldCopiesOn(v, n.ID); {
 	case n.Status == fsm.NodeDraining && !inUse && len(old) > 0:
-		return Pending{"remove node " + n.ID, "it leaves when the new owner has confirmed the data and the old copy is set aside: " + joinNames(old), noDueTime}, true
+		return Pending{"remove node " + n.ID, "it is leaving; waiting for the new owner to confirm the data and for the old copy to be set aside: " + joinNames(old), noDueTime}, true
 	case n.Status == fsm.NodeDraining && !inUse && !majorityWithout(v, n.ID, unable):
-		return Pending{"remove node " + n.ID, "it leaves, but its vote is needed until a majority of the others can acknowledge: start or mend those that can not, or 'orchctl remove' what is lost for good", noDueTime}, true
+		return Pending{"remove node " + n.ID, "it is leaving, but remains a voter until a majority of the other nodes is healthy: start or repair the unhealthy nodes, or run 'orchctl remove' for those that are permanently lost", noDueTime}, true
 	case n.Status == fsm.NodeDraining:
-		return Pending{"remove node " + n.ID, fmt.Sprintf("it leaves; %d of its containers are still to be moved elsewhere", rows) + drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), noDueTime}, true
+		return Pending{"remove node " + n.ID, fmt.Sprintf("it is leaving; containers still to move: %d", rows) + drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), noDueTime}, true
 	case n.DrainDeadline != 0 && inUse:
-		return Pending{"move what is left off node " + n.ID, fmt.Sprintf("it is drained; %d of its containers are still to be moved, and then without waiting for a stand-in", rows) + drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), max(0, n.DrainDeadline-now)}, true
+		return Pending{"move remaining containers off node " + n.ID, fmt.Sprintf("it is drained; containers still to move: %d; after the deadline they move without waiting for a replacement", rows) + drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), max(0, n.DrainDeadline-now)}, true
 	case n.Status == fsm.NodeDead && !majorityWithout(v, n.ID, unable):
-		return Pending{"remove node " + n.ID, "it is dead, and keeps its vote until a majority of the others can acknowledge: start or mend those that can not", noDueTime}, true
+		return Pending{"remove node " + n.ID, "it is dead, but remains a voter until a majority of the other nodes is healthy: start or repair the unhealthy nodes", noDueTime}, true
 	case n.Status == fsm.NodeDead && len(movableRows(v, n.ID)) > 0 && deadTooLong(n, now):
-		return Pending{"remove node " + n.ID, fmt.Sprintf("it has been dead for long; %d of its containers still answer and are to be made elsewhere first", len(movableRows(v, n.ID))) + drainObstaclesSuffix(v, n.ID, now), noDueTime}, true
+		return Pending{"remove node " + n.ID, fmt.Sprintf("it has been dead for too long; containers that still respond and must be replaced first: %d", len(movableRows(v, n.ID))) + drainObstaclesSuffix(v, n.ID, now), noDueTime}, true
 	case n.Status == fsm.NodeDead && inUse && deadTooLong(n, now):
-		return Pending{"remove node " + n.ID, "it has data that are waited for", noDueTime}, true
+		return Pending{"remove node " + n.ID, "it has data that a service is waiting for", noDueTime}, true
 	case n.Status == fsm.NodeDead:
-		why := "it is dead, and loses its vote unless it returns"
+		why := "it is dead and will be removed as a voter unless it comes back"
 		if n.Leaves {
-			why = "it was told to leave, and is dead: it goes on with that as soon as it returns, and loses its vote if it does not"
+			why = "it died while leaving; it will continue to leave if it comes back, and be removed as a voter if it does not"
 		}
 		return Pending{"remove node " + n.ID, why, max(0, n.Since+reapAfter.Milliseconds()-now)}, true
 	}
 	return Pending{}, false
 }
 
-// majorityWithout says whether most of the nodes besides id can acknowledge, as far as a
-// view can tell who has a vote.
+// majorityWithout reports whether a majority of the nodes other than id can acknowledge writes. A
+// view does not say who is a voter, so every node counts as one.
 func majorityWithout(v *fsm.State, id string, unable map[string]string) bool {
 	all, alive := 0, 0
 	for _, n := range v.Nodes {
@@ -136,20 +137,20 @@ func majorityWithout(v *fsm.State, id string, unable map[string]string) bool {
 	return fsm.Majority(alive, all)
 }
 
-// upcomingScaleDown finds the second at which a service will shrink if no request comes.
+// upcomingScaleDown finds the second at which a service will scale down if no more requests arrive.
 func upcomingScaleDown(sv fsm.Service, now int64) (Pending, bool) {
 	current := sv.Decision.Desired
 	if sv.Manual != 0 || sv.Removing || sv.Stopped || current <= sv.Spec.Scale.Min {
 		return Pending{}, false
 	}
 	if replicasForWindow(sv, now/1000-1) >= current {
-		return Pending{}, false // the requests that it has ask for no less
+		return Pending{}, false // the current load needs at least as many containers
 	}
 	for s := int64(1); s <= wholeSeconds(sv.Spec.Scale.Window)+wholeSeconds(sv.Spec.Scale.Cooldown)+1; s++ {
 		if d := decideReplicas(sv, now+s*1000); d.Desired < current {
 			return Pending{
 				What:   fmt.Sprintf("scale %s from %d to %d", sv.Name, current, d.Desired),
-				Reason: "fewer requests, unless more come", DueMS: s * 1000,
+				Reason: "load has dropped; unless it rises again", DueMS: s * 1000,
 			}, true
 		}
 	}

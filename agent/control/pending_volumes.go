@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// upcomingVolumes lists the moves, and the services that wait for a volume.
+// upcomingVolumes lists volume moves and the services that are waiting for a volume.
 func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 	split := splitVolumes(v)
 	for _, r := range v.Volumes {
@@ -26,15 +26,16 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 	}
 	for _, sv := range v.Services {
 		if why := startObstacle(v, sv); why != "" {
+			// 'orchctl start' looks for this What, so it must not change.
 			out = append(out, Pending{"start " + sv.Name, why, noDueTime})
 		}
 	}
 	return out
 }
 
-// upcomingMove says why a volume that has to move is not moving.
+// upcomingMove explains why a volume that has to move is not moving.
 func upcomingMove(v *fsm.State, r fsm.VolumeRecord, now int64) Pending {
-	p := Pending{What: fmt.Sprintf("move volume %s off node %s", r.Key, r.Node), Reason: "its containers run there until it has been copied"}
+	p := Pending{What: fmt.Sprintf("move volume %s off node %s", r.Key, r.Node), Reason: "its containers keep running there until it has been copied"}
 	switch err := checkCopyable(v, r); {
 	case err != nil:
 		p.Reason += "; " + err.Error()
@@ -42,12 +43,12 @@ func upcomingMove(v *fsm.State, r fsm.VolumeRecord, now int64) Pending {
 		p.Reason += fmt.Sprintf("; the move to %s failed: %s", r.Failure.To, r.Failure.Reason)
 		p.DueMS = max(0, moveRetryAt(r)-now)
 	case sharedStoragePeer(v, r.Node) == "" && newScheduler(v).moveTarget(r) == "":
-		p.Reason += "; no other node can take it: it has to be alive, not drained, and fit nodes: and scale.per_node of each user"
+		p.Reason += "; no other node can take it: the target must be alive, not drained, and satisfy nodes: and scale.per_node of each service that uses it"
 	}
 	return p
 }
 
-// startObstacle says why the volumes of a service keep a container of it from starting, or is empty.
+// startObstacle returns why a service's volumes keep one of its containers from starting, or "".
 func startObstacle(v *fsm.State, sv fsm.Service) string {
 	if len(sv.Spec.Volumes) == 0 || sv.Removing || sv.Stopped {
 		return ""
@@ -67,17 +68,19 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 		}
 		for _, r := range v.VolumesOf(sv.Spec, number) {
 			if n, member := v.Node(r.Node); r.Node != "" && (!member || isDown(n.Status)) && sharedStoragePeer(v, r.Node) == "" {
-				return fmt.Sprintf("volume %s is on node %s, which is lost: start that node, or give up the data with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, r.Node)
+				return fmt.Sprintf("volume %s is on node %s, which is down: start that node, or give up the data with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, r.Node)
 			}
 		}
 	}
 	return ""
 }
 
-// DrainedData says what becomes of the data on a node that is drained or leaves.
-func DrainedData(v *fsm.State, node string) string { return strings.TrimPrefix(drainedDataSuffix(v, node), "; ") }
+// DrainedData describes what happens to the data on a node that is drained or leaving.
+func DrainedData(v *fsm.State, node string) string {
+	return strings.TrimPrefix(drainedDataSuffix(v, node), "; ")
+}
 
-// drainedDataSuffix is DrainedData as the continuation of a sentence.
+// drainedDataSuffix formats DrainedData for appending to a message.
 func drainedDataSuffix(v *fsm.State, node string) string {
 	var keys, held []string
 	var stay string
@@ -104,10 +107,10 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 	case isDown(n.Status):
 		text = fmt.Sprintf("; volumes cannot be copied until the node is back: %s", joinNames(keys))
 	default:
-		text = fmt.Sprintf("; volumes are copied first, whatever the deadline, and their services pause briefly: %s", joinNames(keys))
+		text = fmt.Sprintf("; volumes are copied first, regardless of the deadline, and their services pause briefly: %s", joinNames(keys))
 	}
 	if len(held) > 0 {
-		fix := fmt.Sprintf("apply scope: cluster to move the data too, or leave them behind with 'orchctl drain %s --abandon-data'", node)
+		fix := fmt.Sprintf("apply scope: cluster to move the data too, or leave it behind with 'orchctl drain %s --abandon-data'", node)
 		if v.AtLevel() < fsm.VolumeLevel {
 			fix = "volumes move after 'orchctl upgrade --finish'; if_lost: begin leaves them behind"
 		}
@@ -116,7 +119,7 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 	return text + stay
 }
 
-// maxListed is how many names a message lists.
+// maxListed is the maximum number of names in a message.
 const maxListed = 8
 
 func joinNames(names []string) string {

@@ -7,29 +7,32 @@ import (
 	"orch/fsm"
 )
 
-// rebalanceMove is a row that goes to another node; the zero value is none.
+// rebalanceMove names a row to move to another node. The zero value means no move.
 type rebalanceMove struct {
 	service string
 	number  int
 	to      string // node
 }
 
-func (m rebalanceMove) matches(row fsm.Container) bool { return m.service == row.Service && m.number == row.Number }
+func (m rebalanceMove) matches(row fsm.Container) bool {
+	return m.service == row.Service && m.number == row.Number
+}
 
-// nextRebalance finds the row that moves next, so that a node that has returned, or has joined,
-// gets its share. First each service is spread: a row goes where its service has at least
-// two fewer. Then all rows are, by services that lie more on the one node than on the
-// other. A row stays where its data are, and goes to no node with less memory for it
-// (see allowsRebalance). It waits for quiet: one row at a time,
-// every row healthy for a while, no roll-out and no drain. Rows that only stand in do not
-// count, or each move would seem done before it has begun.
+// nextRebalance picks the next row to move so that a node that has joined or come back gets its
+// share. It first spreads each service, by moving a row to a node that has at least two fewer of
+// that service. It then evens out the totals, using services that have more rows on the source than
+// on the target. A row never moves away from its data, nor to a node with less memory for it (see
+// allowsRebalance).
+//
+// Rows move one at a time, and only when every row has been healthy for a while and there is no
+// rollout or drain. Stand-ins do not count, or each move would look complete before it had started.
 func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	nodes, stable := stableNodes(v, now)
 	if !stable {
 		return rebalanceMove{}
 	}
-	var candidates []fsm.Container  // those that may move
-	tied := map[string]bool{} // services that stay at the location of a volume
+	var candidates []fsm.Container // rows that may move
+	tied := map[string]bool{}      // services that must stay at a volume's location
 	total, perService := map[string]int{}, map[nodeService]int{}
 	memory, limit := newMemoryUse(v), map[string]int64{}
 	for _, sv := range v.Services {
@@ -79,7 +82,8 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	return rebalanceMove{}
 }
 
-// stableNodes lists the nodes that take rows; quiet says that none has come or gone lately.
+// stableNodes lists the schedulable nodes. stable is false if a node is suspect or has recently
+// become alive.
 func stableNodes(v *fsm.State, now int64) (nodes []string, stable bool) {
 	for _, n := range v.Nodes {
 		switch {
@@ -93,7 +97,7 @@ func stableNodes(v *fsm.State, now int64) (nodes []string, stable bool) {
 	return nodes, true
 }
 
-// bestRebalance finds the move from the fullest node to the emptiest, of the row with the
+// bestRebalance finds the move from the fullest node to the emptiest, preferring the row with the
 // highest port.
 func bestRebalance(rows []fsm.Container, nodes []string, total map[string]int, uneven func(from, to, service string) bool) rebalanceMove {
 	var best fsm.Container

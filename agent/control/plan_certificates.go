@@ -9,8 +9,8 @@ import (
 	"orch/fsm"
 )
 
-// planCertificates says for which names certificates are to be ordered now, which are not
-// needed any more, and when to look again.
+// planCertificates returns the names to order certificates for now, the actions that remove unused
+// certificates, and the time until the next check.
 func planCertificates(v *fsm.State, now int64) (orders []string, forget []Action, again time.Duration) {
 	again = certificateInterval
 	wanted := v.ACMENames(now)
@@ -28,28 +28,29 @@ func planCertificates(v *fsm.State, now int64) (orders []string, forget []Action
 		if at := c.Pair.ExpiringAt(); c.Own && at > now {
 			again = min(again, time.Duration(min(at-now, again.Milliseconds()+1))*time.Millisecond)
 		}
-		// One that still holds is kept: the service may come back, and servers give few a week.
+		// Keep a certificate that is still valid: the service may come back, and servers issue only
+		// a few per week.
 		if !c.Own && !c.Asked && c.Pair.Until <= now && c.RetryAt <= now && !containsSorted(wanted, c.Names[0]) {
-			forget = append(forget, Action{fsm.RemoveCertificate{Names: c.Names, Reason: "no service answers to that name"}, "nobody needs it"})
+			forget = append(forget, Action{fsm.RemoveCertificate{Names: c.Names, Reason: "no service uses this name"}, "certificate is unused"})
 		}
 	}
 	return orders, limitActions(forget), again
 }
 
-// serverUnavailable reports whether err says that the ACME server takes no orders for any name.
+// serverUnavailable reports whether err means that the ACME server accepts no orders for any name.
 func serverUnavailable(err error) bool {
 	var e interface{ ServerUnavailable() bool }
 	return errors.As(err, &e) && e.ServerUnavailable()
 }
 
-// containsSorted says whether a name is in a sorted list.
+// containsSorted reports whether a sorted list contains name.
 func containsSorted(names []string, name string) bool {
 	_, found := slices.BinarySearch(names, name)
 	return found
 }
 
-// orderBackoff is the wait behind the n-th order in a row that came to nothing. Public servers
-// let a name fail five times an hour; this is four at the most.
+// orderBackoff returns the wait after the nth consecutive failed order. Public servers allow five
+// failures per name and hour, and this causes at most four.
 func orderBackoff(n int) time.Duration {
 	pauses := [...]time.Duration{time.Minute, 5 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour, 4 * time.Hour, 8 * time.Hour}
 	if n > len(pauses) {
@@ -58,8 +59,8 @@ func orderBackoff(n int) time.Duration {
 	return pauses[max(n, 1)-1]
 }
 
-// interruptedOrderBackoff is the wait behind the n-th order in a row where its leader came to no end with it:
-// the next leader goes on at once, but not for ever.
+// interruptedOrderBackoff returns the wait after the nth consecutive order if the leader did not
+// finish it. The next leader retries immediately, but only for the first attempts.
 func interruptedOrderBackoff(n int) time.Duration {
 	if n < 3 {
 		return 0
@@ -67,7 +68,7 @@ func interruptedOrderBackoff(n int) time.Duration {
 	return orderBackoff(n)
 }
 
-// beginOrderCommand is the command that an order begins with.
+// beginOrderCommand returns the command that starts an order.
 func beginOrderCommand(v *fsm.State, name string, now int64) fsm.BeginOrder {
 	c, _ := v.Certificate(name)
 	b := fsm.BeginOrder{Name: name, Tries: c.Tries + 1}
@@ -77,7 +78,7 @@ func beginOrderCommand(v *fsm.State, name string, now int64) fsm.BeginOrder {
 	return b
 }
 
-// failedOrderCommand is the command that one ends with that has failed.
+// failedOrderCommand returns the command that ends a failed order.
 func failedOrderCommand(b fsm.BeginOrder, now int64, wait time.Duration, err error) fsm.EndOrder {
 	return fsm.EndOrder{Name: b.Name, RetryAt: now + max(wait, orderBackoff(b.Tries)).Milliseconds(), Reason: fsm.Brief(fmt.Sprint(err), len(b.Name)+2)}
 }

@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// drainLoop stops what nobody sends requests to any more.
+// drainLoop stops draining containers once no node sends them requests.
 func (t *leaderTerm) drainLoop(ctx context.Context) error {
 	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 		v := t.views.View()
@@ -28,7 +28,7 @@ func anyRowStopping(v *fsm.State) bool {
 	return false
 }
 
-// collectReports asks every node that may still serve, all at once.
+// collectReports concurrently queries every node that may still be serving.
 func (t *leaderTerm) collectReports(ctx context.Context, v *fsm.State) map[string]Report {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -42,7 +42,7 @@ func (t *leaderTerm) collectReports(ctx context.Context, v *fsm.State) map[strin
 			defer cancel()
 			r, err := t.peers.Report(ctx, n.ID)
 			if err != nil {
-				return // counts as: not released
+				return // without a report, the node is assumed to still use its rows
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -55,9 +55,9 @@ func (t *leaderTerm) collectReports(ctx context.Context, v *fsm.State) map[strin
 
 func isDown(s fsm.NodeStatus) bool { return s == fsm.NodeDead || s == fsm.NodeLeft }
 
-// planDrain stops each draining row that every live node has let go of, or whose
-// time is up or whose container has ended, and forgets those whose node cannot say
-// that they have stopped.
+// planDrain stops each draining row that every live node has released, whose deadline has passed,
+// or whose container has exited. It removes the rows whose node is down and cannot confirm the
+// stop.
 func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 	var plan []Action
 	busy := inFlight(v, reports)
@@ -74,23 +74,23 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 		switch {
 		case isDown(n.Status) && stopUnconfirmed(v, row):
 		case isDown(n.Status) && (row.Desired == fsm.Stopped || free || expired):
-			why := "node " + row.Node + " is lost and cannot say that it has stopped"
+			why := "node " + row.Node + " is down and cannot confirm that the container has stopped"
 			plan = append(plan, Action{fsm.Forget{Row: row.Row(), Reason: why}, why})
 		case row.Desired == fsm.Stopped:
 		case row.Observed == fsm.Stopped:
-			stop(row.Reason, "it has ended")
+			stop(row.Reason, "container has exited")
 		case free:
-			stop(row.Reason, "no node has requests on it")
+			stop(row.Reason, "no requests in flight")
 		case expired:
-			stop(blocker+" at the end of the drain", "deadline")
+			stop(blocker+" at the drain deadline", "deadline")
 		}
 	}
 	return limitActions(plan)
 }
 
-// stopUnconfirmed reports whether a row of a lost node has to stay in the table, because another
-// container could start on its volume while it still writes. On the lost node itself none can: that
-// ends the old containers first when it returns.
+// stopUnconfirmed reports whether a row on a lost node must stay in the state, because another
+// container could otherwise start on its volume while it is still writing. That cannot happen on
+// the lost node itself, which stops its old containers first when it comes back.
 func stopUnconfirmed(v *fsm.State, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
 	sv, _ := v.Service(row.Service)
@@ -99,13 +99,13 @@ func stopUnconfirmed(v *fsm.State, row fsm.Container) bool {
 	return row.Paused && v.RowFrozen(row) || exclusive && shared
 }
 
-// nodeRow is a node that has requests in flight on a row.
+// nodeRow is a node that has requests in flight to a row.
 type nodeRow struct {
 	node string
 	row  rowKey
 }
 
-// inFlight are the nodes that have requests in flight on rows that are to end.
+// inFlight returns the nodes that have requests in flight to rows that are being stopped.
 func inFlight(v *fsm.State, reports map[string]Report) map[nodeRow]bool {
 	ends := map[rowKey]bool{}
 	for _, row := range v.Containers {
@@ -124,9 +124,9 @@ func inFlight(v *fsm.State, reports map[string]Report) map[nodeRow]bool {
 	return out
 }
 
-// drainBlocker says which live node does not serve yet from a table in which the row drains, or
-// has requests in flight on it; "" when there is none. The row's index is that of the drain
-// or a later one.
+// drainBlocker names a live node that has not yet seen that the row is draining, or that has
+// requests in flight to it. It returns "" if there is none. The row's index is at least that of the
+// drain command.
 func drainBlocker(v *fsm.State, row fsm.Container, reports map[string]Report, busy map[nodeRow]bool) string {
 	for _, n := range v.Nodes {
 		if isDown(n.Status) {
@@ -134,10 +134,10 @@ func drainBlocker(v *fsm.State, row fsm.Container, reports map[string]Report, bu
 		}
 		r, ok := reports[n.ID]
 		if !ok {
-			return "node " + n.ID + " did not answer whether it still sends requests there"
+			return "node " + n.ID + " did not report whether it still sends requests to the container"
 		}
 		if r.Serving < row.Index {
-			return "node " + n.ID + " still served from an older table"
+			return "node " + n.ID + " was still routing with an outdated state"
 		}
 		if busy[nodeRow{n.ID, rowKeyOf(row)}] {
 			return "requests from node " + n.ID + " were still in flight"

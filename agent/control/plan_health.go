@@ -9,18 +9,20 @@ import (
 	"orch/fsm"
 )
 
-// Back-off of a container that keeps dying: none at first, then 1 s doubled up to
-// a minute, less up to a quarter by chance so that many do not come back together.
+// Backoff for a container that keeps crashing. The first restart is immediate. The delay then
+// doubles from 1 s to 1 min, less up to 25% of jitter so that many containers do not restart
+// together.
 const (
 	minRestartDelay = time.Second
 	maxRestartDelay = time.Minute
 	restartJitter   = 0.25
 )
 
-// backOffMark stands between a failure and what the back-off adds to it.
+// backOffMark separates a failure from the backoff details in a row's reason. Leaders of every
+// release split stored reasons at it, so it must not change.
 const backOffMark = "; relaunches so far: "
 
-// restartDelay before the relaunch of a container that has been relaunched so often.
+// restartDelay returns the delay before restarting a container after the given number of failures.
 func restartDelay(failures int, jitter float64) time.Duration {
 	if failures <= 0 {
 		return 0
@@ -32,8 +34,8 @@ func restartDelay(failures int, jitter float64) time.Duration {
 	return d - time.Duration(float64(d)*restartJitter*jitter)
 }
 
-// planHealth turns observations into verdicts and relaunches. Rows that this term
-// has not probed itself are left alone, unless their own node reports their end.
+// planHealth turns probe results into status changes and restarts. Rows that this term has not
+// probed are left alone, unless their node reports that they have exited.
 func planHealth(v *fsm.State, seen map[rowKey]probeState, now int64, jitter float64) []Action {
 	h := repairPlanner{v: v, seen: seen, serving: map[string]bool{}, healthyNodes: map[buildKey]map[string]bool{}, replicaSets: map[string]replicaSet{}, now: now, jitter: jitter}
 	for _, row := range v.Containers {
@@ -47,7 +49,7 @@ func planHealth(v *fsm.State, seen map[rowKey]probeState, now int64, jitter floa
 		case n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft:
 			h.planLostNode(row, sv, o, n.Status)
 		case hasStaleVolume(v, row), row.Observed == fsm.Stopped && leaving:
-			// It begins anew elsewhere; see planRows.
+			// planRows restarts it on another node.
 		case row.Observed == fsm.Stopped || row.PortTaken:
 			h.planExited(row, sv)
 		case row.Observed == fsm.Running:
@@ -59,16 +61,16 @@ func planHealth(v *fsm.State, seen map[rowKey]probeState, now int64, jitter floa
 	return limitActions(h.plan)
 }
 
-// repairPlanner is one pass of planHealth.
+// repairPlanner holds the state of one planHealth call.
 type repairPlanner struct {
 	v     *fsm.State
 	seen  map[rowKey]probeState
-	sched *scheduler // nil until a row needs another place
-	// serving says of services whether one of their rows answers, well on which nodes a build
-	// runs well; both hold what has been asked for.
+	sched *scheduler // created on first use
+	// serving caches whether each service has a responsive row. healthyNodes caches the nodes on
+	// which each build runs reliably.
 	serving      map[string]bool
 	healthyNodes map[buildKey]map[string]bool
-	replicaSets  map[string]replicaSet // by service, as far as they were needed
+	replicaSets  map[string]replicaSet // cache, by service
 	now          int64
 	jitter       float64
 	plan         []Action
@@ -81,7 +83,7 @@ func (h *repairPlanner) scheduler() *scheduler {
 	return h.sched
 }
 
-// isBlocked reports whether no other node can take a row, which is then restarted where it is.
+// isBlocked reports whether no other node can take a row, in which case it is restarted in place.
 func (h *repairPlanner) isBlocked(sv fsm.Service, row fsm.Container) bool {
 	s, known := h.replicaSets[sv.Name]
 	if !known {
@@ -91,9 +93,10 @@ func (h *repairPlanner) isBlocked(sv fsm.Service, row fsm.Container) bool {
 	return s.isBlocked(row)
 }
 
-// planLostNode: the row's node is dead. What still answers there is left to planRows; what does not is
-// made elsewhere. Its node's death is the second opinion. A node that was removed gets no
-// requests, so that what is on it is made elsewhere whether it answers or not.
+// planLostNode handles a row whose node is down. A container that still responds is left to
+// planRows. One that does not is recreated on another node, with the node's death serving as the
+// second opinion. A removed node gets no requests, so its containers are recreated whether or not
+// they respond.
 func (h *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probeState, status fsm.NodeStatus) {
 	if row.Observed == fsm.Running && status != fsm.NodeLeft && !hasStaleVolume(h.v, row) {
 		if o.Probed && o.Healthy && !row.Status {
@@ -111,31 +114,31 @@ func (h *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probeS
 		return
 	}
 	if node, ok := h.scheduler().nodeFor(placementRequest{spec: sv.SpecOf(row), number: row.Number}); ok {
-		h.relaunch(row, node, row.Port, row.Failures, "node "+row.Node+" is lost"+dataLeftBehindSuffix(h.v, sv.SpecOf(row), row.Node))
+		h.relaunch(row, node, row.Port, row.Failures, "node "+row.Node+" is down"+dataLeftBehindSuffix(h.v, sv.SpecOf(row), row.Node))
 	}
 }
 
-// planExited: its own node says that it has stopped, or could not be started.
+// planExited handles a row whose node reports that it has exited or could not be started.
 func (h *repairPlanner) planExited(row fsm.Container, sv fsm.Service) {
 	if !row.PortTaken {
-		// Without what the back-off has added.
+		// Strip the backoff details.
 		why, _, _ := strings.Cut(row.Reason, backOffMark)
 		h.restart(row, why)
 		return
 	}
 	port := h.scheduler().allocatePort(sv.Spec.PortBase)
-	why := fmt.Sprintf("port %d is taken on %s", row.Port, row.Node)
+	why := fmt.Sprintf("port %d is in use on %s", row.Port, row.Node)
 	switch {
 	case port == 0:
-		h.restart(row, why+", and no other is free")
+		h.restart(row, why+", and no other port is free")
 	case port > row.Port:
 		h.relaunch(row, row.Node, port, row.Failures, why)
-	default: // the range has been gone through once: no hurry
+	default: // the port range has wrapped around, so back off
 		h.restartOn(row, row.Node, port, why)
 	}
 }
 
-// planRunning: only the probes of this term count.
+// planRunning handles a running row. Only the probes of this term count.
 func (h *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeState, leaving bool) {
 	switch {
 	case o.Probed && o.Healthy && (!row.Status || row.Silent != 0):
@@ -148,38 +151,38 @@ func (h *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeSt
 	switch previous, _, waits := strings.Cut(row.Reason, backOffMark); {
 	case o.Was:
 	case row.RetryAt <= row.Since:
-		reason = fmt.Sprintf("no good answer within %s of its start: %s", time.Duration(sv.Spec.Health.StartTimeout), startFailureReason(row, sv.SpecOf(row), o))
-	case waits: // for the end of its back-off: it has been said why
+		reason = fmt.Sprintf("not healthy within %s of starting: %s", time.Duration(sv.Spec.Health.StartTimeout), startFailureReason(row, sv.SpecOf(row), o))
+	case waits: // in backoff, so keep the reason that was already recorded
 		reason = previous
 	}
 	switch {
 	case o.Doubt && (o.Owner == ownerNotAsked || o.Owner == ownerDisagrees):
 	case o.Doubt && o.Owner == ownerUnreachable && o.Mass:
-		// Most rows fail and nobody confirms it: it may be the leader that is cut off.
+		// Most rows are failing and no owner confirms it, so the leader itself may be partitioned.
 	case o.Doubt && o.Owner == ownerUnreachable, leaving:
-		// Out of rotation, but relaunched only when its node agrees, or is dead.
+		// Take it out of rotation, but restart it only once its node agrees or is dead.
 		if row.Status {
 			h.setStatus(row, false, reason)
 		}
-	case isUnresponsive(row, sv, o, h.now) && h.v.AtLevel() >= 3: // the level that knows silence
+	case isUnresponsive(row, sv, o, h.now) && h.v.AtLevel() >= 3: // level 3 added the silent status
 		h.planUnresponsive(row, sv, reason)
 	default:
 		h.restart(row, reason)
 	}
 }
 
-// startFailureReason says what was asked and what came back, and which key may be wrong.
+// startFailureReason describes the health check, its result, and the spec key that may be wrong.
 func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
-	check := "a connection"
+	check := "TCP connection"
 	switch s.HealthType() {
 	case fsm.AskCommand:
 		return o.Reason
 	case fsm.AskGRPC:
-		check = "its health over gRPC"
+		check = "gRPC health check"
 	case fsm.AskHTTP:
 		check = "GET " + s.Health.Path
 		if o.Answered {
-			return o.Reason + "; is health.path right?"
+			return o.Reason + "; is health.path correct?"
 		}
 	}
 	if o.Answered {
@@ -187,7 +190,7 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 	}
 	why := fmt.Sprintf("%s: %s; does it listen on container_port %d?", check, o.Reason, s.ContainerPort)
 	if s.Protocol == fsm.HTTP2 {
-		why = strings.TrimSuffix(why, "?") + ", and speak HTTP/2 there without TLS?"
+		why = strings.TrimSuffix(why, "?") + ", and serve HTTP/2 there without TLS?"
 	}
 	if i := strings.Index(row.Reason, fsm.Exposes); i >= 0 {
 		why += " " + row.Reason[i:]
@@ -195,8 +198,8 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 	return why
 }
 
-// planLaunching: its node has not said yet that it runs. One that does not begin with
-// it for long may not be able to.
+// planLaunching handles a row that its node has not reported as running yet. A node that takes too
+// long may be unable to start it.
 func (h *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
 	limit := startLimit(h.v, row) + launchLimit.Milliseconds()
 	why := fmt.Sprintf("node %s has not started it within %s", row.Node, time.Duration(limit)*time.Millisecond)
@@ -206,41 +209,42 @@ func (h *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
 		return
 	}
 	if suffix := "; " + pinnedReason(h.v, sv.SpecOf(row), row.Node); suffix != "; " {
-		why = strings.TrimSuffix(why, suffix) // it has been said
+		why = strings.TrimSuffix(why, suffix) // do not append it twice
 		h.reportStuck(row, fsm.Brief(why, len(suffix))+suffix)
 	} else if node, ok := h.scheduler().pickNode(row.Node, row.Service); ok {
 		h.restartOn(row, node, row.Port, why)
 	}
 }
 
-// reportStuck has a row say why it is not healed.
+// reportStuck records in a row's reason why it is not being repaired.
 func (h *repairPlanner) reportStuck(row fsm.Container, why string) {
 	if why = fsm.Brief(why, 0); row.Status || row.Reason != why {
 		h.setStatus(row, false, why)
 	}
 }
 
-// failureConfirmed says whether a failing row has failed for long enough to be acted upon.
+// failureConfirmed reports whether a row has been failing for long enough to act on.
 func failureConfirmed(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
 	switch {
 	case !o.Probed || o.Healthy:
 		return false
 	case o.Was && o.Silent:
 		return o.Failures >= max(maxProbeTimeouts, sv.Spec.Health.Failures)
-	case o.Was, row.RetryAt > row.Since: // a former leader has judged it already
+	case o.Was, row.RetryAt > row.Since: // or a previous leader has already found it unhealthy
 		return o.Failures >= sv.Spec.Health.Failures
 	}
 	return now-row.Since >= time.Duration(sv.Spec.Health.StartTimeout).Milliseconds()
 }
 
-// startLimit is how long (ms) a container may take until its first good answer.
+// startLimit returns how long (ms) a container may take to pass its first health check.
 func startLimit(v *fsm.State, row fsm.Container) int64 {
 	sv, _ := v.Service(row.Service)
 	return time.Duration(sv.Spec.Health.StartTimeout).Milliseconds()
 }
 
-// restart begins a row anew where it is, or where its node can not run it, on another one: at
-// once on one that may be able to; where none is, on each in turn, less and less often.
+// restart restarts a row in place, or on another node if its own cannot run it. It moves
+// immediately to a node that may be able to run it. If all nodes have failed, it tries each in turn
+// with backoff.
 func (h *repairPlanner) restart(row fsm.Container, why string) {
 	switch node, fit, ok := h.alternativeNode(row, why); {
 	case !ok:
@@ -254,19 +258,19 @@ func (h *repairPlanner) restart(row fsm.Container, why string) {
 	}
 }
 
-// restartOn relaunches a row, or has it wait first when it keeps dying.
+// restartOn restarts a row on the given node and port, after a backoff if it keeps crashing.
 func (h *repairPlanner) restartOn(row fsm.Container, node string, port int, why string) {
 	failures := row.Failures
 	if row.Status && h.now-row.Since >= fsm.StableAfter {
 		failures = 0
 	}
 	wait := restartDelay(failures, h.jitter)
-	waits := row.RetryAt > row.Since // an older RetryAt is of an earlier death
+	waits := row.RetryAt > row.Since // an older RetryAt belongs to an earlier crash
 	switch {
 	case wait == 0, waits && h.now >= row.RetryAt:
 		h.relaunch(row, node, port, failures+1, why)
 	case row.Status:
-		// Out of rotation first; the next pass has it wait.
+		// Take it out of rotation first. The next pass starts the backoff.
 		h.setStatus(row, false, why)
 	case !waits:
 		next := fmt.Sprintf("%s%d, next in %s", backOffMark, failures, wait.Round(100*time.Millisecond))
@@ -281,7 +285,7 @@ func (h *repairPlanner) restartOn(row fsm.Container, node string, port int, why 
 
 func (h *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, why string) {
 	unfit := node != row.Node && strings.HasPrefix(why, fsm.CanNotRun) && h.v.AtLevel() >= 4
-	if strings.HasPrefix(why, fsm.NoEngine) { // or it would be taken for the word of the next node
+	if strings.HasPrefix(why, fsm.NoEngine) { // or it would look like a report from the next node
 		why = fsm.Brief("on "+row.Node+" "+why, 0)
 	}
 	h.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Reason: why, Unfit: unfit}, why)

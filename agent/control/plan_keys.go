@@ -10,8 +10,8 @@ import (
 	"orch/fsm"
 )
 
-// keysLoop exchanges keys step by step. It looks each second and not at each change of the
-// table, for it asks every node how far it follows.
+// keysLoop rotates the CA and the gossip key step by step. It runs once per interval instead of on
+// every state change, because it asks every node which keys it uses.
 func (t *leaderTerm) keysLoop(ctx context.Context) error {
 	tick := time.NewTicker(t.cfg.Interval)
 	defer tick.Stop()
@@ -32,31 +32,31 @@ func (t *leaderTerm) keysLoop(ctx context.Context) error {
 		c, _, err := x.Plan(v)
 		if err != nil && err.Error() != failing {
 			failing = err.Error()
-			t.cfg.Logger.Warn("keys not exchanged; it is tried again each second", "reason", err)
+			t.cfg.Logger.Warn("failed to rotate keys, retrying", "reason", err)
 		}
 		if c == nil || err != nil {
 			continue
 		}
-		if err := t.proposeAll(ctx, []Action{{c, "keys are exchanged"}}); err != nil {
+		if err := t.proposeAll(ctx, []Action{{c, "key rotation"}}); err != nil {
 			return err
 		}
 	}
 }
 
-// gossipKeyLifetime is how long a gossip key is written with. Keys are exchanged for what may
-// have leaked unseen: old backups, a machine that was given away.
+// gossipKeyLifetime is how long a gossip key is used for encryption. Rotation protects against
+// unnoticed leaks, such as an old backup or a decommissioned machine.
 const gossipKeyLifetime = 30 * 24 * time.Hour
 
-// Keys is what the leader knows when it looks at the keys of the cluster.
+// Keys is the input for planning a key rotation.
 type Keys struct {
-	Now      int64             // stamp, ms
-	Followed map[string]uint64 // by node: the Trust.Index that it uses
+	Now      int64             // cluster time in ms
+	Followed map[string]uint64 // the Trust.Index that each node uses
 	Fresh    func() (fsm.GossipKey, error)
 }
 
-// Plan is the next step of an exchange of keys, or what it waits for. New keys are known
-// to all before anybody uses them, and old ones go when nobody does: at no moment do two
-// nodes fail to understand each other.
+// Plan returns the next step of a key rotation, or what the rotation is waiting for. A new key is
+// distributed to all nodes before any uses it, and an old key is removed only when none does, so
+// any two nodes can communicate at all times.
 func (x Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
 	t := v.Trust
 	if len(t.Authorities) == 0 {
@@ -65,17 +65,17 @@ func (x Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
 	lagging := x.laggingNodes(v)
 	switch {
 	case len(t.Authorities) > 1 && lagging != "":
-		return nil, "the exchange of the CA waits for " + lagging, nil
+		return nil, "CA rotation is waiting for " + lagging, nil
 	case len(t.Authorities) > 1 && t.Signer == t.Authorities[0].Digest:
 		return fsm.SetSigner{Seen: t.Index, Digest: t.Authorities[1].Digest}, "", nil
 	case len(t.Authorities) > 1:
 		return fsm.DropAuthority{Seen: t.Index, Digest: t.Authorities[0].Digest}, "", nil
 	case len(t.Gossip) > 1 && lagging != "":
-		return nil, "the exchange of the gossip key waits for " + lagging, nil
+		return nil, "gossip key rotation is waiting for " + lagging, nil
 	case len(t.Gossip) > 1 && t.Gossip[1].Since > t.Gossip[0].Since:
-		return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[1], t.Gossip[0]}, Reason: "gossip is written with the new key"}, "", nil
+		return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[1], t.Gossip[0]}, Reason: "switched to the new gossip key"}, "", nil
 	case len(t.Gossip) > 1:
-		return fsm.SetGossipKeys{Seen: t.Index, Keys: t.Gossip[:1], Reason: "the old gossip key is gone"}, "", nil
+		return fsm.SetGossipKeys{Seen: t.Index, Keys: t.Gossip[:1], Reason: "removed the old gossip key"}, "", nil
 	case len(t.Gossip) == 0 || !x.gossipKeyStale(t):
 		return nil, "", nil
 	}
@@ -83,12 +83,12 @@ func (x Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
-	return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[0], k}, Reason: "a new gossip key is known to all"}, "", nil
+	return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[0], k}, Reason: "distributed a new gossip key"}, "", nil
 }
 
-// gossipKeyStale says whether the gossip key is old, or known to a node that has left or was
-// removed since. One that was lost is to hear of it when it comes back: with others like
-// it, it could else take itself for the cluster.
+// gossipKeyStale reports whether the gossip key has expired, or is known to a node that has since
+// left or been removed. A node that was removed as lost does not count. It must be able to learn of
+// its removal when it comes back, or it could form a separate cluster with other such nodes.
 func (x Keys) gossipKeyStale(t fsm.Trust) bool {
 	since := t.Gossip[0].Since
 	if x.Now-since > gossipKeyLifetime.Milliseconds() {
@@ -97,8 +97,8 @@ func (x Keys) gossipKeyStale(t fsm.Trust) bool {
 	return slices.ContainsFunc(t.Revoked, func(r fsm.Revocation) bool { return !r.Lost && r.At() >= since })
 }
 
-// laggingNodes names the nodes that do not use the newest keys yet, dead ones too: a node that
-// came back to keys that are gone could not speak to anybody.
+// laggingNodes names the nodes that do not use the newest keys yet. It includes dead nodes, which
+// could not connect to anything if they came back after their keys had been removed.
 func (x Keys) laggingNodes(v *fsm.State) string {
 	var names []string
 	for _, n := range v.Nodes {
@@ -109,5 +109,5 @@ func (x Keys) laggingNodes(v *fsm.State) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return strings.Join(names, ", ") + ": start it, or 'orchctl remove' it if it is lost for good"
+	return strings.Join(names, ", ") + ": start it, or run 'orchctl remove' if it is permanently lost"
 }

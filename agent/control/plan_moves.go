@@ -10,27 +10,29 @@ import (
 )
 
 const (
-	// firstMoveRetry and lastMoveRetry bound the wait after a move that failed. Each attempt may
-	// pause a service, so they get rare quickly.
+	// firstMoveRetry and lastMoveRetry bound the wait after a failed move. Each attempt may pause a
+	// service, so the wait grows quickly.
 	firstMoveRetry = 10 * time.Second
 	lastMoveRetry  = time.Hour
-	// freezeMargin is how long containers may take to stop for a move, beyond their grace period.
+	// freezeMargin is how long containers may take to stop for a move, on top of their grace
+	// period.
 	freezeMargin = time.Minute
-	// copyStallTimeout and finalStallTimeout are how long the target may report no progress, while the
-	// containers run and while they are stopped. It may be syncing much at the end of a round.
+	// copyStallTimeout and finalStallTimeout are how long the target may report no progress while
+	// the containers are running and stopped, respectively. It may have a lot to sync at the end of
+	// a round.
 	copyStallTimeout  = 15 * time.Minute
 	finalStallTimeout = 2 * time.Minute
 )
 
-// volumesLoop moves volumes off nodes that are drained, and brings each move to an end.
+// volumesLoop moves volumes off drained nodes and drives each move to completion.
 func (t *leaderTerm) volumesLoop(ctx context.Context) error {
 	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 		return t.cfg.Interval, t.proposeAll(ctx, planMoves(t.views.View(), t.cfg.Now()))
 	})
 }
 
-// planMoves advances the moves that are under way and begins those that are due. A node takes part
-// in one move at a time as the source.
+// planMoves advances the moves in progress and starts those that are due. A node is the source of
+// at most one move at a time.
 func planMoves(v *fsm.State, now int64) []Action {
 	var plan []Action
 	var p *scheduler
@@ -48,7 +50,7 @@ func planMoves(v *fsm.State, now int64) []Action {
 			continue
 		}
 		if to := sharedStoragePeer(v, r.Node); to != "" && (owner.Leaving() || isDown(owner.Status)) {
-			why := fmt.Sprintf("%s has the same directory", to)
+			why := fmt.Sprintf("%s shares the volume directory", to)
 			plan = append(plan, Action{fsm.MoveVolume{Key: r.Key, Seen: r.Index, To: to, Reason: why}, why})
 			continue
 		}
@@ -68,7 +70,7 @@ func planMoves(v *fsm.State, now int64) []Action {
 	return limitActions(plan)
 }
 
-// moveRetryAt is the stamp (ms) before which the leader does not move a volume again.
+// moveRetryAt returns the time (ms) before which the leader does not retry a volume's move.
 func moveRetryAt(r fsm.VolumeRecord) int64 {
 	if r.Failure.Count == 0 {
 		return 0
@@ -85,7 +87,8 @@ func checkCopyable(v *fsm.State, r fsm.VolumeRecord) error {
 	return nil
 }
 
-// splitVolumes are the keys that a container needs together, and that are on different nodes.
+// splitVolumes returns the keys of volumes that a container mounts together but that are on
+// different nodes.
 func splitVolumes(v *fsm.State) map[string]bool {
 	split := map[string]bool{}
 	for _, sv := range v.Services {
@@ -104,8 +107,8 @@ func splitVolumes(v *fsm.State) map[string]bool {
 	return split
 }
 
-// nextMove takes a volume to the first one of its group that stays where it is, or else off a
-// node that is drained.
+// nextMove moves a volume to the first volume of its group that is staying in place, or else off a
+// drained node.
 func (p *scheduler) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume, bool) {
 	c := fsm.MoveVolume{Key: r.Key, Seen: r.Index, ForDrain: owner.Leaving()}
 	for _, other := range p.view.VolumeGroup(r.Key) {
@@ -122,12 +125,12 @@ func (p *scheduler) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume
 	if !owner.Leaving() {
 		return c, false
 	}
-	c.To, c.Reason = p.moveTarget(r), fmt.Sprintf("node %s is drained or leaves", r.Node)
+	c.To, c.Reason = p.moveTarget(r), fmt.Sprintf("node %s is drained or leaving", r.Node)
 	return c, c.To != ""
 }
 
-// moveTarget is a node that can run all users of a volume, if possible not the one that the last
-// move failed to reach, nor one with other data of that name. It is empty where there is none.
+// moveTarget returns a node that can run all services that use a volume, or "". If possible it
+// avoids the target of the last failed move and nodes that have other data under the same name.
 func (p *scheduler) moveTarget(r fsm.VolumeRecord) string {
 	var users []string
 	for _, member := range p.view.MoveGroup(r) {
@@ -150,7 +153,8 @@ func (p *scheduler) moveTarget(r fsm.VolumeRecord) string {
 	return ""
 }
 
-// advanceMove aborts a move that cannot end well, and stops the users once the target is ready.
+// advanceMove aborts a move that cannot succeed, and stops the volume's containers once the target
+// is ready.
 func advanceMove(v *fsm.State, r fsm.VolumeRecord, now int64) []Action {
 	if why := abortReason(v, r, now); why != "" {
 		return []Action{{fsm.AbortMove{ID: r.Move.ID, Reason: why}, why}}
@@ -161,7 +165,7 @@ func advanceMove(v *fsm.State, r fsm.VolumeRecord, now int64) []Action {
 	return nil
 }
 
-// abortReason says why a move is given up, or is empty.
+// abortReason returns why a move must be aborted, or "".
 func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 	source, sourceKnown := v.Node(r.Node)
 	target, targetKnown := v.Node(r.Move.To)
@@ -171,7 +175,7 @@ func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 	case !targetKnown || isDown(target.Status):
 		return fmt.Sprintf("node %s is down", r.Move.To)
 	case !r.Frozen() && target.Leaving():
-		return fmt.Sprintf("node %s is drained or leaves", target.ID)
+		return fmt.Sprintf("node %s is drained or leaving", target.ID)
 	case !r.Frozen() && r.Move.ForDrain && !source.Leaving():
 		return fmt.Sprintf("node %s is no longer drained", source.ID)
 	}
@@ -179,11 +183,11 @@ func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 	for _, row := range moveRows(v, r.Move) {
 		sv, _ := v.Service(row.Service)
 		revision := sv.Made(row)
-		if row.Paused { // the last round begins when it has stopped
+		if row.Paused { // the last round starts once it has stopped
 			lastProgress = max(lastProgress, row.DrainDeadline+time.Duration(revision.Spec.Grace).Milliseconds())
 		}
 		if image, kept := v.Image(revision.ImageKey()); kept && !r.Frozen() && image.On(target.ID).Failed {
-			return fmt.Sprintf("node %s cannot get image %s: %s", target.ID, row.Image, image.On(target.ID).Reason)
+			return fmt.Sprintf("node %s cannot pull image %s: %s", target.ID, row.Image, image.On(target.ID).Reason)
 		}
 		limit := time.Duration(revision.Spec.Grace) + freezeMargin
 		if r.Frozen() && row.Observed != fsm.Stopped && now-max(r.Move.Since, row.DrainDeadline) >= limit.Milliseconds() {
@@ -197,7 +201,7 @@ func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 	return ""
 }
 
-// freezeObstacle says why the users of a move are not stopped yet, or is empty.
+// freezeObstacle returns why the containers of a move cannot be stopped yet, or "".
 func freezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
 	if target, _ := v.Node(m.To); target.Status != fsm.NodeAlive {
 		return fmt.Sprintf("node %s is %s", m.To, target.Status)
@@ -224,13 +228,13 @@ func moveRows(v *fsm.State, m fsm.VolumeMove) (rows []fsm.Container) {
 	return rows
 }
 
-// volumesOwnedBy lists the volumes whose data are on a node.
+// volumesOwnedBy lists the volumes whose data is on a node.
 func volumesOwnedBy(v *fsm.State, node string) []fsm.VolumeRecord {
 	return slices.DeleteFunc(slices.Clone(v.Volumes), func(r fsm.VolumeRecord) bool { return r.Node != node || r.Missing })
 }
 
-// oldCopiesOn lists the volumes that have moved off a node which still has their former directory.
-// The node sets it aside once the new owner has confirmed the data; until then it may be the only
+// oldCopiesOn lists the volumes that have moved off a node but whose old directory is still there.
+// The node sets it aside once the new owner has confirmed the data. Until then it may be the only
 // good copy.
 func oldCopiesOn(v *fsm.State, node string) (keys []string) {
 	for _, dir := range v.Directories {

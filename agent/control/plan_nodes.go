@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// planNodes writes down who is alive. Dead needs two witnesses: gossip, and an API
-// that does not answer either; to come back from it needs both too.
+// planNodes updates the status of nodes. Marking a node dead, or alive again, requires gossip and a
+// request to the node's API to agree.
 func planNodes(v *fsm.State, self string, seen map[string]nodeObservation) []Action {
 	var plan []Action
 	for _, n := range v.Nodes {
@@ -23,34 +23,34 @@ func planNodes(v *fsm.State, self string, seen map[string]nodeObservation) []Act
 		lost := s.Gossip == "dead" || s.Gossip == "left" || s.Gossip == "absent" && s.For >= absentAfter
 		switch {
 		case s.Gossip == "alive" && n.Status == fsm.NodeSuspect:
-			set(fsm.NodeAlive, "gossip hears of it again")
+			set(fsm.NodeAlive, "gossip reports it alive again")
 		case s.Gossip == "alive" && n.Status == fsm.NodeDead && s.Answers && n.Leaves:
-			set(fsm.NodeDraining, "it is back, and goes on to leave as it was told")
+			set(fsm.NodeDraining, "it is back and continues to leave")
 		case s.Gossip == "alive" && n.Status == fsm.NodeDead && s.Answers:
-			set(fsm.NodeAlive, "it is back: gossip hears of it and its API answers")
+			set(fsm.NodeAlive, "it is back: gossip reports it alive and its API responds")
 		case s.Gossip == "suspect" && n.Status == fsm.NodeAlive && s.For >= suspectAfter:
-			set(fsm.NodeSuspect, "gossip has doubts")
+			set(fsm.NodeSuspect, "gossip reports it as suspect")
 		case lost && !s.Answers && n.Status != fsm.NodeDead:
-			set(fsm.NodeDead, fmt.Sprintf("gossip says %s and its API does not answer", s.Gossip))
+			set(fsm.NodeDead, fmt.Sprintf("gossip reports it %s and its API does not respond", s.Gossip))
 		case lost && s.Answers && s.Gossip == "dead" && n.Status == fsm.NodeAlive:
-			set(fsm.NodeSuspect, "gossip says dead, but its API answers: is UDP open between the nodes?")
+			set(fsm.NodeSuspect, "gossip reports it dead, but its API responds: is UDP open between the nodes?")
 		}
 	}
 	return limitActions(plan)
 }
 
-// The changes of Raft's members.
+// changeKind is the kind of a membership change, as it appears in logs.
 type changeKind string
 
 const (
 	addNonvoter        changeKind = "add as non-voter"
-	addVoter           changeKind = "give a vote to"
+	addVoter           changeKind = "promote to voter"
 	removeMember       changeKind = "remove"
-	transferLeadership changeKind = "hand leadership to"
-	markLeft           changeKind = "note as left"
+	transferLeadership changeKind = "transfer leadership to"
+	markLeft           changeKind = "mark as left"
 )
 
-// membershipChange is one step of Raft's configuration, or of a node's way out of it.
+// membershipChange is one change to the Raft configuration, or one step of a node's departure.
 type membershipChange struct {
 	kind   changeKind
 	node   string
@@ -60,11 +60,11 @@ type membershipChange struct {
 
 func (c membershipChange) describe() string { return string(c.kind) + " " + c.node }
 
-// planVoters finds the changes of Raft's members that are due. Each waits for the one
-// before, so one is made a pass, and where it fails the next is tried. A node joins
-// as a non-voter and gets its vote when it has been fit for a while. One that
-// leaves, or has been dead for long, goes when it has no rows, and a vote is taken
-// only where the voters that remain have a majority that can acknowledge.
+// planVoters returns the Raft membership changes that are due. Changes are sequential, so a pass
+// makes only one, and tries the next if that fails. A node joins as a non-voter and is promoted
+// once it has been healthy for a while. A node that is leaving or has been dead for too long is
+// removed once it has no rows. A voter is removed only if a majority of the remaining voters is
+// healthy.
 func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg Config) []membershipChange {
 	p := membershipPlanner{v: v, list: list, health: health, self: cfg.Node}
 	for _, n := range v.Nodes {
@@ -75,9 +75,9 @@ func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg 
 				p.planRemoval(n.ID, "it has left")
 			}
 		case n.Status == fsm.NodeDraining:
-			p.planLeave(n, member, "it leaves")
+			p.planLeave(n, member, "it is leaving")
 		case deadTooLong(n, cfg.Now()):
-			p.planLeave(n, member, "it has been dead for long")
+			p.planLeave(n, member, "it has been dead for too long")
 		case n.Status != fsm.NodeAlive:
 		case !member || m.Addr != n.RaftAddr:
 			p.planJoin(n)
@@ -87,19 +87,19 @@ func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg 
 	}
 	for _, m := range list {
 		if _, ok := v.Node(m.ID); !ok && m.ID != cfg.Node {
-			p.planRemoval(m.ID, "it is not in the table")
+			p.planRemoval(m.ID, "it is not in the node list")
 		}
 	}
 	return p.plan
 }
 
-// deadTooLong: a node that has been dead for so long has no part in the cluster any more,
-// until it returns.
+// deadTooLong reports whether a node has been dead for so long that it is dropped from the cluster
+// until it comes back.
 func deadTooLong(n fsm.Node, now int64) bool {
 	return n.Status == fsm.NodeDead && now-n.Since >= reapAfter.Milliseconds()
 }
 
-// membershipPlanner is one pass of planVoters.
+// membershipPlanner holds the state of one planVoters call.
 type membershipPlanner struct {
 	v      *fsm.State
 	list   []Voter
@@ -122,14 +122,14 @@ func (p *membershipPlanner) find(is func(Voter) bool) (Voter, bool) {
 	return p.list[i], true
 }
 
-// planJoin takes a node in, or to its new address. Where a member that is there no more
-// has that address, it makes room: one that moves does so by its own change, first;
-// one that is gone, or whose new address is held in turn, loses its place, and gets
-// it again when it is back.
+// planJoin adds a node to the Raft configuration, or updates its address. If another member still
+// holds that address, it must be freed first. A member that has moved frees it through its own
+// change. A member that is down, or whose new address is also held, is removed and added again when
+// it is back.
 func (p *membershipPlanner) planJoin(n fsm.Node) {
 	holder, held := p.find(func(m Voter) bool { return m.Addr == n.RaftAddr && m.ID != n.ID })
 	if !held {
-		p.addChange(membershipChange{kind: addNonvoter, node: n.ID, addr: n.RaftAddr, reason: "it is in the table"})
+		p.addChange(membershipChange{kind: addNonvoter, node: n.ID, addr: n.RaftAddr, reason: "it is in the node list"})
 		return
 	}
 	h, known := p.v.Node(holder.ID)
@@ -138,19 +138,19 @@ func (p *membershipPlanner) planJoin(n fsm.Node) {
 		return
 	}
 	if holder.ID != p.self {
-		p.planRemoval(holder.ID, fmt.Sprintf("its address %s is node %s's now", holder.Addr, n.ID))
+		p.planRemoval(holder.ID, fmt.Sprintf("its address %s now belongs to node %s", holder.Addr, n.ID))
 	}
 }
 
-// planLeave lets a node go, step by step: its rows and volumes move first (see planRows and
-// planMoves), then leadership, then its vote, then its name. The vote goes before
-// the name, for a node that reads that it has left may end at once.
+// planLeave removes a node step by step. Its rows and volumes move first (see planRows and
+// planMoves), then it gives up leadership, then it is removed from Raft, and finally it is marked
+// as left. Marking comes last because a node may exit as soon as it sees that it has left.
 func (p *membershipPlanner) planLeave(n fsm.Node, member bool, why string) {
 	inUse := nodeInUse(p.v, n)
 	switch {
 	case n.Status == fsm.NodeDead && len(movableRows(p.v, n.ID)) > 0, n.Status != fsm.NodeDead && inUse:
 	case n.Status != fsm.NodeDead && len(oldCopiesOn(p.v, n.ID)) > 0:
-	case !member && inUse: // it has data that are waited for
+	case !member && inUse: // it has data that a service is waiting for
 	case !member:
 		p.addChange(membershipChange{kind: markLeft, node: n.ID, reason: why})
 	default:
@@ -158,7 +158,7 @@ func (p *membershipPlanner) planLeave(n fsm.Node, member bool, why string) {
 	}
 }
 
-// planRemoval takes a member out where a quorum remains. A leader hands over first.
+// planRemoval removes a member if a quorum remains. The leader transfers leadership first.
 func (p *membershipPlanner) planRemoval(id, why string) {
 	switch {
 	case id == p.self:
@@ -168,7 +168,7 @@ func (p *membershipPlanner) planRemoval(id, why string) {
 	}
 }
 
-// planTransfer offers leadership to each fit voter, the one with the newest state first.
+// planTransfer offers leadership to each healthy voter, the most up-to-date first.
 func (p *membershipPlanner) planTransfer(why string) {
 	var targets []string
 	for _, m := range p.list {
@@ -181,12 +181,11 @@ func (p *membershipPlanner) planTransfer(why string) {
 		return cmp.Or(cmp.Compare(p.health[b].Applied, p.health[a].Applied), cmp.Compare(a, b))
 	})
 	for _, id := range targets {
-		p.addChange(membershipChange{kind: transferLeadership, node: id, reason: "of the leader: " + why})
+		p.addChange(membershipChange{kind: transferLeadership, node: id, reason: "the leader steps down: " + why})
 	}
 }
 
-// quorumWithout says whether the voters other than id have a majority that can
-// acknowledge.
+// quorumWithout reports whether a majority of the voters other than id is healthy.
 func quorumWithout(list []Voter, health map[string]memberHealth, id string) bool {
 	voters, healthy := 0, 0
 	for _, m := range list {

@@ -9,12 +9,12 @@ import (
 	"orch/fsm"
 )
 
-// crashLoopRestarts is how many relaunches of rows that have been healthy, none for long, say
-// that their build is no good: the third of one row waits 2 s already.
+// crashLoopRestarts is the number of restarts of briefly healthy rows that marks their build as
+// bad. The third restart of one row already waits 2 s.
 const crashLoopRestarts = 3
 
-// planRollout says of each service's newest revision that it has become good, or goes
-// back to the last good one when a container of it does not become healthy in time.
+// planRollout marks each service's newest revision as good once it is rolled out. If one of its
+// containers does not become healthy in time, it rolls back to the last good revision.
 func planRollout(v *fsm.State, now int64) []Action {
 	var plan []Action
 	for _, sv := range v.Services {
@@ -24,7 +24,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 		}
 		s := replicaSetOf(v, sv, rebalanceMove{}, now)
 		if !s.awaitsTask && s.rolledOut(newest, now) {
-			why := fmt.Sprintf("%d containers are of it and healthy", len(s.kept))
+			why := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
 			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Good, Reason: why}, why})
 			continue
 		}
@@ -47,8 +47,8 @@ func planRollout(v *fsm.State, now int64) []Action {
 	return limitActions(plan)
 }
 
-// standInObstacle says why no stand-in has a place, without which no row may begin anew; empty
-// where one has, or where one is there already.
+// standInObstacle returns why no stand-in can be placed, which keeps rows from being replaced. It
+// returns "" if one can be placed or already exists.
 func standInObstacle(p *scheduler, s replicaSet) string {
 	if s.stopFirst {
 		return ""
@@ -62,13 +62,13 @@ func standInObstacle(p *scheduler, s replicaSet) string {
 		return noNodeReason(s.service.Spec)
 	}
 	if p.highestPort >= fsm.MaxPort && p.lowestFreePort(firstPort) == 0 {
-		return fmt.Sprintf("it waits for a free port of %d to %d: scale a service down", firstPort, fsm.MaxPort)
+		return fmt.Sprintf("waiting for a free port in the range %d to %d: scale a service down", firstPort, fsm.MaxPort)
 	}
 	return ""
 }
 
-// rolledOut: as many rows as are wanted, all of the newest build, and all have stayed
-// healthy.
+// rolledOut reports whether the service has the wanted number of rows, all on the newest build and
+// all steadily healthy.
 func (s replicaSet) rolledOut(newest fsm.Revision, now int64) bool {
 	for _, row := range s.kept {
 		if row.Build != newest.Build || row.Desired != fsm.Running || !isSteady(s.service, row, now) {
@@ -78,14 +78,14 @@ func (s replicaSet) rolledOut(newest fsm.Revision, now int64) bool {
 	return s.wanted > 0 && len(s.kept) == s.wanted
 }
 
-// buildWasGood says whether a build has been rolled out to the end once: what happens to its
-// rows after that is not its fault.
+// buildWasGood reports whether a build has ever been rolled out completely. Later failures of its
+// rows are not blamed on the build.
 func buildWasGood(sv fsm.Service, build uint64) bool {
 	return slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Build == build && r.Outcome == fsm.Good })
 }
 
-// rollbackTarget is the revision to go back to: the newest good one, else one that was replaced
-// before it could be called so, and serves.
+// rollbackTarget returns the revision to roll back to: the newest good one, or else one that was
+// superseded before it could be marked good and is still serving.
 func rollbackTarget(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 	if r, ok := sv.LastGood(); ok {
 		return r, true
@@ -101,8 +101,8 @@ func rollbackTarget(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 	return fsm.Revision{}, false
 }
 
-// rolloutFailure finds rows that show a service's newest build to be no good; none of a node that
-// is lost does. Each death of a row that has been healthy counts.
+// rolloutFailure looks for rows that show a service's newest build to be bad. Rows on nodes that
+// are not alive are ignored. Every crash of a previously healthy row counts.
 func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (why string, bad bool) {
 	newest := sv.Newest()
 	if buildWasGood(sv, newest.Build) {
@@ -126,10 +126,11 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (why string, bad bo
 	if deaths < crashLoopRestarts || last.Service == "" {
 		return "", false
 	}
-	return withRowReason(fmt.Sprintf("%s/%d on %s keeps dying: ", last.Service, last.Number, last.Node), last), true
+	return withRowReason(fmt.Sprintf("%s/%d on %s keeps crashing: ", last.Service, last.Number, last.Node), last), true
 }
 
-// withRowReason is what has happened with what a row says of it, both to the end.
+// withRowReason appends a row's reason to what, shortened in the middle so that both fit in a
+// reason.
 func withRowReason(what string, row fsm.Container) string {
 	why, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
 	return what + fsm.Brief(why, len(what))
@@ -137,17 +138,18 @@ func withRowReason(what string, row fsm.Container) string {
 
 func reasonOrDefault(reason string) string {
 	if reason == "" {
-		return "its node has not said why"
+		return "no reason reported by its node"
 	}
 	return reason
 }
 
-// upcomingRollout says how far a roll-out is, and when it goes back. The first one of
-// a service is told by its rows.
+// upcomingRollout describes the progress of a rollout and when it will be rolled back. A service's
+// first rollout is described by its rows instead.
 func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) (Pending, bool) {
 	newest := sv.Newest()
 	s := replicaSetOf(v, sv, rebalanceMove{}, now)
 	if !sv.Removing && newest.Number == 1 && s.awaitsImage {
+		// 'orchctl start' looks for this What, so it must not change.
 		return Pending{"start " + sv.Name, s.pull.waitReason, noDueTime}, true
 	}
 	if sv.Removing && sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel {
@@ -163,15 +165,15 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		}
 	}
 	p := Pending{What: fmt.Sprintf("roll out %s revision %d", sv.Name, newest.Number), DueMS: noDueTime}
-	p.Reason = fmt.Sprintf("%d of %d containers are of it and healthy", updated, s.wanted)
+	p.Reason = fmt.Sprintf("%d of %d containers updated and healthy", updated, s.wanted)
 	if newest.From != 0 {
-		p.What = fmt.Sprintf("roll %s back to what revision %d was", sv.Name, newest.From)
+		p.What = fmt.Sprintf("roll %s back to revision %d", sv.Name, newest.From)
 		p.Reason += "; " + newest.Why
 	}
 	if newest.Outcome == fsm.Failed {
-		p.Reason = newest.Reason + "; there is no good revision to go back to: apply a better one"
+		p.Reason = newest.Reason + "; there is no good revision to roll back to: apply a fixed spec"
 		if newest.From != 0 {
-			p.Reason = newest.Reason + "; it was chosen by hand, and is not left by itself: apply a better one, or choose another of `orchctl history " + sv.Name + "`"
+			p.Reason = newest.Reason + "; a revision that was chosen manually is not rolled back automatically: apply a fixed spec, or choose another revision from `orchctl history " + sv.Name + "`"
 		}
 		return p, true
 	}

@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// rowsLoop places, renews and drains until each service has as many rows as was decided,
-// all of them of its newest build, and says how the roll-out of that has gone.
+// rowsLoop places, replaces and drains rows until each service has the desired number of rows, all
+// on its newest build. It also records the outcome of each rollout.
 func (t *leaderTerm) rowsLoop(ctx context.Context) error {
 	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 		v, now := t.views.View(), t.cfg.Now()
@@ -17,12 +17,12 @@ func (t *leaderTerm) rowsLoop(ctx context.Context) error {
 	})
 }
 
-// planRows places, renews and drains rows. Launch takes the highest port and one, on
-// the node with the fewest rows; stop takes the row with the highest port.
+// planRows places, replaces and drains rows. Scaling up uses the port after the highest one, on the
+// node with the fewest rows. Scaling down removes the row with the highest port.
 //
-// A row that has to begin anew, for a roll-out or on another node, keeps its number and
-// port: a stand-in is placed and healthy first, then the row drains, stops and begins
-// again, and when all have done so the stand-in goes, as the row with the highest port.
+// A row that is replaced, for a rollout or to move to another node, keeps its number and port.
+// First a stand-in is placed and becomes healthy. Then the row drains, stops and restarts. When all
+// rows are done, the stand-in is removed as the row with the highest port.
 func planRows(v *fsm.State, now int64) []Action {
 	var plan []Action
 	p, rebalance := newScheduler(v), nextRebalance(v, now)
@@ -38,7 +38,7 @@ func planRows(v *fsm.State, now int64) []Action {
 	return limitActions(plan)
 }
 
-// planPlacements makes what is missing, stand-ins too.
+// planPlacements places the missing rows, including stand-ins.
 func (s replicaSet) planPlacements(p *scheduler) []Action {
 	var plan []Action
 	former, blocked := formerNodes(p.view, s.service)
@@ -48,9 +48,9 @@ func (s replicaSet) planPlacements(p *scheduler) []Action {
 	for i, number := range s.freeNumbers() {
 		why, standIn := s.service.Decision.Reason, len(s.kept)+len(s.standIns)+i >= s.wanted
 		if standIn {
-			why = "stands in for others"
+			why = "temporary replacement for other containers"
 		}
-		// A port first: a pass that finds none must not count a node as used.
+		// Allocate the port first, so that no node is counted as used if there is no free port.
 		port := p.allocatePort(s.service.Spec.PortBase)
 		if port == 0 {
 			return plan
@@ -71,21 +71,22 @@ func (s replicaSet) planPlacements(p *scheduler) []Action {
 	return plan
 }
 
-// dataLeftBehindSuffix says what becomes of the data of a row that goes to another node.
+// dataLeftBehindSuffix returns a note, for appending to a reason, if a row leaves data behind when
+// it moves to another node.
 func dataLeftBehindSuffix(v *fsm.State, s fsm.Spec, node string) string {
 	if !hasUnscoped(v, s) {
 		return ""
 	}
-	return "; the data of its volumes stay on " + node
+	return "; its volume data stays on " + node
 }
 
-// planRenewals has rows begin anew, each only while a healthy stand-in takes its place. A
-// build of which no row has stayed healthy yet gets none but the stand-in. A row that is not
-// healthy has nothing to lose; one on a node whose time to drain is over goes as it is,
-// but never into a build that is not proven; what a lost node still runs is freed by no
-// deadline, and waits for its stand-in. Rows for which none can stand in begin anew one after
-// the other, without.
-// What it does is in s afterwards, for drain.
+// planRenewals replaces outdated rows, each only while a healthy stand-in covers for it. Until one
+// row of a new build has stayed healthy, only the stand-in runs that build. An unhealthy row needs
+// no stand-in. A row on a node whose drain deadline has passed moves without one, but never to an
+// unproven build. The deadline does not apply to a row on a lost node, which waits for its
+// stand-in. Rows that cannot have a stand-in are replaced one after another without it.
+//
+// planRenewals updates s for planDrains.
 func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanceMove, now int64) []Action {
 	var plan []Action
 	var remaining []fsm.Container
@@ -94,7 +95,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 	for _, row := range s.outdated {
 		n, _ := v.Node(row.Node)
 		older := row.Build != s.service.Newest().Build
-		// A row with the wrong directory takes writes that are lost, so it does not wait either.
+		// Writes to a stale volume directory are lost, so such a row does not wait either.
 		forced := n.DrainDeadline != 0 && now >= n.DrainDeadline && !isDown(n.Status) && s.leavesNode(v, row) || hasStaleVolume(v, row)
 		full := busy >= max(1, s.service.Spec.Rollout.Parallel)
 		uncovered := row.Status && standIns <= covered && !s.stopFirst
@@ -123,14 +124,14 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 	return plan
 }
 
-// leavesNode reports whether a row is renewed on another node because its own is drained. One that no
-// other node can take is updated where it is, so that a blocked drain does not block rollouts.
+// leavesNode reports whether a row is replaced on another node because its own is drained. A row
+// that no other node can take is updated in place, so that a blocked drain does not block rollouts.
 func (s replicaSet) leavesNode(v *fsm.State, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
 	return isEvicted(v, s.service, row) && !(s.isBlocked(row) && s.service.Spec.Takes(n))
 }
 
-// nextNode is where a row that is renewed starts again, and why.
+// nextNode returns the node on which a replaced row restarts, and the reason.
 func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove, row fsm.Container) (node, why string, ok bool) {
 	n, _ := v.Node(row.Node)
 	next := placementRequest{spec: s.service.Spec, number: row.Number}
@@ -145,33 +146,33 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 			next.near = row.Node
 		}
 		node, ok = p.nodeFor(next)
-		why = fmt.Sprintf("moves from node %s to %s", row.Node, node)
+		why = fmt.Sprintf("moving from node %s to %s", row.Node, node)
 		if !v.SameLocation(row.Node, node) {
 			why += dataLeftBehindSuffix(v, s.service.SpecOf(row), row.Node)
 		}
 		return node, why, ok
 	case ownedElsewhere(v, v.VolumesOf(next.spec, next.number), row.Node) || owner != "" && !v.SameLocation(owner, row.Node) && !hasData(v, s.service.SpecOf(row)):
 		node, ok = p.nodeFor(next)
-		return node, fmt.Sprintf("moves from node %s to %s, which has its volumes", row.Node, node), ok
+		return node, fmt.Sprintf("moving from node %s to %s, which has its volumes", row.Node, node), ok
 	case p.unfit[nodeService{row.Node, row.Service}] != 0 && !hasData(v, next.spec) && p.hasOtherCandidate(row.Node, row.Service):
 		node, _ = p.pickNode(row.Node, row.Service)
-		return node, fmt.Sprintf("%s; it moves to %s, for %s could not run it", why, node, row.Node), true
+		return node, fmt.Sprintf("%s; moving to %s because %s could not run it", why, node, row.Node), true
 	case rebalance.matches(row):
-		return rebalance.to, fmt.Sprintf("moves from node %s to %s, which has fewer", row.Node, rebalance.to), true
+		return rebalance.to, fmt.Sprintf("moving from node %s to %s to rebalance", row.Node, rebalance.to), true
 	}
 	if node, ok := p.nodeWithMoreMemory(s.service, row); ok {
-		return node, fmt.Sprintf("%s; it moves to %s, which has memory for its new limit", why, node), true
+		return node, fmt.Sprintf("%s; moving to %s, which has memory for the new limit", why, node), true
 	}
 	return row.Node, why, true
 }
 
-// planDrains takes away what is too much, highest port first. A healthy row stays while one that is
-// to be kept does not serve, whyever that is: no request may fail by it.
+// planDrains drains surplus rows, highest port first. A healthy row stays as long as a kept row is
+// not serving, for whatever reason, so that no request fails.
 func (s replicaSet) planDrains(now int64) []Action {
 	var plan []Action
 	deadline := now + s.drainTime()
 	cover := max(s.renewing+s.unproven+s.unresponsive, s.wanted-countHealthy(s.kept)+s.degraded)
-	surplusStandIns := len(s.standIns) - s.wantedStandIns() // stand-ins that are too many
+	surplusStandIns := len(s.standIns) - s.wantedStandIns()
 	surplusHealthy := countHealthy(s.extra) - cover
 	standIns := map[int]bool{} // by number
 	for _, row := range s.standIns {
@@ -190,7 +191,7 @@ func (s replicaSet) planDrains(now int64) []Action {
 		}
 		why := s.service.Decision.Reason
 		if row.StandIn {
-			why = "nothing is left to stand in for: " + why
+			why = "temporary replacement no longer needed: " + why
 		}
 		plan = append(plan, Action{fsm.Drain{Row: row.Row(), Deadline: deadline, Reason: why}, why})
 	}

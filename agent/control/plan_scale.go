@@ -8,11 +8,11 @@ import (
 	"orch/fsm"
 )
 
-// scaleDelay is how long after a second's end its decision is made, so that the
-// counts stamped within it have been applied.
+// scaleDelay is how long after the end of a second its scaling decision is made, so that the
+// request counts from that second have been applied.
 const scaleDelay = 20 * time.Millisecond
 
-// scaleLoop decides each second, and at once after the table has changed.
+// scaleLoop runs autoscaling every second and whenever the state changes.
 func (t *leaderTerm) scaleLoop(ctx context.Context) error {
 	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 		now := t.cfg.Now()
@@ -21,15 +21,14 @@ func (t *leaderTerm) scaleLoop(ctx context.Context) error {
 	})
 }
 
-// planScale decides how many containers each service shall have, where that is not
-// what was decided last. It looks at whole seconds that are over, so that any
-// leader that looks within the same second decides the same.
+// planScale updates the desired replica count of each service for which it has changed. It uses
+// only completed seconds, so any leader makes the same decision within the same second.
 func planScale(v *fsm.State, now int64) []Action {
 	var plan []Action
 	for _, sv := range v.Services {
 		d := decideReplicas(sv, now)
 		if volume, single := v.SingleWriter(sv.Spec); single && d.Desired > 1 {
-			d.Desired, d.Reason = 1, fmt.Sprintf("volume %s has one writer", volume)
+			d.Desired, d.Reason = 1, fmt.Sprintf("volume %s allows only one writer", volume)
 		}
 		if d.Desired != sv.Decision.Desired {
 			plan = append(plan, Action{fsm.Decide{Service: sv.Name, Seen: sv.Index, Decision: d}, d.Reason})
@@ -38,23 +37,23 @@ func planScale(v *fsm.State, now int64) []Action {
 	return limitActions(plan)
 }
 
-// decideReplicas is the number of containers a service shall have at now (ms): up at once,
-// down only after the lower number has been right for the cooldown on end. It is
-// the highest want of the seconds of the cooldown, so nothing is remembered.
+// decideReplicas returns a service's desired replica count at now (ms). It scales up immediately,
+// and down only after the lower count has been sufficient for the whole cooldown. The result is the
+// maximum over the seconds of the cooldown, so no history is needed.
 func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 	d := fsm.Decision{At: now}
 	if sv.Removing {
-		d.Reason = "the service is to be removed"
+		d.Reason = "the service is being deleted"
 		return d
 	}
 	if sv.Stopped {
-		d.Reason = fmt.Sprintf("stopped; 'orchctl start %s' starts it", sv.Name)
+		d.Reason = fmt.Sprintf("stopped; run 'orchctl start %s' to start it", sv.Name)
 		return d
 	}
 	sc, second := sv.Spec.Scale, now/1000-1
 	d.Requests = sv.Requests(second*1000, time.Duration(sc.Window).Milliseconds())
 	if sv.Manual != 0 {
-		d.Desired, d.Reason = sv.Manual, fmt.Sprintf("%d by hand", sv.Manual)
+		d.Desired, d.Reason = sv.Manual, fmt.Sprintf("manually scaled to %d", sv.Manual)
 		return d
 	}
 	for _, x := range scaleMetrics(sv.Spec) {
@@ -66,14 +65,14 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 		d.Desired = desired
 		busiest := ""
 		if x.desiredReplicas(sc, now) != desired {
-			busiest = fmt.Sprintf("; %s in the busiest of the last %s", x.format(peak), time.Duration(sc.Cooldown))
+			busiest = fmt.Sprintf("; peak of %s in the last %s", x.format(peak), time.Duration(sc.Cooldown))
 		}
-		d.Reason = fmt.Sprintf("%s %s in %s%s, %s a container", x.format(now), x.unit, time.Duration(sc.Window), busiest, x.format(x.perContainer))
+		d.Reason = fmt.Sprintf("%s %s in %s%s, %s per container", x.format(now), x.unit, time.Duration(sc.Window), busiest, x.format(x.perContainer))
 	}
 	return d
 }
 
-// replicasForWindow is how many containers the window that ends with second calls for.
+// replicasForWindow returns the replica count that the window ending at second calls for.
 func replicasForWindow(sv fsm.Service, second int64) (most int) {
 	for _, x := range scaleMetrics(sv.Spec) {
 		most = max(most, x.desiredReplicas(sv.Spec.Scale, x.windowSum(sv, second)))
@@ -81,5 +80,5 @@ func replicasForWindow(sv fsm.Service, second int64) (most int) {
 	return most
 }
 
-// Wanted says how many containers a service is to have by the requests until now, and why.
+// ScaleReason explains the replica count that the load up to now calls for.
 func Wanted(sv fsm.Service, now int64) string { return decideReplicas(sv, now).Reason }

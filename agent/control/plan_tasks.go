@@ -10,16 +10,16 @@ import (
 	"orch/fsm"
 )
 
-// tasksLoop has the commands run that come before a roll-out.
+// tasksLoop runs the before commands of rollouts.
 func (t *leaderTerm) tasksLoop(ctx context.Context) error {
 	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 		return t.cfg.Interval, t.proposeAll(ctx, planTasks(t.views.View(), t.cfg.Now()))
 	})
 }
 
-// planTasks begins the command of each revision that waits for it, as soon as some node has its image,
-// and again where the node that ran it is lost. So it does for a revision that has failed and stays:
-// that may still become good, but not without its command.
+// planTasks starts the before command of each revision that needs it as soon as some node has the
+// image, and restarts it if its node is lost. This includes a failed revision that was not rolled
+// back, which may still become good but needs its command first.
 func planTasks(v *fsm.State, now int64) []Action {
 	var plan []Action
 	var p *scheduler
@@ -40,7 +40,7 @@ func planTasks(v *fsm.State, now int64) []Action {
 				continue
 			}
 			if c.Attempt = task.Attempt; !task.Canceled {
-				c.Reason = fmt.Sprintf("node %s was lost with it", task.Node)
+				c.Reason = fmt.Sprintf("node %s was lost while running it", task.Node)
 			}
 		}
 		if p == nil {
@@ -54,14 +54,14 @@ func planTasks(v *fsm.State, now int64) []Action {
 	return limitActions(plan)
 }
 
-// superviseTask fails a running command at its time limit, and gives up one that a lost node
-// should have stopped.
+// superviseTask fails a running command at its timeout, and cancels one that a lost node should
+// have stopped.
 func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action {
 	task, limit := sv.Task, time.Duration(sv.Spec.BeforeTimeout)
-	began := cmp.Or(task.Began, sv.Newest().At) // it may have begun below TaskLevel
+	began := cmp.Or(task.Began, sv.Newest().At) // it may have started below TaskLevel
 	switch {
 	case lost:
-		why := fmt.Sprintf("canceled: node %s was lost with it", task.Node)
+		why := fmt.Sprintf("canceled: node %s was lost while running it", task.Node)
 		return []Action{{fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node, Canceled: true, Reason: why}, why}}
 	case v.TaskWanted(sv) && limit > 0 && now-began >= limit.Milliseconds():
 		why := fmt.Sprintf("it did not finish within before_timeout (%s); see 'orchctl logs %s'", limit, sv.Name)
@@ -70,9 +70,9 @@ func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action 
 	return nil
 }
 
-// replicaSetDuringTask is replicaSetOf for placing, renewing and draining. While the newest revision awaits a
-// before command, it treats the version that serves as the newest, so that this one still scales
-// and leaves nodes that drain.
+// replicaSetDuringTask is replicaSetOf for planRows. While the newest revision waits for a before
+// command, it treats the serving revision as the newest, so that the service still scales and moves
+// off drained nodes.
 func replicaSetDuringTask(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int64) replicaSet {
 	serving, ok := v.RevisionToPlace(sv)
 	if v.AtLevel() < fsm.TaskLevel || !v.AwaitsTask(sv) || !ok || wouldAddWriter(v, sv) {
@@ -99,7 +99,8 @@ func wouldAddWriter(v *fsm.State, sv fsm.Service) bool {
 	return false
 }
 
-// taskNode is where a command runs: beside the data of its service, where that has some.
+// taskNode returns the node to run a before command on, which is where the service's data is if it
+// has any.
 func taskNode(v *fsm.State, sv fsm.Service, p *scheduler) (string, bool) {
 	if len(sv.Spec.Volumes) > 0 && len(v.VolumesOf(sv.Spec, 0)) == 0 {
 		for _, row := range v.Rows(sv.Name) {
@@ -109,7 +110,7 @@ func taskNode(v *fsm.State, sv fsm.Service, p *scheduler) (string, bool) {
 	}
 	task := placementRequest{spec: sv.Spec, standIn: true}
 	if rows := v.Rows(sv.Name); len(rows) > 0 && len(sv.Spec.Volumes) > 0 {
-		task.near = rows[0].Node // where a volume that the update adds belongs
+		task.near = rows[0].Node // a volume that the update adds belongs there
 	}
 	former, blocked := formerNodes(v, sv)
 	if blocked != "" {
@@ -121,15 +122,15 @@ func taskNode(v *fsm.State, sv fsm.Service, p *scheduler) (string, bool) {
 	return p.nodeFor(task)
 }
 
-// taskWaitReason says why the newest revision of a service, which awaits a task, does not begin yet.
+// taskWaitReason explains why a service's newest revision is still waiting for its before command.
 func taskWaitReason(v *fsm.State, sv fsm.Service) string {
 	switch own := sv.Task.Build == sv.Newest().TaskID(); {
 	case own && sv.Task.Failed():
-		return "its command under before: failed: " + reasonOrDefault(sv.Task.Reason)
+		return "the before command failed: " + reasonOrDefault(sv.Task.Reason)
 	case v.TaskWanted(sv):
-		return fmt.Sprintf("its command under before: runs on %s", sv.Task.Node)
+		return fmt.Sprintf("the before command is running on %s", sv.Task.Node)
 	case sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel:
-		return fmt.Sprintf("it waits until the before command of revision %d has stopped on %s", sv.TaskRevision().Number, sv.Task.Node)
+		return fmt.Sprintf("waiting for the before command of revision %d to stop on %s", sv.TaskRevision().Number, sv.Task.Node)
 	}
-	return "its command under before: is about to run"
+	return "the before command is about to run"
 }

@@ -13,30 +13,30 @@ import (
 	"orch/fsm"
 )
 
-// maxHealthBody is what is read of an answer to keep its connection, in bytes.
+// maxHealthBody is how many bytes of a response are read so that its connection can be reused.
 const maxHealthBody = 4 << 10
 
-// Unhealthy is why a container is not healthy, in the few words that fit a column.
+// Unhealthy is a failed health check. Reason is short enough for a table column.
 type Unhealthy struct {
 	Reason string
-	// Silent: nothing came in time, so the container may only be busy.
+	// Silent is true if the check timed out, so the container may only be busy.
 	Silent bool
-	// responded: the container itself said that it is not healthy.
+	// responded is true if the container itself reported that it is unhealthy.
 	responded bool
-	// dialFailed: there was no connection, so the link may be bad instead.
+	// dialFailed is true if no connection was made, so the network may be at fault.
 	dialFailed bool
-	// defaultPathMissing: it has no such path, and its spec names none.
+	// defaultPathMissing is true if the spec sets no health path and the default one returned 404.
 	defaultPathMissing bool
 }
 
 func (e *Unhealthy) Error() string { return e.Reason }
 
-// prober asks containers over the network. Connections of HTTP are kept: a probe a second must
-// not cost a connection a second.
+// prober runs health checks over the network. It reuses HTTP/1 connections, so that a probe per
+// second does not cost a connection per second.
 type prober struct {
 	dial  func(ctx context.Context, network, addr string) (net.Conn, error)
 	http  *http.Transport
-	http2 *http.Transport // without TLS. Its connections are not kept: one that is dead would be used again
+	http2 *http.Transport // without TLS; no keep-alives, because a dead connection would be reused
 }
 
 func newProber(dial func(ctx context.Context, network, addr string) (net.Conn, error)) *prober {
@@ -59,15 +59,15 @@ func newProber(dial func(ctx context.Context, network, addr string) (net.Conn, e
 	return &prober{marked, plain, prior}
 }
 
-// dialError marks what failed before there was a connection.
+// dialError wraps an error that occurred before a connection was made.
 type dialError struct{ error }
 
 func (e *dialError) Unwrap() error { return e.error }
 
 func (p *prober) close() { p.http.CloseIdleConnections() }
 
-// probe asks the container at addr once, in the way that its spec says, or whether it takes a
-// connection where that is none of the network's; nil is healthy, else an *Unhealthy.
+// probe runs the spec's health check against addr once. If that is not a network check, it tries a
+// TCP connection instead. It returns nil or an *Unhealthy.
 func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout time.Duration) error {
 	if addr == "" {
 		return &Unhealthy{Reason: "no address to probe", dialFailed: true}
@@ -94,7 +94,8 @@ func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout tim
 	return &Unhealthy{Reason: shortReason(err, timeout), Silent: isTimeout(err)}
 }
 
-// probeHTTP asks a health API: only a 2xx is healthy; redirects are not followed.
+// probeHTTP runs an HTTP health check. Only a 2xx status is healthy, and redirects are not
+// followed.
 func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+s.Health.Path, nil)
 	if err != nil {
@@ -112,16 +113,16 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 	defer resp.Body.Close()
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
 		return &Unhealthy{
-			Reason: fmt.Sprintf("GET %s answered %d", s.Health.Path, resp.StatusCode), responded: true,
+			Reason: fmt.Sprintf("GET %s returned %d", s.Health.Path, resp.StatusCode), responded: true,
 			defaultPathMissing: resp.StatusCode == http.StatusNotFound && s.HealthUnnamed(),
 		}
 	}
-	// The verdict is in the head; the body is read so that the connection lives on.
+	// The status decides. The body is read only so that the connection can be reused.
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxHealthBody))
 	return nil
 }
 
-// isTimeout says whether nothing came in time.
+// isTimeout reports whether err is a timeout.
 func isTimeout(err error) bool {
 	var ne net.Error
 	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &ne) && ne.Timeout()
@@ -132,11 +133,11 @@ func shortReason(err error, timeout time.Duration) string {
 	case isTimeout(err):
 		return "timeout " + timeout.String()
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "refused"
+		return "connection refused"
 	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		return "reset"
+		return "connection reset"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return "closed without an answer"
+		return "connection closed without a response"
 	}
 	for next := errors.Unwrap(err); next != nil; next = errors.Unwrap(err) {
 		err = next

@@ -14,20 +14,21 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// grpcHeaderLen stands before each message of gRPC: whether it is compressed, and its length.
+// grpcHeaderLen is the size of the prefix of a gRPC message: a compression flag and the length.
 const grpcHeaderLen = 5
 
-// grpcHealthPath is the question of https://github.com/grpc/grpc/blob/master/doc/health-checking.md.
-// Its package in Go would link all of gRPC, a tenth of orchd, for one number.
+// grpcHealthPath is the method from
+// https://github.com/grpc/grpc/blob/master/doc/health-checking.md. Importing its Go package would
+// link all of gRPC, a tenth of orchd's size, to read one number.
 const grpcHealthPath = "/grpc.health.v1.Health/Check"
 
-// servingStatus is what its answers say, by their numbers.
+// servingStatus holds the names of the response's status values, by number.
 var servingStatus = []string{"UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"}
 
-// probeGRPC asks the health service of gRPC for the server as a whole. A server that answers and
-// has no such service, or speaks another protocol over HTTP/2, is healthy.
+// probeGRPC queries the gRPC health service for the server as a whole. A server that responds but
+// lacks the service, or speaks another protocol over HTTP/2, is healthy.
 func (p *prober) probeGRPC(ctx context.Context, addr string) error {
-	emptyMessage := bytes.NewReader(make([]byte, grpcHeaderLen)) // the whole server is an empty message
+	emptyMessage := bytes.NewReader(make([]byte, grpcHeaderLen)) // an empty message means the whole server
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+grpcHealthPath, emptyMessage)
 	if err != nil {
 		return err
@@ -41,7 +42,7 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 	defer resp.Body.Close()
 	if !strings.HasPrefix(resp.Header.Get("Content-Type"), "application/grpc") {
 		if resp.StatusCode >= http.StatusInternalServerError {
-			return &Unhealthy{Reason: fmt.Sprintf("the question for its health is answered %d", resp.StatusCode), responded: true}
+			return &Unhealthy{Reason: fmt.Sprintf("gRPC health check returned HTTP status %d", resp.StatusCode), responded: true}
 		}
 		return nil
 	}
@@ -53,24 +54,25 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 	code, err := strconv.ParseUint(rawStatus, 10, 32)
 	switch code := codes.Code(code); {
 	case err != nil:
-		return &Unhealthy{Reason: fmt.Sprintf("its answer ends with the status %q, which is none of gRPC", rawStatus), responded: true}
+		return &Unhealthy{Reason: fmt.Sprintf("gRPC health check returned invalid status %q", rawStatus), responded: true}
 	case code == codes.Unimplemented, code == codes.NotFound:
 		return nil
 	case code != codes.OK:
 		why := cmp.Or(resp.Trailer.Get("Grpc-Message"), resp.Header.Get("Grpc-Message"))
-		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("its health service answers %s: %s", code, why), ": "), responded: true}
+		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("gRPC health check returned %s: %s", code, why), ": "), responded: true}
 	}
 	status, ok := parseServingStatus(body)
 	if !ok {
-		return &Unhealthy{Reason: "its health service answers what is no message", responded: true}
+		return &Unhealthy{Reason: "gRPC health check returned a malformed message", responded: true}
 	}
 	if status != "SERVING" {
-		return &Unhealthy{Reason: "its health service says " + status, responded: true}
+		return &Unhealthy{Reason: "gRPC health check returned " + status, responded: true}
 	}
 	return nil
 }
 
-// parseServingStatus an answer is its field 1; a message without it has the first of all.
+// parseServingStatus returns the name of the status in field 1 of a response. A missing field means
+// status 0.
 func parseServingStatus(body []byte) (_ string, ok bool) {
 	if len(body) < grpcHeaderLen {
 		return "", false

@@ -6,9 +6,9 @@ import (
 	"orch/fsm"
 )
 
-// scheduleNextProbe says when a row is asked next, where that is not in the next round. The interval of a
-// spec is for containers that are well: one that is new, out of the rotation, or says nothing is
-// asked each round, so that what counts rounds means what it says whatever the interval is.
+// scheduleNextProbe sets the time of a row's next probe if that is not the next round. The spec's
+// interval applies only to healthy containers. New, unresponsive and out-of-rotation containers are
+// probed every round, so that limits counted in rounds do not depend on the interval.
 func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.Time, starting bool) {
 	stamp := h.cfg.Now()
 	switch {
@@ -20,8 +20,8 @@ func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.
 	}
 }
 
-// probeAllBy has every row asked in the next round, for one gives no answer: whether others do says
-// whose fault it is.
+// probeAllBy makes every row due by next. It is called when one row does not respond, because the
+// results of the others show whether the container or the leader is at fault.
 func (h *healthChecker) probeAllBy(next time.Time) {
 	for _, w := range h.watches {
 		if w.next.After(next) {
@@ -30,12 +30,12 @@ func (h *healthChecker) probeAllBy(next time.Time) {
 	}
 }
 
-// handleProbeUnavailable leaves a row as it was.
+// handleProbeUnavailable handles a probe that could not be run. The row's status does not change.
 func (h *healthChecker) handleProbeUnavailable(w *rowWatch, err error, next time.Time) {
 	w.next = next
 	h.metrics.probes.WithLabelValues("unasked").Inc()
 	if !w.unavailable {
-		h.cfg.Logger.Warn("a container can not be asked for its health", "service", w.row.Service, "number", w.row.Number, "owner", w.row.Node, "reason", err)
+		h.cfg.Logger.Warn("failed to run health check", "service", w.row.Service, "number", w.row.Number, "owner", w.row.Node, "reason", err)
 	}
 	w.unavailable = true
 }

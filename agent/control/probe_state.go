@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// rowKey names one generation of a row.
+// rowKey identifies one generation of a row.
 type rowKey struct {
 	service    string
 	number     int
@@ -17,54 +17,54 @@ type rowKey struct {
 
 func rowKeyOf(c fsm.Container) rowKey { return rowKey{c.Service, c.Number, c.Generation} }
 
-// ownerOpinion is what the owner says of a row that the leader finds failing.
+// ownerOpinion is the owning node's result for a row that fails the leader's health check.
 type ownerOpinion int
 
 const (
 	ownerNotAsked ownerOpinion = iota
 	ownerAgrees
 	ownerDisagrees
-	ownerUnreachable // it could not be asked
+	ownerUnreachable // the owner could not run the check
 )
 
-// probeState is what this term has seen of one generation by its own probes. Its
-// zero value is "not probed yet", on which nothing is decided.
+// probeState is what this term's probes have found for one generation. The zero value means not
+// probed yet, and leads to no decision.
 type probeState struct {
 	Probed  bool
 	Healthy bool
-	// Was: this generation has been healthy once, so that failing means something.
+	// WasHealthy is true if this generation has been healthy before, so that a failure is not just
+	// a slow start.
 	Was      bool
-	Failures int    // in a row
+	Failures int    // consecutive
 	Reason   string // of the last failure
-	Silent   bool   // the last failure was that nothing came
-	Answered bool   // it was an answer, and not a good one
-	// Held: too early to judge the last failure.
+	Silent   bool   // the last failure was a timeout
+	Answered bool   // the last failure was a bad response
+	// Held is true while it is too early to act on the last failure.
 	Held bool
-	// Doubt: the fault may be the leader's own, so the owner is asked first. Mass:
-	// because most rows fail.
+	// NeedsOpinion is true if the fault may be the leader's, so that the owner must be asked first.
+	// MassFailure is true if that is because most rows are failing.
 	Doubt, Mass bool
 	Owner       ownerOpinion
 }
 
-// rowWatch is one generation under observation.
+// rowWatch tracks the health checks of one generation.
 type rowWatch struct {
 	row         fsm.Container
 	state       probeState
-	next        time.Time // when it is due
-	last        time.Time // when the last probe began
-	heldUntil   time.Time // until when its failure is held
-	busy        bool      // a probe or a question is on its way
-	reprobe     bool      // suspected while busy
-	unavailable bool      // it could not be asked
+	next        time.Time // when the next probe is due
+	last        time.Time // when the last probe started
+	heldUntil   time.Time // when the hold on its failure expires
+	busy        bool      // a probe or second opinion is in flight
+	reprobe     bool      // it was suspected while busy
+	unavailable bool      // the last probe could not be run
 	nodeDown    bool      // its node is dead
-	round       uint64    // of the probe on its way
-	// resultRound is the round of the newest result.
+	round       uint64    // round of the probe in flight
+	// resultRound is the round of the latest result.
 	resultRound uint64
 }
 
-// recordProbe notes the result of a probe; nextRound is when the next round begins, own
-// says that the row is the leader's. It reports whether the row began or ceased to
-// fail.
+// recordProbe records the result of a probe. nextRound is the start of the next round, and local is
+// true if the row runs on the leader. It reports whether the row started or stopped failing.
 func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, local bool) (changed bool) {
 	w.resultRound = w.round
 	old := w.state
@@ -88,11 +88,11 @@ func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, lo
 	return w.state.Was && w.state.Failures == 1
 }
 
-// releaseHeldFailures ends the hold of failures whose time has come. In a round in which most
-// rows that were healthy fail, each failure is in doubt.
+// releaseHeldFailures ends the holds that have expired. If most previously healthy rows fail in a
+// round, each failure needs a second opinion.
 func releaseHeldFailures(watches map[rowKey]*rowWatch, now time.Time) {
-	var results []*rowWatch // of rows that were healthy, the newest first
-	var failed []int        // so many of the first of them
+	var results []*rowWatch // previously healthy rows, latest result first
+	var failed []int        // failed[n] counts the failures in results[:n]
 	for _, w := range watches {
 		if !w.state.Held || now.Before(w.heldUntil) {
 			continue
@@ -112,8 +112,8 @@ func releaseHeldFailures(watches map[rowKey]*rowWatch, now time.Time) {
 	}
 }
 
-// newestResults orders the watches of rows that were healthy by the round of their newest
-// result; failed[n] says how many of the first n have failed.
+// newestResults returns the watches of previously healthy rows, ordered by the round of their
+// latest result. failed[n] is the number of failures among the first n.
 func newestResults(watches map[rowKey]*rowWatch) (results []*rowWatch, failed []int) {
 	results, failed = []*rowWatch{}, []int{0}
 	for _, w := range watches {

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// tcpMinOpenTime is how long a connection must stay open without a word to count. Docker's proxy of
-// published ports takes one before it knows whether anybody listens in the container, and
-// closes it when nobody does, which takes it some milliseconds.
+// tcpMinOpenTime is how long an idle connection must stay open to count as healthy. Docker's
+// userland proxy accepts a connection before it knows whether the container is listening, and takes
+// a few milliseconds to close it if not.
 const tcpMinOpenTime = 250 * time.Millisecond
 
-// probeTCP connects to a container, and sees that the connection is not closed at once. Who speaks
-// first plays no part.
+// probeTCP connects to a container and checks that the connection is not closed immediately. It
+// works whichever side of the protocol sends first.
 func (p *prober) probeTCP(ctx context.Context, addr string, timeout time.Duration) error {
 	conn, err := p.dial(ctx, "tcp", addr)
 	if err != nil {
@@ -29,7 +29,7 @@ func (p *prober) probeTCP(ctx context.Context, addr string, timeout time.Duratio
 		return nil
 	}
 	if errors.Is(err, io.EOF) {
-		return &Unhealthy{Reason: "a connection is closed at once"}
+		return &Unhealthy{Reason: "connection closed immediately"}
 	}
 	return err
 }

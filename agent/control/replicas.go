@@ -8,52 +8,55 @@ import (
 	"orch/fsm"
 )
 
-// replicaSet is the rows of one service that are to be running, now or again soon.
+// replicaSet classifies the rows of one service that should be running, or are restarting.
 type replicaSet struct {
 	service       fsm.Service
 	wanted        int
-	highestNumber int // number, of all rows
-	// kept are the rows with the lowest ports, as many as are wanted; extra the others,
-	// by port, the highest first. A stand-in is kept only where there are no others.
+	highestNumber int // over all rows
+	// kept are the wanted number of rows, those with the lowest ports. extra are the rest, highest
+	// port first. A stand-in is kept only if there are not enough other rows.
 	kept, extra []fsm.Container
-	// outdated are those kept that have to begin anew: of an older build, or on a node that
-	// shall have none or has been dead for long, or that moves. They are in the order in which they shall.
+	// outdated are the kept rows that must be replaced, in the order of replacement. They have an
+	// older build, are on a node that is drained or has been dead for too long, or are being moved.
 	outdated []fsm.Container
-	// blocked are those kept that have to move to another node, but no node can take them. Nothing
-	// stands in for them, since that would never end.
+	// blocked are the kept rows that have to move but that no node can take. They get no stand-in,
+	// because it would stay forever.
 	blocked []fsm.Container
-	// degraded counts those kept that serve on a dead node, and will be replaced if it stays dead.
+	// degraded counts the kept rows that are serving on a dead node and will be replaced if it
+	// stays dead.
 	degraded int
-	// standIns are the extra rows that are as they should be.
+	// standIns are the extra rows that do not need replacing.
 	standIns []fsm.Container
-	// renewing counts those kept that drain to begin anew; fresh those that have done so,
-	// or have been placed, and have not been healthy yet; busy the fresh ones that are as
-	// they should be and still may be healthy in time.
+	// renewing counts the kept rows that are draining before a restart. unproven counts those that
+	// were restarted or placed and have not been healthy yet. starting counts the unproven rows
+	// that are up to date and may still become healthy in time.
 	renewing, unproven, starting int
-	// unresponsive counts those kept that say nothing; others stand in for them too.
+	// unresponsive counts the kept rows whose health checks time out. They get stand-ins too.
 	unresponsive int
-	// notServing counts those kept that do not serve, whyever that is: what serves beyond what is
-	// wanted serves for them. lost are the ones that nobody waits for.
+	// notServing counts the kept rows that are not serving, for whatever reason. Healthy extra rows
+	// cover for them. givenUp counts those that are not expected to recover soon.
 	notServing, givenUp int
-	// proven: some row of the newest build has stayed healthy.
+	// proven is true if some row of the newest build has stayed healthy.
 	proven bool
-	// pull of its newest image; what runs stays until that is everywhere.
+	// pull is the progress of the newest image. Running rows are not replaced until it is
+	// distributed.
 	pull pullProgress
-	// awaitsImage: a new service does not begin yet, since its image is on its way. Where nobody can
-	// get that, its containers say why.
+	// awaitsImage is true if a new service is waiting for its image. If no node can pull the image,
+	// its rows are placed anyway and report the error.
 	awaitsImage bool
-	// awaitsTask: its command has to come to a good end before the newest build may begin.
+	// awaitsTask is true if the before command must succeed before the newest build may start.
 	awaitsTask bool
-	// stopFirst: nothing stands in for its rows. Each stops before its replacement starts.
+	// stopFirst is true if rows get no stand-ins, and each stops before its replacement starts.
 	stopFirst bool
-	// singleWriter: a second container must not even exist while the first one drains.
+	// singleWriter is true if a second container must not even exist while the first one drains.
 	singleWriter bool
-	// usedNumbers are the numbers of all its rows; paused says that some wait for a volume's move.
+	// usedNumbers are the numbers of all rows. paused is true if some rows are waiting for a volume
+	// move.
 	usedNumbers map[int]bool
 	paused      bool
 }
 
-// splitRows returns a staff that only knows which rows are kept and which are extra.
+// splitRows returns a replicaSet in which the rows are only split into kept and extra.
 func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	s := replicaSet{service: sv, wanted: sv.Decision.Desired, stopFirst: v.StopsFirst(sv.Spec), usedNumbers: map[int]bool{}}
 	_, awaitsData := v.Awaits(sv.Spec)
@@ -76,8 +79,8 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	return s
 }
 
-// replicaSetOf sorts the rows of a service; mover is the row that shall go to another node
-// though nothing is wrong with it.
+// replicaSetOf classifies the rows of a service. rebalance names a row that should move to another
+// node although nothing is wrong with it.
 func replicaSetOf(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int64) replicaSet {
 	s := splitRows(v, sv)
 	rows := slices.Concat(s.kept, s.extra)
@@ -91,7 +94,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int
 	_, awaitsData := v.Awaits(sv.Spec)
 	needsReplacement := func(row fsm.Container) bool {
 		n, _ := v.Node(row.Node)
-		if isDown(n.Status) && (awaitsData || awaitsNode(v, sv, row) != "") { // nothing starts without its data
+		if isDown(n.Status) && (awaitsData || awaitsNode(v, sv, row) != "") { // it cannot start without its data
 			return false
 		}
 		return row.Build != newest && s.pull.waitReason == "" || hasStaleVolume(v, row) || rebalance.matches(row) || mustMove(v, sv, row, now) && !s.isBlocked(row)
@@ -151,7 +154,7 @@ func (s replicaSet) sortRows(v *fsm.State, rows []fsm.Container) int {
 	return len(rows)
 }
 
-// freeNumbers are the numbers of the rows that are missing, stand-ins last.
+// freeNumbers returns the numbers of the missing rows, stand-ins last.
 func (s replicaSet) freeNumbers() (numbers []int) {
 	switch {
 	case s.singleWriter && len(s.usedNumbers) > 0:
@@ -169,8 +172,8 @@ func (s replicaSet) freeNumbers() (numbers []int) {
 	return numbers
 }
 
-// drainTime is how long (ms) requests on a row are waited for. Where no other container serves
-// meanwhile, that wait is downtime, and is cut short.
+// drainTime returns how long (ms) to wait for a row's in-flight requests. If no other container
+// serves in the meantime, the wait is downtime and is shortened.
 func (s replicaSet) drainTime() int64 {
 	if s.service.Stopped || s.stopFirst && s.wanted <= 1 {
 		return s.service.Spec.PauseDrain().Milliseconds()
@@ -178,8 +181,8 @@ func (s replicaSet) drainTime() int64 {
 	return time.Duration(s.service.Spec.Drain).Milliseconds()
 }
 
-// mayRecover says whether a row that does not serve may soon: one that has not yet, within its
-// time; one that has, unless it dies again and again.
+// mayRecover reports whether a row that is not serving may do so soon. A new row may until
+// rollout.healthy_within has passed. A previously healthy row may unless it is crash-looping.
 func (s replicaSet) mayRecover(row fsm.Container, now int64) bool {
 	if row.Proven {
 		return row.Failures < crashLoopRestarts
@@ -187,8 +190,8 @@ func (s replicaSet) mayRecover(row fsm.Container, now int64) bool {
 	return now-row.Began < time.Duration(s.service.Spec.Rollout.HealthyWithin).Milliseconds()
 }
 
-// standInsLast: by port, then stand-ins by age. Once the range of ports has been gone
-// through, a stand-in may have a low one.
+// standInsLast orders rows by port, followed by stand-ins by age. A stand-in can have a low port
+// once the port range has wrapped around.
 func standInsLast(a, b fsm.Container) int {
 	if a.StandIn && b.StandIn {
 		return cmp.Compare(a.Created, b.Created)
@@ -198,7 +201,7 @@ func standInsLast(a, b fsm.Container) int {
 
 func byPort(a, b fsm.Container) int { return cmp.Compare(a.Port, b.Port) }
 
-// compareBool: false comes first.
+// compareBool orders false before true.
 func compareBool(a, b bool) int {
 	switch {
 	case a == b:
@@ -209,9 +212,9 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-// wantedStandIns is how many stand-ins there shall be: one for each row that begins anew or is
-// silent, and no more than may at once. While rows begin anew, those that are lost get some too,
-// or one container that keeps dying would hold up all others.
+// wantedStandIns returns the number of stand-ins needed: one for each row that is being replaced or
+// is unresponsive, up to rollout.parallel. During replacements, rows that are not expected to
+// recover get stand-ins too. Otherwise one crash-looping container would block all the others.
 func (s replicaSet) wantedStandIns() int {
 	if s.stopFirst {
 		return 0
@@ -224,13 +227,13 @@ func (s replicaSet) wantedStandIns() int {
 	return n
 }
 
-// isSteady says whether a row has been healthy for long enough to speak for its build, if
-// that has not been shown already.
+// isSteady reports whether a row is healthy and either its build is known to be good or the row has
+// been up for long enough to show that.
 func isSteady(sv fsm.Service, row fsm.Container, now int64) bool {
 	return row.Status && (buildWasGood(sv, row.Build) || now-row.Since >= sv.Spec.SteadyFor().Milliseconds())
 }
 
-// countHealthy counts the rows that serve: one that drains gets no requests.
+// countHealthy counts the serving rows. Draining rows get no requests and do not count.
 func countHealthy(rows []fsm.Container) int {
 	n := 0
 	for _, row := range rows {

@@ -7,15 +7,16 @@ import (
 	"orch/fsm"
 )
 
-// Pass is what one loop of the leader works out each time: without what it asks others, and
-// without the commands that follow.
+// Pass is the planning work of one pass of a leader loop, without its requests to other nodes and
+// without proposing the result.
 type Pass struct {
 	Loop string
 	Plan func() []Action
 }
 
-// Passes are those of all loops on one view. To measure them, every node answers and has a
-// request on every row in rotation; the containers answer too, unless they are mute.
+// Passes returns the passes of all loops over one view, for benchmarks. It assumes that every node
+// responds and has a request in flight to every row in rotation. The containers respond too, unless
+// unresponsive is set.
 func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 	cfg := Config{Interval: defaultInterval, Stable: defaultStableTime, Now: func() int64 { return now }, Logger: slog.New(slog.DiscardHandler)}
 	if len(v.Nodes) > 0 {
@@ -62,7 +63,7 @@ func sampleReports(v *fsm.State) map[string]Report {
 	return out
 }
 
-// samplePass is pass of a round whose probes have all come back.
+// samplePass does the work of pass for a round whose probes have all finished.
 func (h *healthChecker) samplePass(v *fsm.State, now int64, unresponsive bool) []Action {
 	at := time.UnixMilli(now)
 	h.roundStart = at

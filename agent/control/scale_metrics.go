@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// scaleMetric is one thing that calls for containers: one for each so much of it in the window, and
-// one.
+// scaleMetric is one input to autoscaling. It asks for one container, plus one more for every
+// perContainer of its sum over the window.
 type scaleMetric struct {
 	value        func(fsm.Bucket) uint64
 	perContainer uint64
@@ -17,7 +17,8 @@ type scaleMetric struct {
 	format       func(sum uint64) string
 }
 
-// scaleMetrics are what the scale of a service goes by; the one that calls for most counts.
+// scaleMetrics returns the autoscaling metrics of a service. The one that asks for the most
+// containers wins.
 func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 	sc := sp.Scale
 	window := float64(time.Duration(sc.Window).Milliseconds())
@@ -29,21 +30,22 @@ func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 			func(sum uint64) string { return strconv.FormatUint(sum, 10) }})
 	}
 	if sc.InFlight > 0 {
-		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Busy }, uint64(float64(sc.InFlight) * window), "requests at a time", mean})
+		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Busy }, uint64(float64(sc.InFlight) * window), "concurrent requests", mean})
 	}
 	if sc.CPU > 0 {
 		each := float64(sc.CPU) / 100 * sp.Resources.CPUs * window
-		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Worked }, uint64(max(1, each)), "processors at work", mean})
+		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Worked }, uint64(max(1, each)), "CPUs in use", mean})
 	}
 	return all
 }
 
-// desiredReplicas is the original orchestrator's rule.
+// desiredReplicas returns the replica count for a window sum, using the original orchestrator's
+// formula.
 func (d scaleMetric) desiredReplicas(sc fsm.Scale, sum uint64) int {
 	return int(min(max(sum/d.perContainer+1, uint64(max(0, sc.Min))), uint64(max(0, sc.Max))))
 }
 
-// windowSum is the sum of the window that ends with second.
+// windowSum returns the sum over the window that ends at second.
 func (d scaleMetric) windowSum(sv fsm.Service, second int64) (sum uint64) {
 	for _, b := range sv.Buckets {
 		if b.Second > second-wholeSeconds(sv.Spec.Scale.Window) && b.Second <= second {
@@ -53,11 +55,11 @@ func (d scaleMetric) windowSum(sv fsm.Service, second int64) (sum uint64) {
 	return sum
 }
 
-// peakSum is the highest sum of all windows that end within the cooldown up to second.
+// peakSum returns the highest sum of all windows that end in the cooldown period up to second.
 func (d scaleMetric) peakSum(sv fsm.Service, second int64) uint64 {
 	window, cooldown := wholeSeconds(sv.Spec.Scale.Window), wholeSeconds(sv.Spec.Scale.Cooldown)
 	var peak, sum uint64
-	in, out := 0, 0 // buckets before in are in the sum, those before out have left it
+	in, out := 0, 0 // b[out:in] are the buckets in sum
 	b := sv.Buckets
 	for end := second - max(1, cooldown) + 1; end <= second; end++ {
 		for ; in < len(b) && b[in].Second <= end; in++ {

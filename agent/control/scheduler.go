@@ -6,21 +6,22 @@ import (
 	"orch/fsm"
 )
 
-// scheduler hands out nodes and ports, minding what the same pass has given away.
+// scheduler assigns nodes and ports. It takes into account what it has already assigned in the same
+// pass.
 type scheduler struct {
 	view          *fsm.State
-	claimed       map[string]string     // nodes given to volumes without an owner, by key
-	rowsOnNode    map[string]int        // per node that takes new rows
-	serviceRows   map[nodeService]int   // of them, those of a service
-	standIns      map[nodeService]int   // of those, the ones that only stand in for others
-	unfit         map[nodeService]int64 // those that could not run it, and when that was seen
-	labelMismatch map[nodeService]bool  // those whose labels are not what it asks for
-	maxPerNode    map[string]int        // rows of a service on one node; 0: no limit
+	claimed       map[string]string     // node assigned to each volume without an owner, by key
+	rowsOnNode    map[string]int        // row count of each schedulable node
+	serviceRows   map[nodeService]int   // row count by node and service
+	standIns      map[nodeService]int   // how many of serviceRows are stand-ins
+	unfit         map[nodeService]int64 // when the node last failed to run the service
+	labelMismatch map[nodeService]bool  // the node lacks a label that the service requires
+	maxPerNode    map[string]int        // by service; 0 means no limit
 	memory        memoryUse
 	zone          map[string]string
-	zoneRows      map[nodeService]int // rows of a service in a zone
+	zoneRows      map[nodeService]int // row count by zone and service
 	ports         map[int]bool
-	nextFreePort  map[int]int // by where a search began: what is below is taken
+	nextFreePort  map[int]int // by starting port of a search; all ports in between are taken
 	highestPort   int
 }
 
@@ -60,7 +61,7 @@ func newScheduler(v *fsm.State) *scheduler {
 	return p
 }
 
-// hasOtherCandidate says whether a node besides except may be able to run a service.
+// hasOtherCandidate reports whether any node other than except may be able to run a service.
 func (p *scheduler) hasOtherCandidate(except, service string) bool {
 	for id := range p.rowsOnNode {
 		if at := (nodeService{id, service}); id != except && p.unfit[at] == 0 && !p.labelMismatch[at] && !p.atNodeLimit(at) {
@@ -70,22 +71,23 @@ func (p *scheduler) hasOtherCandidate(except, service string) bool {
 	return false
 }
 
-// atNodeLimit says whether a service has as many rows on a node as it may. Extra rows do not count:
-// a stand-in must not take the only place to which the row that it stands in for can move.
+// atNodeLimit reports whether a service has reached scale.per_node on a node. Stand-ins do not
+// count, because one must not take the only slot that the row it covers for can move to.
 func (p *scheduler) atNodeLimit(at nodeService) bool {
 	limit := p.maxPerNode[at.service]
 	return limit > 0 && p.serviceRows[at]-p.standIns[at] >= limit
 }
 
-// pickNode returns the alive node that best fits the memory limit of a service, then the one in the zone
-// with the fewest of its rows, then with the fewest of them itself, then with the fewest of all, then
-// the first by name; one that could not run it only where there is no other, the one that has not
-// been tried for longest, and never the one called except.
+// pickNode returns the best schedulable node for a service, never except. It prefers, in this
+// order: the best fit for the memory limit, the zone with the fewest rows of the service, the node
+// with the fewest rows of the service, the node with the fewest rows overall, and the first name. A
+// node that has failed to run the service is picked only if there is no other, least recently tried
+// first.
 func (p *scheduler) pickNode(except, service string) (string, bool) {
 	return p.pickNodeExcluding(func(at nodeService) bool { return at.node == except || p.atNodeLimit(at) }, service)
 }
 
-// pickStandInNode is node for a row that is there for a while: it may be one more than a node shall have.
+// pickStandInNode is pickNode for a temporary row, which may exceed scale.per_node.
 func (p *scheduler) pickStandInNode(service string) (string, bool) {
 	return p.chooseNode(func(nodeService) bool { return false }, service, true)
 }
@@ -94,7 +96,7 @@ func (p *scheduler) pickNodeExcluding(exclude func(nodeService) bool, service st
 	return p.chooseNode(exclude, service, false)
 }
 
-// chooseNode picks the best node that not allows, and counts the new row on it.
+// chooseNode picks the best node that is not excluded, and counts the new row on it.
 func (p *scheduler) chooseNode(exclude func(nodeService) bool, service string, standIn bool) (string, bool) {
 	sv, _ := p.view.Service(service)
 	best, limit := "", sv.Spec.Resources.MemoryMiB
@@ -123,8 +125,9 @@ func (p *scheduler) prefers(a, b, service string, fit func(node string) memoryFi
 		cmp.Compare(a, b)) < 0
 }
 
-// allocatePort is the highest port in use and one, at least base; at the end of the range
-// the lowest that is free, first from base. 0 means that none is.
+// allocatePort returns the port after the highest one in use, and at least base. At the end of the
+// range it returns the lowest free port, searching from base first. It returns 0 if no port is
+// free.
 func (p *scheduler) allocatePort(base int) int {
 	port := max(base, p.highestPort+1)
 	if port > fsm.MaxPort {
@@ -139,7 +142,7 @@ func (p *scheduler) allocatePort(base int) int {
 	return port
 }
 
-// targetNode is the node that a row is on, or will be when it begins anew.
+// targetNode returns the node that a row is on, or the one that it is moving to.
 func targetNode(c fsm.Container) string {
 	if c.NextNode != "" {
 		return c.NextNode
@@ -147,10 +150,10 @@ func targetNode(c fsm.Container) string {
 	return c.Node
 }
 
-// firstPort begins the range of ports of containers, which fsm.MaxPort ends.
+// firstPort is the start of the container port range, which ends at fsm.MaxPort.
 const firstPort = 8000
 
-// lowestFreePort is the first port from there on that is free, or 0.
+// lowestFreePort returns the first free port at or above from, or 0.
 func (p *scheduler) lowestFreePort(from int) int {
 	port := max(from, firstPort, p.nextFreePort[from])
 	for port <= fsm.MaxPort && p.ports[port] {

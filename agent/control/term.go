@@ -11,12 +11,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// errLeadershipLost ends a term whose leadership is gone.
+// errLeadershipLost is the cause with which a term is canceled.
 var errLeadershipLost = errors.New("leadership lost")
 
-// Run leads whenever leadership says so, until ctx ends or the channel is closed.
-// It is the channel's only reader. A second true without a false between means
-// that leadership was lost and regained: the term ends and another begins.
+// Run runs the control loops whenever leadership reports that this node is the leader, until ctx is
+// done or the channel is closed. It must be the channel's only reader. Two consecutive true values
+// mean that leadership was lost and regained, so the term ends and a new one starts.
 func (c *Control) Run(ctx context.Context, leadership <-chan bool) error {
 	defer c.prober.close()
 	stop := func() {}
@@ -38,8 +38,7 @@ func (c *Control) Run(ctx context.Context, leadership <-chan bool) error {
 	}
 }
 
-// startLeading starts to lead; the function it returns ends that and waits until all of
-// it has returned.
+// startLeading starts a term. The returned function ends it and waits for all its goroutines.
 func (c *Control) startLeading(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	ended := make(chan struct{})
@@ -53,30 +52,30 @@ func (c *Control) startLeading(ctx context.Context) (stop func()) {
 	}
 }
 
-// lead runs a term. One that fails moves leadership to another node; where that
-// cannot be, this node still leads, and tries again after a pause.
+// lead runs a term. If the term fails, lead transfers leadership to another node. If that fails
+// too, this node is still the leader and retries after a delay.
 func (c *Control) lead(ctx context.Context) {
 	c.metrics.leading.Set(1)
 	defer c.metrics.leading.Set(0)
 	log := c.cfg.Logger
 	for pause := minTermRetry; ; pause = min(2*pause, maxTermRetry) {
-		log.Info("leading")
+		log.Info("became leader")
 		began := time.Now()
 		err := c.runTerm(ctx)
 		if time.Since(began) > maxTermRetry {
-			pause = minTermRetry // it went well for a while
+			pause = minTermRetry // the term was stable for a while
 		}
 		if ctx.Err() != nil {
-			log.Info("no longer leading", "reason", context.Cause(ctx))
+			log.Info("no longer leader", "reason", context.Cause(ctx))
 			return
 		}
 		c.metrics.failed.Inc()
-		log.Error("a loop of the leader failed; leadership moves", "reason", err)
+		log.Error("control loop failed, transferring leadership", "reason", err)
 		move, cancel := context.WithTimeout(ctx, transferTimeout)
 		err = c.voters.Transfer(move, "")
 		cancel()
 		if err != nil && ctx.Err() == nil {
-			log.Error("leadership not moved; this node tries again", "reason", err)
+			log.Error("failed to transfer leadership, retrying as leader", "reason", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -86,22 +85,22 @@ func (c *Control) lead(ctx context.Context) {
 	}
 }
 
-// leaderTerm is one term of leadership, and all that lasts no longer than it.
+// leaderTerm holds the state that lasts for one term of leadership.
 type leaderTerm struct {
 	*Control
-	startIndex uint64 // index applied after the barrier
+	startIndex uint64 // applied index after the barrier
 
 	mu           sync.Mutex
-	failingSince time.Time // since when nothing could be committed; zero if something was
+	failingSince time.Time // when commits started failing; zero after a successful one
 }
 
-// leaderLoop is one of the leader's tasks. Its error ends the term.
+// leaderLoop is one of the leader's control loops. An error from run ends the term.
 type leaderLoop struct {
 	name string
 	run  func(context.Context) error
 }
 
-// loops lists all that a leader does.
+// loops lists all control loops.
 func (t *leaderTerm) loops() []leaderLoop {
 	return []leaderLoop{
 		{"health", newHealthChecker(t).run},
@@ -133,7 +132,7 @@ func (c *Control) runTerm(ctx context.Context) error {
 	return g.Wait()
 }
 
-// finish forgets the hints that were meant for this term.
+// finish discards the suspects that were queued for this term.
 func (t *leaderTerm) finish() {
 	t.leading.Store(false)
 	for {
@@ -145,8 +144,8 @@ func (t *leaderTerm) finish() {
 	}
 }
 
-// runLoop names the loop in its error, and turns a panic into one: a fault of the
-// leader's must not take down the node's proxy.
+// runLoop runs a loop and adds its name to the error. It turns a panic into an error, so that a bug
+// in a control loop does not take down the node's proxy.
 func runLoop(ctx context.Context, l leaderLoop) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -159,8 +158,8 @@ func runLoop(ctx context.Context, l leaderLoop) (err error) {
 	return nil
 }
 
-// runPasses runs pass now, then after each poke of the table or kick, and when the
-// time that pass returned is over, until ctx ends or pass fails.
+// runPasses calls pass immediately, and then after each state change, each kick, and the delay that
+// pass returned. It returns when ctx is done or pass fails.
 func (t *leaderTerm) runPasses(ctx context.Context, kick func() <-chan struct{}, pass func(context.Context) (time.Duration, error)) error {
 	changed, unsubscribe := t.views.Subscribe()
 	defer unsubscribe()

@@ -10,22 +10,22 @@ import (
 )
 
 const (
-	// unfitFor is how long a node that could not run a build is not asked to again, unless
-	// there is no other: time for somebody to mend it.
+	// unfitFor is how long a node that failed to run a build is avoided for it, unless there is no
+	// other node. This gives an operator time to fix the node.
 	unfitFor = time.Hour
-	// nodeFaultRestarts is how many relaunches on one node, while others run the same build well, say
-	// that it is the node: the back-off is half a minute by then.
+	// nodeFaultRestarts is the number of restarts on one node after which the node is blamed, if
+	// other nodes run the same build reliably. The backoff has reached 30 s by then.
 	nodeFaultRestarts = 6
 )
 
-// unfitNodes are the nodes that could not run the newest build of a service lately, or do not have
-// its image, and when (a stamp, ms) that was seen last.
+// unfitNodes returns the nodes that recently failed to run a service's newest build or lack its
+// image, with the time (ms) at which that was last seen.
 func unfitNodes(v *fsm.State) map[nodeService]int64 {
 	out := map[nodeService]int64{}
 	for _, sv := range v.Services {
 		image, _ := v.Image(sv.Newest().ImageKey())
 		for _, u := range sv.Unfit {
-			pulled := image.On(u.Node) // since then: what was missing may have been this
+			pulled := image.On(u.Node) // if the image arrived after the failure, it may have been the cause
 			if u.Build == sv.Newest().Build && v.Stamp-u.At < unfitFor.Milliseconds() && !(pulled.Has && pulled.At > u.At) {
 				out[nodeService{u.Node, sv.Name}] = u.At
 			}
@@ -35,8 +35,8 @@ func unfitNodes(v *fsm.State) map[nodeService]int64 {
 	return out
 }
 
-// alternativeNode is the node that a row goes to which its own can not run; fit says that this one
-// is not known to be unable too.
+// alternativeNode picks another node for a row that its own node cannot run. fit is true if the new
+// node is not known to be unfit as well.
 func (h *repairPlanner) alternativeNode(row fsm.Container, why string) (node string, fit, ok bool) {
 	sv, _ := h.v.Service(row.Service)
 	cannot := strings.HasPrefix(why, fsm.CanNotRun)
@@ -52,7 +52,8 @@ func (h *repairPlanner) alternativeNode(row fsm.Container, why string) (node str
 	return node, fit, ok
 }
 
-// nodeAtFault: a row keeps dying, and of its build some run well, all of them on others.
+// nodeAtFault reports whether a row keeps crashing while its build runs reliably, but only on other
+// nodes.
 func (h *repairPlanner) nodeAtFault(row fsm.Container) bool {
 	if row.Failures < nodeFaultRestarts {
 		return false
@@ -61,13 +62,13 @@ func (h *repairPlanner) nodeAtFault(row fsm.Container) bool {
 	return len(nodes) > 0 && !nodes[row.Node]
 }
 
-// buildKey is one of a service; see fsm.Revision.
+// buildKey identifies a build of a service. See fsm.Revision.
 type buildKey struct {
 	service string
 	number  uint64
 }
 
-// nodesRunningBuild are the nodes on which a build has run well for a while.
+// nodesRunningBuild returns the nodes on which a build has been healthy for a while.
 func (h *repairPlanner) nodesRunningBuild(b buildKey) map[string]bool {
 	if nodes, known := h.healthyNodes[b]; known {
 		return nodes
@@ -82,15 +83,17 @@ func (h *repairPlanner) nodesRunningBuild(b buildKey) map[string]bool {
 	return nodes
 }
 
-// pinnedReason says why a row does not go to another node; empty where it may.
+// pinnedReason returns why a row cannot move to another node, or "".
 func pinnedReason(v *fsm.State, s fsm.Spec, node string) string {
 	if !hasData(v, s) {
 		return ""
 	}
+	// planLaunching strips this text from stored reasons, also from those that an older leader
+	// wrote, so it must not change.
 	return fmt.Sprintf("it stays on %s, which has its data", node)
 }
 
-// movableRows are the rows of a node that can be made elsewhere when it is lost.
+// movableRows returns the rows of a node that can be recreated elsewhere if the node is lost.
 func movableRows(v *fsm.State, node string) []fsm.Container {
 	return slices.DeleteFunc(v.RowsOn(node), func(row fsm.Container) bool {
 		sv, _ := v.Service(row.Service)

@@ -7,21 +7,23 @@ import (
 	"orch/fsm"
 )
 
-// maxProbeTimeouts is how many polls in a row a healthy container may leave without an answer:
-// one with a single worker is busy for as long as a request lasts.
+// maxProbeTimeouts is the number of consecutive timeouts after which a healthy container counts as
+// unresponsive. One is not enough, because a container with a single worker is busy for as long as
+// a request lasts.
 const maxProbeTimeouts = 3
 
-// isUnresponsive says whether a container that has been healthy says nothing for long enough to
-// be acted upon; what refuses or fails is not quiet.
+// isUnresponsive reports whether a previously healthy container has been timing out for long enough
+// to act on. Refused connections and bad responses do not count.
 func isUnresponsive(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
 	return o.Silent && o.Was && !o.Held && failureConfirmed(row, sv, o, now)
 }
 
-// planUnresponsive: a container is there, but busy or hung. It leaves the rotation while another one
-// answers, a stand-in is placed (see staff), and it is replaced when that has lasted.
+// planUnresponsive handles a container that is running but busy or hung. It leaves the rotation if
+// another container responds, gets a stand-in (see replicaSet), and is replaced after
+// health.silence.
 func (h *repairPlanner) planUnresponsive(row fsm.Container, sv fsm.Service, why string) {
 	if limit := sv.Spec.SilentFor(); row.Silent != 0 && h.now-row.Silent >= limit.Milliseconds() {
-		h.restart(row, fmt.Sprintf("silent for %s: %s", limit, why))
+		h.restart(row, fmt.Sprintf("unresponsive for %s: %s", limit, why))
 		return
 	}
 	serves := row.Status && !h.hasResponsiveRow(sv)
@@ -31,7 +33,7 @@ func (h *repairPlanner) planUnresponsive(row fsm.Container, sv fsm.Service, why 
 	}
 }
 
-// hasResponsiveRow says whether some container of a service serves that is not silent.
+// hasResponsiveRow reports whether a service has a serving container that is not unresponsive.
 func (h *repairPlanner) hasResponsiveRow(sv fsm.Service) bool {
 	responsive, known := h.serving[sv.Name]
 	if !known {
@@ -43,11 +45,11 @@ func (h *repairPlanner) hasResponsiveRow(sv fsm.Service) bool {
 	return responsive
 }
 
-// upcomingUnresponsive says when a silent container is replaced.
+// upcomingUnresponsive describes when an unresponsive container will be replaced.
 func upcomingUnresponsive(sv fsm.Service, row fsm.Container, now int64) Pending {
 	return Pending{
 		What:   fmt.Sprintf("replace %s/%d", row.Service, row.Number),
-		Reason: row.Reason + "; unless it answers by then",
+		Reason: row.Reason + "; unless it responds by then",
 		DueMS:  max(0, row.Silent+sv.Spec.SilentFor().Milliseconds()-now),
 	}
 }

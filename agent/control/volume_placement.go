@@ -7,13 +7,13 @@ import (
 	"orch/fsm"
 )
 
-// placementRequest is a container that needs a node.
+// placementRequest describes a container that needs a node.
 type placementRequest struct {
 	spec    fsm.Spec
 	number  int
 	standIn bool   // it may exceed scale.per_node
-	except  string // the node that it leaves
-	near    string // a node whose volume directory it needs, although no record says so
+	except  string // the node that it is leaving
+	near    string // a node whose volume directory it needs, although no volume record says so
 }
 
 // nodeFor chooses the node of a container, at the location of its volumes if they have one.
@@ -30,7 +30,8 @@ func (p *scheduler) nodeFor(s placementRequest) (string, bool) {
 	node, ok := p.chooseNode(func(at nodeService) bool {
 		return at.node == s.except || full(at) || owner != "" && !p.view.SameLocation(owner, at.node)
 	}, service, s.standIn)
-	// Data outrank labels and a drain: the container runs there until they have moved.
+	// Data takes precedence over labels and drains: the container runs there until the data has
+	// moved.
 	if n, _ := p.view.Node(owner); !ok && s.except == "" && nodeRunning(n) && !full(nodeService{owner, service}) {
 		node, ok = owner, true
 		p.serviceRows[nodeService{owner, service}]++
@@ -46,8 +47,8 @@ func (p *scheduler) nodeFor(s placementRequest) (string, bool) {
 	return node, ok
 }
 
-// volumeOwner is the node that the volumes of a container tie it to, or empty if they do not yet.
-// ok is false while it cannot start anywhere.
+// volumeOwner returns the node that a container's volumes tie it to, or "" if there is none yet. ok
+// is false while the container cannot start anywhere.
 func (p *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok bool) {
 	if volumeObstacle(p.view, spec, number) != "" {
 		return "", false
@@ -67,7 +68,7 @@ func (p *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok boo
 			owner = node
 		}
 	}
-	// A new volume joins those that some other container mounts together with it.
+	// A new volume goes to the node of any volume that another container mounts together with it.
 	for _, key := range unowned {
 		for _, r := range p.view.VolumeGroup(key) {
 			if owner == "" {
@@ -78,7 +79,7 @@ func (p *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok boo
 	return owner, true
 }
 
-// ownerOf includes what this pass has given away.
+// ownerOf returns the node of a volume, including assignments made in this pass.
 func (p *scheduler) ownerOf(key string) string {
 	if r, _ := p.view.Volume(key); r.Node != "" {
 		return r.Node
@@ -86,7 +87,7 @@ func (p *scheduler) ownerOf(key string) string {
 	return p.claimed[key]
 }
 
-// volumeObstacle says why the volumes of a container let it start on no node, or is empty.
+// volumeObstacle returns why a container's volumes keep it from starting on any node, or "".
 func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 	var first fsm.VolumeRecord
 	for _, r := range v.VolumesOf(spec, number) {
@@ -105,7 +106,7 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 	if !v.StopsFirst(spec) {
 		return ""
 	}
-	// A renamed service must not start beside its predecessor.
+	// A renamed service must not start while its predecessor is still running.
 	for _, sv := range v.Services {
 		if !sv.Removing || sv.Name == spec.Name {
 			continue
@@ -121,7 +122,7 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 	return ""
 }
 
-// noOwnerReason says why a volume that is not claimable has no owner.
+// noOwnerReason explains why a volume that cannot be claimed has no owner.
 func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
 	switch nodes := v.DataLocations(r.Key); {
 	case v.Unreported() != "":
@@ -129,13 +130,14 @@ func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
 	case len(nodes) > 1:
 		return fmt.Sprintf("volume %s has data on each of %s: choose one with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, joinNames(nodes))
 	}
-	return fmt.Sprintf("no node has the data of volume %s: join the node that has them, run 'orchctl volume import %[1]s', or start empty with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key)
+	return fmt.Sprintf("no node has the data of volume %s: join the node that has it, run 'orchctl volume import %[1]s', or start empty with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key)
 }
 
-// nodeRunning reports whether a node's orchd is known to run.
+// nodeRunning reports whether a node's orchd is known to be running.
 func nodeRunning(n fsm.Node) bool { return n.Status == fsm.NodeAlive || n.Status == fsm.NodeDraining }
 
-// hasStaleVolume reports whether a row mounts a directory that is not its volume any more.
+// hasStaleVolume reports whether a row mounts a directory that is no longer the current copy of its
+// volume.
 func hasStaleVolume(v *fsm.State, row fsm.Container) bool {
 	return ownedElsewhere(v, v.RowVolumes(row), row.Node)
 }
@@ -144,7 +146,7 @@ func ownedElsewhere(v *fsm.State, records []fsm.VolumeRecord, node string) bool 
 	return slices.ContainsFunc(records, func(r fsm.VolumeRecord) bool { return r.Node != "" && !v.SameLocation(r.Node, node) })
 }
 
-// hasData reports whether a spec has a volume that matters more than even placement.
+// hasData reports whether a spec has a volume that takes precedence over even placement.
 func hasData(v *fsm.State, spec fsm.Spec) bool {
 	return slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) != fsm.ScopeNode })
 }
@@ -154,8 +156,9 @@ func hasUnscoped(v *fsm.State, spec fsm.Spec) bool {
 	return slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) == "" })
 }
 
-// pinningVolume names the volume that a row must not be separated from by a drain, or is empty. A volume
-// without a scope counts if the service waits for it, or has no container with another directory.
+// pinningVolume returns the volume that a drain must not separate a row from, or "". A volume
+// without a scope counts if the service waits for it, or if the service has no container that uses
+// another directory.
 func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	if records := v.RowVolumes(row); len(records) > 0 {
 		if ownedElsewhere(v, records, row.Node) {
@@ -171,7 +174,7 @@ func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 			return volume
 		}
 	}
-	if v.AtLevel() < fsm.VolumeLevel { // there is no way to override this yet
+	if v.AtLevel() < fsm.VolumeLevel { // below this level the user cannot override the pinning
 		return ""
 	}
 	for _, x := range sv.Spec.Volumes {
@@ -189,7 +192,8 @@ func runsElsewhere(v *fsm.State, row fsm.Container) bool {
 	})
 }
 
-// keptUnscoped names a volume of a spec that has no scope, and whose data are not declared disposable.
+// keptUnscoped returns a volume of a spec that has no scope and whose data is not declared
+// disposable, or "".
 func keptUnscoped(v *fsm.State, spec fsm.Spec) string {
 	i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) == "" && x.IfLost != fsm.Begin })
 	if i < 0 {
@@ -198,15 +202,16 @@ func keptUnscoped(v *fsm.State, spec fsm.Spec) string {
 	return spec.Volumes[i].Name
 }
 
-// formerNodes are where the first containers of a service without any have to start, to find the data
-// of its volumes without a scope: where it was stopped, where its before command ran, or where
-// directories are. why is set if it has to wait instead.
+// formerNodes returns the nodes on which the first containers of a service must start to find the
+// data of its unscoped volumes: where it was stopped, where its before command ran, or where its
+// directories are. It applies only to a service without containers. why is set if the service has
+// to wait instead.
 func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 	volume := keptUnscoped(v, sv.Spec)
 	switch {
 	case len(v.Rows(sv.Name)) > 0 || len(v.VolumesOf(sv.Spec, 0)) > 0:
 		return nil, ""
-	case volume == "": // caches and the image's VOLUMEs are worth going back to, but not waiting for
+	case volume == "": // caches and image VOLUMEs are worth returning to, but not worth waiting for
 		return slices.DeleteFunc(slices.Clone(sv.LastNodes), func(id string) bool {
 			n, _ := v.Node(id)
 			return !schedulable(n) || !sv.Spec.Takes(n)
@@ -230,12 +235,13 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 		return givenUp || unreachable
 	})
 	if len(nodes) == 0 && lost != "" {
-		why = fmt.Sprintf("node %s is down with the data of volume %s; it waits for them, or for if_lost: begin in its file", lost, volume)
+		why = fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec", lost, volume)
 	}
 	return nodes, why
 }
 
-// stoppedOn names the stopped services whose only data are on a node, in a volume that cannot move.
+// stoppedOn returns the stopped services whose only data is on a node, in a volume that cannot
+// move.
 func stoppedOn(v *fsm.State, n fsm.Node) (services []string) {
 	for _, sv := range v.Services {
 		if slices.Equal(sv.LastNodes, []string{n.ID}) && keptUnscoped(v, sv.Spec) != "" && !n.AbandonData && sharedStoragePeer(v, n.ID) == "" {
@@ -245,7 +251,7 @@ func stoppedOn(v *fsm.State, n fsm.Node) (services []string) {
 	return services
 }
 
-// sharedStoragePeer is another node that has the same volume directory and takes containers, or is empty.
+// sharedStoragePeer returns another schedulable node with the same volume directory, or "".
 func sharedStoragePeer(v *fsm.State, node string) string {
 	n, _ := v.Node(node)
 	for _, id := range n.SharedWith() {
@@ -256,14 +262,14 @@ func sharedStoragePeer(v *fsm.State, node string) string {
 	return ""
 }
 
-// isEvicted reports whether a row has to leave its node because that is drained or leaves. A row whose
-// data are only there stays, and is looked after like any other, until they have moved.
+// isEvicted reports whether a row must move because its node is drained or leaving. A row whose
+// data is only on that node stays, and is managed as usual, until the data has moved.
 func isEvicted(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
 	return n.Leaving() && (pinningVolume(v, sv, row) == "" || sharedStoragePeer(v, row.Node) != "")
 }
 
-// awaitsNode says why a row of a lost node is not replaced on another one, or is empty.
+// awaitsNode returns why a row on a lost node is not replaced on another node, or "".
 func awaitsNode(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	volume, waits := v.Awaits(sv.Spec)
 	n, _ := v.Node(row.Node)
@@ -272,11 +278,11 @@ func awaitsNode(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	case hasStaleVolume(v, row):
 		return ""
 	case len(records) > 0 && sharedStoragePeer(v, row.Node) == "":
-		return fmt.Sprintf("node %s is lost with the data of volume %s; it waits for them, or for 'orchctl volume move %[2]s NODE --abandon-data'", row.Node, records[0].Key)
+		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or run 'orchctl volume move %[2]s NODE --abandon-data'", row.Node, records[0].Key)
 	case len(records) > 0 && waits && n.Status != fsm.NodeLeft:
-		return fmt.Sprintf("node %s is lost, and its container may still write to volume %s; start that node, or 'orchctl remove %[1]s'", row.Node, records[0].Key)
+		return fmt.Sprintf("node %s is down, and its container may still write to volume %s; start that node, or run 'orchctl remove %[1]s'", row.Node, records[0].Key)
 	case len(records) == 0 && waits:
-		return fmt.Sprintf("node %s is lost with the data of volume %s; it waits for them, or for if_lost: begin in its file", row.Node, volume)
+		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec", row.Node, volume)
 	}
 	return ""
 }

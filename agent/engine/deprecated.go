@@ -42,3 +42,17 @@ func (p *Process) Replace(ctx context.Context, old string, s Spec) (Container, e
 	}
 	return p.Run(ctx, s)
 }
+
+// withDeprecatedFields returns s with Room, Heir and Talks moved to the fields that replace them.
+// Every method that runs a Spec calls it first.
+func (s Spec) withDeprecatedFields() Spec {
+	if s.WaitForSlot == nil {
+		s.WaitForSlot = s.Room
+	}
+	if s.Attach == nil {
+		s.Attach = s.Talks
+	}
+	s.StartWhenPortFree = s.StartWhenPortFree || s.Heir
+	s.Room, s.Heir, s.Talks = nil, false, nil
+	return s
+}

@@ -13,9 +13,8 @@ import (
 	"github.com/docker/docker/client"
 )
 
-// Docker runs containers on a Docker Engine. Its client library is frozen upstream
-// and imported by the docker*.go files alone, so that a successor changes nothing
-// else.
+// Docker runs containers on a Docker Engine. The client library is frozen upstream, so only the
+// docker*.go files import it, to make it easy to replace.
 type Docker struct {
 	opts   []client.Opt
 	names  nameLocks
@@ -26,37 +25,37 @@ type Docker struct {
 
 	mu         sync.Mutex
 	cli        *client.Client
-	apiVersion string // API version of the engine when cli agreed on one; empty until then
+	apiVersion string // negotiated API version; empty before negotiation
 	// disconnects counts broken connections. While checked is behind it, the engine may have
 	// restarted with another version or configuration.
 	disconnects, checked int
-	// rootless: its containers are in a network of their own, where this machine reaches
-	// none by the address that it has there.
+	// rootless engines run containers in a separate network, so their bridge addresses are not
+	// reachable from this host.
 	rootless bool
-	selinux  bool // it confines its containers with SELinux
-	// containerdStore: it stores images as containerd does.
+	selinux  bool // the engine confines containers with SELinux
+	// containerdStore is true if the engine uses the containerd image store.
 	containerdStore bool
-	root            string // folder of its data
+	root            string // the engine's data directory
 	// containerdRoot holds the images if they are in a containerd that runs as its own service.
 	containerdRoot string
 	unpackedSizes  map[string]int64 // by image ID
 }
 
-// Limits of one call to the Docker Engine.
+// Limits of calls to the Docker Engine.
 const (
-	// queryTimeout bounds a question (ping, list, inspect): milliseconds on a well
-	// engine, seconds on one that pulls or prunes. A hung engine never answers.
+	// queryTimeout limits a ping, list or inspect. These take milliseconds on a healthy engine,
+	// seconds on one that is pulling or pruning, and forever on one that hangs.
 	queryTimeout = 10 * time.Second
-	// changeTimeout bounds a create, start or removal, as the slowest disks need.
+	// changeTimeout limits a create, start or remove. It allows for very slow disks.
 	changeTimeout = 60 * time.Second
-	// connectTries and connectRetryDelay ride out an engine that is just restarting its
-	// listener; longer outages are the caller's to wait for.
+	// connectTries and connectRetryDelay cover an engine that is restarting its listener. The
+	// caller handles longer outages.
 	connectTries      = 3
 	connectRetryDelay = 100 * time.Millisecond
 )
 
-// NewDocker returns an engine at host (as unix:///var/run/docker.sock; empty for
-// the environment's, by DOCKER_HOST). It does not connect yet.
+// NewDocker returns a client for the engine at host, such as unix:///var/run/docker.sock. If host
+// is empty, DOCKER_HOST is used. It does not connect yet.
 func NewDocker(host string) (*Docker, error) {
 	opts := []client.Opt{client.FromEnv, client.WithAPIVersionNegotiation()}
 	if host != "" {
@@ -69,26 +68,26 @@ func NewDocker(host string) (*Docker, error) {
 	return &Docker{opts: opts, cli: cli}, nil
 }
 
-// api is the client in use.
+// api returns the current client.
 func (d *Docker) api() *client.Client {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.cli
 }
 
-// Name is "docker".
+// Name returns "docker".
 func (d *Docker) Name() string { return "docker" }
 
-// Close cancels adoptions that are under way, and closes idle connections.
+// Close cancels adoptions in progress and closes idle connections.
 func (d *Docker) Close() error {
 	d.adoptions.cancelAll()
 	return d.api().Close()
 }
 
-// Ping says whether the engine answers, and agrees on the API version: the client drops the
-// error of its own negotiation and would go on with a version that an older engine refuses.
-// It never raises a version again either, so that an engine which has been exchanged gets a
-// new client. After a broken connection it also reads the engine's configuration again.
+// Ping checks that the engine responds, and negotiates the API version. The client library ignores
+// errors in its own negotiation and would continue with a version that an older engine rejects. It
+// also never raises its version, so an engine whose version has changed gets a new client. After a
+// broken connection, Ping also rereads the engine's configuration.
 func (d *Docker) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -105,7 +104,7 @@ func (d *Docker) Ping(ctx context.Context) error {
 	}
 	info, err := cli.Info(ctx)
 	if err != nil {
-		return fmt.Errorf("ask the engine what it is: %w: %w", ErrUnavailable, err)
+		return fmt.Errorf("get engine info: %w: %w", ErrUnavailable, err)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -120,8 +119,8 @@ func (d *Docker) Ping(ctx context.Context) error {
 	return nil
 }
 
-// negotiateVersion returns a client of the version that the engine has named; known says that this is
-// the one in use.
+// negotiateVersion returns a client for the API version in p. known is true if that version was
+// already in use.
 func (d *Docker) negotiateVersion(p types.Ping) (cli *client.Client, known bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -133,21 +132,22 @@ func (d *Docker) negotiateVersion(p types.Ping) (cli *client.Client, known bool,
 		if err != nil {
 			return nil, false, fmt.Errorf("docker client: %w", err)
 		}
-		d.cli.Close() // its idle connections; who uses it still ends as ever
+		d.cli.Close() // closes only idle connections; calls in progress continue
 		d.cli = cli
 	}
 	d.cli.NegotiateAPIVersionPing(p)
 	return d.cli, false, nil
 }
 
-// recordDisconnect says that the way to the engine has broken: it may be upgraded when it is back.
+// recordDisconnect records a broken connection. The engine may have been upgraded by the time it is
+// back.
 func (d *Docker) recordDisconnect() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.disconnects++
 }
 
-// connect makes sure that the API version is agreed before anything is asked.
+// connect makes sure that the API version has been negotiated.
 func (d *Docker) connect(ctx context.Context) error {
 	d.mu.Lock()
 	done := d.apiVersion != "" && d.checked == d.disconnects
@@ -171,7 +171,7 @@ func (d *Docker) connect(ctx context.Context) error {
 	return err
 }
 
-// Image is what image means on this engine.
+// Image resolves an image name on this engine. The result is zero if the image does not exist.
 func (d *Docker) Image(ctx context.Context, image string) (Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -195,7 +195,7 @@ func (d *Docker) Image(ctx context.Context, image string) (Image, error) {
 	return i, nil
 }
 
-// HasImage says whether the engine can run image without a registry.
+// HasImage reports whether the engine can run image without pulling it.
 func (d *Docker) HasImage(ctx context.Context, image string) (bool, error) {
 	i, err := d.Image(ctx, image)
 	return i.ID != "", err

@@ -19,16 +19,16 @@ import (
 // Earlier releases left the VOLUMEs of an image to Docker, so containers that they started have
 // anonymous volumes. Adoption copies those to where the next container expects the data.
 
-// A record in adoptedDir, named for an anonymous volume, says that it has been dealt with. It keeps
-// a stopped container from being adopted twice, and is removed with the container.
+// A record in adoptedDir, named after an anonymous volume, marks that volume as handled. It keeps a
+// stopped container from being adopted twice, and is removed with the container.
 const (
 	adoptedDir   = ".adopted"
 	recordCopied = "copied"
 	recordLeft   = "left in Docker"
 )
 
-// adoptionGroup are the copies under way. They outlive the call that began them, because a large volume
-// takes longer than callers wait.
+// adoptionGroup tracks the copies in progress. They outlive the call that started them, because a
+// large volume takes longer than callers wait.
 type adoptionGroup struct {
 	mu      sync.Mutex
 	running map[string]*adoptionJob // by container ID
@@ -40,7 +40,7 @@ type adoptionJob struct {
 	err    error
 }
 
-// join starts adopt unless it is under way for that container, and waits for its end.
+// join starts adopt unless it is already running for this container, and waits for it to finish.
 func (all *adoptionGroup) join(ctx context.Context, id string, adopt func(context.Context) error) error {
 	all.mu.Lock()
 	a := all.running[id]
@@ -65,11 +65,11 @@ func (all *adoptionGroup) join(ctx context.Context, id string, adopt func(contex
 	case <-a.done:
 		return a.err
 	case <-ctx.Done():
-		return fmt.Errorf("the copy is still under way: %w", context.Cause(ctx))
+		return fmt.Errorf("the copy is still in progress: %w", context.Cause(ctx))
 	}
 }
 
-// cancelAll ends the copies and waits for them.
+// cancelAll cancels the copies and waits for them.
 func (all *adoptionGroup) cancelAll() {
 	var done []chan struct{}
 	all.mu.Lock()
@@ -83,7 +83,7 @@ func (all *adoptionGroup) cancelAll() {
 	}
 }
 
-// hasAnonymous reports whether a container may have data that need adoption.
+// hasAnonymous reports whether a container may have data that needs adoption.
 func (d *Docker) hasAnonymous(c Container, mounts []container.MountPoint) bool {
 	return c.State != stateCreated && slices.ContainsFunc(mounts, isAnonymous) && d.volumes.keepDir(c.Labels) != ""
 }
@@ -91,9 +91,10 @@ func (d *Docker) hasAnonymous(c Container, mounts []container.MountPoint) bool {
 // isAnonymous relies on the engine giving containers no named Docker volumes.
 func isAnonymous(m container.MountPoint) bool { return m.Type == mount.TypeVolume }
 
-// AdoptVolumes ends a container that has AnonymousVolumes and copies their data to where its
-// successor will find them. The container stays. Kill and Stop do this too, and remove nothing if it
-// fails. A copy that outlasts ctx continues until Close, and the next call waits for it.
+// AdoptVolumes kills a container that has AnonymousVolumes and copies their data to where its
+// replacement will find it. The container is not removed. Kill and Stop also do this, and remove
+// nothing if it fails. A copy that outlasts ctx continues until Close, and the next call waits for
+// it.
 func (d *Docker) AdoptVolumes(ctx context.Context, id string) error {
 	_, err := d.adoptVolumes(ctx, id)
 	return err
@@ -130,13 +131,13 @@ func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, e
 	err = d.adoptions.join(ctx, c.ID, func(ctx context.Context) error {
 		for _, m := range anonymous {
 			if err := d.adoptVolume(ctx, c, m); err != nil {
-				return fmt.Errorf("%s (Docker volume %s): %w; to go on without these data, 'docker rm' the container, which keeps that volume", m.Destination, m.Name, err)
+				return fmt.Errorf("%s (Docker volume %s): %w; to continue without this data, 'docker rm' the container, which keeps the volume", m.Destination, m.Name, err)
 			}
 		}
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("adopt the anonymous volumes of %s, which stays until that succeeds: %w", path.Base(c.Name), err)
+		return nil, fmt.Errorf("adopt anonymous volumes of %s, which is kept until this succeeds: %w", path.Base(c.Name), err)
 	}
 	for _, m := range anonymous {
 		names = append(names, m.Name)
@@ -157,15 +158,15 @@ func layoutOf(c container.InspectResponse) (l volumeLayout) {
 	return l
 }
 
-// killAndWait kills a container's process, if it has one, and waits until Docker has seen it end.
+// killAndWait kills a container's process, if it has one, and waits until Docker has seen it exit.
 func (d *Docker) killAndWait(ctx context.Context, id string) error {
-	killErr := d.api().ContainerKill(ctx, id, "KILL") // refused if it has ended
+	killErr := d.api().ContainerKill(ctx, id, "KILL") // fails if it has already exited
 	ended, failed := d.api().ContainerWait(ctx, id, container.WaitConditionNotRunning)
 	select {
 	case <-ended:
 		return nil
 	case err := <-failed:
-		return fmt.Errorf("wait for the end of %.12s: %w", id, errors.Join(classify(err), killErr))
+		return fmt.Errorf("wait for %.12s to exit: %w", id, errors.Join(classify(err), killErr))
 	}
 }
 
@@ -173,8 +174,8 @@ func (d *Docker) recordPath(volume string) string {
 	return filepath.Join(d.volumes.Dir, adoptedDir, volume)
 }
 
-// adoptVolume copies one anonymous volume of an ended container. If its place is taken, both
-// survive: the anonymous volume stays in Docker.
+// adoptVolume copies one anonymous volume of an exited container. If the destination already has
+// data, both are kept and the anonymous volume stays in Docker.
 func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m container.MountPoint) error {
 	if !isMissing(d.recordPath(m.Name)) {
 		return nil
@@ -183,7 +184,7 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	kept := keptMount(d.volumes.keepDir(c.Config.Labels), target).Source
 	parent, subpath, sibling := filepath.Dir(kept), filepath.Base(kept), kept
 	var err error
-	// Docker does not tell a volume from a writable host mount, but only volumes are in Dir.
+	// Docker does not distinguish a volume from a writable host mount, but only volumes are in Dir.
 	if n, nested := layoutOf(c).enclosingVolume(target); nested && isBelow(n.volume.Source, d.volumes.Dir) {
 		parent, subpath, sibling = n.volume.Source, n.subpath(), n.volume.Source
 		err = d.checkNestedFree(ctx, n)
@@ -249,7 +250,7 @@ func (d *Docker) anonymousHolders(ctx context.Context, n nestedVolume) ([]contai
 	}), nil
 }
 
-// copyVolume has dockerd copy a Docker volume into a staging directory, and flushes it. It takes
+// copyVolume makes dockerd copy a Docker volume into a staging directory, and flushes it. It needs
 // two helpers, because Docker locks a container while it reads from it.
 func (d *Docker) copyVolume(ctx context.Context, image imageConfig, volume, staged string) error {
 	source := mount.Mount{Type: mount.TypeVolume, Source: volume, Target: helperMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}}
@@ -270,17 +271,17 @@ func (d *Docker) copyVolume(ctx context.Context, image imageConfig, volume, stag
 	return syncDisk(filepath.Dir(staged))
 }
 
-// releaseAdopted removes the anonymous volumes of a removed container that were copied, and the
-// records of all.
+// releaseAdopted removes the copied anonymous volumes of a removed container, and the records of
+// all its anonymous volumes.
 func (d *Docker) releaseAdopted(ctx context.Context, names []string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
 	for _, name := range names {
 		if record, _ := os.ReadFile(d.recordPath(name)); string(record) == recordCopied {
 			if err := d.api().VolumeRemove(ctx, name, false); err != nil && !errdefs.IsNotFound(err) {
-				d.volumes.log().Warn("an adopted volume is left in Docker: remove it with 'docker volume rm'", "docker_volume", name, "reason", err)
+				d.volumes.log().Warn("failed to remove adopted volume: remove it with 'docker volume rm'", "docker_volume", name, "reason", err)
 			}
 		}
-		os.Remove(d.recordPath(name)) // a record that stays does no harm
+		os.Remove(d.recordPath(name)) // a leftover record is harmless
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 )
 
-// Attach runs a command in a container that runs, and returns its exit code. One that outlives ctx
-// is killed.
+// Attach runs an interactive command in a running container and returns its exit code. The command
+// is killed when ctx is done.
 func (d *Docker) Attach(ctx context.Context, id string, s Session) (code int, err error) {
 	code, _, err = d.runExec(ctx, id, s)
 	return code, err
@@ -29,8 +29,8 @@ func (s *Session) execOptions() container.ExecOptions {
 	return o
 }
 
-// startExec starts a command and carries what it hears and prints, until it closes its output or ctx
-// ends.
+// startExec starts a command and copies its input and output until it closes its output or ctx is
+// done.
 func (s *Session) startExec(ctx context.Context, cli *client.Client, id string) error {
 	r, err := cli.ContainerExecAttach(ctx, id, container.ExecAttachOptions{Tty: s.Terminal, ConsoleSize: s.execOptions().ConsoleSize})
 	if err != nil {
@@ -41,9 +41,9 @@ func (s *Session) startExec(ctx context.Context, cli *client.Client, id string) 
 	})
 }
 
-// copyStreams copies input and output until the other side closes its output, a stream fails or ctx ends.
-// Only the end of ctx closes the connection: the command would take that for the end of its input,
-// so the caller kills it first.
+// copyStreams copies input and output until the other side closes its output, a stream fails or ctx
+// is done. The connection is closed only when ctx is done. The command would see that as the end of
+// its input, so the caller kills it first.
 func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse, resize func(context.Context, container.ResizeOptions) error) (err error) {
 	context.AfterFunc(ctx, r.Close)
 	var resizing sync.WaitGroup
@@ -54,7 +54,7 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse, res
 		for {
 			select {
 			case size := <-s.Resized:
-				resize(ctx, container.ResizeOptions{Width: size.Width, Height: size.Height}) // it may have ended
+				resize(ctx, container.ResizeOptions{Width: size.Width, Height: size.Height}) // fails if the command has exited
 			case <-ctx.Done():
 				return
 			}
@@ -62,9 +62,9 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse, res
 	})
 	inputFailed, copied := make(chan error, 1), make(chan error, 1)
 	if s.In != nil {
-		go func() { // ends with In, which is the caller's to close
+		go func() { // exits when the caller closes In
 			in := &failingReader{Reader: s.In}
-			io.Copy(r.Conn, in) // writing fails if the command has ended
+			io.Copy(r.Conn, in) // writing fails if the command has exited
 			if in.err != nil {
 				inputFailed <- in.err
 				return
@@ -83,11 +83,11 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse, res
 	if err == nil {
 		return nil
 	}
-	go io.Copy(io.Discard, r.Reader) // until ctx ends: output that nobody reads would delay the kill
+	go io.Copy(io.Discard, r.Reader) // unread output would delay the kill; ends with ctx
 	return fmt.Errorf("%w: %w", errStreamFailed, err)
 }
 
-var errStreamFailed = errors.New("its input or output failed")
+var errStreamFailed = errors.New("input or output stream failed")
 
 func (s *Session) copyOutput(from io.Reader) (err error) {
 	if s.Terminal {
@@ -98,7 +98,7 @@ func (s *Session) copyOutput(from io.Reader) (err error) {
 	return err
 }
 
-// failingReader keeps the error of a read, which io.Copy does not tell from that of a write.
+// failingReader records read errors, which io.Copy does not distinguish from write errors.
 type failingReader struct {
 	io.Reader
 	err error

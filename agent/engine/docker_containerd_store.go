@@ -21,7 +21,7 @@ const (
 	defaultContainerdRoot = "/var/lib/containerd"
 	// maxCachedSizes limits the cache of unpacked sizes, which is emptied when it is full.
 	maxCachedSizes = 1024
-	// identityAPIVersion is the first in which the engine reports where an image came from.
+	// identityAPIVersion is the first API version that reports where an image came from.
 	identityAPIVersion = "1.53"
 )
 
@@ -34,7 +34,7 @@ func (d *Docker) UsesContainerdStore() bool {
 	return d.containerdStore
 }
 
-// DataDirs lists the directories that images and containers fill. They may be on another machine.
+// DataDirs lists the directories that hold images and containers. They may be on another host.
 func (d *Docker) DataDirs() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -44,9 +44,9 @@ func (d *Docker) DataDirs() []string {
 	return []string{d.root, d.containerdRoot}
 }
 
-// systemContainerdRoot returns the data directory of the machine's containerd service. It is
-// empty if dockerd runs its own containerd, whose data are below Docker's root. Docker's API
-// does not have the directory, and has containerd's address only since Docker 27.
+// systemContainerdRoot returns the data directory of the host's containerd service. It is empty if
+// dockerd runs its own containerd, whose data is below Docker's root. Docker's API does not report
+// the directory, and reports containerd's address only since Docker 27.
 func systemContainerdRoot(info *system.ContainerdInfo, configFile string) string {
 	if info != nil && strings.HasSuffix(info.Address, "/docker/containerd/containerd.sock") {
 		return ""

@@ -9,7 +9,7 @@ import (
 )
 
 // defaultNanoCPUs is the limit of a service that sets no resources.cpus. A stored spec has its
-// defaults filled in, so a limit of 1 that the user wrote cannot be told from it.
+// defaults filled in, so it cannot be distinguished from an explicit limit of 1.
 const defaultNanoCPUs = 1e9
 
 // createContainer creates a container and returns its ID. Docker refuses any CPU limit where the

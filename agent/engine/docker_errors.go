@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/client"
 )
 
-// classify gives an error of the Docker Engine its meaning, by its type.
+// classify wraps a Docker Engine error in the sentinel error that matches its type.
 func classify(err error) error {
 	switch {
 	case err == nil:
@@ -23,7 +23,7 @@ func classify(err error) error {
 	return err
 }
 
-// classifyCreate: all that a create can miss is its image.
+// classifyCreate is classify for a create, where "not found" can only refer to the image.
 func classifyCreate(err error) error {
 	if errdefs.IsNotFound(err) {
 		return fmt.Errorf("%w: %w", ErrNoImage, err)
@@ -31,9 +31,9 @@ func classifyCreate(err error) error {
 	return classify(err)
 }
 
-// classifyStart is the only place that reads an engine's words: a taken port comes
-// as a plain server error without a type. The first text is said of a port that
-// another container has, the second of one that a process of the host has.
+// classifyStart is classify for a start. It has to match error texts, because a port conflict
+// arrives as an untyped server error. The first text means that another container has the port, and
+// the second that a host process has it.
 func classifyStart(err error) error {
 	if err == nil {
 		return nil
@@ -49,7 +49,7 @@ func classifyStart(err error) error {
 	case strings.Contains(text, "no matching entries in"):
 		return explainUserError(err)
 	case strings.Contains(text, "cannot assign requested address"):
-		return fmt.Errorf("publish on an address of this machine: %w", err)
+		return fmt.Errorf("the publish address must belong to this host: %w", err)
 	}
 	return classify(err)
 }

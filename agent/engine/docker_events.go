@@ -9,13 +9,12 @@ import (
 	"github.com/docker/docker/api/types/events"
 )
 
-// eventsRetryDelay is the wait before a broken stream of events is opened again.
+// eventsRetryDelay is the wait before a broken event stream is reopened.
 const eventsRetryDelay = 100 * time.Millisecond
 
-// Events returns the events of the containers that have all labels. The engine's
-// stream ends at any hiccup and may lose some; it is opened again from where it
-// was, and once it is open a Resync event says that the reader should look for
-// itself. The channel is closed when ctx ends.
+// Events returns the events of the containers that have all the labels. The engine's stream breaks
+// easily and may lose events. It is then reopened from where it stopped, and a Resync event tells
+// the reader to list the containers again. The channel is closed when ctx is done.
 func (d *Docker) Events(ctx context.Context, labels map[string]string) <-chan Event {
 	out := make(chan Event, eventBuffer)
 	go func() {
@@ -34,8 +33,8 @@ func (d *Docker) Events(ctx context.Context, labels map[string]string) <-chan Ev
 	return out
 }
 
-// streamEvents forwards events until the stream breaks, and returns where to go on.
-// After a gap it says so as soon as nothing more can be missed.
+// streamEvents forwards events until the stream breaks, and returns the time to resume from. After
+// a gap it sends Resync as soon as no more events can be missed.
 func (d *Docker) streamEvents(ctx context.Context, labels map[string]string, since time.Time, gap bool, out chan<- Event) time.Time {
 	if d.connect(ctx) != nil {
 		return since
@@ -51,7 +50,7 @@ func (d *Docker) streamEvents(ctx context.Context, labels map[string]string, sin
 		f.Add("event", string(kind))
 	}
 	opts := events.ListOptions{Filters: f, Since: fmt.Sprintf("%d.%09d", since.Unix(), since.Nanosecond())}
-	in, errs := d.api().Events(ctx, opts) // returns when the engine has answered
+	in, errs := d.api().Events(ctx, opts) // returns once the engine has responded
 	select {
 	case <-errs:
 		return since
@@ -74,8 +73,8 @@ func (d *Docker) streamEvents(ctx context.Context, labels map[string]string, sin
 func eventFromMessage(e events.Message) Event {
 	labels := maps.Clone(e.Actor.Attributes)
 	name := labels["name"]
-	// What the engine itself mixes in with the labels; waitForExec stays, for a reader who
-	// hears of an end before the listing shows it.
+	// Remove the attributes that the engine mixes in with the labels. exitCode stays, for readers
+	// that learn of an exit before listings show it.
 	for _, k := range []string{"name", "image", "signal"} {
 		delete(labels, k)
 	}

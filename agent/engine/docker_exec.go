@@ -11,8 +11,8 @@ import (
 	"github.com/docker/docker/client"
 )
 
-// Exec runs a command in a container that runs, in its environment and folder. One that
-// outlives ctx is killed, with all that it has begun in its group.
+// Exec runs a command in a running container, with the container's environment and working
+// directory. When ctx is done, the command's process group is killed.
 func (d *Docker) Exec(ctx context.Context, id string, command []string) (Ended, error) {
 	var out tailBuffer
 	code, killed, err := d.runExec(ctx, id, Session{Command: command, Out: &out, Err: &out})
@@ -26,7 +26,7 @@ func (d *Docker) Exec(ctx context.Context, id string, command []string) (Ended, 
 	return end, nil
 }
 
-// runExec runs a command to its end; late says that it was killed.
+// runExec runs a command until it exits. killed is true if it had to be killed.
 func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, killed bool, err error) {
 	if err := d.connect(ctx); err != nil {
 		return 0, false, err
@@ -39,7 +39,7 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 	// Closing the connection ends the command's input, so it stays open until the command is killed.
 	attached, detach := context.WithCancel(context.WithoutCancel(ctx))
 	defer detach()
-	streamDone := make(chan error, 1) // an engine that hangs holds its sender, and not the caller
+	streamDone := make(chan error, 1) // buffered, so that a hung engine blocks only the goroutine
 	go func() { streamDone <- s.startExec(attached, cli, created.ID) }()
 	select {
 	case err = <-streamDone:
@@ -56,17 +56,17 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 		return code, false, err
 	}
 	if err := d.killExec(cli, id, created.ID); err != nil {
-		return 0, true, fmt.Errorf("end a command in %.12s: %w", id, err)
+		return 0, true, fmt.Errorf("kill a command in %.12s: %w", id, err)
 	}
 	return 128 + int(syscall.SIGKILL), true, nil
 }
 
-// waitForExec waits for the end of a command that has closed its output.
+// waitForExec waits for a command that has closed its output to exit.
 func waitForExec(ctx context.Context, cli *client.Client, id string) (code int, ended bool, err error) {
 	for {
 		i, err := cli.ContainerExecInspect(ctx, id)
 		if err != nil {
-			return 0, false, fmt.Errorf("ask for the end of a command: %w", classify(err))
+			return 0, false, fmt.Errorf("get exit code of command: %w", classify(err))
 		}
 		if !i.Running {
 			return i.ExitCode, true, nil

@@ -17,15 +17,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Killing a command together with its children hands those to process 1 of the container. An init
-// process reaps them. Any other program keeps them as zombies, or, as PostgreSQL does, takes them
-// for crashed workers of its own and restarts. So without an init process, each child has to be
-// reaped by its own parent.
+// Killing a command together with its children reparents those to PID 1 of the container. An init
+// process reaps them. Any other program leaves them as zombies or, like PostgreSQL, mistakes them
+// for its own crashed workers and restarts. So without an init process, each child has to be reaped
+// by its own parent.
 
 const (
 	// reapTimeout is how long the processes of a command get to reap their children.
 	reapTimeout = 3 * time.Second
-	// killExecTimeout bounds all calls to the engine that ending a command takes.
+	// killExecTimeout limits all the engine calls needed to kill a command.
 	killExecTimeout = reapTimeout + queryTimeout
 )
 
@@ -36,13 +36,12 @@ type runningExec struct {
 	pid, pidInside int
 }
 
-// killExec kills a command. The engine has no call for that, but says which process of this
-// machine it is.
+// killExec kills a command. The engine has no API for that, but it reports the command's host PID.
 func (d *Docker) killExec(cli *client.Client, id, exec string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), killExecTimeout)
 	defer cancel()
 	i, err := cli.ContainerExecInspect(ctx, exec)
-	for limit := time.Now().Add(execStartTimeout); err == nil && i.Pid == 0 && i.ExitCode == 0; { // it is about to begin
+	for limit := time.Now().Add(execStartTimeout); err == nil && i.Pid == 0 && i.ExitCode == 0; { // it is about to start
 		if time.Now().After(limit) {
 			return classify(context.DeadlineExceeded)
 		}
@@ -101,9 +100,9 @@ func (e runningExec) killChildrenFirst(foreground int) {
 	tree := e.processes(foreground)
 	for limit := time.Now().Add(reapTimeout); ; {
 		for _, p := range tree {
-			syscall.Kill(p.PID, syscall.SIGSTOP) // here and below: it may have ended
+			syscall.Kill(p.PID, syscall.SIGSTOP) // here and below, an error means that it has exited
 		}
-		<-time.After(execPollInterval) // a fork that is under way completes
+		<-time.After(execPollInterval) // let a fork in progress complete
 		tree = e.processes(foreground)
 		if len(tree) <= 1 || time.Now().After(limit) {
 			break
@@ -126,8 +125,8 @@ func (e runningExec) killChildrenFirst(foreground int) {
 	}
 }
 
-// restrictProcess keeps a process from opening files and starting programs, so that a shell which has reaped
-// its children cannot go on with its script.
+// restrictProcess keeps a process from opening files and starting programs, so that a shell that
+// has reaped its children cannot continue its script.
 func restrictProcess(pid int) error {
 	var err error
 	for _, resource := range []int{unix.RLIMIT_CORE, unix.RLIMIT_NOFILE, unix.RLIMIT_AS} {
@@ -136,7 +135,7 @@ func restrictProcess(pid int) error {
 	return err
 }
 
-// outOfReach reports whether this process lacks the privileges to signal or disarm p.
+// outOfReach reports whether this process lacks the privileges to signal or restrict p.
 func outOfReach(p procfs.ProcStat) bool {
 	err := errors.Join(syscall.Kill(p.PID, 0), unix.Prlimit(p.PID, unix.RLIMIT_NOFILE, nil, &unix.Rlimit{}))
 	return errors.Is(err, os.ErrPermission)
@@ -149,7 +148,7 @@ func (e runningExec) processes(foreground int) (tree []procfs.ProcStat) {
 	children := map[int][]procfs.ProcStat{}
 	for _, p := range all {
 		switch stat, err := p.Stat(); {
-		case err != nil: // it has ended
+		case err != nil: // it has exited
 		case stat.PID == e.pid:
 			tree = append(tree, stat)
 		default:
@@ -166,22 +165,22 @@ func (e runningExec) processes(foreground int) (tree []procfs.ProcStat) {
 	return tree
 }
 
-// pidInContainer is the number that a process has in its container. An engine elsewhere, or in a
-// machine of its own, names numbers that mean nothing here, or another process.
+// pidInContainer returns a process's PID in its container's namespace. It fails for a remote engine
+// or one in a VM, whose PIDs do not exist here or belong to other processes.
 func pidInContainer(pid int, container string) (int, error) {
 	groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
 	if err != nil || !bytes.Contains(groups, []byte(container)) {
-		return 0, fmt.Errorf("process %d is not one of this machine's containers", pid)
+		return 0, fmt.Errorf("process %d does not belong to a container on this host", pid)
 	}
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		return 0, fmt.Errorf("read the numbers of a process: %w", err)
+		return 0, fmt.Errorf("read process status: %w", err)
 	}
 	_, line, _ := bytes.Cut(status, []byte("\nNSpid:"))
 	line, _, _ = bytes.Cut(line, []byte("\n"))
 	pids := bytes.Fields(line)
 	if len(pids) == 0 {
-		return 0, fmt.Errorf("process %d has no number in its container", pid)
+		return 0, fmt.Errorf("process %d has no PID in its container", pid)
 	}
 	return strconv.Atoi(string(pids[len(pids)-1]))
 }

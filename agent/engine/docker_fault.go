@@ -5,18 +5,18 @@ import (
 	"fmt"
 )
 
-// Pause freezes a container; one that is frozen is success.
+// Pause freezes a container. It succeeds if the container is already paused.
 func (d *Docker) Pause(ctx context.Context, id string) error {
 	return d.changeState(ctx, "pause", id, statePaused, func(ctx context.Context) error { return d.api().ContainerPause(ctx, id) })
 }
 
-// Resume lets a container go on that Pause has frozen; one that runs is success.
+// Resume unfreezes a paused container. It succeeds if the container is already running.
 func (d *Docker) Resume(ctx context.Context, id string) error {
 	return d.changeState(ctx, "resume", id, stateRunning, func(ctx context.Context) error { return d.api().ContainerUnpause(ctx, id) })
 }
 
-// Crash ends a container as a fault of its own would, and leaves it there; one that has ended is
-// success.
+// Crash kills a container without removing it, to simulate a crash. It succeeds if the container
+// has already exited.
 func (d *Docker) Crash(ctx context.Context, id string) error {
 	return d.changeState(ctx, "crash", id, stateExited, func(ctx context.Context) error { return d.api().ContainerKill(ctx, id, "KILL") })
 }
@@ -31,7 +31,7 @@ func (d *Docker) changeState(ctx context.Context, what, id, want string, do func
 	if err == nil {
 		return nil
 	}
-	if c, lerr := d.Inspect(ctx, id); lerr == nil && c.State == want { // engines refuse what is so already, in words alone
+	if c, lerr := d.Inspect(ctx, id); lerr == nil && c.State == want { // engines reject a no-op change with an untyped error
 		return nil
 	}
 	return fmt.Errorf("%s %.64s: %w", what, id, classify(err))

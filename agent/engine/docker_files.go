@@ -16,8 +16,9 @@ import (
 	"github.com/docker/docker/api/types/mount"
 )
 
-// chownFiles hands the spec's OwnedFiles to the container's user. Only the image knows what a name
-// means, and only dockerd may be able to change an owner, so this takes a helper container.
+// chownFiles assigns the spec's OwnedFiles to the container's user. This needs a helper container,
+// because only the image can resolve a user name and dockerd may be the only process that can
+// change an owner.
 func (d *Docker) chownFiles(ctx context.Context, p containerPlan) error {
 	name := cmp.Or(p.User, p.image.user, "0")
 	hasMode := slices.ContainsFunc(p.OwnedFiles, func(f OwnedFile) bool { return !f.UnlessRoot })

@@ -8,8 +8,8 @@ import (
 	"github.com/docker/docker/api/types/image"
 )
 
-// fingerprint is of the layers of an image and of what its containers are made with. It has
-// the number of its rule, should that ever change.
+// fingerprint hashes an image's layers and the configuration that its containers are created with.
+// The prefix is the version of the algorithm.
 func fingerprint(i image.InspectResponse) string {
 	if i.Config == nil || len(i.RootFS.Layers) == 0 {
 		return ""

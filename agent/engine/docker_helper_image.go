@@ -18,9 +18,9 @@ const (
 	emptyArchiveSize = 1024
 )
 
-// withHelperImage calls use with an image to create helper containers from: that with this ID, or
-// a temporary empty one if it is gone. A container can outlive its image, for example when the
-// containerd image store gives its only tag to a new build.
+// withHelperImage calls use with an image to create helper containers from: the image with this ID,
+// or a temporary empty one if that no longer exists. A container can outlive its image, for example
+// when the containerd image store gives its only tag to a new build.
 func (d *Docker) withHelperImage(ctx context.Context, id string, use func(imageConfig) error) error {
 	found, err := d.inspectImage(ctx, id)
 	if err == nil {
@@ -37,7 +37,7 @@ func (d *Docker) withHelperImage(ctx context.Context, id string, use func(imageC
 	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
 	if _, err := d.api().ImageRemove(removing, empty, image.RemoveOptions{}); err != nil {
-		d.volumes.log().Warn("an empty helper image is left in Docker: remove it with 'docker rmi'", "image", empty, "reason", err)
+		d.volumes.log().Warn("failed to remove empty helper image: remove it with 'docker rmi'", "image", empty, "reason", err)
 	}
 	return err
 }

@@ -48,9 +48,9 @@ func (d *Docker) Inspect(ctx context.Context, id string) (Container, error) {
 	return c, nil
 }
 
-// bridgeAddr is where this machine dials a container past Docker's userland proxy,
-// which accepts before anybody listens and halves the throughput; empty where only the
-// published port can be dialed.
+// bridgeAddr returns the address at which this host reaches a container directly, or "" if only the
+// published port works. It bypasses Docker's userland proxy, which accepts connections before the
+// container listens and halves the throughput.
 func (d *Docker) bridgeAddr(nets map[string]*network.EndpointSettings, port string) string {
 	if e := nets[network.NetworkBridge]; e != nil && e.IPAddress != "" && !d.isRootless() {
 		return net.JoinHostPort(e.IPAddress, port)
@@ -58,7 +58,7 @@ func (d *Docker) bridgeAddr(nets map[string]*network.EndpointSettings, port stri
 	return ""
 }
 
-// List returns every container that has all labels, running or not.
+// List returns every container that has all the labels, running or not.
 func (d *Docker) List(ctx context.Context, labels map[string]string) ([]Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -77,7 +77,7 @@ func (d *Docker) List(ctx context.Context, labels map[string]string) ([]Containe
 		}
 		c, err := d.Inspect(ctx, s.ID)
 		if errors.Is(err, ErrNotFound) {
-			continue // gone since
+			continue // removed in the meantime
 		}
 		if err != nil {
 			return nil, err
@@ -87,10 +87,10 @@ func (d *Docker) List(ctx context.Context, labels map[string]string) ([]Containe
 	return out, nil
 }
 
-// fromSummary reads a container from its line in the list, and saves the question per
-// container that a pass each second would cost. Of one that has ended the line lacks the
-// port and the exit code. One that was created has neither, and is not asked about: the
-// engine answers only once it has started, which takes a slow disk many seconds.
+// fromSummary converts a list entry, and reports whether the result is complete. This saves an
+// inspect call per container in every pass. The entry of an exited container lacks the port and the
+// exit code. A created container has neither and is not inspected, because that would block until
+// it has started, which takes many seconds on a slow disk.
 func (d *Docker) fromSummary(s container.Summary) (Container, bool) {
 	if s.State != stateRunning && s.State != stateCreated || len(s.Names) == 0 || s.NetworkSettings == nil {
 		return Container{}, false

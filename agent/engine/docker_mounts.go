@@ -43,7 +43,7 @@ func (d *Docker) addMounts(host *container.HostConfig, mounts []Mount) error {
 // labelledBind returns SOURCE:TARGET:OPTIONS with the label that all containers share.
 func (d *Docker) labelledBind(m Mount) (string, error) {
 	if strings.Contains(m.Source+m.Target, ":") {
-		return "", fmt.Errorf("neither it nor its target %s may contain a colon", m.Target)
+		return "", fmt.Errorf("neither the source nor the target %s may contain a colon", m.Target)
 	}
 	if _, err := os.Stat(m.Source); err != nil {
 		return "", err

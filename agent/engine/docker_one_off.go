@@ -11,10 +11,11 @@ import (
 	"github.com/docker/docker/api/types/container"
 )
 
-// RunOnce runs a container that somebody talks with (s.Talks) to its end, removes it, and returns
-// its exit code. One that outlives ctx is killed. The command of the session is not used: what runs
-// is the spec's.
+// RunOnce runs a container attached to s.Attach until it exits, removes it, and returns its exit
+// code. The container is killed when ctx is done. It runs the spec's command and ignores the
+// session's.
 func (d *Docker) RunOnce(ctx context.Context, s Spec) (code int, err error) {
+	s = s.withDeprecatedFields()
 	code, err = d.runOnce(ctx, s)
 	if d.dropInit(&s, err) {
 		return d.runOnce(ctx, s)
@@ -36,9 +37,9 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 		copying.Wait()
 	}()
 	cli := d.api()
-	r, err := cli.ContainerAttach(ctx, id, container.AttachOptions{Stream: true, Stdin: s.Talks.In != nil, Stdout: true, Stderr: true})
+	r, err := cli.ContainerAttach(ctx, id, container.AttachOptions{Stream: true, Stdin: s.Attach.In != nil, Stdout: true, Stderr: true})
 	if err != nil {
-		return 0, fmt.Errorf("listen to %s: %w", s.Name, classify(err))
+		return 0, fmt.Errorf("attach to %s: %w", s.Name, classify(err))
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -46,23 +47,23 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 	if err := d.start(ctx, id); err != nil {
 		r.Close()
 		cancel()
-		select { // one of them is told in any case
+		select { // one of them always receives a value
 		case <-ended:
 		case <-failed:
 		}
-		if errdefs.IsInvalidArgument(err) && !errors.Is(err, errNoInit) { // its program is not there, or is none
-			fmt.Fprintln(s.Talks.Err, err)
+		if errdefs.IsInvalidArgument(err) && !errors.Is(err, errNoInit) { // the program is missing or not executable
+			fmt.Fprintln(s.Attach.Err, err)
 			return exitCodeNotStarted, nil
 		}
 		return 0, fmt.Errorf("run %s: %w", s.Name, err)
 	}
 	copied := make(chan error, 1)
 	copying.Go(func() {
-		copied <- s.Talks.copyStreams(attached, r, func(ctx context.Context, size container.ResizeOptions) error {
+		copied <- s.Attach.copyStreams(attached, r, func(ctx context.Context, size container.ResizeOptions) error {
 			return cli.ContainerResize(ctx, id, size)
 		})
 	})
-	select { // the last output may come after the end
+	select { // the last output may arrive after the exit
 	case err = <-copied:
 	case <-ctx.Done():
 		err = ctx.Err()
@@ -74,7 +75,7 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 	case end := <-ended:
 		return int(end.StatusCode), err
 	case waitErr := <-failed:
-		return 0, fmt.Errorf("wait for the end of %s: %w", s.Name, classify(cmp.Or(err, waitErr)))
+		return 0, fmt.Errorf("wait for %s to exit: %w", s.Name, classify(cmp.Or(err, waitErr)))
 	}
 }
 

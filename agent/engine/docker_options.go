@@ -15,7 +15,8 @@ import (
 // errNoInit means that the engine cannot find its init program.
 var errNoInit = errors.New("this Docker Engine has no docker-init: install it (Debian: tini), or set init: false")
 
-// initPrograms are the usual names of programs that are made to be process 1. s6-overlay's is /init.
+// initPrograms are the usual names of programs that are designed to be PID 1. s6-overlay's is
+// /init.
 var initPrograms = []string{"init", "systemd", "s6-svscan", "runit", "runit-init", "openrc-init", "my_init", "tini", "tini-static", "dumb-init", "catatonit"}
 
 // runsInit reports whether the container gets Docker's init process.
@@ -28,12 +29,12 @@ func (p containerPlan) runsInit() bool {
 	return len(argv) == 0 || !slices.Contains(initPrograms, path.Base(argv[0]))
 }
 
-// dropInit takes an optional init process out of a spec that has failed for the lack of docker-init.
+// dropInit removes an optional init process from a spec that failed because docker-init is missing.
 func (d *Docker) dropInit(s *Spec, err error) (dropped bool) {
 	if !errors.Is(err, errNoInit) || !s.Init || !s.InitOptional {
 		return false
 	}
-	d.volumes.log().Warn("the container runs without an init process", "container", s.Name, "reason", errNoInit)
+	d.volumes.log().Warn("running container without an init process", "container", s.Name, "reason", errNoInit)
 	s.Init = false
 	return true
 }
@@ -49,7 +50,7 @@ func (p containerPlan) setOptions(host *container.HostConfig) {
 	}
 	host.Init = new(true)
 	// Without KILL, init could not forward the stop signal to a program that has changed its user.
-	// Whoever has SETUID can signal every process of the container anyway.
+	// A process with SETUID can signal every process in the container anyway.
 	if slices.Contains(p.Capabilities, "SETUID") && !slices.Contains(p.Capabilities, "KILL") {
 		host.CapAdd = append(slices.Clone(p.Capabilities), "KILL")
 	}
@@ -58,7 +59,8 @@ func (p containerPlan) setOptions(host *container.HostConfig) {
 // execThreads is about how many threads the runtime needs in a container to start a command.
 const execThreads = 8
 
-// pidsNote names the process limit if a container is too close to it to run a command.
+// pidsNote returns a hint about the process limit if a container is too close to it to run a
+// command.
 func (d *Docker) pidsNote(ctx context.Context, id string) string {
 	r, err := d.api().ContainerStatsOneShot(ctx, id)
 	if err != nil {

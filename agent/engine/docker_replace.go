@@ -9,22 +9,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Docker frees the port of a container that has ended first, and then takes longer to remove its
-// network and its disk. An heir starts meanwhile. It never runs beside the one before it: Docker
-// refuses a port for as long as that has a process.
+// When Docker removes an exited container, it frees the port first and then takes longer to remove
+// the network and the file system. With StartWhenPortFree, the replacement starts during that time.
+// It never overlaps with the old container, because Docker refuses the port for as long as that has
+// a process.
 
-// portPollInterval is the wait between two looks at the port, which is free some 60 ms after a death.
+// portPollInterval is the time between checks of the port, which is free about 60 ms after an exit.
 const portPollInterval = 4 * time.Millisecond
 
-// errStartedEarly says that Docker has not let go of a port that the kernel calls free.
-var errStartedEarly = errors.New("it was started before there was room")
+// errStartedEarly means that Docker still holds a port that the kernel reports as free.
+var errStartedEarly = errors.New("started before Docker had released the port")
 
-// startInSlot starts a container when there is room for it, and an heir as soon as its port is free.
+// startInSlot starts a container when WaitForSlot returns or, with StartWhenPortFree, as soon as
+// its port is free.
 func (d *Docker) startInSlot(ctx context.Context, id string, s Spec) error {
 	slotFree := make(chan error, 1)
 	go func() { slotFree <- s.waitForSlot() }()
 	var poll <-chan time.Time
-	if s.Heir {
+	if s.StartWhenPortFree {
 		poll = time.Tick(portPollInterval)
 	}
 	for {
@@ -50,8 +52,8 @@ func (d *Docker) startInSlot(ctx context.Context, id string, s Spec) error {
 	}
 }
 
-// portIsFree says whether nobody listens at an address of this machine. It does not listen itself,
-// so it is in nobody's way.
+// portIsFree reports whether nothing listens on a local address. It only binds and does not listen,
+// so it cannot block another listener.
 func portIsFree(ip string, port int) bool {
 	addr, err := netip.ParseAddr(ip)
 	if err != nil {

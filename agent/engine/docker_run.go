@@ -15,23 +15,25 @@ import (
 	"github.com/docker/go-connections/nat"
 )
 
-// tmpfsOptions of /tmp, the only place a container may write besides its volumes unless its
-// spec names more: 64 MiB holds one upload of the largest body the proxy lets through, four times.
+// tmpfsOptions apply to /tmp and the spec's tmpfs mounts. By default, /tmp is the only place
+// besides its volumes that a container may write to. 64 MiB holds four uploads of the largest body
+// that the proxy accepts.
 const tmpfsOptions = "rw,noexec,nosuid,nodev,size=64m"
 
-// Run creates and starts a container, or adopts the running one of that name that
-// has all the labels. One of ours by that name that does not run is the remainder
-// of a failed start or has ended: it is removed and made anew.
+// Run creates and starts a container, or adopts a running one with the same name and all the
+// labels. If such a container exists but is not running, because it has exited or failed to start,
+// it is removed and recreated.
 func (d *Docker) Run(ctx context.Context, s Spec) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+	s = s.withDeprecatedFields()
 	c, err := d.run(ctx, s)
-	if errors.Is(err, errStartedEarly) { // a new one: the engine may not undo all of a start that fails
-		s.Room, s.Heir = nil, false
+	if errors.Is(err, errStartedEarly) { // recreate it, because the engine may not fully undo a failed start
+		s.WaitForSlot, s.StartWhenPortFree = nil, false
 		c, err = d.run(ctx, s)
 	}
 	if d.dropInit(&s, err) {
-		s.Room, s.Heir = nil, false // room was made before the start that failed
+		s.WaitForSlot, s.StartWhenPortFree = nil, false // the failed start has already waited
 		c, err = d.run(ctx, s)
 	}
 	if err != nil {
@@ -40,7 +42,7 @@ func (d *Docker) Run(ctx context.Context, s Spec) (Container, error) {
 	return c, nil
 }
 
-// run creates the container, waits until room is made for it, and starts it.
+// run creates the container, waits for its slot, and starts it.
 func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
 	if err := s.validate(); err != nil {
 		return Container{}, err
@@ -62,20 +64,21 @@ func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
 		return adopted, err
 	}
 	if err := d.startInSlot(ctx, id, s); err != nil {
-		// The name and its disk are given back even where ctx has ended.
+		// Free the name and the disk space even if ctx is done.
 		if kerr := d.Kill(context.WithoutCancel(ctx), id); kerr != nil {
-			err = fmt.Errorf("%w (and it was left behind: %w)", err, kerr)
+			err = fmt.Errorf("%w (and removing it failed: %w)", err, kerr)
 		}
 		return Container{}, err
 	}
 	c, err := d.Inspect(ctx, id)
-	if found, ferr := d.api().ImageInspect(ctx, c.ImageID); err == nil && ferr == nil { // hints: all goes on without
+	if found, ferr := d.api().ImageInspect(ctx, c.ImageID); err == nil && ferr == nil { // these are optional hints
 		c.Fingerprint, c.Exposes = fingerprint(found), otherExposedPorts(found, s.ContainerPort)
 	}
 	return c, err
 }
 
-// otherExposedPorts lists the TCP ports that an image names, unless port is one of them.
+// otherExposedPorts lists the TCP ports that an image exposes, or returns "" if port is one of
+// them.
 func otherExposedPorts(found image.InspectResponse, port int) string {
 	if found.Config == nil {
 		return ""
@@ -95,7 +98,8 @@ func otherExposedPorts(found image.InspectResponse, port int) string {
 	return strings.Join(ports, ", ")
 }
 
-// prepare plans a container and creates its volumes, or returns the container if it runs already.
+// prepare plans a container and creates its volumes, or returns the container if it is already
+// running.
 func (d *Docker) prepare(ctx context.Context, s Spec) (p containerPlan, adopted Container, err error) {
 	p, err = d.planContainer(ctx, s)
 	if err == nil && len(p.image.volumes) > 0 {
@@ -114,7 +118,8 @@ func (d *Docker) prepare(ctx context.Context, s Spec) (p containerPlan, adopted 
 	return p, Container{}, err
 }
 
-// claimName takes the name: by the ID of a spare or a new container, or by one that runs already.
+// claimName returns the ID of a spare or new container with the spec's name, or the running
+// container that already has it.
 func (d *Docker) claimName(ctx context.Context, p containerPlan) (id string, adopted Container, err error) {
 	if id := d.claimSpare(ctx, p); id != "" {
 		return id, Container{}, nil
@@ -131,10 +136,11 @@ func (d *Docker) claimName(ctx context.Context, p containerPlan) (id string, ado
 			return "", running, err
 		}
 	}
-	return "", Container{}, fmt.Errorf("%w: it came back when it was removed", ErrNameTaken)
+	return "", Container{}, fmt.Errorf("%w: it reappeared after being removed", ErrNameTaken)
 }
 
-// freeName removes an ended container of ours that has the spec's name, or returns the running one.
+// freeName removes our container with the spec's name if it is not running, and returns it if it
+// is.
 func (d *Docker) freeName(ctx context.Context, s Spec) (running Container, err error) {
 	c, err := d.Inspect(ctx, s.Name)
 	switch {
@@ -154,7 +160,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	s := p.withDefaults()
 	port := nat.Port(strconv.Itoa(s.ContainerPort) + "/tcp")
 	host := &container.HostConfig{
-		// Healing is the leader's: an engine that restarts too would fight it.
+		// The leader restarts containers, and a restart policy would conflict with that.
 		RestartPolicy:  container.RestartPolicy{Name: container.RestartPolicyDisabled},
 		PortBindings:   nat.PortMap{port: {{HostIP: s.HostIP, HostPort: strconv.Itoa(s.HostPort)}}},
 		CapDrop:        []string{"ALL"},
@@ -167,7 +173,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 			"max-size": s.LogMaxSize, "max-file": strconv.Itoa(s.LogMaxFiles),
 		}},
 		Resources: container.Resources{
-			Memory: s.MemoryBytes, MemorySwap: s.MemoryBytes, // no swap on top
+			Memory: s.MemoryBytes, MemorySwap: s.MemoryBytes, // no additional swap
 			NanoCPUs: s.NanoCPUs, PidsLimit: &s.PidsLimit,
 		},
 	}
@@ -189,10 +195,10 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	if s.Unpublished {
 		cfg.ExposedPorts = nil
 	}
-	if s.Talks != nil {
-		cfg.Tty, cfg.OpenStdin, cfg.StdinOnce = s.Talks.Terminal, s.Talks.In != nil, s.Talks.In != nil
-		if cfg.Tty && s.Talks.Size != (Size{}) {
-			host.ConsoleSize = [2]uint{s.Talks.Size.Height, s.Talks.Size.Width}
+	if s.Attach != nil {
+		cfg.Tty, cfg.OpenStdin, cfg.StdinOnce = s.Attach.Terminal, s.Attach.In != nil, s.Attach.In != nil
+		if cfg.Tty && s.Attach.Size != (Size{}) {
+			host.ConsoleSize = [2]uint{s.Attach.Size.Height, s.Attach.Size.Width}
 		}
 	}
 	return d.createContainer(ctx, cfg, host, s.Name)
@@ -205,8 +211,8 @@ func (d *Docker) start(ctx context.Context, id string) error {
 	return nil
 }
 
-// Kill ends a container at once, paused or not, and removes it; one that is gone
-// is success. Its anonymous volumes are adopted first: see AdoptVolumes.
+// Kill kills and removes a container, even if it is paused. It succeeds if the container does not
+// exist. Anonymous volumes are adopted first: see AdoptVolumes.
 func (d *Docker) Kill(ctx context.Context, id string) error {
 	adopted, err := d.adoptVolumes(ctx, id)
 	if err != nil {
@@ -230,16 +236,16 @@ func (d *Docker) remove(ctx context.Context, id string, withVolumes bool) error 
 	switch {
 	case err == nil || errdefs.IsNotFound(err):
 		return nil
-	case errdefs.IsConflict(err): // somebody else's removal is under way
+	case errdefs.IsConflict(err): // another removal is in progress
 		return d.waitForRemoval(ctx, id)
 	}
 	return fmt.Errorf("kill %.12s: %w", id, classify(err))
 }
 
-// removalPollInterval is the wait between looks at a removal; one takes about 0.1 s.
+// removalPollInterval is the time between checks of a removal, which takes about 0.1 s.
 const removalPollInterval = 20 * time.Millisecond
 
-// waitForRemoval waits until a removal that somebody else began has ended.
+// waitForRemoval waits for a removal that another caller started.
 func (d *Docker) waitForRemoval(ctx context.Context, id string) error {
 	tick := time.NewTicker(removalPollInterval)
 	defer tick.Stop()
@@ -259,8 +265,8 @@ func (d *Docker) waitForRemoval(ctx context.Context, id string) error {
 	}
 }
 
-// Stop sends SIGTERM, after grace (rounded up to seconds) SIGKILL, and removes the
-// container; one that is gone is success.
+// Stop sends SIGTERM, then SIGKILL after grace (rounded up to seconds), and removes the container.
+// It succeeds if the container does not exist.
 func (d *Docker) Stop(ctx context.Context, id string, grace time.Duration) error {
 	stopCtx, cancel := context.WithTimeout(ctx, grace+changeTimeout)
 	defer cancel()

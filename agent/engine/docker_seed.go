@@ -37,8 +37,8 @@ const (
 )
 
 // withStaging calls use with a new directory in parent, and removes it unless use has renamed it.
-// All who stage in parent hold a shared lock on it. The last to finish removes what a crashed
-// process has left.
+// Every caller holds a shared lock on parent. The last one to finish removes what a crashed process
+// has left.
 func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged string) error) error {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged
 		left = d.removeLeftovers(context.WithoutCancel(ctx), parent)
 	}
 	if left != nil {
-		d.volumes.log().Warn("temporary copies of a volume could not be removed", "directory", parent, "reason", left)
+		d.volumes.log().Warn("failed to remove temporary copies of a volume", "directory", parent, "reason", left)
 	}
 	return err
 }
@@ -98,7 +98,7 @@ func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged strin
 		delete(host.Tmpfs, filepath.Clean(m.Target))
 	}
 	cfg := &container.Config{Image: image.id, Entrypoint: []string{"/never-started"}, WorkingDir: "/", Labels: map[string]string{helperLabel: filepath.Dir(staged)}}
-	// Docker completes a creation that is cancelled, and nobody would learn the ID.
+	// Docker completes a canceled create, and the container's ID would be lost.
 	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
 	created, err := d.api().ContainerCreate(creating, cfg, host, nil, nil, "")
@@ -128,8 +128,8 @@ func (d *Docker) seedVolume(ctx context.Context, p containerPlan, target, parent
 	})
 }
 
-// setOwner gives the top of a new volume to the spec's user. If the image lacks the path,
-// it goes to whoever runs the container, with Docker's mode 0755.
+// setOwner assigns the root of a new volume to the spec's user. If the image lacks the path, it
+// goes to the user that the container runs as, with Docker's mode 0755.
 func (d *Docker) setOwner(ctx context.Context, helper, staged string, p containerPlan) error {
 	info, err := os.Stat(staged)
 	if err != nil {

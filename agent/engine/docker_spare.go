@@ -7,10 +7,10 @@ import (
 	"sync"
 )
 
-// Spare creates a container under another name than that of s, and does not start it. A Run of
-// the very same spec then starts this one instead of creating its own. Kill removes it by its name.
+// CreateSpare creates a container for s under a different name, and does not start it. A later Run
+// of an identical spec starts this container instead of creating one. Kill removes it by name.
 func (d *Docker) Spare(ctx context.Context, name string, s Spec) error {
-	if err := d.createSpare(ctx, name, s); err != nil {
+	if err := d.createSpare(ctx, name, s.withDeprecatedFields()); err != nil {
 		return fmt.Errorf("create %s: %w", name, err)
 	}
 	return nil
@@ -37,23 +37,23 @@ func (d *Docker) createSpare(ctx context.Context, name string, s Spec) error {
 		return err
 	}
 	if running.ID != "" {
-		return fmt.Errorf("%w: somebody has started it", ErrNameTaken)
+		return fmt.Errorf("%w: the spare was started externally", ErrNameTaken)
 	}
 	d.spares.put(name, spareContainer{id, p})
 	return nil
 }
 
-// claimSpare gives the spare of p its name, and returns its ID; "" where there is none, or none of use.
+// claimSpare renames the spare for p and returns its ID, or "" if there is no usable spare.
 func (d *Docker) claimSpare(ctx context.Context, p containerPlan) string {
 	id := d.spares.take(p)
-	if id == "" || d.api().ContainerRename(ctx, id, p.Name) != nil { // whoever creates one is told why
+	if id == "" || d.api().ContainerRename(ctx, id, p.Name) != nil { // the create that follows reports the cause
 		return ""
 	}
 	return id
 }
 
-// spareSet are those that this process has made, by their names. Of others it is not known what
-// they were made from.
+// spareSet holds the spares that this process has created. Other spares cannot be used, because
+// their specs are unknown.
 type spareSet struct {
 	mu     sync.Mutex
 	byName map[string]spareContainer
@@ -76,7 +76,7 @@ func (all *spareSet) put(name string, s spareContainer) {
 func (all *spareSet) take(plan containerPlan) (id string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	plan.Room, plan.Heir = nil, false
+	plan.WaitForSlot, plan.StartWhenPortFree = nil, false
 	for name, s := range all.byName {
 		if s.plan.image.id == plan.image.id && reflect.DeepEqual(s.plan.Spec, plan.Spec) && reflect.DeepEqual(s.plan.layout, plan.layout) {
 			delete(all.byName, name)

@@ -5,7 +5,7 @@ import (
 	"regexp"
 )
 
-// specError is an error of the engine that a key of the spec has caused.
+// specError is an engine error caused by a key in the spec.
 type specError struct {
 	reason string
 	err    error
@@ -14,7 +14,7 @@ type specError struct {
 func (e specError) Error() string { return e.reason + ": " + e.err.Error() }
 func (e specError) Unwrap() error { return e.err }
 
-// Reason says what to change, without the engine's own text.
+// Reason returns what to change, without the engine's own message.
 func (e specError) Reason() string { return e.reason }
 
 // missingAccount matches the text of moby/sys/user, which dockerd uses too.
@@ -26,5 +26,5 @@ func explainUserError(err error) error {
 	if m == nil {
 		return fmt.Errorf("look up the user in the image: %w", err)
 	}
-	return specError{fmt.Sprintf("the image has no %s %s; name a %[1]s that it has, or a numeric ID", m[1], m[2]), err}
+	return specError{fmt.Sprintf("the image has no %s %s; use a %[1]s that exists in the image, or a numeric ID", m[1], m[2]), err}
 }

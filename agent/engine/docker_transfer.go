@@ -15,9 +15,9 @@ import (
 	"github.com/docker/docker/api/types/registry"
 )
 
-// Resolve asks the registry of an image, by the way that the engine goes too (its mirrors,
-// proxies and certificates), what its name means: the digest for machines of every kind. auth
-// is what PullOptions.RegistryAuth takes; empty is nobody.
+// Resolve returns the multi-platform digest of an image name. It queries the registry through the
+// engine, so the engine's mirrors, proxies and certificates apply. auth has the format of
+// PullOptions.RegistryAuth, and is empty for anonymous access.
 func (d *Docker) Resolve(ctx context.Context, name, auth string) (digest string, err error) {
 	if err := d.connect(ctx); err != nil {
 		return "", err
@@ -26,7 +26,7 @@ func (d *Docker) Resolve(ctx context.Context, name, auth string) (digest string,
 	return found.Descriptor.Digest.String(), err
 }
 
-// Platform is what this machine runs images for, as linux/arm64.
+// Platform returns the engine's platform, such as linux/arm64.
 func (d *Docker) Platform(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -35,20 +35,20 @@ func (d *Docker) Platform(ctx context.Context) (string, error) {
 	}
 	v, err := d.api().ServerVersion(ctx)
 	if err != nil {
-		return "", fmt.Errorf("ask the engine what it runs on: %w", classify(err))
+		return "", fmt.Errorf("get engine platform: %w", classify(err))
 	}
 	return platform(v.Os, v.Arch, ""), nil
 }
 
-// Root is the folder of the engine's data, as far as it has said; it may be on another machine.
+// Root returns the engine's data directory, if known. It may be on another host.
 func (d *Docker) Root() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.root
 }
 
-// digestOf finds the digest at the registry that a name is of. An engine that stores images
-// as containerd does gives one to those that were built there too, which says nothing.
+// digestOf returns an image's digest in the registry that its name refers to. It returns "" for the
+// containerd image store, which also gives locally built images a digest.
 func (d *Docker) digestOf(image string, digests []string) string {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil || d.UsesContainerdStore() {
@@ -66,7 +66,7 @@ func platform(os, architecture, variant string) string {
 	return strings.TrimRight(os+"/"+architecture+"/"+variant, "/")
 }
 
-// Login says whether a registry knows a user by that password.
+// Login checks a user name and password with a registry.
 func (d *Docker) Login(ctx context.Context, host, user, password string) error {
 	if err := d.connect(ctx); err != nil {
 		return err
@@ -75,9 +75,9 @@ func (d *Docker) Login(ctx context.Context, host, user, password string) error {
 	return err
 }
 
-// Pull has the engine fetch an image from its registry. It tells progress (bytes, those that
-// are known of) with each line of the engine; how long to wait for the next one is the
-// caller's to say, by ctx.
+// Pull pulls an image from its registry. For each progress message it calls progress with the bytes
+// done and the total known so far. It has no timeout, so the caller must cancel ctx if the pull
+// stalls.
 func (d *Docker) Pull(ctx context.Context, name, auth string, progress func(done, all int64)) error {
 	if err := d.connect(ctx); err != nil {
 		return err
@@ -90,8 +90,8 @@ func (d *Docker) Pull(ctx context.Context, name, auth string, progress func(done
 	return readProgress(r, progress)
 }
 
-// readProgress reads what an engine says of a transfer to its end: one that fails after its first
-// byte says so in there, behind a status of 200.
+// readProgress reads the progress stream of a transfer to its end. A transfer that fails after its
+// first byte has status 200 and reports the error in the stream.
 func readProgress(r io.Reader, progress func(done, all int64)) error {
 	type part struct{ done, all int64 }
 	parts := map[string]part{}
@@ -113,7 +113,7 @@ func readProgress(r io.Reader, progress func(done, all int64)) error {
 			return err
 		case line.Error != "":
 			return errors.New(line.Error)
-		case strings.HasPrefix(line.Stream, "Error unpacking image"): // the containerd store's only sign of it
+		case strings.HasPrefix(line.Stream, "Error unpacking image"): // the only way that the containerd store reports this
 			return errors.New(strings.TrimSpace(line.Stream))
 		}
 		p := parts[line.ID]
@@ -143,7 +143,7 @@ func (d *Docker) Save(ctx context.Context, name string) (io.ReadCloser, error) {
 	return r, nil
 }
 
-// Load reads images from an archive, which may lack the layers that are here (see Stack).
+// Load loads images from an archive, which may omit layers that the engine already has (see Stack).
 func (d *Docker) Load(ctx context.Context, archive io.Reader) error {
 	if err := d.connect(ctx); err != nil {
 		return err
@@ -163,7 +163,7 @@ func (d *Docker) Load(ctx context.Context, archive io.Reader) error {
 	return nil
 }
 
-// Tag gives an image another name.
+// Tag adds a name to an image.
 func (d *Docker) Tag(ctx context.Context, id, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -176,8 +176,8 @@ func (d *Docker) Tag(ctx context.Context, id, name string) error {
 	return nil
 }
 
-// Untag takes a name away, and with its last name the image, unless a container has it. The
-// digest that a registry knows it by is no name of its own.
+// Untag removes a name. Removing the last name also removes the image, unless a container uses it.
+// Registry digests do not count as names.
 func (d *Docker) Untag(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -199,8 +199,8 @@ func (d *Docker) Untag(ctx context.Context, name string) error {
 	return nil
 }
 
-// referencesToRemove lists what Untag removes, in order: with an image's last tag go its
-// digest references. The tag comes last, so it remains if a container uses the image.
+// referencesToRemove lists what Untag removes, in order. An image's digest references are removed
+// with its last tag. The tag comes last, so it remains if a container uses the image.
 func referencesToRemove(name string, found image.InspectResponse) (references []string) {
 	// Since Docker 28 the containerd store also lists digest references as tags.
 	tags := slices.DeleteFunc(slices.Clone(found.RepoTags), func(tag string) bool { return strings.Contains(tag, "@") })
@@ -217,7 +217,7 @@ func referencesToRemove(name string, found image.InspectResponse) (references []
 	return append(references, name)
 }
 
-// Names lists the names of images that begin with a repository.
+// Names lists the image names in a repository.
 func (d *Docker) Names(ctx context.Context, repository string) (names []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -243,9 +243,9 @@ func (d *Docker) listImages(ctx context.Context) ([]image.Summary, error) {
 	return list, nil
 }
 
-// Stack says how many of the layers of an image, from the bottom, are here in this order: an
-// archive that lacks them loads. An engine that stores images as containerd does takes whole
-// ones only.
+// Stack returns how many of an image's layers, from the bottom, the engine already has in this
+// order. An archive may omit those. It returns 0 for the containerd image store, which loads only
+// complete archives.
 func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -260,7 +260,7 @@ func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
 	for _, i := range list {
 		found, err := d.api().ImageInspect(ctx, i.ID)
 		if errdefs.IsNotFound(err) {
-			continue // removed since
+			continue // removed in the meantime
 		}
 		if err != nil {
 			return 0, fmt.Errorf("inspect image %s: %w", i.ID, classify(err))

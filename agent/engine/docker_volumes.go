@@ -28,9 +28,9 @@ func (d *Docker) ImageVolumes(ctx context.Context, image string) ([]string, erro
 	return found.volumes, err
 }
 
-// imageConfig is what creating a container needs to know of its image.
+// imageConfig is the image information needed to create a container.
 type imageConfig struct {
-	name, id string // name is what Docker is given: a tag or the ID
+	name, id string // name is passed to Docker, and is a tag or the ID
 	user     string
 	volumes  []string
 
@@ -50,8 +50,8 @@ func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, er
 	return image, nil
 }
 
-// resolveImage finds the image by its name, so that users recognise it in a listing, unless the name
-// now means another image and the requested one is still here.
+// resolveImage finds the image by name, so that users recognize it in listings. It uses the ID
+// instead if the name now refers to another image and the requested one still exists.
 func (d *Docker) resolveImage(ctx context.Context, s Spec) (imageConfig, error) {
 	named, err := d.inspectImage(ctx, s.Image)
 	if s.ImageID == "" || named.id == s.ImageID || err != nil && !errdefs.IsNotFound(err) {
@@ -63,7 +63,7 @@ func (d *Docker) resolveImage(ctx context.Context, s Spec) (imageConfig, error) 
 	return named, err
 }
 
-// containerPlan is a spec together with what follows from its image.
+// containerPlan is a spec together with the settings derived from its image.
 type containerPlan struct {
 	Spec
 	image  imageConfig
@@ -119,7 +119,7 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 		if !promoted && err == nil {
 			err = d.seedVolume(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error { return renameNew(staged, m.Source) })
 		}
-		if err != nil && !errors.Is(err, errOccupied) { // if so, another container was faster
+		if err != nil && !errors.Is(err, errOccupied) { // errOccupied means that another container was faster
 			return fmt.Errorf("create volume %s from %s in the image: %w", m.Source, m.Target, err)
 		}
 	}
@@ -165,7 +165,7 @@ func (d *Docker) seedNested(ctx context.Context, p containerPlan, n nestedVolume
 	}
 	return d.seedVolume(ctx, p, n.target, filepath.Dir(n.volume.Source), func(staged string) error {
 		if state == dirMountPoint && stateBelow(staged, ".") == dirMountPoint {
-			return nil // it is the same, and another container may have it open
+			return nil // nothing would change, and another container may have it open
 		}
 		return renameBelow(staged, n.volume.Source, n.subpath())
 	})

@@ -1,12 +1,10 @@
-// Package engine runs containers on one machine. It owns the way to the Docker
-// Engine and, where there is none, to plain processes; both keep one contract,
-// which one test proves.
+// Package engine runs containers on one host, with the Docker Engine or, where there is none, as
+// plain processes. Both implementations pass the same contract tests.
 //
-// It promises that doing twice is doing once: Run of a container that is there
-// adopts it, Kill and Stop of one that is gone succeed. Every method may be
-// called from many goroutines, ends when its ctx does, and has a limit of its own
-// where the engine could hang. It never decides what should run, and never
-// restarts anything by itself.
+// Operations are idempotent: Run adopts an existing container, and Kill and Stop succeed if the
+// container no longer exists. Every method is safe for concurrent use, returns when its context is
+// done, and has its own timeout where the engine could hang. The package never decides what should
+// run and never restarts a container.
 package engine
 
 import (
@@ -15,138 +13,154 @@ import (
 	"time"
 )
 
-// Sentinels of what an engine can refuse; callers tell them apart by errors.Is.
+// Errors returned by engines. Check for them with errors.Is.
 var (
-	// ErrPortTaken: somebody listens on the spec's host address and port.
-	ErrPortTaken = errors.New("port taken")
-	// ErrNoImage: the image is not on this machine; engines never fetch one.
+	// ErrPortTaken means that the spec's host address and port are in use.
+	ErrPortTaken = errors.New("port in use")
+	// ErrNoImage means that the image is not on this host. Run never pulls.
 	ErrNoImage = errors.New("no such image")
-	// ErrNameTaken: the name is held by a container with other labels.
-	ErrNameTaken = errors.New("name taken by a container that is not ours")
-	// ErrUnavailable: the engine did not answer, which says nothing of its containers.
+	// ErrNameTaken means that a container with different labels has the name.
+	ErrNameTaken = errors.New("name in use by a container that orch does not manage")
+	// ErrUnavailable means that the engine did not respond. Its containers may still be running.
 	ErrUnavailable = errors.New("container engine unavailable")
-	// ErrNotFound: no container has this ID or name.
+	// ErrNotFound means that no container has this ID or name.
 	ErrNotFound = errors.New("no such container")
-	// ErrNoTimes: what was printed since some time is asked for, and nobody knows.
-	ErrNoTimes = errors.New("plain processes keep no times of what they print")
+	// ErrNoTimes means that Output.Since was set, but the engine's logs have no timestamps.
+	ErrNoTimes = errors.New("logs of plain processes have no timestamps")
 )
 
-// Spec is one container to be run.
+// Spec describes a container to run.
 type Spec struct {
 	Name          string            // unique on the engine: letters, digits, _ . -
-	Image         string            // must be on this machine
-	ImageID       string            // run this one where it is here, whatever Image means by now
-	Labels        map[string]string // whose it is: Run adopts only what has them all
+	Image         string            // must exist on this host
+	ImageID       string            // takes precedence over Image if it exists on this host
+	Labels        map[string]string // ownership; Run adopts only a container that has all of them
 	Env           []string          // K=V
-	Entrypoint    []string          // program and first arguments; the image's own when empty
-	Command       []string          // arguments; the image's own when empty
-	WorkingDir    string            // the image's own when empty
-	StopSignal    string            // the image's own when empty
-	Tmpfs         []string          // folders in memory that it may write to, beside /tmp
-	Writable      bool              // it may write to its whole root, which goes with it
-	Capabilities  []string          // what root in it may; nothing when empty
-	HostIP        string            // one address to publish on, never all of them
+	Entrypoint    []string          // program and first arguments; defaults to the image's
+	Command       []string          // arguments; defaults to the image's
+	WorkingDir    string            // defaults to the image's
+	StopSignal    string            // defaults to the image's
+	Tmpfs         []string          // tmpfs mounts in addition to /tmp
+	Writable      bool              // make the root file system writable; changes are not kept
+	Capabilities  []string          // Linux capabilities; none by default
+	HostIP        string            // a single address to publish on, never the wildcard
 	HostPort      int
 	ContainerPort int
-	Unpublished   bool  // nobody connects to it: HostIP and both ports are none
+	Unpublished   bool  // publish no port; HostIP and both ports are ignored
 	MemoryBytes   int64 // 0: no limit
 	NanoCPUs      int64 // 1e9 is one core; 0: no limit
 	PidsLimit     int64 // 0: DefaultPids
 	Mounts        []Mount
-	DNS, Search   []string // servers that it asks, and ends of names; the engine's own where they are empty
+	DNS, Search   []string // DNS servers and search domains; default to the engine's
 	Hosts         []string // NAME:ADDRESS
-	User          string   // USER or USER:GROUP, by name or number; the image's own when empty
-	LogMaxSize    string   // of one log file, as "10m"; empty: DefaultLogSize
+	User          string   // USER or USER:GROUP, by name or number; defaults to the image's
+	LogMaxSize    string   // per log file, such as "10m"; empty: DefaultLogSize
 	LogMaxFiles   int      // 0: DefaultLogFiles
-	Talks         *Session // somebody waits for its end: see RunOnce
-	// Room is waited for before it starts, where another container has to go first. Meanwhile it is
-	// created. It need not be called for one that is adopted or refused.
-	Room func() error
-	// Heir says that all that Room ends has no process any more, or has this one's port. So it may
-	// start as soon as the port is free.
-	Heir bool
+	Attach        *Session // the streams for RunOnce
+	// WaitForSlot, if not nil, is called between creating and starting the container. It returns when
+	// the containers being replaced are gone. It may not be called if the container is adopted or rejected.
+	WaitForSlot func() error
+	// StartWhenPortFree starts the container as soon as its port is free, without waiting for
+	// WaitForSlot. Set it only if the containers being replaced have exited or hold this port.
+	StartWhenPortFree bool
 
-	Hostname string // the engine's choice when empty
-	// Init runs the engine's init as process 1. With InitOptional it is left out if the engine has
-	// none, or if the container's program is an init itself.
+	Hostname string // chosen by the engine if empty
+	// Init runs the engine's init as PID 1. With InitOptional, it is omitted if the engine has none
+	// or if the container's program is itself an init.
 	Init, InitOptional bool
 	ShmBytes           int64 // size of /dev/shm; 0: the engine's default
 	Ulimits            map[string]Ulimit
 	OwnedFiles         []OwnedFile // all in one directory
+
+	// Talks is used if Attach is nil.
+	//
+	// Deprecated: Use Attach.
+	Talks *Session
+	// Room is used if WaitForSlot is nil.
+	//
+	// Deprecated: Use WaitForSlot.
+	Room func() error
+	// Heir has the same effect as StartWhenPortFree.
+	//
+	// Deprecated: Use StartWhenPortFree.
+	Heir bool
 }
 
-// Ulimit is a resource limit of each process; -1 is no limit.
+// Ulimit is a per-process resource limit. -1 means unlimited.
 type Ulimit struct{ Soft, Hard int64 }
 
-// OwnedFile is the source of a mount that goes to the container's user, with that mode.
+// OwnedFile is the source of a mount that is assigned to the container's user, with the given mode.
 type OwnedFile struct {
 	Path string
 	Mode fs.FileMode
-	// UnlessRoot leaves the file as it is if that user is root, whose program may change its user.
+	// UnlessRoot leaves the file unchanged if that user is root, because the program may switch to
+	// another user.
 	UnlessRoot bool
 }
 
 func (s Spec) waitForSlot() error {
-	if s.Room == nil {
+	if s.WaitForSlot == nil {
 		return nil
 	}
-	return s.Room()
+	return s.WaitForSlot()
 }
 
-// Mount is a host path in the container. Unless it is There or ReadOnly, it is a volume: a missing
-// Source is created with the content, owner and mode that the image has at Target, and its top
-// directory goes to the spec's user if it names one. An existing Source keeps its owner and mode.
+// Mount is a bind mount of a host path. Unless There (the source must already exist) or ReadOnly is
+// set, it is a volume. A volume's missing Source is created with the content, owner and mode that
+// the image has at Target, and its root is assigned to the spec's user if there is one. An existing
+// Source keeps its owner and mode.
 type Mount struct {
 	Source, Target  string
 	There, ReadOnly bool
 }
 
-// Limits of a container whose spec names none.
+// Default limits of a container.
 const (
 	// DefaultPids is far above what a Go service uses (about 20 threads), and
 	// stops a fork bomb.
 	DefaultPids = 256
-	// DefaultLogSize of one file; with DefaultLogFiles a container holds at most
-	// 20 MB of the machine's disk in logs.
+	// DefaultLogSize is the size of one log file. With DefaultLogFiles, a container's logs use at
+	// most 20 MB of disk.
 	DefaultLogSize  = "10m"
 	DefaultLogFiles = 2
 )
 
-// Container is one container as the engine sees it.
+// Container is a container as reported by the engine.
 type Container struct {
 	ID       string
 	Name     string
 	Image    string
 	Labels   map[string]string
 	State    string // created, running, paused, restarting, removing, exited, dead
-	ExitCode int    // 128 + signal when one ended it; -1 when nobody saw it
-	Addr     string // host:port at which this machine reaches it directly, or empty
+	ExitCode int    // 128 + signal if killed by one; -1 if unknown
+	Addr     string // host:port at which this host reaches it directly, or empty
 	HostIP   string
 	HostPort int
 	Created  time.Time
-	Reason   string // why it ended, where the engine knows
-	Exposes  string // the ports that its image names, where the published one is none of them
-	// ImageID and Fingerprint are of its image, as it was started; see Image.
+	Reason   string // why it exited, if the engine knows
+	Exposes  string // the ports that its image exposes, if the published port is not among them
+	// ImageID and Fingerprint identify the image that it was started from. See Image.
 	ImageID, Fingerprint string
-	// AnonymousVolumes: it has data that must be adopted when it ends; see Docker.AdoptVolumes.
+	// AnonymousVolumes is true if it has data that must be adopted when it exits. See
+	// Docker.AdoptVolumes.
 	AnonymousVolumes bool
 }
 
-// Image is what the name of an image means.
+// Image describes the image that a name refers to.
 type Image struct {
-	ID string // empty where it is not there
-	// Fingerprint is of what is in it: the same on every engine, whose IDs are of the
-	// configuration or of the manifest, depending on where it stores images.
+	ID string // empty if the image does not exist
+	// Fingerprint is a hash of the content, and is the same on every engine. The ID is not: it is
+	// the digest of either the configuration or the manifest, depending on the image store.
 	Fingerprint string
-	// Digest is what the registry of that name knows it by; empty for one that was built or
-	// loaded here.
+	// Digest is the image's digest in the registry of its name. It is empty for an image that was
+	// built or loaded locally.
 	Digest   string
-	Layers   []string // digests, the lowest first
-	Platform string   // that it is built for, as linux/arm64
+	Layers   []string // digests, bottom layer first
+	Platform string   // such as linux/arm64
 	Size     int64    // bytes
 }
 
-// States of a container that the engines themselves tell apart.
+// Container states that the engines distinguish.
 const (
 	stateCreated = "created"
 	stateRunning = "running"
@@ -154,25 +168,26 @@ const (
 	stateExited  = "exited"
 )
 
-// Output says what is wanted of a container's output.
+// Output selects which part of a container's output to return.
 type Output struct {
-	Follow bool      // go on until the container ends
-	Lines  int       // only the last so many; 0 or less is all
-	Since  time.Time // only what came from then on; zero is all
-	Times  bool      // each line begins with its time (RFC 3339) and a blank
+	Follow bool      // keep streaming until the container exits
+	Lines  int       // only the last Lines lines; 0 or less means all
+	Since  time.Time // only output since this time; zero means all
+	Times  bool      // prefix each line with its time (RFC 3339) and a space
 }
 
-// Event is one change in the life of a container.
+// Event is a container lifecycle event.
 type Event struct {
 	Name, ID string
 	Kind     string            // start, die, kill, stop, pause, unpause, oom, destroy, or Resync
-	Labels   map[string]string // the container's, and waitForExec on a die
+	Labels   map[string]string // the container's labels, plus exitCode for die
 	At       time.Time
 }
 
-// Resync is the kind of an event that stands for any that were lost: look anew.
+// Resync is the kind of event that is sent after events may have been lost. The reader should list
+// the containers again.
 const Resync = "resync"
 
-// eventBuffer is how many events wait for a slow reader: a host's worth of
-// containers (100) that all die at once, with kill and die each.
+// eventBuffer is how many events are buffered for a slow reader. It is enough for 100 containers
+// that exit at once, with a kill and a die event each.
 const eventBuffer = 256

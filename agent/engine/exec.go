@@ -6,24 +6,25 @@ import (
 	"time"
 )
 
-// Ended is how a command in a container came to its end.
+// ExecResult is the result of a command that ran in a container.
 type Ended struct {
-	Code   int    // its exit code
-	Output string // the end of what it printed
-	Late   bool   // it outlived its time, and was killed
+	Code   int    // exit code
+	Output string // the tail of its output
+	Late   bool   // it timed out and was killed
 }
 
 const (
-	// maxExecOutput is what is kept of a command's output, in bytes: a reason is shorter.
+	// maxExecOutput is how many bytes of a command's output are kept. It is more than fits in a
+	// reason.
 	maxExecOutput = 1 << 10
-	// execPollInterval is the wait between two looks whether a command has begun, or ended: short
-	// against the 0.1 s that a Docker Engine takes to start one.
+	// execPollInterval is the time between checks of whether a command has started or exited. It is
+	// short compared with the 0.1 s that Docker takes to start one.
 	execPollInterval = 5 * time.Millisecond
-	// execStartTimeout bounds the wait for the beginning of a command that is to be killed.
+	// execStartTimeout limits the wait for a command to start so that it can be killed.
 	execStartTimeout = 2 * time.Second
 )
 
-// tailBuffer keeps the last bytes written to it.
+// tailBuffer keeps the last maxExecOutput bytes written to it.
 type tailBuffer struct {
 	mu   sync.Mutex
 	kept []byte

@@ -6,14 +6,14 @@ import (
 	"sync"
 )
 
-// nameLocks lets one operation at a time run under a container's name: of two Runs at
-// once the second must find what the first started, not remove it half-made.
+// nameLocks serializes operations on a container name. Of two concurrent Runs, the second must
+// adopt the container that the first started, and not remove it while it is being created.
 type nameLocks struct {
 	mu   sync.Mutex
 	held map[string]chan struct{}
 }
 
-// lock waits for the name; the caller must call unlock.
+// lock acquires the lock for name. The caller must call unlock.
 func (n *nameLocks) lock(ctx context.Context, name string) (unlock func(), err error) {
 	for {
 		n.mu.Lock()

@@ -10,33 +10,33 @@ import (
 	"time"
 )
 
-// ProcessConfig of a process engine.
+// ProcessConfig configures a process engine.
 type ProcessConfig struct {
-	// Binaries: image → the executable that stands for it.
+	// Binaries maps each image name to the executable that is run for it.
 	Binaries map[string]string
-	// Dir holds one JSON file and the log files of each container. One daemon uses
-	// it at a time.
+	// Dir holds a JSON record and the log files of each container. Only one daemon may use it at a
+	// time.
 	Dir string
-	// ListenEnv is the variable that tells a service where to listen, as
-	// HostIP:HostPort; empty: DefaultListenEnv. PORT and LISTEN are set too.
+	// ListenEnv is the environment variable that is set to HostIP:HostPort for a service to listen
+	// on. It defaults to DefaultListenEnv. PORT and LISTEN are set too.
 	ListenEnv string
-	// KeepUser runs every container as the daemon's own user. Without it, root
-	// hands a container to the spec's user, who must then be able to enter the
-	// folders above its volumes and its executable.
+	// KeepUser runs every container as the daemon's user. Otherwise a daemon that runs as root
+	// switches to the spec's user, who then needs access to the parent directories of its volumes
+	// and executable.
 	KeepUser bool
 }
 
-// DefaultListenEnv is what acts reads.
+// DefaultListenEnv is the variable that the acts sample application reads.
 const DefaultListenEnv = "ACTS_LISTEN"
 
-// watchInterval is how often the engine looks for what nobody tells it: the end of
-// an adopted process, a pause from outside, a log that is too long.
+// watchInterval is how often the engine polls for changes that it is not notified of: the exit of
+// an adopted process, an external pause, or a log that needs rotating.
 const watchInterval = 100 * time.Millisecond
 
-// Process runs containers as child processes, where there is no Docker Engine.
-// They outlive the daemon and are found again by their files. A container ends
-// when its first process does, and what that left behind in its group is killed.
-// Limits of memory, cores and processes are Docker's: this engine has none.
+// Process runs containers as child processes, for hosts without a Docker Engine. The processes
+// outlive the daemon and are found again through their records. A container exits when its main
+// process does, and the rest of its process group is then killed. Memory, CPU and process limits
+// are not enforced.
 type Process struct {
 	cfg   ProcessConfig
 	names nameLocks
@@ -50,17 +50,17 @@ type Process struct {
 	watched chan struct{}
 }
 
-// OpenProcess reads what an earlier daemon left in cfg.Dir and begins to watch it;
-// Close ends that.
+// OpenProcess loads the records that an earlier daemon left in cfg.Dir, and watches their processes
+// until Close.
 func OpenProcess(cfg ProcessConfig) (*Process, error) {
 	if !filepath.IsAbs(cfg.Dir) {
-		return nil, fmt.Errorf("process folder %q: name it by its whole path", cfg.Dir)
+		return nil, fmt.Errorf("process directory %q must be an absolute path", cfg.Dir)
 	}
 	if cfg.ListenEnv == "" {
 		cfg.ListenEnv = DefaultListenEnv
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make process folder: %w", err)
+		return nil, fmt.Errorf("create process directory: %w", err)
 	}
 	p := &Process{cfg: cfg, children: map[string]*childProcess{}, watched: make(chan struct{})}
 	records, err := loadRecords(cfg.Dir)
@@ -84,13 +84,13 @@ func OpenProcess(cfg ProcessConfig) (*Process, error) {
 	return p, nil
 }
 
-// Name is "process".
+// Name returns "process".
 func (p *Process) Name() string { return "process" }
 
-// Ping succeeds: there is no engine besides this one.
+// Ping always succeeds, because there is no external engine.
 func (p *Process) Ping(context.Context) error { return nil }
 
-// Close ends the watch over the containers; they go on running.
+// Close stops watching the containers. They keep running.
 func (p *Process) Close() error {
 	p.mu.Lock()
 	p.closed = true
@@ -100,10 +100,10 @@ func (p *Process) Close() error {
 	return nil
 }
 
-// Image is unknown: an executable has no other name than its path.
+// Image returns a zero Image, because an executable has no identity besides its path.
 func (p *Process) Image(context.Context, string) (Image, error) { return Image{}, nil }
 
-// HasImage says whether an executable stands for image.
+// HasImage reports whether an executable exists for image.
 func (p *Process) HasImage(_ context.Context, image string) (bool, error) {
 	path, ok := p.cfg.Binaries[image]
 	if !ok {
@@ -119,7 +119,7 @@ func (p *Process) HasImage(_ context.Context, image string) (bool, error) {
 	return info.Mode().IsRegular() && info.Mode().Perm()&0o111 != 0, nil
 }
 
-// find returns the container of an ID or a name.
+// find returns a container by ID or name.
 func (p *Process) find(id string) (*childProcess, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -143,7 +143,7 @@ func (p *Process) Inspect(_ context.Context, id string) (Container, error) {
 	return p.inspectChild(c), nil
 }
 
-// List returns every container that has all labels, running or not.
+// List returns every container that has all the labels, running or not.
 func (p *Process) List(_ context.Context, labels map[string]string) ([]Container, error) {
 	out := []Container{}
 	for _, c := range p.allChildren() {
@@ -164,7 +164,7 @@ func (p *Process) allChildren() []*childProcess {
 	return out
 }
 
-// inspectChild reads a container as it is now.
+// inspectChild returns the current state of a container.
 func (p *Process) inspectChild(c *childProcess) Container {
 	p.refreshState(c)
 	p.mu.Lock()
@@ -182,7 +182,7 @@ func (p *Process) inspectChild(c *childProcess) Container {
 	return out
 }
 
-// refreshState brings a container's state up to what the kernel says of its process.
+// refreshState updates a container's state from the kernel's view of its process.
 func (p *Process) refreshState(c *childProcess) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -194,12 +194,12 @@ func (p *Process) refreshState(c *childProcess) {
 	case alive && paused != c.paused:
 		c.paused = paused
 		p.hub.publish(c.event(map[bool]string{true: "pause", false: "unpause"}[paused]))
-	case !alive && !c.own: // of an own child the waiter knows more
-		p.recordExit(c, -1, "its exit code went to an earlier daemon")
+	case !alive && !c.own: // for our own children, wait gets the exit code
+		p.recordExit(c, -1, "exit code unknown: started by an earlier daemon")
 	}
 }
 
-// recordExit writes down that a container's process is gone; p.mu is held.
+// recordExit records that a container's process has exited. The caller holds p.mu.
 func (p *Process) recordExit(c *childProcess, code int, reason string) {
 	if c.State != stateRunning {
 		return
@@ -207,7 +207,7 @@ func (p *Process) recordExit(c *childProcess, code int, reason string) {
 	c.State, c.ExitCode, c.Reason, c.paused = stateExited, code, reason, false
 	close(c.done)
 	if _, known := p.children[c.ID]; !known || p.closed {
-		return // forgotten, or the folder is another daemon's now
+		return // it was removed, or another daemon now owns the directory
 	}
 	if err := c.save(p.cfg.Dir); err != nil {
 		c.Reason = fmt.Sprintf("%s; %v", reason, err)
@@ -215,7 +215,7 @@ func (p *Process) recordExit(c *childProcess, code int, reason string) {
 	p.hub.publish(c.event("die"))
 }
 
-// watch looks at every container until Close.
+// watch polls every container until Close.
 func (p *Process) watch(ctx context.Context) {
 	defer close(p.watched)
 	tick := time.NewTicker(watchInterval)
@@ -228,7 +228,7 @@ func (p *Process) watch(ctx context.Context) {
 		}
 		for _, c := range p.allChildren() {
 			p.refreshState(c)
-			// A log that can not be cut is no reason to end a container: next tick.
+			// A failed rotation is no reason to stop a container. The next tick retries.
 			_ = rotateLog(c.logPath(p.cfg.Dir), c.LogMaxBytes, c.LogMaxFiles)
 		}
 	}

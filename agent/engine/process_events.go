@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// eventHub hands events to those who asked for them; a reader that is too slow loses
-// some and is told so.
+// eventHub delivers events to subscribers. A slow subscriber loses events and is notified of that.
 type eventHub struct {
 	mu   sync.Mutex
 	subs map[*subscriber]struct{}
@@ -16,10 +15,10 @@ type eventHub struct {
 type subscriber struct {
 	labels map[string]string
 	in     chan Event
-	lost   bool // hub.mu
+	lost   bool // guarded by eventHub.mu
 }
 
-// publish never waits.
+// publish sends e to the matching subscribers without blocking.
 func (h *eventHub) publish(e Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -35,7 +34,7 @@ func (h *eventHub) publish(e Event) {
 	}
 }
 
-// takeLost says, once, whether s has lost events.
+// takeLost reports whether s has lost events, and clears the flag.
 func (h *eventHub) takeLost(s *subscriber) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -44,8 +43,8 @@ func (h *eventHub) takeLost(s *subscriber) bool {
 	return was
 }
 
-// Events returns the events of the containers that have all labels; a reader that
-// was too slow for some gets a Resync event. The channel is closed when ctx ends.
+// Events returns the events of the containers that have all the labels. A reader that is too slow
+// loses events and gets a Resync event. The channel is closed when ctx is done.
 func (p *Process) Events(ctx context.Context, labels map[string]string) <-chan Event {
 	h := &p.hub
 	s := &subscriber{labels: labels, in: make(chan Event, eventBuffer)}

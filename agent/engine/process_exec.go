@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// Exec runs a command beside a container that runs, as its user, in its environment and
-// folder. One that outlives ctx is killed, with all that it has begun in its group.
+// Exec runs a command with the user, environment and working directory of a running container. When
+// ctx is done, the command's process group is killed.
 func (p *Process) Exec(ctx context.Context, id string, command []string) (Ended, error) {
 	var out tailBuffer
 	code, killed, err := p.runExec(ctx, id, Session{Command: command, Out: &out, Err: &out})
@@ -25,8 +25,8 @@ func (p *Process) Exec(ctx context.Context, id string, command []string) (Ended,
 	return Ended{Code: code, Output: out.String(), Late: killed}, nil
 }
 
-// Attach runs a command beside a container that runs, and returns its exit code. One that outlives
-// ctx is killed.
+// Attach runs an interactive command like Exec does, and returns its exit code. The command is
+// killed when ctx is done.
 func (p *Process) Attach(ctx context.Context, id string, s Session) (code int, err error) {
 	if s.Terminal {
 		return 0, errNoTerminal
@@ -35,14 +35,14 @@ func (p *Process) Attach(ctx context.Context, id string, s Session) (code int, e
 	return code, err
 }
 
-// RunOnce refuses: there is no image whose command could be another.
+// RunOnce is not supported, because there is no image to run another command from.
 func (p *Process) RunOnce(context.Context, Spec) (int, error) { return 0, errOneOffUnsupported }
 
-var errOneOffUnsupported = errors.New("a plain process is the program that stands for its image, and no other command: run it beside one that is there by 'orchctl exec', or use a Docker Engine")
+var errOneOffUnsupported = errors.New("the process engine cannot run one-off containers: use 'orchctl exec' with a running container, or use the Docker Engine")
 
-var errNoTerminal = errors.New("a command beside a process has no terminal: leave out -t, or use a Docker Engine")
+var errNoTerminal = errors.New("the process engine cannot allocate a terminal: omit -t, or use the Docker Engine")
 
-// runExec runs a command to its end; late says that it was killed.
+// runExec runs a command until it exits. killed is true if it had to be killed.
 func (p *Process) runExec(ctx context.Context, id string, s Session) (code int, killed bool, err error) {
 	c, err := p.find(id)
 	if err != nil {
@@ -50,27 +50,27 @@ func (p *Process) runExec(ctx context.Context, id string, s Session) (code int, 
 	}
 	proc, runs := p.runningProcess(c)
 	if !runs {
-		return 0, false, fmt.Errorf("run a command in %.12s: it does not run", id)
+		return 0, false, fmt.Errorf("run a command in %.12s: container is not running", id)
 	}
 	cmd, err := proc.execCommand(ctx, s.Command)
 	if err != nil {
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, err)
 	}
 	cmd.Stdout, cmd.Stderr = s.Out, s.Err
-	cmd.WaitDelay = time.Second // what has left its group may keep its output open
+	cmd.WaitDelay = time.Second // a process that has left the group may keep the output open
 	if s.In != nil {
 		in, err := cmd.StdinPipe()
 		if err != nil {
 			return 0, false, err
 		}
-		go func() { // ends with In, which is the caller's to close
+		go func() { // exits when the caller closes In
 			io.Copy(in, s.In)
 			in.Close()
 		}()
 	}
 	err = cmd.Run()
 	if cmd.Process != nil {
-		processIdentity{Pid: cmd.Process.Pid}.killGroup() // what it left behind
+		processIdentity{Pid: cmd.Process.Pid}.killGroup() // kill any remaining children
 	}
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) && !errors.Is(err, exec.ErrWaitDelay) && ctx.Err() == nil {
 		fmt.Fprint(s.Err, err)
@@ -79,24 +79,24 @@ func (p *Process) runExec(ctx context.Context, id string, s Session) (code int, 
 	return cmd.ProcessState.ExitCode(), ctx.Err() != nil, nil
 }
 
-// exitCodeNotStarted is the exit code of a program that can not be run, as in a shell.
+// exitCodeNotStarted is the exit code for a program that cannot be executed, as in a shell.
 const exitCodeNotStarted = 126
 
-// execCommand makes a command that runs as a process does.
+// execCommand builds a command with the user, environment and working directory of p.
 func (p processIdentity) execCommand(ctx context.Context, command []string) (*exec.Cmd, error) {
 	procDir := fmt.Sprintf("/proc/%d", p.Pid)
 	env, err := os.ReadFile(procDir + "/environ")
 	if err != nil {
-		return nil, fmt.Errorf("read its environment: %w", err)
+		return nil, fmt.Errorf("read process environment: %w", err)
 	}
 	dir, err := os.Readlink(procDir + "/cwd")
 	if err != nil {
-		return nil, fmt.Errorf("read its folder: %w", err)
+		return nil, fmt.Errorf("read process working directory: %w", err)
 	}
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir, cmd.Err = dir, nil
 	for kv := range bytes.SplitSeq(bytes.TrimRight(env, "\x00"), []byte{0}) {
-		if !bytes.HasPrefix(kv, []byte(containerIDEnv+"=")) { // or it would be taken for the container
+		if !bytes.HasPrefix(kv, []byte(containerIDEnv+"=")) { // or it would be mistaken for the container
 			cmd.Env = append(cmd.Env, string(kv))
 		}
 	}
@@ -111,7 +111,7 @@ func (p processIdentity) execCommand(ctx context.Context, command []string) (*ex
 	return cmd, nil
 }
 
-// lookPath finds an executable as a shell with that environment would.
+// lookPath finds an executable in the PATH of env.
 func lookPath(name string, env []string) string {
 	if strings.Contains(name, "/") {
 		return name

@@ -10,13 +10,13 @@ import (
 	"syscall"
 )
 
-// containerIDEnv names a container in its process's environment.
+// containerIDEnv holds the container's ID in its process's environment.
 const containerIDEnv = "ORCH_CONTAINER_ID"
 
-// processIdentity is one process of this machine for good: its number alone comes back.
+// processIdentity identifies a process on this host permanently, unlike a PID, which is reused.
 type processIdentity struct {
 	Pid   int    `json:"pid"`
-	Start uint64 `json:"start"` // clock ticks since the boot (proc(5), stat, field 22)
+	Start uint64 `json:"start"` // clock ticks since boot (proc(5), stat, field 22)
 	Boot  string `json:"boot"`  // /proc/sys/kernel/random/boot_id
 }
 
@@ -32,22 +32,22 @@ func identifyProcess(pid int) (processIdentity, error) {
 	return processIdentity{Pid: pid, Start: start, Boot: strings.TrimSpace(string(boot))}, nil
 }
 
-// procStat reads state and start time of a process.
+// procStat reads the state and start time of a process.
 func procStat(pid int) (state byte, start uint64, err error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, 0, err
 	}
-	// The name, in parentheses, may hold anything, so look for the last one.
+	// The name is in parentheses and may contain any character, so look for the last parenthesis.
 	fields := bytes.Fields(data[bytes.LastIndexByte(data, ')')+1:])
 	if len(fields) < 20 {
-		return 0, 0, fmt.Errorf("process %d: unknown form of stat", pid)
+		return 0, 0, fmt.Errorf("process %d: unexpected format of stat file", pid)
 	}
 	start, err = strconv.ParseUint(string(fields[19]), 10, 64)
 	return fields[0][0], start, err
 }
 
-// status says whether the process is there, and whether it is stopped (T).
+// status reports whether the process is alive, and whether it is stopped (state T).
 func (p processIdentity) status() (alive, paused bool) {
 	now, err := identifyProcess(p.Pid)
 	if err != nil || now != p {
@@ -60,30 +60,30 @@ func (p processIdentity) status() (alive, paused bool) {
 	return true, state == 'T'
 }
 
-// signal sends sig to the process, if it is still the same one.
+// signal sends sig to the process, unless its PID has been reused.
 func (p processIdentity) signal(sig syscall.Signal) {
 	if alive, _ := p.status(); alive {
 		_ = syscall.Kill(p.Pid, sig)
 	}
 }
 
-// killGroup ends the process and all that it started in its group. The kernel
-// gives a number away again only when its group is empty too.
+// killGroup kills the process group. This is safe because the kernel does not reuse a PID while its
+// group has members.
 func (p processIdentity) killGroup() {
 	if p.Pid > 1 {
 		_ = syscall.Kill(-p.Pid, syscall.SIGKILL)
 	}
 }
 
-// findStarted looks for the process of a container whose record says "created":
-// the daemon died between starting it and writing that down.
+// findStarted looks for the process of a container whose record says "created", which happens if
+// the daemon died between starting the process and recording that.
 func (c *childProcess) findStarted() {
 	dirs, _ := filepath.Glob("/proc/[0-9]*/environ")
 	mark := []byte(containerIDEnv + "=" + c.ID)
 	for _, path := range dirs {
 		env, err := os.ReadFile(path)
 		if err != nil {
-			continue // gone since, or somebody else's
+			continue // it has exited, or belongs to another user
 		}
 		for kv := range bytes.SplitSeq(env, []byte{0}) {
 			if !bytes.Equal(kv, mark) {
@@ -98,13 +98,13 @@ func (c *childProcess) findStarted() {
 	}
 }
 
-// checkTraversable refuses a folder that the user can not reach: the service would only
-// say that it can not open its data.
+// checkTraversable returns an error if the user cannot reach a directory. The service itself would
+// only report that it cannot open its data.
 func checkTraversable(path string, uid, gid int) error {
 	for dir := filepath.Clean(path); ; dir = filepath.Dir(dir) {
 		info, err := os.Stat(dir)
 		if err != nil {
-			return fmt.Errorf("volume folder: %w", err)
+			return fmt.Errorf("volume directory: %w", err)
 		}
 		st, ok := info.Sys().(*syscall.Stat_t)
 		need := os.FileMode(0o001)
@@ -115,7 +115,7 @@ func checkTraversable(path string, uid, gid int) error {
 			need = 0o010
 		}
 		if info.Mode().Perm()&need == 0 && uid != 0 {
-			return fmt.Errorf("user %d may not enter %s on the way to %s: let it (chmod o+x), or choose a volume folder elsewhere", uid, dir, path)
+			return fmt.Errorf("user %d cannot enter %s to reach %s: allow it with chmod o+x, or choose another volume directory", uid, dir, path)
 		}
 		if dir == filepath.Dir(dir) {
 			return nil

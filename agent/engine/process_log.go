@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// followInterval is the wait between looks at a log that is followed.
+// followInterval is the time between polls of a followed log.
 const followInterval = 50 * time.Millisecond
 
-// logFiles of a container, newest first.
+// logFiles returns a container's log files, newest first.
 func logFiles(path string, files int) []string {
 	out := []string{path}
 	for i := 1; i < files; i++ {
@@ -23,9 +23,9 @@ func logFiles(path string, files int) []string {
 	return out
 }
 
-// rotateLog copies a log that has grown beyond size to the next file and empties it.
-// The process holds it open for appending and goes on at its beginning; what it
-// writes between copy and cut is lost.
+// rotateLog copies a log that exceeds size to the next file and truncates it. The process has it
+// open for appending and continues at the start. Output written between the copy and the truncation
+// is lost.
 func rotateLog(path string, size int64, files int) error {
 	info, err := os.Stat(path)
 	if err != nil || info.Size() <= size {
@@ -45,8 +45,8 @@ func rotateLog(path string, size int64, files int) error {
 	return os.Truncate(path, 0)
 }
 
-// keepTail copies what follows the first skip bytes, so that one burst does not
-// make the copy longer than its limit.
+// keepTail copies everything after the first skip bytes, so that a burst of output does not push
+// the copy over its limit.
 func keepTail(from, to string, skip int64) error {
 	in, err := os.Open(from)
 	if err != nil {
@@ -65,7 +65,7 @@ func keepTail(from, to string, skip int64) error {
 	return err
 }
 
-// Logs copies a container's output to w. Lines have no times here.
+// Logs copies a container's output to w. Timestamps are not supported.
 func (p *Process) Logs(ctx context.Context, id string, o Output, w io.Writer) error {
 	if !o.Since.IsZero() {
 		return ErrNoTimes
@@ -113,14 +113,14 @@ func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tai
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-c.done:
-			ended = true // once more, for the last lines
+			ended = true // read once more for the last lines
 		case <-tick.C:
 		}
 		info, err := f.Stat()
 		if err != nil {
 			return err
 		}
-		if info.Size() < at { // cut since
+		if info.Size() < at { // it was rotated
 			at = 0
 		}
 		n, err := io.Copy(w, io.NewSectionReader(f, at, info.Size()-at))
@@ -133,7 +133,7 @@ func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tai
 	return nil
 }
 
-// lastLines cuts data down to its last n lines; n 0 or less keeps all.
+// lastLines returns the last n lines of data, or all of it if n is 0 or less.
 func lastLines(data []byte, n int) []byte {
 	if n <= 0 {
 		return data

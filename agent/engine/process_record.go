@@ -14,7 +14,7 @@ import (
 	"orch/agent/whole"
 )
 
-// containerRecord is what outlives the daemon of one container, in a file of its own.
+// containerRecord is the persistent state of one container, stored in its own file.
 type containerRecord struct {
 	ID          string            `json:"id"`
 	Name        string            `json:"name"`
@@ -31,13 +31,13 @@ type containerRecord struct {
 	Process     processIdentity   `json:"process"`
 }
 
-// childProcess is a container as this daemon knows it. The record's fields but State,
-// ExitCode, Reason and Process never change; Process.mu guards those and the rest.
+// childProcess is this daemon's state for a container. Of the record's fields, only State,
+// ExitCode, Reason and Process change. Process.mu guards those and the fields below.
 type childProcess struct {
 	containerRecord
 	own    bool // started by this daemon, which waits for it
 	paused bool
-	done   chan struct{} // closed at the end of the process
+	done   chan struct{} // closed when the process exits
 }
 
 func (c *childProcess) addr() string { return net.JoinHostPort(c.HostIP, strconv.Itoa(c.HostPort)) }
@@ -54,7 +54,7 @@ func (c *childProcess) event(kind string) Event {
 	return Event{Name: c.Name, ID: c.ID, Kind: kind, Labels: labels, At: time.Now()}
 }
 
-// save writes the record whole or not at all.
+// save writes the record atomically.
 func (c *childProcess) save(dir string) error {
 	data, err := json.MarshalIndent(c.containerRecord, "", "  ")
 	if err != nil {
@@ -66,12 +66,12 @@ func (c *childProcess) save(dir string) error {
 	return nil
 }
 
-// loadRecords reads every record in dir. One that can not be read stands for a
-// process that nobody would find again, so it is an error.
+// loadRecords reads every record in dir. An unreadable record is an error, because its process
+// would never be found again.
 func loadRecords(dir string) ([]containerRecord, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.json"))
 	if err != nil {
-		return nil, fmt.Errorf("process folder: %w", err)
+		return nil, fmt.Errorf("process directory: %w", err)
 	}
 	var out []containerRecord
 	for _, path := range files {
@@ -82,10 +82,10 @@ func loadRecords(dir string) ([]containerRecord, error) {
 		var r containerRecord
 		err = json.Unmarshal(data, &r)
 		if err == nil && (!validNameRE.MatchString(r.Name) || r.ID != strings.TrimSuffix(filepath.Base(path), ".json")) {
-			err = fmt.Errorf("it holds no container of that ID")
+			err = fmt.Errorf("invalid container name or ID")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("container record %s is damaged (%w): end the process it names, then remove the file", path, err)
+			return nil, fmt.Errorf("container record %s is damaged (%w): stop the process it names, then remove the file", path, err)
 		}
 		out = append(out, r)
 	}

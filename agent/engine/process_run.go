@@ -18,10 +18,10 @@ import (
 	"github.com/docker/go-units"
 )
 
-// Run starts a container, or adopts the running one of that name that has all the
-// labels; one of ours by that name that does not run is removed and made anew.
+// Run starts a container, or adopts a running one with the same name and all the labels. If such a
+// container exists but is not running, it is removed and recreated.
 func (p *Process) Run(ctx context.Context, s Spec) (Container, error) {
-	c, err := p.run(ctx, s)
+	c, err := p.run(ctx, s.withDeprecatedFields())
 	if err != nil {
 		return Container{}, fmt.Errorf("run %s: %w", s.Name, err)
 	}
@@ -33,7 +33,7 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 		return Container{}, err
 	}
 	if s.Unpublished {
-		return Container{}, errors.New("before: a plain process is the program that stands for its image, and no other command; leave it out, or use the Docker Engine")
+		return Container{}, errors.New("before: not supported by the process engine; remove it, or use the Docker Engine")
 	}
 	if err := s.waitForSlot(); err != nil {
 		return Container{}, err
@@ -56,7 +56,7 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 		}
 	}
 	if ok, err := p.HasImage(ctx, s.Image); err != nil || !ok {
-		return Container{}, errors.Join(err, fmt.Errorf("%w: no executable stands for %s", ErrNoImage, s.Image))
+		return Container{}, errors.Join(err, fmt.Errorf("%w: no executable is configured for %s", ErrNoImage, s.Image))
 	}
 	cmd, err := p.buildCommand(s)
 	if err != nil {
@@ -73,12 +73,12 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 	return p.inspectChild(c), nil
 }
 
-// reserve takes the name and the port, in memory and on disk.
+// reserve claims the name and the port, in memory and on disk.
 func (p *Process) reserve(s Spec) (*childProcess, error) {
 	s = s.withDefaults()
 	size, err := units.RAMInBytes(s.LogMaxSize)
 	if err != nil {
-		return nil, fmt.Errorf("log size %q: write it as 10m: %w", s.LogMaxSize, err)
+		return nil, fmt.Errorf("invalid log size %q, expected a size such as 10m: %w", s.LogMaxSize, err)
 	}
 	var id [16]byte
 	rand.Read(id[:])
@@ -88,11 +88,11 @@ func (p *Process) reserve(s Spec) (*childProcess, error) {
 	}, done: make(chan struct{})}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// A process that has just started may not listen yet, so asking the kernel is
-	// not enough.
+	// A process that has just started may not be listening yet, so checking with the kernel is not
+	// enough.
 	for _, o := range p.children {
 		if o.State != stateExited && o.addr() == c.addr() {
-			return nil, fmt.Errorf("%w: by container %s", ErrPortTaken, o.Name)
+			return nil, fmt.Errorf("%w by container %s", ErrPortTaken, o.Name)
 		}
 	}
 	l, err := net.Listen("tcp", c.addr())
@@ -100,7 +100,7 @@ func (p *Process) reserve(s Spec) (*childProcess, error) {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return nil, fmt.Errorf("%w: %w", ErrPortTaken, err)
 	case err != nil:
-		return nil, fmt.Errorf("publish on an address and port that this user may use: %w", err)
+		return nil, fmt.Errorf("the publish address and port must be usable by this user: %w", err)
 	}
 	l.Close()
 	if err := c.save(p.cfg.Dir); err != nil {
@@ -110,8 +110,8 @@ func (p *Process) reserve(s Spec) (*childProcess, error) {
 	return c, nil
 }
 
-// buildCommand is what stands for the container: no environment of the daemon's, no
-// terminal, a session of its own.
+// buildCommand returns the command for a container. It runs in its own session, without a terminal
+// and without the daemon's environment.
 func (p *Process) buildCommand(s Spec) (*exec.Cmd, error) {
 	user := s.User
 	if p.cfg.KeepUser || os.Geteuid() != 0 {
@@ -121,10 +121,10 @@ func (p *Process) buildCommand(s Spec) (*exec.Cmd, error) {
 		return nil, err
 	}
 	if len(s.Entrypoint) > 0 {
-		return nil, errors.New("entrypoint: a plain process is the program that stands for its image; leave it out, or use the Docker Engine")
+		return nil, errors.New("entrypoint: not supported by the process engine; remove it, or use the Docker Engine")
 	}
 	if slices.ContainsFunc(s.Mounts, func(m Mount) bool { return m.There || m.ReadOnly }) {
-		return nil, errors.New("files: a plain process sees the files of its machine at their paths; leave them out, or use the Docker Engine")
+		return nil, errors.New("files: not supported by the process engine, whose processes see the host's files directly; remove them, or use the Docker Engine")
 	}
 	cmd := exec.Command(p.cfg.Binaries[s.Image], s.Command...)
 	cmd.Dir = "/"
@@ -143,12 +143,12 @@ func (p *Process) buildCommand(s Spec) (*exec.Cmd, error) {
 		cmd.Env = append(cmd.Env, k+"="+hostPath(v, s.Mounts))
 	}
 	addr := net.JoinHostPort(s.HostIP, strconv.Itoa(s.HostPort))
-	// Later ones win.
+	// Later entries override earlier ones.
 	cmd.Env = append(cmd.Env, "PORT="+strconv.Itoa(s.HostPort), "LISTEN="+addr, p.cfg.ListenEnv+"="+addr)
 	return cmd, nil
 }
 
-// hostPath turns a path in the container into the folder of the machine behind it.
+// hostPath translates a path inside a mount to the corresponding host path.
 func hostPath(v string, mounts []Mount) string {
 	for _, m := range mounts {
 		if v == m.Target {
@@ -161,8 +161,8 @@ func hostPath(v string, mounts []Mount) string {
 	return v
 }
 
-// start runs the process; a record that says "created" and a process that bears
-// its ID find each other again should the daemon die between the two.
+// start starts the process. It gets the container's ID in its environment, so that findStarted can
+// match it to its record if the daemon dies before saving that.
 func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 	logFile, err := os.OpenFile(c.logPath(p.cfg.Dir), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -174,7 +174,7 @@ func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start: %w", err)
 	}
-	proc, err := identifyProcess(cmd.Process.Pid) // it is a zombie at least, until waited for
+	proc, err := identifyProcess(cmd.Process.Pid) // it exists, at least as a zombie, until it is waited for
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.Process, c.State, c.own = proc, stateRunning, true
@@ -190,13 +190,13 @@ func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 	return nil
 }
 
-// wait ends with the child, which may outlive Close and this daemon.
+// wait waits for the child to exit, which may be after Close or after this daemon has exited.
 func (p *Process) wait(c *childProcess, cmd *exec.Cmd) {
 	err := cmd.Wait()
-	c.Process.killGroup() // what it left behind
+	c.Process.killGroup() // kill any remaining children
 	code, reason := cmd.ProcessState.ExitCode(), ""
 	if ws, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
-		code, reason = 128+int(ws.Signal()), "ended by signal: "+ws.Signal().String()
+		code, reason = 128+int(ws.Signal()), "terminated by signal: "+ws.Signal().String()
 	}
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
 		reason = err.Error()

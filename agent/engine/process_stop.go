@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// Limits of ending a process.
+// Limits of stopping a process.
 const (
-	// exitPollInterval is the wait between looks at an adopted process that is to end.
+	// exitPollInterval is the time between checks of an adopted process that is being stopped.
 	exitPollInterval = 5 * time.Millisecond
-	// killTimeout bounds the wait for a killed process: only one that hangs in the
-	// kernel (a dead disk) takes longer.
+	// killTimeout limits the wait for a killed process. Only one that is stuck in the kernel, for
+	// example on a dead disk, takes longer.
 	killTimeout = 10 * time.Second
 )
 
-// Kill ends a container at once, paused or not, and removes it; one that is gone
-// is success.
+// Kill kills and removes a container, even if it is paused. It succeeds if the container does not
+// exist.
 func (p *Process) Kill(ctx context.Context, id string) error {
 	c, err := p.find(id)
 	if err != nil {
@@ -31,15 +31,15 @@ func (p *Process) kill(ctx context.Context, c *childProcess) error {
 	if proc, runs := p.runningProcess(c); runs {
 		proc.killGroup()
 		if !p.waitForExit(ctx, c, killTimeout) {
-			return fmt.Errorf("kill %s: process %d does not end", c.Name, proc.Pid)
+			return fmt.Errorf("kill %s: process %d did not exit", c.Name, proc.Pid)
 		}
 	}
 	p.removeChild(c)
 	return nil
 }
 
-// Stop sends SIGTERM, after grace SIGKILL, and removes the container; one that is
-// gone is success.
+// Stop sends SIGTERM, then SIGKILL after grace, and removes the container. It succeeds if the
+// container does not exist.
 func (p *Process) Stop(ctx context.Context, id string, grace time.Duration) error {
 	c, err := p.find(id)
 	if err != nil {
@@ -47,7 +47,7 @@ func (p *Process) Stop(ctx context.Context, id string, grace time.Duration) erro
 	}
 	if proc, runs := p.runningProcess(c); runs {
 		proc.signal(syscall.SIGTERM)
-		proc.signal(syscall.SIGCONT) // a paused one hears nothing else
+		proc.signal(syscall.SIGCONT) // a paused process cannot handle SIGTERM
 		p.waitForExit(ctx, c, grace)
 	}
 	if err := ctx.Err(); err != nil {
@@ -56,7 +56,7 @@ func (p *Process) Stop(ctx context.Context, id string, grace time.Duration) erro
 	return p.kill(ctx, c)
 }
 
-// runningProcess gives the process of a container that has one.
+// runningProcess returns a container's process and whether it is running.
 func (p *Process) runningProcess(c *childProcess) (processIdentity, bool) {
 	p.refreshState(c)
 	p.mu.Lock()
@@ -64,7 +64,7 @@ func (p *Process) runningProcess(c *childProcess) (processIdentity, bool) {
 	return c.Process, c.State == stateRunning
 }
 
-// waitForExit waits for a container's end.
+// waitForExit reports whether a container exits within limit.
 func (p *Process) waitForExit(ctx context.Context, c *childProcess, limit time.Duration) bool {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
@@ -84,15 +84,15 @@ func (p *Process) waitForExit(ctx context.Context, c *childProcess, limit time.D
 	}
 }
 
-// removeChild removes what is left of a container.
+// removeChild removes a container's record and logs.
 func (p *Process) removeChild(c *childProcess) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, ok := p.children[c.ID]; !ok {
-		return // somebody else did
+		return // already removed
 	}
 	delete(p.children, c.ID)
-	// The record goes last: while it is there, its files have an owner.
+	// Remove the record last, so that no log file is left without one.
 	for _, path := range append(logFiles(c.logPath(p.cfg.Dir), c.LogMaxFiles), c.path(p.cfg.Dir)) {
 		_ = os.Remove(path)
 	}

@@ -2,17 +2,17 @@ package engine
 
 import "io"
 
-// Session is a command in a container that somebody talks with.
+// Session is an interactive command in a container.
 type Session struct {
 	Command []string
-	// Terminal has the command see one, of that size, which may change. Its errors then come
-	// with its output.
+	// Terminal allocates a TTY of the given Size, and Resized delivers size changes. With a TTY,
+	// standard error is merged into Out.
 	Terminal bool
 	Size     Size
 	Resized  <-chan Size
-	In       io.Reader // nil: it has none
+	In       io.Reader // nil for no input
 	Out, Err io.Writer
 }
 
-// Size of a terminal, in characters.
+// Size is the size of a terminal in characters.
 type Size struct{ Width, Height uint }

@@ -9,34 +9,34 @@ import (
 	"strings"
 )
 
-// validNameRE is Docker's rule for names. The process engine names files by them, so
-// no name may hold a slash or begin with a dot.
+// validNameRE is Docker's rule for container names. The process engine uses names in file names, so
+// a name must not contain a slash or start with a dot.
 var validNameRE = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}$`)
 
-// validate refuses a spec that no engine could run, or that would publish the
-// container on every address: published ports bypass the host's firewall.
+// validate rejects a spec that no engine could run. It also rejects publishing on all addresses,
+// because published ports bypass the host's firewall.
 func (s Spec) validate() error {
 	ip := net.ParseIP(s.HostIP)
 	switch {
 	case !validNameRE.MatchString(s.Name):
-		return fmt.Errorf("name %q: use letters, digits, _ . and -, at most 128, a letter or digit first", s.Name)
+		return fmt.Errorf("invalid name %q: use at most 128 letters, digits, _ . and -, starting with a letter or digit", s.Name)
 	case s.Unpublished:
 	case ip == nil || ip.IsUnspecified():
-		return fmt.Errorf("publish address %q: name one address of this machine, not all of them", s.HostIP)
+		return fmt.Errorf("invalid publish address %q: expected a specific address of this host", s.HostIP)
 	case s.HostPort < 1 || s.HostPort > 65535:
-		return fmt.Errorf("host port %d: choose one from 1 to 65535", s.HostPort)
+		return fmt.Errorf("invalid host port %d: expected 1 to 65535", s.HostPort)
 	case s.ContainerPort < 1 || s.ContainerPort > 65535:
-		return fmt.Errorf("container port %d: choose one from 1 to 65535", s.ContainerPort)
+		return fmt.Errorf("invalid container port %d: expected 1 to 65535", s.ContainerPort)
 	}
 	for _, m := range s.Mounts {
 		if !filepath.IsAbs(m.Source) || !filepath.IsAbs(m.Target) {
-			return fmt.Errorf("mount %s at %s: name both by their whole path", m.Source, m.Target)
+			return fmt.Errorf("mount %s at %s: both paths must be absolute", m.Source, m.Target)
 		}
 	}
 	return nil
 }
 
-// withDefaults fills in the limits that the spec leaves open.
+// withDefaults fills in the limits that the spec does not set.
 func (s Spec) withDefaults() Spec {
 	if s.PidsLimit <= 0 {
 		s.PidsLimit = DefaultPids
@@ -50,14 +50,14 @@ func (s Spec) withDefaults() Spec {
 	return s
 }
 
-// numericUser reads uid or uid:gid; the gid is the uid's number when left out.
-// A name means nothing outside its image, so ok is false for it.
+// numericUser parses uid or uid:gid. The gid defaults to the uid. ok is false for a name, which
+// only the image can resolve.
 func numericUser(user string) (uid, gid int, ok bool) {
 	u, g, both := strings.Cut(user, ":")
 	if !both {
 		g = u
 	}
-	// 31 bits: -1 would mean "leave as it is" to chown.
+	// Use 31 bits, because chown treats -1 as "do not change".
 	a, err := strconv.ParseUint(u, 10, 31)
 	if err != nil {
 		return 0, 0, false
@@ -69,7 +69,7 @@ func numericUser(user string) (uid, gid int, ok bool) {
 	return int(a), int(b), true
 }
 
-// hasLabels: everything wanted is there.
+// hasLabels reports whether have contains all labels of want.
 func hasLabels(have, want map[string]string) bool {
 	for k, v := range want {
 		if got, ok := have[k]; !ok || got != v {

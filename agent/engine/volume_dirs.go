@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errOccupied means that the place for a new directory already holds something.
+// errOccupied means that the path for a new directory is already in use.
 var errOccupied = errors.New("the destination already has data")
 
 // makeVolumes creates the missing volumes of a plain process, owned by user.
@@ -31,7 +31,7 @@ func makeVolumes(mounts []Mount, user string) error {
 			continue
 		}
 		if err := os.Chown(m.Source, uid, gid); err != nil {
-			return errors.Join(fmt.Errorf("give volume directory to user %s: %w", user, err), os.Remove(m.Source))
+			return errors.Join(fmt.Errorf("change owner of volume directory to user %s: %w", user, err), os.Remove(m.Source))
 		}
 	}
 	return nil
@@ -42,7 +42,7 @@ func isMissing(name string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// closeToOthers takes all permissions on dir from other users of the host. Volumes have the modes
+// closeToOthers removes all permissions on dir for other users of the host. Volumes have the modes
 // of their images, so this directory is what protects them.
 func closeToOthers(dir string) error {
 	info, err := os.Stat(dir)
@@ -118,7 +118,7 @@ const (
 	dirUnreadable dirState = iota // unknown
 	dirOccupied                   // data, a file or a link
 	dirMissing                    // nothing
-	dirMountPoint                 // an empty directory of root with mode 0755, as Docker leaves it
+	dirMountPoint                 // an empty directory owned by root with mode 0755, as Docker leaves it
 	dirEmpty                      // any other empty directory
 )
 

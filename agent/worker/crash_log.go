@@ -16,18 +16,18 @@ import (
 	"orch/fsm"
 )
 
-// Limits of what is kept of dead containers.
+// Limits of the crash logs.
 const (
 	crashLogLines = 1000
-	crashLogSize  = 256 << 10 // bytes of one container
-	maxCrashLogs  = 100       // the oldest goes when there are more
-	// crashLogTimeout bounds the question: the next container waits for it where the port is
-	// still held. A busy engine takes seconds, as it then does to kill and to start.
+	crashLogSize  = 256 << 10 // bytes per container
+	maxCrashLogs  = 100       // the oldest are removed first
+	// crashLogTimeout limits reading a log, because the replacement waits for that if the port is
+	// still held. A busy engine takes seconds, as it does for a kill or a start.
 	crashLogTimeout = 5 * time.Second
 )
 
-// LastWords is what a dead container printed at last, and how it ended. It stays on the node
-// that ran it, for it may hold secrets.
+// CrashLog is the last output of a failed container, and how it exited. It is stored only on the
+// node that ran the container, because it may contain secrets.
 type LastWords struct {
 	Service    string    `json:"service"`
 	Number     int       `json:"number"`
@@ -38,16 +38,16 @@ type LastWords struct {
 	Text       string    `json:"text"`
 }
 
-// crashedContainer is a container that has died, or is replaced because it was not well.
+// crashedContainer is a container that has exited, or is being replaced because it is unhealthy.
 type crashedContainer struct {
 	container Container
-	died      bool // by itself, as far as is known
+	died      bool // it exited on its own, as far as is known
 	killed    time.Time
 	log       LastWords
 }
 
-// captureCrashLog asks for the last words of a container before it is removed; nil is one that only
-// ends as ordered.
+// captureCrashLog reads a container's last output before it is removed. It returns nil for a
+// container that is only being stopped on request.
 func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Container, c Container) *crashedContainer {
 	l := &crashedContainer{container: c, died: c.hasExited() && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
 	l.log = LastWords{Service: k.service, Number: k.number, Generation: versionOf(c).generation, Node: w.cfg.Node, Ended: l.killed}
@@ -64,13 +64,13 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 	defer cancel()
 	var text bytes.Buffer
 	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines}, &text); err != nil {
-		w.log.Warn("last words not heard", "service", k.service, "number", k.number, "reason", err)
+		w.log.Warn("failed to read crash log", "service", k.service, "number", k.number, "reason", err)
 	}
 	l.log.Text = lastBytes(text.String(), crashLogSize)
 	return l
 }
 
-// lastBytes cuts text down to its last n bytes at most, whole lines where it has any.
+// lastBytes returns at most the last n bytes of text, starting at a line boundary if there is one.
 func lastBytes(text string, n int) string {
 	if len(text) <= n {
 		return text
@@ -82,8 +82,8 @@ func lastBytes(text string, n int) string {
 	return text
 }
 
-// recordCrash keeps the last words of a container that is gone, and has an event tell how it ended.
-// By now it is known whether that was before it was killed.
+// recordCrash saves the crash log of a removed container and reports its exit in an event. By now
+// it is known whether the container exited before it was killed.
 func (w *Worker) recordCrash(ctx context.Context, k rowKey, m *rowState, l *crashedContainer) {
 	w.mu.Lock()
 	d := w.exits[l.container.ID]
@@ -101,7 +101,7 @@ func (w *Worker) recordCrash(ctx context.Context, k rowKey, m *rowState, l *cras
 		return
 	}
 	if err := w.saveCrashLog(l.log); err != nil {
-		w.log.Warn("last words not kept", "service", k.service, "number", k.number, "reason", err)
+		w.log.Warn("failed to save crash log", "service", k.service, "number", k.number, "reason", err)
 	}
 }
 
@@ -129,7 +129,7 @@ func (w *Worker) pruneCrashLogs() error {
 	age := func(e os.DirEntry) int64 {
 		info, err := e.Info()
 		if err != nil {
-			return 0 // gone since
+			return 0 // removed in the meantime
 		}
 		return info.ModTime().UnixNano()
 	}
@@ -142,12 +142,12 @@ func (w *Worker) pruneCrashLogs() error {
 	return nil
 }
 
-// LastWords returns what is kept on this node of a service's dead containers, by number; a
-// number other than 0 asks for that one alone. Tail bounds the lines of each; 0 is all.
+// CrashLogs returns a service's crash logs on this node, sorted by container number. If number is
+// not 0, it returns only that container's log. tail limits the lines of each log, and 0 means all.
 func (w *Worker) LastWords(service string, number, tail int) ([]LastWords, error) {
 	list, err := os.ReadDir(w.cfg.WordsDir)
 	if err != nil && !os.IsNotExist(err) {
-		return nil, fmt.Errorf("last words: %w", err)
+		return nil, fmt.Errorf("read crash logs: %w", err)
 	}
 	var out []LastWords
 	for _, e := range list {
@@ -163,7 +163,7 @@ func (w *Worker) LastWords(service string, number, tail int) ([]LastWords, error
 			err = json.Unmarshal(b, &l)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("last words: %s: %w", e.Name(), err)
+			return nil, fmt.Errorf("read crash log %s: %w", e.Name(), err)
 		}
 		if l.Service == service && (number == 0 || l.Number == number) {
 			l.Text = lastLines(l.Text, tail)
@@ -174,7 +174,7 @@ func (w *Worker) LastWords(service string, number, tail int) ([]LastWords, error
 	return out, nil
 }
 
-// lastLines cuts text down to its last n lines; 0 is all.
+// lastLines returns the last n lines of text, or all of it if n is 0.
 func lastLines(text string, n int) string {
 	lines := strings.SplitAfter(text, "\n")
 	if last := len(lines) - 1; lines[last] == "" {
@@ -186,9 +186,9 @@ func lastLines(text string, n int) string {
 	return strings.Join(lines[len(lines)-n:], "")
 }
 
-// reportExit notes how a container ended whose row the leader had begun anew before: it
-// noticed first, and knows only that nothing answered. A former life of this daemon may have
-// told it.
+// reportExit records an event for the exit of a container that the leader has already replaced. In
+// that case the leader noticed first, and knows only that the health check failed. An earlier run
+// of the daemon may have recorded the event already.
 func (w *Worker) reportExit(ctx context.Context, k rowKey, c Container) {
 	for _, e := range w.views.View().Events {
 		if e.Kind == "died" && e.Service == k.service && e.Number == k.number && e.Node == w.cfg.Node && e.At >= c.Created.UnixMilli() {
@@ -199,6 +199,6 @@ func (w *Worker) reportExit(ctx context.Context, k rowKey, c Container) {
 	defer cancel()
 	why := fmt.Sprintf("generation %d: %s", versionOf(c).generation, exitReason(c))
 	if _, err := w.proposer.Propose(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service, Number: k.number, Node: w.cfg.Node, Reason: why}); err != nil {
-		w.log.Debug("death not noted", "service", k.service, "number", k.number, "reason", err)
+		w.log.Debug("failed to report container exit", "service", k.service, "number", k.number, "reason", err)
 	}
 }

@@ -9,76 +9,87 @@ import (
 	"orch/fsm"
 )
 
-// Engine runs containers on this machine. Doing twice is doing once: Kill and
-// Stop of a container that is gone succeed.
+// Engine runs containers on this host. Its operations are idempotent: Kill and Stop succeed if the
+// container no longer exists.
 type Engine interface {
-	// Run creates and starts a container, or adopts the running one of that name
-	// and those labels.
+	// Run creates and starts a container, or adopts a running one with the same name and labels.
 	Run(ctx context.Context, s Spec) (Container, error)
-	// List returns the containers that have all labels, running or not.
+	// List returns the containers that have all the labels, running or not.
 	List(ctx context.Context, labels map[string]string) ([]Container, error)
-	// Kill ends a container at once and removes it, by its ID or name; a paused one too.
+	// Kill kills and removes a container by ID or name, even if it is paused.
 	Kill(ctx context.Context, id string) error
-	// Stop asks a container to end, kills it after grace, and removes it.
+	// Stop sends the stop signal, kills the container after grace, and removes it.
 	Stop(ctx context.Context, id string, grace time.Duration) error
-	// Logs copies what a container has printed to w.
+	// Logs copies a container's output to w.
 	Logs(ctx context.Context, id string, o Output, w io.Writer) error
-	// Events is closed when ctx ends, or when the stream breaks.
+	// Events returns a channel that is closed when ctx is done or the stream breaks.
 	Events(ctx context.Context, labels map[string]string) <-chan Event
 }
 
-// Spec is one container to be run.
+// Spec describes a container to run.
 type Spec struct {
 	Name          string
 	Image         string
 	ImageID       string
 	Labels        map[string]string
 	Env           []string // K=V
-	Entrypoint    []string // the image's own where it is empty, as what follows
+	Entrypoint    []string // this and the next three default to the image's
 	Command       []string
 	WorkingDir    string
 	StopSignal    string
-	Tmpfs         []string // folders in memory, beside /tmp
-	Writable      bool     // its root is
+	Tmpfs         []string // tmpfs mounts in addition to /tmp
+	Writable      bool     // the root file system is writable
 	Capabilities  []string
 	HostIP        string
 	HostPort      int
 	ContainerPort int
-	Unpublished   bool // nobody connects to it
+	Unpublished   bool // no port is published
 	MemoryBytes   int64
 	NanoCPUs      int64
 	PidsLimit     int64
 	Mounts        []Mount
-	DNS, Search   []string // servers that it asks, and ends of names; the engine's own where they are empty
+	DNS, Search   []string // DNS servers and search domains; default to the engine's
 	Hosts         []string // NAME:ADDRESS
 	User          string
 	LogMaxSize    string
 	LogMaxFiles   int
-	Room          func() error // is waited for between its creation and its start, unless it is nil
-	Heir          bool         // all that Room ends is over or has its port: it may start as soon as that is free
-	Hostname      string
-	Init          bool
-	InitOptional  bool // it is only the default, so the engine may leave it out
-	ShmBytes      int64
-	Ulimits       map[string]fsm.Ulimit
-	OwnedFiles    []OwnedFile
+	// WaitForSlot, if not nil, is called between creating and starting the container.
+	WaitForSlot func() error
+	// StartWhenPortFree lets the container start as soon as its port is free, because every container
+	// that WaitForSlot waits for has exited or holds that port.
+	StartWhenPortFree bool
+	Hostname          string
+	Init              bool
+	InitOptional      bool // Init is only the default, so the engine may omit it
+	ShmBytes          int64
+	Ulimits           map[string]fsm.Ulimit
+	OwnedFiles        []OwnedFile
+
+	// Room is a copy of WaitForSlot.
+	//
+	// Deprecated: Use WaitForSlot.
+	Room func() error
+	// Heir is a copy of StartWhenPortFree.
+	//
+	// Deprecated: Use StartWhenPortFree.
+	Heir bool
 }
 
-// OwnedFile is a file that the engine gives to the container's user, with that mode.
+// OwnedFile is a file that the engine assigns to the container's user, with the given mode.
 type OwnedFile struct {
 	Path       string
 	Mode       fs.FileMode
-	UnlessRoot bool // it stays as it is if that user is root
+	UnlessRoot bool // leave the file unchanged if that user is root
 }
 
-// Mount is a folder of the machine in the container. One that is There, or ReadOnly, is not made
-// for it, and may be a file.
+// Mount is a bind mount of a host path. If There (the source must already exist) or ReadOnly is
+// set, the source is not created and may be a file.
 type Mount struct {
 	Source, Target  string
 	There, ReadOnly bool
 }
 
-// Container is one container as the engine sees it.
+// Container is a container as reported by the engine.
 type Container struct {
 	ID       string
 	Name     string
@@ -86,27 +97,28 @@ type Container struct {
 	Labels   map[string]string
 	State    string // created, running, paused, restarting, removing, exited, dead
 	ExitCode int
-	Addr     string // host:port at which this machine reaches it directly, or empty
+	Addr     string // host:port at which this host reaches it directly, or empty
 	HostIP   string
 	HostPort int
 	Created  time.Time
-	Reason   string // why it ended, where the engine knows
-	Exposes  string // the ports that its image names, where the published one is none of them
-	// ImageID and Fingerprint are of its image, as it was started.
+	Reason   string // why it exited, if the engine knows
+	Exposes  string // the ports that its image exposes, if the published port is not among them
+	// ImageID and Fingerprint identify the image that it was started from.
 	ImageID, Fingerprint string
-	// AnonymousVolumes: an earlier release started it, and its data must be adopted when it ends.
+	// AnonymousVolumes is true if an earlier release started it, so that its data must be adopted
+	// when it exits.
 	AnonymousVolumes bool
 }
 
-// Output says what is wanted of a container's output.
+// Output selects which part of a container's output to return.
 type Output struct {
-	Follow bool      // go on until the container ends
-	Lines  int       // only the last so many; 0 is all
-	Since  time.Time // only what came from then on; zero is all
-	Times  bool      // each line begins with its time (RFC 3339) and a blank
+	Follow bool      // keep streaming until the container exits
+	Lines  int       // only the last Lines lines; 0 means all
+	Since  time.Time // only output since this time; zero means all
+	Times  bool      // prefix each line with its time (RFC 3339) and a space
 }
 
-// Event is one change in the life of a container.
+// Event is a container lifecycle event.
 type Event struct {
 	Name, ID string
 	Kind     string
@@ -114,7 +126,7 @@ type Event struct {
 	At       time.Time
 }
 
-// States of a container that the worker tells apart.
+// Container states that the worker distinguishes.
 const (
 	stateCreated  = "created"
 	stateRemoving = "removing"
@@ -122,13 +134,13 @@ const (
 	stateDead     = "dead"
 	stateRunning  = "running"
 	statePaused   = "paused"
-	// stateDying is the worker's own word: an event said that it died, the engine
-	// still lists it as alive, and its port may not be free yet.
+	// stateDying is specific to the worker. An event has reported the container's exit, but the
+	// engine still lists it as running and its port may not be free yet.
 	stateDying = "dying"
 )
 
-// alive: it has a process, and so may hold its port. A state that this release
-// does not know counts as alive: killing is undone by nobody.
+// alive reports whether the container has a process, and so may hold its port. Unknown states count
+// as alive, because killing a container cannot be undone.
 func (c Container) alive() bool {
 	switch c.State {
 	case stateCreated, stateRemoving, stateExited, stateDead:
@@ -137,11 +149,11 @@ func (c Container) alive() bool {
 	return true
 }
 
-// Cause is what an error of the engine means for a row.
+// Cause classifies an engine error.
 type Cause int
 
-// The causes. Other is whatever this one container did wrong; it is reported, and
-// the leader's back-off applies.
+// The causes. Other is any failure specific to this container. It is reported, and the leader's
+// backoff applies.
 const (
 	Other Cause = iota
 	PortTaken

@@ -8,12 +8,13 @@ import (
 	"orch/fsm"
 )
 
-// engineDownReportDelay is how long an engine may not answer until the leader hears of it: one that is
-// restarted, or upgraded, is back by then.
+// engineDownReportDelay is how long the engine may be unavailable before that is reported to the
+// leader. An engine that is being restarted or upgraded is back by then.
 const engineDownReportDelay = 5 * time.Second
 
-// reportEngineDown tells the leader which rows have not begun, for the engine does not answer: another
-// node may have them. What has begun may run well, and is the leader's to judge.
+// reportEngineDown tells the leader which rows cannot start because the engine is unavailable, so
+// that it can move them to another node. Rows that have started may still be healthy, and are left
+// to the leader's health checks.
 func (w *Worker) reportEngineDown(ctx context.Context) {
 	reason, since := w.Impaired()
 	if reason == "" || time.Since(since) < engineDownReportDelay {
@@ -30,7 +31,7 @@ func (w *Worker) reportEngineDown(ctx context.Context) {
 		})
 		cancel()
 		if err != nil {
-			return // the next try of the engine is one of this too
+			return // retried with the next attempt to reach the engine
 		}
 	}
 }

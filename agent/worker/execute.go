@@ -11,36 +11,36 @@ import (
 	"orch/fsm"
 )
 
-// Bounds of one operation. A time-out is the engine's fault, not the row's.
+// Limits of one operation. A timeout is blamed on the engine, not on the row.
 const (
-	runTimeout  = 30 * time.Second // a static image starts in 0.2 s; a busy disk may take ten
+	runTimeout  = 30 * time.Second // a static image starts in 0.2 s, but may take 10 s on a busy disk
 	killTimeout = 15 * time.Second
-	// imageWait is how long a start waits for its image; then others get their turn.
+	// imageWait is how long a start waits for its image before it lets other starts proceed.
 	imageWait = 2 * time.Second
-	// orphanGrace is the time between SIGTERM and SIGKILL of an orphan: nobody
-	// sends it requests any more.
+	// orphanGrace is the time between SIGTERM and SIGKILL for an orphan, which no longer gets
+	// requests.
 	orphanGrace = 2 * time.Second
-	// proposeTimeout bounds one report: three elections of the lan profile. A leader
-	// whose machine is gone answers never; its successor does at the next try.
+	// proposeTimeout limits one report to about three elections of the lan profile. A leader whose
+	// host is down never responds, and the next attempt reaches its successor.
 	proposeTimeout = 2 * time.Second
-	// slowStart is when a start is worth a report of its own; most are over by then.
+	// slowStart is how long a start may take before it is reported as starting. Most finish sooner.
 	slowStart = time.Second
-	// portRetry is the wait before a taken port is tried again, where the leader
-	// has not chosen another.
+	// portRetry is the wait before retrying a port that was in use, unless the leader picks another
+	// one.
 	portRetry = 5 * time.Second
 )
 
-// minLocalRestartDelay and maxLocalRestartDelay bound the time between two starts without a leader, as the
-// leader's own back-off does.
+// minLocalRestartDelay and maxLocalRestartDelay bound the time between restarts without a leader.
+// They match the leader's backoff.
 const (
 	minLocalRestartDelay = time.Second
 	maxLocalRestartDelay = time.Minute
 )
 
-// errSuperseded ends an operation that the table wants no more.
-var errSuperseded = errors.New("superseded by a newer order")
+// errSuperseded cancels an operation that the desired state no longer calls for.
+var errSuperseded = errors.New("superseded by a newer desired state")
 
-// startOperation starts an operation for a row; w.mu is held.
+// startOperation starts an operation for a row. The caller holds w.mu.
 func (w *Worker) startOperation(ctx context.Context, k rowKey, m *rowState, row *fsm.Container, t passSnapshot, a rowAction) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	m.op = &rowOperation{verb: a.verb, starts: a.run, version: m.version, cancel: cancel}
@@ -48,7 +48,7 @@ func (w *Worker) startOperation(ctx context.Context, k rowKey, m *rowState, row 
 	if a.run {
 		w.starts++
 	}
-	var revision fsm.Revision // what the row is made from: the service may have another by now
+	var revision fsm.Revision // the row's own revision; the service may have a newer one
 	if row != nil {
 		sv, _ := t.view.Service(row.Service)
 		revision = sv.Made(*row)
@@ -73,26 +73,26 @@ func (w *Worker) startOperation(ctx context.Context, k rowKey, m *rowState, row 
 	})
 }
 
-// recordOutcome notes how an operation ended. Trouble is logged when it begins and ends.
+// recordOutcome records the result of an operation. It logs the first failure and the recovery.
 func (w *Worker) recordOutcome(k rowKey, m *rowState, a rowAction, err, cause error) {
 	switch {
 	case err == nil && m.failures > 0:
-		w.log.Info("done after trouble", "service", k.service, "number", k.number, "action", string(a.verb), "failures", m.failures)
+		w.log.Info("container operation succeeded after retries", "service", k.service, "number", k.number, "action", string(a.verb), "failures", m.failures)
 		fallthrough
 	case err == nil:
 		m.failures, m.notBefore = 0, time.Time{}
-	case cause != nil: // superseded, or this node stops
+	case cause != nil: // superseded, or the node is shutting down
 	default:
 		m.failures++
 		m.notBefore = time.Now().Add(backoff(m.failures))
 		if m.failures == 1 {
-			w.log.Warn("will be tried again", "service", k.service, "number", k.number, "action", string(a.verb), "reason", err)
+			w.log.Warn("container operation failed, retrying", "service", k.service, "number", k.number, "action", string(a.verb), "reason", err)
 		}
 	}
 }
 
-// execute does the parts of an action in order and stops at the first that fails: a
-// report says only what is done.
+// execute performs the steps of an action in order and stops at the first failure, so that only
+// completed work is reported.
 func (w *Worker) execute(ctx context.Context, k rowKey, m *rowState, row *fsm.Container, revision fsm.Revision, a rowAction) error {
 	observed := a.report
 	if a.verb == verbReport && observed != nil && !a.stopsAnonymousVolumes() {
@@ -110,7 +110,7 @@ func (w *Worker) execute(ctx context.Context, k rowKey, m *rowState, row *fsm.Co
 	var clearing sync.WaitGroup
 	clearing.Go(func() { crashed, clearErr = w.removeOldContainers(ctx, k, m, row, a, grace) })
 	cleared := func() error { clearing.Wait(); return clearErr }
-	defer func() { // also where the next one does not start
+	defer func() { // even if the replacement does not start
 		for _, l := range crashed {
 			w.recordCrash(ctx, k, m, l)
 		}
@@ -125,7 +125,7 @@ func (w *Worker) execute(ctx context.Context, k rowKey, m *rowState, row *fsm.Co
 		}
 		if a.localRestart {
 			w.recordLocalRestart(m, *row, observed)
-			observed = nil // there is nobody to tell; a later pass does
+			observed = nil // there is no leader; a later pass reports it
 		}
 	}
 	if observed != nil {
@@ -144,21 +144,22 @@ func (w *Worker) execute(ctx context.Context, k rowKey, m *rowState, row *fsm.Co
 	return nil
 }
 
-// canCreateConcurrently says whether the next container can be created while those before it are ended: it
-// needs their port only to start, but its name and their adopted volumes at once.
+// canCreateConcurrently reports whether the replacement can be created while the old containers are
+// being removed. It needs their port only to start, but needs its name and their adopted volumes to
+// be created.
 func (w *Worker) canCreateConcurrently(row *fsm.Container, a rowAction) bool {
 	return a.run && !a.stopsAnonymousVolumes() && !slices.ContainsFunc(a.kill, func(c Container) bool { return c.Name == Name(w.cfg.ClusterID(), *row) })
 }
 
-// canStartWhenPortFree says whether a free port shows that none before the next container has a process any
-// more: two must never write to one volume.
+// canStartWhenPortFree reports whether a free port proves that none of the old containers still has
+// a process. Two containers must never write to the same volume.
 func (w *Worker) canStartWhenPortFree(row fsm.Container, a rowAction) bool {
 	return len(a.stop) == 0 && !slices.ContainsFunc(a.kill, func(c Container) bool {
 		return !c.hasExited() && (c.HostIP != w.cfg.HostIP || c.HostPort != row.Port)
 	})
 }
 
-// recordLocalRestart notes a start without a leader; the next waits longer each time.
+// recordLocalRestart records a restart without a leader and doubles the delay before the next one.
 func (w *Worker) recordLocalRestart(m *rowState, row fsm.Container, observed *fsm.Observe) {
 	m.localRestartAt = time.Now().Add(min(minLocalRestartDelay<<min(m.localRestarts, 10), maxLocalRestartDelay))
 	m.localRestarts++
@@ -167,7 +168,8 @@ func (w *Worker) recordLocalRestart(m *rowState, row fsm.Container, observed *fs
 	}
 }
 
-// removeOldContainers ends what is to be gone, and returns what was not well.
+// removeOldContainers kills and stops the containers that an action names, and returns those that
+// had crashed or were unhealthy.
 func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, m *rowState, row *fsm.Container, a rowAction, grace time.Duration) (crashed []*crashedContainer, err error) {
 	logOnce := func(what string, c Container) {
 		if m.failures == 0 {
@@ -184,7 +186,7 @@ func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, m *rowState,
 		}
 	}
 	for _, c := range a.stop {
-		logOnce("container stopping", c)
+		logOnce("stopping container", c)
 		if err := w.stop(ctx, c, grace); err != nil {
 			return crashed, err
 		}
@@ -214,17 +216,17 @@ func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) err
 	return nil
 }
 
-// reportObserved proposes a report. One that is refused was overtaken: the view, when it
-// catches up, says what is to be done.
+// reportObserved proposes a report. A refusal means that the report is stale, and the view shows
+// what to do once it has caught up.
 func (w *Worker) reportObserved(ctx context.Context, m *rowState, o fsm.Observe) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	_, err := w.proposer.Propose(ctx, o)
 	switch {
 	case err == nil:
-		w.log.Debug("reported", "service", o.Service, "number", o.Number, "generation", o.Generation, "phase", o.Phase, "reason", o.Reason)
+		w.log.Debug("reported container state", "service", o.Service, "number", o.Number, "generation", o.Generation, "phase", o.Phase, "reason", o.Reason)
 	case errors.Is(err, fsm.ErrStale) || errors.Is(err, fsm.ErrNoSuchRow):
-		w.log.Debug("report overtaken", "service", o.Service, "number", o.Number, "reason", err)
+		w.log.Debug("container state report was stale", "service", o.Service, "number", o.Number, "reason", err)
 	default:
 		return fmt.Errorf("report %s/%d as %s: %w", o.Service, o.Number, o.Phase, err)
 	}

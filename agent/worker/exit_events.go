@@ -5,27 +5,27 @@ import (
 	"time"
 )
 
-// exitEventWindow is how long the word of an event stands against a listing. Docker
-// tells of a death first, then frees network and mounts (0.1 to 0.3 s), and only
-// then do its listings show it.
+// exitEventWindow is how long a die event overrides a container listing. Docker sends the event
+// first, then frees the network and mounts (0.1 to 0.3 s), and only then lists the container as
+// exited.
 const exitEventWindow = time.Second
 
-// exitEventRetention is how long it is known how a container ended that is listed no more: its
-// successor has started by then.
+// exitEventRetention is how long the exit of a container that is no longer listed is remembered.
+// Its replacement has started by then.
 const exitEventRetention = 10 * time.Second
 
-// killedCode is how a container ends by SIGKILL.
+// killedCode is the exit code after SIGKILL.
 const killedCode = 137
 
-// exitEvent is what events said of a container's end.
+// exitEvent is what the engine's events have reported about a container's exit.
 type exitEvent struct {
-	at   time.Time // zero: it has not died
-	code int       // -1: unknown
+	at   time.Time // zero if it has not exited
+	code int       // -1 if unknown
 	oom  bool
 }
 
-// recordEvent takes from an event what a listing does not show yet. Events only make
-// things known sooner: one that is lost, or old, changes nothing.
+// recordEvent records what an event reports before listings show it. Events only speed things up,
+// so a lost or old event does no harm.
 func (w *Worker) recordEvent(e Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -48,13 +48,13 @@ func (w *Worker) recordEvent(e Event) {
 	w.exits[e.ID] = d
 }
 
-// exitedBefore says whether a container had ended before it was killed here. SIGKILL gives 137
-// whoever sends it, so that then the time decides.
+// exitedBefore reports whether the container had exited before the worker killed it. SIGKILL gives
+// exit code 137 regardless of the sender, so in that case the time decides.
 func (d exitEvent) exitedBefore(killed time.Time) bool {
 	return !d.at.IsZero() && (d.oom || d.code >= 0 && d.code != killedCode || d.at.Before(killed))
 }
 
-// applyTo is c with what events said of its end.
+// applyTo returns c with the exit details from the event.
 func (d exitEvent) applyTo(c Container) Container {
 	c.State, c.ExitCode = stateDying, d.code
 	if d.oom {
@@ -63,8 +63,8 @@ func (d exitEvent) applyTo(c Container) Container {
 	return c
 }
 
-// markDying marks the containers of a listing that have died since. What a listing
-// may still miss is kept for the window, the rest is forgotten.
+// markDying marks the listed containers that have exited according to events. It keeps the events
+// that a listing may still miss and drops the rest.
 func (w *Worker) markDying(list []Container, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -81,7 +81,7 @@ func (w *Worker) markDying(list []Container, now time.Time) {
 			continue
 		}
 		if d.at.IsZero() {
-			kept[c.ID] = d // out of memory, and alive so far
+			kept[c.ID] = d // out of memory, but still running
 			continue
 		}
 		if now.Sub(d.at) < exitEventWindow {

@@ -10,38 +10,40 @@ import (
 )
 
 const (
-	// hintTimeout bounds the question for a dead container's last lines: its successor waits.
+	// hintTimeout limits reading an exited container's last lines, because its replacement is
+	// waiting.
 	hintTimeout = 300 * time.Millisecond
 	hintLines   = 20
 )
 
 const (
-	hintOwnInit     = "its image has an init that must be process 1: set init: false"
-	hintTooManyPids = "it could not start a process or thread: raise resources.pids"
+	hintOwnInit      = "the image has its own init that must be PID 1: set init: false"
+	hintTooManyPids  = "cannot start a process or thread: raise resources.pids"
+	hintReadOnly     = "the root file system is read-only: add the directory to tmpfs, or set read_only: false"
+	hintCapabilities = "the container needs more root privileges: set capabilities: [default]"
 )
 
 // initFailedRE matches what Docker's init prints if it cannot start the container's program.
 var initFailedRE = regexp.MustCompile(`^\[FATAL tini \(\d+\)\] (exec [\w./-]{1,100} failed: [A-Za-z ]{1,50})`)
 
-// knownFailures are what a container meets that was made for more than ours may do by themselves: how
-// programs and C libraries say it, and the key of its spec that allows it.
-var knownFailures = []struct{ said, key string }{
-	{"read-only file system", "its image is read-only: name the folder in tmpfs, or set read_only: false"},
-	{"erofs", "its image is read-only: name the folder in tmpfs, or set read_only: false"},
-	{"operation not permitted", "it wants more of root than it has: capabilities: [default] gives that"},
-	{"eperm", "it wants more of root than it has: capabilities: [default] gives that"},
+// knownFailures are the errors of containers that need more than the default restrictions allow.
+// Each has the text that programs and C libraries print, and a hint that names the spec key to
+// change.
+var knownFailures = []struct{ text, hint string }{
+	{"read-only file system", hintReadOnly}, {"erofs", hintReadOnly},
+	{"operation not permitted", hintCapabilities}, {"eperm", hintCapabilities},
 	{"as pid 1", hintOwnInit}, {"must be pid 1", hintOwnInit}, // s6-overlay, runit and others
 	{"telinit implementation", hintOwnInit}, {"run as user instance", hintOwnInit}, {"run as user manager", hintOwnInit}, // systemd
 	{"can't fork", hintTooManyPids}, {"cannot fork", hintTooManyPids}, {"fork: retry", hintTooManyPids}, {"fork: resource temporarily unavailable", hintTooManyPids},
 	{"failed to create new os thread", hintTooManyPids}, {"unable to create native thread", hintTooManyPids}, {"can't start new thread", hintTooManyPids},
 }
 
-// quotedPath is the path that programs name beside it. Nothing else of what they print leaves
-// the node: it may be secret.
+// quotedPath matches the path in such an error. No other container output leaves the node, because
+// it may contain secrets.
 var quotedPath = regexp.MustCompile("[\"'`](/[A-Za-z0-9._/-]{1,100})[\"'`:]")
 
-// hintFromLog says which key of a spec would have kept a container alive, by what it printed at
-// last; empty where that is not known.
+// hintFromLog suggests a spec change that would have kept a container running, based on its last
+// output. It returns "" if it recognizes no error.
 func hintFromLog(output string) string {
 	lines := strings.Split(strings.TrimSpace(output), "\n")
 	for i := len(lines) - 1; i >= 0; i-- {
@@ -50,21 +52,22 @@ func hintFromLog(output string) string {
 		}
 		line := strings.ToLower(lines[i])
 		for _, w := range knownFailures {
-			if !strings.Contains(line, w.said) {
+			if !strings.Contains(line, w.text) {
 				continue
 			}
 			at := quotedPath.FindStringSubmatch(lines[i])
-			if at == nil || !strings.HasPrefix(w.key, "its image") || path.Dir(at[1]) == "/" {
-				return w.key
+			if at == nil || w.hint != hintReadOnly && w.hint != hintOwnInit || path.Dir(at[1]) == "/" {
+				return w.hint
 			}
-			return "its image is read-only: tmpfs: [" + path.Dir(at[1]) + "] lets it write there, read_only: false everywhere"
+			return "the root file system is read-only: set tmpfs: [" + path.Dir(at[1]) + "] to allow writes there, or read_only: false for everywhere"
 		}
 	}
 	return ""
 }
 
-// addHints adds to how containers have ended what might have kept them alive. Each is asked once.
-// One that was killed has met no wall, and its repair would wait for the answer.
+// addHints sets the Reason of exited containers to a hint from their logs, which are read once per
+// container. Killed containers are skipped: no restriction made them exit, and reading their logs
+// would delay the restart.
 func (w *Worker) addHints(ctx context.Context, list []Container) {
 	known := map[string]string{}
 	for i := range list {

@@ -14,15 +14,16 @@ import (
 	"orch/fsm"
 )
 
-// writeFiles writes the files of a container that is about to start, and adds them to its spec. Their
-// directory has the container's name, and is closed to other users of the host.
+// writeFiles writes the files of a container that is about to start, and adds their mounts to its
+// spec. Their directory is named after the container and is not accessible to other users of the
+// host.
 func (w *Worker) writeFiles(spec *Spec, files []fsm.File) error {
 	if len(files) == 0 {
 		return nil
 	}
 	dir := filepath.Join(w.cfg.FilesDir, spec.Name)
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
-		return fmt.Errorf("make a folder for files: %w", err)
+		return fmt.Errorf("create directory for files: %w", err)
 	}
 	for i, f := range files {
 		path := filepath.Join(dir, strconv.Itoa(i))
@@ -34,7 +35,7 @@ func (w *Worker) writeFiles(spec *Spec, files []fsm.File) error {
 	return nil
 }
 
-// writeFile writes one file. If it cannot give the file to its owner, it leaves that to the engine.
+// writeFile writes one file. If it cannot set the owner, it leaves that to the engine.
 func writeFile(spec *Spec, path string, f fsm.File) error {
 	content, err := f.Bytes()
 	if err != nil {
@@ -58,8 +59,9 @@ func writeFile(spec *Spec, path string, f fsm.File) error {
 	return os.Chmod(path, public)
 }
 
-// sweepFiles removes the files of containers that are gone, also those that a former life of
-// this daemon has left. Rows that were busy when the list was made may have a newer one.
+// sweepFiles removes the files of containers that no longer exist, including those left by an
+// earlier run of the daemon. It skips rows that were busy at the time of the listing, which may
+// have a newer container.
 func (w *Worker) sweepFiles(list []Container, busy map[rowKey]bool) {
 	dirs, err := os.ReadDir(w.cfg.FilesDir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -75,7 +77,7 @@ func (w *Worker) sweepFiles(list []Container, busy map[rowKey]bool) {
 		}
 	}
 	if err != nil && !w.sweepFailed {
-		w.log.Warn("files of containers that are gone are left; each pass tries again", "reason", err)
+		w.log.Warn("failed to remove files of deleted containers, retrying", "reason", err)
 	}
 	w.sweepFailed = err != nil
 }

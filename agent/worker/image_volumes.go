@@ -19,9 +19,10 @@ const (
 	// imageVolumeRetention is how long they are kept after the node last had the row.
 	imageVolumeRetention = 24 * time.Hour
 	volumeSweepInterval  = 30 * time.Second
-	// unusedMarker is a file in a row's directory. Its time says when the row was first missed.
+	// unusedMarker is a file in a row's directory. Its modification time is when the row was first
+	// found missing.
 	unusedMarker = ".unused-since"
-	// trashDir, beside the services, holds what is being deleted.
+	// trashDir is a sibling of the service directories that holds data being deleted.
 	trashDir = ".trash"
 )
 
@@ -49,7 +50,7 @@ type volumeAdopter interface {
 // because the next container needs the data, and a volume may be moved once its row is reported as
 // stopped. Kill and Stop do the same for containers that still run.
 func (w *Worker) adoptVolumes(ctx context.Context, present []Container) error {
-	ctx, cancel := context.WithTimeout(ctx, killTimeout) // a longer copy goes on, and the next try waits for it
+	ctx, cancel := context.WithTimeout(ctx, killTimeout) // a longer copy continues, and the next attempt waits for it
 	defer cancel()
 	adopter, can := w.engine.(volumeAdopter)
 	for _, c := range present {
@@ -62,8 +63,8 @@ func (w *Worker) adoptVolumes(ctx context.Context, present []Container) error {
 	return nil
 }
 
-// stopsAnonymousVolumes reports whether the action ends a container with anonymous volumes. Nothing is
-// created or reported until that is done.
+// stopsAnonymousVolumes reports whether the action stops a container with anonymous volumes.
+// Nothing is created or reported until that is done.
 func (a rowAction) stopsAnonymousVolumes() bool {
 	return slices.ContainsFunc(slices.Concat(a.kill, a.stop), func(c Container) bool { return c.AnonymousVolumes })
 }
@@ -91,7 +92,7 @@ func (w *Worker) sweepImageVolumes(t passSnapshot, busy map[rowKey]bool) {
 		w.log.Info("deleting the image volumes of a container that left this node", "service", k.service, "number", k.number, "unused_for", imageVolumeRetention)
 	}
 	if err != nil && !w.sweeper.failing {
-		w.log.Warn("unused image volumes could not be freed", "reason", err)
+		w.log.Warn("failed to free unused image volumes", "reason", err)
 	}
 	w.sweeper.failing = err != nil
 	trash := filepath.Join(dir, trashDir)
@@ -102,12 +103,12 @@ func (w *Worker) sweepImageVolumes(t passSnapshot, busy map[rowKey]bool) {
 	w.ops.Go(func() {
 		defer w.sweeper.busy.Store(false)
 		if err := os.RemoveAll(trash); err != nil && len(expired) > 0 {
-			w.log.Warn("unused image volumes could not be deleted: remove the directory as root", "directory", trash, "reason", err)
+			w.log.Warn("failed to delete unused image volumes: remove the directory as root", "directory", trash, "reason", err)
 		}
 	})
 }
 
-// expireImageVolumes looks at each row's directory below dir, and returns the rows whose data it has
+// expireImageVolumes checks each row's directory below dir, and returns the rows whose data it has
 // moved to the trash.
 func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool) (expired []rowKey, err error) {
 	rows, err := fs.Glob(os.DirFS(dir), "[^.]*/*")
@@ -131,8 +132,8 @@ func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool) (exp
 	return expired, err
 }
 
-// expireRow removes the empty volumes of an unused row at once, and moves the others to the trash
-// when their time is up.
+// expireRow removes the empty volumes of an unused row immediately, and moves the others to the
+// trash after imageVolumeRetention.
 func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -11,22 +11,22 @@ import (
 	"orch/fsm"
 )
 
-// Labels of every container of a cluster. Cluster and node together say who owns
-// it; the rest says which version of which row it is.
+// Labels on every container of a cluster. Cluster and node identify its owner. The others identify
+// the row and its version.
 const (
 	LabelCluster    = "orch.cluster"
 	LabelNode       = "orch.node"
 	LabelService    = "orch.service"
 	LabelNumber     = "orch.number"
 	LabelGeneration = "orch.generation"
-	LabelCreated    = "orch.created" // index that placed the row: tells rows of one number apart
+	LabelCreated    = "orch.created" // index that placed the row; distinguishes rows with the same number
 )
 
-// suffixLen is the length of a name's cluster suffix, in hexadecimal digits: two
-// clusters on one engine collide once in 16 million.
+// suffixLen is the number of hex digits in a container name's cluster suffix. Two clusters on one
+// engine collide with a chance of 1 in 16 million.
 const suffixLen = 6
 
-// rowKey names a row.
+// rowKey identifies a row.
 type rowKey struct {
 	service string
 	number  int
@@ -38,14 +38,14 @@ func compareKeys(a, b rowKey) int {
 	return cmp.Or(cmp.Compare(a.service, b.service), cmp.Compare(a.number, b.number))
 }
 
-// Name is the name of a row's container: service, number, generation and a short
-// mark of the cluster. The same row always gives the same name.
+// Name returns the name of a row's container: service, number, generation and a short hash of the
+// cluster ID. The name is deterministic.
 func Name(clusterID string, row fsm.Container) string {
 	sum := sha256.Sum256([]byte(clusterID))
 	return fmt.Sprintf("%s-%d-%d-%s", row.Service, row.Number, row.Generation, hex.EncodeToString(sum[:])[:suffixLen])
 }
 
-// nodeLabels are the two that make a container this node's.
+// nodeLabels returns the two labels that mark a container as owned by this node.
 func (w *Worker) nodeLabels() map[string]string {
 	return map[string]string{LabelCluster: w.cfg.ClusterID(), LabelNode: w.cfg.Node}
 }
@@ -59,8 +59,8 @@ func (w *Worker) rowLabels(row fsm.Container) map[string]string {
 	return l
 }
 
-// rowKeyOf reads a container's key. Labels that make no key give one that no row
-// has, so that the container is an orphan by itself.
+// rowKeyOf returns the key in a container's labels. If they are invalid, it returns a unique key
+// that matches no row, which makes the container an orphan.
 func rowKeyOf(c Container) rowKey {
 	n, err := strconv.Atoi(c.Labels[LabelNumber])
 	if err != nil || n < 1 || c.Labels[LabelService] == "" {
@@ -69,15 +69,15 @@ func rowKeyOf(c Container) rowKey {
 	return rowKey{c.Labels[LabelService], n}
 }
 
-// versionOf reads which version of its row a container is; 0 is none.
+// versionOf returns the row version in a container's labels, or zero if there is none.
 func versionOf(c Container) rowVersion {
 	generation, _ := strconv.ParseUint(c.Labels[LabelGeneration], 10, 64)
 	created, _ := strconv.ParseUint(c.Labels[LabelCreated], 10, 64)
 	return rowVersion{created, generation}
 }
 
-// rowVersion tells the containers of one number apart: the row's Created index and
-// its generation.
+// rowVersion distinguishes containers with the same number by the row's Created index and
+// generation.
 type rowVersion struct{ created, generation uint64 }
 
 func versionOfRow(r *fsm.Container) rowVersion {
@@ -87,7 +87,7 @@ func versionOfRow(r *fsm.Container) rowVersion {
 	return rowVersion{r.Created, r.Generation}
 }
 
-// groupByRow groups containers by their key.
+// groupByRow groups containers by row key.
 func groupByRow(list []Container) map[rowKey][]Container {
 	m := map[rowKey][]Container{}
 	for _, c := range list {

@@ -7,10 +7,10 @@ import (
 	"io"
 )
 
-// ErrNoContainer means that this node holds no container of that number.
+// ErrNoContainer means that this node has no container with the requested number.
 var ErrNoContainer = errors.New("no such container on this node")
 
-// Logs copies what the newest container of that number on this node prints to out.
+// Logs copies the output of this node's newest container with the given number to out.
 func (w *Worker) Logs(ctx context.Context, service string, number int, o Output, out io.Writer) error {
 	k := rowKey{service, number}
 	list, err := w.listContainers(ctx)
@@ -25,7 +25,7 @@ func (w *Worker) Logs(ctx context.Context, service string, number int, o Output,
 		}
 	}
 	if newest == nil {
-		return fmt.Errorf("%w: %s on %s; ask the node that ps names", ErrNoContainer, k, w.cfg.Node)
+		return fmt.Errorf("%w: %s on %s; see 'orchctl ps' for its node", ErrNoContainer, k, w.cfg.Node)
 	}
 	if err := w.engine.Logs(ctx, newest.ID, o, out); err != nil {
 		return fmt.Errorf("logs of %s: %w", k, err)

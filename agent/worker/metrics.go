@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics count what the worker does.
+// metrics holds the worker's Prometheus collectors.
 type metrics struct {
 	passes  prometheus.Counter
 	actions *prometheus.CounterVec
@@ -20,17 +20,17 @@ func newMetrics(w *Worker) *metrics {
 		return prometheus.Opts{Namespace: "orch", Subsystem: "worker", Name: n, Help: help}
 	}
 	m := &metrics{
-		passes: prometheus.NewCounter(prometheus.CounterOpts(name("passes_total", "Full passes over this node's rows."))),
+		passes: prometheus.NewCounter(prometheus.CounterOpts(name("passes_total", "Number of reconciliation passes over this node's containers."))),
 		actions: prometheus.NewCounterVec(prometheus.CounterOpts(name("actions_total",
-			"Operations on rows, by what they were for and how they ended.")), []string{"action", "result"}),
+			"Number of container operations, by action and result.")), []string{"action", "result"}),
 	}
 	gauge := func(n, help string, read func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts(name(n, help)), read)
 	}
 	m.all = []prometheus.Collector{
 		m.passes, m.actions,
-		gauge("containers", "Containers of this node at the last pass, ended ones too.", func() float64 { return float64(m.present.Load()) }),
-		gauge("engine_up", "1 while the container engine answers.", func() float64 {
+		gauge("containers", "Number of containers on this node at the last pass, including exited ones.", func() float64 { return float64(m.present.Load()) }),
+		gauge("engine_up", "Whether the container engine is responding (1) or not (0).", func() float64 {
 			if reason, _ := w.Impaired(); reason != "" {
 				return 0
 			}
@@ -46,7 +46,7 @@ func (m *metrics) register(r prometheus.Registerer) error {
 	}
 	for _, c := range m.all {
 		if err := r.Register(c); err != nil {
-			return fmt.Errorf("register metrics of the worker: %w", err)
+			return fmt.Errorf("register worker metrics: %w", err)
 		}
 	}
 	return nil

@@ -9,15 +9,15 @@ import (
 	"orch/fsm"
 )
 
-// Errand runs a command for a person, in a container of its own that is like a row's of this node.
-// run gets what the engine is to run, and returns at its end.
+// RunOneOff runs a user's command in a new container that is configured like the given row of this
+// node. It passes the container's spec to run, which must return when the container exits.
 func (w *Worker) Errand(ctx context.Context, row fsm.Container, command []string, run func(Spec) (int, error)) (int, error) {
 	sv, ok := w.views.View().Service(row.Service)
 	if !ok {
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, row.Service)
 	}
 	revision, replica := sv.Made(row), row.Number
-	row.Number, row.Port, row.Generation, row.Image, row.ImageID = 0, 0, rand.Uint64()|1<<63, revision.Spec.Image, revision.ImageID // above those of tasks
+	row.Number, row.Port, row.Generation, row.Image, row.ImageID = 0, 0, rand.Uint64()|1<<63, revision.Spec.Image, revision.ImageID // higher than any task's generation
 	id := strconv.FormatUint(row.Generation, 10)
 	defer w.trackOneOff(id, row.Service)()
 	spec, err := w.prepareSpecAs(ctx, row, revision, replica)
@@ -31,7 +31,8 @@ func (w *Worker) Errand(ctx context.Context, row fsm.Container, command []string
 	return run(spec)
 }
 
-// trackOneOff has passes leave the container with that mark alone, and its files, until done is called.
+// trackOneOff keeps reconciliation from removing the one-off container with this ID, and its files,
+// until done is called.
 func (w *Worker) trackOneOff(id, service string) (done func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -7,46 +7,45 @@ import (
 	"orch/fsm"
 )
 
-// actionVerb is what an action is for, in logs and metrics.
+// actionVerb is the purpose of an action, as it appears in logs and metrics.
 type actionVerb string
 
 const (
 	verbNone   actionVerb = ""       // nothing to do
-	verbReport actionVerb = "report" // tell the leader what is there
-	verbStart  actionVerb = "start"  // run the row's container, in place of older ones
-	verbStop   actionVerb = "stop"   // end the row's container as ordered
-	verbReap   actionVerb = "reap"   // end what no row stands for
+	verbReport actionVerb = "report" // report the container's state to the leader
+	verbStart  actionVerb = "start"  // run the row's container, replacing older ones
+	verbStop   actionVerb = "stop"   // stop the row's container as requested
+	verbReap   actionVerb = "reap"   // remove containers that have no row
 )
 
-// rowAction is what one row needs. Its parts are done in this order; only where the
-// verb is report does the report come first, since it then says what is there
-// whatever becomes of the rest.
+// rowAction is the work that one row needs. Its steps run in field order, except that for
+// verbReport the report comes first, because it is true whether or not the rest succeeds.
 type rowAction struct {
 	verb         actionVerb
 	reason       string
-	kill         []Container // at once, before a run: they may hold its port or name
-	stop         []Container // with grace
+	kill         []Container // killed before a run, because they may hold its port or name
+	stop         []Container // stopped gracefully
 	run          bool
-	localRestart bool // the run is of a generation that has ended, without a leader
+	localRestart bool // the run restarts an exited generation without a leader
 	report       *fsm.Observe
-	sweep        []Container // ended already: only their remains go
-	recheckAt    time.Time   // look again then; zero is the next pass
+	sweep        []Container // already exited, and only need removing
+	recheckAt    time.Time   // zero means at the next regular pass
 }
 
-// planInput is all that a plan is made from.
+// planInput is everything that planAction depends on.
 type planInput struct {
-	row         *fsm.Container // nil: no row of this node
-	present     []Container    // this node's containers of that number
+	row         *fsm.Container // nil if this node has no such row
+	present     []Container    // this node's containers with that number
 	state       rowState
 	neededPorts map[int]bool  // ports of this node's rows
-	blocked     bool          // another container of ours still holds the row's port
-	firstPass   bool          // this process has not reconciled yet
-	leaderless  bool          // nobody leads, and has not for a while
-	orphanDelay time.Duration // how long an orphan is left alone
+	blocked     bool          // another of our containers still holds the row's port
+	firstPass   bool          // this process has not finished reconciling yet
+	leaderless  bool          // there has been no leader for a while
+	orphanDelay time.Duration // how long an orphan keeps running
 	now         time.Time
 }
 
-// planAction says what a row needs. It is a pure function.
+// planAction returns the action that a row needs. It is a pure function.
 func planAction(in planInput) rowAction {
 	if in.row == nil {
 		return planOrphans(in)
@@ -57,10 +56,11 @@ func planAction(in planInput) rowAction {
 	return planRow(in)
 }
 
-// planOrphans ends containers without a row: at once where they are in the way or
-// have ended; at the start, when the view is caught up, without the patience.
+// planOrphans removes containers that have no row. Those that have exited or hold a needed port are
+// removed immediately. The others are stopped after orphanDelay, or without delay at startup, when
+// the view is known to be current.
 func planOrphans(in planInput) rowAction {
-	a := rowAction{verb: verbReap, reason: "no row of this node stands for it"}
+	a := rowAction{verb: verbReap, reason: "not assigned to this node"}
 	due := in.state.orphanSince.Add(in.orphanDelay)
 	for _, c := range in.present {
 		switch {
@@ -68,7 +68,7 @@ func planOrphans(in planInput) rowAction {
 			a.sweep = append(a.sweep, c)
 		case in.neededPorts[c.HostPort]:
 			a.kill = append(a.kill, c)
-			a.reason = fmt.Sprintf("it holds port %d, which is a row's of this node", c.HostPort)
+			a.reason = fmt.Sprintf("it holds port %d, which another container on this node needs", c.HostPort)
 		case in.firstPass || !in.now.Before(due):
 			a.stop = append(a.stop, c)
 		default:
@@ -81,8 +81,8 @@ func planOrphans(in planInput) rowAction {
 	return a
 }
 
-// splitContainers splits a row's containers: the one of this very version, and the others,
-// ended or not. One that somebody is removing may still hold its port.
+// splitContainers splits a row's containers into the current version and the others, live or
+// exited. A container that is being removed counts as live, because it may still hold its port.
 func (in planInput) splitContainers() (current *Container, living, ended []Container) {
 	for _, c := range in.present {
 		switch {
@@ -99,7 +99,7 @@ func (in planInput) splitContainers() (current *Container, living, ended []Conta
 
 func planStop(in planInput) rowAction {
 	current, living, ended := in.splitContainers()
-	a := rowAction{verb: verbStop, reason: "as ordered", kill: living, sweep: ended}
+	a := rowAction{verb: verbStop, reason: "stop requested", kill: living, sweep: ended}
 	switch {
 	case current == nil:
 	case current.State == statePaused || !current.alive():
@@ -109,7 +109,7 @@ func planStop(in planInput) rowAction {
 	}
 	why := in.state.exitReason
 	if why == "" {
-		why = "stopped as ordered"
+		why = "stopped as requested"
 	}
 	if in.row.Observed != fsm.Stopped {
 		a.report = in.observation(fsm.Stopped, why)
@@ -120,9 +120,9 @@ func planStop(in planInput) rowAction {
 func planRow(in planInput) rowAction {
 	r, m := in.row, in.state
 	current, living, ended := in.splitContainers()
-	a := rowAction{verb: verbReap, reason: "an older generation", kill: living, sweep: ended}
+	a := rowAction{verb: verbReap, reason: "outdated generation", kill: living, sweep: ended}
 	if current != nil && current.State == stateCreated && beforeRunning(r.Observed) {
-		// Left by a daemon that ended between its creation and its start.
+		// A daemon exited between creating and starting it.
 		a.kill, current = append(a.kill, *current), nil
 	}
 	switch {
@@ -134,10 +134,10 @@ func planRow(in planInput) rowAction {
 	case current.hasExited() && r.Observed != fsm.Stopped:
 		a.verb, a.report = verbReport, in.observation(fsm.Stopped, exitReason(*current))
 	case current.hasExited():
-		// Reported. It stays for its logs until the next generation.
+		// Already reported. It is kept for its logs until the next generation.
 	case r.Observed == fsm.Stopped || m.exitReason != "":
 		a.kill = append(a.kill, *current)
-		a.reason = "this generation was reported as stopped; the next one is the leader's"
+		a.reason = "this generation was reported as stopped; waiting for the leader to start the next one"
 	case r.Observed != fsm.Running || r.LocalAddr != current.Addr && current.State == stateRunning:
 		a.verb, a.report = verbReport, in.observation(fsm.Running, "")
 		a.report.LocalAddr = current.Addr
@@ -145,7 +145,7 @@ func planRow(in planInput) rowAction {
 	return a.dropIfIdle(in)
 }
 
-// planMissing: there is no container of this version.
+// planMissing handles a row that has no container of its current version.
 func planMissing(in planInput, a rowAction) rowAction {
 	r, m := in.row, in.state
 	why := ""
@@ -157,9 +157,9 @@ func planMissing(in planInput, a rowAction) rowAction {
 	case m.exitReason != "":
 		why = m.exitReason
 	case r.Observed == fsm.Running || m.started:
-		why = "removed from outside"
+		why = "removed externally"
 	case r.Desired == fsm.Draining:
-		why = "it was to be drained before it was started"
+		why = "drained before it was started"
 	}
 	switch {
 	case why != "":
@@ -170,35 +170,36 @@ func planMissing(in planInput, a rowAction) rowAction {
 	case m.portTakenReason != "" && in.now.Before(m.portRetryAt):
 		a.recheckAt = m.portRetryAt
 	case in.blocked:
-		// Its holder is being ended; the end of that wakes the next pass.
+		// The blocking container is being stopped, and its exit triggers the next pass.
 	default:
 		a = a.asStart(in)
 	}
 	return a
 }
 
-// restartsLocally says whether a row that was well is this node's to start again: no leader will.
+// restartsLocally reports whether this node must restart a previously running row itself, because
+// there is no leader to do it.
 func (in planInput) restartsLocally() bool {
 	return in.leaderless && in.row.Desired == fsm.Running && in.row.Observed == fsm.Running
 }
 
-// asLocalRestart turns a into a start of the generation that has ended, when it is time.
+// asLocalRestart turns a into a restart of the exited generation, once the backoff has expired.
 func (a rowAction) asLocalRestart(in planInput) rowAction {
 	if in.now.Before(in.state.localRestartAt) || in.blocked {
 		return rowAction{recheckAt: in.state.localRestartAt}
 	}
-	a.verb, a.reason, a.run, a.localRestart = verbStart, "it has ended, and no leader is there to heal it", true, true
+	a.verb, a.reason, a.run, a.localRestart = verbStart, "it has exited and there is no leader to restart it", true, true
 	return a
 }
 
 // asStart turns a into a start.
 func (a rowAction) asStart(in planInput) rowAction {
-	a.verb, a.reason, a.run = verbStart, fmt.Sprintf("generation %d takes its place", in.row.Generation), true
+	a.verb, a.reason, a.run = verbStart, fmt.Sprintf("replaced by generation %d", in.row.Generation), true
 	return a
 }
 
-// dropIfIdle drops a report that was accepted a moment ago, and an action without
-// work.
+// dropIfIdle drops a report that was accepted recently, and turns an action with no work left into
+// verbNone.
 func (a rowAction) dropIfIdle(in planInput) rowAction {
 	if a.report != nil && *a.report == in.state.sent {
 		if until := in.state.sentAt.Add(reportResendDelay); in.now.Before(until) {
@@ -216,26 +217,27 @@ func (in planInput) observation(p fsm.Phase, reason string) *fsm.Observe {
 	return &fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Created: r.Created, Phase: p, Reason: truncateReason(reason)}
 }
 
-// leaderReasonReserve is the room of a reason that is left for what the leader adds, in bytes.
+// leaderReasonReserve is how many bytes of a reason are left for the leader to append to.
 const leaderReasonReserve = 40
 
 func truncateReason(reason string) string { return fsm.Brief(reason, leaderReasonReserve) }
 
 func beforeRunning(p fsm.Phase) bool { return p == fsm.Pending || p == fsm.Starting }
 
-// hasExited: its process has ended, whether or not what it held is free.
+// hasExited reports whether the container's process has exited, even if its resources are not free
+// yet.
 func (c Container) hasExited() bool { return !c.alive() || c.State == stateDying }
 
-// exitReason says in one line how a container ended.
+// exitReason describes in one line how a container exited.
 func exitReason(c Container) string {
 	what := fmt.Sprintf("exit code %d", c.ExitCode)
 	switch {
 	case c.State == stateRemoving:
-		what = "removed from outside"
+		what = "removed externally"
 	case c.State == stateCreated:
-		what = "it was never started"
+		what = "never started"
 	case c.ExitCode < 0:
-		what = "it ended"
+		what = "exited"
 	}
 	if c.Reason != "" {
 		what += ": " + c.Reason

@@ -11,17 +11,16 @@ import (
 
 // Limits of a pass.
 const (
-	// listTimeout bounds one listing: a hundred containers take under a second.
+	// listTimeout limits one listing. A hundred containers take less than a second.
 	listTimeout = 5 * time.Second
-	// maxOperations bounds what is under way at once: a node holds tens of rows,
-	// and a stop only waits.
+	// maxOperations limits concurrent operations. A node has tens of rows, and a stop mostly waits.
 	maxOperations = 64
-	// maxStarts bounds starts at once: an engine on two cores gets no faster by
-	// more than a few at a time.
+	// maxStarts limits concurrent starts. On two cores, an engine gains nothing from more than a
+	// few.
 	maxStarts = 8
 )
 
-// passSnapshot is what one pass looks at: the rows of this node and what is there.
+// passSnapshot is the input of one pass: this node's rows and its existing containers.
 type passSnapshot struct {
 	view        *fsm.State
 	rows        map[rowKey]fsm.Container
@@ -32,11 +31,11 @@ type passSnapshot struct {
 	stopping []taskKey
 }
 
-// pass lists, compares and begins what is to be done. It returns the time until
-// the next pass at the latest, or why the engine could not be asked.
+// pass lists the containers, compares them with the rows, and starts the necessary operations. It
+// returns the maximum time until the next pass, or an error if the engine is unavailable.
 func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
-	// What is under way before the listing may make it wrong: such rows wait for
-	// the pass that the end of their operation brings.
+	// An operation that started before the listing may make it stale. Such rows wait for the pass
+	// that follows the end of their operation.
 	busy := w.busyRows()
 	list, err := w.listContainers(ctx)
 	if err != nil {
@@ -69,7 +68,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 		return wanted || len(t.present[k]) > 0
 	})
 	if settled && !w.Ready() {
-		w.log.Info("reconciled: what was here is adopted, nothing else runs", "rows", len(t.rows))
+		w.log.Info("initial reconciliation complete", "rows", len(t.rows))
 		close(w.reconciled)
 	}
 	return wait, nil
@@ -101,8 +100,7 @@ func (w *Worker) listContainers(ctx context.Context) ([]Container, error) {
 	return list, nil
 }
 
-// takeSnapshot reads the view after the listing, so that a row is never older than what
-// is there.
+// takeSnapshot reads the view after the listing, so that rows are never older than the containers.
 func (w *Worker) takeSnapshot(list []Container) passSnapshot {
 	t := passSnapshot{view: w.views.View(), rows: map[rowKey]fsm.Container{}, present: groupByRow(list), neededPorts: map[int]bool{}, now: time.Now()}
 	for _, r := range t.view.RowsOn(w.cfg.Node) {
@@ -120,8 +118,9 @@ func (t passSnapshot) row(k rowKey) *fsm.Container {
 	return nil
 }
 
-// isBlocked: a living container of another number still holds the row's port, or has no row any more
-// and so may still write to a volume that allows one writer. So may a before command that is being stopped.
+// isBlocked reports whether a row must wait for another live container. That container either holds
+// the row's port, or no longer has a row and so may still write to a single-writer volume. The
+// latter also applies to a before command that is being stopped.
 func (t passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 	if row == nil {
 		return false
@@ -142,8 +141,8 @@ func (t passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 	return false
 }
 
-// reconcileRow plans one row and begins what it needs. It returns when to look again
-// and whether nothing is left that Ready must wait for.
+// reconcileRow plans one row and starts the operation that it needs. It returns when to check the
+// row again, and whether Ready has nothing left to wait for.
 func (w *Worker) reconcileRow(ctx context.Context, k rowKey, t passSnapshot, wasBusy bool) (at time.Time, settled bool) {
 	m, row := w.rowState(k), t.row(k)
 	if m.op != nil {
@@ -171,17 +170,17 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, t passSnapshot, was
 		return m.notBefore, a.verb != verbReap
 	}
 	if w.running >= maxOperations || a.run && w.starts >= maxStarts {
-		return time.Time{}, !blocksReady(a.verb) // the end of an operation wakes the next pass
+		return time.Time{}, !blocksReady(a.verb) // the end of an operation triggers the next pass
 	}
 	w.startOperation(ctx, k, m, row, t, a)
 	return a.recheckAt, !blocksReady(a.verb)
 }
 
-// blocksReady: a node serves when it has said what is there and ended what should
-// not be; starts and ordered stops are everyday work.
+// blocksReady reports whether Ready waits for this kind of operation. A node is ready once it has
+// reported its containers and removed the stale ones. Starts and requested stops are routine.
 func blocksReady(v actionVerb) bool { return v == verbReap || v == verbReport }
 
-// logAdopted logs what was found alive at the start, once.
+// logAdopted logs, once, a container that was already running at startup.
 func (w *Worker) logAdopted(k rowKey, m *rowState, row *fsm.Container, t passSnapshot) {
 	if row == nil || w.Ready() || m.adopted || m.started {
 		return
@@ -194,18 +193,17 @@ func (w *Worker) logAdopted(k rowKey, m *rowState, row *fsm.Container, t passSna
 	}
 }
 
-// trackOrphans keeps the time since which a container has had no row, and logs
-// each change of mind.
+// trackOrphans records since when a container has had no row, and logs each change.
 func (w *Worker) trackOrphans(k rowKey, m *rowState, row *fsm.Container, t passSnapshot) {
 	orphans := row == nil && slices.ContainsFunc(t.present[k], Container.alive)
 	switch {
 	case orphans && m.orphanSince.IsZero():
 		m.orphanSince = t.now
-		w.log.Info("container without a row: it will be stopped", "service", k.service, "number", k.number, "reason", t.orphanReason(k))
+		w.log.Info("container is no longer assigned to this node and will be stopped", "service", k.service, "number", k.number, "reason", t.orphanReason(k))
 	case !orphans && !m.orphanSince.IsZero():
 		m.orphanSince = time.Time{}
 		if row != nil {
-			w.log.Info("container has a row of this node again", "service", k.service, "number", k.number, "generation", row.Generation)
+			w.log.Info("container is assigned to this node again", "service", k.service, "number", k.number, "generation", row.Generation)
 		}
 	}
 }
@@ -214,5 +212,5 @@ func (t passSnapshot) orphanReason(k rowKey) string {
 	if r, ok := t.view.Container(k.service, k.number); ok {
 		return fmt.Sprintf("generation %d is on %s", r.Generation, r.Node)
 	}
-	return "its row is gone"
+	return "it was removed from the cluster state"
 }

@@ -7,39 +7,39 @@ import (
 	"orch/fsm"
 )
 
-// reportResendDelay is how long a report that was accepted is not made again while
-// the view does not show it: a follower's view is an idle commit (50 ms) and a
-// round trip behind, this is ten of them.
+// reportResendDelay is how long an accepted report is not repeated while the view does not show it
+// yet. It is about ten times the lag of a follower's view, which is an idle commit (50 ms) plus a
+// round trip.
 const reportResendDelay = time.Second
 
-// rowState is what the worker remembers of a row between passes. All of it may be
-// lost: a restart begins without.
+// rowState is what the worker remembers about a row between passes. It is safe to lose, and is
+// empty after a restart.
 type rowState struct {
 	version rowVersion
 	desired fsm.Phase
 
-	adopted         bool   // it was found at the start, and logged
-	started         bool   // it was started here: when missing, it was removed
-	exitReason      string // why this version has ended; it is not started again
-	portTakenReason string // its port was found taken
+	adopted         bool   // it was found at startup, and that was logged
+	started         bool   // this process started it, so if it is missing it was removed
+	exitReason      string // set once this version has exited; it is not started again
+	portTakenReason string // set if its port was in use
 	portRetryAt     time.Time
 
-	localRestarts  int       // starts without a leader
-	localRestartAt time.Time // the next one, at the earliest
+	localRestarts  int       // restarts without a leader
+	localRestartAt time.Time // earliest time of the next one
 
-	sent         fsm.Observe // last report that was accepted
+	sent         fsm.Observe // last accepted report
 	sentAt       time.Time
-	exitReported rowVersion // whose end was reported last; also an older one
+	exitReported rowVersion // last version whose exit was reported, possibly an older one
 
-	failures  int // of operations, in a row
+	failures  int // consecutive failed operations
 	notBefore time.Time
 
 	orphanSince time.Time
-	op          *rowOperation // under way, or nil
+	op          *rowOperation // in progress, or nil
 }
 
-// rowOperation is work under way for one row. While there is one, its goroutine
-// owns the memo's other fields.
+// rowOperation is work in progress for one row. While it exists, its goroutine owns the other
+// fields of the rowState.
 type rowOperation struct {
 	verb    actionVerb
 	starts  bool
@@ -47,7 +47,8 @@ type rowOperation struct {
 	cancel  context.CancelCauseFunc
 }
 
-// syncWithRow begins anew when the row has become another.
+// syncWithRow resets the state if the row has a new version, and the backoff if its desired phase
+// has changed.
 func (m *rowState) syncWithRow(row *fsm.Container) {
 	v := versionOfRow(row)
 	if m.version != v {
@@ -58,7 +59,7 @@ func (m *rowState) syncWithRow(row *fsm.Container) {
 	}
 }
 
-// superseded: what is being done is wanted no more, and in the way of what is.
+// superseded reports whether the operation is no longer wanted and blocks the one that is.
 func (o *rowOperation) superseded(row *fsm.Container) bool {
 	if row == nil {
 		return o.starts
@@ -66,7 +67,7 @@ func (o *rowOperation) superseded(row *fsm.Container) bool {
 	return o.version != versionOfRow(row) || o.starts && row.Desired != fsm.Running
 }
 
-// pruneRowStates drops the memos that nothing stands for any more.
+// pruneRowStates drops the state of rows that are neither live nor busy.
 func (w *Worker) pruneRowStates(live func(rowKey) bool) {
 	for k, m := range w.rowStates {
 		if m.op == nil && !live(k) {

@@ -10,29 +10,31 @@ import (
 	"orch/fsm"
 )
 
-// A row that is healthy has a spare: the container of its next generation, created and not
-// started. It has no process, no port and no address, and a repair need not wait for its creation.
-// Nothing depends on it.
+// Each healthy row has a spare: the container of its next generation, created but not started. A
+// spare has no process, port or address. It only saves the creation time during a restart, and
+// nothing depends on it.
 
 const (
-	// spareSuffix ends the name of a spare. The name without it stays free, for the next generation
-	// may be made by another node with the same engine.
+	// spareSuffix ends the name of a spare. The plain name stays free, because another node on the
+	// same engine may create the next generation.
 	spareSuffix = "-spare"
-	// spareAfter is how long a row is healthy before it gets one: a roll-out has the engine first.
+	// spareAfter is how long a row must be healthy before it gets a spare, so that rollouts have
+	// priority on the engine.
 	spareAfter = 10 * time.Second
-	// spareRetry is the wait where one could not be made, or was removed from outside.
+	// spareRetry is the wait after a spare could not be created or was removed externally.
 	spareRetry = time.Minute
-	// spareTimeout bounds its creation, for which a node that ends waits: else it would be left behind.
+	// spareTimeout limits creating a spare. Shutdown waits for that, or the spare would be left
+	// behind.
 	spareTimeout = 3 * time.Second
 )
 
-// spareTracker is what the worker remembers of them; but for busy it is of passes alone.
+// spareTracker is the worker's state for spares. Except for busy, only passes use it.
 type spareTracker struct {
-	busy atomic.Bool // one is made or removed
+	busy atomic.Bool // a spare is being created or removed
 	due  map[string]spareDue
 }
 
-// spareDue says when a spare is made, unless it was tried and is there.
+// spareDue is when to create a spare, unless that was already tried and the spare exists.
 type spareDue struct {
 	at    time.Time
 	tried bool
@@ -40,7 +42,7 @@ type spareDue struct {
 
 func (c Container) isSpare() bool { return strings.HasSuffix(c.Name, spareSuffix) }
 
-// withoutSpares parts a listing.
+// withoutSpares splits a listing into spares and other containers.
 func withoutSpares(list []Container) (others, spares []Container) {
 	for _, c := range list {
 		if c.isSpare() {
@@ -52,15 +54,15 @@ func withoutSpares(list []Container) (others, spares []Container) {
 	return others, spares
 }
 
-// reconcileSpares removes one that no row will need, or makes one while nothing else is under way; w.mu
-// is held.
+// reconcileSpares removes one unneeded spare, or creates one if no other operation is in progress.
+// The caller holds w.mu.
 func (w *Worker) reconcileSpares(ctx context.Context, t passSnapshot, existing []Container) {
 	if w.cfg.Spare == nil || w.spares.busy.Load() {
 		return
 	}
 	wanted := map[string]fsm.Container{}
 	for _, row := range t.rows {
-		if !beforeRunning(row.Observed) { // else it is about to take its spare
+		if !beforeRunning(row.Observed) { // otherwise it is about to use its spare
 			row.Generation++
 		}
 		if row.Desired == fsm.Running {
@@ -69,7 +71,7 @@ func (w *Worker) reconcileSpares(ctx context.Context, t passSnapshot, existing [
 	}
 	if name := w.spares.findUnneeded(wanted, existing); name != "" {
 		delete(w.spares.due, name)
-		// By its name: its ID may be that of a row's container by now.
+		// Remove it by name, because its ID may belong to a row's container by now.
 		w.runSpareOp(name, func() error { return w.kill(ctx, Container{ID: name, Name: name}) })
 		return
 	}
@@ -89,8 +91,8 @@ func (w *Worker) reconcileSpares(ctx context.Context, t passSnapshot, existing [
 	}
 }
 
-// findUnneeded names one that is not wanted, or was started by somebody. The engine is also told to
-// let go of those that are gone.
+// findUnneeded returns the name of a spare that is not wanted or was started externally, or "".
+// That includes spares that no longer exist, so that the engine forgets them too.
 func (s *spareTracker) findUnneeded(wanted map[string]fsm.Container, existing []Container) string {
 	for _, c := range existing {
 		if _, is := wanted[c.Name]; !is || c.State != stateCreated {
@@ -113,7 +115,7 @@ func (w *Worker) runSpareOp(name string, do func() error) {
 		err := do()
 		w.spares.busy.Store(false)
 		if err != nil {
-			w.log.Debug("spare is left for later", "container", name, "reason", err)
+			w.log.Debug("failed to create or remove spare container", "container", name, "reason", err)
 			return
 		}
 		w.wake()
@@ -121,11 +123,11 @@ func (w *Worker) runSpareOp(name string, do func() error) {
 }
 
 func (w *Worker) createSpare(ctx context.Context, name string, next fsm.Container, revision fsm.Revision) error {
-	if len(revision.Spec.Files) > 0 { // they may be secrets, and lie on the disk only for what runs
+	if len(revision.Spec.Files) > 0 { // files may be secrets, and are on disk only for running containers
 		return nil
 	}
 	spec, err := w.prepareSpec(ctx, next, revision)
-	if err != nil || spec.ImageID == "" { // a name may mean another image by then
+	if err != nil || spec.ImageID == "" { // without an ID, the tag may refer to another image later
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), spareTimeout)

@@ -10,15 +10,15 @@ import (
 	"orch/fsm"
 )
 
-// Limits of a container's log on disk: 30 MB a container, so that ten of them
-// stay below a third of a gigabyte.
+// Limits of a container's log on disk. At 30 MB per container, ten containers use less than a third
+// of a gigabyte.
 const (
 	logMaxSize  = "10m"
 	logMaxFiles = 3
 )
 
-// containerSpec is what the engine is asked to run for a row, from the spec of its build, whose
-// secret values are open. replica is the container number whose volumes it mounts.
+// containerSpec returns the engine spec for a row. s is the spec of its build, with secrets
+// decrypted. replica is the container number whose volumes it mounts.
 func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) {
 	env := map[string]string{}
 	maps.Copy(env, s.Env)
@@ -40,12 +40,12 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 	if out.Labels == nil {
 		out.Labels = map[string]string{}
 	}
-	maps.Copy(out.Labels, w.rowLabels(row)) // by which it is known
+	maps.Copy(out.Labels, w.rowLabels(row)) // these identify the container, so they override the user's
 	for _, v := range s.Volumes {
-		// Specs are checked before they are proposed; a name that leaves the volume
-		// folder would still hand the machine to a container, so look again.
+		// Specs are validated before they are proposed. Check again anyway, because a name that
+		// escapes the volume directory would give the container access to the host.
 		if v.Name == "" || v.Name == "." || v.Name == ".." || strings.ContainsAny(v.Name, `/\`) {
-			return Spec{}, fmt.Errorf("volume name %q: give it a name without slashes in the spec", v.Name)
+			return Spec{}, fmt.Errorf("invalid volume name %q: use a name without slashes in the spec", v.Name)
 		}
 		out.Mounts = append(out.Mounts, Mount{Source: filepath.Join(w.cfg.VolumeDir, v.Key(replica)), Target: v.Target})
 	}
@@ -58,16 +58,16 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 	return out, nil
 }
 
-// mountNotAllowedError is a path that containers of this machine do not get.
+// mountNotAllowedError is a host path that containers on this node may not mount.
 type mountNotAllowedError string
 
 func (e mountNotAllowedError) Error() string {
-	return fmt.Sprintf("containers there do not get %s: start orchd with --allow-mount %s, or choose other nodes", string(e), string(e))
+	return fmt.Sprintf("mounting %s is not allowed on that node: start orchd with --allow-mount %s, or choose other nodes", string(e), string(e))
 }
 
-// containerEnv is the spec's own, then what tells a container who it is.
-// A value of the spec may name the proxy of the container's node, by which it reaches
-// every service of the cluster wherever it runs: ${ORCH_PROXY}.
+// containerEnv returns the spec's variables, followed by those that identify the container. In the
+// spec's values, ${ORCH_PROXY} expands to the address of the node's proxy, through which a
+// container reaches every service in the cluster.
 func containerEnv(row fsm.Container, own map[string]string, proxy string) []string {
 	identity := []string{
 		"ORCH_GENERATION=" + fmt.Sprint(row.Generation),

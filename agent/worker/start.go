@@ -10,17 +10,17 @@ import (
 	"orch/fsm"
 )
 
-// startContainer starts a row's container and returns what there is to report. An error
-// means that nothing is known of the row: the engine did not answer.
+// startContainer starts a row's container and returns the state to report. An error means that the
+// engine did not respond, so the row's state is unknown.
 func (w *Worker) startContainer(ctx context.Context, m *rowState, row fsm.Container, revision fsm.Revision, waitForSlot func() error, whenPortFree bool) (*fsm.Observe, error) {
 	observed := &fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: row.Observed}
 	spec, err := w.prepareSpec(ctx, row, revision)
 	var c Container
 	if err == nil {
-		spec.Room, spec.Heir = waitForSlot, whenPortFree
+		spec.setSlot(waitForSlot, whenPortFree)
 		c, err = w.runContainer(ctx, row, spec)
 	}
-	if err := waitForSlot(); err != nil { // no fault of the new one
+	if err := waitForSlot(); err != nil { // not the new container's fault
 		return nil, err
 	}
 	if err == nil {
@@ -52,16 +52,16 @@ func (w *Worker) startContainer(ctx context.Context, m *rowState, row fsm.Contai
 		m.exitReason = truncateReason(why.reason)
 		observed.Phase, observed.Reason = fsm.Stopped, m.exitReason
 	}
-	w.log.Warn("container not started", "service", row.Service, "number", row.Number, "generation", row.Generation, "reason", observed.Reason)
+	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation, "reason", observed.Reason)
 	return observed, nil
 }
 
-// prepareSpec is all that comes before the engine is asked.
+// prepareSpec builds the engine spec and prepares the image, volumes and files for it.
 func (w *Worker) prepareSpec(ctx context.Context, row fsm.Container, revision fsm.Revision) (Spec, error) {
 	return w.prepareSpecAs(ctx, row, revision, row.Number)
 }
 
-// prepareSpecAs is prepare for a container that mounts the volumes of another number.
+// prepareSpecAs is prepareSpec for a container that mounts the volumes of another replica.
 func (w *Worker) prepareSpecAs(ctx context.Context, row fsm.Container, revision fsm.Revision, replica int) (spec Spec, err error) {
 	if revision.Spec.HasSecrets() {
 		if revision.Spec, err = w.cfg.Reveal(revision.Spec); err != nil {
@@ -83,12 +83,13 @@ func (w *Worker) prepareSpecAs(ctx context.Context, row fsm.Container, revision 
 	return spec, err
 }
 
-// noImageError says why the image of a row can not be had on this node.
+// noImageError explains why a row's image is not available on this node.
 type noImageError string
 
 func (e noImageError) Error() string { return string(e) }
 
-// resolveImage has a container be made from what the table says, whatever the name means here.
+// resolveImage pins the spec to the image recorded in the cluster state, whatever its tag refers to
+// on this node.
 func (w *Worker) resolveImage(ctx context.Context, s *Spec, revision fsm.Revision) error {
 	if w.cfg.Image == nil {
 		return nil
@@ -103,8 +104,8 @@ func (w *Worker) resolveImage(ctx context.Context, s *Spec, revision fsm.Revisio
 	return err
 }
 
-// runContainer asks the engine, clears a name that a stale container of this cluster
-// holds, and reports Starting where it takes long.
+// runContainer runs a container on the engine. It frees the name if a stale container of this
+// cluster holds it, and reports Starting if the start is slow.
 func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
@@ -112,7 +113,7 @@ func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec)
 	var reporting sync.WaitGroup
 	reporting.Go(func() {
 		if row.Observed == fsm.Pending && sleep(slow, slowStart) {
-			// A report that fails is no loss: the next one says more.
+			// A failure does not matter, because the next report supersedes this one.
 			_, _ = w.proposer.Propose(slow, fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})
 		}
 	})
@@ -125,9 +126,8 @@ func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec)
 	return c, err
 }
 
-// clearName removes a container of this cluster that bears the name of row's but
-// belongs to an older row of that number, on a node that shares this engine. It
-// says whether there was one.
+// clearName removes a container of this cluster that has the row's name but belongs to an older row
+// with the same number, on a node that shares this engine. It reports whether it removed one.
 func (w *Worker) clearName(ctx context.Context, row fsm.Container, name string) bool {
 	labels := w.rowLabels(row)
 	delete(labels, LabelNode)
@@ -138,16 +138,16 @@ func (w *Worker) clearName(ctx context.Context, row fsm.Container, name string) 
 	}
 	for _, c := range list {
 		if v := versionOf(c); c.Name == name && v.created < row.Created {
-			w.logRemoval(rowKey{row.Service, row.Number}, c, "stale container killed", "it bears the name of a newer row; it was made on "+c.Labels[LabelNode])
+			w.logRemoval(rowKey{row.Service, row.Number}, c, "stale container killed", "its name is needed by a newer container; it was created on "+c.Labels[LabelNode])
 			return w.kill(ctx, c) == nil
 		}
 	}
 	return false
 }
 
-// startFailure is what a failed start means.
+// startFailure is the classification of a failed start.
 type startFailure struct {
-	retry     bool // the engine's fault: the row is not to blame
+	retry     bool // the engine is at fault, not the row
 	portTaken bool
 	reason    string
 }
@@ -159,24 +159,25 @@ func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err 
 	if denied := mountNotAllowedError(""); errors.As(err, &denied) {
 		return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.CanNotRun, row.Node, err)}
 	}
-	// A reason is cut to fit the state, which would drop the advice from the engine's long text.
+	// Reasons are truncated in the state, which would cut the advice out of the engine's long
+	// message.
 	if explained := interface{ Reason() string }(nil); errors.As(err, &explained) {
 		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.CanNotRun, row.Node, explained.Reason())}
 	}
 	switch w.cfg.Classify(err) {
 	case PortTaken:
-		return startFailure{portTaken: true, reason: fmt.Sprintf("port %d is taken on %s", row.Port, row.Node)}
+		return startFailure{portTaken: true, reason: fmt.Sprintf("port %d is in use on %s", row.Port, row.Node)}
 	case NoImage:
-		return startFailure{reason: fmt.Sprintf("%s%s: image %s does not exist there: build or load it", fsm.CanNotRun, row.Node, row.Image)}
+		return startFailure{reason: fmt.Sprintf("%s%s: image %s not found: build or load it on that node", fsm.CanNotRun, row.Node, row.Image)}
 	case NameTaken:
-		return startFailure{reason: fmt.Sprintf("%s%s: the name %s is taken there by a container that is not ours: remove it", fsm.CanNotRun, row.Node, Name(w.cfg.ClusterID(), row))}
+		return startFailure{reason: fmt.Sprintf("%s%s: the name %s is in use by a container that orch does not manage: remove it", fsm.CanNotRun, row.Node, Name(w.cfg.ClusterID(), row))}
 	case Unavailable:
 		return startFailure{retry: true}
 	}
 	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return startFailure{retry: true}
 	}
-	// An engine that breaks in the middle of a start need not say so.
+	// An engine that fails in the middle of a start may return an unrelated error.
 	if _, lerr := w.listContainers(ctx); lerr != nil {
 		return startFailure{retry: true}
 	}

@@ -27,13 +27,13 @@ func (b *tailBuffer) Write(p []byte) (int, error) {
 
 func (b *tailBuffer) String() string { return lastBytes(string(b.data), crashLogSize) }
 
-// readTaskOutput returns the end of what a container has printed, each line with its time.
+// readTaskOutput returns the tail of a container's output, with timestamps.
 func (w *Worker) readTaskOutput(ctx context.Context, c Container) string {
 	ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 	defer cancel()
 	var out tailBuffer
 	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true}, &out); err != nil {
-		w.log.Warn("output of a before command not read", "container", c.Name, "reason", err)
+		w.log.Warn("failed to read output of before command", "container", c.Name, "reason", err)
 	}
 	return out.String()
 }
@@ -62,8 +62,8 @@ func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func
 	}
 }
 
-// taskOutputPath is a file with the label of a service's last task in its first line, and then
-// that task's output.
+// taskOutputPath returns the file that holds the label of a service's last task on its first line,
+// followed by that task's output.
 func (w *Worker) taskOutputPath(service string) string {
 	return filepath.Join(w.cfg.WordsDir, service+".before")
 }
@@ -77,7 +77,7 @@ func (w *Worker) saveTaskOutput(k taskKey, text string) {
 		err = whole.Write(w.taskOutputPath(k.service), []byte(k.label()+"\n"+text))
 	}
 	if err = errors.Join(err, w.pruneCrashLogs()); err != nil {
-		w.log.Warn("output of a before command not kept", "service", k.service, "reason", err)
+		w.log.Warn("failed to save output of before command", "service", k.service, "reason", err)
 	}
 }
 

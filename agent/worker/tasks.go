@@ -14,13 +14,14 @@ import (
 	"orch/fsm"
 )
 
-// LabelTask marks the container of a command that runs before a roll-out: it has no row.
+// LabelTask marks the container of a before command or a one-off command. Such a container has no
+// row.
 const LabelTask = "orch.task"
 
-// labelGrace is the grace period of such a command, which may outlive its service.
+// labelGrace holds the grace period of a before command, which may outlive its service.
 const labelGrace = "orch.grace"
 
-// taskKey is one attempt at such a command.
+// taskKey identifies one attempt at a before command.
 type taskKey struct {
 	service string
 	build   uint64
@@ -33,7 +34,7 @@ func (k taskKey) label() string {
 
 func currentTask(sv fsm.Service) taskKey { return taskKey{sv.Name, sv.Task.Build, sv.Task.Attempt} }
 
-// taskKeyOf reports false for every container but that of a before command.
+// taskKeyOf returns a container's task key, or false if it does not run a before command.
 func taskKeyOf(c Container) (taskKey, bool) {
 	k := taskKey{service: c.Labels[LabelService]}
 	_, err := fmt.Sscanf(c.Labels[LabelTask], "%d-%d", &k.build, &k.attempt)
@@ -41,11 +42,12 @@ func taskKeyOf(c Container) (taskKey, bool) {
 }
 
 const (
-	// taskInterval is how often a command is looked at that runs.
+	// taskInterval is how often a running command is polled.
 	taskInterval = 200 * time.Millisecond
-	// taskReasonLines is how much of its last output a command is judged by, in lines.
+	// taskReasonLines is how many of a failed command's last lines go into its reason.
 	taskReasonLines = 10
-	// unlabeledGrace is the default of grace, for a command that an earlier release started.
+	// unlabeledGrace is the default grace period, used for a command that an earlier release
+	// started.
 	unlabeledGrace = 10 * time.Second
 )
 
@@ -59,8 +61,8 @@ func (w *Worker) taskState(k taskKey) (sv fsm.Service, awaited, wanted bool) {
 	return sv, wanted || ours && v.AtLevel() >= fsm.TaskLevel, wanted
 }
 
-// reconcileTasks starts a goroutine for each before command that this node is to run or has a container of,
-// and returns the containers that have rows. It is for passes alone.
+// reconcileTasks starts a goroutine for each before command that this node should run or has a
+// container for, and returns the containers that belong to rows. Only passes call it.
 func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []Container) {
 	var keys []taskKey
 	for _, sv := range w.views.View().Services {
@@ -79,8 +81,8 @@ func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []C
 			rows = append(rows, c)
 		case isTask:
 			keys = append(keys, k)
-		case w.oneOffs[c.Labels[LabelTask]] != c.Labels[LabelService]: // what a former life of this daemon has left
-			w.ops.Go(func() { w.kill(ctx, c) }) // the next pass tries again
+		case w.oneOffs[c.Labels[LabelTask]] != c.Labels[LabelService]: // left by an earlier run of the daemon
+			w.ops.Go(func() { w.kill(ctx, c) }) // on failure, the next pass retries
 		}
 	}
 	for _, k := range keys {
@@ -99,8 +101,9 @@ func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []C
 	return rows
 }
 
-// superviseTask runs a command for as long as it is wanted, stops it otherwise, reports its end and removes
-// its container. What is cut off by the end of this daemon goes on, and the next one waits for it.
+// superviseTask runs a command for as long as it is wanted and stops it otherwise. It then reports
+// the result and removes the container. If the daemon exits first, the command keeps running and
+// the next daemon waits for it.
 func (w *Worker) superviseTask(ctx context.Context, k taskKey) {
 	end := fsm.EndTask{Service: k.service, Build: k.build, Attempt: k.attempt, Node: w.cfg.Node}
 	ended := false
@@ -110,7 +113,7 @@ func (w *Worker) superviseTask(ctx context.Context, k taskKey) {
 	})
 	if !ended {
 		w.retryTask(ctx, k, func() error { return w.stopTask(ctx, k) })
-		end.Canceled, end.Reason = true, "canceled: it was stopped before it had finished"
+		end.Canceled, end.Reason = true, "canceled: stopped before it finished"
 	}
 	// Until the view shows the report, a pass would start the command again.
 	for n := 1; ctx.Err() == nil; n++ {
@@ -121,7 +124,7 @@ func (w *Worker) superviseTask(ctx context.Context, k taskKey) {
 		_, err := w.proposer.Propose(limited, end)
 		cancel()
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
-			w.log.Debug("end of a before command not reported yet", "service", k.service, "reason", err)
+			w.log.Debug("failed to report result of before command", "service", k.service, "reason", err)
 		}
 		sleep(ctx, backoff(n))
 	}
@@ -137,7 +140,7 @@ func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
 			return
 		}
 		if n == 1 {
-			w.log.Warn("a command before a roll-out is tried again", "service", k.service, "reason", err)
+			w.log.Warn("failed to manage before command, retrying", "service", k.service, "reason", err)
 		}
 		sleep(ctx, backoff(n))
 	}
@@ -149,8 +152,8 @@ func (w *Worker) taskContainers(ctx context.Context, k taskKey) ([]Container, er
 	return w.engine.List(ctx, w.taskLabels(fsm.Spec{Name: k.service}, k.label()))
 }
 
-// runTask returns true when the command has a result, which it writes to end, and false when it is
-// not wanted any more. An error is the engine's.
+// runTask returns true when the command has a result, which it writes to end, and false when the
+// command is no longer wanted. Errors come from the engine.
 func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ended bool, err error) {
 	for started := false; ; {
 		found, err := w.taskContainers(ctx, k)
@@ -165,7 +168,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 			end.Good, end.Reason = found[0].ExitCode == 0, fsm.Brief(w.taskExitReason(ctx, found[0]), 0)
 			return true, nil
 		case len(found) == 0 && started:
-			end.Reason = "somebody has removed its container"
+			end.Reason = "its container was removed externally"
 			return true, nil
 		case len(found) > 0 && found[0].State != stateCreated:
 			started = true
@@ -185,7 +188,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 }
 
 // hasOtherTask reports whether an earlier command of the service is still being stopped here. The
-// cluster does not know of one that ran while this node counted as lost.
+// cluster does not know about a command that ran while this node was considered lost.
 func (w *Worker) hasOtherTask(k taskKey) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -197,9 +200,10 @@ func (w *Worker) hasOtherTask(k taskKey) bool {
 	return false
 }
 
-// startTask returns why the command cannot run, or an error if that is worth another try.
+// startTask starts a command. It returns failure if the command cannot run, or an error if the
+// start should be retried.
 func (w *Worker) startTask(ctx context.Context, k taskKey, revision fsm.Revision) (failure string, err error) {
-	w.log.Info("command before a roll-out", "service", k.service, "build", k.build, "attempt", k.attempt)
+	w.log.Info("starting before command", "service", k.service, "build", k.build, "attempt", k.attempt)
 	if len(revision.Spec.Before) == 0 { // below fsm.TaskLevel, removing it does not supersede the task
 		return "it was removed from the spec", nil
 	}
@@ -220,8 +224,8 @@ func (w *Worker) startTask(ctx context.Context, k taskKey, revision fsm.Revision
 	return "", err
 }
 
-// stopTask sends the stop signal, and kills the command after its grace period. The engine removes
-// the container at once then, so its output is read meanwhile.
+// stopTask sends the stop signal, and kills the command after its grace period. The engine then
+// removes the container immediately, so its output is read during the stop.
 func (w *Worker) stopTask(ctx context.Context, k taskKey) error {
 	found, err := w.taskContainers(ctx, k)
 	if err != nil || len(found) == 0 {
@@ -232,7 +236,7 @@ func (w *Worker) stopTask(ctx context.Context, k taskKey) error {
 	if err != nil {
 		grace = unlabeledGrace
 	}
-	w.log.Info("stopping a before command that is not wanted any more", "service", k.service, "container", c.Name, "grace", grace)
+	w.log.Info("stopping before command that is no longer needed", "service", k.service, "container", c.Name, "grace", grace)
 	finish := w.followTaskOutput(ctx, c)
 	err = w.stop(ctx, c, grace)
 	w.saveTaskOutput(k, finish())
@@ -247,7 +251,8 @@ func (w *Worker) removeTask(ctx context.Context, k taskKey) error {
 	return err
 }
 
-// stoppingTasks are the keys of the before commands in list that still run although they are not wanted.
+// stoppingTasks returns the keys of the before commands in list that are still running although
+// they are no longer wanted.
 func (w *Worker) stoppingTasks(list []Container) (keys []taskKey) {
 	for _, c := range list {
 		if k, isTask := taskKeyOf(c); isTask && c.alive() {
@@ -270,7 +275,7 @@ func (t passSnapshot) taskMayWrite(sv fsm.Service) bool {
 	})
 }
 
-// taskLabels mark a container of a service that has no row.
+// taskLabels returns the labels of a service's container that has no row.
 func (w *Worker) taskLabels(s fsm.Spec, id string) map[string]string {
 	labels := map[string]string{}
 	maps.Copy(labels, s.Labels)
@@ -279,12 +284,12 @@ func (w *Worker) taskLabels(s fsm.Spec, id string) map[string]string {
 	return labels
 }
 
-// setOneOffCommand has a container run another command, which nobody connects to.
+// setOneOffCommand makes the container run another command, without a published port.
 func (s *Spec) setOneOffCommand(labels map[string]string, command []string) {
 	s.Labels, s.Entrypoint, s.Command, s.Unpublished = labels, command[:1], command[1:], true
 }
 
-// taskExitReason says how a command ended, with its last words.
+// taskExitReason describes how a command exited, including its last output if it failed.
 func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
 	why := fmt.Sprintf("exit code %d", c.ExitCode)
 	if c.Reason != "" {

@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// VolumeInUse returns an error if a container of this node may write to a volume. It asks the
-// engine, so it also finds what the table does not show.
+// VolumeInUse returns an error if a container on this node may write to a volume. It queries the
+// engine, so it also finds containers that are not in the cluster state.
 func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 	if err := w.OneOffUses(key); err != nil {
 		return err
@@ -23,7 +23,7 @@ func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 		if !c.alive() {
 			continue
 		}
-		// Nothing says what the container of a deleted service has mounted.
+		// The mounts of a deleted service's container are unknown.
 		sv, known := v.Service(c.Labels[LabelService])
 		spec := sv.Spec
 		if row, ok := v.Container(sv.Name, rowKeyOf(c).number); ok {

@@ -1,19 +1,21 @@
-// Package worker makes the containers of this node match the rows of this node.
-// The row is the order: there is no call from the leader that starts or stops
-// anything. It owns every container that bears this cluster's and this node's
-// labels, and reports what it sees of them through Observe commands.
+// Package worker reconciles this node's containers with the rows assigned to it. The rows are the
+// only instruction: the leader never calls a node to start or stop anything. The worker owns every
+// container that has this cluster's and this node's labels, and reports their state with Observe
+// commands.
 //
-// It promises: at most one operation at a time for each row, so that a slow one
-// delays no other; a generation that has ended is never started again, unless nobody
-// leads and it would stay dead; while the
-// engine cannot be asked, nothing is reported as stopped; containers outlive the
-// daemon and are adopted by their labels; what no row stands for is stopped, at
-// the start before Ready. A full pass each interval is the truth, events and
-// changes of the table only wake it early.
+// It guarantees the following:
+//   - Each row has at most one operation at a time, and a slow one delays no other row.
+//   - An exited generation is never restarted, unless there is no leader to replace it.
+//   - Nothing is reported as stopped while the engine is unavailable.
+//   - Containers outlive the daemon and are adopted by their labels.
+//   - Containers without a row are stopped. At startup this happens before Ready.
 //
-// It never chooses a node, a port or a number, never relaunches, never probes,
-// and never touches a container without both labels, other than a stale one of
-// this cluster that holds a name this node's row needs.
+// Correctness relies on a full pass at every interval. Engine events and state changes only start a
+// pass early.
+//
+// The worker never chooses a node, port or number, never creates a new generation, and never runs
+// health checks. It touches only containers that have both labels, except for a stale container of
+// this cluster that holds a name that one of its rows needs.
 package worker
 
 import (
@@ -31,59 +33,63 @@ import (
 
 // Defaults and limits of the worker's loop.
 const (
-	// DefaultInterval is the time between full passes: what a lost event costs.
+	// DefaultInterval is the time between full passes, and so the longest delay that a lost event
+	// causes.
 	DefaultInterval = 2 * time.Second
-	// DefaultStopOrphansAfter is how long a container without a row is left alone:
-	// its last requests end in that time.
+	// DefaultStopOrphansAfter is how long a container without a row keeps running, so that its last
+	// requests can finish.
 	DefaultStopOrphansAfter = 10 * time.Second
-	// passGap is the least time between two passes, so that a storm of events
-	// costs at most a hundred listings a second.
+	// passGap is the minimum time between passes, so that a storm of events causes at most a
+	// hundred listings per second.
 	passGap = 10 * time.Millisecond
-	// joinPollInterval is the wait between looks for a cluster at the start.
+	// joinPollInterval is how often the worker checks at startup whether the node has joined a
+	// cluster.
 	joinPollInterval = 100 * time.Millisecond
-	// minRetryDelay and maxRetryDelay bound the back-off after an engine or a leader that
-	// did not answer: half of an election first, an interval at most.
+	// minRetryDelay and maxRetryDelay bound the backoff when the engine or the leader does not
+	// respond. It grows from half an election to one interval.
 	minRetryDelay = 150 * time.Millisecond
 	maxRetryDelay = 2 * time.Second
 )
 
-// Config is what a worker is told at its start.
+// Config configures a Worker.
 type Config struct {
 	Node   string // ID of this node, as in the rows
 	HostIP string // address that containers are published on
-	Proxy  string // host:port of this node's proxy, told to containers
-	// Allowed are the paths of this machine that containers may have, and no others, nor what is
-	// below them: a container that writes there could lead on from them.
+	Proxy  string // host:port of this node's proxy, passed to containers
+	// Allowed are the only host paths that containers may mount. Paths below them are not allowed,
+	// because a container that can write there could replace them with links.
 	Allowed []string
-	// Names is how a container finds others: DNS servers, ends of names, and hosts; nil for the
-	// engine's own way.
+	// Names returns the DNS servers, search domains and extra hosts for service discovery. If it is
+	// nil, the engine's defaults apply.
 	Names func() (servers, search, hosts []string)
-	// NamesFor is Names for the containers of one spec, and is used instead where it is set.
+	// NamesFor is like Names for the containers of one spec, and takes precedence over it.
 	NamesFor  func(fsm.Spec) (servers, search, hosts []string)
-	VolumeDir string // absolute; a service's volume is a folder below it
-	FilesDir  string // absolute; the files of each container are in a folder below it
-	// PrepareVolumes says why a container of that spec and number must not mount its volumes here,
-	// or nil. Errors that Classify calls Unavailable are tried again. It may be nil.
+	VolumeDir string // absolute; each volume is a subdirectory
+	FilesDir  string // absolute; each container's files are in a subdirectory
+	// PrepareVolumes returns an error if the container with this spec and number must not mount its
+	// volumes here. Errors that Classify reports as Unavailable are retried. It may be nil.
 	PrepareVolumes func(spec fsm.Spec, number int) error
-	// WordsDir is where the last words of dead containers are kept; empty keeps none.
+	// WordsDir is the directory for crash logs. If it is empty, none are saved.
 	WordsDir string
-	// ClusterID is empty until this node is in a cluster.
+	// ClusterID returns "" until this node has joined a cluster.
 	ClusterID func() string
-	// CaughtUp returns once the view holds all that was committed when it was
-	// called. The worker touches nothing before.
+	// CaughtUp returns once the view includes everything that was committed before the call. The
+	// worker changes nothing until then.
 	CaughtUp func(context.Context) error
-	// Reveal opens the secret values of a spec; nil is for specs without.
+	// Reveal decrypts the secrets of a spec. It may be nil if no spec has secrets.
 	Reveal func(fsm.Spec) (fsm.Spec, error)
-	// Image is the image of a row in this engine. It waits while that is on its way; why says
-	// that it can not be had. Nil goes by what the row names.
+	// Image returns the ID of a revision's image in this engine, and waits while it is being
+	// pulled. why is set if the image cannot be obtained. If Image is nil, the row's image is used
+	// as is.
 	Image func(ctx context.Context, r fsm.Revision) (id, why string, err error)
-	// Alone says whether nobody has led for a while: what dies is started again here then,
-	// on the same port. Moved is told where such a container answers. Both may be nil.
+	// Alone reports whether there has been no leader for a while. The worker then restarts exited
+	// containers itself, on the same port, and calls Moved with their new address. Both may be nil.
 	Alone func() bool
 	Moved func(row fsm.Container, addr string)
-	// Spare creates a container under that name, for a later Run of s; nil where that gains nothing.
+	// Spare creates a container with the given name for a later Run of s. It is nil for engines
+	// that do not benefit from this.
 	Spare func(ctx context.Context, name string, s Spec) error
-	// Classify says what an error of the engine means.
+	// Classify returns the cause of an engine error.
 	Classify func(error) Cause
 
 	StopOrphansAfter time.Duration // 0: DefaultStopOrphansAfter
@@ -92,13 +98,13 @@ type Config struct {
 	Registry         prometheus.Registerer // nil: no metrics
 }
 
-// Views gives the newest table and a poke when it has changed.
+// Views provides the latest state and notifies subscribers when it changes.
 type Views interface {
 	View() *fsm.State
 	Subscribe() (<-chan struct{}, func())
 }
 
-// Proposer commits a command, through the leader where this node does not lead.
+// Proposer commits a command, forwarding it to the leader if necessary.
 type Proposer interface {
 	Propose(ctx context.Context, c fsm.Command) (any, error)
 }
@@ -118,16 +124,16 @@ type Worker struct {
 	engineHealth engineHealth
 	spares       spareTracker
 	sweeper      volumeSweeper
-	hints        map[string]string // by ID of a dead container; of passes alone
-	sweepFailed  bool              // the last pass could not remove files; of passes alone
+	hints        map[string]string // by ID of an exited container; used by passes only
+	sweepFailed  bool              // the last pass failed to remove files; used by passes only
 
 	mu          sync.Mutex
 	rowStates   map[rowKey]*rowState
-	activeTasks map[taskKey]bool     // commands under way
-	oneOffs     map[string]string    // the service of each, by its mark
+	activeTasks map[taskKey]bool     // before commands in progress
+	oneOffs     map[string]string    // service of each one-off container, by LabelTask
 	exits       map[string]exitEvent // by container ID
-	running     int                  // operations under way
-	starts      int                  // of these, starts
+	running     int                  // operations in progress
+	starts      int                  // how many of them are starts
 }
 
 // New returns a worker that does nothing until Run.
@@ -152,8 +158,8 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
 	return w
 }
 
-// Run reconciles until ctx ends, and returns nil when all it started has ended.
-// The containers go on running. It may be called once.
+// Run reconciles until ctx is done, and returns nil once all its goroutines have exited. Containers
+// keep running. Run may be called only once.
 func (w *Worker) Run(ctx context.Context) error {
 	if err := w.metrics.register(w.cfg.Registry); err != nil {
 		return err
@@ -173,8 +179,8 @@ func (w *Worker) Run(ctx context.Context) error {
 	return nil
 }
 
-// Ready says whether this process has adopted what was there and stopped what no
-// row stands for.
+// Ready reports whether this process has adopted the existing containers and stopped those without
+// a row.
 func (w *Worker) Ready() bool {
 	select {
 	case <-w.reconciled:
@@ -184,11 +190,11 @@ func (w *Worker) Ready() bool {
 	}
 }
 
-// Reconciled is closed when Ready turns true.
+// Reconciled returns a channel that is closed when Ready becomes true.
 func (w *Worker) Reconciled() <-chan struct{} { return w.reconciled }
 
-// waitForCluster waits until this node is in a cluster and knows its newest table. It
-// returns false when ctx ended first.
+// waitForCluster waits until this node is in a cluster and has its latest state. It returns false
+// if ctx is done first.
 func (w *Worker) waitForCluster(ctx context.Context) bool {
 	for w.cfg.ClusterID() == "" {
 		if !sleep(ctx, joinPollInterval) {
@@ -201,7 +207,7 @@ func (w *Worker) waitForCluster(ctx context.Context) bool {
 			return true
 		}
 		if n == 1 && ctx.Err() == nil {
-			w.log.Warn("containers are left as they are until the newest table is known", "reason", err)
+			w.log.Warn("waiting for the latest cluster state before changing containers", "reason", err)
 		}
 		if !sleep(ctx, backoff(n)) {
 			return false
@@ -236,8 +242,8 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 	}
 }
 
-// watchEvents turns the engine's events into kicks. A stream that has ended is opened
-// again, and what it may have lost is looked for.
+// watchEvents triggers a pass for each engine event. When the stream ends, it reopens it and
+// triggers a pass to catch any lost events.
 func (w *Worker) watchEvents(ctx context.Context) {
 	for n := 1; ctx.Err() == nil; n++ {
 		for e := range w.engine.Events(ctx, w.nodeLabels()) {
@@ -257,13 +263,13 @@ func (w *Worker) wake() {
 	}
 }
 
-// backoff is the wait after the n-th failure in a row, from 1, with jitter.
+// backoff returns the jittered wait after the nth consecutive failure, counting from 1.
 func backoff(n int) time.Duration {
 	d := min(minRetryDelay<<min(n-1, 8), maxRetryDelay)
 	return d/2 + rand.N(d/2+1)
 }
 
-// sleep waits for d and says whether ctx still lives.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -275,14 +281,15 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// engineHealth is why the engine cannot be asked, and since when.
+// engineHealth records why the engine is unavailable, and since when.
 type engineHealth struct {
 	mu     sync.Mutex
 	reason string
 	since  time.Time
 }
 
-// update logs the change only. An engine that is not waited for has not failed.
+// update records the result of a call to the engine and logs changes. A canceled call is not an
+// engine failure.
 func (i *engineHealth) update(ctx context.Context, log *slog.Logger, err error) {
 	if err != nil && ctx.Err() != nil {
 		return
@@ -292,9 +299,9 @@ func (i *engineHealth) update(ctx context.Context, log *slog.Logger, err error) 
 	switch {
 	case err != nil && i.reason == "":
 		i.since = time.Now()
-		log.Error("the container engine does not answer: containers are left as they are; start it, or look at its log", "reason", err)
+		log.Error("container engine is not responding, leaving containers unchanged: start it or check its log", "reason", err)
 	case err == nil && i.reason != "":
-		log.Info("the container engine answers again", "after", time.Since(i.since).Round(time.Millisecond))
+		log.Info("container engine is responding again", "after", time.Since(i.since).Round(time.Millisecond))
 	}
 	i.reason = ""
 	if err != nil {
@@ -302,8 +309,8 @@ func (i *engineHealth) update(ctx context.Context, log *slog.Logger, err error) 
 	}
 }
 
-// Impaired returns why this node cannot look after its containers and since
-// when; an empty reason is none.
+// Impaired returns why this node cannot manage its containers, and since when. The reason is empty
+// if it can.
 func (w *Worker) Impaired() (reason string, since time.Time) {
 	w.engineHealth.mu.Lock()
 	defer w.engineHealth.mu.Unlock()
