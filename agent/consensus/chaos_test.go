@@ -101,11 +101,11 @@ func TestPausedLeadersDoNotDiverge(t *testing.T) {
 		resume := disks[victim.cfg.ID].stall()
 		// Its heartbeats go on, from goroutines of their own: only the gate lets
 		// the others elect.
-		victim.gate.hold()
+		victim.gate.block()
 		fresh := c.leader(victim)
 		before := l.acknowledged()
 		local.Until(t, "the next leader is at work", func() bool { return l.acknowledged() > before+25 || !fresh.leading.Load() })
-		victim.gate.release()
+		victim.gate.unblock()
 		resume()
 	}
 	l.end()
@@ -156,10 +156,10 @@ func TestHeartbeatOfNewTermBeforeCommand(t *testing.T) {
 	if _, _, err := victim.Propose(within(t, patience), []byte("late")); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("a leader of the past: %v, want ErrNotLeader", err)
 	}
-	last, err := victim.raw.LastIndex()
+	last, err := victim.rawStore.LastIndex()
 	must(t, err)
 	var l raft.Log
-	must(t, victim.raw.GetLog(last, &l))
+	must(t, victim.rawStore.GetLog(last, &l))
 	if l.Term > term && string(l.Data) == "late" {
 		t.Errorf("it wrote entry %d of term %d, which it does not lead", last, l.Term)
 	}
@@ -173,7 +173,7 @@ func sameLogs(t *testing.T, a, b *server) {
 	last := min(a.Status().Commit, b.Status().Commit)
 	for i := uint64(1); i <= last; i++ {
 		var la, lb raft.Log
-		if err := errors.Join(a.raw.GetLog(i, &la), b.raw.GetLog(i, &lb)); err != nil {
+		if err := errors.Join(a.rawStore.GetLog(i, &la), b.rawStore.GetLog(i, &lb)); err != nil {
 			t.Fatalf("entry %d: %v", i, err)
 		}
 		if la.Term != lb.Term || la.Type != lb.Type || !slices.Equal(la.Data, lb.Data) {
@@ -256,7 +256,7 @@ func conflictIsCured(t *testing.T) bool {
 	c.propose("before")
 	c.agree("before")
 	base := victim.raft.Load().LastIndex()
-	victim.gate.hold()
+	victim.gate.block()
 	var wg sync.WaitGroup
 	for i := range 40 { // these only this node will have
 		wg.Go(func() {
@@ -277,11 +277,11 @@ func conflictIsCured(t *testing.T) bool {
 	for _, s := range c.others(victim) {
 		local.Until(t, "a snapshot is made and the log behind it is gone", func() bool {
 			err := s.raft.Load().Snapshot().Error()
-			first, ferr := s.raw.FirstIndex()
+			first, ferr := s.rawStore.FirstIndex()
 			return ferr == nil && (first == 0 || first > base+1) && (err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot))
 		})
 	}
-	victim.gate.release()
+	victim.gate.unblock()
 	c.agree("before")
 	c.propose("after")
 	c.agree("after")
@@ -306,23 +306,23 @@ func TestEntryBehindASnapshotComesTwice(t *testing.T) {
 	snap, err := follower.snaps.newest()
 	must(t, err)
 	var l raft.Log
-	if err := follower.raw.GetLog(snap.Index, &l); !errors.Is(err, raft.ErrLogNotFound) {
+	if err := follower.rawStore.GetLog(snap.Index, &l); !errors.Is(err, raft.ErrLogNotFound) {
 		t.Fatalf("entry %d is still there: %v", snap.Index, err)
 	}
 	again := raft.Log{}
-	must(t, leader.raw.GetLog(snap.Index+1, &again))
+	must(t, leader.rawStore.GetLog(snap.Index+1, &again))
 	send := func(entries ...*raft.Log) (answer raft.AppendEntriesResponse, err error) {
-		q := &raft.AppendEntriesRequest{
+		req := &raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.cfg.ID), Addr: []byte(leader.Addr())},
 			Term:      leader.raft.Load().CurrentTerm(), PrevLogEntry: snap.Index, PrevLogTerm: snap.Term, Entries: entries,
 		}
-		err = leader.trans.AppendEntries(raft.ServerID(follower.cfg.ID), raft.ServerAddress(follower.Addr()), q, &answer)
+		err = leader.trans.AppendEntries(raft.ServerID(follower.cfg.ID), raft.ServerAddress(follower.Addr()), req, &answer)
 		return answer, err
 	}
 	if answer, err := send(&again); err != nil || !answer.Success {
 		t.Errorf("the same entry again: %+v, %v", answer, err)
 	}
-	if _, err := send(&raft.Log{Index: snap.Index + 1, Term: snap.Term, Type: replacedEntry}); !errors.Is(err, errReplaced) {
+	if _, err := send(&raft.Log{Index: snap.Index + 1, Term: snap.Term, Type: placeholderEntry}); !errors.Is(err, errPlaceholderEntry) {
 		t.Errorf("an entry of which only the term is known: %v", err)
 	}
 	for l := c.leader(); l != follower; l = c.leader() {
@@ -350,7 +350,7 @@ func TestSnapshotAndRestore(t *testing.T) {
 		c.propose(fmt.Sprint(i), away)
 	}
 	local.Until(t, "the log no longer begins at 1", func() bool {
-		first, err := c.leader(away).raw.FirstIndex()
+		first, err := c.leader(away).rawStore.FirstIndex()
 		return err == nil && first > 20
 	})
 	c.reopen(away)

@@ -153,8 +153,8 @@ func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *cluster {
 	c.leader()
 	for _, s := range c.servers[1:] { // a leader whose disk stalls may be lost in between
 		local.Until(t, s.cfg.ID+" is a member", func() bool { return c.leader().AddNonvoter(ctx, s.cfg.ID, s.Addr()) == nil })
-		at := c.leader().Status().Commit
-		local.Until(t, s.cfg.ID+" has caught up", func() bool { return s.Status().Applied >= at })
+		addr := c.leader().Status().Commit
+		local.Until(t, s.cfg.ID+" has caught up", func() bool { return s.Status().Applied >= addr })
 		local.Until(t, s.cfg.ID+" has a vote", func() bool { return c.leader().AddVoter(ctx, s.cfg.ID, s.Addr()) == nil })
 	}
 	for _, s := range c.servers {

@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// compactAbove is the size from which raft.db is looked at: the log that the
+	// compactMinSize is the size from which raft.db is looked at: the log that the
 	// profiles keep, of commands of 200 bytes, stays well below.
-	compactAbove = 64 << 20
-	// compactShare: a file of more than so many times what is in it is mostly
+	compactMinSize = 64 << 20
+	// compactRatio: a file of more than so many times what is in it is mostly
 	// holes that a burst has left. bbolt reuses them and never gives them back.
-	compactShare = 4
-	// compactTx bounds what one transaction of the copy holds in memory.
-	compactTx = 1 << 20
+	compactRatio = 4
+	// compactTxSize bounds what one transaction of the copy holds in memory.
+	compactTxSize = 1 << 20
 )
 
-// wantsCompaction tells whether raft.db is much larger than its live bytes.
-func wantsCompaction(dir string, live int64) bool {
+// needsCompaction tells whether raft.db is much larger than its live bytes.
+func needsCompaction(dir string, live int64) bool {
 	info, err := os.Stat(filepath.Join(dir, dbFile))
-	return err == nil && info.Size() > compactAbove && info.Size() > compactShare*live
+	return err == nil && info.Size() > compactMinSize && info.Size() > compactRatio*live
 }
 
 // compactDB replaces raft.db by a copy without holes, as a whole or not at all.
@@ -49,7 +49,7 @@ func compactDB(dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	err = bbolt.Compact(to, from, compactTx)
+	err = bbolt.Compact(to, from, compactTxSize)
 	if err == nil {
 		err = to.Sync()
 	}
@@ -59,5 +59,5 @@ func compactDB(dir string) (err error) {
 	if err := os.Rename(tmp, path); err != nil {
 		return err
 	}
-	return syncFolder(dir)
+	return syncDir(dir)
 }

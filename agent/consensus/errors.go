@@ -28,8 +28,8 @@ var (
 	ErrHasState = errors.New("data folder already belongs to a cluster")
 )
 
-// outcome folds the errors of a Raft future into the ones above.
-func outcome(err error) error {
+// translateError folds the errors of a Raft future into the ones above.
+func translateError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -38,7 +38,7 @@ func outcome(err error) error {
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return fmt.Errorf("%w any more: leadership is being handed over", ErrNotLeader)
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: it took none in %v", ErrBusy, enqueueLimit)
+		return fmt.Errorf("%w: it took none in %v", ErrBusy, enqueueTimeout)
 	default:
 		// ErrLeadershipLost, ErrRaftShutdown, ErrAbortedByRestore and whatever
 		// a store says: the entry may be on a disk from which it comes back.
@@ -46,7 +46,7 @@ func outcome(err error) error {
 	}
 }
 
-// gaveUp is the outcome for a caller that stopped waiting.
-func gaveUp(ctx context.Context) error {
+// canceledError is the outcome for a caller that stopped waiting.
+func canceledError(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", ErrUnknown, context.Cause(ctx))
 }

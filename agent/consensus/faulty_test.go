@@ -8,7 +8,7 @@ import (
 
 // faulty is a real disk whose writes can be made to fail or to hang.
 type faulty struct {
-	disk
+	diskStore
 
 	mu    sync.Mutex
 	err   error
@@ -16,8 +16,8 @@ type faulty struct {
 	wrote []string // what was written, in order
 }
 
-func (f *faulty) wrap(d disk) disk {
-	f.disk = d
+func (f *faulty) wrap(d diskStore) diskStore {
+	f.diskStore = d
 	return f
 }
 
@@ -63,26 +63,26 @@ func (f *faulty) StoreLogs(l []*raft.Log) error {
 	if err := f.before("logs"); err != nil {
 		return err
 	}
-	return f.disk.StoreLogs(l)
+	return f.diskStore.StoreLogs(l)
 }
 
 func (f *faulty) DeleteRange(first, last uint64) error {
 	if err := f.before("delete"); err != nil {
 		return err
 	}
-	return f.disk.DeleteRange(first, last)
+	return f.diskStore.DeleteRange(first, last)
 }
 
 func (f *faulty) Set(k, v []byte) error {
 	if err := f.before(string(k)); err != nil {
 		return err
 	}
-	return f.disk.Set(k, v)
+	return f.diskStore.Set(k, v)
 }
 
 func (f *faulty) SetUint64(k []byte, v uint64) error {
 	if err := f.before(string(k)); err != nil {
 		return err
 	}
-	return f.disk.SetUint64(k, v)
+	return f.diskStore.SetUint64(k, v)
 }

@@ -10,8 +10,8 @@ import (
 // Waits between tries of a write that failed. A disk is not freed faster than a
 // person or a log rotation can; a second is soon enough to notice.
 const (
-	firstRetry = 20 * time.Millisecond
-	lastRetry  = time.Second
+	minRetryDelay = 20 * time.Millisecond
+	maxRetryDelay = time.Second
 )
 
 // fence guards every write on which Raft's promises stand. A write that takes
@@ -21,56 +21,56 @@ const (
 // error for a write that may still land would let Raft go on from a state that
 // the disk does not have (and Raft panics when it cannot save its term).
 type fence struct {
-	stall time.Duration
-	gate  *gate
-	log   *slog.Logger
-	poke  chan struct{} // 1-buffered: fenced or lifted
+	stallLimit time.Duration
+	gate       *connGate
+	log        *slog.Logger
+	changed    chan struct{} // 1-buffered: fenced or lifted
 
 	mu     sync.Mutex
-	faults map[*fault]struct{}
+	faults map[*pendingWrite]struct{}
 	raised chan struct{} // closed while fenced
 	since  time.Time
 	reason string
 	sealed chan struct{} // closed when the node closes
 }
 
-// fault is one write that is late or has failed.
-type fault struct {
+// pendingWrite is one write that is late or has failed.
+type pendingWrite struct {
 	timer *time.Timer // nil once the write has ended
 }
 
-func newFence(stall time.Duration, g *gate, log *slog.Logger) *fence {
+func newFence(stall time.Duration, g *connGate, log *slog.Logger) *fence {
 	return &fence{
-		stall: stall, gate: g, log: log, poke: make(chan struct{}, 1),
-		faults: map[*fault]struct{}{}, raised: make(chan struct{}), sealed: make(chan struct{}),
+		stallLimit: stall, gate: g, log: log, changed: make(chan struct{}, 1),
+		faults: map[*pendingWrite]struct{}{}, raised: make(chan struct{}), sealed: make(chan struct{}),
 	}
 }
 
 // guard runs write until it succeeds. It returns an error only when the fence
 // has been sealed, that is when nothing that follows can leave this process.
-func (f *fence) guard(what string, write func() error) error {
-	w := &fault{}
+func (f *fence) guard(operation string, write func() error) error {
+	w := &pendingWrite{}
 	f.mu.Lock()
-	w.timer = time.AfterFunc(f.stall, func() {
-		f.raise(w, fmt.Sprintf("%s has taken longer than %v", what, f.stall))
+	w.timer = time.AfterFunc(f.stallLimit, func() {
+		f.raise(w, fmt.Sprintf("%s has taken longer than %v", operation, f.stallLimit))
 	})
 	f.mu.Unlock()
 	defer f.lower(w)
-	for wait := firstRetry; ; wait = min(2*wait, lastRetry) {
+	for wait := minRetryDelay; ; wait = min(2*wait, maxRetryDelay) {
 		err := write()
 		if err == nil {
 			return nil
 		}
-		f.raise(w, fmt.Sprintf("%s: %v", what, err))
+		f.raise(w, fmt.Sprintf("%s: %v", operation, err))
 		select {
 		case <-f.sealed:
-			return fmt.Errorf("%s: %w", what, err)
+			return fmt.Errorf("%s: %w", operation, err)
 		case <-time.After(wait):
 		}
 	}
 }
 
-func (f *fence) raise(w *fault, reason string) {
+func (f *fence) raise(w *pendingWrite, reason string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if w.timer == nil { // the write has ended meanwhile
@@ -85,12 +85,12 @@ func (f *fence) raise(w *fault, reason string) {
 	}
 	f.since, f.reason = time.Now(), reason
 	close(f.raised)
-	f.gate.hold()
+	f.gate.block()
 	f.log.Error("fenced: this node takes no part in decisions until its disk takes writes again; free space or replace the disk", "reason", reason)
-	f.wake()
+	f.notifyChanged()
 }
 
-func (f *fence) lower(w *fault) {
+func (f *fence) lower(w *pendingWrite) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w.timer.Stop()
@@ -104,20 +104,20 @@ func (f *fence) lower(w *fault) {
 	}
 	f.log.Info("fence lifted: the disk takes writes again", "reason", f.reason, "after", time.Since(f.since).Round(time.Millisecond))
 	f.raised = make(chan struct{})
-	f.gate.release()
-	f.wake()
+	f.gate.unblock()
+	f.notifyChanged()
 }
 
-func (f *fence) wake() {
+func (f *fence) notifyChanged() {
 	select {
-	case f.poke <- struct{}{}:
+	case f.changed <- struct{}{}:
 	default:
 	}
 }
 
-// up returns a channel that is closed while the fence stands, and until then
+// raisedCh returns a channel that is closed while the fence stands, and until then
 // waits for it.
-func (f *fence) up() <-chan struct{} {
+func (f *fence) raisedCh() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.raised
@@ -133,7 +133,7 @@ func (f *fence) state() (fenced bool, reason string, since time.Time) {
 	return true, f.reason, f.since
 }
 
-func (f *fence) isUp() bool {
+func (f *fence) isRaised() bool {
 	fenced, _, _ := f.state()
 	return fenced
 }
@@ -145,7 +145,7 @@ func (f *fence) seal() {
 	select {
 	case <-f.sealed:
 	default:
-		f.gate.hold()
+		f.gate.block()
 		close(f.sealed)
 	}
 }

@@ -237,7 +237,7 @@ func TestCloseWhileStalled(t *testing.T) {
 	}
 	s.closeErr = nil // the cleanup closes again, which is closing once
 	resume()         // so that nothing is left behind
-	<-s.ended
+	<-s.closed
 }
 
 // hashicorp/raft#661: candidate first, term second.
@@ -245,7 +245,7 @@ func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 	c, disks := faultyCluster(t, 1, nil)
 	s := c.leader()
 	d := disks[s.cfg.ID]
-	stable := &stableStore{disk: d, fence: s.fence}
+	stable := &stableStore{diskStore: d, fence: s.fence}
 	d.mu.Lock()
 	d.wrote = nil
 	d.mu.Unlock()

@@ -37,7 +37,7 @@ func (n *Node) Members() ([]Member, error) {
 	return all, nil
 }
 
-func (n *Node) member(id string) (m Member, ok bool, err error) {
+func (n *Node) findMember(id string) (m Member, ok bool, err error) {
 	all, err := n.Members()
 	if err != nil {
 		return m, false, err
@@ -57,16 +57,16 @@ func (n *Node) member(id string) (m Member, ok bool, err error) {
 // AddNonvoter adds a node that receives the log and has no vote, or moves it to
 // a new address. A voter keeps its vote. Doing it twice is doing it once.
 func (n *Node) AddNonvoter(ctx context.Context, id, addr string) error {
-	return n.add(ctx, id, addr, false)
+	return n.addServer(ctx, id, addr, false)
 }
 
 // AddVoter gives a node its vote, adding it or moving it to a new address when
 // need be. Doing it twice is doing it once.
 func (n *Node) AddVoter(ctx context.Context, id, addr string) error {
-	return n.add(ctx, id, addr, true)
+	return n.addServer(ctx, id, addr, true)
 }
 
-func (n *Node) add(ctx context.Context, id, addr string, voter bool) error {
+func (n *Node) addServer(ctx context.Context, id, addr string, voter bool) error {
 	all, err := n.Members()
 	if err != nil {
 		return err
@@ -81,9 +81,9 @@ func (n *Node) add(ctx context.Context, id, addr string, voter bool) error {
 	}
 	err = n.await(ctx, func(r *raft.Raft) raft.Future {
 		if voter {
-			return r.AddVoter(raft.ServerID(id), raft.ServerAddress(addr), 0, enqueueLimit)
+			return r.AddVoter(raft.ServerID(id), raft.ServerAddress(addr), 0, enqueueTimeout)
 		}
-		return r.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), 0, enqueueLimit)
+		return r.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), 0, enqueueTimeout)
 	})
 	if err != nil {
 		return fmt.Errorf("add node %s: %w", id, err)
@@ -116,7 +116,7 @@ func (n *Node) Remove(ctx context.Context, id string) error {
 		return fmt.Errorf("%w: %s is the last voter; a cluster without one can decide nothing", ErrMember, id)
 	}
 	err = n.await(ctx, func(r *raft.Raft) raft.Future {
-		return r.RemoveServer(raft.ServerID(id), 0, enqueueLimit)
+		return r.RemoveServer(raft.ServerID(id), 0, enqueueTimeout)
 	})
 	if err != nil {
 		return fmt.Errorf("remove node %s: %w", id, err)

@@ -2,14 +2,14 @@ package consensus
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metrics are gauges read from the node when they are scraped.
-type metrics struct {
-	registry prometheus.Registerer
-	all      []prometheus.Collector
+// nodeMetrics are gauges read from the node when they are scraped.
+type nodeMetrics struct {
+	registry   prometheus.Registerer
+	collectors []prometheus.Collector
 }
 
-func newMetrics(n *Node) *metrics {
-	m := &metrics{registry: n.cfg.Registry}
+func newMetrics(n *Node) *nodeMetrics {
+	m := &nodeMetrics{registry: n.cfg.Registry}
 	if m.registry == nil {
 		return m
 	}
@@ -19,7 +19,7 @@ func newMetrics(n *Node) *metrics {
 			n.log.Warn("register metric", "name", name, "reason", err)
 			return
 		}
-		m.all = append(m.all, c)
+		m.collectors = append(m.collectors, c)
 	}
 	flag := func(b bool) float64 {
 		if b {
@@ -31,16 +31,16 @@ func newMetrics(n *Node) *metrics {
 	gauge("commit_index", "Newest index known to be committed.", func() float64 { return float64(n.raft.Load().CommitIndex()) })
 	gauge("applied_index", "Newest index handed to the state machine.", func() float64 { return float64(n.raft.Load().AppliedIndex()) })
 	gauge("leader", "1 while this node leads.", func() float64 { return flag(n.leading.Load()) })
-	gauge("fenced", "1 while the disk does not take writes and this node takes no part.", func() float64 { return flag(n.fence.isUp()) })
-	gauge("append_p999_seconds", "99.9th percentile of the newest appends to raft.db.", func() float64 { return n.pace.p999().Seconds() })
-	gauge("snapshots", "Snapshots in the data folder: two, or three while one is made.", func() float64 { count, _ := snapshotsIn(n.cfg.Dir); return float64(count) })
-	gauge("snapshot_bytes", "Size of the snapshots in the data folder.", func() float64 { _, size := snapshotsIn(n.cfg.Dir); return float64(size) })
+	gauge("fenced", "1 while the disk does not take writes and this node takes no part.", func() float64 { return flag(n.fence.isRaised()) })
+	gauge("append_p999_seconds", "99.9th percentile of the newest appends to raft.db.", func() float64 { return n.latency.p999().Seconds() })
+	gauge("snapshots", "Snapshots in the data folder: two, or three while one is made.", func() float64 { count, _ := snapshotUsage(n.cfg.Dir); return float64(count) })
+	gauge("snapshot_bytes", "Size of the snapshots in the data folder.", func() float64 { _, size := snapshotUsage(n.cfg.Dir); return float64(size) })
 	gauge("db_bytes", "Size of raft.db, which never shrinks.", func() float64 { return float64(n.Status().DBBytes) })
 	return m
 }
 
-func (m *metrics) close() {
-	for _, c := range m.all {
+func (m *nodeMetrics) close() {
+	for _, c := range m.collectors {
 		m.registry.Unregister(c)
 	}
 }

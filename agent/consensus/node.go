@@ -30,15 +30,15 @@ import (
 
 const (
 	// MaxCommand is the largest command: 64 KiB keeps a full append message of
-	// maxAppend entries below 32 MiB.
+	// maxAppendEntries entries below 32 MiB.
 	MaxCommand = 64 << 10
-	// maxAppend is how many entries share one message and one fsync: with it,
+	// maxAppendEntries is how many entries share one message and one fsync: with it,
 	// 256 concurrent proposers reached 27,000 commands a second on two cores.
-	maxAppend = 512
-	// logCache is how many entries stay in memory for followers that are close.
-	logCache = 1024
-	// closeDrain bounds how long Close waits for proposals that are under way.
-	closeDrain = 2 * time.Second
+	maxAppendEntries = 512
+	// logCacheSize is how many entries stay in memory for followers that are close.
+	logCacheSize = 1024
+	// closeDrainTimeout bounds how long Close waits for proposals that are under way.
+	closeDrainTimeout = 2 * time.Second
 )
 
 // Config is what a node needs to know.
@@ -54,41 +54,41 @@ type Config struct {
 	Logger     *slog.Logger
 	Registry   prometheus.Registerer // nil: no metrics
 
-	wrapDisk func(disk) disk // tests put a disk with faults here
+	wrapDisk func(diskStore) diskStore // tests put a disk with faults here
 }
 
 // Node is this node's part of the cluster's log.
 type Node struct {
-	cfg     Config
-	log     *slog.Logger
-	hclog   *hclogger
-	machine *machine
-	bolt    *raftboltdb.BoltStore
-	raw     disk // bolt, or the tests' disk around it
-	logs    raft.LogStore
-	stable  raft.StableStore
-	snaps   *snapshots
-	gate    *gate
-	fence   *fence
-	pace    *pace
-	trans   transport
-	beats   beats
-	metrics *metrics
+	cfg      Config
+	log      *slog.Logger
+	raftLog  *raftLogger
+	fsm      *fsmAdapter
+	bolt     *raftboltdb.BoltStore
+	rawStore diskStore // bolt, or the tests' disk around it
+	logs     raft.LogStore
+	stable   raft.StableStore
+	snaps    *snapshotStore
+	gate     *connGate
+	fence    *fence
+	latency  *diskLatency
+	trans    transport
+	commits  commitNotifier
+	metrics  *nodeMetrics
 
-	raft     atomic.Pointer[run]
-	inflight inflight
+	raft     atomic.Pointer[raftInstance]
+	inflight inflightRequests
 
 	leadership chan bool // 1-buffered, the newest wins
 	leading    atomic.Bool
-	watching   watcher
-	jobs       chan job
-	exchange   sync.RWMutex // held while Forget exchanges the stores
+	monitor    monitorState
+	jobs       chan monitorJob
+	storesMu   sync.RWMutex // held while Forget exchanges the stores
 
-	closing   sync.Once
-	closeErr  error
-	stopWatch context.CancelFunc
-	watched   chan struct{}
-	ended     chan struct{} // closed when nothing of the node runs any more
+	closeOnce   sync.Once
+	closeErr    error
+	stopMonitor context.CancelFunc
+	monitorDone chan struct{}
+	closed      chan struct{} // closed when nothing of the node runs any more
 }
 
 // Open verifies the folder, restores the state and starts. It refuses a damaged
@@ -105,13 +105,13 @@ func Open(cfg Config, m Machine) (_ *Node, err error) {
 		return nil, errors.New("open raft: ID, Dir and Timings are required; take Timings from Profile")
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), machine: &machine{Machine: m},
-		pace: &pace{}, leadership: make(chan bool, 1), watched: make(chan struct{}), ended: make(chan struct{}),
-		jobs: make(chan job),
+		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), fsm: &fsmAdapter{Machine: m},
+		latency: &diskLatency{}, leadership: make(chan bool, 1), monitorDone: make(chan struct{}), closed: make(chan struct{}),
+		jobs: make(chan monitorJob),
 	}
 	n.inflight.init()
-	n.hclog = newHCLogger(n.log)
-	if err := n.openFolder(); err != nil {
+	n.raftLog = newRaftLogger(n.log)
+	if err := n.openDataDir(); err != nil {
 		return nil, fmt.Errorf("open raft store: %w", err)
 	}
 	defer func() {
@@ -125,32 +125,32 @@ func Open(cfg Config, m Machine) (_ *Node, err error) {
 			return nil, err
 		}
 	}
-	n.raw = n.bolt
+	n.rawStore = n.bolt
 	if cfg.wrapDisk != nil {
-		n.raw = cfg.wrapDisk(n.bolt)
+		n.rawStore = cfg.wrapDisk(n.bolt)
 	}
-	n.gate = newGate(layer)
+	n.gate = newConnGate(layer)
 	n.fence = newFence(cfg.StallLimit, n.gate, n.log)
-	if err := n.layStores(); err != nil {
+	if err := n.wrapStores(); err != nil {
 		return nil, errors.Join(err, n.gate.Close())
 	}
-	n.trans = transport{beats: &n.beats, committed: n.committed, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: n.gate, MaxPool: poolSize, Timeout: cfg.Timings.RPC, Logger: n.hclog.as("transport"),
+	n.trans = transport{commits: &n.commits, commitIndex: n.commitIndexInTerm, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: n.gate, MaxPool: poolSize, Timeout: cfg.Timings.RPC, Logger: n.raftLog.named("transport"),
 		MaxRPCsInFlight: 1, // no pipeline: it can wedge for ever (hashicorp/raft#612)
 	})}
 	if err := n.start(); err != nil {
 		return nil, errors.Join(err, n.trans.NetworkTransport.Close())
 	}
-	n.pace.probe(n.raw)
+	n.latency.probe(n.rawStore)
 	n.metrics = newMetrics(n)
 	ctx, cancel := context.WithCancel(context.Background())
-	n.stopWatch = cancel
-	go n.watch(ctx)
+	n.stopMonitor = cancel
+	go n.runMonitor(ctx)
 	return n, nil
 }
 
-// openFolder verifies everything before it opens anything for writing.
-func (n *Node) openFolder() error {
+// openDataDir verifies everything before it opens anything for writing.
+func (n *Node) openDataDir() error {
 	if err := os.MkdirAll(n.cfg.Dir, 0o700); err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (n *Node) openFolder() error {
 	path := filepath.Join(n.cfg.Dir, dbFile)
 	switch _, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist) && snap != nil:
-		return damaged(path, "it is missing, but snapshot %s is there", snap.ID)
+		return corruptError(path, "it is missing, but snapshot %s is there", snap.ID)
 	case errors.Is(err, fs.ErrNotExist):
 		if err := createDB(n.cfg.Dir); err != nil {
 			return err
@@ -174,11 +174,11 @@ func (n *Node) openFolder() error {
 		return err
 	}
 	if snap != nil {
-		if err := restoreInto(n.machine, n.cfg.Dir, snap); err != nil {
+		if err := restoreInto(n.fsm, n.cfg.Dir, snap); err != nil {
 			return err
 		}
 	}
-	if wantsCompaction(n.cfg.Dir, live) {
+	if needsCompaction(n.cfg.Dir, live) {
 		if err := compactDB(n.cfg.Dir); err != nil {
 			n.log.Warn("raft.db stays as large as it is", "reason", err)
 		}
@@ -186,7 +186,7 @@ func (n *Node) openFolder() error {
 	if n.bolt, err = openDB(n.cfg.Dir); err != nil {
 		return err
 	}
-	if n.snaps, err = openSnapshots(n.cfg.Dir, n.hclog); err == nil {
+	if n.snaps, err = openSnapshots(n.cfg.Dir, n.raftLog); err == nil {
 		_, err = dropConflict(n.bolt, snap)
 	}
 	if err != nil {
@@ -195,10 +195,10 @@ func (n *Node) openFolder() error {
 	return nil
 }
 
-// committed is the newest entry that a majority has, as the leader of a term knows it, and 0 once
+// commitIndexInTerm is the newest entry that a majority has, as the leader of a term knows it, and 0 once
 // that term is over. The term is read last: an index that came with a later one is another
 // leader's, and says nothing of the entries that this one has sent.
-func (n *Node) committed(term uint64) uint64 {
+func (n *Node) commitIndexInTerm(term uint64) uint64 {
 	r := n.raft.Load()
 	if r == nil {
 		return 0
@@ -209,19 +209,19 @@ func (n *Node) committed(term uint64) uint64 {
 	return 0
 }
 
-// layStores puts fence, timing and cache around the disk.
-func (n *Node) layStores() error {
-	n.stable = &stableStore{disk: n.raw, fence: n.fence}
+// wrapStores puts fence, timing and cache around the disk.
+func (n *Node) wrapStores() error {
+	n.stable = &stableStore{diskStore: n.rawStore, fence: n.fence}
 	var err error
-	if n.logs, err = raft.NewLogCache(logCache, &logStore{disk: n.raw, fence: n.fence, pace: n.pace, replaced: n.replaced}); err != nil {
+	if n.logs, err = raft.NewLogCache(logCacheSize, &logStore{diskStore: n.rawStore, fence: n.fence, latency: n.latency, snapshotTerm: n.snapshotTerm}); err != nil {
 		return fmt.Errorf("open raft store: %w", err)
 	}
 	return nil
 }
 
-// replaced is the term of the entry at index, if the newest snapshot ends with it and is
+// snapshotTerm is the term of the entry at index, if the newest snapshot ends with it and is
 // applied. A leader is not told: it sends the snapshot to who lacks that entry.
-func (n *Node) replaced(index uint64) (term uint64, ok bool) {
+func (n *Node) snapshotTerm(index uint64) (term uint64, ok bool) {
 	r := n.raft.Load()
 	if r == nil || r.State() == raft.Leader || r.AppliedIndex() < index {
 		return 0, false
@@ -235,12 +235,12 @@ func (n *Node) replaced(index uint64) (term uint64, ok bool) {
 
 // start runs Raft on the stores. The machine already holds the newest snapshot.
 func (n *Node) start() error {
-	r, err := raft.NewRaft(n.raftConfig(), n.machine, n.logs, n.stable, n.snaps, n.trans)
+	r, err := raft.NewRaft(n.raftConfig(), n.fsm, n.logs, n.stable, n.snaps, n.trans)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	n.raft.Store(&run{Raft: r, over: make(chan struct{})})
-	n.watching.observe(r)
+	n.raft.Store(&raftInstance{Raft: r, stopped: make(chan struct{})})
+	n.monitor.observe(r)
 	return nil
 }
 
@@ -251,13 +251,13 @@ func (n *Node) raftConfig() *raft.Config {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.Heartbeat, t.Election, t.LeaderLease
 	c.CommitTimeout = t.Commit
 	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = t.SnapshotInterval, t.SnapshotThreshold, t.TrailingLogs
-	c.MaxAppendEntries, c.BatchApplyCh = maxAppend, true
+	c.MaxAppendEntries, c.BatchApplyCh = maxAppendEntries, true
 	// A node that is removed must go on serving and say so: it becomes a
 	// follower that is in no configuration and starts no election.
 	c.ShutdownOnRemove = false
 	c.NoSnapshotRestoreOnStart = true // restored already, by openFolder or restart
 	c.NoLegacyTelemetry = true
-	c.Logger = n.hclog.as("raft")
+	c.Logger = n.raftLog.named("raft")
 	return c
 }
 
@@ -266,9 +266,9 @@ func (n *Node) Addr() string { return string(n.trans.LocalAddr()) }
 
 // HasState reports whether this node belongs to a cluster, or has heard of one.
 func (n *Node) HasState() bool {
-	n.exchange.RLock()
-	defer n.exchange.RUnlock()
-	has, err := raft.HasExistingState(n.raw, n.raw, n.snaps)
+	n.storesMu.RLock()
+	defer n.storesMu.RUnlock()
+	has, err := raft.HasExistingState(n.rawStore, n.rawStore, n.snaps)
 	return has || err != nil
 }
 
@@ -297,24 +297,24 @@ func (n *Node) Bootstrap(ctx context.Context) error {
 // ends: a write that hangs in the kernel cannot be recalled. It does not hand
 // leadership over; Transfer does. Closing twice is closing once.
 func (n *Node) Close(ctx context.Context) error {
-	n.closing.Do(func() { n.closeErr = n.close(ctx) })
+	n.closeOnce.Do(func() { n.closeErr = n.close(ctx) })
 	return n.closeErr
 }
 
 func (n *Node) close(ctx context.Context) error {
 	n.metrics.close()
-	if n.fence.isUp() {
+	if n.fence.isRaised() {
 		n.fence.seal() // nothing under way can end before
 	}
-	drain, cancel := context.WithTimeout(ctx, closeDrain)
+	drain, cancel := context.WithTimeout(ctx, closeDrainTimeout)
 	n.inflight.close(drain)
 	cancel()
 	n.fence.seal()
-	n.stopWatch()
+	n.stopMonitor()
 	done := make(chan error, 1)
 	go func() {
-		defer close(n.ended)
-		<-n.watched
+		defer close(n.closed)
+		<-n.monitorDone
 		err := n.raft.Load().shutDown()
 		err = errors.Join(err, n.trans.NetworkTransport.Close())
 		done <- errors.Join(err, n.bolt.Close())

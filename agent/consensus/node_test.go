@@ -114,13 +114,13 @@ func TestProposeHonoursContext(t *testing.T) {
 func TestLostLeadershipIsUnknown(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	old := c.leader()
-	old.gate.hold()
+	old.gate.block()
 	_, _, err := old.Propose(within(t, patience), []byte("perhaps"))
 	if !errors.Is(err, ErrUnknown) {
 		t.Fatalf("got %v, want ErrUnknown", err)
 	}
 	c.propose("sure", old)
-	old.gate.release()
+	old.gate.unblock()
 	c.agree("sure")
 	if old.list.has("perhaps") {
 		t.Fatal("an entry that no other node had is applied after another leader's")

@@ -51,27 +51,27 @@ func TestSlowDiskIsSaid(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	s := c.leader()
 	// The watching goroutine must not look meanwhile.
-	s.stopWatch()
-	<-s.watched
-	for range paceSamples {
-		s.pace.observe(time.Millisecond)
+	s.stopMonitor()
+	<-s.monitorDone
+	for range latencySamples {
+		s.latency.observe(time.Millisecond)
 	}
-	s.pace.observe(time.Second)
-	s.checkPace()
-	if got := s.pace.p999(); got != time.Millisecond {
-		t.Errorf("one slow write in %d makes the 99.9th percentile %v", paceSamples, got)
+	s.latency.observe(time.Second)
+	s.checkDiskLatency()
+	if got := s.latency.p999(); got != time.Millisecond {
+		t.Errorf("one slow write in %d makes the 99.9th percentile %v", latencySamples, got)
 	}
 	for range 5 {
-		s.pace.observe(lan(t).Heartbeat)
+		s.latency.observe(lan(t).Heartbeat)
 	}
-	s.checkPace()
+	s.checkDiskLatency()
 	if i := s.Status().Impaired; len(i) != 1 || i[0].What != "slow disk" || !strings.Contains(i[0].Reason, "300ms") {
 		t.Errorf("impaired %+v", i)
 	}
-	for range paceSamples {
-		s.pace.observe(time.Millisecond)
+	for range latencySamples {
+		s.latency.observe(time.Millisecond)
 	}
-	s.checkPace()
+	s.checkDiskLatency()
 	if i := s.Status().Impaired; len(i) != 0 {
 		t.Errorf("still impaired %+v", i)
 	}
@@ -81,11 +81,11 @@ func TestSlowDiskIsSaid(t *testing.T) {
 func TestTrailingLogsFollowTheRate(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	s := c.leader()
-	s.stopWatch()
-	<-s.watched
+	s.stopMonitor()
+	<-s.monitorDone
 	index := s.raft.Load().LastIndex()
 	now := time.Now()
-	w := &s.watching
+	w := &s.monitor
 	w.rateIndex, w.rateAt = index-1, now.Add(-time.Second) // one in a second: far less than the profile's
 	s.checkTrailing(now)
 	if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != lan(t).TrailingLogs {
@@ -93,7 +93,7 @@ func TestTrailingLogsFollowTheRate(t *testing.T) {
 	}
 	w.rateIndex, w.rateAt = index-1, now.Add(-time.Millisecond) // a thousand a second
 	s.checkTrailing(now)
-	if got, want := s.raft.Load().ReloadableConfig().TrailingLogs, uint64(1000*trailingTime/time.Second); got != want {
+	if got, want := s.raft.Load().ReloadableConfig().TrailingLogs, uint64(1000*trailingWindow/time.Second); got != want {
 		t.Errorf("%d kept, want %d", got, want)
 	}
 	w.rateIndex, w.rateAt = index-1, now.Add(-time.Microsecond)
@@ -103,15 +103,15 @@ func TestTrailingLogsFollowTheRate(t *testing.T) {
 	}
 	for want := uint64(maxTrailing); want > lan(t).TrailingLogs; want /= 2 { // nothing comes any more
 		if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != want {
-			t.Fatalf("%d kept, want %d: it halves each %s", got, want, trailingTime)
+			t.Fatalf("%d kept, want %d: it halves each %s", got, want, trailingWindow)
 		}
-		for range trailingTime/slowInterval + 1 {
-			now = now.Add(slowInterval)
+		for range trailingWindow/slowCheckInterval + 1 {
+			now = now.Add(slowCheckInterval)
 			s.checkTrailing(now)
 		}
 	}
-	for range 2 * trailingTime / slowInterval {
-		now = now.Add(slowInterval)
+	for range 2 * trailingWindow / slowCheckInterval {
+		now = now.Add(slowCheckInterval)
 		s.checkTrailing(now)
 	}
 	if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != lan(t).TrailingLogs {
@@ -123,7 +123,7 @@ func TestTrailingLogsFollowTheRate(t *testing.T) {
 // twice, and no snapshot is taken in between.
 func TestMachineSkipsWhatItHas(t *testing.T) {
 	l := &list{}
-	m := &machine{Machine: l}
+	m := &fsmAdapter{Machine: l}
 	for i := uint64(1); i <= 3; i++ {
 		m.Apply(&raft.Log{Index: i, Term: 1, Data: []byte("x")})
 	}
@@ -147,8 +147,8 @@ func TestMachineSkipsWhatItHas(t *testing.T) {
 
 func TestWarningsAreSaidOnce(t *testing.T) {
 	var out bytes.Buffer
-	h := newHCLogger(slog.New(slog.NewTextHandler(&out, nil)))
-	l := h.as("raft")
+	h := newRaftLogger(slog.New(slog.NewTextHandler(&out, nil)))
+	l := h.named("raft")
 	for range 50 {
 		l.Error("failed to heartbeat to", "peer", "n2", "backoff time", time.Second)
 		l.Error("failed to heartbeat to", "peer", "n3", "servers", hclog.Fmt("%d of %d", 1, 2))
@@ -158,13 +158,13 @@ func TestWarningsAreSaidOnce(t *testing.T) {
 	if len(lines) != 2 || !strings.Contains(lines[1], "1 of 2") || !strings.Contains(lines[0], "level=WARN") {
 		t.Fatalf("logged %q", lines)
 	}
-	if n, ok := h.fresh("failed to heartbeat to n2", time.Now().Add(2*repeatAfter)); !ok || n != 49 {
+	if n, ok := h.shouldLog("failed to heartbeat to n2", time.Now().Add(2*repeatInterval)); !ok || n != 49 {
 		t.Errorf("after a minute: %d, %v", n, ok)
 	}
-	for i := range 3 * maxRepeats {
-		h.fresh(fmt.Sprint(i), time.Now())
+	for i := range 3 * maxTrackedWarnings {
+		h.shouldLog(fmt.Sprint(i), time.Now())
 	}
-	if len(h.seen) > maxRepeats {
+	if len(h.seen) > maxTrackedWarnings {
 		t.Errorf("%d warnings remembered", len(h.seen))
 	}
 }
@@ -172,7 +172,7 @@ func TestWarningsAreSaidOnce(t *testing.T) {
 // TestNoWarningOfABeginning: a node that waits for its cluster is as it should be.
 func TestNoWarningOfABeginning(t *testing.T) {
 	var out bytes.Buffer
-	l := newHCLogger(slog.New(slog.NewTextHandler(&out, nil))).as("raft")
+	l := newRaftLogger(slog.New(slog.NewTextHandler(&out, nil))).named("raft")
 	l.Warn("no known peers, aborting election")
 	l.Warn("appendEntries rejected, sending older logs", "peer", "n2", "next", 1)
 	l.Warn("failed to get previous log", "previous-index", 10, "last-index", 0)
@@ -208,7 +208,7 @@ func TestOpenRefuses(t *testing.T) {
 }
 
 func TestQueueHasALimit(t *testing.T) {
-	var i inflight
+	var i inflightRequests
 	i.init()
 	for range maxInflight {
 		must(t, i.enter())

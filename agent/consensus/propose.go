@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// enqueueLimit bounds how long a proposal waits to be taken by the leader's
+	// enqueueTimeout bounds how long a proposal waits to be taken by the leader's
 	// main loop; beyond it the loop is stuck or hopelessly behind.
-	enqueueLimit = 2 * time.Second
+	enqueueTimeout = 2 * time.Second
 	// maxInflight bounds the proposals under way: half a second's worth at the
 	// measured 12,000 a second of small batches.
 	maxInflight = 8192
@@ -33,13 +33,13 @@ func (n *Node) Propose(ctx context.Context, data []byte) (result any, index uint
 	}
 	var f raft.ApplyFuture
 	err = n.await(ctx, func(r *raft.Raft) raft.Future {
-		f = r.Apply(data, enqueueLimit)
+		f = r.Apply(data, enqueueTimeout)
 		return f
 	})
 	if err != nil {
 		return nil, 0, err
 	}
-	if n.beats.after(time.Now()) {
+	if n.commits.recordCommit(time.Now()) {
 		n.raft.Load().VerifyLeader() // sends heartbeats, which carry the news; nobody waits for its answer
 	}
 	if refusal, ok := f.Response().(error); ok {
@@ -52,7 +52,7 @@ func (n *Node) Propose(ctx context.Context, data []byte) (result any, index uint
 // A new leader calls it before it trusts its state: leadership is announced
 // before the log of earlier terms has been applied.
 func (n *Node) Barrier(ctx context.Context) error {
-	if err := n.await(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(enqueueLimit) }); err != nil {
+	if err := n.await(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(enqueueTimeout) }); err != nil {
 		return fmt.Errorf("barrier: %w", err)
 	}
 	return nil
@@ -62,7 +62,7 @@ func (n *Node) Barrier(ctx context.Context) error {
 // fence, whichever is first. start is called on another goroutine; what it sets
 // may be read when await returns nil.
 func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) error {
-	raised := n.fence.up()
+	raised := n.fence.raisedCh()
 	select {
 	case <-raised:
 		_, reason, _ := n.fence.state()
@@ -76,33 +76,33 @@ func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) er
 	go func() {
 		defer n.inflight.leave()
 		r := n.raft.Load()
-		err := r.answer(start(r.Raft))
-		n.watching.transfer.note(err)
+		err := r.wait(start(r.Raft))
+		n.monitor.transfer.record(err)
 		done <- err
 	}()
 	select {
 	case err := <-done:
-		return outcome(err)
+		return translateError(err)
 	case <-raised:
 		// Not ErrFenced too: that one is definite.
 		return fmt.Errorf("%w: the node was fenced meanwhile", ErrUnknown)
 	case <-ctx.Done():
-		return gaveUp(ctx)
+		return canceledError(ctx)
 	}
 }
 
-// inflight counts requests under way, so that Close can wait for them: Raft
+// inflightRequests counts requests under way, so that Close can wait for them: Raft
 // forgets what stands in its queue when it shuts down.
-type inflight struct {
+type inflightRequests struct {
 	mu     sync.Mutex
 	n      int
 	closed bool
 	idle   chan struct{} // closed when closed and n is 0
 }
 
-func (i *inflight) init() { i.idle = make(chan struct{}) }
+func (i *inflightRequests) init() { i.idle = make(chan struct{}) }
 
-func (i *inflight) enter() error {
+func (i *inflightRequests) enter() error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.closed {
@@ -115,7 +115,7 @@ func (i *inflight) enter() error {
 	return nil
 }
 
-func (i *inflight) leave() {
+func (i *inflightRequests) leave() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.n--
@@ -125,7 +125,7 @@ func (i *inflight) leave() {
 }
 
 // close refuses new requests and waits for the others until ctx ends.
-func (i *inflight) close(ctx context.Context) {
+func (i *inflightRequests) close(ctx context.Context) {
 	i.mu.Lock()
 	i.closed = true
 	if i.n == 0 {

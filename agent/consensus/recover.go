@@ -12,19 +12,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// job is work on Raft itself, which only the watching goroutine stops and starts.
-type job struct {
-	do   func() error
+// monitorJob is work on Raft itself, which only the watching goroutine stops and starts.
+type monitorJob struct {
+	run  func() error
 	done chan error // 1-buffered
 }
 
-// atWatch has the watching goroutine run f, and waits for its end. Where ctx ends before
+// runOnMonitor has the watching goroutine run f, and waits for its end. Where ctx ends before
 // f is taken on, f does not run.
-func (n *Node) atWatch(ctx context.Context, f func() error) error {
-	j := job{do: f, done: make(chan error, 1)}
+func (n *Node) runOnMonitor(ctx context.Context, f func() error) error {
+	j := monitorJob{run: f, done: make(chan error, 1)}
 	select {
 	case n.jobs <- j:
-	case <-n.watched:
+	case <-n.monitorDone:
 		return ErrClosed
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -32,7 +32,7 @@ func (n *Node) atWatch(ctx context.Context, f func() error) error {
 	select {
 	case err := <-j.done:
 		return err
-	case <-n.watched:
+	case <-n.monitorDone:
 		return ErrClosed
 	}
 }
@@ -58,30 +58,30 @@ func (n *Node) Holds() (term, index uint64) {
 //
 // It must be called on one node of a cluster only. The others must Forget before they
 // are heard again.
-func (n *Node) Recover(ctx context.Context, scratch Machine, before func()) error {
-	err := n.atWatch(ctx, func() error {
-		n.gate.hold()
-		defer n.gate.release()
-		if err := n.halt("it is recovered"); err != nil {
+func (n *Node) Recover(ctx context.Context, scratch Machine, onRecovered func()) error {
+	err := n.runOnMonitor(ctx, func() error {
+		n.gate.block()
+		defer n.gate.unblock()
+		if err := n.stopRaft("it is recovered"); err != nil {
 			return err
 		}
 		last := n.raft.Load().LastIndex()
 		c := n.raftConfig()
 		c.NoSnapshotRestoreOnStart = false // scratch knows nothing yet
-		err := n.layStores()
+		err := n.wrapStores()
 		if err == nil {
 			// Every entry is wanted here, whatever the newest snapshot holds: where that
 			// can not be read, an older one is taken.
-			whole := &logStore{disk: n.raw, fence: n.fence, pace: n.pace, replaced: func(uint64) (uint64, bool) { return 0, false }}
-			err = raft.RecoverCluster(c, &machine{Machine: scratch}, whole, n.stable, n.snaps, n.trans, raft.Configuration{Servers: []raft.Server{{
+			fullLog := &logStore{diskStore: n.rawStore, fence: n.fence, latency: n.latency, snapshotTerm: func(uint64) (uint64, bool) { return 0, false }}
+			err = raft.RecoverCluster(c, &fsmAdapter{Machine: scratch}, fullLog, n.stable, n.snaps, n.trans, raft.Configuration{Servers: []raft.Server{{
 				Suffrage: raft.Voter, ID: raft.ServerID(n.cfg.ID), Address: n.trans.LocalAddr(),
 			}}})
 		}
 		if err != nil && !n.recoveredFrom(last) {
-			return errors.Join(err, n.startAgain("it could not be recovered"))
+			return errors.Join(err, n.resumeRaft("it could not be recovered"))
 		}
-		before()
-		return errors.Join(err, n.startAgain("recovered: this node was made the only voter"))
+		onRecovered()
+		return errors.Join(err, n.resumeRaft("recovered: this node was made the only voter"))
 	})
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
@@ -101,33 +101,33 @@ func (n *Node) recoveredFrom(last uint64) bool {
 // Forget sets the log, the votes and the snapshots aside, into a folder whose path it
 // returns, and starts empty: a node in no cluster, which a leader may add. Readers
 // of the Machine see its last state until that leader sends another.
-func (n *Node) Forget(ctx context.Context) (aside string, err error) {
-	err = n.atWatch(ctx, func() error {
-		n.gate.hold()
-		defer n.gate.release()
-		if err := n.halt("it forgets its log"); err != nil {
+func (n *Node) Forget(ctx context.Context) (backupDir string, err error) {
+	err = n.runOnMonitor(ctx, func() error {
+		n.gate.block()
+		defer n.gate.unblock()
+		if err := n.stopRaft("it forgets its log"); err != nil {
 			return err
 		}
-		err := n.setAside(&aside)
-		return errors.Join(err, n.startAgain("its log was set aside in "+aside))
+		err := n.moveStoresAside(&backupDir)
+		return errors.Join(err, n.resumeRaft("its log was set aside in "+backupDir))
 	})
 	if err != nil {
-		return aside, fmt.Errorf("forget the log: %w", err)
+		return backupDir, fmt.Errorf("forget the log: %w", err)
 	}
-	return aside, nil
+	return backupDir, nil
 }
 
 // Exclude shuts this node's Raft connections until Include: the cluster goes on without
 // it. It does so once, and says whether it was this time.
 func (n *Node) Exclude(reason string) bool {
-	w := &n.watching
+	w := &n.monitor
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.excluded != nil {
 		return false
 	}
 	w.excluded = &Impairment{What: "excluded", Reason: reason, Since: time.Now()}
-	n.gate.hold()
+	n.gate.block()
 	n.log.Error("excluded: this node takes no part in decisions any more", "reason", reason)
 	return true
 }
@@ -135,27 +135,27 @@ func (n *Node) Exclude(reason string) bool {
 // Include takes Exclude back. The node must have forgotten its log since, or have been
 // recovered: what it was excluded for must not be heard.
 func (n *Node) Include(reason string) {
-	w := &n.watching
+	w := &n.monitor
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.excluded != nil {
 		w.excluded = nil
-		n.gate.release()
+		n.gate.unblock()
 		n.log.Info("no longer excluded: this node takes part in decisions again", "reason", reason)
 	}
 }
 
-func (n *Node) halt(why string) error {
-	if n.fence.isUp() {
+func (n *Node) stopRaft(reason string) error {
+	if n.fence.isRaised() {
 		_, reason, _ := n.fence.state()
 		return fmt.Errorf("%w (%s)", ErrFenced, reason)
 	}
-	w := &n.watching
-	if w.stopped == "" {
-		n.log.Warn("stopping raft inside the process", "reason", why)
-		w.raftLeads, w.latched = false, false
-		w.hearAgain()
-		n.announce(false)
+	w := &n.monitor
+	if w.stopReason == "" {
+		n.log.Warn("stopping raft inside the process", "reason", reason)
+		w.raftIsLeader, w.needsConfirmation = false, false
+		w.clearUnreachable()
+		n.publishLeadership(false)
 		if err := n.raft.Load().shutDown(); err != nil {
 			n.log.Warn("stop raft", "reason", err)
 		}
@@ -163,24 +163,24 @@ func (n *Node) halt(why string) error {
 	return nil
 }
 
-// startAgain starts Raft on what the disk now has; where it can not, watch tries on.
-func (n *Node) startAgain(why string) error {
-	w := &n.watching
-	if err := n.freshStart(); err != nil {
-		w.stopped = why
+// resumeRaft starts Raft on what the disk now has; where it can not, watch tries on.
+func (n *Node) resumeRaft(reason string) error {
+	w := &n.monitor
+	if err := n.startFromDisk(); err != nil {
+		w.stopReason = reason
 		return err
 	}
-	w.stopped = ""
-	w.transfer.note(nil)
+	w.stopReason = ""
+	w.transfer.record(nil)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.cure = &Impairment{What: "restarted", Reason: why, Since: time.Now()}
+	w.lastRestart = &Impairment{What: "restarted", Reason: reason, Since: time.Now()}
 	return nil
 }
 
-func (n *Node) setAside(aside *string) error {
-	n.exchange.Lock()
-	defer n.exchange.Unlock()
+func (n *Node) moveStoresAside(backupDir *string) error {
+	n.storesMu.Lock()
+	defer n.storesMu.Unlock()
 	if err := n.bolt.Close(); err != nil {
 		return err
 	}
@@ -188,8 +188,8 @@ func (n *Node) setAside(aside *string) error {
 	if err != nil {
 		return errors.Join(err, n.reopen())
 	}
-	*aside = to
-	names := []string{dbFile, snapshotFolder}
+	*backupDir = to
+	names := []string{dbFile, snapshotDir}
 	for i, name := range names {
 		if err := os.Rename(filepath.Join(n.cfg.Dir, name), filepath.Join(to, name)); err != nil {
 			for _, moved := range names[:i] { // half of it is no log
@@ -198,7 +198,7 @@ func (n *Node) setAside(aside *string) error {
 			return errors.Join(err, n.reopen())
 		}
 	}
-	if err := errors.Join(syncFolder(to), createDB(n.cfg.Dir)); err != nil {
+	if err := errors.Join(syncDir(to), createDB(n.cfg.Dir)); err != nil {
 		return err
 	}
 	return n.reopen()
@@ -209,12 +209,12 @@ func (n *Node) reopen() (err error) {
 	if n.bolt, err = openDB(n.cfg.Dir); err != nil {
 		return err
 	}
-	n.raw = n.bolt
+	n.rawStore = n.bolt
 	if n.cfg.wrapDisk != nil {
-		n.raw = n.cfg.wrapDisk(n.bolt)
+		n.rawStore = n.cfg.wrapDisk(n.bolt)
 	}
-	if n.snaps, err = openSnapshots(n.cfg.Dir, n.hclog); err != nil {
+	if n.snaps, err = openSnapshots(n.cfg.Dir, n.raftLog); err != nil {
 		return err
 	}
-	return n.layStores()
+	return n.wrapStores()
 }

@@ -83,7 +83,7 @@ func failsToRecover(t *testing.T, s *server) {
 	if all, err := s.Members(); err != nil || len(all) != 3 {
 		t.Errorf("members %+v, %v", all, err)
 	}
-	if left, err := filepath.Glob(filepath.Join(s.cfg.Dir, snapshotFolder, "*"+tmpSuffix)); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(filepath.Join(s.cfg.Dir, snapshotDir, "*"+tmpSuffix)); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 }
@@ -106,7 +106,7 @@ func TestRecoverWantsEveryEntry(t *testing.T) {
 	if len(all) != 2 || all[0].Index != all[1].Index+1 {
 		t.Fatalf("snapshots %+v", all)
 	}
-	state := filepath.Join(s.cfg.Dir, snapshotFolder, all[0].ID, stateFile)
+	state := filepath.Join(s.cfg.Dir, snapshotDir, all[0].ID, stateFile)
 	rotten, err := os.ReadFile(state)
 	must(t, err)
 	rotten[0] ^= 1

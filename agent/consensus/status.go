@@ -40,7 +40,7 @@ func (n *Node) Status() Status {
 	r := n.raft.Load()
 	s := Status{
 		ID: n.cfg.ID, Term: r.CurrentTerm(), Commit: r.CommitIndex(), Applied: r.AppliedIndex(),
-		LastIndex: r.LastIndex(), LastContact: r.LastContact(), DiskP999: n.pace.p999(),
+		LastIndex: r.LastIndex(), LastContact: r.LastContact(), DiskP999: n.latency.p999(),
 	}
 	s.LeaderID, s.LeaderAddr = n.Leader()
 	s.Leaderless = n.Leaderless()
@@ -54,7 +54,7 @@ func (n *Node) Status() Status {
 	default:
 		s.State = "follower" // a leader that is fenced leads nobody
 	}
-	if m, ok, err := n.member(n.cfg.ID); err == nil && ok {
+	if m, ok, err := n.findMember(n.cfg.ID); err == nil && ok {
 		s.Voter = m.Voter
 	}
 	if info, err := os.Stat(filepath.Join(n.cfg.Dir, dbFile)); err == nil {
@@ -65,12 +65,12 @@ func (n *Node) Status() Status {
 	if s.Fenced, reason, since = n.fence.state(); s.Fenced {
 		s.Impaired = append(s.Impaired, Impairment{What: "fenced", Reason: reason, Since: since})
 	}
-	s.Impaired = append(s.Impaired, n.watching.impaired()...)
+	s.Impaired = append(s.Impaired, n.monitor.impairments()...)
 	return s
 }
 
 // Fenced says whether the disk takes no writes, so that this node acknowledges nothing.
-func (n *Node) Fenced() bool { return n.fence.isUp() }
+func (n *Node) Fenced() bool { return n.fence.isRaised() }
 
 // Leader returns the leader that this node knows of, or "" and "". A node whose
 // own leadership a fence has ended does not name itself.

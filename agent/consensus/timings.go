@@ -28,10 +28,10 @@ type Timings struct {
 // request counts of each node in runs of about 50 ms, plus the leader's.
 const commandRate = 200
 
-// trailingTime is how long a node may be away and still catch up from the log.
+// trailingWindow is how long a node may be away and still catch up from the log.
 // One that is away longer needs a snapshot; a reserve shorter than sending one
 // takes would make it need the next snapshot too (hashicorp/raft#697).
-const trailingTime = 120 * time.Second
+const trailingWindow = 120 * time.Second
 
 // Profile returns the timings for one of the networks orch knows: "lan" (one
 // switch or one host), "cloud" (zones of one region) or "wan" (regions).
@@ -41,7 +41,7 @@ func Profile(name string) (Timings, error) {
 		// under a second.
 		SnapshotThreshold: 8192,
 		SnapshotInterval:  30 * time.Second,
-		TrailingLogs:      commandRate * uint64(trailingTime/time.Second),
+		TrailingLogs:      commandRate * uint64(trailingWindow/time.Second),
 	}
 	switch name {
 	case "lan":

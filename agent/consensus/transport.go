@@ -21,8 +21,8 @@ import (
 // writes to disk, so the time-outs of a profile exceed the slowest write.
 type transport struct {
 	*raft.NetworkTransport
-	beats     *beats
-	committed func(term uint64) uint64
+	commits     *commitNotifier
+	commitIndex func(term uint64) uint64
 }
 
 // SetHeartbeatHandler does nothing, on purpose.
@@ -36,65 +36,65 @@ func (transport) Close() error { return nil }
 // node's by now, whose answers would count for the member that was there.
 
 // AppendEntries implements raft.Transport.
-func (t transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	if slices.ContainsFunc(q.Entries, func(l *raft.Log) bool { return l.Type == replacedEntry }) {
-		return errReplaced
+func (t transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	if slices.ContainsFunc(req.Entries, func(l *raft.Log) bool { return l.Type == placeholderEntry }) {
+		return errPlaceholderEntry
 	}
-	if bare(q) {
-		return t.beat(id, at, q, r)
+	if isPlainHeartbeat(req) {
+		return t.sendHeartbeat(id, addr, req, r)
 	}
-	err := t.NetworkTransport.AppendEntries(id, named(id, at), q, r)
+	err := t.NetworkTransport.AppendEntries(id, addressWithID(id, addr), req, r)
 	if err == nil && r.Success {
-		t.beats.note(id, q)
+		t.commits.recordAck(id, req)
 	}
 	return err
 }
 
-// beat sends a heartbeat, with the commit index where that is news. A follower that has lost
+// sendHeartbeat sends a heartbeat, with the commit index where that is news. A follower that has lost
 // what it had gets a bare one: it is alive.
-func (t transport) beat(id raft.ServerID, at raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	if with := t.beats.laden(id, q, t.committed(q.Term)); with != nil {
-		err := t.NetworkTransport.AppendEntries(id, named(id, at), with, r)
+func (t transport) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	if withCommit := t.commits.withCommitIndex(id, req, t.commitIndex(req.Term)); withCommit != nil {
+		err := t.NetworkTransport.AppendEntries(id, addressWithID(id, addr), withCommit, r)
 		if err == nil && r.Success {
-			t.beats.note(id, with)
+			t.commits.recordAck(id, withCommit)
 		}
-		if err != nil || r.Success || r.Term > q.Term {
+		if err != nil || r.Success || r.Term > req.Term {
 			return err
 		}
-		t.beats.forget(id)
+		t.commits.forget(id)
 		*r = raft.AppendEntriesResponse{}
 	}
-	return t.NetworkTransport.AppendEntries(id, named(id, at), q, r)
+	return t.NetworkTransport.AppendEntries(id, addressWithID(id, addr), req, r)
 }
 
-// errReplaced: a leader read its log in the moment in which it ceased to be one.
-var errReplaced = errors.New("an entry that a snapshot has replaced is not sent")
+// errPlaceholderEntry: a leader read its log in the moment in which it ceased to be one.
+var errPlaceholderEntry = errors.New("an entry that a snapshot has replaced is not sent")
 
 // RequestVote implements raft.Transport.
-func (t transport) RequestVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
-	return t.NetworkTransport.RequestVote(id, named(id, at), q, r)
+func (t transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
+	return t.NetworkTransport.RequestVote(id, addressWithID(id, addr), req, r)
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t transport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
-	return t.NetworkTransport.RequestPreVote(id, named(id, at), q, r)
+func (t transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
+	return t.NetworkTransport.RequestPreVote(id, addressWithID(id, addr), req, r)
 }
 
 // InstallSnapshot implements raft.Transport.
-func (t transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, r *raft.InstallSnapshotResponse, data io.Reader) error {
-	return t.NetworkTransport.InstallSnapshot(id, named(id, at), q, r, data)
+func (t transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, r *raft.InstallSnapshotResponse, data io.Reader) error {
+	return t.NetworkTransport.InstallSnapshot(id, addressWithID(id, addr), req, r, data)
 }
 
 // TimeoutNow implements raft.Transport.
-func (t transport) TimeoutNow(id raft.ServerID, at raft.ServerAddress, q *raft.TimeoutNowRequest, r *raft.TimeoutNowResponse) error {
-	return t.NetworkTransport.TimeoutNow(id, named(id, at), q, r)
+func (t transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.TimeoutNowRequest, r *raft.TimeoutNowResponse) error {
+	return t.NetworkTransport.TimeoutNow(id, addressWithID(id, addr), req, r)
 }
 
-// nameMark ends the name in front of an address; no name and no address has it.
-const nameMark = "@"
+// idSeparator ends the name in front of an address; no name and no address has it.
+const idSeparator = "@"
 
-func named(id raft.ServerID, at raft.ServerAddress) raft.ServerAddress {
-	return raft.ServerAddress(id) + nameMark + at
+func addressWithID(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
+	return raft.ServerAddress(id) + idSeparator + addr
 }
 
 // Layer makes and takes the connections between nodes, and knows who is at the other
@@ -113,36 +113,36 @@ const poolSize = 3
 
 var errGateClosed = errors.New("this node is fenced or closing: its Raft connections are shut")
 
-// gate is a Layer as Raft wants it, which can be shut: every connection is cut, and none is
+// connGate is a Layer as Raft wants it, which can be shut: every connection is cut, and none is
 // made or taken until all who hold it have released it.
-type gate struct {
+type connGate struct {
 	Layer
-	hungUp chan struct{} // 1-buffered: a connection of a peer has ended
+	peerClosed chan struct{} // 1-buffered: a connection of a peer has ended
 
-	mu      sync.Mutex
-	held    int
-	conns   map[*gatedConn]struct{}
-	inbound int
-	// open ends when the gate is shut, and with it every dial: Raft does not shut down before these,
+	mu       sync.Mutex
+	blockers int
+	conns    map[*gatedConn]struct{}
+	inbound  int
+	// dialCtx ends when the gate is shut, and with it every dial: Raft does not shut down before these,
 	// and a lost machine keeps one waiting.
-	open context.Context
-	shut context.CancelFunc
+	dialCtx     context.Context
+	cancelDials context.CancelFunc
 }
 
-func newGate(l Layer) *gate {
-	g := &gate{Layer: l, hungUp: make(chan struct{}, 1), conns: map[*gatedConn]struct{}{}}
-	g.open, g.shut = context.WithCancel(context.Background())
+func newConnGate(l Layer) *connGate {
+	g := &connGate{Layer: l, peerClosed: make(chan struct{}, 1), conns: map[*gatedConn]struct{}{}}
+	g.dialCtx, g.cancelDials = context.WithCancel(context.Background())
 	return g
 }
 
 // Accept waits for the next connection that may pass.
-func (g *gate) Accept() (net.Conn, error) {
+func (g *connGate) Accept() (net.Conn, error) {
 	for {
 		c, err := g.Layer.Accept()
 		if err != nil {
 			return nil, err
 		}
-		if gc, ok := g.admit(c, true); ok {
+		if gc, ok := g.track(c, true); ok {
 			return gc, nil
 		}
 		c.Close()
@@ -150,13 +150,13 @@ func (g *gate) Accept() (net.Conn, error) {
 }
 
 // Dial makes a connection, unless the gate is shut.
-func (g *gate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	id, at, ok := strings.Cut(string(addr), nameMark)
+func (g *connGate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	id, at, ok := strings.Cut(string(addr), idSeparator)
 	if !ok {
 		return nil, fmt.Errorf("raft connection to %s: nobody is named", addr)
 	}
 	g.mu.Lock()
-	ctx, cancel := context.WithTimeout(g.open, timeout)
+	ctx, cancel := context.WithTimeout(g.dialCtx, timeout)
 	g.mu.Unlock()
 	defer cancel()
 	if ctx.Err() != nil {
@@ -166,7 +166,7 @@ func (g *gate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	gc, ok := g.admit(c, false)
+	gc, ok := g.track(c, false)
 	if !ok {
 		c.Close()
 		return nil, errGateClosed
@@ -174,10 +174,10 @@ func (g *gate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	return gc, nil
 }
 
-func (g *gate) admit(c net.Conn, inbound bool) (*gatedConn, bool) {
+func (g *connGate) track(c net.Conn, inbound bool) (*gatedConn, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.held > 0 || (inbound && g.inbound >= maxInbound) {
+	if g.blockers > 0 || (inbound && g.inbound >= maxInbound) {
 		return nil, false
 	}
 	gc := &gatedConn{Conn: c, gate: g, inbound: inbound}
@@ -188,7 +188,7 @@ func (g *gate) admit(c net.Conn, inbound bool) (*gatedConn, bool) {
 	return gc, true
 }
 
-func (g *gate) forget(c *gatedConn) {
+func (g *connGate) untrack(c *gatedConn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if _, ok := g.conns[c]; !ok {
@@ -198,55 +198,55 @@ func (g *gate) forget(c *gatedConn) {
 	if c.inbound {
 		g.inbound--
 		select {
-		case g.hungUp <- struct{}{}:
+		case g.peerClosed <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// hold shuts the gate and cuts what is open.
-func (g *gate) hold() {
+// block shuts the gate and cuts what is open.
+func (g *connGate) block() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.held++
-	g.shut()
+	g.blockers++
+	g.cancelDials()
 	for c := range g.conns {
-		cut(c.Conn)
+		closeImmediately(c.Conn)
 	}
 }
 
-// cut closes a connection at once. TLS would first say good-bye, and wait for a
+// closeImmediately closes a connection at once. TLS would first say good-bye, and wait for a
 // peer that does not read.
-func cut(c net.Conn) {
+func closeImmediately(c net.Conn) {
 	if t, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = t.NetConn()
 	}
 	c.Close()
 }
 
-// release opens the gate when the last one who held it lets go.
-func (g *gate) release() {
+// unblock opens the gate when the last one who held it lets go.
+func (g *connGate) unblock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.held--; g.held == 0 {
-		g.open, g.shut = context.WithCancel(context.Background())
+	if g.blockers--; g.blockers == 0 {
+		g.dialCtx, g.cancelDials = context.WithCancel(context.Background())
 	}
 }
 
 // Close ends the listener and every connection.
-func (g *gate) Close() error {
-	g.hold()
+func (g *connGate) Close() error {
+	g.block()
 	return g.Layer.Close()
 }
 
 type gatedConn struct {
 	net.Conn
-	gate    *gate
+	gate    *connGate
 	inbound bool
 }
 
 func (c *gatedConn) Close() error {
-	c.gate.forget(c)
+	c.gate.untrack(c)
 	return c.Conn.Close()
 }
 

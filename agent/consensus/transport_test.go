@@ -70,9 +70,9 @@ func TestClusterOverTLS(t *testing.T) {
 	if b, err := io.ReadAll(stranger); len(b) > 16 || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a stranger in the clear got %q, %v", b, err)
 	}
-	old.gate.hold()
+	old.gate.block()
 	c.propose("meanwhile", old)
-	old.gate.release()
+	old.gate.unblock()
 	c.agree("before", "meanwhile")
 }
 

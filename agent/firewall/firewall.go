@@ -52,15 +52,15 @@ type Ports struct{ First, Last uint16 }
 
 func (p Ports) String() string { return fmt.Sprintf("%d-%d", p.First, p.Last) }
 
-func (p Ports) has(port uint16) bool { return p.First <= port && port <= p.Last }
+func (p Ports) contains(port uint16) bool { return p.First <= port && port <= p.Last }
 
 const (
 	// defaultInterval is how long a flush can leave the ports open. A look is at most one
 	// listing of the filter table, 2 ms on a machine with a few dozen rules.
 	defaultInterval = 2 * time.Second
-	// markLen is the length of a mark in hexadecimal digits: two clusters on one
+	// hashLen is the length of a mark in hexadecimal digits: two clusters on one
 	// machine collide once in 16 million, and a chain's name has at most 28 bytes.
-	markLen = 6
+	hashLen = 6
 )
 
 // State says whether the ports are shut.
@@ -76,18 +76,18 @@ type Firewall struct {
 	log   *slog.Logger
 
 	// What the last look found right and what it said, of Run alone.
-	kept   kept
-	listed listing
-	told   []netip.Addr // the peers that the log names
+	applied     appliedChain
+	lastListing listingCache
+	loggedPeers []netip.Addr // the peers that the log names
 
 	mu    sync.Mutex
 	state State
 }
 
-// kept is a chain that was made: what it was made of, and how iptables shows it.
-type kept struct {
-	rules []string
-	shown []string
+// appliedChain is a chain that was made: what it was made of, and how iptables shows it.
+type appliedChain struct {
+	rules  []string
+	listed []string
 }
 
 // New checks the configuration; it changes nothing.
@@ -115,7 +115,7 @@ func New(cfg Config) (*Firewall, error) {
 	case cfg.Logger == nil:
 		return nil, errors.New("firewall: no logger")
 	}
-	return &Firewall{cfg: cfg, chain: "ORCHD-" + mark(cfg.Cluster) + "-" + mark(cfg.Node), log: cfg.Logger}, nil
+	return &Firewall{cfg: cfg, chain: "ORCHD-" + shortHash(cfg.Cluster) + "-" + shortHash(cfg.Node), log: cfg.Logger}, nil
 }
 
 // Chain is the name of the chain that is ours.
@@ -128,7 +128,7 @@ func (f *Firewall) State() State {
 	return f.state
 }
 
-func mark(id string) string {
+func shortHash(id string) string {
 	sum := sha256.Sum256([]byte(id))
-	return hex.EncodeToString(sum[:])[:markLen]
+	return hex.EncodeToString(sum[:])[:hashLen]
 }

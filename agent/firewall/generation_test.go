@@ -47,18 +47,18 @@ func TestListsOnlyAfterAChange(t *testing.T) {
 				before := listings()
 				w.inside("node", func() error {
 					for range n {
-						f.look(t.Context(), f.wants(func() []netip.Addr { return peers }))
+						f.reconcile(t.Context(), f.desired(func() []netip.Addr { return peers }))
 					}
 					return nil
 				})
 				return listings() - before
 			}
 			looks(2)
-			right, want := w.filter(), 2*(maxSpared+1)
+			right, want := w.filter(), 2*(maxSkippedListings+1)
 			if strings.Contains(right, "(nf_tables)") {
 				want = 2
 			}
-			if got := looks(2 * (maxSpared + 1)); got != want {
+			if got := looks(2 * (maxSkippedListings + 1)); got != want {
 				t.Errorf("%d listings while nothing changes, want %d", got, want)
 			}
 			w.run("node", "", "iptables", "-F", f.Chain())

@@ -25,7 +25,7 @@ const (
 // container's own address was never published.
 func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 	var out []string
-	for _, a := range among(f.cfg.Shut, f.cfg.Address) {
+	for _, a := range sameFamily(f.cfg.Shut, f.cfg.Address) {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp ! --dport 53 -j DROP", f.cfg.Bridge, a))
 	}
 	if f.cfg.Inside.IsValid() && f.cfg.Address.Is4() {
@@ -36,7 +36,7 @@ func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 	}
 	out = append(out, fmt.Sprintf("-i %s -j RETURN", f.cfg.Bridge))
 	for _, port := range f.cfg.Open {
-		if f.cfg.Ports.has(port) {
+		if f.cfg.Ports.contains(port) {
 			out = append(out, fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d --ctdir ORIGINAL -j RETURN", f.cfg.Address, port))
 		}
 	}
@@ -49,9 +49,9 @@ func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 	return append(out, fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d:%d", f.cfg.Address, f.cfg.Ports.First, f.cfg.Ports.Last)+drop)
 }
 
-// among are the addresses that packets to or beside address can have: of its family,
+// sameFamily are the addresses that packets to or beside address can have: of its family,
 // sorted, each once.
-func among(addrs []netip.Addr, address netip.Addr) []netip.Addr {
+func sameFamily(addrs []netip.Addr, address netip.Addr) []netip.Addr {
 	var out []netip.Addr
 	for _, p := range addrs {
 		if p = p.Unmap().WithZone(""); p.IsValid() && !p.IsUnspecified() && p.Is4() == address.Is4() {
@@ -62,24 +62,24 @@ func among(addrs []netip.Addr, address netip.Addr) []netip.Addr {
 	return slices.Compact(out)
 }
 
-// hooks says of each chain of others whether it should jump to ours. What is not
+// wantedJumps says of each chain of others whether it should jump to ours. What is not
 // forwarded (Docker's userland proxy, a process) comes through INPUT. Where nothing
 // leads to DOCKER-USER, FORWARD stands in.
-func hooks(t table) map[string]bool {
+func wantedJumps(t filterTable) map[string]bool {
 	user := t.reaches(chainForward, chainDocker)
 	return map[string]bool{chainInput: true, chainDocker: user, chainForward: !user}
 }
 
-// script has iptables-restore put our chain and its jumps right, as one transaction.
+// applyScript has iptables-restore put our chain and its jumps right, as one transaction.
 // A jump that is right stays where it is.
-func (f *Firewall) script(t table, rules []string) string {
+func (f *Firewall) applyScript(t filterTable, rules []string) string {
 	s := "*filter\n:" + f.chain + " - [0:0]\n"
 	for _, r := range rules {
 		s += "-A " + f.chain + " " + r + "\n"
 	}
-	for _, h := range sortedHooks(t) {
-		if wanted := hooks(t)[h]; wanted != f.hooked(t, h) {
-			s += f.unhook(t, h)
+	for _, h := range parentChains(t) {
+		if wanted := wantedJumps(t)[h]; wanted != f.hasJump(t, h) {
+			s += f.deleteJumps(t, h)
 			if wanted {
 				s += "-I " + h + " 1 -j " + f.chain + "\n"
 			}
@@ -88,49 +88,49 @@ func (f *Firewall) script(t table, rules []string) string {
 	return s + "COMMIT\n"
 }
 
-// removal undoes all that script ever does; it is empty where nothing is ours.
-func (f *Firewall) removal(t table) string {
+// removeScript undoes all that script ever does; it is empty where nothing is ours.
+func (f *Firewall) removeScript(t filterTable) string {
 	if _, ok := t[f.chain]; !ok {
 		return ""
 	}
 	s := "*filter\n"
-	for _, h := range sortedHooks(t) {
-		s += f.unhook(t, h)
+	for _, h := range parentChains(t) {
+		s += f.deleteJumps(t, h)
 	}
 	return s + "-F " + f.chain + "\n-X " + f.chain + "\nCOMMIT\n"
 }
 
-func (f *Firewall) unhook(t table, hook string) (s string) {
-	for range t.jumps(hook, f.chain) {
-		s += "-D " + hook + " -j " + f.chain + "\n"
+func (f *Firewall) deleteJumps(t filterTable, parent string) (s string) {
+	for range t.countJumps(parent, f.chain) {
+		s += "-D " + parent + " -j " + f.chain + "\n"
 	}
 	return s
 }
 
-// hooked is true for a jump that is in force; where it is not wanted, for any.
-func (f *Firewall) hooked(t table, hook string) bool {
-	if !hooks(t)[hook] {
-		return t.jumps(hook, f.chain) > 0
+// hasJump is true for a jump that is in force; where it is not wanted, for any.
+func (f *Firewall) hasJump(t filterTable, parent string) bool {
+	if !wantedJumps(t)[parent] {
+		return t.countJumps(parent, f.chain) > 0
 	}
-	return t.reaches(hook, f.chain) && t.jumps(hook, f.chain) == 1
+	return t.reaches(parent, f.chain) && t.countJumps(parent, f.chain) == 1
 }
 
-// right says whether all is as the last script made it.
-func (f *Firewall) right(t table, rules []string) bool {
-	if !slices.Equal(f.kept.rules, rules) || !slices.Equal(f.kept.shown, t[f.chain]) {
+// isUpToDate says whether all is as the last script made it.
+func (f *Firewall) isUpToDate(t filterTable, rules []string) bool {
+	if !slices.Equal(f.applied.rules, rules) || !slices.Equal(f.applied.listed, t[f.chain]) {
 		return false
 	}
-	for hook, wanted := range hooks(t) {
-		if f.hooked(t, hook) != wanted {
+	for parent, wanted := range wantedJumps(t) {
+		if f.hasJump(t, parent) != wanted {
 			return false
 		}
 	}
 	return true
 }
 
-// sortedHooks are the chains of others that are there: the kernel's always are, also
+// parentChains are the chains of others that are there: the kernel's always are, also
 // in a table that nobody has used yet.
-func sortedHooks(t table) []string {
+func parentChains(t filterTable) []string {
 	if _, ok := t[chainDocker]; ok {
 		return []string{chainInput, chainForward, chainDocker}
 	}

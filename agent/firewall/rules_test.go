@@ -62,11 +62,11 @@ func TestChainsDiffer(t *testing.T) {
 }
 
 func TestPeersOfTheFamily(t *testing.T) {
-	got := among(addrs("10.0.0.3", "::ffff:10.0.0.2", "2001:db8::1", "10.0.0.3", "0.0.0.0"), netip.MustParseAddr("10.0.0.1"))
+	got := sameFamily(addrs("10.0.0.3", "::ffff:10.0.0.2", "2001:db8::1", "10.0.0.3", "0.0.0.0"), netip.MustParseAddr("10.0.0.1"))
 	if want := addrs("10.0.0.2", "10.0.0.3"); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if got := among(addrs("10.0.0.3", "2001:db8::1"), netip.MustParseAddr("2001:db8::9")); !slices.Equal(got, addrs("2001:db8::1")) {
+	if got := sameFamily(addrs("10.0.0.3", "2001:db8::1"), netip.MustParseAddr("2001:db8::9")); !slices.Equal(got, addrs("2001:db8::1")) {
 		t.Errorf("of IPv6: %v", got)
 	}
 }
@@ -109,7 +109,7 @@ func TestScripts(t *testing.T) {
 		"a jump of a condition": {"-A INPUT -i eth1 -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-I INPUT 1 -j CHAIN"}},
 	} {
 		listing := "# a comment\n*filter\n:INPUT ACCEPT [1:2]\n:FORWARD DROP [0:0]\n" + strings.ReplaceAll(c.rules, "CHAIN", f.Chain()) + "COMMIT\n"
-		tab, err := parse(strings.NewReader(listing))
+		tab, err := parseTable(strings.NewReader(listing))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -118,7 +118,7 @@ func TestScripts(t *testing.T) {
 			want += line + "\n"
 		}
 		want = strings.ReplaceAll(want+"COMMIT\n", "CHAIN", f.Chain())
-		if got := f.script(tab, []string{"-j DROP"}); got != want {
+		if got := f.applyScript(tab, []string{"-j DROP"}); got != want {
 			t.Errorf("%s: got\n%swant\n%s", name, got, want)
 		}
 	}
@@ -128,30 +128,30 @@ func TestRightOnlyAsItWasShown(t *testing.T) {
 	f := testFirewall(t, nil)
 	rules := []string{"-s 10.0.0.2 -j RETURN", "-j DROP"}
 	shown := []string{"-s 10.0.0.2/32 -j RETURN", "-j DROP"}
-	good := func() table {
+	good := func() filterTable {
 		jump := []string{"-j " + f.Chain()}
-		return table{"INPUT": jump, "FORWARD": jump, f.Chain(): slices.Clone(shown)}
+		return filterTable{"INPUT": jump, "FORWARD": jump, f.Chain(): slices.Clone(shown)}
 	}
-	f.kept = kept{rules: rules, shown: shown}
-	if !f.right(good(), rules) {
+	f.applied = appliedChain{rules: rules, listed: shown}
+	if !f.isUpToDate(good(), rules) {
 		t.Fatal("not right as it was shown")
 	}
-	for name, edit := range map[string]func(t table){
-		"a rule is gone":      func(t table) { t[f.Chain()] = shown[:1] },
-		"a rule is another":   func(t table) { t[f.Chain()][0] = "-s 10.0.0.9/32 -j RETURN" },
-		"flushed":             func(t table) { t[f.Chain()] = []string{} },
-		"the chain is gone":   func(t table) { delete(t, f.Chain()) },
-		"INPUT was flushed":   func(t table) { t["INPUT"] = nil },
-		"FORWARD was flushed": func(t table) { t["FORWARD"] = nil },
-		"Docker came":         func(t table) { t["FORWARD"], t["DOCKER-USER"] = []string{"-j DOCKER-USER"}, []string{} },
+	for name, edit := range map[string]func(t filterTable){
+		"a rule is gone":      func(t filterTable) { t[f.Chain()] = shown[:1] },
+		"a rule is another":   func(t filterTable) { t[f.Chain()][0] = "-s 10.0.0.9/32 -j RETURN" },
+		"flushed":             func(t filterTable) { t[f.Chain()] = []string{} },
+		"the chain is gone":   func(t filterTable) { delete(t, f.Chain()) },
+		"INPUT was flushed":   func(t filterTable) { t["INPUT"] = nil },
+		"FORWARD was flushed": func(t filterTable) { t["FORWARD"] = nil },
+		"Docker came":         func(t filterTable) { t["FORWARD"], t["DOCKER-USER"] = []string{"-j DOCKER-USER"}, []string{} },
 	} {
 		tab := good()
 		edit(tab)
-		if f.right(tab, rules) {
+		if f.isUpToDate(tab, rules) {
 			t.Errorf("%s: taken for right", name)
 		}
 	}
-	if f.right(good(), rules[1:]) {
+	if f.isUpToDate(good(), rules[1:]) {
 		t.Error("right with other peers")
 	}
 }
@@ -160,12 +160,12 @@ func FuzzParse(f *testing.F) {
 	f.Add("*filter\n:INPUT ACCEPT [0:0]\n-A INPUT -j X\nCOMMIT\n")
 	f.Add("-A \n:\n-A X")
 	f.Fuzz(func(t *testing.T, s string) {
-		tab, err := parse(strings.NewReader(s))
+		tab, err := parseTable(strings.NewReader(s))
 		if err != nil {
 			return
 		}
 		f := testFirewall(t, nil)
-		if n := strings.Count(f.script(tab, nil), "COMMIT\n"); n < 1 {
+		if n := strings.Count(f.applyScript(tab, nil), "COMMIT\n"); n < 1 {
 			t.Errorf("no end of the script for %q", s)
 		}
 	})

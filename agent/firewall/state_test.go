@@ -47,7 +47,7 @@ func TestSaysOnceWhyPortsAreOpen(t *testing.T) {
 				cfg.Address, cfg.Logger = netip.MustParseAddr(c.addr), slog.New(slog.NewTextHandler(&log, nil))
 			})
 			for range 3 {
-				f.look(t.Context(), f.wants(func() []netip.Addr { return nil }))
+				f.reconcile(t.Context(), f.desired(func() []netip.Addr { return nil }))
 			}
 			state := f.State()
 			if !strings.HasPrefix(state.Reason, "container ports 8000-8999 are open to everybody who reaches "+c.addr) || !strings.Contains(state.Reason, c.want) {

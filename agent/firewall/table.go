@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// table is the filter table: the rules of each chain, in order, without the chain's name.
-type table map[string][]string
+// filterTable is the filter table: the rules of each chain, in order, without the chain's name.
+type filterTable map[string][]string
 
-// parse reads what iptables-save prints of one table (man 8 iptables-save).
-func parse(r io.Reader) (table, error) {
-	t := table{}
+// parseTable reads what iptables-save prints of one table (man 8 iptables-save).
+func parseTable(r io.Reader) (filterTable, error) {
+	t := filterTable{}
 	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, maxRule)
+	lines.Buffer(nil, maxLineLength)
 	for lines.Scan() {
 		line := lines.Text()
 		if name, ok := strings.CutPrefix(line, ":"); ok {
@@ -29,12 +29,12 @@ func parse(r io.Reader) (table, error) {
 	return t, lines.Err()
 }
 
-// maxRule is the longest line of a listing; a rule of iptables has at most some
+// maxLineLength is the longest line of a listing; a rule of iptables has at most some
 // kilobytes (comments of 256 bytes, 15 ports).
-const maxRule = 1 << 20
+const maxLineLength = 1 << 20
 
-// jumps counts the unconditional jumps from one chain to another.
-func (t table) jumps(from, to string) (n int) {
+// countJumps counts the unconditional jumps from one chain to another.
+func (t filterTable) countJumps(from, to string) (n int) {
 	for _, r := range t[from] {
 		if r == "-j "+to {
 			n++
@@ -45,7 +45,7 @@ func (t table) jumps(from, to string) (n int) {
 
 // reaches is true where a chain jumps to another before it is done with every packet.
 // Rules with a condition before the jump are somebody's exceptions and are left alone.
-func (t table) reaches(from, to string) bool {
+func (t filterTable) reaches(from, to string) bool {
 	for _, r := range t[from] {
 		switch r {
 		case "-j " + to:

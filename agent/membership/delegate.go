@@ -22,7 +22,7 @@ var (
 func (d delegate) NodeMeta(int) []byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.wire
+	return d.encodedMeta
 }
 
 // The messages and states of users are not used: the table is Raft's.
@@ -34,16 +34,16 @@ func (d delegate) MergeRemoteState([]byte, bool)   {}
 
 // NotifyJoin is also called when one that was dead is back.
 func (d delegate) NotifyJoin(n *memberlist.Node) {
-	d.roll.heard(n.Name, n.Address(), decodeMeta(n.Meta), true, time.Now())
+	d.table.recordAlive(n.Name, n.Address(), decodeMeta(n.Meta), true, time.Now())
 }
 
 // NotifyUpdate tells of new metadata.
 func (d delegate) NotifyUpdate(n *memberlist.Node) {
-	d.roll.heard(n.Name, n.Address(), decodeMeta(n.Meta), false, time.Now())
+	d.table.recordAlive(n.Name, n.Address(), decodeMeta(n.Meta), false, time.Now())
 }
 
 // NotifyLeave tells of a death as well as of a good-bye.
-func (d delegate) NotifyLeave(n *memberlist.Node) { d.roll.gone(n.Name, time.Now()) }
+func (d delegate) NotifyLeave(n *memberlist.Node) { d.table.recordGone(n.Name, time.Now()) }
 
 // NotifyAlive refuses whoever the table does not know.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
@@ -59,7 +59,7 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	d.publishConflict(Conflict{ID: existing.Name, Addr: existing.Address(), Other: other.Address()})
 	if existing.Name == d.cfg.ID {
 		select {
-		case d.claimed <- other.Address():
+		case d.idClaims <- other.Address():
 		default:
 		}
 	}
@@ -70,5 +70,5 @@ func (d delegate) AckPayload() []byte { return nil }
 
 // NotifyPingComplete tells of the answer to a probe.
 func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
-	d.roll.answered(n.Name, time.Now())
+	d.table.recordAck(n.Name, time.Now())
 }

@@ -53,27 +53,27 @@ type Config struct {
 
 // List is this node's view of the cluster.
 type List struct {
-	cfg       Config
-	log       *slog.Logger
-	roll      *roll
-	keys      *memberlist.Keyring // nil is plain
-	claimed   chan string         // 1-buffered: an address that claims our ID
-	conflicts chan Conflict       // 1-buffered: see Conflicts
-	ready     chan struct{}
-	update    chan struct{} // 1-buffered: the metadata has changed
-	claimant  string        // the newest that Run has logged
+	cfg            Config
+	log            *slog.Logger
+	table          *memberTable
+	keys           *memberlist.Keyring // nil is plain
+	idClaims       chan string         // 1-buffered: an address that claims our ID
+	conflicts      chan Conflict       // 1-buffered: see Conflicts
+	ready          chan struct{}
+	metaChanged    chan struct{} // 1-buffered: the metadata has changed
+	loggedClaimant string        // the newest that Run has logged
 
-	// telling is held while an update goes out: a second one would replace the
+	// broadcastMu is held while an update goes out: a second one would replace the
 	// first before anybody has heard it.
-	telling sync.Mutex
+	broadcastMu sync.Mutex
 
-	mu      sync.Mutex
-	meta    wireMeta
-	wire    []byte // meta as it travels
-	gossip  *memberlist.Memberlist
-	addr    string
-	trouble error
-	since   time.Time // of the trouble
+	mu            sync.Mutex
+	meta          wireMeta
+	encodedMeta   []byte // meta as it travels
+	gossip        *memberlist.Memberlist
+	addr          string
+	impairment    error
+	impairedSince time.Time // of the trouble
 }
 
 // New checks the configuration. It starts nothing.
@@ -95,9 +95,9 @@ func New(cfg Config) (*List, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	l := &List{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), roll: newRoll(),
-		claimed: make(chan string, 1), conflicts: make(chan Conflict, 1),
-		ready: make(chan struct{}), update: make(chan struct{}, 1),
+		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), table: newMemberTable(),
+		idClaims: make(chan string, 1), conflicts: make(chan Conflict, 1),
+		ready: make(chan struct{}), metaChanged: make(chan struct{}, 1),
 	}
 	if len(cfg.Keys) > 0 {
 		var err error
@@ -114,14 +114,14 @@ func New(cfg Config) (*List, error) {
 // Members returns every node on the roll that Allow lets in, this one included,
 // sorted by ID.
 func (l *List) Members() []Member {
-	return slices.DeleteFunc(l.roll.members(), func(m Member) bool {
-		is, _ := l.welcome(m)
-		return !is
+	return slices.DeleteFunc(l.table.members(), func(m Member) bool {
+		allowed, _ := l.isAllowed(m)
+		return !allowed
 	})
 }
 
-// welcome asks the table; known tells whether there is one that could say.
-func (l *List) welcome(m Member) (is, known bool) {
+// isAllowed asks the table; known tells whether there is one that could say.
+func (l *List) isAllowed(m Member) (allowed, known bool) {
 	if m.ID == l.cfg.ID || l.cfg.Allow == nil {
 		return true, m.ID == l.cfg.ID
 	}
@@ -129,7 +129,7 @@ func (l *List) welcome(m Member) (is, known bool) {
 }
 
 // Kick has something in it after a change. One goroutine reads it.
-func (l *List) Kick() <-chan struct{} { return l.roll.kick }
+func (l *List) Kick() <-chan struct{} { return l.table.changed }
 
 // Ready is closed when Run listens.
 func (l *List) Ready() <-chan struct{} { return l.ready }
@@ -146,10 +146,10 @@ func (l *List) Addr() string {
 func (l *List) Impaired() (reason string, since time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.trouble == nil {
+	if l.impairment == nil {
 		return "", time.Time{}
 	}
-	return l.trouble.Error(), l.since
+	return l.impairment.Error(), l.impairedSince
 }
 
 // SetMeta changes what this node says of itself; Run tells the others.
@@ -161,24 +161,24 @@ func (l *List) SetMeta(m Meta) error {
 	if _, err := (wireMeta{Meta: m, Leaving: true}).encode(); err != nil {
 		return err
 	}
-	if err := l.hold(next); err != nil {
+	if err := l.storeMeta(next); err != nil {
 		return err
 	}
 	select {
-	case l.update <- struct{}{}:
+	case l.metaChanged <- struct{}{}:
 	default:
 	}
 	return nil
 }
 
-// hold keeps metadata ready for the next word about this node.
-func (l *List) hold(m wireMeta) error {
+// storeMeta keeps metadata ready for the next word about this node.
+func (l *List) storeMeta(m wireMeta) error {
 	wire, err := m.encode()
 	if err != nil {
 		return err
 	}
 	l.mu.Lock()
-	l.meta, l.wire = m, wire
+	l.meta, l.encodedMeta = m, wire
 	l.mu.Unlock()
 	return nil
 }
@@ -200,11 +200,11 @@ func (l *List) Leave(ctx context.Context) error {
 		return fmt.Errorf("leave: %w", context.Cause(ctx))
 	}
 	next.Leaving = true
-	if err := l.hold(next); err != nil {
+	if err := l.storeMeta(next); err != nil {
 		return fmt.Errorf("leave: %w", err)
 	}
-	l.telling.Lock()
-	defer l.telling.Unlock()
+	l.broadcastMu.Lock()
+	defer l.broadcastMu.Unlock()
 	if err := g.UpdateNode(limit); err != nil {
 		return fmt.Errorf("leave: %w", err)
 	}
@@ -214,27 +214,27 @@ func (l *List) Leave(ctx context.Context) error {
 	return nil
 }
 
-// create starts memberlist.
-func (l *List) create() (*memberlist.Memberlist, error) {
-	c := l.config()
+// startMemberlist starts memberlist.
+func (l *List) startMemberlist() (*memberlist.Memberlist, error) {
+	c := l.memberlistConfig()
 	t, err := listen(c)
 	if err != nil {
-		return nil, l.cannotListen(err)
+		return nil, l.listenError(err)
 	}
 	c.Transport = t
 	g, err := memberlist.Create(c)
 	if err != nil {
-		return nil, errors.Join(l.cannotListen(err), t.Shutdown())
+		return nil, errors.Join(l.listenError(err), t.Shutdown())
 	}
 	return g, nil
 }
 
-func (l *List) cannotListen(err error) error {
+func (l *List) listenError(err error) error {
 	return fmt.Errorf("listen for gossip on %s: %w; stop what uses the address, or choose another with --gossip-addr",
 		net.JoinHostPort(l.cfg.BindAddr, strconv.Itoa(l.cfg.BindPort)), err)
 }
 
-func (l *List) config() *memberlist.Config {
+func (l *List) memberlistConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	l.cfg.Timings.apply(c)
 	c.Name, c.Label = l.cfg.ID, l.cfg.ClusterID

@@ -79,7 +79,7 @@ func FuzzPacket(f *testing.F) {
 		f.Fatal(err)
 	}
 	world := &air{packets: make(chan *memberlist.Packet), streams: make(chan net.Conn)}
-	c := l.config()
+	c := l.memberlistConfig()
 	c.Transport = world
 	g, err := memberlist.Create(c)
 	if err != nil {

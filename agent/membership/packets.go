@@ -10,29 +10,29 @@ import (
 )
 
 const (
-	// maxPacket is the longest packet that is looked at, in bytes. Nodes send 1,400 and what
+	// maxPacketSize is the longest packet that is looked at, in bytes. Nodes send 1,400 and what
 	// encryption adds; of one of 64 KiB memberlist 0.6 may unpack 80 MiB.
-	maxPacket = 2 << 10
-	// packetRoom is what the kernel is asked to keep while nobody reads, in bytes: as memberlist does.
-	packetRoom = 2 << 20
+	maxPacketSize = 2 << 10
+	// udpReadBuffer is what the kernel is asked to keep while nobody reads, in bytes: as memberlist does.
+	udpReadBuffer = 2 << 20
 )
 
 // PacketCh implements memberlist.Transport.
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
-// takePackets hands packets on that a node may have sent.
-func (t *transport) takePackets() {
-	buf := make([]byte, maxPacket+1) // a longer one is cut there
+// readPackets hands packets on that a node may have sent.
+func (t *transport) readPackets() {
+	buf := make([]byte, maxPacketSize+1) // a longer one is cut there
 	for {
 		n, from, err := t.udp.ReadFrom(buf)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil {
-			t.pause("read a packet", err)
+			t.backOff("read a packet", err)
 			continue
 		}
-		if n == 0 || n > maxPacket {
+		if n == 0 || n > maxPacketSize {
 			continue
 		}
 		select {

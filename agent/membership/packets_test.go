@@ -48,8 +48,8 @@ func packetsTo(t *testing.T) (send func(...[]byte) []byte) {
 
 // TestLongPackets are passed over, and empty ones: no node sends them, and memberlist would unpack them.
 func TestLongPackets(t *testing.T) {
-	got := packetsTo(t)(make([]byte, maxPacket+1), make([]byte, 60_000), nil, make([]byte, maxPacket))
-	if len(got) != maxPacket {
+	got := packetsTo(t)(make([]byte, maxPacketSize+1), make([]byte, 60_000), nil, make([]byte, maxPacketSize))
+	if len(got) != maxPacketSize {
 		t.Errorf("a packet of %d bytes has come", len(got))
 	}
 }

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// blockedRounds is how many rounds of silence of a node that nobody calls
+	// blockedUDPRounds is how many rounds of silence of a node that nobody calls
 	// dead make a UDP port that is closed the likely cause.
-	blockedRounds = 10
+	blockedUDPRounds = 10
 	// claimPings is how often an address that claims our ID is asked whether
 	// that is so: a node that has just moved is still spoken of at its old one.
 	claimPings = 3
@@ -26,7 +26,7 @@ const (
 // Leave was called, and an error where it cannot listen or where another living
 // node has this node's ID (ErrDuplicate).
 func (l *List) Run(ctx context.Context, seeds func() []string) (err error) {
-	g, err := l.create()
+	g, err := l.startMemberlist()
 	if err != nil {
 		return err
 	}
@@ -41,56 +41,56 @@ func (l *List) Run(ctx context.Context, seeds func() []string) (err error) {
 		l.mu.Unlock()
 		err = errors.Join(err, g.Shutdown())
 	}()
-	started, settled := time.Now(), false
+	started, established := time.Now(), false
 	rejoin := time.NewTimer(0)
 	defer rejoin.Stop()
-	look := time.NewTicker(l.cfg.Timings.ProbeInterval)
-	defer look.Stop()
+	suspectCheck := time.NewTicker(l.cfg.Timings.ProbeInterval)
+	defer suspectCheck.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-rejoin.C:
-			alone := l.join(ctx, g, seeds())
-			if err := l.settle(ctx, g, settled); err != nil {
+			alone := l.joinSeeds(ctx, g, seeds())
+			if err := l.checkDuplicateID(ctx, g, established); err != nil {
 				return err
 			}
 			// A node that has joined, or that has nobody to join, was here first:
 			// a later claimant of its ID is refused by the others and by itself.
-			settled = settled || !alone || time.Since(started) > reclaimTime
-			l.roll.forget(l.welcome, time.Now())
+			established = established || !alone || time.Since(started) > reclaimTime
+			l.table.prune(l.isAllowed, time.Now())
 			rejoin.Reset(l.cfg.Timings.Rejoin)
-		case <-l.update:
-			l.tell(g)
-		case <-look.C:
-			l.roll.doubt(l.cfg.ID, l.patience(), time.Now())
+		case <-l.metaChanged:
+			l.broadcastMeta(g)
+		case <-suspectCheck.C:
+			l.table.markSuspects(l.cfg.ID, l.suspectTimeout(), time.Now())
 		}
 	}
 }
 
-// patience is how long a node may give no answer before it is suspect: the
+// suspectTimeout is how long a node may give no answer before it is suspect: the
 // longest time between two probes of it. memberlist probes all in turn, each
 // round in another order; so a node may be the first of one round and the last
 // of the next.
-func (l *List) patience() time.Duration {
-	_, n := l.roll.present()
+func (l *List) suspectTimeout() time.Duration {
+	_, n := l.table.liveAddrs()
 	gap := max(2*(n-1)-1, 1)
 	return time.Duration(gap)*l.cfg.Timings.ProbeInterval + l.cfg.Timings.ProbeTimeout
 }
 
-func (l *List) tell(g *memberlist.Memberlist) {
-	l.telling.Lock()
-	defer l.telling.Unlock()
+func (l *List) broadcastMeta(g *memberlist.Memberlist) {
+	l.broadcastMu.Lock()
+	defer l.broadcastMu.Unlock()
 	if err := g.UpdateNode(l.cfg.Timings.Stream); err != nil {
 		l.log.Debug("tell the others of new metadata", "reason", err)
 	}
 }
 
-// join tries the seeds that are not there. It reports alone where there are
+// joinSeeds tries the seeds that are not there. It reports alone where there are
 // others to join and none has been reached.
-func (l *List) join(ctx context.Context, g *memberlist.Memberlist, seeds []string) (alone bool) {
-	present, n := l.roll.present()
-	var faults []error
+func (l *List) joinSeeds(ctx context.Context, g *memberlist.Memberlist, seeds []string) (alone bool) {
+	present, n := l.table.liveAddrs()
+	var errs []error
 	for _, s := range seeds {
 		if s == l.Addr() || present[s] || ctx.Err() != nil {
 			continue
@@ -98,70 +98,70 @@ func (l *List) join(ctx context.Context, g *memberlist.Memberlist, seeds []strin
 		alone = true
 		// memberlist would look anything else up in the DNS, and wait for it.
 		if _, err := netip.ParseAddrPort(s); err != nil {
-			faults = append(faults, fmt.Errorf("gossip address %q: write it as IP:PORT", s))
+			errs = append(errs, fmt.Errorf("gossip address %q: write it as IP:PORT", s))
 			continue
 		}
 		if _, err := g.Join([]string{s}); err != nil {
 			if one := errors.Unwrap(err); one != nil {
 				err = one // memberlist makes a list of it, on several lines
 			}
-			if l.gone(s) {
+			if l.hasLeft(s) {
 				continue
 			}
-			faults = append(faults, fmt.Errorf("no gossip with %s (down, of another cluster, or with another key): %w", s, err))
+			errs = append(errs, fmt.Errorf("no gossip with %s (down, of another cluster, or with another key): %w", s, err))
 			continue
 		}
 		n++
 	}
-	faults = append(faults, l.silent()...)
-	l.setTrouble(errors.Join(faults...))
+	errs = append(errs, l.blockedUDPErrors()...)
+	l.setImpairment(errors.Join(errs...))
 	return alone && n <= 1
 }
 
-// silent finds those that are spoken of as alive and never answer: TCP works,
+// blockedUDPErrors finds those that are spoken of as alive and never answer: TCP works,
 // UDP does not, and such a node would look as if it came and went.
-func (l *List) silent() []error {
-	var faults []error
-	limit := blockedRounds * l.cfg.Timings.ProbeInterval
-	for _, m := range l.roll.members() {
-		if m.Status == Suspect && time.Since(m.Since) > limit && !l.gone(m.Addr) {
-			faults = append(faults, fmt.Errorf("node %s at %s answers on TCP but not on UDP; open UDP on that port", m.ID, m.Addr))
+func (l *List) blockedUDPErrors() []error {
+	var errs []error
+	limit := blockedUDPRounds * l.cfg.Timings.ProbeInterval
+	for _, m := range l.table.members() {
+		if m.Status == Suspect && time.Since(m.Since) > limit && !l.hasLeft(m.Addr) {
+			errs = append(errs, fmt.Errorf("node %s at %s answers on TCP but not on UDP; open UDP on that port", m.ID, m.Addr))
 		}
 	}
-	return faults
+	return errs
 }
 
-func (l *List) gone(addr string) bool { return l.cfg.Gone != nil && l.cfg.Gone(addr) }
+func (l *List) hasLeft(addr string) bool { return l.cfg.Gone != nil && l.cfg.Gone(addr) }
 
-func (l *List) setTrouble(err error) {
+func (l *List) setImpairment(err error) {
 	l.mu.Lock()
-	was := l.trouble
-	if l.trouble = err; was == nil {
-		l.since = time.Now()
+	previous := l.impairment
+	if l.impairment = err; previous == nil {
+		l.impairedSince = time.Now()
 	}
 	l.mu.Unlock()
 	switch {
-	case err != nil && was == nil:
+	case err != nil && previous == nil:
 		l.log.Warn("gossip does not reach everybody", "reason", err)
-	case err == nil && was != nil:
+	case err == nil && previous != nil:
 		l.log.Info("gossip reaches everybody again")
 	}
 }
 
-// settle looks at who claims our ID. One who joins and finds the ID taken by a
+// checkDuplicateID looks at who claims our ID. One who joins and finds the ID taken by a
 // node that answers gives up; one who was here first goes on and says so.
-func (l *List) settle(ctx context.Context, g *memberlist.Memberlist, settled bool) error {
+func (l *List) checkDuplicateID(ctx context.Context, g *memberlist.Memberlist, established bool) error {
 	var other string
 	select {
-	case other = <-l.claimed:
+	case other = <-l.idClaims:
 	default:
 		return nil
 	}
-	if settled {
-		if other != l.claimant {
+	if established {
+		if other != l.loggedClaimant {
 			l.log.Error("another node claims this node's ID and is ignored; give it an ID of its own", "addr", other)
 		}
-		l.claimant = other
+		l.loggedClaimant = other
 		return nil
 	}
 	addr, err := net.ResolveUDPAddr("udp", other)

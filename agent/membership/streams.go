@@ -23,7 +23,7 @@ const (
 )
 
 // StreamCh implements memberlist.Transport.
-func (t *transport) StreamCh() <-chan net.Conn { return t.in }
+func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
 // DialTimeout implements memberlist.Transport. An answer too is read before a key is tried,
 // so it has the same bounds.
@@ -32,7 +32,7 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	return bound(raw, t.limit), nil
+	return newLimitedConn(raw, t.streamTimeout), nil
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
@@ -40,70 +40,70 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// takeStreams hands on the streams that others open.
-func (t *transport) takeStreams() {
+// acceptStreams hands on the streams that others open.
+func (t *transport) acceptStreams() {
 	for {
 		raw, err := t.tcp.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil {
-			t.pause("accept a stream", err)
+			t.backOff("accept a stream", err)
 			continue
 		}
-		s := t.admit(raw)
+		s := t.trackStream(raw)
 		select {
-		case t.in <- s:
+		case t.streams <- s:
 		case <-t.stop:
 			s.Close()
 		}
 	}
 }
 
-// admit puts a stream on the list, and closes another where there are too many.
-func (t *transport) admit(raw net.Conn) *stream {
-	s := bound(raw, t.limit)
-	s.from, s.forget = network(raw.RemoteAddr()), t.forget
+// trackStream puts a stream on the list, and closes another where there are too many.
+func (t *transport) trackStream(raw net.Conn) *limitedConn {
+	s := newLimitedConn(raw, t.streamTimeout)
+	s.source, s.onClose = sourceNetwork(raw.RemoteAddr()), t.untrackStream
 	t.mu.Lock()
-	t.open = append(t.open, s)
-	var out *stream
-	if len(t.open) > maxStreams {
-		i := surplus(t.open)
-		out = t.open[i]
-		t.open = slices.Delete(t.open, i, i+1)
+	t.inbound = append(t.inbound, s)
+	var evicted *limitedConn
+	if len(t.inbound) > maxStreams {
+		i := evictionIndex(t.inbound)
+		evicted = t.inbound[i]
+		t.inbound = slices.Delete(t.inbound, i, i+1)
 	}
 	t.mu.Unlock()
-	if out != nil {
+	if evicted != nil {
 		// Close waits for who reads from it, which the next stream need not.
 		t.closing <- struct{}{}
-		t.wg.Go(func() { out.Conn.Close(); <-t.closing })
+		t.wg.Go(func() { evicted.Conn.Close(); <-t.closing })
 		t.log.Printf("[WARN] memberlist: more than %d streams at once: the oldest from %s is closed; shut the gossip port to all but the nodes in the network's firewall",
-			maxStreams, out.from.Addr())
+			maxStreams, evicted.source.Addr())
 	}
 	return s
 }
 
-func (t *transport) forget(s *stream) {
+func (t *transport) untrackStream(s *limitedConn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.open = slices.DeleteFunc(t.open, func(o *stream) bool { return o == s })
+	t.inbound = slices.DeleteFunc(t.inbound, func(o *limitedConn) bool { return o == s })
 }
 
-// surplus is which of the streams, oldest first, is to go: the oldest of the network that
+// evictionIndex is which of the streams, oldest first, is to go: the oldest of the network that
 // has the most. So a flood from one network closes streams of that network alone; and a
 // peer that is in it is served all the same, as the newest, for a while.
-func surplus(open []*stream) int {
+func evictionIndex(open []*limitedConn) int {
 	count, most := map[netip.Prefix]int{}, 0
 	for _, s := range open {
-		count[s.from]++
-		most = max(most, count[s.from])
+		count[s.source]++
+		most = max(most, count[s.source])
 	}
-	return slices.IndexFunc(open, func(s *stream) bool { return count[s.from] == most })
+	return slices.IndexFunc(open, func(s *limitedConn) bool { return count[s.source] == most })
 }
 
-// network is whose streams count together: an address, and of IPv6 all that one machine
+// sourceNetwork is whose streams count together: an address, and of IPv6 all that one machine
 // can give itself.
-func network(a net.Addr) netip.Prefix {
+func sourceNetwork(a net.Addr) netip.Prefix {
 	at, err := netip.ParseAddrPort(a.String())
 	if err != nil {
 		return netip.Prefix{}
@@ -116,48 +116,52 @@ func network(a net.Addr) netip.Prefix {
 	return netip.PrefixFrom(ip, bits).Masked()
 }
 
-// stream is a connection that ends after a time and a number of bytes, whatever its user
+// limitedConn is a connection that ends after a time and a number of bytes, whatever its user
 // asks for.
-type stream struct {
+type limitedConn struct {
 	net.Conn
-	end    time.Time
-	left   int           // bytes that may still be read, by one goroutine at a time
-	from   netip.Prefix  // of one from others
-	forget func(*stream) // nil for one to others
+	deadline  time.Time
+	remaining int                // bytes that may still be read, by one goroutine at a time
+	source    netip.Prefix       // of one from others
+	onClose   func(*limitedConn) // nil for one to others
 }
 
-func bound(raw net.Conn, limit time.Duration) *stream {
-	s := &stream{Conn: raw, end: time.Now().Add(limit), left: maxStreamBytes}
-	raw.SetDeadline(s.end)
+func newLimitedConn(raw net.Conn, limit time.Duration) *limitedConn {
+	s := &limitedConn{Conn: raw, deadline: time.Now().Add(limit), remaining: maxStreamBytes}
+	raw.SetDeadline(s.deadline)
 	return s
 }
 
-func (s *stream) Read(p []byte) (int, error) {
-	if s.left == 0 {
+func (s *limitedConn) Read(p []byte) (int, error) {
+	if s.remaining == 0 {
 		return 0, fmt.Errorf("more than %d KiB in one stream, which no node of this cluster sends; look what is at that address", maxStreamBytes>>10)
 	}
-	n, err := s.Conn.Read(p[:min(len(p), s.left)])
-	s.left -= n
+	n, err := s.Conn.Read(p[:min(len(p), s.remaining)])
+	s.remaining -= n
 	return n, err
 }
 
 // Close takes the stream off the list.
-func (s *stream) Close() error {
-	if s.forget != nil {
-		s.forget(s)
+func (s *limitedConn) Close() error {
+	if s.onClose != nil {
+		s.onClose(s)
 	}
 	return s.Conn.Close()
 }
 
 // The deadlines may come sooner than the end, and not later.
 
-func (s *stream) SetDeadline(t time.Time) error      { return s.Conn.SetDeadline(s.sooner(t)) }
-func (s *stream) SetReadDeadline(t time.Time) error  { return s.Conn.SetReadDeadline(s.sooner(t)) }
-func (s *stream) SetWriteDeadline(t time.Time) error { return s.Conn.SetWriteDeadline(s.sooner(t)) }
+func (s *limitedConn) SetDeadline(t time.Time) error { return s.Conn.SetDeadline(s.clampDeadline(t)) }
+func (s *limitedConn) SetReadDeadline(t time.Time) error {
+	return s.Conn.SetReadDeadline(s.clampDeadline(t))
+}
+func (s *limitedConn) SetWriteDeadline(t time.Time) error {
+	return s.Conn.SetWriteDeadline(s.clampDeadline(t))
+}
 
-func (s *stream) sooner(t time.Time) time.Time {
-	if t.IsZero() || t.After(s.end) {
-		return s.end
+func (s *limitedConn) clampDeadline(t time.Time) time.Time {
+	if t.IsZero() || t.After(s.deadline) {
+		return s.deadline
 	}
 	return t
 }

@@ -57,9 +57,9 @@ const (
 	// reclaimTime is how long after a node's death its ID may come back from
 	// another address: longer than any profile needs to agree that it is dead.
 	reclaimTime = 10 * time.Second
-	// deadTime is how long the dead are still told what is said about them, so
+	// gossipToDeadTime is how long the dead are still told what is said about them, so
 	// that one that was only cut off can object.
-	deadTime = 30 * time.Second
+	gossipToDeadTime = 30 * time.Second
 )
 
 // apply fills a memberlist configuration; what is not named here keeps
@@ -68,5 +68,5 @@ func (t Timings) apply(c *memberlist.Config) {
 	c.ProbeInterval, c.ProbeTimeout = t.ProbeInterval, t.ProbeTimeout
 	c.SuspicionMult, c.GossipInterval = t.SuspicionMult, t.GossipInterval
 	c.PushPullInterval, c.TCPTimeout = t.PushPull, t.Stream
-	c.DeadNodeReclaimTime, c.GossipToTheDeadTime = reclaimTime, deadTime
+	c.DeadNodeReclaimTime, c.GossipToTheDeadTime = reclaimTime, gossipToDeadTime
 }

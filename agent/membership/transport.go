@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	// portTries is how often the kernel is asked for a port: the one it chooses for TCP
+	// bindAttempts is how often the kernel is asked for a port: the one it chooses for TCP
 	// may be taken for UDP.
-	portTries = 10
-	// faultPause is the wait after the kernel has refused a stream or a packet, as it does while
+	bindAttempts = 10
+	// errorBackoff is the wait after the kernel has refused a stream or a packet, as it does while
 	// descriptors or memory are short.
-	faultPause = 100 * time.Millisecond
+	errorBackoff = 100 * time.Millisecond
 )
 
 // transport is the gossip port, with bounds on what comes in (streams.go, packets.go). memberlist's
@@ -24,12 +24,12 @@ const (
 // a key: whoever knows the cluster's ID, which is no secret, could take all memory and all file
 // descriptors. It also allocates 64 KiB for each packet, which is most of the garbage of a node at rest.
 type transport struct {
-	tcp   *net.TCPListener
-	udp   *net.UDPConn
-	limit time.Duration // of one stream
-	log   *log.Logger
+	tcp           *net.TCPListener
+	udp           *net.UDPConn
+	streamTimeout time.Duration // of one stream
+	log           *log.Logger
 
-	in      chan net.Conn // what memberlist gets
+	streams chan net.Conn // what memberlist gets
 	packets chan *memberlist.Packet
 	stop    chan struct{} // closed when Shutdown begins
 	once    sync.Once
@@ -37,28 +37,28 @@ type transport struct {
 
 	closing chan struct{} // holds one for each stream that is being closed to make room
 
-	mu   sync.Mutex
-	open []*stream // from others, oldest first
+	mu      sync.Mutex
+	inbound []*limitedConn // from others, oldest first
 }
 
 // listen opens the port of a configuration, and sets it where the kernel has chosen.
 func listen(c *memberlist.Config) (*transport, error) {
 	t := &transport{
-		limit: c.TCPTimeout, log: c.Logger,
-		in: make(chan net.Conn), packets: make(chan *memberlist.Packet), stop: make(chan struct{}),
+		streamTimeout: c.TCPTimeout, log: c.Logger,
+		streams: make(chan net.Conn), packets: make(chan *memberlist.Packet), stop: make(chan struct{}),
 		closing: make(chan struct{}, maxStreams),
 	}
 	at := &net.TCPAddr{IP: net.ParseIP(c.BindAddr), Port: c.BindPort}
 	err := t.bind(at)
-	for try := 1; err != nil && at.Port == 0 && try < portTries; try++ {
+	for try := 1; err != nil && at.Port == 0 && try < bindAttempts; try++ {
 		err = t.bind(at)
 	}
 	if err != nil {
 		return nil, err
 	}
 	c.BindPort, c.AdvertisePort = t.addr().Port, t.addr().Port
-	t.wg.Go(t.takeStreams)
-	t.wg.Go(t.takePackets)
+	t.wg.Go(t.acceptStreams)
+	t.wg.Go(t.readPackets)
 	return t, nil
 }
 
@@ -71,7 +71,7 @@ func (t *transport) bind(at *net.TCPAddr) (err error) {
 		t.tcp.Close()
 		return err
 	}
-	t.udp.SetReadBuffer(packetRoom) // Linux gives what it allows, and refuses nothing
+	t.udp.SetReadBuffer(udpReadBuffer) // Linux gives what it allows, and refuses nothing
 	return nil
 }
 
@@ -86,10 +86,10 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return at.IP, at.Port, nil
 }
 
-func (t *transport) pause(what string, err error) {
-	t.log.Printf("[ERR] memberlist: %s: %v", what, err)
+func (t *transport) backOff(operation string, err error) {
+	t.log.Printf("[ERR] memberlist: %s: %v", operation, err)
 	select {
-	case <-time.After(faultPause):
+	case <-time.After(errorBackoff):
 	case <-t.stop:
 	}
 }
@@ -103,7 +103,7 @@ func (t *transport) Shutdown() (err error) {
 		t.wg.Wait()
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		for _, s := range t.open {
+		for _, s := range t.inbound {
 			s.Conn.Close()
 		}
 	})

@@ -309,10 +309,10 @@ func TestLargestState(t *testing.T) {
 
 // TestStreamEnds at its time, whatever deadline its user sets.
 func TestStreamEnds(t *testing.T) {
-	for name, set := range map[string]func(*stream) error{
-		"none": func(*stream) error { return nil },
-		"both": func(s *stream) error { return s.SetDeadline(time.Now().Add(time.Hour)) },
-		"apart": func(s *stream) error {
+	for name, set := range map[string]func(*limitedConn) error{
+		"none": func(*limitedConn) error { return nil },
+		"both": func(s *limitedConn) error { return s.SetDeadline(time.Now().Add(time.Hour)) },
+		"apart": func(s *limitedConn) error {
 			return errors.Join(s.SetReadDeadline(time.Time{}), s.SetWriteDeadline(time.Time{}))
 		},
 	} {
@@ -321,7 +321,7 @@ func TestStreamEnds(t *testing.T) {
 			defer near.Close()
 			defer far.Close()
 			began := time.Now()
-			s := bound(near, 2*time.Second)
+			s := newLimitedConn(near, 2*time.Second)
 			if err := set(s); err != nil {
 				t.Fatal(err)
 			}
@@ -330,7 +330,7 @@ func TestStreamEnds(t *testing.T) {
 			if d := time.Since(began); d != 2*time.Second || !errors.Is(read, os.ErrDeadlineExceeded) || !errors.Is(write, os.ErrDeadlineExceeded) {
 				t.Errorf("%s: after %s: %v, %v", name, d, read, write)
 			}
-			if got := s.sooner(began); !got.Equal(began) {
+			if got := s.clampDeadline(began); !got.Equal(began) {
 				t.Errorf("%s: a sooner deadline becomes %s", name, got)
 			}
 		})
@@ -349,15 +349,15 @@ func TestSurplus(t *testing.T) {
 		{"2001:db8:0:1::1 2001:db8::1 2001:db8::2", 1},
 		{"10.0.0.1 fe80::1%eth0 fe80::2%eth1", 1},
 	} {
-		var open []*stream
+		var open []*limitedConn
 		for ip := range strings.FieldsSeq(c.from) {
 			at, err := net.ResolveTCPAddr("tcp", net.JoinHostPort(ip, "1"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			open = append(open, &stream{from: network(at)})
+			open = append(open, &limitedConn{source: sourceNetwork(at)})
 		}
-		if got := surplus(open); got != c.want {
+		if got := evictionIndex(open); got != c.want {
 			t.Errorf("%s: %d, want %d", c.from, got, c.want)
 		}
 	}

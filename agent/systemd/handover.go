@@ -24,7 +24,7 @@ func (s Sockets) With(open ...net.Listener) (all Sockets, done func(), err error
 	}
 	for _, l := range open {
 		tcp, ok := l.(syscall.Conn)
-		if !ok || s.serves(l.Addr().String()) {
+		if !ok || s.hasSocketFor(l.Addr().String()) {
 			continue
 		}
 		raw, err := tcp.SyscallConn() // as in Keep
@@ -35,7 +35,7 @@ func (s Sockets) With(open ...net.Listener) (all Sockets, done func(), err error
 		if cerr := raw.Control(func(at uintptr) { fd, err = unix.FcntlInt(at, unix.F_DUPFD_CLOEXEC, 0) }); cerr != nil || err != nil {
 			return all, done, fmt.Errorf("hand over %s: %w, %w", l.Addr(), cerr, err)
 		}
-		all = append(all, os.NewFile(uintptr(fd), kept))
+		all = append(all, os.NewFile(uintptr(fd), storedFDName))
 	}
 	return all, done, nil
 }
@@ -52,7 +52,7 @@ func (s Sockets) Names() []string {
 // Given are sockets that have come from the process before, with their Names.
 func Given(fds []int, names []string) (s Sockets) {
 	for i, fd := range fds {
-		name := kept
+		name := storedFDName
 		if i < len(names) {
 			name = names[i]
 		}
@@ -64,7 +64,7 @@ func Given(fds []int, names []string) (s Sockets) {
 // Strays are the addresses of sockets given by Keep that are at none of those wanted.
 func (s Sockets) Strays(wanted ...string) (addrs []string) {
 	for _, f := range s {
-		if f.Name() != kept || slices.ContainsFunc(wanted, Sockets{f}.serves) {
+		if f.Name() != storedFDName || slices.ContainsFunc(wanted, Sockets{f}.hasSocketFor) {
 			continue
 		}
 		if l, err := net.FileListener(f); err == nil {
@@ -75,12 +75,12 @@ func (s Sockets) Strays(wanted ...string) (addrs []string) {
 	return addrs
 }
 
-// told is what the service manager says in the environment of the process that it watches.
-var told = []string{"NOTIFY_SOCKET", "WATCHDOG_USEC"}
+// notifyEnvVars is what the service manager says in the environment of the process that it watches.
+var notifyEnvVars = []string{"NOTIFY_SOCKET", "WATCHDOG_USEC"}
 
 // Told is that, for the next process, which takes it by Hear.
 func Told() (env []string) {
-	for _, name := range told {
+	for _, name := range notifyEnvVars {
 		if v := os.Getenv(name); v != "" {
 			env = append(env, name+"="+v)
 		}
@@ -92,7 +92,7 @@ func Told() (env []string) {
 func Hear(env []string) {
 	os.Unsetenv("WATCHDOG_PID") // was that one's
 	for _, e := range env {
-		if name, v, ok := strings.Cut(e, "="); ok && slices.Contains(told, name) {
+		if name, v, ok := strings.Cut(e, "="); ok && slices.Contains(notifyEnvVars, name) {
 			os.Setenv(name, v)
 		}
 	}
@@ -100,4 +100,4 @@ func Hear(env []string) {
 
 // HandOver says that another process is the service from now on. What this one says later is
 // not heard.
-func HandOver(pid int) { tell("MAINPID=" + strconv.Itoa(pid)) }
+func HandOver(pid int) { notify("MAINPID=" + strconv.Itoa(pid)) }

@@ -35,7 +35,7 @@ func (s Sockets) Listen(addr string) (net.Listener, error) {
 		if err != nil {
 			return nil, fmt.Errorf("socket %s of the service manager: %w", f.Name(), err)
 		}
-		if fits(l.Addr(), addr) {
+		if addrMatches(l.Addr(), addr) {
 			return l, nil
 		}
 		l.Close()
@@ -47,64 +47,64 @@ func (s Sockets) Listen(addr string) (net.Listener, error) {
 // service; with its end it lets go of it (FileDescriptorStoreMax= of the unit). What is in
 // held it has already.
 func Keep(l net.Listener, held Sockets) error {
-	to := os.Getenv("NOTIFY_SOCKET")
+	notifySocket := os.Getenv("NOTIFY_SOCKET")
 	tcp, ok := l.(*net.TCPListener)
-	if to == "" || !ok || held.serves(l.Addr().String()) {
+	if notifySocket == "" || !ok || held.hasSocketFor(l.Addr().String()) {
 		return nil
 	}
-	way, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	sock, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), err)
 	}
-	defer unix.Close(way)
+	defer unix.Close(sock)
 	raw, err := tcp.SyscallConn() // not File, whose Fd would have accepts block
 	if err != nil {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), err)
 	}
 	if cerr := raw.Control(func(fd uintptr) {
-		err = unix.Sendmsg(way, []byte("FDSTORE=1\nFDNAME="+kept), unix.UnixRights(int(fd)), &unix.SockaddrUnix{Name: to}, 0)
+		err = unix.Sendmsg(sock, []byte("FDSTORE=1\nFDNAME="+storedFDName), unix.UnixRights(int(fd)), &unix.SockaddrUnix{Name: notifySocket}, 0)
 	}); cerr != nil || err != nil {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), errors.Join(cerr, err))
 	}
 	return nil
 }
 
-// kept is the name of the sockets that were given by Keep.
-const kept = "public"
+// storedFDName is the name of the sockets that were given by Keep.
+const storedFDName = "public"
 
 // Forget has the service manager let go of what Keep gave it, where one of these is at none
 // of the addresses wanted: a port that is open and never answered is worse than one that is
 // shut. The others are given again.
 func (s Sockets) Forget(wanted ...string) Sockets {
 	stale := slices.ContainsFunc(s, func(f *os.File) bool {
-		return f.Name() == kept && !slices.ContainsFunc(wanted, Sockets{f}.serves)
+		return f.Name() == storedFDName && !slices.ContainsFunc(wanted, Sockets{f}.hasSocketFor)
 	})
 	if !stale {
 		return s
 	}
-	var shut []string
-	left := slices.DeleteFunc(slices.Clone(s), func(f *os.File) bool {
-		if f.Name() != kept {
+	var closedAddrs []string
+	remaining := slices.DeleteFunc(slices.Clone(s), func(f *os.File) bool {
+		if f.Name() != storedFDName {
 			return false
 		}
 		if l, err := net.FileListener(f); err == nil {
-			shut = append(shut, l.Addr().String())
+			closedAddrs = append(closedAddrs, l.Addr().String())
 			l.Close()
 		}
 		return f.Close() == nil
 	})
-	tell("FDSTOREREMOVE=1", "FDNAME="+kept)
-	awaitFree(shut, time.Now().Add(forgetTime))
-	return left
+	notify("FDSTOREREMOVE=1", "FDNAME="+storedFDName)
+	waitUntilFree(closedAddrs, time.Now().Add(releaseTimeout))
+	return remaining
 }
 
-// forgetTime bounds the wait for the service manager, which answers nothing.
-const forgetTime = 2 * time.Second
+// releaseTimeout bounds the wait for the service manager, which answers nothing.
+const releaseTimeout = 2 * time.Second
 
-// awaitFree returns when others may listen at addrs.
-func awaitFree(addrs []string, end time.Time) {
+// waitUntilFree returns when others may listen at addrs.
+func waitUntilFree(addrs []string, deadline time.Time) {
 	for _, addr := range addrs {
-		for time.Now().Before(end) {
+		for time.Now().Before(deadline) {
 			if l, err := net.Listen("tcp", addr); err == nil {
 				l.Close()
 				break
@@ -114,8 +114,8 @@ func awaitFree(addrs []string, end time.Time) {
 	}
 }
 
-// serves says whether a socket is held for addr.
-func (s Sockets) serves(addr string) bool {
+// hasSocketFor says whether a socket is held for addr.
+func (s Sockets) hasSocketFor(addr string) bool {
 	l, err := s.Listen(addr)
 	if l == nil || err != nil {
 		return false
@@ -124,8 +124,8 @@ func (s Sockets) serves(addr string) bool {
 	return true
 }
 
-// fits says whether who listens at have is reached at want, host:port.
-func fits(have net.Addr, want string) bool {
+// addrMatches says whether who listens at have is reached at want, host:port.
+func addrMatches(have net.Addr, want string) bool {
 	at, ok := have.(*net.TCPAddr)
 	host, port, err := net.SplitHostPort(want)
 	if !ok || err != nil || strconv.Itoa(at.Port) != port {
@@ -135,16 +135,16 @@ func fits(have net.Addr, want string) bool {
 }
 
 // Ready says that the service has started, and what there is to say of it.
-func Ready(status string) { tell(daemon.SdNotifyReady, "STATUS="+line(status)) }
+func Ready(status string) { notify(daemon.SdNotifyReady, "STATUS="+singleLine(status)) }
 
 // Status says something of the service, for `systemctl status`.
-func Status(status string) { tell("STATUS=" + line(status)) }
+func Status(status string) { notify("STATUS=" + singleLine(status)) }
 
 // Stopping says that the service is about to end.
-func Stopping() { tell(daemon.SdNotifyStopping) }
+func Stopping() { notify(daemon.SdNotifyStopping) }
 
 // Alive says that the service does not hang. It wants to be said once in Watch.
-func Alive() { tell(daemon.SdNotifyWatchdog) }
+func Alive() { notify(daemon.SdNotifyWatchdog) }
 
 // Watch is how long the service manager goes without Alive; 0 is for ever.
 func Watch() time.Duration {
@@ -155,7 +155,7 @@ func Watch() time.Duration {
 	return d
 }
 
-// tell has nobody to tell a failure to.
-func tell(words ...string) { daemon.SdNotify(false, strings.Join(words, "\n")) }
+// notify has nobody to tell a failure to.
+func notify(assignments ...string) { daemon.SdNotify(false, strings.Join(assignments, "\n")) }
 
-func line(s string) string { return strings.ReplaceAll(s, "\n", "; ") }
+func singleLine(s string) string { return strings.ReplaceAll(s, "\n", "; ") }

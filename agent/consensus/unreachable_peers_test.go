@@ -25,7 +25,7 @@ func TestTakenInAnewIsHeard(t *testing.T) {
 	c.reopen(lost)
 	must(t, leader.AddNonvoter(within(t, patience), lost.cfg.ID, lost.Addr()))
 	local.Until(t, "it is heard", func() bool { return len(leader.Silent()) == 0 })
-	if took := time.Since(removed); took >= silenceLimit(lan(t)) {
+	if took := time.Since(removed); took >= unreachableExpiry(lan(t)) {
 		t.Errorf("only its silence has lapsed, after %v", took)
 	}
 	c.propose("after its return")
@@ -34,38 +34,38 @@ func TestTakenInAnewIsHeard(t *testing.T) {
 
 // TestSilenceLapses when no failure renews it; the words of Raft may be dropped.
 func TestSilenceLapses(t *testing.T) {
-	limit := silenceLimit(lan(t))
+	limit := unreachableExpiry(lan(t))
 	if least := 2*lan(t).RPC + lan(t).Heartbeat; limit <= least {
 		t.Fatalf("a silence lapses after %v, while Raft is to tell of it again only within %v", limit, least)
 	}
-	w := &watcher{raftLeads: true, observed: make(chan raft.Observation, observedBuffer)}
-	w.hearAgain()
-	at := time.Unix(1e9, 0)
-	contact := at.Add(-time.Second)
+	w := &monitorState{raftIsLeader: true, observations: make(chan raft.Observation, observationBuffer)}
+	w.clearUnreachable()
+	addr := time.Unix(1e9, 0)
+	contact := addr.Add(-time.Second)
 	fails := raft.Observation{Data: raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: contact}}
 	is := func(what string, want bool) {
 		t.Helper()
-		if s, silent := w.silent["n2"]; silent != want || want && !s.since.Equal(contact) {
+		if s, silent := w.unreachable["n2"]; silent != want || want && !s.since.Equal(contact) {
 			t.Errorf("%s: silent %v, %+v", what, silent, s)
 		}
 	}
-	w.heartbeat(fails, at)
-	fails.Data = raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: at} // its first silence counts
-	w.lapse(at.Add(limit), limit)
+	w.recordObservation(fails, addr)
+	fails.Data = raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: addr} // its first silence counts
+	w.expireUnreachable(addr.Add(limit), limit)
 	is("within the limit", true)
-	w.observed <- fails // and the watching goroutine was held up
-	w.lapse(at.Add(time.Hour), limit)
+	w.observations <- fails // and the watching goroutine was held up
+	w.expireUnreachable(addr.Add(time.Hour), limit)
 	is("renewed", true)
-	w.lapse(at.Add(time.Hour+limit+1), limit)
+	w.expireUnreachable(addr.Add(time.Hour+limit+1), limit)
 	is("no word of it any more", false)
 	for what, o := range map[string]any{
 		"resumed": raft.ResumedHeartbeatObservation{PeerID: "n2"},
 		"removed": raft.PeerObservation{Peer: raft.Server{ID: "n2"}, Removed: true},
 		"added":   raft.PeerObservation{Peer: raft.Server{ID: "n2"}},
 	} {
-		w.heartbeat(raft.Observation{Data: raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: contact}}, at)
+		w.recordObservation(raft.Observation{Data: raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: contact}}, addr)
 		is("before "+what, true)
-		w.heartbeat(raft.Observation{Data: o}, at)
+		w.recordObservation(raft.Observation{Data: o}, addr)
 		is(what, false)
 	}
 }

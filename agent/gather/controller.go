@@ -59,47 +59,47 @@ type Config struct {
 
 // Gatherer sees to one machine.
 type Gatherer struct {
-	cfg      Config
-	board    Board
-	orchd    Orchd
-	door     Door
-	machines Machines
+	cfg    Config
+	store  Board
+	orchd  Orchd
+	joiner Door
+	cloud  Machines
 
-	posted Notice    // as it was read last
-	read   time.Time // when
-	was    situation
-	since  time.Time // when that began
-	doing  string    // what was said last,
-	hitch  string    // and what kept it from being done
-	dead   deadNodes
+	record       Notice    // as it was read last
+	recordReadAt time.Time // when
+	progress     progressKey
+	progressAt   time.Time // when that began
+	activity     string    // what was said last,
+	lastError    string    // and what kept it from being done
+	dead         deadNodes
 }
 
-var errPerson = errors.New("a person has to say which")
+var errNeedsOperator = errors.New("a person has to say which")
 
-// situation is what patience is counted by: as long as it stays the same, nothing comes on.
-type situation struct {
-	cluster  string
-	led      bool
-	votes    int
-	notice   int
-	posted   string
-	standing int
+// progressKey is what patience is counted by: as long as it stays the same, nothing comes on.
+type progressKey struct {
+	cluster       string
+	hasLeader     bool
+	voters        int
+	recordNumber  int
+	recordCluster string
+	recordRank    int
 }
 
 // New starts nothing.
 func New(cfg Config, b Board, o Orchd, d Door, m Machines) *Gatherer {
-	return &Gatherer{cfg: cfg, board: b, orchd: o, door: d, machines: m}
+	return &Gatherer{cfg: cfg, store: b, orchd: o, joiner: d, cloud: m}
 }
 
-// boardInterval is how often a member reads the notice: each time is two requests that cost
+// recordReadInterval is how often a member reads the notice: each time is two requests that cost
 // money, and news is for those who are outside.
-const boardInterval = time.Minute
+const recordReadInterval = time.Minute
 
 // Run goes on until ctx ends.
 func (g *Gatherer) Run(ctx context.Context) error {
 	for {
 		wait := g.cfg.Interval/2 + rand.N(g.cfg.Interval) // or all three would do the same at once, again and again
-		if g.pass(ctx) {
+		if g.reconcile(ctx) {
 			wait = 0
 		}
 		select {
@@ -110,88 +110,88 @@ func (g *Gatherer) Run(ctx context.Context) error {
 	}
 }
 
-// pass looks and does one step. It says whether the next one may follow at once.
-func (g *Gatherer) pass(ctx context.Context) (more bool) {
-	s, err := g.look(ctx)
+// reconcile looks and does one step. It says whether the next one may follow at once.
+func (g *Gatherer) reconcile(ctx context.Context) (more bool) {
+	s, err := g.observe(ctx)
 	if err != nil {
-		g.says("looks where it is", s.Posted)
-		g.met(ctx, err)
+		g.reportActivity("looks where it is", s.Posted)
+		g.reportError(ctx, err)
 		return false
 	}
-	what, why := plan(s, g.cfg.Patience)
-	g.says(why, s.Posted)
-	more, err = g.do(ctx, what, s)
-	if what == join && err != nil && s.Posted.standing() == settled {
+	next, reason := plan(s, g.cfg.Patience)
+	g.reportActivity(reason, s.Posted)
+	more, err = g.execute(ctx, next, s)
+	if next == actionJoin && err != nil && s.Posted.rank() == rankEstablished {
 		err = fmt.Errorf("%w (where all of its disks are lost, 'orchaws restore' makes a new one of the newest snapshot, which every machine joins)", err)
 	}
-	g.met(ctx, err)
+	g.reportError(ctx, err)
 	return more && err == nil
 }
 
-func (g *Gatherer) look(ctx context.Context) (sight, error) {
+func (g *Gatherer) observe(ctx context.Context) (observation, error) {
 	began := time.Now()
 	local, err := g.orchd.Look(ctx)
 	if err != nil {
-		return sight{}, err
+		return observation{}, err
 	}
-	s := sight{Local: local, Posted: g.posted, Began: began}
-	if s.Cluster == "" || !s.own() || time.Since(g.read) >= boardInterval {
-		if g.posted, err = Newest(ctx, g.board, g.posted.Number); err != nil {
-			g.posted = Notice{}
+	s := observation{Local: local, Posted: g.record, Began: began}
+	if s.Cluster == "" || !s.ownsRecord() || time.Since(g.recordReadAt) >= recordReadInterval {
+		if g.record, err = Newest(ctx, g.store, g.record.Number); err != nil {
+			g.record = Notice{}
 			return s, err
 		}
-		g.read, s.Posted = time.Now(), g.posted
+		g.recordReadAt, s.Posted = time.Now(), g.record
 	}
-	now := situation{s.Cluster, s.Leader != "", s.Votes, s.Posted.Number, s.Posted.Cluster, s.Posted.standing()}
-	if now != g.was || g.since.IsZero() {
-		g.was, g.since = now, time.Now()
+	now := progressKey{s.Cluster, s.Leader != "", s.Votes, s.Posted.Number, s.Posted.Cluster, s.Posted.rank()}
+	if now != g.progress || g.progressAt.IsZero() {
+		g.progress, g.progressAt = now, time.Now()
 	}
-	s.For = time.Since(g.since)
-	if s.Cluster != "" && s.Posted.Cluster != "" && !s.own() && s.standing() < settled {
-		s.Answers = g.answers(ctx, s.Posted)
+	s.For = time.Since(g.progressAt)
+	if s.Cluster != "" && s.Posted.Cluster != "" && !s.ownsRecord() && s.rank() < rankEstablished {
+		s.Answers = g.anyNodeResponds(ctx, s.Posted)
 	}
 	return s, nil
 }
 
-func (g *Gatherer) answers(ctx context.Context, n Notice) bool {
+func (g *Gatherer) anyNodeResponds(ctx context.Context, n Notice) bool {
 	for _, p := range n.Nodes {
-		if g.machines.Answers(ctx, p.Addr, n.Token) == nil {
+		if g.cloud.Answers(ctx, p.Addr, n.Token) == nil {
 			return true
 		}
 	}
 	return false
 }
 
-func (g *Gatherer) do(ctx context.Context, what step, s sight) (more bool, err error) {
-	switch what {
-	case claim:
-		if err = Claim(ctx, g.board, s.Posted, s.Node, 0); errors.Is(err, fs.ErrExist) {
+func (g *Gatherer) execute(ctx context.Context, next action, s observation) (more bool, err error) {
+	switch next {
+	case actionClaim:
+		if err = Claim(ctx, g.store, s.Posted, s.Node, 0); errors.Is(err, fs.ErrExist) {
 			return true, nil // the next pass sees whose it is
 		}
 		return true, err
-	case found:
-		return true, g.door.Init(ctx)
-	case join:
+	case actionCreate:
+		return true, g.joiner.Init(ctx)
+	case actionJoin:
 		return true, g.join(ctx, s.Posted)
-	case giveUp:
+	case actionAbandon:
 		if time.Since(s.Began) >= g.cfg.Patience/2 {
 			return true, nil // that long ago it may have been young still
 		}
-		return true, g.door.GiveUp(ctx)
-	case post:
-		n, err := g.notice(ctx, s)
+		return true, g.joiner.GiveUp(ctx)
+	case actionPublish:
+		n, err := g.currentRecord(ctx, s)
 		n.Number = s.Posted.Number + 1
 		if err == nil {
-			err = put(ctx, g.board.Create, n)
+			err = writeRecord(ctx, g.store.Create, n)
 		}
 		if errors.Is(err, fs.ErrExist) {
 			return true, nil
 		}
 		return true, err
-	case keep:
-		return false, errors.Join(g.keep(ctx, s), g.bury(ctx, s))
-	case ask:
-		return false, errPerson
+	case actionMaintain:
+		return false, errors.Join(g.updateRecord(ctx, s), g.checkDeadNodes(ctx, s))
+	case actionNeedOperator:
+		return false, errNeedsOperator
 	}
 	return false, nil
 }
@@ -200,9 +200,9 @@ func (g *Gatherer) do(ctx context.Context, what step, s sight) (more bool, err e
 func (g *Gatherer) join(ctx context.Context, n Notice) error {
 	var errs []error
 	for _, p := range n.Nodes {
-		err := g.door.Join(ctx, p.Addr, n.Token)
+		err := g.joiner.Join(ctx, p.Addr, n.Token)
 		if errors.Is(err, ErrCutOff) {
-			return g.door.GiveUp(ctx)
+			return g.joiner.GiveUp(ctx)
 		}
 		if err == nil {
 			return nil
@@ -212,28 +212,28 @@ func (g *Gatherer) join(ctx context.Context, n Notice) error {
 	return errors.Join(errs...)
 }
 
-// says tells what the machine does or waits for, and logs a change of it.
-func (g *Gatherer) says(what string, n Notice) {
-	if what == g.doing {
+// reportActivity tells what the machine does or waits for, and logs a change of it.
+func (g *Gatherer) reportActivity(activity string, n Notice) {
+	if activity == g.activity {
 		return
 	}
-	g.doing, g.hitch = what, ""
-	g.cfg.Logger.Info(what, "notice", n.Number)
-	g.cfg.Say(what)
+	g.activity, g.lastError = activity, ""
+	g.cfg.Logger.Info(activity, "notice", n.Number)
+	g.cfg.Say(activity)
 }
 
-// met tells what that has met with; it is tried again until it is done.
-func (g *Gatherer) met(ctx context.Context, err error) {
+// reportError tells what that has met with; it is tried again until it is done.
+func (g *Gatherer) reportError(ctx context.Context, err error) {
 	text := ""
 	if err != nil {
 		text = ": " + err.Error()
 	}
-	if text == g.hitch || ctx.Err() != nil {
+	if text == g.lastError || ctx.Err() != nil {
 		return
 	}
-	g.hitch = text
+	g.lastError = text
 	if err != nil {
-		g.cfg.Logger.Warn("not done yet: "+g.doing, "reason", err)
+		g.cfg.Logger.Warn("not done yet: "+g.activity, "reason", err)
 	}
-	g.cfg.Say(g.doing + text)
+	g.cfg.Say(g.activity + text)
 }

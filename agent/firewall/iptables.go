@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// commandLimit ends a command that hangs; one takes a few milliseconds.
-	commandLimit = 10 * time.Second
-	// lockSeconds is how long iptables waits for another that changes the rules.
-	lockSeconds = "5"
+	// commandTimeout ends a command that hangs; one takes a few milliseconds.
+	commandTimeout = 10 * time.Second
+	// lockWaitSeconds is how long iptables waits for another that changes the rules.
+	lockWaitSeconds = "5"
 )
 
 // families are the beginnings of the names of iptables and ip6tables.
@@ -28,26 +28,26 @@ func (f *Firewall) family() string {
 	return "ip"
 }
 
-// read lists the filter table of a family.
-func (f *Firewall) read(ctx context.Context, family string) (table, error) {
-	out, err := f.command(ctx, "", family+"tables-save", "-t", "filter")
-	f.listed = listing{nftables: ofNftables(out)}
+// readTable lists the filter table of a family.
+func (f *Firewall) readTable(ctx context.Context, family string) (filterTable, error) {
+	out, err := f.runCommand(ctx, "", family+"tables-save", "-t", "filter")
+	f.lastListing = listingCache{nftables: usesNftables(out)}
 	if err != nil {
 		return nil, err
 	}
-	return parse(bytes.NewReader(out))
+	return parseTable(bytes.NewReader(out))
 }
 
 // restore has the kernel take a script, all of it or nothing.
 func (f *Firewall) restore(ctx context.Context, family, script string) error {
-	_, err := f.command(ctx, script, family+"tables-restore", "-w", lockSeconds, "--noflush")
+	_, err := f.runCommand(ctx, script, family+"tables-restore", "-w", lockWaitSeconds, "--noflush")
 	return err
 }
 
-// command runs one of the iptables. Its error is what the command says, of which the
+// runCommand runs one of the iptables. Its error is what the command says, of which the
 // first line that is no warning tells most.
-func (f *Firewall) command(ctx context.Context, stdin, name string, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandLimit)
+func (f *Firewall) runCommand(ctx context.Context, stdin, name string, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.WaitDelay = time.Second
@@ -59,7 +59,7 @@ func (f *Firewall) command(ctx context.Context, stdin, name string, args ...stri
 	case err == nil:
 		return stdout.Bytes(), nil
 	case errors.Is(err, exec.ErrNotFound):
-		return nil, fmt.Errorf("%w: there is no %s in this daemon's $PATH (apt-get install iptables)", errMissing, name)
+		return nil, fmt.Errorf("%w: there is no %s in this daemon's $PATH (apt-get install iptables)", errNotInstalled, name)
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("%s: %w", name, context.Cause(ctx))
 	}
@@ -71,5 +71,5 @@ func (f *Firewall) command(ctx context.Context, stdin, name string, args ...stri
 	return nil, fmt.Errorf("%s: %w", name, err)
 }
 
-// errMissing is wrapped where iptables is not installed.
-var errMissing = errors.New("not installed")
+// errNotInstalled is wrapped where iptables is not installed.
+var errNotInstalled = errors.New("not installed")

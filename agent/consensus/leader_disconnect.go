@@ -12,24 +12,24 @@ import (
 // kernel does for a process that has ended, it looks when one time-out is over. A leader that is
 // only slow hangs up on nobody, and keeps the benefit of the doubt.
 
-// overdueIn is the time until a leader that was last heard then is overdue, and up to a third of
+// leaderCheckDelay is the time until a leader that was last heard then is overdue, and up to a third of
 // the time-out by chance, so that two followers do not ask for votes at once.
-func overdueIn(heard time.Time, timeout time.Duration) time.Duration {
-	return max(0, time.Until(heard.Add(timeout))) + rand.N(timeout/3)
+func leaderCheckDelay(lastContact time.Time, timeout time.Duration) time.Duration {
+	return max(0, time.Until(lastContact.Add(timeout))) + rand.N(timeout/3)
 }
 
-// lookForLeader has a follower check now what it would check later. Raft does so when its
+// checkLeaderNow has a follower check now what it would check later. Raft does so when its
 // time-out gets shorter.
-func lookForLeader(r *raft.Raft) error {
-	usual := r.ReloadableConfig()
-	if r.State() != raft.Follower || r.LastContact().IsZero() || time.Since(r.LastContact()) < usual.HeartbeatTimeout {
+func checkLeaderNow(r *raft.Raft) error {
+	current := r.ReloadableConfig()
+	if r.State() != raft.Follower || r.LastContact().IsZero() || time.Since(r.LastContact()) < current.HeartbeatTimeout {
 		return nil
 	}
-	longer := usual
+	longer := current
 	longer.HeartbeatTimeout++
 	longer.ElectionTimeout++ // it may not be the shorter one
 	if err := r.ReloadConfig(longer); err != nil {
 		return err
 	}
-	return r.ReloadConfig(usual)
+	return r.ReloadConfig(current)
 }

@@ -25,16 +25,16 @@ type Machine interface {
 
 var errReplaying = errors.New("the log is being replayed")
 
-// machine makes a Machine of ours a raft.FSM, and keeps it whole when Raft is
+// fsmAdapter makes a Machine of ours a raft.FSM, and keeps it whole when Raft is
 // started anew inside the process: entries that it has seen are not applied
 // again.
-type machine struct {
+type fsmAdapter struct {
 	Machine
 	applied  atomic.Uint64 // newest command in the state since the last Restore
 	replayed atomic.Uint64 // newest command that this run of Raft has handed over
 }
 
-func (m *machine) Apply(l *raft.Log) any {
+func (m *fsmAdapter) Apply(l *raft.Log) any {
 	m.replayed.Store(l.Index)
 	if l.Index <= m.applied.Load() {
 		return nil
@@ -46,17 +46,17 @@ func (m *machine) Apply(l *raft.Log) any {
 
 // Snapshot refuses while a fresh Raft replays old entries: it would label the
 // state of now with an old index, and a restart would apply the rest twice.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+func (m *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
 	if m.replayed.Load() < m.applied.Load() {
 		return nil, errReplaying
 	}
-	return machineSnapshot(m.Machine.Snapshot()), nil
+	return fsmSnapshot(m.Machine.Snapshot()), nil
 }
 
 // Restore is called by Raft with a snapshot whose checksum has been verified.
-func (m *machine) Restore(r io.ReadCloser) error { return m.load(r) }
+func (m *fsmAdapter) Restore(r io.ReadCloser) error { return m.load(r) }
 
-func (m *machine) load(r io.Reader) error {
+func (m *fsmAdapter) load(r io.Reader) error {
 	if err := m.Machine.Restore(r); err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
@@ -64,11 +64,11 @@ func (m *machine) load(r io.Reader) error {
 	return nil
 }
 
-type machineSnapshot func(io.Writer) error
+type fsmSnapshot func(io.Writer) error
 
 // Persist removes what it has written where it fails: RecoverCluster would leave it, on a
 // disk that may be full.
-func (s machineSnapshot) Persist(sink raft.SnapshotSink) error {
+func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
@@ -76,4 +76,4 @@ func (s machineSnapshot) Persist(sink raft.SnapshotSink) error {
 }
 
 // Release has nothing to do: the state is copied on write.
-func (s machineSnapshot) Release() {}
+func (s fsmSnapshot) Release() {}

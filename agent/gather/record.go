@@ -93,10 +93,10 @@ func Newest(ctx context.Context, b Board, from int) (Notice, error) {
 // Claim says that a node is about to make a cluster, above the newest notice. It returns
 // fs.ErrExist where another one was quicker.
 func Claim(ctx context.Context, b Board, newest Notice, node string, restores int) error {
-	return put(ctx, b.Create, Notice{Number: newest.Number + 1, Maker: node, Restores: restores})
+	return writeRecord(ctx, b.Create, Notice{Number: newest.Number + 1, Maker: node, Restores: restores})
 }
 
-func put(ctx context.Context, write func(context.Context, int, []byte) error, n Notice) error {
+func writeRecord(ctx context.Context, write func(context.Context, int, []byte) error, n Notice) error {
 	text, err := json.MarshalIndent(n, "", "  ")
 	if err == nil {
 		err = write(ctx, n.Number, text)
@@ -107,13 +107,13 @@ func put(ctx context.Context, write func(context.Context, int, []byte) error, n 
 	return nil
 }
 
-// same says whether two notices tell the same.
-func (n Notice) same(o Notice) bool {
+// equivalent says whether two notices tell the same.
+func (n Notice) equivalent(o Notice) bool {
 	return n.Cluster == o.Cluster && n.Votes == o.Votes && n.Settled == o.Settled && n.Token == o.Token && n.Key == o.Key &&
-		slices.Equal(addresses(n.Nodes), addresses(o.Nodes))
+		slices.Equal(sortedAddresses(n.Nodes), sortedAddresses(o.Nodes))
 }
 
-func addresses(peers []Peer) (all []string) {
+func sortedAddresses(peers []Peer) (all []string) {
 	for _, p := range peers {
 		all = append(all, p.ID+" "+p.Addr)
 	}

@@ -24,7 +24,7 @@ const (
 	lockTimeout = time.Second
 )
 
-func damaged(path, format string, args ...any) error {
+func corruptError(path, format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %s; if the other nodes are well, 'orchd anew' has this one get all from them; else restore the folder from a backup",
 		ErrCorrupt, path, fmt.Sprintf(format, args...))
 }
@@ -44,7 +44,7 @@ func openError(path string, err error) error {
 	case errors.Is(err, bbolterrors.ErrTimeout):
 		return fmt.Errorf("%w: %s is open in another orchd; stop that one, or choose another folder with --data-dir", ErrInUse, path)
 	case errors.Is(err, bbolterrors.ErrInvalid), errors.Is(err, bbolterrors.ErrVersionMismatch), errors.Is(err, bbolterrors.ErrChecksum):
-		return damaged(path, "%v", err)
+		return corruptError(path, "%v", err)
 	default:
 		return fmt.Errorf("open %s: %w", path, err)
 	}
@@ -68,10 +68,10 @@ func createDB(dir string) error {
 	if err := os.Rename(tmp, path); err != nil {
 		return fmt.Errorf("create %s: %w", path, err)
 	}
-	return syncFolder(dir)
+	return syncDir(dir)
 }
 
-func syncFolder(dir string) error {
+func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return fmt.Errorf("sync %s: %w", dir, err)
@@ -104,12 +104,12 @@ func verifyDB(dir string, snap *raft.SnapshotMeta) (live int64, err error) {
 		return 0, fmt.Errorf("open %s: %w", path, err)
 	}
 	if info.Size() == 0 {
-		return 0, damaged(path, "the file is empty")
+		return 0, corruptError(path, "the file is empty")
 	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = damaged(path, "%v", r)
+			err = corruptError(path, "%v", r)
 		}
 	}()
 	db, err := bbolt.Open(path, 0o600, boltOptions(true))
@@ -119,11 +119,11 @@ func verifyDB(dir string, snap *raft.SnapshotMeta) (live int64, err error) {
 	defer db.Close()
 	err = db.View(func(tx *bbolt.Tx) error {
 		if tx.Size() > info.Size() {
-			return damaged(path, "it has %d bytes of %d: it was cut off", info.Size(), tx.Size())
+			return corruptError(path, "it has %d bytes of %d: it was cut off", info.Size(), tx.Size())
 		}
 		conf, logs := tx.Bucket([]byte("conf")), tx.Bucket([]byte("logs"))
 		if conf == nil || logs == nil {
-			return damaged(path, "it is not a Raft log")
+			return corruptError(path, "it is not a Raft log")
 		}
 		term, err := verifyConf(path, conf)
 		if err != nil {
@@ -140,7 +140,7 @@ func verifyConf(path string, conf *bbolt.Bucket) (term uint64, err error) {
 		switch string(k) {
 		case keyCurrentTerm, keyLastVoteTerm:
 			if len(v) != 8 {
-				return damaged(path, "%s has %d bytes", k, len(v))
+				return corruptError(path, "%s has %d bytes", k, len(v))
 			}
 		}
 		if string(k) == keyCurrentTerm {
@@ -163,22 +163,22 @@ func verifyLog(path string, logs *bbolt.Bucket, term uint64, snap *raft.Snapshot
 	c := logs.Cursor()
 	for k, v := c.First(); k != nil; k, v = c.Next() {
 		if len(k) != 8 {
-			return 0, damaged(path, "an entry has a key of %d bytes", len(k))
+			return 0, corruptError(path, "an entry has a key of %d bytes", len(k))
 		}
 		live += int64(len(k) + len(v))
 		index := binary.BigEndian.Uint64(k)
 		var l raft.Log
 		if err := codec.NewDecoderBytes(v, &codec.MsgpackHandle{}).Decode(&l); err != nil {
-			return 0, damaged(path, "entry %d: %v", index, err)
+			return 0, corruptError(path, "entry %d: %v", index, err)
 		}
 		if l.Index != index || l.Term == 0 || l.Term > term {
-			return 0, damaged(path, "entry %d says index %d and term %d, in term %d", index, l.Index, l.Term, term)
+			return 0, corruptError(path, "entry %d says index %d and term %d, in term %d", index, l.Index, l.Term, term)
 		}
 		if index <= floor {
 			continue
 		}
 		if index != next || l.Term < lastTerm {
-			return 0, damaged(path, "entry %d of term %d stands where entry %d was expected: entries are missing", index, l.Term, next)
+			return 0, corruptError(path, "entry %d of term %d stands where entry %d was expected: entries are missing", index, l.Term, next)
 		}
 		next, lastTerm = index+1, l.Term
 	}
@@ -190,7 +190,7 @@ func verifyLog(path string, logs *bbolt.Bucket, term uint64, snap *raft.Snapshot
 // committed. Raft forgets that (rule 7 of its InstallSnapshot), refuses every
 // entry that follows, and is sent the snapshot again for ever
 // (hashicorp/raft#697).
-func dropConflict(d disk, snap *raft.SnapshotMeta) (dropped bool, err error) {
+func dropConflict(d diskStore, snap *raft.SnapshotMeta) (dropped bool, err error) {
 	conflict, err := hasConflict(d, snap)
 	if err != nil || !conflict {
 		return false, err
@@ -205,7 +205,7 @@ func dropConflict(d disk, snap *raft.SnapshotMeta) (dropped bool, err error) {
 	return true, nil
 }
 
-func hasConflict(d disk, snap *raft.SnapshotMeta) (bool, error) {
+func hasConflict(d diskStore, snap *raft.SnapshotMeta) (bool, error) {
 	if snap == nil {
 		return false, nil
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // states is what a roll says, as "id=status".
-func states(r *roll) string {
+func states(r *memberTable) string {
 	var all []string
 	for _, m := range r.members() {
 		all = append(all, m.ID+"="+m.Status)
@@ -23,11 +23,11 @@ func states(r *roll) string {
 }
 
 func TestRoll(t *testing.T) {
-	r := newRoll()
+	r := newMemberTable()
 	now := time.Unix(1000, 0)
 	later := func(d time.Duration) time.Time { return now.Add(d) }
-	r.heard("b", "127.0.0.2:1", wireMeta{}, true, now)
-	r.heard("a", "127.0.0.1:1", wireMeta{}, true, now)
+	r.recordAlive("b", "127.0.0.2:1", wireMeta{}, true, now)
+	r.recordAlive("a", "127.0.0.1:1", wireMeta{}, true, now)
 	expect := func(want string) {
 		t.Helper()
 		if got := states(r); got != want {
@@ -35,23 +35,23 @@ func TestRoll(t *testing.T) {
 		}
 	}
 	expect("a=alive b=alive")
-	r.doubt("a", time.Second, later(time.Second))
+	r.markSuspects("a", time.Second, later(time.Second))
 	expect("a=alive b=alive") // not longer than its patience, and never itself
-	r.doubt("a", time.Second, later(2*time.Second))
+	r.markSuspects("a", time.Second, later(2*time.Second))
 	expect("a=alive b=suspect")
-	r.answered("b", later(3*time.Second))
+	r.recordAck("b", later(3*time.Second))
 	expect("a=alive b=alive")
-	r.gone("b", later(4*time.Second))
+	r.recordGone("b", later(4*time.Second))
 	expect("a=alive b=dead")
-	r.answered("b", later(5*time.Second)) // an old answer raises nobody
+	r.recordAck("b", later(5*time.Second)) // an old answer raises nobody
 	expect("a=alive b=dead")
-	r.heard("b", "127.0.0.2:1", wireMeta{}, false, later(5*time.Second)) // nor does old metadata
+	r.recordAlive("b", "127.0.0.2:1", wireMeta{}, false, later(5*time.Second)) // nor does old metadata
 	expect("a=alive b=dead")
-	r.heard("b", "127.0.0.2:2", wireMeta{Leaving: true}, true, later(6*time.Second))
-	r.gone("b", later(7*time.Second))
+	r.recordAlive("b", "127.0.0.2:2", wireMeta{Leaving: true}, true, later(6*time.Second))
+	r.recordGone("b", later(7*time.Second))
 	expect("a=alive b=left")
-	r.gone("nobody", now)
-	r.answered("nobody", now)
+	r.recordGone("nobody", now)
+	r.recordAck("nobody", now)
 	if since := r.members()[1].Since; !since.Equal(later(7 * time.Second)) {
 		t.Errorf("since %v", since)
 	}
@@ -59,13 +59,13 @@ func TestRoll(t *testing.T) {
 	var known, is atomic.Bool
 	welcome := func(m Member) (bool, bool) { return m.ID == "a" || is.Load(), known.Load() }
 	is.Store(true)
-	r.forget(welcome, later(forgetAfter))
+	r.prune(welcome, later(pruneAfter))
 	expect("a=alive b=left")
 	known.Store(true)
-	r.forget(welcome, later(3*forgetAfter)) // the table still names it
+	r.prune(welcome, later(3*pruneAfter)) // the table still names it
 	expect("a=alive b=left")
 	is.Store(false)
-	r.forget(welcome, later(8*time.Second))
+	r.prune(welcome, later(8*time.Second))
 	expect("a=alive")
 }
 
@@ -102,20 +102,20 @@ func TestSilentNodeIsTrouble(t *testing.T) {
 		t.Fatal(err)
 	}
 	long := time.Now().Add(-time.Minute)
-	l.roll.heard("b", "127.0.0.2:7482", wireMeta{}, true, long)
-	l.roll.doubt("a", time.Second, long.Add(2*time.Second))
-	faults := l.silent()
-	if len(faults) != 1 || !strings.Contains(faults[0].Error(), "127.0.0.2:7482") || !strings.Contains(faults[0].Error(), "UDP") {
-		t.Fatalf("got %v", faults)
+	l.table.recordAlive("b", "127.0.0.2:7482", wireMeta{}, true, long)
+	l.table.markSuspects("a", time.Second, long.Add(2*time.Second))
+	errs := l.blockedUDPErrors()
+	if len(errs) != 1 || !strings.Contains(errs[0].Error(), "127.0.0.2:7482") || !strings.Contains(errs[0].Error(), "UDP") {
+		t.Fatalf("got %v", errs)
 	}
 	l.cfg.Gone = func(addr string) bool { return addr == "127.0.0.2:7482" }
-	if faults := l.silent(); len(faults) != 0 {
-		t.Fatalf("of one that has left: %v", faults)
+	if errs := l.blockedUDPErrors(); len(errs) != 0 {
+		t.Fatalf("of one that has left: %v", errs)
 	}
 	l.cfg.Gone = nil
-	l.roll.answered("b", time.Now())
-	if faults := l.silent(); len(faults) != 0 {
-		t.Fatalf("got %v", faults)
+	l.table.recordAck("b", time.Now())
+	if errs := l.blockedUDPErrors(); len(errs) != 0 {
+		t.Fatalf("got %v", errs)
 	}
 }
 
@@ -179,10 +179,10 @@ func TestWarningsAreBounded(t *testing.T) {
 		label := strings.Map(func(r rune) rune { return r - '0' + 'a' }, strconv.Itoa(i))
 		fmt.Fprintf(w, "[ERR] memberlist: discarding packet with unacceptable label %q\n", label)
 	}
-	if got := strings.Count(out.String(), "\n"); got != maxKinds || len(w.seen) != maxKinds {
+	if got := strings.Count(out.String(), "\n"); got != maxDistinctWarnings || len(w.seen) != maxDistinctWarnings {
 		t.Errorf("%d lines, %d kept of 10,000", got, len(w.seen))
 	}
-	if now := time.Now().Add(repeatAfter); !w.fresh("another", now) || len(w.seen) != 1 {
+	if now := time.Now().Add(repeatInterval); !w.shouldLog("another", now) || len(w.seen) != 1 {
 		t.Errorf("a minute later a new one is not said, or %d old ones are kept", len(w.seen)-1)
 	}
 }

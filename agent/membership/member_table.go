@@ -15,9 +15,9 @@ const (
 	Left    = "left"    // it said good-bye
 )
 
-// forgetAfter is how long one that is gone stays on the roll when no table says
+// pruneAfter is how long one that is gone stays on the roll when no table says
 // who belongs there.
-const forgetAfter = time.Hour
+const pruneAfter = time.Hour
 
 // Member is one node as this node sees it.
 type Member struct {
@@ -28,47 +28,49 @@ type Member struct {
 	Since  time.Time // of the status
 }
 
-// roll is every node that has been heard of, the dead included: memberlist
+// memberTable is every node that has been heard of, the dead included: memberlist
 // forgets them, and what it hands out may not be read while it runs.
-type roll struct {
-	mu    sync.Mutex
-	nodes map[string]*line
-	kick  chan struct{} // 1-buffered
+type memberTable struct {
+	mu      sync.Mutex
+	nodes   map[string]*memberEntry
+	changed chan struct{} // 1-buffered
 }
 
-type line struct {
+type memberEntry struct {
 	Member
 	leaving bool
-	acked   time.Time // the last answer to a probe of ours, or when it came
+	lastAck time.Time // the last answer to a probe of ours, or when it came
 }
 
-func newRoll() *roll { return &roll{nodes: map[string]*line{}, kick: make(chan struct{}, 1)} }
+func newMemberTable() *memberTable {
+	return &memberTable{nodes: map[string]*memberEntry{}, changed: make(chan struct{}, 1)}
+}
 
-func (r *roll) poke() {
+func (r *memberTable) notifyChanged() {
 	select {
-	case r.kick <- struct{}{}:
+	case r.changed <- struct{}{}:
 	default:
 	}
 }
 
-// heard notes a node that is alive, or news of one.
-func (r *roll) heard(id, addr string, meta wireMeta, joined bool, now time.Time) {
+// recordAlive notes a node that is alive, or news of one.
+func (r *memberTable) recordAlive(id, addr string, meta wireMeta, joined bool, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.nodes[id]
 	if l == nil {
-		l = &line{Member: Member{ID: id}}
+		l = &memberEntry{Member: Member{ID: id}}
 		r.nodes[id] = l
 	}
 	l.Addr, l.Meta, l.leaving = addr, meta.Meta, meta.Leaving
 	if joined || l.Status == "" {
-		l.Status, l.Since, l.acked = Alive, now, now
+		l.Status, l.Since, l.lastAck = Alive, now, now
 	}
-	r.poke()
+	r.notifyChanged()
 }
 
-// gone notes that memberlist has given a node up.
-func (r *roll) gone(id string, now time.Time) {
+// recordGone notes that memberlist has given a node up.
+func (r *memberTable) recordGone(id string, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.nodes[id]
@@ -79,58 +81,58 @@ func (r *roll) gone(id string, now time.Time) {
 	if l.leaving {
 		l.Status = Left
 	}
-	r.poke()
+	r.notifyChanged()
 }
 
-// answered notes the answer to a probe.
-func (r *roll) answered(id string, now time.Time) {
+// recordAck notes the answer to a probe.
+func (r *memberTable) recordAck(id string, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.nodes[id]
 	if l == nil {
 		return
 	}
-	l.acked = now
+	l.lastAck = now
 	if l.Status == Suspect {
 		l.Status, l.Since = Alive, now
-		r.poke()
+		r.notifyChanged()
 	}
 }
 
-// doubt makes those suspect that have not answered for longer than patience.
-func (r *roll) doubt(self string, patience time.Duration, now time.Time) {
+// markSuspects makes those suspect that have not answered for longer than patience.
+func (r *memberTable) markSuspects(self string, timeout time.Duration, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, l := range r.nodes {
-		if l.ID != self && l.Status == Alive && now.Sub(l.acked) > patience {
+		if l.ID != self && l.Status == Alive && now.Sub(l.lastAck) > timeout {
 			l.Status, l.Since = Suspect, now
-			r.poke()
+			r.notifyChanged()
 		}
 	}
 }
 
-// forget removes those who are gone and not welcome, or gone for long where no
+// prune removes those who are gone and not welcome, or gone for long where no
 // table says who is welcome. One who is refused but there stays: memberlist says
 // who is there only once, and it may be welcome again.
-func (r *roll) forget(welcome func(Member) (is, known bool), now time.Time) {
+func (r *memberTable) prune(allowed func(Member) (ok, known bool), now time.Time) {
 	for _, m := range r.members() {
 		if m.Status != Dead && m.Status != Left {
 			continue
 		}
-		if is, known := welcome(m); is && (known || now.Sub(m.Since) < forgetAfter) {
+		if ok, known := allowed(m); ok && (known || now.Sub(m.Since) < pruneAfter) {
 			continue
 		}
 		r.mu.Lock()
 		if l := r.nodes[m.ID]; l != nil && l.Since.Equal(m.Since) {
 			delete(r.nodes, m.ID)
-			r.poke()
+			r.notifyChanged()
 		}
 		r.mu.Unlock()
 	}
 }
 
 // members returns a copy, sorted by ID.
-func (r *roll) members() []Member {
+func (r *memberTable) members() []Member {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := make([]Member, 0, len(r.nodes))
@@ -141,9 +143,9 @@ func (r *roll) members() []Member {
 	return all
 }
 
-// present reports whether an address belongs to one who is not gone, and how
+// liveAddrs reports whether an address belongs to one who is not gone, and how
 // many there are.
-func (r *roll) present() (addrs map[string]bool, n int) {
+func (r *memberTable) liveAddrs() (addrs map[string]bool, n int) {
 	addrs = map[string]bool{}
 	for _, m := range r.members() {
 		if m.Status == Alive || m.Status == Suspect {

@@ -11,7 +11,7 @@ import (
 
 func TestNoLeaderIsOverdueBeforeItsTime(t *testing.T) {
 	for range 100 {
-		if d := overdueIn(time.Now().Add(-time.Hour), 3*time.Hour); d < 2*time.Hour-time.Minute || d > 3*time.Hour {
+		if d := leaderCheckDelay(time.Now().Add(-time.Hour), 3*time.Hour); d < 2*time.Hour-time.Minute || d > 3*time.Hour {
 			t.Fatalf("overdue in %v, want two hours to three", d)
 		}
 	}

@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 )
 
-// snapshotsIn says how many snapshots a node's folder holds, unfinished ones too, and
+// snapshotUsage says how many snapshots a node's folder holds, unfinished ones too, and
 // how many bytes they take.
-func snapshotsIn(dir string) (count int, size int64) {
-	root := filepath.Join(dir, snapshotFolder)
+func snapshotUsage(dir string) (count int, size int64) {
+	root := filepath.Join(dir, snapshotDir)
 	entries, err := os.ReadDir(root)
 	if err != nil {
 		return 0, 0

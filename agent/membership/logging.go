@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// repeatAfter is how often a warning that goes on is said again.
-	repeatAfter = time.Minute
-	// maxKinds is how many different warnings are said within that time. A stranger can
+	// repeatInterval is how often a warning that goes on is said again.
+	repeatInterval = time.Minute
+	// maxDistinctWarnings is how many different warnings are said within that time. A stranger can
 	// make any number of them, by what he sends in a packet: the rest is for --log-level debug.
-	maxKinds = 32
+	maxDistinctWarnings = 32
 )
 
 // logWriter gives memberlist's log lines to slog. memberlist writes a level in
@@ -32,8 +32,8 @@ func newLogWriter(log *slog.Logger) *logWriter {
 	return &logWriter{log: log, seen: map[string]time.Time{}}
 }
 
-// changing is what differs between two lines about the same thing.
-var changing = regexp.MustCompile(`\d+`)
+// digits is what differs between two lines about the same thing.
+var digits = regexp.MustCompile(`\d+`)
 
 func (w *logWriter) Write(p []byte) (int, error) {
 	line := strings.TrimSpace(string(p))
@@ -47,23 +47,23 @@ func (w *logWriter) Write(p []byte) (int, error) {
 			level = slog.LevelInfo
 		}
 	}
-	if level == slog.LevelWarn && !w.fresh(changing.ReplaceAllString(rest, "#"), time.Now()) {
+	if level == slog.LevelWarn && !w.shouldLog(digits.ReplaceAllString(rest, "#"), time.Now()) {
 		level = slog.LevelDebug
 	}
 	w.log.Log(context.Background(), level, "gossip: "+strings.TrimPrefix(rest, "memberlist: "))
 	return len(p), nil
 }
 
-func (w *logWriter) fresh(key string, now time.Time) bool {
+func (w *logWriter) shouldLog(key string, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if at, ok := w.seen[key]; ok && now.Sub(at) < repeatAfter {
+	if at, ok := w.seen[key]; ok && now.Sub(at) < repeatInterval {
 		return false
 	}
-	if len(w.seen) >= maxKinds {
-		maps.DeleteFunc(w.seen, func(_ string, at time.Time) bool { return now.Sub(at) >= repeatAfter })
+	if len(w.seen) >= maxDistinctWarnings {
+		maps.DeleteFunc(w.seen, func(_ string, at time.Time) bool { return now.Sub(at) >= repeatInterval })
 	}
-	if len(w.seen) >= maxKinds {
+	if len(w.seen) >= maxDistinctWarnings {
 		return false
 	}
 	w.seen[key] = now

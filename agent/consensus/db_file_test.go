@@ -218,7 +218,7 @@ func TestHolesAreGivenBack(t *testing.T) {
 	must(t, err)
 	must(t, db.Update(func(tx *bbolt.Tx) error {
 		b, err := tx.CreateBucket([]byte("burst"))
-		for i := 0; err == nil && i < 5*compactAbove/4/MaxCommand; i++ {
+		for i := 0; err == nil && i < 5*compactMinSize/4/MaxCommand; i++ {
 			err = b.Put([]byte(fmt.Sprint(i)), make([]byte, MaxCommand))
 		}
 		return err
@@ -227,12 +227,12 @@ func TestHolesAreGivenBack(t *testing.T) {
 	must(t, db.Close())
 	info, err := os.Stat(path)
 	must(t, err)
-	if info.Size() <= compactAbove {
+	if info.Size() <= compactMinSize {
 		t.Fatalf("only %d bytes", info.Size())
 	}
 	s := (&cluster{t: t}).open(cfg)
 	local.Until(t, "the log is replayed", func() bool { return s.list.has("late 19") && s.list.has("0") })
-	if size := s.Status().DBBytes; size > compactAbove/8 {
+	if size := s.Status().DBBytes; size > compactMinSize/8 {
 		t.Errorf("still %d bytes", size)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
@@ -286,7 +286,7 @@ func TestFolderIsClosedToOthers(t *testing.T) {
 
 func TestUnfinishedSnapshotsAreReaped(t *testing.T) {
 	dir, cfg := usedFolder(t)
-	rest := filepath.Join(dir, snapshotFolder, "9-99-1"+tmpSuffix)
+	rest := filepath.Join(dir, snapshotDir, "9-99-1"+tmpSuffix)
 	must(t, os.MkdirAll(rest, 0o700))
 	must(t, os.WriteFile(filepath.Join(rest, stateFile), []byte("half"), 0o600))
 	s := (&cluster{t: t}).open(cfg)

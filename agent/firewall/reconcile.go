@@ -12,99 +12,99 @@ import (
 // Run keeps the rules until ctx ends, and leaves them in force then: containers go on
 // running. It looks at once, each interval, and when poke says that peers may be
 // others. An address of loopback needs no rules.
-func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, poke <-chan struct{}) error {
+func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChanged <-chan struct{}) error {
 	if f.cfg.Address.IsLoopback() {
 		<-ctx.Done()
 		return nil
 	}
 	tick := time.NewTicker(f.cfg.Interval)
 	defer tick.Stop()
-	last := f.wants(peers)
-	f.look(ctx, last)
+	last := f.desired(peers)
+	f.reconcile(ctx, last)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			last = f.wants(peers)
-		case <-poke: // far more often than what matters here changes
-			now := f.wants(peers)
+			last = f.desired(peers)
+		case <-peersChanged: // far more often than what matters here changes
+			now := f.desired(peers)
 			if slices.Equal(now.rules, last.rules) {
 				continue
 			}
 			last = now
 		}
-		f.look(ctx, last)
+		f.reconcile(ctx, last)
 	}
 }
 
-// wanted is what should be in force.
-type wanted struct {
+// desiredRules is what should be in force.
+type desiredRules struct {
 	peers []netip.Addr
 	rules []string
 }
 
-func (f *Firewall) wants(peers func() []netip.Addr) wanted {
-	in := among(peers(), f.cfg.Address)
-	return wanted{peers: in, rules: f.rules(in, among(f.cfg.Containers(), f.cfg.Address))}
+func (f *Firewall) desired(peers func() []netip.Addr) desiredRules {
+	in := sameFamily(peers(), f.cfg.Address)
+	return desiredRules{peers: in, rules: f.rules(in, sameFamily(f.cfg.Containers(), f.cfg.Address))}
 }
 
-// look is one pass; it says what changed since the last.
-func (f *Firewall) look(ctx context.Context, w wanted) {
-	lost := f.kept.rules != nil && slices.Equal(f.kept.rules, w.rules)
-	changed, err := f.pass(ctx, w.rules)
+// reconcile is one pass; it says what changed since the last.
+func (f *Firewall) reconcile(ctx context.Context, w desiredRules) {
+	alreadyApplied := f.applied.rules != nil && slices.Equal(f.applied.rules, w.rules)
+	changed, err := f.ensureRules(ctx, w.rules)
 	switch {
 	case ctx.Err() != nil: // a pass that was cut off says nothing
 		return
 	case err != nil:
-		f.fail(err)
+		f.recordFailure(err)
 		return
-	case changed && lost:
+	case changed && alreadyApplied:
 		f.log.Warn("somebody changed the rules of the container ports; they are in force again", "chain", f.chain)
-	case !slices.Equal(f.told, w.peers):
+	case !slices.Equal(f.loggedPeers, w.peers):
 		f.log.Info("container ports answer to peers only", "ports", f.cfg.Ports, "addr", f.cfg.Address, "peers", w.peers, "chain", f.chain)
-		f.told = w.peers
+		f.loggedPeers = w.peers
 	}
-	f.mend()
+	f.clearFailure()
 }
 
-// pass makes the rules what they should be, and says whether they were not.
-func (f *Firewall) pass(ctx context.Context, rules []string) (changed bool, err error) {
-	holds, generation := f.listed.holds()
-	if holds && slices.Equal(f.kept.rules, rules) {
+// ensureRules makes the rules what they should be, and says whether they were not.
+func (f *Firewall) ensureRules(ctx context.Context, rules []string) (changed bool, err error) {
+	unchanged, generation := f.lastListing.unchanged()
+	if unchanged && slices.Equal(f.applied.rules, rules) {
 		return false, nil
 	}
-	t, err := f.read(ctx, f.family())
+	t, err := f.readTable(ctx, f.family())
 	if err != nil {
 		return false, err
 	}
-	if f.right(t, rules) {
-		f.listed.generation = generation
+	if f.isUpToDate(t, rules) {
+		f.lastListing.generation = generation
 		return false, nil
 	}
-	if err := f.restore(ctx, f.family(), f.script(t, rules)); err != nil {
+	if err := f.restore(ctx, f.family(), f.applyScript(t, rules)); err != nil {
 		return false, err
 	}
 	// How iptables shows a rule differs between its versions, so the next look compares
 	// with what this one shows.
-	if t, err = f.read(ctx, f.family()); err != nil {
+	if t, err = f.readTable(ctx, f.family()); err != nil {
 		return false, err
 	}
-	f.kept = kept{rules: rules, shown: t[f.chain]}
-	if !f.right(t, rules) || len(t[f.chain]) != len(rules) {
-		f.kept = kept{}
+	f.applied = appliedChain{rules: rules, listed: t[f.chain]}
+	if !f.isUpToDate(t, rules) || len(t[f.chain]) != len(rules) {
+		f.applied = appliedChain{}
 		return false, errors.New("somebody changes the rules at the same time")
 	}
 	return true, nil
 }
 
-// fail notes why the ports are not known to be shut; it is logged when that changes.
-func (f *Firewall) fail(err error) {
-	are := "are"
-	if f.kept.rules != nil {
-		are = "may be" // the rules were there when they could be looked at
+// recordFailure notes why the ports are not known to be shut; it is logged when that changes.
+func (f *Firewall) recordFailure(err error) {
+	verb := "are"
+	if f.applied.rules != nil {
+		verb = "may be" // the rules were there when they could be looked at
 	}
-	reason := fmt.Sprintf("container ports %s %s open to everybody who reaches %s: %v", f.cfg.Ports, are, f.cfg.Address, err)
+	reason := fmt.Sprintf("container ports %s %s open to everybody who reaches %s: %v", f.cfg.Ports, verb, f.cfg.Address, err)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.state.Reason == reason {
@@ -117,7 +117,7 @@ func (f *Firewall) fail(err error) {
 	f.log.Warn("container ports are not guarded", "reason", reason)
 }
 
-func (f *Firewall) mend() {
+func (f *Firewall) clearFailure() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.state.Reason != "" {
@@ -130,7 +130,7 @@ func (f *Firewall) mend() {
 // families, whatever the address, since an earlier run may have had another. Nothing
 // there is success.
 func (f *Firewall) Remove(ctx context.Context) error {
-	f.kept = kept{}
+	f.applied = appliedChain{}
 	var errs []error
 	for _, family := range families {
 		if err := f.removeFrom(ctx, family); err != nil {
@@ -141,16 +141,16 @@ func (f *Firewall) Remove(ctx context.Context) error {
 }
 
 func (f *Firewall) removeFrom(ctx context.Context, family string) error {
-	t, err := f.read(ctx, family)
+	t, err := f.readTable(ctx, family)
 	if err != nil {
 		// Where rules are neither wanted nor can be listed there are none, as far as is
 		// known: a container that has no right to, a kernel without IPv6.
-		if errors.Is(err, errMissing) || f.cfg.Address.IsLoopback() || family != f.family() {
+		if errors.Is(err, errNotInstalled) || f.cfg.Address.IsLoopback() || family != f.family() {
 			return nil
 		}
 		return err
 	}
-	script := f.removal(t)
+	script := f.removeScript(t)
 	if script == "" {
 		return nil
 	}

@@ -1,0 +1,121 @@
+package consensus
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+const (
+	// repeatInterval is how often a warning that goes on is said again. Raft warns
+	// at each failed heartbeat, ten times a second for each lost peer.
+	repeatInterval = time.Minute
+	// maxTrackedWarnings bounds the warnings that are remembered.
+	maxTrackedWarnings = 256
+)
+
+// raftLogger gives Raft's log lines to slog. What Raft calls an error it copes
+// with by itself, so nothing is above Warn; a warning is logged when it is new,
+// and then once a minute.
+type raftLogger struct {
+	log *slog.Logger
+
+	mu   sync.Mutex
+	seen map[string]*warningState
+}
+
+type warningState struct {
+	loggedAt time.Time
+	dropped  int
+}
+
+func newRaftLogger(log *slog.Logger) *raftLogger {
+	return &raftLogger{log: log, seen: map[string]*warningState{}}
+}
+
+// named returns a logger of the type that Raft wants.
+func (h *raftLogger) named(name string) hclog.Logger {
+	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: name, Output: io.Discard, Level: hclog.Off})
+	l.RegisterSink(h)
+	return l
+}
+
+// Accept implements hclog.SinkAdapter.
+func (h *raftLogger) Accept(name string, level hclog.Level, msg string, args ...any) {
+	slogLevel := slog.LevelDebug
+	switch level {
+	case hclog.Info:
+		slogLevel = slog.LevelInfo
+	case hclog.Warn, hclog.Error:
+		slogLevel = slog.LevelWarn
+		if isStartupWarning(msg) {
+			slogLevel = slog.LevelInfo
+		}
+	}
+	if !h.log.Enabled(context.Background(), slogLevel) {
+		return
+	}
+	attrs := []slog.Attr{slog.String("from", name)}
+	key := msg
+	for i := 0; i+1 < len(args); i += 2 {
+		k, v := fmt.Sprint(args[i]), formatValue(args[i+1])
+		if k == "peer" || k == "server-id" || k == "target" {
+			key += " " + v
+		}
+		attrs = append(attrs, slog.String(k, v))
+	}
+	if slogLevel == slog.LevelWarn {
+		dropped, ok := h.shouldLog(key, time.Now())
+		if !ok {
+			return
+		}
+		if dropped > 0 {
+			attrs = append(attrs, slog.Int("repeated", dropped))
+		}
+	}
+	h.log.LogAttrs(context.Background(), slogLevel, "raft: "+msg, attrs...)
+}
+
+// isStartupWarning tells what Raft warns of whenever a node begins, and nobody has to look at: it is in
+// no cluster yet, or has just joined one.
+func isStartupWarning(msg string) bool {
+	switch msg {
+	case "no known peers, aborting election", "failed to get previous log", "appendEntries rejected, sending older logs":
+		return true
+	}
+	return false
+}
+
+func formatValue(v any) string {
+	if f, ok := v.(hclog.Format); ok && len(f) > 0 {
+		return fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
+	}
+	return fmt.Sprint(v)
+}
+
+// shouldLog reports whether a warning is to be logged, and how many of it were not
+// since it last was.
+func (h *raftLogger) shouldLog(key string, now time.Time) (dropped int, ok bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r := h.seen[key]
+	if r == nil {
+		if len(h.seen) >= maxTrackedWarnings {
+			clear(h.seen)
+		}
+		h.seen[key] = &warningState{loggedAt: now}
+		return 0, true
+	}
+	if now.Sub(r.loggedAt) < repeatInterval {
+		r.dropped++
+		return 0, false
+	}
+	dropped = r.dropped
+	*r = warningState{loggedAt: now}
+	return dropped, true
+}
