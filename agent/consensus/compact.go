@@ -10,25 +10,24 @@ import (
 )
 
 const (
-	// compactMinSize is the size from which raft.db is looked at: the log that the
-	// profiles keep, of commands of 200 bytes, stays well below.
+	// compactMinSize is the size below which raft.db is never compacted. The log that the profiles
+	// retain stays well below it with commands of 200 bytes.
 	compactMinSize = 64 << 20
-	// compactRatio: a file of more than so many times what is in it is mostly
-	// holes that a burst has left. bbolt reuses them and never gives them back.
+	// compactRatio is the ratio of file size to live data above which the file consists mostly of
+	// free pages left by a burst. bbolt reuses them but never returns them to the file system.
 	compactRatio = 4
-	// compactTxSize bounds what one transaction of the copy holds in memory.
+	// compactTxSize limits how much one transaction of the copy holds in memory.
 	compactTxSize = 1 << 20
 )
 
-// needsCompaction tells whether raft.db is much larger than its live bytes.
+// needsCompaction reports whether raft.db is much larger than its live data.
 func needsCompaction(dir string, live int64) bool {
 	info, err := os.Stat(filepath.Join(dir, dbFile))
 	return err == nil && info.Size() > compactMinSize && info.Size() > compactRatio*live
 }
 
-// compactDB replaces raft.db by a copy without holes, as a whole or not at all.
-// It runs before the file is opened for writing; whoever calls it has the folder
-// to itself.
+// compactDB atomically replaces raft.db with a copy that has no free pages. It runs before the file
+// is opened for writing, and the caller must have exclusive use of the directory.
 func compactDB(dir string) (err error) {
 	path := filepath.Join(dir, dbFile)
 	tmp := path + ".new"

@@ -19,30 +19,30 @@ import (
 
 const (
 	dbFile = "raft.db"
-	// lockTimeout bounds the wait for another daemon's lock on raft.db; bbolt
-	// waits for ever by default.
+	// lockTimeout limits the wait for another daemon's lock on raft.db. By default bbolt waits
+	// forever.
 	lockTimeout = time.Second
 )
 
 func corruptError(path, format string, args ...any) error {
-	return fmt.Errorf("%w: %s: %s; if the other nodes are well, 'orchd anew' has this one get all from them; else restore the folder from a backup",
+	return fmt.Errorf("%w: %s: %s; if the other nodes are healthy, run 'orchd reset' to resync this node from them; otherwise restore the directory from a backup",
 		ErrCorrupt, path, fmt.Sprintf(format, args...))
 }
 
 func boltOptions(readOnly bool) *bbolt.Options {
 	return &bbolt.Options{
 		Timeout:        lockTimeout,
-		NoFreelistSync: true, // one page less to write for each append; rebuilt at open
+		NoFreelistSync: true, // saves one page write per append; the list is rebuilt on open
 		FreelistType:   bbolt.FreelistMapType,
 		ReadOnly:       readOnly,
 	}
 }
 
-// openError tells a held lock and a foreign file from other errors of bbolt.
+// openError distinguishes a locked file and an invalid file from other bbolt errors.
 func openError(path string, err error) error {
 	switch {
 	case errors.Is(err, bbolterrors.ErrTimeout):
-		return fmt.Errorf("%w: %s is open in another orchd; stop that one, or choose another folder with --data-dir", ErrInUse, path)
+		return fmt.Errorf("%w: %s is open in another orchd; stop that process, or choose another directory with --data-dir", ErrInUse, path)
 	case errors.Is(err, bbolterrors.ErrInvalid), errors.Is(err, bbolterrors.ErrVersionMismatch), errors.Is(err, bbolterrors.ErrChecksum):
 		return corruptError(path, "%v", err)
 	default:
@@ -50,8 +50,8 @@ func openError(path string, err error) error {
 	}
 }
 
-// createDB makes an empty raft.db as a whole or not at all, so that an empty or
-// half one is never the rest of a start that was cut off.
+// createDB creates an empty raft.db atomically, so an interrupted start never leaves a zero-length
+// or partial file.
 func createDB(dir string) error {
 	path := filepath.Join(dir, dbFile)
 	tmp := path + ".new"
@@ -83,7 +83,7 @@ func syncDir(dir string) error {
 	return nil
 }
 
-// openDB opens a raft.db that verifyDB has passed.
+// openDB opens a raft.db that has passed verifyDB.
 func openDB(dir string) (*raftboltdb.BoltStore, error) {
 	path := filepath.Join(dir, dbFile)
 	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false)})
@@ -93,10 +93,10 @@ func openDB(dir string) (*raftboltdb.BoltStore, error) {
 	return db, nil
 }
 
-// verifyDB reads the whole of raft.db and says what is wrong with it, or how many
-// bytes of entries it holds. It writes nothing. Opening a damaged file for writing would touch it, and can end the
-// process: bbolt panics on goroutines of its own, and a page beyond the end of a
-// truncated file is a fault of memory.
+// verifyDB reads all of raft.db and returns the total size of its entries, or an error that
+// describes the damage. It writes nothing. Opening a damaged file for writing would modify it and
+// could crash the process: bbolt panics on its own goroutines, and reading a page beyond the end of
+// a truncated file causes a memory fault.
 func verifyDB(dir string, snap *raft.SnapshotMeta) (live int64, err error) {
 	path := filepath.Join(dir, dbFile)
 	info, err := os.Stat(path)
@@ -119,11 +119,11 @@ func verifyDB(dir string, snap *raft.SnapshotMeta) (live int64, err error) {
 	defer db.Close()
 	err = db.View(func(tx *bbolt.Tx) error {
 		if tx.Size() > info.Size() {
-			return corruptError(path, "it has %d bytes of %d: it was cut off", info.Size(), tx.Size())
+			return corruptError(path, "the file is truncated: it has %d of %d bytes", info.Size(), tx.Size())
 		}
 		conf, logs := tx.Bucket([]byte("conf")), tx.Bucket([]byte("logs"))
 		if conf == nil || logs == nil {
-			return corruptError(path, "it is not a Raft log")
+			return corruptError(path, "the file is not a Raft log")
 		}
 		term, err := verifyConf(path, conf)
 		if err != nil {
@@ -140,7 +140,7 @@ func verifyConf(path string, conf *bbolt.Bucket) (term uint64, err error) {
 		switch string(k) {
 		case keyCurrentTerm, keyLastVoteTerm:
 			if len(v) != 8 {
-				return corruptError(path, "%s has %d bytes", k, len(v))
+				return corruptError(path, "%s has %d bytes, expected 8", k, len(v))
 			}
 		}
 		if string(k) == keyCurrentTerm {
@@ -151,11 +151,10 @@ func verifyConf(path string, conf *bbolt.Bucket) (term uint64, err error) {
 	return term, err
 }
 
-// verifyLog decodes each entry. Above the newest snapshot there is no gap and
-// no step back in term; below it a follower that was sent a snapshot may have
-// left one.
+// verifyLog decodes every entry. After the latest snapshot, the log must have no gaps and terms
+// must not decrease. Before it, a follower that received a snapshot may have a gap.
 func verifyLog(path string, logs *bbolt.Bucket, term uint64, snap *raft.SnapshotMeta) (live int64, err error) {
-	var floor uint64 // the last index that the log need not have
+	var floor uint64 // the last index that the snapshot covers
 	if snap != nil {
 		floor = snap.Index
 	}
@@ -172,24 +171,23 @@ func verifyLog(path string, logs *bbolt.Bucket, term uint64, snap *raft.Snapshot
 			return 0, corruptError(path, "entry %d: %v", index, err)
 		}
 		if l.Index != index || l.Term == 0 || l.Term > term {
-			return 0, corruptError(path, "entry %d says index %d and term %d, in term %d", index, l.Index, l.Term, term)
+			return 0, corruptError(path, "entry %d has index %d and term %d, but the current term is %d", index, l.Index, l.Term, term)
 		}
 		if index <= floor {
 			continue
 		}
 		if index != next || l.Term < lastTerm {
-			return 0, corruptError(path, "entry %d of term %d stands where entry %d was expected: entries are missing", index, l.Term, next)
+			return 0, corruptError(path, "entries are missing: found entry %d of term %d, expected entry %d", index, l.Term, next)
 		}
 		next, lastTerm = index+1, l.Term
 	}
 	return live, nil
 }
 
-// dropConflict removes what a follower has kept at and behind the last index of
-// a snapshot, if it is of another term than the snapshot: it was never
-// committed. Raft forgets that (rule 7 of its InstallSnapshot), refuses every
-// entry that follows, and is sent the snapshot again for ever
-// (hashicorp/raft#697).
+// dropConflict deletes a follower's entries from the snapshot's last index onward if the entry at
+// that index has a different term than the snapshot. Those entries were never committed. Raft omits
+// this step (rule 7 of InstallSnapshot), so it rejects all later entries and receives the snapshot
+// again forever (hashicorp/raft#697).
 func dropConflict(d diskStore, snap *raft.SnapshotMeta) (dropped bool, err error) {
 	conflict, err := hasConflict(d, snap)
 	if err != nil || !conflict {
@@ -200,7 +198,7 @@ func dropConflict(d diskStore, snap *raft.SnapshotMeta) (dropped bool, err error
 		return false, fmt.Errorf("read raft.db: %w", err)
 	}
 	if err := d.DeleteRange(snap.Index, last); err != nil {
-		return false, fmt.Errorf("drop entries %d to %d, which a snapshot replaces: %w", snap.Index, last, err)
+		return false, fmt.Errorf("delete entries %d to %d, which conflict with a snapshot: %w", snap.Index, last, err)
 	}
 	return true, nil
 }

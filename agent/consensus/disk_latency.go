@@ -7,18 +7,18 @@ import (
 )
 
 const (
-	// latencySamples is how many of the newest appends are remembered: twice what
-	// the 99.9th percentile needs.
+	// latencySamples is how many recent appends are remembered: twice what the 99.9th percentile
+	// needs.
 	latencySamples = 2048
-	// writesPerHeartbeat is how many of the slowest usual writes must fit into a
-	// heartbeat time-out: heartbeats wait behind writes, and several may queue.
+	// writesPerHeartbeat is how many writes at the 99.9th percentile must fit into a heartbeat
+	// timeout. Heartbeats wait behind writes, and several writes may be queued.
 	writesPerHeartbeat = 5
-	// The disk is tried at the start with up to so many writes or so much time.
+	// Limits of the disk probe at startup.
 	maxProbeWrites   = 64
 	maxProbeDuration = 500 * time.Millisecond
 )
 
-// diskLatency remembers how long appends to the log took.
+// diskLatency records how long recent log appends took.
 type diskLatency struct {
 	mu      sync.Mutex
 	samples [latencySamples]time.Duration
@@ -32,7 +32,7 @@ func (p *diskLatency) observe(d time.Duration) {
 	p.n++
 }
 
-// p999 is the 99.9th percentile; below 1,000 samples that is the longest.
+// p999 returns the 99.9th percentile. With fewer than 1,000 samples, that is the maximum.
 func (p *diskLatency) p999() time.Duration {
 	p.mu.Lock()
 	s := slices.Clone(p.samples[:min(p.n, latencySamples)])
@@ -44,8 +44,8 @@ func (p *diskLatency) p999() time.Duration {
 	return s[len(s)-1-len(s)/1000]
 }
 
-// probe times small writes to d, each with its fsync. A disk that refuses them
-// is left to the fence, which meets it at the first write that matters.
+// probe measures small writes to d, each with an fsync. It ignores errors, because the fence
+// detects a failing disk on the first real write.
 func (p *diskLatency) probe(d diskStore) {
 	end := time.Now().Add(maxProbeDuration)
 	for i := range uint64(maxProbeWrites) {

@@ -7,24 +7,25 @@ import (
 	"time"
 )
 
-// Waits between tries of a write that failed. A disk is not freed faster than a
-// person or a log rotation can; a second is soon enough to notice.
+// Delays between retries of a failed write. Space is freed by an operator or by log rotation, so
+// noticing it within a second is soon enough.
 const (
 	minRetryDelay = 20 * time.Millisecond
 	maxRetryDelay = time.Second
 )
 
-// fence guards every write on which Raft's promises stand. A write that takes
-// longer than the limit, or fails, closes the gate of the transport: the others
-// hear nothing more of this node and elect another leader. The write is tried
-// until it succeeds, and never reported as failed while the node is open: an
-// error for a write that may still land would let Raft go on from a state that
-// the disk does not have (and Raft panics when it cannot save its term).
+// fence guards every write that Raft's safety depends on. A write that fails or exceeds the stall
+// limit blocks the connection gate, so the other nodes lose contact with this one and elect another
+// leader.
+//
+// The write is retried until it succeeds and is never reported as failed while the node is open. An
+// error for a write that may still reach the disk would let Raft continue from a state that differs
+// from the disk, and Raft panics when it cannot save its term.
 type fence struct {
 	stallLimit time.Duration
 	gate       *connGate
 	log        *slog.Logger
-	changed    chan struct{} // 1-buffered: fenced or lifted
+	changed    chan struct{} // capacity 1; signals that the fence was raised or lifted
 
 	mu     sync.Mutex
 	faults map[*pendingWrite]struct{}
@@ -34,9 +35,9 @@ type fence struct {
 	sealed chan struct{} // closed when the node closes
 }
 
-// pendingWrite is one write that is late or has failed.
+// pendingWrite is a write in progress. It counts as a fault once it is late or has failed.
 type pendingWrite struct {
-	timer *time.Timer // nil once the write has ended
+	timer *time.Timer // nil once the write has finished
 }
 
 func newFence(stall time.Duration, g *connGate, log *slog.Logger) *fence {
@@ -46,8 +47,8 @@ func newFence(stall time.Duration, g *connGate, log *slog.Logger) *fence {
 	}
 }
 
-// guard runs write until it succeeds. It returns an error only when the fence
-// has been sealed, that is when nothing that follows can leave this process.
+// guard runs write until it succeeds. It returns an error only after the fence has been sealed,
+// when no message can leave this process any more.
 func (f *fence) guard(operation string, write func() error) error {
 	w := &pendingWrite{}
 	f.mu.Lock()
@@ -73,7 +74,7 @@ func (f *fence) guard(operation string, write func() error) error {
 func (f *fence) raise(w *pendingWrite, reason string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if w.timer == nil { // the write has ended meanwhile
+	if w.timer == nil { // the write has already finished
 		return
 	}
 	if _, known := f.faults[w]; known {
@@ -86,7 +87,7 @@ func (f *fence) raise(w *pendingWrite, reason string) {
 	f.since, f.reason = time.Now(), reason
 	close(f.raised)
 	f.gate.block()
-	f.log.Error("fenced: this node takes no part in decisions until its disk takes writes again; free space or replace the disk", "reason", reason)
+	f.log.Error("node fenced: it takes no part in Raft until its disk accepts writes again; free space or replace the disk", "reason", reason)
 	f.notifyChanged()
 }
 
@@ -102,7 +103,7 @@ func (f *fence) lower(w *pendingWrite) {
 	if len(f.faults) > 0 {
 		return
 	}
-	f.log.Info("fence lifted: the disk takes writes again", "reason", f.reason, "after", time.Since(f.since).Round(time.Millisecond))
+	f.log.Info("fence lifted: the disk accepts writes again", "reason", f.reason, "after", time.Since(f.since).Round(time.Millisecond))
 	f.raised = make(chan struct{})
 	f.gate.unblock()
 	f.notifyChanged()
@@ -115,15 +116,15 @@ func (f *fence) notifyChanged() {
 	}
 }
 
-// raisedCh returns a channel that is closed while the fence stands, and until then
-// waits for it.
+// raisedCh returns a channel that is closed when the fence is raised. It is already closed if the
+// node is fenced.
 func (f *fence) raisedCh() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.raised
 }
 
-// state returns why and since when the node is fenced, if it is.
+// state reports whether the node is fenced, and if so, why and since when.
 func (f *fence) state() (fenced bool, reason string, since time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -138,7 +139,7 @@ func (f *fence) isRaised() bool {
 	return fenced
 }
 
-// seal shuts the gate for good and lets failing writes give up.
+// seal blocks the gate permanently and makes failing writes give up.
 func (f *fence) seal() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -7,26 +7,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// commitNotifier has heartbeats tell the followers what is committed. Raft's own carry nothing, so that it
-// has to send empty appends beside them, and a follower of an idle leader hears of a commit late.
+// commitNotifier adds the commit index to heartbeats. Raft's own heartbeats do not carry it, so
+// Raft would have to send empty appends as well, and the followers of an idle leader would learn of
+// commits late.
 type commitNotifier struct {
 	mu         sync.Mutex
 	followers  map[raft.ServerID]followerProgress
-	lastCommit time.Time // of the newest commit
+	lastCommit time.Time // time of the latest commit
 }
 
-// followerProgress is the newest entry that a follower is known to share with its leader, and the commit index
-// that it was told.
+// followerProgress is the latest entry that a follower is known to share with the leader, and the
+// commit index that the follower has been sent.
 type followerProgress struct {
-	leaderTerm, index, entryTerm uint64 // the leader's term, and the entry with its own
+	leaderTerm, index, entryTerm uint64 // index and entryTerm identify the shared entry
 	knownCommit                  uint64
 }
 
-// idleThreshold is how long there was no commit when the next is told at once. In a stream of commits the
-// messages of each carry the one before.
+// idleThreshold is how long there must have been no commit for the next one to be announced
+// immediately. In a stream of commits, the appends of each one announce the previous one.
 const idleThreshold = 20 * time.Millisecond
 
-// recordCommit notes a commit, and says whether it comes after a quiet time.
+// recordCommit records a commit and reports whether it follows an idle period.
 func (b *commitNotifier) recordCommit(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -35,24 +36,24 @@ func (b *commitNotifier) recordCommit(now time.Time) bool {
 	return now.Sub(previous) >= idleThreshold
 }
 
-// isPlainHeartbeat says that a message is a heartbeat as Raft makes it.
+// isPlainHeartbeat reports whether req is a heartbeat as Raft creates it.
 func isPlainHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
 
-// recordAck keeps what a follower has agreed to.
+// recordAck records a request that a follower has accepted.
 func (b *commitNotifier) recordAck(id raft.ServerID, req *raft.AppendEntriesRequest) {
 	m := followerProgress{leaderTerm: req.Term, index: req.PrevLogEntry, entryTerm: req.PrevLogTerm}
 	if n := len(req.Entries); n > 0 {
 		m.index, m.entryTerm = req.Entries[n-1].Index, req.Entries[n-1].Term
 	}
-	m.knownCommit = min(req.LeaderCommitIndex, m.index) // more it can not have applied
+	m.knownCommit = min(req.LeaderCommitIndex, m.index) // it cannot have applied more than it has
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.followers == nil {
 		b.followers = map[raft.ServerID]followerProgress{}
 	}
-	switch known := b.followers[id]; { // the answers may come in another order
+	switch known := b.followers[id]; { // responses may arrive out of order
 	case known.leaderTerm > m.leaderTerm:
 		return
 	case known.leaderTerm == m.leaderTerm && known.index >= m.index:
@@ -67,9 +68,9 @@ func (b *commitNotifier) forget(id raft.ServerID) {
 	delete(b.followers, id)
 }
 
-// withCommitIndex is a heartbeat with the commit index, or nil where the follower knows it already. It never
-// tells of more than the follower shares with the leader: behind that may be entries that are not
-// the cluster's.
+// withCommitIndex returns a copy of the heartbeat that carries the commit index, or nil if the
+// follower already knows it. The index never exceeds what the follower shares with the leader,
+// because the follower's later entries may conflict with the leader's log.
 func (b *commitNotifier) withCommitIndex(id raft.ServerID, req *raft.AppendEntriesRequest, committed uint64) *raft.AppendEntriesRequest {
 	b.mu.Lock()
 	defer b.mu.Unlock()

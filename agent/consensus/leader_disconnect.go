@@ -7,19 +7,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower looks only now and then whether its leader is overdue, so that it notices after one
-// to three time-outs, and an election needs the slower of two. Where a peer has hung up, as the
-// kernel does for a process that has ended, it looks when one time-out is over. A leader that is
-// only slow hangs up on nobody, and keeps the benefit of the doubt.
+// A follower checks only periodically whether its leader has timed out, so it notices after one to
+// three timeouts, and an election needs the slower of two followers. When a peer closes its
+// connection, as the kernel does for a process that has exited, the follower checks as soon as one
+// timeout has passed. A leader that is merely slow closes no connections and gets the usual time.
 
-// leaderCheckDelay is the time until a leader that was last heard then is overdue, and up to a third of
-// the time-out by chance, so that two followers do not ask for votes at once.
+// leaderCheckDelay returns the time until the leader times out, plus a random jitter of up to a
+// third of the timeout so that two followers do not start an election at the same moment.
 func leaderCheckDelay(lastContact time.Time, timeout time.Duration) time.Duration {
 	return max(0, time.Until(lastContact.Add(timeout))) + rand.N(timeout/3)
 }
 
-// checkLeaderNow has a follower check now what it would check later. Raft does so when its
-// time-out gets shorter.
+// checkLeaderNow makes a follower check for a heartbeat timeout immediately. Raft does that when
+// its timeout is shortened.
 func checkLeaderNow(r *raft.Raft) error {
 	current := r.ReloadableConfig()
 	if r.State() != raft.Follower || r.LastContact().IsZero() || time.Since(r.LastContact()) < current.HeartbeatTimeout {
@@ -27,7 +27,7 @@ func checkLeaderNow(r *raft.Raft) error {
 	}
 	longer := current
 	longer.HeartbeatTimeout++
-	longer.ElectionTimeout++ // it may not be the shorter one
+	longer.ElectionTimeout++ // must not be less than HeartbeatTimeout
 	if err := r.ReloadConfig(longer); err != nil {
 		return err
 	}

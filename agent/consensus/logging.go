@@ -12,16 +12,15 @@ import (
 )
 
 const (
-	// repeatInterval is how often a warning that goes on is said again. Raft warns
-	// at each failed heartbeat, ten times a second for each lost peer.
+	// repeatInterval is how often a recurring warning is logged. Raft warns about every failed
+	// heartbeat, which is ten times a second for each lost peer.
 	repeatInterval = time.Minute
-	// maxTrackedWarnings bounds the warnings that are remembered.
+	// maxTrackedWarnings limits how many distinct warnings are remembered.
 	maxTrackedWarnings = 256
 )
 
-// raftLogger gives Raft's log lines to slog. What Raft calls an error it copes
-// with by itself, so nothing is above Warn; a warning is logged when it is new,
-// and then once a minute.
+// raftLogger forwards Raft's log messages to slog. Raft recovers from the errors that it logs, so
+// nothing is logged above Warn. A warning is logged when it first occurs and then once a minute.
 type raftLogger struct {
 	log *slog.Logger
 
@@ -38,7 +37,7 @@ func newRaftLogger(log *slog.Logger) *raftLogger {
 	return &raftLogger{log: log, seen: map[string]*warningState{}}
 }
 
-// named returns a logger of the type that Raft wants.
+// named returns an hclog.Logger with the given name that writes to h.
 func (h *raftLogger) named(name string) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: name, Output: io.Discard, Level: hclog.Off})
 	l.RegisterSink(h)
@@ -81,8 +80,8 @@ func (h *raftLogger) Accept(name string, level hclog.Level, msg string, args ...
 	h.log.LogAttrs(context.Background(), slogLevel, "raft: "+msg, attrs...)
 }
 
-// isStartupWarning tells what Raft warns of whenever a node begins, and nobody has to look at: it is in
-// no cluster yet, or has just joined one.
+// isStartupWarning reports whether msg is a warning that Raft logs for every new node and that
+// needs no attention: the node is in no cluster yet, or has just joined one.
 func isStartupWarning(msg string) bool {
 	switch msg {
 	case "no known peers, aborting election", "failed to get previous log", "appendEntries rejected, sending older logs":
@@ -98,8 +97,8 @@ func formatValue(v any) string {
 	return fmt.Sprint(v)
 }
 
-// shouldLog reports whether a warning is to be logged, and how many of it were not
-// since it last was.
+// shouldLog reports whether a warning should be logged now, and how many times it was suppressed
+// since it was last logged.
 func (h *raftLogger) shouldLog(key string, now time.Time) (dropped int, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrMember means that a change of members cannot be made as asked.
-var ErrMember = errors.New("change of members refused")
+// ErrMember means that the requested membership change is not possible.
+var ErrMember = errors.New("membership change rejected")
 
-// Member is one server of the newest configuration, which may not be committed.
+// Member is a server in the latest Raft configuration, which may not be committed yet.
 type Member struct {
 	ID     string
 	Addr   string
@@ -20,7 +20,8 @@ type Member struct {
 	Leader bool
 }
 
-// Members returns the cluster as this node knows it; empty where it is in none.
+// Members returns the cluster's members as this node knows them. The result is empty if the node is
+// in no cluster.
 func (n *Node) Members() ([]Member, error) {
 	f := n.raft.Load().GetConfiguration()
 	if err := f.Error(); err != nil {
@@ -50,18 +51,16 @@ func (n *Node) findMember(id string) (m Member, ok bool, err error) {
 	return m, false, nil
 }
 
-// Changes of members are compared with the newest configuration, committed or
-// not: one that is under way counts as done. A caller that wants to be sure looks
-// again after a Barrier.
+// Membership changes are compared with the latest configuration, committed or not, so a change in
+// progress counts as done. To be certain, call Barrier and check again.
 
-// AddNonvoter adds a node that receives the log and has no vote, or moves it to
-// a new address. A voter keeps its vote. Doing it twice is doing it once.
+// AddNonvoter adds a node that receives the log but does not vote, or changes its address. An
+// existing voter stays a voter. It is idempotent.
 func (n *Node) AddNonvoter(ctx context.Context, id, addr string) error {
 	return n.addServer(ctx, id, addr, false)
 }
 
-// AddVoter gives a node its vote, adding it or moving it to a new address when
-// need be. Doing it twice is doing it once.
+// AddVoter makes a node a voter, adding it or changing its address if necessary. It is idempotent.
 func (n *Node) AddVoter(ctx context.Context, id, addr string) error {
 	return n.addServer(ctx, id, addr, true)
 }
@@ -73,7 +72,7 @@ func (n *Node) addServer(ctx context.Context, id, addr string, voter bool) error
 	}
 	for _, m := range all {
 		if m.Addr == addr && m.ID != id {
-			return fmt.Errorf("%w: %s is the address of node %s; remove that one first, or give %s another --raft-addr", ErrMember, addr, m.ID, id)
+			return fmt.Errorf("%w: %s is the address of node %s; remove that node first, or give %s a different --raft-addr", ErrMember, addr, m.ID, id)
 		}
 		if m.ID == id && m.Addr == addr && m.Voter == (m.Voter || voter) && n.leading.Load() {
 			return nil
@@ -91,9 +90,8 @@ func (n *Node) addServer(ctx context.Context, id, addr string, voter bool) error
 	return nil
 }
 
-// Remove takes a node out of the cluster; one that is not in it is success. The
-// last voter cannot be removed. Whether a quorum of the rest is alive is for
-// the caller to know.
+// Remove removes a node from the cluster. It succeeds if the node is not a member, and fails for
+// the last voter. The caller must check that a quorum of the remaining voters is alive.
 func (n *Node) Remove(ctx context.Context, id string) error {
 	all, err := n.Members()
 	if err != nil {
@@ -113,7 +111,7 @@ func (n *Node) Remove(ctx context.Context, id string) error {
 	case !found:
 		return nil
 	case others == 0:
-		return fmt.Errorf("%w: %s is the last voter; a cluster without one can decide nothing", ErrMember, id)
+		return fmt.Errorf("%w: %s is the last voter, and a cluster needs at least one", ErrMember, id)
 	}
 	err = n.await(ctx, func(r *raft.Raft) raft.Future {
 		return r.RemoveServer(raft.ServerID(id), 0, enqueueTimeout)
@@ -124,8 +122,9 @@ func (n *Node) Remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// Transfer hands leadership to a voter, or to the one whose log is newest when
-// to is "". It returns when Raft has stepped down; Leadership says so right after.
+// TransferLeadership transfers leadership to the given voter, or to the most up-to-date one if to
+// is empty. It returns when Raft has stepped down; Leadership reports the change shortly
+// afterwards.
 func (n *Node) Transfer(ctx context.Context, to string) error {
 	if !n.leading.Load() {
 		return fmt.Errorf("transfer leadership: %w", ErrNotLeader)
@@ -136,13 +135,13 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	}
 	others := slices.DeleteFunc(all, func(m Member) bool { return !m.Voter || m.ID == n.cfg.ID })
 	if len(others) == 0 {
-		return fmt.Errorf("%w: there is no other voter to lead", ErrMember)
+		return fmt.Errorf("%w: there is no other voter to become the leader", ErrMember)
 	}
 	var addr string
 	if to != "" {
 		i := slices.IndexFunc(others, func(m Member) bool { return m.ID == to })
 		if i < 0 {
-			return fmt.Errorf("%w: leadership cannot go to %q; name another voter (orchctl nodes lists them)", ErrMember, to)
+			return fmt.Errorf("%w: cannot transfer leadership to %q; choose another voter (orchctl nodes lists them)", ErrMember, to)
 		}
 		addr = others[i].Addr
 	}

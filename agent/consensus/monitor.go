@@ -11,32 +11,33 @@ import (
 )
 
 const (
-	// fastCheckInterval is how often the node looks after itself while something is amiss.
-	// Else it does so each slowCheckInterval: waking up is most of what a node at rest costs.
+	// fastCheckInterval is how often the monitor runs while something needs attention. Otherwise it
+	// runs only every slowCheckInterval, because wakeups are most of the cost of an idle node.
 	fastCheckInterval = 100 * time.Millisecond
-	// slowCheckInterval is how often it does what reads the disk or sorts samples.
+	// slowCheckInterval is the interval of the checks that read the disk or sort samples.
 	slowCheckInterval = 2 * time.Second
-	// stuckTransferTimeouts is how many election time-outs a transfer of leadership
-	// may refuse commands; one time-out to send, one to wait, the rest for luck.
+	// stuckTransferTimeouts is for how many election timeouts a leadership transfer may block
+	// commands: one to send, one to wait, and the rest as a margin.
 	stuckTransferTimeouts = 10
-	// restartReportTime is how long Status tells of a fault that has been cured.
+	// restartReportTime is how long Status reports a restart of Raft.
 	restartReportTime = time.Hour
-	// maxTrailing bounds the log kept for others: a million commands are about
-	// 200 MiB of raft.db.
+	// maxTrailing limits the log retained for followers. A million commands take about 200 MiB in
+	// raft.db.
 	maxTrailing = 1 << 20
 )
 
-// monitorState is what the watching goroutine knows. Only what others read is locked.
+// monitorState is the state of the monitor goroutine. mu guards only the fields below it, which
+// other goroutines read.
 type monitorState struct {
-	raftIsLeader      bool // Raft's own word
-	needsConfirmation bool // a fence has ended this leadership; it needs a proof
+	raftIsLeader      bool // as reported by Raft
+	needsConfirmation bool // the node was fenced as leader and must commit an entry to count as leader again
 	confirmation      chan error
 
 	trailing     uint64
 	rateIndex    uint64
 	rateAt       time.Time
-	lowRateSince time.Time // since when fewer commands come than the reserve is made for
-	stopReason   string    // why Raft was stopped, while it does not start again
+	lowRateSince time.Time // since when the command rate has been lower than trailing allows for
+	stopReason   string    // why Raft was stopped; set only while it fails to restart
 
 	transfer     transferRefusals
 	observer     *raft.Observer
@@ -45,15 +46,15 @@ type monitorState struct {
 	mu          sync.Mutex
 	slowDisk    *Impairment
 	lastRestart *Impairment
-	// excluded: the cluster goes on without this node; see Exclude.
+	// excluded is set while the cluster continues without this node; see Exclude.
 	excluded    *Impairment
 	unreachable map[string]unreachablePeer // peers whose heartbeats fail
-	// leaderlessSince is since when no leader is heard; zero while one is.
+	// leaderlessSince is when contact with a leader was lost. It is zero while there is a leader.
 	leaderlessSince time.Time
 }
 
-// transferRefusals notes since when every request is refused for a transfer of
-// leadership.
+// transferRefusals tracks since when all requests have been rejected because of a leadership
+// transfer.
 type transferRefusals struct {
 	mu    sync.Mutex
 	since time.Time
@@ -95,8 +96,8 @@ func (w *monitorState) impairments() []Impairment {
 	return all
 }
 
-// runMonitor is the node's one goroutine: it turns Raft's word and the fence into
-// Leadership, and looks for the faults of Raft that only a fresh start cures.
+// runMonitor is the node's only long-running goroutine. It derives Leadership from Raft's state and
+// the fence, and detects the Raft bugs that only a restart fixes.
 func (n *Node) runMonitor(ctx context.Context) {
 	defer close(n.monitorDone)
 	w := &n.monitor
@@ -107,7 +108,7 @@ func (n *Node) runMonitor(ctx context.Context) {
 	var leaderCheck <-chan time.Time
 	n.checkDiskLatency()
 	for {
-		var fastTick <-chan time.Time // a ticker that nobody waits for wakes nobody
+		var fastTick <-chan time.Time // a ticker that is not being read causes no wakeups
 		if n.needsAttention() {
 			fastTick = tick.C
 		}
@@ -121,7 +122,7 @@ func (n *Node) runMonitor(ctx context.Context) {
 			return
 		case isLeader := <-n.raft.Load().LeaderCh():
 			w.raftIsLeader, w.needsConfirmation = isLeader, isLeader && n.fence.isRaised()
-			w.clearUnreachable() // of another term, or none of ours
+			w.clearUnreachable() // the entries are from another term
 			n.publishLeadership(isLeader && !w.needsConfirmation)
 		case <-n.fence.changed:
 			if n.fence.isRaised() && w.raftIsLeader {
@@ -132,7 +133,7 @@ func (n *Node) runMonitor(ctx context.Context) {
 			leaderCheck = time.After(leaderCheckDelay(n.raft.Load().LastContact(), n.cfg.Timings.Heartbeat))
 		case <-leaderCheck:
 			if err := checkLeaderNow(n.raft.Load().Raft); err != nil {
-				n.log.Warn("a lost leader may be noticed late", "reason", err)
+				n.log.Warn("failed to check for a lost leader; the election may be delayed", "reason", err)
 			}
 		case o := <-w.observations:
 			w.recordObservation(o, time.Now())
@@ -159,15 +160,14 @@ func (n *Node) runMonitor(ctx context.Context) {
 	}
 }
 
-// needsAttention says whether there is something to look after. It also notes when the time without a
-// leader begins, though nobody asks.
+// needsAttention reports whether the fast checks should run. As a side effect, it records when the
+// leader was lost even if there is no other caller of LeaderlessSince.
 func (n *Node) needsAttention() bool {
 	w := &n.monitor
 	return !n.Leaderless().IsZero() || w.needsConfirmation || w.transfer.duration(time.Now()) > 0 || len(n.Silent()) > 0
 }
 
-// publishLeadership tells the reader of Leadership; an older value that it has not read
-// is replaced.
+// publishLeadership sends isLeader on the Leadership channel, replacing an unread older value.
 func (n *Node) publishLeadership(isLeader bool) {
 	if !isLeader && !n.leading.Load() {
 		return
@@ -177,11 +177,11 @@ func (n *Node) publishLeadership(isLeader bool) {
 	case <-n.leadership:
 	default:
 	}
-	n.leadership <- isLeader // only watch sends, so there is room
+	n.leadership <- isLeader // cannot block: only the monitor sends
 }
 
-// confirmLeadership asks for a commit when a fence has been lifted and Raft still thinks
-// that it leads: nobody else was elected, and the term may go on.
+// confirmLeadership tries to commit an entry if the fence has been lifted and Raft still considers
+// this node the leader. Success proves that no other leader was elected, so the term can continue.
 func (n *Node) confirmLeadership(ctx context.Context) {
 	w := &n.monitor
 	r := n.raft.Load()
@@ -196,9 +196,10 @@ func (n *Node) confirmLeadership(ctx context.Context) {
 	}()
 }
 
-// Leaderless is since when this node hears no leader; zero while it hears one. While it
-// is fenced it hears nobody, though Raft, whose loop waits for the disk, names the last
-// one on. Each call looks anew: who was told that a leader is there finds it here too.
+// LeaderlessSince returns when this node lost contact with a leader, or the zero time if it has a
+// leader. A fenced node has none, although Raft, whose main loop is blocked on the disk, still
+// reports the last one. Every call checks the current state, so the result is consistent with an
+// earlier value from Leadership.
 func (n *Node) Leaderless() time.Time {
 	id, _ := n.Leader()
 	if n.fence.isRaised() {
@@ -216,8 +217,8 @@ func (n *Node) Leaderless() time.Time {
 	return w.leaderlessSince
 }
 
-// checkDiskLatency says when heartbeats may wait behind writes for longer than the
-// time-outs allow.
+// checkDiskLatency reports an impairment if heartbeats may queue behind writes for longer than the
+// timeouts allow.
 func (n *Node) checkDiskLatency() {
 	p, limit := n.latency.p999(), n.cfg.Timings.Heartbeat/writesPerHeartbeat
 	w := &n.monitor
@@ -226,18 +227,18 @@ func (n *Node) checkDiskLatency() {
 	switch {
 	case p > limit && w.slowDisk == nil:
 		w.slowDisk = &Impairment{What: "slow disk", Since: time.Now(), Reason: fmt.Sprintf(
-			"one in a thousand appends takes %v or more, and a heartbeat time-out of %v wants under %v; use a faster disk, or a slower --profile (lan, cloud, wan)",
+			"one in a thousand appends takes %v or more, but a heartbeat timeout of %v requires less than %v; use a faster disk, or a slower --profile (lan, cloud, wan)",
 			p.Round(time.Millisecond), n.cfg.Timings.Heartbeat, limit)}
 		n.log.Warn("slow disk", "reason", w.slowDisk.Reason)
 	case p <= limit && w.slowDisk != nil:
 		w.slowDisk = nil
-		n.log.Info("disk is fast enough again")
+		n.log.Info("disk latency is back to normal")
 	}
 }
 
-// checkTrailing keeps as many commands for followers that were away as the
-// cluster commits in trailingWindow, when that is more than the profile says. After a
-// burst the reserve halves each trailingWindow, so that the log shrinks again.
+// checkTrailing retains as many commands for lagging followers as the cluster commits in
+// trailingWindow, if that is more than the profile specifies. After a burst, the number is halved
+// every trailingWindow, so that the log shrinks again.
 func (n *Node) checkTrailing(now time.Time) {
 	w := &n.monitor
 	r := n.raft.Load()
@@ -248,7 +249,7 @@ func (n *Node) checkTrailing(now time.Time) {
 		if w.trailing < want || w.lowRateSince.IsZero() {
 			w.lowRateSince = now
 		}
-		// Below a quarter more it is noise.
+		// Ignore increases of less than a quarter as noise.
 		change := want > w.trailing+w.trailing/4
 		if shrink := now.Sub(w.lowRateSince) >= trailingWindow; shrink && !change {
 			want = max(want, w.trailing/2, n.cfg.Timings.TrailingLogs)
@@ -266,50 +267,50 @@ func (n *Node) checkTrailing(now time.Time) {
 	w.rateIndex, w.rateAt = index, now
 }
 
-// minScaledTrailing is the smallest reserve that is scaled: a shorter one is
-// from no profile, and was meant to be short.
+// minScaledTrailing is the smallest TrailingLogs that is scaled. No profile has a smaller value, so
+// a smaller one was chosen deliberately.
 const minScaledTrailing = 1000
 
-// checkTransfer cures a leader that refuses everything because a transfer of
-// leadership was interrupted and its mark was never taken back
-// (hashicorp/raft#696): only a fresh start clears it.
+// checkTransfer restarts Raft on a leader that rejects all requests because an interrupted
+// leadership transfer never cleared its in-progress flag (hashicorp/raft#696). Only a restart
+// clears it.
 func (n *Node) checkTransfer() {
 	r := n.raft.Load()
 	refused := n.monitor.transfer.duration(time.Now())
 	if refused < stuckTransferTimeouts*n.cfg.Timings.Election || r.State() != raft.Leader || n.fence.isRaised() {
 		return
 	}
-	n.restart(fmt.Sprintf("a transfer of leadership that never ended refused every command for %v", refused.Round(time.Millisecond)))
+	n.restart(fmt.Sprintf("a stuck leadership transfer blocked all commands for %v", refused.Round(time.Millisecond)))
 }
 
-// checkConflict cures a follower whose log disagrees with its newest snapshot:
-// see dropConflict.
+// checkConflict restarts Raft on a follower whose log conflicts with its latest snapshot; see
+// dropConflict.
 func (n *Node) checkConflict() {
 	if n.fence.isRaised() || n.monitor.stopReason != "" {
 		return
 	}
 	snap, err := n.snaps.newest()
 	if err != nil || snap == nil {
-		return // listing is logged by the store itself
+		return // the store logs errors from listing
 	}
 	if conflict, err := hasConflict(n.rawStore, snap); err != nil || !conflict {
 		return
 	}
-	n.restart(fmt.Sprintf("entry %d of the log is not the one in snapshot %s", snap.Index, snap.ID))
+	n.restart(fmt.Sprintf("log entry %d conflicts with snapshot %s", snap.Index, snap.ID))
 }
 
-// restart runs a fresh Raft on the same stores, transport and machine. Readers
-// of the machine notice nothing: what it has applied is not applied again.
+// restart starts a new Raft instance on the same stores, transport and state machine. Readers of
+// the state machine are not affected, because applied entries are not applied again.
 func (n *Node) restart(reason string) {
 	n.gate.block()
 	defer n.gate.unblock()
 	w := &n.monitor
 	isRetry := w.stopReason != ""
 	if err := n.stopRaft(reason); err != nil {
-		return // fenced since it was looked at; the next look comes
+		return // the node was fenced after the check; the next check retries
 	}
 	if err := n.resumeRaft(reason); err != nil && !isRetry {
-		n.log.Error("raft does not start again; it is tried until it does", "reason", err)
+		n.log.Error("failed to restart raft; retrying", "reason", err)
 	}
 }
 
@@ -327,7 +328,7 @@ func (n *Node) startFromDisk() error {
 		}
 	}
 	n.fsm.replayed.Store(0)
-	// The cache may hold what has been dropped.
+	// Replace the cache, which may hold deleted entries.
 	if err := n.wrapStores(); err != nil {
 		return err
 	}

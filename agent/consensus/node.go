@@ -1,14 +1,14 @@
-// Package consensus replicates a log of commands over the nodes of a cluster,
-// with hashicorp/raft on raft-boltdb, and applies it to one Machine.
+// Package consensus replicates a log of commands across the nodes of a cluster, using
+// hashicorp/raft and raft-boltdb, and applies it to a StateMachine.
 //
-// It owns raft.db and the snapshots below its folder, the Raft connections, and
-// the answer to who leads. It promises that what Propose reports as applied is
-// on the disks of a majority, that a definite refusal never comes true later,
-// and that a disk that is full, slow or failing costs this node its say but
-// never the process. All methods may be called by any goroutine.
+// It owns raft.db, the snapshots in its directory and the Raft connections, and reports which node
+// is the leader. It guarantees that a command that Propose reports as applied is on the disks of a
+// majority, and that a command rejected with a definite error is never applied. A full, slow or
+// failing disk takes the node out of Raft but never crashes the process. All methods are safe for
+// concurrent use.
 //
-// It never bootstraps by itself, never decides who is a member, and knows
-// nothing of what commands mean.
+// The package never bootstraps a cluster on its own, does not decide which nodes are members, and
+// does not interpret commands.
 package consensus
 
 import (
@@ -29,42 +29,41 @@ import (
 )
 
 const (
-	// MaxCommand is the largest command: 64 KiB keeps a full append message of
-	// maxAppendEntries entries below 32 MiB.
+	// MaxCommand is the maximum size of a command. At 64 KiB, a full append message of
+	// maxAppendEntries entries stays within 32 MiB.
 	MaxCommand = 64 << 10
-	// maxAppendEntries is how many entries share one message and one fsync: with it,
-	// 256 concurrent proposers reached 27,000 commands a second on two cores.
+	// maxAppendEntries is how many entries share one message and one fsync. With this value, 256
+	// concurrent proposers reached 27,000 commands a second on two cores.
 	maxAppendEntries = 512
-	// logCacheSize is how many entries stay in memory for followers that are close.
+	// logCacheSize is how many entries stay in memory for followers that are slightly behind.
 	logCacheSize = 1024
-	// closeDrainTimeout bounds how long Close waits for proposals that are under way.
+	// closeDrainTimeout limits how long Close waits for proposals in flight.
 	closeDrainTimeout = 2 * time.Second
 )
 
-// Config is what a node needs to know.
+// Config configures a Node.
 type Config struct {
-	ID      string  // of this node, for ever
-	Addr    string  // host:port to listen on and to tell the others
-	Layer   Layer   // carries the messages, by mutual TLS; nil is plain TCP on Addr, which is for loopback
-	Dir     string  // folder of raft.db and snapshots, of this node alone
+	ID      string  // permanent ID of this node
+	Addr    string  // host:port to listen on and advertise
+	Layer   Layer   // connections between nodes, with mutual TLS; nil means plain TCP on Addr, for loopback only
+	Dir     string  // directory for raft.db and snapshots, used only by this node
 	Timings Timings // from Profile
-	// StallLimit overrides Timings.Stall: a write to disk that takes longer
-	// fences the node.
+	// StallLimit overrides Timings.Stall: a disk write that takes longer fences the node.
 	StallLimit time.Duration
 	Logger     *slog.Logger
-	Registry   prometheus.Registerer // nil: no metrics
+	Registry   prometheus.Registerer // nil disables metrics
 
-	wrapDisk func(diskStore) diskStore // tests put a disk with faults here
+	wrapDisk func(diskStore) diskStore // lets tests inject disk faults
 }
 
-// Node is this node's part of the cluster's log.
+// Node is the local member of a Raft cluster.
 type Node struct {
 	cfg      Config
 	log      *slog.Logger
 	raftLog  *raftLogger
 	fsm      *fsmAdapter
 	bolt     *raftboltdb.BoltStore
-	rawStore diskStore // bolt, or the tests' disk around it
+	rawStore diskStore // bolt, or the tests' wrapper around it
 	logs     raft.LogStore
 	stable   raft.StableStore
 	snaps    *snapshotStore
@@ -78,22 +77,21 @@ type Node struct {
 	raft     atomic.Pointer[raftInstance]
 	inflight inflightRequests
 
-	leadership chan bool // 1-buffered, the newest wins
+	leadership chan bool // capacity 1; holds the latest value
 	leading    atomic.Bool
 	monitor    monitorState
 	jobs       chan monitorJob
-	storesMu   sync.RWMutex // held while Forget exchanges the stores
+	storesMu   sync.RWMutex // held while ResetLog replaces the stores
 
 	closeOnce   sync.Once
 	closeErr    error
 	stopMonitor context.CancelFunc
 	monitorDone chan struct{}
-	closed      chan struct{} // closed when nothing of the node runs any more
+	closed      chan struct{} // closed when all of the node's goroutines have exited
 }
 
-// Open verifies the folder, restores the state and starts. It refuses a damaged
-// folder and one in use without touching it (ErrCorrupt, ErrInUse; the error
-// names the file).
+// Open verifies the data directory, restores the state and starts Raft. If the directory is damaged
+// or in use, Open leaves it untouched and returns ErrCorrupt or ErrInUse with the name of the file.
 func Open(cfg Config, m Machine) (_ *Node, err error) {
 	if cfg.StallLimit == 0 {
 		cfg.StallLimit = cfg.Timings.Stall
@@ -102,7 +100,7 @@ func Open(cfg Config, m Machine) (_ *Node, err error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	if cfg.ID == "" || cfg.Dir == "" || cfg.StallLimit <= 0 || cfg.Timings.RPC <= 0 {
-		return nil, errors.New("open raft: ID, Dir and Timings are required; take Timings from Profile")
+		return nil, errors.New("open raft: ID, Dir and Timings are required; get Timings from Profile")
 	}
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), fsm: &fsmAdapter{Machine: m},
@@ -136,7 +134,7 @@ func Open(cfg Config, m Machine) (_ *Node, err error) {
 	}
 	n.trans = transport{commits: &n.commits, commitIndex: n.commitIndexInTerm, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: n.gate, MaxPool: poolSize, Timeout: cfg.Timings.RPC, Logger: n.raftLog.named("transport"),
-		MaxRPCsInFlight: 1, // no pipeline: it can wedge for ever (hashicorp/raft#612)
+		MaxRPCsInFlight: 1, // no pipelining: it can deadlock (hashicorp/raft#612)
 	})}
 	if err := n.start(); err != nil {
 		return nil, errors.Join(err, n.trans.NetworkTransport.Close())
@@ -161,7 +159,7 @@ func (n *Node) openDataDir() error {
 	path := filepath.Join(n.cfg.Dir, dbFile)
 	switch _, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist) && snap != nil:
-		return corruptError(path, "it is missing, but snapshot %s is there", snap.ID)
+		return corruptError(path, "the file is missing, but snapshot %s exists", snap.ID)
 	case errors.Is(err, fs.ErrNotExist):
 		if err := createDB(n.cfg.Dir); err != nil {
 			return err
@@ -180,7 +178,7 @@ func (n *Node) openDataDir() error {
 	}
 	if needsCompaction(n.cfg.Dir, live) {
 		if err := compactDB(n.cfg.Dir); err != nil {
-			n.log.Warn("raft.db stays as large as it is", "reason", err)
+			n.log.Warn("failed to compact raft.db", "reason", err)
 		}
 	}
 	if n.bolt, err = openDB(n.cfg.Dir); err != nil {
@@ -195,9 +193,9 @@ func (n *Node) openDataDir() error {
 	return nil
 }
 
-// commitIndexInTerm is the newest entry that a majority has, as the leader of a term knows it, and 0 once
-// that term is over. The term is read last: an index that came with a later one is another
-// leader's, and says nothing of the entries that this one has sent.
+// commitIndexInTerm returns the commit index, or 0 if term is no longer the current term. The term
+// is read last: an index from a later term comes from another leader and says nothing about the
+// entries that this one has sent.
 func (n *Node) commitIndexInTerm(term uint64) uint64 {
 	r := n.raft.Load()
 	if r == nil {
@@ -209,7 +207,7 @@ func (n *Node) commitIndexInTerm(term uint64) uint64 {
 	return 0
 }
 
-// wrapStores puts fence, timing and cache around the disk.
+// wrapStores adds the fence, latency tracking and the log cache to the raw store.
 func (n *Node) wrapStores() error {
 	n.stable = &stableStore{diskStore: n.rawStore, fence: n.fence}
 	var err error
@@ -219,8 +217,9 @@ func (n *Node) wrapStores() error {
 	return nil
 }
 
-// snapshotTerm is the term of the entry at index, if the newest snapshot ends with it and is
-// applied. A leader is not told: it sends the snapshot to who lacks that entry.
+// snapshotTerm returns the term of the entry at index if the latest snapshot ends with that entry
+// and has been applied. It returns false on a leader, which must send the snapshot to a follower
+// that lacks the entry.
 func (n *Node) snapshotTerm(index uint64) (term uint64, ok bool) {
 	r := n.raft.Load()
 	if r == nil || r.State() == raft.Leader || r.AppliedIndex() < index {
@@ -233,7 +232,7 @@ func (n *Node) snapshotTerm(index uint64) (term uint64, ok bool) {
 	return snap.Term, true
 }
 
-// start runs Raft on the stores. The machine already holds the newest snapshot.
+// start starts Raft on the stores. The state machine must already hold the latest snapshot.
 func (n *Node) start() error {
 	r, err := raft.NewRaft(n.raftConfig(), n.fsm, n.logs, n.stable, n.snaps, n.trans)
 	if err != nil {
@@ -252,19 +251,20 @@ func (n *Node) raftConfig() *raft.Config {
 	c.CommitTimeout = t.Commit
 	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = t.SnapshotInterval, t.SnapshotThreshold, t.TrailingLogs
 	c.MaxAppendEntries, c.BatchApplyCh = maxAppendEntries, true
-	// A node that is removed must go on serving and say so: it becomes a
-	// follower that is in no configuration and starts no election.
+	// A removed node must keep serving and report its removal. It becomes a follower that is in no
+	// configuration and starts no election.
 	c.ShutdownOnRemove = false
-	c.NoSnapshotRestoreOnStart = true // restored already, by openFolder or restart
+	c.NoSnapshotRestoreOnStart = true // openDataDir or restart has already restored it
 	c.NoLegacyTelemetry = true
 	c.Logger = n.raftLog.named("raft")
 	return c
 }
 
-// Addr is the address that the others dial.
+// Addr returns the address that other nodes dial.
 func (n *Node) Addr() string { return string(n.trans.LocalAddr()) }
 
-// HasState reports whether this node belongs to a cluster, or has heard of one.
+// HasState reports whether this node has any Raft state, that is, whether it belongs to a cluster
+// or has been contacted by one.
 func (n *Node) HasState() bool {
 	n.storesMu.RLock()
 	defer n.storesMu.RUnlock()
@@ -272,12 +272,12 @@ func (n *Node) HasState() bool {
 	return has || err != nil
 }
 
-// Bootstrap makes a cluster of which this node is the first voter. Only the
-// command that makes clusters calls it: a second bootstrap would be a second
-// cluster. It refuses (ErrHasState) when the folder holds any state.
+// Bootstrap creates a cluster with this node as its first voter. Call it only on an explicit
+// request to create a cluster, because a second bootstrap would create a second cluster. It returns
+// ErrHasState if the directory holds any state.
 func (n *Node) Bootstrap(ctx context.Context) error {
 	if n.HasState() {
-		return fmt.Errorf("make a cluster: %w: %s; choose an empty folder, or start the node as it is", ErrHasState, n.cfg.Dir)
+		return fmt.Errorf("create cluster: %w: %s; choose an empty directory, or start the node with its existing data", ErrHasState, n.cfg.Dir)
 	}
 	err := n.await(ctx, func(r *raft.Raft) raft.Future {
 		return r.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
@@ -288,14 +288,14 @@ func (n *Node) Bootstrap(ctx context.Context) error {
 		err = ErrHasState
 	}
 	if err != nil {
-		return fmt.Errorf("make a cluster: %w", err)
+		return fmt.Errorf("create cluster: %w", err)
 	}
 	return nil
 }
 
-// Close ends everything that Open started, or says what still runs when ctx
-// ends: a write that hangs in the kernel cannot be recalled. It does not hand
-// leadership over; Transfer does. Closing twice is closing once.
+// Close stops everything that Open started. It returns an error if ctx expires first, because a
+// write that hangs in the kernel cannot be canceled. Close does not transfer leadership; call
+// TransferLeadership for that. It is idempotent.
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() { n.closeErr = n.close(ctx) })
 	return n.closeErr
@@ -304,7 +304,7 @@ func (n *Node) Close(ctx context.Context) error {
 func (n *Node) close(ctx context.Context) error {
 	n.metrics.close()
 	if n.fence.isRaised() {
-		n.fence.seal() // nothing under way can end before
+		n.fence.seal() // requests in flight cannot finish before this
 	}
 	drain, cancel := context.WithTimeout(ctx, closeDrainTimeout)
 	n.inflight.close(drain)
@@ -326,6 +326,6 @@ func (n *Node) close(ctx context.Context) error {
 		}
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("close raft: a write to disk has not returned: %w", context.Cause(ctx))
+		return fmt.Errorf("close raft: a disk write has not returned: %w", context.Cause(ctx))
 	}
 }

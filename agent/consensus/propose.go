@@ -10,23 +10,25 @@ import (
 )
 
 const (
-	// enqueueTimeout bounds how long a proposal waits to be taken by the leader's
-	// main loop; beyond it the loop is stuck or hopelessly behind.
+	// enqueueTimeout limits how long a proposal waits for the leader's main loop to accept it. A
+	// loop that takes longer is stuck or far behind.
 	enqueueTimeout = 2 * time.Second
-	// maxInflight bounds the proposals under way: half a second's worth at the
-	// measured 12,000 a second of small batches.
+	// maxInflight limits the proposals in flight to about half a second's worth, at the measured
+	// rate of 12,000 a second with small batches.
 	maxInflight = 8192
 )
 
-// Propose adds a command to the log and returns what the Machine answered and
-// the index, once a majority has it and this node has applied it. Only the
-// leader can. The errors that are definite are ErrNotLeader, ErrFenced,
-// ErrTooLarge, ErrBusy, ErrClosed and the Machine's own; ErrUnknown is a
-// perhaps. When ctx ends, Propose returns ErrUnknown at once. data is kept: it
-// must not be changed afterwards.
+// Propose appends a command to the log. It returns the state machine's result and the log index
+// once a majority has stored the command and this node has applied it. It works only on the leader.
+//
+// ErrNotLeader, ErrFenced, ErrTooLarge, ErrBusy, ErrClosed and the state machine's own errors are
+// definite. After ErrUnknown, the command may still be applied. If ctx expires while Propose waits,
+// it returns ErrUnknown immediately.
+//
+// Propose retains data, so the caller must not modify it afterwards.
 func (n *Node) Propose(ctx context.Context, data []byte) (result any, index uint64, err error) {
 	if len(data) > MaxCommand {
-		return nil, 0, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(data), MaxCommand)
+		return nil, 0, fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, len(data), MaxCommand)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, 0, err // nothing has been sent
@@ -40,7 +42,7 @@ func (n *Node) Propose(ctx context.Context, data []byte) (result any, index uint
 		return nil, 0, err
 	}
 	if n.commits.recordCommit(time.Now()) {
-		n.raft.Load().VerifyLeader() // sends heartbeats, which carry the news; nobody waits for its answer
+		n.raft.Load().VerifyLeader() // triggers heartbeats, which carry the commit index; the result is not needed
 	}
 	if refusal, ok := f.Response().(error); ok {
 		return nil, f.Index(), refusal
@@ -48,9 +50,9 @@ func (n *Node) Propose(ctx context.Context, data []byte) (result any, index uint
 	return f.Response(), f.Index(), nil
 }
 
-// Barrier returns when everything that was committed before it is applied here.
-// A new leader calls it before it trusts its state: leadership is announced
-// before the log of earlier terms has been applied.
+// Barrier returns when all previously committed entries have been applied on this node. A new
+// leader must call it before it trusts its state, because leadership is announced before the
+// entries of earlier terms have been applied.
 func (n *Node) Barrier(ctx context.Context) error {
 	if err := n.await(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(enqueueTimeout) }); err != nil {
 		return fmt.Errorf("barrier: %w", err)
@@ -58,9 +60,8 @@ func (n *Node) Barrier(ctx context.Context) error {
 	return nil
 }
 
-// await runs one request to Raft and waits for its outcome, for ctx, or for the
-// fence, whichever is first. start is called on another goroutine; what it sets
-// may be read when await returns nil.
+// await submits a request to Raft and waits until it completes, ctx expires or the node is fenced.
+// start runs on another goroutine; variables that it sets may be read only if await returns nil.
 func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) error {
 	raised := n.fence.raisedCh()
 	select {
@@ -84,15 +85,15 @@ func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) er
 	case err := <-done:
 		return translateError(err)
 	case <-raised:
-		// Not ErrFenced too: that one is definite.
-		return fmt.Errorf("%w: the node was fenced meanwhile", ErrUnknown)
+		// Do not wrap ErrFenced, which is a definite error.
+		return fmt.Errorf("%w: the node was fenced during the request", ErrUnknown)
 	case <-ctx.Done():
 		return canceledError(ctx)
 	}
 }
 
-// inflightRequests counts requests under way, so that Close can wait for them: Raft
-// forgets what stands in its queue when it shuts down.
+// inflightRequests counts the requests in flight so that Close can wait for them. Raft drops queued
+// requests when it shuts down.
 type inflightRequests struct {
 	mu     sync.Mutex
 	n      int
@@ -124,7 +125,7 @@ func (i *inflightRequests) leave() {
 	}
 }
 
-// close refuses new requests and waits for the others until ctx ends.
+// close rejects new requests and waits for those in flight until ctx expires.
 func (i *inflightRequests) close(ctx context.Context) {
 	i.mu.Lock()
 	i.closed = true

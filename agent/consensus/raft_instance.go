@@ -7,7 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftInstance is one Raft from its start to its shutdown. A node has one after another.
+// raftInstance is one raft.Raft from its start to its shutdown. A node creates a new instance each
+// time it restarts Raft.
 type raftInstance struct {
 	*raft.Raft
 	stopped  chan struct{} // closed when it has shut down
@@ -19,9 +20,9 @@ func (r *raftInstance) shutDown() error {
 	return r.Shutdown().Error()
 }
 
-// wait waits for f, but not beyond the run. Raft never answers what stands in its queues
-// when it shuts down, or gets into them later. Its futures have a channel that ends the wait;
-// it sets that on a few of them only, and their types are not exported.
+// wait waits until f completes or the instance shuts down. Raft never completes requests that are
+// queued at or after its shutdown. Its futures have a ShutdownCh field that ends the wait, but Raft
+// sets it on only a few of them. Their types are unexported, so the field is set by reflection.
 func (r *raftInstance) wait(f raft.Future) error {
 	if v := reflect.ValueOf(f); v.Kind() == reflect.Pointer {
 		if ch := v.Elem().FieldByName("ShutdownCh"); ch.CanSet() && ch.Type() == reflect.TypeOf(r.stopped) {

@@ -12,14 +12,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// monitorJob is work on Raft itself, which only the watching goroutine stops and starts.
+// monitorJob is an operation that stops or starts Raft, which only the monitor goroutine may do.
 type monitorJob struct {
 	run  func() error
-	done chan error // 1-buffered
+	done chan error // capacity 1
 }
 
-// runOnMonitor has the watching goroutine run f, and waits for its end. Where ctx ends before
-// f is taken on, f does not run.
+// runOnMonitor runs f on the monitor goroutine and waits for it to return. If ctx expires before
+// the monitor accepts f, f does not run.
 func (n *Node) runOnMonitor(ctx context.Context, f func() error) error {
 	j := monitorJob{run: f, done: make(chan error, 1)}
 	select {
@@ -37,8 +37,9 @@ func (n *Node) runOnMonitor(ctx context.Context, f func() error) error {
 	}
 }
 
-// Holds is the term and index of the newest entry on this node's disk, committed or
-// not. Of several nodes the one that holds most, term first, is the one to Recover.
+// LastEntry returns the term and index of the last entry on this node's disk, committed or not.
+// Among several survivors, call Recover on the one with the highest term, and then the highest
+// index.
 func (n *Node) Holds() (term, index uint64) {
 	r := n.raft.Load()
 	term, err := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64)
@@ -48,37 +49,37 @@ func (n *Node) Holds() (term, index uint64) {
 	return term, r.LastIndex()
 }
 
-// Recover makes this node the only voter, for a cluster that has lost its quorum for
-// good. Everything on its disk counts as committed from now on, also entries that
-// never were; what only the lost nodes had is lost. Readers of the Machine go on
-// meanwhile. scratch is an empty Machine, which is thrown away.
+// Recover makes this node the only voter of a cluster that has permanently lost its quorum. Every
+// entry on its disk counts as committed from now on, including those that never were, and entries
+// that only the lost nodes had are lost. The state machine stays readable throughout. scratch is an
+// empty StateMachine that is discarded afterwards.
 //
-// before is called once that is on disk, and Raft starts when it has returned. Where it is
-// not called nothing has changed, and where it is there is no way back, whatever the error.
+// onRecovered is called once the recovery is on disk, and Raft starts after it returns. If it was
+// not called, nothing has changed. If it was, the recovery cannot be undone, even if Recover
+// returns an error.
 //
-// It must be called on one node of a cluster only. The others must Forget before they
-// are heard again.
+// Call Recover on only one node of a cluster. The others must call ResetLog before they reconnect.
 func (n *Node) Recover(ctx context.Context, scratch Machine, onRecovered func()) error {
 	err := n.runOnMonitor(ctx, func() error {
 		n.gate.block()
 		defer n.gate.unblock()
-		if err := n.stopRaft("it is recovered"); err != nil {
+		if err := n.stopRaft("recovering from lost quorum"); err != nil {
 			return err
 		}
 		last := n.raft.Load().LastIndex()
 		c := n.raftConfig()
-		c.NoSnapshotRestoreOnStart = false // scratch knows nothing yet
+		c.NoSnapshotRestoreOnStart = false // scratch is still empty
 		err := n.wrapStores()
 		if err == nil {
-			// Every entry is wanted here, whatever the newest snapshot holds: where that
-			// can not be read, an older one is taken.
+			// Recovery falls back to an older snapshot if the latest one is unreadable. It then
+			// needs every real entry, so placeholders must not be returned.
 			fullLog := &logStore{diskStore: n.rawStore, fence: n.fence, latency: n.latency, snapshotTerm: func(uint64) (uint64, bool) { return 0, false }}
 			err = raft.RecoverCluster(c, &fsmAdapter{Machine: scratch}, fullLog, n.stable, n.snaps, n.trans, raft.Configuration{Servers: []raft.Server{{
 				Suffrage: raft.Voter, ID: raft.ServerID(n.cfg.ID), Address: n.trans.LocalAddr(),
 			}}})
 		}
 		if err != nil && !n.recoveredFrom(last) {
-			return errors.Join(err, n.resumeRaft("it could not be recovered"))
+			return errors.Join(err, n.resumeRaft("recovery failed"))
 		}
 		onRecovered()
 		return errors.Join(err, n.resumeRaft("recovered: this node was made the only voter"))
@@ -89,36 +90,36 @@ func (n *Node) Recover(ctx context.Context, scratch Machine, onRecovered func())
 	return nil
 }
 
-// recoveredFrom says whether a snapshot of entry last, or of a later one, has this node
-// alone in its configuration. RecoverCluster is done when that snapshot has its name; it
-// may fail after that, for it goes on to remove what is older.
+// recoveredFrom reports whether there is a snapshot at index last or later whose configuration
+// contains only this node. The recovery takes effect when that snapshot is renamed into place.
+// RecoverCluster can still fail afterwards, while it deletes older data.
 func (n *Node) recoveredFrom(last uint64) bool {
 	snap, err := n.snaps.newest()
 	return err == nil && snap != nil && snap.Index >= last && len(snap.Configuration.Servers) == 1 &&
 		snap.Configuration.Servers[0].ID == raft.ServerID(n.cfg.ID)
 }
 
-// Forget sets the log, the votes and the snapshots aside, into a folder whose path it
-// returns, and starts empty: a node in no cluster, which a leader may add. Readers
-// of the Machine see its last state until that leader sends another.
+// ResetLog moves the log, the votes and the snapshots into a backup directory and returns its path.
+// The node restarts empty and in no cluster, so a leader can add it. The state machine keeps its
+// last state until that leader sends a new one.
 func (n *Node) Forget(ctx context.Context) (backupDir string, err error) {
 	err = n.runOnMonitor(ctx, func() error {
 		n.gate.block()
 		defer n.gate.unblock()
-		if err := n.stopRaft("it forgets its log"); err != nil {
+		if err := n.stopRaft("resetting the log"); err != nil {
 			return err
 		}
 		err := n.moveStoresAside(&backupDir)
-		return errors.Join(err, n.resumeRaft("its log was set aside in "+backupDir))
+		return errors.Join(err, n.resumeRaft("the log was moved to "+backupDir))
 	})
 	if err != nil {
-		return backupDir, fmt.Errorf("forget the log: %w", err)
+		return backupDir, fmt.Errorf("reset the log: %w", err)
 	}
 	return backupDir, nil
 }
 
-// Exclude shuts this node's Raft connections until Include: the cluster goes on without
-// it. It does so once, and says whether it was this time.
+// Exclude blocks this node's Raft connections until Include is called, so the cluster continues
+// without it. It returns false if the node was already excluded.
 func (n *Node) Exclude(reason string) bool {
 	w := &n.monitor
 	w.mu.Lock()
@@ -128,12 +129,12 @@ func (n *Node) Exclude(reason string) bool {
 	}
 	w.excluded = &Impairment{What: "excluded", Reason: reason, Since: time.Now()}
 	n.gate.block()
-	n.log.Error("excluded: this node takes no part in decisions any more", "reason", reason)
+	n.log.Error("node excluded: it no longer takes part in Raft", "reason", reason)
 	return true
 }
 
-// Include takes Exclude back. The node must have forgotten its log since, or have been
-// recovered: what it was excluded for must not be heard.
+// Include undoes Exclude. The node must have reset its log or been recovered in the meantime, so
+// that its outdated state does not reach the cluster.
 func (n *Node) Include(reason string) {
 	w := &n.monitor
 	w.mu.Lock()
@@ -141,7 +142,7 @@ func (n *Node) Include(reason string) {
 	if w.excluded != nil {
 		w.excluded = nil
 		n.gate.unblock()
-		n.log.Info("no longer excluded: this node takes part in decisions again", "reason", reason)
+		n.log.Info("node no longer excluded: it takes part in Raft again", "reason", reason)
 	}
 }
 
@@ -157,13 +158,13 @@ func (n *Node) stopRaft(reason string) error {
 		w.clearUnreachable()
 		n.publishLeadership(false)
 		if err := n.raft.Load().shutDown(); err != nil {
-			n.log.Warn("stop raft", "reason", err)
+			n.log.Warn("failed to stop raft", "reason", err)
 		}
 	}
 	return nil
 }
 
-// resumeRaft starts Raft on what the disk now has; where it can not, watch tries on.
+// resumeRaft starts Raft from the state on disk. If that fails, the monitor keeps retrying.
 func (n *Node) resumeRaft(reason string) error {
 	w := &n.monitor
 	if err := n.startFromDisk(); err != nil {
@@ -192,7 +193,7 @@ func (n *Node) moveStoresAside(backupDir *string) error {
 	names := []string{dbFile, snapshotDir}
 	for i, name := range names {
 		if err := os.Rename(filepath.Join(n.cfg.Dir, name), filepath.Join(to, name)); err != nil {
-			for _, moved := range names[:i] { // half of it is no log
+			for _, moved := range names[:i] { // roll back: half of the state is useless
 				err = errors.Join(err, os.Rename(filepath.Join(to, moved), filepath.Join(n.cfg.Dir, moved)))
 			}
 			return errors.Join(err, n.reopen())
@@ -204,7 +205,7 @@ func (n *Node) moveStoresAside(backupDir *string) error {
 	return n.reopen()
 }
 
-// reopen opens raft.db and the snapshots after they were exchanged.
+// reopen opens raft.db and the snapshots after they have been replaced.
 func (n *Node) reopen() (err error) {
 	if n.bolt, err = openDB(n.cfg.Dir); err != nil {
 		return err

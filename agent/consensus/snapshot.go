@@ -20,13 +20,13 @@ const (
 	metaFile    = "meta.json"
 	stateFile   = "state.bin"
 	tmpSuffix   = ".tmp"
-	// retainedSnapshots: the newest, and the one before it while the newest is young.
+	// retainedSnapshots keeps the latest snapshot and the one before it.
 	retainedSnapshots = 2
 )
 
-// snapshotStore is Raft's file store made safe: folders that only this user can
-// read whatever the umask is, and no rests of snapshots that were cut off or
-// that met a full disk.
+// snapshotStore wraps Raft's file snapshot store. It makes snapshots readable only by their owner,
+// regardless of the umask, and deletes the remains of snapshots that were interrupted or hit a full
+// disk.
 type snapshotStore struct {
 	*raft.FileSnapshotStore
 	dir string
@@ -48,29 +48,29 @@ func openSnapshots(dir string, log *raftLogger) (*snapshotStore, error) {
 	return s, nil
 }
 
-// removeUnfinished removes snapshots that were never finished. Only one is made at a time,
-// and reap runs before it.
+// removeUnfinished deletes snapshots that were never completed. It must not run while a snapshot is
+// being written.
 func (s *snapshotStore) removeUnfinished() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
-		return fmt.Errorf("reap snapshots: %w", err)
+		return fmt.Errorf("remove unfinished snapshots: %w", err)
 	}
 	for _, e := range entries {
 		if !strings.HasSuffix(e.Name(), tmpSuffix) {
 			continue
 		}
 		if err := os.RemoveAll(filepath.Join(s.dir, e.Name())); err != nil {
-			return fmt.Errorf("reap snapshots: %w", err)
+			return fmt.Errorf("remove unfinished snapshots: %w", err)
 		}
 	}
 	return nil
 }
 
-// Create begins a snapshot in a folder that only this user can read.
+// Create starts a snapshot in a directory that only its owner can read.
 func (s *snapshotStore) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	sink, err := s.FileSnapshotStore.Create(v, index, term, c, ci, t)
 	if err != nil {
-		// Its folder may be there with no room for more.
+		// The directory may have been created before the disk filled up.
 		for _, tmp := range s.unfinishedDirs(term, index) {
 			err = errors.Join(err, os.RemoveAll(tmp))
 		}
@@ -81,7 +81,7 @@ func (s *snapshotStore) Create(v raft.SnapshotVersion, index, term uint64, c raf
 		s.dir: 0o700, tmp: 0o700, filepath.Join(tmp, metaFile): 0o600, filepath.Join(tmp, stateFile): 0o600,
 	} {
 		if err := os.Chmod(path, mode); err != nil {
-			return nil, errors.Join(fmt.Errorf("close snapshot to others: %w", err), sink.Cancel(), os.RemoveAll(tmp))
+			return nil, errors.Join(fmt.Errorf("restrict snapshot permissions: %w", err), sink.Cancel(), os.RemoveAll(tmp))
 		}
 	}
 	return &cleanupSink{SnapshotSink: sink, tmp: tmp}, nil
@@ -90,7 +90,7 @@ func (s *snapshotStore) Create(v raft.SnapshotVersion, index, term uint64, c raf
 func (s *snapshotStore) unfinishedDirs(term, index uint64) (paths []string) {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
-		return nil // the next start reaps them
+		return nil // the next start removes them
 	}
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), fmt.Sprintf("%d-%d-", term, index)) && strings.HasSuffix(e.Name(), tmpSuffix) {
@@ -112,8 +112,8 @@ func (s *snapshotStore) newest() (*raft.SnapshotMeta, error) {
 	return all[0], nil
 }
 
-// cleanupSink removes what a snapshot that fails has written: on a full disk the
-// rests would take the very room that is missing.
+// cleanupSink deletes the files of a failed snapshot. On a full disk they would occupy space that
+// the node needs.
 type cleanupSink struct {
 	raft.SnapshotSink
 	tmp string
@@ -131,8 +131,8 @@ func (s *cleanupSink) Cancel() error {
 	return errors.Join(err, s.remove())
 }
 
-// remove also empties the file: where it cannot be flushed Raft leaves it open
-// until it is collected, and its room would be taken until then.
+// remove truncates the state file before deleting it. If the file cannot be flushed, Raft leaves it
+// open until it is garbage collected, and its space would stay in use until then.
 func (s *cleanupSink) remove() error {
 	err := os.Truncate(filepath.Join(s.tmp, stateFile), 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -141,9 +141,9 @@ func (s *cleanupSink) remove() error {
 	return errors.Join(err, os.RemoveAll(s.tmp))
 }
 
-// verifySnapshots reads every finished snapshot below dir, compares checksums
-// and returns the newest. It writes nothing. (Raft itself skips what it cannot
-// read and takes an older one, whose next entries may be gone.)
+// verifySnapshots verifies the checksum of every completed snapshot in dir and returns the latest
+// one. It writes nothing. Raft itself would skip an unreadable snapshot and use an older one, whose
+// following entries may already have been deleted.
 func verifySnapshots(dir string) (*raft.SnapshotMeta, error) {
 	dir = filepath.Join(dir, snapshotDir)
 	entries, err := os.ReadDir(dir)
@@ -183,7 +183,7 @@ func verifySnapshot(dir string) (*raft.SnapshotMeta, error) {
 		return nil, corruptError(path, "%v", err)
 	}
 	if meta.ID != filepath.Base(dir) || meta.Index == 0 || meta.Term == 0 || meta.Version != 1 {
-		return nil, corruptError(path, "it describes snapshot %q of index %d, term %d, version %d", meta.ID, meta.Index, meta.Term, meta.Version)
+		return nil, corruptError(path, "invalid metadata: snapshot %q, index %d, term %d, version %d", meta.ID, meta.Index, meta.Term, meta.Version)
 	}
 	path = filepath.Join(dir, stateFile)
 	f, err := os.Open(path)
@@ -196,12 +196,12 @@ func verifySnapshot(dir string) (*raft.SnapshotMeta, error) {
 		return nil, fmt.Errorf("read %s: %w", path, err)
 	}
 	if !bytes.Equal(sum.Sum(nil), meta.CRC) {
-		return nil, corruptError(path, "its checksum is wrong")
+		return nil, corruptError(path, "checksum mismatch")
 	}
 	return &meta.SnapshotMeta, nil
 }
 
-// restoreInto fills m from a snapshot that has been verified.
+// restoreInto restores m from a verified snapshot.
 func restoreInto(m *fsmAdapter, dir string, meta *raft.SnapshotMeta) error {
 	path := filepath.Join(dir, snapshotDir, meta.ID, stateFile)
 	f, err := os.Open(path)

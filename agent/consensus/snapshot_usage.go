@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 )
 
-// snapshotUsage says how many snapshots a node's folder holds, unfinished ones too, and
-// how many bytes they take.
+// snapshotUsage returns the number and total size of the snapshots in a data directory, including
+// unfinished ones.
 func snapshotUsage(dir string) (count int, size int64) {
 	root := filepath.Join(dir, snapshotDir)
 	entries, err := os.ReadDir(root)
@@ -20,7 +20,7 @@ func snapshotUsage(dir string) (count int, size int64) {
 			count++
 		}
 	}
-	// What goes while it is looked at is not there.
+	// Files that are deleted during the walk are not counted.
 	filepath.WalkDir(root, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return nil

@@ -9,29 +9,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Machine is the replicated state. Apply, Snapshot and Restore are called by one
-// goroutine, in the order of the log; the function that Snapshot returns runs
-// beside later Applies.
+// StateMachine is the replicated state. Apply, Snapshot and Restore are called from one goroutine,
+// in log order. The function that Snapshot returns runs concurrently with later calls to Apply.
 type Machine interface {
-	// Apply returns what Propose gets. An error is a refusal: Propose returns
-	// it as its error, and the command has changed nothing.
+	// Apply returns the result for Propose. A result of type error means that the command was
+	// rejected and changed nothing; Propose returns it as its error.
 	Apply(index, term uint64, data []byte) any
-	// Snapshot is cheap; the function it returns writes the state of now.
+	// Snapshot must be cheap. The returned function writes the state as of this call.
 	Snapshot() func(w io.Writer) error
-	// Restore builds the new state beside the old one and then swaps them, so
-	// that a reader never sees half of it and an error changes nothing.
+	// Restore must build the new state separately and then swap it in, so that readers never see a
+	// partial state and an error changes nothing.
 	Restore(r io.Reader) error
 }
 
 var errReplaying = errors.New("the log is being replayed")
 
-// fsmAdapter makes a Machine of ours a raft.FSM, and keeps it whole when Raft is
-// started anew inside the process: entries that it has seen are not applied
-// again.
+// fsmAdapter adapts a StateMachine to raft.FSM. When Raft restarts inside the process, it skips the
+// entries that the state machine has already applied.
 type fsmAdapter struct {
 	Machine
-	applied  atomic.Uint64 // newest command in the state since the last Restore
-	replayed atomic.Uint64 // newest command that this run of Raft has handed over
+	applied  atomic.Uint64 // index of the latest command applied since the last Restore
+	replayed atomic.Uint64 // index of the latest command that the current Raft instance has delivered
 }
 
 func (m *fsmAdapter) Apply(l *raft.Log) any {
@@ -44,8 +42,8 @@ func (m *fsmAdapter) Apply(l *raft.Log) any {
 	return result
 }
 
-// Snapshot refuses while a fresh Raft replays old entries: it would label the
-// state of now with an old index, and a restart would apply the rest twice.
+// Snapshot fails while a restarted Raft replays old entries. The snapshot would label the current
+// state with an old index, and the next start would apply the later entries twice.
 func (m *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
 	if m.replayed.Load() < m.applied.Load() {
 		return nil, errReplaying
@@ -66,8 +64,8 @@ func (m *fsmAdapter) load(r io.Reader) error {
 
 type fsmSnapshot func(io.Writer) error
 
-// Persist removes what it has written where it fails: RecoverCluster would leave it, on a
-// disk that may be full.
+// Persist deletes its partial output on failure. RecoverCluster would leave it behind, on a disk
+// that may be full.
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
@@ -75,5 +73,5 @@ func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	return nil
 }
 
-// Release has nothing to do: the state is copied on write.
+// Release does nothing, because the state is copy-on-write.
 func (s fsmSnapshot) Release() {}

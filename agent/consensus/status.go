@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Status is a node's own view of itself.
+// Status is a node's view of its own Raft state.
 type Status struct {
 	ID          string
 	State       string // leader, follower, candidate or shutdown
@@ -19,23 +19,22 @@ type Status struct {
 	Commit      uint64
 	Applied     uint64
 	LastIndex   uint64
-	LastContact time.Time // with a leader; zero when there was none
-	Leaderless  time.Time // since when this node hears no leader; zero while it hears one
-	DBBytes     int64     // size of raft.db, which never shrinks
+	LastContact time.Time // last contact with a leader; zero if there was none
+	Leaderless  time.Time // since when this node has had no leader; zero if it has one
+	DBBytes     int64     // size of raft.db, which shrinks only when it is compacted at startup
 	DiskP999    time.Duration
 	Fenced      bool
-	Impaired    []Impairment // what is wrong, the worst first
+	Impaired    []Impairment // current problems, the most severe first
 }
 
-// Impairment is one thing that is wrong with this node's consensus.
+// Impairment is a problem with Raft on this node.
 type Impairment struct {
-	What   string // "fenced", "slow disk", "restarted"
+	What   string // "fenced", "excluded", "slow disk" or "restarted"; clients match on these values
 	Reason string
 	Since  time.Time
 }
 
-// Status returns the node's state. It waits for nothing but a look at the size
-// of raft.db.
+// Status returns the node's state. Its only blocking operation is a stat of raft.db.
 func (n *Node) Status() Status {
 	r := n.raft.Load()
 	s := Status{
@@ -52,7 +51,7 @@ func (n *Node) Status() Status {
 	case state == raft.Shutdown:
 		s.State = "shutdown"
 	default:
-		s.State = "follower" // a leader that is fenced leads nobody
+		s.State = "follower" // includes a fenced leader, which cannot act as one
 	}
 	if m, ok, err := n.findMember(n.cfg.ID); err == nil && ok {
 		s.Voter = m.Voter
@@ -69,11 +68,11 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// Fenced says whether the disk takes no writes, so that this node acknowledges nothing.
+// Fenced reports whether the disk does not accept writes. A fenced node acknowledges nothing.
 func (n *Node) Fenced() bool { return n.fence.isRaised() }
 
-// Leader returns the leader that this node knows of, or "" and "". A node whose
-// own leadership a fence has ended does not name itself.
+// Leader returns the ID and address of the current leader, or empty strings if it is unknown. A
+// leader that has been fenced does not return itself.
 func (n *Node) Leader() (id, addr string) {
 	a, i := n.raft.Load().LeaderWithID()
 	if string(i) == n.cfg.ID && !n.leading.Load() {
@@ -82,7 +81,7 @@ func (n *Node) Leader() (id, addr string) {
 	return string(i), string(a)
 }
 
-// Leadership tells when this node begins (true) and ends (false) to lead. It
-// holds one value, the newest: true after true means lost and regained. One
-// goroutine reads it.
+// Leadership returns a channel that receives true when this node becomes the leader and false when
+// it stops being the leader. The channel holds only the latest value, so two consecutive trues mean
+// that leadership was lost and regained. Only one goroutine may read it.
 func (n *Node) Leadership() <-chan bool { return n.leadership }

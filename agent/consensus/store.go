@@ -8,36 +8,36 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// diskStore is what raft-boltdb gives: the log and the few durable values of Raft.
+// diskStore is the storage that raft-boltdb provides: the log and Raft's few persistent values.
 type diskStore interface {
 	raft.LogStore
 	raft.StableStore
 }
 
-// Keys under which hashicorp/raft keeps its durable values.
+// Keys under which hashicorp/raft stores its persistent values.
 const (
 	keyCurrentTerm  = "CurrentTerm"
 	keyLastVoteTerm = "LastVoteTerm"
 	keyLastVoteCand = "LastVoteCand"
 )
 
-// logStore is the log behind the fence, with its writes timed.
+// logStore is a log store whose writes are guarded by the fence and timed.
 type logStore struct {
 	diskStore
 	fence   *fence
 	latency *diskLatency
-	// snapshotTerm is the term of the entry at index where a snapshot ends with it.
+	// snapshotTerm returns the term of the entry at index if a snapshot ends with that entry.
 	snapshotTerm func(index uint64) (term uint64, ok bool)
 }
 
-// placeholderEntry is the type of an entry of which only index and term are known. A
-// follower compares those; it is never applied, stored or sent.
+// placeholderEntry is the type of an entry of which only the index and term are known. A follower
+// compares those two. The entry is never applied, stored or sent.
 const placeholderEntry raft.LogType = 0xff
 
-// GetLog also knows the term of the entry that the newest snapshot ends with, which a
-// follower that was sent the snapshot never had. Without that, an entry behind the snapshot
-// that comes a second time (its answer was lost) is refused, for what precedes it is not
-// found, and so is everything after it until the leader makes another snapshot.
+// GetLog returns a placeholder for the last entry of the latest snapshot, which a follower that
+// received the snapshot never stored. Otherwise, if the first entry after the snapshot is sent
+// twice because its response was lost, the follower would not find the previous entry. It would
+// reject that entry and all later ones until the leader takes another snapshot.
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	err := s.diskStore.GetLog(index, l)
 	if errors.Is(err, raft.ErrLogNotFound) {
@@ -54,19 +54,19 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	start := time.Now()
 	err := s.fence.guard("append to raft.db", func() error { return s.diskStore.StoreLogs(logs) })
-	// What the fence has dealt with is no sign of the disk's usual pace.
+	// Writes that raised the fence do not represent the disk's normal latency.
 	if d := time.Since(start); d < s.fence.stallLimit {
 		s.latency.observe(d)
 	}
 	return err
 }
 
-// compactBatch bounds how many entries one transaction removes: appends wait
-// behind it, and 2,000 take about 10 ms.
+// compactBatch limits how many entries one transaction deletes, because appends wait for it. 2,000
+// entries take about 10 ms.
 const compactBatch = 2000
 
-// DeleteRange removes entries. Cutting off a conflicting end is part of Raft's
-// promises and is guarded; compaction of the old end may fail and be repeated.
+// DeleteRange deletes entries. Truncating a conflicting suffix is required for Raft's safety, so
+// the fence guards it. Compacting a prefix may fail and be retried later.
 func (s *logStore) DeleteRange(first, last uint64) error {
 	if newest, err := s.diskStore.LastIndex(); err == nil && last < newest {
 		for ; first <= last; first += compactBatch {
@@ -76,24 +76,24 @@ func (s *logStore) DeleteRange(first, last uint64) error {
 		}
 		return nil
 	}
-	return s.fence.guard("cut raft.db", func() error { return s.diskStore.DeleteRange(first, last) })
+	return s.fence.guard("truncate raft.db", func() error { return s.diskStore.DeleteRange(first, last) })
 }
 
-// stableStore is term and vote behind the fence. It never fails while it
-// matters: Raft panics where it cannot save its term, and after the seal
-// nothing that rests on an unsaved term can leave the process.
+// stableStore stores the term and the vote, guarded by the fence. Its writes never return an error,
+// because Raft panics if it cannot save its term. A write gives up only after the fence is sealed,
+// when no message that depends on the unsaved term can leave the process.
 type stableStore struct {
 	diskStore
 	fence *fence
 
 	mu       sync.Mutex
-	voteTerm uint64 // told, but not yet written
+	voteTerm uint64 // set by Raft, but not yet written
 	hasVote  bool
 }
 
-// SetUint64 holds the term of a vote back until its candidate comes: Raft saves
-// the two one after the other, term first, and a crash in between would leave
-// the new term with the old candidate (hashicorp/raft#661).
+// SetUint64 defers writing the term of a vote until its candidate is set. Raft saves the term first
+// and the candidate second, so a crash in between would pair the new term with the old candidate
+// (hashicorp/raft#661).
 func (s *stableStore) SetUint64(key []byte, val uint64) error {
 	if string(key) == keyLastVoteTerm {
 		s.mu.Lock()
@@ -101,8 +101,8 @@ func (s *stableStore) SetUint64(key []byte, val uint64) error {
 		s.mu.Unlock()
 		return nil
 	}
-	// A starting Raft saves the term that it has just read. Skipping that keeps
-	// a folder untouched until there is something to say.
+	// On startup, Raft saves the term that it has just read. Skipping that write leaves the
+	// directory untouched until something changes.
 	if old, err := s.diskStore.GetUint64(key); (err == nil && old == val) || (err != nil && val == 0) {
 		return nil
 	}
@@ -110,8 +110,8 @@ func (s *stableStore) SetUint64(key []byte, val uint64) error {
 	return nil
 }
 
-// Set writes a vote's candidate first and its term second: after a crash in
-// between, the pair names a term that is over, and no vote is given for it.
+// Set writes the candidate of a vote first and its term second. After a crash in between, the pair
+// refers to a past term, in which no vote can be granted.
 func (s *stableStore) Set(key, val []byte) error {
 	s.save("save the vote in raft.db", func() error { return s.diskStore.Set(key, val) })
 	if string(key) != keyLastVoteCand {
@@ -128,6 +128,6 @@ func (s *stableStore) Set(key, val []byte) error {
 }
 
 func (s *stableStore) save(operation string, write func() error) {
-	// The error of a sealed fence is dropped: see the type's comment.
+	// The error from a sealed fence is ignored; see the comment on stableStore.
 	_ = s.fence.guard(operation, write)
 }

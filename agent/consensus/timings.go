@@ -5,36 +5,36 @@ import (
 	"time"
 )
 
-// Timings are the clocks and sizes that depend on the network between the nodes
-// and on their disks. Profile returns the three sets that are meant to be used.
+// Timings holds the timeouts and sizes that depend on the network between the nodes and on their
+// disks. Profile returns the three supported sets.
 type Timings struct {
-	Heartbeat   time.Duration // a follower that hears nothing for so long asks for votes
-	Election    time.Duration // a candidate that has not won in it (and up to twice it) asks again
-	LeaderLease time.Duration // a leader that reaches no quorum for so long steps down
-	Commit      time.Duration // an idle leader looks this often for followers that lack entries
+	Heartbeat   time.Duration // a follower without contact for this long starts an election
+	Election    time.Duration // a candidate that has not won within one to two times this retries
+	LeaderLease time.Duration // a leader that reaches no quorum for this long steps down
+	Commit      time.Duration // how often an idle leader checks for followers that lack entries
 
-	RPC   time.Duration // one message and its answer, a write to the follower's disk included
-	Stall time.Duration // a write to disk that takes longer fences the node
-	// Stable is how long a new member must keep up without a break until it gets its
-	// vote: several elections, so that one that comes and goes does not stop writes.
+	RPC   time.Duration // timeout of one request, including the follower's disk write
+	Stall time.Duration // a disk write that takes longer fences the node
+	// Stable is how long a new member must keep up without interruption before it becomes a voter.
+	// It spans several elections, so that a flapping node cannot block writes.
 	Stable time.Duration
 
-	SnapshotInterval  time.Duration // how often the threshold is looked at
-	SnapshotThreshold uint64        // commands since the last snapshot that make a new one
-	TrailingLogs      uint64        // commands kept behind a snapshot, so that a follower can catch up from the log
+	SnapshotInterval  time.Duration // how often SnapshotThreshold is checked
+	SnapshotThreshold uint64        // number of new commands that triggers a snapshot
+	TrailingLogs      uint64        // commands retained after a snapshot, so that a follower can catch up from the log
 }
 
-// commandRate is what a busy cluster of three commits each second: turns and
-// request counts of each node in runs of about 50 ms, plus the leader's.
+// commandRate is the number of commands per second in a busy three-node cluster: each node's turns
+// and request counts about every 50 ms, plus the leader's own commands.
 const commandRate = 200
 
-// trailingWindow is how long a node may be away and still catch up from the log.
-// One that is away longer needs a snapshot; a reserve shorter than sending one
-// takes would make it need the next snapshot too (hashicorp/raft#697).
+// trailingWindow is how long a node can be offline and still catch up from the log. After that it
+// needs a snapshot. If the window were shorter than the time to send a snapshot, the node would
+// then need the next snapshot too (hashicorp/raft#697).
 const trailingWindow = 120 * time.Second
 
-// Profile returns the timings for one of the networks orch knows: "lan" (one
-// switch or one host), "cloud" (zones of one region) or "wan" (regions).
+// Profile returns the timings for a type of network: "lan" (one switch or one host), "cloud" (zones
+// of one region) or "wan" (several regions).
 func Profile(name string) (Timings, error) {
 	t := Timings{
 		// 8,192 commands are about 40 s of a busy cluster and replay in well
@@ -48,29 +48,29 @@ func Profile(name string) (Timings, error) {
 		// A round trip takes under 1 ms and an fsync 1-5 ms; 300 ms is 60 times
 		// that, and replaces a dead leader in about half a second.
 		t.Heartbeat, t.Election = 300*time.Millisecond, 300*time.Millisecond
-		// Not above Heartbeat (Raft refuses that): an old leader has stepped
-		// down by the time that a new one can have been elected.
+		// Raft requires that this does not exceed Heartbeat, so that an old leader has stepped down
+		// before a new one can be elected.
 		t.LeaderLease = 250 * time.Millisecond
-		// Heartbeats tell of commits. This is for a follower that missed entries.
+		// Heartbeats announce commits, so this matters only for a follower that missed entries.
 		t.Commit = 250 * time.Millisecond
-		// Longer than the longest write that is not a stall.
+		// RPC exceeds the longest write that does not count as a stall.
 		t.RPC, t.Stall, t.Stable = 2*time.Second, time.Second, 2*time.Second
 	case "cloud":
-		// Round trips of 1-3 ms between zones; network disks stall for 100-200
-		// ms now and then, which must not look like a death.
+		// Round trips between zones take 1-3 ms. Network disks occasionally stall for 100-200 ms,
+		// which must not look like a node failure.
 		t.Heartbeat, t.Election = time.Second, time.Second
 		t.LeaderLease = 750 * time.Millisecond
 		t.Commit = 250 * time.Millisecond
 		t.RPC, t.Stall, t.Stable = 5*time.Second, 3*time.Second, 5*time.Second
 	case "wan":
-		// Round trips of 50-200 ms with losses: one retransmission (up to 1 s
-		// with back-off) must fit into a heartbeat time-out.
+		// Round trips take 50-200 ms and packets get lost. One retransmission (up to 1 s with
+		// backoff) must fit into a heartbeat timeout.
 		t.Heartbeat, t.Election = 3*time.Second, 3*time.Second
 		t.LeaderLease = 2500 * time.Millisecond
 		t.Commit = 500 * time.Millisecond
 		t.RPC, t.Stall, t.Stable = 10*time.Second, 5*time.Second, 10*time.Second
 	default:
-		return Timings{}, fmt.Errorf("profile %q: choose \"lan\", \"cloud\" or \"wan\"", name)
+		return Timings{}, fmt.Errorf("unknown profile %q: expected \"lan\", \"cloud\" or \"wan\"", name)
 	}
 	return t, nil
 }

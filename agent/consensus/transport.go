@@ -14,26 +14,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport is Raft's network transport without its fast path for heartbeats.
-// On that path a heartbeat changes term and state beside the main loop, and a
-// leader that was paused or cut off under load can end with another log than
-// its peers (hashicorp/raft#695). Without it a heartbeat waits its turn behind
-// writes to disk, so the time-outs of a profile exceed the slowest write.
+// transport is Raft's network transport without the heartbeat fast path. On that path, a heartbeat
+// changes the term and state concurrently with the main loop, so a leader that was paused or
+// partitioned under load can end up with a different log than its peers (hashicorp/raft#695).
+// Without the fast path, heartbeats queue behind disk writes, so the timeouts of a profile must
+// exceed the slowest write.
 type transport struct {
 	*raft.NetworkTransport
 	commits     *commitNotifier
 	commitIndex func(term uint64) uint64
 }
 
-// SetHeartbeatHandler does nothing, on purpose.
+// SetHeartbeatHandler does nothing, which disables the fast path.
 func (transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// Close does nothing: Raft calls it when it shuts down, and the transport
-// outlives a Raft that is started anew. Node.Close closes the real one.
+// Close does nothing. Raft calls it on shutdown, but the transport must survive a restart of Raft.
+// Node.Close closes the underlying transport.
 func (transport) Close() error { return nil }
 
-// The methods below send to a member by its name too. An address alone may be another
-// node's by now, whose answers would count for the member that was there.
+// The methods below identify a member by its ID as well as its address. The address may belong to
+// another node by now, whose responses would be counted for the old member.
 
 // AppendEntries implements raft.Transport.
 func (t transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
@@ -50,8 +50,9 @@ func (t transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req 
 	return err
 }
 
-// sendHeartbeat sends a heartbeat, with the commit index where that is news. A follower that has lost
-// what it had gets a bare one: it is alive.
+// sendHeartbeat sends a heartbeat, with the commit index if the follower does not know it yet. A
+// follower that rejects it because it has lost its log is still alive, so it gets a plain
+// heartbeat.
 func (t transport) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	if withCommit := t.commits.withCommitIndex(id, req, t.commitIndex(req.Term)); withCommit != nil {
 		err := t.NetworkTransport.AppendEntries(id, addressWithID(id, addr), withCommit, r)
@@ -67,8 +68,8 @@ func (t transport) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, req 
 	return t.NetworkTransport.AppendEntries(id, addressWithID(id, addr), req, r)
 }
 
-// errPlaceholderEntry: a leader read its log in the moment in which it ceased to be one.
-var errPlaceholderEntry = errors.New("an entry that a snapshot has replaced is not sent")
+// errPlaceholderEntry occurs if a leader read its log just as it lost leadership.
+var errPlaceholderEntry = errors.New("cannot send an entry that a snapshot has replaced")
 
 // RequestVote implements raft.Transport.
 func (t transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
@@ -90,41 +91,41 @@ func (t transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *ra
 	return t.NetworkTransport.TimeoutNow(id, addressWithID(id, addr), req, r)
 }
 
-// idSeparator ends the name in front of an address; no name and no address has it.
+// idSeparator separates the node ID from the address. It occurs in neither.
 const idSeparator = "@"
 
 func addressWithID(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(id) + idSeparator + addr
 }
 
-// Layer makes and takes the connections between nodes, and knows who is at the other
-// end: Dial fails where another node than id answers.
+// Layer dials and accepts the connections between nodes and authenticates the peer. Dial must fail
+// if the node at addr does not have the given ID.
 type Layer interface {
 	net.Listener
 	Dial(ctx context.Context, id, addr string) (net.Conn, error)
 }
 
-// maxInbound bounds connections from peers: each has one for heartbeats and one
-// for entries, and leaves some behind when it reconnects.
+// maxInbound limits the inbound connections. Each peer has one for heartbeats and one for entries,
+// and leaves a few behind when it reconnects.
 const maxInbound = 256
 
 // poolSize is how many idle connections are kept to each peer.
 const poolSize = 3
 
-var errGateClosed = errors.New("this node is fenced or closing: its Raft connections are shut")
+var errGateClosed = errors.New("this node is fenced or shutting down: its Raft connections are blocked")
 
-// connGate is a Layer as Raft wants it, which can be shut: every connection is cut, and none is
-// made or taken until all who hold it have released it.
+// connGate adapts a Layer to raft.StreamLayer and can block it. Blocking closes all connections,
+// and no new ones are dialed or accepted until every call to block has been matched by unblock.
 type connGate struct {
 	Layer
-	peerClosed chan struct{} // 1-buffered: a connection of a peer has ended
+	peerClosed chan struct{} // capacity 1; signals that an inbound connection was closed
 
 	mu       sync.Mutex
 	blockers int
 	conns    map[*gatedConn]struct{}
 	inbound  int
-	// dialCtx ends when the gate is shut, and with it every dial: Raft does not shut down before these,
-	// and a lost machine keeps one waiting.
+	// dialCtx is canceled when the gate is blocked, which aborts all dials. Raft waits for them
+	// before it shuts down, and a dial to a lost host hangs.
 	dialCtx     context.Context
 	cancelDials context.CancelFunc
 }
@@ -135,7 +136,7 @@ func newConnGate(l Layer) *connGate {
 	return g
 }
 
-// Accept waits for the next connection that may pass.
+// Accept waits for the next connection that the gate allows.
 func (g *connGate) Accept() (net.Conn, error) {
 	for {
 		c, err := g.Layer.Accept()
@@ -149,11 +150,11 @@ func (g *connGate) Accept() (net.Conn, error) {
 	}
 }
 
-// Dial makes a connection, unless the gate is shut.
+// Dial opens a connection, unless the gate is blocked.
 func (g *connGate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	id, at, ok := strings.Cut(string(addr), idSeparator)
 	if !ok {
-		return nil, fmt.Errorf("raft connection to %s: nobody is named", addr)
+		return nil, fmt.Errorf("raft connection to %s: missing node ID", addr)
 	}
 	g.mu.Lock()
 	ctx, cancel := context.WithTimeout(g.dialCtx, timeout)
@@ -204,7 +205,7 @@ func (g *connGate) untrack(c *gatedConn) {
 	}
 }
 
-// block shuts the gate and cuts what is open.
+// block closes all open connections and prevents new ones.
 func (g *connGate) block() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -215,8 +216,8 @@ func (g *connGate) block() {
 	}
 }
 
-// closeImmediately closes a connection at once. TLS would first say good-bye, and wait for a
-// peer that does not read.
+// closeImmediately closes the underlying connection. Closing a TLS connection would first send a
+// close notification, which blocks if the peer is not reading.
 func closeImmediately(c net.Conn) {
 	if t, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = t.NetConn()
@@ -224,7 +225,7 @@ func closeImmediately(c net.Conn) {
 	c.Close()
 }
 
-// unblock opens the gate when the last one who held it lets go.
+// unblock undoes one call to block. The gate opens when none is left.
 func (g *connGate) unblock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -233,7 +234,7 @@ func (g *connGate) unblock() {
 	}
 }
 
-// Close ends the listener and every connection.
+// Close closes the listener and all connections.
 func (g *connGate) Close() error {
 	g.block()
 	return g.Layer.Close()
@@ -250,29 +251,29 @@ func (c *gatedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// plainTCP carries Raft in the clear. Raft decodes what anyone sends, so it is for
-// loopback alone.
+// plainTCP is a Layer without encryption or authentication. Raft decodes whatever it receives, so
+// this is only for loopback.
 type plainTCP struct{ net.Listener }
 
 func listenPlain(addr string) (Layer, error) {
 	a, err := net.ResolveTCPAddr("tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("raft address %q: %w; write it as IP:PORT", addr, err)
+		return nil, fmt.Errorf("invalid raft address %q: %w; expected IP:PORT", addr, err)
 	}
 	if a.IP == nil || a.IP.IsUnspecified() {
-		return nil, fmt.Errorf("raft address %q: peers cannot dial it; name one IP address of this machine", addr)
+		return nil, fmt.Errorf("invalid raft address %q: peers cannot dial it; specify one IP address of this host", addr)
 	}
 	if !a.IP.IsLoopback() {
-		return nil, fmt.Errorf("raft address %q: peers are not authenticated without a Layer that does; use a loopback address", addr)
+		return nil, fmt.Errorf("invalid raft address %q: peers are not authenticated without a Layer; use a loopback address", addr)
 	}
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("listen for raft: %w; stop what uses the address, or choose another", err)
+		return nil, fmt.Errorf("listen for raft: %w; stop the process that uses the address, or choose another one", err)
 	}
 	return plainTCP{l}, nil
 }
 
-// Dial implements Layer. It can not tell who answers.
+// Dial implements Layer. It cannot verify the peer's ID.
 func (plainTCP) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", addr)
 }

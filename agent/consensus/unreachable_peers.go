@@ -7,26 +7,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// observationBuffer is how many words about heartbeats may wait for the watching
-// goroutine; more are dropped, and the next failure says it again.
+// observationBuffer is how many Raft observations can wait for the monitor goroutine. Further ones
+// are dropped, and the next failed heartbeat reports the peer again.
 const observationBuffer = 64
 
-// unreachablePeer is that of a peer whose heartbeats fail.
+// unreachablePeer describes a peer whose heartbeats are failing.
 type unreachablePeer struct {
-	since       time.Time // when it was last heard of
-	lastFailure time.Time // when the last failure was told of
+	since       time.Time // time of the last contact
+	lastFailure time.Time // when the latest failure was reported
 }
 
-// unreachableExpiry is how long after its last failure a peer still counts as silent. As long
-// as heartbeats fail, hashicorp/raft v1.7.3 tells of a failure at least once in the sum of:
-// a connection and then an answer of RPC each (net_transport.go: getConn, genericRPC), a
-// pause of at most half of Heartbeat (replication.go, heartbeat: cappedExponentialBackoff),
-// and the wait for the next beat, of at most a fifth (randomTimeout doubles its tenth). It
-// is twice that, for one of these words may be dropped.
+// unreachableExpiry returns how long a peer counts as unreachable after its last failed heartbeat.
+// While heartbeats fail, hashicorp/raft v1.7.3 reports a failure at least once within the sum of:
+// one RPC timeout each for the connection and the response (net_transport.go: getConn, genericRPC),
+// a backoff of at most half of Heartbeat (replication.go, heartbeat: cappedExponentialBackoff), and
+// the wait for the next heartbeat, which is at most a fifth of it (randomTimeout doubles a tenth).
+// The result is twice that sum, because one observation may be dropped.
 func unreachableExpiry(t Timings) time.Duration { return 2 * (2*t.RPC + t.Heartbeat/2 + t.Heartbeat/5) }
 
-// Silent returns the members that this leader's heartbeats do not reach, and
-// since when: a second opinion beside gossip. It is empty on other nodes.
+// UnreachablePeers returns the members that this leader's heartbeats do not reach, with the time of
+// their last contact. It complements gossip as a failure detector. The result is empty on other
+// nodes.
 func (n *Node) Silent() map[string]time.Time {
 	w := &n.monitor
 	w.mu.Lock()
@@ -38,8 +39,9 @@ func (n *Node) Silent() map[string]time.Time {
 	return out
 }
 
-// observe listens to what r says of its heartbeats, and of its peers: one that is taken in
-// anew has a heartbeat that has never failed, and so never tells that it is heard again.
+// observe subscribes to the heartbeat and peer events of r. Peer events are needed because a peer
+// that is added again gets a new heartbeat loop, which has never failed and so never reports that
+// it has resumed.
 func (w *monitorState) observe(r *raft.Raft) {
 	if w.observations == nil {
 		w.observations = make(chan raft.Observation, observationBuffer)
@@ -48,7 +50,7 @@ func (w *monitorState) observe(r *raft.Raft) {
 		switch o.Data.(type) {
 		case raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation, raft.PeerObservation:
 			return true
-		case raft.LeaderObservation: // only wakes the watch
+		case raft.LeaderObservation: // only wakes the monitor
 			return true
 		}
 		return false
@@ -77,9 +79,10 @@ func (w *monitorState) recordObservation(o raft.Observation, now time.Time) {
 	}
 }
 
-// expireUnreachable forgets a silence of which nothing was heard for so long: the word of its end was
-// dropped, or the last failure of a peer that is gone came after the word that it goes. What
-// waits to be read counts, however long this goroutine was held up.
+// expireUnreachable removes the peers without a reported failure within limit. That happens if the
+// event that heartbeats resumed was dropped, or if the last failure of a removed peer arrived after
+// its removal. Queued observations are processed first, so a delay of this goroutine does not
+// expire a peer.
 func (w *monitorState) expireUnreachable(now time.Time, limit time.Duration) {
 	for range len(w.observations) {
 		w.recordObservation(<-w.observations, now)

@@ -1,16 +1,14 @@
-// Package firewall keeps the ports that containers are published on shut to
-// everybody but the nodes of the cluster and this machine itself, and addresses like that of
-// a cloud machine's metadata shut to the containers. It owns one chain
-// of iptables (ip6tables for an IPv6 address), which bears the cluster's and the
-// node's mark, and the jumps to it.
+// Package firewall restricts the published ports of containers to the nodes of the cluster and the
+// local host, and blocks containers from reaching addresses such as a cloud's metadata service. It
+// owns one iptables chain (ip6tables for an IPv6 address), named after the cluster and the node,
+// and the jumps to that chain.
 //
-// It promises that the rules of a chain are exchanged in one step, so that no packet
-// ever meets half of them; that they come back within an interval when somebody has
-// flushed them; and that they outlive the daemon, as containers do, until Remove. It
-// blocks only in Run and Remove, which must not run at the same time.
+// The rules of the chain are replaced atomically, so no packet ever sees a partial set. They are
+// restored within one interval if another program flushes them. Like the containers, they outlive
+// the daemon, until Remove is called. Only Run and Remove block, and they must not run
+// concurrently.
 //
-// It never changes a rule or a chain that is not its own, and decides nothing about
-// other ports.
+// The package never changes other rules or chains, and does not affect other ports.
 package firewall
 
 import (
@@ -24,30 +22,32 @@ import (
 	"time"
 )
 
-// Config of the rules of one node.
+// Config configures the rules of one node.
 type Config struct {
-	Cluster string     // ID; with Node it names the chain
-	Node    string     // ID
-	Address netip.Addr // of this node: containers are published on it
+	Cluster string     // cluster ID; part of the chain's name
+	Node    string     // node ID; part of the chain's name
+	Address netip.Addr // this node's address, on which containers are published
 	Ports   Ports      // default 8000-8999
-	// Open are ports of the range on which this node serves everybody, such as its proxy's.
+	// Open lists the ports in the range that must stay public, such as those of the proxy.
 	Open []uint16
-	// Containers returns the addresses of this node's containers on Bridge, to which a
-	// neighbour can route past the published port; nil for none.
+	// Containers returns the addresses of this node's containers on Bridge. A host on the same
+	// network could route to them directly, bypassing the published port. It may be nil.
 	Containers func() []netip.Addr
-	// Shut are addresses of which the containers on Bridge reach nothing by TCP but DNS.
+	// Shut lists the addresses to which containers on Bridge cannot open TCP connections, except
+	// for DNS.
 	Shut []netip.Addr
-	// Inside are addresses that are this machine's and its containers' alone.
+	// Inside is the address range for service discovery. Only this host and its containers can
+	// reach it.
 	Inside netip.Prefix
-	// Bridge is the network that this machine's containers are in; what comes out of
-	// it is let in, as is what comes from containers on other nodes. Default docker0.
+	// Bridge is the network interface of this host's containers. Traffic from it is allowed, as is
+	// traffic from containers on other nodes. The default is docker0.
 	Bridge string
-	// Interval of the full look; default 2 s.
+	// Interval is the time between full checks of the rules. The default is 2 s.
 	Interval time.Duration
 	Logger   *slog.Logger
 }
 
-// Ports are a range, both ends included.
+// Ports is an inclusive port range.
 type Ports struct{ First, Last uint16 }
 
 func (p Ports) String() string { return fmt.Sprintf("%d-%d", p.First, p.Last) }
@@ -55,42 +55,43 @@ func (p Ports) String() string { return fmt.Sprintf("%d-%d", p.First, p.Last) }
 func (p Ports) contains(port uint16) bool { return p.First <= port && port <= p.Last }
 
 const (
-	// defaultInterval is how long a flush can leave the ports open. A look is at most one
-	// listing of the filter table, 2 ms on a machine with a few dozen rules.
+	// defaultInterval is how long a flush can leave the ports open. A check lists the filter table
+	// at most once, which takes 2 ms on a host with a few dozen rules.
 	defaultInterval = 2 * time.Second
-	// hashLen is the length of a mark in hexadecimal digits: two clusters on one
-	// machine collide once in 16 million, and a chain's name has at most 28 bytes.
+	// hashLen is the number of hexadecimal digits of an ID's hash in the chain's name. Two clusters
+	// on one host collide with a chance of one in 16 million, and a chain's name can have at most
+	// 28 bytes.
 	hashLen = 6
 )
 
-// State says whether the ports are shut.
+// State reports whether the ports are protected.
 type State struct {
-	Reason string    // why they are not, or perhaps not; empty while they are
-	Since  time.Time // of Reason
+	Reason string    // why the ports are or may be unprotected; empty while they are protected
+	Since  time.Time // when the failure began
 }
 
-// Firewall keeps the rules of one node.
+// Firewall maintains the rules of one node.
 type Firewall struct {
 	cfg   Config
 	chain string
 	log   *slog.Logger
 
-	// What the last look found right and what it said, of Run alone.
+	// Results of the last check. While Run is active, only it uses them.
 	applied     appliedChain
 	lastListing listingCache
-	loggedPeers []netip.Addr // the peers that the log names
+	loggedPeers []netip.Addr // the peers in the last log message
 
 	mu    sync.Mutex
 	state State
 }
 
-// appliedChain is a chain that was made: what it was made of, and how iptables shows it.
+// appliedChain holds the rules that were last applied, and the form in which iptables lists them.
 type appliedChain struct {
 	rules  []string
 	listed []string
 }
 
-// New checks the configuration; it changes nothing.
+// New validates the configuration. It does not change any rules.
 func New(cfg Config) (*Firewall, error) {
 	if cfg.Ports == (Ports{}) {
 		cfg.Ports = Ports{8000, 8999}
@@ -107,21 +108,21 @@ func New(cfg Config) (*Firewall, error) {
 	cfg.Address = cfg.Address.Unmap().WithZone("")
 	switch {
 	case cfg.Cluster == "" || cfg.Node == "":
-		return nil, errors.New("firewall: no cluster or node to name the chain after")
+		return nil, errors.New("firewall: a cluster ID and a node ID are required")
 	case !cfg.Address.IsValid() || cfg.Address.IsUnspecified():
-		return nil, fmt.Errorf("firewall: address %q: give the one that containers are published on", cfg.Address)
+		return nil, fmt.Errorf("firewall: invalid address %q: specify the address that containers are published on", cfg.Address)
 	case cfg.Ports.First == 0 || cfg.Ports.First > cfg.Ports.Last:
-		return nil, fmt.Errorf("firewall: ports %s: the first is above the last, or 0", cfg.Ports)
+		return nil, fmt.Errorf("firewall: invalid port range %s: the first port must be between 1 and the last port", cfg.Ports)
 	case cfg.Logger == nil:
-		return nil, errors.New("firewall: no logger")
+		return nil, errors.New("firewall: a logger is required")
 	}
 	return &Firewall{cfg: cfg, chain: "ORCHD-" + shortHash(cfg.Cluster) + "-" + shortHash(cfg.Node), log: cfg.Logger}, nil
 }
 
-// Chain is the name of the chain that is ours.
+// Chain returns the name of the chain that f owns.
 func (f *Firewall) Chain() string { return f.chain }
 
-// State says whether the rules are in force. It is for anybody, at any time.
+// State reports whether the rules are in effect. It is safe for concurrent use.
 func (f *Firewall) State() State {
 	f.mu.Lock()
 	defer f.mu.Unlock()

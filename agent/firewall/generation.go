@@ -8,26 +8,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A listing starts a program, which would be a third of what an idle node does. Where iptables
-// writes to nftables the kernel counts every change of any rule, and to ask for that is one message.
+// Listing the rules starts a process, which would be a third of the work of an idle node. If
+// iptables uses the nftables backend, the kernel counts every rule change, and one netlink message
+// reads that counter.
 
-// maxSkippedListings listings in a row: somebody may have changed which iptables this machine uses.
+// maxSkippedListings limits how many consecutive listings are skipped, because the host may have
+// been switched to another iptables backend.
 const maxSkippedListings = 30
 
-// listingCache is what is known of the last one.
+// listingCache describes the last listing of the rules.
 type listingCache struct {
-	nftables   bool   // it was of these
-	generation uint32 // before it, if it found the rules right; else 0
-	skipped    int    // since
+	nftables   bool   // it came from the nftables backend
+	generation uint32 // the generation just before it, if the rules were correct; otherwise 0
+	skipped    int    // listings skipped since then
 }
 
-// usesNftables says whether a listing tells that it is. Older releases of iptables may not.
+// usesNftables reports whether a listing names the nftables backend. Older releases of iptables may
+// not name it.
 func usesNftables(out []byte) bool {
 	first, _, _ := bytes.Cut(out, []byte("\n"))
 	return bytes.HasPrefix(first, []byte("#")) && bytes.Contains(first, []byte("(nf_tables)"))
 }
 
-// unchanged says whether no rule has changed since the listing, and which generation it is now.
+// unchanged reports whether the rules are unchanged since the last listing, and returns the current
+// generation.
 func (l *listingCache) unchanged() (ok bool, current uint32) {
 	if !l.nftables {
 		return false, 0
@@ -37,7 +41,8 @@ func (l *listingCache) unchanged() (ok bool, current uint32) {
 	return current != 0 && current == l.generation && l.skipped <= maxSkippedListings, current
 }
 
-// nftablesGeneration of the rules of nftables; 0 where the kernel does not say.
+// nftablesGeneration returns the generation of the nftables ruleset, or 0 if the kernel does not
+// report it.
 func nftablesGeneration() uint32 {
 	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETGEN, 0)
 	req.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: unix.NFNETLINK_V0})

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// commandTimeout ends a command that hangs; one takes a few milliseconds.
+	// commandTimeout kills a command that hangs. A command normally takes a few milliseconds.
 	commandTimeout = 10 * time.Second
-	// lockWaitSeconds is how long iptables waits for another that changes the rules.
+	// lockWaitSeconds is how long iptables waits for another process that is changing the rules.
 	lockWaitSeconds = "5"
 )
 
-// families are the beginnings of the names of iptables and ip6tables.
+// families are the name prefixes of the iptables and ip6tables commands.
 var families = []string{"ip", "ip6"}
 
-// family is that of this node's address.
+// family returns the family of this node's address.
 func (f *Firewall) family() string {
 	if f.cfg.Address.Is6() {
 		return "ip6"
@@ -38,14 +38,14 @@ func (f *Firewall) readTable(ctx context.Context, family string) (filterTable, e
 	return parseTable(bytes.NewReader(out))
 }
 
-// restore has the kernel take a script, all of it or nothing.
+// restore applies an iptables-restore script atomically.
 func (f *Firewall) restore(ctx context.Context, family, script string) error {
 	_, err := f.runCommand(ctx, script, family+"tables-restore", "-w", lockWaitSeconds, "--noflush")
 	return err
 }
 
-// runCommand runs one of the iptables. Its error is what the command says, of which the
-// first line that is no warning tells most.
+// runCommand runs an iptables command. On failure, the error is the first line of stderr that is
+// not a warning.
 func (f *Firewall) runCommand(ctx context.Context, stdin, name string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
@@ -59,7 +59,7 @@ func (f *Firewall) runCommand(ctx context.Context, stdin, name string, args ...s
 	case err == nil:
 		return stdout.Bytes(), nil
 	case errors.Is(err, exec.ErrNotFound):
-		return nil, fmt.Errorf("%w: there is no %s in this daemon's $PATH (apt-get install iptables)", errNotInstalled, name)
+		return nil, fmt.Errorf("%w: %s was not found in the daemon's $PATH (apt-get install iptables)", errNotInstalled, name)
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("%s: %w", name, context.Cause(ctx))
 	}
@@ -71,5 +71,5 @@ func (f *Firewall) runCommand(ctx context.Context, stdin, name string, args ...s
 	return nil, fmt.Errorf("%s: %w", name, err)
 }
 
-// errNotInstalled is wrapped where iptables is not installed.
+// errNotInstalled is wrapped by the error for a missing iptables command.
 var errNotInstalled = errors.New("not installed")

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Run keeps the rules until ctx ends, and leaves them in force then: containers go on
-// running. It looks at once, each interval, and when poke says that peers may be
-// others. An address of loopback needs no rules.
+// Run maintains the rules until ctx is done. It leaves them in place, because the containers keep
+// running. It checks the rules at startup, at every interval, and when peersChanged signals that
+// the peers may have changed. A loopback address needs no rules.
 func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChanged <-chan struct{}) error {
 	if f.cfg.Address.IsLoopback() {
 		<-ctx.Done()
@@ -27,7 +27,7 @@ func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChan
 			return nil
 		case <-tick.C:
 			last = f.desired(peers)
-		case <-peersChanged: // far more often than what matters here changes
+		case <-peersChanged: // fires far more often than the rules change
 			now := f.desired(peers)
 			if slices.Equal(now.rules, last.rules) {
 				continue
@@ -38,7 +38,7 @@ func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChan
 	}
 }
 
-// desiredRules is what should be in force.
+// desiredRules holds the rules that should be in effect.
 type desiredRules struct {
 	peers []netip.Addr
 	rules []string
@@ -49,26 +49,26 @@ func (f *Firewall) desired(peers func() []netip.Addr) desiredRules {
 	return desiredRules{peers: in, rules: f.rules(in, sameFamily(f.cfg.Containers(), f.cfg.Address))}
 }
 
-// reconcile is one pass; it says what changed since the last.
+// reconcile checks and repairs the rules once, and logs what changed.
 func (f *Firewall) reconcile(ctx context.Context, w desiredRules) {
 	alreadyApplied := f.applied.rules != nil && slices.Equal(f.applied.rules, w.rules)
 	changed, err := f.ensureRules(ctx, w.rules)
 	switch {
-	case ctx.Err() != nil: // a pass that was cut off says nothing
+	case ctx.Err() != nil: // an interrupted check has no result
 		return
 	case err != nil:
 		f.recordFailure(err)
 		return
 	case changed && alreadyApplied:
-		f.log.Warn("somebody changed the rules of the container ports; they are in force again", "chain", f.chain)
+		f.log.Warn("restored the firewall rules of the container ports after an external change", "chain", f.chain)
 	case !slices.Equal(f.loggedPeers, w.peers):
-		f.log.Info("container ports answer to peers only", "ports", f.cfg.Ports, "addr", f.cfg.Address, "peers", w.peers, "chain", f.chain)
+		f.log.Info("container ports restricted to peers", "ports", f.cfg.Ports, "addr", f.cfg.Address, "peers", w.peers, "chain", f.chain)
 		f.loggedPeers = w.peers
 	}
 	f.clearFailure()
 }
 
-// ensureRules makes the rules what they should be, and says whether they were not.
+// ensureRules applies the rules if necessary, and reports whether it had to.
 func (f *Firewall) ensureRules(ctx context.Context, rules []string) (changed bool, err error) {
 	unchanged, generation := f.lastListing.unchanged()
 	if unchanged && slices.Equal(f.applied.rules, rules) {
@@ -85,26 +85,26 @@ func (f *Firewall) ensureRules(ctx context.Context, rules []string) (changed boo
 	if err := f.restore(ctx, f.family(), f.applyScript(t, rules)); err != nil {
 		return false, err
 	}
-	// How iptables shows a rule differs between its versions, so the next look compares
-	// with what this one shows.
+	// Versions of iptables list the same rule differently, so the next check compares against this
+	// listing.
 	if t, err = f.readTable(ctx, f.family()); err != nil {
 		return false, err
 	}
 	f.applied = appliedChain{rules: rules, listed: t[f.chain]}
 	if !f.isUpToDate(t, rules) || len(t[f.chain]) != len(rules) {
 		f.applied = appliedChain{}
-		return false, errors.New("somebody changes the rules at the same time")
+		return false, errors.New("another process is changing the rules concurrently")
 	}
 	return true, nil
 }
 
-// recordFailure notes why the ports are not known to be shut; it is logged when that changes.
+// recordFailure records why the ports may be unprotected, and logs the reason when it changes.
 func (f *Firewall) recordFailure(err error) {
 	verb := "are"
 	if f.applied.rules != nil {
-		verb = "may be" // the rules were there when they could be looked at
+		verb = "may be" // the rules were in place when they could last be listed
 	}
-	reason := fmt.Sprintf("container ports %s %s open to everybody who reaches %s: %v", f.cfg.Ports, verb, f.cfg.Address, err)
+	reason := fmt.Sprintf("container ports %s %s open to anyone who can reach %s: %v", f.cfg.Ports, verb, f.cfg.Address, err)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.state.Reason == reason {
@@ -114,27 +114,27 @@ func (f *Firewall) recordFailure(err error) {
 		f.state.Since = time.Now()
 	}
 	f.state.Reason = reason
-	f.log.Warn("container ports are not guarded", "reason", reason)
+	f.log.Warn("container ports are not protected", "reason", reason)
 }
 
 func (f *Firewall) clearFailure() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.state.Reason != "" {
-		f.log.Info("container ports are guarded again", "chain", f.chain)
+		f.log.Info("container ports are protected again", "chain", f.chain)
 	}
 	f.state = State{}
 }
 
-// Remove takes away all that is ours, for a node that leaves: in the tables of both
-// families, whatever the address, since an earlier run may have had another. Nothing
-// there is success.
+// Remove deletes our chain and its jumps when the node leaves the cluster. It covers both address
+// families, because an earlier run may have used a different address. It succeeds if there is
+// nothing to delete.
 func (f *Firewall) Remove(ctx context.Context) error {
 	f.applied = appliedChain{}
 	var errs []error
 	for _, family := range families {
 		if err := f.removeFrom(ctx, family); err != nil {
-			errs = append(errs, fmt.Errorf("remove the rules of the container ports: %w", err))
+			errs = append(errs, fmt.Errorf("remove the firewall rules of the container ports: %w", err))
 		}
 	}
 	return errors.Join(errs...)
@@ -143,8 +143,8 @@ func (f *Firewall) Remove(ctx context.Context) error {
 func (f *Firewall) removeFrom(ctx context.Context, family string) error {
 	t, err := f.readTable(ctx, family)
 	if err != nil {
-		// Where rules are neither wanted nor can be listed there are none, as far as is
-		// known: a container that has no right to, a kernel without IPv6.
+		// If rules are not needed and cannot be listed, assume that there are none. Examples are a
+		// container without the capability and a kernel without IPv6.
 		if errors.Is(err, errNotInstalled) || f.cfg.Address.IsLoopback() || family != f.family() {
 			return nil
 		}
@@ -157,6 +157,6 @@ func (f *Firewall) removeFrom(ctx context.Context, family string) error {
 	if err := f.restore(ctx, family, script); err != nil {
 		return err
 	}
-	f.log.Info("rules of the container ports removed", "chain", f.chain)
+	f.log.Info("removed the firewall rules of the container ports", "chain", f.chain)
 	return nil
 }

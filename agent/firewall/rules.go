@@ -6,23 +6,24 @@ import (
 	"slices"
 )
 
-// Chains of others from which ours is reached. Docker sends what is forwarded through
-// DOCKER-USER before any rule of its own, and leaves what is in it alone.
+// The parent chains that jump to ours. Docker sends forwarded packets through DOCKER-USER before
+// its own rules, and never modifies that chain.
 const (
 	chainInput   = "INPUT"
 	chainForward = "FORWARD"
 	chainDocker  = "DOCKER-USER"
 )
 
-// rules are those of our chain. RETURN leaves the packet to whoever comes next: this
-// chain shuts. What containers must not reach stands first; but for DNS, which
-// some clouds have at the address of their metadata. The addresses inside are the one thing that
-// it opens: who shuts the ports of a machine rarely means its own containers.
+// rules returns the rules of our chain. The chain is meant to block, so allowed packets RETURN to
+// the host's other rules. The addresses that containers must not reach come first, with an
+// exception for DNS, which some clouds serve at their metadata address. The only ACCEPT is for the
+// service discovery range, because a host firewall is rarely meant to block the host's own
+// containers.
 //
-// A forwarded packet has the container's address and port by now, so the rules ask
-// the connection for those it was sent to. Only its first direction is looked at: an
-// answer of a container comes from where the request went. One that was sent to a
-// container's own address was never published.
+// A forwarded packet already has the container's address and port, so the rules match on the
+// connection's original destination. They match only the original direction, because a container's
+// reply belongs to the same connection. A connection to a container's own address bypasses the
+// published port and is dropped.
 func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 	var out []string
 	for _, a := range sameFamily(f.cfg.Shut, f.cfg.Address) {
@@ -40,8 +41,8 @@ func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 			out = append(out, fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d --ctdir ORIGINAL -j RETURN", f.cfg.Address, port))
 		}
 	}
-	// What comes from an address of this machine can only have come from it: the
-	// kernel takes no such packet from a wire.
+	// A packet with a local source address can only come from this host, because the kernel drops
+	// such packets from the network.
 	const drop = " --ctdir ORIGINAL -m addrtype ! --src-type LOCAL -j DROP"
 	for _, c := range containers {
 		out = append(out, fmt.Sprintf("-d %s -p tcp -m conntrack --ctorigdst %s", c, c)+drop)
@@ -49,8 +50,8 @@ func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 	return append(out, fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d:%d", f.cfg.Address, f.cfg.Ports.First, f.cfg.Ports.Last)+drop)
 }
 
-// sameFamily are the addresses that packets to or beside address can have: of its family,
-// sorted, each once.
+// sameFamily returns the valid addresses of addrs that have the same family as address, sorted and
+// without duplicates.
 func sameFamily(addrs []netip.Addr, address netip.Addr) []netip.Addr {
 	var out []netip.Addr
 	for _, p := range addrs {
@@ -62,16 +63,16 @@ func sameFamily(addrs []netip.Addr, address netip.Addr) []netip.Addr {
 	return slices.Compact(out)
 }
 
-// wantedJumps says of each chain of others whether it should jump to ours. What is not
-// forwarded (Docker's userland proxy, a process) comes through INPUT. Where nothing
-// leads to DOCKER-USER, FORWARD stands in.
+// wantedJumps reports for each parent chain whether it should jump to ours. Traffic that is not
+// forwarded (to Docker's userland proxy or another process) passes through INPUT. If nothing jumps
+// to DOCKER-USER, FORWARD is used instead.
 func wantedJumps(t filterTable) map[string]bool {
 	user := t.reaches(chainForward, chainDocker)
 	return map[string]bool{chainInput: true, chainDocker: user, chainForward: !user}
 }
 
-// applyScript has iptables-restore put our chain and its jumps right, as one transaction.
-// A jump that is right stays where it is.
+// applyScript returns an iptables-restore script that sets our chain and its jumps in one
+// transaction. A correct jump keeps its position.
 func (f *Firewall) applyScript(t filterTable, rules []string) string {
 	s := "*filter\n:" + f.chain + " - [0:0]\n"
 	for _, r := range rules {
@@ -88,7 +89,7 @@ func (f *Firewall) applyScript(t filterTable, rules []string) string {
 	return s + "COMMIT\n"
 }
 
-// removeScript undoes all that script ever does; it is empty where nothing is ours.
+// removeScript returns a script that undoes applyScript, or "" if our chain does not exist.
 func (f *Firewall) removeScript(t filterTable) string {
 	if _, ok := t[f.chain]; !ok {
 		return ""
@@ -107,7 +108,8 @@ func (f *Firewall) deleteJumps(t filterTable, parent string) (s string) {
 	return s
 }
 
-// hasJump is true for a jump that is in force; where it is not wanted, for any.
+// hasJump reports whether parent has exactly one effective jump to our chain. If no jump is wanted
+// there, it reports whether there is any.
 func (f *Firewall) hasJump(t filterTable, parent string) bool {
 	if !wantedJumps(t)[parent] {
 		return t.countJumps(parent, f.chain) > 0
@@ -115,7 +117,8 @@ func (f *Firewall) hasJump(t filterTable, parent string) bool {
 	return t.reaches(parent, f.chain) && t.countJumps(parent, f.chain) == 1
 }
 
-// isUpToDate says whether all is as the last script made it.
+// isUpToDate reports whether the table still matches the last applied script, and that script had
+// the given rules.
 func (f *Firewall) isUpToDate(t filterTable, rules []string) bool {
 	if !slices.Equal(f.applied.rules, rules) || !slices.Equal(f.applied.listed, t[f.chain]) {
 		return false
@@ -128,8 +131,8 @@ func (f *Firewall) isUpToDate(t filterTable, rules []string) bool {
 	return true
 }
 
-// parentChains are the chains of others that are there: the kernel's always are, also
-// in a table that nobody has used yet.
+// parentChains returns the parent chains that exist. The built-in chains always exist, even if the
+// table has never been used.
 func parentChains(t filterTable) []string {
 	if _, ok := t[chainDocker]; ok {
 		return []string{chainInput, chainForward, chainDocker}

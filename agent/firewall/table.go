@@ -6,10 +6,11 @@ import (
 	"strings"
 )
 
-// filterTable is the filter table: the rules of each chain, in order, without the chain's name.
+// filterTable maps each chain of the filter table to its rules, in order and without the chain's
+// name.
 type filterTable map[string][]string
 
-// parseTable reads what iptables-save prints of one table (man 8 iptables-save).
+// parseTable parses the output of iptables-save for one table (man 8 iptables-save).
 func parseTable(r io.Reader) (filterTable, error) {
 	t := filterTable{}
 	lines := bufio.NewScanner(r)
@@ -29,8 +30,8 @@ func parseTable(r io.Reader) (filterTable, error) {
 	return t, lines.Err()
 }
 
-// maxLineLength is the longest line of a listing; a rule of iptables has at most some
-// kilobytes (comments of 256 bytes, 15 ports).
+// maxLineLength limits a line of a listing. An iptables rule has a few kilobytes at most (comments
+// of 256 bytes, 15 ports).
 const maxLineLength = 1 << 20
 
 // countJumps counts the unconditional jumps from one chain to another.
@@ -43,8 +44,8 @@ func (t filterTable) countJumps(from, to string) (n int) {
 	return n
 }
 
-// reaches is true where a chain jumps to another before it is done with every packet.
-// Rules with a condition before the jump are somebody's exceptions and are left alone.
+// reaches reports whether one chain jumps to another before it unconditionally accepts or returns.
+// Conditional rules before the jump are the administrator's exceptions and are respected.
 func (t filterTable) reaches(from, to string) bool {
 	for _, r := range t[from] {
 		switch r {

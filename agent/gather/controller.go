@@ -1,10 +1,10 @@
-// Package gather brings the machines of a cloud together into one cluster without a hand,
-// also when some of them die at it, and when they are replaced later.
+// Package gather makes cloud instances form and join one cluster automatically, even if some of
+// them fail during setup or are replaced later.
 //
-// All that they have in common at first is a Board. It promises that at most one cluster goes
-// on, that a cluster with something to lose is never given up, and that a notice lets new
-// nodes in for as long as its cluster has a leader. It decides nothing about a cluster that
-// has lost its majority: docs/decisions/gather.md says what it does when.
+// Initially the instances share only a Store. The package guarantees that at most one cluster
+// survives, that a cluster with something to lose is never abandoned, and that the record admits
+// new nodes for as long as its cluster has a leader. It leaves an established cluster that has lost
+// its quorum to the operator. See docs/decisions/auto-join.md.
 package gather
 
 import (
@@ -17,47 +17,48 @@ import (
 	"time"
 )
 
-// Orchd is the one of this machine.
+// Orchd is the local daemon.
 type Orchd interface {
+	// Look returns the daemon's view of its cluster.
 	Look(ctx context.Context) (Local, error)
-	// Invite returns the token that is valid now, or with fresh a new one.
+	// Invite returns the current join token, or a new one if fresh is set.
 	Invite(ctx context.Context, fresh bool) (Invitation, error)
-	// Remove takes a dead node out of the cluster.
+	// Remove removes a dead node from the cluster.
 	Remove(ctx context.Context, id string) error
 }
 
-// Door leads this machine's orchd into a cluster, and out of one that nobody needs.
+// Joiner makes the local daemon create, join or abandon a cluster.
 type Door interface {
 	Init(ctx context.Context) error
-	// Join returns ErrCutOff where an Init has begun here and not ended.
+	// Join returns ErrInitInterrupted if an Init was started on this node and did not finish.
 	Join(ctx context.Context, addr, token string) error
-	// GiveUp has orchd begin anew in no cluster; what it had is set aside.
+	// GiveUp abandons the cluster: it restarts orchd in no cluster and moves its old data aside.
 	GiveUp(ctx context.Context) error
 }
 
-// ErrCutOff means that a node can join only after GiveUp.
-var ErrCutOff = errors.New("this node has begun to make a cluster of its own")
+// ErrInitInterrupted means that the node must call GiveUp before it can join.
+var ErrCutOff = errors.New("this node has started to create its own cluster")
 
-// Machines are what the cloud knows.
+// Cloud provides information about other instances.
 type Machines interface {
-	// Answers returns nil where a node of the cluster that the token is of is at addr.
+	// Answers returns nil if a node of the token's cluster responds at addr.
 	Answers(ctx context.Context, addr, token string) error
-	// Fate says of each node whether its machine is gone for good. Those that the cloud
-	// does not know are not in the answer.
+	// Fate reports for each node whether its instance is permanently gone. Instances that the cloud
+	// does not know are missing from the result.
 	Fate(ctx context.Context, ids []string) (gone map[string]bool, err error)
 }
 
-// Config of a Gatherer.
+// Config configures a Controller.
 type Config struct {
-	Interval time.Duration // between two passes
-	// Patience is how long another node may take to make a cluster, or to let this one in,
-	// before it is taken for dead.
+	Interval time.Duration // average time between passes
+	// Patience is the timeout for another node to create a cluster, or to admit this node. After
+	// that, it is considered dead.
 	Patience time.Duration
 	Logger   *slog.Logger
-	Say      func(string) // is told what the machine does, for `systemctl status`
+	Say      func(string) // receives the current activity, for `systemctl status`
 }
 
-// Gatherer sees to one machine.
+// Controller runs auto-join on one instance.
 type Gatherer struct {
 	cfg    Config
 	store  Board
@@ -65,18 +66,19 @@ type Gatherer struct {
 	joiner Door
 	cloud  Machines
 
-	record       Notice    // as it was read last
-	recordReadAt time.Time // when
+	record       Notice // the record as last read
+	recordReadAt time.Time
 	progress     progressKey
-	progressAt   time.Time // when that began
-	activity     string    // what was said last,
-	lastError    string    // and what kept it from being done
+	progressAt   time.Time // when progress last changed
+	activity     string    // the last reported activity
+	lastError    string    // the last reported error of that activity
 	dead         deadNodes
 }
 
-var errNeedsOperator = errors.New("a person has to say which")
+var errNeedsOperator = errors.New("operator action is required")
 
-// progressKey is what patience is counted by: as long as it stays the same, nothing comes on.
+// progressKey holds the values whose change counts as progress. The timeout runs while they stay
+// the same.
 type progressKey struct {
 	cluster       string
 	hasLeader     bool
@@ -86,19 +88,19 @@ type progressKey struct {
 	recordRank    int
 }
 
-// New starts nothing.
+// New returns a Controller. Call Run to start it.
 func New(cfg Config, b Board, o Orchd, d Door, m Machines) *Gatherer {
 	return &Gatherer{cfg: cfg, store: b, orchd: o, joiner: d, cloud: m}
 }
 
-// recordReadInterval is how often a member reads the notice: each time is two requests that cost
-// money, and news is for those who are outside.
+// recordReadInterval is how often a cluster member reads the record. Each read is two billed
+// requests, and changes matter mainly to nodes that have not joined.
 const recordReadInterval = time.Minute
 
-// Run goes on until ctx ends.
+// Run reconciles until ctx is done.
 func (g *Gatherer) Run(ctx context.Context) error {
 	for {
-		wait := g.cfg.Interval/2 + rand.N(g.cfg.Interval) // or all three would do the same at once, again and again
+		wait := g.cfg.Interval/2 + rand.N(g.cfg.Interval) // jitter keeps the nodes from acting in lockstep
 		if g.reconcile(ctx) {
 			wait = 0
 		}
@@ -110,19 +112,20 @@ func (g *Gatherer) Run(ctx context.Context) error {
 	}
 }
 
-// reconcile looks and does one step. It says whether the next one may follow at once.
+// reconcile observes the current state and performs one action. It reports whether the next pass
+// should follow immediately.
 func (g *Gatherer) reconcile(ctx context.Context) (more bool) {
 	s, err := g.observe(ctx)
 	if err != nil {
-		g.reportActivity("looks where it is", s.Posted)
+		g.reportActivity("checking the cluster state", s.record)
 		g.reportError(ctx, err)
 		return false
 	}
 	next, reason := plan(s, g.cfg.Patience)
-	g.reportActivity(reason, s.Posted)
+	g.reportActivity(reason, s.record)
 	more, err = g.execute(ctx, next, s)
-	if next == actionJoin && err != nil && s.Posted.rank() == rankEstablished {
-		err = fmt.Errorf("%w (where all of its disks are lost, 'orchaws restore' makes a new one of the newest snapshot, which every machine joins)", err)
+	if next == actionJoin && err != nil && s.record.rank() == rankEstablished {
+		err = fmt.Errorf("%w (if all disks of the cluster are lost, 'orchaws restore' creates a new cluster from the latest snapshot, and every instance joins it)", err)
 	}
 	g.reportError(ctx, err)
 	return more && err == nil
@@ -134,21 +137,21 @@ func (g *Gatherer) observe(ctx context.Context) (observation, error) {
 	if err != nil {
 		return observation{}, err
 	}
-	s := observation{Local: local, Posted: g.record, Began: began}
+	s := observation{Local: local, record: g.record, startedAt: began}
 	if s.Cluster == "" || !s.ownsRecord() || time.Since(g.recordReadAt) >= recordReadInterval {
 		if g.record, err = Newest(ctx, g.store, g.record.Number); err != nil {
 			g.record = Notice{}
 			return s, err
 		}
-		g.recordReadAt, s.Posted = time.Now(), g.record
+		g.recordReadAt, s.record = time.Now(), g.record
 	}
-	now := progressKey{s.Cluster, s.Leader != "", s.Votes, s.Posted.Number, s.Posted.Cluster, s.Posted.rank()}
+	now := progressKey{s.Cluster, s.Leader != "", s.Votes, s.record.Number, s.record.Cluster, s.record.rank()}
 	if now != g.progress || g.progressAt.IsZero() {
 		g.progress, g.progressAt = now, time.Now()
 	}
-	s.For = time.Since(g.progressAt)
-	if s.Cluster != "" && s.Posted.Cluster != "" && !s.ownsRecord() && s.rank() < rankEstablished {
-		s.Answers = g.anyNodeResponds(ctx, s.Posted)
+	s.unchangedFor = time.Since(g.progressAt)
+	if s.Cluster != "" && s.record.Cluster != "" && !s.ownsRecord() && s.rank() < rankEstablished {
+		s.reachable = g.anyNodeResponds(ctx, s.record)
 	}
 	return s, nil
 }
@@ -165,22 +168,22 @@ func (g *Gatherer) anyNodeResponds(ctx context.Context, n Notice) bool {
 func (g *Gatherer) execute(ctx context.Context, next action, s observation) (more bool, err error) {
 	switch next {
 	case actionClaim:
-		if err = Claim(ctx, g.store, s.Posted, s.Node, 0); errors.Is(err, fs.ErrExist) {
-			return true, nil // the next pass sees whose it is
+		if err = Claim(ctx, g.store, s.record, s.Node, 0); errors.Is(err, fs.ErrExist) {
+			return true, nil // another node was first; the next pass reads its claim
 		}
 		return true, err
 	case actionCreate:
 		return true, g.joiner.Init(ctx)
 	case actionJoin:
-		return true, g.join(ctx, s.Posted)
+		return true, g.join(ctx, s.record)
 	case actionAbandon:
-		if time.Since(s.Began) >= g.cfg.Patience/2 {
-			return true, nil // that long ago it may have been young still
+		if time.Since(s.startedAt) >= g.cfg.Patience/2 {
+			return true, nil // the observation is stale: the cluster may be established by now
 		}
 		return true, g.joiner.GiveUp(ctx)
 	case actionPublish:
 		n, err := g.currentRecord(ctx, s)
-		n.Number = s.Posted.Number + 1
+		n.Number = s.record.Number + 1
 		if err == nil {
 			err = writeRecord(ctx, g.store.Create, n)
 		}
@@ -196,7 +199,7 @@ func (g *Gatherer) execute(ctx context.Context, next action, s observation) (mor
 	return false, nil
 }
 
-// join asks each node that the notice names: the one that made the cluster may be gone.
+// join tries every node in the record, because the node that created the cluster may be gone.
 func (g *Gatherer) join(ctx context.Context, n Notice) error {
 	var errs []error
 	for _, p := range n.Nodes {
@@ -212,7 +215,7 @@ func (g *Gatherer) join(ctx context.Context, n Notice) error {
 	return errors.Join(errs...)
 }
 
-// reportActivity tells what the machine does or waits for, and logs a change of it.
+// reportActivity logs and publishes the current activity when it changes.
 func (g *Gatherer) reportActivity(activity string, n Notice) {
 	if activity == g.activity {
 		return
@@ -222,7 +225,8 @@ func (g *Gatherer) reportActivity(activity string, n Notice) {
 	g.cfg.Say(activity)
 }
 
-// reportError tells what that has met with; it is tried again until it is done.
+// reportError logs and publishes the error of the current activity when it changes. The activity is
+// retried until it succeeds.
 func (g *Gatherer) reportError(ctx context.Context, err error) {
 	text := ""
 	if err != nil {
@@ -233,7 +237,7 @@ func (g *Gatherer) reportError(ctx context.Context, err error) {
 	}
 	g.lastError = text
 	if err != nil {
-		g.cfg.Logger.Warn("not done yet: "+g.activity, "reason", err)
+		g.cfg.Logger.Warn("failed, will retry: "+g.activity, "reason", err)
 	}
 	g.cfg.Say(g.activity + text)
 }

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// updateRecord has the notice say what is so: who can be asked, and by what token.
+// updateRecord keeps the record's nodes and join token up to date.
 func (g *Gatherer) updateRecord(ctx context.Context, s observation) error {
 	n, err := g.currentRecord(ctx, s)
-	if err != nil || n.equivalent(s.Posted) {
+	if err != nil || n.equivalent(s.record) {
 		return err
 	}
 	if err := writeRecord(ctx, g.store.Replace, n); err != nil {
@@ -19,9 +19,9 @@ func (g *Gatherer) updateRecord(ctx context.Context, s observation) error {
 	return nil
 }
 
-// currentRecord is the one of this node's cluster, with a token that is good for long.
+// currentRecord builds the record of this node's cluster, and renews the join token if necessary.
 func (g *Gatherer) currentRecord(ctx context.Context, s observation) (Notice, error) {
-	n := s.Posted
+	n := s.record
 	i, err := g.orchd.Invite(ctx, false)
 	if err != nil {
 		return n, err
@@ -50,30 +50,32 @@ func (g *Gatherer) currentRecord(ctx context.Context, s observation) (Notice, er
 	return n, nil
 }
 
-// renewalTime leaves a quarter of a token's life to whoever has to mend what keeps it from being
-// exchanged. One that a person has made by 'orchctl token rotate' is kept as long as that.
+// renewalTime returns when three quarters of the token's remaining lifetime will have passed. The
+// last quarter gives the operator time to fix a failing renewal. The same applies to a token
+// created with 'orchctl token rotate'.
 func renewalTime(i Invitation) time.Time {
 	now := time.Now()
 	return now.Add(i.Ends.Sub(now) * 3 / 4)
 }
 
-// deadNodes is what the cloud has said of them.
+// deadNodes holds the result of the last query to the cloud about dead nodes.
 type deadNodes struct {
-	checkedAt    time.Time            // last
-	err          error                // of that
-	unknownSince map[string]time.Time // since when it has not known them
+	checkedAt    time.Time
+	err          error
+	unknownSince map[string]time.Time // since when the cloud has not known each instance
 }
 
 const (
-	// terminationCheckInterval keeps the calls to the cloud few.
+	// terminationCheckInterval limits the rate of calls to the cloud API.
 	terminationCheckInterval = 30 * time.Second
-	// unknownInstanceTimeout is how long the cloud must not have known a dead node's machine: it names a
-	// terminated one for about an hour, and may not know a new one for some seconds.
+	// unknownInstanceTimeout is how long a dead node's instance must be unknown to the cloud before
+	// it counts as terminated. The cloud lists a terminated instance for about an hour, and may not
+	// list a new one for a few seconds.
 	unknownInstanceTimeout = 10 * time.Minute
 )
 
-// checkDeadNodes takes nodes out of the cluster whose machines do not come back: else each would go on
-// counting as a voter that is lost.
+// checkDeadNodes removes the nodes whose instances are terminated. Otherwise each of them would
+// count as a lost voter forever.
 func (g *Gatherer) checkDeadNodes(ctx context.Context, s observation) error {
 	var ids []string
 	for _, p := range s.Nodes {
@@ -99,7 +101,7 @@ func (g *Gatherer) removeTerminated(ctx context.Context, self string, ids []stri
 		return err
 	}
 	if terminated, known := gone[self]; !known || terminated {
-		return errors.New("the cloud does not know this very machine, so that nothing it says of others counts: is the region right, and is the node called as its instance?")
+		return errors.New("the cloud does not know this instance, so its reports on other instances cannot be trusted; check the region, and that the node's ID is its instance ID")
 	}
 	before := g.dead.unknownSince
 	g.dead.unknownSince = map[string]time.Time{}
@@ -115,7 +117,7 @@ func (g *Gatherer) removeTerminated(ctx context.Context, self string, ids []stri
 			terminated = time.Since(since) >= unknownInstanceTimeout
 		}
 		if terminated {
-			g.cfg.Logger.Info("removes a node whose machine is gone for good", "member", id)
+			g.cfg.Logger.Info("removing node whose instance was terminated", "member", id)
 			errs = append(errs, g.orchd.Remove(ctx, id))
 		}
 	}

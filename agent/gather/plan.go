@@ -5,46 +5,47 @@ import (
 	"time"
 )
 
-// Local is what the orchd of this machine knows.
+// NodeStatus is the local daemon's view of its cluster.
 type Local struct {
-	Node     string // this one
-	Cluster  string // empty: it is in none
-	Leader   string // empty: it knows none
-	Nodes    []Peer // of the cluster, but for those that have left
+	Node     string // ID of this node
+	Cluster  string // empty if the node is in no cluster
+	Leader   string // empty if no leader is known
+	Nodes    []Peer // the cluster's nodes, except those that have left
 	Votes    int
 	Services int
 }
 
-// observation is what one pass goes by.
+// observation is the input of one pass.
 type observation struct {
 	Local
-	Posted Notice // the newest
-	// Answers: a node of the posted cluster does. It is asked only where that matters.
-	Answers bool
-	For     time.Duration // how long all but the last two have been so
-	Began   time.Time     // when it was looked
+	record Notice // the newest record
+	// reachable is true if a node of the record's cluster responds. It is checked only when it
+	// matters.
+	reachable    bool
+	unchangedFor time.Duration // time since the last progress; see progressKey
+	startedAt    time.Time     // when the observation started
 }
 
-// action is what a pass does.
+// action is what one pass does.
 type action string
 
 const (
 	actionWait         action = "rest"
-	actionClaim        action = "claim"   // say that this node makes the cluster
-	actionCreate       action = "make"    // and make it
-	actionJoin         action = "join"    // the cluster of the notice
-	actionMaintain     action = "keep"    // the notice true, as the leader
-	actionPublish      action = "post"    // a notice of this node's cluster above one of another's
-	actionAbandon      action = "give up" // this node's cluster, to join another
-	actionNeedOperator action = "ask"     // a person, who alone can know what is lost
+	actionClaim        action = "claim"   // announce that this node will create the cluster
+	actionCreate       action = "make"    // create the claimed cluster
+	actionJoin         action = "join"    // join the record's cluster
+	actionMaintain     action = "keep"    // as the leader, keep the record up to date
+	actionPublish      action = "post"    // supersede another cluster's record with one for this cluster
+	actionAbandon      action = "give up" // abandon this node's cluster to join another
+	actionNeedOperator action = "ask"     // only the operator can know what has been lost
 )
 
-// rankEstablished is the standing of a cluster that is given up by nobody but a person.
+// rankEstablished is the rank of a cluster that only an operator may abandon.
 const rankEstablished = 3
 
-// clusterRank orders clusters, so that of two that meet one gives way: 0 is being made, 1 and 2
-// are young ones, the latter with more than one vote. Those are worth no more than the minutes
-// that it took to make them.
+// clusterRank orders clusters, so that one of two competing clusters yields. Rank 0 is a cluster
+// that is being created, 1 a new cluster with one voter, and 2 a new cluster with several voters.
+// Abandoning one of those loses only the minutes that it took to create it.
 func clusterRank(cluster string, voters int, established bool) int {
 	switch {
 	case cluster == "":
@@ -57,70 +58,70 @@ func clusterRank(cluster string, voters int, established bool) int {
 
 func (n Notice) rank() int { return clusterRank(n.Cluster, n.Votes, n.Settled) }
 
-// isEstablished says whether a cluster is settled from now on: it has a service, or as many votes
-// as it needs to outlive a loss, for so long that every node that was about to give it up, by
-// what it had seen before, has done so.
+// isEstablished reports whether the cluster counts as established from now on. That is the case
+// once it has a service, or has had enough voters to survive a failure for the whole timeout. By
+// then, every node that decided to abandon it based on an earlier observation has done so.
 func (s observation) isEstablished(timeout time.Duration) bool {
-	return s.rank() == rankEstablished || s.Votes >= 3 && s.For >= timeout
+	return s.rank() == rankEstablished || s.Votes >= 3 && s.unchangedFor >= timeout
 }
 
-// ownsRecord says whether the posted notice is that of this node's cluster, or is to be.
+// ownsRecord reports whether the record describes this node's cluster, or is this node's claim.
 func (s observation) ownsRecord() bool {
-	if s.Posted.Cluster == "" {
-		return s.Posted.Maker == s.Node
+	if s.record.Cluster == "" {
+		return s.record.Maker == s.Node
 	}
-	return s.Posted.Cluster == s.Cluster
+	return s.record.Cluster == s.Cluster
 }
 
 func (s observation) rank() int {
-	return clusterRank(s.Cluster, s.Votes, s.Services > 0 || s.ownsRecord() && s.Posted.Settled)
+	return clusterRank(s.Cluster, s.Votes, s.Services > 0 || s.ownsRecord() && s.record.Settled)
 }
 
-// plan decides what a pass does, and says why for a person to read.
+// plan chooses the next action and returns a description for the operator.
 //
-// A node makes a cluster only if it was the one to put up the next notice, and only over one
-// that has not let it in for patience and has nothing to lose. So two clusters can meet only
-// where one of them was taken for dead in its first minutes; then the one of higher standing
-// goes on, and of equals the newer.
+// A node creates a cluster only if it won the claim for the next record. It claims only if the
+// previous record's cluster has nothing to lose and has not admitted it within the timeout. So two
+// clusters can compete only if one of them was considered dead in its first minutes. The one with
+// the higher rank then survives, or the newer one if the ranks are equal.
 func plan(s observation, timeout time.Duration) (action, string) {
 	if s.Cluster == "" {
-		return planWithoutCluster(s, s.For >= timeout)
+		return planWithoutCluster(s, s.unchangedFor >= timeout)
 	}
-	mine, theirs := s.rank(), s.Posted.rank()
+	mine, theirs := s.rank(), s.record.rank()
 	switch {
-	case s.Leader == "" && mine < rankEstablished && s.For >= timeout:
-		return actionAbandon, "the cluster that was being made here has lost its majority, and nothing else"
-	case s.Leader == "" && s.For >= timeout:
-		return actionNeedOperator, "no leader is known: 'orchctl status' says which machines to start, and what to type if they are lost"
+	case s.Leader == "" && mine < rankEstablished && s.unchangedFor >= timeout:
+		return actionAbandon, "abandoning the new cluster: it has lost its quorum and has no data to lose"
+	case s.Leader == "" && s.unchangedFor >= timeout:
+		return actionNeedOperator, "no leader is known: 'orchctl status' shows which nodes to start, and what to run if they are lost"
 	case s.ownsRecord() && s.Leader == s.Node:
-		return actionMaintain, "leads the cluster"
+		return actionMaintain, "leading the cluster"
 	case s.ownsRecord():
-		return actionWait, "in the cluster"
+		return actionWait, "member of the cluster"
 	case mine == rankEstablished && theirs == rankEstablished:
-		return actionNeedOperator, fmt.Sprintf("this node is in cluster %s, and notice %d names %s: if that one is the right one, stop orchd here, move its data folder away and start it; it then joins by itself", s.Cluster, s.Posted.Number, s.Posted.Cluster)
+		return actionNeedOperator, fmt.Sprintf("this node is in cluster %s, but auto-join record %d names cluster %s: if the record is right, stop orchd here, move its data directory away and start it again; it then joins automatically", s.Cluster, s.record.Number, s.record.Cluster)
 	case mine > theirs && s.Leader != s.Node:
-		return actionWait, "in the cluster, which its leader will put up a notice of"
-	case mine > theirs && (mine == rankEstablished || s.Posted.Number == 0 || s.For >= timeout):
-		return actionPublish, "no notice names this cluster yet"
+		return actionWait, "member of the cluster; waiting for the leader to publish its record"
+	case mine > theirs && (mine == rankEstablished || s.record.Number == 0 || s.unchangedFor >= timeout):
+		return actionPublish, "publishing a record for this cluster"
 	case mine > theirs:
-		return actionWait, fmt.Sprintf("%s may be making another cluster; waiting for it", s.Posted.Maker)
-	case s.Answers:
-		return actionAbandon, fmt.Sprintf("cluster %s goes on, and this one has nothing to lose", s.Posted.Cluster)
+		return actionWait, fmt.Sprintf("%s may be creating another cluster; waiting for it", s.record.Maker)
+	case s.reachable:
+		return actionAbandon, fmt.Sprintf("abandoning this cluster, which has no data to lose, to join cluster %s", s.record.Cluster)
 	}
-	return actionWait, fmt.Sprintf("alone: notice %d names cluster %s, of which no node answers", s.Posted.Number, s.Posted.Cluster)
+	return actionWait, fmt.Sprintf("waiting: auto-join record %d names cluster %s, but none of its nodes responds", s.record.Number, s.record.Cluster)
 }
 
 func planWithoutCluster(s observation, timedOut bool) (action, string) {
-	n := s.Posted
+	n := s.record
 	switch {
 	case n.Number == 0:
-		return actionClaim, "no node makes a cluster yet"
+		return actionClaim, "claiming cluster creation: no other node has claimed it"
 	case n.Cluster == "" && n.Maker == s.Node:
-		return actionCreate, "makes the cluster"
+		return actionCreate, "creating the cluster"
 	case n.rank() < rankEstablished && timedOut:
-		return actionClaim, fmt.Sprintf("%s has not made its cluster in time", n.Maker)
+		return actionClaim, fmt.Sprintf("claiming cluster creation: %s did not create its cluster in time", n.Maker)
 	case n.Cluster == "":
-		return actionWait, fmt.Sprintf("waits for %s, which makes the cluster", n.Maker)
+		return actionWait, fmt.Sprintf("waiting for %s to create the cluster", n.Maker)
 	}
-	return actionJoin, fmt.Sprintf("joins cluster %s", n.Cluster)
+	return actionJoin, fmt.Sprintf("joining cluster %s", n.Cluster)
 }

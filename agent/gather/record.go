@@ -10,18 +10,17 @@ import (
 	"time"
 )
 
-// Notice is what the machines know of the cluster that they are to be in. It is put up as the
-// claim of one node, which then makes the cluster, and kept true by whoever leads that.
+// Record describes the cluster that the instances should join. It starts as the claim of one node,
+// which then creates the cluster. The cluster's leader keeps it up to date.
 type Notice struct {
-	Number  int    `json:"-"`       // from 1; the highest counts; 0 is none
-	Maker   string `json:"maker"`   // the node that has put it up
-	Cluster string `json:"cluster"` // empty while it is being made
+	Number  int    `json:"-"`       // starts at 1; the highest number is current; 0 means no record
+	Maker   string `json:"maker"`   // the node that created the record
+	Cluster string `json:"cluster"` // empty while the cluster is being created
 	Nodes   []Peer `json:"nodes"`
-	Votes   int    `json:"votes"`
-	// Settled: it is given up by nobody but a person.
+	Votes   int    `json:"votes"` // number of voters
+	// Settled marks an established cluster, which only an operator may abandon.
 	Settled bool `json:"settled"`
-	// Restores is the number of the notice whose cluster is lost, and which this one is made
-	// to take the place of; 0 for none.
+	// Restores is the number of the record whose lost cluster this one replaces, or 0.
 	Restores int `json:"restores,omitempty"`
 	Invitation
 }
@@ -29,50 +28,50 @@ type Notice struct {
 // Peer is a node of a cluster.
 type Peer struct {
 	ID   string `json:"id"`
-	Addr string `json:"addr"` // of its API, host:port
+	Addr string `json:"addr"` // host:port of its API
 	Dead bool   `json:"-"`
 }
 
-// Invitation is what lets a node into a cluster. All of it is secret.
+// Invitation holds the credentials for joining a cluster. All fields are secret.
 type Invitation struct {
 	Token string    `json:"token"`
-	Ends  time.Time `json:"ends"`
+	Ends  time.Time `json:"ends"` // when the token expires
 	Uses  int       `json:"-"`
-	// Renew is when the token is to be exchanged, long before its end.
+	// Renew is when the token should be replaced, long before it expires.
 	Renew time.Time `json:"renew"`
-	// Key opens the secrets in a snapshot of the cluster, when all of its disks are lost.
+	// Key decrypts the secrets in a snapshot of the cluster if all of its disks are lost.
 	Key string `json:"key"`
 }
 
-// Board is where notices are put up. Each method is one request, and what one machine has
-// written all others read.
+// Store holds the records. Each method makes one request. Reads must be strongly consistent across
+// instances.
 type Board interface {
-	// Read returns fs.ErrNotExist where there is none of that number.
+	// Read returns fs.ErrNotExist if there is no record with that number.
 	Read(ctx context.Context, number int) ([]byte, error)
-	// Create returns fs.ErrExist where somebody was quicker.
+	// Create returns fs.ErrExist if the record already exists.
 	Create(ctx context.Context, number int, text []byte) error
 	Replace(ctx context.Context, number int, text []byte) error
 }
 
-// ReadNotice reads the notice of a number; where there is none its Number is 0.
+// ReadRecord reads the record with the given number. If it does not exist, the result has Number 0.
 func ReadNotice(ctx context.Context, b Board, number int) (Notice, error) {
 	text, err := b.Read(ctx, number)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Notice{}, nil
 	}
 	if err != nil {
-		return Notice{}, fmt.Errorf("read notice %d: %w", number, err)
+		return Notice{}, fmt.Errorf("read auto-join record %d: %w", number, err)
 	}
 	n := Notice{}
 	if err := json.Unmarshal(text, &n); err != nil || n.Maker == "" {
-		return Notice{}, fmt.Errorf("notice %d is none that this program has written (%v): remove it", number, err)
+		return Notice{}, fmt.Errorf("auto-join record %d is invalid (%v); delete it", number, err)
 	}
 	n.Number = number
 	return n, nil
 }
 
-// Newest reads the notice that counts. There is none above it, and it is looked for from the
-// number that was the newest before.
+// Newest returns the record with the highest number. The search starts at from, the highest number
+// seen so far.
 func Newest(ctx context.Context, b Board, from int) (Notice, error) {
 	newest := Notice{}
 	for number := max(1, from); ; number++ {
@@ -81,7 +80,7 @@ func Newest(ctx context.Context, b Board, from int) (Notice, error) {
 			return Notice{}, err
 		}
 		if n.Number == 0 && number == from && from > 1 {
-			return Newest(ctx, b, 1) // somebody has cleared the board
+			return Newest(ctx, b, 1) // the store has been cleared
 		}
 		if n.Number == 0 {
 			return newest, nil
@@ -90,8 +89,8 @@ func Newest(ctx context.Context, b Board, from int) (Notice, error) {
 	}
 }
 
-// Claim says that a node is about to make a cluster, above the newest notice. It returns
-// fs.ErrExist where another one was quicker.
+// Claim creates the record after newest, which announces that node is about to create a cluster. It
+// returns fs.ErrExist if another node was first.
 func Claim(ctx context.Context, b Board, newest Notice, node string, restores int) error {
 	return writeRecord(ctx, b.Create, Notice{Number: newest.Number + 1, Maker: node, Restores: restores})
 }
@@ -102,12 +101,12 @@ func writeRecord(ctx context.Context, write func(context.Context, int, []byte) e
 		err = write(ctx, n.Number, text)
 	}
 	if err != nil {
-		return fmt.Errorf("write notice %d: %w", n.Number, err)
+		return fmt.Errorf("write auto-join record %d: %w", n.Number, err)
 	}
 	return nil
 }
 
-// equivalent says whether two notices tell the same.
+// equivalent reports whether two records describe the same cluster state.
 func (n Notice) equivalent(o Notice) bool {
 	return n.Cluster == o.Cluster && n.Votes == o.Votes && n.Settled == o.Settled && n.Token == o.Token && n.Key == o.Key &&
 		slices.Equal(sortedAddresses(n.Nodes), sortedAddresses(o.Nodes))

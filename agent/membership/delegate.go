@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate answers memberlist. All but the two of PingDelegate are called under
-// memberlist's lock: they note and return.
+// delegate implements memberlist's callbacks. All except the two of PingDelegate are called with
+// memberlist's lock held, so they must return quickly.
 type delegate struct{ *List }
 
 var (
@@ -18,34 +18,34 @@ var (
 	_ memberlist.PingDelegate     = delegate{}
 )
 
-// NodeMeta gives this node's metadata, whose size has been checked.
+// NodeMeta returns this node's metadata, whose size has already been checked.
 func (d delegate) NodeMeta(int) []byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.encodedMeta
 }
 
-// The messages and states of users are not used: the table is Raft's.
+// User messages and user state are not used, because Raft replicates the cluster state.
 
 func (d delegate) NotifyMsg([]byte)                {}
 func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 func (d delegate) LocalState(bool) []byte          { return nil }
 func (d delegate) MergeRemoteState([]byte, bool)   {}
 
-// NotifyJoin is also called when one that was dead is back.
+// NotifyJoin is also called when a dead node comes back.
 func (d delegate) NotifyJoin(n *memberlist.Node) {
 	d.table.recordAlive(n.Name, n.Address(), decodeMeta(n.Meta), true, time.Now())
 }
 
-// NotifyUpdate tells of new metadata.
+// NotifyUpdate records a node's new metadata.
 func (d delegate) NotifyUpdate(n *memberlist.Node) {
 	d.table.recordAlive(n.Name, n.Address(), decodeMeta(n.Meta), false, time.Now())
 }
 
-// NotifyLeave tells of a death as well as of a good-bye.
+// NotifyLeave is called both when a node dies and when it leaves gracefully.
 func (d delegate) NotifyLeave(n *memberlist.Node) { d.table.recordGone(n.Name, time.Now()) }
 
-// NotifyAlive refuses whoever the table does not know.
+// NotifyAlive rejects the nodes that Config.Allow rejects.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	if n.Name == d.cfg.ID || d.cfg.Allow == nil {
 		return nil
@@ -53,9 +53,9 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	return d.cfg.Allow(n.Name, n.Address())
 }
 
-// NotifyConflict tells that an ID is claimed by two addresses.
+// NotifyConflict is called when two addresses claim the same node ID.
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
-	d.log.Debug("two addresses claim one ID", "id", existing.Name, "addr", existing.Address(), "other", other.Address())
+	d.log.Debug("two addresses claim the same node ID", "id", existing.Name, "addr", existing.Address(), "other", other.Address())
 	d.publishConflict(Conflict{ID: existing.Name, Addr: existing.Address(), Other: other.Address()})
 	if existing.Name == d.cfg.ID {
 		select {
@@ -65,10 +65,10 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	}
 }
 
-// AckPayload is empty: a probe asks for a sign of life and nothing else.
+// AckPayload returns nothing, because a probe only checks that the node is alive.
 func (d delegate) AckPayload() []byte { return nil }
 
-// NotifyPingComplete tells of the answer to a probe.
+// NotifyPingComplete records a successful probe.
 func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
 	d.table.recordAck(n.Name, time.Now())
 }

@@ -6,12 +6,12 @@ import (
 	"slices"
 )
 
-// SetKeys replaces the keys, also while gossip runs: all of them are read, the first
-// is written with. Packets that are under way with a key that goes are lost, which
-// gossip is made for.
+// SetKeys replaces the encryption keys, and can be called while gossip runs. All keys decrypt, and
+// the first one encrypts. Packets in flight that use a removed key are lost, which gossip
+// tolerates.
 func (l *List) SetKeys(keys [][]byte) error {
 	if l.keys == nil || len(keys) == 0 {
-		return errors.New("gossip keys: gossip that began plain stays so, and other gossip needs a key")
+		return errors.New("gossip keys: cannot turn encryption on or off after startup")
 	}
 	for _, k := range keys {
 		if err := l.keys.AddKey(k); err != nil {

@@ -1,11 +1,10 @@
-// Package membership knows which nodes of the cluster are there, by gossip with
-// hashicorp/memberlist, and what they say of themselves.
+// Package membership tracks which nodes of the cluster are alive, and their metadata, by gossip
+// with hashicorp/memberlist.
 //
-// It owns the gossip port and the roll of nodes. It promises that Members never
-// blocks and never forgets one that the table still names, and that Kick has
-// something in it after each change. Its word is a hint: it knows nothing of
-// Raft, decides nothing, and a node that it calls dead may be alive behind a bad
-// link.
+// It owns the gossip port and the member table. Members never blocks and never drops a node that
+// Config.Allow still accepts, and Changed signals every change. The results are only hints: the
+// package knows nothing about Raft and makes no decisions, and a node that it reports as dead may
+// be alive behind a bad link.
 package membership
 
 import (
@@ -25,30 +24,30 @@ import (
 )
 
 var (
-	// ErrDuplicate means that another living node has this node's ID.
+	// ErrDuplicate means that another live node has this node's ID.
 	ErrDuplicate = errors.New("node ID is in use")
-	// ErrNotRunning means that Run has not begun or has ended.
+	// ErrNotRunning means that Run has not started or has returned.
 	ErrNotRunning = errors.New("gossip is not running")
 )
 
-// Config is what gossip needs to know.
+// Config configures a List.
 type Config struct {
-	ID        string   // of this node
-	BindAddr  string   // one IP address, which the others dial
-	BindPort  int      // tcp and udp
-	ClusterID string   // packets with another are dropped
-	Keys      [][]byte // encrypt and authenticate, 32 bytes each; the first is written with. None is plain, on loopback alone
+	ID        string   // ID of this node
+	BindAddr  string   // a single IP address that other nodes can dial
+	BindPort  int      // used for both TCP and UDP
+	ClusterID string   // packets from other clusters are dropped
+	Keys      [][]byte // 32 bytes each; the first one encrypts. Without keys, BindAddr must be a loopback address
 	Meta      Meta
 	Timings   Timings // from Profile
-	// Allow says why a node is not welcome. It is called under memberlist's lock:
-	// it must return at once and call nothing of this List. nil lets in everybody
-	// with the cluster's ID and key.
+	// Allow returns an error for a node that must not be a member. It is called with memberlist's
+	// lock held, so it must return quickly and must not call the List. If it is nil, every node
+	// with the cluster's ID and key is allowed.
 	Allow func(id, addr string) error
-	// Gone says whether those at an address have left, so that its silence is no
-	// trouble; nil: nobody has.
+	// Gone reports whether the node at addr has left the cluster, in which case failing to reach it
+	// is not an impairment. It may be nil.
 	Gone     func(addr string) bool
 	Logger   *slog.Logger
-	Registry prometheus.Registerer // nil: no metrics
+	Registry prometheus.Registerer // nil disables metrics
 }
 
 // List is this node's view of the cluster.
@@ -56,40 +55,40 @@ type List struct {
 	cfg            Config
 	log            *slog.Logger
 	table          *memberTable
-	keys           *memberlist.Keyring // nil is plain
-	idClaims       chan string         // 1-buffered: an address that claims our ID
-	conflicts      chan Conflict       // 1-buffered: see Conflicts
+	keys           *memberlist.Keyring // nil without encryption
+	idClaims       chan string         // capacity 1; an address that claims this node's ID
+	conflicts      chan Conflict       // capacity 1; see Conflicts
 	ready          chan struct{}
-	metaChanged    chan struct{} // 1-buffered: the metadata has changed
-	loggedClaimant string        // the newest that Run has logged
+	metaChanged    chan struct{} // capacity 1
+	loggedClaimant string        // the last claimant of this node's ID that Run has logged
 
-	// broadcastMu is held while an update goes out: a second one would replace the
-	// first before anybody has heard it.
+	// broadcastMu is held while a metadata update is broadcast. A second update would replace the
+	// first before any node has received it.
 	broadcastMu sync.Mutex
 
 	mu            sync.Mutex
 	meta          wireMeta
-	encodedMeta   []byte // meta as it travels
+	encodedMeta   []byte // meta in its wire format
 	gossip        *memberlist.Memberlist
 	addr          string
 	impairment    error
-	impairedSince time.Time // of the trouble
+	impairedSince time.Time
 }
 
-// New checks the configuration. It starts nothing.
+// New validates the configuration and returns a List. Call Run to start it.
 func New(cfg Config) (*List, error) {
 	ip := net.ParseIP(cfg.BindAddr)
 	switch {
 	case cfg.ID == "" || cfg.ClusterID == "":
-		return nil, errors.New("gossip needs a node ID and a cluster ID")
+		return nil, errors.New("gossip requires a node ID and a cluster ID")
 	case len(cfg.ClusterID) > memberlist.LabelMaxSize:
-		return nil, fmt.Errorf("cluster ID has %d bytes, at most %d", len(cfg.ClusterID), memberlist.LabelMaxSize)
+		return nil, fmt.Errorf("cluster ID has %d bytes, the limit is %d", len(cfg.ClusterID), memberlist.LabelMaxSize)
 	case ip == nil || ip.IsUnspecified():
-		return nil, fmt.Errorf("gossip address %q: name one IP address of this machine", cfg.BindAddr)
+		return nil, fmt.Errorf("invalid gossip address %q: specify one IP address of this host", cfg.BindAddr)
 	case !ip.IsLoopback() && len(cfg.Keys) == 0:
-		return nil, fmt.Errorf("gossip address %q: without a key anyone can join", cfg.BindAddr)
+		return nil, fmt.Errorf("gossip address %q requires a key, or anyone could join", cfg.BindAddr)
 	case cfg.Timings.ProbeInterval <= 0 || cfg.Timings.Rejoin <= 0:
-		return nil, errors.New("gossip needs Timings; take them from Profile")
+		return nil, errors.New("gossip requires Timings; get them from Profile")
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -111,8 +110,7 @@ func New(cfg Config) (*List, error) {
 	return l, nil
 }
 
-// Members returns every node on the roll that Allow lets in, this one included,
-// sorted by ID.
+// Members returns all known nodes that Config.Allow accepts, including this one, sorted by ID.
 func (l *List) Members() []Member {
 	return slices.DeleteFunc(l.table.members(), func(m Member) bool {
 		allowed, _ := l.isAllowed(m)
@@ -120,7 +118,8 @@ func (l *List) Members() []Member {
 	})
 }
 
-// isAllowed asks the table; known tells whether there is one that could say.
+// isAllowed reports whether Config.Allow accepts m. known is false if there is no Allow function to
+// decide.
 func (l *List) isAllowed(m Member) (allowed, known bool) {
 	if m.ID == l.cfg.ID || l.cfg.Allow == nil {
 		return true, m.ID == l.cfg.ID
@@ -128,21 +127,22 @@ func (l *List) isAllowed(m Member) (allowed, known bool) {
 	return l.cfg.Allow(m.ID, m.Addr) == nil, true
 }
 
-// Kick has something in it after a change. One goroutine reads it.
+// Changed returns a channel that receives a value after the members change. Only one goroutine may
+// read it.
 func (l *List) Kick() <-chan struct{} { return l.table.changed }
 
-// Ready is closed when Run listens.
+// Ready returns a channel that is closed once Run is listening.
 func (l *List) Ready() <-chan struct{} { return l.ready }
 
-// Addr is host:port of this node's gossip, once Ready.
+// Addr returns this node's gossip address as host:port. It is valid once Ready is closed.
 func (l *List) Addr() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.addr
 }
 
-// Impaired says what keeps this node from others and since when; an empty reason is
-// nothing.
+// Impaired returns why this node cannot reach other nodes, and since when. The reason is empty if
+// there is no problem.
 func (l *List) Impaired() (reason string, since time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,12 +152,12 @@ func (l *List) Impaired() (reason string, since time.Time) {
 	return l.impairment.Error(), l.impairedSince
 }
 
-// SetMeta changes what this node says of itself; Run tells the others.
+// SetMeta changes this node's metadata. Run broadcasts it.
 func (l *List) SetMeta(m Meta) error {
 	l.mu.Lock()
 	next := wireMeta{Meta: m, Leaving: l.meta.Leaving}
 	l.mu.Unlock()
-	// The flag of leaving must always have room.
+	// The metadata must still fit when the Leaving flag is set.
 	if _, err := (wireMeta{Meta: m, Leaving: true}).encode(); err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func (l *List) SetMeta(m Meta) error {
 	return nil
 }
 
-// storeMeta keeps metadata ready for the next word about this node.
+// storeMeta encodes and stores the metadata for the next broadcast.
 func (l *List) storeMeta(m wireMeta) error {
 	wire, err := m.encode()
 	if err != nil {
@@ -183,8 +183,8 @@ func (l *List) storeMeta(m wireMeta) error {
 	return nil
 }
 
-// Leave says good-bye, so that the others call this node left and not dead. Run
-// goes on until its context ends. A restart is not a leave.
+// Leave announces that this node is leaving, so that the others mark it as left instead of dead.
+// Run continues until its context is done. Do not call Leave for a restart.
 func (l *List) Leave(ctx context.Context) error {
 	l.mu.Lock()
 	g, next := l.gossip, l.meta
@@ -214,7 +214,7 @@ func (l *List) Leave(ctx context.Context) error {
 	return nil
 }
 
-// startMemberlist starts memberlist.
+// startMemberlist opens the gossip port and starts memberlist.
 func (l *List) startMemberlist() (*memberlist.Memberlist, error) {
 	c := l.memberlistConfig()
 	t, err := listen(c)
@@ -230,7 +230,7 @@ func (l *List) startMemberlist() (*memberlist.Memberlist, error) {
 }
 
 func (l *List) listenError(err error) error {
-	return fmt.Errorf("listen for gossip on %s: %w; stop what uses the address, or choose another with --gossip-addr",
+	return fmt.Errorf("listen for gossip on %s: %w; stop the process that uses the address, or choose another one with --gossip-addr",
 		net.JoinHostPort(l.cfg.BindAddr, strconv.Itoa(l.cfg.BindPort)), err)
 }
 
@@ -242,7 +242,7 @@ func (l *List) memberlistConfig() *memberlist.Config {
 	c.AdvertiseAddr, c.AdvertisePort = l.cfg.BindAddr, l.cfg.BindPort
 	c.Keyring = l.keys
 	c.GossipVerifyIncoming, c.GossipVerifyOutgoing = true, true
-	c.EnableCompression = false // messages are small, and unpacking is a way to be hurt
+	c.EnableCompression = false // messages are small, and decompression is an attack surface
 	d := delegate{l}
 	c.Delegate, c.Events, c.Alive, c.Conflict, c.Ping = d, d, d, d, d
 	c.Logger = log.New(newLogWriter(l.log), "", 0)

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// repeatInterval is how often a warning that goes on is said again.
+	// repeatInterval is how often a recurring warning is logged.
 	repeatInterval = time.Minute
-	// maxDistinctWarnings is how many different warnings are said within that time. A stranger can
-	// make any number of them, by what he sends in a packet: the rest is for --log-level debug.
+	// maxDistinctWarnings limits how many different warnings are logged per repeatInterval, because
+	// anyone who sends packets can cause any number of them. The rest are logged at debug level.
 	maxDistinctWarnings = 32
 )
 
-// logWriter gives memberlist's log lines to slog. memberlist writes a level in
-// brackets; what it calls an error it copes with, so nothing is above Warn. A
-// warning is logged when it is new, and then once a minute; so many different ones at most.
+// logWriter forwards memberlist's log lines, which start with a level in brackets, to slog.
+// memberlist recovers from the errors that it logs, so nothing is logged above Warn. A warning is
+// logged when it first occurs and then once a minute.
 type logWriter struct {
 	log *slog.Logger
 
@@ -32,7 +32,7 @@ func newLogWriter(log *slog.Logger) *logWriter {
 	return &logWriter{log: log, seen: map[string]time.Time{}}
 }
 
-// digits is what differs between two lines about the same thing.
+// digits matches the parts that differ between repetitions of the same warning.
 var digits = regexp.MustCompile(`\d+`)
 
 func (w *logWriter) Write(p []byte) (int, error) {

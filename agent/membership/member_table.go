@@ -7,39 +7,39 @@ import (
 	"time"
 )
 
-// The states of a member. Nothing is relaunched on gossip alone: they are hints.
+// The statuses of a member. They are hints: no container is relaunched based on gossip alone.
 const (
 	Alive   = "alive"
-	Suspect = "suspect" // it has not answered this node's probes; others may still reach it
-	Dead    = "dead"    // nobody could reach it, and it did not object
-	Left    = "left"    // it said good-bye
+	Suspect = "suspect" // it does not respond to this node's probes, but others may still reach it
+	Dead    = "dead"    // no node could reach it, and it did not refute the suspicion
+	Left    = "left"    // it left gracefully
 )
 
-// pruneAfter is how long one that is gone stays on the roll when no table says
-// who belongs there.
+// pruneAfter is how long a dead or departed node stays in the member table if there is no
+// Config.Allow.
 const pruneAfter = time.Hour
 
 // Member is one node as this node sees it.
 type Member struct {
 	ID     string
-	Addr   string // host:port of its gossip
+	Addr   string // its gossip address, as host:port
 	Meta   Meta
 	Status string    // Alive, Suspect, Dead or Left
-	Since  time.Time // of the status
+	Since  time.Time // when Status last changed
 }
 
-// memberTable is every node that has been heard of, the dead included: memberlist
-// forgets them, and what it hands out may not be read while it runs.
+// memberTable holds all known nodes, including dead ones. memberlist forgets dead nodes, and the
+// values that it returns are not safe to read while it runs.
 type memberTable struct {
 	mu      sync.Mutex
 	nodes   map[string]*memberEntry
-	changed chan struct{} // 1-buffered
+	changed chan struct{} // capacity 1
 }
 
 type memberEntry struct {
 	Member
 	leaving bool
-	lastAck time.Time // the last answer to a probe of ours, or when it came
+	lastAck time.Time // time of the last response to our probe, or of the join
 }
 
 func newMemberTable() *memberTable {
@@ -53,7 +53,7 @@ func (r *memberTable) notifyChanged() {
 	}
 }
 
-// recordAlive notes a node that is alive, or news of one.
+// recordAlive records that a node has joined or has updated its metadata.
 func (r *memberTable) recordAlive(id, addr string, meta wireMeta, joined bool, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,7 +69,7 @@ func (r *memberTable) recordAlive(id, addr string, meta wireMeta, joined bool, n
 	r.notifyChanged()
 }
 
-// recordGone notes that memberlist has given a node up.
+// recordGone records that memberlist considers a node dead or departed.
 func (r *memberTable) recordGone(id string, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -84,7 +84,7 @@ func (r *memberTable) recordGone(id string, now time.Time) {
 	r.notifyChanged()
 }
 
-// recordAck notes the answer to a probe.
+// recordAck records a response to a probe.
 func (r *memberTable) recordAck(id string, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -99,7 +99,7 @@ func (r *memberTable) recordAck(id string, now time.Time) {
 	}
 }
 
-// markSuspects makes those suspect that have not answered for longer than patience.
+// markSuspects marks the nodes that have not responded for longer than timeout as suspect.
 func (r *memberTable) markSuspects(self string, timeout time.Duration, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,9 +111,9 @@ func (r *memberTable) markSuspects(self string, timeout time.Duration, now time.
 	}
 }
 
-// prune removes those who are gone and not welcome, or gone for long where no
-// table says who is welcome. One who is refused but there stays: memberlist says
-// who is there only once, and it may be welcome again.
+// prune removes dead and departed nodes that are no longer allowed, or that have been gone for
+// pruneAfter if there is no Config.Allow. A live node stays even if it is not allowed, because it
+// may be allowed again and memberlist announces it only once.
 func (r *memberTable) prune(allowed func(Member) (ok, known bool), now time.Time) {
 	for _, m := range r.members() {
 		if m.Status != Dead && m.Status != Left {
@@ -143,8 +143,7 @@ func (r *memberTable) members() []Member {
 	return all
 }
 
-// liveAddrs reports whether an address belongs to one who is not gone, and how
-// many there are.
+// liveAddrs returns the addresses and the number of the nodes that are alive or suspect.
 func (r *memberTable) liveAddrs() (addrs map[string]bool, n int) {
 	addrs = map[string]bool{}
 	for _, m := range r.members() {

@@ -2,8 +2,7 @@ package membership
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// registerMetrics adds a gauge for each status and returns how to take them
-// away.
+// registerMetrics registers a gauge for each status and returns a function that unregisters them.
 func (l *List) registerMetrics() (remove func()) {
 	r := l.cfg.Registry
 	if r == nil {
@@ -12,7 +11,7 @@ func (l *List) registerMetrics() (remove func()) {
 	var all []prometheus.Collector
 	for _, status := range []string{Alive, Suspect, Dead, Left} {
 		c := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "orch", Subsystem: "gossip", Name: "members", Help: "Nodes by what gossip says of them.",
+			Namespace: "orch", Subsystem: "gossip", Name: "members", Help: "Number of nodes by gossip status.",
 			ConstLabels: prometheus.Labels{"status": status},
 		}, func() float64 {
 			n := 0
@@ -24,7 +23,7 @@ func (l *List) registerMetrics() (remove func()) {
 			return float64(n)
 		})
 		if err := r.Register(c); err != nil {
-			l.log.Warn("register metric", "name", "members", "reason", err)
+			l.log.Warn("failed to register metric", "name", "members", "reason", err)
 			continue
 		}
 		all = append(all, c)

@@ -10,26 +10,28 @@ import (
 )
 
 const (
-	// maxPacketSize is the longest packet that is looked at, in bytes. Nodes send 1,400 and what
-	// encryption adds; of one of 64 KiB memberlist 0.6 may unpack 80 MiB.
+	// maxPacketSize is the size in bytes of the largest packet that is processed. Nodes send at
+	// most 1,400 bytes plus encryption overhead, and memberlist 0.6 can decompress a 64 KiB packet
+	// to 80 MiB.
 	maxPacketSize = 2 << 10
-	// udpReadBuffer is what the kernel is asked to keep while nobody reads, in bytes: as memberlist does.
+	// udpReadBuffer is the requested size of the socket's receive buffer, the same as in
+	// memberlist.
 	udpReadBuffer = 2 << 20
 )
 
 // PacketCh implements memberlist.Transport.
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
-// readPackets hands packets on that a node may have sent.
+// readPackets passes packets of a plausible size to memberlist.
 func (t *transport) readPackets() {
-	buf := make([]byte, maxPacketSize+1) // a longer one is cut there
+	buf := make([]byte, maxPacketSize+1) // longer packets are truncated to this size
 	for {
 		n, from, err := t.udp.ReadFrom(buf)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil {
-			t.backOff("read a packet", err)
+			t.backOff("read packet", err)
 			continue
 		}
 		if n == 0 || n > maxPacketSize {

@@ -12,19 +12,20 @@ import (
 )
 
 const (
-	// blockedUDPRounds is how many rounds of silence of a node that nobody calls
-	// dead make a UDP port that is closed the likely cause.
+	// blockedUDPRounds is for how many probe intervals a node must be suspect, without being
+	// declared dead, before a blocked UDP port is reported as the likely cause.
 	blockedUDPRounds = 10
-	// claimPings is how often an address that claims our ID is asked whether
-	// that is so: a node that has just moved is still spoken of at its old one.
+	// claimPings is how many times an address that claims this node's ID is pinged to verify the
+	// claim. A node that has just moved is still gossiped about under its old address.
 	claimPings = 3
 )
 
-// Run listens, joins the addresses that seeds returns and tries those that are
-// not there again and again: memberlist forgets the dead. seeds may name this
-// node and may change. Run returns nil when ctx ends, without a good-bye unless
-// Leave was called, and an error where it cannot listen or where another living
-// node has this node's ID (ErrDuplicate).
+// Run listens for gossip and joins the addresses that seeds returns. It keeps retrying the
+// unreachable ones, because memberlist forgets dead nodes. The seeds may change and may include
+// this node.
+//
+// Run returns nil when ctx is done, without announcing a leave unless Leave was called. It returns
+// an error if it cannot listen, and ErrDuplicate if another live node has this node's ID.
 func (l *List) Run(ctx context.Context, seeds func() []string) (err error) {
 	g, err := l.startMemberlist()
 	if err != nil {
@@ -55,8 +56,8 @@ func (l *List) Run(ctx context.Context, seeds func() []string) (err error) {
 			if err := l.checkDuplicateID(ctx, g, established); err != nil {
 				return err
 			}
-			// A node that has joined, or that has nobody to join, was here first:
-			// a later claimant of its ID is refused by the others and by itself.
+			// A node that has joined, or has no other node to join, owns its ID. It and the other
+			// nodes reject any later claimant.
 			established = established || !alone || time.Since(started) > reclaimTime
 			l.table.prune(l.isAllowed, time.Now())
 			rejoin.Reset(l.cfg.Timings.Rejoin)
@@ -68,10 +69,9 @@ func (l *List) Run(ctx context.Context, seeds func() []string) (err error) {
 	}
 }
 
-// suspectTimeout is how long a node may give no answer before it is suspect: the
-// longest time between two probes of it. memberlist probes all in turn, each
-// round in another order; so a node may be the first of one round and the last
-// of the next.
+// suspectTimeout returns how long a node may go without responding before it is suspect, which is
+// the longest possible time between two probes of it. memberlist probes all nodes in turn and
+// shuffles them each round, so a node can be first in one round and last in the next.
 func (l *List) suspectTimeout() time.Duration {
 	_, n := l.table.liveAddrs()
 	gap := max(2*(n-1)-1, 1)
@@ -82,12 +82,12 @@ func (l *List) broadcastMeta(g *memberlist.Memberlist) {
 	l.broadcastMu.Lock()
 	defer l.broadcastMu.Unlock()
 	if err := g.UpdateNode(l.cfg.Timings.Stream); err != nil {
-		l.log.Debug("tell the others of new metadata", "reason", err)
+		l.log.Debug("failed to broadcast metadata", "reason", err)
 	}
 }
 
-// joinSeeds tries the seeds that are not there. It reports alone where there are
-// others to join and none has been reached.
+// joinSeeds tries to join the seeds that are not live members. It returns true if there are other
+// nodes to join and none has been reached.
 func (l *List) joinSeeds(ctx context.Context, g *memberlist.Memberlist, seeds []string) (alone bool) {
 	present, n := l.table.liveAddrs()
 	var errs []error
@@ -96,19 +96,19 @@ func (l *List) joinSeeds(ctx context.Context, g *memberlist.Memberlist, seeds []
 			continue
 		}
 		alone = true
-		// memberlist would look anything else up in the DNS, and wait for it.
+		// memberlist would block on a DNS lookup for anything but IP:PORT.
 		if _, err := netip.ParseAddrPort(s); err != nil {
-			errs = append(errs, fmt.Errorf("gossip address %q: write it as IP:PORT", s))
+			errs = append(errs, fmt.Errorf("invalid gossip address %q: expected IP:PORT", s))
 			continue
 		}
 		if _, err := g.Join([]string{s}); err != nil {
 			if one := errors.Unwrap(err); one != nil {
-				err = one // memberlist makes a list of it, on several lines
+				err = one // memberlist wraps the error in a multi-line list
 			}
 			if l.hasLeft(s) {
 				continue
 			}
-			errs = append(errs, fmt.Errorf("no gossip with %s (down, of another cluster, or with another key): %w", s, err))
+			errs = append(errs, fmt.Errorf("cannot gossip with %s (it is down, in another cluster, or has a different key): %w", s, err))
 			continue
 		}
 		n++
@@ -118,14 +118,15 @@ func (l *List) joinSeeds(ctx context.Context, g *memberlist.Memberlist, seeds []
 	return alone && n <= 1
 }
 
-// blockedUDPErrors finds those that are spoken of as alive and never answer: TCP works,
-// UDP does not, and such a node would look as if it came and went.
+// blockedUDPErrors returns an error for each node that gossip considers alive but that never
+// responds to probes. Such a node is reachable over TCP but not UDP, and would otherwise appear to
+// be flapping.
 func (l *List) blockedUDPErrors() []error {
 	var errs []error
 	limit := blockedUDPRounds * l.cfg.Timings.ProbeInterval
 	for _, m := range l.table.members() {
 		if m.Status == Suspect && time.Since(m.Since) > limit && !l.hasLeft(m.Addr) {
-			errs = append(errs, fmt.Errorf("node %s at %s answers on TCP but not on UDP; open UDP on that port", m.ID, m.Addr))
+			errs = append(errs, fmt.Errorf("node %s at %s responds on TCP but not on UDP; open that port for UDP", m.ID, m.Addr))
 		}
 	}
 	return errs
@@ -142,14 +143,14 @@ func (l *List) setImpairment(err error) {
 	l.mu.Unlock()
 	switch {
 	case err != nil && previous == nil:
-		l.log.Warn("gossip does not reach everybody", "reason", err)
+		l.log.Warn("gossip cannot reach all nodes", "reason", err)
 	case err == nil && previous != nil:
-		l.log.Info("gossip reaches everybody again")
+		l.log.Info("gossip reaches all nodes again")
 	}
 }
 
-// checkDuplicateID looks at who claims our ID. One who joins and finds the ID taken by a
-// node that answers gives up; one who was here first goes on and says so.
+// checkDuplicateID handles another address that claims this node's ID. A joining node returns
+// ErrDuplicate if the claimant responds. An established node logs the conflict and continues.
 func (l *List) checkDuplicateID(ctx context.Context, g *memberlist.Memberlist, established bool) error {
 	var other string
 	select {
@@ -159,23 +160,23 @@ func (l *List) checkDuplicateID(ctx context.Context, g *memberlist.Memberlist, e
 	}
 	if established {
 		if other != l.loggedClaimant {
-			l.log.Error("another node claims this node's ID and is ignored; give it an ID of its own", "addr", other)
+			l.log.Error("ignoring another node that claims this node's ID; give that node a unique ID", "addr", other)
 		}
 		l.loggedClaimant = other
 		return nil
 	}
 	addr, err := net.ResolveUDPAddr("udp", other)
 	if err != nil {
-		return nil // it came from memberlist, which dials it
+		return nil // the address comes from memberlist, which dials it
 	}
 	for range claimPings {
 		if ctx.Err() != nil {
 			return nil
 		}
 		if _, err := g.Ping(l.cfg.ID, addr); err == nil {
-			return fmt.Errorf("%w: %s is a living node at %s; give this one another --node-id", ErrDuplicate, l.cfg.ID, other)
+			return fmt.Errorf("%w: node %s is already running at %s; give this node a different --node-id", ErrDuplicate, l.cfg.ID, other)
 		}
 	}
-	l.log.Info("this node's ID is still known at an old address; waiting until the others let it go", "addr", other)
+	l.log.Info("this node's ID is still registered at an old address; waiting for that entry to expire", "addr", other)
 	return nil
 }

@@ -12,21 +12,21 @@ import (
 )
 
 const (
-	// maxStreams is how many streams from others may be open at once. A peer's takes
-	// some round trips, and each peer has one or two, so that only strangers hold many.
+	// maxStreams limits the concurrent inbound streams. Each peer has one or two, which last a few
+	// round trips, so only unauthorized clients hold many.
 	maxStreams = 32
-	// maxStreamBytes is what is read from one stream, either way. The longest message is
-	// the state of all nodes, of which each takes 660 bytes at most, 512 of them metadata
-	// and 63 its ID, and 160 as a rule: room for 390 nodes at least. Until a key has been
-	// tried all of it is in memory, in a buffer that grows by doubling as bytes come.
+	// maxStreamBytes limits how much is read from one stream, inbound or outbound. The longest
+	// message is the state of all nodes. One node typically takes 160 bytes and at most 660 (512
+	// for metadata and 63 for the ID), so at least 390 nodes fit. The whole message is held in a
+	// doubling buffer before it can be authenticated.
 	maxStreamBytes = 256 << 10
 )
 
 // StreamCh implements memberlist.Transport.
 func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// DialTimeout implements memberlist.Transport. An answer too is read before a key is tried,
-// so it has the same bounds.
+// DialTimeout implements memberlist.Transport. Responses are also read before they are
+// authenticated, so the same limits apply.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	raw, err := net.DialTimeout("tcp", addr, timeout)
 	if err != nil {
@@ -40,7 +40,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// acceptStreams hands on the streams that others open.
+// acceptStreams passes inbound streams to memberlist.
 func (t *transport) acceptStreams() {
 	for {
 		raw, err := t.tcp.Accept()
@@ -48,7 +48,7 @@ func (t *transport) acceptStreams() {
 			return
 		}
 		if err != nil {
-			t.backOff("accept a stream", err)
+			t.backOff("accept stream", err)
 			continue
 		}
 		s := t.trackStream(raw)
@@ -60,7 +60,7 @@ func (t *transport) acceptStreams() {
 	}
 }
 
-// trackStream puts a stream on the list, and closes another where there are too many.
+// trackStream registers an inbound stream, and evicts another one if there are too many.
 func (t *transport) trackStream(raw net.Conn) *limitedConn {
 	s := newLimitedConn(raw, t.streamTimeout)
 	s.source, s.onClose = sourceNetwork(raw.RemoteAddr()), t.untrackStream
@@ -74,10 +74,10 @@ func (t *transport) trackStream(raw net.Conn) *limitedConn {
 	}
 	t.mu.Unlock()
 	if evicted != nil {
-		// Close waits for who reads from it, which the next stream need not.
+		// Close waits for the stream's reader, which must not delay the next Accept.
 		t.closing <- struct{}{}
 		t.wg.Go(func() { evicted.Conn.Close(); <-t.closing })
-		t.log.Printf("[WARN] memberlist: more than %d streams at once: the oldest from %s is closed; shut the gossip port to all but the nodes in the network's firewall",
+		t.log.Printf("[WARN] memberlist: more than %d concurrent streams: closing the oldest from %s; restrict the gossip port to the cluster's nodes in the network's firewall",
 			maxStreams, evicted.source.Addr())
 	}
 	return s
@@ -89,9 +89,10 @@ func (t *transport) untrackStream(s *limitedConn) {
 	t.inbound = slices.DeleteFunc(t.inbound, func(o *limitedConn) bool { return o == s })
 }
 
-// evictionIndex is which of the streams, oldest first, is to go: the oldest of the network that
-// has the most. So a flood from one network closes streams of that network alone; and a
-// peer that is in it is served all the same, as the newest, for a while.
+// evictionIndex returns the index of the stream to close: the oldest one from the source network
+// with the most streams. open is sorted oldest first. A flood from one network thus evicts only
+// that network's streams, and a peer in that network is still served while its stream is among the
+// newest.
 func evictionIndex(open []*limitedConn) int {
 	count, most := map[netip.Prefix]int{}, 0
 	for _, s := range open {
@@ -101,8 +102,8 @@ func evictionIndex(open []*limitedConn) int {
 	return slices.IndexFunc(open, func(s *limitedConn) bool { return count[s.source] == most })
 }
 
-// sourceNetwork is whose streams count together: an address, and of IPv6 all that one machine
-// can give itself.
+// sourceNetwork returns the prefix by which streams are grouped: the IPv4 address, or the IPv6 /64,
+// because one host can use a whole /64.
 func sourceNetwork(a net.Addr) netip.Prefix {
 	at, err := netip.ParseAddrPort(a.String())
 	if err != nil {
@@ -116,14 +117,13 @@ func sourceNetwork(a net.Addr) netip.Prefix {
 	return netip.PrefixFrom(ip, bits).Masked()
 }
 
-// limitedConn is a connection that ends after a time and a number of bytes, whatever its user
-// asks for.
+// limitedConn is a connection with a fixed deadline and read limit that its user cannot extend.
 type limitedConn struct {
 	net.Conn
 	deadline  time.Time
-	remaining int                // bytes that may still be read, by one goroutine at a time
-	source    netip.Prefix       // of one from others
-	onClose   func(*limitedConn) // nil for one to others
+	remaining int                // bytes that may still be read; only one goroutine reads at a time
+	source    netip.Prefix       // set for inbound streams
+	onClose   func(*limitedConn) // nil for outbound streams
 }
 
 func newLimitedConn(raw net.Conn, limit time.Duration) *limitedConn {
@@ -134,14 +134,14 @@ func newLimitedConn(raw net.Conn, limit time.Duration) *limitedConn {
 
 func (s *limitedConn) Read(p []byte) (int, error) {
 	if s.remaining == 0 {
-		return 0, fmt.Errorf("more than %d KiB in one stream, which no node of this cluster sends; look what is at that address", maxStreamBytes>>10)
+		return 0, fmt.Errorf("received more than %d KiB in one stream, which no node of this cluster sends; check what is running at that address", maxStreamBytes>>10)
 	}
 	n, err := s.Conn.Read(p[:min(len(p), s.remaining)])
 	s.remaining -= n
 	return n, err
 }
 
-// Close takes the stream off the list.
+// Close unregisters the stream and closes it.
 func (s *limitedConn) Close() error {
 	if s.onClose != nil {
 		s.onClose(s)
@@ -149,7 +149,7 @@ func (s *limitedConn) Close() error {
 	return s.Conn.Close()
 }
 
-// The deadlines may come sooner than the end, and not later.
+// The deadline can be shortened but not extended.
 
 func (s *limitedConn) SetDeadline(t time.Time) error { return s.Conn.SetDeadline(s.clampDeadline(t)) }
 func (s *limitedConn) SetReadDeadline(t time.Time) error {

@@ -11,37 +11,38 @@ import (
 )
 
 const (
-	// bindAttempts is how often the kernel is asked for a port: the one it chooses for TCP
-	// may be taken for UDP.
+	// bindAttempts is how many times the kernel is asked for a free port, because the port that it
+	// picks for TCP may be in use for UDP.
 	bindAttempts = 10
-	// errorBackoff is the wait after the kernel has refused a stream or a packet, as it does while
-	// descriptors or memory are short.
+	// errorBackoff is the delay after a failed accept or read, which happens when file descriptors
+	// or memory run out.
 	errorBackoff = 100 * time.Millisecond
 )
 
-// transport is the gossip port, with bounds on what comes in (streams.go, packets.go). memberlist's
-// own serves as many streams at once as are opened, and reads up to 20 MiB from each before it tries
-// a key: whoever knows the cluster's ID, which is no secret, could take all memory and all file
-// descriptors. It also allocates 64 KiB for each packet, which is most of the garbage of a node at rest.
+// transport is a memberlist.Transport that limits inbound traffic (see streams.go and packets.go).
+// memberlist's own transport accepts any number of streams and reads up to 20 MiB from each before
+// authenticating it, so anyone who knows the cluster's ID, which is not secret, could exhaust
+// memory and file descriptors. It also allocates 64 KiB per packet, which is most of an idle node's
+// garbage.
 type transport struct {
 	tcp           *net.TCPListener
 	udp           *net.UDPConn
-	streamTimeout time.Duration // of one stream
+	streamTimeout time.Duration
 	log           *log.Logger
 
-	streams chan net.Conn // what memberlist gets
+	streams chan net.Conn // inbound streams for memberlist
 	packets chan *memberlist.Packet
 	stop    chan struct{} // closed when Shutdown begins
 	once    sync.Once
 	wg      sync.WaitGroup
 
-	closing chan struct{} // holds one for each stream that is being closed to make room
+	closing chan struct{} // semaphore for evicted streams that are being closed
 
 	mu      sync.Mutex
-	inbound []*limitedConn // from others, oldest first
+	inbound []*limitedConn // oldest first
 }
 
-// listen opens the port of a configuration, and sets it where the kernel has chosen.
+// listen opens the port in c. If the port is 0, it stores the one that the kernel picked in c.
 func listen(c *memberlist.Config) (*transport, error) {
 	t := &transport{
 		streamTimeout: c.TCPTimeout, log: c.Logger,
@@ -71,16 +72,17 @@ func (t *transport) bind(at *net.TCPAddr) (err error) {
 		t.tcp.Close()
 		return err
 	}
-	t.udp.SetReadBuffer(udpReadBuffer) // Linux gives what it allows, and refuses nothing
+	t.udp.SetReadBuffer(udpReadBuffer) // Linux caps the size instead of failing
 	return nil
 }
 
 func (t *transport) addr() *net.TCPAddr { return t.tcp.Addr().(*net.TCPAddr) }
 
-// FinalAdvertiseAddr implements memberlist.Transport: a node is reached where it listens.
+// FinalAdvertiseAddr implements memberlist.Transport. A node advertises the address that it listens
+// on.
 func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	at := t.addr()
-	if short := at.IP.To4(); short != nil { // others compare the bytes
+	if short := at.IP.To4(); short != nil { // peers compare addresses byte by byte
 		return short, at.Port, nil
 	}
 	return at.IP, at.Port, nil
@@ -94,8 +96,8 @@ func (t *transport) backOff(operation string, err error) {
 	}
 }
 
-// Shutdown closes the port and every stream from others: memberlist, which does not wait
-// for those, would keep a silent one until its time is over.
+// Shutdown closes the port and all inbound streams. memberlist does not close them, so an idle
+// stream would stay open until its deadline.
 func (t *transport) Shutdown() (err error) {
 	t.once.Do(func() {
 		close(t.stop)

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// With are the held sockets and those of listeners that were opened since: what the next
-// process of this service needs, which the service manager does not start. Who gets them
-// closes the copies that are not held, by done.
+// WithListeners returns s plus duplicates of the listeners' sockets that are not already in s.
+// These are the sockets for a successor process that systemd does not start itself. The caller must
+// call done to close the duplicates.
 func (s Sockets) With(open ...net.Listener) (all Sockets, done func(), err error) {
 	all = slices.Clone(s)
 	done = func() {
@@ -27,7 +27,7 @@ func (s Sockets) With(open ...net.Listener) (all Sockets, done func(), err error
 		if !ok || s.hasSocketFor(l.Addr().String()) {
 			continue
 		}
-		raw, err := tcp.SyscallConn() // as in Keep
+		raw, err := tcp.SyscallConn() // not File; see StoreSocket
 		if err != nil {
 			return all, done, fmt.Errorf("hand over %s: %w", l.Addr(), err)
 		}
@@ -40,7 +40,8 @@ func (s Sockets) With(open ...net.Listener) (all Sockets, done func(), err error
 	return all, done, nil
 }
 
-// Names of sockets, which say who holds them.
+// Names returns the names of the sockets, which show whether each comes from a socket unit or from
+// StoreSocket.
 func (s Sockets) Names() []string {
 	names := make([]string, len(s))
 	for i, f := range s {
@@ -49,7 +50,7 @@ func (s Sockets) Names() []string {
 	return names
 }
 
-// Given are sockets that have come from the process before, with their Names.
+// SocketsFromFDs wraps the sockets received from the predecessor process, with their Names.
 func Given(fds []int, names []string) (s Sockets) {
 	for i, fd := range fds {
 		name := storedFDName
@@ -61,7 +62,8 @@ func Given(fds []int, names []string) (s Sockets) {
 	return s
 }
 
-// Strays are the addresses of sockets given by Keep that are at none of those wanted.
+// UnwantedAddrs returns the addresses of the stored sockets that match none of the wanted
+// addresses.
 func (s Sockets) Strays(wanted ...string) (addrs []string) {
 	for _, f := range s {
 		if f.Name() != storedFDName || slices.ContainsFunc(wanted, Sockets{f}.hasSocketFor) {
@@ -75,10 +77,10 @@ func (s Sockets) Strays(wanted ...string) (addrs []string) {
 	return addrs
 }
 
-// notifyEnvVars is what the service manager says in the environment of the process that it watches.
+// notifyEnvVars are the environment variables that systemd sets for the process that it supervises.
 var notifyEnvVars = []string{"NOTIFY_SOCKET", "WATCHDOG_USEC"}
 
-// Told is that, for the next process, which takes it by Hear.
+// NotifyEnv returns the environment variables that a successor process must pass to SetNotifyEnv.
 func Told() (env []string) {
 	for _, name := range notifyEnvVars {
 		if v := os.Getenv(name); v != "" {
@@ -88,9 +90,9 @@ func Told() (env []string) {
 	return env
 }
 
-// Hear takes what the process before was Told.
+// SetNotifyEnv sets the variables from the predecessor's NotifyEnv.
 func Hear(env []string) {
-	os.Unsetenv("WATCHDOG_PID") // was that one's
+	os.Unsetenv("WATCHDOG_PID") // it names the predecessor
 	for _, e := range env {
 		if name, v, ok := strings.Cut(e, "="); ok && slices.Contains(notifyEnvVars, name) {
 			os.Setenv(name, v)
@@ -98,6 +100,6 @@ func Hear(env []string) {
 	}
 }
 
-// HandOver says that another process is the service from now on. What this one says later is
-// not heard.
+// SetMainPID makes pid the main process of the service. systemd ignores later notifications from
+// this process.
 func HandOver(pid int) { notify("MAINPID=" + strconv.Itoa(pid)) }

@@ -10,14 +10,15 @@ import (
 	"time"
 )
 
-// Watched says whether a service manager hears how this process is.
+// Supervised reports whether a service manager receives this process's notifications.
 func Watched() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
 
-// systemctlTimeout bounds a question to the service manager.
+// systemctlTimeout limits a query to systemd.
 const systemctlTimeout = 2 * time.Second
 
-// Restarts says why the service manager would not start this service again after a crash, or nil.
-// One that can not be asked is taken at its word, for who watches a service restarts it.
+// CheckRestartPolicy returns an error if systemd would not restart this service after a crash. If
+// the policy cannot be queried, it assumes that the supervisor restarts the service and returns
+// nil.
 func Restarts(ctx context.Context) error {
 	group, err := os.ReadFile("/proc/self/cgroup")
 	unit := path.Base(string(bytes.TrimSpace(group)))
@@ -30,7 +31,7 @@ func Restarts(ctx context.Context) error {
 	switch policy := string(bytes.TrimSpace(output)); {
 	case err != nil:
 	case policy == "no" || policy == "on-success":
-		return fmt.Errorf("%s has Restart=%s: 'systemctl edit %s' and give it Restart=always", unit, policy, unit)
+		return fmt.Errorf("%s has Restart=%s: run 'systemctl edit %s' and set Restart=always", unit, policy, unit)
 	}
 	return nil
 }

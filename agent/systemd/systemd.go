@@ -1,8 +1,8 @@
-// Package systemd is what a node has to do with the service manager that started it: ports
-// that stay open while the node is restarted, and word of how the node is.
+// Package systemd integrates a node with the service manager that started it. It keeps ports open
+// across restarts and sends status notifications.
 //
-// Without systemd nothing here does anything. It reads the environment, as its protocol
-// wants it, and nothing else.
+// Without systemd, the package does nothing. It takes its configuration from the environment, as
+// the systemd protocols require.
 package systemd
 
 import (
@@ -20,20 +20,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Sockets are listening sockets that the service manager holds, also while nobody accepts.
+// Sockets are listening sockets that systemd keeps open, even while no process accepts on them.
 type Sockets []*os.File
 
-// Held are those that this process was given, by a socket unit or by the process before it
-// (Keep). It is asked once.
+// InheritedSockets returns the sockets that systemd passed to this process, from a socket unit or
+// from an earlier call to StoreSocket. Call it only once.
 func Held() Sockets { return activation.Files(true) }
 
-// Listen returns a listener on the socket that is held for addr, or nil where there is none.
-// To close the listener does not close the port.
+// Listen returns a listener on the socket for addr, or nil if there is none. Closing the listener
+// does not close the port.
 func (s Sockets) Listen(addr string) (net.Listener, error) {
 	for _, f := range s {
 		l, err := net.FileListener(f)
 		if err != nil {
-			return nil, fmt.Errorf("socket %s of the service manager: %w", f.Name(), err)
+			return nil, fmt.Errorf("socket %s from systemd: %w", f.Name(), err)
 		}
 		if addrMatches(l.Addr(), addr) {
 			return l, nil
@@ -43,9 +43,9 @@ func (s Sockets) Listen(addr string) (net.Listener, error) {
 	return nil, nil
 }
 
-// Keep gives the service manager a listening socket, to hold it over a restart of this
-// service; with its end it lets go of it (FileDescriptorStoreMax= of the unit). What is in
-// held it has already.
+// StoreSocket puts a listening socket into systemd's file descriptor store, which keeps it open
+// across restarts and releases it when the service stops (see FileDescriptorStoreMax= in the unit).
+// It does nothing if the socket is already in held.
 func Keep(l net.Listener, held Sockets) error {
 	notifySocket := os.Getenv("NOTIFY_SOCKET")
 	tcp, ok := l.(*net.TCPListener)
@@ -57,7 +57,7 @@ func Keep(l net.Listener, held Sockets) error {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), err)
 	}
 	defer unix.Close(sock)
-	raw, err := tcp.SyscallConn() // not File, whose Fd would have accepts block
+	raw, err := tcp.SyscallConn() // not File, whose Fd method would put the socket into blocking mode
 	if err != nil {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), err)
 	}
@@ -69,12 +69,12 @@ func Keep(l net.Listener, held Sockets) error {
 	return nil
 }
 
-// storedFDName is the name of the sockets that were given by Keep.
+// storedFDName is the name of the sockets that StoreSocket stores.
 const storedFDName = "public"
 
-// Forget has the service manager let go of what Keep gave it, where one of these is at none
-// of the addresses wanted: a port that is open and never answered is worse than one that is
-// shut. The others are given again.
+// DropUnwanted removes all stored sockets from systemd's store if any of them matches none of the
+// wanted addresses, because an open port that never responds is worse than a closed one. It returns
+// the remaining sockets. The caller must store the wanted ones again.
 func (s Sockets) Forget(wanted ...string) Sockets {
 	stale := slices.ContainsFunc(s, func(f *os.File) bool {
 		return f.Name() == storedFDName && !slices.ContainsFunc(wanted, Sockets{f}.hasSocketFor)
@@ -98,10 +98,10 @@ func (s Sockets) Forget(wanted ...string) Sockets {
 	return remaining
 }
 
-// releaseTimeout bounds the wait for the service manager, which answers nothing.
+// releaseTimeout limits the wait for systemd to close the sockets, which it does not acknowledge.
 const releaseTimeout = 2 * time.Second
 
-// waitUntilFree returns when others may listen at addrs.
+// waitUntilFree waits until addrs can be bound again, or until the deadline.
 func waitUntilFree(addrs []string, deadline time.Time) {
 	for _, addr := range addrs {
 		for time.Now().Before(deadline) {
@@ -114,7 +114,7 @@ func waitUntilFree(addrs []string, deadline time.Time) {
 	}
 }
 
-// hasSocketFor says whether a socket is held for addr.
+// hasSocketFor reports whether s contains a socket for addr.
 func (s Sockets) hasSocketFor(addr string) bool {
 	l, err := s.Listen(addr)
 	if l == nil || err != nil {
@@ -124,7 +124,7 @@ func (s Sockets) hasSocketFor(addr string) bool {
 	return true
 }
 
-// addrMatches says whether who listens at have is reached at want, host:port.
+// addrMatches reports whether a listener on have receives the connections to want, a host:port.
 func addrMatches(have net.Addr, want string) bool {
 	at, ok := have.(*net.TCPAddr)
 	host, port, err := net.SplitHostPort(want)
@@ -134,28 +134,31 @@ func addrMatches(have net.Addr, want string) bool {
 	return at.IP.IsUnspecified() || at.IP.Equal(net.ParseIP(host))
 }
 
-// Ready says that the service has started, and what there is to say of it.
+// Ready notifies systemd that the service has started, and sets its status text.
 func Ready(status string) { notify(daemon.SdNotifyReady, "STATUS="+singleLine(status)) }
 
-// Status says something of the service, for `systemctl status`.
+// Status sets the status text that `systemctl status` shows.
 func Status(status string) { notify("STATUS=" + singleLine(status)) }
 
-// Stopping says that the service is about to end.
+// Stopping notifies systemd that the service is shutting down.
 func Stopping() { notify(daemon.SdNotifyStopping) }
 
-// Alive says that the service does not hang. It wants to be said once in Watch.
+// PingWatchdog notifies systemd that the service is responsive. Call it at least once per
+// WatchdogTimeout.
 func Alive() { notify(daemon.SdNotifyWatchdog) }
 
-// Watch is how long the service manager goes without Alive; 0 is for ever.
+// WatchdogTimeout returns how long systemd waits for PingWatchdog, or 0 if the watchdog is
+// disabled.
 func Watch() time.Duration {
 	d, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		return 0 // an environment that systemd does not make
+		return 0 // systemd never sets invalid values
 	}
 	return d
 }
 
-// notify has nobody to tell a failure to.
+// notify sends a notification to systemd. It ignores errors, because there is nowhere to report
+// them.
 func notify(assignments ...string) { daemon.SdNotify(false, strings.Join(assignments, "\n")) }
 
 func singleLine(s string) string { return strings.ReplaceAll(s, "\n", "; ") }

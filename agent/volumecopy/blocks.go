@@ -62,7 +62,7 @@ func blockLength(size, index int64) int { return int(min(blockSize, size-index*b
 func blockCount(size int64) int64 { return size/blockSize + min(size%blockSize, 1) }
 
 // isSparse reports whether a file has holes. Zeros in other files were written on purpose, for
-// example to reserve room for a database's log, and stay allocated.
+// example to reserve space for a database's log, and stay allocated.
 func isSparse(st *unix.Stat_t) bool { return st.Blocks*512 < st.Size }
 
 // nextExtent returns the first range with data at or after offset. It is empty if there is none.

@@ -70,7 +70,7 @@ func (c Copier) Send(ctx context.Context, conn io.ReadWriteCloser, dir string) (
 func (c Copier) Receive(ctx context.Context, conn io.ReadWriteCloser, dir string, o ReceiveOptions) (Stats, error) {
 	defer conn.Close()
 	if o.StateDir == "" {
-		return Stats{}, refuseRound(ctx, conn, errors.New("ReceiveOptions.StateDir is empty; name a directory beside the copy"))
+		return Stats{}, refuseRound(ctx, conn, errors.New("ReceiveOptions.StateDir is empty; specify a directory next to the copy"))
 	}
 	root, err := createRoot(dir)
 	if err != nil {
@@ -92,7 +92,7 @@ func (c Copier) Receive(ctx context.Context, conn io.ReadWriteCloser, dir string
 	return receive(ctx, conn, root, state, o)
 }
 
-// Export writes dir to w as a tar archive in the POSIX format. It is no snapshot: files that
+// Export writes dir to w as a tar archive in the POSIX format. It is not a snapshot: files that
 // change meanwhile are written as they were read. After an error the archive has no end marker,
 // so Import refuses it.
 func (c Copier) Export(ctx context.Context, w io.Writer, dir string) (Stats, error) {

@@ -161,7 +161,7 @@ func forEachName(ctx context.Context, dir int, visit func(name string) error) er
 	}
 }
 
-// removeAll removes a name and all below it. A name that is missing is no error.
+// removeAll removes a name and all below it. A name that is missing is not an error.
 func removeAll(ctx context.Context, dir int, name string) error {
 	err := unix.Unlinkat(dir, name, 0)
 	if err == nil || err == unix.ENOENT {
@@ -197,10 +197,10 @@ func openWritableDirectory(dir int, name string) (int, error) {
 	return fd, err
 }
 
-// stamp identifies one version of an inode, as far as its times can be trusted.
-type stamp [16]byte
+// versionStamp identifies one version of an inode, as far as its times can be trusted.
+type versionStamp [16]byte
 
-func stampOf(salt []byte, st *unix.Stat_t) stamp {
+func stampOf(salt []byte, st *unix.Stat_t) versionStamp {
 	buf := append(make([]byte, 0, 128), salt...)
 	for _, n := range [...]uint64{
 		uint64(st.Dev), st.Ino, uint64(st.Size), uint64(st.Mode), uint64(st.Uid)<<32 | uint64(st.Gid),
@@ -209,7 +209,7 @@ func stampOf(salt []byte, st *unix.Stat_t) stamp {
 		buf = binary.LittleEndian.AppendUint64(buf, n)
 	}
 	sum := sha256.Sum256(buf)
-	return stamp(sum[:16])
+	return versionStamp(sum[:16])
 }
 
 type inodeID struct{ device, inode uint64 }

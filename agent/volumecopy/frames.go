@@ -33,11 +33,11 @@ const (
 	frameError frameType = 2 // out of space?, text
 )
 
-// Frames of the receiver. It answers each frameFile, in order, with frameSkip or with any number
+// Frames of the receiver. It responds to each frameFile, in order, with frameSkip or with any number
 // of frameHashes and one frameHashesEnd.
 const (
 	frameStart     frameType = 10 // version, hash key, final?
-	frameAccept    frameType = 11 // there is room for the totals
+	frameAccept    frameType = 11 // there is space for the totals
 	frameSkip      frameType = 12 // another name of an earlier file?
 	frameHashes    frameType = 13 // repeated: block index, hash
 	frameHashesEnd frameType = 14

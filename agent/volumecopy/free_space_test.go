@@ -64,7 +64,7 @@ func TestDiskThatFillsDuringRoundKeepsMinFree(t *testing.T) {
 	m.round(t, true)
 }
 
-func TestLaterRoundNeedsRoomOnlyForTheDifference(t *testing.T) {
+func TestLaterRoundNeedsSpaceOnlyForTheDifference(t *testing.T) {
 	m := newMoveTo(t.TempDir(), mountTmpfs(t, "size=8m"))
 	m.options.MinFree = 1 << 20
 	writeAt(t, m.source+"/old", 0, randomBytes(1, 6<<20))

@@ -75,7 +75,7 @@ func (h *helperProcess) wait(ctx context.Context, progress func(Stats)) (Stats, 
 	for !report.Done {
 		h.control.SetReadDeadline(time.Now().Add(idleLimit))
 		if err := reports.Decode(&report); err != nil {
-			return report.Stats, fmt.Errorf("the volume helper gave no result: %w; %s", err, helperAdvice)
+			return report.Stats, fmt.Errorf("the volume helper returned no result: %w; %s", err, helperAdvice)
 		}
 		if progress != nil {
 			progress(report.Stats)

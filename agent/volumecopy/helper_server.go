@@ -110,7 +110,7 @@ func checkSameUser(socket *os.File) error {
 		return fmt.Errorf("identify the client: %w", errors.Join(controlErr, err))
 	}
 	if int(peer.Uid) != os.Geteuid() {
-		return fmt.Errorf("refused a client with user ID %d; only %d may connect", peer.Uid, os.Geteuid())
+		return fmt.Errorf("rejected a client with user ID %d; only %d may connect", peer.Uid, os.Geteuid())
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func serveRequest(ctx context.Context, control *net.UnixConn, progress func(Stat
 		return Stats{}, fmt.Errorf("read the request to the volume helper: %w", err)
 	}
 	if wanted := map[string]int{operationReceive: 3, operationImport: 2}[request.Operation]; wanted == 0 || wanted != len(files) {
-		return Stats{}, fmt.Errorf("the volume helper has no operation %q with %d descriptors; reload orchd, so that both are of one release", request.Operation, len(files))
+		return Stats{}, fmt.Errorf("the volume helper has no operation %q with %d descriptors; reload orchd, so that both run the same release", request.Operation, len(files))
 	}
 	data, err := unixConn(files[0])
 	if err != nil {

@@ -121,14 +121,14 @@ func TestMissingCapabilityIsNeverSilent(t *testing.T) {
 	}
 }
 
-func TestRoundAfterKilledHelperEndsRight(t *testing.T) {
+func TestRoundSucceedsAfterHelperWasKilled(t *testing.T) {
 	m := newMove(t)
 	copier, started := listenAsSystemd(t, helperCapabilities)
 	m.copier = copier
 	writeAt(t, m.source+"/data", 0, randomBytes(1, 8<<20))
 	m.wrap = afterReading(4<<20, func(net.Conn) { (<-started).Kill() })
 	r := m.tryRound(t.Context(), true)
-	requireErrorText(t, r.receiveErr, "the volume helper gave no result")
+	requireErrorText(t, r.receiveErr, "the volume helper returned no result")
 	if r.sendErr == nil {
 		t.Error("Send succeeded although the helper was killed")
 	}

@@ -15,15 +15,15 @@ import (
 	"pgregory.net/rapid"
 )
 
-// editor makes random changes to a tree. Few names make clashes likely; an edit that the kernel
+// treeEditor makes random changes to a tree. Few names make clashes likely; an edit that the kernel
 // refuses changes nothing, which is as good a case as any.
-type editor struct {
+type treeEditor struct {
 	t    *rapid.T
 	root string
 }
 
 // existing returns an entry of this type. If there is none, it returns a path that is missing.
-func (e editor) existing(accept func(fs.FileMode) bool) string {
+func (e treeEditor) existing(accept func(fs.FileMode) bool) string {
 	var paths []string
 	filepath.WalkDir(e.root, func(path string, entry fs.DirEntry, _ error) error {
 		if accept(entry.Type()) {
@@ -37,22 +37,22 @@ func (e editor) existing(accept func(fs.FileMode) bool) string {
 	return paths[rapid.IntRange(0, len(paths)-1).Draw(e.t, "entry")]
 }
 
-func (e editor) anyName() string {
+func (e treeEditor) anyName() string {
 	return filepath.Join(e.existing(fs.FileMode.IsDir), rapid.SampledFrom([]string{"a", "b", "c", "\xff\n"}).Draw(e.t, "name"))
 }
 
-func (e editor) freedName() string {
+func (e treeEditor) freedName() string {
 	name := e.anyName()
 	os.RemoveAll(name)
 	return name
 }
 
-func (e editor) offset() int64 {
+func (e treeEditor) offset() int64 {
 	unit := rapid.SampledFrom([]int64{1, pageSize, blockSize}).Draw(e.t, "unit")
 	return unit*rapid.Int64Range(0, 3).Draw(e.t, "units") + rapid.Int64Range(0, 1).Draw(e.t, "extra")
 }
 
-func (e editor) editContent(name string) {
+func (e treeEditor) editContent(name string) {
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return
@@ -74,7 +74,7 @@ func (e editor) editContent(name string) {
 	}
 }
 
-func (e editor) edit() {
+func (e treeEditor) edit() {
 	anyType := func(fs.FileMode) bool { return true }
 	noLink := func(mode fs.FileMode) bool { return mode&fs.ModeSymlink == 0 }
 	edits := []func(){
@@ -124,13 +124,13 @@ func tempDirIn(t *rapid.T, parent string) string {
 	return dir
 }
 
-func TestFinalRoundEndsRightAfterAnyEditsAndCuts(t *testing.T) {
+func TestFinalRoundMatchesSourceAfterAnyEditsAndInterruptions(t *testing.T) {
 	sources, targets := t.TempDir(), mountTmpfs(t, "")
 	skipWithoutUserXattrs(t, targets)
 	rapid.Check(t, func(t *rapid.T) {
 		m := newMoveTo(tempDirIn(t, sources), tempDirIn(t, targets))
 		m.settle = -time.Hour // every stamp is trusted, so that a wrong record shows
-		e := editor{t, m.source}
+		e := treeEditor{t, m.source}
 		e.edit()
 		for range rapid.IntRange(1, 5).Draw(t, "rounds") {
 			e.edit()
@@ -181,7 +181,7 @@ func TestImportRestoresAnyExport(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		source, target := tempDirIn(t, disk), tempDirIn(t, disk)
 		for range 3 {
-			editor{t, source}.edit()
+			treeEditor{t, source}.edit()
 		}
 		archive := export(t, source)
 		cut := len(archive) - rapid.IntRange(1, len(archive)).Draw(t, "missing bytes")

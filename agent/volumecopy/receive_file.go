@@ -17,21 +17,21 @@ type targetFile struct {
 	path    *entryPath
 	inode   inodeID
 	size    int64
-	source  stamp
+	source  versionStamp
 	group   linkGroup
 	counted int64       // how much of size is in Stats.Bytes
 	hashed  atomic.Bool // sendReplies no longer uses fd
 }
 
-// reply is the answer to one frameFile: the hashes of file, or frameSkip if that is nil.
+// reply is the response to one frameFile: the hashes of file, or frameSkip if that is nil.
 type reply struct {
 	file   *targetFile
 	isLink bool
 }
 
-func (r *receiver) queueReply(answer reply) error {
+func (r *receiver) queueReply(response reply) error {
 	select {
-	case r.replies <- answer:
+	case r.replies <- response:
 		if len(r.pending) <= maxOpenFiles {
 			return nil
 		}
@@ -41,7 +41,7 @@ func (r *receiver) queueReply(answer reply) error {
 }
 
 func (r *receiver) receiveFile(f *frame, dir *openDir, path *entryPath) error {
-	file := &targetFile{path: path, group: f.linkGroup(), size: f.size(), source: stamp(f.take(len(stamp{})))}
+	file := &targetFile{path: path, group: f.linkGroup(), size: f.size(), source: versionStamp(f.take(len(versionStamp{})))}
 	file.space, file.sparse = r.space, f.flag()
 	if err := f.finish(); err != nil {
 		return err
@@ -60,12 +60,12 @@ func (r *receiver) receiveFile(f *frame, dir *openDir, path *entryPath) error {
 	// A directory that changes while it is listed can yield a name twice.
 	reusable := err == nil && fileType(&st) == unix.S_IFREG && r.state.claim(&st, file.group) &&
 		!slices.ContainsFunc(r.pending, func(other *targetFile) bool { return other.inode == inodeOf(&st) })
-	var answer reply
+	var response reply
 	if record := file.record(&st); reusable && r.state.hasRecord(record) {
 		r.stats.Bytes += file.size
 		err = r.state.addRecord(record)
 	} else {
-		answer.file = file
+		response.file = file
 		err = r.openFile(dir, file, reusable)
 	}
 	if err == nil {
@@ -74,11 +74,12 @@ func (r *receiver) receiveFile(f *frame, dir *openDir, path *entryPath) error {
 	if err != nil {
 		return err
 	}
-	return r.queueReply(answer)
+	return r.queueReply(response)
 }
 
-// record stands for the fact that this version of the target equals that version of the source.
-func (file *targetFile) record(target *unix.Stat_t) stamp {
+// record returns a stamp that records that this version of the target equals that version of the
+// source.
+func (file *targetFile) record(target *unix.Stat_t) versionStamp {
 	st := *target
 	if file.group != (linkGroup{}) {
 		st.Ctim = unix.Timespec{} // each round changes it, by the link in the state directory
@@ -92,7 +93,7 @@ func (r *receiver) openFile(dir *openDir, file *targetFile, reuse bool) (err err
 		file.fd, err = openAt(dir.fd, file.path.name, unix.O_RDWR|unix.O_NONBLOCK)
 	}
 	if !reuse || errors.Is(err, unix.EACCES) || errors.Is(err, unix.ETXTBSY) {
-		if err := r.makeRoom(dir, file.path.name); err != nil {
+		if err := r.prepareEntry(dir, file.path.name); err != nil {
 			return err
 		}
 		file.isNew = true
@@ -113,12 +114,12 @@ func (r *receiver) openFile(dir *openDir, file *targetFile, reuse bool) (err err
 }
 
 func (r *receiver) sendReplies() {
-	for answer := range r.replies {
+	for response := range r.replies {
 		var err error
-		if answer.file == nil {
-			err = r.send(frameSkip, payload{}.flag(answer.isLink))
-		} else if err = answer.file.path.wrap(r.sendHashes(answer.file)); err == nil {
-			answer.file.hashed.Store(true)
+		if response.file == nil {
+			err = r.send(frameSkip, payload{}.flag(response.isLink))
+		} else if err = response.file.path.wrap(r.sendHashes(response.file)); err == nil {
+			response.file.hashed.Store(true)
 			err = r.send(frameHashesEnd)
 		}
 		if err != nil {

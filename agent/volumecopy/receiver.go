@@ -217,8 +217,8 @@ func (r *receiver) remove(dir *openDir, name string) error {
 	return removeAll(r.ctx, dir.fd, name)
 }
 
-// makeRoom prepares the creation of an entry.
-func (r *receiver) makeRoom(dir *openDir, name string) error {
+// prepareEntry prepares the creation of an entry.
+func (r *receiver) prepareEntry(dir *openDir, name string) error {
 	if err := r.remove(dir, name); err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (r *receiver) enterDirectory(parent *openDir, path *entryPath) error {
 	fd, err := openWritableDirectory(parent.fd, path.name)
 	isNew := vanished(err)
 	if isNew {
-		if err := r.makeRoom(parent, path.name); err != nil {
+		if err := r.prepareEntry(parent, path.name); err != nil {
 			return err
 		}
 		if err := unix.Mkdirat(parent.fd, path.name, 0o700); err != nil {
@@ -294,7 +294,7 @@ func (r *receiver) receiveSpecial(f *frame, dir *openDir, name string) error {
 		return err
 	}
 	if !r.canKeepSpecial(dir.fd, name, target, group) {
-		if err := r.makeRoom(dir, name); err != nil {
+		if err := r.prepareEntry(dir, name); err != nil {
 			return err
 		}
 		if err := createSpecial(dir.fd, name, target); err != nil {
@@ -354,7 +354,7 @@ func (r *receiver) linkToEarlierName(dir *openDir, name string, group linkGroup)
 	if present, err := statAt(dir.fd, name); err == nil && inodeOf(&present) == inodeOf(&earlier) {
 		return true, nil
 	}
-	if err := r.makeRoom(dir, name); err != nil {
+	if err := r.prepareEntry(dir, name); err != nil {
 		return false, err
 	}
 	r.changes.syncAll = true // the inode's count of links changes too

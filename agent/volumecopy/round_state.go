@@ -38,8 +38,8 @@ const (
 type roundState struct {
 	dir       int
 	space     *spaceGuard
-	wasSynced bool    // the previous round was complete
-	previous  []stamp // sorted
+	wasSynced bool           // the previous round was complete
+	previous  []versionStamp // sorted
 	file      *os.File
 	writer    *bufio.Writer
 	count     int
@@ -118,7 +118,7 @@ func (s *roundState) loadRecords() error {
 	if err != nil {
 		return err
 	}
-	s.wasSynced, s.previous = true, make([]stamp, min(info.Size()/int64(len(stamp{})), maxRecords))
+	s.wasSynced, s.previous = true, make([]versionStamp, min(info.Size()/int64(len(versionStamp{})), maxRecords))
 	reader := bufio.NewReader(file)
 	for i := range s.previous {
 		if _, err := io.ReadFull(reader, s.previous[i][:]); err != nil {
@@ -129,14 +129,14 @@ func (s *roundState) loadRecords() error {
 	return nil
 }
 
-func compareStamps(a, b stamp) int { return bytes.Compare(a[:], b[:]) }
+func compareStamps(a, b versionStamp) int { return bytes.Compare(a[:], b[:]) }
 
-func (s *roundState) hasRecord(record stamp) bool {
+func (s *roundState) hasRecord(record versionStamp) bool {
 	_, found := slices.BinarySearchFunc(s.previous, record, compareStamps)
 	return found
 }
 
-func (s *roundState) addRecord(record stamp) error {
+func (s *roundState) addRecord(record versionStamp) error {
 	if s.count++; s.count > maxRecords {
 		return nil
 	}

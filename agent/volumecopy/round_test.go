@@ -75,14 +75,14 @@ func TestSettledFileIsNotComparedAgain(t *testing.T) {
 	const hashBytes = 100 * len(blockHash{})
 	for name, c := range map[string]struct {
 		settle       time.Duration
-		between      func(*move) error
+		between      func(*testCopy) error
 		wantCompared bool
 	}{
-		"settled":          {-time.Hour, func(*move) error { return nil }, false},
-		"changed recently": {time.Hour, func(*move) error { return nil }, true},
-		"state deleted":    {-time.Hour, func(m *move) error { return os.RemoveAll(m.options.StateDir) }, true},
-		"state damaged":    {-time.Hour, func(m *move) error { return os.WriteFile(m.options.StateDir+"/records", randomBytes(1, 23), 0) }, true},
-		"copy modified":    {-time.Hour, func(m *move) error { writeAt(t, m.target+"/data", 5, []byte("x")); return nil }, true},
+		"settled":          {-time.Hour, func(*testCopy) error { return nil }, false},
+		"changed recently": {time.Hour, func(*testCopy) error { return nil }, true},
+		"state deleted":    {-time.Hour, func(m *testCopy) error { return os.RemoveAll(m.options.StateDir) }, true},
+		"state damaged":    {-time.Hour, func(m *testCopy) error { return os.WriteFile(m.options.StateDir+"/records", randomBytes(1, 23), 0) }, true},
+		"copy modified":    {-time.Hour, func(m *testCopy) error { writeAt(t, m.target+"/data", 5, []byte("x")); return nil }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMove(t)
@@ -187,7 +187,7 @@ func TestLinksInTheCopyAreNotFollowed(t *testing.T) {
 	requireUnchanged(t, outside, before)
 }
 
-func requireUnchanged(t failer, dir string, before map[string]string) {
+func requireUnchanged(t testingT, dir string, before map[string]string) {
 	t.Helper()
 	if after := describeTree(t, dir); fmt.Sprint(after) != fmt.Sprint(before) {
 		t.Fatalf("the directory outside became %v, want %v", after, before)
@@ -224,7 +224,7 @@ func TestEntriesSwappedWhileTheyAreReadLeakNothing(t *testing.T) {
 	m.round(t, true)
 }
 
-func TestCancelEndsBothSides(t *testing.T) {
+func TestCancelStopsBothSides(t *testing.T) {
 	inBothProcesses(t, func(t *testing.T, copier Copier) {
 		m := newMove(t)
 		writeAt(t, m.source+"/data", 0, randomBytes(1, 2<<20))
@@ -282,7 +282,7 @@ func TestMoreFilesThanMayBeOpen(t *testing.T) {
 	}
 }
 
-func openDescriptors(t failer) int {
+func openDescriptors(t testingT) int {
 	entries, err := os.ReadDir("/proc/self/fd")
 	must(t, err)
 	return len(entries)

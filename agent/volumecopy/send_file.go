@@ -78,7 +78,7 @@ func (s *sender) hasSettled(st *unix.Stat_t) bool {
 }
 
 // protectMappedPages reports whether the next write through mmap will update the file's times.
-// Only a write to a clean page does, so the dirty pages are written out. Other file systems than
+// Only a write to a clean page does, so the dirty pages are written out. File systems other than
 // these, tmpfs for one, give no such promise, and their files are compared in every round.
 func protectMappedPages(fd int) bool {
 	var fs unix.Statfs_t

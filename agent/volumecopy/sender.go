@@ -186,7 +186,7 @@ func (s *sender) walkDirectory(dir int, path *entryPath) error {
 	return s.send(frameLeave, payload{}.metadata(meta))
 }
 
-// sendNames lets the receiver delete what is gone before it needs room for what is new.
+// sendNames lets the receiver delete what is gone before it needs space for what is new.
 func (s *sender) sendNames(dir int) error {
 	var hashes []byte
 	err := forEachName(s.ctx, dir, func(name string) (err error) {

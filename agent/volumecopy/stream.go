@@ -243,7 +243,7 @@ func (s *stream) discardInput() {
 }
 
 // close ends the round with err, which may be nil, and returns the round's first failure. The peer
-// is told of a failure. awaitPeer, if set, returns when the peer has closed the stream.
+// is notified of a failure. awaitPeer, if set, returns when the peer has closed the stream.
 func (s *stream) close(err error, awaitPeer func()) error {
 	if err != nil {
 		s.fail(err)

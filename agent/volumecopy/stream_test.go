@@ -153,7 +153,7 @@ func smallTree(f *testing.F) string {
 }
 
 // recordRound returns what each side sent in a round.
-func recordRound(f *testing.F, m *move) (fromSender, fromReceiver []byte) {
+func recordRound(f *testing.F, m *testCopy) (fromSender, fromReceiver []byte) {
 	var in, out bytes.Buffer
 	m.wrap = func(conn net.Conn) io.ReadWriteCloser {
 		return duplex{io.TeeReader(conn, &in), io.MultiWriter(&out, conn), conn}

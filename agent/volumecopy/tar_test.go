@@ -113,7 +113,7 @@ func TestLastExtentCoversTheRestOfTheFile(t *testing.T) {
 	}
 }
 
-func buildTar(t failer, headers ...tar.Header) []byte {
+func buildTar(t testingT, headers ...tar.Header) []byte {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for _, header := range headers {
@@ -138,8 +138,8 @@ type badArchive struct {
 	want string
 }
 
-// badArchives are imported into a directory beside one named "outside".
-func badArchives(t failer) map[string]badArchive {
+// badArchives are imported into a directory next to one named "outside".
+func badArchives(t testingT) map[string]badArchive {
 	file := tar.Header{Name: "file", Size: 600}
 	link := tar.Header{Name: "link", Typeflag: tar.TypeSymlink, Linkname: "../outside"}
 	hardLink := func(target string) tar.Header {

@@ -22,13 +22,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// failer is what *testing.T and *rapid.T have in common.
-type failer interface {
+// testingT is what *testing.T and *rapid.T have in common.
+type testingT interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-func must(t failer, err error) {
+func must(t testingT, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatalf("unexpected error: %v", err)
@@ -59,7 +59,7 @@ func randomBytes(seed uint64, n int) []byte {
 	return data
 }
 
-func writeAt(t failer, name string, offset int64, data []byte) {
+func writeAt(t testingT, name string, offset int64, data []byte) {
 	t.Helper()
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
 	must(t, err)
@@ -69,7 +69,7 @@ func writeAt(t failer, name string, offset int64, data []byte) {
 }
 
 // describeTree describes each entry that a copy must keep. It shares no code with the package.
-func describeTree(t failer, dir string) map[string]string {
+func describeTree(t testingT, dir string) map[string]string {
 	t.Helper()
 	entries, firstNames := map[string]string{}, map[uint64]string{}
 	var visit func(parent *os.File, name, full string)
@@ -104,7 +104,7 @@ func describeTree(t failer, dir string) map[string]string {
 	return entries
 }
 
-func describeXattrs(t failer, name string) (all []string) {
+func describeXattrs(t testingT, name string) (all []string) {
 	buf := make([]byte, 8192)
 	n, err := unix.Llistxattr(name, buf)
 	must(t, err)
@@ -117,7 +117,7 @@ func describeXattrs(t failer, name string) (all []string) {
 	return all
 }
 
-func describeContent(t failer, name string, info os.FileInfo) string {
+func describeContent(t testingT, name string, info os.FileInfo) string {
 	switch {
 	case info.Mode().IsRegular():
 		data, err := os.ReadFile(name)
@@ -131,7 +131,7 @@ func describeContent(t failer, name string, info os.FileInfo) string {
 	return ""
 }
 
-func requireSameTree(t failer, source, copied string) {
+func requireSameTree(t testingT, source, copied string) {
 	t.Helper()
 	want, got := describeTree(t, source), describeTree(t, copied)
 	all := maps.Clone(want)
@@ -197,14 +197,14 @@ func fillDeeply(t testing.TB, dir string) {
 	must(t, root.Link(deep+"file", "shallow"))
 }
 
-func allocatedBytes(t failer, name string) int64 {
+func allocatedBytes(t testingT, name string) int64 {
 	var st unix.Stat_t
 	must(t, unix.Stat(name, &st))
 	return st.Blocks * 512
 }
 
-// move is a source directory and the place of its copy.
-type move struct {
+// testCopy is a source directory and the place of its copy.
+type testCopy struct {
 	source, target string
 	options        ReceiveOptions
 	// wrap, if set, replaces the receiver's end of the stream.
@@ -214,10 +214,10 @@ type move struct {
 	copier Copier
 }
 
-func newMove(t testing.TB) *move { return newMoveTo(t.TempDir(), t.TempDir()) }
+func newMove(t testing.TB) *testCopy { return newMoveTo(t.TempDir(), t.TempDir()) }
 
-func newMoveTo(source, parent string) *move {
-	return &move{source: source, target: filepath.Join(parent, "copy"), options: ReceiveOptions{StateDir: filepath.Join(parent, "state")}}
+func newMoveTo(source, parent string) *testCopy {
+	return &testCopy{source: source, target: filepath.Join(parent, "copy"), options: ReceiveOptions{StateDir: filepath.Join(parent, "state")}}
 }
 
 type roundResult struct {
@@ -225,7 +225,7 @@ type roundResult struct {
 	sendErr, receiveErr error
 }
 
-func (m *move) tryRound(ctx context.Context, final bool) (r roundResult) {
+func (m *testCopy) tryRound(ctx context.Context, final bool) (r roundResult) {
 	sourceEnd, targetEnd := net.Pipe()
 	done := make(chan struct{})
 	go func() {
@@ -250,7 +250,7 @@ func (m *move) tryRound(ctx context.Context, final bool) (r roundResult) {
 }
 
 // round runs a round that must succeed, and after a final one compares the trees.
-func (m *move) round(t failer, final bool) Stats {
+func (m *testCopy) round(t testingT, final bool) Stats {
 	t.Helper()
 	r := m.tryRound(context.Background(), final)
 	if r.sendErr != nil || r.receiveErr != nil {
@@ -289,14 +289,14 @@ type duplex struct {
 	io.Closer
 }
 
-func requireEmpty(t failer, dir string) {
+func requireEmpty(t testingT, dir string) {
 	t.Helper()
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
 		t.Fatalf("%s contains %v (error %v), want nothing", dir, entries, err)
 	}
 }
 
-func export(t failer, dir string) []byte {
+func export(t testingT, dir string) []byte {
 	t.Helper()
 	var archive bytes.Buffer
 	_, err := Copier{}.Export(context.Background(), &archive, dir)

@@ -12,12 +12,12 @@ import (
 
 // Reconcile makes the directory match the state: it removes what was ordered to be removed, opens
 // the volumes of this node, and sets aside those that have arrived on another one. It goes on
-// after an error, and returns all of them. Missing data are no error here; List shows them.
+// after an error, and returns all of them. Missing data are not an error here; List shows them.
 func (s Store) Reconcile(v *fsm.State) error {
 	var errs []error
 	for _, dir := range v.Directories {
 		if dir.Node == s.Node && dir.Remove != 0 {
-			errs = append(errs, s.locked(func() error { return s.remove(v.ClusterID, dir) }))
+			errs = append(errs, s.withLock(func() error { return s.remove(v.ClusterID, dir) }))
 		}
 	}
 	for _, r := range v.Volumes {
@@ -27,7 +27,7 @@ func (s Store) Reconcile(v *fsm.State) error {
 				errs = append(errs, err)
 			}
 		case r.State == fsm.VolumeReady && r.Replaces != 0 && !v.SameLocation(r.Node, s.Node) && exists(s.Path(r.Key)):
-			errs = append(errs, s.locked(func() error { return s.release(v.ClusterID, r) }))
+			errs = append(errs, s.withLock(func() error { return s.release(v.ClusterID, r) }))
 		}
 	}
 	return errors.Join(errs...)
@@ -36,7 +36,7 @@ func (s Store) Reconcile(v *fsm.State) error {
 // remove takes a directory away; Sweep deletes its files. The marker then has the index of the
 // order, so that a node which shares the directory and sees the order late spares a newer volume.
 func (s Store) remove(cluster string, dir fsm.VolumeDirectory) error {
-	epoch, err := s.epoch(cluster, dir.Key)
+	epoch, err := s.readEpoch(cluster, dir.Key)
 	if err != nil || epoch >= dir.Remove {
 		return err
 	}
@@ -45,12 +45,12 @@ func (s Store) remove(cluster string, dir fsm.VolumeDirectory) error {
 			return fmt.Errorf("remove volume %s: %w", dir.Key, err)
 		}
 	}
-	return s.mark(cluster, dir.Key, dir.Remove)
+	return s.writeMarker(cluster, dir.Key, dir.Remove)
 }
 
 // release sets aside the directory that a move or an import has replaced.
 func (s Store) release(cluster string, r fsm.VolumeRecord) error {
-	epoch, err := s.epoch(cluster, r.Key)
+	epoch, err := s.readEpoch(cluster, r.Key)
 	if err != nil || epoch != r.Replaces {
 		return err
 	}
@@ -71,7 +71,7 @@ func (s Store) List(cluster string) ([]fsm.FoundDirectory, error) {
 		if _, _, ok := fsm.ParseVolumeKey(e.Name()); !ok || !exists(s.Path(e.Name())) {
 			continue
 		}
-		epoch, err := s.epoch(cluster, e.Name())
+		epoch, err := s.readEpoch(cluster, e.Name())
 		if err != nil {
 			return nil, err
 		}

@@ -1,7 +1,7 @@
 // Package volumes owns a node's volume directory: the volumes in it, their markers, the copies
 // that are staged for a move or an import, and the directories that were set aside.
 //
-// It promises that a container mounts a recorded volume only if the marker has the record's
+// It guarantees that a container mounts a recorded volume only if the marker has the record's
 // epoch, that a volume with data is never created again, and that nothing is deleted unless the
 // replicated state says that it was removed or replaced. Every step may be interrupted and
 // repeated, also by another node that shares the directory. It never reads the files in a volume.
@@ -22,7 +22,7 @@ import (
 	"orch/fsm"
 )
 
-// Directories beside the volumes. No volume's name starts with a dot.
+// Directories next to the volumes. No volume's name starts with a dot.
 const (
 	markersDir  = ".markers"
 	incomingDir = ".incoming"
@@ -31,7 +31,7 @@ const (
 )
 
 var (
-	// ErrMissing means that the data of a volume are not on this node. Somebody has to look.
+	// ErrMissing means that the data of a volume are not on this node. An operator must investigate.
 	ErrMissing = errors.New("its data are missing")
 	// ErrNotYet means that a volume cannot be mounted until the state or the disk has caught up.
 	ErrNotYet = errors.New("volume is not ready")
@@ -85,7 +85,7 @@ func (s Store) Prepare(v *fsm.State, spec fsm.Spec, number int) error {
 		record, recorded := v.Volume(key)
 		switch {
 		case s.removalPending(v, key):
-			return fmt.Errorf("%w: the former data of %s are being removed", ErrNotYet, key)
+			return fmt.Errorf("%w: the previous data of %s are being removed", ErrNotYet, key)
 		case !recorded:
 		case record.Frozen():
 			return fmt.Errorf("%w: %s is moving to %s", ErrNotYet, key, record.Move.To)
@@ -105,21 +105,21 @@ func (s Store) Open(v *fsm.State, r fsm.VolumeRecord) error {
 		return fmt.Errorf("%w: %s is not on node %s", ErrNotYet, r.Key, s.Node)
 	}
 	if s.removalPending(v, r.Key) {
-		return fmt.Errorf("%w: the former data of %s are being removed", ErrNotYet, r.Key)
+		return fmt.Errorf("%w: the previous data of %s are being removed", ErrNotYet, r.Key)
 	}
-	if err := s.locked(func() error { return s.open(v, r) }); err != nil {
+	if err := s.withLock(func() error { return s.open(v, r) }); err != nil {
 		return fmt.Errorf("volume %s: %w", r.Key, err)
 	}
 	return nil
 }
 
 func (s Store) open(v *fsm.State, r fsm.VolumeRecord) error {
-	epoch, err := s.epoch(v.ClusterID, r.Key)
+	epoch, err := s.readEpoch(v.ClusterID, r.Key)
 	switch {
 	case err != nil:
 		return err
 	case epoch > v.Applied: // written by a node that shares the directory and knows more
-		return fmt.Errorf("%w: its directory has epoch %d, newer than this node's table", ErrNotYet, epoch)
+		return fmt.Errorf("%w: its directory has epoch %d, newer than this node's state", ErrNotYet, epoch)
 	case r.Incoming != "" && exists(s.Staged(r.Incoming, r.Key)):
 		return s.install(v.ClusterID, r, epoch)
 	case r.State != fsm.VolumeNew && !exists(s.Path(r.Key)):
@@ -129,7 +129,7 @@ func (s Store) open(v *fsm.State, r fsm.VolumeRecord) error {
 	case r.State == fsm.VolumeReady || r.Incoming != "":
 		return fmt.Errorf("%w: %s has epoch %d, not %d", ErrMissing, s.Path(r.Key), epoch, r.Epoch)
 	}
-	return s.mark(v.ClusterID, r.Key, r.Epoch)
+	return s.writeMarker(v.ClusterID, r.Key, r.Epoch)
 }
 
 // install puts a staged copy in place. The rename comes last, so that an interrupted install is
@@ -144,7 +144,7 @@ func (s Store) install(cluster string, r fsm.VolumeRecord, oldEpoch uint64) erro
 			return err
 		}
 	}
-	if err := s.mark(cluster, r.Key, r.Epoch); err != nil {
+	if err := s.writeMarker(cluster, r.Key, r.Epoch); err != nil {
 		return err
 	}
 	if err := os.Rename(s.Staged(r.Incoming, r.Key), s.Path(r.Key)); err != nil {
@@ -162,14 +162,14 @@ func (s Store) removalPending(v *fsm.State, key string) bool {
 	return false
 }
 
-// marker is the file .markers/KEY. It lies beside the volume, where no container can change it.
+// marker is the file .markers/KEY. It is outside the volume, where no container can change it.
 type marker struct {
 	Cluster string `json:"cluster"`
 	Epoch   uint64 `json:"epoch"`
 }
 
-// epoch reads a marker. It is 0 where there is none of this cluster.
-func (s Store) epoch(cluster, key string) (uint64, error) {
+// readEpoch reads a marker. It is 0 if there is none for this cluster.
+func (s Store) readEpoch(cluster, key string) (uint64, error) {
 	content, err := os.ReadFile(filepath.Join(s.Dir, markersDir, key))
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
@@ -181,7 +181,7 @@ func (s Store) epoch(cluster, key string) (uint64, error) {
 	return m.Epoch, nil
 }
 
-func (s Store) mark(cluster, key string, epoch uint64) error {
+func (s Store) writeMarker(cluster, key string, epoch uint64) error {
 	content, err := json.Marshal(marker{cluster, epoch})
 	if err != nil {
 		return err
@@ -192,8 +192,8 @@ func (s Store) mark(cluster, key string, epoch uint64) error {
 	return syncDir(s.Dir)
 }
 
-// locked runs f while no other goroutine or node changes markers or renames volumes.
-func (s Store) locked(f func() error) error {
+// withLock runs f while no other goroutine or node changes markers or renames volumes.
+func (s Store) withLock(f func() error) error {
 	dir := filepath.Join(s.Dir, markersDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err

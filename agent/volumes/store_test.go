@@ -101,7 +101,7 @@ func TestMissingDataAreNeverCreatedAgain(t *testing.T) {
 		"directory removed": func(c *cluster) { c.must(os.RemoveAll(c.n1.Path("data"))) },
 		"disk wiped":        func(c *cluster) { c.must(os.RemoveAll(c.n1.Dir)) },
 		"other directory":   func(c *cluster) { c.must(os.RemoveAll(c.n1.Dir)); c.write(c.n1.Path("data"), "other") },
-		"older epoch":       func(c *cluster) { c.must(c.n1.mark("c1", "data", c.record().Epoch-1)) },
+		"older epoch":       func(c *cluster) { c.must(c.n1.writeMarker("c1", "data", c.record().Epoch-1)) },
 	} {
 		c := newCluster(t)
 		damage(c)
@@ -152,7 +152,7 @@ func TestInterruptedInstallIsCompleted(t *testing.T) {
 	c := newCluster(t)
 	m := c.stageMove()
 	c.apply(fsm.FinishMove{ID: m.ID, Node: "n2", Copied: []string{"data"}})
-	c.must(c.n2.locked(func() error { return c.n2.mark("c1", "data", c.record().Epoch) }))
+	c.must(c.n2.withLock(func() error { return c.n2.writeMarker("c1", "data", c.record().Epoch) }))
 	c.sync(c.n2)
 	if got := content(c.n2.Path("data")); got != "first" || c.record().State != fsm.VolumeReady {
 		t.Errorf("content = %q, record = %+v; want the copy installed", got, c.record())

@@ -45,8 +45,8 @@ func (s Store) setAside(key string, until expiry) error {
 // It can take as long as deleting a volume does.
 func (s Store) Sweep(v *fsm.State, now time.Time) error {
 	return errors.Join(
-		s.sweep(previousDir, func(e fs.DirEntry) bool { return expired(e.Name(), now) }),
-		s.sweep(incomingDir, func(e fs.DirEntry) bool { return !inUse(v, e.Name()) && abandoned(v, e, now) }),
+		s.sweep(previousDir, func(e fs.DirEntry) bool { return isExpired(e.Name(), now) }),
+		s.sweep(incomingDir, func(e fs.DirEntry) bool { return !inUse(v, e.Name()) && isAbandoned(v, e, now) }),
 	)
 }
 
@@ -63,7 +63,7 @@ func (s Store) sweep(dir string, unneeded func(fs.DirEntry) bool) error {
 	return err
 }
 
-func expired(name string, now time.Time) bool {
+func isExpired(name string, now time.Time) bool {
 	parts := strings.Split(name, "_")
 	if len(parts) != 3 {
 		return false
@@ -72,9 +72,9 @@ func expired(name string, now time.Time) bool {
 	return err == nil && (expiry(parts[2]) == deleteNow || expiry(parts[2]) == keepOneDay && now.Sub(at) >= KeepReplaced)
 }
 
-// abandoned reports whether a staged copy that the state does not name never will be named. A move
+// isAbandoned reports whether a staged copy that the state does not name never will be named. A move
 // is in the state before its copy begins; an import only afterwards, so it gets a day.
-func abandoned(v *fsm.State, staged fs.DirEntry, now time.Time) bool {
+func isAbandoned(v *fsm.State, staged fs.DirEntry, now time.Time) bool {
 	if id, isMove := strings.CutPrefix(staged.Name(), "move-"); isMove {
 		index, err := strconv.ParseUint(id, 10, 64)
 		return err == nil && index <= v.Applied

@@ -1,5 +1,5 @@
-// Package whole writes files that are there as a whole or not at all, also when the power fails.
-// It imports nothing of ours, so that every room may use it as it may a library.
+// Package whole writes files atomically and durably, even across a power failure. It imports no
+// other package of this project, so any package may use it.
 package whole
 
 import (
@@ -9,9 +9,9 @@ import (
 	"syscall"
 )
 
-// Write puts a file in the place of what is there; when it returns nil the new one stays. Only
-// this user can read it, from its first byte on. A process that is cut off leaves a file
-// .NAME-*.tmp beside it.
+// WriteFile atomically replaces the file at path. When it returns nil, the new content is durable.
+// The file is never readable by other users. An interrupted process leaves a file .NAME-*.tmp in
+// the same directory.
 func Write(path string, content []byte) error {
 	dir, name := filepath.Dir(path), filepath.Base(path)
 	f, err := os.CreateTemp(dir, "."+name+"-*.tmp") // of mode 0600
@@ -33,7 +33,7 @@ func Write(path string, content []byte) error {
 		return err
 	}
 	defer d.Close()
-	if err := d.Sync(); !errors.Is(err, syscall.EINVAL) { // which some file systems of a network say of folders
+	if err := d.Sync(); !errors.Is(err, syscall.EINVAL) { // some network file systems cannot sync a directory
 		return err
 	}
 	return nil
