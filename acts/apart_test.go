@@ -34,7 +34,7 @@ func TestUsersApart(t *testing.T) {
 	toUsers := toward(t, users.url)
 	var asked, foreign atomic.Int64
 	inside := serving(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == usersSessions { // which are where the users are
+		if r.URL.Path == usersSessionsPath { // which are where the users are
 			toUsers.ServeHTTP(w, r)
 			return
 		}

@@ -48,7 +48,7 @@ func (x *seen) over(s *Service) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		found, ok := s.mux.match(r)
 		out := &copied{ResponseWriter: w}
-		note := &statusWriter{ResponseWriter: out, status: http.StatusOK, patience: slowReader}
+		note := &statusWriter{ResponseWriter: out, status: http.StatusOK, writeTimeout: slowClientTimeout}
 		s.ServeHTTP(note, r)
 		if !ok || note.status == http.StatusMethodNotAllowed || r.Method == http.MethodOptions || r.Method == http.MethodHead {
 			return // said once for all of them

@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// cache keeps the bytes that were used last, up to a number of bytes, those that keeping
+// lruCache keeps the bytes that were used last, up to a number of bytes, those that keeping
 // an entry takes included. What it hands out must not be changed.
-type cache struct {
+type lruCache struct {
 	mu    sync.Mutex
 	size  int
 	limit int
@@ -15,23 +15,23 @@ type cache struct {
 	items map[string]*list.Element
 }
 
-type entry struct {
+type cacheEntry struct {
 	key  string
 	body []byte
 	err  error // why there is no body, and will be none
 }
 
-// entryCost is what an entry takes beside its key and its body, in bytes: the map's, the
+// cacheEntryOverhead is what an entry takes beside its key and its body, in bytes: the map's, the
 // list's and its own.
-const entryCost = 256
+const cacheEntryOverhead = 256
 
-func (e *entry) cost() int { return entryCost + len(e.key) + len(e.body) }
+func (e *cacheEntry) cost() int { return cacheEntryOverhead + len(e.key) + len(e.body) }
 
-func newCache(limit int) *cache {
-	return &cache{limit: limit, order: list.New(), items: map[string]*list.Element{}}
+func newLRUCache(limit int) *lruCache {
+	return &lruCache{limit: limit, order: list.New(), items: map[string]*list.Element{}}
 }
 
-func (c *cache) get(key string) (*entry, bool) {
+func (c *lruCache) get(key string) (*cacheEntry, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e, ok := c.items[key]
@@ -39,19 +39,19 @@ func (c *cache) get(key string) (*entry, bool) {
 		return nil, false
 	}
 	c.order.MoveToFront(e)
-	return e.Value.(*entry), true
+	return e.Value.(*cacheEntry), true
 }
 
-func (c *cache) put(key string, body []byte, err error) {
+func (c *lruCache) put(key string, body []byte, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := &entry{key, body, err}
+	e := &cacheEntry{key, body, err}
 	if _, ok := c.items[key]; ok || e.cost() > c.limit {
 		return
 	}
 	c.items[key] = c.order.PushFront(e)
 	for c.size += e.cost(); c.size > c.limit; {
-		last := c.order.Remove(c.order.Back()).(*entry)
+		last := c.order.Remove(c.order.Back()).(*cacheEntry)
 		delete(c.items, last.key)
 		c.size -= last.cost()
 	}

@@ -14,12 +14,12 @@ import (
 const (
 	// flushInterval is how long a request may be counted here only.
 	flushInterval = 50 * time.Millisecond
-	// heardEvery is how often a process says that it is there where it counts nothing.
-	heardEvery = time.Hour
-	// deadAfter is how long a process that has a row, and can write it, is never silent
+	// heartbeatInterval is how often a process says that it is there where it counts nothing.
+	heartbeatInterval = time.Hour
+	// counterExpiry is how long a process that has a row, and can write it, is never silent
 	// for: one silent for longer is taken for gone. Where it was merely cut off, what it
 	// had counted until then counts twice when it is back.
-	deadAfter = 24 * time.Hour
+	counterExpiry = 24 * time.Hour
 	// closeTimeout bounds the last word of a process.
 	closeTimeout = time.Second
 )
@@ -33,18 +33,18 @@ type postgresCounter struct {
 	process string
 	n       atomic.Uint64
 
-	flushing sync.Mutex
-	flushed  uint64
-	heard    time.Time
-	stop     context.CancelFunc
-	ended    chan struct{}
+	flushing  sync.Mutex
+	flushed   uint64
+	lastWrite time.Time
+	stop      context.CancelFunc
+	done      chan struct{}
 }
 
 func openPostgresCounter(ctx context.Context, s *postgresStore) (*postgresCounter, error) {
 	b := make([]byte, 8)
 	rand.Read(b) // never fails (crypto/rand)
-	c := &postgresCounter{s: s, process: hex.EncodeToString(b), ended: make(chan struct{})}
-	if err := c.fold(ctx, "", time.Now().Add(-deadAfter)); err != nil {
+	c := &postgresCounter{s: s, process: hex.EncodeToString(b), done: make(chan struct{})}
+	if err := c.mergeRows(ctx, "", time.Now().Add(-counterExpiry)); err != nil {
 		return nil, fmt.Errorf("put together what others have counted: %w", err)
 	}
 	ctx, c.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -53,7 +53,7 @@ func openPostgresCounter(ctx context.Context, s *postgresStore) (*postgresCounte
 }
 
 func (c *postgresCounter) run(ctx context.Context) {
-	defer close(c.ended)
+	defer close(c.done)
 	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for {
@@ -70,22 +70,22 @@ func (c *postgresCounter) flush(ctx context.Context) error {
 	c.flushing.Lock()
 	defer c.flushing.Unlock()
 	n, now := c.n.Load(), time.Now()
-	if n == c.flushed && (n == 0 || now.Sub(c.heard) < heardEvery) {
+	if n == c.flushed && (n == 0 || now.Sub(c.lastWrite) < heartbeatInterval) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	_, err := c.s.db.ExecContext(ctx, "INSERT INTO counts VALUES ($1, $2, $3) ON CONFLICT (process) DO UPDATE SET n = excluded.n, at = excluded.at", c.process, int64(n), now.Unix())
 	if err == nil {
-		c.flushed, c.heard = n, now
+		c.flushed, c.lastWrite = n, now
 	}
 	return err
 }
 
-// alone runs a statement while no other one changes a row: what it reads is what it
+// execExclusive runs a statement while no other one changes a row: what it reads is what it
 // writes over.
-func (c *postgresCounter) alone(ctx context.Context, statement string, args ...any) error {
-	return c.s.write(ctx, func(tx *sql.Tx) error {
+func (c *postgresCounter) execExclusive(ctx context.Context, statement string, args ...any) error {
+	return c.s.writeTx(ctx, func(tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, "LOCK TABLE counts IN EXCLUSIVE MODE"); err != nil {
 			return err
 		}
@@ -94,18 +94,18 @@ func (c *postgresCounter) alone(ctx context.Context, statement string, args ...a
 	})
 }
 
-// fold adds the rows of a process and of those not heard of since to the one of all
+// mergeRows adds the rows of a process and of those not heard of since to the one of all
 // that are gone.
-func (c *postgresCounter) fold(ctx context.Context, process string, since time.Time) error {
-	return c.alone(ctx, `WITH gone AS (DELETE FROM counts WHERE process <> 'gone' AND (process = $1 OR at < $2) RETURNING n)
+func (c *postgresCounter) mergeRows(ctx context.Context, process string, since time.Time) error {
+	return c.execExclusive(ctx, `WITH gone AS (DELETE FROM counts WHERE process <> 'gone' AND (process = $1 OR at < $2) RETURNING n)
 		INSERT INTO counts SELECT 'gone', CAST(coalesce(sum(n), 0) AS BIGINT), 0 FROM gone ON CONFLICT (process) DO UPDATE SET n = counts.n + excluded.n`,
 		process, since.Unix())
 }
 
 func (c *postgresCounter) add() { c.n.Add(1) }
 
-// settle waits until every process that runs has told what it had counted.
-func (c *postgresCounter) settle(ctx context.Context) error {
+// waitForFlushes waits until every process that runs has told what it had counted.
+func (c *postgresCounter) waitForFlushes(ctx context.Context) error {
 	if err := c.flush(ctx); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (c *postgresCounter) settle(ctx context.Context) error {
 }
 
 func (c *postgresCounter) read(ctx context.Context) (uint64, error) {
-	if err := c.settle(ctx); err != nil {
+	if err := c.waitForFlushes(ctx); err != nil {
 		return 0, err
 	}
 	var n int64
@@ -131,21 +131,21 @@ func (c *postgresCounter) read(ctx context.Context) (uint64, error) {
 // reset takes back what has been counted, in the row of those that are gone: the others go
 // on with their numbers, also when the server has crashed in between.
 func (c *postgresCounter) reset(ctx context.Context) error {
-	if err := c.settle(ctx); err != nil {
+	if err := c.waitForFlushes(ctx); err != nil {
 		return err
 	}
-	return c.alone(ctx, `INSERT INTO counts SELECT 'gone', -CAST(coalesce(sum(n), 0) AS BIGINT), 0 FROM counts WHERE process <> 'gone'
+	return c.execExclusive(ctx, `INSERT INTO counts SELECT 'gone', -CAST(coalesce(sum(n), 0) AS BIGINT), 0 FROM counts WHERE process <> 'gone'
 		ON CONFLICT (process) DO UPDATE SET n = excluded.n`)
 }
 
 // Close leaves no row of its own.
 func (c *postgresCounter) Close() error {
 	c.stop()
-	<-c.ended
+	<-c.done
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	if err := c.flush(ctx); err != nil || c.flushed == 0 {
 		return err
 	}
-	return c.fold(ctx, c.process, time.Time{})
+	return c.mergeRows(ctx, c.process, time.Time{})
 }

@@ -7,13 +7,13 @@ import (
 	"image/color"
 )
 
-// segments visits the headers of a JPEG before its first scan, as Go's decoder finds
+// visitJPEGSegments visits the headers of a JPEG before its first scan, as Go's decoder finds
 // them: it passes over what is between them.
-func segments(whole []byte, visit func(marker byte, body []byte)) {
-	if !bytes.HasPrefix(whole, []byte{0xff, 0xd8}) {
+func visitJPEGSegments(data []byte, visit func(marker byte, body []byte)) {
+	if !bytes.HasPrefix(data, []byte{0xff, 0xd8}) {
 		return
 	}
-	for b := whole[2:]; ; {
+	for b := data[2:]; ; {
 		i := bytes.IndexByte(b, 0xff)
 		if i < 0 || len(b) < i+2 {
 			return
@@ -38,59 +38,59 @@ func segments(whole []byte, visit func(marker byte, body []byte)) {
 	}
 }
 
-// orientation is how a camera was held, 1 to 8 (EXIF 2.3, tag 0x0112); 1 is upright,
+// readOrientation is how a camera was held, 1 to 8 (EXIF 2.3, tag 0x0112); 1 is upright,
 // and what is said of a photo that says nothing.
-func orientation(whole []byte) (o int) {
+func readOrientation(data []byte) (o int) {
 	o = 1
-	said := func(tiff []byte) {
-		if x := heldAs(tiff); x != 0 {
+	parse := func(tiff []byte) {
+		if x := tiffOrientation(tiff); x != 0 {
 			o = x
 		}
 	}
-	segments(whole, func(marker byte, body []byte) {
+	visitJPEGSegments(data, func(marker byte, body []byte) {
 		if tiff, ok := bytes.CutPrefix(body, []byte("Exif\x00\x00")); ok && marker == 0xe1 {
-			said(tiff)
+			parse(tiff)
 		}
 	})
-	chunksOf(whole, func(kind string, data []byte) {
+	visitChunks(data, func(kind string, data []byte) {
 		switch kind {
 		case "eXIf":
-			said(data)
+			parse(data)
 		case "EXIF":
-			said(bytes.TrimPrefix(data, []byte("Exif\x00\x00")))
+			parse(bytes.TrimPrefix(data, []byte("Exif\x00\x00")))
 		}
 	})
 	return o
 }
 
-// chunksOf visits those of a PNG (PNG, 5.3) or a WebP (RFC 9649), as far as they are whole.
-func chunksOf(whole []byte, visit func(kind string, data []byte)) {
-	const png, webp, head = "\x89PNG\r\n\x1a\n", 12, 8
-	if b, ok := bytes.CutPrefix(whole, []byte(png)); ok {
+// visitChunks visits those of a PNG (PNG, 5.3) or a WebP (RFC 9649), as far as they are whole.
+func visitChunks(data []byte, visit func(kind string, data []byte)) {
+	const png, webp, headerSize = "\x89PNG\r\n\x1a\n", 12, 8
+	if b, ok := bytes.CutPrefix(data, []byte(png)); ok {
 		const sum = 4
-		for len(b) >= head {
+		for len(b) >= headerSize {
 			n := uint64(binary.BigEndian.Uint32(b))
-			if n+head+sum > uint64(len(b)) {
+			if n+headerSize+sum > uint64(len(b)) {
 				return
 			}
-			visit(string(b[4:head]), b[head:head+n])
-			b = b[head+n+sum:]
+			visit(string(b[4:headerSize]), b[headerSize:headerSize+n])
+			b = b[headerSize+n+sum:]
 		}
 	}
-	if len(whole) > webp && string(whole[head:webp]) == "WEBP" {
-		for b := whole[webp:]; len(b) >= head; {
+	if len(data) > webp && string(data[headerSize:webp]) == "WEBP" {
+		for b := data[webp:]; len(b) >= headerSize; {
 			n := uint64(binary.LittleEndian.Uint32(b[4:]))
-			if n+head > uint64(len(b)) {
+			if n+headerSize > uint64(len(b)) {
 				return
 			}
-			visit(string(b[:4]), b[head:head+n])
-			b = b[min(head+n+n%2, uint64(len(b))):]
+			visit(string(b[:4]), b[headerSize:headerSize+n])
+			b = b[min(headerSize+n+n%2, uint64(len(b))):]
 		}
 	}
 }
 
-// heldAs is the orientation that TIFF has; 0 for none.
-func heldAs(tiff []byte) (o int) {
+// tiffOrientation is the orientation that TIFF has; 0 for none.
+func tiffOrientation(tiff []byte) (o int) {
 	if len(tiff) < 8 {
 		return 0
 	}
@@ -116,34 +116,34 @@ func heldAs(tiff []byte) (o int) {
 	return o
 }
 
-// upright turns a picture as its camera was held. It reads through to the one below:
+// applyOrientation turns a picture as its camera was held. It reads through to the one below:
 // no second copy of a large one.
-func upright(m image.Image, o int) image.Image {
+func applyOrientation(m image.Image, o int) image.Image {
 	if o < 2 || o > 8 {
 		return m
 	}
-	return turned{m, o}
+	return orientedImage{m, o}
 }
 
-type turned struct {
+type orientedImage struct {
 	image.Image
-	o int
+	orientation int
 }
 
-func (t turned) Bounds() image.Rectangle { return uprightSize(t.Image.Bounds(), t.o) }
+func (t orientedImage) Bounds() image.Rectangle { return orientedBounds(t.Image.Bounds(), t.orientation) }
 
-// uprightSize is what a picture's bounds become when it is turned as its camera was held.
-func uprightSize(b image.Rectangle, o int) image.Rectangle {
+// orientedBounds is what a picture's bounds become when it is turned as its camera was held.
+func orientedBounds(b image.Rectangle, o int) image.Rectangle {
 	if o >= 5 { // on its side
 		return image.Rect(0, 0, b.Dy(), b.Dx())
 	}
 	return image.Rect(0, 0, b.Dx(), b.Dy())
 }
 
-func (t turned) At(x, y int) color.Color {
+func (t orientedImage) At(x, y int) color.Color {
 	b := t.Image.Bounds()
 	w, h := b.Dx()-1, b.Dy()-1
-	switch t.o {
+	switch t.orientation {
 	case 2:
 		x = w - x
 	case 3:

@@ -57,13 +57,13 @@ func TestPanic(t *testing.T) {
 func TestGraceEnds(t *testing.T) {
 	s := opened(t, Config{Data: t.TempDir()})
 	var log bytes.Buffer
-	s.log, s.grace = slog.New(slog.NewJSONHandler(&log, nil)), 50*time.Millisecond
+	s.log, s.shutdownGrace = slog.New(slog.NewJSONHandler(&log, nil)), 50*time.Millisecond
 	arrived, left := make(chan struct{}), make(chan struct{})
 	s.mux.handle("GET", "/api/v1/waits", func(_ http.ResponseWriter, r *http.Request) {
 		close(arrived)
 		<-r.Context().Done()
-		for deadline := time.Now().Add(cutTimeout / 2); s.inside.TryAcquire(1) && time.Now().Before(deadline); { // until it is waited for
-			s.inside.Release(1)
+		for deadline := time.Now().Add(abortTimeout / 2); s.inFlight.TryAcquire(1) && time.Now().Before(deadline); { // until it is waited for
+			s.inFlight.Release(1)
 		}
 		close(left)
 	})
@@ -98,11 +98,11 @@ func TestGraceEnds(t *testing.T) {
 
 // TestCacheIsBounded by all that it holds, not by bodies alone.
 func TestCacheIsBounded(t *testing.T) {
-	c := newCache(1 << 20)
+	c := newLRUCache(1 << 20)
 	for i := range 100_000 {
 		c.put(fmt.Sprintf("photo without a byte %d", i), nil, nil)
 	}
-	if n := c.order.Len(); n > 1<<20/entryCost || n != len(c.items) || c.size > c.limit {
+	if n := c.order.Len(); n > 1<<20/cacheEntryOverhead || n != len(c.items) || c.size > c.limit {
 		t.Errorf("%d entries, %d keys, %d bytes of %d", n, len(c.items), c.size, c.limit)
 	}
 	if _, ok := c.get("photo without a byte 99999"); !ok {

@@ -22,8 +22,8 @@ func TestDataAsItIsSaved(t *testing.T) {
 			t.Errorf("%s %.40q: %d %s; want %d", x.path, x.body, status, answer, x.status)
 		}
 	}
-	for body, limit := range map[int64]int64{bodyOf(1 << 20): 1, bodyOf(10 << 20): 10, bodyOf(mostPhoto << 20): mostPhoto} {
-		if err := tooLarge(body); photoOf(body) != limit<<20 || !strings.Contains(err.Error(), " MiB") {
+	for body, limit := range map[int64]int64{maxBodyForPhoto(1 << 20): 1, maxBodyForPhoto(10 << 20): 10, maxBodyForPhoto(maxPhotoLimit << 20): maxPhotoLimit} {
+		if err := bodyTooLarge(body); maxPhotoForBody(body) != limit<<20 || !strings.Contains(err.Error(), " MiB") {
 			t.Errorf("%d: %v", body, err)
 		}
 	}

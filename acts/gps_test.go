@@ -14,7 +14,7 @@ import (
 func storeAsReleased(t *testing.T, s *Service, id int, file []byte) {
 	t.Helper()
 	a := oneAct(int64(id), "green", 1)
-	a.Photo = photo{Key: newKey(), Type: imageType(file), Size: int64(len(file))}
+	a.Photo = photo{Key: newPhotoKey(), Type: imageType(file), Size: int64(len(file))}
 	if err := s.photos.put(t.Context(), a.Photo.Key, a.Photo.Type, file); err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestNoRouteServesAGPSPosition(t *testing.T) {
 	jpeg := held(t, 40, 30, 1)[38:]
 	files := []file{
 		{"PDF", withheld, []byte("%PDF-1.7\n" + xmp)},
-		{"large PDF", withheld, []byte("%PDF-1.7\n" + strings.Repeat(" ", cachedPage) + xmp)},
+		{"large PDF", withheld, []byte("%PDF-1.7\n" + strings.Repeat(" ", maxCachedPageSize) + xmp)},
 		{"JPEG without an end", withheld, []byte("\xff\xd8" + string(jpeg[:len(jpeg)-2]) + xmp)},
 		{"gzip with a position", withheld, gzipped(strings.Repeat(xmp, 9))},
 		{"gzip", unchanged, gzipped("hello")},

@@ -13,57 +13,57 @@ import (
 
 // What a folder must have at least: with less an upload could not be stored.
 const (
-	leastRoom  = 6 << 20 // bytes, beside the largest photo
-	leastFiles = 64      // that can be made; each photo, body on its way and log of SQLite is one
+	minFreeBytes  = 6 << 20 // bytes, beside the largest photo
+	minFreeInodes = 64      // that can be made; each photo, body on its way and log of SQLite is one
 )
 
 const (
-	// databasePause is how long PostgreSQL may give no answer before the health check fails. RDS
+	// maxDatabasePause is how long PostgreSQL may give no answer before the health check fails. RDS
 	// suspends I/O for seconds at its daily backup, and all containers notice that at once.
-	databasePause = 30 * time.Second
+	maxDatabasePause = 30 * time.Second
 	// postgresPingTimeout is far longer than a health request waits, because a ping that times
 	// out loses its connection, and a paused server would collect a new one with each check.
 	postgresPingTimeout = 5 * time.Second
 )
 
-// errSilent: a check has had no answer in time.
-var errSilent = fmt.Errorf("no answer from the database or a disk within %s", healthTimeout)
+// errNoResponse: a check has had no answer in time.
+var errNoResponse = fmt.Errorf("no answer from the database or a disk within %s", healthTimeout)
 
-// health answers within healthTimeout, whatever hangs. A disk that hangs does so in the
+// handleHealth answers within healthTimeout, whatever hangs. A disk that hangs does so in the
 // kernel, where nothing ends it: all who ask meanwhile wait for the one check.
-func (s *Service) health(w http.ResponseWriter, r *http.Request) {
+func (s *Service) handleHealth(w http.ResponseWriter, r *http.Request) {
 	timeout := time.NewTimer(healthTimeout)
 	defer timeout.Stop()
-	outcome := s.checking.DoChan("", func() (any, error) { return nil, s.check() })
+	outcome := s.healthChecks.DoChan("", func() (any, error) { return nil, s.checkHealth() })
 	var err error
 	select {
 	case x := <-outcome:
 		err = x.Err
 	case <-timeout.C:
-		err = errSilent
+		err = errNoResponse
 	case <-r.Context().Done():
 		return // nobody waits for it
 	}
-	if err = s.silence.bear(err, time.Now()); err != nil {
+	if err = s.stall.tolerate(err, time.Now()); err != nil {
 		s.log.Error("not healthy", "reason", err)
-		fail(w, http.StatusInternalServerError, "this container can not use its database, or has no room for photos; ask another one, and see its log for the reason")
+		writeError(w, http.StatusInternalServerError, "this container can not use its database, or has no room for photos; ask another one, and see its log for the reason")
 	}
 }
 
-// silence tells a disk that has much to do from one that hangs: the containers beside this
+// stallTracker tells a disk that has much to do from one that hangs: the containers beside this
 // one have the same disk, and to replace them all would be worse than to wait.
-type silence struct {
+type stallTracker struct {
 	limit time.Duration // how long it is borne
 
 	mu    sync.Mutex
 	since time.Time // of the first check without an answer after the last one that had one
 }
 
-// bear is what a check has said, or nil while silence may mean a busy disk.
-func (q *silence) bear(err error, now time.Time) error {
+// tolerate is what a check has said, or nil while silence may mean a busy disk.
+func (q *stallTracker) tolerate(err error, now time.Time) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !errors.Is(err, errSilent) {
+	if !errors.Is(err, errNoResponse) {
 		q.since = time.Time{}
 		return err
 	}
@@ -76,37 +76,37 @@ func (q *silence) bear(err error, now time.Time) error {
 	return err
 }
 
-// check whether this process can read and write what it works on.
-func (s *Service) check() error {
+// checkHealth whether this process can read and write what it works on.
+func (s *Service) checkHealth() error {
 	timeout := healthTimeout
 	if _, ok := s.store.(*postgresStore); ok {
 		timeout = postgresPingTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	for _, folder := range s.folders {
-		if err := s.room(folder, s.maxPhoto); err != nil {
+	for _, dir := range s.dataDirs {
+		if err := s.checkFreeSpace(dir, s.maxPhoto); err != nil {
 			return err
 		}
 	}
 	err := s.store.ping(ctx)
 	if err != nil && (ctx.Err() != nil || outOfConnections(err)) {
-		err = fmt.Errorf("%w: %w", errSilent, err)
+		err = fmt.Errorf("%w: %w", errNoResponse, err)
 	}
 	return err
 }
 
-// room is nil where a photo of so many bytes would go into a folder.
-func room(folder string, photo int64) error {
+// checkFreeSpace is nil where a photo of so many bytes would go into a folder.
+func checkFreeSpace(dir string, photoSize int64) error {
 	var x unix.Statfs_t
-	if err := unix.Statfs(folder, &x); err != nil {
-		return fmt.Errorf("look at %s: %w", folder, err)
+	if err := unix.Statfs(dir, &x); err != nil {
+		return fmt.Errorf("look at %s: %w", dir, err)
 	}
-	if free, least := x.Bavail*uint64(x.Bsize), uint64(photo)+leastRoom; free < least {
-		return fmt.Errorf("%s has only %d bytes left; at least %d are needed", folder, free, least)
+	if free, required := x.Bavail*uint64(x.Bsize), uint64(photoSize)+minFreeBytes; free < required {
+		return fmt.Errorf("%s has only %d bytes left; at least %d are needed", dir, free, required)
 	}
-	if x.Files > 0 && x.Ffree < leastFiles { // a file system that makes inodes as it needs them says 0
-		return fmt.Errorf("%s has room for %d more files only, whatever their size (df -i); at least %d are needed", folder, x.Ffree, leastFiles)
+	if x.Files > 0 && x.Ffree < minFreeInodes { // a file system that makes inodes as it needs them says 0
+		return fmt.Errorf("%s has room for %d more files only, whatever their size (df -i); at least %d are needed", dir, x.Ffree, minFreeInodes)
 	}
 	return nil
 }

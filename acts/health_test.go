@@ -76,7 +76,7 @@ func TestNoMoreFiles(t *testing.T) {
 	if status, took := healthOf(t, url); status != 500 || took > time.Second {
 		t.Errorf("no more files: %d after %s", status, took)
 	}
-	for _, path := range made[:2*leastFiles] {
+	for _, path := range made[:2*minFreeInodes] {
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
@@ -186,16 +186,16 @@ func TestHangingDisk(t *testing.T) {
 	url := serving(t, s).URL
 	hangs := make(chan struct{})
 	var asked atomic.Int64
-	s.room = func(string, int64) error {
+	s.checkFreeSpace = func(string, int64) error {
 		asked.Add(1)
 		<-hangs
 		return nil
 	}
 	for _, want := range []int{200, 200, 500, 500} {
 		if want == 500 {
-			s.silence.mu.Lock()
-			s.silence.since = s.silence.since.Add(-stuckAfter) // as if it had begun so long ago
-			s.silence.mu.Unlock()
+			s.stall.mu.Lock()
+			s.stall.since = s.stall.since.Add(-stuckAfter) // as if it had begun so long ago
+			s.stall.mu.Unlock()
 		}
 		if status, took := healthOf(t, url); status != want || took > 5*time.Second {
 			t.Errorf("hanging: %d after %s, want %d", status, took, want)
@@ -216,11 +216,11 @@ func TestHangingDisk(t *testing.T) {
 
 // TestFullFolderOfPhotos is a fault wherever the database is.
 func TestFullFolderOfPhotos(t *testing.T) {
-	folder := t.TempDir()
-	s := opened(t, Config{Data: t.TempDir(), Photos: "file://" + folder})
+	dir := t.TempDir()
+	s := opened(t, Config{Data: t.TempDir(), Photos: "file://" + dir})
 	url := serving(t, s).URL
-	s.room = func(at string, _ int64) error {
-		if strings.HasPrefix(at, folder) {
+	s.checkFreeSpace = func(at string, _ int64) error {
+		if strings.HasPrefix(at, dir) {
 			return errors.New("full")
 		}
 		return nil
@@ -228,7 +228,7 @@ func TestFullFolderOfPhotos(t *testing.T) {
 	if status, _ := healthOf(t, url); status != 500 {
 		t.Errorf("no room for photos: %d", status)
 	}
-	s.room = room
+	s.checkFreeSpace = checkFreeSpace
 	if status, _ := healthOf(t, url); status != 200 {
 		t.Errorf("room again: %d", status)
 	}

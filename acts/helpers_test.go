@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 func opened(t testing.TB, c Config) *Service {
 	t.Helper()
 	c.Logger, c.Serve, c.MaxPhoto = slog.New(slog.DiscardHandler), cmp.Or(c.Serve, ServeAll), cmp.Or(c.MaxPhoto, DefaultMaxPhoto)
-	s, err := open(t.Context(), c)
+	s, err := openService(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}

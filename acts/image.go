@@ -30,113 +30,113 @@ func imageType(b []byte) string {
 func checkImage(photo []byte, kind string, strict bool) error {
 	if kind == "" {
 		if strict {
-			return wrong("imgB64: %s", noImage(photo))
+			return badRequest("imgB64: %s", describeNonImage(photo))
 		}
 		return nil
 	}
 	c, _, err := image.DecodeConfig(bytes.NewReader(photo))
 	switch {
 	case err == nil && int64(c.Width)*int64(c.Height) > maxPixels:
-		return wrong("imgB64: the photo has %d by %d pixels, more than %d; choose a smaller one", c.Width, c.Height, maxPixels)
+		return badRequest("imgB64: the photo has %d by %d pixels, more than %d; choose a smaller one", c.Width, c.Height, maxPixels)
 	case strict && errors.As(err, new(jpeg.UnsupportedError)):
-		return wrong("imgB64: this kind of JPEG, such as 12-bit or arithmetic coding, is not supported; save it as a standard JPEG")
+		return badRequest("imgB64: this kind of JPEG, such as 12-bit or arithmetic coding, is not supported; save it as a standard JPEG")
 	case strict && (err != nil || c.Width < 1 || c.Height < 1):
-		return wrong("imgB64: the file is damaged: it starts like an %s, but its header cannot be read; choose the photo again, or a different one", kind)
+		return badRequest("imgB64: the file is damaged: it starts like an %s, but its header cannot be read; choose the photo again, or a different one", kind)
 	}
 	return nil
 }
 
-// noImage says what a file is that is none of the images which every browser shows.
-func noImage(b []byte) string {
-	const next = "give a JPEG, PNG, GIF or WebP"
+// describeNonImage says what a file is that is none of the images which every browser shows.
+func describeNonImage(b []byte) string {
+	const advice = "give a JPEG, PNG, GIF or WebP"
 	brand := ""
 	if len(b) >= 12 && string(b[4:8]) == "ftyp" { // ISO/IEC 14496-12, 4.3
 		brand = string(b[8:12])
 	}
-	is := func(beginnings ...string) bool {
+	hasPrefix := func(beginnings ...string) bool {
 		return slices.ContainsFunc(beginnings, func(x string) bool { return bytes.HasPrefix(b, []byte(x)) })
 	}
 	switch {
 	case len(b) == 0:
-		return "is empty; " + next
+		return "is empty; " + advice
 	case slices.Contains([]string{"heic", "heix", "heim", "heis", "hevc", "hevx", "mif1", "msf1"}, brand):
 		return "is a HEIC photo, which most browsers do not show; on the iPhone choose Settings > Camera > Formats > Most Compatible and take it again, or share it from there as a JPEG"
 	case brand == "avif", brand == "avis":
 		return "is an AVIF; save it as a JPEG"
 	case brand != "":
-		return "is a film; " + next
-	case is("%PDF-"):
+		return "is a film; " + advice
+	case hasPrefix("%PDF-"):
 		return "is a PDF; save the picture in it as a JPEG"
-	case is("II*\x00", "MM\x00*"):
+	case hasPrefix("II*\x00", "MM\x00*"):
 		return "is a TIFF or a raw photo, which browsers do not show; save it as a JPEG"
 	}
-	return "is no image; " + next
+	return "is no image; " + advice
 }
 
-// image answers with the photo of an act or, with ?w=, with a smaller one.
-func (s *Service) image(w http.ResponseWriter, r *http.Request) {
+// serveImage answers with the photo of an act or, with ?w=, with a smaller one.
+func (s *Service) serveImage(w http.ResponseWriter, r *http.Request) {
 	id, ok := pathID(w, r)
 	if !ok {
 		return
 	}
-	width, err := widthAsked(r)
+	width, err := requestedWidth(r)
 	if err != nil {
-		s.refused(w, r, err)
+		s.handleError(w, r, err)
 		return
 	}
 	p, err := s.store.photo(r.Context(), id)
 	if err == nil {
-		p, err = s.cleaned(r.Context(), id, p)
+		p, err = s.sanitizedPhoto(r.Context(), id, p)
 	}
-	tag, small := p.tag(), width > 0 && p.Type != ""
+	tag, small := p.etag(), width > 0 && p.Type != ""
 	if small {
 		tag += "-" + strconv.Itoa(width)
 	}
 	switch {
 	case err != nil:
-	case unchanged(w, r, tag):
+	case writeNotModified(w, r, tag):
 		return
 	case small:
-		err = s.thumbnail(w, r, p, width, tag)
+		err = s.serveThumbnail(w, r, p, width, tag)
 	default:
-		err = s.original(w, r, p, tag)
+		err = s.serveOriginal(w, r, p, tag)
 	}
-	var no noThumbnail
+	var reqErr thumbnailError
 	switch {
-	case errors.Is(err, errUnknown):
-		fail(w, http.StatusNotFound, "actId: there is no %d", id)
-	case errors.As(err, new(withheld)):
-		fail(w, http.StatusForbidden, "actId %d: %v", id, err)
-	case errors.As(err, &no):
-		fail(w, http.StatusUnprocessableEntity, "w: the photo of %d %v; ask for it without w", id, no)
+	case errors.Is(err, errNotFound):
+		writeError(w, http.StatusNotFound, "actId: there is no %d", id)
+	case errors.As(err, new(withheldError)):
+		writeError(w, http.StatusForbidden, "actId %d: %v", id, err)
+	case errors.As(err, &reqErr):
+		writeError(w, http.StatusUnprocessableEntity, "w: the photo of %d %v; ask for it without w", id, reqErr)
 	case err != nil:
-		s.refused(w, r, err)
+		s.handleError(w, r, err)
 	}
 }
 
-// widthAsked is what ?w= comes to; 0 without it.
-func widthAsked(r *http.Request) (int, error) {
-	q, err := query(r)
+// requestedWidth is what ?w= comes to; 0 without it.
+func requestedWidth(r *http.Request) (int, error) {
+	q, err := parseQuery(r)
 	text := q.Get("w")
 	if err != nil || text == "" {
 		return 0, err
 	}
 	width, err := strconv.Atoi(text)
 	if err != nil || width < minWidth || width > maxWidth {
-		return 0, wrong("w: %.40q is not a width from %d to %d; give one, or leave it out", text, minWidth, maxWidth)
+		return 0, badRequest("w: %.40q is not a width from %d to %d; give one, or leave it out", text, minWidth, maxWidth)
 	}
-	return nextWidth(width), nil
+	return roundUpWidth(width), nil
 }
 
-// unchanged answers who has it already (RFC 9110, 13.1.2), before anything is read or
+// writeNotModified answers who has it already (RFC 9110, 13.1.2), before anything is read or
 // made. If-Match comes before that, and is the library's.
-func unchanged(w http.ResponseWriter, r *http.Request, tag string) bool {
+func writeNotModified(w http.ResponseWriter, r *http.Request, tag string) bool {
 	if r.Header.Get("If-Match") != "" {
 		return false
 	}
 	for x := range strings.SplitSeq(r.Header.Get("If-None-Match"), ",") {
 		if strings.TrimPrefix(strings.TrimSpace(x), "W/") == `"`+tag+`"` {
-			validators(w.Header(), tag)
+			setCacheHeaders(w.Header(), tag)
 			w.WriteHeader(http.StatusNotModified)
 			return true
 		}
@@ -144,64 +144,64 @@ func unchanged(w http.ResponseWriter, r *http.Request, tag string) bool {
 	return false
 }
 
-// validators: it is asked for again each time, with its tag. The same number may have
+// setCacheHeaders: it is asked for again each time, with its tag. The same number may have
 // another photo by then, or none.
-func validators(h http.Header, tag string) {
+func setCacheHeaders(h http.Header, tag string) {
 	h.Set("ETag", `"`+tag+`"`)
 	h.Set("Cache-Control", "no-cache")
 }
 
-// imageHeaders say what it is and that it is nothing else.
-func imageHeaders(h http.Header, contentType, tag string) {
+// setImageHeaders say what it is and that it is nothing else.
+func setImageHeaders(h http.Header, contentType, tag string) {
 	if contentType == "" { // neither shown nor run
 		contentType = "application/octet-stream"
 		h.Set("Content-Disposition", "attachment")
 	}
 	h.Set("Content-Type", contentType)
-	validators(h, tag)
+	setCacheHeaders(h, tag)
 }
 
-func (s *Service) original(w http.ResponseWriter, r *http.Request, p photo, tag string) error {
-	whole, reader, err := s.photos.get(r.Context(), p)
+func (s *Service) serveOriginal(w http.ResponseWriter, r *http.Request, p photo, tag string) error {
+	data, reader, err := s.photos.get(r.Context(), p)
 	if err != nil {
 		return err
 	}
-	var content io.ReadSeeker = bytes.NewReader(whole)
+	var content io.ReadSeeker = bytes.NewReader(data)
 	if reader != nil {
 		defer reader.Close()
 		content = reader
 	}
-	imageHeaders(w.Header(), p.Type, tag)
-	s.send(w, r, content)
+	setImageHeaders(w.Header(), p.Type, tag)
+	s.sendPhoto(w, r, content)
 	return nil
 }
 
-func (s *Service) thumbnail(w http.ResponseWriter, r *http.Request, p photo, width int, tag string) error {
-	body, err := s.smaller(r.Context(), p, width)
-	if no := noThumbnail(""); err != nil && (!errors.As(err, &no) || no == errNoImage) {
+func (s *Service) serveThumbnail(w http.ResponseWriter, r *http.Request, p photo, width int, tag string) error {
+	body, err := s.getThumbnail(r.Context(), p, width)
+	if reqErr := thumbnailError(""); err != nil && (!errors.As(err, &reqErr) || reqErr == errUndecodable) {
 		return err
 	}
 	if body == nil {
-		return s.original(w, r, p, tag)
+		return s.serveOriginal(w, r, p, tag)
 	}
 	kind := http.DetectContentType(body)
-	content, done, err := s.readable(body)
+	content, done, err := s.bufferResponse(body)
 	if err != nil {
 		return err
 	}
 	defer done()
-	imageHeaders(w.Header(), kind, tag)
-	s.send(w, r, content)
+	setImageHeaders(w.Header(), kind, tag)
+	s.sendPhoto(w, r, content)
 	return nil
 }
 
-// send serves a photo; where it can not be read to its end the client sees one that is
+// sendPhoto serves a photo; where it can not be read to its end the client sees one that is
 // cut off.
-func (s *Service) send(w http.ResponseWriter, r *http.Request, content io.ReadSeeker) {
-	from := &watched{ReadSeeker: content}
-	answered := serveContent(w, r, from)
-	err := from.failed.Load()
-	if err == nil || answered {
+func (s *Service) sendPhoto(w http.ResponseWriter, r *http.Request, content io.ReadSeeker) {
+	from := &errorTrackingReader{ReadSeeker: content}
+	responded := serveContent(w, r, from)
+	err := from.readErr.Load()
+	if err == nil || responded {
 		return
 	}
 	if r.Context().Err() == nil {
@@ -213,37 +213,37 @@ func (s *Service) send(w http.ResponseWriter, r *http.Request, content io.ReadSe
 // serveContent answers ranges and tags as the headers before it say; it says whether it
 // has answered an error.
 func serveContent(w http.ResponseWriter, r *http.Request, content io.ReadSeeker) (failed bool) {
-	x := &shaped{ResponseWriter: w}
+	x := &jsonErrorWriter{ResponseWriter: w}
 	http.ServeContent(x, r, "", time.Time{}, content)
 	return x.failed
 }
 
-// watched remembers why it could not be read: the library does not say, and reads from
+// errorTrackingReader remembers why it could not be read: the library does not say, and reads from
 // another goroutine where there are several ranges. It never asks for more than there was,
 // so that an end is one that came too early.
-type watched struct {
+type errorTrackingReader struct {
 	io.ReadSeeker
-	failed atomic.Pointer[error]
+	readErr atomic.Pointer[error]
 }
 
-func (x *watched) Read(b []byte) (int, error) {
+func (x *errorTrackingReader) Read(b []byte) (int, error) {
 	n, err := x.ReadSeeker.Read(b)
 	if err == io.EOF && n == 0 {
 		early := fmt.Errorf("it ends too early: %w", io.ErrUnexpectedEOF)
-		x.failed.Store(&early)
+		x.readErr.Store(&early)
 	} else if err != nil && err != io.EOF {
-		x.failed.Store(&err)
+		x.readErr.Store(&err)
 	}
 	return n, err
 }
 
-// shaped gives errors of the library the shape that ours have.
-type shaped struct {
+// jsonErrorWriter gives errors of the library the shape that ours have.
+type jsonErrorWriter struct {
 	http.ResponseWriter
 	failed bool
 }
 
-func (w *shaped) WriteHeader(status int) {
+func (w *jsonErrorWriter) WriteHeader(status int) {
 	if w.failed = status >= 400; !w.failed {
 		w.ResponseWriter.WriteHeader(status)
 		return
@@ -256,10 +256,10 @@ func (w *shaped) WriteHeader(status int) {
 		message = "If-Match: it is another one now; leave the header out to get that"
 	}
 	w.Header().Del("Content-Disposition")
-	fail(w.ResponseWriter, status, "%s", message)
+	writeError(w.ResponseWriter, status, "%s", message)
 }
 
-func (w *shaped) Write(b []byte) (int, error) {
+func (w *jsonErrorWriter) Write(b []byte) (int, error) {
 	if w.failed {
 		return len(b), nil
 	}

@@ -38,11 +38,11 @@ func held(t testing.TB, w, h, o int) []byte {
 // TestThumbnailsStandUpright however the camera was held.
 func TestThumbnailsStandUpright(t *testing.T) {
 	for o, corner := range map[int]string{1: "left top", 2: "right top", 3: "right bottom", 4: "left bottom", 5: "left top", 6: "right top", 7: "right bottom", 8: "left bottom"} {
-		whole := held(t, 80, 60, o)
-		if got := orientation(whole); got != o {
+		data := held(t, 80, 60, o)
+		if got := readOrientation(data); got != o {
 			t.Errorf("orientation %d, want %d", got, o)
 		}
-		body, err := shrink(whole, 32)
+		body, err := makeThumbnail(data, 32)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,16 +78,16 @@ func toPNG(b *bytes.Buffer, m image.Image) error { return png.Encode(b, m) }
 func TestBombsAreNotDecoded(t *testing.T) {
 	apart(t)
 	toGIF := func(b *bytes.Buffer, m image.Image) error { return gif.Encode(b, m, nil) }
-	for name, whole := range map[string][]byte{
+	for name, data := range map[string][]byte{
 		"gif":              blank(t, 12000, 12000, toGIF),
 		"jpeg":             dimensions(held(t, 16, 16, 1), math.MaxUint16, math.MaxUint16, 0xc0),
 		"jpeg progressive": dimensions(held(t, 16, 16, 1), math.MaxUint16, math.MaxUint16/2, 0xc2),
 	} {
-		if _, err := shrink(whole, 32); !errors.Is(err, errTooManyPixels) {
-			t.Errorf("%s of %d bytes: %v", name, len(whole), err)
+		if _, err := makeThumbnail(data, 32); !errors.Is(err, errTooManyPixels) {
+			t.Errorf("%s of %d bytes: %v", name, len(data), err)
 		}
 	}
-	if body, err := shrink(blank(t, 5000, 4000, toPNG), 32); err != nil || len(body) == 0 { // row by row
+	if body, err := makeThumbnail(blank(t, 5000, 4000, toPNG), 32); err != nil || len(body) == 0 { // row by row
 		t.Errorf("png: %d bytes, %v", len(body), err)
 	}
 }
@@ -106,8 +106,8 @@ func TestLargePhotosHaveThumbnails(t *testing.T) {
 		bits   int    // of a block
 	}{"baseline": {0xc0, "\x00\x3f\x00", 2}, "progressive": {0xc2, "\x00\x00\x00", 1}} {
 		frame := string(framed("\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64)+one(0)+one(0x10), x.marker, w, h, "\x01\x11", "\x02\x11", "\x03\x11"))
-		whole := strings.TrimSuffix(frame, "\xff\xda\x00\x02") + "\xff\xda\x00\x0c\x03\x01\x00\x02\x00\x03\x00" + x.last + strings.Repeat("\x00", w*h/64*3*x.bits/8) + "\xff\xd9"
-		body, err := shrink([]byte(whole), 640)
+		data := strings.TrimSuffix(frame, "\xff\xda\x00\x02") + "\xff\xda\x00\x0c\x03\x01\x00\x02\x00\x03\x00" + x.last + strings.Repeat("\x00", w*h/64*3*x.bits/8) + "\xff\xd9"
+		body, err := makeThumbnail([]byte(data), 640)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -126,18 +126,18 @@ func TestScansHaveALimit(t *testing.T) {
 	frame = frame[:strings.LastIndex(frame, "\xff\xda")]
 	scan := "\xff\xda\x00\x08\x01\x01\x00\x00\x00\x00" + strings.Repeat("\x00", side*side/64/8) // a bit for each block: as grey as the one before
 	for n, want := range map[int]error{10: nil, maxScans: nil, maxScans + 1: errTooManyScans, 100_000: errTooManyScans} {
-		if body, err := shrink([]byte(frame+strings.Repeat(scan, n)+"\xff\xd9"), side/2); !errors.Is(err, want) || (body == nil) != (want != nil) {
+		if body, err := makeThumbnail([]byte(frame+strings.Repeat(scan, n)+"\xff\xd9"), side/2); !errors.Is(err, want) || (body == nil) != (want != nil) {
 			t.Errorf("%d scans: %d bytes, %v, want %v", n, len(body), err, want)
 		}
 	}
 }
 
 // dimensions rewrites the size that a JPEG claims, and how it is coded.
-func dimensions(whole []byte, w, h int, marker byte) []byte {
-	at := bytes.Index(whole, []byte{0xff, 0xc0})
-	whole[at+1] = marker
-	whole[at+5], whole[at+6], whole[at+7], whole[at+8] = byte(h>>8), byte(h), byte(w>>8), byte(w)
-	return whole
+func dimensions(data []byte, w, h int, marker byte) []byte {
+	at := bytes.Index(data, []byte{0xff, 0xc0})
+	data[at+1] = marker
+	data[at+5], data[at+6], data[at+7], data[at+8] = byte(h>>8), byte(h), byte(w>>8), byte(w)
+	return data
 }
 
 // FuzzShrink: no photo breaks it, and what comes out is an image.
@@ -147,17 +147,17 @@ func FuzzShrink(f *testing.F) {
 	}
 	f.Add(blank(f, 40, 30, func(b *bytes.Buffer, m image.Image) error { return gif.Encode(b, m, nil) }))
 	f.Add(blank(f, 40, 30, toPNG))
-	f.Fuzz(func(t *testing.T, whole []byte) {
-		orientation(whole)
-		body, err := shrink(whole, 16)
+	f.Fuzz(func(t *testing.T, data []byte) {
+		readOrientation(data)
+		body, err := makeThumbnail(data, 16)
 		if err != nil {
 			return
 		}
 		if body == nil { // it is given as it is
-			body = whole
+			body = data
 		}
 		if _, _, err := image.DecodeConfig(bytes.NewReader(body)); err != nil {
-			t.Errorf("%d bytes became what is no image: %v", len(whole), err)
+			t.Errorf("%d bytes became what is no image: %v", len(data), err)
 		}
 	})
 }

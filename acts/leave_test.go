@@ -35,7 +35,7 @@ func manyLeaveAtOnce(t *testing.T, p store) {
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				leaves, leave := context.WithTimeout(ctx, time.Duration(rand.IntN(2000))*time.Microsecond)
-				p.count(leaves) // what becomes of it nobody hears
+				p.countActs(leaves) // what becomes of it nobody hears
 				leave()
 			}
 		})
@@ -43,7 +43,7 @@ func manyLeaveAtOnce(t *testing.T, p store) {
 	for range 8 {
 		wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				if _, err := p.count(t.Context()); err != nil {
+				if _, err := p.countActs(t.Context()); err != nil {
 					t.Errorf("question %d: %v", n, err)
 					return
 				}

@@ -35,7 +35,7 @@ func (p *process) peak() int {
 // a thousand uploads of 10 MiB are under way in step, twelve of which come whole, and
 // those twelve are listed. The rest stops at 256 KiB: a thousand on disk are 14 GB.
 func TestMemoryIsBounded(t *testing.T) {
-	const connections, whole, before = 1000, 12, 256 << 10
+	const connections, data, before = 1000, 12, 256 << 10
 	p := start(t, program(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", t.TempDir())
 	settled(t, p.url)
 	body := noisyAct(0, maxPhoto)
@@ -56,7 +56,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	t.Logf("a thousand under way: %d MiB", p.peak()>>10)
 	var wg sync.WaitGroup
-	for i, c := range conns[:whole] {
+	for i, c := range conns[:data] {
 		wg.Go(func() { // all have one number: one of them wins
 			io.WriteString(c, body[before:])
 			resp, err := http.ReadResponse(bufio.NewReader(c), nil)
@@ -74,7 +74,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	for _, c := range conns {
 		c.Close()
 	}
-	for id := 1; id < whole; id++ {
+	for id := 1; id < data; id++ {
 		if status, answer, _ := ask(t, p.url, "POST", "/api/v1/acts", noisyAct(id, maxPhoto)); status != 201 {
 			t.Fatalf("%d %s", status, answer)
 		}
@@ -85,7 +85,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < whole*maxPhoto*4/3 {
+	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < data*maxPhoto*4/3 {
 		t.Errorf("listed %d bytes, %v", n, err)
 	}
 	t.Logf("after the list: %d MiB", p.peak()>>10)

@@ -19,8 +19,8 @@ func TestThumbnailsOfNarrowPhotos(t *testing.T) {
 		if err := jpeg.Encode(&b, image.NewGray(image.Rect(0, 0, w, h)), nil); err != nil {
 			t.Fatal(err)
 		}
-		whole := held(t, 8, 8, o) // what is said of how it was held
-		return append(whole[:2+36:2+36], b.Bytes()[2:]...)
+		data := held(t, 8, 8, o) // what is said of how it was held
+		return append(data[:2+36:2+36], b.Bytes()[2:]...)
 	}
 	var part bytes.Buffer // its first picture is a part of it
 	if err := gif.EncodeAll(&part, &gif.GIF{Image: []*image.Paletted{image.NewPaletted(image.Rect(7, 0, 8, 4000), color.Palette{color.Black})},
@@ -45,7 +45,7 @@ func TestThumbnailsOfNarrowPhotos(t *testing.T) {
 		"higher than a JPEG can be":    {blank(t, 20, 100_000, toPNG), 16, "png", image.Pt(16, 80_000), nil},
 		"a part of a GIF":              {part.Bytes(), 640, "", image.Point{}, nil},
 	} {
-		body, err := shrink(x.whole, x.w)
+		body, err := makeThumbnail(x.whole, x.w)
 		if !errors.Is(err, x.err) {
 			t.Errorf("%s: %v, want %v", name, err, x.err)
 		}

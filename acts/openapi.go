@@ -8,7 +8,7 @@ import (
 //go:embed openapi.yaml
 var openAPIDocument []byte
 
-func (s *Service) openAPI(w http.ResponseWriter, _ *http.Request) {
+func (s *Service) serveOpenAPI(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/yaml")
 	w.Write(openAPIDocument)
 }

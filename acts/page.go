@@ -15,17 +15,17 @@ import (
 //go:embed page
 var pageFiles embed.FS
 
-// asset is one file of the page. A browser asks for it again with its tag each time:
+// staticAsset is one file of the page. A browser asks for it again with its tag each time:
 // containers of two versions may answer during a roll-out.
-type asset struct {
+type staticAsset struct {
 	body        []byte
 	contentType string
-	tag         string
+	etag        string
 }
 
-// assets reads the page's files; that they are there the build has seen to.
-func assets() map[string]asset {
-	all := map[string]asset{}
+// loadAssets reads the page's files; that they are there the build has seen to.
+func loadAssets() map[string]staticAsset {
+	all := map[string]staticAsset{}
 	files, err := fs.ReadDir(pageFiles, "page")
 	if err != nil {
 		panic(err) // not embedded: no such program can be built
@@ -41,17 +41,17 @@ func assets() map[string]asset {
 			t = mime.TypeByExtension(path.Ext(f.Name()))
 		}
 		sum := sha256.Sum256(b)
-		all[f.Name()] = asset{b, t, `"` + hex.EncodeToString(sum[:8]) + `"`}
+		all[f.Name()] = staticAsset{b, t, `"` + hex.EncodeToString(sum[:8]) + `"`}
 	}
 	return all
 }
 
-// pageRoutes are what a browser sees.
-func (s *Service) pageRoutes(m *mux) {
-	s.assets = assets()
-	m.handle("GET", "/", func(w http.ResponseWriter, r *http.Request) { s.asset(w, r, "index.html") })
-	m.handle("GET", "/acts/{actId}", s.preview)
-	m.handle("GET", "/assets/{file}", func(w http.ResponseWriter, r *http.Request) { s.asset(w, r, r.PathValue("file")) })
+// addPageRoutes are what a browser sees.
+func (s *Service) addPageRoutes(m *mux) {
+	s.assets = loadAssets()
+	m.handle("GET", "/", func(w http.ResponseWriter, r *http.Request) { s.serveAsset(w, r, "index.html") })
+	m.handle("GET", "/acts/{actId}", s.servePreview)
+	m.handle("GET", "/assets/{file}", func(w http.ResponseWriter, r *http.Request) { s.serveAsset(w, r, r.PathValue("file")) })
 }
 
 // notFound serves a page to a browser, and JSON to programs and below /api/.
@@ -59,7 +59,7 @@ func (s *Service) notFound(w http.ResponseWriter, r *http.Request) {
 	page, hasPage := s.assets["not-found.html"]
 	w.Header().Add("Vary", "Accept")
 	if !hasPage || strings.HasPrefix(r.URL.Path, "/api/") || !strings.Contains(r.Header.Get("Accept"), "text/html") {
-		fail(w, http.StatusNotFound, "no such path: %s", r.URL.Path)
+		writeError(w, http.StatusNotFound, "no such path: %s", r.URL.Path)
 		return
 	}
 	w.Header().Set("Content-Type", page.contentType)
@@ -67,7 +67,7 @@ func (s *Service) notFound(w http.ResponseWriter, r *http.Request) {
 	w.Write(page.body)
 }
 
-func (s *Service) asset(w http.ResponseWriter, r *http.Request, name string) {
+func (s *Service) serveAsset(w http.ResponseWriter, r *http.Request, name string) {
 	a, ok := s.assets[name]
 	if !ok {
 		s.notFound(w, r)
@@ -75,7 +75,7 @@ func (s *Service) asset(w http.ResponseWriter, r *http.Request, name string) {
 	}
 	h := w.Header()
 	h.Set("Content-Type", a.contentType)
-	h.Set("ETag", a.tag)
+	h.Set("ETag", a.etag)
 	h.Set("Cache-Control", "no-cache")
 	serveContent(w, r, bytes.NewReader(a.body))
 }

@@ -108,7 +108,7 @@ func TestPageKeepsADraft(t *testing.T) {
 	value[bool](v, `addEventListener("close", (e) => e.stopPropagation(), true), true`)
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
 	v.until("shared", onPage(1)+" && !document.querySelector('#post').open")
-	if list, err := s.store.newest(t.Context(), "green", 0, 10); err != nil || len(list) != 1 || list[0].Caption != "held the door" {
+	if list, err := s.store.newestActs(t.Context(), "green", 0, 10); err != nil || len(list) != 1 || list[0].Caption != "held the door" {
 		t.Errorf("stored %+v, %v", list, err)
 	}
 	v.do("again", chromedp.Reload())

@@ -87,7 +87,7 @@ func TestPageNeedsNoPointer(t *testing.T) {
 	v.press(kb.Enter, "asked again", "document.querySelector('#confirm').open")
 	v.reach("#confirm-yes")
 	v.press(kb.Enter, "deleted", "!document.querySelector('#photo').open && !document.querySelector('#empty').hidden && "+focused+"('#feed')")
-	if n, err := s.store.count(t.Context()); n != 0 || err != nil {
+	if n, err := s.store.countActs(t.Context()); n != 0 || err != nil {
 		t.Errorf("%d acts are left, %v", n, err)
 	}
 	v.clean()

@@ -63,7 +63,7 @@ func TestPageTakesPhotosByDrop(t *testing.T) {
 	v.drop(file, 500, 500)
 	v.until("the dialog opens with it", previewed)
 	v.sent("let go of on the page")
-	if n, err := s.store.count(t.Context()); n != 2 || err != nil {
+	if n, err := s.store.countActs(t.Context()); n != 2 || err != nil {
 		t.Errorf("%d are stored, %v", n, err)
 	}
 	v.clean()
@@ -90,7 +90,7 @@ func TestPageTakesPhotosByPaste(t *testing.T) {
 	v.until("asked who it is from", "document.querySelector('#account').open")
 	v.isNew("pat")
 	v.until("shared", sharedAs("pasted"))
-	if list, err := s.store.newest(t.Context(), "green", 0, 10); err != nil || len(list) != 1 || list[0].Username != "pat" || list[0].Photo.Type != "image/jpeg" {
+	if list, err := s.store.newestActs(t.Context(), "green", 0, 10); err != nil || len(list) != 1 || list[0].Username != "pat" || list[0].Photo.Type != "image/jpeg" {
 		t.Errorf("stored %+v, %v", list, err)
 	}
 	v.clean()

@@ -32,7 +32,7 @@ func TestPage(t *testing.T) {
 			v.isNew("ann")
 			v.until("it is there with its picture", "!document.querySelector('#post').open && document.querySelector('#acts img')?.naturalWidth === 640")
 			v.picture("feed")
-			list, err := s.store.newest(t.Context(), "Neighbours", 0, 10)
+			list, err := s.store.newestActs(t.Context(), "Neighbours", 0, 10)
 			if err != nil || len(list) != 1 || list[0].Username != "ann" || list[0].Photo.Type != "image/jpeg" || list[0].Photo.Size > 1<<20 {
 				t.Fatalf("stored %+v, %v", list, err)
 			}
@@ -44,7 +44,7 @@ func TestPage(t *testing.T) {
 			v.until("asked", "document.querySelector('#confirm').open")
 			v.do("yes", chromedp.Click(chromedp.CSS("#confirm-yes")))
 			v.until("gone", "document.querySelector('#empty-title').textContent === 'Be the first' && !document.querySelector('#empty').hidden && !document.querySelector('#photo').open && location.pathname === '/'")
-			if n, err := s.store.count(t.Context()); n != 0 || err != nil {
+			if n, err := s.store.countActs(t.Context()); n != 0 || err != nil {
 				t.Errorf("%d acts are left, %v", n, err)
 			}
 			v.clean()

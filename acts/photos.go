@@ -21,18 +21,18 @@ import (
 	"orch/agent/aws/objects"
 )
 
-// photos keeps the bytes of photos, in a folder or a bucket, below the name of their
+// photoStore keeps the bytes of photos, in a folder or a bucket, below the name of their
 // database: what else is there belongs to others; or in the database itself. A photo has a key of its own that is
 // never used for other bytes, so that what is removed and what is added under one act's
 // number never meet, and what is cached is never stale.
-type photos struct {
-	album album  // what is below the name of the database
-	dir   string // the folder where it is one, to make a photo last before its act does; else empty
-	cache *cache
+type photoStore struct {
+	blobs blobStore // what is below the name of the database
+	dir   string    // the folder where it is one, to make a photo last before its act does; else empty
+	cache *lruCache
 }
 
-// album has photos by their keys. One that is not there is fs.ErrNotExist.
-type album interface {
+// blobStore has photos by their keys. One that is not there is fs.ErrNotExist.
+type blobStore interface {
 	Put(ctx context.Context, key, contentType string, body []byte) error
 	Open(ctx context.Context, key string) (r io.ReadSeekCloser, size int64, err error)
 	List(ctx context.Context, prefix string) iter.Seq2[objects.Object, error]
@@ -43,36 +43,36 @@ type album interface {
 // small ones is read a thousand times for each time that it changes.
 const cacheSize = 48 << 20
 
-// cachedPhoto is the largest that is kept, in bytes: each client that reads it holds it
+// maxCachedPhotoSize is the largest that is kept, in bytes: each client that reads it holds it
 // in memory until the end. A larger one comes from the bucket piece by piece.
-const cachedPhoto = inMemory
+const maxCachedPhotoSize = maxInMemory
 
-// photosOf a database are where the config says.
-func photosOf(ctx context.Context, c Config, s store) (*photos, error) {
+// openConfiguredPhotos a database are where the config says.
+func openConfiguredPhotos(ctx context.Context, c Config, s store) (*photoStore, error) {
 	if db, ok := s.(*postgresStore); ok && c.Photos == PhotosInDatabase {
-		return &photos{cache: newCache(cacheSize), album: newBucket(db.db)}, nil
+		return &photoStore{cache: newLRUCache(cacheSize), blobs: newPostgresPhotoStore(db.db)}, nil
 	}
-	at := c.Photos
-	if at == "" {
+	location := c.Photos
+	if location == "" {
 		abs, err := filepath.Abs(filepath.Join(c.Data, "photos"))
 		if err != nil {
 			return nil, err
 		}
-		at = "file://" + abs
+		location = "file://" + abs
 	}
-	below, err := s.name(ctx)
+	dbName, err := s.databaseID(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read the database's name: %w", err)
 	}
-	return openPhotos(ctx, at, below)
+	return openPhotos(ctx, location, dbName)
 }
 
 // openPhotos opens file:///FOLDER or s3://BUCKET?region=REGION, and of it what is below
 // the name of the database; credentials of S3 come from the environment, the AWS files
 // or the machine's role.
-func openPhotos(ctx context.Context, at, below string) (*photos, error) {
-	p := &photos{cache: newCache(cacheSize)}
-	u, err := url.Parse(at)
+func openPhotos(ctx context.Context, location, dbName string) (*photoStore, error) {
+	p := &photoStore{cache: newLRUCache(cacheSize)}
+	u, err := url.Parse(location)
 	const form = "write it as file:///FOLDER, s3://BUCKET?region=REGION or, with a PostgreSQL, " + PhotosInDatabase
 	switch {
 	case err != nil: // the error repeats all of it
@@ -81,27 +81,27 @@ func openPhotos(ctx context.Context, at, below string) (*photos, error) {
 		u.User = nil
 		return nil, fmt.Errorf("--photos %q: leave out what was before the @, and %s; credentials of S3 come from the environment, the AWS files or the machine's role", u, form)
 	case u.Scheme != "file" && u.Scheme != "s3":
-		return nil, fmt.Errorf("--photos %q: %s", at, form)
+		return nil, fmt.Errorf("--photos %q: %s", location, form)
 	}
 	if u.Scheme == "file" {
-		p.dir = filepath.Join(u.Path, below)
-		if p.album, err = objects.OpenFolder(p.dir); err == nil {
+		p.dir = filepath.Join(u.Path, dbName)
+		if p.blobs, err = objects.OpenFolder(p.dir); err == nil {
 			err = syncPath(filepath.Dir(p.dir))
 		}
 	} else {
 		var all *objects.S3
-		if all, err = objects.OpenS3(ctx, at); err == nil {
-			p.album = all.Below(below + "/")
+		if all, err = objects.OpenS3(ctx, location); err == nil {
+			p.blobs = all.Below(dbName + "/")
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--photos %q: %w", at, err)
+		return nil, fmt.Errorf("--photos %q: %w", location, err)
 	}
 	return p, nil
 }
 
-// newKey is 128 random bits, below one of 256 folders.
-func newKey() string {
+// newPhotoKey is 128 random bits, below one of 256 folders.
+func newPhotoKey() string {
 	b := make([]byte, 16)
 	crand.Read(b) // never fails (crypto/rand)
 	k := hex.EncodeToString(b)
@@ -109,9 +109,9 @@ func newKey() string {
 }
 
 // put stores a photo for good: when it returns nil it outlives a power cut.
-func (p *photos) put(ctx context.Context, key, contentType string, body []byte) error {
-	if err := p.album.Put(ctx, key, contentType, body); err != nil {
-		p.album.Delete(context.WithoutCancel(ctx), key) // it may be there although the answer got lost
+func (p *photoStore) put(ctx context.Context, key, contentType string, body []byte) error {
+	if err := p.blobs.Put(ctx, key, contentType, body); err != nil {
+		p.blobs.Delete(context.WithoutCancel(ctx), key) // it may be there although the answer got lost
 		return fmt.Errorf("store photo: %w", err)
 	}
 	if p.dir == "" {
@@ -120,7 +120,7 @@ func (p *photos) put(ctx context.Context, key, contentType string, body []byte) 
 	path := filepath.Join(p.dir, filepath.FromSlash(key))
 	for _, x := range []string{path, filepath.Dir(path), p.dir} { // each may be new in the next
 		if err := syncPath(x); err != nil {
-			return errors.Join(fmt.Errorf("store photo: %w", err), p.album.Delete(context.WithoutCancel(ctx), key))
+			return errors.Join(fmt.Errorf("store photo: %w", err), p.blobs.Delete(context.WithoutCancel(ctx), key))
 		}
 	}
 	return nil
@@ -136,14 +136,14 @@ func syncPath(path string) error {
 }
 
 // get returns a small photo from memory or keeps it there; a larger one only as a
-// reader. errUnknown: it has been removed.
-func (p *photos) get(ctx context.Context, x photo) (whole []byte, r io.ReadSeekCloser, err error) {
+// reader. errNotFound: it has been removed.
+func (p *photoStore) get(ctx context.Context, x photo) (data []byte, r io.ReadSeekCloser, err error) {
 	if e, ok := p.cache.get(x.Key); ok {
 		return e.body, nil, nil
 	}
-	reader, size, err := p.album.Open(ctx, x.Key)
+	reader, size, err := p.blobs.Open(ctx, x.Key)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, errUnknown
+		return nil, nil, errNotFound
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("read photo: %w", err)
@@ -152,7 +152,7 @@ func (p *photos) get(ctx context.Context, x photo) (whole []byte, r io.ReadSeekC
 		reader.Close()
 		return nil, nil, fmt.Errorf("read photo: it has %d bytes of %d: %w", size, x.Size, io.ErrUnexpectedEOF)
 	}
-	if x.Size > cachedPhoto {
+	if x.Size > maxCachedPhotoSize {
 		return nil, reader, nil
 	}
 	defer reader.Close()
@@ -164,8 +164,8 @@ func (p *photos) get(ctx context.Context, x photo) (whole []byte, r io.ReadSeekC
 	return b, nil, nil
 }
 
-// whole reads a photo into memory, however large it is.
-func (p *photos) whole(ctx context.Context, x photo) ([]byte, error) {
+// readAll reads a photo into memory, however large it is.
+func (p *photoStore) readAll(ctx context.Context, x photo) ([]byte, error) {
 	b, reader, err := p.get(ctx, x)
 	if err != nil || reader == nil {
 		return b, err
@@ -174,7 +174,7 @@ func (p *photos) whole(ctx context.Context, x photo) ([]byte, error) {
 	b = make([]byte, x.Size)
 	_, err = io.ReadFull(reader, b)
 	if errors.Is(err, fs.ErrNotExist) { // removed from the database meanwhile
-		return nil, errUnknown
+		return nil, errNotFound
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read photo: %w", err)
@@ -182,17 +182,17 @@ func (p *photos) whole(ctx context.Context, x photo) ([]byte, error) {
 	return b, nil
 }
 
-// removeNow is how many photos of a category a request removes itself; the sweeper takes
+// maxInlineDeletes is how many photos of a category a request removes itself; the sweeper takes
 // the rest.
-const removeNow = 200
+const maxInlineDeletes = 200
 
-// tag of a photo, for browsers: another one for other bytes.
-func (x photo) tag() string { return strings.ReplaceAll(x.Key, "/", "") }
+// etag of a photo, for browsers: another one for other bytes.
+func (x photo) etag() string { return strings.ReplaceAll(x.Key, "/", "") }
 
 // remove drops photos whose acts are gone. One that stays is the sweeper's.
-func (p *photos) remove(ctx context.Context, log *slog.Logger, keys ...string) {
+func (p *photoStore) remove(ctx context.Context, log *slog.Logger, keys ...string) {
 	for _, key := range keys {
-		if err := p.album.Delete(context.WithoutCancel(ctx), key); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := p.blobs.Delete(context.WithoutCancel(ctx), key); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			log.Warn("photo stays until it is swept", "reason", err)
 			return
 		}
@@ -204,25 +204,25 @@ const (
 	sweepGrace = time.Hour
 	// sweepInterval is how often one process looks for them.
 	sweepInterval = 30 * time.Minute
-	// firstSweep is the latest that a process looks for the first time: soon, for it may
+	// maxFirstSweepDelay is the latest that a process looks for the first time: soon, for it may
 	// not live for an interval, but not all that start at once in the same second.
-	firstSweep = time.Minute
+	maxFirstSweepDelay = time.Minute
 	// sweepBatch is how many keys are asked for at once.
 	sweepBatch = 200
 )
 
-// keyed is what lies in a folder of newKey's. Whatever else is put beside them is somebody else's.
-var keyed = regexp.MustCompile(`^[0-9a-f]{2}/`)
+// photoKeyRE is what lies in a folder of newPhotoKey's. Whatever else is put beside them is somebody else's.
+var photoKeyRE = regexp.MustCompile(`^[0-9a-f]{2}/`)
 
 // sweep removes photos older than grace that no act has: what an upload that was cut
 // off has left, and what could not be removed with its act.
-func (p *photos) sweep(ctx context.Context, s store, now time.Time, grace time.Duration) (removed int, err error) {
+func (p *photoStore) sweep(ctx context.Context, s store, now time.Time, grace time.Duration) (removed int, err error) {
 	var batch []string
 	flush := func() error {
 		if len(batch) == 0 {
 			return nil
 		}
-		have, err := s.referenced(ctx, batch)
+		have, err := s.referencedPhotos(ctx, batch)
 		if err != nil {
 			return err
 		}
@@ -230,7 +230,7 @@ func (p *photos) sweep(ctx context.Context, s store, now time.Time, grace time.D
 			if have[key] {
 				continue
 			}
-			if err := p.album.Delete(ctx, key); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := p.blobs.Delete(ctx, key); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 			removed++
@@ -238,11 +238,11 @@ func (p *photos) sweep(ctx context.Context, s store, now time.Time, grace time.D
 		batch = batch[:0]
 		return nil
 	}
-	for o, err := range p.album.List(ctx, "") {
+	for o, err := range p.blobs.List(ctx, "") {
 		if err != nil {
 			return removed, fmt.Errorf("list photos: %w", err)
 		}
-		if now.Sub(o.At) < grace || !keyed.MatchString(o.Key) {
+		if now.Sub(o.At) < grace || !photoKeyRE.MatchString(o.Key) {
 			continue
 		}
 		if batch = append(batch, o.Key); len(batch) == sweepBatch {
@@ -254,9 +254,9 @@ func (p *photos) sweep(ctx context.Context, s store, now time.Time, grace time.D
 	return removed, flush()
 }
 
-// sweeps runs until ctx ends.
-func (s *Service) sweeps(ctx context.Context) error {
-	next := time.NewTimer(rand.N(s.firstSweep))
+// runSweeper runs until ctx ends.
+func (s *Service) runSweeper(ctx context.Context) error {
+	next := time.NewTimer(rand.N(s.maxFirstSweepDelay))
 	defer next.Stop()
 	for {
 		select {

@@ -54,12 +54,12 @@ func blobs(t testing.TB, dir string) (keys []string) {
 // kept are the photos of all acts of a category, each held to the bytes that were sent.
 func kept(t testing.TB, s *Service, category string, size int) (ids []int64, keys []string) {
 	t.Helper()
-	list, err := s.store.newest(t.Context(), category, 0, 10_000)
+	list, err := s.store.newestActs(t.Context(), category, 0, 10_000)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, a := range list {
-		b, err := s.photos.whole(t.Context(), a.Photo)
+		b, err := s.photos.readAll(t.Context(), a.Photo)
 		if err != nil || !bytes.Equal(b, noise(int(a.ID), size)) {
 			t.Errorf("act %d has not its photo: %d bytes, %v", a.ID, len(b), err)
 		}
@@ -127,7 +127,7 @@ func sweptClean(t *testing.T, dir string, size int, promised map[int64]bool) int
 			t.Errorf("act %d was answered 201 and is gone", id)
 		}
 	}
-	orphan := newKey() // one at least that the sweep has to find
+	orphan := newPhotoKey() // one at least that the sweep has to find
 	if err := s.photos.put(t.Context(), orphan, "", []byte("left behind")); err != nil {
 		t.Fatal(err)
 	}

@@ -36,12 +36,12 @@ type postgresStore struct {
 func poolConfig(dsn string) (*pgxpool.Config, error) {
 	errDSN := errors.New("the database's DSN is not one: write it as postgres://USER:PASSWORD@HOST/NAME (in the file of --database-file, or $ACTS_DATABASE)")
 	// pgxpool does not tell its own default from a size in the DSN.
-	plain, err := pgconn.ParseConfig(dsn)
+	connConfig, err := pgconn.ParseConfig(dsn)
 	if err != nil {
 		return nil, errDSN
 	}
 	size := int64(defaultPoolSize)
-	if text, ok := plain.RuntimeParams["pool_max_conns"]; ok {
+	if text, ok := connConfig.RuntimeParams["pool_max_conns"]; ok {
 		if size, err = strconv.ParseInt(text, 10, 32); err != nil || size < minPoolSize {
 			return nil, fmt.Errorf("pool_max_conns=%q in the database's DSN: expected a number of at least %d", text, minPoolSize)
 		}
@@ -56,8 +56,8 @@ func poolConfig(dsn string) (*pgxpool.Config, error) {
 
 // outOfConnections reports whether the server refused a connection because it has too many.
 func outOfConnections(err error) bool {
-	var refusal *pgconn.PgError
-	return errors.As(err, &refusal) && refusal.Code == "53300" // too_many_connections
+	var pgErr *pgconn.PgError
+	return errors.As(err, &pgErr) && pgErr.Code == "53300" // too_many_connections
 }
 
 // openPostgres never puts the DSN into an error: a password is in it.
@@ -71,67 +71,67 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 		return nil, fmt.Errorf("open database %s on %s: %w", cfg.ConnConfig.Database, cfg.ConnConfig.Host, err)
 	}
 	s := &postgresStore{pool: pool}
-	s.db, s.mark = sql.OpenDB(lasting{stdlib.GetPoolConnector(pool)}), "$"
+	s.db, s.placeholder = sql.OpenDB(validatingConnector{stdlib.GetPoolConnector(pool)}), "$"
 	// What the one pool gives, the other must queue for itself: it never gives back, so
 	// that who waited below would wait for ever. One stays for the health check.
 	s.db.SetMaxOpenConns(int(cfg.MaxConns) - 1)
 	s.db.SetMaxIdleConns(int(cfg.MaxConns) - 1)
 	s.begin = func(ctx context.Context) (*sql.Tx, error) { return s.db.BeginTx(ctx, nil) }
-	s.foreign = func(err error) bool {
-		var sick *pgconn.PgError
-		return errors.As(err, &sick) && sick.Code == "23503" // foreign_key_violation
+	s.isForeignKeyError = func(err error) bool {
+		var pgErr *pgconn.PgError
+		return errors.As(err, &pgErr) && pgErr.Code == "23503" // foreign_key_violation
 	}
-	s.tooLong = func(err error) bool {
-		var sick *pgconn.PgError
-		return errors.As(err, &sick) && sick.Code == "54000" // program_limit_exceeded
+	s.isTooLongError = func(err error) bool {
+		var pgErr *pgconn.PgError
+		return errors.As(err, &pgErr) && pgErr.Code == "54000" // program_limit_exceeded
 	}
-	s.certain = func(err error) bool { // the server has said so
-		var sick *pgconn.PgError
-		return errors.As(err, &sick)
+	s.isDefiniteFailure = func(err error) bool { // the server has said so
+		var pgErr *pgconn.PgError
+		return errors.As(err, &pgErr)
 	}
-	if err := s.setUp(ctx); err != nil {
+	if err := s.migrateLocked(ctx); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("database %s on %s: %w", cfg.ConnConfig.Database, cfg.ConnConfig.Host, err)
 	}
 	return s, nil
 }
 
-// lasting connects so that database/sql can tell a connection that has ended. It would
+// validatingConnector connects so that database/sql can tell a connection that has ended. It would
 // hand that to whoever waits for one, and give up after three of them: when many clients
 // hang up at once, whose connections end with their questions, others' would fail.
-type lasting struct{ driver.Connector }
+type validatingConnector struct{ driver.Connector }
 
-func (l lasting) Connect(ctx context.Context) (driver.Conn, error) {
+func (l validatingConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	c, err := l.Connector.Connect(ctx)
 	if p, ok := c.(*stdlib.Conn); ok && err == nil {
-		return validated{p}, nil
+		return validatingConn{p}, nil
 	}
 	return c, err
 }
 
-type validated struct{ *stdlib.Conn }
+type validatingConn struct{ *stdlib.Conn }
 
 // IsValid implements driver.Validator.
-func (v validated) IsValid() bool { return !v.Conn.Conn().IsClosed() }
+func (v validatingConn) IsValid() bool { return !v.Conn.Conn().IsClosed() }
 
-// setUp migrates under an advisory lock: ten processes may start at once. It is a
+// migrateLocked migrates under an advisory lock: ten processes may start at once. It is a
 // transaction's, since a pooler gives a connection to others between two questions; who does
 // not get it holds no connection while it waits, or the one that migrates might get none.
-func (s *postgresStore) setUp(ctx context.Context) error {
+func (s *postgresStore) migrateLocked(ctx context.Context) error {
 	for {
 		tx, err := s.pool.Begin(ctx)
 		if err != nil {
 			return err
 		}
-		var mine bool
-		err = tx.QueryRow(ctx, "SELECT pg_try_advisory_xact_lock($1)", migrationLock).Scan(&mine)
-		if err == nil && mine {
+		var locked bool
+		err = tx.QueryRow(ctx, "SELECT pg_try_advisory_xact_lock($1)", migrationLock).Scan(&locked)
+		if err == nil && locked {
 			err = s.migrate(ctx, goose.DialectPostgres, "postgres")
 		}
 		if rerr := tx.Rollback(context.WithoutCancel(ctx)); err == nil {
 			err = rerr
 		}
-		if err != nil || mine {
+		if err != nil || locked {
 			return err
 		}
 		select {
@@ -151,7 +151,7 @@ func (s *postgresStore) Close() error {
 func (s *postgresStore) ping(ctx context.Context) error {
 	t, err := s.pool.Exec(ctx, "UPDATE alive SET at = $1 WHERE one = 1", time.Now().UnixNano())
 	if err == nil && t.RowsAffected() == 0 {
-		err = errUnknown
+		err = errNotFound
 	}
 	return err
 }

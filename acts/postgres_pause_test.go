@@ -38,10 +38,10 @@ func (s *server) pausedWrites(t *testing.T) {
 	for _, c := range []struct {
 		later time.Duration
 		want  int
-	}{{0, 200}, {stuckAfter, 200}, {databasePause, 500}} {
-		x.silence.mu.Lock()
-		x.silence.since = time.Now().Add(-c.later)
-		x.silence.mu.Unlock()
+	}{{0, 200}, {stuckAfter, 200}, {maxDatabasePause, 500}} {
+		x.stall.mu.Lock()
+		x.stall.since = time.Now().Add(-c.later)
+		x.stall.mu.Unlock()
 		if status, _ := healthOf(t, url); status != c.want {
 			t.Errorf("health after a pause of %s = %d, want %d", c.later, status, c.want)
 		}
@@ -61,7 +61,7 @@ func (s *server) connectionLimit(t *testing.T) {
 	execAll(t, admin, "ALTER ROLE limited CONNECTION LIMIT 0")
 	defer execAll(t, admin, "ALTER ROLE limited CONNECTION LIMIT -1")
 	db.pool.Reset()
-	if err := x.check(); !errors.Is(err, errSilent) {
+	if err := x.checkHealth(); !errors.Is(err, errNoResponse) {
 		t.Errorf("check without a free connection = %v, want a tolerated error", err)
 	}
 }

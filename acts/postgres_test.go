@@ -220,15 +220,15 @@ func (s *server) plan(t *testing.T) {
 	}
 	plan := func(index, statement string, args ...any) {
 		t.Helper()
-		lines, err := column(p.db.QueryContext(ctx, "EXPLAIN ANALYZE "+p.q(statement), args...))
+		lines, err := scanStrings(p.db.QueryContext(ctx, "EXPLAIN ANALYZE "+p.rebind(statement), args...))
 		if plan := strings.Join(lines, "\n"); err != nil || !strings.Contains(plan, "using "+index) || strings.Contains(plan, "Sort") || strings.Contains(plan, "Seq Scan on acts") {
 			t.Errorf("the first page is not read from the index %s: %v\n%s", index, err, plan)
 		}
 	}
-	plan("acts_newest", newestActs, "big", 20, 0, longText)
-	for _, w := range []wanted{{}, {category: "small"}, {user: "bob"}} {
-		w.before, w.limit = place{math.MaxInt64, math.MaxInt64}, 20
-		statement, args := recentActs(w)
+	plan("acts_newest", selectNewestActs, "big", 20, 0, longTextThreshold)
+	for _, w := range []feedQuery{{}, {category: "small"}, {user: "bob"}} {
+		w.before, w.limit = feedCursor{math.MaxInt64, math.MaxInt64}, 20
+		statement, args := feedStatement(w)
 		plan("acts_recent", statement, args...)
 	}
 }
@@ -265,8 +265,8 @@ func (s *server) counts(t *testing.T) {
 			}
 		} else { // as if killed, a long time ago
 			x.stop()
-			<-x.ended
-			if _, err := p.db.ExecContext(t.Context(), "UPDATE counts SET at = at - $1 WHERE process = $2", int64(2*deadAfter/time.Second), x.process); err != nil {
+			<-x.done
+			if _, err := p.db.ExecContext(t.Context(), "UPDATE counts SET at = at - $1 WHERE process = $2", int64(2*counterExpiry/time.Second), x.process); err != nil {
 				t.Error(err)
 			}
 		}
@@ -307,9 +307,9 @@ func (s *server) dead(t *testing.T) {
 		t.Fatalf("alive: %d", status)
 	}
 	s.each(syscall.SIGSTOP)
-	x.silence.mu.Lock()
-	x.silence.since = time.Now().Add(-databasePause) // as if it had stopped so long ago
-	x.silence.mu.Unlock()
+	x.stall.mu.Lock()
+	x.stall.since = time.Now().Add(-maxDatabasePause) // as if it had stopped so long ago
+	x.stall.mu.Unlock()
 	status, took := health()
 	s.each(syscall.SIGCONT)
 	if status != 500 || took > 5*time.Second {

@@ -84,7 +84,7 @@ func stuffed(png []byte, size int) []byte {
 	copy(zeros[4:], "sPLT")
 	end := len(zeros) - 4
 	binary.BigEndian.PutUint32(zeros[end:], crc32.ChecksumIEEE(zeros[4:end]))
-	return bytes.Join([][]byte{png[:pngHead], zeros, png[pngHead:]}, nil)
+	return bytes.Join([][]byte{png[:pngHeaderSize], zeros, png[pngHeaderSize:]}, nil)
 }
 
 // stocked adds n acts whose photos are one file under many keys; it returns where they are
@@ -92,17 +92,17 @@ func stuffed(png []byte, size int) []byte {
 func stocked(t testing.TB, s *Service, n int, photo []byte, caption string) (paths []string) {
 	t.Helper()
 	of := func(key string) string { return filepath.Join(s.photos.dir, filepath.FromSlash(key)) }
-	first := newKey()
+	first := newPhotoKey()
 	if err := s.photos.put(t.Context(), first, "", photo); err != nil {
 		t.Fatal(err)
 	}
 	for range n {
-		have, err := s.store.count(t.Context())
+		have, err := s.store.countActs(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		a := act{ID: have, Username: "ann", Timestamp: "28-02-2019:05-04-03", Category: "green", Caption: caption}
-		a.Photo.Key, a.Photo.Type, a.Photo.Size = newKey(), imageType(photo), int64(len(photo))
+		a.Photo.Key, a.Photo.Type, a.Photo.Size = newPhotoKey(), imageType(photo), int64(len(photo))
 		if err := errors.Join(os.MkdirAll(filepath.Dir(of(a.Photo.Key)), 0o700), os.Link(of(first), of(a.Photo.Key))); err != nil {
 			t.Fatal(err)
 		}
@@ -131,7 +131,7 @@ func TestMemoryOfSlowReaders(t *testing.T) {
 		paths[i] += "?w=2048"
 	}
 	paths = append(paths, stocked(t, s, originals, noise(1, 500<<10), "")...)
-	stocked(t, s, pageLimit, []byte("hello"), strings.Repeat("x", longText-len("ann")))
+	stocked(t, s, pageLimit, []byte("hello"), strings.Repeat("x", longTextThreshold-len("ann")))
 	for range lists { // the latest come first
 		paths = append(paths, "/api/v1/categories/green/acts?start=1&end=100", "/api/v1/categories/green/acts?start=101&end=200")
 	}
@@ -189,35 +189,35 @@ func TestLentMemoryHasALimit(t *testing.T) {
 	}
 	for i, path := range []string{"/api/v1/acts/1/image?w=320", "/api/v1/categories/green/acts"} {
 		status, want, h := ask(t, url, "GET", path, "")
-		if status != 200 || len(want) <= inMemory {
+		if status != 200 || len(want) <= maxInMemory {
 			t.Fatalf("%s: %d, %d bytes", path, status, len(want))
 		}
-		takeAll(t, path, s.lent, maxLent)
+		takeAll(t, path, s.memoryBudget, maxReservedMemory)
 		for range 2 {
 			if status, got, after := ask(t, url, "GET", path, ""); status != 200 || got != want || after.Get("ETag") != h.Get("ETag") || after.Get("Content-Type") != h.Get("Content-Type") {
 				t.Errorf("%s without memory: %d, %d bytes of %d, %v", path, status, len(got), len(want), after)
 			}
 		}
-		content, done, err := s.readable(make([]byte, inMemory+1))
+		content, done, err := s.bufferResponse(make([]byte, maxInMemory+1))
 		if _, ok := content.(*os.File); !ok || err != nil {
 			t.Errorf("a body that may not be lent: %T, %v", content, err)
 		}
-		takeAll(t, "room on disk beside the body", s.aside, maxAside-inMemory-1)
+		takeAll(t, "room on disk beside the body", s.responseDiskBudget, maxSpooledResponses-maxInMemory-1)
 		if status, answer, h := ask(t, url, "GET", path, ""); status != map[bool]int{true: 503, false: 200}[i == 0] || status == 503 && (h.Get("Retry-After") == "" || !strings.Contains(answer, "read slowly")) {
 			t.Errorf("%s without room on disk either: %d %.200q", path, status, answer)
 		}
 		done()
-		s.aside.Release(maxAside - inMemory - 1)
-		takeAll(t, "room on disk", s.aside, maxAside)
-		s.aside.Release(maxAside)
-		content, done, err = s.readable(make([]byte, inMemory))
+		s.responseDiskBudget.Release(maxSpooledResponses - maxInMemory - 1)
+		takeAll(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
+		s.responseDiskBudget.Release(maxSpooledResponses)
+		content, done, err = s.bufferResponse(make([]byte, maxInMemory))
 		if _, ok := content.(*bytes.Reader); !ok || err != nil {
 			t.Errorf("a small one: %T, %v", content, err)
 		}
 		done()
-		s.lent.Release(maxLent)
+		s.memoryBudget.Release(maxReservedMemory)
 	}
-	takeAll(t, "what was lent", s.lent, maxLent)
+	takeAll(t, "what was lent", s.memoryBudget, maxReservedMemory)
 	p, err := s.store.photo(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
@@ -239,23 +239,23 @@ func TestLentMemoryComesBackFromWhatDoesNotFit(t *testing.T) {
 	settled(t, url)
 	stocked(t, s, 60, []byte("hello"), strings.Repeat("\x01", 3500)) // each is six bytes in JSON
 	const list = "/api/v1/categories/green/acts"
-	takeAll(t, "room on disk", s.aside, maxAside)
+	takeAll(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
 	if status, answer, h := ask(t, url, "GET", list, ""); status != 503 || h.Get("Retry-After") == "" || !strings.Contains(answer, "read slowly") {
 		t.Errorf("without room on disk for its texts: %d %.200q", status, answer)
 	}
-	s.aside.Release(maxAside)
+	s.responseDiskBudget.Release(maxSpooledResponses)
 	if status, answer, _ := ask(t, url, "GET", list, ""); status != 200 {
 		t.Errorf("with room: %d %.200q", status, answer)
 	}
-	takeAll(t, "room on disk", s.aside, maxAside)
-	s.aside.Release(maxAside)
+	takeAll(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
+	s.responseDiskBudget.Release(maxSpooledResponses)
 	before := count(t, s, "acts_requests_total", "code=200")
 	c := slowly(t, url, list)
 	line := make([]byte, len("HTTP/1.1 200"))
 	if _, err := io.ReadFull(c, line); err != nil || string(line) != "HTTP/1.1 200" {
 		t.Fatalf("%s, %v", line, err)
 	}
-	if !s.lent.TryAcquire(maxLent) {
+	if !s.memoryBudget.TryAcquire(maxReservedMemory) {
 		t.Error("it is lent to who reads slowly")
 	}
 	if n := count(t, s, "acts_requests_total", "code=200") - before; n != 0 {

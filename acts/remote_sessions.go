@@ -12,13 +12,13 @@ import (
 // Sessions are where the users are: their keys are checked and ended there, and so with the
 // user.
 
-// usersSessions is where a users service has them for others. A proxy that has its routes by
+// usersSessionsPath is where a users service has them for others. A proxy that has its routes by
 // path, and knows no name but that of the list, leads there too; no user can be called so.
-const usersSessions = "/api/v1/users/-/sessions"
+const usersSessionsPath = "/api/v1/users/-/sessions"
 
-// askSessions sends a request for them, with the key of one where there is any.
-func (p *remote) askSessions(ctx context.Context, method, key string, body []byte) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, p.sessions, bytes.NewReader(body))
+// doSessionRequest sends a request for them, with the key of one where there is any.
+func (p *remoteUsers) doSessionRequest(ctx context.Context, method, key string, body []byte) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, method, p.sessionsURL, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -27,13 +27,13 @@ func (p *remote) askSessions(ctx context.Context, method, key string, body []byt
 	}
 	resp, err := p.http.Do(req)
 	if err != nil {
-		return nil, silent(err)
+		return nil, usersUnavailable(err)
 	}
 	return resp, nil
 }
 
-func (p *remote) signedIn(ctx context.Context, key string) (string, error) {
-	resp, err := p.askSessions(ctx, http.MethodGet, key, nil)
+func (p *remoteUsers) sessionUser(ctx context.Context, key string) (string, error) {
+	resp, err := p.doSessionRequest(ctx, http.MethodGet, key, nil)
 	if err != nil {
 		return "", err
 	}
@@ -43,31 +43,31 @@ func (p *remote) signedIn(ctx context.Context, key string) (string, error) {
 	case resp.StatusCode == http.StatusNotFound: // a users service of another make has none
 		return "", nil
 	case resp.StatusCode != http.StatusOK:
-		return "", silent(fmt.Errorf("%w: status %d", errNoList, resp.StatusCode))
+		return "", usersUnavailable(fmt.Errorf("%w: status %d", errInvalidUserList, resp.StatusCode))
 	}
-	err = json.NewDecoder(io.LimitReader(resp.Body, askRest)).Decode(&who)
+	err = json.NewDecoder(io.LimitReader(resp.Body, usersDrainLimit)).Decode(&who)
 	if err != nil {
-		return "", silent(err)
+		return "", usersUnavailable(err)
 	}
 	return who.Username, nil
 }
 
-// pass has the users service answer a request that begins or ends a session.
-func (p *remote) pass(w http.ResponseWriter, r *http.Request, key string, body []byte) {
-	resp, err := p.askSessions(r.Context(), r.Method, key, body)
+// forwardSessionRequest has the users service answer a request that begins or ends a session.
+func (p *remoteUsers) forwardSessionRequest(w http.ResponseWriter, r *http.Request, key string, body []byte) {
+	resp, err := p.doSessionRequest(r.Context(), r.Method, key, body)
 	if err != nil {
-		later(w)
-		fail(w, http.StatusServiceUnavailable, "%s", err)
+		setRetryAfter(w)
+		writeError(w, http.StatusServiceUnavailable, "%s", err)
 		return
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNotFound {
-		fail(w, http.StatusNotImplemented, "session: the users service of this place has none; go on without")
+		writeError(w, http.StatusNotImplemented, "session: the users service of this place has none; go on without")
 		return
 	}
 	for _, c := range resp.Cookies() {
 		if c.Name == sessionCookie {
-			setSession(w, r, c.Value)
+			setSessionCookie(w, r, c.Value)
 		}
 	}
 	for _, field := range []string{"Content-Type", "Retry-After"} {
@@ -76,5 +76,5 @@ func (p *remote) pass(w http.ResponseWriter, r *http.Request, key string, body [
 		}
 	}
 	w.WriteHeader(resp.StatusCode)
-	io.Copy(w, io.LimitReader(resp.Body, askRest)) // the client is gone where this fails
+	io.Copy(w, io.LimitReader(resp.Body, usersDrainLimit)) // the client is gone where this fails
 }

@@ -32,14 +32,14 @@ func (m *mux) handle(method, path string, h http.HandlerFunc) {
 
 func (r route) parameters() (names []string) {
 	for _, s := range r.segments {
-		if parameter(s) {
+		if isPathParameter(s) {
 			names = append(names, strings.Trim(s, "{}"))
 		}
 	}
 	return names
 }
 
-func parameter(s string) bool { return strings.HasPrefix(s, "{") }
+func isPathParameter(s string) bool { return strings.HasPrefix(s, "{") }
 
 // match returns the route with the most literal segments; it sets the parameters.
 func (m *mux) match(r *http.Request) (route, bool) {
@@ -54,7 +54,7 @@ func (m *mux) match(r *http.Request) (route, bool) {
 		for k, s := range x.segments {
 			if s == parts[k] {
 				n++
-			} else if !parameter(s) || parts[k] == "" {
+			} else if !isPathParameter(s) || parts[k] == "" {
 				n = -1
 				break
 			}
@@ -67,7 +67,7 @@ func (m *mux) match(r *http.Request) (route, bool) {
 		return route{}, false
 	}
 	for k, s := range best.segments {
-		if parameter(s) {
+		if isPathParameter(s) {
 			value, err := url.PathUnescape(parts[k])
 			if err != nil {
 				return route{}, false
@@ -78,13 +78,13 @@ func (m *mux) match(r *http.Request) (route, bool) {
 	return *best, true
 }
 
-// routes of what a process serves; docs/openapi.yaml describes them all.
-func (s *Service) routes(what string) *mux {
+// newMux of what a process serves; docs/openapi.yaml describes them all.
+func (s *Service) newMux(what string) *mux {
 	m := &mux{}
-	m.handle("GET", "/api/v1/_health", s.health)
-	m.handle("POST", "/api/v1/_crash", s.crash)
-	m.handle("GET", "/api/v1/_count", s.requests)
-	m.handle("DELETE", "/api/v1/_count", s.resetRequests)
+	m.handle("GET", "/api/v1/_health", s.handleHealth)
+	m.handle("POST", "/api/v1/_crash", s.handleCrash)
+	m.handle("GET", "/api/v1/_count", s.getRequestCount)
+	m.handle("DELETE", "/api/v1/_count", s.resetRequestCount)
 	if what != ServeActs {
 		m.handle("POST", "/api/v1/users", s.addUser)
 		m.handle("GET", "/api/v1/users", s.listUsers)
@@ -92,41 +92,41 @@ func (s *Service) routes(what string) *mux {
 	}
 	paths := []string{"/api/v1/sessions"}
 	if what != ServeActs {
-		paths = append(paths, usersSessions)
+		paths = append(paths, usersSessionsPath)
 	}
 	for _, path := range paths {
-		m.handle("GET", path, s.whoIsIn)
+		m.handle("GET", path, s.getSession)
 		m.handle("POST", path, s.signIn)
 		m.handle("DELETE", path, s.signOut)
 	}
 	if what == ServeUsers {
 		return m
 	}
-	s.pageRoutes(m)
-	m.handle("GET", "/api/openapi.yaml", s.openAPI)
+	s.addPageRoutes(m)
+	m.handle("GET", "/api/openapi.yaml", s.serveOpenAPI)
 	m.handle("GET", "/api/v1/categories", s.listCategories)
 	m.handle("POST", "/api/v1/categories", s.addCategory)
 	m.handle("DELETE", "/api/v1/categories/{category}", s.removeCategory)
 	m.handle("GET", "/api/v1/categories/{category}/acts", s.listActs)
-	m.handle("GET", "/api/v1/categories/{category}/acts/size", s.categorySize)
+	m.handle("GET", "/api/v1/categories/{category}/acts/size", s.getCategorySize)
 	m.handle("POST", "/api/v1/acts", s.addAct)
 	m.handle("POST", "/api/v1/acts/upvote", s.upvote)
 	m.handle("GET", "/api/v1/acts/count", s.countActs)
 	m.handle("DELETE", "/api/v1/acts/{actId}", s.removeAct)
-	m.handle("GET", "/api/v1/acts/{actId}/image", s.image)
-	m.handle("GET", "/api/v1/feed", s.recent)
-	m.handle("GET", "/api/v1/feed/{actId}", s.recentOne)
+	m.handle("GET", "/api/v1/acts/{actId}/image", s.serveImage)
+	m.handle("GET", "/api/v1/feed", s.serveFeed)
+	m.handle("GET", "/api/v1/feed/{actId}", s.serveFeedAct)
 	m.handle("PUT", "/api/v1/feed/{actId}/caption", s.setCaption)
 	m.handle("PUT", "/api/v1/feed/{actId}/vote", func(w http.ResponseWriter, r *http.Request) { s.vote(w, r, true) })
 	m.handle("DELETE", "/api/v1/feed/{actId}/vote", func(w http.ResponseWriter, r *http.Request) { s.vote(w, r, false) })
 	return m
 }
 
-// policy is what a browser may do with an answer: nothing but what comes from here.
-const policy = "default-src 'self'; img-src 'self' blob: data:; object-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+// contentSecurityPolicy is what a browser may do with an answer: nothing but what comes from here.
+const contentSecurityPolicy = "default-src 'self'; img-src 'self' blob: data:; object-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
 
-func headers(h http.Header) {
-	h.Set("Content-Security-Policy", policy)
+func setSecurityHeaders(h http.Header) {
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("X-Frame-Options", "DENY")
 	h.Set("Referrer-Policy", "no-referrer")
@@ -134,18 +134,18 @@ func headers(h http.Header) {
 	h.Set("Permissions-Policy", "camera=(self), geolocation=(), microphone=()")
 }
 
-// headersOf a path are the same on every answer. Pages of other hosts may read those of
+// setCommonHeaders a path are the same on every answer. Pages of other hosts may read those of
 // the API, failures too.
-func headersOf(h http.Header, path string) {
-	headers(h)
+func setCommonHeaders(h http.Header, path string) {
+	setSecurityHeaders(h)
 	if strings.HasPrefix(path, "/api/") {
 		h.Set("Access-Control-Allow-Origin", "*")
 		h.Set("Access-Control-Expose-Headers", "ETag, Retry-After")
 	}
 }
 
-// counted are requests of the API but for the three that ask a container of itself.
-func counted(path string) bool {
+// isCountedPath are requests of the API but for the three that ask a container of itself.
+func isCountedPath(path string) bool {
 	switch path {
 	case "/api/v1/_health", "/api/v1/_crash", "/api/v1/_count":
 		return false
@@ -155,27 +155,27 @@ func counted(path string) bool {
 
 // ServeHTTP answers one request.
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	headersOf(w.Header(), r.URL.Path)
-	if !s.inside.TryAcquire(1) {
+	setCommonHeaders(w.Header(), r.URL.Path)
+	if !s.inFlight.TryAcquire(1) {
 		w.Header().Set("Connection", "close")
-		later(w)
-		fail(w, http.StatusServiceUnavailable, "this container ends; try again")
+		setRetryAfter(w)
+		writeError(w, http.StatusServiceUnavailable, "this container ends; try again")
 		return
 	}
-	defer s.inside.Release(1)
-	if counted(r.URL.Path) {
+	defer s.inFlight.Release(1)
+	if isCountedPath(r.URL.Path) {
 		s.counter.add() // whatever becomes of it
 	}
-	s.unasked(w, r)
+	s.drainUnusedBody(w, r)
 	x, ok := s.mux.match(r)
-	s.metrics.around(x.name, w, r, func(w *statusWriter) {
-		defer s.fault(w, r)
-		s.serve(w, r, x, ok)
+	s.metrics.instrument(x.name, w, r, func(w *statusWriter) {
+		defer s.recoverPanic(w, r)
+		s.dispatch(w, r, x, ok)
 	})
 }
 
-// fault answers a panic of ours, and logs where it was. What has begun is cut off.
-func (s *Service) fault(w *statusWriter, r *http.Request) {
+// recoverPanic answers a panic of ours, and logs where it was. What has begun is cut off.
+func (s *Service) recoverPanic(w *statusWriter, r *http.Request) {
 	e := recover()
 	if e == nil {
 		return
@@ -184,17 +184,17 @@ func (s *Service) fault(w *statusWriter, r *http.Request) {
 		panic(e)
 	}
 	s.log.Error("panic", "method", r.Method, "path", r.URL.Path, "reason", fmt.Sprint(e), "stack", string(debug.Stack()))
-	if w.began {
+	if w.started {
 		panic(http.ErrAbortHandler)
 	}
 	clear(w.Header()) // those of the answer that was meant
-	headersOf(w.Header(), r.URL.Path)
-	fail(w, http.StatusInternalServerError, "the service has a fault; it has been logged")
+	setCommonHeaders(w.Header(), r.URL.Path)
+	writeError(w, http.StatusInternalServerError, "the service has a fault; it has been logged")
 }
 
-func (s *Service) serve(w http.ResponseWriter, r *http.Request, x route, known bool) {
+func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, x route, known bool) {
 	if s.crashed.Load() {
-		fail(w, http.StatusInternalServerError, "this container has crashed; ask another one")
+		writeError(w, http.StatusInternalServerError, "this container has crashed; ask another one")
 		return
 	}
 	if !known {
@@ -207,8 +207,8 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, x route, known b
 	}
 	if f, ok := x.methods[method]; ok {
 		for _, field := range x.parameters() {
-			if value := r.PathValue(field); !storable(value) { // so that nothing has it for a name
-				fail(w, http.StatusBadRequest, "%s: there is no %.80q; give one that exists", field, value)
+			if value := r.PathValue(field); !isStorable(value) { // so that nothing has it for a name
+				writeError(w, http.StatusBadRequest, "%s: there is no %.80q; give one that exists", field, value)
 				return
 			}
 		}
@@ -228,5 +228,5 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, x route, known b
 		return
 	}
 	w.Header().Set("Allow", list)
-	fail(w, http.StatusMethodNotAllowed, "%s is not a method of %s; allowed: %s", r.Method, r.URL.Path, list)
+	writeError(w, http.StatusMethodNotAllowed, "%s is not a method of %s; allowed: %s", r.Method, r.URL.Path, list)
 }

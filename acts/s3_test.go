@@ -18,7 +18,7 @@ func TestPhotosInS3(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "photos")); err == nil {
 		t.Error("there are photos in the data folder too")
 	}
-	name, err := s.store.name(t.Context())
+	name, err := s.store.databaseID(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

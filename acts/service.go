@@ -71,7 +71,7 @@ func (c Config) Validate() error {
 			bad("--users-url %q: the users are served here; leave it out, or give --serve acts", c.UsersURL)
 		}
 	case ServeActs:
-		if u, err := url.Parse(c.UsersURL); err != nil || !web(u) || u.RawQuery != "" || u.Fragment != "" {
+		if u, err := url.Parse(c.UsersURL); err != nil || !isHTTPURL(u) || u.RawQuery != "" || u.Fragment != "" {
 			bad("--users-url %q: --serve acts needs the users service: give http://HOST[:PORT]", c.UsersURL)
 		}
 	default:
@@ -80,21 +80,21 @@ func (c Config) Validate() error {
 	if c.Photos == PhotosInDatabase && c.Database == "" {
 		bad("--photos %s: SQLite has none in it; leave it out, and they are in a folder beside it, or name a PostgreSQL (--database-file)", c.Photos)
 	}
-	if c.MaxPhoto < 1 || c.MaxPhoto > mostPhoto {
-		bad("--max-photo %d: give a whole number of MiB from 1 to %d", c.MaxPhoto, mostPhoto)
+	if c.MaxPhoto < 1 || c.MaxPhoto > maxPhotoLimit {
+		bad("--max-photo %d: give a whole number of MiB from 1 to %d", c.MaxPhoto, maxPhotoLimit)
 	}
-	if u, err := url.Parse(c.Origin); c.Origin != "" && (err != nil || !web(u) || u.Scheme+"://"+u.Host != c.Origin) {
+	if u, err := url.Parse(c.Origin); c.Origin != "" && (err != nil || !isHTTPURL(u) || u.Scheme+"://"+u.Host != c.Origin) {
 		bad("--origin %q: give the public address as http://HOST[:PORT] and nothing after it", c.Origin)
 	}
 	return errors.Join(errs...)
 }
 
-func web(u *url.URL) bool {
+func isHTTPURL(u *url.URL) bool {
 	return (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.User == nil
 }
 
-// serves is what the process serves, said or meant.
-func (c Config) serves() string {
+// serveMode is what the process serves, said or meant.
+func (c Config) serveMode() string {
 	if c.Serve == "" && c.UsersURL != "" {
 		return ServeActs
 	}
@@ -104,81 +104,81 @@ func (c Config) serves() string {
 // DefaultMaxPhoto is the largest photo that is taken where nothing else is said, in MiB.
 const DefaultMaxPhoto = 10
 
-// mostPhoto is the largest limit that may be given, in MiB: one body of it and its photo,
+// maxPhotoLimit is the largest limit that may be given, in MiB: one body of it and its photo,
 // 150 MB, are decoded at a time.
-const mostPhoto = 64
+const maxPhotoLimit = 64
 
-// bodyOf is the largest body for photos of so many bytes: base64, in which some write each
+// maxBodyForPhoto is the largest body for photos of so many bytes: base64, in which some write each
 // / as \/ (one of 64 characters; twice that is borne), and the other fields.
-func bodyOf(photo int64) int64 { return photo*4/3 + photo/24 + 64<<10 }
+func maxBodyForPhoto(photo int64) int64 { return photo*4/3 + photo/24 + 64<<10 }
 
-// photoOf a body's limit is the largest photo, in whole MiB.
-func photoOf(body int64) int64 { return (body*24/33 + 1<<19) &^ (1<<20 - 1) }
+// maxPhotoForBody a body's limit is the largest photo, in whole MiB.
+func maxPhotoForBody(body int64) int64 { return (body*24/33 + 1<<19) &^ (1<<20 - 1) }
 
 // Limits of the service.
 const (
 	healthTimeout   = 500 * time.Millisecond
 	requestTimeout  = 30 * time.Second
 	shutdownTimeout = 8 * time.Second // for requests in flight when the process is told to end
-	cutTimeout      = time.Second     // for the handlers of those that were cut off then
+	abortTimeout    = time.Second     // for the handlers of those that were cut off then
 	pageLimit       = 100             // acts listed at once
 )
 
 // Service answers the API.
 type Service struct {
-	store      store
-	counter    counter
-	photos     *photos
-	people     people
-	origin     string // of this service; empty: the one that a request came to
-	strict     bool
-	owned      bool   // what belongs to a user is changed by that user alone
-	usersAlone bool   // are served; acts are by another service, which passes sign-ins on
-	spool      string // folder of bodies on their way
+	store     store
+	counter   counter
+	photos    *photoStore
+	users     userDirectory
+	origin    string // of this service; empty: the one that a request came to
+	strict    bool
+	accounts  bool   // what belongs to a user is changed by that user alone
+	usersOnly bool   // are served; acts are by another service, which passes sign-ins on
+	spoolDir  string // folder of bodies on their way
 
 	maxPhoto int64 // bytes, decoded
 	maxBody  int64 // bytes
 
-	idleBody   time.Duration
-	firstSweep time.Duration
-	grace      time.Duration
+	bodyIdleTimeout    time.Duration
+	maxFirstSweepDelay time.Duration
+	shutdownGrace      time.Duration
 
-	inside   *semaphore.Weighted // requests being answered, a place each
-	checking singleflight.Group
-	silence  silence  // of what is checked
-	folders  []string // that must have room
-	room     func(folder string, photo int64) error
+	inFlight       *semaphore.Weighted // requests being answered, a place each
+	healthChecks   singleflight.Group
+	stall          stallTracker // of what is checked
+	dataDirs       []string     // that must have room
+	checkFreeSpace func(dir string, photo int64) error
 
-	decoding  *semaphore.Weighted // bytes of large bodies being decoded and stored
-	shrinking chan struct{}       // thumbnails being made
-	lent      *semaphore.Weighted // bytes in memory that clients are reading
-	aside     *semaphore.Weighted // bytes on disk that clients are reading, of thumbnails and pages
-	lists     *semaphore.Weighted // and of lists
-	listing   *semaphore.Weighted // answers being made from the database
+	decodeBudget       *semaphore.Weighted // bytes of large bodies being decoded and stored
+	imageSlot          chan struct{}       // thumbnails being made
+	memoryBudget       *semaphore.Weighted // bytes in memory that clients are reading
+	responseDiskBudget *semaphore.Weighted // bytes on disk that clients are reading, of thumbnails and pages
+	listDiskBudget     *semaphore.Weighted // and of lists
+	spoolSlots         *semaphore.Weighted // answers being made from the database
 
-	assets  map[string]asset // the page
+	assets  map[string]staticAsset // the page
 	crashed atomic.Bool
 	log     *slog.Logger
 	mux     *mux
 	metrics *metrics
 }
 
-// open opens what a process works on.
-func open(ctx context.Context, c Config) (_ *Service, err error) {
+// openService opens what a process works on.
+func openService(ctx context.Context, c Config) (_ *Service, err error) {
 	photo := int64(c.MaxPhoto) << 20
 	s := &Service{
-		maxPhoto: photo, maxBody: bodyOf(photo), decoding: semaphore.NewWeighted(max(maxDecoding, decodingCost*bodyOf(photo))),
-		log: c.Logger, strict: c.Strict, owned: c.Accounts, usersAlone: c.serves() == ServeUsers, origin: c.Origin, room: room, metrics: newMetrics(),
-		idleBody: idleBody, firstSweep: firstSweep, grace: shutdownTimeout,
-		inside: semaphore.NewWeighted(everyone), listing: semaphore.NewWeighted(listing), shrinking: make(chan struct{}, 1), lent: semaphore.NewWeighted(maxLent), aside: semaphore.NewWeighted(maxAside), lists: semaphore.NewWeighted(maxLists),
+		maxPhoto: photo, maxBody: maxBodyForPhoto(photo), decodeBudget: semaphore.NewWeighted(max(maxDecoding, decodingCost*maxBodyForPhoto(photo))),
+		log: c.Logger, strict: c.Strict, accounts: c.Accounts, usersOnly: c.serveMode() == ServeUsers, origin: c.Origin, checkFreeSpace: checkFreeSpace, metrics: newMetrics(),
+		bodyIdleTimeout: bodyIdleTimeout, maxFirstSweepDelay: maxFirstSweepDelay, shutdownGrace: shutdownTimeout,
+		inFlight: semaphore.NewWeighted(maxInFlight), spoolSlots: semaphore.NewWeighted(maxConcurrentSpools), imageSlot: make(chan struct{}, 1), memoryBudget: semaphore.NewWeighted(maxReservedMemory), responseDiskBudget: semaphore.NewWeighted(maxSpooledResponses), listDiskBudget: semaphore.NewWeighted(maxSpooledLists),
 	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.Close())
 		}
 	}()
-	s.spool = filepath.Join(c.Data, "uploads")
-	if err := os.MkdirAll(s.spool, 0o700); err != nil {
+	s.spoolDir = filepath.Join(c.Data, "uploads")
+	if err := os.MkdirAll(s.spoolDir, 0o700); err != nil {
 		return nil, fmt.Errorf("--data %q: %w", c.Data, err)
 	}
 	if c.Database != "" {
@@ -192,9 +192,9 @@ func open(ctx context.Context, c Config) (_ *Service, err error) {
 			return nil, err
 		}
 		s.counter = counter
-		s.silence.limit = databasePause
+		s.stall.limit = maxDatabasePause
 	} else {
-		if err := checkDisk(c.Data, c.Logger); err != nil {
+		if err := checkDataFileSystem(c.Data, c.Logger); err != nil {
 			return nil, err
 		}
 		db, err := openSQLite(ctx, c.Data)
@@ -202,32 +202,32 @@ func open(ctx context.Context, c Config) (_ *Service, err error) {
 			return nil, err
 		}
 		s.store = db
-		s.silence.limit = stuckAfter
+		s.stall.limit = stuckAfter
 		counter, err := openFileCounter(filepath.Join(c.Data, "count"))
 		if err != nil {
 			return nil, err
 		}
 		s.counter = counter
 	}
-	if s.photos, err = photosOf(ctx, c, s.store); err != nil {
+	if s.photos, err = openConfiguredPhotos(ctx, c, s.store); err != nil {
 		return nil, err
 	}
-	s.people = here{s.store}
+	s.users = localUsers{s.store}
 	if c.UsersURL != "" {
-		s.people = newRemote(c.UsersURL)
+		s.users = newRemoteUsers(c.UsersURL)
 	}
-	s.folders = []string{c.Data}
+	s.dataDirs = []string{c.Data}
 	if s.photos.dir != "" {
-		s.folders = append(s.folders, s.photos.dir)
+		s.dataDirs = append(s.dataDirs, s.photos.dir)
 	}
-	s.mux = s.routes(c.serves())
+	s.mux = s.newMux(c.serveMode())
 	return s, nil
 }
 
 // Close lets go of everything; what was never opened is skipped.
 func (s *Service) Close() error {
 	var errs []error
-	if r, ok := s.people.(*remote); ok {
+	if r, ok := s.users.(*remoteUsers); ok {
 		r.http.CloseIdleConnections()
 	}
 	if s.counter != nil { // before the store, into which it may write
@@ -241,11 +241,11 @@ func (s *Service) Close() error {
 
 // Run serves until ctx ends, then lets requests in flight finish.
 func Run(ctx context.Context, c Config) error {
-	c.Serve = c.serves()
+	c.Serve = c.serveMode()
 	if err := c.Validate(); err != nil {
 		return err
 	}
-	s, err := open(ctx, c)
+	s, err := openService(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -258,38 +258,38 @@ func Run(ctx context.Context, c Config) error {
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
 	}
-	var watched net.Listener
+	var metricsListener net.Listener
 	if c.Metrics != "" {
-		if watched, err = net.Listen("tcp", c.Metrics); err != nil {
+		if metricsListener, err = net.Listen("tcp", c.Metrics); err != nil {
 			return errors.Join(fmt.Errorf("--metrics: %w", err), l.Close())
 		}
 	}
 	c.Logger.Info("acts serves", "addr", l.Addr().String(), "data", c.Data, "what", c.Serve)
-	return s.run(ctx, l, watched)
+	return s.run(ctx, l, metricsListener)
 }
 
 // run has the loops of the service; it returns when all of them have.
-func (s *Service) run(ctx context.Context, l, watched net.Listener) error {
+func (s *Service) run(ctx context.Context, l, metricsListener net.Listener) error {
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return s.sweeps(ctx) })
-	if watched != nil {
-		g.Go(func() error { return s.metrics.serve(background, watched) })
+	g.Go(func() error { return s.runSweeper(ctx) })
+	if metricsListener != nil {
+		g.Go(func() error { return s.metrics.serve(background, metricsListener) })
 	}
 	g.Go(func() error {
 		defer stop()
-		return s.serveUntil(ctx, l)
+		return s.serveUntilDone(ctx, l)
 	})
 	return g.Wait()
 }
 
-// everyone is the places in Service.inside: more than a machine has connections.
-const everyone = 1 << 30
+// maxInFlight is the places in Service.inside: more than a machine has connections.
+const maxInFlight = 1 << 30
 
-// serveUntil ends with ctx, after the requests in flight. One that takes longer than is
+// serveUntilDone ends with ctx, after the requests in flight. One that takes longer than is
 // borne is cut off: that is no fault of this process.
-func (s *Service) serveUntil(ctx context.Context, l net.Listener) error {
+func (s *Service) serveUntilDone(ctx context.Context, l net.Listener) error {
 	server := &http.Server{
 		Handler: s, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: 0, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10,
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), // of clients; a panic of ours has been logged before
@@ -301,18 +301,18 @@ func (s *Service) serveUntil(ctx context.Context, l net.Listener) error {
 		return fmt.Errorf("serve: %w", err)
 	case <-ctx.Done():
 	}
-	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.grace)
+	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.shutdownGrace)
 	defer cancel()
 	err := server.Shutdown(end)
 	if err != nil {
-		s.log.Warn("requests in flight are cut off", "after", s.grace.String(), "reason", err)
+		s.log.Warn("requests in flight are cut off", "after", s.shutdownGrace.String(), "reason", err)
 		server.Close() // which ends their contexts too
 	}
 	<-ended
-	end, cancel = context.WithTimeout(context.WithoutCancel(ctx), cutTimeout)
+	end, cancel = context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	if err := s.inside.Acquire(end, everyone); err != nil { // the database and the count are closed under them
-		s.log.Warn("requests that were cut off have not ended", "after", cutTimeout.String())
+	if err := s.inFlight.Acquire(end, maxInFlight); err != nil { // the database and the count are closed under them
+		s.log.Warn("requests that were cut off have not ended", "after", abortTimeout.String())
 	}
 	return nil
 }

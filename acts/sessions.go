@@ -15,31 +15,31 @@ import (
 )
 
 const (
-	sessionCookie = "acts_session"
-	sessionLasts  = 30 * 24 * time.Hour
-	// A name may be tried nameTries times within tryWindow, and from an address, behind
-	// which a whole school may be, addressTries.
-	nameTries    = 5
-	addressTries = 50
-	tryWindow    = 5 * time.Minute
+	sessionCookie   = "acts_session"
+	sessionLifetime = 30 * 24 * time.Hour
+	// A name may be tried maxAttemptsPerName times within attemptWindow, and from an address, behind
+	// which a whole school may be, maxAttemptsPerAddress.
+	maxAttemptsPerName    = 5
+	maxAttemptsPerAddress = 50
+	attemptWindow         = 5 * time.Minute
 )
 
-// hashOf a key is what the database has of it.
-func hashOf(key string) string {
+// hashKey a key is what the database has of it.
+func hashKey(key string) string {
 	sum := sha256.Sum256([]byte(key))
 	return hex.EncodeToString(sum[:])
 }
 
-// newSession is a key of 256 random bits.
-func newSession() string {
+// newSessionKey is a key of 256 random bits.
+func newSessionKey() string {
 	b := make([]byte, 32)
 	rand.Read(b) // never fails (crypto/rand)
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// setSession gives a browser its key, or takes it away where that is empty.
-func setSession(w http.ResponseWriter, r *http.Request, key string) {
-	c := &http.Cookie{Name: sessionCookie, Value: key, Path: "/", MaxAge: int(sessionLasts / time.Second), HttpOnly: true, SameSite: http.SameSiteLaxMode, Secure: strings.HasPrefix(originOf(r), "https:")}
+// setSessionCookie gives a browser its key, or takes it away where that is empty.
+func setSessionCookie(w http.ResponseWriter, r *http.Request, key string) {
+	c := &http.Cookie{Name: sessionCookie, Value: key, Path: "/", MaxAge: int(sessionLifetime / time.Second), HttpOnly: true, SameSite: http.SameSiteLaxMode, Secure: strings.HasPrefix(requestOrigin(r), "https:")}
 	if key == "" {
 		c.MaxAge = -1
 	}
@@ -48,143 +48,143 @@ func setSession(w http.ResponseWriter, r *http.Request, key string) {
 
 var sameOrigin = http.NewCrossOriginProtection()
 
-// foreign says whether the page of another site has a browser change something here.
-func (s *Service) foreign(r *http.Request) bool {
+// isCrossOrigin says whether the page of another site has a browser change something here.
+func (s *Service) isCrossOrigin(r *http.Request) bool {
 	from := r.Header.Get("Origin")
-	if r.Header.Get("Sec-Fetch-Site") == "" && from != "" && (from == originOf(r) || from == s.origin) { // behind a proxy that does not pass Host on
+	if r.Header.Get("Sec-Fetch-Site") == "" && from != "" && (from == requestOrigin(r) || from == s.origin) { // behind a proxy that does not pass Host on
 		return false
 	}
 	return sameOrigin.Check(r) != nil
 }
 
-// keyOf the session that a request is of; empty where there is none, or where it is not
+// sessionKey the session that a request is of; empty where there is none, or where it is not
 // meant.
-func (s *Service) keyOf(r *http.Request) string {
+func (s *Service) sessionKey(r *http.Request) string {
 	c, err := r.Cookie(sessionCookie)
-	if err != nil || s.foreign(r) {
+	if err != nil || s.isCrossOrigin(r) {
 		return ""
 	}
 	return c.Value
 }
 
-// viewer is who is signed in; empty for nobody.
-func (s *Service) viewer(r *http.Request) (string, error) {
-	key := s.keyOf(r)
+// currentUser is who is signed in; empty for nobody.
+func (s *Service) currentUser(r *http.Request) (string, error) {
+	key := s.sessionKey(r)
 	if key == "" {
 		return "", nil
 	}
-	return s.people.signedIn(r.Context(), key)
+	return s.users.sessionUser(r.Context(), key)
 }
 
-// reader is who reads, as far as that can be told: nobody is kept from reading for it.
-func (s *Service) reader(r *http.Request) string {
-	name, err := s.viewer(r)
+// optionalUser is who reads, as far as that can be told: nobody is kept from reading for it.
+func (s *Service) optionalUser(r *http.Request) string {
+	name, err := s.currentUser(r)
 	if err != nil {
 		return ""
 	}
 	return name
 }
 
-func (s *Service) whoIsIn(w http.ResponseWriter, r *http.Request) {
-	name, err := s.viewer(r)
+func (s *Service) getSession(w http.ResponseWriter, r *http.Request) {
+	name, err := s.currentUser(r)
 	if err != nil {
-		s.refused(w, r, err)
+		s.handleError(w, r, err)
 		return
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	answer(w, http.StatusOK, struct {
+	writeJSON(w, http.StatusOK, struct {
 		Username string `json:"username,omitempty"`
 		Accounts bool   `json:"accounts"`
-	}{name, s.owned})
+	}{name, s.accounts})
 }
 
 func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {
-	body, release, err := s.receive(w, r)
+	body, release, err := s.readBody(w, r)
 	if err != nil {
-		s.refused(w, r, err)
+		s.handleError(w, r, err)
 		return
 	}
 	defer release()
 	u, err := parseUser(body)
-	if err == nil && s.foreign(r) {
-		err = refuse(http.StatusForbidden, "Origin: %.80q is another site; sign in on the page of this one", r.Header.Get("Origin"))
+	if err == nil && s.isCrossOrigin(r) {
+		err = newRequestError(http.StatusForbidden, "Origin: %.80q is another site; sign in on the page of this one", r.Header.Get("Origin"))
 	}
 	if err != nil {
-		s.refused(w, r, err)
+		s.handleError(w, r, err)
 		return
 	}
-	if elsewhere, ok := s.people.(*remote); ok {
-		elsewhere.pass(w, r, "", body)
+	if remote, ok := s.users.(*remoteUsers); ok {
+		remote.forwardSessionRequest(w, r, "", body)
 		return
 	}
-	key := newSession()
-	wait, err := s.tried(r, u, key)
+	key := newSessionKey()
+	wait, err := s.attemptSignIn(r, u, key)
 	switch {
-	case errors.Is(err, errWrong):
-		fail(w, http.StatusForbidden, "username, password: incorrect username or password")
+	case errors.Is(err, errBadCredentials):
+		writeError(w, http.StatusForbidden, "username, password: incorrect username or password")
 	case err != nil:
-		s.refused(w, r, err)
+		s.handleError(w, r, err)
 	case wait > 0:
 		seconds := int(math.Ceil(wait.Seconds()))
 		w.Header().Set("Retry-After", strconv.Itoa(seconds))
-		fail(w, http.StatusTooManyRequests, "username: too many sign-ins have failed; try again in %d seconds", seconds)
+		writeError(w, http.StatusTooManyRequests, "username: too many sign-ins have failed; try again in %d seconds", seconds)
 	default:
-		setSession(w, r, key)
-		empty(w, http.StatusCreated)
+		setSessionCookie(w, r, key)
+		writeEmptyJSON(w, http.StatusCreated)
 	}
 }
 
-// tried is an attempt to begin a session with that key.
-func (s *Service) tried(r *http.Request, u user, key string) (wait time.Duration, err error) {
-	name, err := s.store.called(r.Context(), ofUsers, u.Username)
+// attemptSignIn is an attempt to begin a session with that key.
+func (s *Service) attemptSignIn(r *http.Request, u user, key string) (wait time.Duration, err error) {
+	name, err := s.store.resolveName(r.Context(), usersTable, u.Username)
 	if err != nil {
 		return 0, err
 	}
-	limits := []limit{{hashOf("name " + name), nameTries, tryWindow}}
-	if !s.usersAlone { // else the address is that of the acts service, for everybody
-		limits = append(limits, limit{hashOf("address " + addressOf(r)), addressTries, tryWindow})
+	limits := []attemptLimit{{hashKey("name " + name), maxAttemptsPerName, attemptWindow}}
+	if !s.usersOnly { // else the address is that of the acts service, for everybody
+		limits = append(limits, attemptLimit{hashKey("address " + clientAddress(r)), maxAttemptsPerAddress, attemptWindow})
 	}
 	now := time.Now()
-	return s.store.signIn(r.Context(), attempt{username: name, password: u.Password, limits: limits, session: hashOf(key), at: now, until: now.Add(sessionLasts)})
+	return s.store.signIn(r.Context(), signInAttempt{username: name, password: u.Password, limits: limits, session: hashKey(key), at: now, until: now.Add(sessionLifetime)})
 }
 
-// addressOf a client, as the proxies before this service tell it. One that is lied to has
+// clientAddress a client, as the proxies before this service tell it. One that is lied to has
 // the limit of names still.
-func addressOf(r *http.Request) string {
-	if said := r.Header.Get("X-Forwarded-For"); said != "" {
-		return said
+func clientAddress(r *http.Request) string {
+	if forwarded := r.Header.Get("X-Forwarded-For"); forwarded != "" {
+		return forwarded
 	}
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	return host
 }
 
-// begin signs a new user in. Who signs up has a user either way.
-func (s *Service) begin(w http.ResponseWriter, r *http.Request, username string) {
-	if s.foreign(r) {
+// startSession signs a new user in. Who signs up has a user either way.
+func (s *Service) startSession(w http.ResponseWriter, r *http.Request, username string) {
+	if s.isCrossOrigin(r) {
 		return
 	}
-	key, now := newSession(), time.Now()
-	if err := s.store.addSession(r.Context(), hashOf(key), username, now, now.Add(sessionLasts)); err != nil {
+	key, now := newSessionKey(), time.Now()
+	if err := s.store.addSession(r.Context(), hashKey(key), username, now, now.Add(sessionLifetime)); err != nil {
 		s.log.Error("signed up and not signed in", "reason", err)
 		return
 	}
-	setSession(w, r, key)
+	setSessionCookie(w, r, key)
 }
 
 func (s *Service) signOut(w http.ResponseWriter, r *http.Request) {
-	key := s.keyOf(r)
+	key := s.sessionKey(r)
 	if key == "" {
-		empty(w, http.StatusOK)
+		writeEmptyJSON(w, http.StatusOK)
 		return
 	}
-	if elsewhere, ok := s.people.(*remote); ok {
-		elsewhere.pass(w, r, key, nil)
+	if remote, ok := s.users.(*remoteUsers); ok {
+		remote.forwardSessionRequest(w, r, key, nil)
 		return
 	}
-	if err := s.store.removeSession(r.Context(), hashOf(key)); err != nil {
-		s.refused(w, r, err)
+	if err := s.store.removeSession(r.Context(), hashKey(key)); err != nil {
+		s.handleError(w, r, err)
 		return
 	}
-	setSession(w, r, "")
-	empty(w, http.StatusOK)
+	setSessionCookie(w, r, "")
+	writeEmptyJSON(w, http.StatusOK)
 }

@@ -21,19 +21,19 @@ func storeSessions(t *testing.T, s store) {
 	}
 	has := func(key string, at time.Time, want error) {
 		t.Helper()
-		name, err := s.session(ctx, key, at)
+		name, err := s.sessionUser(ctx, key, at)
 		if is(t, key, err, want); err == nil && name != "ann" {
 			t.Errorf("%s is of %q", key, name)
 		}
 	}
 	has("short", now, nil)
-	has("short", now.Add(time.Minute), errUnknown)
+	has("short", now.Add(time.Minute), errNotFound)
 	has("long", now.Add(time.Minute), nil)
 	is(t, "remove", s.removeSession(ctx, "short"), nil)
 	is(t, "remove twice", s.removeSession(ctx, "short"), nil)
-	has("short", now, errUnknown)
+	has("short", now, errNotFound)
 	is(t, "remove the user", s.removeUser(ctx, "ann"), nil)
-	has("long", now, errUnknown)
+	has("long", now, errNotFound)
 }
 
 // storeSignIns: of many guesses at once no more are tried than are allowed, and the
@@ -42,14 +42,14 @@ func storeSignIns(t *testing.T, s store) {
 	ctx, now := t.Context(), time.Unix(1_000_000, 0)
 	is(t, "user", s.addUser(ctx, "ann", hash), nil)
 	try := func(ctx context.Context, password, session string, at time.Time) (time.Duration, error) {
-		return s.signIn(ctx, attempt{username: "ann", password: password, session: session, at: at, until: at.Add(time.Hour), limits: []limit{{"name", 3, time.Minute}, {"address", 5, time.Minute}}})
+		return s.signIn(ctx, signInAttempt{username: "ann", password: password, session: session, at: at, until: at.Add(time.Hour), limits: []attemptLimit{{"name", 3, time.Minute}, {"address", 5, time.Minute}}})
 	}
 	var wrong, closed atomic.Int64
 	var wg sync.WaitGroup
 	for range 12 {
 		wg.Go(func() {
 			switch wait, err := try(ctx, strings.Repeat("0", 40), "x", now); {
-			case errors.Is(err, errWrong):
+			case errors.Is(err, errBadCredentials):
 				wrong.Add(1)
 			case err == nil && wait == time.Minute:
 				closed.Add(1)
@@ -71,7 +71,7 @@ func storeSignIns(t *testing.T, s store) {
 			t.Errorf("the owner afterwards: %v, %v", wait, err)
 		}
 	}
-	if name, err := s.session(ctx, "7", later); name != "ann" || err != nil {
+	if name, err := s.sessionUser(ctx, "7", later); name != "ann" || err != nil {
 		t.Errorf("session of %q, %v", name, err)
 	}
 }
@@ -81,9 +81,9 @@ func TestAddressesHaveALimit(t *testing.T) {
 	for serve, want := range map[string]int{ServeAll: 429, ServeUsers: 403} {
 		url := serving(t, opened(t, Config{Data: t.TempDir(), Serve: serve})).URL
 		status := 0
-		for i := range addressTries + 1 {
+		for i := range maxAttemptsPerAddress + 1 {
 			status, _, _ = ask(t, url, "POST", "/api/v1/sessions", fmt.Sprintf(`{"username":"u%d","password":%q}`, i, hash))
-			if i < addressTries && status != 403 {
+			if i < maxAttemptsPerAddress && status != 403 {
 				t.Fatalf("%s: guess %d: %d", serve, i, status)
 			}
 		}
@@ -116,10 +116,10 @@ func storeVotes(t *testing.T, s store) {
 	vote(false, 1)
 	vote(true, 2)
 	_, err := s.removeAct(ctx, 1, "bob")
-	is(t, "remove somebody else's", err, errNotTheirs)
+	is(t, "remove somebody else's", err, errNotOwner)
 	_, err = s.removeCategory(ctx, "green", "bob", 1)
-	is(t, "remove a category with it", err, errNotTheirs)
-	is(t, "change somebody else's", s.setCaption(ctx, 1, "bob", "x"), errNotTheirs)
+	is(t, "remove a category with it", err, errNotOwner)
+	is(t, "change somebody else's", s.setCaption(ctx, 1, "bob", "x"), errNotOwner)
 	_, err = s.removeAct(ctx, 1, "ann")
 	is(t, "remove", err, nil)
 	add(t, s, oneAct(1, "green", 1), "", nil)
@@ -135,7 +135,7 @@ func storeRecent(t *testing.T, s store) {
 		add(t, s, oneAct(int64(i), "green", at), "", nil)
 	}
 	var ids []int64
-	err := s.recent(ctx, wanted{before: place{1 << 62, 0}, limit: 10}, func(a recentAct) error {
+	err := s.feed(ctx, feedQuery{before: feedCursor{1 << 62, 0}, limit: 10}, func(a feedAct) error {
 		if ids = append(ids, a.ID); a.ID == 1 && (a.since < now || a.since > now+600) {
 			t.Errorf("what lies ahead stands at %d, now is %d", a.since, now)
 		}

@@ -38,7 +38,7 @@ func TestABodyThatStops(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := opened(t, Config{Data: dir})
-	s.idleBody = 200 * time.Millisecond
+	s.bodyIdleTimeout = 200 * time.Millisecond
 	url := serving(t, s).URL
 	for _, x := range []struct {
 		path string
@@ -80,7 +80,7 @@ func TestABodyThatStops(t *testing.T) {
 func TestWhoDoesNotRead(t *testing.T) {
 	t.Parallel()
 	s := opened(t, Config{Data: t.TempDir()})
-	s.metrics.slowReader = 400 * time.Millisecond
+	s.metrics.writeTimeout = 400 * time.Millisecond
 	ended := make(chan string, 10)
 	url := serving(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
@@ -135,7 +135,7 @@ func TestWhoLeavesBeforeTheAnswer(t *testing.T) {
 	url := serving(t, s).URL
 	settled(t, url)
 	path := stocked(t, s, 1, held(t, 80, 60, 1), "")[0] + "?w=64"
-	s.shrinking <- struct{}{} // another is being made all the time
+	s.imageSlot <- struct{}{} // another is being made all the time
 	c := dialed(t, url)
 	fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: a\r\n\r\n", path)
 	c.Close()

@@ -17,23 +17,23 @@ const (
 	// spoolInMemory is how much of an answer waits in memory, in bytes; the rest waits
 	// on disk.
 	spoolInMemory = 64 << 10
-	// piece is how much of a text is quoted at once, in bytes.
-	piece = 16 << 10
-	// listing is how many answers are made at once. Each may hold one text as long as
+	// quoteChunkSize is how much of a text is quoted at once, in bytes.
+	quoteChunkSize = 16 << 10
+	// maxConcurrentSpools is how many answers are made at once. Each may hold one text as long as
 	// a body, a few times over while the database hands it out.
-	listing = 2
+	maxConcurrentSpools = 2
 )
 
 // spool is an answer that is made at the database's pace and sent at the client's, so
 // that neither waits for the other, in bounded memory.
 type spool struct {
-	dir   string
-	buf   []byte
-	file  *os.File // without a name; nil while all is in buf
-	items int
-	n     int64 // bytes written
-	err   error // the first of the disk: something is missing from then on
-	back  func()
+	dir     string
+	buf     []byte
+	file    *os.File // without a name; nil while all is in buf
+	items   int
+	n       int64 // bytes written
+	err     error // the first of the disk: something is missing from then on
+	release func()
 }
 
 // Write never waits for a client. An error is errStorage, and stays.
@@ -59,17 +59,17 @@ func (s *spool) flush() (err error) {
 		}
 		os.Remove(s.file.Name()) // it lives as long as it is open
 	}
-	_, err = onlyWriter{s.file}.Write(s.buf)
+	_, err = diskWriter{s.file}.Write(s.buf)
 	s.buf = s.buf[:0]
 	return err
 }
 
-// text writes a JSON string, a piece at a time: quoted it may be six times as long.
-func (s *spool) text(x string) error {
+// writeString writes a JSON string, a piece at a time: quoted it may be six times as long.
+func (s *spool) writeString(x string) error {
 	s.Write([]byte{'"'})
 	for len(x) > 0 {
-		n := min(len(x), piece)
-		for n < len(x) && n > piece-utf8.UTFMax && !utf8.RuneStart(x[n]) {
+		n := min(len(x), quoteChunkSize)
+		for n < len(x) && n > quoteChunkSize-utf8.UTFMax && !utf8.RuneStart(x[n]) {
 			n--
 		}
 		q, _ := jsontext.AppendQuote(nil, x[:n]) // what is no UTF-8, which no database of ours gives, it replaces
@@ -82,12 +82,12 @@ func (s *spool) text(x string) error {
 	return err
 }
 
-// item writes one more member of a list: a text, and what follows it.
-func (s *spool) item(x, after string) error {
+// writeItem writes one more member of a list: a text, and what follows it.
+func (s *spool) writeItem(x, after string) error {
 	if s.items++; s.items > 1 {
 		s.Write([]byte{','})
 	}
-	if err := s.text(x); err != nil {
+	if err := s.writeString(x); err != nil {
 		return err
 	}
 	_, err := s.Write([]byte(after))
@@ -109,8 +109,8 @@ func (s *spool) WriteTo(w io.Writer) (int64, error) {
 	if _, err := s.file.Seek(0, io.SeekStart); err != nil {
 		return 0, err
 	}
-	buffer := buffers.Get().(*[]byte)
-	defer buffers.Put(buffer)
+	buffer := copyBuffers.Get().(*[]byte)
+	defer copyBuffers.Put(buffer)
 	return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{s.file}, *buffer)
 }
 
@@ -132,41 +132,41 @@ func (s *spool) Close() {
 	if s.file != nil {
 		s.file.Close() // nothing is kept in it
 	}
-	if s.back != nil {
-		s.back()
+	if s.release != nil {
+		s.release()
 	}
 }
 
-// holds counts n bytes on disk as a client's until it is closed; errAside where they are
+// reserveDisk counts n bytes on disk as a client's until it is closed; errSpoolFull where they are
 // too many. What is more than all that may be there is there alone.
-func (s *spool) holds(of *semaphore.Weighted, most, n int64) error {
-	n = min(n, most)
-	if !of.TryAcquire(n) {
-		return errAside
+func (s *spool) reserveDisk(budget *semaphore.Weighted, capacity, n int64) error {
+	n = min(n, capacity)
+	if !budget.TryAcquire(n) {
+		return errSpoolFull
 	}
-	s.back = func() { of.Release(n) }
+	s.release = func() { budget.Release(n) }
 	return nil
 }
 
-// made calls make with a new spool when it is its turn. The caller closes it.
-func (s *Service) made(ctx context.Context, make func(*spool) error) (*spool, error) {
-	if err := s.listing.Acquire(ctx, 1); err != nil {
+// buildSpool calls make with a new spool when it is its turn. The caller closes it.
+func (s *Service) buildSpool(ctx context.Context, build func(*spool) error) (*spool, error) {
+	if err := s.spoolSlots.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer s.listing.Release(1)
-	x := &spool{dir: s.spool}
-	if err := make(x); err != nil {
+	defer s.spoolSlots.Release(1)
+	x := &spool{dir: s.spoolDir}
+	if err := build(x); err != nil {
 		x.Close()
 		return nil, err
 	}
 	return x, nil
 }
 
-// list answers a list between two brackets; an empty one is 204.
-func (s *Service) list(w http.ResponseWriter, r *http.Request, brackets string, make func(*spool) error) {
-	x, err := s.made(r.Context(), make)
+// serveList answers a list between two brackets; an empty one is 204.
+func (s *Service) serveList(w http.ResponseWriter, r *http.Request, brackets string, build func(*spool) error) {
+	x, err := s.buildSpool(r.Context(), build)
 	if err != nil {
-		s.refused(w, r, err)
+		s.handleError(w, r, err)
 		return
 	}
 	defer x.Close()
@@ -175,8 +175,8 @@ func (s *Service) list(w http.ResponseWriter, r *http.Request, brackets string, 
 		return
 	}
 	if x.file != nil {
-		if err := x.holds(s.lists, maxLists, x.n); err != nil {
-			s.refused(w, r, err)
+		if err := x.reserveDisk(s.listDiskBudget, maxSpooledLists, x.n); err != nil {
+			s.handleError(w, r, err)
 			return
 		}
 	}

@@ -20,8 +20,8 @@ func TestSpoolWithoutRoom(t *testing.T) {
 	defer full.Close()
 	for name, write := range map[string]func(x *spool) error{
 		"a piece": func(x *spool) error { _, err := x.Write([]byte("x")); return err },
-		"an item": func(x *spool) error { x.items = 1; return x.item("x", ":1") },
-		"a text":  func(x *spool) error { return x.text("x") },
+		"an item": func(x *spool) error { x.items = 1; return x.writeItem("x", ":1") },
+		"a text":  func(x *spool) error { return x.writeString("x") },
 	} {
 		x := &spool{dir: t.TempDir(), buf: bytes.Repeat([]byte{' '}, spoolInMemory), file: full}
 		first := write(x)
@@ -60,12 +60,12 @@ func TestListsWithoutRoom(t *testing.T) {
 			t.Fatalf("%d %s", status, answer)
 		}
 	}
-	there := s.spool
+	there := s.spoolDir
 	for _, x := range []struct {
 		dir    string
 		status int
 	}{{filepath.Join(there, "none"), 503}, {there, 200}} {
-		s.spool = x.dir
+		s.spoolDir = x.dir
 		for _, path := range []string{"/api/v1/categories/green/acts", "/api/v1/categories", "/api/v1/users"} {
 			if status, answer, h := ask(t, url, "GET", path, ""); status != x.status || status == 503 && h.Get("Retry-After") == "" || status == 200 && !strings.Contains(answer, long) {
 				t.Errorf("%s: %d %.200s", path, status, answer)
@@ -78,15 +78,15 @@ func TestListsWithoutRoom(t *testing.T) {
 func TestBodiesWithoutRoom(t *testing.T) {
 	s := opened(t, Config{Data: t.TempDir()})
 	url := serving(t, s).URL
-	there := s.spool
+	there := s.spoolDir
 	for _, x := range []struct {
 		dir    string
 		status int
 		says   string
 	}{{filepath.Join(there, "none"), 503, "no room"}, {there, 400, "body: is empty"}} {
-		s.spool = x.dir
+		s.spoolDir = x.dir
 		for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts", "/api/v1/acts/upvote"} {
-			if status, answer, h := ask(t, url, "POST", path, strings.Repeat(" ", inMemory+1)); status != x.status || !strings.Contains(answer, x.says) || status == 503 && h.Get("Retry-After") == "" {
+			if status, answer, h := ask(t, url, "POST", path, strings.Repeat(" ", maxInMemory+1)); status != x.status || !strings.Contains(answer, x.says) || status == 503 && h.Get("Retry-After") == "" {
 				t.Errorf("%s: %d %s %v", path, status, answer, h)
 			}
 		}

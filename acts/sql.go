@@ -21,20 +21,20 @@ var migrations embed.FS
 type sqlStore struct {
 	db *sql.DB
 	// begin starts a transaction that will write.
-	begin func(ctx context.Context) (*sql.Tx, error)
-	mark  string // of a parameter: ? or $
-	// foreign says whether an error is a reference to a category that is gone.
-	foreign func(error) bool
-	// tooLong says whether a name does not fit into an index.
-	tooLong func(error) bool
-	// certain says whether a commit that failed with err has surely changed nothing.
-	certain func(error) bool
+	begin       func(ctx context.Context) (*sql.Tx, error)
+	placeholder string // of a parameter: ? or $
+	// isForeignKeyError says whether an error is a reference to a category that is gone.
+	isForeignKeyError func(error) bool
+	// isTooLongError says whether a name does not fit into an index.
+	isTooLongError func(error) bool
+	// isDefiniteFailure says whether a commit that failed with err has surely changed nothing.
+	isDefiniteFailure func(error) bool
 }
 
 // migrate brings the schema up to date; whoever calls it holds a lock against other
 // processes.
-func (s *sqlStore) migrate(ctx context.Context, dialect goose.Dialect, folder string) error {
-	files, err := fs.Sub(migrations, "migrations/"+folder)
+func (s *sqlStore) migrate(ctx context.Context, dialect goose.Dialect, dir string) error {
+	files, err := fs.Sub(migrations, "migrations/"+dir)
 	if err != nil {
 		return err
 	}
@@ -48,18 +48,18 @@ func (s *sqlStore) migrate(ctx context.Context, dialect goose.Dialect, folder st
 	return nil
 }
 
-// q writes a statement's parameters, ?1 and on, as the database wants them.
-func (s *sqlStore) q(statement string) string {
-	if s.mark == "?" {
+// rebind writes a statement's parameters, ?1 and on, as the database wants them.
+func (s *sqlStore) rebind(statement string) string {
+	if s.placeholder == "?" {
 		return statement
 	}
-	return strings.ReplaceAll(statement, "?", s.mark)
+	return strings.ReplaceAll(statement, "?", s.placeholder)
 }
 
 func (s *sqlStore) Close() error { return s.db.Close() }
 
-// write runs f in a transaction.
-func (s *sqlStore) write(ctx context.Context, f func(*sql.Tx) error) error {
+// writeTx runs f in a transaction.
+func (s *sqlStore) writeTx(ctx context.Context, f func(*sql.Tx) error) error {
 	tx, err := s.begin(ctx)
 	if err != nil {
 		return err
@@ -68,32 +68,32 @@ func (s *sqlStore) write(ctx context.Context, f func(*sql.Tx) error) error {
 	if err := f(tx); err != nil {
 		return err
 	}
-	if err := tx.Commit(); err != nil && !s.certain(err) {
-		return fmt.Errorf("%w: %w", errOutcome, err)
+	if err := tx.Commit(); err != nil && !s.isDefiniteFailure(err) {
+		return fmt.Errorf("%w: %w", errOutcomeUnknown, err)
 	} else if err != nil {
 		return err
 	}
 	return nil
 }
 
-// one turns a statement that touched no row into otherwise.
-func one(r sql.Result, err, otherwise error) error {
+// requireRowAffected turns a statement that touched no row into otherwise.
+func requireRowAffected(r sql.Result, err, errNoRow error) error {
 	if err != nil {
 		return err
 	}
 	n, err := r.RowsAffected()
 	if err == nil && n == 0 {
-		err = otherwise
+		err = errNoRow
 	}
 	return err
 }
 
-func (s *sqlStore) exec(ctx context.Context, otherwise error, statement string, args ...any) error {
-	r, err := s.db.ExecContext(ctx, s.q(statement), args...)
-	if err != nil && s.tooLong(err) {
+func (s *sqlStore) exec(ctx context.Context, errNoRow error, statement string, args ...any) error {
+	r, err := s.db.ExecContext(ctx, s.rebind(statement), args...)
+	if err != nil && s.isTooLongError(err) {
 		return errTooLong
 	}
-	return one(r, err, otherwise)
+	return requireRowAffected(r, err, errNoRow)
 }
 
 func (s *sqlStore) addUser(ctx context.Context, name, password string) error {
@@ -101,20 +101,20 @@ func (s *sqlStore) addUser(ctx context.Context, name, password string) error {
 }
 
 func (s *sqlStore) removeUser(ctx context.Context, name string) error {
-	return s.exec(ctx, errUnknown, "DELETE FROM users WHERE name = ?1", name)
+	return s.exec(ctx, errNotFound, "DELETE FROM users WHERE name = ?1", name)
 }
 
-func (s *sqlStore) named(ctx context.Context, username string) (named bool, err error) {
-	return named, s.db.QueryRowContext(ctx, s.q("SELECT EXISTS (SELECT 1 FROM acts WHERE substr(username, 1, 64) = substr(CAST(?1 AS TEXT), 1, 64) AND username = ?1)"), username).Scan(&named)
+func (s *sqlStore) hasActsByUser(ctx context.Context, username string) (named bool, err error) {
+	return named, s.db.QueryRowContext(ctx, s.rebind("SELECT EXISTS (SELECT 1 FROM acts WHERE substr(username, 1, 64) = substr(CAST(?1 AS TEXT), 1, 64) AND username = ?1)"), username).Scan(&named)
 }
 
-func (s *sqlStore) name(ctx context.Context) (id string, err error) {
+func (s *sqlStore) databaseID(ctx context.Context) (id string, err error) {
 	return id, s.db.QueryRowContext(ctx, "SELECT id FROM store").Scan(&id)
 }
 
-func (s *sqlStore) users(ctx context.Context, visit func(string) error) error {
+func (s *sqlStore) visitUsers(ctx context.Context, visit func(string) error) error {
 	rows, err := s.db.QueryContext(ctx, "SELECT name FROM users ORDER BY name")
-	return each(rows, err, func() error {
+	return forEachRow(rows, err, func() error {
 		var name string
 		if err := rows.Scan(&name); err != nil {
 			return err
@@ -123,8 +123,8 @@ func (s *sqlStore) users(ctx context.Context, visit func(string) error) error {
 	})
 }
 
-// each calls visit on every row of a query.
-func each(rows *sql.Rows, err error, visit func() error) error {
+// forEachRow calls visit on every row of a query.
+func forEachRow(rows *sql.Rows, err error, visit func() error) error {
 	if err != nil {
 		return err
 	}
@@ -137,9 +137,9 @@ func each(rows *sql.Rows, err error, visit func() error) error {
 	return rows.Err()
 }
 
-// column are the texts that a query gives; there are few.
-func column(rows *sql.Rows, err error) (all []string, _ error) {
-	err = each(rows, err, func() error {
+// scanStrings are the texts that a query gives; there are few.
+func scanStrings(rows *sql.Rows, err error) (all []string, _ error) {
+	err = forEachRow(rows, err, func() error {
 		all = append(all, "")
 		return rows.Scan(&all[len(all)-1])
 	})
@@ -151,33 +151,33 @@ func (s *sqlStore) addCategory(ctx context.Context, name string) error {
 }
 
 func (s *sqlStore) removeCategory(ctx context.Context, name, owner string, limit int) (photos []string, err error) {
-	err = s.write(ctx, func(tx *sql.Tx) error {
+	err = s.writeTx(ctx, func(tx *sql.Tx) error {
 		// It touches the row first, so that nothing is added to it meanwhile.
-		r, err := tx.ExecContext(ctx, s.q("UPDATE categories SET acts = 0 WHERE name = ?1"), name)
-		if err = one(r, err, errUnknown); err != nil {
+		r, err := tx.ExecContext(ctx, s.rebind("UPDATE categories SET acts = 0 WHERE name = ?1"), name)
+		if err = requireRowAffected(r, err, errNotFound); err != nil {
 			return err
 		}
 		if owner != "" {
 			var others bool
-			if err := tx.QueryRowContext(ctx, s.q("SELECT EXISTS (SELECT 1 FROM acts WHERE category = ?1 AND username <> ?2)"), name, owner).Scan(&others); err != nil {
+			if err := tx.QueryRowContext(ctx, s.rebind("SELECT EXISTS (SELECT 1 FROM acts WHERE category = ?1 AND username <> ?2)"), name, owner).Scan(&others); err != nil {
 				return err
 			}
 			if others {
-				return errNotTheirs
+				return errNotOwner
 			}
 		}
-		if photos, err = column(tx.QueryContext(ctx, s.q("SELECT photo FROM acts WHERE category = ?1 LIMIT ?2"), name, limit)); err != nil {
+		if photos, err = scanStrings(tx.QueryContext(ctx, s.rebind("SELECT photo FROM acts WHERE category = ?1 LIMIT ?2"), name, limit)); err != nil {
 			return err
 		}
-		r, err = tx.ExecContext(ctx, s.q("DELETE FROM categories WHERE name = ?1"), name)
-		return one(r, err, errUnknown)
+		r, err = tx.ExecContext(ctx, s.rebind("DELETE FROM categories WHERE name = ?1"), name)
+		return requireRowAffected(r, err, errNotFound)
 	})
 	return photos, err
 }
 
-func (s *sqlStore) categories(ctx context.Context, visit func(string, int64) error) error {
+func (s *sqlStore) visitCategories(ctx context.Context, visit func(string, int64) error) error {
 	rows, err := s.db.QueryContext(ctx, "SELECT name, acts FROM categories ORDER BY name")
-	return each(rows, err, func() error {
+	return forEachRow(rows, err, func() error {
 		var name string
 		var n int64
 		if err := rows.Scan(&name, &n); err != nil {
@@ -187,48 +187,48 @@ func (s *sqlStore) categories(ctx context.Context, visit func(string, int64) err
 	})
 }
 
-func unknown(err error) error {
+func mapNoRows(err error) error {
 	if errors.Is(err, sql.ErrNoRows) {
-		return errUnknown
+		return errNotFound
 	}
 	return err
 }
 
-func (s *sqlStore) size(ctx context.Context, category string) (n, version int64, err error) {
-	err = s.db.QueryRowContext(ctx, s.q("SELECT acts, version FROM categories WHERE name = ?1"), category).Scan(&n, &version)
-	return n, version, unknown(err)
+func (s *sqlStore) categorySize(ctx context.Context, category string) (n, version int64, err error) {
+	err = s.db.QueryRowContext(ctx, s.rebind("SELECT acts, version FROM categories WHERE name = ?1"), category).Scan(&n, &version)
+	return n, version, mapNoRows(err)
 }
 
 // newVersion is never used twice, not by a category that is made again either.
 func newVersion() int64 { return rand.Int64() }
 
-// change takes the category of an act, before the act: whoever changes both takes them
+// touchCategory takes the category of an act, before the act: whoever changes both takes them
 // in this order, so that no two wait for each other. delta is of its number of acts.
-func (s *sqlStore) change(ctx context.Context, tx *sql.Tx, id int64, delta int) (category string, err error) {
-	err = tx.QueryRowContext(ctx, s.q("UPDATE categories SET acts = acts + ?2, version = ?3 WHERE name = (SELECT category FROM acts WHERE id = ?1) RETURNING name"),
+func (s *sqlStore) touchCategory(ctx context.Context, tx *sql.Tx, id int64, delta int) (category string, err error) {
+	err = tx.QueryRowContext(ctx, s.rebind("UPDATE categories SET acts = acts + ?2, version = ?3 WHERE name = (SELECT category FROM acts WHERE id = ?1) RETURNING name"),
 		id, delta, newVersion()).Scan(&category)
-	return category, unknown(err)
+	return category, mapNoRows(err)
 }
 
-func (s *sqlStore) count(ctx context.Context) (n int64, err error) {
+func (s *sqlStore) countActs(ctx context.Context) (n int64, err error) {
 	return n, s.db.QueryRowContext(ctx, "SELECT CAST(coalesce(sum(acts), 0) AS BIGINT) FROM categories").Scan(&n)
 }
 
-// longText is the most that a list takes of an act at once, in bytes of its user's name
+// longTextThreshold is the most that a list takes of an act at once, in bytes of its user's name
 // and its caption: a hundred acts of that are less than one photo.
-const longText = 4 << 10
+const longTextThreshold = 4 << 10
 
-// newestActs is the one statement behind a page of a feed; the index has its order. A
+// selectNewestActs is the one statement behind a page of a feed; the index has its order. A
 // long text is not even read for it.
-const newestActs = `SELECT id, timestamp, upvotes, photo, photo_type, photo_size, photo_bare,
+const selectNewestActs = `SELECT id, timestamp, upvotes, photo, photo_type, photo_size, photo_bare,
 	octet_length(username) + octet_length(caption),
 	CASE WHEN octet_length(username) + octet_length(caption) <= ?4 THEN username END,
 	CASE WHEN octet_length(username) + octet_length(caption) <= ?4 THEN caption END
 	FROM acts WHERE category = ?1 ORDER BY at DESC, seq DESC LIMIT ?2 OFFSET ?3`
 
-func (s *sqlStore) newest(ctx context.Context, category string, offset, limit int64) (out []act, err error) {
-	rows, err := s.db.QueryContext(ctx, s.q(newestActs), category, limit, offset, longText)
-	err = each(rows, err, func() error {
+func (s *sqlStore) newestActs(ctx context.Context, category string, offset, limit int64) (out []act, err error) {
+	rows, err := s.db.QueryContext(ctx, s.rebind(selectNewestActs), category, limit, offset, longTextThreshold)
+	err = forEachRow(rows, err, func() error {
 		a := act{Category: category}
 		var username, caption sql.NullString
 		if err := rows.Scan(&a.ID, &a.Timestamp, &a.Upvotes, &a.Photo.Key, &a.Photo.Type, &a.Photo.Size, &a.Photo.Bare, &a.LongText, &username, &caption); err != nil {
@@ -243,10 +243,10 @@ func (s *sqlStore) newest(ctx context.Context, category string, offset, limit in
 	return out, err
 }
 
-func (s *sqlStore) texts(ctx context.Context, photos []string, visit func(photo, username, caption string) error) error {
-	marks, args := oneOf(photos)
-	rows, err := s.db.QueryContext(ctx, s.q("SELECT photo, username, caption FROM acts WHERE photo IN ("+marks+")"), args...)
-	return each(rows, err, func() error {
+func (s *sqlStore) visitTexts(ctx context.Context, photos []string, visit func(photo, username, caption string) error) error {
+	marks, args := inClause(photos)
+	rows, err := s.db.QueryContext(ctx, s.rebind("SELECT photo, username, caption FROM acts WHERE photo IN ("+marks+")"), args...)
+	return forEachRow(rows, err, func() error {
 		var photo, username, caption string
 		if err := rows.Scan(&photo, &username, &caption); err != nil {
 			return err
@@ -255,8 +255,8 @@ func (s *sqlStore) texts(ctx context.Context, photos []string, visit func(photo,
 	})
 }
 
-// oneOf is what stands in the brackets of IN (…), and what it stands for.
-func oneOf(keys []string) (marks string, args []any) {
+// inClause is what stands in the brackets of IN (…), and what it stands for.
+func inClause(keys []string) (marks string, args []any) {
 	for i, k := range keys {
 		marks += fmt.Sprintf(", ?%d", i+1)
 		args = append(args, k)
@@ -265,45 +265,45 @@ func oneOf(keys []string) (marks string, args []any) {
 }
 
 func (s *sqlStore) addAct(ctx context.Context, a act, knownUser bool) (field string, err error) {
-	err = s.write(ctx, func(tx *sql.Tx) error {
+	err = s.writeTx(ctx, func(tx *sql.Tx) error {
 		if !knownUser {
 			var known bool
-			if err := tx.QueryRowContext(ctx, s.q("SELECT EXISTS (SELECT 1 FROM users WHERE name = ?1)"), a.Username).Scan(&known); err != nil {
+			if err := tx.QueryRowContext(ctx, s.rebind("SELECT EXISTS (SELECT 1 FROM users WHERE name = ?1)"), a.Username).Scan(&known); err != nil {
 				return err
 			}
 			if !known {
 				field = "username"
-				return errUnknown
+				return errNotFound
 			}
 		}
-		r, err := tx.ExecContext(ctx, s.q("UPDATE categories SET acts = acts + 1, version = ?2 WHERE name = ?1"), a.Category, newVersion())
-		if err = one(r, err, errUnknown); err != nil {
+		r, err := tx.ExecContext(ctx, s.rebind("UPDATE categories SET acts = acts + 1, version = ?2 WHERE name = ?1"), a.Category, newVersion())
+		if err = requireRowAffected(r, err, errNotFound); err != nil {
 			field = "categoryName"
 			return err
 		}
-		r, err = tx.ExecContext(ctx, s.q(`INSERT INTO acts (id, username, category, at, timestamp, caption, photo, photo_type, photo_size, photo_bare)
+		r, err = tx.ExecContext(ctx, s.rebind(`INSERT INTO acts (id, username, category, at, timestamp, caption, photo, photo_type, photo_size, photo_bare)
 			VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10) ON CONFLICT (id) DO NOTHING`),
 			a.ID, a.Username, a.Category, a.At.Unix(), a.Timestamp, a.Caption, a.Photo.Key, a.Photo.Type, a.Photo.Size, a.Photo.Bare)
-		if err = one(r, err, errExists); err != nil {
+		if err = requireRowAffected(r, err, errExists); err != nil {
 			field = "actId"
 		}
 		return err
 	})
-	if err != nil && s.foreign(err) {
-		return "categoryName", errUnknown
+	if err != nil && s.isForeignKeyError(err) {
+		return "categoryName", errNotFound
 	}
 	return field, err
 }
 
 func (s *sqlStore) removeAct(ctx context.Context, id int64, owner string) (key string, err error) {
-	err = s.write(ctx, func(tx *sql.Tx) error {
-		category, err := s.change(ctx, tx, id, -1)
+	err = s.writeTx(ctx, func(tx *sql.Tx) error {
+		category, err := s.touchCategory(ctx, tx, id, -1)
 		if err != nil {
 			return err
 		}
-		err = unknown(tx.QueryRowContext(ctx, s.q("DELETE FROM acts WHERE id = ?1 AND category = ?2 AND (CAST(?3 AS TEXT) = '' OR username = ?3) RETURNING photo"), id, category, owner).Scan(&key))
-		if owner != "" && errors.Is(err, errUnknown) { // it was there for change
-			return errNotTheirs
+		err = mapNoRows(tx.QueryRowContext(ctx, s.rebind("DELETE FROM acts WHERE id = ?1 AND category = ?2 AND (CAST(?3 AS TEXT) = '' OR username = ?3) RETURNING photo"), id, category, owner).Scan(&key))
+		if owner != "" && errors.Is(err, errNotFound) { // it was there for change
+			return errNotOwner
 		}
 		return err
 	})
@@ -311,34 +311,34 @@ func (s *sqlStore) removeAct(ctx context.Context, id int64, owner string) (key s
 }
 
 func (s *sqlStore) upvote(ctx context.Context, id int64) error {
-	return s.write(ctx, func(tx *sql.Tx) error {
-		category, err := s.change(ctx, tx, id, 0)
+	return s.writeTx(ctx, func(tx *sql.Tx) error {
+		category, err := s.touchCategory(ctx, tx, id, 0)
 		if err != nil {
 			return err
 		}
-		r, err := tx.ExecContext(ctx, s.q("UPDATE acts SET upvotes = upvotes + 1 WHERE id = ?1 AND category = ?2"), id, category)
-		return one(r, err, errUnknown)
+		r, err := tx.ExecContext(ctx, s.rebind("UPDATE acts SET upvotes = upvotes + 1 WHERE id = ?1 AND category = ?2"), id, category)
+		return requireRowAffected(r, err, errNotFound)
 	})
 }
 
 func (s *sqlStore) photo(ctx context.Context, id int64) (p photo, err error) {
-	err = s.db.QueryRowContext(ctx, s.q("SELECT photo, photo_type, photo_size, photo_bare FROM acts WHERE id = ?1"), id).Scan(&p.Key, &p.Type, &p.Size, &p.Bare)
-	return p, unknown(err)
+	err = s.db.QueryRowContext(ctx, s.rebind("SELECT photo, photo_type, photo_size, photo_bare FROM acts WHERE id = ?1"), id).Scan(&p.Key, &p.Type, &p.Size, &p.Bare)
+	return p, mapNoRows(err)
 }
 
 func (s *sqlStore) setPhoto(ctx context.Context, id int64, old string, p photo) error {
-	return s.write(ctx, func(tx *sql.Tx) error {
-		if _, err := s.change(ctx, tx, id, 0); err != nil {
+	return s.writeTx(ctx, func(tx *sql.Tx) error {
+		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil {
 			return err
 		}
-		r, err := tx.ExecContext(ctx, s.q("UPDATE acts SET photo = ?3, photo_size = ?4, photo_bare = ?5 WHERE id = ?1 AND photo = ?2"), id, old, p.Key, p.Size, p.Bare)
-		return one(r, err, errUnknown)
+		r, err := tx.ExecContext(ctx, s.rebind("UPDATE acts SET photo = ?3, photo_size = ?4, photo_bare = ?5 WHERE id = ?1 AND photo = ?2"), id, old, p.Key, p.Size, p.Bare)
+		return requireRowAffected(r, err, errNotFound)
 	})
 }
 
-func (s *sqlStore) referenced(ctx context.Context, keys []string) (map[string]bool, error) {
-	marks, args := oneOf(keys)
-	have, err := column(s.db.QueryContext(ctx, s.q("SELECT photo FROM acts WHERE photo IN ("+marks+")"), args...))
+func (s *sqlStore) referencedPhotos(ctx context.Context, keys []string) (map[string]bool, error) {
+	marks, args := inClause(keys)
+	have, err := scanStrings(s.db.QueryContext(ctx, s.rebind("SELECT photo FROM acts WHERE photo IN ("+marks+")"), args...))
 	out := map[string]bool{}
 	for _, k := range have {
 		out[k] = true

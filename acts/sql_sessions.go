@@ -8,104 +8,104 @@ import (
 	"time"
 )
 
-// errWrong: it is not the password of that user, or there is no such user.
-var errWrong = errors.New("wrong name or password")
+// errBadCredentials: it is not the password of that user, or there is no such user.
+var errBadCredentials = errors.New("wrong name or password")
 
-// attempt is one to sign in.
-type attempt struct {
+// signInAttempt is one to sign in.
+type signInAttempt struct {
 	username, password string
-	limits             []limit // in one order for all, so that no two wait for each other
-	session            string  // hash of the key that it gets where it is right
+	limits             []attemptLimit // in one order for all, so that no two wait for each other
+	session            string         // hash of the key that it gets where it is right
 	at, until          time.Time
 }
 
-// limit is how often sign-ins may fail for one key until a window is over.
-type limit struct {
-	key    string
-	most   int64
-	window time.Duration
+// attemptLimit is how often sign-ins may fail for one key until a window is over.
+type attemptLimit struct {
+	key         string
+	maxFailures int64
+	window      time.Duration
 }
 
 // signIn counts an attempt as failed before it looks at the password: of many at once no
-// more are tried than are allowed. errWrong, or how long to wait where that is not 0.
-func (s *sqlStore) signIn(ctx context.Context, a attempt) (wait time.Duration, err error) {
-	right := false
-	err = s.write(ctx, func(tx *sql.Tx) error {
+// more are tried than are allowed. errBadCredentials, or how long to wait where that is not 0.
+func (s *sqlStore) signIn(ctx context.Context, a signInAttempt) (wait time.Duration, err error) {
+	valid := false
+	err = s.writeTx(ctx, func(tx *sql.Tx) error {
 		for _, l := range a.limits {
-			if wait, err = s.fails(ctx, tx, l, a.at); err != nil || wait > 0 {
+			if wait, err = s.recordFailure(ctx, tx, l, a.at); err != nil || wait > 0 {
 				return err
 			}
 		}
 		var password string
-		err := tx.QueryRowContext(ctx, s.q("SELECT password FROM users WHERE name = ?1"), a.username).Scan(&password)
+		err := tx.QueryRowContext(ctx, s.rebind("SELECT password FROM users WHERE name = ?1"), a.username).Scan(&password)
 		if errors.Is(err, sql.ErrNoRows) {
 			return nil
 		}
-		if right = err == nil && same(password, a.password); !right {
+		if valid = err == nil && equalHashes(password, a.password); !valid {
 			return err
 		}
 		// Those of the name are over; of an address only this one was none.
-		if _, err := tx.ExecContext(ctx, s.q("DELETE FROM attempts WHERE key = ?1"), a.limits[0].key); err != nil {
+		if _, err := tx.ExecContext(ctx, s.rebind("DELETE FROM attempts WHERE key = ?1"), a.limits[0].key); err != nil {
 			return err
 		}
 		for _, l := range a.limits[1:] {
-			if _, err := tx.ExecContext(ctx, s.q("UPDATE attempts SET failed = failed - 1 WHERE key = ?1"), l.key); err != nil {
+			if _, err := tx.ExecContext(ctx, s.rebind("UPDATE attempts SET failed = failed - 1 WHERE key = ?1"), l.key); err != nil {
 				return err
 			}
 		}
-		return s.begins(ctx, tx, a.session, a.username, a.at, a.until)
+		return s.insertSession(ctx, tx, a.session, a.username, a.at, a.until)
 	})
-	if err == nil && wait == 0 && !right {
-		err = errWrong
+	if err == nil && wait == 0 && !valid {
+		err = errBadCredentials
 	}
 	return wait, err
 }
 
-// fails adds one to what has failed of a key, and says how long it is closed where that is
+// recordFailure adds one to what has failed of a key, and says how long it is closed where that is
 // too much.
-func (s *sqlStore) fails(ctx context.Context, tx *sql.Tx, l limit, now time.Time) (wait time.Duration, err error) {
-	if _, err := tx.ExecContext(ctx, s.q("DELETE FROM attempts WHERE until <= ?1"), now.Unix()); err != nil {
+func (s *sqlStore) recordFailure(ctx context.Context, tx *sql.Tx, l attemptLimit, now time.Time) (wait time.Duration, err error) {
+	if _, err := tx.ExecContext(ctx, s.rebind("DELETE FROM attempts WHERE until <= ?1"), now.Unix()); err != nil {
 		return 0, err
 	}
 	var failed, until int64
-	err = tx.QueryRowContext(ctx, s.q(`INSERT INTO attempts VALUES (?1, 1, ?2)
+	err = tx.QueryRowContext(ctx, s.rebind(`INSERT INTO attempts VALUES (?1, 1, ?2)
 		ON CONFLICT (key) DO UPDATE SET failed = attempts.failed + 1 RETURNING failed, until`), l.key, now.Add(l.window).Unix()).Scan(&failed, &until)
-	if err != nil || failed <= l.most {
+	if err != nil || failed <= l.maxFailures {
 		return 0, err
 	}
 	return time.Unix(until, 0).Sub(now), nil
 }
 
-func (s *sqlStore) begins(ctx context.Context, tx *sql.Tx, hash, username string, now, until time.Time) error {
-	if _, err := tx.ExecContext(ctx, s.q("DELETE FROM sessions WHERE until <= ?1"), now.Unix()); err != nil {
+func (s *sqlStore) insertSession(ctx context.Context, tx *sql.Tx, hash, username string, now, until time.Time) error {
+	if _, err := tx.ExecContext(ctx, s.rebind("DELETE FROM sessions WHERE until <= ?1"), now.Unix()); err != nil {
 		return err
 	}
-	_, err := tx.ExecContext(ctx, s.q("INSERT INTO sessions VALUES (?1, ?2, ?3)"), hash, username, until.Unix())
+	_, err := tx.ExecContext(ctx, s.rebind("INSERT INTO sessions VALUES (?1, ?2, ?3)"), hash, username, until.Unix())
 	return err
 }
 
 func (s *sqlStore) addSession(ctx context.Context, hash, username string, now, until time.Time) error {
-	return s.write(ctx, func(tx *sql.Tx) error { return s.begins(ctx, tx, hash, username, now, until) })
+	return s.writeTx(ctx, func(tx *sql.Tx) error { return s.insertSession(ctx, tx, hash, username, now, until) })
 }
 
-func (s *sqlStore) session(ctx context.Context, hash string, now time.Time) (username string, err error) {
-	err = s.db.QueryRowContext(ctx, s.q("SELECT username FROM sessions WHERE hash = ?1 AND until > ?2"), hash, now.Unix()).Scan(&username)
-	return username, unknown(err)
+func (s *sqlStore) sessionUser(ctx context.Context, hash string, now time.Time) (username string, err error) {
+	err = s.db.QueryRowContext(ctx, s.rebind("SELECT username FROM sessions WHERE hash = ?1 AND until > ?2"), hash, now.Unix()).Scan(&username)
+	return username, mapNoRows(err)
 }
 
 func (s *sqlStore) removeSession(ctx context.Context, hash string) error {
 	return s.exec(ctx, nil, "DELETE FROM sessions WHERE hash = ?1", hash)
 }
 
-// called returns the user or category that a name means: itself, or that which looks the
+// resolveName returns the user or category that a name means: itself, or that which looks the
 // same and is composed in another way (Unicode TR 15).
-func (s *sqlStore) called(ctx context.Context, in table, name string) (string, error) {
-	forms := formsOf(name)
+func (s *sqlStore) resolveName(ctx context.Context, in nameTable, name string) (string, error) {
+	forms := unicodeForms(name)
 	if len(forms) == 1 {
 		return name, nil
 	}
-	marks, args := oneOf(forms)
-	have, err := column(s.db.QueryContext(ctx, s.q("SELECT name FROM "+string(in)+" WHERE name IN ("+marks+")"), args...))
+	marks, args := inClause(forms)
+	have, err := scanStrings(s.db.QueryContext(ctx, s.rebind("SELECT name FROM "+string(in)+" WHERE name IN ("+marks+")"), args...))
 	if err != nil {
 		return "", err
 	}
@@ -119,6 +119,6 @@ func (s *sqlStore) called(ctx context.Context, in table, name string) (string, e
 	return name, nil
 }
 
-// same compares hashes in hex, of either case. They are not secret to who measures time:
+// equalHashes compares hashes in hex, of either case. They are not secret to who measures time:
 // sign-ins are limited.
-func same(a, b string) bool { return strings.EqualFold(a, b) }
+func equalHashes(a, b string) bool { return strings.EqualFold(a, b) }

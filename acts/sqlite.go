@@ -21,8 +21,8 @@ const (
 	// busyTimeout is how long a writer queues behind those of other processes, in
 	// ms: longer than any burst of uploads took with eight of them.
 	busyTimeout = 20_000
-	// pingBusy is how long the health check queues, in ms.
-	pingBusy = 300
+	// pingBusyTimeout is how long the health check queues, in ms.
+	pingBusyTimeout = 300
 	// stuckAfter: a database that let nobody write for so long is not merely busy.
 	stuckAfter = 10 * time.Second
 	// maxReaders at once; more would only queue for the processor.
@@ -51,31 +51,31 @@ func sqliteDSN(dir string, busy int, immediate bool) string {
 
 func openSQLite(ctx context.Context, dir string) (_ *sqliteStore, err error) {
 	s := &sqliteStore{dir: dir}
-	if s.db, err = sqlitePool(sqliteDSN(dir, busyTimeout, true)); err != nil {
+	if s.db, err = openSQLitePool(sqliteDSN(dir, busyTimeout, true)); err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
 	s.db.SetMaxOpenConns(maxReaders)
 	s.db.SetMaxIdleConns(maxReaders)
-	if s.pinger, err = sqlitePool(sqliteDSN(dir, pingBusy, true)); err != nil {
+	if s.pinger, err = openSQLitePool(sqliteDSN(dir, pingBusyTimeout, true)); err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
 	s.pinger.SetMaxOpenConns(1)
-	s.mark = "?"
+	s.placeholder = "?"
 	s.begin = func(ctx context.Context) (*sql.Tx, error) { return s.db.BeginTx(ctx, nil) }
-	s.foreign = func(error) bool { return false } // nobody writes beside
-	s.tooLong = func(error) bool { return false } // it has no such limit
-	s.certain = func(err error) bool {
-		var sick *sqlite.Error
-		return errors.As(err, &sick) && sick.Code()&0xff == sqlite3.SQLITE_FULL
+	s.isForeignKeyError = func(error) bool { return false } // nobody writes beside
+	s.isTooLongError = func(error) bool { return false }    // it has no such limit
+	s.isDefiniteFailure = func(err error) bool {
+		var sqliteErr *sqlite.Error
+		return errors.As(err, &sqliteErr) && sqliteErr.Code()&0xff == sqlite3.SQLITE_FULL
 	}
-	if err := s.setUp(ctx); err != nil {
+	if err := s.migrateLocked(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
 }
 
-// setUp migrates under a lock of the folder: ten processes may start at once.
-func (s *sqliteStore) setUp(ctx context.Context) error {
+// migrateLocked migrates under a lock of the folder: ten processes may start at once.
+func (s *sqliteStore) migrateLocked(ctx context.Context) error {
 	lock, err := os.OpenFile(filepath.Join(s.dir, "migrate.lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return fmt.Errorf("lock database: %w", err)
@@ -94,10 +94,10 @@ func (s *sqliteStore) Close() error { return errors.Join(s.pinger.Close(), s.sql
 func (s *sqliteStore) ping(ctx context.Context) error {
 	r, err := s.pinger.ExecContext(ctx, "UPDATE alive SET at = ?1 WHERE one = 1", time.Now().UnixNano())
 	if err == nil {
-		err = one(r, nil, errUnknown)
+		err = requireRowAffected(r, nil, errNotFound)
 	}
-	var sick *sqlite.Error
-	if err == nil || !errors.As(err, &sick) || sick.Code()&0xff != sqlite3.SQLITE_BUSY {
+	var sqliteErr *sqlite.Error
+	if err == nil || !errors.As(err, &sqliteErr) || sqliteErr.Code()&0xff != sqlite3.SQLITE_BUSY {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.busy = time.Time{}
@@ -107,11 +107,11 @@ func (s *sqliteStore) ping(ctx context.Context) error {
 	if err := s.pinger.QueryRowContext(ctx, "SELECT at FROM alive").Scan(&at); err != nil {
 		return err
 	}
-	return s.busySince(at, time.Now(), err)
+	return s.checkStuck(at, time.Now(), err)
 }
 
-// busySince tells a busy database from a stuck one: pings of all processes write.
-func (s *sqliteStore) busySince(at int64, now time.Time, err error) error {
+// checkStuck tells a busy database from a stuck one: pings of all processes write.
+func (s *sqliteStore) checkStuck(at int64, now time.Time, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.busy.IsZero() || at != s.written {

@@ -33,7 +33,7 @@ func TestPoolWaitsForWhatItOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := &belated{Connector: c}
-	db := sql.OpenDB(&awaited{Connector: b})
+	db := sql.OpenDB(&waitingConnector{Connector: b})
 	db.SetMaxOpenConns(1)
 	held, err := db.Conn(t.Context())
 	if err != nil {

@@ -8,19 +8,19 @@ import (
 
 // What a store refuses.
 var (
-	errExists  = errors.New("exists already")
-	errUnknown = errors.New("unknown")
-	errTooLong = errors.New("is too long for this database")
-	// errOutcome: it may have been done, or be done yet.
-	errOutcome = errors.New("outcome not known")
+	errExists   = errors.New("exists already")
+	errNotFound = errors.New("unknown")
+	errTooLong  = errors.New("is too long for this database")
+	// errOutcomeUnknown: it may have been done, or be done yet.
+	errOutcomeUnknown = errors.New("outcome not known")
 )
 
-// table of what has a name.
-type table string
+// nameTable of what has a name.
+type nameTable string
 
 const (
-	ofUsers      table = "users"
-	ofCategories table = "categories"
+	usersTable      nameTable = "users"
+	categoriesTable nameTable = "categories"
 )
 
 // act is one photo of a good deed, as the database has it.
@@ -33,7 +33,7 @@ type act struct {
 	Upvotes   int64
 	At        time.Time
 	Photo     photo
-	LongText  int64  // bytes of Username and Caption where they are longer than longText; else 0
+	LongText  int64  // bytes of Username and Caption where they are longer than longTextThreshold; else 0
 	Withheld  string // why a list leaves its file out; not stored
 }
 
@@ -50,64 +50,64 @@ type photo struct {
 type store interface {
 	// ping reads and writes. A database that is merely busy is alive.
 	ping(ctx context.Context) error
-	// name is this database's, for ever: random, and safe as a folder's.
-	name(ctx context.Context) (string, error)
+	// databaseID is this database's, for ever: random, and safe as a folder's.
+	databaseID(ctx context.Context) (string, error)
 
 	addUser(ctx context.Context, name, password string) error
 	removeUser(ctx context.Context, name string) error
-	// users visits their names by their bytes. It holds a connection and, of some
+	// visitUsers visits their names by their bytes. It holds a connection and, of some
 	// databases, one name at a time: visit must not wait for a client.
-	users(ctx context.Context, visit func(name string) error) error
+	visitUsers(ctx context.Context, visit func(name string) error) error
 
-	// called returns the user or category that a name means, or the name where there is none.
-	called(ctx context.Context, in table, name string) (string, error)
-	// named says whether an act bears the name of a user.
-	named(ctx context.Context, username string) (bool, error)
+	// resolveName returns the user or category that a name means, or the name where there is none.
+	resolveName(ctx context.Context, in nameTable, name string) (string, error)
+	// hasActsByUser says whether an act bears the name of a user.
+	hasActsByUser(ctx context.Context, username string) (bool, error)
 
-	// signIn begins a session, or says errWrong, or how long to wait before another try.
-	signIn(ctx context.Context, a attempt) (wait time.Duration, err error)
+	// signIn begins a session, or says errBadCredentials, or how long to wait before another try.
+	signIn(ctx context.Context, a signInAttempt) (wait time.Duration, err error)
 	addSession(ctx context.Context, hash, username string, now, until time.Time) error
-	session(ctx context.Context, hash string, now time.Time) (username string, err error)
+	sessionUser(ctx context.Context, hash string, now time.Time) (username string, err error)
 	removeSession(ctx context.Context, hash string) error
 
 	addCategory(ctx context.Context, name string) error
 	// removeCategory takes its acts along and returns the keys of their photos, limit
-	// of them at most. Where an owner is given all must be of that user, else errNotTheirs.
+	// of them at most. Where an owner is given all must be of that user, else errNotOwner.
 	removeCategory(ctx context.Context, name, owner string, limit int) (photos []string, err error)
-	// categories visits them by their bytes, as users does, with their number of acts.
-	categories(ctx context.Context, visit func(name string, acts int64) error) error
-	// size is the number of acts of a category, and a number that is another one after
+	// visitCategories visits them by their bytes, as users does, with their number of acts.
+	visitCategories(ctx context.Context, visit func(name string, acts int64) error) error
+	// categorySize is the number of acts of a category, and a number that is another one after
 	// each change of what newest says of it.
-	size(ctx context.Context, category string) (n, version int64, err error)
-	count(ctx context.Context) (int64, error)
+	categorySize(ctx context.Context, category string) (n, version int64, err error)
+	countActs(ctx context.Context) (int64, error)
 
-	// newest returns limit acts of a category from the offset-th newest on. Those with
+	// newestActs returns limit acts of a category from the offset-th newest on. Those with
 	// LongText come without Username and Caption, which texts has.
-	newest(ctx context.Context, category string, offset, limit int64) ([]act, error)
-	// texts of the acts with those photos, as far as they are there, in any order.
-	texts(ctx context.Context, photos []string, visit func(photo, username, caption string) error) error
-	// addAct says which field is refused with errUnknown or errExists. knownUser: the
+	newestActs(ctx context.Context, category string, offset, limit int64) ([]act, error)
+	// visitTexts of the acts with those photos, as far as they are there, in any order.
+	visitTexts(ctx context.Context, photos []string, visit func(photo, username, caption string) error) error
+	// addAct says which field is refused with errNotFound or errExists. knownUser: the
 	// user has been asked for elsewhere.
 	addAct(ctx context.Context, a act, knownUser bool) (field string, err error)
-	// removeAct of an owner alone where one is given, else errNotTheirs.
+	// removeAct of an owner alone where one is given, else errNotOwner.
 	removeAct(ctx context.Context, id int64, owner string) (photo string, err error)
 	upvote(ctx context.Context, id int64) error
 
-	// recent visits acts over all categories, newest first. As with users visit must not wait
+	// feed visits acts over all categories, newest first. As with users visit must not wait
 	// for a client; its error ends it.
-	recent(ctx context.Context, w wanted, visit func(recentAct) error) error
-	recentOne(ctx context.Context, id int64, viewer string, visit func(recentAct) error) error
-	// summary has the first letters of the texts of an act, and the type of its photo.
-	summary(ctx context.Context, id int64, letters int) (act, error)
+	feed(ctx context.Context, w feedQuery, visit func(feedAct) error) error
+	feedAct(ctx context.Context, id int64, viewer string, visit func(feedAct) error) error
+	// actSummary has the first letters of the texts of an act, and the type of its photo.
+	actSummary(ctx context.Context, id int64, letters int) (act, error)
 	setCaption(ctx context.Context, id int64, owner, caption string) error
 	// vote is one for each user and act, or takes it back.
 	vote(ctx context.Context, id int64, username string, up bool) (upvotes int64, err error)
 
 	photo(ctx context.Context, id int64) (photo, error)
-	// setPhoto gives an act another photo than that of key old, else errUnknown.
+	// setPhoto gives an act another photo than that of key old, else errNotFound.
 	setPhoto(ctx context.Context, id int64, old string, p photo) error
-	// referenced returns those of the keys that an act has.
-	referenced(ctx context.Context, keys []string) (map[string]bool, error)
+	// referencedPhotos returns those of the keys that an act has.
+	referencedPhotos(ctx context.Context, keys []string) (map[string]bool, error)
 
 	Close() error
 }

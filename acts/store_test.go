@@ -91,9 +91,9 @@ func TestSQLite(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		fromIndex(t, s, "acts_newest", newestActs, "big", 20, 0, longText)
-		for index, w := range map[string]wanted{"acts_recent": {}, "acts_recent_category": {category: "big"}, "acts_recent_user": {user: "ann"}} {
-			statement, args := recentActs(w)
+		fromIndex(t, s, "acts_newest", selectNewestActs, "big", 20, 0, longTextThreshold)
+		for index, w := range map[string]feedQuery{"acts_recent": {}, "acts_recent_category": {category: "big"}, "acts_recent_user": {user: "ann"}} {
+			statement, args := feedStatement(w)
 			fromIndex(t, s, index, statement, args...)
 		}
 	})
@@ -104,7 +104,7 @@ func fromIndex(t *testing.T, s *sqliteStore, index, statement string, args ...an
 	t.Helper()
 	rows, err := s.db.QueryContext(t.Context(), "EXPLAIN QUERY PLAN "+statement, args...)
 	var plan []string
-	err = each(rows, err, func() error {
+	err = forEachRow(rows, err, func() error {
 		var a, b, c int
 		plan = append(plan, "")
 		return rows.Scan(&a, &b, &c, &plan[len(plan)-1])
@@ -150,9 +150,9 @@ func storeUsers(t *testing.T, s store) {
 	}
 	is(t, "twice", s.addUser(ctx, "a", hash), errExists)
 	is(t, "remove", s.removeUser(ctx, "a"), nil)
-	is(t, "remove twice", s.removeUser(ctx, "a"), errUnknown)
+	is(t, "remove twice", s.removeUser(ctx, "a"), errNotFound)
 	var names []string
-	err := s.users(ctx, func(name string) error { names = append(names, name); return nil })
+	err := s.visitUsers(ctx, func(name string) error { names = append(names, name); return nil })
 	if want := []string{"B", "a' OR 1=1 --", "b", "ü"}; err != nil || !slices.Equal(names, want) {
 		t.Errorf("users %q, %v; want them by their bytes, %q", names, err, want)
 	}
@@ -177,16 +177,16 @@ func storeActs(t *testing.T, s store) {
 	is(t, "category", s.addCategory(ctx, "green"), nil)
 	add(t, s, oneAct(1, "green", 100), "", nil)
 	add(t, s, oneAct(1, "green", 100), "actId", errExists)
-	add(t, s, oneAct(2, "none", 100), "categoryName", errUnknown)
+	add(t, s, oneAct(2, "none", 100), "categoryName", errNotFound)
 	stranger := oneAct(2, "green", 100)
 	stranger.Username = "bob"
-	add(t, s, stranger, "username", errUnknown)
+	add(t, s, stranger, "username", errNotFound)
 	if field, err := s.addAct(ctx, stranger, true); err != nil || field != "" { // known elsewhere
 		t.Errorf("%q, %v", field, err)
 	}
 	add(t, s, oneAct(1<<62, "green", 300), "", nil)
 	add(t, s, oneAct(4, "green", 100), "", nil)
-	list, err := s.newest(ctx, "green", 0, 10)
+	list, err := s.newestActs(ctx, "green", 0, 10)
 	var ids []int64
 	for _, a := range list {
 		ids = append(ids, a.ID)
@@ -197,28 +197,28 @@ func storeActs(t *testing.T, s store) {
 	if a := list[0]; a.Caption != "helped ☺" || a.Photo != (photo{fmt.Sprintf("aa/%d", a.ID), "image/png", 7, false}) || a.Upvotes != 0 || a.Category != "green" {
 		t.Errorf("%+v", a)
 	}
-	if list, err := s.newest(ctx, "green", 1, 2); err != nil || len(list) != 2 || list[0].ID != 4 {
+	if list, err := s.newestActs(ctx, "green", 1, 2); err != nil || len(list) != 2 || list[0].ID != 4 {
 		t.Errorf("a part: %+v, %v", list, err)
 	}
 	is(t, "vote", s.upvote(ctx, 4), nil)
-	is(t, "vote for none", s.upvote(ctx, 5), errUnknown)
-	if n, _, err := s.size(ctx, "green"); n != 4 || err != nil {
+	is(t, "vote for none", s.upvote(ctx, 5), errNotFound)
+	if n, _, err := s.categorySize(ctx, "green"); n != 4 || err != nil {
 		t.Errorf("size %d, %v", n, err)
 	}
-	_, _, err = s.size(ctx, "none")
-	is(t, "size of none", err, errUnknown)
+	_, _, err = s.categorySize(ctx, "none")
+	is(t, "size of none", err, errNotFound)
 	if key, err := s.removeAct(ctx, 4, ""); key != "aa/4" || err != nil {
 		t.Errorf("removed %q, %v", key, err)
 	}
 	_, err = s.removeAct(ctx, 4, "")
-	is(t, "remove twice", err, errUnknown)
+	is(t, "remove twice", err, errNotFound)
 	_, err = s.photo(ctx, 4)
-	is(t, "photo of none", err, errUnknown)
-	have, err := s.referenced(ctx, []string{"aa/1", "aa/4", "aa/9"})
+	is(t, "photo of none", err, errNotFound)
+	have, err := s.referencedPhotos(ctx, []string{"aa/1", "aa/4", "aa/9"})
 	if err != nil || len(have) != 1 || !have["aa/1"] {
 		t.Errorf("referenced %v, %v", have, err)
 	}
-	if n, err := s.count(ctx); n != 3 || err != nil {
+	if n, err := s.countActs(ctx); n != 3 || err != nil {
 		t.Errorf("count %d, %v", n, err)
 	}
 }
@@ -234,7 +234,7 @@ func storeCategories(t *testing.T, s store) {
 	add(t, s, oneAct(2, "green", 1), "", nil)
 	add(t, s, oneAct(3, "Green", 1), "", nil)
 	all := map[string]int64{}
-	err := s.categories(ctx, func(name string, acts int64) error { all[name] = acts; return nil })
+	err := s.visitCategories(ctx, func(name string, acts int64) error { all[name] = acts; return nil })
 	if err != nil || len(all) != 2 || all["green"] != 2 || all["Green"] != 1 {
 		t.Errorf("categories %v, %v", all, err)
 	}
@@ -244,8 +244,8 @@ func storeCategories(t *testing.T, s store) {
 		t.Errorf("photos %v, %v", keys, err)
 	}
 	_, err = s.removeCategory(ctx, "green", "", 10)
-	is(t, "remove twice", err, errUnknown)
-	if n, err := s.count(ctx); n != 1 || err != nil {
+	is(t, "remove twice", err, errNotFound)
+	if n, err := s.countActs(ctx); n != 1 || err != nil {
 		t.Errorf("count %d, %v", n, err)
 	}
 	is(t, "its number is free", s.addCategory(ctx, "green"), nil)
@@ -279,8 +279,8 @@ func storeAtOnce(t *testing.T, s store) {
 		})
 	}
 	wg.Wait()
-	list, err := s.newest(ctx, "green", 0, 1000)
-	n, _, serr := s.size(ctx, "green")
+	list, err := s.newestActs(ctx, "green", 0, 1000)
+	n, _, serr := s.categorySize(ctx, "green")
 	if want := int64(workers*each/2 + 1); err != nil || serr != nil || int64(len(list)) != want || n != want || list[len(list)-1].Upvotes != workers*each {
 		t.Errorf("%d acts, size %d, want %d; votes %d; %v, %v", len(list), n, want, list[len(list)-1].Upvotes, err, serr)
 	}
@@ -294,7 +294,7 @@ func storeVersions(t *testing.T, s store) {
 	step := func(what string, err error) {
 		t.Helper()
 		is(t, what, err, nil)
-		_, version, err := s.size(ctx, "green")
+		_, version, err := s.categorySize(ctx, "green")
 		is(t, "size", err, nil)
 		if before, ok := seen[version]; ok {
 			t.Errorf("%s: the version is that after %s", what, before)
@@ -328,14 +328,14 @@ func storeSameAct(t *testing.T, s store) {
 				switch (w + i) % 3 {
 				case 0:
 					a := oneAct(1, []string{"green", "blue"}[i%2], 1)
-					a.Photo.Key = newKey()
+					a.Photo.Key = newPhotoKey()
 					_, err = s.addAct(ctx, a, false)
 				case 1:
 					_, err = s.removeAct(ctx, 1, "")
 				case 2:
 					err = s.upvote(ctx, 1)
 				}
-				if err != nil && !errors.Is(err, errExists) && !errors.Is(err, errUnknown) {
+				if err != nil && !errors.Is(err, errExists) && !errors.Is(err, errNotFound) {
 					t.Error(err)
 				}
 			}
@@ -344,8 +344,8 @@ func storeSameAct(t *testing.T, s store) {
 	wg.Wait()
 	sum := 0
 	for _, name := range []string{"green", "blue"} {
-		n, _, err := s.size(ctx, name)
-		list, lerr := s.newest(ctx, name, 0, 10)
+		n, _, err := s.categorySize(ctx, name)
+		list, lerr := s.newestActs(ctx, name, 0, 10)
 		if err != nil || lerr != nil || int(n) != len(list) {
 			t.Errorf("%s: size %d, %d acts, %v, %v", name, n, len(list), err, lerr)
 		}
@@ -365,7 +365,7 @@ func storeRace(t *testing.T, s store) {
 	for range 4 {
 		wg.Go(func() {
 			for range 40 {
-				if field, err := s.addAct(ctx, oneAct(id.Add(1), "green", 1), false); err != nil && (field != "categoryName" || !errors.Is(err, errUnknown)) {
+				if field, err := s.addAct(ctx, oneAct(id.Add(1), "green", 1), false); err != nil && (field != "categoryName" || !errors.Is(err, errNotFound)) {
 					t.Errorf("add: %q, %v", field, err)
 				}
 			}
@@ -382,11 +382,11 @@ func storeRace(t *testing.T, s store) {
 		}
 	})
 	wg.Wait()
-	if n, err := s.count(ctx); n != 0 || err != nil {
+	if n, err := s.countActs(ctx); n != 0 || err != nil {
 		t.Errorf("%d acts are in no category, %v", n, err)
 	}
 	is(t, "category", s.addCategory(ctx, "green"), nil)
-	if n, _, err := s.size(ctx, "green"); n != 0 || err != nil {
+	if n, _, err := s.categorySize(ctx, "green"); n != 0 || err != nil {
 		t.Errorf("a new category has %d acts, %v", n, err)
 	}
 }

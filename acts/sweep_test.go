@@ -30,7 +30,7 @@ func aged(t *testing.T, path string) {
 // orphan is the path of an old photo without an act, among those of s.
 func orphan(t *testing.T, s *Service) string {
 	t.Helper()
-	path := filepath.Join(s.photos.dir, filepath.FromSlash(newKey()))
+	path := filepath.Join(s.photos.dir, filepath.FromSlash(newPhotoKey()))
 	aged(t, path)
 	return path
 }
@@ -38,12 +38,12 @@ func orphan(t *testing.T, s *Service) string {
 // TestSweepTakesItsOwn: two databases and somebody else keep photos in one folder, all
 // of them old; each database sweeps its own alone.
 func TestSweepTakesItsOwn(t *testing.T) {
-	folder := t.TempDir()
-	one, other := opened(t, Config{Data: t.TempDir(), Photos: "file://" + folder}), opened(t, Config{Data: t.TempDir(), Photos: "file://" + folder})
+	dir := t.TempDir()
+	one, other := opened(t, Config{Data: t.TempDir(), Photos: "file://" + dir}), opened(t, Config{Data: t.TempDir(), Photos: "file://" + dir})
 	if one.photos.dir == other.photos.dir {
 		t.Fatalf("two databases have one name: %s", one.photos.dir)
 	}
-	strangers := []string{orphan(t, other), filepath.Join(folder, "holiday.jpg"), filepath.Join(folder, "aa", "deadbeef"), filepath.Join(one.photos.dir, "read me"), filepath.Join(one.photos.dir, "lost+found", "aa", "x")}
+	strangers := []string{orphan(t, other), filepath.Join(dir, "holiday.jpg"), filepath.Join(dir, "aa", "deadbeef"), filepath.Join(one.photos.dir, "read me"), filepath.Join(one.photos.dir, "lost+found", "aa", "x")}
 	for _, path := range strangers[1:] {
 		aged(t, path)
 	}
@@ -82,7 +82,7 @@ func TestSweepReadsEachFolderOnce(t *testing.T) {
 	const each = 300
 	folders := []string{"00", "7f", "a0", "ff"} // more than a page of a list in all
 	for i := range each * len(folders) {
-		path := filepath.Join(s.photos.dir, folders[i%len(folders)], newKey()[3:])
+		path := filepath.Join(s.photos.dir, folders[i%len(folders)], newPhotoKey()[3:])
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -133,10 +133,10 @@ func TestSweepReadsEachFolderOnce(t *testing.T) {
 // TestServiceSweeps by itself, soon after its start.
 func TestServiceSweeps(t *testing.T) {
 	s := opened(t, Config{Data: t.TempDir()})
-	if s.firstSweep > sweepGrace/2 {
-		t.Errorf("the first sweep comes %s after the start", s.firstSweep)
+	if s.maxFirstSweepDelay > sweepGrace/2 {
+		t.Errorf("the first sweep comes %s after the start", s.maxFirstSweepDelay)
 	}
-	s.firstSweep = time.Millisecond
+	s.maxFirstSweepDelay = time.Millisecond
 	path := orphan(t, s)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

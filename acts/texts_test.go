@@ -17,7 +17,7 @@ type asked struct {
 	at   []int
 }
 
-func (a *asked) texts(ctx context.Context, photos []string, visit func(photo, username, caption string) error) error {
+func (a *asked) visitTexts(ctx context.Context, photos []string, visit func(photo, username, caption string) error) error {
 	a.at = append(a.at, len(photos))
 	if a.gone >= 0 {
 		if _, err := a.removeAct(ctx, a.gone, ""); err != nil {
@@ -25,7 +25,7 @@ func (a *asked) texts(ctx context.Context, photos []string, visit func(photo, us
 		}
 		a.gone = -1
 	}
-	return a.store.texts(ctx, photos, visit)
+	return a.store.visitTexts(ctx, photos, visit)
 }
 
 // TestLongTextsAreReadTogether: a page of them costs one question to the database, or one
@@ -36,9 +36,9 @@ func TestLongTextsAreReadTogether(t *testing.T) {
 		acts, bytes int
 		at          []int
 	}{
-		"small ones":  {100, longText + 1, []int{100}},
-		"larger ones": {7, together / 3, []int{2, 2, 2, 1}}, // with a name each is a little more than a third
-		"whole ones":  {3, 2 * together, []int{1, 1, 1}},
+		"small ones":  {100, longTextThreshold + 1, []int{100}},
+		"larger ones": {7, longTextBatchSize / 3, []int{2, 2, 2, 1}}, // with a name each is a little more than a third
+		"whole ones":  {3, 2 * longTextBatchSize, []int{1, 1, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := opened(t, Config{Data: t.TempDir()})
@@ -90,7 +90,7 @@ func TestListsOnDiskHaveALimit(t *testing.T) {
 	s := opened(t, Config{Data: t.TempDir()})
 	url := serving(t, s).URL
 	settled(t, url)
-	if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(1, map[string]any{"caption": strings.Repeat("x", together)})); status != 201 {
+	if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(1, map[string]any{"caption": strings.Repeat("x", longTextBatchSize)})); status != 201 {
 		t.Fatalf("%d %s", status, answer)
 	}
 	long := strings.Repeat("y", spoolInMemory)
@@ -101,8 +101,8 @@ func TestListsOnDiskHaveALimit(t *testing.T) {
 			t.Errorf("GET %s: %d %.200q, want %d", path, status, answer, want)
 		}
 	}
-	takeAll(t, "room on disk", s.aside, maxAside)
-	takeAll(t, "room on disk for lists", s.lists, maxLists)
+	takeAll(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
+	takeAll(t, "room on disk for lists", s.listDiskBudget, maxSpooledLists)
 	gets(users, 200)
 	gets(categories, 200)
 	gets(acts, 503)
@@ -112,12 +112,12 @@ func TestListsOnDiskHaveALimit(t *testing.T) {
 		}
 		gets(path, 503)
 	}
-	s.aside.Release(maxAside)
+	s.responseDiskBudget.Release(maxSpooledResponses)
 	gets(users, 503)
-	s.lists.Release(maxLists)
+	s.listDiskBudget.Release(maxSpooledLists)
 	for _, path := range []string{users, categories, acts} {
 		gets(path, 200)
 	}
-	takeAll(t, "what the page took", s.aside, maxAside)
-	takeAll(t, "what the lists took", s.lists, maxLists)
+	takeAll(t, "what the page took", s.responseDiskBudget, maxSpooledResponses)
+	takeAll(t, "what the lists took", s.listDiskBudget, maxSpooledLists)
 }

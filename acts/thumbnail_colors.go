@@ -42,7 +42,7 @@ func lookupTable(f func(float64) float64) *[256]byte {
 // by a gAMA chunk alone (PNG, 11.3.2).
 func applyGamma(m *image.RGBA, original []byte) {
 	gamma, overridden := 0.0, false
-	chunksOf(original, func(kind string, data []byte) {
+	visitChunks(original, func(kind string, data []byte) {
 		if kind == "gAMA" && len(data) == 4 {
 			gamma = float64(binary.BigEndian.Uint32(data)) / 100000
 		}

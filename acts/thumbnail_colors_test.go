@@ -12,7 +12,7 @@ import (
 // thumbnailGrey returns the grey of a thumbnail at a fraction of its width.
 func thumbnailGrey(t *testing.T, file []byte, at float64) int {
 	t.Helper()
-	body, err := shrink(file, 32)
+	body, err := makeThumbnail(file, 32)
 	if err != nil {
 		t.Fatal(err)
 	}

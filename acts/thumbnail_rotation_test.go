@@ -17,13 +17,13 @@ func TestRotatedWebPIsUprightAtEveryWidth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if body, err := shrink(plain, maxWidth); body != nil || err != nil {
+	if body, err := makeThumbnail(plain, maxWidth); body != nil || err != nil {
 		t.Errorf("without rotation: %d bytes, error %v, want the photo as it is", len(body), err)
 	}
-	rotated := append(append(plain, "EXIF\x1a\x00\x00\x00"...), (&cleaner{held: 6}).exif()...)
+	rotated := append(append(plain, "EXIF\x1a\x00\x00\x00"...), (&metadataStripper{orientation: 6}).takeOrientationEXIF()...)
 	binary.LittleEndian.PutUint32(rotated[4:], uint32(len(rotated)-8))
 	for _, width := range []int{minWidth, stored.Height, maxWidth} {
-		body, err := shrink(rotated, width)
+		body, err := makeThumbnail(rotated, width)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -59,9 +59,9 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 	s := opened(t, Config{Data: dir})
 	url := serving(t, s).URL
 	settled(t, url)
-	whole := held(t, 800, 600, 1)
+	data := held(t, 800, 600, 1)
 	bomb := dimensions(held(t, 16, 16, 1), 60_000, 1000, 0xc2)
-	for id, photo := range [][]byte{whole, whole[:len(whole)/2], bomb, held(t, 100, 75, 1)} {
+	for id, photo := range [][]byte{data, data[:len(data)/2], bomb, held(t, 100, 75, 1)} {
 		if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)})); status != 201 {
 			t.Fatalf("%d %s", status, answer)
 		}

@@ -131,8 +131,8 @@ func TestPhotosThatAreAwayForAWhile(t *testing.T) {
 	if status, answer, _ := ask(t, url, "GET", list, ""); status != 200 || strings.Count(answer, "actId") != acts-1 {
 		t.Errorf("without a photo: %d %.200s", status, answer)
 	}
-	whole := noise(1, size)
-	if err := os.WriteFile(path, whole[:size/2], 0o600); err != nil {
+	data := noise(1, size)
+	if err := os.WriteFile(path, data[:size/2], 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, what := range []string{image, list} {
@@ -140,10 +140,10 @@ func TestPhotosThatAreAwayForAWhile(t *testing.T) {
 			t.Errorf("%s with half a photo: %d, %d bytes, %v", what, status, len(answer), h)
 		}
 	}
-	if err := os.WriteFile(path, whole, 0o600); err != nil {
+	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if status, answer, _ := ask(t, url, "GET", list, ""); status != 200 || strings.Count(answer, "actId") != acts || !strings.Contains(answer, base64.StdEncoding.EncodeToString(whole)) {
+	if status, answer, _ := ask(t, url, "GET", list, ""); status != 200 || strings.Count(answer, "actId") != acts || !strings.Contains(answer, base64.StdEncoding.EncodeToString(data)) {
 		t.Errorf("with the photo back: %d, %d bytes", status, len(answer))
 	}
 	if status, answer, _ := ask(t, url, "GET", image, ""); status != 200 || len(answer) < size-100 { // ask trims it

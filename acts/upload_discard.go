@@ -20,9 +20,9 @@ func discardBody(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c := http.NewResponseController(w)
-	for left, end := int64(discardBytes), time.Now().Add(discardTime); left > 0 && time.Now().Before(end); left -= readBuffer {
+	for left, end := int64(discardBytes), time.Now().Add(discardTime); left > 0 && time.Now().Before(end); left -= copyBufferSize {
 		c.SetReadDeadline(time.Now().Add(discardIdle)) // a recorder in a test has none
-		if _, err := io.CopyN(io.Discard, r.Body, readBuffer); err != nil {
+		if _, err := io.CopyN(io.Discard, r.Body, copyBufferSize); err != nil {
 			return
 		}
 	}

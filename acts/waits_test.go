@@ -41,7 +41,7 @@ func TestNamesKeepTheirPlace(t *testing.T) {
 	q := &queued{s.store, make(chan struct{}), make(chan struct{})}
 	s.store = q
 	url := serving(t, s).URL
-	long := strings.Repeat("x", 2*inMemory)
+	long := strings.Repeat("x", 2*maxInMemory)
 	ended := make(chan int)
 	for path, body := range map[string]any{"/api/v1/users": map[string]string{"username": long, "password": hash}, "/api/v1/categories": []string{long}} {
 		b, err := json.Marshal(body)
@@ -59,8 +59,8 @@ func TestNamesKeepTheirPlace(t *testing.T) {
 			ended <- resp.StatusCode
 		}()
 		<-q.arrived
-		if s.decoding.TryAcquire(maxDecoding) {
-			s.decoding.Release(maxDecoding)
+		if s.decodeBudget.TryAcquire(maxDecoding) {
+			s.decodeBudget.Release(maxDecoding)
 			t.Errorf("%s: its place is free while it waits", path)
 		}
 		q.leave <- struct{}{}
@@ -68,10 +68,10 @@ func TestNamesKeepTheirPlace(t *testing.T) {
 			t.Errorf("%s: %d", path, status)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), patience) // the answer comes before
-		if err := s.decoding.Acquire(ctx, maxDecoding); err != nil {
+		if err := s.decodeBudget.Acquire(ctx, maxDecoding); err != nil {
 			t.Fatalf("%s: its place is never free again", path)
 		}
-		s.decoding.Release(maxDecoding)
+		s.decodeBudget.Release(maxDecoding)
 		cancel()
 	}
 }
@@ -80,16 +80,16 @@ func TestNamesKeepTheirPlace(t *testing.T) {
 // answer; a short one does no harm.
 func TestALongBodyThatNobodyWants(t *testing.T) {
 	s := opened(t, Config{Data: t.TempDir()})
-	s.idleBody = 2 * time.Second
+	s.bodyIdleTimeout = 2 * time.Second
 	url := serving(t, s).URL
 	for name, x := range map[string]struct {
 		fields, body string
 		closes       bool
 	}{
-		"its length, and a part": {"Content-Length: 100000", strings.Repeat(" ", inMemory), true},
+		"its length, and a part": {"Content-Length: 100000", strings.Repeat(" ", maxInMemory), true},
 		"its length, and all":    {"Content-Length: 100000", strings.Repeat(" ", 100000), true},
-		"chunks without an end":  {"Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n%s", inMemory+1, strings.Repeat(" ", inMemory+1)), true},
-		"as long as is taken":    {fmt.Sprintf("Content-Length: %d", inMemory), strings.Repeat(" ", inMemory), false},
+		"chunks without an end":  {"Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n%s", maxInMemory+1, strings.Repeat(" ", maxInMemory+1)), true},
+		"as long as is taken":    {fmt.Sprintf("Content-Length: %d", maxInMemory), strings.Repeat(" ", maxInMemory), false},
 		"short, in chunks":       {"Transfer-Encoding: chunked", "2\r\n{}\r\n0\r\n\r\n", false},
 	} {
 		for _, method := range []string{"GET", "DELETE"} {

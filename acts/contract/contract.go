@@ -34,14 +34,14 @@ type Options struct {
 
 // Run holds the service at base, such as http://127.0.0.1:8000, to the contract.
 func Run(t *testing.T, base string, o Options) {
-	c := &client{t: t, base: base, o: o, http: &http.Client{Timeout: 30 * time.Second}, prefix: fmt.Sprintf("contract-%x-", time.Now().UnixNano()), nextID: time.Now().UnixMilli()}
+	c := &client{t: t, base: base, opts: o, http: &http.Client{Timeout: 30 * time.Second}, prefix: fmt.Sprintf("contract-%x-", time.Now().UnixNano()), nextID: time.Now().UnixMilli()}
 	defer c.http.CloseIdleConnections()
 	for _, part := range []struct {
 		name string
 		run  func(*client)
 	}{
-		{"users", users}, {"categories", categories}, {"uploads", uploads}, {"lists", lists}, {"order", order},
-		{"votes", votes}, {"cascades", cascades}, {"images", images}, {"sessions", sessions}, {"feed", feed}, {"owners", owners}, {"methods", methods}, {"content types", contentTypes}, {"internals", internals},
+		{"users", testUsers}, {"categories", testCategories}, {"uploads", testUploads}, {"lists", testLists}, {"order", testOrder},
+		{"votes", testVotes}, {"cascades", testCascades}, {"images", testImages}, {"sessions", testSessions}, {"feed", testFeed}, {"owners", testOwners}, {"methods", testMethods}, {"content types", testContentTypes}, {"internals", testInternals},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			x := *c
@@ -56,29 +56,29 @@ func Run(t *testing.T, base string, o Options) {
 type client struct {
 	t      *testing.T
 	base   string
-	o      Options
+	opts   Options
 	http   *http.Client
 	prefix string
 	nextID int64
 }
 
-func (c *client) name(s string) string { return c.prefix + s }
+func (c *client) uniqueName(s string) string { return c.prefix + s }
 
-func (c *client) id() int64 { c.nextID++; return c.nextID }
+func (c *client) newID() int64 { c.nextID++; return c.nextID }
 
-// answer of the service.
-type answer struct {
+// response of the service.
+type response struct {
 	status int
 	body   string
 	header http.Header
 }
 
-func (c *client) ask(method, path, body string) answer {
+func (c *client) request(method, path, body string) response {
 	c.t.Helper()
 	return c.send(method, path, body, nil)
 }
 
-func (c *client) send(method, path, body string, header http.Header) answer {
+func (c *client) send(method, path, body string, header http.Header) response {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -101,14 +101,14 @@ func (c *client) send(method, path, body string, header http.Header) answer {
 	if err != nil {
 		c.t.Fatalf("%s %s: %v", method, path, err)
 	}
-	a := answer{resp.StatusCode, string(bytes.TrimSpace(b)), resp.Header}
-	c.shape(method, path, a)
+	a := response{resp.StatusCode, string(bytes.TrimSpace(b)), resp.Header}
+	c.checkResponseShape(method, path, a)
 	return a
 }
 
-// shape is what every answer of the API has: other hosts may read it, and it is JSON, but
+// checkResponseShape is what every answer of the API has: other hosts may read it, and it is JSON, but
 // for the few that have no body at all.
-func (c *client) shape(method, path string, a answer) {
+func (c *client) checkResponseShape(method, path string, a response) {
 	c.t.Helper()
 	path, _, _ = strings.Cut(path, "?")
 	if !strings.HasPrefix(path, "/api/") {
@@ -126,7 +126,7 @@ func (c *client) shape(method, path string, a answer) {
 	if a.status < 300 && (strings.HasSuffix(path, "/image") || strings.HasSuffix(path, ".yaml")) {
 		return
 	}
-	if a.status >= 400 && message(a) == "" {
+	if a.status >= 400 && errorMessage(a) == "" {
 		c.t.Errorf("%s %s: %d without the shape of an error: %.100s", method, path, a.status, a.body)
 	}
 	if got := a.header.Get("Content-Type"); got != "application/json" || !json.Valid([]byte(a.body)) {
@@ -142,10 +142,10 @@ type step struct {
 	want               string
 }
 
-func (c *client) walk(steps []step) {
+func (c *client) runSteps(steps []step) {
 	c.t.Helper()
 	for _, s := range steps {
-		a := c.ask(s.method, s.path, s.body)
+		a := c.request(s.method, s.path, s.body)
 		ok := a.status == s.status
 		switch {
 		case s.status == http.StatusNoContent:
@@ -153,7 +153,7 @@ func (c *client) walk(steps []step) {
 		case s.status < 300:
 			ok = ok && a.body == s.want
 		default:
-			ok = ok && s.want != "" && strings.Contains(message(a), s.want)
+			ok = ok && s.want != "" && strings.Contains(errorMessage(a), s.want)
 		}
 		if !ok {
 			c.t.Errorf("%s %s %.80s: %d %.300s; want %d %s", s.method, s.path, s.body, a.status, a.body, s.status, s.want)
@@ -161,8 +161,8 @@ func (c *client) walk(steps []step) {
 	}
 }
 
-// message of the one shape that errors have; empty for any other.
-func message(a answer) string {
+// errorMessage of the one shape that errors have; empty for any other.
+func errorMessage(a response) string {
 	var e struct {
 		Error struct {
 			Message string `json:"message"`
@@ -174,7 +174,7 @@ func message(a answer) string {
 	return e.Error.Message
 }
 
-func quote(v any) string {
+func toJSON(v any) string {
 	b, err := json.Marshal(v)
 	if err != nil {
 		panic(err)
@@ -184,35 +184,35 @@ func quote(v any) string {
 
 const password = "0123456789abcdef0123456789ABCDEF01234567"
 
-func (c *client) user(name string) string {
+func (c *client) createUser(name string) string {
 	c.t.Helper()
-	name = c.name(name)
-	c.walk([]step{{"POST", "/api/v1/users", quote(map[string]string{"username": name, "password": password}), 201, "{}"}})
-	c.t.Cleanup(func() { c.ask("DELETE", "/api/v1/users/"+url.PathEscape(name), "") })
+	name = c.uniqueName(name)
+	c.runSteps([]step{{"POST", "/api/v1/users", toJSON(map[string]string{"username": name, "password": password}), 201, "{}"}})
+	c.t.Cleanup(func() { c.request("DELETE", "/api/v1/users/"+url.PathEscape(name), "") })
 	return name
 }
 
-func (c *client) category(name string) string {
+func (c *client) createCategory(name string) string {
 	c.t.Helper()
-	name = c.name(name)
-	c.walk([]step{{"POST", "/api/v1/categories", quote([]string{name}), 201, "{}"}})
-	c.t.Cleanup(func() { c.ask("DELETE", "/api/v1/categories/"+url.PathEscape(name), "") })
+	name = c.uniqueName(name)
+	c.runSteps([]step{{"POST", "/api/v1/categories", toJSON([]string{name}), 201, "{}"}})
+	c.t.Cleanup(func() { c.request("DELETE", "/api/v1/categories/"+url.PathEscape(name), "") })
 	return name
 }
 
-// act is an upload; edits replace or (nil) remove fields.
-func act(id int64, user, category string, edits map[string]any) string {
+// actBody is an upload; edits replace or (nil) remove fields.
+func actBody(id int64, user, category string, edits map[string]any) string {
 	m := map[string]any{"actId": id, "username": user, "timestamp": "28-02-2019:05-04-03", "caption": "helped", "categoryName": category, "imgB64": pixelPNG}
 	for k, v := range edits {
 		if m[k] = v; v == nil {
 			delete(m, k)
 		}
 	}
-	return quote(m)
+	return toJSON(m)
 }
 
-// listed is an act as it is listed.
-type listed struct {
+// listedAct is an act as it is listed.
+type listedAct struct {
 	ID        int64  `json:"actId"`
 	Username  string `json:"username"`
 	Timestamp string `json:"timestamp"`
@@ -222,17 +222,17 @@ type listed struct {
 	Upvotes   *int64 `json:"upvotes"`
 }
 
-func (c *client) list(category, query string) []listed {
+func (c *client) listActs(category, query string) []listedAct {
 	c.t.Helper()
-	a := c.ask("GET", "/api/v1/categories/"+url.PathEscape(category)+"/acts"+query, "")
-	var all []listed
+	a := c.request("GET", "/api/v1/categories/"+url.PathEscape(category)+"/acts"+query, "")
+	var all []listedAct
 	if a.status != 200 || json.Unmarshal([]byte(a.body), &all) != nil {
 		c.t.Errorf("list %s%s: %d %.200s", category, query, a.status, a.body)
 	}
 	return all
 }
 
-func ids(all []listed) []int64 {
+func actIDs(all []listedAct) []int64 {
 	var out []int64
 	for _, a := range all {
 		out = append(out, a.ID)
@@ -242,7 +242,7 @@ func ids(all []listed) []int64 {
 
 func (c *client) wantIDs(category, query string, want ...int64) {
 	c.t.Helper()
-	if got := ids(c.list(category, query)); !slices.Equal(got, want) {
+	if got := actIDs(c.listActs(category, query)); !slices.Equal(got, want) {
 		c.t.Errorf("%s%s lists %v, want %v", category, query, got, want)
 	}
 }

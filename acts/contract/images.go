@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// picture is a JPEG of w by h pixels.
-func picture(w, h int) []byte {
+// makeJPEG is a JPEG of w by h pixels.
+func makeJPEG(w, h int) []byte {
 	m := image.NewRGBA(image.Rect(0, 0, w, h))
 	for y := range h {
 		for x := range w {
@@ -26,47 +26,47 @@ func picture(w, h int) []byte {
 	return b.Bytes()
 }
 
-// bomb is a GIF of a few bytes that claims 65535 by 65535 pixels.
-const bomb = "GIF89a\xff\xff\xff\xff\x00\x00\x00"
+// pixelBomb is a GIF of a few bytes that claims 65535 by 65535 pixels.
+const pixelBomb = "GIF89a\xff\xff\xff\xff\x00\x00\x00"
 
-// images are served as they came, in parts, once, and smaller.
-func images(c *client) {
-	u, g := c.user("ann"), c.category("green")
-	photo := picture(800, 600)
-	id, none := c.id(), c.id()
-	c.walk([]step{
-		{"POST", "/api/v1/acts", act(id, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)}), 201, "{}"},
+// testImages are served as they came, in parts, once, and smaller.
+func testImages(c *client) {
+	u, g := c.createUser("ann"), c.createCategory("green")
+	photo := makeJPEG(800, 600)
+	id, none := c.newID(), c.newID()
+	c.runSteps([]step{
+		{"POST", "/api/v1/acts", actBody(id, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)}), 201, "{}"},
 	})
 	path := fmt.Sprintf("/api/v1/acts/%d/image", id)
-	whole := c.ask("GET", path, "")
-	if whole.status != 200 || whole.body != string(bytes.TrimSpace(photo)) || whole.header.Get("Content-Type") != "image/jpeg" || whole.header.Get("X-Content-Type-Options") != "nosniff" {
-		c.t.Errorf("GET %s: %d, %d bytes of %d, %v", path, whole.status, len(whole.body), len(photo), whole.header)
+	full := c.request("GET", path, "")
+	if full.status != 200 || full.body != string(bytes.TrimSpace(photo)) || full.header.Get("Content-Type") != "image/jpeg" || full.header.Get("X-Content-Type-Options") != "nosniff" {
+		c.t.Errorf("GET %s: %d, %d bytes of %d, %v", path, full.status, len(full.body), len(photo), full.header)
 	}
-	tag := whole.header.Get("ETag")
+	tag := full.header.Get("ETag")
 	if a := c.send("GET", path, "", http.Header{"If-None-Match": {tag}}); tag == "" || a.status != http.StatusNotModified {
 		c.t.Errorf("If-None-Match %q: %d", tag, a.status)
 	}
 	if a := c.send("GET", path, "", http.Header{"Range": {"bytes=0-9"}}); a.status != http.StatusPartialContent || len(a.body) > 10 || !bytes.HasPrefix(photo, []byte(a.body)) {
 		c.t.Errorf("Range: %d, %d bytes", a.status, len(a.body))
 	}
-	if a := c.send("GET", path, "", http.Header{"Range": {"bytes=99999999-"}}); a.status != http.StatusRequestedRangeNotSatisfiable || !strings.Contains(message(a), "Range") || a.header.Get("Content-Range") != fmt.Sprintf("bytes */%d", len(photo)) {
+	if a := c.send("GET", path, "", http.Header{"Range": {"bytes=99999999-"}}); a.status != http.StatusRequestedRangeNotSatisfiable || !strings.Contains(errorMessage(a), "Range") || a.header.Get("Content-Range") != fmt.Sprintf("bytes */%d", len(photo)) {
 		c.t.Errorf("a range beyond the end: %d %s, %v", a.status, a.body, a.header)
 	}
-	if a := c.send("GET", path, "", http.Header{"If-Match": {`"another"`}}); a.status != http.StatusPreconditionFailed || !strings.Contains(message(a), "If-Match") {
+	if a := c.send("GET", path, "", http.Header{"If-Match": {`"another"`}}); a.status != http.StatusPreconditionFailed || !strings.Contains(errorMessage(a), "If-Match") {
 		c.t.Errorf("If-Match of another: %d %s", a.status, a.body)
 	}
-	if got := whole.header.Get("Cache-Control"); got != "no-cache" { // another photo may have its number by then
+	if got := full.header.Get("Cache-Control"); got != "no-cache" { // another photo may have its number by then
 		c.t.Errorf("Cache-Control %q", got)
 	}
-	if a := c.ask("HEAD", path, ""); a.status != 200 || a.header.Get("Content-Length") != fmt.Sprint(len(photo)) {
+	if a := c.request("HEAD", path, ""); a.status != 200 || a.header.Get("Content-Length") != fmt.Sprint(len(photo)) {
 		c.t.Errorf("HEAD: %d %v", a.status, a.header)
 	}
-	small := c.ask("GET", path+"?w=320", "")
+	small := c.request("GET", path+"?w=320", "")
 	m, _, err := image.Decode(strings.NewReader(small.body))
 	if small.status != 200 || err != nil || m.Bounds().Dx() != 320 || m.Bounds().Dy() != 240 || small.header.Get("ETag") == tag {
 		c.t.Errorf("w=320: %d, %v, %v, %v", small.status, small.header, err, m)
 	}
-	c.walk([]step{
+	c.runSteps([]step{
 		{"GET", fmt.Sprintf("/api/v1/acts/%d/image", none), "", 404, "actId"},
 		{"GET", "/api/v1/acts/x/image", "", 400, "actId"},
 		{"GET", path + "?w=x", "", 400, "w"},
@@ -76,25 +76,25 @@ func images(c *client) {
 		{"DELETE", path, "", 405, "DELETE"},
 	})
 	upload := func(id int64, photo []byte, status int, want string) step {
-		return step{"POST", "/api/v1/acts", act(id, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)}), status, want}
+		return step{"POST", "/api/v1/acts", actBody(id, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)}), status, want}
 	}
-	broken, stub := c.id(), upload(c.id(), photo[:20], 201, "{}") // the one has a head and no end, the other not even a head
-	if c.o.Strict {
+	broken, stub := c.newID(), upload(c.newID(), photo[:20], 201, "{}") // the one has a head and no end, the other not even a head
+	if c.opts.Strict {
 		stub.status, stub.want = 400, "imgB64"
 	}
-	c.walk([]step{stub, upload(c.id(), []byte(bomb), 400, "imgB64")})
-	if c.o.Strict {
-		c.walk([]step{upload(broken, photo[:len(photo)/2], 400, "damaged")})
+	c.runSteps([]step{stub, upload(c.newID(), []byte(pixelBomb), 400, "imgB64")})
+	if c.opts.Strict {
+		c.runSteps([]step{upload(broken, photo[:len(photo)/2], 400, "damaged")})
 		return
 	}
-	c.walk([]step{
+	c.runSteps([]step{
 		upload(broken, photo[:len(photo)/2], 201, "{}"),
 		{"GET", fmt.Sprintf("/api/v1/acts/%d/image?w=320", broken), "", 422, "can not be decoded"},
 	})
 	// What is no image is kept, and given out as nothing that a browser would run.
 	evil := `<svg xmlns="http://www.w3.org/2000/svg"><script>alert(1)</script></svg>`
-	c.walk([]step{{"POST", "/api/v1/acts", act(none, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(evil))}), 201, "{}"}})
-	a := c.ask("GET", fmt.Sprintf("/api/v1/acts/%d/image", none), "")
+	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(none, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(evil))}), 201, "{}"}})
+	a := c.request("GET", fmt.Sprintf("/api/v1/acts/%d/image", none), "")
 	if a.status != 200 || a.body != evil || strings.Contains(a.header.Get("Content-Type"), "svg") || strings.Contains(a.header.Get("Content-Type"), "html") || !strings.HasPrefix(a.header.Get("Content-Disposition"), "attachment") {
 		c.t.Errorf("an SVG: %d %v", a.status, a.header)
 	}

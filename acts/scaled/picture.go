@@ -6,15 +6,15 @@ import (
 	"math"
 )
 
-// waves make n samples of a row or a column from as many coefficients: the inverse of the
+// inverseDCT make n samples of a row or a column from as many coefficients: the inverse of the
 // cosine transform for n points (A.3.3), as bright as that for 8.
-type waves struct {
+type inverseDCT struct {
 	n     int
 	scale [64]float32
 }
 
-func wavesOf(n int) waves {
-	w := waves{n: n}
+func newInverseDCT(n int) inverseDCT {
+	w := inverseDCT{n: n}
 	for x := range n {
 		for k := range n {
 			norm := math.Sqrt(2 / float64(n))
@@ -27,13 +27,13 @@ func wavesOf(n int) waves {
 	return w
 }
 
-// samples of a block, into a plane that is so many blocks wide. flat: there is nothing but
+// transform of a block, into a plane that is so many blocks wide. flat: there is nothing but
 // the first coefficient.
-func (w *waves) samples(b []int32, plane []byte, at, stride int, flat bool) {
+func (w *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat bool) {
 	n := w.n
 	out := plane[(at/stride*n*stride+at%stride)*n:]
 	if flat {
-		x := sample(float32(b[0]) / blockSide)
+		x := clampSample(float32(b[0]) / blockSide)
 		for y := range n {
 			for i := range n {
 				out[y*n*stride+i] = x
@@ -57,39 +57,39 @@ func (w *waves) samples(b []int32, plane []byte, at, stride int, flat bool) {
 			for k, s := range w.scale[x*n : x*n+n] {
 				sum += s * row[k]
 			}
-			out[y*n*stride+x] = sample(sum)
+			out[y*n*stride+x] = clampSample(sum)
 		}
 	}
 }
 
-func sample(x float32) byte { return byte(min(max(x+128.5, 0), 255)) }
+func clampSample(x float32) byte { return byte(min(max(x+128.5, 0), 255)) }
 
 // Picture is what was decoded. It converts its colours where it is looked at.
 type Picture struct {
-	parts    []component
-	n        int
-	h, v     int
-	bounds   image.Rectangle
-	coloured bool // brightness and two differences, else red, green and blue
+	components []component
+	n          int
+	h, v       int
+	bounds     image.Rectangle
+	ycbcr      bool // brightness and two differences, else red, green and blue
 }
 
-func (d *decoder) picture() (*Picture, error) {
+func (d *jpegDecoder) picture() (*Picture, error) {
 	if !d.scanned {
 		return nil, ErrFormat
 	}
 	if d.progressive {
-		d.finish()
+		d.finishProgressive()
 	}
-	p := &Picture{parts: d.parts, n: d.n, h: d.h, v: d.v, bounds: image.Rect(0, 0, up(d.width*d.n, blockSide), up(d.height*d.n, blockSide))}
-	switch len(d.parts) {
+	p := &Picture{components: d.components, n: d.n, h: d.h, v: d.v, bounds: image.Rect(0, 0, ceilDiv(d.width*d.n, blockSide), ceilDiv(d.height*d.n, blockSide))}
+	switch len(d.components) {
 	case 3: // as image/jpeg tells them
-		named := d.parts[0].id == 'R' && d.parts[1].id == 'G' && d.parts[2].id == 'B'
-		p.coloured = d.jfif || d.adobe != 0 && !named
-	case components:
+		named := d.components[0].id == 'R' && d.components[1].id == 'G' && d.components[2].id == 'B'
+		p.ycbcr = d.jfif || d.adobe != 0 && !named
+	case maxComponents:
 		if d.adobe < 0 {
 			return nil, ErrUnsupported
 		}
-		p.coloured = d.adobe != 0
+		p.ycbcr = d.adobe != 0
 	}
 	return p, nil
 }
@@ -113,20 +113,20 @@ func (p *Picture) rgba(x, y int) color.RGBA {
 	if !(image.Point{X: x, Y: y}).In(p.bounds) {
 		return color.RGBA{}
 	}
-	var s [components]byte
-	for i := range p.parts {
-		c := &p.parts[i]
+	var s [maxComponents]byte
+	for i := range p.components {
+		c := &p.components[i]
 		s[i] = c.plane[y*int(c.v)/p.v*c.stride*p.n+x*int(c.h)/p.h]
 	}
-	if len(p.parts) == 1 {
+	if len(p.components) == 1 {
 		return color.RGBA{s[0], s[0], s[0], 255}
 	}
-	if p.coloured {
+	if p.ycbcr {
 		s[0], s[1], s[2] = color.YCbCrToRGB(s[0], s[1], s[2])
 	}
-	if len(p.parts) == components { // what Adobe stores of inks is how much shines through
+	if len(p.components) == maxComponents { // what Adobe stores of inks is how much shines through
 		for i := range 3 {
-			if p.coloured {
+			if p.ycbcr {
 				s[i] = 255 - s[i]
 			}
 			s[i] = byte(int(s[i]) * int(s[3]) / 255)

@@ -8,28 +8,28 @@ import (
 	"io"
 )
 
-// chunks of a PNG are read as far as the picture needs them. Their sums are not checked:
+// chunkReader of a PNG are read as far as the picture needs them. Their sums are not checked:
 // that of zlib is, over all of it.
-type chunks struct {
+type chunkReader struct {
 	b    []byte
 	data []byte // of the one that is read
 }
 
-func (c *chunks) next() (kind string, data []byte, err error) {
-	const around = 12 // length, kind and sum
-	if len(c.b) < around {
+func (c *chunkReader) next() (kind string, data []byte, err error) {
+	const chunkOverhead = 12 // length, kind and sum
+	if len(c.b) < chunkOverhead {
 		return "", nil, ErrFormat
 	}
 	n := int64(binary.BigEndian.Uint32(c.b))
-	if n > int64(len(c.b)-around) {
+	if n > int64(len(c.b)-chunkOverhead) {
 		return "", nil, ErrFormat
 	}
-	kind, data, c.b = string(c.b[4:8]), c.b[8:8+n], c.b[n+around:]
+	kind, data, c.b = string(c.b[4:8]), c.b[8:8+n], c.b[n+chunkOverhead:]
 	return kind, data, nil
 }
 
 // Read reads the data of the picture, which may be cut anywhere.
-func (c *chunks) Read(p []byte) (int, error) {
+func (c *chunkReader) Read(p []byte) (int, error) {
 	for len(c.data) == 0 {
 		kind, data, err := c.next()
 		if err != nil {
@@ -53,26 +53,26 @@ const (
 type pngDecoder struct {
 	width, height, depth, kind int
 	palette                    [256][4]byte
-	through                    []byte // the one colour that is transparent
+	transparent                []byte // the one colour that is transparent
 }
 
 // PNG decodes one that is not interlaced, row by row: each pixel of the picture is the mean
 // of a square of so many by so many. It holds that picture and some rows.
-func PNG(whole []byte, side int) (*image.RGBA, error) {
-	const signature, head = 8, 13
-	if len(whole) < signature {
+func PNG(data []byte, side int) (*image.RGBA, error) {
+	const signature, headerSize = 8, 13
+	if len(data) < signature {
 		return nil, ErrFormat
 	}
-	c := &chunks{b: whole[signature:]}
+	c := &chunkReader{b: data[signature:]}
 	kind, b, err := c.next()
-	if err != nil || kind != "IHDR" || len(b) != head {
+	if err != nil || kind != "IHDR" || len(b) != headerSize {
 		return nil, ErrFormat
 	}
 	d := &pngDecoder{width: int(binary.BigEndian.Uint32(b)), height: int(binary.BigEndian.Uint32(b[4:])), depth: int(b[8]), kind: int(b[9])}
 	if b[12] != 0 {
 		return nil, ErrUnsupported
 	}
-	if !d.known() {
+	if !d.valid() {
 		return nil, ErrFormat
 	}
 	for i := range d.palette {
@@ -85,7 +85,7 @@ func PNG(whole []byte, side int) (*image.RGBA, error) {
 		switch {
 		case kind == "IDAT":
 			c.data = b
-			return d.rows(c, side)
+			return d.decodeRows(c, side)
 		case kind == "PLTE":
 			for i := 0; i < 256 && len(b) >= 3; i, b = i+1, b[3:] {
 				copy(d.palette[i][:3], b)
@@ -95,12 +95,12 @@ func PNG(whole []byte, side int) (*image.RGBA, error) {
 				d.palette[i][3] = b[i]
 			}
 		case kind == "tRNS" && (d.kind == pngGrey && len(b) == 2 || d.kind == pngColour && len(b) == 6):
-			d.through = b
+			d.transparent = b
 		}
 	}
 }
 
-func (d *pngDecoder) known() bool {
+func (d *pngDecoder) valid() bool {
 	if d.width < 1 || d.height < 1 || d.width > 1<<24 {
 		return false
 	}
@@ -115,15 +115,15 @@ func (d *pngDecoder) known() bool {
 	return false
 }
 
-func (d *pngDecoder) rows(from io.Reader, side int) (*image.RGBA, error) {
+func (d *pngDecoder) decodeRows(from io.Reader, side int) (*image.RGBA, error) {
 	z, err := zlib.NewReader(from)
 	if err != nil {
 		return nil, ErrFormat
 	}
 	defer z.Close()
 	bits := d.depth * map[int]int{pngGrey: 1, pngPalette: 1, pngColour: 3, pngGreyAlpha: 2, pngAlpha: 4}[d.kind]
-	row, above := make([]byte, 1+up(d.width*bits, 8)), make([]byte, 1+up(d.width*bits, 8))
-	m := image.NewRGBA(image.Rect(0, 0, up(d.width, side), up(d.height, side)))
+	row, above := make([]byte, 1+ceilDiv(d.width*bits, 8)), make([]byte, 1+ceilDiv(d.width*bits, 8))
+	m := image.NewRGBA(image.Rect(0, 0, ceilDiv(d.width, side), ceilDiv(d.height, side)))
 	sums := make([]uint64, 4*m.Rect.Dx())
 	for y := range d.height {
 		if _, err := io.ReadFull(z, row); err != nil || !unfilter(row, above, max(1, bits/8)) {
@@ -232,18 +232,18 @@ func (d *pngDecoder) pixel(row []byte, x int) [4]byte {
 
 // alpha of a pixel that has none: all but one colour is opaque.
 func (d *pngDecoder) alpha(b []byte) byte {
-	if d.through == nil {
+	if d.transparent == nil {
 		return 255
 	}
-	if 2*len(b) == len(d.through) { // the upper half of each is 0
+	if 2*len(b) == len(d.transparent) { // the upper half of each is 0
 		for i, v := range b {
-			if d.through[2*i] != 0 || d.through[2*i+1] != v {
+			if d.transparent[2*i] != 0 || d.transparent[2*i+1] != v {
 				return 255
 			}
 		}
 		return 0
 	}
-	if bytes.Equal(b, d.through) {
+	if bytes.Equal(b, d.transparent) {
 		return 0
 	}
 	return 255

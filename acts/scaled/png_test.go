@@ -55,15 +55,15 @@ func pictures(t testing.TB) map[string][]byte {
 
 // TestPNGAsGoDecodes, whole and as the mean of squares.
 func TestPNGAsGoDecodes(t *testing.T) {
-	for name, whole := range pictures(t) {
-		want, err := png.Decode(bytes.NewReader(whole))
+	for name, data := range pictures(t) {
+		want, err := png.Decode(bytes.NewReader(data))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		for _, side := range []int{1, 4, 100} {
-			got, err := PNG(whole, side)
+			got, err := PNG(data, side)
 			w, h := want.Bounds().Dx(), want.Bounds().Dy()
-			if err != nil || got.Bounds() != image.Rect(0, 0, up(w, side), up(h, side)) {
+			if err != nil || got.Bounds() != image.Rect(0, 0, ceilDiv(w, side), ceilDiv(h, side)) {
 				t.Errorf("%s by %d: %v", name, side, err)
 				continue
 			}
@@ -77,9 +77,9 @@ func TestPNGAsGoDecodes(t *testing.T) {
 				}
 			}
 		}
-		for i := range len(whole) - 12 { // IEND
-			if _, err := PNG(whole[:i], 3); err == nil {
-				t.Errorf("%s: %d bytes of %d are one", name, i, len(whole))
+		for i := range len(data) - 12 { // IEND
+			if _, err := PNG(data[:i], 3); err == nil {
+				t.Errorf("%s: %d bytes of %d are one", name, i, len(data))
 				break
 			}
 		}
@@ -88,16 +88,16 @@ func TestPNGAsGoDecodes(t *testing.T) {
 
 // FuzzPNG: nothing breaks it, and what image/png reads it reads.
 func FuzzPNG(f *testing.F) {
-	for _, whole := range pictures(f) {
-		f.Add(whole)
+	for _, data := range pictures(f) {
+		f.Add(data)
 	}
-	f.Fuzz(func(t *testing.T, whole []byte) {
-		c, err := png.DecodeConfig(bytes.NewReader(whole))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		c, err := png.DecodeConfig(bytes.NewReader(data))
 		if err != nil || c.Width*c.Height > 1<<20 {
 			return
 		}
-		_, want := png.Decode(bytes.NewReader(whole))
-		if _, err := PNG(whole, 3); want == nil && err != nil && err != ErrUnsupported {
+		_, want := png.Decode(bytes.NewReader(data))
+		if _, err := PNG(data, 3); want == nil && err != nil && err != ErrUnsupported {
 			t.Errorf("%v, and image/png reads it", err)
 		}
 	})

@@ -20,38 +20,38 @@ var (
 )
 
 const (
-	blockSide  = 8
-	components = 4
+	blockSide     = 8
+	maxComponents = 4
 )
 
 // component is one of brightness and colours.
 type component struct {
-	id, h, v, table byte // h, v: samples for each of the coarsest
-	wide, high      int  // blocks that have a part of the picture
-	stride, rows    int  // blocks of whole units
-	plane           []byte
-	waiting         []int16  // coefficients of a progressive one, until all scans are read
-	known           []uint64 // which of the 64 of a block are not zero
+	id, h, v, table        byte // h, v: samples for each of the coarsest
+	blocksWide, blocksHigh int  // blocks that have a part of the picture
+	stride, rows           int  // blocks of whole units
+	plane                  []byte
+	coefficients           []int16  // coefficients of a progressive one, until all scans are read
+	nonZero                []uint64 // which of the 64 of a block are not zero
 }
 
-type decoder struct {
-	b             []byte // what has not been read
-	n             int    // samples of a block's side
-	width, height int
-	progressive   bool
-	parts         []component
-	h, v          int // of the finest component
-	quant         [4][64]int32
-	codes         [2][4]huffman
-	interval      int // units between restarts
-	jfif          bool
-	adobe         int // -1 unsaid
-	waves         waves
-	scanned       bool
+type jpegDecoder struct {
+	b               []byte // what has not been read
+	n               int    // samples of a block's side
+	width, height   int
+	progressive     bool
+	components      []component
+	h, v            int // of the finest component
+	quant           [4][64]int32
+	codes           [2][4]huffmanTable
+	restartInterval int // units between restarts
+	jfif            bool
+	adobe           int // -1 unsaid
+	idct            inverseDCT
+	scanned         bool
 }
 
-// segment reads the next marker and its body, past what stands between them.
-func (d *decoder) segment() (marker byte, body []byte, err error) {
+// nextSegment reads the next marker and its body, past what stands between them.
+func (d *jpegDecoder) nextSegment() (marker byte, body []byte, err error) {
 	for {
 		i := 0
 		for i < len(d.b) && d.b[i] != 0xff {
@@ -82,12 +82,12 @@ func (d *decoder) segment() (marker byte, body []byte, err error) {
 	}
 }
 
-// frame reads the size and the components (B.2.2).
-func (d *decoder) frame(b []byte) error {
-	if len(b) < 6 || len(b) != 6+3*int(b[5]) || d.parts != nil {
+// readFrameHeader reads the size and the components (B.2.2).
+func (d *jpegDecoder) readFrameHeader(b []byte) error {
+	if len(b) < 6 || len(b) != 6+3*int(b[5]) || d.components != nil {
 		return ErrFormat
 	}
-	if n := b[5]; b[0] != 8 || n != 1 && n != 3 && n != components {
+	if n := b[5]; b[0] != 8 || n != 1 && n != 3 && n != maxComponents {
 		return ErrUnsupported
 	}
 	d.height, d.width = int(binary.BigEndian.Uint16(b[1:])), int(binary.BigEndian.Uint16(b[3:]))
@@ -100,26 +100,26 @@ func (d *decoder) frame(b []byte) error {
 			return ErrFormat
 		}
 		d.h, d.v = max(d.h, int(c.h)), max(d.v, int(c.v))
-		d.parts = append(d.parts, c)
+		d.components = append(d.components, c)
 	}
-	if len(d.parts) == 1 { // its blocks stand in rows whatever is said
-		d.parts[0].h, d.parts[0].v, d.h, d.v = 1, 1, 1, 1
+	if len(d.components) == 1 { // its blocks stand in rows whatever is said
+		d.components[0].h, d.components[0].v, d.h, d.v = 1, 1, 1, 1
 	}
-	across, down := up(d.width, blockSide*d.h), up(d.height, blockSide*d.v)
-	for i := range d.parts {
-		c := &d.parts[i]
+	across, down := ceilDiv(d.width, blockSide*d.h), ceilDiv(d.height, blockSide*d.v)
+	for i := range d.components {
+		c := &d.components[i]
 		c.stride, c.rows = across*int(c.h), down*int(c.v)
-		c.wide = up(up(d.width*int(c.h), d.h), blockSide)
-		c.high = up(up(d.height*int(c.v), d.v), blockSide)
+		c.blocksWide = ceilDiv(ceilDiv(d.width*int(c.h), d.h), blockSide)
+		c.blocksHigh = ceilDiv(ceilDiv(d.height*int(c.v), d.v), blockSide)
 	}
 	return nil
 }
 
-func up(a, b int) int { return (a + b - 1) / b }
+func ceilDiv(a, b int) int { return (a + b - 1) / b }
 
 // cost of the samples, and of what waits for them.
-func (d *decoder) cost() (bytes int64) {
-	for _, c := range d.parts {
+func (d *jpegDecoder) cost() (bytes int64) {
+	for _, c := range d.components {
 		one := d.n * d.n
 		if d.progressive {
 			one += 2 * d.n * d.n
@@ -132,25 +132,25 @@ func (d *decoder) cost() (bytes int64) {
 	return bytes
 }
 
-func (d *decoder) allocate() {
-	for i := range d.parts {
-		c := &d.parts[i]
+func (d *jpegDecoder) allocate() {
+	for i := range d.components {
+		c := &d.components[i]
 		blocks := c.stride * c.rows
 		c.plane = make([]byte, blocks*d.n*d.n)
 		if d.progressive {
-			c.waiting = make([]int16, blocks*d.n*d.n)
+			c.coefficients = make([]int16, blocks*d.n*d.n)
 			if d.n > 1 {
-				c.known = make([]uint64, blocks)
+				c.nonZero = make([]uint64, blocks)
 			}
 		}
 	}
 }
 
 // Cost is how many bytes JPEG holds for n samples of a block's side.
-func Cost(whole []byte, n int) (int64, error) {
-	d := &decoder{b: whole, n: n}
+func Cost(data []byte, n int) (int64, error) {
+	d := &jpegDecoder{b: data, n: n}
 	for {
-		marker, body, err := d.segment()
+		marker, body, err := d.nextSegment()
 		switch {
 		case err != nil:
 			return 0, err
@@ -158,53 +158,53 @@ func Cost(whole []byte, n int) (int64, error) {
 			return 0, ErrFormat
 		case 0xc0 <= marker && marker <= 0xc2:
 			d.progressive = marker == 0xc2
-			err = d.frame(body)
+			err = d.readFrameHeader(body)
 			return d.cost(), err
 		}
 	}
 }
 
 // JPEG makes a picture of n eighths of the width and height of a JPEG, n from 1 to 8.
-func JPEG(whole []byte, n int) (*Picture, error) {
-	if len(whole) < 2 || whole[0] != 0xff || whole[1] != 0xd8 {
+func JPEG(data []byte, n int) (*Picture, error) {
+	if len(data) < 2 || data[0] != 0xff || data[1] != 0xd8 {
 		return nil, ErrFormat
 	}
-	d := &decoder{b: whole, n: n, adobe: -1, waves: wavesOf(n)}
+	d := &jpegDecoder{b: data, n: n, adobe: -1, idct: newInverseDCT(n)}
 	for {
-		marker, body, err := d.segment()
+		marker, body, err := d.nextSegment()
 		if err != nil {
 			return nil, err
 		}
 		if marker == 0xd9 {
 			return d.picture()
 		}
-		if err := d.take(marker, body); err != nil {
+		if err := d.processSegment(marker, body); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// take does what a segment says.
-func (d *decoder) take(marker byte, body []byte) error {
+// processSegment does what a segment says.
+func (d *jpegDecoder) processSegment(marker byte, body []byte) error {
 	switch marker {
 	case 0xc0, 0xc1, 0xc2:
 		d.progressive = marker == 0xc2
-		if err := d.frame(body); err != nil {
+		if err := d.readFrameHeader(body); err != nil {
 			return err
 		}
 		d.allocate()
 	case 0xc4:
-		return d.huffmanTables(body)
+		return d.readHuffmanTables(body)
 	case 0xdb:
-		return d.quantTables(body)
+		return d.readQuantTables(body)
 	case 0xdd:
 		if len(body) != 2 {
 			return ErrFormat
 		}
-		d.interval = int(binary.BigEndian.Uint16(body))
+		d.restartInterval = int(binary.BigEndian.Uint16(body))
 	case 0xda:
 		d.scanned = true
-		return d.scan(body)
+		return d.readScan(body)
 	case 0xe0:
 		d.jfif = d.jfif || len(body) >= 5 && string(body[:5]) == "JFIF\x00"
 	case 0xee:
@@ -219,8 +219,8 @@ func (d *decoder) take(marker byte, body []byte) error {
 	return nil
 }
 
-// quantTables: what a step of each coefficient is worth, in zigzag order (B.2.4.1).
-func (d *decoder) quantTables(b []byte) error {
+// readQuantTables: what a step of each coefficient is worth, in zigzag order (B.2.4.1).
+func (d *jpegDecoder) readQuantTables(b []byte) error {
 	for len(b) > 0 {
 		table, wide := b[0]&15, int(b[0]>>4)
 		if table > 3 || wide > 1 || len(b) < 1+64*(1+wide) {

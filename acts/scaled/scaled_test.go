@@ -56,12 +56,12 @@ func apart(a, b uint32) int { return max(int(a>>8)-int(b>>8), int(b>>8)-int(a>>8
 
 // TestAsGoDecodes: all samples give the picture of image/jpeg.
 func TestAsGoDecodes(t *testing.T) {
-	for name, whole := range samples(t) {
-		want, err := jpeg.Decode(bytes.NewReader(whole))
+	for name, data := range samples(t) {
+		want, err := jpeg.Decode(bytes.NewReader(data))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		got, err := JPEG(whole, 8)
+		got, err := JPEG(data, 8)
 		if err != nil || got.Bounds() != want.Bounds() {
 			t.Errorf("%s: %v, %v", name, got, err)
 			continue
@@ -85,13 +85,13 @@ func TestAsGoDecodes(t *testing.T) {
 
 // TestSmallerIsTheMean of the pixels that each sample stands for, nearly.
 func TestSmallerIsTheMean(t *testing.T) {
-	for name, whole := range samples(t) {
-		all, err := jpeg.Decode(bytes.NewReader(whole))
+	for name, data := range samples(t) {
+		all, err := jpeg.Decode(bytes.NewReader(data))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range []int{1, 2, 3, 4, 6} {
-			m, err := JPEG(whole, n)
+			m, err := JPEG(data, n)
 			w, h := all.Bounds().Dx(), all.Bounds().Dy()
 			if err != nil || m.Bounds() != image.Rect(0, 0, (w*n+7)/8, (h*n+7)/8) {
 				t.Errorf("%s at %d: %v, %v", name, n, m, err)
@@ -128,18 +128,18 @@ func mean(m image.Image, x0, y0, x1, y1 int) (r, g, b uint32) {
 // TestRestarts in the scans of a progressive one, which image/jpeg does not read, change
 // nothing.
 func TestRestarts(t *testing.T) {
-	whole, err := os.ReadFile("testdata/restarts/progressive-422.jpg")
+	data, err := os.ReadFile("testdata/restarts/progressive-422.jpg")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range []int{1, 3, 8} {
 		want, err := JPEG(samples(t)["progressive-422.jpg"], n)
-		got, err2 := JPEG(whole, n)
+		got, err2 := JPEG(data, n)
 		if err != nil || err2 != nil {
 			t.Fatalf("at %d: %v, %v", n, err, err2)
 		}
-		for i, c := range want.parts {
-			if !bytes.Equal(c.plane, got.parts[i].plane) {
+		for i, c := range want.components {
+			if !bytes.Equal(c.plane, got.components[i].plane) {
 				t.Errorf("at %d component %d is another one", n, i)
 			}
 		}
@@ -160,19 +160,19 @@ func TestCost(t *testing.T) {
 
 // TestDamaged photos are errors, wherever they end.
 func TestDamaged(t *testing.T) {
-	for name, whole := range samples(t) {
-		for i := 0; i < len(whole)-2; i += 7 {
+	for name, data := range samples(t) {
+		for i := 0; i < len(data)-2; i += 7 {
 			for _, n := range []int{1, 4} {
-				if m, err := JPEG(whole[:i], n); err == nil {
-					t.Fatalf("%s: %d bytes of %d are %v", name, i, len(whole), m.Bounds())
+				if m, err := JPEG(data[:i], n); err == nil {
+					t.Fatalf("%s: %d bytes of %d are %v", name, i, len(data), m.Bounds())
 				}
 			}
 		}
 	}
 	for _, marker := range []byte{0xc3, 0xc9, 0xc5} {
-		whole := bytes.Clone(samples(t)["grey.jpg"])
-		whole[bytes.Index(whole, []byte{0xff, 0xc0})+1] = marker
-		if _, err := JPEG(whole, 1); !errors.Is(err, ErrUnsupported) {
+		data := bytes.Clone(samples(t)["grey.jpg"])
+		data[bytes.Index(data, []byte{0xff, 0xc0})+1] = marker
+		if _, err := JPEG(data, 1); !errors.Is(err, ErrUnsupported) {
 			t.Errorf("frame %x: %v", marker, err)
 		}
 	}
@@ -180,20 +180,20 @@ func TestDamaged(t *testing.T) {
 
 // FuzzJPEG: nothing breaks it, and a picture is as large as its head says.
 func FuzzJPEG(f *testing.F) {
-	for _, whole := range samples(f) {
-		f.Add(whole, byte(3))
+	for _, data := range samples(f) {
+		f.Add(data, byte(3))
 	}
-	f.Fuzz(func(t *testing.T, whole []byte, n byte) {
+	f.Fuzz(func(t *testing.T, data []byte, n byte) {
 		side := int(n%8) + 1
-		if cost, err := Cost(whole, 8); err != nil || cost > 1<<20 || bytes.Count(whole, []byte{0xff, 0xda}) > 10 {
+		if cost, err := Cost(data, 8); err != nil || cost > 1<<20 || bytes.Count(data, []byte{0xff, 0xda}) > 10 {
 			return
 		}
-		m, err := JPEG(whole, side)
+		m, err := JPEG(data, side)
 		if err != nil {
 			return
 		}
-		c, err := jpeg.DecodeConfig(bytes.NewReader(whole))
-		if err == nil && m.Bounds() != image.Rect(0, 0, up(c.Width*side, 8), up(c.Height*side, 8)) { // an error is of a kind that it does not read
+		c, err := jpeg.DecodeConfig(bytes.NewReader(data))
+		if err == nil && m.Bounds() != image.Rect(0, 0, ceilDiv(c.Width*side, 8), ceilDiv(c.Height*side, 8)) { // an error is of a kind that it does not read
 			t.Errorf("%v of %v", m.Bounds(), c)
 		}
 		m.At(m.Bounds().Dx()-1, m.Bounds().Dy()-1)

@@ -30,23 +30,23 @@ func TestOneCreates(t *testing.T) {
 		won := ""
 		for i := range 8 {
 			all.Go(func() {
-				text := fmt.Sprintf("by %d", i)
-				err := b.Create(t.Context(), number, []byte(text))
+				body := fmt.Sprintf("by %d", i)
+				err := b.Create(t.Context(), number, []byte(body))
 				mu.Lock()
 				defer mu.Unlock()
 				switch {
 				case err == nil && won != "":
-					t.Errorf("%s and %s have made number %d", won, text, number)
+					t.Errorf("%s and %s have made number %d", won, body, number)
 				case err == nil:
-					won = text
+					won = body
 				case !errors.Is(err, fs.ErrExist):
 					t.Error(err)
 				}
 			})
 		}
 		all.Wait()
-		if text, err := b.Read(t.Context(), number); err != nil || string(text) != won {
-			t.Errorf("%q was made and %q is read, %v", won, text, err)
+		if body, err := b.Read(t.Context(), number); err != nil || string(body) != won {
+			t.Errorf("%q was made and %q is read, %v", won, body, err)
 		}
 	}
 	other, err := OpenBucket(t.Context(), strings.Replace(to, "s3://", "s3://no-such-", 1))
@@ -59,8 +59,8 @@ func TestOneCreates(t *testing.T) {
 	if err := b.Replace(t.Context(), 1, []byte("new")); err != nil {
 		t.Error(err)
 	}
-	if text, err := b.Read(t.Context(), 1); err != nil || string(text) != "new" {
-		t.Errorf("%q, %v", text, err)
+	if body, err := b.Read(t.Context(), 1); err != nil || string(body) != "new" {
+		t.Errorf("%q, %v", body, err)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestCheckBucket(t *testing.T) {
 // TestFate asks a stand-in, which answers as the reference of DescribeInstances shows.
 func TestFate(t *testing.T) {
 	var asked []string
-	status, answer := http.StatusOK, ""
+	status, response := http.StatusOK, ""
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := r.ParseForm(); err != nil || r.Form.Get("Action") != "DescribeInstances" || r.Form.Get("Filter.1.Name") != "instance-id" {
 			t.Errorf("asked %v, %v", r.Form, err)
@@ -88,14 +88,14 @@ func TestFate(t *testing.T) {
 		}
 		asked = append(asked, r.Form.Get("Filter.1.Value.1")+" "+r.Form.Get("Filter.1.Value.2"))
 		w.WriteHeader(status)
-		fmt.Fprint(w, answer)
+		fmt.Fprint(w, response)
 	}))
 	defer s.Close()
 	x := openAt(t, s.URL)
 	item := func(id, state string) string {
 		return `<item><reservationId>r-1</reservationId><instancesSet><item><instanceId>` + id + `</instanceId><instanceState><code>48</code><name>` + state + `</name></instanceState></item></instancesSet></item>`
 	}
-	answer = `<DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><reservationSet>` + item("i-0123456789abcdef0", "running") + item("i-0123456789abcdef1", "terminated") + `</reservationSet></DescribeInstancesResponse>`
+	response = `<DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><reservationSet>` + item("i-0123456789abcdef0", "running") + item("i-0123456789abcdef1", "terminated") + `</reservationSet></DescribeInstancesResponse>`
 	gone, err := x.Fate(t.Context(), []string{"i-0123456789abcdef0", "n1", "i-0123456789abcdef1", "i-0123456789abcdef2"})
 	if want := "map[i-0123456789abcdef0:false i-0123456789abcdef1:true n1:false]"; err != nil || fmt.Sprint(gone) != want {
 		t.Errorf("%v, %v; want %s", gone, err, want)
@@ -103,7 +103,7 @@ func TestFate(t *testing.T) {
 	if len(asked) != 1 || asked[0] != "i-0123456789abcdef0 i-0123456789abcdef1" {
 		t.Errorf("asked for %q", asked)
 	}
-	status, answer = http.StatusForbidden, `<Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>You may not.</Message></Error></Errors></Response>`
+	status, response = http.StatusForbidden, `<Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>You may not.</Message></Error></Errors></Response>`
 	if _, err := x.Fate(t.Context(), []string{"i-0123456789abcdef0"}); err == nil || err.Error() != "describe instances: UnauthorizedOperation: You may not." {
 		t.Error(err)
 	}

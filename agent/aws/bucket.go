@@ -41,46 +41,46 @@ func OpenBucket(ctx context.Context, to string) (*Bucket, error) {
 	return &Bucket{b, to}, nil
 }
 
-// maxObject bounds what is read, in bytes: a snapshot is up to 2 MiB.
-const maxObject = 16 << 20
+// maxObjectSize bounds what is read, in bytes: a snapshot is up to 2 MiB.
+const maxObjectSize = 16 << 20
 
 // ReadName returns fs.ErrNotExist where there is no such object.
 func (b *Bucket) ReadName(ctx context.Context, name string) ([]byte, error) {
 	r, _, err := b.bucket.Open(ctx, name)
 	if err != nil {
-		return nil, b.failed("read", name, err)
+		return nil, b.wrapError("read", name, err)
 	}
 	defer r.Close()
-	text, err := io.ReadAll(io.LimitReader(r, maxObject))
-	return text, b.failed("read", name, err)
+	body, err := io.ReadAll(io.LimitReader(r, maxObjectSize))
+	return body, b.wrapError("read", name, err)
 }
 
-func name(number int) string { return fmt.Sprintf("%d.json", number) }
+func numberedKey(number int) string { return fmt.Sprintf("%d.json", number) }
 
 // Read returns the object of a number, or fs.ErrNotExist.
 func (b *Bucket) Read(ctx context.Context, number int) ([]byte, error) {
-	return b.ReadName(ctx, name(number))
+	return b.ReadName(ctx, numberedKey(number))
 }
 
 // Create puts an object where there is none, else it returns fs.ErrExist. Of several callers
 // one succeeds (https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html).
-func (b *Bucket) Create(ctx context.Context, number int, text []byte) error {
-	return b.failed("write", name(number), b.bucket.Create(ctx, name(number), "application/json", text))
+func (b *Bucket) Create(ctx context.Context, number int, body []byte) error {
+	return b.wrapError("write", numberedKey(number), b.bucket.Create(ctx, numberedKey(number), "application/json", body))
 }
 
 // Replace puts an object whatever is there.
-func (b *Bucket) Replace(ctx context.Context, number int, text []byte) error {
-	return b.failed("write", name(number), b.bucket.Put(ctx, name(number), "application/json", text))
+func (b *Bucket) Replace(ctx context.Context, number int, body []byte) error {
+	return b.wrapError("write", numberedKey(number), b.bucket.Put(ctx, numberedKey(number), "application/json", body))
 }
 
 // ReplaceName is Replace for what has a name.
-func (b *Bucket) ReplaceName(ctx context.Context, name string, text []byte) error {
-	return b.failed("write", name, b.bucket.Put(ctx, name, "text/plain", text))
+func (b *Bucket) ReplaceName(ctx context.Context, name string, body []byte) error {
+	return b.wrapError("write", name, b.bucket.Put(ctx, name, "text/plain", body))
 }
 
-func (b *Bucket) failed(do, name string, err error) error {
+func (b *Bucket) wrapError(op, name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s %s of %s: %w", do, name, b.url, err)
+	return fmt.Errorf("%s %s of %s: %w", op, name, b.url, err)
 }

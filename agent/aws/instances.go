@@ -36,7 +36,7 @@ func OpenInstances(ctx context.Context, region string) (*Instances, error) {
 	if err != nil {
 		return nil, fmt.Errorf("configuration of AWS: %w", err)
 	}
-	x := &Instances{cfg: cfg, endpoint: "https://ec2." + region + ".amazonaws.com/", http: &http.Client{Timeout: askTimeout}}
+	x := &Instances{cfg: cfg, endpoint: "https://ec2." + region + ".amazonaws.com/", http: &http.Client{Timeout: requestTimeout}}
 	if cfg.BaseEndpoint != nil {
 		x.endpoint = *cfg.BaseEndpoint
 	}
@@ -54,50 +54,50 @@ func OpenInstances(ctx context.Context, region string) (*Instances, error) {
 }
 
 const (
-	askTimeout = 10 * time.Second
-	// maxAnswer is read of an answer, in bytes: an instance is described in some 5 KiB.
-	maxAnswer = 4 << 20
-	// version of the API, which its answers are shaped by.
-	version = "2016-11-15"
+	requestTimeout = 10 * time.Second
+	// maxResponseSize is read of an answer, in bytes: an instance is described in some 5 KiB.
+	maxResponseSize = 4 << 20
+	// apiVersion of the API, which its answers are shaped by.
+	apiVersion = "2016-11-15"
 )
 
-// instanceID as https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/resource-ids.html has it.
-var instanceID = regexp.MustCompile(`^i-[0-9a-f]{8,17}$`)
+// instanceIDRE as https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/resource-ids.html has it.
+var instanceIDRE = regexp.MustCompile(`^i-[0-9a-f]{8,17}$`)
 
 // Fate says of each instance whether it is gone for good. Those that EC2 does not know are not
 // in the answer; who has no instance's name is not EC2's, and so never gone.
 func (x *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, error) {
 	gone := map[string]bool{}
 	for _, id := range ids {
-		if !instanceID.MatchString(id) {
+		if !instanceIDRE.MatchString(id) {
 			gone[id] = false
 		}
 	}
-	q, known := byID(ids)
+	q, known := describeInstancesQuery(ids)
 	if known == 0 {
 		return gone, nil
 	}
-	var answer struct {
+	var response struct {
 		Instances []struct {
 			ID    string `xml:"instanceId"`
 			State string `xml:"instanceState>name"`
 		} `xml:"reservationSet>item>instancesSet>item"`
 	}
-	if err := x.ask(ctx, q, &answer); err != nil {
+	if err := x.call(ctx, q, &response); err != nil {
 		return nil, fmt.Errorf("describe instances: %w", err)
 	}
-	for _, i := range answer.Instances {
+	for _, i := range response.Instances {
 		gone[i.ID] = i.State == "terminated" || i.State == "shutting-down"
 	}
 	return gone, nil
 }
 
-// byID asks for those of ids that are instances. By a filter: asked for by name, one that is not
+// describeInstancesQuery asks for those of ids that are instances. By a filter: asked for by name, one that is not
 // known would fail the whole request.
-func byID(ids []string) (q url.Values, known int) {
+func describeInstancesQuery(ids []string) (q url.Values, known int) {
 	q = url.Values{"Action": {"DescribeInstances"}, "Filter.1.Name": {"instance-id"}}
 	for _, id := range ids {
-		if instanceID.MatchString(id) {
+		if instanceIDRE.MatchString(id) {
 			known++
 			q.Set(fmt.Sprintf("Filter.1.Value.%d", known), id)
 		}
@@ -105,20 +105,20 @@ func byID(ids []string) (q url.Values, known int) {
 	return q, known
 }
 
-func (x *Instances) ask(ctx context.Context, q url.Values, into any) error {
-	q.Set("Version", version)
+func (x *Instances) call(ctx context.Context, q url.Values, into any) error {
+	q.Set("Version", apiVersion)
 	body := []byte(q.Encode())
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, x.endpoint, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
-	who, err := x.cfg.Credentials.Retrieve(ctx)
+	credentials, err := x.cfg.Credentials.Retrieve(ctx)
 	if err != nil {
 		return err
 	}
 	sum := sha256.Sum256(body)
-	if err := v4.NewSigner().SignHTTP(ctx, who, req, hex.EncodeToString(sum[:]), "ec2", x.cfg.Region, time.Now()); err != nil {
+	if err := v4.NewSigner().SignHTTP(ctx, credentials, req, hex.EncodeToString(sum[:]), "ec2", x.cfg.Region, time.Now()); err != nil {
 		return err
 	}
 	resp, err := x.http.Do(req)
@@ -126,24 +126,24 @@ func (x *Instances) ask(ctx context.Context, q url.Values, into any) error {
 		return err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err != nil {
 		return err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return refusal(resp.Status, text)
+		return parseAPIError(resp.Status, text)
 	}
 	return xml.Unmarshal(text, into)
 }
 
-// refusal is what EC2 says of a request that it does not take.
-func refusal(status string, text []byte) error {
-	var said struct {
+// parseAPIError is what EC2 says of a request that it does not take.
+func parseAPIError(status string, body []byte) error {
+	var response struct {
 		Code    string `xml:"Errors>Error>Code"`
 		Message string `xml:"Errors>Error>Message"`
 	}
-	if xml.Unmarshal(text, &said) != nil || said.Code == "" {
+	if xml.Unmarshal(body, &response) != nil || response.Code == "" {
 		return errors.New(status)
 	}
-	return fmt.Errorf("%s: %s", said.Code, strings.TrimSpace(said.Message))
+	return fmt.Errorf("%s: %s", response.Code, strings.TrimSpace(response.Message))
 }

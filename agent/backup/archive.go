@@ -85,7 +85,7 @@ func sumLine(name string, body []byte) string {
 
 // Read checks a file as a whole and returns what it holds.
 func Read(r io.Reader) (Meta, *fsm.State, error) {
-	files, err := unpack(io.LimitReader(r, MaxArchive))
+	files, err := readTar(io.LimitReader(r, MaxArchive))
 	if err != nil {
 		return Meta{}, nil, err
 	}
@@ -111,7 +111,7 @@ func Read(r io.Reader) (Meta, *fsm.State, error) {
 	return m, v, nil
 }
 
-func unpack(r io.Reader) (map[string][]byte, error) {
+func readTar(r io.Reader) (map[string][]byte, error) {
 	files := map[string][]byte{}
 	t := tar.NewReader(r)
 	for {

@@ -175,7 +175,7 @@ func keepsTheNewest(t *testing.T, to string) []string {
 	}
 	foreign := []string{"orch-ff-20250101T000000Z-1.snap", "orch-" + clusterID + "-notes.txt", "mine.snap"}
 	for _, name := range foreign {
-		if err := p.bucket.Put(t.Context(), name, "", nil); err != nil {
+		if err := p.store.Put(t.Context(), name, "", nil); err != nil {
 			t.Fatal(err)
 		}
 	}

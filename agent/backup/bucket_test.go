@@ -54,7 +54,7 @@ func manyFiles(t *testing.T, to, folder string) {
 		t.Fatal(err)
 	}
 	names, err := p.List(t.Context(), clusterID, now)
-	if err != nil || len(names) != files-2 || stampOf(names[len(names)-1]) != now.UTC().Format(stampLayout) {
+	if err != nil || len(names) != files-2 || nameTimestamp(names[len(names)-1]) != now.UTC().Format(timestampLayout) {
 		t.Errorf("%d files, %v", len(names), err)
 	}
 }
@@ -77,7 +77,7 @@ func schedules(t *testing.T, to string) {
 	later := *n.v
 	later.Applied++ // so that a second file would have a name of its own
 	one, next := schedule(n, to), schedule(&node{v: &later}, to)
-	if err := one.turn(t.Context()); err != nil {
+	if err := one.writeIfDue(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	names, err := p.List(t.Context(), clusterID, time.Now())
@@ -91,7 +91,7 @@ func schedules(t *testing.T, to string) {
 	if m, _, err := Read(bytes.NewReader(b)); err != nil || m.Name() != names[2] || m.Index != n.v.Applied {
 		t.Errorf("%s holds %+v, %v", names[2], m, err)
 	}
-	if err := next.turn(t.Context()); err != nil {
+	if err := next.writeIfDue(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if what, in, ok := next.Next(); !ok || in < 50*time.Minute || what != "write a snapshot file to "+to {
@@ -107,7 +107,7 @@ func refusals(t *testing.T, url string) {
 	x := schedule(&node{v: state(t)}, strings.Replace(url, "s3://", "s3://no-such-", 1))
 	refused := func(why string) {
 		t.Helper()
-		err := x.turn(t.Context())
+		err := x.writeIfDue(t.Context())
 		if reason, _ := x.Impaired(); err == nil || !strings.Contains(reason, why) || !strings.Contains(reason, x.cfg.To) {
 			t.Errorf("%v, impaired %q; want %q in it", err, reason, why)
 		}
@@ -118,7 +118,7 @@ func refusals(t *testing.T, url string) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "another")
 	refused("SignatureDoesNotMatch")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", right)
-	if err := x.turn(t.Context()); err != nil {
+	if err := x.writeIfDue(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if reason, since := x.Impaired(); reason != "" {
@@ -128,7 +128,7 @@ func refusals(t *testing.T, url string) {
 
 // read returns a file of a place.
 func (p *Place) read(t *testing.T, name string) ([]byte, error) {
-	r, _, err := p.bucket.(interface {
+	r, _, err := p.store.(interface {
 		Open(context.Context, string) (io.ReadSeekCloser, int64, error)
 	}).Open(t.Context(), name)
 	if err != nil {

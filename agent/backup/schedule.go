@@ -53,8 +53,8 @@ const (
 	putTimeout = time.Minute
 	// retryAfter is the wait after a failure.
 	retryAfter = 30 * time.Second
-	// look is how often a node asks itself whether a file is due.
-	look = time.Second
+	// checkInterval is how often a node asks itself whether a file is due.
+	checkInterval = time.Second
 )
 
 // NewSchedule starts nothing.
@@ -74,7 +74,7 @@ func NewSchedule(cfg Config, s Source) *Schedule {
 
 // Run keeps the schedule until ctx ends.
 func (x *Schedule) Run(ctx context.Context) error {
-	tick := time.NewTicker(look)
+	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	var wait time.Time
 	for {
@@ -84,42 +84,42 @@ func (x *Schedule) Run(ctx context.Context) error {
 		case <-tick.C:
 		}
 		if !x.source.Leads() {
-			x.note(time.Time{}, nil)
+			x.recordResult(time.Time{}, nil)
 			wait = time.Time{}
 			continue
 		}
 		if time.Now().Before(wait) {
 			continue
 		}
-		if err := x.turn(ctx); err != nil && ctx.Err() == nil {
+		if err := x.writeIfDue(ctx); err != nil && ctx.Err() == nil {
 			wait = time.Now().Add(retryAfter)
 		}
 	}
 }
 
-// turn puts one file if one is due.
-func (x *Schedule) turn(ctx context.Context) error {
+// writeIfDue puts one file if one is due.
+func (x *Schedule) writeIfDue(ctx context.Context) error {
 	x.mu.Lock()
 	last := x.last
 	x.mu.Unlock()
-	if !last.IsZero() && !x.due(last) {
+	if !last.IsZero() && !x.isDue(last) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, putTimeout)
 	defer cancel()
-	newest, err := x.put(ctx, last)
-	x.note(newest, err)
+	newest, err := x.writeSnapshot(ctx, last)
+	x.recordResult(newest, err)
 	return err
 }
 
-// due says whether a file follows the one of a time. One that is dated in the future says
+// isDue says whether a file follows the one of a time. One that is dated in the future says
 // nothing: this clock was ahead, or another's.
-func (x *Schedule) due(last time.Time) bool {
+func (x *Schedule) isDue(last time.Time) bool {
 	age := time.Since(last)
-	return age >= x.cfg.Every || age < -maxAhead
+	return age >= x.cfg.Every || age < -maxClockSkew
 }
 
-func (x *Schedule) put(ctx context.Context, last time.Time) (_ time.Time, err error) {
+func (x *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Time, err error) {
 	p, err := OpenPlace(ctx, x.cfg.To)
 	if err != nil {
 		return last, err
@@ -129,7 +129,7 @@ func (x *Schedule) put(ctx context.Context, last time.Time) (_ time.Time, err er
 		return last, err
 	}
 	if last.IsZero() { // the first look of this leader
-		if last, err = p.Newest(ctx, v.ClusterID, time.Now()); err != nil || !x.due(last) {
+		if last, err = p.Newest(ctx, v.ClusterID, time.Now()); err != nil || !x.isDue(last) {
 			return last, err
 		}
 	}
@@ -145,8 +145,8 @@ func (x *Schedule) put(ctx context.Context, last time.Time) (_ time.Time, err er
 	return m.TakenAt, p.Prune(ctx, v.ClusterID, x.cfg.Keep, time.Now())
 }
 
-// note keeps what came of a turn; it logs the change, not each failure.
-func (x *Schedule) note(last time.Time, err error) {
+// recordResult keeps what came of a turn; it logs the change, not each failure.
+func (x *Schedule) recordResult(last time.Time, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.last = last

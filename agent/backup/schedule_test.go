@@ -122,7 +122,7 @@ func TestFileFromTheFuture(t *testing.T) {
 		pass := func(d time.Duration) { <-time.After(d); synctest.Wait() }
 		here := func() (list []string) {
 			for _, f := range files(t, dir) {
-				if at, err := time.Parse(stampLayout, stampOf(filepath.Base(f))); err != nil || !at.After(time.Now()) {
+				if at, err := time.Parse(timestampLayout, nameTimestamp(filepath.Base(f))); err != nil || !at.After(time.Now()) {
 					list = append(list, f)
 				}
 			}
@@ -135,7 +135,7 @@ func TestFileFromTheFuture(t *testing.T) {
 			}
 			pass(time.Hour)
 		}
-		x.note(time.Now().Add(48*time.Hour), nil) // as it was by the clock before
+		x.recordResult(time.Now().Add(48*time.Hour), nil) // as it was by the clock before
 		before := here()
 		pass(2 * time.Second)
 		if got := here(); len(got) != 3 || got[2] == before[2] {

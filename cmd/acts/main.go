@@ -33,7 +33,7 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, env func(string) string, stdout, stderr io.Writer) error {
-	or := func(key, value string) string {
+	envOr := func(key, value string) string {
 		if v := env(key); v != "" {
 			return v
 		}
@@ -52,7 +52,7 @@ Secrets are no arguments: the DSN of PostgreSQL comes from $ACTS_DATABASE or the
 			if _, err := memlimit.Set(memlimit.WithRatio(memoryShare), memlimit.WithProvider(memlimit.FromCgroup)); err != nil {
 				cfg.Logger.Info("no limit of memory is known", "reason", err)
 			}
-			if err := secret(&cfg.Database, env("ACTS_DATABASE"), databaseFile); err != nil {
+			if err := loadSecret(&cfg.Database, env("ACTS_DATABASE"), databaseFile); err != nil {
 				return err
 			}
 			n, err := strconv.Atoi(maxPhoto)
@@ -63,34 +63,34 @@ Secrets are no arguments: the DSN of PostgreSQL comes from $ACTS_DATABASE or the
 			return acts.Run(cmd.Context(), cfg)
 		},
 	}
-	strict, err := truth(env, "ACTS_STRICT_IMAGES")
+	strict, err := envBool(env, "ACTS_STRICT_IMAGES")
 	if err != nil {
 		return err
 	}
-	accounts, err := truth(env, "ACTS_ACCOUNTS")
+	accounts, err := envBool(env, "ACTS_ACCOUNTS")
 	if err != nil {
 		return err
 	}
 	f := root.Flags()
-	f.StringVar(&cfg.Listen, "listen", or("ACTS_LISTEN", ":8000"), "address to listen on ($ACTS_LISTEN)")
-	f.StringVar(&cfg.Metrics, "metrics", or("ACTS_METRICS", ""), "address of Prometheus metrics, none by default ($ACTS_METRICS)")
-	f.StringVar(&cfg.Data, "data", or("ACTS_DATA", "/data"), "folder shared by the processes of one machine ($ACTS_DATA)")
-	f.StringVar(&databaseFile, "database-file", or("ACTS_DATABASE_FILE", ""), "file with the DSN of PostgreSQL; without it SQLite in the data folder ($ACTS_DATABASE_FILE)")
-	f.StringVar(&cfg.Photos, "photos", or("ACTS_PHOTOS", ""), "file:///FOLDER, s3://BUCKET?region=REGION or, with a PostgreSQL, "+acts.PhotosInDatabase+"; by default a folder in the data folder ($ACTS_PHOTOS)")
-	f.StringVar(&cfg.Serve, "serve", or("ACTS_SERVE", ""), "what to serve: all, users or acts; by default all, or acts with --users-url ($ACTS_SERVE)")
-	f.StringVar(&cfg.UsersURL, "users-url", or("ACTS_USERS_URL", ""), "base URL of the users service, which is asked instead of serving users here ($ACTS_USERS_URL)")
-	f.StringVar(&cfg.Origin, "origin", or("ACTS_ORIGIN", ""), "public address of this service, told to the users service; by default the one that a request came to ($ACTS_ORIGIN)")
+	f.StringVar(&cfg.Listen, "listen", envOr("ACTS_LISTEN", ":8000"), "address to listen on ($ACTS_LISTEN)")
+	f.StringVar(&cfg.Metrics, "metrics", envOr("ACTS_METRICS", ""), "address of Prometheus metrics, none by default ($ACTS_METRICS)")
+	f.StringVar(&cfg.Data, "data", envOr("ACTS_DATA", "/data"), "folder shared by the processes of one machine ($ACTS_DATA)")
+	f.StringVar(&databaseFile, "database-file", envOr("ACTS_DATABASE_FILE", ""), "file with the DSN of PostgreSQL; without it SQLite in the data folder ($ACTS_DATABASE_FILE)")
+	f.StringVar(&cfg.Photos, "photos", envOr("ACTS_PHOTOS", ""), "file:///FOLDER, s3://BUCKET?region=REGION or, with a PostgreSQL, "+acts.PhotosInDatabase+"; by default a folder in the data folder ($ACTS_PHOTOS)")
+	f.StringVar(&cfg.Serve, "serve", envOr("ACTS_SERVE", ""), "what to serve: all, users or acts; by default all, or acts with --users-url ($ACTS_SERVE)")
+	f.StringVar(&cfg.UsersURL, "users-url", envOr("ACTS_USERS_URL", ""), "base URL of the users service, which is asked instead of serving users here ($ACTS_USERS_URL)")
+	f.StringVar(&cfg.Origin, "origin", envOr("ACTS_ORIGIN", ""), "public address of this service, told to the users service; by default the one that a request came to ($ACTS_ORIGIN)")
 	f.BoolVar(&cfg.Strict, "strict-images", strict, "refuse photos that are no JPEG, PNG, GIF or WebP ($ACTS_STRICT_IMAGES=true)")
 	f.BoolVar(&cfg.Accounts, "accounts", accounts, "have users sign in to post, vote and delete, and delete only what is theirs ($ACTS_ACCOUNTS=true)")
-	f.StringVar(&maxPhoto, "max-photo", or("ACTS_MAX_PHOTO", strconv.Itoa(acts.DefaultMaxPhoto)), "largest photo that is taken, in `MiB`; the max_body of the proxy must be 1.4 times as much ($ACTS_MAX_PHOTO)")
+	f.StringVar(&maxPhoto, "max-photo", envOr("ACTS_MAX_PHOTO", strconv.Itoa(acts.DefaultMaxPhoto)), "largest photo that is taken, in `MiB`; the max_body of the proxy must be 1.4 times as much ($ACTS_MAX_PHOTO)")
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	return root.ExecuteContext(ctx)
 }
 
-// truth is what a variable says; false where it says nothing.
-func truth(env func(string) string, key string) (bool, error) {
+// envBool is what a variable says; false where it says nothing.
+func envBool(env func(string) string, key string) (bool, error) {
 	text := env(key)
 	if text == "" {
 		return false, nil
@@ -106,8 +106,8 @@ func truth(env func(string) string, key string) (bool, error) {
 // buffers and mapped bodies.
 const memoryShare = 0.6
 
-// secret takes a value from the environment or from a file, never from an argument.
-func secret(into *string, value, file string) error {
+// loadSecret takes a value from the environment or from a file, never from an argument.
+func loadSecret(into *string, value, file string) error {
 	switch {
 	case value != "" && file != "":
 		return errors.New("--database-file: $ACTS_DATABASE is set too; give one of them")

@@ -60,7 +60,7 @@ func TestSecretIsRead(t *testing.T) {
 					}
 				}
 			}
-			err := secret(&got, x.value, x.file)
+			err := loadSecret(&got, x.value, x.file)
 			if x.says == nil && (err != nil || got != x.want) {
 				t.Errorf("%q, %v; want %q", got, err, x.want)
 			} else if x.says != nil {

@@ -24,26 +24,26 @@ import (
 
 // What lies beside the notices: there are passwords in the first.
 const (
-	actsFile = "acts.yaml"    // of the service, as deploy/aws has made it
-	actsNote = "acts.applied" // digest of what was applied last, or is being
-	// actsMaker names the ACME server that is to make its certificate; none where it is not there.
-	actsMaker = "acts.https"
+	actsFile        = "acts.yaml"    // of the service, as deploy/aws has made it
+	actsAppliedFile = "acts.applied" // digest of what was applied last, or is being
+	// actsACMEFile names the ACME server that is to make its certificate; none where it is not there.
+	actsACMEFile = "acts.https"
 )
 
 const (
 	// applyTimeout bounds an image and an apply, which waits for healthy containers.
 	applyTimeout = 10 * time.Minute
-	// seldom is the interval once there is nothing to do: each pass is two requests to S3.
-	seldom = time.Minute
+	// idleInterval is the interval once there is nothing to do: each pass is two requests to S3.
+	idleInterval = time.Minute
 )
 
-// photoService has the cluster run acts with the data that all machines share.
-type photoService struct {
+// actsDeployer has the cluster run acts with the data that all machines share.
+type actsDeployer struct {
 	*settings
-	node  *node
-	board *aws.Bucket
-	log   *slog.Logger
-	said  string // last
+	node        *localNode
+	bucket      *aws.Bucket
+	log         *slog.Logger
+	lastMessage string // last
 }
 
 func actsCmd(s *settings, stdout io.Writer) *cobra.Command {
@@ -55,35 +55,35 @@ A new cluster does that by itself. In one that had services before, type it on a
 acts has kept until then on the machines' disks is not taken over.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			log := slog.New(slog.DiscardHandler)
-			p := &photoService{settings: s, node: newNode(s, log), log: log}
+			p := &actsDeployer{settings: s, node: newLocalNode(s, log), log: log}
 			defer p.node.Close()
 			var err error
-			if p.board, err = aws.OpenBucket(cmd.Context(), s.Notices); err != nil {
+			if p.bucket, err = aws.OpenBucket(cmd.Context(), s.Notices); err != nil {
 				return err
 			}
-			file, maker, err := p.read(cmd.Context())
+			file, acmeServer, err := p.readSpec(cmd.Context())
 			if errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("%s has no %s: 'tofu apply' puts it there where the module's variable acts is true", s.Notices, actsFile)
 			}
 			if err != nil {
 				return err
 			}
-			said, err := p.adopt(cmd.Context(), file, maker)
-			fmt.Fprint(stdout, said)
+			output, err := p.adopt(cmd.Context(), file, acmeServer)
+			fmt.Fprint(stdout, output)
 			return err
 		},
 	}
 }
 
 // run applies the file once, and again when it has changed.
-func (p *photoService) run(ctx context.Context) error {
+func (p *actsDeployer) run(ctx context.Context) error {
 	for {
-		wait, err := p.pass(ctx)
+		wait, err := p.reconcile(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {
-			p.says(slog.LevelWarn, "failed to apply "+actsFile+"; retrying: "+err.Error())
+			p.logOnce(slog.LevelWarn, "failed to apply "+actsFile+"; retrying: "+err.Error())
 		}
 		select {
 		case <-time.After(wait):
@@ -93,67 +93,67 @@ func (p *photoService) run(ctx context.Context) error {
 	}
 }
 
-func (p *photoService) pass(ctx context.Context) (time.Duration, error) {
-	here, err := p.node.Look(ctx)
-	if err != nil || here.Cluster == "" || here.Leader != here.Node {
-		return 2 * interval, nil // the leader does it; why there is none is told beside
+func (p *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
+	local, err := p.node.Look(ctx)
+	if err != nil || local.Cluster == "" || local.Leader != local.Node {
+		return 2 * pollInterval, nil // the leader does it; why there is none is told beside
 	}
-	file, maker, err := p.read(ctx)
+	file, acmeServer, err := p.readSpec(ctx)
 	if errors.Is(err, fs.ErrNotExist) {
-		return seldom, nil
+		return idleInterval, nil
 	}
 	if err != nil {
-		return interval, err
+		return pollInterval, err
 	}
-	note, err := p.board.ReadName(ctx, actsNote)
+	applied, err := p.bucket.ReadName(ctx, actsAppliedFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return interval, err
+		return pollInterval, err
 	}
-	if string(note) == digest(file, maker) {
-		return seldom, nil
+	if string(applied) == specDigest(file, acmeServer) {
+		return idleInterval, nil
 	}
-	if len(note) == 0 {
-		if here.Services > 0 {
-			p.says(slog.LevelInfo, "this cluster has services of its own, so acts is left to you: 'orchaws acts' applies it")
-			return seldom, nil
+	if len(applied) == 0 {
+		if local.Services > 0 {
+			p.logOnce(slog.LevelInfo, "this cluster has services of its own, so acts is left to you: 'orchaws acts' applies it")
+			return idleInterval, nil
 		}
 		// A cluster with a service is given up by nobody, so this one must be there to stay.
-		if n, err := gather.Newest(ctx, p.board, 1); err != nil || n.Cluster != here.Cluster || !n.Settled {
-			if len(here.Nodes) < 3 {
-				p.says(slog.LevelInfo, fmt.Sprintf("acts starts when three machines have joined, and there are %d; if 'tofu apply' could not create one, check the account's vCPU quota", len(here.Nodes)))
+		if n, err := gather.Newest(ctx, p.bucket, 1); err != nil || n.Cluster != local.Cluster || !n.Settled {
+			if len(local.Nodes) < 3 {
+				p.logOnce(slog.LevelInfo, fmt.Sprintf("acts starts when three machines have joined, and there are %d; if 'tofu apply' could not create one, check the account's vCPU quota", len(local.Nodes)))
 			}
-			return interval, err
+			return pollInterval, err
 		}
 	}
-	if _, err := p.adopt(ctx, file, maker); err != nil {
-		return 2 * interval, err
+	if _, err := p.adopt(ctx, file, acmeServer); err != nil {
+		return 2 * pollInterval, err
 	}
-	p.says(slog.LevelInfo, "acts runs")
-	return seldom, nil
+	p.logOnce(slog.LevelInfo, "acts runs")
+	return idleInterval, nil
 }
 
-func digest(file []byte, maker string) string {
-	sum := sha256.Sum256([]byte(string(file) + "\n" + maker))
+func specDigest(file []byte, acmeServer string) string {
+	sum := sha256.Sum256([]byte(string(file) + "\n" + acmeServer))
 	return hex.EncodeToString(sum[:])
 }
 
 // adopt applies the file, and notes that acts is the module's from now on. Whoever is cut off in
 // it is followed by one who goes on, and not by one who takes acts for somebody's own.
-func (p *photoService) adopt(ctx context.Context, file []byte, maker string) (said string, err error) {
-	if err := p.board.ReplaceName(ctx, actsNote, []byte("begun "+digest(file, maker))); err != nil {
+func (p *actsDeployer) adopt(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
+	if err := p.bucket.ReplaceName(ctx, actsAppliedFile, []byte("begun "+specDigest(file, acmeServer))); err != nil {
 		return "", err
 	}
-	if said, err = p.apply(ctx, file, maker); err != nil {
-		return said, err
+	if output, err = p.apply(ctx, file, acmeServer); err != nil {
+		return output, err
 	}
-	return said, p.board.ReplaceName(ctx, actsNote, []byte(digest(file, maker)))
+	return output, p.bucket.ReplaceName(ctx, actsAppliedFile, []byte(specDigest(file, acmeServer)))
 }
 
-func (p *photoService) read(ctx context.Context) (file []byte, maker string, err error) {
-	if file, err = p.board.ReadName(ctx, actsFile); err != nil {
+func (p *actsDeployer) readSpec(ctx context.Context) (file []byte, acmeServer string, err error) {
+	if file, err = p.bucket.ReadName(ctx, actsFile); err != nil {
 		return nil, "", err
 	}
-	text, err := p.board.ReadName(ctx, actsMaker)
+	text, err := p.bucket.ReadName(ctx, actsACMEFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
@@ -162,7 +162,7 @@ func (p *photoService) read(ctx context.Context) (file []byte, maker string, err
 
 // apply builds the image, which goes to the other machines by itself, and has orchctl apply the
 // file, for it knows how to tell what is wrong.
-func (p *photoService) apply(ctx context.Context, file []byte, maker string) (said string, err error) {
+func (p *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	var spec struct{ Image string }
@@ -176,34 +176,34 @@ func (p *photoService) apply(ctx context.Context, file []byte, maker string) (sa
 	defer os.RemoveAll(dir)
 	// buildx writes to Docker's configuration directory, and the unit hides the home directories.
 	// If the build fails, the image may still exist here or in a registry.
-	built := command(ctx, "env", "DOCKER_CONFIG="+filepath.Join(dir, "docker"), "docker", "build", "-q", "-t", spec.Image, p.Acts)
+	built := runCommand(ctx, "env", "DOCKER_CONFIG="+filepath.Join(dir, "docker"), "docker", "build", "-q", "-t", spec.Image, p.Acts)
 	path := filepath.Join(dir, actsFile)
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		return "", err
 	}
-	said, err = p.orchctl(ctx, "apply", "-f", path, "--yes", "--wait", "5m")
+	output, err = p.orchctl(ctx, "apply", "-f", path, "--yes", "--wait", "5m")
 	if err != nil {
-		return said, errors.Join(built, err)
+		return output, errors.Join(built, err)
 	}
-	if maker == "" {
-		return said, nil
+	if acmeServer == "" {
+		return output, nil
 	}
-	certified, err := p.orchctl(ctx, "cert", "auto", maker, "--agree") // who has put up its name has agreed
-	return said + certified, err
+	certified, err := p.orchctl(ctx, "cert", "auto", acmeServer, "--agree") // who has put up its name has agreed
+	return output + certified, err
 }
 
-func (p *photoService) orchctl(ctx context.Context, words ...string) (said string, err error) {
-	out, err := exec.CommandContext(ctx, "orchctl", append([]string{"--addr", p.Socket}, words...)...).CombinedOutput()
+func (p *actsDeployer) orchctl(ctx context.Context, args ...string) (output string, err error) {
+	out, err := exec.CommandContext(ctx, "orchctl", append([]string{"--addr", p.Socket}, args...)...).CombinedOutput()
 	if err != nil {
-		err = fmt.Errorf("orchctl %s: %w: %s", words[0], err, strings.TrimSpace(string(out)))
+		err = fmt.Errorf("orchctl %s: %w: %s", args[0], err, strings.TrimSpace(string(out)))
 	}
 	return string(out), err
 }
 
-// says logs what is new.
-func (p *photoService) says(level slog.Level, what string) {
-	if what != p.said {
-		p.said = what
-		p.log.Log(context.Background(), level, what)
+// logOnce logs what is new.
+func (p *actsDeployer) logOnce(level slog.Level, message string) {
+	if message != p.lastMessage {
+		p.lastMessage = message
+		p.log.Log(context.Background(), level, message)
 	}
 }

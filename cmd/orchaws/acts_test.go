@@ -15,29 +15,29 @@ import (
 // file of the service, which has passwords, is there for nobody else and gone afterwards.
 func TestApplyActs(t *testing.T) {
 	bin := t.TempDir()
-	note := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + bin + "/asked'\nfor f; do case $f in */acts.yaml) stat -c %a \"$f\" >>'" + bin + "/asked'; cat \"$f\";; esac; done\n"
+	applied := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + bin + "/asked'\nfor f; do case $f in */acts.yaml) stat -c %a \"$f\" >>'" + bin + "/asked'; cat \"$f\";; esac; done\n"
 	// As buildx does where the home directory is hidden.
 	buildx := "#!/bin/sh\ncase $DOCKER_CONFIG in \"$TMPDIR\"/*) mkdir -p \"$DOCKER_CONFIG\";; *) exit 1;; esac\n"
-	for name, script := range map[string]string{"docker": buildx + note, "orchctl": note} {
+	for name, script := range map[string]string{"docker": buildx + applied, "orchctl": applied} {
 		if err := os.WriteFile(filepath.Join(bin, name), []byte(script), 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	t.Setenv("TMPDIR", t.TempDir())
-	p := photoService{settings: &settings{Acts: "/lib/acts", Socket: "/s", Notices: "s3://n"}, log: slog.New(slog.DiscardHandler)}
+	p := actsDeployer{settings: &settings{Acts: "/lib/acts", Socket: "/s", Notices: "s3://n"}, log: slog.New(slog.DiscardHandler)}
 	bucket, _ := local.S3(t)
 	var err error
-	if p.board, err = aws.OpenBucket(t.Context(), bucket); err != nil {
+	if p.bucket, err = aws.OpenBucket(t.Context(), bucket); err != nil {
 		t.Fatal(err)
 	}
 	file := []byte("image: acts:latest\n")
-	said, err := p.adopt(t.Context(), file, "letsencrypt")
-	if err != nil || !strings.Contains(said, "image: acts:latest") {
-		t.Errorf("%q, %v", said, err)
+	output, err := p.adopt(t.Context(), file, "letsencrypt")
+	if err != nil || !strings.Contains(output, "image: acts:latest") {
+		t.Errorf("%q, %v", output, err)
 	}
-	if note, err := p.board.ReadName(t.Context(), actsNote); err != nil || string(note) != digest(file, "letsencrypt") {
-		t.Errorf("noted is %q, %v: a change of the file would be left to a person", note, err)
+	if applied, err := p.bucket.ReadName(t.Context(), actsAppliedFile); err != nil || string(applied) != specDigest(file, "letsencrypt") {
+		t.Errorf("noted is %q, %v: a change of the file would be left to a person", applied, err)
 	}
 	b, err := os.ReadFile(filepath.Join(bin, "asked"))
 	if err != nil {

@@ -37,7 +37,7 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
-	s := defaults()
+	s := defaultSettings()
 	root := &cobra.Command{
 		Use:   "orchaws",
 		Short: "Have machines on AWS make one cluster by themselves",
@@ -54,9 +54,9 @@ requests. 'systemctl status orchaws' says what it does or waits for.`,
 			if cmd.Name() == "man" {
 				return nil
 			}
-			return s.complete(cmd.Flags().Changed("config"))
+			return s.loadAndValidate(cmd.Flags().Changed("config"))
 		},
-		RunE: func(cmd *cobra.Command, _ []string) error { return gathers(cmd.Context(), s, stderr) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return runAutoJoin(cmd.Context(), s, stderr) },
 	}
 	root.CompletionOptions.DisableDefaultCmd = true
 	f := root.PersistentFlags()
@@ -74,12 +74,12 @@ requests. 'systemctl status orchaws' says what it does or waits for.`,
 	return root.ExecuteContext(ctx)
 }
 
-// interval between two passes: a machine that has booted waits half of it for the next step.
-const interval = 4 * time.Second
+// pollInterval between two passes: a machine that has booted waits half of it for the next step.
+const pollInterval = 4 * time.Second
 
-func gathers(ctx context.Context, s *settings, stderr io.Writer) error {
+func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 	log := slog.New(slog.NewTextHandler(stderr, nil))
-	board, err := aws.OpenBucket(ctx, s.Notices)
+	bucket, err := aws.OpenBucket(ctx, s.Notices)
 	if err != nil {
 		return err
 	}
@@ -87,25 +87,25 @@ func gathers(ctx context.Context, s *settings, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	node := newNode(s, log)
+	node := newLocalNode(s, log)
 	defer node.Close()
 	systemd.Ready("begins")
 	defer systemd.Stopping()
-	g := gather.New(gather.Config{Interval: min(interval, s.Patience/4), Patience: s.Patience, Logger: log, Say: systemd.Status}, board, node, node, machines{instances})
-	moving, acts := newAddresses(s, instances), photoService{settings: s, node: node, board: board, log: log}
-	work, ctx := errgroup.WithContext(ctx)
-	work.Go(func() error { return g.Run(ctx) })
-	work.Go(func() error { return newKeeper(moving, node, log).Run(ctx) })
-	work.Go(func() error { return seconds(ctx, moving, node, instances, log) })
-	work.Go(func() error { return acts.run(ctx) })
-	return work.Wait()
+	g := gather.New(gather.Config{Interval: min(pollInterval, s.Patience/4), Patience: s.Patience, Logger: log, Say: systemd.Status}, bucket, node, node, ec2Machines{instances})
+	elasticIPs, acts := newMovableAddresses(s, instances), actsDeployer{settings: s, node: node, bucket: bucket, log: log}
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return g.Run(ctx) })
+	group.Go(func() error { return newFailoverUpdater(elasticIPs, node, log).Run(ctx) })
+	group.Go(func() error { return maintainSecondaryAddresses(ctx, elasticIPs, node, instances, log) })
+	group.Go(func() error { return acts.run(ctx) })
+	return group.Wait()
 }
 
-// machines are what can be known of the others from here.
-type machines struct{ *aws.Instances }
+// ec2Machines are what can be known of the others from here.
+type ec2Machines struct{ *aws.Instances }
 
-func (machines) Answers(ctx context.Context, addr, token string) error {
-	return answers(ctx, addr, token)
+func (ec2Machines) Answers(ctx context.Context, addr, token string) error {
+	return probeNode(ctx, addr, token)
 }
 
 var errNoNotices = errors.New("--notices: name the bucket that the machines find each other by, or write 'notices: s3://BUCKET?region=REGION' into the file of --config")

@@ -20,9 +20,9 @@ func TestSettings(t *testing.T) {
 		}
 	}
 	write("notices: s3://n?region=eu-west-1\nsnapshots: s3://s?region=eu-west-1\n")
-	s := defaults()
+	s := defaultSettings()
 	s.File, s.Snapshots = file, "/backups"
-	if err := s.complete(true); err != nil || s.Notices != "s3://n?region=eu-west-1" || s.Snapshots != "/backups" || s.region != "eu-west-1" {
+	if err := s.loadAndValidate(true); err != nil || s.Notices != "s3://n?region=eu-west-1" || s.Snapshots != "/backups" || s.region != "eu-west-1" {
 		t.Errorf("%+v, %v", s, err)
 	}
 	for _, c := range []struct {
@@ -62,7 +62,7 @@ func TestSetAside(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	to, err := setAside(dir)
+	to, err := moveClusterDataAside(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

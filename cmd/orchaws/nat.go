@@ -15,15 +15,15 @@ import (
 const natComment = "orchaws"
 
 // ensureNAT makes a machine with a secondary private address behave as if it had only its primary.
-func ensureNAT(ctx context.Context, seat aws.Seat) error {
+func ensureNAT(ctx context.Context, secondary aws.Seat) error {
 	// orchd listens on the primary address alone.
-	inbound := []string{"PREROUTING", "-d", seat.Private + "/32", "-m", "comment", "--comment", natComment, "-j", "DNAT", "--to-destination", seat.Primary}
+	inbound := []string{"PREROUTING", "-d", secondary.Private + "/32", "-m", "comment", "--comment", natComment, "-j", "DNAT", "--to-destination", secondary.Primary}
 	if natCommand(ctx, "-C", inbound) != nil {
 		if err := natCommand(ctx, "-I", inbound); err != nil {
 			return err
 		}
 	}
-	return ensureSourceNAT(ctx, seat.Primary)
+	return ensureSourceNAT(ctx, secondary.Primary)
 }
 
 // ensureSourceNAT sends the traffic of containers out from the primary address. Docker's MASQUERADE
@@ -54,7 +54,7 @@ func ensureSourceNAT(ctx context.Context, primary string) error {
 }
 
 func natCommand(ctx context.Context, operation string, rule []string) error {
-	return command(ctx, append([]string{"iptables", "-w", "-t", "nat", operation}, rule...)...)
+	return runCommand(ctx, append([]string{"iptables", "-w", "-t", "nat", operation}, rule...)...)
 }
 
 func interfaceWithAddress(address string) (string, error) {

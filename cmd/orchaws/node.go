@@ -16,33 +16,33 @@ import (
 	"orch/fsm"
 )
 
-// node is the orchd of this machine, as its operator has it.
-type node struct {
+// localNode is the orchd of this machine, as its operator has it.
+type localNode struct {
 	*api.Client
 	settings *settings
 	log      *slog.Logger
 }
 
-func newNode(s *settings, log *slog.Logger) *node {
-	return &node{api.NewClient(s.Socket, nil), s, log}
+func newLocalNode(s *settings, log *slog.Logger) *localNode {
+	return &localNode{api.NewClient(s.Socket, nil), s, log}
 }
 
 const (
-	// lookTimeout bounds a question to orchd, which waits a second for other nodes.
-	lookTimeout = 10 * time.Second
-	// enterTimeout is longer than orchd takes to init and to join, 20 s.
-	enterTimeout = 30 * time.Second
-	// answersTimeout bounds a handshake with another machine.
-	answersTimeout = 5 * time.Second
+	// queryTimeout bounds a question to orchd, which waits a second for other nodes.
+	queryTimeout = 10 * time.Second
+	// joinTimeout is longer than orchd takes to init and to join, 20 s.
+	joinTimeout = 30 * time.Second
+	// probeTimeout bounds a handshake with another machine.
+	probeTimeout = 5 * time.Second
 	// A token lives for three days, so that whoever has to mend this program has a weekend:
 	// the last quarter of that is left when it is exchanged.
-	tokenLife = 72 * time.Hour
-	tokenUses = 64
+	tokenLifetime = 72 * time.Hour
+	tokenUses     = 64
 )
 
 // Look implements gather.Orchd.
-func (n *node) Look(ctx context.Context) (l gather.Local, err error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+func (n *localNode) Look(ctx context.Context) (l gather.Local, err error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	r, err := n.Report(ctx)
 	if err != nil {
@@ -67,8 +67,8 @@ func (n *node) Look(ctx context.Context) (l gather.Local, err error) {
 }
 
 // Invite implements gather.Orchd.
-func (n *node) Invite(ctx context.Context, fresh bool) (gather.Invitation, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+func (n *localNode) Invite(ctx context.Context, fresh bool) (gather.Invitation, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	key, err := os.ReadFile(filepath.Join(n.settings.DataDir, "cluster.key"))
 	if err != nil {
@@ -76,7 +76,7 @@ func (n *node) Invite(ctx context.Context, fresh bool) (gather.Invitation, error
 	}
 	var t api.JoinToken
 	if fresh {
-		t, err = n.NewJoinToken(ctx, tokenLife, tokenUses)
+		t, err = n.NewJoinToken(ctx, tokenLifetime, tokenUses)
 	} else {
 		t, err = n.JoinToken(ctx)
 	}
@@ -84,24 +84,24 @@ func (n *node) Invite(ctx context.Context, fresh bool) (gather.Invitation, error
 }
 
 // Remove implements gather.Orchd.
-func (n *node) Remove(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+func (n *localNode) Remove(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	_, err := n.RemoveNode(ctx, id, false)
 	return err
 }
 
 // Init implements gather.Door.
-func (n *node) Init(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, enterTimeout)
+func (n *localNode) Init(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	_, err := n.Client.Init(ctx)
 	return err
 }
 
 // Join implements gather.Door.
-func (n *node) Join(ctx context.Context, addr, token string) error {
-	ctx, cancel := context.WithTimeout(ctx, enterTimeout)
+func (n *localNode) Join(ctx context.Context, addr, token string) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	_, err := n.Client.Join(ctx, addr, token)
 	if !errors.Is(err, api.ErrMember) {
@@ -113,10 +113,10 @@ func (n *node) Join(ctx context.Context, addr, token string) error {
 	return fmt.Errorf("%w: %w", gather.ErrCutOff, err)
 }
 
-// answers is nil where a node of the cluster that made the token is at addr. It shows that
+// probeNode is nil where a node of the cluster that made the token is at addr. It shows that
 // node nothing of the token.
-func answers(ctx context.Context, addr, token string) error {
-	ctx, cancel := context.WithTimeout(ctx, answersTimeout)
+func probeNode(ctx context.Context, addr, token string) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	t, err := pki.ParseToken(token)
 	if err != nil {

@@ -32,7 +32,7 @@ the old cluster answers. Where its machines are only stopped, start them instead
 lost then. It may be repeated until it has succeeded.`,
 		Example: "  sudo orchaws restore\n  sudo orchaws restore --empty     # there is no snapshot, or none is wanted",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			r := restoring{settings: s, out: stdout, node: newNode(s, slog.New(slog.DiscardHandler))}
+			r := restorer{settings: s, out: stdout, node: newLocalNode(s, slog.New(slog.DiscardHandler))}
 			defer r.node.Close()
 			return r.run(cmd.Context(), empty, func(what string) error {
 				if yes {
@@ -52,56 +52,56 @@ lost then. It may be repeated until it has succeeded.`,
 	return cmd
 }
 
-type restoring struct {
+type restorer struct {
 	settings *settings
 	out      io.Writer
-	node     *node
-	board    *aws.Bucket
+	node     *localNode
+	bucket   *aws.Bucket
 }
 
-func (r *restoring) run(ctx context.Context, empty bool, confirm func(string) error) (err error) {
-	if r.board, err = aws.OpenBucket(ctx, r.settings.Notices); err != nil {
+func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) error) (err error) {
+	if r.bucket, err = aws.OpenBucket(ctx, r.settings.Notices); err != nil {
 		return err
 	}
-	here, err := r.node.Look(ctx)
+	local, err := r.node.Look(ctx)
 	if err != nil {
 		return err
 	}
-	newest, err := gather.Newest(ctx, r.board, 1)
+	newest, err := gather.Newest(ctx, r.bucket, 1)
 	if err != nil {
 		return err
 	}
-	old, err := gather.ReadNotice(ctx, r.board, newest.Restores)
+	old, err := gather.ReadNotice(ctx, r.bucket, newest.Restores)
 	if err != nil {
 		return err
 	}
-	if begun := old.Number > 0 && (newest.Cluster == here.Cluster || newest.Maker == here.Node); !begun {
-		if here.Cluster != "" {
-			return fmt.Errorf("this node is in cluster %s: 'orchctl snapshot restore FILE' restores into that", here.Cluster)
+	if begun := old.Number > 0 && (newest.Cluster == local.Cluster || newest.Maker == local.Node); !begun {
+		if local.Cluster != "" {
+			return fmt.Errorf("this node is in cluster %s: 'orchctl snapshot restore FILE' restores into that", local.Cluster)
 		}
-		if old, err = r.find(ctx, newest.Number, empty); err != nil {
+		if old, err = r.findLostCluster(ctx, newest.Number, empty); err != nil {
 			return err
 		}
 		if err := confirm(fmt.Sprintf("No node of cluster %s answers. Are the disks of all its machines lost, and shall this one make a new cluster?", old.Cluster)); err != nil {
 			return err
 		}
-		if err := gather.Claim(ctx, r.board, newest, here.Node, old.Number); errors.Is(err, fs.ErrExist) {
+		if err := gather.Claim(ctx, r.bucket, newest, local.Node, old.Number); errors.Is(err, fs.ErrExist) {
 			return errors.New("another machine makes a cluster at this very moment: give the same line again in a minute")
 		} else if err != nil {
 			return err
 		}
 	}
-	if err := r.led(ctx); err != nil || empty {
+	if err := r.waitForLeader(ctx); err != nil || empty {
 		return err
 	}
-	return r.apply(ctx, old)
+	return r.restoreSnapshot(ctx, old)
 }
 
-// find goes back to the newest cluster that has a snapshot, if any is wanted, and sees that it
+// findLostCluster goes back to the newest cluster that has a snapshot, if any is wanted, and sees that it
 // is lost.
-func (r *restoring) find(ctx context.Context, from int, empty bool) (gather.Notice, error) {
+func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (gather.Notice, error) {
 	for number := from; number > 0; number-- {
-		n, err := gather.ReadNotice(ctx, r.board, number)
+		n, err := gather.ReadNotice(ctx, r.bucket, number)
 		if err != nil {
 			return n, err
 		}
@@ -109,22 +109,22 @@ func (r *restoring) find(ctx context.Context, from int, empty bool) (gather.Noti
 			continue
 		}
 		for _, p := range n.Nodes {
-			if answers(ctx, p.Addr, n.Token) == nil {
+			if probeNode(ctx, p.Addr, n.Token) == nil {
 				return n, fmt.Errorf("cluster %s is not lost: %s at %s is in it; 'orchctl status' there says what is missing, and 'orchctl recover' makes a cluster of what is left", n.Cluster, p.ID, p.Addr)
 			}
 		}
 		if empty {
 			return n, nil
 		}
-		if file, err := r.newestFile(ctx, n.Cluster); err != nil || file != "" {
+		if file, err := r.newestSnapshot(ctx, n.Cluster); err != nil || file != "" {
 			return n, err
 		}
 	}
 	return gather.Notice{}, fmt.Errorf("%s has no snapshot of a cluster that %s names: 'orchaws restore --empty' makes a new cluster without", r.settings.Snapshots, r.settings.Notices)
 }
 
-// newestFile is the name of a cluster's newest snapshot, empty where it has none.
-func (r *restoring) newestFile(ctx context.Context, cluster string) (string, error) {
+// newestSnapshot is the name of a cluster's newest snapshot, empty where it has none.
+func (r *restorer) newestSnapshot(ctx context.Context, cluster string) (string, error) {
 	if r.settings.Snapshots == "" {
 		return "", errors.New("--snapshots: say where the snapshots are, as orchd's --snapshot-to does")
 	}
@@ -139,21 +139,21 @@ func (r *restoring) newestFile(ctx context.Context, cluster string) (string, err
 	return names[len(names)-1], nil
 }
 
-// madeTimeout is what the service gets to make the cluster that was claimed for it.
-const madeTimeout = 3 * time.Minute
+// bootstrapTimeout is what the service gets to make the cluster that was claimed for it.
+const bootstrapTimeout = 3 * time.Minute
 
-// led waits until this node is in a cluster that has a leader. The service beside brings it
+// waitForLeader waits until this node is in a cluster that has a leader. The service beside brings it
 // there, as it does on every other day.
-func (r *restoring) led(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, madeTimeout)
+func (r *restorer) waitForLeader(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, bootstrapTimeout)
 	defer cancel()
 	fmt.Fprintln(r.out, "orchaws.service makes the cluster …")
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
-		here, err := r.node.Look(ctx)
-		if err == nil && here.Leader != "" {
-			fmt.Fprintf(r.out, "This node is in cluster %s; the other machines join by themselves.\n", here.Cluster)
+		local, err := r.node.Look(ctx)
+		if err == nil && local.Leader != "" {
+			fmt.Fprintf(r.out, "This node is in cluster %s; the other machines join by themselves.\n", local.Cluster)
 			return nil
 		}
 		select {
@@ -164,9 +164,9 @@ func (r *restoring) led(ctx context.Context) error {
 	}
 }
 
-// apply has orchctl restore the file, for it knows how to tell what is in it.
-func (r *restoring) apply(ctx context.Context, old gather.Notice) error {
-	name, err := r.newestFile(ctx, old.Cluster)
+// restoreSnapshot has orchctl restore the file, for it knows how to tell what is in it.
+func (r *restorer) restoreSnapshot(ctx context.Context, old gather.Notice) error {
+	name, err := r.newestSnapshot(ctx, old.Cluster)
 	if err == nil && name == "" {
 		err = fmt.Errorf("no snapshot of cluster %s is there", old.Cluster)
 	}
@@ -178,7 +178,7 @@ func (r *restoring) apply(ctx context.Context, old gather.Notice) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	text, err := r.fetch(ctx, name)
+	text, err := r.fetchSnapshot(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (r *restoring) apply(ctx context.Context, old gather.Notice) error {
 	return nil
 }
 
-func (r *restoring) fetch(ctx context.Context, name string) ([]byte, error) {
+func (r *restorer) fetchSnapshot(ctx context.Context, name string) ([]byte, error) {
 	if filepath.IsAbs(r.settings.Snapshots) {
 		return os.ReadFile(filepath.Join(r.settings.Snapshots, name))
 	}

@@ -29,18 +29,18 @@ type settings struct {
 	region    string        // of the notices, and so of the machines
 }
 
-// leastPatience is twice the time that a node gets to make a cluster.
-const leastPatience = 40 * time.Second
+// minPatience is twice the time that a node gets to make a cluster.
+const minPatience = 40 * time.Second
 
-func defaults() *settings {
+func defaultSettings() *settings {
 	return &settings{File: "/etc/orch/aws.yaml", Socket: "/run/orchd/orchd.sock", DataDir: "/var/lib/orchd", Patience: 2 * time.Minute}
 }
 
-// complete reads the file, which must be there if it was named, and says everything that is
+// loadAndValidate reads the file, which must be there if it was named, and says everything that is
 // wrong.
-func (s *settings) complete(named bool) error {
+func (s *settings) loadAndValidate(explicit bool) error {
 	b, err := os.ReadFile(s.File)
-	if err != nil && (named || !errors.Is(err, fs.ErrNotExist)) {
+	if err != nil && (explicit || !errors.Is(err, fs.ErrNotExist)) {
 		return fmt.Errorf("--config: %w", err)
 	}
 	var file settings
@@ -56,24 +56,24 @@ func (s *settings) complete(named bool) error {
 		s.Snapshots = file.Snapshots
 	}
 	if s.Acts == "" {
-		own, err := os.Executable()
+		executable, err := os.Executable()
 		if err != nil {
 			return err
 		}
-		s.Acts = filepath.Join(filepath.Dir(own), "../lib/orch/acts")
+		s.Acts = filepath.Join(filepath.Dir(executable), "../lib/orch/acts")
 	}
 	if s.Notices == "" {
 		return errNoNotices
 	}
-	var faults []error
+	var errs []error
 	if s.region, err = aws.CheckBucket(s.Notices); err != nil {
-		faults = append(faults, fmt.Errorf("--notices %w", err))
+		errs = append(errs, fmt.Errorf("--notices %w", err))
 	}
 	if s.Snapshots != "" && backup.CheckPlace(s.Snapshots) != nil {
-		faults = append(faults, fmt.Errorf("--snapshots %q: write it as orchd's --snapshot-to: s3://BUCKET?region=REGION", s.Snapshots))
+		errs = append(errs, fmt.Errorf("--snapshots %q: write it as orchd's --snapshot-to: s3://BUCKET?region=REGION", s.Snapshots))
 	}
-	if s.Patience < leastPatience {
-		faults = append(faults, fmt.Errorf("--patience %s: give at least %s, which a slow machine may need to make a cluster", s.Patience, leastPatience))
+	if s.Patience < minPatience {
+		errs = append(errs, fmt.Errorf("--patience %s: give at least %s, which a slow machine may need to make a cluster", s.Patience, minPatience))
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }

@@ -54,7 +54,7 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 	}
 	q := u.Query()
 	take := func(key string) string { defer q.Del(key); return q.Get(key) }
-	b := &S3{name: u.Host, prefix: escape(take("prefix"))}
+	b := &S3{name: u.Host, prefix: escapeKey(take("prefix"))}
 	if key := take("kmskeyid"); key != "" {
 		b.kmsKey = &key
 	}
@@ -98,8 +98,8 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 	return b, nil
 }
 
-// escape has S3 take keys as gocloud.dev/blob has written them, whose buckets these once were.
-func escape(key string) string { return strings.ReplaceAll(key, "../", "..__0x2f__") }
+// escapeKey has S3 take keys as gocloud.dev/blob has written them, whose buckets these once were.
+func escapeKey(key string) string { return strings.ReplaceAll(key, "../", "..__0x2f__") }
 
 // Below is what is below a further prefix.
 func (b S3) Below(prefix string) *S3 {
@@ -118,16 +118,16 @@ func (b *S3) Create(ctx context.Context, key, contentType string, body []byte) e
 	return b.put(ctx, key, contentType, body, aws.String("*"))
 }
 
-func (b *S3) put(ctx context.Context, key, contentType string, body []byte, unless *string) error {
+func (b *S3) put(ctx context.Context, key, contentType string, body []byte, ifNoneMatch *string) error {
 	in := &s3.PutObjectInput{
-		Bucket: &b.name, Key: aws.String(b.prefix + key), Body: bytes.NewReader(body), IfNoneMatch: unless,
+		Bucket: &b.name, Key: aws.String(b.prefix + key), Body: bytes.NewReader(body), IfNoneMatch: ifNoneMatch,
 		ServerSideEncryption: b.encryption, SSEKMSKeyId: b.kmsKey,
 	}
 	if contentType != "" {
 		in.ContentType = &contentType
 	}
 	_, err := b.client.PutObject(ctx, in)
-	return told(err)
+	return translateError(err)
 }
 
 // Open returns a reader of an object and its size.
@@ -135,7 +135,7 @@ func (b *S3) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, er
 	in := s3.GetObjectInput{Bucket: &b.name, Key: aws.String(b.prefix + key)}
 	out, err := b.client.GetObject(ctx, &in)
 	if err != nil {
-		return nil, 0, told(err)
+		return nil, 0, translateError(err)
 	}
 	size := aws.ToInt64(out.ContentLength)
 	return NewReader(out.Body, size, func(from int64) (io.ReadCloser, error) {
@@ -143,7 +143,7 @@ func (b *S3) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, er
 		rest.Range = aws.String(fmt.Sprintf("bytes=%d-", from))
 		out, err := b.client.GetObject(ctx, &rest)
 		if err != nil {
-			return nil, told(err)
+			return nil, translateError(err)
 		}
 		return out.Body, nil
 	}), size, nil
@@ -156,7 +156,7 @@ func (b *S3) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 		for pages.HasMorePages() {
 			page, err := pages.NextPage(ctx)
 			if err != nil {
-				yield(Object{}, told(err))
+				yield(Object{}, translateError(err))
 				return
 			}
 			for _, x := range page.Contents {
@@ -171,18 +171,18 @@ func (b *S3) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 // Delete removes an object. S3 does not say whether there was one.
 func (b *S3) Delete(ctx context.Context, key string) error {
 	_, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.name, Key: aws.String(b.prefix + key)})
-	return told(err)
+	return translateError(err)
 }
 
-// told is an error with what it means. What S3 says comes without the number of the request, so
+// translateError is an error with what it means. What S3 says comes without the number of the request, so
 // that the same fault has the same text.
-func told(err error) error {
-	var said smithy.APIError
-	var answer *awshttp.ResponseError
+func translateError(err error) error {
+	var apiErr smithy.APIError
+	var responseErr *awshttp.ResponseError
 	code := ""
-	if errors.As(err, &said) {
-		code, err = said.ErrorCode(), fmt.Errorf("%s: %s", said.ErrorCode(), said.ErrorMessage())
-	} else if errors.As(err, &answer) && (answer.HTTPStatusCode() == http.StatusNotFound || answer.HTTPStatusCode() == http.StatusMovedPermanently) {
+	if errors.As(err, &apiErr) {
+		code, err = apiErr.ErrorCode(), fmt.Errorf("%s: %s", apiErr.ErrorCode(), apiErr.ErrorMessage())
+	} else if errors.As(err, &responseErr) && (responseErr.HTTPStatusCode() == http.StatusNotFound || responseErr.HTTPStatusCode() == http.StatusMovedPermanently) {
 		code = "NotFound"
 	}
 	switch code {

@@ -1,0 +1,79 @@
+package acts
+
+import (
+	"bytes"
+	"compress/zlib"
+	"encoding/binary"
+	"hash/crc32"
+	"io"
+)
+
+// maxProfileSize of colours is what one segment of a JPEG holds. Those of cameras have some
+// hundred bytes; those of printers, which have more, describe inks.
+const maxProfileSize = 1<<16 - 1 - 2 - 14
+
+const (
+	profileName   = "ICC_PROFILE\x00" // then which part of how many (ICC.1, B.4)
+	pngHeaderSize = 8 + 25            // signature and IHDR
+)
+
+// readColorProfile a photo says what its red, green and blue are; nil where they are those that
+// browsers take unsaid colours for.
+func readColorProfile(data []byte) (profile []byte) {
+	visitJPEGSegments(data, func(marker byte, body []byte) {
+		if b, ok := bytes.CutPrefix(body, []byte(profileName)); ok && marker == 0xe2 && len(b) > 2 && b[0] == 1 && b[1] == 1 {
+			profile = b[2:]
+		}
+	})
+	visitChunks(data, func(kind string, data []byte) {
+		switch kind {
+		case "ICCP":
+			profile = data
+		case "iCCP":
+			if _, packed, ok := bytes.Cut(data, []byte("\x00\x00")); ok { // its name, and how it is packed
+				profile = inflateProfile(packed)
+			}
+		}
+	})
+	const space, headerSize = 16, 128 // bytes
+	if len(profile) <= headerSize || len(profile) > maxProfileSize || string(profile[space:space+4]) != "RGB " || bytes.Contains(profile, []byte("sRGB")) {
+		return nil
+	}
+	return profile
+}
+
+func inflateProfile(b []byte) []byte {
+	z, err := zlib.NewReader(bytes.NewReader(b))
+	if err != nil {
+		return nil
+	}
+	defer z.Close()
+	out, err := io.ReadAll(io.LimitReader(z, maxProfileSize+1))
+	if err != nil {
+		return nil
+	}
+	return out
+}
+
+// embedColorProfile is a picture that says what its colours are.
+func embedColorProfile(picture, profile []byte) []byte {
+	var b []byte
+	at := 2 // behind what a JPEG begins with
+	switch {
+	case profile == nil:
+		return picture
+	case picture[0] == 0xff:
+		b = binary.BigEndian.AppendUint16([]byte("\xff\xe2"), uint16(2+len(profileName)+2+len(profile)))
+		b = append(append(append(b, profileName...), 1, 1), profile...)
+	default:
+		at = pngHeaderSize
+		packed := bytes.NewBufferString("\x00\x00\x00\x00iCCPcolours\x00\x00")
+		z := zlib.NewWriter(packed)
+		z.Write(profile) // into memory
+		z.Close()
+		b = packed.Bytes()
+		binary.BigEndian.PutUint32(b, uint32(len(b)-8))
+		b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b[4:]))
+	}
+	return bytes.Join([][]byte{picture[:at], b, picture[at:]}, nil)
+}

@@ -1,0 +1,171 @@
+package contract
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// signIn is the header that has a session of a user.
+func (c *client) signIn(name string) http.Header {
+	c.t.Helper()
+	a := c.request("POST", "/api/v1/sessions", toJSON(map[string]string{"username": name, "password": password}))
+	cookie, _, _ := strings.Cut(a.header.Get("Set-Cookie"), ";")
+	if a.status != 201 || a.body != "{}" || !strings.HasPrefix(cookie, "acts_session=") || len(cookie) < 50 {
+		c.t.Fatalf("sign in: %d %s, %q", a.status, a.body, cookie)
+	}
+	return http.Header{"Cookie": {cookie}}
+}
+
+// expectAs sends what a browser does that has a session.
+func (c *client) expectAs(session http.Header, method, path, body string, status int, want string) {
+	c.t.Helper()
+	if a := c.send(method, path, body, session); a.status != status || !strings.Contains(a.body, want) {
+		c.t.Errorf("%s %s %.80s: %d %.300s; want %d %s", method, path, body, a.status, a.body, status, want)
+	}
+}
+
+// testSessions are of one name and its password, begun in one container and known in all.
+func testSessions(c *client) {
+	name := c.createUser("guessed")
+	sign := func(name, password string) string {
+		return toJSON(map[string]string{"username": name, "password": password})
+	}
+	const path = "/api/v1/sessions"
+	c.runSteps([]step{
+		{"POST", path, sign(name, strings.Repeat("0", 40)), 403, "username, password"}, {"POST", path, sign(c.uniqueName("nobody"), password), 403, "username, password"},
+		{"POST", path, sign(name, "x"), 400, "password"}, {"POST", path, "{", 400, "body"}, {"DELETE", path, "", 200, "{}"},
+	})
+	c.expectAs(nil, "GET", path, "", 200, `{"accounts":`)
+	ann := c.signIn(name)
+	for range 3 {
+		c.expectAs(ann, "GET", path, "", 200, toJSON(name))
+	}
+	c.expectAs(ann, "DELETE", path, "", 200, "{}")
+	if a := c.send("GET", path, "", ann); strings.Contains(a.body, name) {
+		c.t.Errorf("signed in after signing out: %s", a.body)
+	}
+	const usersPath = "/api/v1/users/-/sessions" // the same
+	c.runSteps([]step{{"POST", usersPath, sign(name, password), 201, "{}"}, {"POST", usersPath, sign(c.uniqueName("nobody"), password), 403, "username, password"}, {"DELETE", usersPath, "", 200, "{}"}})
+	c.expectAs(nil, "GET", usersPath, "", 200, `{"accounts":`)
+	for try := 0; ; try++ {
+		a := c.request("POST", path, sign(name, strings.Repeat("1", 40)))
+		if a.status == http.StatusTooManyRequests && a.header.Get("Retry-After") != "" {
+			break
+		}
+		if a.status != 403 || try > 20 {
+			c.t.Fatalf("guess %d: %d %s", try, a.status, a.body)
+		}
+	}
+	c.runSteps([]step{{"POST", path, sign(name, password), 429, "try again"}})
+}
+
+// feedAct is one of the feed.
+type feedAct struct {
+	listedAct
+	Voted, Mine bool
+}
+
+type feedPage struct {
+	Acts []feedAct
+	Next string
+}
+
+func (c *client) getFeedPage(session http.Header, query string) feedPage {
+	c.t.Helper()
+	var p feedPage
+	a := c.send("GET", "/api/v1/feed"+query, "", session)
+	if a.status != 200 || json.Unmarshal([]byte(a.body), &p) != nil || p.Acts == nil {
+		c.t.Fatalf("feed%s: %d %.200s", query, a.status, a.body)
+	}
+	return p
+}
+
+// testFeed is of all categories, newest first, however many come meanwhile.
+func testFeed(c *client) {
+	ann, bob, g, other := c.createUser("ann"), c.createUser("bob"), c.createCategory("green"), c.createCategory("other")
+	var created []int64
+	share := func(user, category, at string) {
+		id := c.newID()
+		created = append(created, id)
+		c.runSteps([]step{{"POST", "/api/v1/acts", actBody(id, user, category, map[string]any{"timestamp": at}), 201, "{}"}})
+	}
+	share(ann, g, "01-01-2019:00-00-00")
+	share(bob, other, "01-01-2019:00-00-01")
+	share(ann, other, "01-01-2018:00-00-00")
+	share(ann, g, "01-01-2999:00-00-00") // of a clock that is wrong
+	share(bob, g, "01-01-2998:00-00-00") // which came later
+	expectFeed := func(query string, want ...int) {
+		c.t.Helper()
+		var got, ids []int64
+		for next := ""; ; {
+			p := c.getFeedPage(nil, "?limit=1&"+query+"&before="+next)
+			for _, a := range p.Acts {
+				if got = append(got, a.ID); a.Image != "" || a.Voted || a.Mine || a.Upvotes == nil {
+					c.t.Errorf("%+v", a)
+				}
+			}
+			if next = p.Next; next == "" || len(got) > len(want) {
+				break
+			}
+		}
+		for _, i := range want {
+			ids = append(ids, created[i])
+		}
+		if !slices.Equal(got, ids) {
+			c.t.Errorf("feed of %s: %v, want %v", query, got, ids)
+		}
+	}
+	expectFeed("category="+url.QueryEscape(g), 4, 3, 0)
+	expectFeed("user="+url.QueryEscape(ann), 3, 0, 2)
+	expectFeed("user="+url.QueryEscape(bob)+"&category="+url.QueryEscape(other), 1)
+	expectFeed("user=" + url.QueryEscape(c.uniqueName("nobody")))
+	first := c.getFeedPage(nil, "?limit=2")
+	share(bob, other, "02-01-2999:00-00-00")
+	if p := c.getFeedPage(nil, "?limit=3&before="+first.Next); len(first.Acts) != 2 || first.Acts[0].ID != created[4] || first.Acts[1].ID != created[3] || p.Acts[0].ID == created[3] || p.Acts[0].ID == created[5] {
+		c.t.Errorf("over all categories: %+v, and then %+v", first, p)
+	}
+	c.runSteps([]step{
+		{"GET", "/api/v1/feed?limit=0", "", 400, "limit"}, {"GET", "/api/v1/feed?limit=101", "", 400, "limit"}, {"GET", "/api/v1/feed?before=x", "", 400, "before"}, {"GET", "/api/v1/feed?category=%00", "", 400, "category"},
+		{"GET", fmt.Sprintf("/api/v1/feed/%d", c.newID()), "", 404, "actId"}, {"GET", "/api/v1/feed/x", "", 400, "actId"},
+	})
+}
+
+// testOwners change the words of what is theirs, and everybody has one vote.
+func testOwners(c *client) {
+	ann, bob, g := c.createUser("ann"), c.createUser("bob"), c.createCategory("green")
+	id := c.newID()
+	at := fmt.Sprintf("/api/v1/feed/%d", id)
+	none := fmt.Sprintf("/api/v1/feed/%d", c.newID())
+	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(id, ann, g, nil), 201, "{}"}, {"PUT", at + "/caption", `{"caption":"x"}`, 401, "sign in"}, {"PUT", at + "/vote", "", 401, "sign in"}, {"DELETE", at + "/vote", "", 401, "sign in"}})
+	asAnn, asBob := c.signIn(ann), c.signIn(bob)
+	c.expectAs(asBob, "PUT", at+"/caption", `{"caption":"x"}`, 403, "somebody else")
+	c.expectAs(asAnn, "PUT", at+"/caption", `{"caption":7}`, 400, "caption: is a number")
+	c.expectAs(asAnn, "PUT", none+"/caption", `{"caption":"x"}`, 404, "actId")
+	c.expectAs(asAnn, "PUT", at+"/caption", `{"caption":"carried \u2603"}`, 200, "{}")
+	c.expectAs(asAnn, "PUT", none+"/vote", "", 404, "actId")
+	c.expectAs(asAnn, "DELETE", none+"/vote", "", 404, "actId")
+	for _, path := range []string{"/caption", "/vote"} {
+		c.expectAs(asAnn, "PUT", "/api/v1/feed/x"+path, "{}", 400, "actId")
+	}
+	c.expectAs(asAnn, "DELETE", "/api/v1/feed/x/vote", "", 400, "actId")
+	for _, x := range []struct {
+		who    http.Header
+		method string
+		votes  int
+	}{{asAnn, "PUT", 1}, {asAnn, "PUT", 1}, {asBob, "PUT", 2}, {asAnn, "DELETE", 1}, {asAnn, "DELETE", 1}} {
+		c.expectAs(x.who, x.method, at+"/vote", "", 200, fmt.Sprintf(`{"upvotes":%d}`, x.votes))
+	}
+	c.expectAs(nil, "GET", at, "", 200, `"voted":false,"mine":false}`)
+	c.expectAs(asAnn, "GET", at, "", 200, `"voted":false,"mine":true}`)
+	c.expectAs(asBob, "GET", at, "", 200, `"voted":true,"mine":false}`)
+	if p := c.getFeedPage(asBob, "?category="+url.QueryEscape(g)); len(p.Acts) != 1 || !p.Acts[0].Voted || p.Acts[0].Mine {
+		c.t.Errorf("%+v", p)
+	}
+	if all := c.listActs(g, ""); len(all) != 1 || all[0].Caption != "carried ☃" || *all[0].Upvotes != 1 {
+		c.t.Errorf("its category lists %+v", all)
+	}
+}

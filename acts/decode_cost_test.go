@@ -1,0 +1,96 @@
+package acts
+
+import (
+	"bytes"
+	"hash/crc32"
+	"image"
+	"image/color"
+	"image/jpeg"
+	"image/png"
+	"testing"
+)
+
+// framed is a JPEG head: what comes before its frame, and its components as they are
+// named and sampled.
+func framed(before string, marker byte, w, h int, components ...string) []byte {
+	b := append([]byte("\xff\xd8"+before), 0xff, marker, 0, byte(8+3*len(components)), 8, byte(h>>8), byte(h), byte(w>>8), byte(w), byte(len(components)))
+	for _, c := range components {
+		b = append(b, c[0], c[1], 0)
+	}
+	return append(b, "\xff\xda\x00\x02"...)
+}
+
+// FuzzJPEGFrame: its segments are those that the decoder finds.
+func FuzzJPEGFrame(f *testing.F) {
+	f.Add(framed("\xff\xe0\x00\x02\x00", 0xc2, 300, 200, "\x01\x22", "\x02\x11", "\x03\x11"))
+	f.Add(framed("\xff\x00\x00\xff\xff\xff\xe1\x00\x04ab", 0xc1, 300, 200, "\x01\x11"))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		c, err := jpeg.DecodeConfig(bytes.NewReader(data))
+		if err != nil || c.Width == 0 || c.Height == 0 {
+			return
+		}
+		var seen []image.Point
+		visitJPEGSegments(data, func(marker byte, b []byte) {
+			if marker >= 0xc0 && marker <= 0xc2 && len(b) > 4 {
+				seen = append(seen, image.Pt(int(b[3])<<8|int(b[4]), int(b[1])<<8|int(b[2])))
+			}
+		})
+		if len(seen) == 0 || seen[0] != image.Pt(c.Width, c.Height) {
+			t.Errorf("the decoder sees %dx%d, we %v", c.Width, c.Height, seen)
+		}
+	})
+}
+
+// chunk of a PNG.
+func chunk(kind, data string) string {
+	sum := crc32.ChecksumIEEE([]byte(kind + data))
+	return string([]byte{0, 0, 0, byte(len(data))}) + kind + data + string([]byte{byte(sum >> 24), byte(sum >> 16), byte(sum >> 8), byte(sum)})
+}
+
+// TestPNGCost is at least what Go's decoder takes for the pixels.
+func TestPNGCost(t *testing.T) {
+	const w, h = 64, 48
+	for name, x := range map[string]struct {
+		m           image.Image
+		transparent string
+		interlaced  bool
+		cost        int64
+	}{
+		"grey": {image.NewGray(image.Rect(0, 0, w, h)), "", false, 1}, "grey, one transparent": {image.NewGray(image.Rect(0, 0, w, h)), "\x00\x07", false, 4},
+		"grey, one transparent, interlaced": {image.NewGray(image.Rect(0, 0, w, h)), "\x00\x07", true, 8}, "grey of 16 bits": {image.NewGray16(image.Rect(0, 0, w, h)), "", false, 2},
+		"grey of 16 bits, one transparent": {image.NewGray16(image.Rect(0, 0, w, h)), "\x00\x07", false, 8}, "colour": {image.NewRGBA(image.Rect(0, 0, w, h)), "", false, 4},
+		"colour of 16 bits, interlaced": {image.NewRGBA64(image.Rect(0, 0, w, h)), "", true, 16}, "palette": {image.NewPaletted(image.Rect(0, 0, w, h), color.Palette{color.Black}), "", false, 1},
+	} {
+		var b bytes.Buffer
+		if err := png.Encode(&b, x.m); err != nil {
+			t.Fatal(err)
+		}
+		data := b.String()
+		head := 8 + 25 // signature, IHDR
+		if x.interlaced {
+			data = data[:8] + chunk("IHDR", data[16:28]+"\x01") + data[head:]
+		}
+		if x.transparent != "" {
+			data = data[:head] + chunk("tRNS", x.transparent) + data[head:]
+		}
+		c, err := png.DecodeConfig(bytes.NewReader([]byte(data)))
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+			continue
+		}
+		if got := decodedCost("png", c, []byte(data)); got != w*h*x.cost {
+			t.Errorf("%s: %d bytes a pixel, want %d", name, got/(w*h), x.cost)
+		}
+		if x.interlaced {
+			continue // its lines are not in that order
+		}
+		m, err := png.Decode(bytes.NewReader([]byte(data)))
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+			continue
+		}
+		if n, ok := m.(*image.NRGBA); ok && int64(len(n.Pix)) > w*h*x.cost {
+			t.Errorf("%s: it took %d bytes", name, len(n.Pix))
+		}
+	}
+}

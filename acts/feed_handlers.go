@@ -1,0 +1,196 @@
+package acts
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+)
+
+const (
+	defaultFeedLimit = 20  // acts on a page where nothing is said
+	maxFeedLimit     = 100 // and where it is
+)
+
+// errPageFull ends a page.
+var errPageFull = errors.New("enough")
+
+// String is the cursor of what follows after a place.
+func (p feedCursor) String() string { return fmt.Sprintf("%d.%d", p.since, p.seq) }
+
+func parseFeedCursor(text string) (p feedCursor, err error) {
+	if text == "" {
+		return feedCursor{math.MaxInt64, math.MaxInt64}, nil
+	}
+	since, seq, _ := strings.Cut(text, ".")
+	p.since, err = strconv.ParseInt(since, 10, 64)
+	if err == nil {
+		p.seq, err = strconv.ParseInt(seq, 10, 64)
+	}
+	if err != nil {
+		return p, badRequest("before: %.40q is no cursor; give next of the page before, or leave it out", text)
+	}
+	return p, nil
+}
+
+// parseFeedQuery reads what a request for a page asks for.
+func (s *Service) parseFeedQuery(r *http.Request) (w feedQuery, err error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return w, err
+	}
+	w.limit = defaultFeedLimit
+	if text := q.Get("limit"); text != "" {
+		if w.limit, err = strconv.ParseInt(text, 10, 64); err != nil || w.limit < 1 || w.limit > maxFeedLimit {
+			return w, badRequest("limit: %.40q is no number from 1 to %d; give one, or leave it out", text, maxFeedLimit)
+		}
+	}
+	for field, x := range map[string]struct {
+		in nameTable
+		to *string
+	}{"category": {categoriesTable, &w.category}, "user": {usersTable, &w.user}} {
+		text := q.Get(field)
+		if !isStorable(text) {
+			return w, badRequest("%s: %.80q can be no name; give one that exists, or leave it out", field, text)
+		}
+		if *x.to, err = s.store.resolveName(r.Context(), x.in, text); err != nil {
+			return w, err
+		}
+	}
+	w.before, err = parseFeedCursor(q.Get("before"))
+	w.viewer = s.optionalUser(r)
+	return w, err
+}
+
+// serveFeed answers with a page of acts. It ends early where their texts are long.
+func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
+	want, err := s.parseFeedQuery(r)
+	if err != nil {
+		s.handleError(w, r, err)
+		return
+	}
+	limit := int(want.limit)
+	want.limit++ // to know whether any follow
+	x, err := s.buildSpool(r.Context(), func(x *spool) error {
+		io.WriteString(x, `{"acts":[`)
+		var last feedCursor
+		err := s.store.feed(r.Context(), want, func(a feedAct) error {
+			if x.items == limit || x.items > 0 && x.n > longTextBatchSize {
+				return errPageFull
+			}
+			if x.items++; x.items > 1 {
+				io.WriteString(x, ",")
+			}
+			last = a.feedCursor
+			return writeFeedAct(x, a, want.viewer)
+		})
+		switch {
+		case errors.Is(err, errPageFull):
+			_, err = fmt.Fprintf(x, `],"next":%q}`, last)
+		case err == nil:
+			_, err = io.WriteString(x, "]}")
+		}
+		return err
+	})
+	s.sendSpool(w, r, x, err)
+}
+
+func (s *Service) serveFeedAct(w http.ResponseWriter, r *http.Request) {
+	id, ok := pathID(w, r)
+	if !ok {
+		return
+	}
+	viewer := s.optionalUser(r)
+	x, err := s.buildSpool(r.Context(), func(x *spool) error {
+		return s.store.feedAct(r.Context(), id, viewer, func(a feedAct) error { return writeFeedAct(x, a, viewer) })
+	})
+	s.sendSpool(w, r, x, mapActNotFound(err, id))
+}
+
+func writeFeedAct(x *spool, a feedAct, viewer string) error {
+	if err := writeActFields(x, a.act); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(x, `,"voted":%t,"mine":%t}`, a.voted, viewer != "" && a.Username == viewer)
+	return err
+}
+
+// mapActNotFound says that there is none, where that is the error.
+func mapActNotFound(err error, id int64) error {
+	if errors.Is(err, errNotFound) {
+		return newRequestError(http.StatusNotFound, "actId: there is no act with the ID %d", id)
+	}
+	return err
+}
+
+// sendSpool answers with what was made for one client, or with why it was not.
+func (s *Service) sendSpool(w http.ResponseWriter, r *http.Request, x *spool, err error) {
+	if err != nil {
+		s.handleError(w, r, err)
+		return
+	}
+	defer x.Close()
+	if x.file != nil {
+		if err := x.reserveDisk(s.responseDiskBudget, maxSpooledResponses, x.n); err != nil {
+			s.handleError(w, r, err)
+			return
+		}
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	if _, err := x.WriteTo(w); err != nil { // it has begun: the client sees an answer that is cut off
+		panic(http.ErrAbortHandler)
+	}
+}
+
+func (s *Service) setCaption(w http.ResponseWriter, r *http.Request) {
+	id, ok := pathID(w, r)
+	if !ok {
+		return
+	}
+	owner, err := s.requireUser(r)
+	if err != nil {
+		s.handleError(w, r, err)
+		return
+	}
+	body, release, err := s.readBody(w, r)
+	if err != nil {
+		s.handleError(w, r, err)
+		return
+	}
+	defer release()
+	caption, err := parseCaption(body)
+	if err == nil {
+		err = mapOwnerError(mapActNotFound(s.store.setCaption(r.Context(), id, owner, caption), id))
+	}
+	s.writeResult(w, r, http.StatusOK, "caption", "", err)
+}
+
+func parseCaption(body []byte) (string, error) {
+	const want = `{"caption":"TEXT"}`
+	fields, err := parseObject(body, want, true, "caption")
+	if err != nil {
+		return "", err
+	}
+	return parseString(fields["caption"], "caption", "a text")
+}
+
+func (s *Service) vote(w http.ResponseWriter, r *http.Request, up bool) {
+	id, ok := pathID(w, r)
+	if !ok {
+		return
+	}
+	voter, err := s.requireUser(r)
+	var upvotes int64
+	if err == nil {
+		upvotes, err = s.store.vote(r.Context(), id, voter, up)
+	}
+	if err != nil {
+		s.writeResult(w, r, 0, "username", voter, mapActNotFound(err, id))
+		return
+	}
+	writeJSON(w, http.StatusOK, map[string]int64{"upvotes": upvotes})
+}

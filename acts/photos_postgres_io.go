@@ -1,0 +1,174 @@
+package acts
+
+import (
+	"context"
+	"database/sql"
+	"io"
+
+	"orch/agent/aws/objects"
+)
+
+const (
+	// pieceSize is how much of a photo is one row, in bytes: most photos from a web page
+	// are a single one, and few are in memory while a large photo is stored.
+	pieceSize = 512 << 10
+	// minReadAhead is how much is asked for at once for a client that reads less, in bytes: a
+	// slow one holds so much in memory, as it does of a photo that is whole there. While all
+	// that read have less than maxReadAhead together it is a piece.
+	minReadAhead = maxInMemory
+	maxReadAhead = 16 << 20
+)
+
+// pieceWriter stores a photo in one transaction, or in one question where it is small.
+type pieceWriter struct {
+	ctx     context.Context
+	b       *postgresPhotoStore
+	key     string
+	tx      *sql.Tx // from the first whole piece on
+	pending []byte  // less than a piece
+	size    int64   // without rest
+	err     error   // the first: there is nothing to finish after it
+}
+
+func (b *postgresPhotoStore) newWriter(ctx context.Context, key string) *pieceWriter {
+	return &pieceWriter{ctx: ctx, b: b, key: key, pending: []byte{}}
+}
+
+// Put implements album; the type of a photo stands with its act.
+func (b *postgresPhotoStore) Put(ctx context.Context, key, _ string, body []byte) error {
+	w := b.newWriter(ctx, key)
+	w.Write(body) // Close has its error
+	return w.Close()
+}
+
+func (w *pieceWriter) Write(p []byte) (n int, err error) {
+	for n < len(p) {
+		if len(w.pending) == 0 && len(p)-n >= pieceSize { // as it is, without a copy
+			if err := w.storePiece(p[n : n+pieceSize]); err != nil {
+				return n, err
+			}
+			n += pieceSize
+			continue
+		}
+		more := min(len(p)-n, pieceSize-len(w.pending))
+		w.pending = append(w.pending, p[n:n+more]...)
+		if n += more; len(w.pending) == pieceSize {
+			if err := w.storePiece(w.pending); err != nil {
+				return n, err
+			}
+			w.pending = w.pending[:0]
+		}
+	}
+	return n, nil
+}
+
+// storePiece adds a piece.
+func (w *pieceWriter) storePiece(piece []byte) (err error) {
+	defer func() { w.err = err }()
+	if w.tx == nil {
+		if w.tx, err = w.b.db.BeginTx(w.ctx, nil); err != nil {
+			return err
+		}
+	}
+	_, err = w.tx.ExecContext(w.ctx, "INSERT INTO pieces VALUES ($1, $2, $3)", w.key, w.size, piece)
+	w.size += int64(len(piece))
+	return err
+}
+
+// Close makes the photo last, or leaves nothing of it where it is cancelled.
+func (w *pieceWriter) Close() error {
+	if w.tx == nil {
+		if w.err != nil {
+			return w.err
+		}
+		_, err := w.b.db.ExecContext(w.ctx, "WITH piece AS (INSERT INTO pieces VALUES ($1, 0, $2)) INSERT INTO photos VALUES ($1, $3)", w.key, w.pending, len(w.pending))
+		return err
+	}
+	defer w.tx.Rollback()
+	if w.err != nil {
+		return w.err
+	}
+	if len(w.pending) > 0 {
+		if err := w.storePiece(w.pending); err != nil {
+			return err
+		}
+	}
+	if _, err := w.tx.ExecContext(w.ctx, "INSERT INTO photos VALUES ($1, $2)", w.key, w.size); err != nil {
+		return err
+	}
+	return w.tx.Commit()
+}
+
+// pieceReader reads a photo at its client's pace.
+type pieceReader struct {
+	ctx         context.Context
+	b           *postgresPhotoStore
+	key         string
+	offset, end int64  // what has not been asked for
+	buffered    []byte // and what was not read
+	reserved    bool   // it may be a piece
+}
+
+// Open implements album. A small photo comes with the first question.
+func (b *postgresPhotoStore) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, error) {
+	r, err := b.newReader(ctx, key, 0)
+	if err != nil {
+		return nil, 0, err
+	}
+	return objects.NewReader(r, r.end, func(from int64) (io.ReadCloser, error) { return b.newReader(ctx, key, from) }), r.end, nil
+}
+
+func (b *postgresPhotoStore) newReader(ctx context.Context, key string, from int64) (*pieceReader, error) {
+	r := &pieceReader{ctx: ctx, b: b, key: key}
+	err := b.db.QueryRowContext(ctx, "SELECT size, ("+selectPieceRange+") FROM photos WHERE key = $1", key, from, r.fetchSize(0)).Scan(&r.end, &r.buffered)
+	if err != nil {
+		r.release()
+		return nil, wrapNotExist(err)
+	}
+	r.offset = from + int64(len(r.buffered))
+	return r, nil
+}
+
+// selectPieceRange is at most $3 bytes of photo $1 from $2 on, as far as their piece goes.
+const selectPieceRange = "SELECT substr(bytes, CAST($2 - start AS INTEGER) + 1, CAST($3 AS INTEGER)) FROM pieces WHERE photo = $1 AND start <= $2 ORDER BY start DESC LIMIT 1"
+
+// fetchSize is how much may be asked for, for a client that reads n bytes.
+func (r *pieceReader) fetchSize(n int) int64 {
+	if !r.reserved && n < pieceSize {
+		r.reserved = r.b.readAheadBudget.TryAcquire(pieceSize)
+	}
+	if r.reserved {
+		return pieceSize
+	}
+	return int64(max(n, minReadAhead))
+}
+
+func (r *pieceReader) release() {
+	if r.reserved {
+		r.b.readAheadBudget.Release(pieceSize)
+	}
+	r.buffered, r.reserved = nil, false
+}
+
+func (r *pieceReader) Read(p []byte) (int, error) {
+	if len(r.buffered) == 0 && r.offset < r.end {
+		err := r.b.db.QueryRowContext(r.ctx, selectPieceRange, r.key, r.offset, min(r.end-r.offset, r.fetchSize(len(p)))).Scan(&r.buffered)
+		if err != nil {
+			return 0, wrapNotExist(err)
+		}
+		r.offset += int64(len(r.buffered))
+	}
+	if len(r.buffered) == 0 {
+		return 0, io.EOF
+	}
+	n := copy(p, r.buffered)
+	if r.buffered = r.buffered[n:]; len(r.buffered) == 0 {
+		r.release()
+	}
+	return n, nil
+}
+
+func (r *pieceReader) Close() error {
+	r.release()
+	return nil
+}

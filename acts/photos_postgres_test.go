@@ -1,0 +1,275 @@
+package acts
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/pressly/goose/v3"
+)
+
+// photosComeAndGo: photos of all sizes are stored, read whole and in part, removed with
+// their acts, and swept where they have none. What is left is told by its keys.
+func photosComeAndGo(t *testing.T, s *Service) (keys []string) {
+	t.Helper()
+	at := serving(t, s).URL
+	settled(t, at)
+	for id, size := range []int{0, 1, 300 << 10, maxCachedPhotoSize + 1, 9 << 20, pieceSize, 2*pieceSize + 1} {
+		if status, answer, _ := ask(t, at, "POST", "/api/v1/acts", noisyAct(id, size)); status != 201 {
+			t.Fatalf("%d bytes: %d %s", size, status, answer)
+		}
+		want, url := noise(id, size), fmt.Sprintf("%s/api/v1/acts/%d/image", at, id)
+		for _, r := range [][2]int{{0, size}, {size / 2, size}, {pieceSize - 1, pieceSize + 1}, {pieceSize, pieceSize + 1}, {size - 1, size}} {
+			if r[0] < 0 || r[0] >= r[1] || r[1] > size {
+				continue
+			}
+			if b := ranged(t, url, r[0], r[1]); !bytes.Equal(b, want[r[0]:r[1]]) {
+				t.Errorf("%d bytes, from %d to %d: %d others came", size, r[0], r[1], len(b))
+			}
+		}
+		resp, err := http.Get(url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b, err := io.ReadAll(resp.Body)
+		if resp.Body.Close(); err != nil || resp.ContentLength != int64(size) || !bytes.Equal(b, want) {
+			t.Errorf("%d bytes: %d of %d came back, %v", size, len(b), resp.ContentLength, err)
+		}
+	}
+	for _, id := range []int{0, 1, 4, 6} {
+		if status, answer, _ := ask(t, at, "DELETE", fmt.Sprintf("/api/v1/acts/%d", id), ""); status != 200 {
+			t.Errorf("%d %s", status, answer)
+		}
+	}
+	for range 250 { // more than a batch of the sweep
+		if err := s.photos.put(t.Context(), newPhotoKey(), "image/png", []byte("left behind")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n, err := s.photos.sweep(t.Context(), s.store, time.Now(), time.Hour); n != 0 || err != nil {
+		t.Errorf("a sweep with grace removed %d, %v", n, err)
+	}
+	if n, err := s.photos.sweep(t.Context(), s.store, time.Now().Add(2*time.Second), 0); n != 250 || err != nil {
+		t.Errorf("swept %d of 250, %v", n, err)
+	}
+	for _, id := range []int64{2, 3, 5} {
+		p, err := s.store.photo(t.Context(), id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		keys = append(keys, p.Key)
+	}
+	slices.Sort(keys)
+	var have []string
+	for o, err := range s.photos.blobs.List(t.Context(), "") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		have = append(have, o.Key)
+	}
+	if !slices.Equal(have, keys) {
+		t.Errorf("the bucket has %v, the acts %v", have, keys)
+	}
+	return keys
+}
+
+// ranged reads the bytes of a photo from one up to another.
+func ranged(t *testing.T, url string, from, to int) []byte {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", from, to-1))
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusPartialContent {
+		t.Errorf("%s: %s, %v", url, resp.Status, err)
+	}
+	return b
+}
+
+// photosInside: the database itself has the photos, and nothing of those that are gone.
+func (s *server) photosInside(t *testing.T) {
+	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
+	keys := photosComeAndGo(t, x)
+	have, err := scanStrings(x.store.(*postgresStore).db.QueryContext(t.Context(), "SELECT DISTINCT photo FROM pieces ORDER BY photo"))
+	if err != nil || !slices.Equal(have, keys) {
+		t.Errorf("there are pieces of %v, %v; the acts have %v", have, err, keys)
+	}
+	if left, err := os.ReadDir(x.dataDirs[0]); err != nil || len(left) != 1 {
+		t.Errorf("the data folder has %v, %v; want uploads on their way alone", left, err)
+	}
+}
+
+// cancelled: an upload that ends in its middle, or at its end, leaves nothing.
+func (s *server) cancelled(t *testing.T) {
+	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
+	for _, size := range []int{1, pieceSize, 3*pieceSize + 1} {
+		ctx, cancel := context.WithCancel(t.Context())
+		w := x.photos.blobs.(*postgresPhotoStore).newWriter(ctx, newPhotoKey())
+		if _, err := w.Write(noise(1, size)); err != nil {
+			t.Error(err)
+		}
+		cancel()
+		if err := w.Close(); err == nil {
+			t.Errorf("%d bytes are stored though nobody wants them", size)
+		}
+	}
+	var n int
+	if err := x.store.(*postgresStore).db.QueryRowContext(t.Context(), "SELECT (SELECT count(*) FROM photos) + (SELECT count(*) FROM pieces)").Scan(&n); n != 0 || err != nil {
+		t.Errorf("%d rows are left, %v", n, err)
+	}
+}
+
+// slowReaders of a photo in the database hold a little of it each, and no connection.
+func (s *server) slowReaders(t *testing.T) {
+	const clients, most = 900, 256 << 10 // KiB
+	p := start(t, program(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10), "ACTS_DATABASE=" + s.dsn()}, "--data", t.TempDir(), "--photos", PhotosInDatabase)
+	settled(t, p.url)
+	if status, answer, _ := ask(t, p.url, "POST", "/api/v1/acts", noisyAct(1, pieceSize+1)); status != 201 {
+		t.Fatalf("%d %s", status, answer)
+	}
+	var wg sync.WaitGroup
+	for range clients {
+		c := slowly(t, p.url, "/api/v1/acts/1/image")
+		wg.Go(func() { // what is behind its first line waits for the client
+			line := make([]byte, len("HTTP/1.1 200"))
+			if _, err := io.ReadFull(c, line); err != nil || string(line) != "HTTP/1.1 200" {
+				t.Errorf("%s, %v", line, err)
+			}
+		})
+	}
+	wg.Wait()
+	if b := ranged(t, p.url+"/api/v1/acts/1/image", 0, pieceSize+1); !bytes.Equal(b, noise(1, pieceSize+1)) {
+		t.Errorf("beside them %d bytes came", len(b))
+	}
+	t.Logf("%d under way: %d MiB", clients, p.peak()>>10)
+	if n := p.peak(); n > most {
+		t.Errorf("at its peak it had %d KiB, more than %d", n, most)
+	}
+	http.DefaultClient.CloseIdleConnections()
+}
+
+// busy: a container is well while the database that has the photos does not answer for a
+// moment, and an upload does not wait for it for ever.
+func (s *server) busy(t *testing.T) {
+	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
+	url := serving(t, x).URL
+	health := func() int { status, _, _ := ask(t, url, "GET", "/api/v1/_health", ""); return status }
+	if status := health(); status != 200 {
+		t.Errorf("well: %d", status)
+	}
+	s.each(syscall.SIGSTOP)
+	defer s.each(syscall.SIGCONT)
+	if status := health(); status != 200 {
+		t.Errorf("busy: %d", status)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	stored := make(chan error, 1)
+	go func() { stored <- x.photos.put(ctx, newPhotoKey(), "", noise(1, 2*pieceSize)) }()
+	select {
+	case err := <-stored:
+		if err == nil {
+			t.Error("a photo is stored while nobody answers")
+		}
+	case <-time.After(4 * deleteTimeout):
+		t.Error("an upload waits for ever")
+	}
+}
+
+// releaseBefore: one that knows nothing of photos in the database starts on it all the same.
+func (s *server) releaseBefore(t *testing.T) {
+	p, err := openPostgres(t.Context(), s.dsn())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	known := fstest.MapFS{}
+	for _, name := range []string{"00001_first.sql", "00002_version.sql", "00003_store.sql", "00004_fits.sql", "00005_logged.sql"} {
+		text, err := migrations.ReadFile("migrations/postgres/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		known[name] = &fstest.MapFile{Data: text}
+	}
+	up, err := goose.NewProvider(goose.DialectPostgres, p.db, known)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if done, err := up.Up(t.Context()); err != nil || len(done) > 0 {
+		t.Errorf("%v, %v", done, err)
+	}
+}
+
+// TestNoPhotosInSQLite: who asks for it hears what to do.
+func TestNoPhotosInSQLite(t *testing.T) {
+	err := Config{Listen: ":0", Data: t.TempDir(), Serve: ServeAll, MaxPhoto: 1, Photos: PhotosInDatabase}.Validate()
+	if err == nil || !strings.Contains(err.Error(), "--database-file") {
+		t.Error(err)
+	}
+}
+
+// asAnAlbum: keys are listed in their order, also while they are removed, and are written once.
+func (s *server) asAnAlbum(t *testing.T) {
+	p, err := openPostgres(t.Context(), s.dsn())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	b := newPostgresPhotoStore(p.db)
+	var want []string
+	for i := range photoListPageSize + 2 { // more than a page
+		want = append(want, fmt.Sprintf("a_%%/%05d", i))
+	}
+	for _, key := range append([]string{"a", "a_", "a__/1", "b"}, want...) {
+		if err := b.Put(t.Context(), key, "", []byte(key)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := b.Put(t.Context(), "b", "", []byte("other")); err == nil {
+		t.Error("a key is written twice")
+	}
+	var have []string
+	for x, err := range b.List(t.Context(), "a_%/") {
+		if err != nil || time.Since(x.At) > time.Hour {
+			t.Fatal(x, err)
+		}
+		have = append(have, x.Key)
+		if err := b.Delete(t.Context(), x.Key); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !slices.Equal(have, want) {
+		t.Errorf("%d are listed of %d", len(have), len(want))
+	}
+	for x, err := range b.List(t.Context(), "") {
+		if err != nil || x.Key != "a" {
+			t.Error(x, err)
+		}
+		break
+	}
+	if _, _, err := b.Open(t.Context(), want[0]); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("what is gone is read: %v", err)
+	}
+	if err := b.Delete(t.Context(), want[0]); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("what is gone is removed: %v", err)
+	}
+}

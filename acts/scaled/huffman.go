@@ -1,0 +1,138 @@
+package scaled
+
+// huffmanTable decodes one alphabet (C, F.2.2.3).
+type huffmanTable struct {
+	lookup      [256]uint16 // by the next 8 bits: value and, above it, length; 0: it is longer
+	values      [256]byte
+	maxCode     [16]int32 // largest code of a length; -1 without one
+	valueOffset [16]int32 // index of the value of the smallest, less that
+}
+
+func (d *jpegDecoder) readHuffmanTables(b []byte) error {
+	for len(b) > 0 {
+		if len(b) < 17 || b[0]>>4 > 1 || b[0]&15 > 3 {
+			return ErrFormat
+		}
+		n := 0
+		for _, x := range b[1:17] {
+			n += int(x)
+		}
+		if n == 0 || n > 256 || len(b) < 17+n {
+			return ErrFormat
+		}
+		if !d.codes[b[0]>>4][b[0]&15].build(b[1:17], b[17:17+n]) {
+			return ErrFormat
+		}
+		b = b[17+n:]
+	}
+	return nil
+}
+
+func (h *huffmanTable) build(counts, values []byte) bool {
+	*h = huffmanTable{}
+	copy(h.values[:], values)
+	code, index := int32(0), int32(0)
+	for i, count := range counts {
+		n := int32(count)
+		h.valueOffset[i], h.maxCode[i] = index-code, code+n-1
+		if n == 0 {
+			h.maxCode[i] = -1
+		}
+		if code+n > 1<<(i+1) {
+			return false
+		}
+		for range n {
+			if i < 8 {
+				from := code << (7 - i)
+				for x := range int32(1) << (7 - i) {
+					h.lookup[from+x] = uint16(i+1)<<8 | uint16(h.values[index])
+				}
+			}
+			code, index = code+1, index+1
+		}
+		code <<= 1
+	}
+	return true
+}
+
+// bitReader gives out the bits of a scan. Beyond its end they are zero, and short is set.
+type bitReader struct {
+	b       []byte
+	at      int
+	acc     uint64 // the next bits, the first on top
+	n       int    // how many
+	padding int    // of them that are not there
+}
+
+func (r *bitReader) fill() {
+	for r.n <= 56 {
+		var x byte
+		switch {
+		case r.at >= len(r.b) || r.b[r.at] == 0xff && (r.at+1 >= len(r.b) || r.b[r.at+1] != 0):
+			r.padding += 8
+		case r.b[r.at] == 0xff:
+			x = 0xff
+			r.at += 2
+		default:
+			x = r.b[r.at]
+			r.at++
+		}
+		r.acc |= uint64(x) << (56 - r.n)
+		r.n += 8
+	}
+}
+
+// overrun says whether more was read than is there.
+func (r *bitReader) overrun() bool { return r.padding > r.n }
+
+// restart begins anew behind the next marker for that (F.2.2.5).
+func (r *bitReader) restart() bool {
+	r.acc, r.n, r.padding = 0, 0, 0
+	for r.at+1 < len(r.b) && r.b[r.at] == 0xff && r.b[r.at+1] == 0xff {
+		r.at++
+	}
+	if r.at+1 >= len(r.b) || r.b[r.at] != 0xff || r.b[r.at+1]&0xf8 != 0xd0 {
+		return false
+	}
+	r.at += 2
+	return true
+}
+
+func (r *bitReader) readBits(n int) int32 {
+	if n == 0 {
+		return 0
+	}
+	if r.n < n {
+		r.fill()
+	}
+	x := int32(r.acc >> (64 - n))
+	r.acc, r.n = r.acc<<n, r.n-n
+	return x
+}
+
+// readSigned of n bits, of which the smaller half is negative (F.2.2.1).
+func (r *bitReader) readSigned(n int) int32 {
+	x := r.readBits(n)
+	if n > 0 && x < 1<<(n-1) {
+		x += -1<<n + 1
+	}
+	return x
+}
+
+func (r *bitReader) readSymbol(h *huffmanTable) (byte, bool) {
+	if r.n < 16 {
+		r.fill()
+	}
+	if q := h.lookup[r.acc>>56]; q != 0 {
+		n := int(q >> 8)
+		r.acc, r.n = r.acc<<n, r.n-n
+		return byte(q), true
+	}
+	for i := 8; i < 16; i++ {
+		if x := int32(r.acc >> (63 - i)); x <= h.maxCode[i] {
+			r.acc, r.n = r.acc<<(i+1), r.n-i-1
+			return h.values[(x+h.valueOffset[i])&255], true
+		}
+	}
+	return 0, false
+}

@@ -1,0 +1,120 @@
+package acts
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+)
+
+// feedCursor of an act among all of them, newest first. It never changes, and no other act has it.
+type feedCursor struct{ since, seq int64 }
+
+// feedQuery says which acts are asked for, and by whom.
+type feedQuery struct {
+	viewer         string // empty for nobody
+	category, user string // empty for all
+	before         feedCursor
+	limit          int64
+}
+
+// feedAct is an act as its viewer sees it. It has no photo.
+type feedAct struct {
+	act
+	feedCursor
+	voted bool
+}
+
+const selectFeedActs = `SELECT a.seq, a.since, a.id, a.username, a.timestamp, a.caption, a.category, a.upvotes,
+	EXISTS (SELECT 1 FROM votes v WHERE v.act = a.id AND v.username = ?1) FROM acts a WHERE `
+
+// feedStatement is the statement behind a page, and what it is asked with.
+func feedStatement(w feedQuery) (statement string, args []any) {
+	args = []any{w.viewer, w.before.since, w.before.seq, w.limit}
+	which := "(a.since, a.seq) < (?2, ?3)"
+	if w.category != "" {
+		args = append(args, w.category)
+		which += fmt.Sprintf(" AND a.category = ?%d", len(args))
+	}
+	if w.user != "" { // the first part is the index's
+		args = append(args, w.user)
+		which += fmt.Sprintf(" AND substr(a.username, 1, 64) = substr(CAST(?%[1]d AS TEXT), 1, 64) AND a.username = ?%[1]d", len(args))
+	}
+	return selectFeedActs + which + " ORDER BY a.since DESC, a.seq DESC LIMIT ?4", args
+}
+
+func (s *sqlStore) feed(ctx context.Context, w feedQuery, visit func(feedAct) error) error {
+	statement, args := feedStatement(w)
+	rows, err := s.db.QueryContext(ctx, s.rebind(statement), args...)
+	return scanFeedActs(rows, err, visit)
+}
+
+func (s *sqlStore) feedAct(ctx context.Context, id int64, viewer string, visit func(feedAct) error) error {
+	found := false
+	rows, err := s.db.QueryContext(ctx, s.rebind(selectFeedActs+"a.id = ?2"), viewer, id)
+	err = scanFeedActs(rows, err, func(a feedAct) error {
+		found = true
+		return visit(a)
+	})
+	if err == nil && !found {
+		err = errNotFound
+	}
+	return err
+}
+
+func scanFeedActs(rows *sql.Rows, err error, visit func(feedAct) error) error {
+	return forEachRow(rows, err, func() error {
+		var a feedAct
+		if err := rows.Scan(&a.seq, &a.since, &a.ID, &a.Username, &a.Timestamp, &a.Caption, &a.Category, &a.Upvotes, &a.voted); err != nil {
+			return err
+		}
+		return visit(a)
+	})
+}
+
+func (s *sqlStore) actSummary(ctx context.Context, id int64, letters int) (a act, err error) {
+	err = s.db.QueryRowContext(ctx, s.rebind(`SELECT substr(username, 1, CAST(?2 AS INTEGER)), substr(caption, 1, CAST(?2 AS INTEGER)), photo_type FROM acts WHERE id = ?1`), id, letters).
+		Scan(&a.Username, &a.Caption, &a.Photo.Type)
+	return a, mapNoRows(err)
+}
+
+// errNotOwner: it belongs to somebody else.
+var errNotOwner = errors.New("belongs to somebody else")
+
+// updateOwnedAct changes an act of a user; its category shows another list then.
+func (s *sqlStore) updateOwnedAct(ctx context.Context, id int64, owner, statement string, args ...any) error {
+	return s.writeTx(ctx, func(tx *sql.Tx) error {
+		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil {
+			return err
+		}
+		r, err := tx.ExecContext(ctx, s.rebind(statement), append([]any{id, owner}, args...)...)
+		return requireRowAffected(r, err, errNotOwner)
+	})
+}
+
+func (s *sqlStore) setCaption(ctx context.Context, id int64, owner, caption string) error {
+	return s.updateOwnedAct(ctx, id, owner, "UPDATE acts SET caption = ?3 WHERE id = ?1 AND username = ?2", caption)
+}
+
+func (s *sqlStore) vote(ctx context.Context, id int64, username string, up bool) (upvotes int64, err error) {
+	statement, delta := "INSERT INTO votes VALUES (?1, ?2) ON CONFLICT DO NOTHING", int64(1)
+	if !up {
+		statement, delta = "DELETE FROM votes WHERE act = ?1 AND username = ?2", -1
+	}
+	err = s.writeTx(ctx, func(tx *sql.Tx) error {
+		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil { // and nobody else votes for it meanwhile
+			return err
+		}
+		r, err := tx.ExecContext(ctx, s.rebind(statement), id, username)
+		if err != nil && s.isTooLongError(err) {
+			return errTooLong
+		}
+		if err := requireRowAffected(r, err, errExists); errors.Is(err, errExists) { // twice is once
+			delta = 0
+		} else if err != nil {
+			return err
+		}
+		return mapNoRows(tx.QueryRowContext(ctx, s.rebind("UPDATE acts SET upvotes = upvotes + ?2 WHERE id = ?1 RETURNING upvotes"), id, delta).Scan(&upvotes))
+	})
+	return upvotes, err
+}

@@ -1,0 +1,77 @@
+package aws
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"orch/scripts/local"
+)
+
+func openAt(t *testing.T, url string) *Instances {
+	t.Helper()
+	for name, value := range map[string]string{ // nothing is left that the SDK would look for elsewhere
+		"AWS_EC2_METADATA_DISABLED": "true", "AWS_ENDPOINT_URL_EC2": url, "AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_SESSION_TOKEN": "",
+		"AWS_CONFIG_FILE": "/dev/null", "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
+	} {
+		t.Setenv(name, value)
+	}
+	x, err := OpenInstances(t.Context(), "eu-west-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if x.endpoint != url {
+		t.Fatalf("would ask %s", x.endpoint)
+	}
+	return x
+}
+
+// TestAddresses: one that is at a lost machine, or nowhere, goes to a free one; the others stay.
+func TestAddresses(t *testing.T) {
+	var ec2 local.EC2
+	s := httptest.NewServer(&ec2)
+	defer s.Close()
+	x := openAt(t, s.URL)
+	id := func(n int) string { return fmt.Sprintf("i-%017x", n) }
+	for n := 1; n <= 3; n++ {
+		ec2.Attach(local.Interface{ID: fmt.Sprintf("eni-%d", n), Instance: id(n), Primary: fmt.Sprintf("10.0.%d.4", n), Second: fmt.Sprintf("10.0.%d.5", n)})
+	}
+	ec2.Allocate("192.0.2.1", movableTag+"=ours")
+	ec2.Allocate("192.0.2.2", movableTag+"=ours")
+	ec2.Allocate("192.0.2.3", movableTag+"=theirs")
+	a := NewAddresses(x, "ours")
+	point := func(want string, changed bool, to ...string) {
+		t.Helper()
+		did, err := a.Point(t.Context(), to)
+		got := strings.Join([]string{ec2.At("192.0.2.1"), ec2.At("192.0.2.2"), ec2.At("192.0.2.3")}, " ")
+		if err != nil || did != changed || got != want {
+			t.Errorf("to %q: %t, %v: %q, want %q", to, did, err, got, want)
+		}
+	}
+	point(id(1)+" "+id(2)+" ", true, id(1), id(2), id(3))
+	point(id(1)+" "+id(2)+" ", false, id(1), id(2), id(3))
+	point(id(3)+" "+id(2)+" ", true, id(2), id(3))
+	point(id(3)+" "+id(2)+" ", false, id(1), id(2), id(3)) // it is back, and nobody is moved for that
+	ec2.Terminate(id(2))
+	point(id(3)+" "+id(1)+" ", true, id(1), id(3))
+	if at, err := a.Points(t.Context()); err != nil || !slices.Equal(at, []string{id(3), id(1)}) {
+		t.Errorf("%q, %v", at, err)
+	}
+	if did, err := a.Point(t.Context(), []string{id(1)}); did || err != nil {
+		t.Errorf("one machine for two addresses: %t, %v", did, err)
+	}
+	ec2.Refuse("AssociateAddress", true)
+	if did, err := a.Point(t.Context(), []string{id(1), "i-0123456789abcdef0"}); did || err == nil || !strings.Contains(err.Error(), "free for 192.0.2.1") {
+		t.Errorf("an instance without a second address: %t, %v", did, err)
+	}
+	ec2.Attach(local.Interface{ID: "eni-2", Instance: id(4), Primary: "10.0.2.4", Second: "10.0.2.5"}) // the new machine
+	if did, err := a.Point(t.Context(), []string{id(1), id(4)}); did || err == nil || !strings.Contains(err.Error(), "associate 192.0.2.1 with "+id(4)+": UnauthorizedOperation") {
+		t.Errorf("may not: %t, %v", did, err)
+	}
+	ec2.Refuse("DescribeAddresses", true)
+	if _, err := a.Points(t.Context()); err == nil || !strings.Contains(err.Error(), "describe addresses: UnauthorizedOperation") {
+		t.Error(err)
+	}
+}
