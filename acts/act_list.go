@@ -11,7 +11,7 @@ import (
 	"net/http"
 )
 
-// listBufferSize is what is written to the connection at once, in bytes.
+// listBufferSize is the size in bytes of the write buffer for a list of acts.
 const listBufferSize = 32 << 10
 
 func (s *Service) listActs(w http.ResponseWriter, r *http.Request) {
@@ -30,7 +30,7 @@ func (s *Service) listActs(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		s.handleError(w, r, err)
 	case end-start+1 > pageLimit:
-		writeError(w, http.StatusRequestEntityTooLarge, "%d acts are asked for; at most %d are given at once: use ?start= and &end=", end-start+1, pageLimit)
+		writeError(w, http.StatusRequestEntityTooLarge, "too many acts requested (%d); at most %d can be listed at once: use ?start= and &end=", end-start+1, pageLimit)
 	case n == 0:
 		w.WriteHeader(http.StatusNoContent)
 	default:
@@ -39,24 +39,25 @@ func (s *Service) listActs(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// pageRequest of a category, as it is at a version.
+// pageRequest identifies a range of acts in one version of a category.
 type pageRequest struct {
 	category            string
 	version, start, end int64
 	images              bool
 }
 
-// serveActsPage answers from memory where the page is small and that may be lent, else act by act.
+// serveActsPage serves a page from memory if it is small and memory can be reserved for it.
+// Otherwise it streams the page act by act.
 func (s *Service) serveActsPage(w http.ResponseWriter, r *http.Request, p pageRequest) {
 	key := fmt.Sprintf("page/%q/%d/%d/%d/%t", p.category, p.version, p.start, p.end, p.images)
 	if e, ok := s.photos.cache.get(key); ok {
 		if release, ok := s.reserveMemory(int64(len(e.body))); ok {
 			defer release()
-			w.Write(e.body) // the client is gone where this fails
+			w.Write(e.body) // fails only if the client has disconnected
 			return
 		}
 	}
-	list, err := s.readPageActs(r.Context(), p) // as new as the version, or newer
+	list, err := s.readPageActs(r.Context(), p) // at least as new as p.version
 	if err != nil {
 		s.handleError(w, r, err)
 		return
@@ -69,16 +70,16 @@ func (s *Service) serveActsPage(w http.ResponseWriter, r *http.Request, p pageRe
 	case err == nil:
 	case !responseStarted(w):
 		s.handleError(w, r, err)
-	default: // the client sees an answer that is cut off
+	default: // abort, so that the client sees a truncated response
 		if r.Context().Err() == nil && !responseWriteFailed(w) {
-			s.log.Error("list cut off", "category", p.category, "reason", err)
+			s.log.Error("aborted list response", "category", p.category, "reason", err)
 		}
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// servePageFromMemory answers with a page that is made in memory, and keeps it; false where it is too
-// large for that or nothing may be lent. What is lent has come back by then.
+// servePageFromMemory renders a page in memory, caches it and sends it. It returns false if the
+// page is too large or no memory can be reserved. The reservation is released before it returns.
 func (s *Service) servePageFromMemory(w http.ResponseWriter, r *http.Request, key string, list []act, images bool) (responded bool) {
 	n := estimatePageSize(list, images)
 	if n > maxCachedPageSize {
@@ -96,19 +97,20 @@ func (s *Service) servePageFromMemory(w http.ResponseWriter, r *http.Request, ke
 	case err != nil:
 		s.handleError(w, r, err)
 		return true
-	case all: // else the photo of an act was not there: where the act is, it may be there again
+	case all: // do not cache a page with a missing photo, which may become readable again
 		s.photos.cache.put(key, body, nil)
 	}
 	w.Write(body)
 	return true
 }
 
-// maxCachedPageSize is the largest page that is kept, in bytes.
+// maxCachedPageSize is the size in bytes of the largest page that is cached.
 const maxCachedPageSize = 256 << 10
 
-// estimatePageSize of a page in bytes, about: a text with much to escape is longer.
+// estimatePageSize returns the approximate size of a page in bytes. Text that needs much escaping
+// makes the page larger.
 func estimatePageSize(list []act, images bool) (n int64) {
-	const fields = 256 // names and numbers
+	const fields = 256 // field names and numbers
 	for _, a := range list {
 		n += fields + int64(len(a.Caption)+len(a.Username)+len(a.Category)) + a.LongText
 		if images {
@@ -118,20 +120,20 @@ func estimatePageSize(list []act, images bool) (n int64) {
 	return n
 }
 
-// renderPage is a page in memory, to be kept until its category changes where all acts are
-// in it; errBufferFull beyond its limit.
+// renderPage renders a page in memory, and returns errBufferFull if it exceeds limit. If all is
+// true, no act was left out and the page can be cached until its category changes.
 func (s *Service) renderPage(ctx context.Context, list []act, limit int64, images bool) (body []byte, all bool, err error) {
 	out := limitedBuffer{limit: int(limit)}
 	if all, err = s.writeActList(ctx, &out, list, nil, images); err != nil {
 		return nil, false, err
 	}
-	return bytes.Clone(out.b.Bytes()), all, nil // no more than its length
+	return bytes.Clone(out.b.Bytes()), all, nil // drop the spare capacity
 }
 
-// streamPage sends a page act by act. Whatever its photos and texts are, what waits for the
-// client in memory is a buffer, and texts of maxInMemory at most. Room on disk for the rest is
-// taken before anything is sent: for the long texts as they are in the database, quoted or
-// not.
+// streamPage sends a page act by act. However large the photos and texts are, a slow client holds
+// only one buffer and at most maxInMemory bytes of text in memory. Disk space for the rest is
+// reserved before anything is sent. Long texts are counted at their size in the database, before
+// quoting.
 func (s *Service) streamPage(ctx context.Context, w http.ResponseWriter, list []act, images bool) error {
 	var textBytes, long, longest int64
 	for _, a := range list {
@@ -160,8 +162,8 @@ func (s *Service) streamPage(ctx context.Context, w http.ResponseWriter, list []
 	return err
 }
 
-// spoolActFields moves the texts of a list to disk: where those of each act are. What is too
-// long for a list stays in the database until its turn.
+// spoolActFields moves the text fields of a list to disk, and returns the section for each act.
+// Long texts stay in the database until they are needed.
 func spoolActFields(x *spool, list []act) ([]*io.SectionReader, error) {
 	ends := make([]int64, len(list))
 	for i := range list {
@@ -190,9 +192,9 @@ func spoolActFields(x *spool, list []act) ([]*io.SectionReader, error) {
 	return sections, nil
 }
 
-// writeActList writes a list act by act: however large its photos are, it holds a buffer of
-// each at a time. An act that was removed meanwhile is left out, and not all are written.
-// aside are the fields of acts where they have been moved to disk.
+// writeActList writes a list act by act, and buffers only part of one photo at a time. Acts that
+// were deleted in the meantime are left out, and then all is false. spooled holds the fields of the
+// acts that were moved to disk.
 func (s *Service) writeActList(ctx context.Context, into io.Writer, list []act, spooled []*io.SectionReader, images bool) (all bool, err error) {
 	out := bufio.NewWriterSize(into, listBufferSize)
 	out.WriteByte('[')
@@ -201,7 +203,7 @@ func (s *Service) writeActList(ctx context.Context, into io.Writer, list []act, 
 	if spooled == nil {
 		spooled = make([]*io.SectionReader, len(list))
 	}
-	long, next := &spool{}, 0 // the long texts up to next have been read into it
+	long, next := &spool{}, 0 // long holds the long texts of the acts before next
 	defer func() { long.Close() }()
 	for i, a := range list {
 		if a.LongText > 0 && i >= next {
@@ -239,7 +241,7 @@ func (s *Service) writeAct(ctx context.Context, out *bufio.Writer, a act, spoole
 	}
 	if spooled == nil {
 		if a.LongText > 0 {
-			return false, nil // it was not there when they were read
+			return false, nil // the act was deleted before its texts were read
 		}
 		x := &spool{dir: s.spoolDir}
 		defer x.Close()
@@ -253,7 +255,7 @@ func (s *Service) writeAct(ctx context.Context, out *bufio.Writer, a act, spoole
 	if !first {
 		out.WriteByte(',')
 	}
-	if _, err = io.Copy(out, spooled); err != nil { // through the buffer of out
+	if _, err = io.Copy(out, spooled); err != nil { // uses the buffer of out
 		return true, err
 	}
 	if !images {
@@ -269,9 +271,9 @@ func (s *Service) writeAct(ctx context.Context, out *bufio.Writer, a act, spoole
 		buffer := copyBuffers.Get().(*[]byte)
 		defer copyBuffers.Put(buffer)
 		e := base64.NewEncoder(base64.StdEncoding, out)
-		n, err := io.CopyBuffer(e, struct{ io.Reader }{reader}, *buffer) // its WriteTo would take 1 MiB
+		n, err := io.CopyBuffer(e, struct{ io.Reader }{reader}, *buffer) // hide WriteTo, which would allocate 1 MiB
 		if err == nil && n < a.Photo.Size {
-			err = fmt.Errorf("read photo: it ends too early: %w", io.ErrUnexpectedEOF)
+			err = fmt.Errorf("read photo: truncated: %w", io.ErrUnexpectedEOF)
 		}
 		if err != nil {
 			return true, err
@@ -282,8 +284,8 @@ func (s *Service) writeAct(ctx context.Context, out *bufio.Writer, a act, spoole
 	return true, err
 }
 
-// writeActFields writes what is listed of an act, without the bracket at the end: its photo
-// may follow.
+// writeActFields writes the JSON fields of an act without the closing brace, so that the photo can
+// follow.
 func writeActFields(x *spool, a act) error {
 	fmt.Fprintf(x, `{"actId":%d,"timestamp":%q,"upvotes":%d`, a.ID, a.Timestamp, a.Upvotes)
 	for _, f := range []struct{ name, text string }{{"username", a.Username}, {"categoryName", a.Category}, {"caption", a.Caption}} {
@@ -295,10 +297,12 @@ func writeActFields(x *spool, a act) error {
 	return nil
 }
 
-// longTextBatchSize is how many bytes of long texts are read at once; a longer one is read alone.
+// longTextBatchSize is how many bytes of long texts are read per query. A larger text is read on
+// its own.
 const longTextBatchSize = 1 << 20
 
-// longFieldsSize is how many bytes of texts are written of an act that has long ones.
+// longFieldsSize returns the size of the text fields of an act with long texts, and 0 for other
+// acts.
 func (a act) longFieldsSize() int64 {
 	if a.LongText == 0 {
 		return 0
@@ -306,9 +310,9 @@ func (a act) longFieldsSize() int64 {
 	return a.LongText + int64(len(a.Category))
 }
 
-// spoolLongTexts reads the long texts of a list from one on, as many as go together, and sets
-// aside the fields of their acts, but not of those that were removed meanwhile. The rest,
-// from next on, is for another call.
+// spoolLongTexts reads one batch of long texts, starting at list[from], and spools the fields of
+// their acts. It skips acts that were deleted in the meantime. The following batch starts at
+// list[next].
 func (s *Service) spoolLongTexts(ctx context.Context, list []act, from int, spooled []*io.SectionReader) (x *spool, next int, err error) {
 	var photos []string
 	at, n := map[string]int{}, int64(0)
@@ -345,13 +349,13 @@ func (s *Service) spoolLongTexts(ctx context.Context, list []act, from int, spoo
 	return x, next, nil
 }
 
-// writeBase64 encodes straight into the buffer of out, a piece at a time.
+// writeBase64 encodes b in chunks, directly into the buffer of out.
 func writeBase64(out *bufio.Writer, b []byte) {
-	const chunkSize = listBufferSize / 8 * 3 // a multiple of 3: half a buffer when it is encoded
+	const chunkSize = listBufferSize / 8 * 3 // a multiple of 3 that encodes to half a buffer
 	for len(b) > 0 {
 		n := min(len(b), chunkSize)
 		if out.Available() < base64.StdEncoding.EncodedLen(n) {
-			out.Flush() // an error of it stays in out
+			out.Flush() // out remembers any error
 		}
 		text := base64.StdEncoding.AppendEncode(out.AvailableBuffer(), b[:n])
 		out.Write(text)

@@ -7,10 +7,10 @@ import (
 
 var (
 	errNotSignedIn = newRequestError(http.StatusUnauthorized, "session: you are not signed in; sign in first (POST /api/v1/sessions with username and password) and send its cookie")
-	errForbidden   = newRequestError(http.StatusForbidden, "session: this belongs to somebody else; sign in as its owner")
+	errForbidden   = newRequestError(http.StatusForbidden, "session: this belongs to another user; sign in as its owner")
 )
 
-// requireUser is who is signed in, or a refusal.
+// requireUser returns the signed-in user, or errNotSignedIn.
 func (s *Service) requireUser(r *http.Request) (string, error) {
 	name, err := s.currentUser(r)
 	if err == nil && name == "" {
@@ -19,8 +19,8 @@ func (s *Service) requireUser(r *http.Request) (string, error) {
 	return name, err
 }
 
-// requiredOwner is who must own what a request changes: anybody, hence empty, unless there are
-// accounts.
+// requiredOwner returns the user who must own whatever the request changes. Without accounts it
+// returns "", which means that there is no restriction.
 func (s *Service) requiredOwner(r *http.Request) (string, error) {
 	if !s.accounts {
 		return "", nil
@@ -28,7 +28,7 @@ func (s *Service) requiredOwner(r *http.Request) (string, error) {
 	return s.requireUser(r)
 }
 
-// authorizeUser refuses what is done in the name of another user, where there are accounts.
+// authorizeUser rejects a request made in the name of another user, if accounts are enabled.
 func (s *Service) authorizeUser(r *http.Request, username string) error {
 	owner, err := s.requiredOwner(r)
 	if err == nil && owner != "" && owner != username {
@@ -37,7 +37,7 @@ func (s *Service) authorizeUser(r *http.Request, username string) error {
 	return err
 }
 
-// mapOwnerError is a refusal for what belongs to others.
+// mapOwnerError converts errNotOwner to a 403 error.
 func mapOwnerError(err error) error {
 	if errors.Is(err, errNotOwner) {
 		return errForbidden

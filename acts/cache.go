@@ -5,24 +5,24 @@ import (
 	"sync"
 )
 
-// lruCache keeps the bytes that were used last, up to a number of bytes, those that keeping
-// an entry takes included. What it hands out must not be changed.
+// lruCache is a least-recently-used cache that is limited by its size in bytes, including the
+// overhead of each entry. Callers must not modify the entries that it returns.
 type lruCache struct {
 	mu    sync.Mutex
 	size  int
 	limit int
-	order *list.List // of *entry, the newest in front
+	order *list.List // of *cacheEntry, most recently used first
 	items map[string]*list.Element
 }
 
 type cacheEntry struct {
 	key  string
 	body []byte
-	err  error // why there is no body, and will be none
+	err  error // the permanent reason why there is no body
 }
 
-// cacheEntryOverhead is what an entry takes beside its key and its body, in bytes: the map's, the
-// list's and its own.
+// cacheEntryOverhead is the memory in bytes that an entry uses in addition to its key and body: the
+// map slot, the list element and the struct.
 const cacheEntryOverhead = 256
 
 func (e *cacheEntry) cost() int { return cacheEntryOverhead + len(e.key) + len(e.body) }

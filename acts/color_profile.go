@@ -8,17 +8,17 @@ import (
 	"io"
 )
 
-// maxProfileSize of colours is what one segment of a JPEG holds. Those of cameras have some
-// hundred bytes; those of printers, which have more, describe inks.
+// maxProfileSize is the largest colour profile that fits in one JPEG segment. Camera profiles take
+// a few hundred bytes. The larger ones are printer profiles, which describe inks.
 const maxProfileSize = 1<<16 - 1 - 2 - 14
 
 const (
-	profileName   = "ICC_PROFILE\x00" // then which part of how many (ICC.1, B.4)
+	profileName   = "ICC_PROFILE\x00" // followed by the part number and count (ICC.1, B.4)
 	pngHeaderSize = 8 + 25            // signature and IHDR
 )
 
-// readColorProfile a photo says what its red, green and blue are; nil where they are those that
-// browsers take unsaid colours for.
+// readColorProfile returns the RGB colour profile of a photo. It returns nil if there is none or if
+// it is sRGB, which browsers assume by default.
 func readColorProfile(data []byte) (profile []byte) {
 	visitJPEGSegments(data, func(marker byte, body []byte) {
 		if b, ok := bytes.CutPrefix(body, []byte(profileName)); ok && marker == 0xe2 && len(b) > 2 && b[0] == 1 && b[1] == 1 {
@@ -30,7 +30,7 @@ func readColorProfile(data []byte) (profile []byte) {
 		case "ICCP":
 			profile = data
 		case "iCCP":
-			if _, packed, ok := bytes.Cut(data, []byte("\x00\x00")); ok { // its name, and how it is packed
+			if _, packed, ok := bytes.Cut(data, []byte("\x00\x00")); ok { // skip the name and compression method
 				profile = inflateProfile(packed)
 			}
 		}
@@ -55,10 +55,10 @@ func inflateProfile(b []byte) []byte {
 	return out
 }
 
-// embedColorProfile is a picture that says what its colours are.
+// embedColorProfile adds a colour profile to a JPEG or PNG.
 func embedColorProfile(picture, profile []byte) []byte {
 	var b []byte
-	at := 2 // behind what a JPEG begins with
+	at := 2 // after the JPEG start-of-image marker
 	switch {
 	case profile == nil:
 		return picture
@@ -69,7 +69,7 @@ func embedColorProfile(picture, profile []byte) []byte {
 		at = pngHeaderSize
 		packed := bytes.NewBufferString("\x00\x00\x00\x00iCCPcolours\x00\x00")
 		z := zlib.NewWriter(packed)
-		z.Write(profile) // into memory
+		z.Write(profile) // writing to memory cannot fail
 		z.Close()
 		b = packed.Bytes()
 		binary.BigEndian.PutUint32(b, uint32(len(b)-8))

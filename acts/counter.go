@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileCounter counts the requests of all containers of one machine: eight bytes of a
-// file in their shared folder, mapped into each and added to atomically. A request costs
-// no transaction, and the next one, wherever it goes, sees it.
+// fileCounter counts the requests of all containers on one host. The count is an 8-byte file in the
+// shared data directory, which each process maps and increments atomically. Counting needs no
+// transaction, and every process sees the new value immediately.
 type fileCounter struct {
 	mapped []byte
 	value  *atomic.Uint64
@@ -32,7 +32,7 @@ func openFileCounter(path string) (*fileCounter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map counter: %w", err)
 	}
-	// A mapping begins at a page, so the eight bytes are aligned.
+	// The mapping is page-aligned, so the value is aligned for atomic access.
 	return &fileCounter{m, (*atomic.Uint64)(unsafe.Pointer(&m[0]))}, nil
 }
 

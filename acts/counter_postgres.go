@@ -12,22 +12,22 @@ import (
 )
 
 const (
-	// flushInterval is how long a request may be counted here only.
+	// flushInterval is how long a request may be counted only in memory.
 	flushInterval = 50 * time.Millisecond
-	// heartbeatInterval is how often a process says that it is there where it counts nothing.
+	// heartbeatInterval is how often an idle process refreshes its row.
 	heartbeatInterval = time.Hour
-	// counterExpiry is how long a process that has a row, and can write it, is never silent
-	// for: one silent for longer is taken for gone. Where it was merely cut off, what it
-	// had counted until then counts twice when it is back.
+	// counterExpiry is how long a row may go without an update before its process is considered
+	// gone. If the process was only disconnected, its earlier requests are counted twice when it
+	// reconnects.
 	counterExpiry = 24 * time.Hour
-	// closeTimeout bounds the last word of a process.
+	// closeTimeout limits the final flush.
 	closeTimeout = time.Second
 )
 
-// postgresCounter is a row for each process that runs, and one for all that are gone. A
-// request costs an addition; the row follows within flushInterval, for which a reader
-// waits. Rows outlive a crash of the server: that is one small write in flushInterval for
-// each process that is asked something.
+// postgresCounter keeps one row per running process, and one row for all processes that have
+// exited. A request only increments a value in memory. The row is updated within flushInterval, and
+// readers wait for that. The rows survive a crash of the server, at the cost of one small write per
+// flushInterval for each busy process.
 type postgresCounter struct {
 	s       *postgresStore
 	process string
@@ -45,7 +45,7 @@ func openPostgresCounter(ctx context.Context, s *postgresStore) (*postgresCounte
 	rand.Read(b) // never fails (crypto/rand)
 	c := &postgresCounter{s: s, process: hex.EncodeToString(b), done: make(chan struct{})}
 	if err := c.mergeRows(ctx, "", time.Now().Add(-counterExpiry)); err != nil {
-		return nil, fmt.Errorf("put together what others have counted: %w", err)
+		return nil, fmt.Errorf("merge expired request counts: %w", err)
 	}
 	ctx, c.stop = context.WithCancel(context.WithoutCancel(ctx))
 	go c.run(ctx)
@@ -61,7 +61,7 @@ func (c *postgresCounter) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			c.flush(ctx) // where it fails the next one carries it too
+			c.flush(ctx) // after a failure, the next flush catches up
 		}
 	}
 }
@@ -82,8 +82,8 @@ func (c *postgresCounter) flush(ctx context.Context) error {
 	return err
 }
 
-// execExclusive runs a statement while no other one changes a row: what it reads is what it
-// writes over.
+// execExclusive runs a statement with the table locked, so that no row changes between what the
+// statement reads and what it writes.
 func (c *postgresCounter) execExclusive(ctx context.Context, statement string, args ...any) error {
 	return c.s.writeTx(ctx, func(tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, "LOCK TABLE counts IN EXCLUSIVE MODE"); err != nil {
@@ -94,8 +94,8 @@ func (c *postgresCounter) execExclusive(ctx context.Context, statement string, a
 	})
 }
 
-// mergeRows adds the rows of a process and of those not heard of since to the one of all
-// that are gone.
+// mergeRows moves the count of process, and of all rows last written before since, into the row for
+// exited processes.
 func (c *postgresCounter) mergeRows(ctx context.Context, process string, since time.Time) error {
 	return c.execExclusive(ctx, `WITH gone AS (DELETE FROM counts WHERE process <> 'gone' AND (process = $1 OR at < $2) RETURNING n)
 		INSERT INTO counts SELECT 'gone', CAST(coalesce(sum(n), 0) AS BIGINT), 0 FROM gone ON CONFLICT (process) DO UPDATE SET n = counts.n + excluded.n`,
@@ -104,7 +104,7 @@ func (c *postgresCounter) mergeRows(ctx context.Context, process string, since t
 
 func (c *postgresCounter) add() { c.n.Add(1) }
 
-// waitForFlushes waits until every process that runs has told what it had counted.
+// waitForFlushes waits until every running process has had time to write its count.
 func (c *postgresCounter) waitForFlushes(ctx context.Context) error {
 	if err := c.flush(ctx); err != nil {
 		return err
@@ -128,8 +128,8 @@ func (c *postgresCounter) read(ctx context.Context) (uint64, error) {
 	return uint64(max(0, n)), err
 }
 
-// reset takes back what has been counted, in the row of those that are gone: the others go
-// on with their numbers, also when the server has crashed in between.
+// reset sets the row for exited processes to the negated sum of the other rows. Running processes
+// can then keep their own counts, even across a crash of the server.
 func (c *postgresCounter) reset(ctx context.Context) error {
 	if err := c.waitForFlushes(ctx); err != nil {
 		return err
@@ -138,7 +138,7 @@ func (c *postgresCounter) reset(ctx context.Context) error {
 		ON CONFLICT (process) DO UPDATE SET n = excluded.n`)
 }
 
-// Close leaves no row of its own.
+// Close flushes the count and merges this process's row into the row for exited processes.
 func (c *postgresCounter) Close() error {
 	c.stop()
 	<-c.done

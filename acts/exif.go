@@ -7,8 +7,8 @@ import (
 	"image/color"
 )
 
-// visitJPEGSegments visits the headers of a JPEG before its first scan, as Go's decoder finds
-// them: it passes over what is between them.
+// visitJPEGSegments calls visit for each segment of a JPEG before the first scan. Like Go's
+// decoder, it ignores bytes between segments.
 func visitJPEGSegments(data []byte, visit func(marker byte, body []byte)) {
 	if !bytes.HasPrefix(data, []byte{0xff, 0xd8}) {
 		return
@@ -23,10 +23,10 @@ func visitJPEGSegments(data []byte, visit func(marker byte, body []byte)) {
 		for marker == 0xff && len(b) > 0 { // padding
 			marker, b = b[0], b[1:]
 		}
-		if marker == 0 || 0xd0 <= marker && marker <= 0xd7 { // a byte that is none; a restart has no body
+		if marker == 0 || 0xd0 <= marker && marker <= 0xd7 { // a stuffed byte, or a restart marker, which has no body
 			continue
 		}
-		if marker == 0xd9 || marker == 0xda || len(b) < 2 { // the end, or a scan
+		if marker == 0xd9 || marker == 0xda || len(b) < 2 { // end of image, or start of scan
 			return
 		}
 		n := int(binary.BigEndian.Uint16(b))
@@ -38,8 +38,8 @@ func visitJPEGSegments(data []byte, visit func(marker byte, body []byte)) {
 	}
 }
 
-// readOrientation is how a camera was held, 1 to 8 (EXIF 2.3, tag 0x0112); 1 is upright,
-// and what is said of a photo that says nothing.
+// readOrientation returns the EXIF orientation of a photo, from 1 to 8 (EXIF 2.3, tag 0x0112). The
+// default is 1, which means upright.
 func readOrientation(data []byte) (o int) {
 	o = 1
 	parse := func(tiff []byte) {
@@ -63,7 +63,7 @@ func readOrientation(data []byte) (o int) {
 	return o
 }
 
-// visitChunks visits those of a PNG (PNG, 5.3) or a WebP (RFC 9649), as far as they are whole.
+// visitChunks calls visit for each complete chunk of a PNG (PNG, 5.3) or a WebP (RFC 9649).
 func visitChunks(data []byte, visit func(kind string, data []byte)) {
 	const png, webp, headerSize = "\x89PNG\r\n\x1a\n", 12, 8
 	if b, ok := bytes.CutPrefix(data, []byte(png)); ok {
@@ -89,7 +89,7 @@ func visitChunks(data []byte, visit func(kind string, data []byte)) {
 	}
 }
 
-// tiffOrientation is the orientation that TIFF has; 0 for none.
+// tiffOrientation returns the orientation in TIFF data, or 0 if there is none.
 func tiffOrientation(tiff []byte) (o int) {
 	if len(tiff) < 8 {
 		return 0
@@ -116,8 +116,7 @@ func tiffOrientation(tiff []byte) (o int) {
 	return o
 }
 
-// applyOrientation turns a picture as its camera was held. It reads through to the one below:
-// no second copy of a large one.
+// applyOrientation returns an upright view of m, without copying its pixels.
 func applyOrientation(m image.Image, o int) image.Image {
 	if o < 2 || o > 8 {
 		return m
@@ -130,11 +129,13 @@ type orientedImage struct {
 	orientation int
 }
 
-func (t orientedImage) Bounds() image.Rectangle { return orientedBounds(t.Image.Bounds(), t.orientation) }
+func (t orientedImage) Bounds() image.Rectangle {
+	return orientedBounds(t.Image.Bounds(), t.orientation)
+}
 
-// orientedBounds is what a picture's bounds become when it is turned as its camera was held.
+// orientedBounds returns the bounds of an image after orientation o is applied.
 func orientedBounds(b image.Rectangle, o int) image.Rectangle {
-	if o >= 5 { // on its side
+	if o >= 5 { // rotated by 90 degrees
 		return image.Rect(0, 0, b.Dy(), b.Dx())
 	}
 	return image.Rect(0, 0, b.Dx(), b.Dy())

@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	defaultFeedLimit = 20  // acts on a page where nothing is said
-	maxFeedLimit     = 100 // and where it is
+	defaultFeedLimit = 20  // acts per page without ?limit=
+	maxFeedLimit     = 100 // largest accepted ?limit=
 )
 
-// errPageFull ends a page.
-var errPageFull = errors.New("enough")
+// errPageFull stops the iteration when a page is full.
+var errPageFull = errors.New("page is full")
 
-// String is the cursor of what follows after a place.
+// String encodes the cursor for the "next" field and the "before" parameter.
 func (p feedCursor) String() string { return fmt.Sprintf("%d.%d", p.since, p.seq) }
 
 func parseFeedCursor(text string) (p feedCursor, err error) {
@@ -31,12 +31,12 @@ func parseFeedCursor(text string) (p feedCursor, err error) {
 		p.seq, err = strconv.ParseInt(seq, 10, 64)
 	}
 	if err != nil {
-		return p, badRequest("before: %.40q is no cursor; give next of the page before, or leave it out", text)
+		return p, badRequest("before: invalid cursor %.40q; use the \"next\" value of the previous page, or omit it", text)
 	}
 	return p, nil
 }
 
-// parseFeedQuery reads what a request for a page asks for.
+// parseFeedQuery parses the query parameters of a feed request.
 func (s *Service) parseFeedQuery(r *http.Request) (w feedQuery, err error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -45,7 +45,7 @@ func (s *Service) parseFeedQuery(r *http.Request) (w feedQuery, err error) {
 	w.limit = defaultFeedLimit
 	if text := q.Get("limit"); text != "" {
 		if w.limit, err = strconv.ParseInt(text, 10, 64); err != nil || w.limit < 1 || w.limit > maxFeedLimit {
-			return w, badRequest("limit: %.40q is no number from 1 to %d; give one, or leave it out", text, maxFeedLimit)
+			return w, badRequest("limit: expected a number from 1 to %d, got %.40q", maxFeedLimit, text)
 		}
 	}
 	for field, x := range map[string]struct {
@@ -54,7 +54,7 @@ func (s *Service) parseFeedQuery(r *http.Request) (w feedQuery, err error) {
 	}{"category": {categoriesTable, &w.category}, "user": {usersTable, &w.user}} {
 		text := q.Get(field)
 		if !isStorable(text) {
-			return w, badRequest("%s: %.80q can be no name; give one that exists, or leave it out", field, text)
+			return w, badRequest("%s: %.80q is not a valid name; use an existing name, or omit it", field, text)
 		}
 		if *x.to, err = s.store.resolveName(r.Context(), x.in, text); err != nil {
 			return w, err
@@ -65,7 +65,7 @@ func (s *Service) parseFeedQuery(r *http.Request) (w feedQuery, err error) {
 	return w, err
 }
 
-// serveFeed answers with a page of acts. It ends early where their texts are long.
+// serveFeed serves one page of the feed. The page ends early if its texts are long.
 func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
 	want, err := s.parseFeedQuery(r)
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	limit := int(want.limit)
-	want.limit++ // to know whether any follow
+	want.limit++ // fetch one more to see whether another page follows
 	x, err := s.buildSpool(r.Context(), func(x *spool) error {
 		io.WriteString(x, `{"acts":[`)
 		var last feedCursor
@@ -118,7 +118,7 @@ func writeFeedAct(x *spool, a feedAct, viewer string) error {
 	return err
 }
 
-// mapActNotFound says that there is none, where that is the error.
+// mapActNotFound converts errNotFound to a 404 error.
 func mapActNotFound(err error, id int64) error {
 	if errors.Is(err, errNotFound) {
 		return newRequestError(http.StatusNotFound, "actId: there is no act with the ID %d", id)
@@ -126,7 +126,7 @@ func mapActNotFound(err error, id int64) error {
 	return err
 }
 
-// sendSpool answers with what was made for one client, or with why it was not.
+// sendSpool sends a spooled JSON response, or the error that prevented building it.
 func (s *Service) sendSpool(w http.ResponseWriter, r *http.Request, x *spool, err error) {
 	if err != nil {
 		s.handleError(w, r, err)
@@ -141,7 +141,7 @@ func (s *Service) sendSpool(w http.ResponseWriter, r *http.Request, x *spool, er
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	if _, err := x.WriteTo(w); err != nil { // it has begun: the client sees an answer that is cut off
+	if _, err := x.WriteTo(w); err != nil { // the response has started, so abort it
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -175,7 +175,7 @@ func parseCaption(body []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return parseString(fields["caption"], "caption", "a text")
+	return parseString(fields["caption"], "caption", "a string")
 }
 
 func (s *Service) vote(w http.ResponseWriter, r *http.Request, up bool) {

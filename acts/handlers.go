@@ -9,31 +9,35 @@ import (
 	"strconv"
 )
 
-// writeError answers with the one shape that errors have.
+// writeError sends an error in the API's JSON format.
+//
+// The web page (page/api.js) matches the phrases "exists already", "there is no" and "this
+// container has crashed". A page loaded from an older release may talk to this one, so do not
+// reword them.
 func writeError(w http.ResponseWriter, status int, format string, args ...any) {
 	writeJSON(w, status, map[string]any{"error": map[string]any{"code": status, "message": fmt.Sprintf(format, args...)}})
 }
 
-// writeJSON writes body as JSON.
+// writeJSON sends body as JSON.
 func writeJSON(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	json.NewEncoder(w).Encode(body) // the client is gone where this fails
+	json.NewEncoder(w).Encode(body) // fails only if the client has disconnected
 }
 
 func writeEmptyJSON(w http.ResponseWriter, status int) { writeJSON(w, status, struct{}{}) }
 
-// setRetryAfter says when to ask again, with 503.
+// setRetryAfter sets the Retry-After header for a 503 response.
 func setRetryAfter(w http.ResponseWriter) { w.Header().Set("Retry-After", "1") }
 
-// handleError answers a refusal, or an error that is not the client's.
+// handleError sends the response for a requestError or an internal error.
 func (s *Service) handleError(w http.ResponseWriter, r *http.Request, err error) {
 	var reqErr *requestError
 	switch {
 	case errors.As(err, &reqErr):
 	case errors.Is(err, errStorage):
-		s.log.Error("no room on disk", "reason", err)
-		reqErr = &requestError{http.StatusServiceUnavailable, "the service has no room on its disk now; try again later"}
+		s.log.Error("failed to write to disk", "reason", err)
+		reqErr = &requestError{http.StatusServiceUnavailable, "the service is out of disk space; try again later"}
 	default:
 		s.writeInternalError(w, r, err)
 		return
@@ -42,21 +46,21 @@ func (s *Service) handleError(w http.ResponseWriter, r *http.Request, err error)
 	case http.StatusServiceUnavailable:
 		setRetryAfter(w)
 	case http.StatusRequestTimeout, http.StatusRequestEntityTooLarge:
-		w.Header().Set("Connection", "close") // the rest of the body is not waited for
+		w.Header().Set("Connection", "close") // do not wait for the rest of the body
 	}
 	writeError(w, reqErr.status, "%s", reqErr.message)
 }
 
-// writeInternalError answers an error that is not the client's.
+// writeInternalError logs an error that is not the client's fault, and responds with 500.
 func (s *Service) writeInternalError(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() == nil {
 		s.log.Error("request failed", "method", r.Method, "path", r.URL.Path, "reason", err)
 	}
-	writeError(w, http.StatusInternalServerError, "the service could not use its database or its photos; try again")
+	writeError(w, http.StatusInternalServerError, "the service could not access its database or photo storage; try again")
 }
 
-// writeResult answers the outcome of a change: ok, or 400 where the thing exists or is not
-// known, said of field.
+// writeResult sends the result of a change: status on success, or 400 naming field if the object
+// already exists or is not found.
 func (s *Service) writeResult(w http.ResponseWriter, r *http.Request, status int, field, value string, err error) {
 	switch {
 	case err == nil:
@@ -74,7 +78,7 @@ func (s *Service) writeResult(w http.ResponseWriter, r *http.Request, status int
 
 func (s *Service) handleCrash(w http.ResponseWriter, _ *http.Request) {
 	s.crashed.Store(true)
-	s.log.Warn("crashed on request: 500 from now on")
+	s.log.Warn("crash requested; responding with 500 from now on")
 	writeEmptyJSON(w, http.StatusOK)
 }
 
@@ -97,7 +101,7 @@ func (s *Service) addUser(w http.ResponseWriter, r *http.Request) {
 		s.handleError(w, r, err)
 		return
 	}
-	defer release() // after it is stored: until then its name is in memory
+	defer release() // the name is in memory until the user is stored
 	u, err := parseUser(body)
 	if err == nil {
 		err = s.signUp(r.Context(), u)
@@ -108,8 +112,8 @@ func (s *Service) addUser(w http.ResponseWriter, r *http.Request) {
 	s.writeResult(w, r, http.StatusCreated, "username", u.Username, err)
 }
 
-// signUp refuses a name that looks like one that is there and, where acts belong to their
-// users, that of acts which somebody has left behind.
+// signUp creates a user. It rejects a name that is Unicode-equivalent to an existing one. With
+// accounts, it also rejects the name of a deleted user whose acts still exist.
 func (s *Service) signUp(ctx context.Context, u user) error {
 	name, err := s.store.resolveName(ctx, usersTable, u.Username)
 	if err != nil {
@@ -188,7 +192,7 @@ func (s *Service) removeCategory(w http.ResponseWriter, r *http.Request) {
 	s.writeResult(w, r, http.StatusOK, "category", name, err)
 }
 
-// createCategory refuses a name that looks like one that is there.
+// createCategory creates a category, unless the name is Unicode-equivalent to an existing one.
 func (s *Service) createCategory(ctx context.Context, name string) error {
 	existing, err := s.store.resolveName(ctx, categoriesTable, name)
 	switch {
@@ -200,7 +204,7 @@ func (s *Service) createCategory(ctx context.Context, name string) error {
 	return s.store.addCategory(ctx, name)
 }
 
-// lookUpCategory the category that a request names, and its name.
+// lookUpCategory returns the stored name, size and version of the category in the request path.
 func (s *Service) lookUpCategory(r *http.Request) (name string, n, version int64, err error) {
 	name, err = s.store.resolveName(r.Context(), categoriesTable, r.PathValue("category"))
 	if err == nil {
@@ -252,7 +256,7 @@ func (s *Service) upvote(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 	case voter == "":
 		err = s.store.upvote(r.Context(), id)
-	default: // one each
+	default: // one vote per user
 		_, err = s.store.vote(r.Context(), id, voter, true)
 	}
 	s.writeResult(w, r, http.StatusOK, "actId", strconv.FormatInt(id, 10), err)

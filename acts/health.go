@@ -11,26 +11,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What a folder must have at least: with less an upload could not be stored.
+// The free space that a directory needs to store an upload.
 const (
-	minFreeBytes  = 6 << 20 // bytes, beside the largest photo
-	minFreeInodes = 64      // that can be made; each photo, body on its way and log of SQLite is one
+	minFreeBytes  = 6 << 20 // in addition to the largest photo
+	minFreeInodes = 64      // each photo, spooled body and SQLite log needs one
 )
 
 const (
-	// maxDatabasePause is how long PostgreSQL may give no answer before the health check fails. RDS
-	// suspends I/O for seconds at its daily backup, and all containers notice that at once.
+	// maxDatabasePause is how long PostgreSQL may be unresponsive before the health check fails.
+	// RDS suspends I/O for seconds during its daily backup, and all containers notice that at once.
 	maxDatabasePause = 30 * time.Second
 	// postgresPingTimeout is far longer than a health request waits, because a ping that times
 	// out loses its connection, and a paused server would collect a new one with each check.
 	postgresPingTimeout = 5 * time.Second
 )
 
-// errNoResponse: a check has had no answer in time.
-var errNoResponse = fmt.Errorf("no answer from the database or a disk within %s", healthTimeout)
+// errNoResponse means that a health check timed out.
+var errNoResponse = fmt.Errorf("no response from the database or disk within %s", healthTimeout)
 
-// handleHealth answers within healthTimeout, whatever hangs. A disk that hangs does so in the
-// kernel, where nothing ends it: all who ask meanwhile wait for the one check.
+// handleHealth responds within healthTimeout even if the check hangs. A call that is blocked on a
+// disk cannot be cancelled, so concurrent requests share one check.
 func (s *Service) handleHealth(w http.ResponseWriter, r *http.Request) {
 	timeout := time.NewTimer(healthTimeout)
 	defer timeout.Stop()
@@ -42,24 +42,25 @@ func (s *Service) handleHealth(w http.ResponseWriter, r *http.Request) {
 	case <-timeout.C:
 		err = errNoResponse
 	case <-r.Context().Done():
-		return // nobody waits for it
+		return // the client has disconnected
 	}
 	if err = s.stall.tolerate(err, time.Now()); err != nil {
-		s.log.Error("not healthy", "reason", err)
-		writeError(w, http.StatusInternalServerError, "this container can not use its database, or has no room for photos; ask another one, and see its log for the reason")
+		s.log.Error("health check failed", "reason", err)
+		writeError(w, http.StatusInternalServerError, "this container cannot use its database or has no disk space for photos; see its log for the reason, and retry on another container")
 	}
 }
 
-// stallTracker tells a disk that has much to do from one that hangs: the containers beside this
-// one have the same disk, and to replace them all would be worse than to wait.
+// stallTracker distinguishes a busy disk from a hung one. The other containers on the host share
+// the disk, and replacing them all would be worse than waiting.
 type stallTracker struct {
-	limit time.Duration // how long it is borne
+	limit time.Duration // how long a stall is tolerated
 
 	mu    sync.Mutex
-	since time.Time // of the first check without an answer after the last one that had one
+	since time.Time // start of the current run of checks without a response
 }
 
-// tolerate is what a check has said, or nil while silence may mean a busy disk.
+// tolerate returns the result of a check, but returns nil for errNoResponse until the stall has
+// lasted for the limit.
 func (q *stallTracker) tolerate(err error, now time.Time) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -76,7 +77,7 @@ func (q *stallTracker) tolerate(err error, now time.Time) error {
 	return err
 }
 
-// checkHealth whether this process can read and write what it works on.
+// checkHealth checks that this process can read and write its database and directories.
 func (s *Service) checkHealth() error {
 	timeout := healthTimeout
 	if _, ok := s.store.(*postgresStore); ok {
@@ -96,17 +97,17 @@ func (s *Service) checkHealth() error {
 	return err
 }
 
-// checkFreeSpace is nil where a photo of so many bytes would go into a folder.
+// checkFreeSpace returns an error if dir has no space for a photo of photoSize bytes.
 func checkFreeSpace(dir string, photoSize int64) error {
 	var x unix.Statfs_t
 	if err := unix.Statfs(dir, &x); err != nil {
-		return fmt.Errorf("look at %s: %w", dir, err)
+		return fmt.Errorf("check free space in %s: %w", dir, err)
 	}
 	if free, required := x.Bavail*uint64(x.Bsize), uint64(photoSize)+minFreeBytes; free < required {
 		return fmt.Errorf("%s has only %d bytes left; at least %d are needed", dir, free, required)
 	}
-	if x.Files > 0 && x.Ffree < minFreeInodes { // a file system that makes inodes as it needs them says 0
-		return fmt.Errorf("%s has room for %d more files only, whatever their size (df -i); at least %d are needed", dir, x.Ffree, minFreeInodes)
+	if x.Files > 0 && x.Ffree < minFreeInodes { // file systems that allocate inodes on demand report 0
+		return fmt.Errorf("%s has only %d free inodes (see df -i); at least %d are needed", dir, x.Ffree, minFreeInodes)
 	}
 	return nil
 }

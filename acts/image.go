@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// imageType is the type of a photo by its content, empty for what is no image that
-// browsers show. SVG is text that can hold scripts, and is none.
+// imageType detects the content type of a photo. It returns "" for anything but an image that all
+// browsers display. SVG does not count, because it can contain scripts.
 func imageType(b []byte) string {
 	switch t := http.DetectContentType(b); t {
 	case "image/jpeg", "image/png", "image/gif", "image/webp":
@@ -25,8 +25,8 @@ func imageType(b []byte) string {
 	return ""
 }
 
-// checkImage refuses an upload of that type whose head claims more pixels than anybody
-// should have to decode and, where strict, what is no image or has no head.
+// checkImage rejects an upload whose header claims more than maxPixels. If strict is set, it also
+// rejects files that are not images or have no valid header.
 func checkImage(photo []byte, kind string, strict bool) error {
 	if kind == "" {
 		if strict {
@@ -46,9 +46,9 @@ func checkImage(photo []byte, kind string, strict bool) error {
 	return nil
 }
 
-// describeNonImage says what a file is that is none of the images which every browser shows.
+// describeNonImage explains what an unsupported file is, and what to upload instead.
 func describeNonImage(b []byte) string {
-	const advice = "give a JPEG, PNG, GIF or WebP"
+	const advice = "upload a JPEG, PNG, GIF or WebP"
 	brand := ""
 	if len(b) >= 12 && string(b[4:8]) == "ftyp" { // ISO/IEC 14496-12, 4.3
 		brand = string(b[8:12])
@@ -58,22 +58,22 @@ func describeNonImage(b []byte) string {
 	}
 	switch {
 	case len(b) == 0:
-		return "is empty; " + advice
+		return "the file is empty; " + advice
 	case slices.Contains([]string{"heic", "heix", "heim", "heis", "hevc", "hevx", "mif1", "msf1"}, brand):
-		return "is a HEIC photo, which most browsers do not show; on the iPhone choose Settings > Camera > Formats > Most Compatible and take it again, or share it from there as a JPEG"
+		return "the file is a HEIC photo, which most browsers cannot display; on the iPhone choose Settings > Camera > Formats > Most Compatible and take it again, or share it from the iPhone as a JPEG"
 	case brand == "avif", brand == "avis":
-		return "is an AVIF; save it as a JPEG"
+		return "the file is an AVIF; save it as a JPEG"
 	case brand != "":
-		return "is a film; " + advice
+		return "the file is a video; " + advice
 	case hasPrefix("%PDF-"):
-		return "is a PDF; save the picture in it as a JPEG"
+		return "the file is a PDF; save the picture in it as a JPEG"
 	case hasPrefix("II*\x00", "MM\x00*"):
-		return "is a TIFF or a raw photo, which browsers do not show; save it as a JPEG"
+		return "the file is a TIFF or a raw photo, which browsers cannot display; save it as a JPEG"
 	}
-	return "is no image; " + advice
+	return "the file is not an image; " + advice
 }
 
-// serveImage answers with the photo of an act or, with ?w=, with a smaller one.
+// serveImage serves the photo of an act, or a thumbnail if the request has ?w=.
 func (s *Service) serveImage(w http.ResponseWriter, r *http.Request) {
 	id, ok := pathID(w, r)
 	if !ok {
@@ -104,17 +104,17 @@ func (s *Service) serveImage(w http.ResponseWriter, r *http.Request) {
 	var reqErr thumbnailError
 	switch {
 	case errors.Is(err, errNotFound):
-		writeError(w, http.StatusNotFound, "actId: there is no %d", id)
+		writeError(w, http.StatusNotFound, "actId: there is no act with the ID %d", id)
 	case errors.As(err, new(withheldError)):
 		writeError(w, http.StatusForbidden, "actId %d: %v", id, err)
 	case errors.As(err, &reqErr):
-		writeError(w, http.StatusUnprocessableEntity, "w: the photo of %d %v; ask for it without w", id, reqErr)
+		writeError(w, http.StatusUnprocessableEntity, "w: the photo of act %d %v; request it without w", id, reqErr)
 	case err != nil:
 		s.handleError(w, r, err)
 	}
 }
 
-// requestedWidth is what ?w= comes to; 0 without it.
+// requestedWidth returns the thumbnail width for ?w=, or 0 if the parameter is absent.
 func requestedWidth(r *http.Request) (int, error) {
 	q, err := parseQuery(r)
 	text := q.Get("w")
@@ -123,13 +123,14 @@ func requestedWidth(r *http.Request) (int, error) {
 	}
 	width, err := strconv.Atoi(text)
 	if err != nil || width < minWidth || width > maxWidth {
-		return 0, badRequest("w: %.40q is not a width from %d to %d; give one, or leave it out", text, minWidth, maxWidth)
+		return 0, badRequest("w: expected a width from %d to %d, got %.40q", minWidth, maxWidth, text)
 	}
 	return roundUpWidth(width), nil
 }
 
-// writeNotModified answers who has it already (RFC 9110, 13.1.2), before anything is read or
-// made. If-Match comes before that, and is the library's.
+// writeNotModified responds with 304 if If-None-Match matches tag (RFC 9110, 13.1.2), before the
+// photo is read or scaled. It reports whether it responded. If-Match takes precedence, so such
+// requests are left to http.ServeContent.
 func writeNotModified(w http.ResponseWriter, r *http.Request, tag string) bool {
 	if r.Header.Get("If-Match") != "" {
 		return false
@@ -144,16 +145,16 @@ func writeNotModified(w http.ResponseWriter, r *http.Request, tag string) bool {
 	return false
 }
 
-// setCacheHeaders: it is asked for again each time, with its tag. The same number may have
-// another photo by then, or none.
+// setCacheHeaders makes clients revalidate on every use, because the act may be deleted and its ID
+// reused for another photo.
 func setCacheHeaders(h http.Header, tag string) {
 	h.Set("ETag", `"`+tag+`"`)
 	h.Set("Cache-Control", "no-cache")
 }
 
-// setImageHeaders say what it is and that it is nothing else.
+// setImageHeaders sets the content type and cache headers of a photo.
 func setImageHeaders(h http.Header, contentType, tag string) {
-	if contentType == "" { // neither shown nor run
+	if contentType == "" { // browsers must not display or execute it
 		contentType = "application/octet-stream"
 		h.Set("Content-Disposition", "attachment")
 	}
@@ -195,8 +196,8 @@ func (s *Service) serveThumbnail(w http.ResponseWriter, r *http.Request, p photo
 	return nil
 }
 
-// sendPhoto serves a photo; where it can not be read to its end the client sees one that is
-// cut off.
+// sendPhoto serves a photo. If reading fails partway, it aborts the response so that the client
+// sees the truncation.
 func (s *Service) sendPhoto(w http.ResponseWriter, r *http.Request, content io.ReadSeeker) {
 	from := &errorTrackingReader{ReadSeeker: content}
 	responded := serveContent(w, r, from)
@@ -205,22 +206,22 @@ func (s *Service) sendPhoto(w http.ResponseWriter, r *http.Request, content io.R
 		return
 	}
 	if r.Context().Err() == nil {
-		s.log.Error("photo cut off", "path", r.URL.Path, "reason", *err)
+		s.log.Error("aborted photo response", "path", r.URL.Path, "reason", *err)
 	}
 	panic(http.ErrAbortHandler)
 }
 
-// serveContent answers ranges and tags as the headers before it say; it says whether it
-// has answered an error.
+// serveContent wraps http.ServeContent, which handles ranges and conditional requests using the
+// headers already set. It reports whether it sent an error response.
 func serveContent(w http.ResponseWriter, r *http.Request, content io.ReadSeeker) (failed bool) {
 	x := &jsonErrorWriter{ResponseWriter: w}
 	http.ServeContent(x, r, "", time.Time{}, content)
 	return x.failed
 }
 
-// errorTrackingReader remembers why it could not be read: the library does not say, and reads from
-// another goroutine where there are several ranges. It never asks for more than there was,
-// so that an end is one that came too early.
+// errorTrackingReader records read errors, which http.ServeContent does not report. The error is
+// stored atomically because multi-range responses are read from another goroutine. ServeContent
+// never reads past the expected size, so EOF means that the photo is truncated.
 type errorTrackingReader struct {
 	io.ReadSeeker
 	readErr atomic.Pointer[error]
@@ -229,7 +230,7 @@ type errorTrackingReader struct {
 func (x *errorTrackingReader) Read(b []byte) (int, error) {
 	n, err := x.ReadSeeker.Read(b)
 	if err == io.EOF && n == 0 {
-		early := fmt.Errorf("it ends too early: %w", io.ErrUnexpectedEOF)
+		early := fmt.Errorf("photo is truncated: %w", io.ErrUnexpectedEOF)
 		x.readErr.Store(&early)
 	} else if err != nil && err != io.EOF {
 		x.readErr.Store(&err)
@@ -237,7 +238,7 @@ func (x *errorTrackingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// jsonErrorWriter gives errors of the library the shape that ours have.
+// jsonErrorWriter converts the error responses of http.ServeContent to the API's JSON format.
 type jsonErrorWriter struct {
 	http.ResponseWriter
 	failed bool
@@ -251,9 +252,9 @@ func (w *jsonErrorWriter) WriteHeader(status int) {
 	message := "the photo could not be read; try again"
 	switch status {
 	case http.StatusRequestedRangeNotSatisfiable:
-		message = "Range: is not a part of it; Content-Range says how many bytes it has"
+		message = "Range: not satisfiable; see Content-Range for the size in bytes"
 	case http.StatusPreconditionFailed:
-		message = "If-Match: it is another one now; leave the header out to get that"
+		message = "If-Match: the ETag does not match; omit the header to get the current version"
 	}
 	w.Header().Del("Content-Disposition")
 	writeError(w.ResponseWriter, status, "%s", message)

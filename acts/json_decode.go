@@ -10,14 +10,14 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// A body is read where it stands, token by token: what is not wanted costs no memory,
-// and what is wanted is a part of the body until somebody unquotes it. want says what
-// would be right, for the message.
+// Bodies are parsed in place, token by token. Ignored fields cost no memory, and the other values
+// are slices of the body until they are unquoted. The want parameters describe the expected input
+// for error messages.
 
-// byteOrderMark is what some editors begin a file with; of UTF-8 it says nothing.
+// byteOrderMark is written at the start of a file by some editors. It has no meaning in UTF-8.
 var byteOrderMark = []byte("\ufeff")
 
-// parseSingleElement reads an array of exactly one value, and nothing after it.
+// parseSingleElement parses a body that is an array of exactly one value.
 func parseSingleElement(body []byte, want string) (jsontext.Value, error) {
 	body = bytes.TrimPrefix(body, byteOrderMark)
 	d, err := openJSON(body, '[', want)
@@ -25,20 +25,20 @@ func parseSingleElement(body []byte, want string) (jsontext.Value, error) {
 		return nil, err
 	}
 	if d.PeekKind() == ']' {
-		return nil, badRequest("body: is an empty array; give exactly one, %s", want)
+		return nil, badRequest("body: empty array; expected exactly one element: %s", want)
 	}
 	value, err := readJSONValue(d, body, want)
 	if err != nil {
 		return nil, err
 	}
-	if k := d.PeekKind(); k != ']' && k != 0 { // 0: it is no JSON, which end says
-		return nil, badRequest("body: has more than one element; give exactly one, %s", want)
+	if k := d.PeekKind(); k != ']' && k != 0 { // 0 means invalid JSON, which closeJSON reports
+		return nil, badRequest("body: too many elements; expected exactly one: %s", want)
 	}
 	return value, closeJSON(d, want)
 }
 
-// parseObject reads an object, and nothing after it: the values of its fields. One that is
-// not known is refused where only is set, else passed over.
+// parseObject parses a body that is an object, and returns the values of the known fields. Other
+// fields are an error if rejectUnknown is set, and are ignored otherwise.
 func parseObject(body []byte, want string, rejectUnknown bool, known ...string) (map[string]jsontext.Value, error) {
 	body = bytes.TrimPrefix(body, byteOrderMark)
 	d, err := openJSON(body, '{', want)
@@ -55,9 +55,9 @@ func parseObject(body []byte, want string, rejectUnknown bool, known ...string) 
 		isKnown := slices.Contains(known, name)
 		switch {
 		case !isKnown && rejectUnknown:
-			return nil, badRequest("%.40s: is no field of this; give %s", name, want)
+			return nil, badRequest("%.40s: unknown field; expected %s", name, want)
 		case found[name] != nil:
-			return nil, badRequest("%s: is given twice; give it once", name)
+			return nil, badRequest("%s: duplicate field; send it only once", name)
 		}
 		value, err := readJSONValue(d, body, want)
 		if err != nil {
@@ -70,24 +70,25 @@ func parseObject(body []byte, want string, rejectUnknown bool, known ...string) 
 	return found, closeJSON(d, want)
 }
 
-// openJSON passes over the bracket that a body begins with.
+// openJSON returns a decoder that is positioned after the body's opening bracket.
 func openJSON(body []byte, bracket jsontext.Kind, want string) (*jsontext.Decoder, error) {
-	// A name that comes twice is looked for in object: the library would keep all of them.
+	// parseObject detects duplicate names itself, because the decoder would keep every name in
+	// memory.
 	d := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	k := d.PeekKind()
 	t, err := d.ReadToken()
 	switch {
 	case err == io.EOF:
-		return nil, badRequest("body: is empty; give %s", want)
+		return nil, badRequest("body: empty; expected %s", want)
 	case err != nil:
 		return nil, jsonSyntaxError(err, want)
 	case t.Kind() != bracket:
-		return nil, badRequest("body: is %s; give %s", describeJSONKind(k), want)
+		return nil, badRequest("body: expected %s, got %s", want, describeJSONKind(k))
 	}
 	return d, nil
 }
 
-// readJSONValue reads the next value. It is a part of body, not a copy.
+// readJSONValue returns the next value as a slice of body, without copying it.
 func readJSONValue(d *jsontext.Decoder, body []byte, want string) (jsontext.Value, error) {
 	v, err := d.ReadValue()
 	if err != nil {
@@ -97,13 +98,13 @@ func readJSONValue(d *jsontext.Decoder, body []byte, want string) (jsontext.Valu
 	return body[at-int64(len(v)) : at], nil
 }
 
-// closeJSON reads the closing bracket, and that nothing follows.
+// closeJSON reads the closing bracket and checks that nothing follows it.
 func closeJSON(d *jsontext.Decoder, want string) error {
 	if _, err := d.ReadToken(); err != nil {
 		return jsonSyntaxError(err, want)
 	}
 	if _, err := d.ReadToken(); err != io.EOF {
-		return badRequest("body: something follows after its end at byte %d; give %s alone", d.InputOffset(), want)
+		return badRequest("body: unexpected data after the JSON value at byte %d; expected only %s", d.InputOffset(), want)
 	}
 	return nil
 }
@@ -112,18 +113,18 @@ func jsonSyntaxError(err error, want string) error {
 	var at *jsontext.SyntacticError
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		return badRequest("body: it ends too early; give %s", want)
+		return badRequest("body: unexpected end of JSON; expected %s", want)
 	case errors.As(err, &at):
-		return badRequest("body: is no JSON at byte %d (%s); give %s", at.ByteOffset, strings.TrimPrefix(at.Err.Error(), "jsontext: "), want)
+		return badRequest("body: invalid JSON at byte %d (%s); expected %s", at.ByteOffset, strings.TrimPrefix(at.Err.Error(), "jsontext: "), want)
 	}
-	return badRequest("body: is no JSON; give %s", want)
+	return badRequest("body: invalid JSON; expected %s", want)
 }
 
-// describeJSONKind a value, in words.
+// describeJSONKind names a kind of JSON value for error messages.
 func describeJSONKind(k jsontext.Kind) string {
 	switch k {
 	case '"':
-		return "a text"
+		return "a string"
 	case '0':
 		return "a number"
 	case '{':
@@ -131,23 +132,23 @@ func describeJSONKind(k jsontext.Kind) string {
 	case '[':
 		return "an array"
 	case 't', 'f':
-		return "a truth value"
+		return "a boolean"
 	}
 	return "null"
 }
 
-// parseString reads a value that must be one; field and want are for the message. What is no
-// UTF-8 in it becomes U+FFFD.
+// parseString parses a value that must be a string. field and want are used in error messages.
+// Invalid UTF-8 is replaced with U+FFFD.
 func parseString(v jsontext.Value, field, want string) (string, error) {
 	switch {
 	case v == nil:
-		return "", badRequest("%s: is missing; give %s", field, want)
+		return "", badRequest("%s: missing; expected %s", field, want)
 	case v.Kind() != '"':
-		return "", badRequest("%s: is %s; give %s", field, describeJSONKind(v.Kind()), want)
+		return "", badRequest("%s: expected %s, got %s", field, want, describeJSONKind(v.Kind()))
 	}
-	b, _ := jsontext.AppendUnquote(nil, v) // its error is of UTF-8; it has been read as JSON
+	b, _ := jsontext.AppendUnquote(nil, v) // v is valid JSON, so the only possible error is invalid UTF-8
 	if s := string(b); isStorable(s) {
 		return s, nil
 	}
-	return "", badRequest("%s: has a NUL in it; give %s without one", field, want)
+	return "", badRequest("%s: contains a NUL character; expected %s without one", field, want)
 }

@@ -11,12 +11,13 @@ import (
 )
 
 const (
-	previewTitleLength = 70  // letters, after which search engines and chats cut
-	previewTextLength  = 200 // letters
+	previewTitleLength = 70  // characters; search engines and chat apps truncate longer titles
+	previewTextLength  = 200 // characters
 	previewWidth       = 1280
 )
 
-// servePreview answers with the page, and with what other sites show of a link to an act.
+// servePreview serves the web page with the metadata that other sites use to preview a link to an
+// act.
 func (s *Service) servePreview(w http.ResponseWriter, r *http.Request) {
 	id, ok := pathID(w, r)
 	if !ok {
@@ -27,7 +28,7 @@ func (s *Service) servePreview(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", page.contentType)
 	w.Header().Set("Cache-Control", "no-cache")
 	switch {
-	case errors.Is(err, errNotFound): // the page says so
+	case errors.Is(err, errNotFound): // the page itself displays the error
 		w.WriteHeader(http.StatusNotFound)
 		w.Write(page.body)
 	case err != nil:
@@ -38,10 +39,10 @@ func (s *Service) servePreview(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// previewHead a page that shows an act: its title and what Open Graph has (https://ogp.me).
+// previewHead returns the title and Open Graph tags (https://ogp.me) for an act.
 func previewHead(a act, origin string) string {
 	if origin == "null" {
-		origin = "" // paths have to do
+		origin = "" // fall back to relative URLs
 	}
 	title := "A good deed, seen by " + truncateText(a.Username, previewTitleLength)
 	text := truncateText(strings.Join(strings.Fields(a.Caption), " "), previewTextLength)
@@ -67,7 +68,7 @@ func previewHead(a act, origin string) string {
 	return b.String()
 }
 
-// truncateText leaves the first letters of a text.
+// truncateText shortens text to at most maxRunes characters, ending in an ellipsis.
 func truncateText(text string, maxRunes int) string {
 	if utf8.RuneCountInString(text) <= maxRunes {
 		return text
@@ -75,7 +76,7 @@ func truncateText(text string, maxRunes int) string {
 	return strings.TrimSpace(string([]rune(text)[:maxRunes-1])) + "…"
 }
 
-// replaceHead puts title and description into a page, in the place of its own.
+// replaceHead replaces the title and description of a page with head.
 func replaceHead(page []byte, head string) []byte {
 	for _, own := range [][2]string{{"<title>", "</title>"}, {`<meta name="description"`, ">"}} {
 		if before, rest, ok := bytes.Cut(page, []byte(own[0])); ok {

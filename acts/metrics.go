@@ -13,13 +13,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// metrics of one process, for Prometheus.
+// metrics are the Prometheus metrics of one process.
 type metrics struct {
 	registry *prometheus.Registry
 	requests *prometheus.CounterVec
 	duration *prometheus.HistogramVec
 	inFlight prometheus.Gauge
-	// thumbnails counts the work that they are, also where it came to nothing.
+	// thumbnails counts attempts, including those that produced no thumbnail.
 	thumbnails prometheus.Counter
 
 	writeTimeout time.Duration
@@ -28,20 +28,20 @@ type metrics struct {
 func newMetrics() *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
-		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "acts", Name: "requests_total", Help: "Requests by method, route and code; 499 where the client left or read too slowly, 599 where the answer broke off here."}, []string{"method", "route", "code"}),
+		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "acts", Name: "requests_total", Help: "Requests by method, route and status code. 499 means that the client disconnected or read too slowly, 599 that the server aborted the response."}, []string{"method", "route", "code"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Namespace: "acts", Name: "request_duration_seconds", Help: "Time to the end of the answer, by route.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
+			Namespace: "acts", Name: "request_duration_seconds", Help: "Time until the response is complete, by route.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
 		}, []string{"route"}),
 		writeTimeout: slowClientTimeout,
-		inFlight:     prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "acts", Name: "requests_in_flight", Help: "Requests being answered."}),
-		thumbnails:   prometheus.NewCounter(prometheus.CounterOpts{Namespace: "acts", Name: "thumbnails_total", Help: "Photos read and worked through for a thumbnail, those that gave none too."}),
+		inFlight:     prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "acts", Name: "requests_in_flight", Help: "Requests currently being served."}),
+		thumbnails:   prometheus.NewCounter(prometheus.CounterOpts{Namespace: "acts", Name: "thumbnails_total", Help: "Photos processed for a thumbnail, including those that produced none."}),
 	}
 	m.registry.MustRegister(m.requests, m.duration, m.inFlight, m.thumbnails, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
-// instrument counts one request of a route; a method that HTTP does not know is "other",
-// so that nobody can make series without end.
+// instrument runs f and records the metrics for the request. Unknown methods are labelled "other",
+// so that clients cannot create unlimited series.
 func (m *metrics) instrument(route string, w http.ResponseWriter, r *http.Request, f func(*statusWriter)) {
 	method := r.Method
 	switch method {
@@ -57,7 +57,7 @@ func (m *metrics) instrument(route string, w http.ResponseWriter, r *http.Reques
 		m.inFlight.Dec()
 		m.requests.WithLabelValues(method, route, strconv.Itoa(x.metricCode(e != nil, r))).Inc()
 		m.duration.WithLabelValues(route).Observe(time.Since(begin).Seconds())
-		if e != nil { // the server ends the connection
+		if e != nil { // the server closes the connection
 			panic(e)
 		}
 	}()
@@ -65,17 +65,17 @@ func (m *metrics) instrument(route string, w http.ResponseWriter, r *http.Reques
 }
 
 const (
-	// codeClientClosed is counted where a client left or read too slowly, as nginx does.
+	// codeClientClosed is recorded if the client disconnected or read too slowly, as in nginx.
 	codeClientClosed = 499
-	// codeAborted is counted where an answer had begun and broke off by a fault of ours:
-	// it counts among those of 5xx, whatever its status line said.
+	// codeAborted is recorded if the server aborted a response after it had started. It counts as a
+	// 5xx, whatever status was sent.
 	codeAborted = 599
 )
 
-// metricCode is what a request is counted under; cut: its handler gave it up.
+// metricCode returns the status code to record. aborted is set if the handler panicked.
 func (w *statusWriter) metricCode(aborted bool, r *http.Request) int {
 	switch {
-	case w.writeFailed, (aborted || w.status >= 500) && r.Context().Err() != nil: // nobody reads that 500
+	case w.writeFailed, (aborted || w.status >= 500) && r.Context().Err() != nil: // the client never sees that 500
 		return codeClientClosed
 	case aborted:
 		return codeAborted
@@ -84,40 +84,40 @@ func (w *statusWriter) metricCode(aborted bool, r *http.Request) int {
 }
 
 const (
-	// slowClientTimeout is how long a client may take for what is written at once, 32 KiB
-	// at most.
+	// slowClientTimeout is how long a client may take to accept one write of at most 32 KiB.
 	slowClientTimeout = time.Minute
-	// deadlineRefreshInterval is how old a deadline may be that a write goes on with.
+	// deadlineRefreshInterval is the age at which a write renews the write deadline.
 	deadlineRefreshInterval = time.Second
 )
 
-// statusWriter remembers the status, and cuts off who does not read.
+// statusWriter records the response status, and disconnects clients that stop reading.
 type statusWriter struct {
 	http.ResponseWriter
 	status       int
-	started      bool // the answer: its status can not be another one any more
-	writeFailed  bool // a part of it did not go out: the client is gone, or too slow
+	started      bool // the status can no longer be changed
+	writeFailed  bool // the client has disconnected or is too slow
 	writeTimeout time.Duration
 	extended     time.Time
 }
 
-// responseStarted says whether some of an answer is out; what fails later can only break it off.
+// responseStarted reports whether part of the response has been written. After that, a failure can
+// only abort it.
 func responseStarted(w http.ResponseWriter) bool {
 	x, ok := w.(*statusWriter)
 	return ok && x.started
 }
 
-// responseWriteFailed says whether its client does not take it any more.
+// responseWriteFailed reports whether the client has stopped accepting the response.
 func responseWriteFailed(w http.ResponseWriter) bool {
 	x, ok := w.(*statusWriter)
 	return ok && x.writeFailed
 }
 
-// extendDeadline gives the client time for the next write.
+// extendDeadline gives the client time to accept the next write.
 func (w *statusWriter) extendDeadline() {
 	if now := time.Now(); now.Sub(w.extended) > min(deadlineRefreshInterval, w.writeTimeout/2) {
 		w.extended = now
-		http.NewResponseController(w.ResponseWriter).SetWriteDeadline(now.Add(w.writeTimeout)) // a recorder in a test has none
+		http.NewResponseController(w.ResponseWriter).SetWriteDeadline(now.Add(w.writeTimeout)) // not supported by httptest.ResponseRecorder
 	}
 }
 

@@ -15,20 +15,20 @@ import (
 //go:embed page
 var pageFiles embed.FS
 
-// staticAsset is one file of the page. A browser asks for it again with its tag each time:
-// containers of two versions may answer during a roll-out.
+// staticAsset is one file of the web page. Browsers revalidate it on every use, because containers
+// of two versions may respond during a rolling update.
 type staticAsset struct {
 	body        []byte
 	contentType string
 	etag        string
 }
 
-// loadAssets reads the page's files; that they are there the build has seen to.
+// loadAssets reads the embedded files of the web page.
 func loadAssets() map[string]staticAsset {
 	all := map[string]staticAsset{}
 	files, err := fs.ReadDir(pageFiles, "page")
 	if err != nil {
-		panic(err) // not embedded: no such program can be built
+		panic(err) // unreachable: the build fails without the directory
 	}
 	types := map[string]string{".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".html": "text/html; charset=utf-8", ".svg": "image/svg+xml", ".woff2": "font/woff2", ".txt": "text/plain; charset=utf-8"}
 	for _, f := range files {
@@ -46,7 +46,7 @@ func loadAssets() map[string]staticAsset {
 	return all
 }
 
-// addPageRoutes are what a browser sees.
+// addPageRoutes registers the routes of the web page.
 func (s *Service) addPageRoutes(m *mux) {
 	s.assets = loadAssets()
 	m.handle("GET", "/", func(w http.ResponseWriter, r *http.Request) { s.serveAsset(w, r, "index.html") })
@@ -54,7 +54,7 @@ func (s *Service) addPageRoutes(m *mux) {
 	m.handle("GET", "/assets/{file}", func(w http.ResponseWriter, r *http.Request) { s.serveAsset(w, r, r.PathValue("file")) })
 }
 
-// notFound serves a page to a browser, and JSON to programs and below /api/.
+// notFound serves an HTML page to browsers, and JSON to other clients and for paths under /api/.
 func (s *Service) notFound(w http.ResponseWriter, r *http.Request) {
 	page, hasPage := s.assets["not-found.html"]
 	w.Header().Add("Vary", "Accept")

@@ -21,17 +21,17 @@ import (
 	"orch/agent/aws/objects"
 )
 
-// photoStore keeps the bytes of photos, in a folder or a bucket, below the name of their
-// database: what else is there belongs to others; or in the database itself. A photo has a key of its own that is
-// never used for other bytes, so that what is removed and what is added under one act's
-// number never meet, and what is cached is never stale.
+// photoStore stores photos in a directory, a bucket or PostgreSQL. In a directory or bucket it uses
+// the database's ID as a prefix, and leaves everything else alone. Keys are never reused for other
+// content, so deleting and adding an act with the same ID cannot conflict, and cached photos are
+// never stale.
 type photoStore struct {
-	blobs blobStore // what is below the name of the database
-	dir   string    // the folder where it is one, to make a photo last before its act does; else empty
+	blobs blobStore // scoped to the database's ID
+	dir   string    // set for a directory, so that a photo can be synced before its act is added
 	cache *lruCache
 }
 
-// blobStore has photos by their keys. One that is not there is fs.ErrNotExist.
+// blobStore stores photos by key. A missing key yields fs.ErrNotExist.
 type blobStore interface {
 	Put(ctx context.Context, key, contentType string, body []byte) error
 	Open(ctx context.Context, key string) (r io.ReadSeekCloser, size int64, err error)
@@ -39,15 +39,15 @@ type blobStore interface {
 	Delete(ctx context.Context, key string) error
 }
 
-// cacheSize is how many bytes of photos and thumbnails a process keeps: a page of
-// small ones is read a thousand times for each time that it changes.
+// cacheSize is how many bytes of photos and thumbnails a process caches. A page of small photos is
+// read far more often than it changes.
 const cacheSize = 48 << 20
 
-// maxCachedPhotoSize is the largest that is kept, in bytes: each client that reads it holds it
-// in memory until the end. A larger one comes from the bucket piece by piece.
+// maxCachedPhotoSize is the size in bytes of the largest photo that is cached. A client holds a
+// cached photo in memory until it has read all of it, so larger ones are streamed from storage.
 const maxCachedPhotoSize = maxInMemory
 
-// openConfiguredPhotos a database are where the config says.
+// openConfiguredPhotos opens the photo storage that c selects for the database s.
 func openConfiguredPhotos(ctx context.Context, c Config, s store) (*photoStore, error) {
 	if db, ok := s.(*postgresStore); ok && c.Photos == PhotosInDatabase {
 		return &photoStore{cache: newLRUCache(cacheSize), blobs: newPostgresPhotoStore(db.db)}, nil
@@ -62,24 +62,23 @@ func openConfiguredPhotos(ctx context.Context, c Config, s store) (*photoStore, 
 	}
 	dbName, err := s.databaseID(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("read the database's name: %w", err)
+		return nil, fmt.Errorf("read the database ID: %w", err)
 	}
 	return openPhotos(ctx, location, dbName)
 }
 
-// openPhotos opens file:///FOLDER or s3://BUCKET?region=REGION, and of it what is below
-// the name of the database; credentials of S3 come from the environment, the AWS files
-// or the machine's role.
+// openPhotos opens file:///DIR or s3://BUCKET?region=REGION, with dbName as the prefix. S3
+// credentials come from the environment, the AWS configuration files or the instance role.
 func openPhotos(ctx context.Context, location, dbName string) (*photoStore, error) {
 	p := &photoStore{cache: newLRUCache(cacheSize)}
 	u, err := url.Parse(location)
-	const form = "write it as file:///FOLDER, s3://BUCKET?region=REGION or, with a PostgreSQL, " + PhotosInDatabase
+	const form = "expected file:///DIR, s3://BUCKET?region=REGION or, with PostgreSQL, " + PhotosInDatabase
 	switch {
-	case err != nil: // the error repeats all of it
-		return nil, errors.New("--photos: is no URL; " + form)
-	case u.User != nil: // perhaps a secret, which no error repeats
+	case err != nil: // err quotes the whole URL, which may contain a secret
+		return nil, errors.New("--photos: invalid URL; " + form)
+	case u.User != nil: // may be a secret, so keep it out of the error
 		u.User = nil
-		return nil, fmt.Errorf("--photos %q: leave out what was before the @, and %s; credentials of S3 come from the environment, the AWS files or the machine's role", u, form)
+		return nil, fmt.Errorf("--photos %q: remove the credentials before the @; %s; S3 credentials come from the environment, the AWS configuration files or the instance role", u, form)
 	case u.Scheme != "file" && u.Scheme != "s3":
 		return nil, fmt.Errorf("--photos %q: %s", location, form)
 	}
@@ -100,7 +99,7 @@ func openPhotos(ctx context.Context, location, dbName string) (*photoStore, erro
 	return p, nil
 }
 
-// newPhotoKey is 128 random bits, below one of 256 folders.
+// newPhotoKey returns a key of 128 random bits. The first byte selects one of 256 directories.
 func newPhotoKey() string {
 	b := make([]byte, 16)
 	crand.Read(b) // never fails (crypto/rand)
@@ -108,17 +107,17 @@ func newPhotoKey() string {
 	return k[:2] + "/" + k[2:]
 }
 
-// put stores a photo for good: when it returns nil it outlives a power cut.
+// put stores a photo durably: once it returns nil, the photo survives a power failure.
 func (p *photoStore) put(ctx context.Context, key, contentType string, body []byte) error {
 	if err := p.blobs.Put(ctx, key, contentType, body); err != nil {
-		p.blobs.Delete(context.WithoutCancel(ctx), key) // it may be there although the answer got lost
+		p.blobs.Delete(context.WithoutCancel(ctx), key) // the write may have succeeded despite the error
 		return fmt.Errorf("store photo: %w", err)
 	}
 	if p.dir == "" {
 		return nil
 	}
 	path := filepath.Join(p.dir, filepath.FromSlash(key))
-	for _, x := range []string{path, filepath.Dir(path), p.dir} { // each may be new in the next
+	for _, x := range []string{path, filepath.Dir(path), p.dir} { // each may be a new entry in the next
 		if err := syncPath(x); err != nil {
 			return errors.Join(fmt.Errorf("store photo: %w", err), p.blobs.Delete(context.WithoutCancel(ctx), key))
 		}
@@ -135,8 +134,8 @@ func syncPath(path string) error {
 	return f.Sync()
 }
 
-// get returns a small photo from memory or keeps it there; a larger one only as a
-// reader. errNotFound: it has been removed.
+// get returns a small photo as a byte slice, which it caches, and a larger one as a reader. It
+// returns errNotFound if the photo has been deleted.
 func (p *photoStore) get(ctx context.Context, x photo) (data []byte, r io.ReadSeekCloser, err error) {
 	if e, ok := p.cache.get(x.Key); ok {
 		return e.body, nil, nil
@@ -148,9 +147,9 @@ func (p *photoStore) get(ctx context.Context, x photo) (data []byte, r io.ReadSe
 	if err != nil {
 		return nil, nil, fmt.Errorf("read photo: %w", err)
 	}
-	if size < x.Size { // else what there is of it would look whole
+	if size < x.Size { // otherwise the truncated photo would look complete
 		reader.Close()
-		return nil, nil, fmt.Errorf("read photo: it has %d bytes of %d: %w", size, x.Size, io.ErrUnexpectedEOF)
+		return nil, nil, fmt.Errorf("read photo: got %d of %d bytes: %w", size, x.Size, io.ErrUnexpectedEOF)
 	}
 	if x.Size > maxCachedPhotoSize {
 		return nil, reader, nil
@@ -164,7 +163,7 @@ func (p *photoStore) get(ctx context.Context, x photo) (data []byte, r io.ReadSe
 	return b, nil, nil
 }
 
-// readAll reads a photo into memory, however large it is.
+// readAll reads a photo of any size into memory.
 func (p *photoStore) readAll(ctx context.Context, x photo) ([]byte, error) {
 	b, reader, err := p.get(ctx, x)
 	if err != nil || reader == nil {
@@ -173,7 +172,7 @@ func (p *photoStore) readAll(ctx context.Context, x photo) ([]byte, error) {
 	defer reader.Close()
 	b = make([]byte, x.Size)
 	_, err = io.ReadFull(reader, b)
-	if errors.Is(err, fs.ErrNotExist) { // removed from the database meanwhile
+	if errors.Is(err, fs.ErrNotExist) { // deleted from the database while it was being read
 		return nil, errNotFound
 	}
 	if err != nil {
@@ -182,40 +181,43 @@ func (p *photoStore) readAll(ctx context.Context, x photo) ([]byte, error) {
 	return b, nil
 }
 
-// maxInlineDeletes is how many photos of a category a request removes itself; the sweeper takes
+// maxInlineDeletes is how many photos a request to delete a category removes. The sweeper removes
 // the rest.
 const maxInlineDeletes = 200
 
-// etag of a photo, for browsers: another one for other bytes.
+// etag returns the photo's ETag, which changes whenever its content does.
 func (x photo) etag() string { return strings.ReplaceAll(x.Key, "/", "") }
 
-// remove drops photos whose acts are gone. One that stays is the sweeper's.
+// remove deletes the photos of deleted acts. Any that it fails to delete are left for the sweeper.
 func (p *photoStore) remove(ctx context.Context, log *slog.Logger, keys ...string) {
 	for _, key := range keys {
 		if err := p.blobs.Delete(context.WithoutCancel(ctx), key); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			log.Warn("photo stays until it is swept", "reason", err)
+			log.Warn("failed to delete photo; leaving it for the sweeper", "reason", err)
 			return
 		}
 	}
 }
 
 const (
-	// sweepGrace is how old a photo without an act must be: an upload takes seconds.
+	// sweepGrace is the minimum age of an orphaned photo before it is deleted. An upload takes only
+	// seconds.
 	sweepGrace = time.Hour
-	// sweepInterval is how often one process looks for them.
+	// sweepInterval is how often each process looks for orphaned photos.
 	sweepInterval = 30 * time.Minute
-	// maxFirstSweepDelay is the latest that a process looks for the first time: soon, for it may
-	// not live for an interval, but not all that start at once in the same second.
+	// maxFirstSweepDelay is the longest delay before the first sweep. It is short because a process
+	// may not live for a whole interval. The delay is random so that processes that start together
+	// do not sweep together.
 	maxFirstSweepDelay = time.Minute
-	// sweepBatch is how many keys are asked for at once.
+	// sweepBatch is how many keys are looked up per query.
 	sweepBatch = 200
 )
 
-// photoKeyRE is what lies in a folder of newPhotoKey's. Whatever else is put beside them is somebody else's.
+// photoKeyRE matches keys in the directories that newPhotoKey uses. Other objects are not ours to
+// delete.
 var photoKeyRE = regexp.MustCompile(`^[0-9a-f]{2}/`)
 
-// sweep removes photos older than grace that no act has: what an upload that was cut
-// off has left, and what could not be removed with its act.
+// sweep deletes photos that are older than grace and belong to no act. They are left by interrupted
+// uploads and failed deletes.
 func (p *photoStore) sweep(ctx context.Context, s store, now time.Time, grace time.Duration) (removed int, err error) {
 	var batch []string
 	flush := func() error {
@@ -254,7 +256,7 @@ func (p *photoStore) sweep(ctx context.Context, s store, now time.Time, grace ti
 	return removed, flush()
 }
 
-// runSweeper runs until ctx ends.
+// runSweeper deletes orphaned photos periodically until ctx is done.
 func (s *Service) runSweeper(ctx context.Context) error {
 	next := time.NewTimer(rand.N(s.maxFirstSweepDelay))
 	defer next.Stop()
@@ -268,9 +270,9 @@ func (s *Service) runSweeper(ctx context.Context) error {
 		n, err := s.photos.sweep(ctx, s.store, time.Now(), sweepGrace)
 		switch {
 		case err != nil && ctx.Err() == nil:
-			s.log.Error("photos not swept; tried again in "+sweepInterval.String(), "reason", err)
+			s.log.Error("failed to sweep orphaned photos; retrying in "+sweepInterval.String(), "reason", err)
 		case n > 0:
-			s.log.Info("photos without an act removed", "count", n)
+			s.log.Info("deleted orphaned photos", "count", n)
 		}
 	}
 }

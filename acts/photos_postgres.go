@@ -14,26 +14,29 @@ import (
 	"orch/agent/aws/objects"
 )
 
-// PhotosInDatabase is the value of --photos that keeps them in the PostgreSQL itself.
+// PhotosInDatabase is the value of --photos that stores photos in PostgreSQL.
 const PhotosInDatabase = "database"
 
-// deleteTimeout bounds what a client that has left does not end. What stays is swept.
+// deleteTimeout limits a delete, which is not cancelled when the client disconnects. The sweeper
+// removes any photo that is left behind.
 const deleteTimeout = 5 * time.Second
 
-// photoListPageSize is how many photos are listed at once.
+// photoListPageSize is the number of photos that List fetches per query.
 const photoListPageSize = 1000
 
-// postgresPhotoStore is a PostgreSQL as an album: a key is written once. No question holds a
-// connection while a client reads, and none needs the one before it, so that a pooler may
-// stand between.
+// postgresPhotoStore is a blobStore in PostgreSQL. Each key is written once. No query holds a
+// connection while a client reads or depends on an earlier query, so the store works behind a
+// connection pooler.
 type postgresPhotoStore struct {
-	db    *sql.DB
-	readAheadBudget *semaphore.Weighted // bytes that have come and wait for their readers
+	db              *sql.DB
+	readAheadBudget *semaphore.Weighted // bytes fetched but not yet read by clients
 }
 
-func newPostgresPhotoStore(db *sql.DB) *postgresPhotoStore { return &postgresPhotoStore{db, semaphore.NewWeighted(maxReadAhead)} }
+func newPostgresPhotoStore(db *sql.DB) *postgresPhotoStore {
+	return &postgresPhotoStore{db, semaphore.NewWeighted(maxReadAhead)}
+}
 
-// wrapNotExist is an error of a photo, with what it means.
+// wrapNotExist maps sql.ErrNoRows to fs.ErrNotExist.
 func wrapNotExist(err error) error {
 	if errors.Is(err, sql.ErrNoRows) {
 		return fmt.Errorf("%w: %w", fs.ErrNotExist, err)
@@ -41,8 +44,8 @@ func wrapNotExist(err error) error {
 	return err
 }
 
-// List implements album. It asks for a page after the other, so that photos may be removed
-// meanwhile.
+// List implements blobStore. It fetches one page at a time, so the caller may delete photos while
+// it iterates.
 func (b *postgresPhotoStore) List(ctx context.Context, prefix string) iter.Seq2[objects.Object, error] {
 	return func(yield func(objects.Object, error) bool) {
 		for after := ""; ; {
@@ -71,7 +74,7 @@ func (b *postgresPhotoStore) List(ctx context.Context, prefix string) iter.Seq2[
 	}
 }
 
-// Delete implements album.
+// Delete implements blobStore.
 func (b *postgresPhotoStore) Delete(ctx context.Context, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
 	defer cancel()

@@ -9,41 +9,42 @@ import (
 )
 
 const (
-	// pieceSize is how much of a photo is one row, in bytes: most photos from a web page
-	// are a single one, and few are in memory while a large photo is stored.
+	// pieceSize is how many bytes of a photo are stored per row. Most photos from the web page fit
+	// in one piece, and only a few pieces are in memory while a large photo is stored.
 	pieceSize = 512 << 10
-	// minReadAhead is how much is asked for at once for a client that reads less, in bytes: a
-	// slow one holds so much in memory, as it does of a photo that is whole there. While all
-	// that read have less than maxReadAhead together it is a piece.
+	// minReadAhead is the smallest number of bytes fetched per query. A slow client holds that much
+	// in memory, as it does for a cached photo. Readers fetch a whole piece instead as long as they
+	// hold less than maxReadAhead in total.
 	minReadAhead = maxInMemory
 	maxReadAhead = 16 << 20
 )
 
-// pieceWriter stores a photo in one transaction, or in one question where it is small.
+// pieceWriter stores a photo in one transaction, or in a single statement if it is smaller than a
+// piece.
 type pieceWriter struct {
 	ctx     context.Context
 	b       *postgresPhotoStore
 	key     string
-	tx      *sql.Tx // from the first whole piece on
-	pending []byte  // less than a piece
-	size    int64   // without rest
-	err     error   // the first: there is nothing to finish after it
+	tx      *sql.Tx // started with the first full piece
+	pending []byte  // less than one piece
+	size    int64   // bytes stored, excluding pending
+	err     error   // first error; nothing is committed after it
 }
 
 func (b *postgresPhotoStore) newWriter(ctx context.Context, key string) *pieceWriter {
 	return &pieceWriter{ctx: ctx, b: b, key: key, pending: []byte{}}
 }
 
-// Put implements album; the type of a photo stands with its act.
+// Put implements blobStore. The content type is ignored because it is stored with the act.
 func (b *postgresPhotoStore) Put(ctx context.Context, key, _ string, body []byte) error {
 	w := b.newWriter(ctx, key)
-	w.Write(body) // Close has its error
+	w.Write(body) // Close returns any error
 	return w.Close()
 }
 
 func (w *pieceWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) {
-		if len(w.pending) == 0 && len(p)-n >= pieceSize { // as it is, without a copy
+		if len(w.pending) == 0 && len(p)-n >= pieceSize { // store a full piece without copying it
 			if err := w.storePiece(p[n : n+pieceSize]); err != nil {
 				return n, err
 			}
@@ -62,7 +63,7 @@ func (w *pieceWriter) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// storePiece adds a piece.
+// storePiece inserts one piece.
 func (w *pieceWriter) storePiece(piece []byte) (err error) {
 	defer func() { w.err = err }()
 	if w.tx == nil {
@@ -75,7 +76,7 @@ func (w *pieceWriter) storePiece(piece []byte) (err error) {
 	return err
 }
 
-// Close makes the photo last, or leaves nothing of it where it is cancelled.
+// Close commits the photo. If the context is cancelled, nothing is stored.
 func (w *pieceWriter) Close() error {
 	if w.tx == nil {
 		if w.err != nil {
@@ -99,17 +100,17 @@ func (w *pieceWriter) Close() error {
 	return w.tx.Commit()
 }
 
-// pieceReader reads a photo at its client's pace.
+// pieceReader reads a photo at the client's pace.
 type pieceReader struct {
 	ctx         context.Context
 	b           *postgresPhotoStore
 	key         string
-	offset, end int64  // what has not been asked for
-	buffered    []byte // and what was not read
-	reserved    bool   // it may be a piece
+	offset, end int64  // range that has not been fetched yet
+	buffered    []byte // fetched but not yet read
+	reserved    bool   // holds one piece of the read-ahead budget
 }
 
-// Open implements album. A small photo comes with the first question.
+// Open implements blobStore. The first query returns all of a small photo.
 func (b *postgresPhotoStore) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, error) {
 	r, err := b.newReader(ctx, key, 0)
 	if err != nil {
@@ -129,10 +130,11 @@ func (b *postgresPhotoStore) newReader(ctx context.Context, key string, from int
 	return r, nil
 }
 
-// selectPieceRange is at most $3 bytes of photo $1 from $2 on, as far as their piece goes.
+// selectPieceRange selects up to $3 bytes of photo $1 from offset $2, stopping at the end of that
+// piece.
 const selectPieceRange = "SELECT substr(bytes, CAST($2 - start AS INTEGER) + 1, CAST($3 AS INTEGER)) FROM pieces WHERE photo = $1 AND start <= $2 ORDER BY start DESC LIMIT 1"
 
-// fetchSize is how much may be asked for, for a client that reads n bytes.
+// fetchSize returns how many bytes to fetch for a read of n bytes.
 func (r *pieceReader) fetchSize(n int) int64 {
 	if !r.reserved && n < pieceSize {
 		r.reserved = r.b.readAheadBudget.TryAcquire(pieceSize)

@@ -16,13 +16,14 @@ import (
 )
 
 const (
-	// defaultPoolSize of one process: ten containers stay below a default server's 100.
+	// defaultPoolSize is the connection limit per process. Ten containers stay below PostgreSQL's
+	// default limit of 100.
 	defaultPoolSize = 8
 	// minPoolSize is one connection for requests and one for the health check.
 	minPoolSize = 2
-	// migrationLock is the advisory lock that processes queue for while they start.
+	// migrationLock is the advisory lock that serializes migrations at startup.
 	migrationLock = 0x61637473 // "acts"
-	// migrationInterval is the wait between two tries to get it; most migrations are over
+	// migrationInterval is the delay between attempts to take the lock. Most migrations finish
 	// within it.
 	migrationInterval = 50 * time.Millisecond
 )
@@ -34,8 +35,8 @@ type postgresStore struct {
 
 // poolConfig parses a DSN. The driver's errors are dropped because they may show the password.
 func poolConfig(dsn string) (*pgxpool.Config, error) {
-	errDSN := errors.New("the database's DSN is not one: write it as postgres://USER:PASSWORD@HOST/NAME (in the file of --database-file, or $ACTS_DATABASE)")
-	// pgxpool does not tell its own default from a size in the DSN.
+	errDSN := errors.New("invalid database DSN in --database-file or $ACTS_DATABASE: expected postgres://USER:PASSWORD@HOST/NAME")
+	// pgxpool does not distinguish its own default from a size set in the DSN.
 	connConfig, err := pgconn.ParseConfig(dsn)
 	if err != nil {
 		return nil, errDSN
@@ -60,7 +61,8 @@ func outOfConnections(err error) bool {
 	return errors.As(err, &pgErr) && pgErr.Code == "53300" // too_many_connections
 }
 
-// openPostgres never puts the DSN into an error: a password is in it.
+// openPostgres connects to the database and migrates it. Errors never include the DSN, which
+// contains a password.
 func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 	cfg, err := poolConfig(dsn)
 	if err != nil {
@@ -72,8 +74,9 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 	}
 	s := &postgresStore{pool: pool}
 	s.db, s.placeholder = sql.OpenDB(validatingConnector{stdlib.GetPoolConnector(pool)}), "$"
-	// What the one pool gives, the other must queue for itself: it never gives back, so
-	// that who waited below would wait for ever. One stays for the health check.
+	// database/sql never returns its connections to the pgx pool, so a request that waited in the
+	// pgx pool would wait forever. Make requests queue in database/sql instead, and leave one
+	// connection for the health check.
 	s.db.SetMaxOpenConns(int(cfg.MaxConns) - 1)
 	s.db.SetMaxIdleConns(int(cfg.MaxConns) - 1)
 	s.begin = func(ctx context.Context) (*sql.Tx, error) { return s.db.BeginTx(ctx, nil) }
@@ -85,7 +88,7 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 		var pgErr *pgconn.PgError
 		return errors.As(err, &pgErr) && pgErr.Code == "54000" // program_limit_exceeded
 	}
-	s.isDefiniteFailure = func(err error) bool { // the server has said so
+	s.isDefiniteFailure = func(err error) bool { // the server itself reported the failure
 		var pgErr *pgconn.PgError
 		return errors.As(err, &pgErr)
 	}
@@ -96,9 +99,9 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 	return s, nil
 }
 
-// validatingConnector connects so that database/sql can tell a connection that has ended. It would
-// hand that to whoever waits for one, and give up after three of them: when many clients
-// hang up at once, whose connections end with their questions, others' would fail.
+// validatingConnector lets database/sql detect closed connections. Otherwise it would hand them to
+// waiting requests, which give up after three bad connections. Cancelling a query closes its
+// connection, so many clients disconnecting at once would make other requests fail.
 type validatingConnector struct{ driver.Connector }
 
 func (l validatingConnector) Connect(ctx context.Context) (driver.Conn, error) {
@@ -114,9 +117,9 @@ type validatingConn struct{ *stdlib.Conn }
 // IsValid implements driver.Validator.
 func (v validatingConn) IsValid() bool { return !v.Conn.Conn().IsClosed() }
 
-// migrateLocked migrates under an advisory lock: ten processes may start at once. It is a
-// transaction's, since a pooler gives a connection to others between two questions; who does
-// not get it holds no connection while it waits, or the one that migrates might get none.
+// migrateLocked runs the migrations under an advisory lock, because ten processes may start at
+// once. The lock is scoped to a transaction, since a pooler may reassign a connection between
+// statements. A waiting process holds no connection, or the migrating process might not get one.
 func (s *postgresStore) migrateLocked(ctx context.Context) error {
 	for {
 		tx, err := s.pool.Begin(ctx)

@@ -9,14 +9,15 @@ import (
 	"net/http"
 )
 
-// Sessions are where the users are: their keys are checked and ended there, and so with the
-// user.
+// With a separate users service, sessions are stored there too. That service checks and ends them,
+// and deleting a user deletes the user's sessions.
 
-// usersSessionsPath is where a users service has them for others. A proxy that has its routes by
-// path, and knows no name but that of the list, leads there too; no user can be called so.
+// usersSessionsPath is where a users service exposes sessions to the acts service. It is under
+// /api/v1/users so that a proxy that routes only that prefix reaches it too. It cannot collide with
+// the path of a user.
 const usersSessionsPath = "/api/v1/users/-/sessions"
 
-// doSessionRequest sends a request for them, with the key of one where there is any.
+// doSessionRequest sends a request to the sessions endpoint, with the session cookie if key is set.
 func (p *remoteUsers) doSessionRequest(ctx context.Context, method, key string, body []byte) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, p.sessionsURL, bytes.NewReader(body))
 	if err != nil {
@@ -40,7 +41,7 @@ func (p *remoteUsers) sessionUser(ctx context.Context, key string) (string, erro
 	defer resp.Body.Close()
 	var who struct{ Username string }
 	switch {
-	case resp.StatusCode == http.StatusNotFound: // a users service of another make has none
+	case resp.StatusCode == http.StatusNotFound: // a third-party users service has no sessions
 		return "", nil
 	case resp.StatusCode != http.StatusOK:
 		return "", usersUnavailable(fmt.Errorf("%w: status %d", errInvalidUserList, resp.StatusCode))
@@ -52,7 +53,7 @@ func (p *remoteUsers) sessionUser(ctx context.Context, key string) (string, erro
 	return who.Username, nil
 }
 
-// forwardSessionRequest has the users service answer a request that begins or ends a session.
+// forwardSessionRequest forwards a sign-in or sign-out to the users service.
 func (p *remoteUsers) forwardSessionRequest(w http.ResponseWriter, r *http.Request, key string, body []byte) {
 	resp, err := p.doSessionRequest(r.Context(), r.Method, key, body)
 	if err != nil {
@@ -62,7 +63,7 @@ func (p *remoteUsers) forwardSessionRequest(w http.ResponseWriter, r *http.Reque
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNotFound {
-		writeError(w, http.StatusNotImplemented, "session: the users service of this place has none; go on without")
+		writeError(w, http.StatusNotImplemented, "session: the users service does not support sessions; continue without signing in")
 		return
 	}
 	for _, c := range resp.Cookies() {
@@ -76,5 +77,5 @@ func (p *remoteUsers) forwardSessionRequest(w http.ResponseWriter, r *http.Reque
 		}
 	}
 	w.WriteHeader(resp.StatusCode)
-	io.Copy(w, io.LimitReader(resp.Body, usersDrainLimit)) // the client is gone where this fails
+	io.Copy(w, io.LimitReader(resp.Body, usersDrainLimit)) // fails only if the client has disconnected
 }

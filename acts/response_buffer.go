@@ -9,24 +9,25 @@ import (
 	"os"
 )
 
-// maxReservedMemory is how many bytes of thumbnails and pages, those of at most maxInMemory left out,
-// may be in memory for the clients that are reading them. A cache bounds what it keeps,
-// not what slow clients go on reading after it has dropped that.
+// maxReservedMemory limits the bytes of thumbnails and pages that are held in memory while clients
+// read them. Responses of up to maxInMemory bytes do not count. The cache's limit is not enough,
+// because a slow client may still be reading an evicted entry.
 const maxReservedMemory = 16 << 20
 
-// maxSpooledResponses is how many bytes of thumbnails, and of texts of pages, may be on disk for the
-// clients that are reading them; maxSpooledLists how many of lists of users and categories, which
-// uploads may depend on elsewhere. What is just being made, for two at a time, is not in
-// it. Clients have no bound, and the disk may be that of photos.
+// maxSpooledResponses limits the bytes of thumbnails and page texts that wait on disk for clients
+// to read them. Lists of users and categories have their own limit, maxSpooledLists, because
+// uploads to another service may depend on them. Responses that are still being built, at most two
+// at a time, do not count. The limits are needed because the number of clients is unbounded and the
+// disk may also hold the photos.
 const (
 	maxSpooledResponses = 256 << 20
 	maxSpooledLists     = 1 << 30
 )
 
-var errSpoolFull = newRequestError(http.StatusServiceUnavailable, "too many answers wait for clients that read slowly; try again")
+var errSpoolFull = newRequestError(http.StatusServiceUnavailable, "too many responses are waiting for slow clients; try again")
 
-// reserveMemory gives leave to hold n bytes until a client has read them; back ends it. So few as
-// maxInMemory are always lent: with them a connection costs twice what it does without.
+// reserveMemory reserves n bytes until the client has read them and the caller calls release. It
+// always succeeds for up to maxInMemory bytes, which at most doubles the cost of a connection.
 func (s *Service) reserveMemory(n int64) (release func(), ok bool) {
 	if n <= maxInMemory {
 		return func() {}, true
@@ -37,8 +38,9 @@ func (s *Service) reserveMemory(n int64) (release func(), ok bool) {
 	return func() { s.memoryBudget.Release(n) }, true
 }
 
-// bufferResponse is a body to be read at a client's pace: in memory while that may be lent, else
-// on disk. done ends it. Where there is no room on either it is 503.
+// bufferResponse returns a reader for body that the client can consume at its own pace. The data is
+// in memory if that can be reserved, and on disk otherwise. If neither has space, the error is a
+// 503. The caller must call done afterwards.
 func (s *Service) bufferResponse(body []byte) (content io.ReadSeeker, done func(), err error) {
 	if release, ok := s.reserveMemory(int64(len(body))); ok {
 		return bytes.NewReader(body), release, nil
@@ -56,7 +58,7 @@ func (s *Service) bufferResponse(body []byte) (content io.ReadSeeker, done func(
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errStorage, err)
 	}
-	os.Remove(f.Name()) // it lives as long as it is open
+	os.Remove(f.Name()) // the file exists until it is closed
 	_, err = diskWriter{f}.Write(body)
 	if err == nil {
 		_, err = f.Seek(0, io.SeekStart)
@@ -68,14 +70,14 @@ func (s *Service) bufferResponse(body []byte) (content io.ReadSeeker, done func(
 	return f, func() { f.Close(); s.responseDiskBudget.Release(n) }, nil
 }
 
-// limitedBuffer is a buffer that takes no more than its limit.
+// limitedBuffer is a buffer that rejects writes beyond its limit.
 type limitedBuffer struct {
 	b     bytes.Buffer
 	limit int
 }
 
-// errBufferFull is what a limited buffer says of more.
-var errBufferFull = errors.New("is more than may be held")
+// errBufferFull is returned by a write that would exceed the limit of a limitedBuffer.
+var errBufferFull = errors.New("buffer limit exceeded")
 
 func (l *limitedBuffer) Write(p []byte) (int, error) {
 	if l.b.Len()+len(p) > l.limit {

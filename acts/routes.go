@@ -9,14 +9,13 @@ import (
 	"strings"
 )
 
-// mux finds a handler by path first and method second: a known path with another
-// method is 405 before any look at body or existence, and literal paths win over
-// parameters.
+// mux routes by path first and by method second. A known path with an unsupported method gets 405
+// before any check of the body or of existence. Literal segments take precedence over parameters.
 type mux struct{ routes []route }
 
 type route struct {
-	name     string   // as it was registered; empty for a path that is not known
-	segments []string // "{x}" stands for one
+	name     string   // the registered pattern; empty for an unknown path
+	segments []string // "{x}" matches any one segment
 	methods  map[string]http.HandlerFunc
 }
 
@@ -41,7 +40,8 @@ func (r route) parameters() (names []string) {
 
 func isPathParameter(s string) bool { return strings.HasPrefix(s, "{") }
 
-// match returns the route with the most literal segments; it sets the parameters.
+// match returns the matching route with the most literal segments, and sets the request's path
+// values.
 func (m *mux) match(r *http.Request) (route, bool) {
 	parts := strings.Split(r.URL.EscapedPath(), "/")
 	var best *route
@@ -78,7 +78,7 @@ func (m *mux) match(r *http.Request) (route, bool) {
 	return *best, true
 }
 
-// newMux of what a process serves; docs/openapi.yaml describes them all.
+// newMux registers the routes for a --serve mode. openapi.yaml documents all of them.
 func (s *Service) newMux(what string) *mux {
 	m := &mux{}
 	m.handle("GET", "/api/v1/_health", s.handleHealth)
@@ -122,7 +122,7 @@ func (s *Service) newMux(what string) *mux {
 	return m
 }
 
-// contentSecurityPolicy is what a browser may do with an answer: nothing but what comes from here.
+// contentSecurityPolicy restricts browsers to resources from this origin.
 const contentSecurityPolicy = "default-src 'self'; img-src 'self' blob: data:; object-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
 
 func setSecurityHeaders(h http.Header) {
@@ -134,8 +134,8 @@ func setSecurityHeaders(h http.Header) {
 	h.Set("Permissions-Policy", "camera=(self), geolocation=(), microphone=()")
 }
 
-// setCommonHeaders a path are the same on every answer. Pages of other hosts may read those of
-// the API, failures too.
+// setCommonHeaders sets the headers that every response has. API responses, including errors, can
+// be read cross-origin.
 func setCommonHeaders(h http.Header, path string) {
 	setSecurityHeaders(h)
 	if strings.HasPrefix(path, "/api/") {
@@ -144,7 +144,8 @@ func setCommonHeaders(h http.Header, path string) {
 	}
 }
 
-// isCountedPath are requests of the API but for the three that ask a container of itself.
+// isCountedPath reports whether a request counts toward _count. All API requests do, except for the
+// three internal routes.
 func isCountedPath(path string) bool {
 	switch path {
 	case "/api/v1/_health", "/api/v1/_crash", "/api/v1/_count":
@@ -153,18 +154,18 @@ func isCountedPath(path string) bool {
 	return strings.HasPrefix(path, "/api/")
 }
 
-// ServeHTTP answers one request.
+// ServeHTTP implements http.Handler.
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	setCommonHeaders(w.Header(), r.URL.Path)
 	if !s.inFlight.TryAcquire(1) {
 		w.Header().Set("Connection", "close")
 		setRetryAfter(w)
-		writeError(w, http.StatusServiceUnavailable, "this container ends; try again")
+		writeError(w, http.StatusServiceUnavailable, "this container is shutting down; try again")
 		return
 	}
 	defer s.inFlight.Release(1)
 	if isCountedPath(r.URL.Path) {
-		s.counter.add() // whatever becomes of it
+		s.counter.add() // counted regardless of the outcome
 	}
 	s.drainUnusedBody(w, r)
 	x, ok := s.mux.match(r)
@@ -174,27 +175,28 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// recoverPanic answers a panic of ours, and logs where it was. What has begun is cut off.
+// recoverPanic logs a handler's panic with its stack and responds with 500. If the response has
+// already started, it is aborted.
 func (s *Service) recoverPanic(w *statusWriter, r *http.Request) {
 	e := recover()
 	if e == nil {
 		return
 	}
-	if e == http.ErrAbortHandler { // meant, and logged where there is something to say
+	if e == http.ErrAbortHandler { // deliberate, and already logged if necessary
 		panic(e)
 	}
 	s.log.Error("panic", "method", r.Method, "path", r.URL.Path, "reason", fmt.Sprint(e), "stack", string(debug.Stack()))
 	if w.started {
 		panic(http.ErrAbortHandler)
 	}
-	clear(w.Header()) // those of the answer that was meant
+	clear(w.Header()) // discard the headers of the intended response
 	setCommonHeaders(w.Header(), r.URL.Path)
-	writeError(w, http.StatusInternalServerError, "the service has a fault; it has been logged")
+	writeError(w, http.StatusInternalServerError, "internal server error; it has been logged")
 }
 
 func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, x route, known bool) {
 	if s.crashed.Load() {
-		writeError(w, http.StatusInternalServerError, "this container has crashed; ask another one")
+		writeError(w, http.StatusInternalServerError, "this container has crashed; retry on another one")
 		return
 	}
 	if !known {
@@ -207,8 +209,8 @@ func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, x route, know
 	}
 	if f, ok := x.methods[method]; ok {
 		for _, field := range x.parameters() {
-			if value := r.PathValue(field); !isStorable(value) { // so that nothing has it for a name
-				writeError(w, http.StatusBadRequest, "%s: there is no %.80q; give one that exists", field, value)
+			if value := r.PathValue(field); !isStorable(value) { // no stored name can match it
+				writeError(w, http.StatusBadRequest, "%s: there is no %.80q; choose one that exists", field, value)
 				return
 			}
 		}
@@ -228,5 +230,5 @@ func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, x route, know
 		return
 	}
 	w.Header().Set("Allow", list)
-	writeError(w, http.StatusMethodNotAllowed, "%s is not a method of %s; allowed: %s", r.Method, r.URL.Path, list)
+	writeError(w, http.StatusMethodNotAllowed, "method %s is not allowed for %s; allowed: %s", r.Method, r.URL.Path, list)
 }

@@ -21,8 +21,9 @@ func (w withheldError) Error() string {
 }
 
 // preparePhoto checks an uploaded photo and removes its private metadata. A file that may still
-// have a position is accepted, as the API promises, and left for cleaned to decide. That
-// includes all compressed files: many uploads run at once, so they have no memory to unpack.
+// have a position is accepted, as the API promises, and sanitizedPhoto decides later whether to
+// serve it. That includes all compressed files, because many uploads run at once and there is not
+// enough memory to unpack them.
 func (s *Service) preparePhoto(a *act, photo []byte) ([]byte, error) {
 	if err := checkImage(photo, a.Photo.Type, s.strict); err != nil {
 		return nil, err
@@ -38,7 +39,7 @@ func (s *Service) preparePhoto(a *act, photo []byte) ([]byte, error) {
 	return photo, nil
 }
 
-// sanitizedPhoto returns an act's photo as it may be served, or a withheld error. A file that is not
+// sanitizedPhoto returns an act's photo as it may be served, or a withheldError. A file that is not
 // known to be clean is checked once, and replaced if it has private metadata.
 func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo, error) {
 	if p.Bare {
@@ -48,7 +49,7 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 		return p, e.err
 	}
 	select {
-	case s.imageSlot <- struct{}{}: // it is in memory, as one for a thumbnail is
+	case s.imageSlot <- struct{}{}: // the whole photo is loaded, as for a thumbnail
 		defer func() { <-s.imageSlot }()
 	case <-ctx.Done():
 		return p, context.Cause(ctx)
@@ -65,7 +66,7 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 		return p, err
 	}
 	if len(stripped) <= maxCachedPhotoSize {
-		stripped = bytes.Clone(stripped) // others have it, and bare works in place
+		stripped = bytes.Clone(stripped) // the cache shares it, and stripMetadata works in place
 	}
 	stripped, _ = stripMetadata(stripped, p.Type)
 	clean, err := gps.Remove(stripped, maxUnpacked)
@@ -80,7 +81,7 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 	}
 	s.photos.cache.put(p.verdictKey(), nil, nil)
 	if err := s.store.setPhoto(ctx, id, p.Key, updated); err != nil {
-		s.log.Warn("photo is looked at again next time", "reason", err)
+		s.log.Warn("failed to mark photo as sanitized; it will be checked again", "reason", err)
 	}
 	return updated, nil
 }
@@ -89,7 +90,7 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 // Lists that were read before the check then need not query the database for each act.
 func (p photo) verdictKey() string { return p.Key + "?verdict" }
 
-// readPageActs returns the acts of a page. If their photos are wanted, those are safe to serve.
+// readPageActs returns the acts of a page. If the request includes photos, they are safe to serve.
 func (s *Service) readPageActs(ctx context.Context, p pageRequest) ([]act, error) {
 	read := func() ([]act, error) { return s.store.newestActs(ctx, p.category, p.start-1, p.end-p.start+1) }
 	list, err := read()
@@ -109,7 +110,8 @@ func (s *Service) readPageActs(ctx context.Context, p pageRequest) ([]act, error
 	return s.sanitizePhotos(ctx, list)
 }
 
-// uncheckedPhotos returns the acts for which cleaned would wait, with only their ID and photo.
+// uncheckedPhotos returns the acts for which sanitizedPhoto would block, with only their ID and
+// photo set.
 func (s *Service) uncheckedPhotos(list []act) (unchecked []act) {
 	for _, a := range list {
 		if a.Photo.Bare {
@@ -122,7 +124,7 @@ func (s *Service) uncheckedPhotos(list []act) (unchecked []act) {
 	return unchecked
 }
 
-// sanitizePhotos leaves out the acts that were removed meanwhile, and marks the withheld files.
+// sanitizePhotos drops the acts that were deleted in the meantime, and marks withheld files.
 func (s *Service) sanitizePhotos(ctx context.Context, list []act) (all []act, err error) {
 	for _, a := range list {
 		a.Photo, err = s.sanitizedPhoto(ctx, a.ID, a.Photo)
@@ -140,8 +142,8 @@ func (s *Service) sanitizePhotos(ctx context.Context, list []act) (all []act, er
 	return all, nil
 }
 
-// replacePhoto stores a photo in the place of another one, which the sweeper takes: somebody may
-// be reading it.
+// replacePhoto stores a new photo for an act. The old one is left for the sweeper, because a client
+// may still be reading it.
 func (s *Service) replacePhoto(ctx context.Context, id int64, oldKey string, updated photo, body []byte) (photo, error) {
 	updated.Key = newPhotoKey()
 	if err := s.photos.put(ctx, updated.Key, updated.Type, body); err != nil {
@@ -152,11 +154,11 @@ func (s *Service) replacePhoto(ctx context.Context, id int64, oldKey string, upd
 		return updated, err
 	}
 	s.photos.remove(ctx, s.log, updated.Key)
-	if errors.Is(err, errNotFound) { // another process was first, or the act is gone
-		if updated, err = s.store.photo(ctx, id); err == nil && !updated.Bare { // a new act has its ID
+	if errors.Is(err, errNotFound) { // another process replaced it first, or the act was deleted
+		if updated, err = s.store.photo(ctx, id); err == nil && !updated.Bare { // a new act has reused the ID
 			err = errNotFound
 		}
 		return updated, err
 	}
-	return updated, fmt.Errorf("store photo anew: %w", err)
+	return updated, fmt.Errorf("replace photo: %w", err)
 }

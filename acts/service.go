@@ -1,13 +1,18 @@
-// Package acts is SelfieLessActs: people share photos of good deeds they see.
+// Package acts implements SelfieLessActs, a service where people share photos of good deeds they
+// see.
 //
-// It owns the HTTP API of users, categories and acts, its page, and the database and
-// the photos behind them. It promises read-your-writes across all processes that share
-// a database, that a crashed process answers 500 to everything, and bounded memory:
-// what is larger than 64 KiB waits on disk while a client sends or reads it, but for some
-// thumbnails and pages with a limit over all of them; it costs memory from its decoding
-// until it is stored, or while the database hands it out, a few at a time, and photos are
-// decoded for thumbnails one at a time; small photos, pages and thumbnails are kept in a
-// cache with a limit. It imports nothing of ours but the way to S3, and knows nothing of who runs it.
+// It owns the HTTP API for users, categories and acts, the web page, the database and the photo
+// storage. It guarantees read-your-writes consistency across all processes that share a database,
+// and that a crashed process responds with 500 to every request.
+//
+// Memory use is bounded. Data larger than 64 KiB waits on disk while a client sends or reads it,
+// except for thumbnails and pages within a shared memory limit. Large bodies are in memory only
+// from decoding until they are stored, or while the database returns them, and only a few at a
+// time. Photos are decoded for thumbnails one at a time. Small photos, pages and thumbnails are
+// kept in a cache of limited size.
+//
+// The only package it imports from the rest of the project is the object storage client. It knows
+// nothing about the orchestrator.
 package acts
 
 import (
@@ -29,62 +34,62 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// What a process serves.
+// Values of Config.Serve.
 const (
 	ServeAll   = "all"
-	ServeUsers = "users" // the users API alone
-	ServeActs  = "acts"  // everything else; the users are asked for elsewhere
+	ServeUsers = "users" // only the users API
+	ServeActs  = "acts"  // everything else; users are looked up in a separate service
 )
 
-// Config of the service. Fields bear the names of the flags.
+// Config configures the service. The fields are named after the flags.
 type Config struct {
 	Listen   string // host:port
 	Metrics  string // host:port of Prometheus metrics; empty for none
-	Data     string // folder: the SQLite database, photos, bodies on their way
-	Database string // DSN of PostgreSQL; empty for SQLite in Data. It is a secret
-	Photos   string // file:///FOLDER, s3://BUCKET or PhotosInDatabase; empty for a folder in Data
-	Serve    string // all, users or acts; empty: acts where UsersURL is given, else all
+	Data     string // directory for the SQLite database, photos and spooled bodies
+	Database string // PostgreSQL DSN, which is a secret; empty for SQLite in Data
+	Photos   string // file:///DIR, s3://BUCKET or PhotosInDatabase; empty for a directory in Data
+	Serve    string // all, users or acts; defaults to acts if UsersURL is set, and to all otherwise
 	UsersURL string // base URL of the users service, for acts
-	Origin   string // this service's public address, told to the users service; empty: the one that a request came to
-	Strict   bool   // refuse photos that are no image
-	Accounts bool   // what belongs to a user is changed by that user alone
-	MaxPhoto int    // of a photo that is taken, in MiB decoded
+	Origin   string // public address sent to the users service; empty to derive it from each request
+	Strict   bool   // reject uploads that are not images
+	Accounts bool   // only the owner may change a user's data
+	MaxPhoto int    // largest accepted photo in MiB, after base64 decoding
 	Logger   *slog.Logger
 }
 
-// Validate names each flag that is wrong.
+// Validate returns an error that names every invalid flag.
 func (c Config) Validate() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	if _, _, err := net.SplitHostPort(c.Listen); err != nil {
-		bad("--listen %q: write it as HOST:PORT or :PORT", c.Listen)
+		bad("--listen %q: expected HOST:PORT or :PORT", c.Listen)
 	}
 	if _, _, err := net.SplitHostPort(c.Metrics); c.Metrics != "" && err != nil {
-		bad("--metrics %q: write it as HOST:PORT or :PORT", c.Metrics)
+		bad("--metrics %q: expected HOST:PORT or :PORT", c.Metrics)
 	}
 	if info, err := os.Stat(c.Data); err != nil || !info.IsDir() {
-		bad("--data %q: name a folder that exists and can be written to", c.Data)
+		bad("--data %q: expected an existing, writable directory", c.Data)
 	}
 	switch c.Serve {
 	case ServeAll, ServeUsers:
 		if c.UsersURL != "" {
-			bad("--users-url %q: the users are served here; leave it out, or give --serve acts", c.UsersURL)
+			bad("--users-url %q: this process serves users itself; remove the flag, or use --serve acts", c.UsersURL)
 		}
 	case ServeActs:
 		if u, err := url.Parse(c.UsersURL); err != nil || !isHTTPURL(u) || u.RawQuery != "" || u.Fragment != "" {
-			bad("--users-url %q: --serve acts needs the users service: give http://HOST[:PORT]", c.UsersURL)
+			bad("--users-url %q: --serve acts requires the URL of the users service, as http://HOST[:PORT]", c.UsersURL)
 		}
 	default:
-		bad("--serve %q: choose all, users or acts", c.Serve)
+		bad("--serve %q: expected all, users or acts", c.Serve)
 	}
 	if c.Photos == PhotosInDatabase && c.Database == "" {
-		bad("--photos %s: SQLite has none in it; leave it out, and they are in a folder beside it, or name a PostgreSQL (--database-file)", c.Photos)
+		bad("--photos %s: SQLite cannot store photos; remove the flag to store them in the data directory, or use PostgreSQL (--database-file)", c.Photos)
 	}
 	if c.MaxPhoto < 1 || c.MaxPhoto > maxPhotoLimit {
-		bad("--max-photo %d: give a whole number of MiB from 1 to %d", c.MaxPhoto, maxPhotoLimit)
+		bad("--max-photo %d: expected a whole number of MiB from 1 to %d", c.MaxPhoto, maxPhotoLimit)
 	}
 	if u, err := url.Parse(c.Origin); c.Origin != "" && (err != nil || !isHTTPURL(u) || u.Scheme+"://"+u.Host != c.Origin) {
-		bad("--origin %q: give the public address as http://HOST[:PORT] and nothing after it", c.Origin)
+		bad("--origin %q: expected http://HOST[:PORT] without a path", c.Origin)
 	}
 	return errors.Join(errs...)
 }
@@ -93,7 +98,7 @@ func isHTTPURL(u *url.URL) bool {
 	return (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.User == nil
 }
 
-// serveMode is what the process serves, said or meant.
+// serveMode returns Serve, or its default if it is empty.
 func (c Config) serveMode() string {
 	if c.Serve == "" && c.UsersURL != "" {
 		return ServeActs
@@ -101,40 +106,41 @@ func (c Config) serveMode() string {
 	return cmp.Or(c.Serve, ServeAll)
 }
 
-// DefaultMaxPhoto is the largest photo that is taken where nothing else is said, in MiB.
+// DefaultMaxPhoto is the default limit on the size of a photo, in MiB.
 const DefaultMaxPhoto = 10
 
-// maxPhotoLimit is the largest limit that may be given, in MiB: one body of it and its photo,
-// 150 MB, are decoded at a time.
+// maxPhotoLimit is the largest valid --max-photo, in MiB. At this size a body and its decoded photo
+// take 150 MB, and only one is decoded at a time.
 const maxPhotoLimit = 64
 
-// maxBodyForPhoto is the largest body for photos of so many bytes: base64, in which some write each
-// / as \/ (one of 64 characters; twice that is borne), and the other fields.
+// maxBodyForPhoto returns the body limit for a photo limit, both in bytes. It allows for base64,
+// the other fields, and clients that escape / as \/. On average that affects one character in 64,
+// and twice as many are allowed for.
 func maxBodyForPhoto(photo int64) int64 { return photo*4/3 + photo/24 + 64<<10 }
 
-// maxPhotoForBody a body's limit is the largest photo, in whole MiB.
+// maxPhotoForBody is the inverse of maxBodyForPhoto, rounded to whole MiB.
 func maxPhotoForBody(body int64) int64 { return (body*24/33 + 1<<19) &^ (1<<20 - 1) }
 
 // Limits of the service.
 const (
 	healthTimeout   = 500 * time.Millisecond
 	requestTimeout  = 30 * time.Second
-	shutdownTimeout = 8 * time.Second // for requests in flight when the process is told to end
-	abortTimeout    = time.Second     // for the handlers of those that were cut off then
-	pageLimit       = 100             // acts listed at once
+	shutdownTimeout = 8 * time.Second // wait for in-flight requests at shutdown
+	abortTimeout    = time.Second     // then wait for the handlers of aborted requests
+	pageLimit       = 100             // most acts in one list
 )
 
-// Service answers the API.
+// Service serves the API and the web page.
 type Service struct {
 	store     store
 	counter   counter
 	photos    *photoStore
 	users     userDirectory
-	origin    string // of this service; empty: the one that a request came to
+	origin    string // public address; empty to derive it from each request
 	strict    bool
-	accounts  bool   // what belongs to a user is changed by that user alone
-	usersOnly bool   // are served; acts are by another service, which passes sign-ins on
-	spoolDir  string // folder of bodies on their way
+	accounts  bool   // only the owner may change a user's data
+	usersOnly bool   // a separate acts service forwards sign-ins to this one
+	spoolDir  string // directory for spooled bodies
 
 	maxPhoto int64 // bytes, decoded
 	maxBody  int64 // bytes
@@ -143,27 +149,27 @@ type Service struct {
 	maxFirstSweepDelay time.Duration
 	shutdownGrace      time.Duration
 
-	inFlight       *semaphore.Weighted // requests being answered, a place each
+	inFlight       *semaphore.Weighted // one unit per request being served
 	healthChecks   singleflight.Group
-	stall          stallTracker // of what is checked
-	dataDirs       []string     // that must have room
+	stall          stallTracker // tracks health checks that time out
+	dataDirs       []string     // checked for free space
 	checkFreeSpace func(dir string, photo int64) error
 
 	decodeBudget       *semaphore.Weighted // bytes of large bodies being decoded and stored
-	imageSlot          chan struct{}       // thumbnails being made
+	imageSlot          chan struct{}       // held while a photo is scaled or sanitized
 	memoryBudget       *semaphore.Weighted // bytes in memory that clients are reading
-	responseDiskBudget *semaphore.Weighted // bytes on disk that clients are reading, of thumbnails and pages
-	listDiskBudget     *semaphore.Weighted // and of lists
-	spoolSlots         *semaphore.Weighted // answers being made from the database
+	responseDiskBudget *semaphore.Weighted // bytes of thumbnails and pages on disk that clients are reading
+	listDiskBudget     *semaphore.Weighted // the same for lists of users and categories
+	spoolSlots         *semaphore.Weighted // responses being built from the database
 
-	assets  map[string]staticAsset // the page
+	assets  map[string]staticAsset // files of the web page
 	crashed atomic.Bool
 	log     *slog.Logger
 	mux     *mux
 	metrics *metrics
 }
 
-// openService opens what a process works on.
+// openService opens the database, the request counter and the photo storage.
 func openService(ctx context.Context, c Config) (_ *Service, err error) {
 	photo := int64(c.MaxPhoto) << 20
 	s := &Service{
@@ -224,13 +230,13 @@ func openService(ctx context.Context, c Config) (_ *Service, err error) {
 	return s, nil
 }
 
-// Close lets go of everything; what was never opened is skipped.
+// Close releases all resources. It is safe to call on a partly opened Service.
 func (s *Service) Close() error {
 	var errs []error
 	if r, ok := s.users.(*remoteUsers); ok {
 		r.http.CloseIdleConnections()
 	}
-	if s.counter != nil { // before the store, into which it may write
+	if s.counter != nil { // before the store, which it may write to
 		errs = append(errs, s.counter.Close())
 	}
 	if s.store != nil {
@@ -239,7 +245,7 @@ func (s *Service) Close() error {
 	return errors.Join(errs...)
 }
 
-// Run serves until ctx ends, then lets requests in flight finish.
+// Run serves until ctx is done, and then lets in-flight requests finish.
 func Run(ctx context.Context, c Config) error {
 	c.Serve = c.serveMode()
 	if err := c.Validate(); err != nil {
@@ -250,8 +256,8 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	defer func() {
-		if err := s.Close(); err != nil { // all has been answered: a database that is gone is no failure of ours
-			s.log.Error("not closed as it should be", "reason", err)
+		if err := s.Close(); err != nil { // all requests are finished, so an unreachable database is not a failure
+			s.log.Error("failed to close cleanly", "reason", err)
 		}
 	}()
 	l, err := net.Listen("tcp", c.Listen)
@@ -264,11 +270,11 @@ func Run(ctx context.Context, c Config) error {
 			return errors.Join(fmt.Errorf("--metrics: %w", err), l.Close())
 		}
 	}
-	c.Logger.Info("acts serves", "addr", l.Addr().String(), "data", c.Data, "what", c.Serve)
+	c.Logger.Info("acts is listening", "addr", l.Addr().String(), "data", c.Data, "what", c.Serve)
 	return s.run(ctx, l, metricsListener)
 }
 
-// run has the loops of the service; it returns when all of them have.
+// run starts the servers and the sweeper, and returns when all of them have stopped.
 func (s *Service) run(ctx context.Context, l, metricsListener net.Listener) error {
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -284,15 +290,16 @@ func (s *Service) run(ctx context.Context, l, metricsListener net.Listener) erro
 	return g.Wait()
 }
 
-// maxInFlight is the places in Service.inside: more than a machine has connections.
+// maxInFlight is the capacity of Service.inFlight. It exceeds the number of connections that a host
+// can have.
 const maxInFlight = 1 << 30
 
-// serveUntilDone ends with ctx, after the requests in flight. One that takes longer than is
-// borne is cut off: that is no fault of this process.
+// serveUntilDone serves until ctx is done, and then waits for in-flight requests. Requests that
+// outlast the grace period are aborted, which is not an error.
 func (s *Service) serveUntilDone(ctx context.Context, l net.Listener) error {
 	server := &http.Server{
 		Handler: s, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: 0, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10,
-		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), // of clients; a panic of ours has been logged before
+		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), // client errors; recoverPanic logs panics
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(l) }()
@@ -305,14 +312,14 @@ func (s *Service) serveUntilDone(ctx context.Context, l net.Listener) error {
 	defer cancel()
 	err := server.Shutdown(end)
 	if err != nil {
-		s.log.Warn("requests in flight are cut off", "after", s.shutdownGrace.String(), "reason", err)
-		server.Close() // which ends their contexts too
+		s.log.Warn("aborting in-flight requests", "after", s.shutdownGrace.String(), "reason", err)
+		server.Close() // also cancels their contexts
 	}
 	<-ended
 	end, cancel = context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	if err := s.inFlight.Acquire(end, maxInFlight); err != nil { // the database and the count are closed under them
-		s.log.Warn("requests that were cut off have not ended", "after", abortTimeout.String())
+	if err := s.inFlight.Acquire(end, maxInFlight); err != nil { // the database and counter will be closed while they still run
+		s.log.Warn("aborted requests are still running", "after", abortTimeout.String())
 	}
 	return nil
 }

@@ -17,27 +17,27 @@ import (
 const (
 	sessionCookie   = "acts_session"
 	sessionLifetime = 30 * 24 * time.Hour
-	// A name may be tried maxAttemptsPerName times within attemptWindow, and from an address, behind
-	// which a whole school may be, maxAttemptsPerAddress.
+	// Limits on failed sign-ins within attemptWindow. The limit per address is higher because a
+	// whole school may share one.
 	maxAttemptsPerName    = 5
 	maxAttemptsPerAddress = 50
 	attemptWindow         = 5 * time.Minute
 )
 
-// hashKey a key is what the database has of it.
+// hashKey returns the hash that the database stores instead of the key.
 func hashKey(key string) string {
 	sum := sha256.Sum256([]byte(key))
 	return hex.EncodeToString(sum[:])
 }
 
-// newSessionKey is a key of 256 random bits.
+// newSessionKey returns a key of 256 random bits.
 func newSessionKey() string {
 	b := make([]byte, 32)
 	rand.Read(b) // never fails (crypto/rand)
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// setSessionCookie gives a browser its key, or takes it away where that is empty.
+// setSessionCookie sets the session cookie, or deletes it if key is empty.
 func setSessionCookie(w http.ResponseWriter, r *http.Request, key string) {
 	c := &http.Cookie{Name: sessionCookie, Value: key, Path: "/", MaxAge: int(sessionLifetime / time.Second), HttpOnly: true, SameSite: http.SameSiteLaxMode, Secure: strings.HasPrefix(requestOrigin(r), "https:")}
 	if key == "" {
@@ -48,17 +48,17 @@ func setSessionCookie(w http.ResponseWriter, r *http.Request, key string) {
 
 var sameOrigin = http.NewCrossOriginProtection()
 
-// isCrossOrigin says whether the page of another site has a browser change something here.
+// isCrossOrigin reports whether r is a state-changing browser request from another site's page.
 func (s *Service) isCrossOrigin(r *http.Request) bool {
 	from := r.Header.Get("Origin")
-	if r.Header.Get("Sec-Fetch-Site") == "" && from != "" && (from == requestOrigin(r) || from == s.origin) { // behind a proxy that does not pass Host on
+	if r.Header.Get("Sec-Fetch-Site") == "" && from != "" && (from == requestOrigin(r) || from == s.origin) { // behind a proxy that rewrites Host
 		return false
 	}
 	return sameOrigin.Check(r) != nil
 }
 
-// sessionKey the session that a request is of; empty where there is none, or where it is not
-// meant.
+// sessionKey returns the request's session key. It returns "" if there is none, or if the request
+// is cross-origin.
 func (s *Service) sessionKey(r *http.Request) string {
 	c, err := r.Cookie(sessionCookie)
 	if err != nil || s.isCrossOrigin(r) {
@@ -67,7 +67,7 @@ func (s *Service) sessionKey(r *http.Request) string {
 	return c.Value
 }
 
-// currentUser is who is signed in; empty for nobody.
+// currentUser returns the signed-in user, or "" if there is none.
 func (s *Service) currentUser(r *http.Request) (string, error) {
 	key := s.sessionKey(r)
 	if key == "" {
@@ -76,7 +76,8 @@ func (s *Service) currentUser(r *http.Request) (string, error) {
 	return s.users.sessionUser(r.Context(), key)
 }
 
-// optionalUser is who reads, as far as that can be told: nobody is kept from reading for it.
+// optionalUser is like currentUser but ignores errors, so that a failed session lookup does not
+// prevent reading.
 func (s *Service) optionalUser(r *http.Request) string {
 	name, err := s.currentUser(r)
 	if err != nil {
@@ -107,7 +108,7 @@ func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {
 	defer release()
 	u, err := parseUser(body)
 	if err == nil && s.isCrossOrigin(r) {
-		err = newRequestError(http.StatusForbidden, "Origin: %.80q is another site; sign in on the page of this one", r.Header.Get("Origin"))
+		err = newRequestError(http.StatusForbidden, "Origin: %.80q is a different site; sign in on this site's own page", r.Header.Get("Origin"))
 	}
 	if err != nil {
 		s.handleError(w, r, err)
@@ -127,29 +128,29 @@ func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {
 	case wait > 0:
 		seconds := int(math.Ceil(wait.Seconds()))
 		w.Header().Set("Retry-After", strconv.Itoa(seconds))
-		writeError(w, http.StatusTooManyRequests, "username: too many sign-ins have failed; try again in %d seconds", seconds)
+		writeError(w, http.StatusTooManyRequests, "username: too many failed sign-in attempts; try again in %d seconds", seconds)
 	default:
 		setSessionCookie(w, r, key)
 		writeEmptyJSON(w, http.StatusCreated)
 	}
 }
 
-// attemptSignIn is an attempt to begin a session with that key.
+// attemptSignIn checks the credentials and starts a session with the given key.
 func (s *Service) attemptSignIn(r *http.Request, u user, key string) (wait time.Duration, err error) {
 	name, err := s.store.resolveName(r.Context(), usersTable, u.Username)
 	if err != nil {
 		return 0, err
 	}
 	limits := []attemptLimit{{hashKey("name " + name), maxAttemptsPerName, attemptWindow}}
-	if !s.usersOnly { // else the address is that of the acts service, for everybody
+	if !s.usersOnly { // otherwise every request comes from the address of the acts service
 		limits = append(limits, attemptLimit{hashKey("address " + clientAddress(r)), maxAttemptsPerAddress, attemptWindow})
 	}
 	now := time.Now()
 	return s.store.signIn(r.Context(), signInAttempt{username: name, password: u.Password, limits: limits, session: hashKey(key), at: now, until: now.Add(sessionLifetime)})
 }
 
-// clientAddress a client, as the proxies before this service tell it. One that is lied to has
-// the limit of names still.
+// clientAddress returns the client's address as reported by the proxies in front of this service. A
+// client that forges it is still subject to the limit per name.
 func clientAddress(r *http.Request) string {
 	if forwarded := r.Header.Get("X-Forwarded-For"); forwarded != "" {
 		return forwarded
@@ -158,14 +159,14 @@ func clientAddress(r *http.Request) string {
 	return host
 }
 
-// startSession signs a new user in. Who signs up has a user either way.
+// startSession signs in a newly created user. The sign-up succeeds even if this fails.
 func (s *Service) startSession(w http.ResponseWriter, r *http.Request, username string) {
 	if s.isCrossOrigin(r) {
 		return
 	}
 	key, now := newSessionKey(), time.Now()
 	if err := s.store.addSession(r.Context(), hashKey(key), username, now, now.Add(sessionLifetime)); err != nil {
-		s.log.Error("signed up and not signed in", "reason", err)
+		s.log.Error("failed to start a session after sign-up", "reason", err)
 		return
 	}
 	setSessionCookie(w, r, key)

@@ -14,29 +14,28 @@ import (
 )
 
 const (
-	// spoolInMemory is how much of an answer waits in memory, in bytes; the rest waits
-	// on disk.
+	// spoolInMemory is how many bytes of a response are buffered in memory. The rest goes to disk.
 	spoolInMemory = 64 << 10
-	// quoteChunkSize is how much of a text is quoted at once, in bytes.
+	// quoteChunkSize is how many bytes of a string are quoted at a time.
 	quoteChunkSize = 16 << 10
-	// maxConcurrentSpools is how many answers are made at once. Each may hold one text as long as
-	// a body, a few times over while the database hands it out.
+	// maxConcurrentSpools is how many responses are built at once. Each may hold several copies of
+	// a text as large as a request body while the database returns it.
 	maxConcurrentSpools = 2
 )
 
-// spool is an answer that is made at the database's pace and sent at the client's, so
-// that neither waits for the other, in bounded memory.
+// spool buffers a response in bounded memory, so that the database and the client do not wait for
+// each other.
 type spool struct {
 	dir     string
 	buf     []byte
-	file    *os.File // without a name; nil while all is in buf
+	file    *os.File // unlinked; nil while everything fits in buf
 	items   int
 	n       int64 // bytes written
-	err     error // the first of the disk: something is missing from then on
+	err     error // first disk error, after which the content is incomplete
 	release func()
 }
 
-// Write never waits for a client. An error is errStorage, and stays.
+// Write never waits for a client. Errors wrap errStorage, and all later writes fail too.
 func (s *spool) Write(p []byte) (int, error) {
 	if s.err != nil {
 		return 0, s.err
@@ -57,14 +56,14 @@ func (s *spool) flush() (err error) {
 		if s.file, err = os.CreateTemp(s.dir, "answer-*"); err != nil {
 			return fmt.Errorf("%w: %w", errStorage, err)
 		}
-		os.Remove(s.file.Name()) // it lives as long as it is open
+		os.Remove(s.file.Name()) // the file exists until it is closed
 	}
 	_, err = diskWriter{s.file}.Write(s.buf)
 	s.buf = s.buf[:0]
 	return err
 }
 
-// writeString writes a JSON string, a piece at a time: quoted it may be six times as long.
+// writeString writes a JSON string in chunks, because quoting can make it six times as long.
 func (s *spool) writeString(x string) error {
 	s.Write([]byte{'"'})
 	for len(x) > 0 {
@@ -72,7 +71,7 @@ func (s *spool) writeString(x string) error {
 		for n < len(x) && n > quoteChunkSize-utf8.UTFMax && !utf8.RuneStart(x[n]) {
 			n--
 		}
-		q, _ := jsontext.AppendQuote(nil, x[:n]) // what is no UTF-8, which no database of ours gives, it replaces
+		q, _ := jsontext.AppendQuote(nil, x[:n]) // replaces invalid UTF-8, which the databases never return
 		if _, err := s.Write(q[1 : len(q)-1]); err != nil {
 			return err
 		}
@@ -82,7 +81,7 @@ func (s *spool) writeString(x string) error {
 	return err
 }
 
-// writeItem writes one more member of a list: a text, and what follows it.
+// writeItem appends a list element: the string x, followed by after.
 func (s *spool) writeItem(x, after string) error {
 	if s.items++; s.items > 1 {
 		s.Write([]byte{','})
@@ -94,7 +93,7 @@ func (s *spool) writeItem(x, after string) error {
 	return err
 }
 
-// WriteTo gives it out, once.
+// WriteTo writes the content to w. It may be called only once.
 func (s *spool) WriteTo(w io.Writer) (int64, error) {
 	if s.err != nil {
 		return 0, s.err
@@ -114,7 +113,8 @@ func (s *spool) WriteTo(w io.Writer) (int64, error) {
 	return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{s.file}, *buffer)
 }
 
-// section is a part of it, as long as it is not closed and nothing more is written.
+// section returns a reader for part of the content. It is valid until the spool is written to or
+// closed.
 func (s *spool) section(begin, end int64) (*io.SectionReader, error) {
 	var all io.ReaderAt = bytes.NewReader(s.buf)
 	if s.file != nil {
@@ -130,15 +130,15 @@ func (s *spool) section(begin, end int64) (*io.SectionReader, error) {
 
 func (s *spool) Close() {
 	if s.file != nil {
-		s.file.Close() // nothing is kept in it
+		s.file.Close() // the content is discarded, so errors do not matter
 	}
 	if s.release != nil {
 		s.release()
 	}
 }
 
-// reserveDisk counts n bytes on disk as a client's until it is closed; errSpoolFull where they are
-// too many. What is more than all that may be there is there alone.
+// reserveDisk reserves n bytes of budget until the spool is closed, or returns errSpoolFull. A
+// response larger than capacity reserves the whole budget.
 func (s *spool) reserveDisk(budget *semaphore.Weighted, capacity, n int64) error {
 	n = min(n, capacity)
 	if !budget.TryAcquire(n) {
@@ -148,7 +148,8 @@ func (s *spool) reserveDisk(budget *semaphore.Weighted, capacity, n int64) error
 	return nil
 }
 
-// buildSpool calls make with a new spool when it is its turn. The caller closes it.
+// buildSpool waits for a free slot and calls build with a new spool. The caller must close the
+// spool.
 func (s *Service) buildSpool(ctx context.Context, build func(*spool) error) (*spool, error) {
 	if err := s.spoolSlots.Acquire(ctx, 1); err != nil {
 		return nil, err
@@ -162,7 +163,7 @@ func (s *Service) buildSpool(ctx context.Context, build func(*spool) error) (*sp
 	return x, nil
 }
 
-// serveList answers a list between two brackets; an empty one is 204.
+// serveList sends the items that build writes, enclosed in brackets. An empty list gets 204.
 func (s *Service) serveList(w http.ResponseWriter, r *http.Request, brackets string, build func(*spool) error) {
 	x, err := s.buildSpool(r.Context(), build)
 	if err != nil {
@@ -182,7 +183,7 @@ func (s *Service) serveList(w http.ResponseWriter, r *http.Request, brackets str
 	}
 	w.Header().Set("Content-Type", "application/json")
 	io.WriteString(w, brackets[:1])
-	if _, err := x.WriteTo(w); err != nil { // it has begun: the client sees an answer that is cut off
+	if _, err := x.WriteTo(w); err != nil { // the response has started, so abort it
 		panic(http.ErrAbortHandler)
 	}
 	io.WriteString(w, brackets[1:]+"\n")

@@ -16,23 +16,23 @@ import (
 //go:embed migrations
 var migrations embed.FS
 
-// sqlStore is what both databases share: the statements are the same but for the
-// marks of parameters.
+// sqlStore is the implementation that SQLite and PostgreSQL share. Their statements differ only in
+// the placeholder syntax.
 type sqlStore struct {
 	db *sql.DB
-	// begin starts a transaction that will write.
+	// begin starts a write transaction.
 	begin       func(ctx context.Context) (*sql.Tx, error)
-	placeholder string // of a parameter: ? or $
-	// isForeignKeyError says whether an error is a reference to a category that is gone.
+	placeholder string // "?" or "$"
+	// isForeignKeyError reports whether an error is due to a reference to a deleted category.
 	isForeignKeyError func(error) bool
-	// isTooLongError says whether a name does not fit into an index.
+	// isTooLongError reports whether an error is due to a name that is too long for an index.
 	isTooLongError func(error) bool
-	// isDefiniteFailure says whether a commit that failed with err has surely changed nothing.
+	// isDefiniteFailure reports whether a commit that failed with the error is known to have
+	// changed nothing.
 	isDefiniteFailure func(error) bool
 }
 
-// migrate brings the schema up to date; whoever calls it holds a lock against other
-// processes.
+// migrate brings the schema up to date. The caller must hold a lock that excludes other processes.
 func (s *sqlStore) migrate(ctx context.Context, dialect goose.Dialect, dir string) error {
 	files, err := fs.Sub(migrations, "migrations/"+dir)
 	if err != nil {
@@ -48,7 +48,7 @@ func (s *sqlStore) migrate(ctx context.Context, dialect goose.Dialect, dir strin
 	return nil
 }
 
-// rebind writes a statement's parameters, ?1 and on, as the database wants them.
+// rebind converts the placeholders ?1, ?2 and so on to the database's syntax.
 func (s *sqlStore) rebind(statement string) string {
 	if s.placeholder == "?" {
 		return statement
@@ -58,7 +58,7 @@ func (s *sqlStore) rebind(statement string) string {
 
 func (s *sqlStore) Close() error { return s.db.Close() }
 
-// writeTx runs f in a transaction.
+// writeTx runs f in a write transaction.
 func (s *sqlStore) writeTx(ctx context.Context, f func(*sql.Tx) error) error {
 	tx, err := s.begin(ctx)
 	if err != nil {
@@ -76,7 +76,7 @@ func (s *sqlStore) writeTx(ctx context.Context, f func(*sql.Tx) error) error {
 	return nil
 }
 
-// requireRowAffected turns a statement that touched no row into otherwise.
+// requireRowAffected returns err if it is set, and errNoRow if the statement affected no rows.
 func requireRowAffected(r sql.Result, err, errNoRow error) error {
 	if err != nil {
 		return err
@@ -123,7 +123,7 @@ func (s *sqlStore) visitUsers(ctx context.Context, visit func(string) error) err
 	})
 }
 
-// forEachRow calls visit on every row of a query.
+// forEachRow calls visit for every row of a query, and closes rows.
 func forEachRow(rows *sql.Rows, err error, visit func() error) error {
 	if err != nil {
 		return err
@@ -137,7 +137,7 @@ func forEachRow(rows *sql.Rows, err error, visit func() error) error {
 	return rows.Err()
 }
 
-// scanStrings are the texts that a query gives; there are few.
+// scanStrings returns the values of a single-column query. Use it only for small results.
 func scanStrings(rows *sql.Rows, err error) (all []string, _ error) {
 	err = forEachRow(rows, err, func() error {
 		all = append(all, "")
@@ -152,7 +152,7 @@ func (s *sqlStore) addCategory(ctx context.Context, name string) error {
 
 func (s *sqlStore) removeCategory(ctx context.Context, name, owner string, limit int) (photos []string, err error) {
 	err = s.writeTx(ctx, func(tx *sql.Tx) error {
-		// It touches the row first, so that nothing is added to it meanwhile.
+		// Lock the category's row first, so that no act is added concurrently.
 		r, err := tx.ExecContext(ctx, s.rebind("UPDATE categories SET acts = 0 WHERE name = ?1"), name)
 		if err = requireRowAffected(r, err, errNotFound); err != nil {
 			return err
@@ -199,11 +199,12 @@ func (s *sqlStore) categorySize(ctx context.Context, category string) (n, versio
 	return n, version, mapNoRows(err)
 }
 
-// newVersion is never used twice, not by a category that is made again either.
+// newVersion returns a random version, so that versions do not repeat even if a category is
+// recreated.
 func newVersion() int64 { return rand.Int64() }
 
-// touchCategory takes the category of an act, before the act: whoever changes both takes them
-// in this order, so that no two wait for each other. delta is of its number of acts.
+// touchCategory locks the category of an act, gives it a new version and adds delta to its number
+// of acts. Transactions must lock the category before the act to avoid deadlocks.
 func (s *sqlStore) touchCategory(ctx context.Context, tx *sql.Tx, id int64, delta int) (category string, err error) {
 	err = tx.QueryRowContext(ctx, s.rebind("UPDATE categories SET acts = acts + ?2, version = ?3 WHERE name = (SELECT category FROM acts WHERE id = ?1) RETURNING name"),
 		id, delta, newVersion()).Scan(&category)
@@ -214,12 +215,11 @@ func (s *sqlStore) countActs(ctx context.Context) (n int64, err error) {
 	return n, s.db.QueryRowContext(ctx, "SELECT CAST(coalesce(sum(acts), 0) AS BIGINT) FROM categories").Scan(&n)
 }
 
-// longTextThreshold is the most that a list takes of an act at once, in bytes of its user's name
-// and its caption: a hundred acts of that are less than one photo.
+// longTextThreshold is the largest combined size of username and caption, in bytes, that the list
+// query returns directly. A hundred such acts are smaller than one photo.
 const longTextThreshold = 4 << 10
 
-// selectNewestActs is the one statement behind a page of a feed; the index has its order. A
-// long text is not even read for it.
+// selectNewestActs selects one page of a category, in index order. It does not read long texts.
 const selectNewestActs = `SELECT id, timestamp, upvotes, photo, photo_type, photo_size, photo_bare,
 	octet_length(username) + octet_length(caption),
 	CASE WHEN octet_length(username) + octet_length(caption) <= ?4 THEN username END,
@@ -255,7 +255,7 @@ func (s *sqlStore) visitTexts(ctx context.Context, photos []string, visit func(p
 	})
 }
 
-// inClause is what stands in the brackets of IN (…), and what it stands for.
+// inClause returns the placeholders and arguments for an IN (…) clause.
 func inClause(keys []string) (marks string, args []any) {
 	for i, k := range keys {
 		marks += fmt.Sprintf(", ?%d", i+1)
@@ -302,7 +302,7 @@ func (s *sqlStore) removeAct(ctx context.Context, id int64, owner string) (key s
 			return err
 		}
 		err = mapNoRows(tx.QueryRowContext(ctx, s.rebind("DELETE FROM acts WHERE id = ?1 AND category = ?2 AND (CAST(?3 AS TEXT) = '' OR username = ?3) RETURNING photo"), id, category, owner).Scan(&key))
-		if owner != "" && errors.Is(err, errNotFound) { // it was there for change
+		if owner != "" && errors.Is(err, errNotFound) { // touchCategory found the act, so it has another owner
 			return errNotOwner
 		}
 		return err

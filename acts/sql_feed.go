@@ -7,18 +7,18 @@ import (
 	"fmt"
 )
 
-// feedCursor of an act among all of them, newest first. It never changes, and no other act has it.
+// feedCursor is the position of an act in the feed. It is unique and never changes.
 type feedCursor struct{ since, seq int64 }
 
-// feedQuery says which acts are asked for, and by whom.
+// feedQuery selects a page of the feed for one viewer.
 type feedQuery struct {
-	viewer         string // empty for nobody
-	category, user string // empty for all
+	viewer         string // empty if not signed in
+	category, user string // empty for no filter
 	before         feedCursor
 	limit          int64
 }
 
-// feedAct is an act as its viewer sees it. It has no photo.
+// feedAct is an act as one viewer sees it, without the photo.
 type feedAct struct {
 	act
 	feedCursor
@@ -28,7 +28,7 @@ type feedAct struct {
 const selectFeedActs = `SELECT a.seq, a.since, a.id, a.username, a.timestamp, a.caption, a.category, a.upvotes,
 	EXISTS (SELECT 1 FROM votes v WHERE v.act = a.id AND v.username = ?1) FROM acts a WHERE `
 
-// feedStatement is the statement behind a page, and what it is asked with.
+// feedStatement returns the SQL statement and arguments for a page of the feed.
 func feedStatement(w feedQuery) (statement string, args []any) {
 	args = []any{w.viewer, w.before.since, w.before.seq, w.limit}
 	which := "(a.since, a.seq) < (?2, ?3)"
@@ -36,7 +36,7 @@ func feedStatement(w feedQuery) (statement string, args []any) {
 		args = append(args, w.category)
 		which += fmt.Sprintf(" AND a.category = ?%d", len(args))
 	}
-	if w.user != "" { // the first part is the index's
+	if w.user != "" { // the index covers only the first 64 characters
 		args = append(args, w.user)
 		which += fmt.Sprintf(" AND substr(a.username, 1, 64) = substr(CAST(?%[1]d AS TEXT), 1, 64) AND a.username = ?%[1]d", len(args))
 	}
@@ -78,10 +78,11 @@ func (s *sqlStore) actSummary(ctx context.Context, id int64, letters int) (a act
 	return a, mapNoRows(err)
 }
 
-// errNotOwner: it belongs to somebody else.
-var errNotOwner = errors.New("belongs to somebody else")
+// errNotOwner means that an act belongs to another user.
+var errNotOwner = errors.New("belongs to another user")
 
-// updateOwnedAct changes an act of a user; its category shows another list then.
+// updateOwnedAct runs a statement on an act that owner must own, and gives its category a new
+// version.
 func (s *sqlStore) updateOwnedAct(ctx context.Context, id int64, owner, statement string, args ...any) error {
 	return s.writeTx(ctx, func(tx *sql.Tx) error {
 		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil {
@@ -102,14 +103,14 @@ func (s *sqlStore) vote(ctx context.Context, id int64, username string, up bool)
 		statement, delta = "DELETE FROM votes WHERE act = ?1 AND username = ?2", -1
 	}
 	err = s.writeTx(ctx, func(tx *sql.Tx) error {
-		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil { // and nobody else votes for it meanwhile
+		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil { // also serializes the votes for this act
 			return err
 		}
 		r, err := tx.ExecContext(ctx, s.rebind(statement), id, username)
 		if err != nil && s.isTooLongError(err) {
 			return errTooLong
 		}
-		if err := requireRowAffected(r, err, errExists); errors.Is(err, errExists) { // twice is once
+		if err := requireRowAffected(r, err, errExists); errors.Is(err, errExists) { // a repeated request changes nothing
 			delta = 0
 		} else if err != nil {
 			return err

@@ -8,26 +8,27 @@ import (
 	"time"
 )
 
-// errBadCredentials: it is not the password of that user, or there is no such user.
-var errBadCredentials = errors.New("wrong name or password")
+// errBadCredentials means that the password is wrong or the user does not exist.
+var errBadCredentials = errors.New("incorrect username or password")
 
-// signInAttempt is one to sign in.
+// signInAttempt is one attempt to sign in.
 type signInAttempt struct {
 	username, password string
-	limits             []attemptLimit // in one order for all, so that no two wait for each other
-	session            string         // hash of the key that it gets where it is right
+	limits             []attemptLimit // always in the same order, to avoid deadlocks
+	session            string         // hash of the session key to store on success
 	at, until          time.Time
 }
 
-// attemptLimit is how often sign-ins may fail for one key until a window is over.
+// attemptLimit limits the failed sign-ins for one key within a time window.
 type attemptLimit struct {
 	key         string
 	maxFailures int64
 	window      time.Duration
 }
 
-// signIn counts an attempt as failed before it looks at the password: of many at once no
-// more are tried than are allowed. errBadCredentials, or how long to wait where that is not 0.
+// signIn counts the attempt as failed before it checks the password, so that concurrent attempts
+// cannot exceed the limits. It returns errBadCredentials, or a non-zero wait if a limit was
+// reached.
 func (s *sqlStore) signIn(ctx context.Context, a signInAttempt) (wait time.Duration, err error) {
 	valid := false
 	err = s.writeTx(ctx, func(tx *sql.Tx) error {
@@ -44,7 +45,7 @@ func (s *sqlStore) signIn(ctx context.Context, a signInAttempt) (wait time.Durat
 		if valid = err == nil && equalHashes(password, a.password); !valid {
 			return err
 		}
-		// Those of the name are over; of an address only this one was none.
+		// Reset the failures of the name. For the address, undo only this attempt.
 		if _, err := tx.ExecContext(ctx, s.rebind("DELETE FROM attempts WHERE key = ?1"), a.limits[0].key); err != nil {
 			return err
 		}
@@ -61,8 +62,8 @@ func (s *sqlStore) signIn(ctx context.Context, a signInAttempt) (wait time.Durat
 	return wait, err
 }
 
-// recordFailure adds one to what has failed of a key, and says how long it is closed where that is
-// too much.
+// recordFailure counts one failure for a key. If that exceeds the limit, it returns how long the
+// key stays blocked.
 func (s *sqlStore) recordFailure(ctx context.Context, tx *sql.Tx, l attemptLimit, now time.Time) (wait time.Duration, err error) {
 	if _, err := tx.ExecContext(ctx, s.rebind("DELETE FROM attempts WHERE until <= ?1"), now.Unix()); err != nil {
 		return 0, err
@@ -97,8 +98,8 @@ func (s *sqlStore) removeSession(ctx context.Context, hash string) error {
 	return s.exec(ctx, nil, "DELETE FROM sessions WHERE hash = ?1", hash)
 }
 
-// resolveName returns the user or category that a name means: itself, or that which looks the
-// same and is composed in another way (Unicode TR 15).
+// resolveName returns the stored user or category name that equals name or is Unicode-equivalent to
+// it (Unicode TR 15). If there is none, it returns name.
 func (s *sqlStore) resolveName(ctx context.Context, in nameTable, name string) (string, error) {
 	forms := unicodeForms(name)
 	if len(forms) == 1 {
@@ -119,6 +120,6 @@ func (s *sqlStore) resolveName(ctx context.Context, in nameTable, name string) (
 	return name, nil
 }
 
-// equalHashes compares hashes in hex, of either case. They are not secret to who measures time:
-// sign-ins are limited.
+// equalHashes compares hex hashes, ignoring case. It does not run in constant time, because
+// sign-ins are rate-limited.
 func equalHashes(a, b string) bool { return strings.EqualFold(a, b) }

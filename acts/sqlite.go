@@ -18,32 +18,33 @@ import (
 )
 
 const (
-	// busyTimeout is how long a writer queues behind those of other processes, in
-	// ms: longer than any burst of uploads took with eight of them.
+	// busyTimeout is how long a writer waits for other processes, in milliseconds. It exceeds the
+	// longest burst of uploads measured with eight processes.
 	busyTimeout = 20_000
-	// pingBusyTimeout is how long the health check queues, in ms.
+	// pingBusyTimeout is how long the health check waits for the write lock, in milliseconds.
 	pingBusyTimeout = 300
-	// stuckAfter: a database that let nobody write for so long is not merely busy.
+	// stuckAfter is how long no process may be able to write before the database counts as stuck
+	// rather than busy.
 	stuckAfter = 10 * time.Second
-	// maxReaders at once; more would only queue for the processor.
+	// maxReaders limits the open connections. More would only wait for a CPU.
 	maxReaders = 16
 )
 
-// sqliteStore is one file in a folder that all processes of a machine share. WAL
-// lets readers go on beside the one writer, and writers queue for each other.
+// sqliteStore is a database file in a directory that all processes on a host share. In WAL mode,
+// readers run concurrently with the single writer, and writers queue.
 type sqliteStore struct {
 	sqlStore
-	pinger *sql.DB // one connection of its own, which does not queue for long
+	pinger *sql.DB // a dedicated connection with a short busy timeout
 	dir    string
 
 	mu      sync.Mutex
-	busy    time.Time // since when no ping could write
-	written int64     // alive.at as the last ping saw it
+	busy    time.Time // when pings started failing to write
+	written int64     // alive.at as of the last ping
 }
 
 func sqliteDSN(dir string, busy int, immediate bool) string {
 	q := url.Values{"_pragma": {fmt.Sprintf("busy_timeout(%d)", busy), "journal_mode(WAL)", "synchronous(NORMAL)", "foreign_keys(1)"}}
-	if immediate { // a transaction holds the write lock from its beginning: it never fails for having read first
+	if immediate { // take the write lock at BEGIN, so that a transaction never fails upgrading from a read
 		q.Set("_txlock", "immediate")
 	}
 	return "file:" + filepath.Join(dir, "acts.db") + "?" + q.Encode()
@@ -62,8 +63,8 @@ func openSQLite(ctx context.Context, dir string) (_ *sqliteStore, err error) {
 	s.pinger.SetMaxOpenConns(1)
 	s.placeholder = "?"
 	s.begin = func(ctx context.Context) (*sql.Tx, error) { return s.db.BeginTx(ctx, nil) }
-	s.isForeignKeyError = func(error) bool { return false } // nobody writes beside
-	s.isTooLongError = func(error) bool { return false }    // it has no such limit
+	s.isForeignKeyError = func(error) bool { return false } // there are no concurrent writers
+	s.isTooLongError = func(error) bool { return false }    // SQLite has no such limit
 	s.isDefiniteFailure = func(err error) bool {
 		var sqliteErr *sqlite.Error
 		return errors.As(err, &sqliteErr) && sqliteErr.Code()&0xff == sqlite3.SQLITE_FULL
@@ -74,7 +75,7 @@ func openSQLite(ctx context.Context, dir string) (_ *sqliteStore, err error) {
 	return s, nil
 }
 
-// migrateLocked migrates under a lock of the folder: ten processes may start at once.
+// migrateLocked runs the migrations under a file lock, because ten processes may start at once.
 func (s *sqliteStore) migrateLocked(ctx context.Context) error {
 	lock, err := os.OpenFile(filepath.Join(s.dir, "migrate.lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -89,8 +90,8 @@ func (s *sqliteStore) migrateLocked(ctx context.Context) error {
 
 func (s *sqliteStore) Close() error { return errors.Join(s.pinger.Close(), s.sqlStore.Close()) }
 
-// ping writes. Where another process holds the lock it reads instead, for a time: a
-// burst of uploads is no reason to replace a container.
+// ping writes to the database. If another process holds the lock, a read is enough for up to
+// stuckAfter, because a burst of uploads is no reason to replace a container.
 func (s *sqliteStore) ping(ctx context.Context) error {
 	r, err := s.pinger.ExecContext(ctx, "UPDATE alive SET at = ?1 WHERE one = 1", time.Now().UnixNano())
 	if err == nil {
@@ -110,7 +111,8 @@ func (s *sqliteStore) ping(ctx context.Context) error {
 	return s.checkStuck(at, time.Now(), err)
 }
 
-// checkStuck tells a busy database from a stuck one: pings of all processes write.
+// checkStuck returns an error if the database is stuck rather than busy. The pings of all processes
+// update alive.at, so a change in at shows progress.
 func (s *sqliteStore) checkStuck(at int64, now time.Time, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,5 +122,5 @@ func (s *sqliteStore) checkStuck(at int64, now time.Time, err error) error {
 	if now.Sub(s.busy) < stuckAfter {
 		return nil
 	}
-	return fmt.Errorf("nobody could write for %s: %w", now.Sub(s.busy).Round(time.Second), err)
+	return fmt.Errorf("database has not accepted a write for %s: %w", now.Sub(s.busy).Round(time.Second), err)
 }

@@ -9,9 +9,9 @@ import (
 	"modernc.org/sqlite"
 )
 
-// openSQLitePool makes no file once it is closed. By itself database/sql opens connections in the
-// background and does not wait for them: one of these may make the database anew in a folder
-// that is being removed.
+// openSQLitePool returns a pool that creates no files after it is closed. database/sql opens
+// connections in the background and does not wait for them on Close, so one could recreate the
+// database in a directory that is being removed.
 func openSQLitePool(dsn string) (*sql.DB, error) {
 	c, err := sqlite.NewConnector(dsn)
 	if err != nil {
@@ -33,7 +33,8 @@ func (a *waitingConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	return a.Connector.Connect(ctx)
 }
 
-// Close is called by the pool's, which has ended the context of later ones.
+// Close is called by sql.DB.Close, which has already cancelled the context of any later connection
+// attempt.
 func (a *waitingConnector) Close() error {
 	a.opening.Lock()
 	defer a.opening.Unlock()

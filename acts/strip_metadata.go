@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// A photo says more than it shows: where it was taken, by which camera, when and by whom,
-// and often a second, uncut picture. bare leaves what is needed to show it: how the camera
-// was held, the colours, and how it moves.
+// Photo metadata reveals where and when a photo was taken, with which camera and by whom, and often
+// includes a second, uncropped picture. This file keeps only what is needed to display the photo:
+// orientation, colour information and animation.
 
-// stripMetadata takes out of a photo of a type what is private. It works in place, and leaves one
-// alone that has nothing of it. ended: the file is there to its end.
+// stripMetadata removes private metadata from a photo of the given content type. It works in place,
+// and a photo without such metadata is left unchanged. complete is false if the file is truncated.
 func stripMetadata(photo []byte, contentType string) (out []byte, complete bool) {
 	c := &metadataStripper{in: photo, out: photo[:0], orientation: readOrientation(photo)}
 	switch contentType {
@@ -31,11 +31,11 @@ func stripMetadata(photo []byte, contentType string) (out []byte, complete bool)
 	return c.out, complete
 }
 
-// metadataStripper moves what stays of a file to its beginning.
+// metadataStripper compacts a file in place by moving the parts that are kept to the front.
 type metadataStripper struct {
 	in, out     []byte
-	offset      int // what was read
-	orientation int // orientation, to be said once
+	offset      int // number of input bytes consumed
+	orientation int // reset to 1 once it has been written
 }
 
 func (c *metadataStripper) rest() []byte { return c.in[c.offset:] }
@@ -44,20 +44,20 @@ func (c *metadataStripper) skip(n int) { c.offset += min(n, len(c.in)-c.offset) 
 
 func (c *metadataStripper) keep(n int) {
 	n = min(n, len(c.in)-c.offset)
-	c.out = append(c.out, c.in[c.offset:c.offset+n]...) // never beyond what was read
+	c.out = append(c.out, c.in[c.offset:c.offset+n]...) // never overtakes the read offset
 	c.offset += n
 }
 
-// insert writes something else in the place of what was skipped.
+// insert writes b in place of the bytes that were skipped.
 func (c *metadataStripper) insert(b []byte) {
-	if len(c.out)+len(b) > c.offset { // it would cover what has not been read
+	if len(c.out)+len(b) > c.offset { // it would overwrite unread input
 		c.out = slices.Clip(slices.Clone(c.out))
 	}
 	c.out = append(c.out, b...)
 }
 
-// takeOrientationEXIF is the orientation alone, as TIFF (EXIF 2.3, 4.6); nil where it is upright or has
-// been said.
+// takeOrientationEXIF returns TIFF data that holds only the orientation (EXIF 2.3, 4.6). It returns
+// nil if the photo is upright or the orientation was already written.
 func (c *metadataStripper) takeOrientationEXIF() []byte {
 	if c.orientation == 1 {
 		return nil
@@ -67,12 +67,12 @@ func (c *metadataStripper) takeOrientationEXIF() []byte {
 	return b
 }
 
-// stripJPEG is a row of segments, with the data of a scan after some (ITU T.81, B).
+// stripJPEG walks the segments of a JPEG, some of which are followed by scan data (ITU T.81, B).
 func (c *metadataStripper) stripJPEG() (complete bool) {
 	c.keep(2)
 	for {
-		c.skip(max(0, bytes.IndexByte(c.rest(), 0xff))) // decoders pass over what is between them
-		for len(c.rest()) > 1 && c.rest()[1] == 0xff {  // and over padding
+		c.skip(max(0, bytes.IndexByte(c.rest(), 0xff))) // decoders ignore bytes between segments
+		for len(c.rest()) > 1 && c.rest()[1] == 0xff {  // and padding
 			c.skip(1)
 		}
 		b := c.rest()
@@ -84,7 +84,7 @@ func (c *metadataStripper) stripJPEG() (complete bool) {
 			c.keep(2)
 			return true
 		}
-		if marker < 0xc0 || 0xd0 <= marker && marker <= 0xd8 { // without a body
+		if marker < 0xc0 || 0xd0 <= marker && marker <= 0xd8 { // markers without a body
 			c.skip(2)
 			continue
 		}
@@ -98,12 +98,13 @@ func (c *metadataStripper) stripJPEG() (complete bool) {
 	}
 }
 
-// stripJPEGSegment of n bytes: what applications add is private, but for the colours.
+// stripJPEGSegment handles a segment of n bytes. Application segments are dropped unless they
+// describe colours.
 func (c *metadataStripper) stripJPEGSegment(marker byte, n int) {
 	const jfif, icc, adobe = "JFIF\x00", "ICC_PROFILE\x00", "Adobe"
 	body := c.rest()[4:min(n, len(c.rest()))]
 	has := func(m byte, name string) bool { return marker == m && bytes.HasPrefix(body, []byte(name)) }
-	const jfifSize = 18 // bytes of JFIF without a preview
+	const jfifSize = 18 // size of a JFIF segment without a thumbnail
 	switch {
 	case has(0xe0, jfif) && n > jfifSize && len(body) >= jfifSize-4:
 		header := slices.Clone(c.rest()[:jfifSize])
@@ -122,7 +123,8 @@ func (c *metadataStripper) stripJPEGSegment(marker byte, n int) {
 	}
 }
 
-// scanLength is how long the data of a scan are: up to a marker that is no restart.
+// scanLength returns the length of the scan data, which ends at the first marker that is not a
+// restart marker.
 func scanLength(b []byte) int {
 	for i := 0; ; i += 2 {
 		next := bytes.IndexByte(b[i:], 0xff)
@@ -138,8 +140,8 @@ func scanLength(b []byte) int {
 	}
 }
 
-// pngKeptChunks are chunks beside the critical ones that change how a picture looks or moves
-// (PNG, 11.3).
+// pngKeptChunks are the ancillary chunks that affect how an image is displayed or animated (PNG,
+// 11.3).
 const pngKeptChunks = "tRNS gAMA cHRM sRGB iCCP cICP mDCV cLLI sBIT bKGD hIST pHYs sPLT acTL fcTL fdAT"
 
 func (c *metadataStripper) stripPNG() (complete bool) {
@@ -168,7 +170,7 @@ func (c *metadataStripper) stripPNG() (complete bool) {
 	return false
 }
 
-// stripWebP is a RIFF whose chunks have even lengths (RFC 9649).
+// stripWebP walks a RIFF container, whose chunks are padded to even lengths (RFC 9649).
 func (c *metadataStripper) stripWebP() (complete bool) {
 	const headerSize, flagExif, flagXMP = 12, 0x08, 0x04
 	if len(c.in) < headerSize {
@@ -207,7 +209,7 @@ func (c *metadataStripper) stripWebP() (complete bool) {
 	return complete
 }
 
-// stripGIF is a row of blocks (GIF89a, 12 and on).
+// stripGIF walks the blocks of a GIF (GIF89a, section 12 onward).
 func (c *metadataStripper) stripGIF() (complete bool) {
 	const headerSize, descriptorSize = 13, 10
 	if len(c.in) < headerSize {
@@ -221,7 +223,7 @@ func (c *metadataStripper) stripGIF() (complete bool) {
 			if len(b) <= descriptorSize {
 				return false
 			}
-			c.keep(descriptorSize + gifColorTableSize(b[9]) + 1) // and the size of a code
+			c.keep(descriptorSize + gifColorTableSize(b[9]) + 1) // plus the LZW minimum code size
 			c.keep(gifSubBlocksSize(c.rest()))
 		case '!':
 			n := 2 + gifSubBlocksSize(b[2:])
@@ -233,7 +235,7 @@ func (c *metadataStripper) stripGIF() (complete bool) {
 		case ';':
 			c.keep(1)
 			return true
-		default: // browsers end it here
+		default: // browsers stop reading here
 			return false
 		}
 	}
@@ -242,7 +244,7 @@ func (c *metadataStripper) stripGIF() (complete bool) {
 	return complete
 }
 
-// gifColorTableSize is how long a table of them is, as the byte before it says.
+// gifColorTableSize returns the size in bytes of the colour table that flags announces.
 func gifColorTableSize(flags byte) int {
 	if flags&0x80 == 0 {
 		return 0
@@ -250,7 +252,8 @@ func gifColorTableSize(flags byte) int {
 	return 3 << (flags&7 + 1)
 }
 
-// gifSubBlocksSize is how long a row of parts is that each begin with their length, to the empty one.
+// gifSubBlocksSize returns the size of a sequence of length-prefixed sub-blocks, including the
+// empty one that ends it.
 func gifSubBlocksSize(b []byte) (n int) {
 	for n < len(b) && b[n] != 0 {
 		n += 1 + int(b[n])

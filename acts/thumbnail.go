@@ -17,25 +17,25 @@ import (
 )
 
 const (
-	// maxDecoded is what a decoded photo and its thumbnail may cost together, in bytes. One
-	// is made at a time, beside the rest of a process in a container of 256 MiB.
+	// maxDecoded is the memory limit in bytes for a decoded photo and its thumbnail together.
+	// Thumbnails are made one at a time, so that the whole process fits in a container of 256 MiB.
 	maxDecoded = 64 << 20
-	// maxPixels of a photo that is taken, as many as 8192 by 8192 have.
+	// maxPixels is the largest accepted photo, equivalent to 8192 by 8192.
 	maxPixels = 64 << 20
-	// maxThumbnail is the largest that is given, in bytes: several times what a photo of
-	// maxWidth takes.
+	// maxThumbnail is the size in bytes of the largest thumbnail that is served. It is several
+	// times the usual size at maxWidth.
 	maxThumbnail = 4 << 20
 	minWidth     = 16
 	maxWidth     = 2048
 	jpegQuality  = 80
-	maxJPEGSide  = 1<<16 - 1 // pixels of a side (ITU T.81, B.2.2)
+	maxJPEGSide  = 1<<16 - 1 // pixels per side (ITU T.81, B.2.2)
 )
 
-// thumbnailWidths that thumbnails have. Who asks for another gets the next larger one: a photo
-// costs the work and the memory of these few at most.
+// thumbnailWidths are the available widths. Requests are rounded up to one of them, which bounds
+// the work and memory per photo.
 var thumbnailWidths = [...]int{64, 160, 320, 640, 1280, maxWidth}
 
-// roundUpWidth is of those that there are.
+// roundUpWidth returns the smallest available width that is at least requested.
 func roundUpWidth(requested int) int {
 	for _, w := range thumbnailWidths {
 		if w >= requested {
@@ -45,23 +45,23 @@ func roundUpWidth(requested int) int {
 	return maxWidth
 }
 
-// thumbnailError is why a photo has none. A photo's key never has other bytes, so that this
-// stays true.
+// thumbnailError is the reason why a photo has no thumbnail. It can be cached, because the content
+// of a key never changes.
 type thumbnailError string
 
 func (e thumbnailError) Error() string { return string(e) }
 
 const (
-	errUndecodable = thumbnailError("can not be decoded")
-	// The others are shown as they are.
-	errTooManyPixels     = thumbnailError("has more pixels than there is memory for")
-	errTooManyScans      = thumbnailError("has more scans than anybody waits for")
-	errUnsupportedFormat = thumbnailError("is of a kind that only browsers read") // such as a WebP that moves
-	errThumbnailSize     = thumbnailError("makes a thumbnail of more than 4 MiB")
+	errUndecodable = thumbnailError("cannot be decoded")
+	// With the following errors, the original is served instead.
+	errTooManyPixels     = thumbnailError("has too many pixels for the memory limit")
+	errTooManyScans      = thumbnailError("has too many scans")
+	errUnsupportedFormat = thumbnailError("uses a format variant that only browsers can decode") // such as an animated WebP
+	errThumbnailSize     = thumbnailError("would make a thumbnail larger than 4 MiB")
 )
 
-// getThumbnail is a photo made smaller, nil where it is narrow enough as it is. Of those who
-// want the same at once the first makes it, or finds that there is none.
+// getThumbnail returns a photo's thumbnail, or nil if the photo is already narrow enough. The first
+// of several concurrent requests makes it, and the others use the cached result.
 func (s *Service) getThumbnail(ctx context.Context, p photo, width int) ([]byte, error) {
 	key := fmt.Sprintf("%s?w=%d", p.Key, width)
 	if e, ok := s.photos.cache.get(key); ok {
@@ -73,7 +73,7 @@ func (s *Service) getThumbnail(ctx context.Context, p photo, width int) ([]byte,
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	if e, ok := s.photos.cache.get(key); ok { // made while this one waited
+	if e, ok := s.photos.cache.get(key); ok { // made while this request waited
 		return e.body, e.err
 	}
 	data, err := s.photos.readAll(ctx, p)
@@ -93,7 +93,7 @@ func (s *Service) getThumbnail(ctx context.Context, p photo, width int) ([]byte,
 	return body, err
 }
 
-// makeThumbnail makes a photo smaller; it returns nil where it is narrow enough as it is.
+// makeThumbnail scales a photo down to width. It returns nil if the photo is already narrow enough.
 func makeThumbnail(data []byte, width int) ([]byte, error) {
 	c, format, err := image.DecodeConfig(bytes.NewReader(data))
 	if err != nil || c.Width < 1 || c.Height < 1 {
@@ -128,13 +128,13 @@ func makeThumbnail(data []byte, width int) ([]byte, error) {
 // orientation of a WebP, so it would be upright at some widths and on its side at others.
 func needsRotation(format string, orientation int) bool { return format == "webp" && orientation != 1 }
 
-// decodeScaledJPEG decodes a photo as small as its thumbnail allows, or smaller where there is no
-// memory for that.
+// decodeScaledJPEG decodes a JPEG at the smallest scale that is large enough for the thumbnail, or
+// at a smaller one if the memory limit requires it.
 func decodeScaledJPEG(data []byte, bounds image.Rectangle, width int) (image.Image, error) {
 	if countJPEGScans(data) > maxScans {
 		return nil, errTooManyScans
 	}
-	const all = 8 // samples of a block's side
+	const all = 8 // samples per side of a full-size block
 	for n := (width*all + bounds.Dx() - 1) / bounds.Dx(); n > 0; n-- {
 		cost, err := scaled.Cost(data, n)
 		if err != nil {
@@ -152,7 +152,7 @@ func decodeScaledJPEG(data []byte, bounds image.Rectangle, width int) (image.Ima
 	return nil, errTooManyPixels
 }
 
-// decodeScaledPNG reads it row by row.
+// decodeScaledPNG decodes a PNG row by row at a reduced size.
 func decodeScaledPNG(data []byte, bounds image.Rectangle, width int) (image.Image, error) {
 	const pixel = 4 // bytes: red, green, blue and alpha
 	for side := bounds.Dx() / width; side <= bounds.Dx(); side++ {
@@ -169,7 +169,7 @@ func decodeScaledPNG(data []byte, bounds image.Rectangle, width int) (image.Imag
 	return nil, errTooManyPixels
 }
 
-// thumbnailFromFullDecode of its pixels, which are in memory at once.
+// thumbnailFromFullDecode makes a thumbnail by decoding the whole image into memory.
 func thumbnailFromFullDecode(data []byte, c image.Config, format string, width int) ([]byte, error) {
 	orientation, cost := readOrientation(data), decodedCost(format, c, data)
 	if _, err := thumbnailSize(orientedBounds(image.Rect(0, 0, c.Width, c.Height), orientation), width, cost); err != nil {
@@ -179,7 +179,7 @@ func thumbnailFromFullDecode(data []byte, c image.Config, format string, width i
 	if err != nil {
 		return nil, errUndecodable
 	}
-	b := orientedBounds(from.Bounds(), orientation) // the first picture of a GIF may be a part of what its head says
+	b := orientedBounds(from.Bounds(), orientation) // the first frame of a GIF may be smaller than its header says
 	if b.Dx() <= width && !needsRotation(format, orientation) {
 		return nil, nil
 	}
@@ -220,11 +220,11 @@ func encodeThumbnail(m *image.RGBA) ([]byte, error) {
 	if errors.Is(err, errBufferFull) {
 		return nil, errThumbnailSize
 	}
-	return bytes.Clone(out.b.Bytes()), err // no more than its length
+	return bytes.Clone(out.b.Bytes()), err // drop the spare capacity
 }
 
-// thumbnailSize of a picture that is wider than width, and costs as much when it is
-// decoded.
+// thumbnailSize returns the bounds of b scaled to width. It returns errTooManyPixels if the
+// thumbnail plus cost bytes for decoding would exceed maxDecoded.
 func thumbnailSize(b image.Rectangle, width int, cost int64) (image.Rectangle, error) {
 	const pixel = 4 // bytes: red, green, blue and alpha
 	height := max(1, int64(b.Dy())*int64(width)/int64(b.Dx()))

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// unicodeForms a name are the texts that look the same: as it came, composed and decomposed.
-// Which one a keyboard, a file name or a library makes nobody sees (Unicode TR 15).
+// unicodeForms returns name followed by its composed and decomposed forms, without duplicates. They
+// look identical, and users cannot tell which one a keyboard, file system or library produced
+// (Unicode TR 15).
 func unicodeForms(name string) []string {
 	forms := []string{name}
 	for _, f := range []norm.Form{norm.NFC, norm.NFD} {

@@ -16,36 +16,36 @@ import (
 )
 
 const (
-	// maxInMemory is the largest body that is read into memory before it is known to
-	// come whole; a larger one waits on disk, so that a thousand slow clients cost
-	// buffers and not bodies.
+	// maxInMemory is the largest body that is read directly into memory. Larger bodies are spooled
+	// to disk, so that a thousand slow clients cost only their buffers.
 	maxInMemory = 64 << 10
-	// bodyDrainTimeout is how long the rest of a body is read that there is no room for; net/http
-	// reads 256 KiB of it at most.
+	// bodyDrainTimeout is how long the rest of a body is read after the disk is full. net/http
+	// reads at most 256 KiB of it.
 	bodyDrainTimeout = time.Second
-	// copyBufferSize moves a body to disk, in bytes.
+	// copyBufferSize is the size in bytes of the buffer that copies a body to disk.
 	copyBufferSize = 8 << 10
-	// decodingCost is what a body costs from its decoding until its photo is stored, in
-	// times its length: itself, the photo, and what a client library of S3 holds of it.
+	// decodingCost is the memory that a body needs from decoding until its photo is stored, as a
+	// multiple of its length. It covers the body, the photo and the buffers of the S3 client.
 	decodingCost = 2
-	// maxDecoding is what all of them may cost at once, in bytes: three of the largest by
-	// default, or one where a single body may cost more.
+	// maxDecoding is the memory limit in bytes for all bodies being decoded. It fits three of the
+	// default maximum size, and is raised if a single body needs more.
 	maxDecoding = 84 << 20
-	// bodyIdleTimeout is how long a client may send nothing.
+	// bodyIdleTimeout is how long a client may pause while it sends a body.
 	bodyIdleTimeout = 15 * time.Second
-	// minBodyRate is the least average rate of a body, in bytes a second, after bodyGracePeriod.
+	// minBodyRate is the minimum average upload rate in bytes per second. It applies after
+	// bodyGracePeriod.
 	minBodyRate     = 4 << 10
 	bodyGracePeriod = 30 * time.Second
 )
 
-// errBodyTooSlow ends a request whose body does not come.
-var errBodyTooSlow = errors.New("the body came too slowly")
+// errBodyTooSlow means that the client stalled or fell below minBodyRate.
+var errBodyTooSlow = errors.New("request body arrived too slowly")
 
 var copyBuffers = sync.Pool{New: func() any { b := make([]byte, copyBufferSize); return &b }}
 
-// readBody reads a whole body, at the client's pace but not slower than is bearable,
-// and waits for leave to decode it: that is memory, and done a few at a time. The body
-// is there until release is called. An error is a refusal, or of this machine.
+// readBody reads the whole request body, enforcing the minimum rate, and then reserves memory for
+// decoding it. The body is valid until release is called. An error is either a requestError or a
+// local failure.
 func (s *Service) readBody(w http.ResponseWriter, r *http.Request) (body []byte, release func(), err error) {
 	if err := checkContentType(r.Header); err != nil {
 		return nil, nil, refuseUnread(w, r, err)
@@ -58,9 +58,9 @@ func (s *Service) readBody(w http.ResponseWriter, r *http.Request) (body []byte,
 		switch {
 		case err == nil:
 			from.c.SetReadDeadline(time.Time{})
-		case errors.Is(err, errStorage): // it is on its way: a client that still sends may not see the answer
+		case errors.Is(err, errStorage): // keep reading briefly: a client that is still sending might miss the response
 			from.c.SetReadDeadline(time.Now().Add(bodyDrainTimeout))
-		default: // the server does not wait for the rest of it either
+		default: // stop net/http from waiting for the rest of the body
 			from.c.SetReadDeadline(time.Now())
 		}
 	}()
@@ -86,14 +86,14 @@ func (s *Service) readBody(w http.ResponseWriter, r *http.Request) (body []byte,
 	}, nil
 }
 
-// spoolBody moves a body to a file without a name and maps that.
+// spoolBody copies a body to an unlinked file and maps it into memory.
 func (s *Service) spoolBody(from io.Reader) ([]byte, error) {
 	f, err := os.CreateTemp(s.spoolDir, "upload-*")
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errStorage, err)
 	}
 	defer f.Close()
-	os.Remove(f.Name()) // it lives as long as it is open or mapped
+	os.Remove(f.Name()) // the file exists while it is open or mapped
 	buffer := copyBuffers.Get().(*[]byte)
 	defer copyBuffers.Put(buffer)
 	n, err := io.CopyBuffer(diskWriter{f}, from, *buffer)
@@ -101,7 +101,7 @@ func (s *Service) spoolBody(from io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	if n == 0 {
-		return nil, badRequest("body: is empty; give JSON")
+		return nil, badRequest("body: empty; expected JSON")
 	}
 	b, err := unix.Mmap(int(f.Fd()), 0, int(n), unix.PROT_READ, unix.MAP_PRIVATE)
 	if err != nil {
@@ -110,10 +110,11 @@ func (s *Service) spoolBody(from io.Reader) ([]byte, error) {
 	return b, nil
 }
 
-// errStorage is a fault of this machine's disk, not of the client.
-var errStorage = errors.New("no room")
+// errStorage marks a failure of the local disk, as opposed to a client error.
+var errStorage = errors.New("cannot write to disk")
 
-// diskWriter keeps io.CopyBuffer to its buffer; what fails on it is the disk.
+// diskWriter wraps write errors in errStorage. It also hides ReadFrom, so that io.CopyBuffer uses
+// the given buffer.
 type diskWriter struct{ f *os.File }
 
 func (w diskWriter) Write(p []byte) (int, error) {
@@ -124,7 +125,7 @@ func (w diskWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// minRateReader reads as long as something comes, and enough.
+// minRateReader fails with errBodyTooSlow if the client stalls or sends too slowly.
 type minRateReader struct {
 	r     io.Reader
 	c     *http.ResponseController
@@ -134,7 +135,7 @@ type minRateReader struct {
 }
 
 func (p *minRateReader) Read(b []byte) (int, error) {
-	p.c.SetReadDeadline(time.Now().Add(p.idle)) // a recorder in a test has none
+	p.c.SetReadDeadline(time.Now().Add(p.idle)) // not supported by httptest.ResponseRecorder
 	n, err := p.r.Read(b)
 	p.n += int64(n)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -146,24 +147,24 @@ func (p *minRateReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// drainUnusedBody hurries a body that no handler reads: GET and DELETE may come with a small one,
-// and the server takes what is left of any other before it answers.
+// drainUnusedBody keeps a body that no handler reads from delaying the response. GET and DELETE may
+// have a small body, and for other methods net/http reads what is left before it responds.
 func (s *Service) drainUnusedBody(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength == 0 {
 		return
 	}
 	c := http.NewResponseController(w)
-	c.SetReadDeadline(time.Now().Add(s.bodyIdleTimeout)) // until receive sets another
+	c.SetReadDeadline(time.Now().Add(s.bodyIdleTimeout)) // readBody may replace this deadline
 	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodDelete {
 		return
 	}
 	if r.ContentLength <= maxInMemory {
-		if n, err := io.Copy(io.Discard, io.LimitReader(r.Body, maxInMemory+1)); err == nil && n <= maxInMemory { // its end was seen
+		if n, err := io.Copy(io.Discard, io.LimitReader(r.Body, maxInMemory+1)); err == nil && n <= maxInMemory { // fully drained
 			c.SetReadDeadline(time.Time{})
 			return
 		}
 	}
-	w.Header().Set("Connection", "close") // the answer does not wait for the rest, which has until the deadline
+	w.Header().Set("Connection", "close") // respond without waiting for the rest, which may arrive until the deadline
 }
 
 func (s *Service) addAct(w http.ResponseWriter, r *http.Request) {
@@ -172,7 +173,7 @@ func (s *Service) addAct(w http.ResponseWriter, r *http.Request) {
 		s.handleError(w, r, err)
 		return
 	}
-	defer release() // after the photo is stored: until then it is in memory
+	defer release() // the photo is in memory until it is stored
 	a, photo, err := parseAct(body, s.maxPhoto)
 	if err == nil {
 		photo, err = s.preparePhoto(&a, photo)
@@ -184,8 +185,8 @@ func (s *Service) addAct(w http.ResponseWriter, r *http.Request) {
 	s.storeAct(w, r, a, photo)
 }
 
-// storeAct stores the photo first: never an act without one. Where the act is refused the
-// photo goes again.
+// storeAct stores the photo before the act, so that an act never lacks its photo. If the act is
+// rejected, the photo is deleted.
 func (s *Service) storeAct(w http.ResponseWriter, r *http.Request, a act, body []byte) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
@@ -203,14 +204,14 @@ func (s *Service) storeAct(w http.ResponseWriter, r *http.Request, a act, body [
 		return
 	}
 	field, err := s.store.addAct(ctx, a, s.users.isRemote())
-	if err != nil && !errors.Is(err, errOutcomeUnknown) { // refused for good; after an outcome that is not known it is the sweeper's
+	if err != nil && !errors.Is(err, errOutcomeUnknown) { // definitely rejected; if the outcome is unknown, leave the photo to the sweeper
 		s.photos.remove(ctx, s.log, a.Photo.Key)
 	}
 	value := map[string]string{"username": a.Username, "categoryName": a.Category, "actId": fmt.Sprint(a.ID)}[field]
 	s.writeResult(w, r, http.StatusCreated, field, value, err)
 }
 
-// resolveActNames gives an act the names that its user and its category have.
+// resolveActNames replaces an act's username and category with their stored forms.
 func (s *Service) resolveActNames(ctx context.Context, a *act, origin string) (err error) {
 	if a.Username, err = s.users.resolveUser(ctx, a.Username, origin); err == nil {
 		a.Category, err = s.store.resolveName(ctx, categoriesTable, a.Category)
@@ -218,7 +219,7 @@ func (s *Service) resolveActNames(ctx context.Context, a *act, origin string) (e
 	return err
 }
 
-// mapBodyError is the refusal of a body that did not come.
+// mapBodyError converts an error from reading the body to a requestError.
 func mapBodyError(err error) error {
 	var long *http.MaxBytesError
 	var reqErr *requestError
@@ -230,17 +231,17 @@ func mapBodyError(err error) error {
 	case errors.Is(err, errBodyTooSlow):
 		return newRequestError(http.StatusRequestTimeout, "body: the upload was too slow; send at least %d bytes a second", minBodyRate)
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return badRequest("body: it ends before its Content-Length; send all of it")
+		return badRequest("body: shorter than its Content-Length; send the whole body")
 	}
-	return badRequest("body: can not be read; send it with a Content-Length, or in chunks")
+	return badRequest("body: cannot be read; send it with a Content-Length or with chunked encoding")
 }
 
 func bodyTooLarge(limit int64) error {
-	return newRequestError(http.StatusRequestEntityTooLarge, "body: is larger than %d bytes; a photo may have %d MiB: send a smaller one", limit, maxPhotoForBody(limit)>>20)
+	return newRequestError(http.StatusRequestEntityTooLarge, "body: larger than %d bytes; a photo can be at most %d MiB, so send a smaller one", limit, maxPhotoForBody(limit)>>20)
 }
 
-// checkContentType refuses what says that it is something else. Who says nothing sends JSON, and
-// so does who leaves it to the tool: curl -d says that it sends a form, fetch text.
+// checkContentType rejects a body that is declared as something other than JSON. A missing header
+// is accepted, and so are the defaults of curl -d (a form) and fetch (plain text).
 func checkContentType(h http.Header) error {
 	value := h.Get("Content-Type")
 	if value == "" {
@@ -251,5 +252,5 @@ func checkContentType(h http.Header) error {
 	case t == "application/json", t == "application/x-www-form-urlencoded", t == "text/plain":
 		return nil
 	}
-	return newRequestError(http.StatusUnsupportedMediaType, "Content-Type: %.80q is not taken; send application/json, or leave it out", value)
+	return newRequestError(http.StatusUnsupportedMediaType, "Content-Type: %.80q is not supported; send application/json, or omit the header", value)
 }

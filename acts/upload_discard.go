@@ -21,15 +21,15 @@ func discardBody(w http.ResponseWriter, r *http.Request) {
 	}
 	c := http.NewResponseController(w)
 	for left, end := int64(discardBytes), time.Now().Add(discardTime); left > 0 && time.Now().Before(end); left -= copyBufferSize {
-		c.SetReadDeadline(time.Now().Add(discardIdle)) // a recorder in a test has none
+		c.SetReadDeadline(time.Now().Add(discardIdle)) // not supported by httptest.ResponseRecorder
 		if _, err := io.CopyN(io.Discard, r.Body, copyBufferSize); err != nil {
 			return
 		}
 	}
 }
 
-// refuseUnread returns err for a request of whose body nothing has been read. A client that waits
-// for 100 Continue is not asked to send it.
+// refuseUnread discards a body that has not been read yet, and returns err. A client that waits for
+// 100 Continue is not asked to send its body.
 func refuseUnread(w http.ResponseWriter, r *http.Request, err error) error {
 	if r.Header.Get("Expect") == "" {
 		discardBody(w, r)

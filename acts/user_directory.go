@@ -16,17 +16,18 @@ import (
 	"unicode/utf8"
 )
 
-// userDirectory says whether a user exists: here, or where another service has them.
+// userDirectory looks up users, either in the local database or in a separate users service.
 type userDirectory interface {
-	// resolveUser returns the name as the user has it, or a refusal. origin is the public address
-	// of this service.
+	// resolveUser returns the stored form of a username, or a requestError. origin is the public
+	// address of this service.
 	resolveUser(ctx context.Context, name, origin string) (string, error)
 	isRemote() bool
-	// sessionUser is who has the key of a session; empty for nobody.
+	// sessionUser returns the user that a session key belongs to, or "" if there is none.
 	sessionUser(ctx context.Context, key string) (string, error)
 }
 
-// localUsers: the database asks in the transaction that adds the act.
+// localUsers uses the local database. It does not check that a user exists, because the transaction
+// that adds the act does.
 type localUsers struct{ store store }
 
 func (h localUsers) resolveUser(ctx context.Context, name, _ string) (string, error) {
@@ -42,21 +43,21 @@ func (h localUsers) sessionUser(ctx context.Context, key string) (string, error)
 	return name, err
 }
 
-// remoteUsers asks a users service.
+// remoteUsers queries a separate users service.
 type remoteUsers struct {
-	url         string // of its list
-	sessionsURL string // URL of them
+	url         string // URL of the user list
+	sessionsURL string
 	http        *http.Client
 }
 
 const (
-	// usersTimeout bounds one question, to the end of its answer: a list of any length
-	// is read in it, or not.
+	// usersTimeout limits one request to the users service, including reading the list, whatever
+	// its length.
 	usersTimeout = 3 * time.Second
-	// usersBufferSize is what is held of a list, in bytes.
+	// usersBufferSize is how many bytes of the user list are held in memory.
 	usersBufferSize = 32 << 10
-	// usersDrainLimit is how much of a list is read for the sake of its connection after the
-	// name was found, in bytes.
+	// usersDrainLimit is how many bytes are read after the name is found, so that the connection
+	// can be reused.
 	usersDrainLimit = 256 << 10
 )
 
@@ -68,18 +69,18 @@ func newRemoteUsers(base string) *remoteUsers {
 	}
 }
 
-// requestOrigin a request is the address that its client knows this service by.
+// requestOrigin returns the origin that the client used to reach this service.
 func requestOrigin(r *http.Request) string {
 	scheme, host := "http", r.Host
 	if r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https" {
 		scheme = "https"
 	}
-	if h := r.Header.Get("X-Forwarded-Host"); h != "" { // of a proxy that does not pass Host on
+	if h := r.Header.Get("X-Forwarded-Host"); h != "" { // set by proxies that rewrite Host
 		host = h
 	}
 	u := url.URL{Scheme: scheme, Host: host}
 	if parsed, err := url.Parse(u.String()); err != nil || parsed.Host != host || host == "" {
-		return "null" // RFC 6454: an origin that can not be told
+		return "null" // an unknown origin (RFC 6454)
 	}
 	return u.String()
 }
@@ -100,23 +101,24 @@ func (p *remoteUsers) resolveUser(ctx context.Context, name, origin string) (str
 }
 
 func usersUnavailable(err error) error {
-	return newRequestError(http.StatusServiceUnavailable, "the users service does not answer; try again (%v)", redactUsersError(err))
+	return newRequestError(http.StatusServiceUnavailable, "the users service is unavailable; try again (%v)", redactUsersError(err))
 }
 
-// redactUsersError leaves the address out: it is inside.
+// redactUsersError replaces an error with one that does not reveal the internal address of the
+// users service.
 func redactUsersError(err error) error {
 	var x *url.Error
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &x) && x.Timeout():
-		return fmt.Errorf("no answer within %s", usersTimeout)
+		return fmt.Errorf("no response within %s", usersTimeout)
 	case errors.Is(err, errInvalidUserList):
 		return err
 	}
-	return errors.New("it can not be reached")
+	return errors.New("cannot connect")
 }
 
-// errInvalidUserList: what answers is no users service.
-var errInvalidUserList = errors.New("what it answers is no list of names")
+// errInvalidUserList means that the server does not respond like a users service.
+var errInvalidUserList = errors.New("response is not a list of usernames")
 
 func (p *remoteUsers) userExists(ctx context.Context, name, origin string) (known bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, usersTimeout)
@@ -136,14 +138,14 @@ func (p *remoteUsers) userExists(ctx context.Context, name, origin string) (know
 		return false, nil
 	case http.StatusOK:
 		known, err = listContains(bufio.NewReaderSize(resp.Body, usersBufferSize), name)
-		io.CopyN(io.Discard, resp.Body, usersDrainLimit) // where there is more, the connection goes
+		io.CopyN(io.Discard, resp.Body, usersDrainLimit) // if more is left, the connection is closed
 		return known, err
 	}
 	return false, fmt.Errorf("%w: status %d", errInvalidUserList, resp.StatusCode)
 }
 
-// listContains looks for a name in an array of texts, a byte at a time: however long the list
-// or one of its names is, it holds a buffer.
+// listContains reports whether a JSON array of strings contains name. It needs only the reader's
+// buffer, however long the array or its elements are.
 func listContains(r *bufio.Reader, name string) (bool, error) {
 	c, err := nextNonSpace(r)
 	if err == nil && c != '[' {
@@ -169,7 +171,7 @@ func listContains(r *bufio.Reader, name string) (bool, error) {
 	return false, err
 }
 
-// nextNonSpace is the next byte that is no space.
+// nextNonSpace returns the next byte that is not JSON whitespace.
 func nextNonSpace(r *bufio.Reader) (byte, error) {
 	for {
 		c, err := r.ReadByte()
@@ -179,15 +181,15 @@ func nextNonSpace(r *bufio.Reader) (byte, error) {
 	}
 }
 
-// wrapEOF: an answer that ends is none yet.
+// wrapEOF reports a truncated response as errInvalidUserList.
 func wrapEOF(err error) error {
 	if errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w: it ends too early", errInvalidUserList)
+		return fmt.Errorf("%w: unexpected end of JSON", errInvalidUserList)
 	}
 	return err
 }
 
-// readStringEquals reads the rest of a JSON string, and says whether it is name.
+// readStringEquals reads the rest of a JSON string and reports whether it equals name.
 func readStringEquals(r *bufio.Reader, name string) (bool, error) {
 	rest, same := []byte(name), true
 	take := func(part []byte) {
@@ -223,7 +225,7 @@ func readStringEquals(r *bufio.Reader, name string) (bool, error) {
 	}
 }
 
-// readEscape reads what follows a backslash (RFC 8259, section 7).
+// readEscape reads the escape sequence after a backslash (RFC 8259, section 7).
 func readEscape(r *bufio.Reader) (rune, error) {
 	c, err := r.ReadByte()
 	if err != nil {
@@ -241,7 +243,7 @@ func readEscape(r *bufio.Reader) (rune, error) {
 		return first, err
 	}
 	if next, err := r.Peek(2); err != nil || string(next) != `\u` {
-		return utf8.RuneError, nil // half a pair, as decoders read it
+		return utf8.RuneError, nil // an unpaired surrogate, decoded as other decoders do
 	}
 	r.Discard(2)
 	second, err := readUTF16Unit(r)

@@ -16,8 +16,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// requestError is an answer that blames the request: its status, and a message that names
-// the field and what would be right.
+// requestError is an error that is sent to the client. Its message names the field and says what
+// was expected.
 type requestError struct {
 	status  int
 	message string
@@ -47,29 +47,29 @@ func parseUser(body []byte) (u user, err error) {
 	if u.Username, err = parseName(fields["username"], "username"); err != nil {
 		return u, err
 	}
-	const want = "the SHA-1 of the password, 40 hex digits"
+	const want = "the SHA-1 of the password as 40 hex digits"
 	if u.Password, err = parseString(fields["password"], "password", want); err == nil && !sha1RE.MatchString(u.Password) {
-		err = badRequest("password: has %d bytes that are no SHA-1; give %s", len(u.Password), want)
+		err = badRequest("password: not a SHA-1 hash (%d bytes); expected %s", len(u.Password), want)
 	}
 	return u, err
 }
 
-// parseName reads what a path must be able to name afterwards.
+// parseName parses a user or category name, which must be usable as a URL path segment.
 func parseName(v jsontext.Value, field string) (string, error) {
-	s, err := parseString(v, field, "a text")
+	s, err := parseString(v, field, "a string")
 	switch {
 	case err != nil:
 		return "", err
 	case s == "":
-		return "", badRequest("%s: is empty; give a text", field)
-	case s == "." || s == "..": // browsers resolve them in a path, escaped too
-		return "", badRequest("%s: %q can not be addressed in a URL; choose another", field, s)
+		return "", badRequest("%s: must not be empty", field)
+	case s == "." || s == "..": // browsers resolve these in a path, even if escaped
+		return "", badRequest("%s: %q cannot be used in a URL; choose a different name", field, s)
 	}
 	return s, nil
 }
 
-// isStorable: PostgreSQL has no text with a NUL in it nor one that is no UTF-8, and what
-// one database refuses the other does too.
+// isStorable reports whether s is valid UTF-8 without NUL characters. PostgreSQL requires that, and
+// the same rule applies with SQLite so that both behave alike.
 func isStorable(s string) bool { return utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 }
 
 func parseCategory(body []byte) (string, error) {
@@ -86,19 +86,19 @@ func (s *Service) readUpvote(w http.ResponseWriter, r *http.Request) (int64, err
 		return 0, err
 	}
 	defer release()
-	v, err := parseSingleElement(body, "[123], the actId")
+	v, err := parseSingleElement(body, "the actId, as in [123]")
 	if err != nil {
 		return 0, err
 	}
 	id, err := strconv.ParseInt(integerText(v), 10, 64)
 	if err != nil {
-		return 0, badRequest("actId: %s is no whole number of 64 bits; give one, [123]", integerText(v))
+		return 0, badRequest("actId: expected a 64-bit integer, as in [123], got %s", integerText(v))
 	}
 	return id, nil
 }
 
-// integerText of a whole number, which some write as a text or with .0 behind it: more than 64
-// bits have are not wanted, however many there are.
+// integerText returns the digits of an integer, which some clients send as a string or with a ".0"
+// suffix. Long input is truncated, since it cannot fit in 64 bits anyway.
 func integerText(v jsontext.Value) string {
 	const maxLength = 40
 	if len(v) > 2 && v.Kind() == '"' && '0' <= v[1] && v[1] <= '9' {
@@ -107,12 +107,13 @@ func integerText(v jsontext.Value) string {
 	return strings.TrimSuffix(string(v[:min(len(v), maxLength)]), ".0")
 }
 
-// pathID reads the number in a path; it answers what is wrong itself.
+// pathID parses the actId in the request path. If it is invalid, pathID sends the error response
+// and returns false.
 func pathID(w http.ResponseWriter, r *http.Request) (int64, bool) {
 	text := r.PathValue("actId")
 	id, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		writeError(w, http.StatusBadRequest, "actId: %q is no whole number of 64 bits; give one", text)
+		writeError(w, http.StatusBadRequest, "actId: expected a 64-bit integer, got %q", text)
 		return 0, false
 	}
 	return id, true
@@ -121,12 +122,13 @@ func pathID(w http.ResponseWriter, r *http.Request) (int64, bool) {
 // timeLayout is DD-MM-YYYY:SS-MM-HH, seconds first.
 const timeLayout = "02-01-2006:05-04-15"
 
-// strictBase64 refuses what standard base64 does not allow.
+// strictBase64 rejects non-canonical base64.
 var strictBase64 = base64.StdEncoding.Strict()
 
 const wantAct = "an object with actId, username, timestamp, caption, categoryName and imgB64"
 
-// parseAct checks an upload; the photo comes decoded, its type by its content.
+// parseAct validates an upload and returns the act and its decoded photo. The photo's type is
+// detected from its content.
 func parseAct(body []byte, maxPhoto int64) (a act, photo []byte, err error) {
 	fields, err := parseObject(body, wantAct, true, "actId", "username", "timestamp", "caption", "categoryName", "imgB64", "upvotes")
 	if err != nil {
@@ -134,25 +136,25 @@ func parseAct(body []byte, maxPhoto int64) (a act, photo []byte, err error) {
 	}
 	id := fields["actId"]
 	if id == nil {
-		return a, nil, badRequest("actId: is missing; give a whole number from 0")
+		return a, nil, badRequest("actId: missing; expected a non-negative integer")
 	}
 	if a.ID, err = strconv.ParseInt(integerText(id), 10, 64); err != nil || a.ID < 0 {
-		return a, nil, badRequest("actId: %s is no whole number of 64 bits from 0; give one", integerText(id))
+		return a, nil, badRequest("actId: expected a non-negative 64-bit integer, got %s", integerText(id))
 	}
 	const date = "a date as DD-MM-YYYY:SS-MM-HH"
 	for _, f := range []struct {
 		name, want string
 		to         *string
-	}{{"username", "a text", &a.Username}, {"timestamp", date, &a.Timestamp}, {"caption", "a text", &a.Caption}, {"categoryName", "a text", &a.Category}} {
+	}{{"username", "a string", &a.Username}, {"timestamp", date, &a.Timestamp}, {"caption", "a string", &a.Caption}, {"categoryName", "a string", &a.Category}} {
 		if *f.to, err = parseString(fields[f.name], f.name, f.want); err != nil {
 			return a, nil, err
 		}
 	}
 	if fields["upvotes"] != nil {
-		return a, nil, badRequest("upvotes: must not be given; an act begins with none")
+		return a, nil, badRequest("upvotes: must not be set; a new act starts with no votes")
 	}
 	if a.At, err = time.Parse(timeLayout, a.Timestamp); err != nil || len(a.Timestamp) != len(timeLayout) {
-		return a, nil, badRequest("timestamp: %.40q is none; give %s", a.Timestamp, date)
+		return a, nil, badRequest("timestamp: expected %s, got %.40q", date, a.Timestamp)
 	}
 	if photo, err = readPhoto(fields["imgB64"], maxPhoto); err != nil {
 		return a, nil, err
@@ -161,68 +163,70 @@ func parseAct(body []byte, maxPhoto int64) (a act, photo []byte, err error) {
 	return a, photo, nil
 }
 
-// readPhoto decodes a photo where its text stands, without a copy of that.
+// readPhoto decodes the imgB64 value directly from the body. It copies the text only if it contains
+// escapes.
 func readPhoto(v jsontext.Value, limit int64) ([]byte, error) {
 	const want = "the photo in standard base64"
 	switch {
 	case v == nil:
-		return nil, badRequest("imgB64: is missing; give %s", want)
+		return nil, badRequest("imgB64: missing; expected %s", want)
 	case v.Kind() != '"':
-		return nil, badRequest("imgB64: is %s; give %s", describeJSONKind(v.Kind()), want)
+		return nil, badRequest("imgB64: expected %s, got %s", want, describeJSONKind(v.Kind()))
 	}
 	b := []byte(v[1 : len(v)-1])
-	if bytes.IndexByte(b, '\\') >= 0 { // some write / as \/
-		b, _ = jsontext.AppendUnquote(make([]byte, 0, len(b)), v) // it has been read as JSON
+	if bytes.IndexByte(b, '\\') >= 0 { // some clients escape / as \/
+		b, _ = jsontext.AppendUnquote(make([]byte, 0, len(b)), v) // v is known to be valid JSON
 	}
 	return decodePhoto(b, limit)
 }
 
 func decodePhoto(text []byte, limit int64) ([]byte, error) {
-	if bytes.IndexByte(text, '\n') >= 0 || bytes.IndexByte(text, '\r') >= 0 { // the library skips them
-		return nil, badRequest("imgB64: has line ends, which standard base64 has not; leave them out")
+	if bytes.IndexByte(text, '\n') >= 0 || bytes.IndexByte(text, '\r') >= 0 { // encoding/base64 would ignore them
+		return nil, badRequest("imgB64: standard base64 must not contain line breaks; remove them")
 	}
 	if n := int64(strictBase64.DecodedLen(len(text))); n > limit+2 {
-		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo has about %d bytes; at most %d are taken (%d MiB)", n, limit, limit>>20)
+		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo is about %d bytes; the limit is %d bytes (%d MiB)", n, limit, limit>>20)
 	}
 	photo := make([]byte, strictBase64.DecodedLen(len(text)))
 	n, err := strictBase64.Decode(photo, text)
 	if err != nil {
 		var at base64.CorruptInputError
 		errors.As(err, &at)
-		return nil, badRequest("imgB64: is no standard base64 at byte %d; give its alphabet with + and /, padded with = to a multiple of 4, without a data: prefix", int64(at))
+		return nil, badRequest("imgB64: invalid base64 at byte %d; use the standard alphabet with + and /, padded with = to a multiple of 4, without a data: prefix", int64(at))
 	}
 	if int64(n) > limit {
-		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo has %d bytes; at most %d are taken (%d MiB)", n, limit, limit>>20)
+		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo is %d bytes; the limit is %d bytes (%d MiB)", n, limit, limit>>20)
 	}
 	return photo[:n], nil
 }
 
-// parseQuery of a request. One that can not be read whole is refused, for what is passed over
-// might be what was asked for.
+// parseQuery parses the query string. A partly invalid one is rejected, because ignoring a
+// parameter could change the meaning of the request.
 func parseQuery(r *http.Request) (url.Values, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, badRequest("query: %.80q can not be read; give ?NAME=VALUE&NAME=VALUE, with %%25 for %% and %%3B for ;", r.URL.RawQuery)
+		return nil, badRequest("query: cannot parse %.80q; expected ?NAME=VALUE&NAME=VALUE, with %%25 for %% and %%3B for ;", r.URL.RawQuery)
 	}
 	return q, nil
 }
 
-// parseRange reads ?start=&end= of a category with n acts; without either it is all of it.
+// parseRange parses ?start=&end= for a category with n acts. Without either parameter, the range is
+// the whole category.
 func parseRange(q url.Values, n int64) (start, end int64, err error) {
 	if !q.Has("start") && !q.Has("end") {
 		return 1, n, nil
 	}
 	if start, err = strconv.ParseInt(q.Get("start"), 10, 64); err != nil {
-		return 0, 0, badRequest("start: %q is no whole number; give one from 1, and end with it", q.Get("start"))
+		return 0, 0, badRequest("start: expected an integer of at least 1, got %q; start and end must be used together", q.Get("start"))
 	}
 	if end, err = strconv.ParseInt(q.Get("end"), 10, 64); err != nil {
-		return 0, 0, badRequest("end: %q is no whole number; give one up to the number of acts, and start with it", q.Get("end"))
+		return 0, 0, badRequest("end: expected an integer up to the number of acts, got %q; start and end must be used together", q.Get("end"))
 	}
 	if n == 0 {
-		return 0, 0, badRequest("start, end: %d to %d is out of bounds; this category has no acts: leave both out", start, end)
+		return 0, 0, badRequest("start, end: %d to %d is out of bounds; this category has no acts, so omit both", start, end)
 	}
 	if start < 1 || end > n || start > end {
-		return 0, 0, badRequest("start, end: %d to %d is out of bounds; this category has %d acts: give 1 to %d or a part of that", start, end, n, n)
+		return 0, 0, badRequest("start, end: %d to %d is out of bounds; expected a range within 1 to %d, the number of acts in this category", start, end, n)
 	}
 	return start, end, nil
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// signIn is the header that has a session of a user.
+// signIn signs a user in and returns a header with the session cookie.
 func (c *client) signIn(name string) http.Header {
 	c.t.Helper()
 	a := c.request("POST", "/api/v1/sessions", toJSON(map[string]string{"username": name, "password": password}))
@@ -20,7 +20,8 @@ func (c *client) signIn(name string) http.Header {
 	return http.Header{"Cookie": {cookie}}
 }
 
-// expectAs sends what a browser does that has a session.
+// expectAs sends a request with the given session, and checks its status and a substring of its
+// body.
 func (c *client) expectAs(session http.Header, method, path, body string, status int, want string) {
 	c.t.Helper()
 	if a := c.send(method, path, body, session); a.status != status || !strings.Contains(a.body, want) {
@@ -28,7 +29,8 @@ func (c *client) expectAs(session http.Header, method, path, body string, status
 	}
 }
 
-// testSessions are of one name and its password, begun in one container and known in all.
+// testSessions checks that signing in needs the right password, and that a session started in one
+// container is valid in all.
 func testSessions(c *client) {
 	name := c.createUser("guessed")
 	sign := func(name, password string) string {
@@ -46,9 +48,9 @@ func testSessions(c *client) {
 	}
 	c.expectAs(ann, "DELETE", path, "", 200, "{}")
 	if a := c.send("GET", path, "", ann); strings.Contains(a.body, name) {
-		c.t.Errorf("signed in after signing out: %s", a.body)
+		c.t.Errorf("still signed in after signing out: %s", a.body)
 	}
-	const usersPath = "/api/v1/users/-/sessions" // the same
+	const usersPath = "/api/v1/users/-/sessions" // an alias of path
 	c.runSteps([]step{{"POST", usersPath, sign(name, password), 201, "{}"}, {"POST", usersPath, sign(c.uniqueName("nobody"), password), 403, "username, password"}, {"DELETE", usersPath, "", 200, "{}"}})
 	c.expectAs(nil, "GET", usersPath, "", 200, `{"accounts":`)
 	for try := 0; ; try++ {
@@ -63,7 +65,7 @@ func testSessions(c *client) {
 	c.runSteps([]step{{"POST", path, sign(name, password), 429, "try again"}})
 }
 
-// feedAct is one of the feed.
+// feedAct is an act as it appears in the feed.
 type feedAct struct {
 	listedAct
 	Voted, Mine bool
@@ -84,7 +86,8 @@ func (c *client) getFeedPage(session http.Header, query string) feedPage {
 	return p
 }
 
-// testFeed is of all categories, newest first, however many come meanwhile.
+// testFeed checks that the feed covers all categories, newest first, and that new acts do not
+// disturb pagination.
 func testFeed(c *client) {
 	ann, bob, g, other := c.createUser("ann"), c.createUser("bob"), c.createCategory("green"), c.createCategory("other")
 	var created []int64
@@ -96,8 +99,8 @@ func testFeed(c *client) {
 	share(ann, g, "01-01-2019:00-00-00")
 	share(bob, other, "01-01-2019:00-00-01")
 	share(ann, other, "01-01-2018:00-00-00")
-	share(ann, g, "01-01-2999:00-00-00") // of a clock that is wrong
-	share(bob, g, "01-01-2998:00-00-00") // which came later
+	share(ann, g, "01-01-2999:00-00-00") // from a client whose clock is wrong
+	share(bob, g, "01-01-2998:00-00-00") // uploaded later, so it sorts first
 	expectFeed := func(query string, want ...int) {
 		c.t.Helper()
 		var got, ids []int64
@@ -105,7 +108,7 @@ func testFeed(c *client) {
 			p := c.getFeedPage(nil, "?limit=1&"+query+"&before="+next)
 			for _, a := range p.Acts {
 				if got = append(got, a.ID); a.Image != "" || a.Voted || a.Mine || a.Upvotes == nil {
-					c.t.Errorf("%+v", a)
+					c.t.Errorf("act = %+v, want upvotes, no photo, and neither voted nor mine", a)
 				}
 			}
 			if next = p.Next; next == "" || len(got) > len(want) {
@@ -126,7 +129,7 @@ func testFeed(c *client) {
 	first := c.getFeedPage(nil, "?limit=2")
 	share(bob, other, "02-01-2999:00-00-00")
 	if p := c.getFeedPage(nil, "?limit=3&before="+first.Next); len(first.Acts) != 2 || first.Acts[0].ID != created[4] || first.Acts[1].ID != created[3] || p.Acts[0].ID == created[3] || p.Acts[0].ID == created[5] {
-		c.t.Errorf("over all categories: %+v, and then %+v", first, p)
+		c.t.Errorf("feed of all categories: first page %+v, second page %+v", first, p)
 	}
 	c.runSteps([]step{
 		{"GET", "/api/v1/feed?limit=0", "", 400, "limit"}, {"GET", "/api/v1/feed?limit=101", "", 400, "limit"}, {"GET", "/api/v1/feed?before=x", "", 400, "before"}, {"GET", "/api/v1/feed?category=%00", "", 400, "category"},
@@ -134,7 +137,7 @@ func testFeed(c *client) {
 	})
 }
 
-// testOwners change the words of what is theirs, and everybody has one vote.
+// testOwners checks that only the owner can edit a caption, and that each user has one vote.
 func testOwners(c *client) {
 	ann, bob, g := c.createUser("ann"), c.createUser("bob"), c.createCategory("green")
 	id := c.newID()
@@ -142,8 +145,8 @@ func testOwners(c *client) {
 	none := fmt.Sprintf("/api/v1/feed/%d", c.newID())
 	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(id, ann, g, nil), 201, "{}"}, {"PUT", at + "/caption", `{"caption":"x"}`, 401, "sign in"}, {"PUT", at + "/vote", "", 401, "sign in"}, {"DELETE", at + "/vote", "", 401, "sign in"}})
 	asAnn, asBob := c.signIn(ann), c.signIn(bob)
-	c.expectAs(asBob, "PUT", at+"/caption", `{"caption":"x"}`, 403, "somebody else")
-	c.expectAs(asAnn, "PUT", at+"/caption", `{"caption":7}`, 400, "caption: is a number")
+	c.expectAs(asBob, "PUT", at+"/caption", `{"caption":"x"}`, 403, "another user")
+	c.expectAs(asAnn, "PUT", at+"/caption", `{"caption":7}`, 400, "caption: expected a string, got a number")
 	c.expectAs(asAnn, "PUT", none+"/caption", `{"caption":"x"}`, 404, "actId")
 	c.expectAs(asAnn, "PUT", at+"/caption", `{"caption":"carried \u2603"}`, 200, "{}")
 	c.expectAs(asAnn, "PUT", none+"/vote", "", 404, "actId")
@@ -163,9 +166,9 @@ func testOwners(c *client) {
 	c.expectAs(asAnn, "GET", at, "", 200, `"voted":false,"mine":true}`)
 	c.expectAs(asBob, "GET", at, "", 200, `"voted":true,"mine":false}`)
 	if p := c.getFeedPage(asBob, "?category="+url.QueryEscape(g)); len(p.Acts) != 1 || !p.Acts[0].Voted || p.Acts[0].Mine {
-		c.t.Errorf("%+v", p)
+		c.t.Errorf("feed = %+v, want one act that is voted and not mine", p)
 	}
 	if all := c.listActs(g, ""); len(all) != 1 || all[0].Caption != "carried ☃" || *all[0].Upvotes != 1 {
-		c.t.Errorf("its category lists %+v", all)
+		c.t.Errorf("category list = %+v, want the new caption and one vote", all)
 	}
 }

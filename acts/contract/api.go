@@ -31,14 +31,14 @@ func testUsers(c *client) {
 		{"POST", "/api/v1/users", credentials(c.uniqueName("x"), password[1:]), 400, "password"},
 		{"POST", "/api/v1/users", credentials(c.uniqueName("x"), password+"0"), 400, "password"},
 		{"POST", "/api/v1/users", credentials(c.uniqueName("x"), strings.Replace(password, "a", "g", 1)), 400, "password"},
-		{"POST", "/api/v1/users", credentials(c.uniqueName("x"), 7), 400, "password: is a number"},
+		{"POST", "/api/v1/users", credentials(c.uniqueName("x"), 7), 400, "password: expected the SHA-1 of the password as 40 hex digits, got a number"},
 		{"POST", "/api/v1/users", credentials("", password), 400, "username"},
 		{"POST", "/api/v1/users", `{"username":"x"}`, 400, "password"},
 		{"POST", "/api/v1/users", `{"password":"` + password + `"}`, 400, "username"},
-		{"POST", "/api/v1/users", toJSON(map[string]any{"USERNAME": c.uniqueName("x"), "password": password}), 400, "username: is missing"}, // fields are case-sensitive
-		{"POST", "/api/v1/users", credentials(nil, password), 400, "username: is null"},
+		{"POST", "/api/v1/users", toJSON(map[string]any{"USERNAME": c.uniqueName("x"), "password": password}), 400, "username: missing"}, // fields are case-sensitive
+		{"POST", "/api/v1/users", credentials(nil, password), 400, "username: expected a string, got null"},
 		{"POST", "/api/v1/users", credentials(".", password), 400, "username"},
-		{"POST", "/api/v1/users", `{"username":"x","username":"y","password":"` + password + `"}`, 400, "username: is given twice"},
+		{"POST", "/api/v1/users", `{"username":"x","username":"y","password":"` + password + `"}`, 400, "username: duplicate field"},
 		{"POST", "/api/v1/users", ``, 400, "body"},
 		{"POST", "/api/v1/users", `{`, 400, "body"},
 		{"POST", "/api/v1/users", `[]`, 400, "body"},
@@ -68,13 +68,13 @@ func testCategories(c *client) {
 		{"POST", "/api/v1/categories", toJSON([]string{green}), 400, "category"},
 		{"POST", "/api/v1/categories", `[]`, 400, "exactly one"},
 		{"POST", "/api/v1/categories", `["a","b"]`, 400, "exactly one"},
-		{"POST", "/api/v1/categories", `[""]`, 400, "category: is empty"},
-		{"POST", "/api/v1/categories", `[7]`, 400, "category: is a number"},
-		{"POST", "/api/v1/categories", `[null]`, 400, "category: is null"},
-		{"POST", "/api/v1/categories", `["."]`, 400, "category: \".\" can not be addressed"}, // browsers resolve it in a path
-		{"POST", "/api/v1/categories", `[".."]`, 400, "category: \"..\" can not be addressed"},
-		{"POST", "/api/v1/categories", `["a"`, 400, "body: it ends too early"},
-		{"POST", "/api/v1/categories", `["a"] []`, 400, "body: something follows"},
+		{"POST", "/api/v1/categories", `[""]`, 400, "category: must not be empty"},
+		{"POST", "/api/v1/categories", `[7]`, 400, "category: expected a string, got a number"},
+		{"POST", "/api/v1/categories", `[null]`, 400, "category: expected a string, got null"},
+		{"POST", "/api/v1/categories", `["."]`, 400, "category: \".\" cannot be used in a URL"}, // browsers resolve it in a path
+		{"POST", "/api/v1/categories", `[".."]`, 400, "category: \"..\" cannot be used in a URL"},
+		{"POST", "/api/v1/categories", `["a"`, 400, "body: unexpected end of JSON"},
+		{"POST", "/api/v1/categories", `["a"] []`, 400, "body: unexpected data after"},
 		{"POST", "/api/v1/categories", `{"a":1}`, 400, "body"},
 		{"POST", "/api/v1/categories", `"a"`, 400, "body"},
 		{"GET", path + "/acts", "", 204, ""},
@@ -116,8 +116,8 @@ func testUploads(c *client) {
 		invalid(map[string]any{"caption": nil}, "caption"),
 		invalid(map[string]any{"imgB64": "aGVsbG8"}, "imgB64"), invalid(map[string]any{"imgB64": "aGVsbG9="}, "imgB64"), invalid(map[string]any{"imgB64": "aGVs\nbG8="}, "imgB64"),
 		invalid(map[string]any{"imgB64": "aGVs-_8="}, "imgB64"), invalid(map[string]any{"imgB64": "data:image/png;base64," + pixelPNG}, "imgB64"), invalid(map[string]any{"imgB64": nil}, "imgB64"),
-		invalid(map[string]any{"upvotes": 0}, "upvotes"), invalid(map[string]any{"caption": 7}, "caption: is a number"),
-		invalid(map[string]any{"colour": "red"}, "colour: is no field"), invalid(map[string]any{"caption": nil, "Caption": "helped"}, "Caption: is no field"),
+		invalid(map[string]any{"upvotes": 0}, "upvotes"), invalid(map[string]any{"caption": 7}, "caption: expected a string, got a number"),
+		invalid(map[string]any{"colour": "red"}, "colour: unknown field"), invalid(map[string]any{"caption": nil, "Caption": "helped"}, "Caption: unknown field"),
 		{"POST", "/api/v1/acts", actBody(c.newID(), u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(make([]byte, maxPhoto+3))}), 413, "imgB64"},
 		{"POST", "/api/v1/acts", "", 400, "body"}, {"POST", "/api/v1/acts", "[]", 400, "body"},
 		{"GET", "/api/v1/categories/" + url.PathEscape(g) + "/acts/size", "", 200, "[1]"},
@@ -129,12 +129,12 @@ func testUploads(c *client) {
 	}
 	c.runSteps([]step{
 		{"POST", "/api/v1/acts", actBody(big, u, g, map[string]any{"caption": ""}), 201, "{}"},
-		{"POST", "/api/v1/acts", actBody(c.newID(), u, g, map[string]any{"imgB64": "aGVsbG8="}), status, body}, // no image
+		{"POST", "/api/v1/acts", actBody(c.newID(), u, g, map[string]any{"imgB64": "aGVsbG8="}), status, body}, // not an image
 	})
 	first := c.listActs(g, "")
 	i := slices.IndexFunc(first, func(a listedAct) bool { return a.ID == big })
 	if i < 0 || first[i].Username != u || first[i].Category != g || first[i].Timestamp != "28-02-2019:05-04-03" || first[i].Image != pixelPNG || first[i].Upvotes == nil || *first[i].Upvotes != 0 {
-		c.t.Errorf("listed as %+v", first)
+		c.t.Errorf("list = %+v, want the act with the 64-bit ID as uploaded", first)
 	}
 }
 
@@ -145,7 +145,7 @@ func testLists(c *client) {
 		if i == 100 {
 			c.runSteps([]step{{"GET", path + "/size", "", 200, "[100]"}})
 			if got := c.listActs(g, ""); len(got) != 100 {
-				c.t.Errorf("100 acts are fine, but %d were listed", len(got))
+				c.t.Errorf("listed %d acts, want 100", len(got))
 			}
 		}
 		c.runSteps([]step{{"POST", "/api/v1/acts", actBody(c.newID(), u, g, nil), 201, "{}"}})
@@ -166,14 +166,15 @@ func testLists(c *client) {
 		{"GET", path + "/size", "{}", 200, "[101]"},
 	})
 	if got := c.listActs(g, "?start=2&end=101"); len(got) != 100 || got[99].ID != c.nextID-100 {
-		c.t.Errorf("the oldest hundred: %v", actIDs(got))
+		c.t.Errorf("acts 2 to 101 = %v, want the oldest 100", actIDs(got))
 	}
 	if got := c.listActs(g, "?start=1&end=2&images=0"); len(got) != 2 || got[0].Image != "" {
-		c.t.Errorf("two without their photos: %+v", got)
+		c.t.Errorf("list with images=0 = %+v, want two acts without photos", got)
 	}
 }
 
-// testOrder is by the parsed time, newest first; of equal times the latest inserted.
+// testOrder checks that acts are sorted by parsed time, newest first, and that ties go to the
+// latest insert.
 func testOrder(c *client) {
 	u, g := c.createUser("ann"), c.createCategory("green")
 	var created []int64
@@ -203,12 +204,12 @@ func testVotes(c *client) {
 		{"POST", "/api/v1/acts/upvote", ``, 400, "body"},
 	})
 	if all := c.listActs(g, ""); len(all) != 1 || *all[0].Upvotes != 2 {
-		c.t.Errorf("after two votes: %+v", all)
+		c.t.Errorf("list = %+v, want one act with two votes", all)
 	}
 }
 
-// testCascades: a category takes its acts along, an act that is gone leaves its number
-// free, and the acts of a user stay.
+// testCascades checks that deleting a category deletes its acts, that the ID of a deleted act can
+// be reused, and that deleting a user keeps the user's acts.
 func testCascades(c *client) {
 	u, g, other := c.createUser("ann"), c.createCategory("green"), c.createCategory("other")
 	a, b := c.newID(), c.newID()
@@ -234,7 +235,8 @@ func testCascades(c *client) {
 	}
 }
 
-// testMethods come before bodies and existence, and literal paths before parameters.
+// testMethods checks that 405 takes precedence over body and existence checks, and that literal
+// paths win over parameters.
 func testMethods(c *client) {
 	for _, s := range []struct{ method, path, allow string }{
 		{"PUT", "/api/v1/users", "POST"}, {"GET", "/api/v1/users/nobody", "DELETE"}, {"POST", "/api/v1/users/nobody", "DELETE"},
@@ -261,8 +263,8 @@ func testMethods(c *client) {
 	}
 }
 
-// testContentTypes: what says that it is something else than JSON is not read as JSON. Who
-// says nothing sends it, as the first clients did, and who says what curl and fetch say unasked.
+// testContentTypes checks that a body declared as another type is not parsed as JSON. A missing
+// Content-Type, as the first clients sent, and the defaults of curl and fetch are treated as JSON.
 func testContentTypes(c *client) {
 	green := c.uniqueName("green")
 	c.t.Cleanup(func() { c.request("DELETE", "/api/v1/categories/"+url.PathEscape(green), "") })
@@ -282,10 +284,11 @@ func testContentTypes(c *client) {
 	}
 }
 
-// testInternals: each service counts what it is asked, by clients and by the other one.
+// testInternals checks that each service counts its requests, both from clients and from the other
+// service.
 func testInternals(c *client) {
 	if !c.opts.Internals {
-		c.t.Skip("the internals are not reachable here")
+		c.t.Skip("the internal routes are not reachable")
 	}
 	u, g := c.createUser("ann"), c.createCategory("green")
 	bases, acts, users := []string{c.base}, "[4]", ""
@@ -306,7 +309,7 @@ func testInternals(c *client) {
 		{"GET", "/api/v1/none", "", 404, "/api/v1/none"}, {"POST", "/api/v1/users", "{", 400, "body"},
 		{"POST", "/api/v1/acts", actBody(c.newID(), u, g, nil), 201, "{}"},
 	})
-	c.request("GET", "/", "") // not of the API
+	c.request("GET", "/", "") // not an API request, so not counted
 	each(step{"GET", "/api/v1/_health", "", 200, ""})
 	c.runSteps([]step{{"GET", "/api/v1/_count", "", 200, acts}})
 	if c.opts.Users != "" {

@@ -1,9 +1,9 @@
-// Package contract is what clients of SelfieLessActs rely on, as a test that runs
-// against any base URL: one process, many behind a proxy, users apart or not.
+// Package contract tests the API behaviour that clients of SelfieLessActs rely on. It runs against
+// any base URL: a single process, several behind a proxy, with or without a separate users service.
 //
-// It makes users, categories and acts under names of its own and takes them away
-// again. Each request is a new one of its connection pool, so that behind a proxy each
-// goes to another container: what one wrote the next must read.
+// It creates users, categories and acts with unique names and deletes them afterwards. Behind a
+// proxy, consecutive requests reach different containers, so the tests also check that a write to
+// one container is visible in the next.
 package contract
 
 import (
@@ -20,19 +20,19 @@ import (
 	"time"
 )
 
-// Options of a run.
+// Options describe the service under test.
 type Options struct {
-	// Internals: /api/v1/_health and _count are reachable, and nobody else uses the
-	// service.
+	// Internals is set if /api/v1/_health and /api/v1/_count are reachable and the service has no
+	// other clients.
 	Internals bool
-	// Users is the base URL of a container of the users service where that is apart, for
-	// its internals; empty where one service has both.
+	// Users is the base URL of a container of a separate users service, for testing its internal
+	// routes. It is empty if one service serves both APIs.
 	Users string
-	// Strict: the service refuses what is no image (--strict-images).
+	// Strict is set if the service rejects files that are not images (--strict-images).
 	Strict bool
 }
 
-// Run holds the service at base, such as http://127.0.0.1:8000, to the contract.
+// Run tests the service at base, such as http://127.0.0.1:8000, against the contract.
 func Run(t *testing.T, base string, o Options) {
 	c := &client{t: t, base: base, opts: o, http: &http.Client{Timeout: 30 * time.Second}, prefix: fmt.Sprintf("contract-%x-", time.Now().UnixNano()), nextID: time.Now().UnixMilli()}
 	defer c.http.CloseIdleConnections()
@@ -52,7 +52,7 @@ func Run(t *testing.T, base string, o Options) {
 	}
 }
 
-// client is one run: who it is, and what it has made.
+// client holds the state of one test run.
 type client struct {
 	t      *testing.T
 	base   string
@@ -66,7 +66,7 @@ func (c *client) uniqueName(s string) string { return c.prefix + s }
 
 func (c *client) newID() int64 { c.nextID++; return c.nextID }
 
-// response of the service.
+// response is an HTTP response with its body read.
 type response struct {
 	status int
 	body   string
@@ -106,8 +106,8 @@ func (c *client) send(method, path, body string, header http.Header) response {
 	return a
 }
 
-// checkResponseShape is what every answer of the API has: other hosts may read it, and it is JSON, but
-// for the few that have no body at all.
+// checkResponseShape checks what all API responses have in common: they allow cross-origin reads,
+// and they are JSON unless they have no body.
 func (c *client) checkResponseShape(method, path string, a response) {
 	c.t.Helper()
 	path, _, _ = strings.Cut(path, "?")
@@ -127,15 +127,15 @@ func (c *client) checkResponseShape(method, path string, a response) {
 		return
 	}
 	if a.status >= 400 && errorMessage(a) == "" {
-		c.t.Errorf("%s %s: %d without the shape of an error: %.100s", method, path, a.status, a.body)
+		c.t.Errorf("%s %s: %d with body %.100s, want a JSON error", method, path, a.status, a.body)
 	}
 	if got := a.header.Get("Content-Type"); got != "application/json" || !json.Valid([]byte(a.body)) {
 		c.t.Errorf("%s %s: %d as %q, want JSON: %.100s", method, path, a.status, got, a.body)
 	}
 }
 
-// step is one request and what must come back: the whole body, or a part of it where
-// the status is an error, whose message must name the field.
+// step is a request and its expected response. For a success, want is the whole body. For an error,
+// it is a substring of the message, which must name the field.
 type step struct {
 	method, path, body string
 	status             int
@@ -161,7 +161,7 @@ func (c *client) runSteps(steps []step) {
 	}
 }
 
-// errorMessage of the one shape that errors have; empty for any other.
+// errorMessage returns the message of a JSON error response, or "" for any other response.
 func errorMessage(a response) string {
 	var e struct {
 		Error struct {
@@ -200,7 +200,7 @@ func (c *client) createCategory(name string) string {
 	return name
 }
 
-// actBody is an upload; edits replace or (nil) remove fields.
+// actBody returns the body of an upload. edits replace fields, and a nil value removes one.
 func actBody(id int64, user, category string, edits map[string]any) string {
 	m := map[string]any{"actId": id, "username": user, "timestamp": "28-02-2019:05-04-03", "caption": "helped", "categoryName": category, "imgB64": pixelPNG}
 	for k, v := range edits {
@@ -211,7 +211,7 @@ func actBody(id int64, user, category string, edits map[string]any) string {
 	return toJSON(m)
 }
 
-// listedAct is an act as it is listed.
+// listedAct is an act as it appears in a list.
 type listedAct struct {
 	ID        int64  `json:"actId"`
 	Username  string `json:"username"`

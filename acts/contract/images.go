@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// makeJPEG is a JPEG of w by h pixels.
+// makeJPEG returns a JPEG of w by h pixels.
 func makeJPEG(w, h int) []byte {
 	m := image.NewRGBA(image.Rect(0, 0, w, h))
 	for y := range h {
@@ -26,10 +26,11 @@ func makeJPEG(w, h int) []byte {
 	return b.Bytes()
 }
 
-// pixelBomb is a GIF of a few bytes that claims 65535 by 65535 pixels.
+// pixelBomb is a tiny GIF whose header claims 65535 by 65535 pixels.
 const pixelBomb = "GIF89a\xff\xff\xff\xff\x00\x00\x00"
 
-// testImages are served as they came, in parts, once, and smaller.
+// testImages checks that photos are served unchanged, with ranges, conditional requests and
+// thumbnails.
 func testImages(c *client) {
 	u, g := c.createUser("ann"), c.createCategory("green")
 	photo := makeJPEG(800, 600)
@@ -50,13 +51,13 @@ func testImages(c *client) {
 		c.t.Errorf("Range: %d, %d bytes", a.status, len(a.body))
 	}
 	if a := c.send("GET", path, "", http.Header{"Range": {"bytes=99999999-"}}); a.status != http.StatusRequestedRangeNotSatisfiable || !strings.Contains(errorMessage(a), "Range") || a.header.Get("Content-Range") != fmt.Sprintf("bytes */%d", len(photo)) {
-		c.t.Errorf("a range beyond the end: %d %s, %v", a.status, a.body, a.header)
+		c.t.Errorf("range past the end: %d %s, %v; want 416", a.status, a.body, a.header)
 	}
 	if a := c.send("GET", path, "", http.Header{"If-Match": {`"another"`}}); a.status != http.StatusPreconditionFailed || !strings.Contains(errorMessage(a), "If-Match") {
-		c.t.Errorf("If-Match of another: %d %s", a.status, a.body)
+		c.t.Errorf("If-Match with another ETag: %d %s; want 412", a.status, a.body)
 	}
-	if got := full.header.Get("Cache-Control"); got != "no-cache" { // another photo may have its number by then
-		c.t.Errorf("Cache-Control %q", got)
+	if got := full.header.Get("Cache-Control"); got != "no-cache" { // the act's ID may be reused for another photo
+		c.t.Errorf("Cache-Control = %q, want no-cache", got)
 	}
 	if a := c.request("HEAD", path, ""); a.status != 200 || a.header.Get("Content-Length") != fmt.Sprint(len(photo)) {
 		c.t.Errorf("HEAD: %d %v", a.status, a.header)
@@ -78,7 +79,7 @@ func testImages(c *client) {
 	upload := func(id int64, photo []byte, status int, want string) step {
 		return step{"POST", "/api/v1/acts", actBody(id, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)}), status, want}
 	}
-	broken, stub := c.newID(), upload(c.newID(), photo[:20], 201, "{}") // the one has a head and no end, the other not even a head
+	broken, stub := c.newID(), upload(c.newID(), photo[:20], 201, "{}") // broken is truncated after its header, stub inside it
 	if c.opts.Strict {
 		stub.status, stub.want = 400, "imgB64"
 	}
@@ -89,13 +90,13 @@ func testImages(c *client) {
 	}
 	c.runSteps([]step{
 		upload(broken, photo[:len(photo)/2], 201, "{}"),
-		{"GET", fmt.Sprintf("/api/v1/acts/%d/image?w=320", broken), "", 422, "can not be decoded"},
+		{"GET", fmt.Sprintf("/api/v1/acts/%d/image?w=320", broken), "", 422, "cannot be decoded"},
 	})
-	// What is no image is kept, and given out as nothing that a browser would run.
+	// A file that is not an image is stored, but served in a way that no browser executes.
 	evil := `<svg xmlns="http://www.w3.org/2000/svg"><script>alert(1)</script></svg>`
 	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(none, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(evil))}), 201, "{}"}})
 	a := c.request("GET", fmt.Sprintf("/api/v1/acts/%d/image", none), "")
 	if a.status != 200 || a.body != evil || strings.Contains(a.header.Get("Content-Type"), "svg") || strings.Contains(a.header.Get("Content-Type"), "html") || !strings.HasPrefix(a.header.Get("Content-Disposition"), "attachment") {
-		c.t.Errorf("an SVG: %d %v", a.status, a.header)
+		c.t.Errorf("SVG: %d %v; want 200 and an attachment", a.status, a.header)
 	}
 }

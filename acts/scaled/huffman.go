@@ -1,11 +1,11 @@
 package scaled
 
-// huffmanTable decodes one alphabet (C, F.2.2.3).
+// huffmanTable decodes the symbols of one Huffman table (ITU T.81, annex C and F.2.2.3).
 type huffmanTable struct {
-	lookup      [256]uint16 // by the next 8 bits: value and, above it, length; 0: it is longer
+	lookup      [256]uint16 // indexed by the next 8 bits: length<<8 | value, or 0 for a longer code
 	values      [256]byte
-	maxCode     [16]int32 // largest code of a length; -1 without one
-	valueOffset [16]int32 // index of the value of the smallest, less that
+	maxCode     [16]int32 // largest code of each length, or -1 if there is none
+	valueOffset [16]int32 // index of the first value of each length, minus its code
 }
 
 func (d *jpegDecoder) readHuffmanTables(b []byte) error {
@@ -55,13 +55,13 @@ func (h *huffmanTable) build(counts, values []byte) bool {
 	return true
 }
 
-// bitReader gives out the bits of a scan. Beyond its end they are zero, and short is set.
+// bitReader reads the bits of a scan. Past the end it returns zeros, and overrun reports true.
 type bitReader struct {
 	b       []byte
 	at      int
-	acc     uint64 // the next bits, the first on top
-	n       int    // how many
-	padding int    // of them that are not there
+	acc     uint64 // buffered bits, most significant first
+	n       int    // number of buffered bits
+	padding int    // number of zero bits added past the end
 }
 
 func (r *bitReader) fill() {
@@ -82,10 +82,10 @@ func (r *bitReader) fill() {
 	}
 }
 
-// overrun says whether more was read than is there.
+// overrun reports whether bits past the end of the scan were read.
 func (r *bitReader) overrun() bool { return r.padding > r.n }
 
-// restart begins anew behind the next marker for that (F.2.2.5).
+// restart resets the reader and skips the next restart marker (F.2.2.5).
 func (r *bitReader) restart() bool {
 	r.acc, r.n, r.padding = 0, 0, 0
 	for r.at+1 < len(r.b) && r.b[r.at] == 0xff && r.b[r.at+1] == 0xff {
@@ -110,7 +110,7 @@ func (r *bitReader) readBits(n int) int32 {
 	return x
 }
 
-// readSigned of n bits, of which the smaller half is negative (F.2.2.1).
+// readSigned reads an n-bit value, where the lower half of the range is negative (F.2.2.1).
 func (r *bitReader) readSigned(n int) int32 {
 	x := r.readBits(n)
 	if n > 0 && x < 1<<(n-1) {

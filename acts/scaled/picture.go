@@ -6,8 +6,8 @@ import (
 	"math"
 )
 
-// inverseDCT make n samples of a row or a column from as many coefficients: the inverse of the
-// cosine transform for n points (A.3.3), as bright as that for 8.
+// inverseDCT is an n-point inverse discrete cosine transform (A.3.3), scaled to give the same
+// brightness as the 8-point transform.
 type inverseDCT struct {
 	n     int
 	scale [64]float32
@@ -27,8 +27,8 @@ func newInverseDCT(n int) inverseDCT {
 	return w
 }
 
-// transform of a block, into a plane that is so many blocks wide. flat: there is nothing but
-// the first coefficient.
+// transform writes the samples of block number at into a plane that is stride blocks wide. flat
+// means that only the DC coefficient is set.
 func (w *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat bool) {
 	n := w.n
 	out := plane[(at/stride*n*stride+at%stride)*n:]
@@ -42,7 +42,7 @@ func (w *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat boo
 		return
 	}
 	var columns [64]float32
-	for y := range n { // down each column first
+	for y := range n { // transform the columns first
 		scale := w.scale[y*n : y*n+n]
 		for k, s := range scale {
 			for x, v := range b[k*n : k*n+n] {
@@ -64,13 +64,13 @@ func (w *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat boo
 
 func clampSample(x float32) byte { return byte(min(max(x+128.5, 0), 255)) }
 
-// Picture is what was decoded. It converts its colours where it is looked at.
+// Picture is a decoded JPEG. It converts colours to RGB on access.
 type Picture struct {
 	components []component
 	n          int
 	h, v       int
 	bounds     image.Rectangle
-	ycbcr      bool // brightness and two differences, else red, green and blue
+	ycbcr      bool // the components are YCbCr rather than RGB
 }
 
 func (d *jpegDecoder) picture() (*Picture, error) {
@@ -82,7 +82,7 @@ func (d *jpegDecoder) picture() (*Picture, error) {
 	}
 	p := &Picture{components: d.components, n: d.n, h: d.h, v: d.v, bounds: image.Rect(0, 0, ceilDiv(d.width*d.n, blockSide), ceilDiv(d.height*d.n, blockSide))}
 	switch len(d.components) {
-	case 3: // as image/jpeg tells them
+	case 3: // same rules as image/jpeg
 		named := d.components[0].id == 'R' && d.components[1].id == 'G' && d.components[2].id == 'B'
 		p.ycbcr = d.jfif || d.adobe != 0 && !named
 	case maxComponents:
@@ -124,7 +124,7 @@ func (p *Picture) rgba(x, y int) color.RGBA {
 	if p.ycbcr {
 		s[0], s[1], s[2] = color.YCbCrToRGB(s[0], s[1], s[2])
 	}
-	if len(p.components) == maxComponents { // what Adobe stores of inks is how much shines through
+	if len(p.components) == maxComponents { // Adobe stores CMYK inverted
 		for i := range 3 {
 			if p.ycbcr {
 				s[i] = 255 - s[i]

@@ -8,15 +8,15 @@ import (
 	"io"
 )
 
-// chunkReader of a PNG are read as far as the picture needs them. Their sums are not checked:
-// that of zlib is, over all of it.
+// chunkReader reads the chunks of a PNG. It does not verify their CRCs, because the zlib checksum
+// covers all of the image data.
 type chunkReader struct {
 	b    []byte
-	data []byte // of the one that is read
+	data []byte // unread part of the current chunk
 }
 
 func (c *chunkReader) next() (kind string, data []byte, err error) {
-	const chunkOverhead = 12 // length, kind and sum
+	const chunkOverhead = 12 // length, type and CRC
 	if len(c.b) < chunkOverhead {
 		return "", nil, ErrFormat
 	}
@@ -28,7 +28,7 @@ func (c *chunkReader) next() (kind string, data []byte, err error) {
 	return kind, data, nil
 }
 
-// Read reads the data of the picture, which may be cut anywhere.
+// Read reads the image data, which may be split across chunks at any point.
 func (c *chunkReader) Read(p []byte) (int, error) {
 	for len(c.data) == 0 {
 		kind, data, err := c.next()
@@ -45,7 +45,7 @@ func (c *chunkReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// What a pixel of a PNG has (PNG, 11.2.2).
+// PNG colour types (PNG, 11.2.2).
 const (
 	pngGrey, pngColour, pngPalette, pngGreyAlpha, pngAlpha = 0, 2, 3, 4, 6
 )
@@ -53,11 +53,11 @@ const (
 type pngDecoder struct {
 	width, height, depth, kind int
 	palette                    [256][4]byte
-	transparent                []byte // the one colour that is transparent
+	transparent                []byte // the colour that is transparent, if any
 }
 
-// PNG decodes one that is not interlaced, row by row: each pixel of the picture is the mean
-// of a square of so many by so many. It holds that picture and some rows.
+// PNG decodes a non-interlaced PNG row by row. Each output pixel is the average of a square of side
+// by side input pixels. Only the output and a few rows are held in memory.
 func PNG(data []byte, side int) (*image.RGBA, error) {
 	const signature, headerSize = 8, 13
 	if len(data) < signature {
@@ -143,13 +143,13 @@ func (d *pngDecoder) decodeRows(from io.Reader, side int) (*image.RGBA, error) {
 		}
 		row, above = above, row
 	}
-	if _, err := io.ReadFull(z, row[:1]); err != io.EOF { // whose sum is right
+	if _, err := io.ReadFull(z, row[:1]); err != io.EOF { // reaching EOF verifies the checksum
 		return nil, ErrFormat
 	}
 	return m, nil
 }
 
-// unfilter makes a row of its differences to its neighbours (PNG, 9.2). n: bytes of a pixel.
+// unfilter reverses the filter of a row (PNG, 9.2). n is the number of bytes per pixel.
 func unfilter(row, above []byte, n int) bool {
 	filter := row[0]
 	row[0] = 0
@@ -186,7 +186,7 @@ func unfilter(row, above []byte, n int) bool {
 	return true
 }
 
-// paeth is the neighbour that is next to left + above - corner (PNG, 9.4).
+// paeth returns the neighbour that is closest to left + above - corner (PNG, 9.4).
 func paeth(left, above, corner int) byte {
 	a, b := above-corner, left-corner
 	c := max(a+b, -a-b)
@@ -200,7 +200,7 @@ func paeth(left, above, corner int) byte {
 	return byte(corner)
 }
 
-// pixel is red, green, blue and alpha, of 8 bits each.
+// pixel returns pixel x of a row as 8-bit red, green, blue and alpha.
 func (d *pngDecoder) pixel(row []byte, x int) [4]byte {
 	if d.depth < 8 {
 		each := 8 / d.depth
@@ -230,12 +230,13 @@ func (d *pngDecoder) pixel(row []byte, x int) [4]byte {
 	return [4]byte{b[0], b[wide], b[2*wide], b[3*wide]}
 }
 
-// alpha of a pixel that has none: all but one colour is opaque.
+// alpha returns the opacity of a pixel without an alpha channel. Only the tRNS colour is
+// transparent.
 func (d *pngDecoder) alpha(b []byte) byte {
 	if d.transparent == nil {
 		return 255
 	}
-	if 2*len(b) == len(d.transparent) { // the upper half of each is 0
+	if 2*len(b) == len(d.transparent) { // 8-bit samples, which tRNS stores as 16 bits
 		for i, v := range b {
 			if d.transparent[2*i] != 0 || d.transparent[2*i+1] != v {
 				return 255

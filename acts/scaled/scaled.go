@@ -1,11 +1,12 @@
-// Package scaled decodes photos smaller than they are, in as little memory as that takes.
+// Package scaled decodes photos at a reduced size, using only the memory that the smaller image
+// needs.
 //
-// Of each block of 8 by 8 pixels of a JPEG it makes 1 by 1 to 8 by 8 samples, from as many
-// coefficients. It reads what image/jpeg reads: 8 bits, baseline and progressive, Huffman
-// coded (ITU T.81), grey, YCbCr, RGB and CMYK; and works through a photo once for each of
-// its scans. Of a PNG it makes the means of squares, row by row.
+// Each 8 by 8 block of a JPEG is decoded to between 1 by 1 and 8 by 8 samples, from the same number
+// of coefficients. The package supports the same files as image/jpeg: 8-bit, baseline or
+// progressive, Huffman-coded (ITU T.81), in grey, YCbCr, RGB or CMYK. It makes one pass over the
+// image per scan. A PNG is reduced row by row, by averaging squares of pixels.
 //
-// What ends too early is an error.
+// Truncated input is an error.
 package scaled
 
 import (
@@ -13,10 +14,10 @@ import (
 	"errors"
 )
 
-// Errors of a file. Of one that image/jpeg reads none comes.
+// Decoding errors. Neither is returned for a file that image/jpeg can read.
 var (
-	ErrFormat      = errors.New("is no JPEG, or a damaged one")
-	ErrUnsupported = errors.New("is a JPEG of a kind that is not read")
+	ErrFormat      = errors.New("invalid or corrupt image")
+	ErrUnsupported = errors.New("unsupported image variant")
 )
 
 const (
@@ -24,33 +25,33 @@ const (
 	maxComponents = 4
 )
 
-// component is one of brightness and colours.
+// component is one luma or colour channel.
 type component struct {
-	id, h, v, table        byte // h, v: samples for each of the coarsest
-	blocksWide, blocksHigh int  // blocks that have a part of the picture
-	stride, rows           int  // blocks of whole units
+	id, h, v, table        byte // h and v are the sampling factors
+	blocksWide, blocksHigh int  // blocks that cover the image
+	stride, rows           int  // blocks, rounded up to whole MCUs
 	plane                  []byte
-	coefficients           []int16  // coefficients of a progressive one, until all scans are read
-	nonZero                []uint64 // which of the 64 of a block are not zero
+	coefficients           []int16  // of a progressive JPEG, kept until all scans are read
+	nonZero                []uint64 // per block, a bit mask of its non-zero coefficients
 }
 
 type jpegDecoder struct {
-	b               []byte // what has not been read
-	n               int    // samples of a block's side
+	b               []byte // unread input
+	n               int    // output samples per side of a block
 	width, height   int
 	progressive     bool
 	components      []component
-	h, v            int // of the finest component
+	h, v            int // largest sampling factors
 	quant           [4][64]int32
 	codes           [2][4]huffmanTable
-	restartInterval int // units between restarts
+	restartInterval int // MCUs between restart markers
 	jfif            bool
-	adobe           int // -1 unsaid
+	adobe           int // Adobe colour transform, or -1 if absent
 	idct            inverseDCT
 	scanned         bool
 }
 
-// nextSegment reads the next marker and its body, past what stands between them.
+// nextSegment reads the next marker and its body, skipping any bytes between segments.
 func (d *jpegDecoder) nextSegment() (marker byte, body []byte, err error) {
 	for {
 		i := 0
@@ -82,7 +83,7 @@ func (d *jpegDecoder) nextSegment() (marker byte, body []byte, err error) {
 	}
 }
 
-// readFrameHeader reads the size and the components (B.2.2).
+// readFrameHeader reads the image size and the components (B.2.2).
 func (d *jpegDecoder) readFrameHeader(b []byte) error {
 	if len(b) < 6 || len(b) != 6+3*int(b[5]) || d.components != nil {
 		return ErrFormat
@@ -102,7 +103,7 @@ func (d *jpegDecoder) readFrameHeader(b []byte) error {
 		d.h, d.v = max(d.h, int(c.h)), max(d.v, int(c.v))
 		d.components = append(d.components, c)
 	}
-	if len(d.components) == 1 { // its blocks stand in rows whatever is said
+	if len(d.components) == 1 { // a single component is never interleaved, whatever its sampling factors
 		d.components[0].h, d.components[0].v, d.h, d.v = 1, 1, 1, 1
 	}
 	across, down := ceilDiv(d.width, blockSide*d.h), ceilDiv(d.height, blockSide*d.v)
@@ -117,7 +118,7 @@ func (d *jpegDecoder) readFrameHeader(b []byte) error {
 
 func ceilDiv(a, b int) int { return (a + b - 1) / b }
 
-// cost of the samples, and of what waits for them.
+// cost returns the memory in bytes for the samples and any buffered coefficients.
 func (d *jpegDecoder) cost() (bytes int64) {
 	for _, c := range d.components {
 		one := d.n * d.n
@@ -146,7 +147,7 @@ func (d *jpegDecoder) allocate() {
 	}
 }
 
-// Cost is how many bytes JPEG holds for n samples of a block's side.
+// Cost returns how many bytes of memory JPEG needs for the same arguments.
 func Cost(data []byte, n int) (int64, error) {
 	d := &jpegDecoder{b: data, n: n}
 	for {
@@ -164,7 +165,7 @@ func Cost(data []byte, n int) (int64, error) {
 	}
 }
 
-// JPEG makes a picture of n eighths of the width and height of a JPEG, n from 1 to 8.
+// JPEG decodes a JPEG at n/8 of its width and height, for n from 1 to 8.
 func JPEG(data []byte, n int) (*Picture, error) {
 	if len(data) < 2 || data[0] != 0xff || data[1] != 0xd8 {
 		return nil, ErrFormat
@@ -184,7 +185,7 @@ func JPEG(data []byte, n int) (*Picture, error) {
 	}
 }
 
-// processSegment does what a segment says.
+// processSegment applies one segment to the decoder's state.
 func (d *jpegDecoder) processSegment(marker byte, body []byte) error {
 	switch marker {
 	case 0xc0, 0xc1, 0xc2:
@@ -219,7 +220,7 @@ func (d *jpegDecoder) processSegment(marker byte, body []byte) error {
 	return nil
 }
 
-// readQuantTables: what a step of each coefficient is worth, in zigzag order (B.2.4.1).
+// readQuantTables reads quantization tables, which are in zigzag order (B.2.4.1).
 func (d *jpegDecoder) readQuantTables(b []byte) error {
 	for len(b) > 0 {
 		table, wide := b[0]&15, int(b[0]>>4)

@@ -4,20 +4,20 @@ import (
 	"bytes"
 )
 
-// zigzag is where a coefficient stands in its block, by the order they come in.
+// zigzag maps a coefficient's position in the stream to its position in the block.
 var zigzag = [64]byte{
 	0, 1, 8, 16, 9, 2, 3, 10, 17, 24, 32, 25, 18, 11, 4, 5, 12, 19, 26, 33, 40, 48, 41, 34, 27, 20, 13, 6, 7, 14, 21, 28,
 	35, 42, 49, 56, 57, 50, 43, 36, 29, 22, 15, 23, 30, 37, 44, 51, 58, 59, 52, 45, 38, 31, 39, 46, 53, 60, 61, 54, 47, 55, 62, 63,
 }
 
-// scanDecoder of one or more components.
+// scanDecoder decodes one scan of one or more components.
 type scanDecoder struct {
 	*jpegDecoder
 	r                bitReader
 	scanComponents   []*scanComponent
-	from, to         int   // coefficients
-	prevShift, shift int   // bits that came in scans before, and that will come in later ones
-	eobRun           int32 // blocks that have nothing more
+	from, to         int   // spectral selection: first and last coefficient
+	prevShift, shift int   // successive approximation: bit position of the previous scan and of this one
+	eobRun           int32 // blocks left in the current end-of-band run
 	corner           [64]int8
 	block            [64]int32
 }
@@ -25,10 +25,10 @@ type scanDecoder struct {
 type scanComponent struct {
 	*component
 	dc, ac *huffmanTable
-	lastDC int32 // of the block before
+	lastDC int32 // DC coefficient of the previous block
 }
 
-// readScan reads what a header says (B.2.3), and then the data.
+// readScan reads a scan header (B.2.3) and the data that follows it.
 func (d *jpegDecoder) readScan(b []byte) error {
 	if len(d.components) == 0 || len(b) < 1 || b[0] < 1 || b[0] > maxComponents || len(b) != 4+2*int(b[0]) {
 		return ErrFormat
@@ -77,8 +77,8 @@ func (d *jpegDecoder) componentByID(id byte) *component {
 	return nil
 }
 
-// cornerIndexes a block are the coefficients that n samples of a side are made of: where they
-// stand there by their order, -1 for others.
+// cornerIndexes maps each coefficient, in zigzag order, to its index in the top-left n by n corner
+// of the block, or to -1 if it is outside.
 func cornerIndexes(n int) (at [64]int8) {
 	for i, z := range zigzag {
 		at[i] = -1
@@ -89,14 +89,14 @@ func cornerIndexes(n int) (at [64]int8) {
 	return at
 }
 
-// needed says whether anything of the scan is.
+// needed reports whether the scan must be decoded rather than skipped.
 func (s *scanDecoder) needed() bool {
 	for _, at := range s.corner[s.from : s.to+1] {
 		if at >= 0 {
 			return true
 		}
 	}
-	return s.n > 1 // later ones need to know what it has
+	return s.n > 1 // later refinement scans depend on its non-zero coefficients
 }
 
 func (s *scanDecoder) read() error {
@@ -147,7 +147,7 @@ func (s *scanDecoder) read() error {
 	return nil
 }
 
-// readBlock reads what the scan has of a block.
+// readBlock reads this scan's data for one block.
 func (s *scanDecoder) readBlock(p *scanComponent, at int) bool {
 	switch {
 	case !s.progressive:
@@ -169,7 +169,7 @@ func (s *scanDecoder) readBlock(p *scanComponent, at int) bool {
 	return s.refineAC(p, at)
 }
 
-// readBaselineBlock reads a whole block and makes its samples (F.2.2).
+// readBaselineBlock reads a whole block and computes its samples (F.2.2).
 func (s *scanDecoder) readBaselineBlock(p *scanComponent, at int) bool {
 	size, ok := s.r.readSymbol(p.dc)
 	if !ok || size > 16 {
@@ -193,7 +193,7 @@ func (s *scanDecoder) readBaselineBlock(p *scanComponent, at int) bool {
 			k += 15
 			continue
 		}
-		if k += int(x >> 4); k > 63 { // as image/jpeg bears it
+		if k += int(x >> 4); k > 63 { // tolerated, as in image/jpeg
 			break
 		}
 		value := s.r.readSigned(int(x & 15))
@@ -205,7 +205,7 @@ func (s *scanDecoder) readBaselineBlock(p *scanComponent, at int) bool {
 	return true
 }
 
-// readFirstAC reads the upper bits of some coefficients (G.1.2.2).
+// readFirstAC reads the high bits of a band of AC coefficients (G.1.2.2).
 func (s *scanDecoder) readFirstAC(p *scanComponent, at int) bool {
 	if s.eobRun > 0 {
 		s.eobRun--
@@ -239,7 +239,8 @@ func (s *scanDecoder) setCoefficient(p *scanComponent, at, k int, value int32) {
 	}
 }
 
-// refineAC reads one more bit of what is known, and what becomes known by it (G.1.2.3).
+// refineAC reads one more bit of each non-zero coefficient, and the coefficients that become
+// non-zero (G.1.2.3).
 func (s *scanDecoder) refineAC(p *scanComponent, at int) bool {
 	k := s.from
 	if s.eobRun == 0 {
@@ -270,7 +271,8 @@ func (s *scanDecoder) refineAC(p *scanComponent, at int) bool {
 	return true
 }
 
-// refineNonZero reads a bit for each known coefficient from k on, past so many that are zero.
+// refineNonZero reads a correction bit for each non-zero coefficient from k on, until it has
+// skipped the given number of zeros.
 func (s *scanDecoder) refineNonZero(p *scanComponent, at, k, zeros int) int {
 	known := p.nonZero[at]
 	for ; k <= s.to; k++ {
@@ -278,7 +280,7 @@ func (s *scanDecoder) refineNonZero(p *scanComponent, at, k, zeros int) int {
 			if zeros == 0 {
 				break
 			}
-			if zeros--; known>>k == 0 { // none is left
+			if zeros--; known>>k == 0 { // no non-zero coefficient is left
 				n := min(zeros, s.to-k)
 				k, zeros = k+n, zeros-n
 			}
@@ -299,7 +301,7 @@ func (s *scanDecoder) refineNonZero(p *scanComponent, at, k, zeros int) int {
 	return k
 }
 
-// finishProgressive makes the samples of a progressive one.
+// finishProgressive computes the samples of a progressive JPEG after its last scan.
 func (d *jpegDecoder) finishProgressive() {
 	corner := cornerIndexes(d.n)
 	var block [64]int32

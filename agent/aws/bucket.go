@@ -1,8 +1,8 @@
-// Package aws is all that orch asks of Amazon but for snapshots and images: objects of a
-// bucket that are put there once, and what has become of a machine.
+// Package aws contains orch's calls to AWS, other than those for snapshots and images: small
+// write-once objects in an S3 bucket, the state of EC2 instances, and Elastic IPs.
 //
-// Each method is one request under the caller's ctx, retried as the SDK does. Credentials come
-// from the environment, the AWS files or the machine's role, never from here.
+// Requests use the caller's context, with the SDK's retry behaviour. Credentials come from the
+// environment, the AWS configuration files or the instance role.
 package aws
 
 import (
@@ -14,22 +14,22 @@ import (
 	"orch/agent/aws/objects"
 )
 
-// Bucket holds small objects that have numbers or names.
+// Bucket stores small objects that are identified by a number or a name.
 type Bucket struct {
 	bucket *objects.S3
 	url    string
 }
 
-// CheckBucket says what is wrong with the URL of a bucket, and returns its region.
+// CheckBucket validates the URL of a bucket and returns its region.
 func CheckBucket(to string) (region string, err error) {
 	u, err := url.Parse(to)
 	if err != nil || u.Scheme != "s3" || u.Host == "" || u.User != nil || u.Query().Get("region") == "" {
-		return "", fmt.Errorf("%q: write it as s3://BUCKET?region=REGION", to)
+		return "", fmt.Errorf("%q: expected s3://BUCKET?region=REGION", to)
 	}
 	return u.Query().Get("region"), nil
 }
 
-// OpenBucket asks nobody yet.
+// OpenBucket returns the bucket at the given URL. It makes no requests.
 func OpenBucket(ctx context.Context, to string) (*Bucket, error) {
 	if _, err := CheckBucket(to); err != nil {
 		return nil, err
@@ -41,10 +41,10 @@ func OpenBucket(ctx context.Context, to string) (*Bucket, error) {
 	return &Bucket{b, to}, nil
 }
 
-// maxObjectSize bounds what is read, in bytes: a snapshot is up to 2 MiB.
+// maxObjectSize limits how many bytes are read. A snapshot is up to 2 MiB.
 const maxObjectSize = 16 << 20
 
-// ReadName returns fs.ErrNotExist where there is no such object.
+// ReadObject returns the named object, or fs.ErrNotExist.
 func (b *Bucket) ReadName(ctx context.Context, name string) ([]byte, error) {
 	r, _, err := b.bucket.Open(ctx, name)
 	if err != nil {
@@ -57,23 +57,24 @@ func (b *Bucket) ReadName(ctx context.Context, name string) ([]byte, error) {
 
 func numberedKey(number int) string { return fmt.Sprintf("%d.json", number) }
 
-// Read returns the object of a number, or fs.ErrNotExist.
+// Read returns the numbered object, or fs.ErrNotExist.
 func (b *Bucket) Read(ctx context.Context, number int) ([]byte, error) {
 	return b.ReadName(ctx, numberedKey(number))
 }
 
-// Create puts an object where there is none, else it returns fs.ErrExist. Of several callers
-// one succeeds (https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html).
+// Create writes a numbered object, or returns fs.ErrExist if it already exists. Only one of several
+// concurrent callers succeeds
+// (https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html).
 func (b *Bucket) Create(ctx context.Context, number int, body []byte) error {
 	return b.wrapError("write", numberedKey(number), b.bucket.Create(ctx, numberedKey(number), "application/json", body))
 }
 
-// Replace puts an object whatever is there.
+// Replace writes a numbered object, overwriting any existing one.
 func (b *Bucket) Replace(ctx context.Context, number int, body []byte) error {
 	return b.wrapError("write", numberedKey(number), b.bucket.Put(ctx, numberedKey(number), "application/json", body))
 }
 
-// ReplaceName is Replace for what has a name.
+// WriteObject writes a named object, overwriting any existing one.
 func (b *Bucket) ReplaceName(ctx context.Context, name string, body []byte) error {
 	return b.wrapError("write", name, b.bucket.Put(ctx, name, "text/plain", body))
 }
@@ -82,5 +83,5 @@ func (b *Bucket) wrapError(op, name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s %s of %s: %w", op, name, b.url, err)
+	return fmt.Errorf("%s %s in %s: %w", op, name, b.url, err)
 }

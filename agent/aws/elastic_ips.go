@@ -9,31 +9,33 @@ import (
 	"strings"
 )
 
-// Addresses are Elastic IPs that belong to no machine: each is at the second private address of
-// one that takes requests. They are told from others by a tag (deploy/aws/network.tf).
+// Addresses manages Elastic IPs that move between instances. Each is associated with the secondary
+// private address of an instance that serves requests. They are identified by a tag
+// (deploy/aws/network.tf).
 type Addresses struct {
 	instances *Instances
 	tagValue  string
 }
 
-// movableTag of an address that moves; its value says with which machines.
+// movableTag marks an Elastic IP as movable. Its value identifies the group of instances.
 const movableTag = "orch-moves"
 
-// NewAddresses asks nobody yet.
+// NewAddresses returns the Elastic IPs whose tag has the given value. It makes no requests.
 func NewAddresses(x *Instances, tagValue string) *Addresses { return &Addresses{x, tagValue} }
 
-// elasticIP is where an Elastic IP is.
+// elasticIP is an Elastic IP and its current association.
 type elasticIP struct {
 	ID       string `xml:"allocationId"`
 	Public   string `xml:"publicIp"`
-	Instance string `xml:"instanceId"` // empty: at a machine that is terminated, or at none
+	Instance string `xml:"instanceId"` // empty if unassociated, or if the instance is terminated
 	Private  string `xml:"privateIpAddress"`
 }
 
-// Seat is the second private address of an instance, which no address of its own is at.
+// SecondaryAddress is a secondary private address of an instance, which has no public address of
+// its own.
 type Seat struct{ Instance, Interface, Primary, Private string }
 
-// Points returns the instances that have one.
+// Points returns the IDs of the instances that currently have one of the Elastic IPs.
 func (a *Addresses) Points(ctx context.Context) (at []string, err error) {
 	list, err := a.list(ctx)
 	for _, x := range list {
@@ -44,8 +46,8 @@ func (a *Addresses) Points(ctx context.Context) (at []string, err error) {
 	return at, err
 }
 
-// Point moves addresses that are elsewhere to these instances, one to each. The others stay
-// where they are, and so do the connections to them.
+// Point moves Elastic IPs from other instances to the given ones, one to each. Addresses that are
+// already on one of them stay, so their connections are not interrupted.
 func (a *Addresses) Point(ctx context.Context, to []string) (changed bool, err error) {
 	list, err := a.list(ctx)
 	if err != nil || !slices.ContainsFunc(list, func(x elasticIP) bool { return !slices.Contains(to, x.Instance) }) {
@@ -68,13 +70,14 @@ func (a *Addresses) Point(ctx context.Context, to []string) (changed bool, err e
 	return changed, err
 }
 
-// addressMove takes an address to a seat that is free.
+// addressMove associates an Elastic IP with a free secondary address.
 type addressMove struct {
 	address elasticIP
 	to      Seat
 }
 
-// planMoves finds a machine for each address that is at none of those that clients shall be led to.
+// planMoves finds a free secondary address for each Elastic IP that is not on one of the target
+// instances.
 func planMoves(list []elasticIP, secondaries []Seat, to []string) (moves []addressMove, err error) {
 	list, secondaries = slices.Clone(list), slices.Clone(secondaries)
 	slices.SortFunc(list, func(a, b elasticIP) int { return cmp.Compare(a.ID, b.ID) })
@@ -94,8 +97,8 @@ func planMoves(list []elasticIP, secondaries []Seat, to []string) (moves []addre
 			moves, secondaries = append(moves, addressMove{x, secondaries[0]}), secondaries[1:]
 		}
 	}
-	if len(unplaced) > 0 && len(to) >= len(list) { // else there are fewer machines than addresses
-		err = fmt.Errorf("no machine that takes requests has a second private address free for %s", strings.Join(unplaced, " and "))
+	if len(unplaced) > 0 && len(to) >= len(list) { // with fewer instances than addresses, leftovers are expected
+		err = fmt.Errorf("no instance that serves requests has a free secondary private address for %s", strings.Join(unplaced, " and "))
 	}
 	return moves, err
 }
@@ -110,7 +113,7 @@ func (a *Addresses) list(ctx context.Context) ([]elasticIP, error) {
 	return response.Addresses, nil
 }
 
-// Seats are the second private addresses of instances.
+// SecondaryAddresses returns the secondary private addresses of the given instances.
 func (x *Instances) Seats(ctx context.Context, ids []string) (secondaries []Seat, err error) {
 	var response struct {
 		Instances []struct {

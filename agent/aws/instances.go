@@ -20,21 +20,22 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 )
 
-// Instances are the machines of EC2 in one region.
+// Instances is a client for the EC2 instances of one region.
 //
-// Its few requests are written by hand and signed by the SDK: to build and check the SDK's own
-// client of EC2 takes more than a minute of processor time (docs/decisions/gather.md).
+// Its few requests are built by hand and signed by the SDK, because compiling and checking the
+// SDK's EC2 client takes more than a minute of CPU time (docs/decisions/auto-join.md).
 type Instances struct {
 	cfg      aws.Config
 	endpoint string
 	http     *http.Client
 }
 
-// OpenInstances asks nobody yet. $AWS_ENDPOINT_URL_EC2 names another place to ask than AWS.
+// OpenInstances returns a client for a region. It makes no requests. $AWS_ENDPOINT_URL_EC2
+// overrides the endpoint.
 func OpenInstances(ctx context.Context, region string) (*Instances, error) {
 	cfg, err := config.LoadDefaultConfig(ctx, config.WithRegion(region))
 	if err != nil {
-		return nil, fmt.Errorf("configuration of AWS: %w", err)
+		return nil, fmt.Errorf("load AWS configuration: %w", err)
 	}
 	x := &Instances{cfg: cfg, endpoint: "https://ec2." + region + ".amazonaws.com/", http: &http.Client{Timeout: requestTimeout}}
 	if cfg.BaseEndpoint != nil {
@@ -55,17 +56,18 @@ func OpenInstances(ctx context.Context, region string) (*Instances, error) {
 
 const (
 	requestTimeout = 10 * time.Second
-	// maxResponseSize is read of an answer, in bytes: an instance is described in some 5 KiB.
+	// maxResponseSize limits how many bytes of a response are read. One instance takes about 5 KiB.
 	maxResponseSize = 4 << 20
-	// apiVersion of the API, which its answers are shaped by.
+	// apiVersion is the EC2 API version, which determines the response format.
 	apiVersion = "2016-11-15"
 )
 
-// instanceIDRE as https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/resource-ids.html has it.
+// instanceIDRE matches an EC2 instance ID
+// (https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/resource-ids.html).
 var instanceIDRE = regexp.MustCompile(`^i-[0-9a-f]{8,17}$`)
 
-// Fate says of each instance whether it is gone for good. Those that EC2 does not know are not
-// in the answer; who has no instance's name is not EC2's, and so never gone.
+// Fate reports for each instance whether it is terminated. Instances that EC2 does not know are
+// omitted from the result. IDs that are not EC2 instance IDs are reported as not terminated.
 func (x *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, error) {
 	gone := map[string]bool{}
 	for _, id := range ids {
@@ -92,8 +94,9 @@ func (x *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, er
 	return gone, nil
 }
 
-// describeInstancesQuery asks for those of ids that are instances. By a filter: asked for by name, one that is not
-// known would fail the whole request.
+// describeInstancesQuery builds a query for the valid instance IDs in ids, and returns how many
+// there are. It uses a filter, because with InstanceId parameters one unknown ID would fail the
+// whole request.
 func describeInstancesQuery(ids []string) (q url.Values, known int) {
 	q = url.Values{"Action": {"DescribeInstances"}, "Filter.1.Name": {"instance-id"}}
 	for _, id := range ids {
@@ -136,7 +139,7 @@ func (x *Instances) call(ctx context.Context, q url.Values, into any) error {
 	return xml.Unmarshal(text, into)
 }
 
-// parseAPIError is what EC2 says of a request that it does not take.
+// parseAPIError converts an EC2 error response to an error.
 func parseAPIError(status string, body []byte) error {
 	var response struct {
 		Code    string `xml:"Errors>Error>Code"`

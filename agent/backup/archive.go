@@ -1,10 +1,10 @@
-// Package backup keeps the replicated state outside of the cluster: one file that
-// can be checked and looked into, and places to put such files.
+// Package backup stores the replicated state outside the cluster. It defines the snapshot file
+// format, the destinations for such files, and the schedule that writes them.
 //
-// A file is a tar of three: meta.json, state.bin (as fsm.WriteSnapshot writes it) and
-// SHA256SUMS of both, so that tar and sha256sum alone can open and check it. It
-// promises that Read accepts nothing that was cut off or changed. It holds what the
-// state holds: specs with their environment, no user data of any service.
+// A snapshot file is a tar archive of meta.json, state.bin (as written by fsm.WriteSnapshot) and
+// their SHA256SUMS, so tar and sha256sum are enough to inspect and verify it. Read rejects any
+// truncated or modified file. The file contains the whole state, including specs and their
+// environment variables, but no service's own data.
 package backup
 
 import (
@@ -21,21 +21,21 @@ import (
 	"orch/fsm"
 )
 
-// ErrArchive means that bytes are not a snapshot file, or not a whole one.
+// ErrArchive means that the input is not a complete, valid snapshot file.
 var ErrArchive = errors.New("not a snapshot file")
 
-// Format is the version of the file.
+// Format is the version of the file format.
 const Format = 1
 
-// MaxArchive bounds what Read reads, in bytes.
+// MaxArchive is the most bytes that Read reads.
 const MaxArchive = fsm.MaxSnapshot + 1<<20
 
-// Meta says what a file holds.
+// Meta describes a snapshot file.
 type Meta struct {
 	Format    int       `json:"format"`
 	ClusterID string    `json:"cluster_id"`
-	Node      string    `json:"node"`    // that wrote it
-	Version   string    `json:"version"` // of its program
+	Node      string    `json:"node"`    // node that wrote the file
+	Version   string    `json:"version"` // that node's orchd version
 	Term      uint64    `json:"term"`
 	Index     uint64    `json:"index"`
 	TakenAt   time.Time `json:"taken_at"`
@@ -47,7 +47,7 @@ const (
 	sumsFile  = "SHA256SUMS"
 )
 
-// Write writes a view. node and version are of the writer.
+// Write writes the state v as a snapshot file. node and version identify the writer.
 func Write(w io.Writer, v *fsm.State, node, version string, now time.Time) (Meta, error) {
 	m := Meta{Format: Format, ClusterID: v.ClusterID, Node: node, Version: version, Term: v.Term, Index: v.Applied, TakenAt: now.UTC().Truncate(time.Second)}
 	meta, err := json.MarshalIndent(m, "", "  ")
@@ -83,14 +83,14 @@ func sumLine(name string, body []byte) string {
 	return fmt.Sprintf("%x  %s\n", sha256.Sum256(body), name)
 }
 
-// Read checks a file as a whole and returns what it holds.
+// Read verifies a snapshot file and returns its contents.
 func Read(r io.Reader) (Meta, *fsm.State, error) {
 	files, err := readTar(io.LimitReader(r, MaxArchive))
 	if err != nil {
 		return Meta{}, nil, err
 	}
 	if want := sumLine(metaFile, files[metaFile]) + sumLine(stateFile, files[stateFile]); string(files[sumsFile]) != want {
-		return Meta{}, nil, fmt.Errorf("%w: a checksum does not match: it was changed or damaged; take an older one", ErrArchive)
+		return Meta{}, nil, fmt.Errorf("%w: checksum mismatch: the file is modified or corrupt; use an older snapshot", ErrArchive)
 	}
 	var m Meta
 	d := json.NewDecoder(bytes.NewReader(files[metaFile]))
@@ -99,14 +99,14 @@ func Read(r io.Reader) (Meta, *fsm.State, error) {
 		return m, nil, fmt.Errorf("%w: %s: %w", ErrArchive, metaFile, err)
 	}
 	if m.Format != Format {
-		return m, nil, fmt.Errorf("%w: format %d; this program reads format %d: use the release that wrote it (%s)", ErrArchive, m.Format, Format, m.Version)
+		return m, nil, fmt.Errorf("%w: unsupported format %d (expected %d); use the release that wrote it (%s)", ErrArchive, m.Format, Format, m.Version)
 	}
 	v, err := fsm.ReadSnapshot(bytes.NewReader(files[stateFile]))
 	if err != nil {
 		return m, nil, fmt.Errorf("%w: %s: %w", ErrArchive, stateFile, err)
 	}
 	if v.ClusterID != m.ClusterID || v.Applied != m.Index || v.Term != m.Term {
-		return m, nil, fmt.Errorf("%w: %s and %s are not of one moment", ErrArchive, metaFile, stateFile)
+		return m, nil, fmt.Errorf("%w: %s and %s describe different states", ErrArchive, metaFile, stateFile)
 	}
 	return m, v, nil
 }
@@ -123,7 +123,7 @@ func readTar(r io.Reader) (map[string][]byte, error) {
 			return nil, fmt.Errorf("%w: %w", ErrArchive, err)
 		}
 		if h.Name != metaFile && h.Name != stateFile && h.Name != sumsFile || files[h.Name] != nil {
-			return nil, fmt.Errorf("%w: it has %q in it", ErrArchive, h.Name)
+			return nil, fmt.Errorf("%w: unexpected entry %q", ErrArchive, h.Name)
 		}
 		if files[h.Name], err = io.ReadAll(t); err != nil {
 			return nil, fmt.Errorf("%w: %s: %w", ErrArchive, h.Name, err)
@@ -136,7 +136,7 @@ func readTar(r io.Reader) (map[string][]byte, error) {
 		}
 	}
 	if missing != nil {
-		return nil, fmt.Errorf("%w: %s is missing in it", ErrArchive, strings.Join(missing, ", "))
+		return nil, fmt.Errorf("%w: missing %s", ErrArchive, strings.Join(missing, ", "))
 	}
 	return files, nil
 }

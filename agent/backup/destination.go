@@ -18,26 +18,28 @@ import (
 	"orch/agent/whole"
 )
 
-// Place is a folder or a bucket that files are put into. It touches only files of
-// its own names.
+// Destination is a directory or bucket that stores snapshot files. It only touches files whose
+// names follow its own pattern.
 type Place struct {
 	store objectStore
 	url   string
 }
 
-// objectStore is where the files lie.
+// objectStore is the storage behind a Destination.
 type objectStore interface {
 	Put(ctx context.Context, key, contentType string, body []byte) error
 	List(ctx context.Context, prefix string) iter.Seq2[objects.Object, error]
 	Delete(ctx context.Context, key string) error
 }
 
-// ErrPlace means that a place is named wrongly.
-var ErrPlace = errors.New("not a place for snapshots")
+// ErrInvalidDestination means that a destination is malformed or unsafe.
+var ErrPlace = errors.New("invalid snapshot destination")
 
-// OpenPlace opens a folder (an absolute path, made when it is missing, which nobody else
-// may write to) or a bucket (s3://BUCKET?region=REGION&prefix=FOLDER/; credentials come from the environment, the AWS files or
-// the machine's role, never from here).
+// OpenDestination opens a directory or a bucket.
+//
+// A directory is given as an absolute path. It is created if it is missing, and must not be
+// writable by other users. A bucket is given as s3://BUCKET?region=REGION&prefix=DIR/. Credentials
+// come from the environment, the AWS configuration files or the instance role.
 func OpenPlace(ctx context.Context, to string) (*Place, error) {
 	if filepath.IsAbs(to) {
 		b, err := objects.OpenFolder(to)
@@ -59,25 +61,25 @@ func OpenPlace(ctx context.Context, to string) (*Place, error) {
 	return &Place{b, to}, nil
 }
 
-// checkDirectoryPermissions refuses a folder in which others could put files in the place of ours: the
-// owner of one may do so whatever its mode. What they may list there is names: the files
-// themselves are for this user alone.
+// checkDirectoryPermissions rejects a directory in which other users could replace the snapshot
+// files. Its owner can do that regardless of the mode. A directory that others can list is fine,
+// because the files themselves are private.
 func checkDirectoryPermissions(dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil {
 		return fmt.Errorf("open %s: %w", dir, err)
 	}
-	owner, uid := info.Sys().(*syscall.Stat_t).Uid, os.Geteuid() // Linux gives nothing else
+	owner, uid := info.Sys().(*syscall.Stat_t).Uid, os.Geteuid() // always a Stat_t on Linux
 	if owner != 0 && int(owner) != uid {
-		return fmt.Errorf("%w: %s belongs to another user (uid %d), who can replace what is in it: run 'chown %d %s', or choose another folder", ErrPlace, dir, owner, uid, dir)
+		return fmt.Errorf("%w: %s is owned by another user (uid %d), who could replace its files: run 'chown %d %s', or choose another directory", ErrPlace, dir, owner, uid, dir)
 	}
 	if mode := info.Mode(); mode.Perm()&0o022 != 0 && mode&os.ModeSticky == 0 {
-		return fmt.Errorf("%w: others may write to %s (mode %04o): run 'chmod go-w %s'", ErrPlace, dir, mode.Perm(), dir)
+		return fmt.Errorf("%w: %s is writable by other users (mode %04o): run 'chmod go-w %s'", ErrPlace, dir, mode.Perm(), dir)
 	}
 	return nil
 }
 
-// CheckPlace says what is wrong with the name of a place.
+// ValidateDestination checks the syntax of a destination.
 func CheckPlace(to string) error {
 	if filepath.IsAbs(to) {
 		return nil
@@ -85,20 +87,20 @@ func CheckPlace(to string) error {
 	if u, err := url.Parse(to); err == nil && u.Scheme == "s3" && u.Host != "" && u.User == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %q: give the absolute path of a folder, or s3://BUCKET?region=REGION", ErrPlace, to)
+	return fmt.Errorf("%w: %q: expected the absolute path of a directory, or s3://BUCKET?region=REGION", ErrPlace, to)
 }
 
-// timestampLayout sorts as time does.
+// timestampLayout sorts in chronological order.
 const timestampLayout = "20060102T150405Z"
 
 var nameRE = regexp.MustCompile(`^orch-([0-9a-f]{1,64})-([0-9]{8}T[0-9]{6}Z)-([0-9]+)\.snap$`)
 
-// Name is what a file is called in a place.
+// Name returns the snapshot's file name in a destination.
 func (m Meta) Name() string {
 	return fmt.Sprintf("orch-%s-%s-%d.snap", m.ClusterID, m.TakenAt.UTC().Format(timestampLayout), m.Index)
 }
 
-// Put stores a file as a whole or not at all.
+// Put writes a file atomically.
 func (p *Place) Put(ctx context.Context, name string, body []byte) error {
 	err := error(nil)
 	if filepath.IsAbs(p.url) {
@@ -107,15 +109,15 @@ func (p *Place) Put(ctx context.Context, name string, body []byte) error {
 		err = p.store.Put(ctx, name, "application/x-tar", body)
 	}
 	if err != nil {
-		return fmt.Errorf("put %s into %s: %w", name, p.url, err)
+		return fmt.Errorf("write %s to %s: %w", name, p.url, err)
 	}
 	return nil
 }
 
-// putFile writes a file that is this user's alone from its first byte on: specs are in it,
-// and what they hold is not for others. The bucket's own writer goes by the umask.
+// putFile writes a file that only this user can read from the moment it is created, because specs
+// may contain confidential values. The object store's own writer would follow the umask.
 func putFile(dir, name string, body []byte) error {
-	leftovers, err := filepath.Glob(filepath.Join(dir, ".orch-*.snap-*.tmp")) // of a writer that was cut off
+	leftovers, err := filepath.Glob(filepath.Join(dir, ".orch-*.snap-*.tmp")) // left by interrupted writes
 	if err != nil {
 		return err
 	}
@@ -127,12 +129,12 @@ func putFile(dir, name string, body []byte) error {
 	return whole.Write(filepath.Join(dir, name), body)
 }
 
-// maxClockSkew is how far the clock of another node may be ahead. A file that is dated later
-// than that was named by a clock that was wrong, and says nothing of its age.
+// maxClockSkew is how far another node's clock may be ahead. A file dated further in the future was
+// named by a wrong clock, so its age is unknown.
 const maxClockSkew = 5 * time.Minute
 
-// List returns the names of a cluster's files, the oldest first; those that are dated in
-// the future of now go before all others.
+// List returns the names of a cluster's snapshot files, oldest first. Files dated in the future
+// sort before all others.
 func (p *Place) List(ctx context.Context, clusterID string, now time.Time) ([]string, error) {
 	var names []string
 	for o, err := range p.store.List(ctx, "orch-"+clusterID+"-") {
@@ -159,8 +161,8 @@ func (p *Place) List(ctx context.Context, clusterID string, now time.Time) ([]st
 
 func nameTimestamp(name string) string { return nameRE.FindStringSubmatch(name)[2] }
 
-// Newest is when the newest file of a cluster was taken that is not dated in the future;
-// zero where there is none.
+// Newest returns the time of a cluster's newest snapshot file, ignoring files dated in the future.
+// It returns the zero time if there is none.
 func (p *Place) Newest(ctx context.Context, clusterID string, now time.Time) (time.Time, error) {
 	names, err := p.List(ctx, clusterID, now)
 	if err != nil || len(names) == 0 {
@@ -173,7 +175,7 @@ func (p *Place) Newest(ctx context.Context, clusterID string, now time.Time) (ti
 	return at, err
 }
 
-// Prune removes the oldest files of a cluster until keep are left.
+// Prune deletes a cluster's oldest snapshot files until keep are left.
 func (p *Place) Prune(ctx context.Context, clusterID string, keep int, now time.Time) error {
 	names, err := p.List(ctx, clusterID, now)
 	if err != nil {

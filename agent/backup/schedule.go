@@ -13,56 +13,56 @@ import (
 	"orch/fsm"
 )
 
-// Source is the node whose state is kept.
+// Source is the node whose state is backed up.
 type Source interface {
-	// Leads says whether this node is the one that keeps it now.
+	// Leads reports whether this node is the leader, and so responsible for backups.
 	Leads() bool
-	// View returns all that was committed before it was asked, for which it waits: a
-	// node that leads anew has not applied it yet.
+	// View returns a state that includes everything committed before the call. It waits if
+	// necessary, because a new leader may not have applied all entries yet.
 	View(ctx context.Context) (*fsm.State, error)
 }
 
-// Config of a schedule.
+// Config configures a Schedule.
 type Config struct {
-	To      string        // a place
-	Every   time.Duration // between two files
-	Keep    int           // files; older ones are removed
-	Node    string        // this node and the version of its program
+	To      string        // destination, as for OpenDestination
+	Every   time.Duration // interval between snapshots
+	Keep    int           // number of files to keep
+	Node    string        // this node's ID; recorded in each file, together with Version
 	Version string
 	Logger  *slog.Logger
-	// Registry takes the metric; nil for none.
+	// Registry receives the schedule's metric. It may be nil.
 	Registry prometheus.Registerer
 }
 
-// Schedule has the leader put a file into a place at an interval. Where another node
-// leads it does nothing; what is due is read from the place, so that it survives
-// every change of leader.
+// Schedule writes a snapshot file to a destination at a fixed interval while this node is the
+// leader. It reads the time of the last snapshot from the destination, so the schedule survives
+// leader changes.
 type Schedule struct {
 	cfg    Config
 	source Source
 
 	mu     sync.Mutex
-	last   time.Time // the newest file, zero while this node does not lead
-	since  time.Time // of the first of the failures that go on
+	last   time.Time // time of the newest file; zero while this node is not the leader
+	since  time.Time // start of the current run of failures
 	reason string
 }
 
 // Limits of a schedule.
 const (
-	// putTimeout bounds one file on its way: 2 MiB over a bad link.
+	// putTimeout limits writing one file, allowing for 2 MiB over a slow link.
 	putTimeout = time.Minute
-	// retryAfter is the wait after a failure.
+	// retryAfter is the delay after a failure.
 	retryAfter = 30 * time.Second
-	// checkInterval is how often a node asks itself whether a file is due.
+	// checkInterval is how often a node checks whether a snapshot is due.
 	checkInterval = time.Second
 )
 
-// NewSchedule starts nothing.
+// NewSchedule returns a Schedule. Call Run to start it.
 func NewSchedule(cfg Config, s Source) *Schedule {
 	x := &Schedule{cfg: cfg, source: s}
 	if cfg.Registry != nil {
 		cfg.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "orch", Name: "snapshot_file_timestamp_seconds", Help: "When the newest scheduled snapshot file was taken; 0 on nodes that do not lead.",
+			Namespace: "orch", Name: "snapshot_file_timestamp_seconds", Help: "Time of the newest scheduled snapshot file; 0 on nodes that are not the leader.",
 		}, func() float64 {
 			x.mu.Lock()
 			defer x.mu.Unlock()
@@ -72,7 +72,7 @@ func NewSchedule(cfg Config, s Source) *Schedule {
 	return x
 }
 
-// Run keeps the schedule until ctx ends.
+// Run writes snapshots until ctx is done.
 func (x *Schedule) Run(ctx context.Context) error {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
@@ -97,7 +97,7 @@ func (x *Schedule) Run(ctx context.Context) error {
 	}
 }
 
-// writeIfDue puts one file if one is due.
+// writeIfDue writes a snapshot file if one is due.
 func (x *Schedule) writeIfDue(ctx context.Context) error {
 	x.mu.Lock()
 	last := x.last
@@ -112,8 +112,8 @@ func (x *Schedule) writeIfDue(ctx context.Context) error {
 	return err
 }
 
-// isDue says whether a file follows the one of a time. One that is dated in the future says
-// nothing: this clock was ahead, or another's.
+// isDue reports whether a snapshot is due, given the time of the last one. A time in the future
+// means that some clock was wrong, so it is ignored.
 func (x *Schedule) isDue(last time.Time) bool {
 	age := time.Since(last)
 	return age >= x.cfg.Every || age < -maxClockSkew
@@ -128,7 +128,7 @@ func (x *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Ti
 	if err != nil {
 		return last, err
 	}
-	if last.IsZero() { // the first look of this leader
+	if last.IsZero() { // first check since becoming the leader
 		if last, err = p.Newest(ctx, v.ClusterID, time.Now()); err != nil || !x.isDue(last) {
 			return last, err
 		}
@@ -145,32 +145,34 @@ func (x *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Ti
 	return m.TakenAt, p.Prune(ctx, v.ClusterID, x.cfg.Keep, time.Now())
 }
 
-// recordResult keeps what came of a turn; it logs the change, not each failure.
+// recordResult records the result of an attempt. It logs only the first failure and the recovery.
 func (x *Schedule) recordResult(last time.Time, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.last = last
 	switch {
 	case err == nil && x.reason != "":
-		x.cfg.Logger.Info("snapshot files are written again", "to", x.cfg.To)
+		x.cfg.Logger.Info("scheduled snapshots have recovered", "to", x.cfg.To)
 		x.reason, x.since = "", time.Time{}
 	case err != nil && x.reason == "":
 		x.since = time.Now()
-		x.cfg.Logger.Error("snapshot file not written; tried again until it is", "to", x.cfg.To, "reason", err)
+		x.cfg.Logger.Error("failed to write snapshot file; retrying", "to", x.cfg.To, "reason", err)
 	}
 	if err != nil {
 		x.reason = err.Error()
 	}
 }
 
-// Impaired says why and since when no file can be written, if so.
+// Impaired returns why and since when snapshots have been failing. The reason is empty if they are
+// not.
 func (x *Schedule) Impaired() (reason string, since time.Time) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.reason, x.since
 }
 
-// Next says what this node will write and when, if it leads.
+// Next describes the next snapshot and the time until it is due. ok is false unless this node is
+// the leader.
 func (x *Schedule) Next() (what string, in time.Duration, ok bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

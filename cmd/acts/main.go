@@ -1,4 +1,4 @@
-// Command acts is the photo service that runs in the containers.
+// Command acts runs the SelfieLessActs photo service.
 package main
 
 import (
@@ -45,19 +45,20 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 		Use: "acts", Short: "SelfieLessActs: people share photos of good deeds they see", Version: version,
 		Long: `SelfieLessActs: people share photos of good deeds they see.
 
-Secrets are no arguments: the DSN of PostgreSQL comes from $ACTS_DATABASE or the file of
---database-file, the keys of S3 from the AWS variables, files or the machine's role.`,
+Secrets are never passed as arguments. The PostgreSQL DSN comes from $ACTS_DATABASE or
+--database-file. S3 credentials come from the AWS environment variables, the AWS
+configuration files or the instance role.`,
 		Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if _, err := memlimit.Set(memlimit.WithRatio(memoryShare), memlimit.WithProvider(memlimit.FromCgroup)); err != nil {
-				cfg.Logger.Info("no limit of memory is known", "reason", err)
+				cfg.Logger.Info("cannot determine the memory limit", "reason", err)
 			}
 			if err := loadSecret(&cfg.Database, env("ACTS_DATABASE"), databaseFile); err != nil {
 				return err
 			}
 			n, err := strconv.Atoi(maxPhoto)
 			if err != nil {
-				return fmt.Errorf("--max-photo %q: is no whole number; give MiB, such as %d", maxPhoto, acts.DefaultMaxPhoto)
+				return fmt.Errorf("--max-photo %q: expected a whole number of MiB, such as %d", maxPhoto, acts.DefaultMaxPhoto)
 			}
 			cfg.MaxPhoto = n
 			return acts.Run(cmd.Context(), cfg)
@@ -73,23 +74,23 @@ Secrets are no arguments: the DSN of PostgreSQL comes from $ACTS_DATABASE or the
 	}
 	f := root.Flags()
 	f.StringVar(&cfg.Listen, "listen", envOr("ACTS_LISTEN", ":8000"), "address to listen on ($ACTS_LISTEN)")
-	f.StringVar(&cfg.Metrics, "metrics", envOr("ACTS_METRICS", ""), "address of Prometheus metrics, none by default ($ACTS_METRICS)")
-	f.StringVar(&cfg.Data, "data", envOr("ACTS_DATA", "/data"), "folder shared by the processes of one machine ($ACTS_DATA)")
-	f.StringVar(&databaseFile, "database-file", envOr("ACTS_DATABASE_FILE", ""), "file with the DSN of PostgreSQL; without it SQLite in the data folder ($ACTS_DATABASE_FILE)")
-	f.StringVar(&cfg.Photos, "photos", envOr("ACTS_PHOTOS", ""), "file:///FOLDER, s3://BUCKET?region=REGION or, with a PostgreSQL, "+acts.PhotosInDatabase+"; by default a folder in the data folder ($ACTS_PHOTOS)")
-	f.StringVar(&cfg.Serve, "serve", envOr("ACTS_SERVE", ""), "what to serve: all, users or acts; by default all, or acts with --users-url ($ACTS_SERVE)")
-	f.StringVar(&cfg.UsersURL, "users-url", envOr("ACTS_USERS_URL", ""), "base URL of the users service, which is asked instead of serving users here ($ACTS_USERS_URL)")
-	f.StringVar(&cfg.Origin, "origin", envOr("ACTS_ORIGIN", ""), "public address of this service, told to the users service; by default the one that a request came to ($ACTS_ORIGIN)")
-	f.BoolVar(&cfg.Strict, "strict-images", strict, "refuse photos that are no JPEG, PNG, GIF or WebP ($ACTS_STRICT_IMAGES=true)")
-	f.BoolVar(&cfg.Accounts, "accounts", accounts, "have users sign in to post, vote and delete, and delete only what is theirs ($ACTS_ACCOUNTS=true)")
-	f.StringVar(&maxPhoto, "max-photo", envOr("ACTS_MAX_PHOTO", strconv.Itoa(acts.DefaultMaxPhoto)), "largest photo that is taken, in `MiB`; the max_body of the proxy must be 1.4 times as much ($ACTS_MAX_PHOTO)")
+	f.StringVar(&cfg.Metrics, "metrics", envOr("ACTS_METRICS", ""), "address to serve Prometheus metrics on; disabled by default ($ACTS_METRICS)")
+	f.StringVar(&cfg.Data, "data", envOr("ACTS_DATA", "/data"), "data directory, shared by all processes on a host ($ACTS_DATA)")
+	f.StringVar(&databaseFile, "database-file", envOr("ACTS_DATABASE_FILE", ""), "read the PostgreSQL DSN from this file; the default is SQLite in the data directory ($ACTS_DATABASE_FILE)")
+	f.StringVar(&cfg.Photos, "photos", envOr("ACTS_PHOTOS", ""), "where to store photos: file:///DIR, s3://BUCKET?region=REGION or, with PostgreSQL, "+acts.PhotosInDatabase+"; the default is in the data directory ($ACTS_PHOTOS)")
+	f.StringVar(&cfg.Serve, "serve", envOr("ACTS_SERVE", ""), "APIs to serve: all, users or acts; the default is all, or acts with --users-url ($ACTS_SERVE)")
+	f.StringVar(&cfg.UsersURL, "users-url", envOr("ACTS_USERS_URL", ""), "look up users in the users service at this base URL instead of serving them here ($ACTS_USERS_URL)")
+	f.StringVar(&cfg.Origin, "origin", envOr("ACTS_ORIGIN", ""), "public address of this service, sent to the users service; derived from each request by default ($ACTS_ORIGIN)")
+	f.BoolVar(&cfg.Strict, "strict-images", strict, "reject uploads that are not JPEG, PNG, GIF or WebP ($ACTS_STRICT_IMAGES=true)")
+	f.BoolVar(&cfg.Accounts, "accounts", accounts, "require sign-in to post, vote and delete, and let users delete only their own data ($ACTS_ACCOUNTS=true)")
+	f.StringVar(&maxPhoto, "max-photo", envOr("ACTS_MAX_PHOTO", strconv.Itoa(acts.DefaultMaxPhoto)), "maximum photo size in `MiB`; the proxy's max_body must be 1.4 times as large ($ACTS_MAX_PHOTO)")
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	return root.ExecuteContext(ctx)
 }
 
-// envBool is what a variable says; false where it says nothing.
+// envBool parses a boolean environment variable. An unset variable is false.
 func envBool(env func(string) string, key string) (bool, error) {
 	text := env(key)
 	if text == "" {
@@ -97,27 +98,27 @@ func envBool(env func(string) string, key string) (bool, error) {
 	}
 	yes, err := strconv.ParseBool(text)
 	if err != nil {
-		return false, fmt.Errorf("%s=%q: choose true or false", key, text)
+		return false, fmt.Errorf("%s=%q: expected true or false", key, text)
 	}
 	return yes, nil
 }
 
-// memoryShare of the container's limit is the heap's; the rest is for the database,
-// buffers and mapped bodies.
+// memoryShare is the fraction of the container's memory limit that the Go heap may use. The rest is
+// for the database, buffers and mapped request bodies.
 const memoryShare = 0.6
 
-// loadSecret takes a value from the environment or from a file, never from an argument.
+// loadSecret sets into from an environment value or a file. Secrets are never passed as arguments.
 func loadSecret(into *string, value, file string) error {
 	switch {
 	case value != "" && file != "":
-		return errors.New("--database-file: $ACTS_DATABASE is set too; give one of them")
+		return errors.New("--database-file and $ACTS_DATABASE are both set; use only one")
 	case file != "":
 		b, err := os.ReadFile(file)
 		if err != nil {
 			return fmt.Errorf("--database-file: %w", err)
 		}
 		if value = strings.TrimSpace(string(b)); value == "" {
-			return fmt.Errorf("--database-file %q: it is empty; write the DSN into it", file)
+			return fmt.Errorf("--database-file %q: the file is empty; write the DSN to it", file)
 		}
 	}
 	*into = value

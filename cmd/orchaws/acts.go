@@ -22,37 +22,39 @@ import (
 	"orch/agent/gather"
 )
 
-// What lies beside the notices: there are passwords in the first.
+// Objects in the bucket of the auto-join records. The first one contains passwords.
 const (
-	actsFile        = "acts.yaml"    // of the service, as deploy/aws has made it
-	actsAppliedFile = "acts.applied" // digest of what was applied last, or is being
-	// actsACMEFile names the ACME server that is to make its certificate; none where it is not there.
+	actsFile        = "acts.yaml"    // service spec written by deploy/aws
+	actsAppliedFile = "acts.applied" // digest of the spec that was last applied, or is being applied
+	// actsACMEFile names the ACME server that issues the certificate. Without it, none is
+	// requested.
 	actsACMEFile = "acts.https"
 )
 
 const (
-	// applyTimeout bounds an image and an apply, which waits for healthy containers.
+	// applyTimeout limits the image build and the apply, which waits for healthy containers.
 	applyTimeout = 10 * time.Minute
-	// idleInterval is the interval once there is nothing to do: each pass is two requests to S3.
+	// idleInterval is the polling interval when there is nothing to do. Each pass makes two S3
+	// requests.
 	idleInterval = time.Minute
 )
 
-// actsDeployer has the cluster run acts with the data that all machines share.
+// actsDeployer deploys acts with the database and bucket that all nodes share.
 type actsDeployer struct {
 	*settings
 	node        *localNode
 	bucket      *aws.Bucket
 	log         *slog.Logger
-	lastMessage string // last
+	lastMessage string
 }
 
 func actsCmd(s *settings, stdout io.Writer) *cobra.Command {
 	return &cobra.Command{
-		Use: "acts", Short: "Run acts with the database and the bucket that deploy/aws has made", Args: cobra.NoArgs,
-		Long: `Run acts with the database and the bucket that deploy/aws has made.
+		Use: "acts", Short: "Deploy acts with the database and bucket created by deploy/aws", Args: cobra.NoArgs,
+		Long: `Deploy acts with the database and bucket created by deploy/aws.
 
-A new cluster does that by itself. In one that had services before, type it on any machine: what
-acts has kept until then on the machines' disks is not taken over.`,
+A new cluster does this automatically. If the cluster already had services, run this command on
+any node. Data that acts has stored on the nodes' disks is not migrated.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			log := slog.New(slog.DiscardHandler)
 			p := &actsDeployer{settings: s, node: newLocalNode(s, log), log: log}
@@ -63,7 +65,7 @@ acts has kept until then on the machines' disks is not taken over.`,
 			}
 			file, acmeServer, err := p.readSpec(cmd.Context())
 			if errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("%s has no %s: 'tofu apply' puts it there where the module's variable acts is true", s.Notices, actsFile)
+				return fmt.Errorf("%s has no %s: set the module variable acts to true and run 'tofu apply'", s.Notices, actsFile)
 			}
 			if err != nil {
 				return err
@@ -75,7 +77,7 @@ acts has kept until then on the machines' disks is not taken over.`,
 	}
 }
 
-// run applies the file once, and again when it has changed.
+// run applies the spec, and applies it again whenever it changes.
 func (p *actsDeployer) run(ctx context.Context) error {
 	for {
 		wait, err := p.reconcile(ctx)
@@ -96,7 +98,7 @@ func (p *actsDeployer) run(ctx context.Context) error {
 func (p *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 	local, err := p.node.Look(ctx)
 	if err != nil || local.Cluster == "" || local.Leader != local.Node {
-		return 2 * pollInterval, nil // the leader does it; why there is none is told beside
+		return 2 * pollInterval, nil // only the leader deploys; auto-join reports why there is none
 	}
 	file, acmeServer, err := p.readSpec(ctx)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -114,13 +116,14 @@ func (p *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 	}
 	if len(applied) == 0 {
 		if local.Services > 0 {
-			p.logOnce(slog.LevelInfo, "this cluster has services of its own, so acts is left to you: 'orchaws acts' applies it")
+			p.logOnce(slog.LevelInfo, "not deploying acts because the cluster already has services; run 'orchaws acts' to deploy it")
 			return idleInterval, nil
 		}
-		// A cluster with a service is given up by nobody, so this one must be there to stay.
+		// Auto-join never abandons a cluster that has a service, so wait until this cluster is
+		// final.
 		if n, err := gather.Newest(ctx, p.bucket, 1); err != nil || n.Cluster != local.Cluster || !n.Settled {
 			if len(local.Nodes) < 3 {
-				p.logOnce(slog.LevelInfo, fmt.Sprintf("acts starts when three machines have joined, and there are %d; if 'tofu apply' could not create one, check the account's vCPU quota", len(local.Nodes)))
+				p.logOnce(slog.LevelInfo, fmt.Sprintf("waiting for three nodes before deploying acts (%d joined); if 'tofu apply' could not create an instance, check the account's vCPU quota", len(local.Nodes)))
 			}
 			return pollInterval, err
 		}
@@ -128,7 +131,7 @@ func (p *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 	if _, err := p.adopt(ctx, file, acmeServer); err != nil {
 		return 2 * pollInterval, err
 	}
-	p.logOnce(slog.LevelInfo, "acts runs")
+	p.logOnce(slog.LevelInfo, "acts is deployed")
 	return idleInterval, nil
 }
 
@@ -137,8 +140,9 @@ func specDigest(file []byte, acmeServer string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// adopt applies the file, and notes that acts is the module's from now on. Whoever is cut off in
-// it is followed by one who goes on, and not by one who takes acts for somebody's own.
+// adopt applies the spec and records that the module manages acts from now on. The record is
+// written first, so that after an interruption the next leader continues instead of mistaking acts
+// for a user's own service.
 func (p *actsDeployer) adopt(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
 	if err := p.bucket.ReplaceName(ctx, actsAppliedFile, []byte("begun "+specDigest(file, acmeServer))); err != nil {
 		return "", err
@@ -160,14 +164,14 @@ func (p *actsDeployer) readSpec(ctx context.Context) (file []byte, acmeServer st
 	return file, strings.TrimSpace(string(text)), err
 }
 
-// apply builds the image, which goes to the other machines by itself, and has orchctl apply the
-// file, for it knows how to tell what is wrong.
+// apply builds the image, which the cluster distributes to the other nodes, and applies the spec.
+// It runs orchctl for that, because orchctl explains errors well.
 func (p *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	var spec struct{ Image string }
 	if err := yaml.Unmarshal(file, &spec); err != nil || spec.Image == "" {
-		return "", fmt.Errorf("%s of %s is no file of a service: 'tofu apply' makes it anew", actsFile, p.Notices)
+		return "", fmt.Errorf("%s in %s is not a valid service spec: run 'tofu apply' to recreate it", actsFile, p.Notices)
 	}
 	dir, err := os.MkdirTemp("", "orchaws") // mode 0700
 	if err != nil {
@@ -188,7 +192,7 @@ func (p *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string
 	if acmeServer == "" {
 		return output, nil
 	}
-	certified, err := p.orchctl(ctx, "cert", "auto", acmeServer, "--agree") // who has put up its name has agreed
+	certified, err := p.orchctl(ctx, "cert", "auto", acmeServer, "--agree") // configuring the ACME server implies accepting its terms
 	return output + certified, err
 }
 
@@ -200,7 +204,7 @@ func (p *actsDeployer) orchctl(ctx context.Context, args ...string) (output stri
 	return string(out), err
 }
 
-// logOnce logs what is new.
+// logOnce logs a message unless it repeats the previous one.
 func (p *actsDeployer) logOnce(level slog.Level, message string) {
 	if message != p.lastMessage {
 		p.lastMessage = message

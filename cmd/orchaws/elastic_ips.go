@@ -13,15 +13,15 @@ import (
 	"orch/fsm"
 )
 
-// failoverCluster is that of this machine's orchd, as the keeper of its Elastic IPs sees it.
+// failoverCluster adapts the local orchd for the updater that moves the Elastic IPs.
 type failoverCluster struct {
 	*localNode
-	hasSecondary *atomic.Bool // for an address that moves
+	hasSecondary *atomic.Bool // this instance has a secondary private address
 }
 
-// Nodes implements signpost.Cluster. An orchd that does not answer leads nothing.
+// Nodes implements failover.Cluster. An unresponsive orchd is treated as not being the leader.
 func (c failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, leads bool, err error) {
-	if !c.hasSecondary.Load() { // then nobody is to be woken twice a second
+	if !c.hasSecondary.Load() { // avoid polling orchd twice a second for nothing
 		return nil, false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -41,14 +41,14 @@ func (c failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, leads 
 	return out, err == nil && len(out) > 0, err
 }
 
-// Leads implements signpost.Cluster.
+// Leads implements failover.Cluster.
 func (c failoverCluster) Leads(ctx context.Context) error {
 	_, err := c.Committed(ctx)
 	return err
 }
 
-// movableAddresses are asked for only where this machine has a second private address: elsewhere none
-// were made, and the role may not ask.
+// movableAddresses queries Elastic IPs only if this instance has a secondary private address.
+// Otherwise none were created, and the instance role may lack the permission.
 type movableAddresses struct {
 	*aws.Addresses
 	hasSecondary atomic.Bool
@@ -68,7 +68,8 @@ func (a *movableAddresses) Point(ctx context.Context, to []string) (bool, error)
 	return a.Addresses.Point(ctx, to)
 }
 
-// newMovableAddresses are marked with the bucket of the notices, which no other machines have.
+// newMovableAddresses selects the Elastic IPs that are tagged with the name of the auto-join
+// bucket, which is unique to this cluster.
 func newMovableAddresses(s *settings, x *aws.Instances) *movableAddresses {
 	tagValue := ""
 	if u, err := url.Parse(s.Notices); err == nil {
@@ -77,18 +78,20 @@ func newMovableAddresses(s *settings, x *aws.Instances) *movableAddresses {
 	return &movableAddresses{Addresses: aws.NewAddresses(x, tagValue)}
 }
 
-// newFailoverUpdater has the Elastic IPs that were made for these machines, if any, lead to those that
-// take requests.
+// newFailoverUpdater returns an updater that keeps the cluster's Elastic IPs, if any, on nodes that
+// serve requests.
 func newFailoverUpdater(a *movableAddresses, n *localNode, log *slog.Logger) *signpost.Keeper {
-	// An address that moves cuts the connections to it.
+	// Moving an address breaks its open connections.
 	return signpost.New(signpost.Config{Name: "the Elastic IPs", Logger: log, Cuts: true}, failoverCluster{n, &a.hasSecondary}, a)
 }
 
-// secondaryLookupInterval is how often a machine asks EC2 for its second private address: one may be added.
+// secondaryLookupInterval is how often EC2 is queried for the secondary private address, which may
+// be added later.
 const secondaryLookupInterval = 30 * time.Second
 
-// maintainSecondaryAddresses keeps the NAT rules for the second private address of this machine. It checks them much
-// more often than it asks EC2, because a restart of Docker can cut containers off until then.
+// maintainSecondaryAddresses maintains the NAT rules for this instance's secondary private address.
+// It checks them much more often than it queries EC2, because after a restart of Docker containers
+// may have no connectivity until the next check.
 func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *localNode, x *aws.Instances, log *slog.Logger) error {
 	var (
 		secondaries []aws.Seat
@@ -115,7 +118,7 @@ func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *loc
 			text = err.Error()
 		}
 		if err != nil && text != lastError {
-			log.Warn("cannot set up the second private address; a moving Elastic IP may not be answered here, and containers may not reach the internet", "reason", err)
+			log.Warn("failed to set up the secondary private address; an Elastic IP may not work on this node, and containers may not reach the internet", "reason", err)
 		}
 		lastError = text
 		select {
@@ -126,7 +129,7 @@ func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *loc
 	}
 }
 
-// nodeID is empty while orchd does not answer, which gather reports.
+// nodeID returns the local node's ID, or "" while orchd is unresponsive, which auto-join reports.
 func nodeID(ctx context.Context, n *localNode) string {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -137,7 +140,8 @@ func nodeID(ctx context.Context, n *localNode) string {
 	return r.Node
 }
 
-// lookUpSecondaryAddresses returns the known addresses if EC2 does not answer.
+// lookUpSecondaryAddresses queries EC2 for the instance's secondary addresses. On error it returns
+// known.
 func lookUpSecondaryAddresses(ctx context.Context, x *aws.Instances, instance string, known []aws.Seat) ([]aws.Seat, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()

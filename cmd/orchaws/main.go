@@ -1,6 +1,5 @@
-// Command orchaws has the machines of an AWS account make one cluster by themselves. It runs
-// beside orchd, which it steers as an operator would, and is the one program that asks AWS
-// about machines.
+// Command orchaws forms a cluster from EC2 instances automatically. It runs next to orchd and
+// controls it as an operator would. It is the only binary that queries EC2.
 package main
 
 import (
@@ -40,15 +39,15 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	s := defaultSettings()
 	root := &cobra.Command{
 		Use:   "orchaws",
-		Short: "Have machines on AWS make one cluster by themselves",
-		Long: `Have machines on AWS make one cluster by themselves.
+		Short: "Form an orch cluster from EC2 instances automatically",
+		Long: `Form an orch cluster from EC2 instances automatically.
 
-It runs beside orchd on each machine. The first one that puts a notice into a bucket makes the
-cluster, the others join it; who leads the cluster keeps the notice true, takes nodes out whose
-instances are terminated, and moves Elastic IPs of the cluster away from those that take no
-requests. 'systemctl status orchaws' says what it does or waits for.`,
-		Example: `  orchaws                # as its unit does
-  orchaws restore        # when the disks of all machines are lost`,
+orchaws runs next to orchd on each instance. The first instance to write a join record to the
+bucket creates the cluster, and the others join it. The leader keeps the record up to date, removes
+nodes whose instances are terminated, and moves the cluster's Elastic IPs away from nodes that do
+not serve requests. Run 'systemctl status orchaws' to see what it is doing or waiting for.`,
+		Example: `  orchaws            # as the systemd unit runs it
+  orchaws restore    # after the disks of all nodes are lost`,
 		Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true, Version: version,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Name() == "man" {
@@ -60,13 +59,13 @@ requests. 'systemctl status orchaws' says what it does or waits for.`,
 	}
 	root.CompletionOptions.DisableDefaultCmd = true
 	f := root.PersistentFlags()
-	f.StringVar(&s.File, "config", s.File, "file with these settings, a line each: notices: s3://…")
-	f.StringVar(&s.Notices, "notices", "", "bucket that the machines find each other by: s3://BUCKET?region=REGION; for nobody else, there are keys in it")
-	f.StringVar(&s.Snapshots, "snapshots", "", "where orchd keeps files of the cluster's state, as its --snapshot-to says: for restore")
+	f.StringVar(&s.File, "config", s.File, "read settings from this YAML file, such as notices: s3://…")
+	f.StringVar(&s.Notices, "notices", "", "bucket in which nodes discover each other: s3://BUCKET?region=REGION; keep it private, because it contains keys")
+	f.StringVar(&s.Snapshots, "snapshots", "", "where restore looks for snapshots; the same value as orchd's --snapshot-to")
 	f.StringVar(&s.Socket, "socket", s.Socket, "path of orchd's socket")
-	f.StringVar(&s.DataDir, "data-dir", s.DataDir, "folder of orchd's data")
-	f.StringVar(&s.Acts, "acts", "", "folder that the image of acts is built from (default ../lib/orch/acts, from where this program is)")
-	f.DurationVar(&s.Patience, "patience", s.Patience, "how long another machine may take to make the cluster, until it is taken for dead")
+	f.StringVar(&s.DataDir, "data-dir", s.DataDir, "path of orchd's data directory")
+	f.StringVar(&s.Acts, "acts", "", "directory to build the acts image from (default ../lib/orch/acts, relative to this binary)")
+	f.DurationVar(&s.Patience, "patience", s.Patience, "how long to wait for another node to create the cluster before assuming that it has failed")
 	root.AddCommand(restoreCmd(s, stdout), actsCmd(s, stdout), manual.Command("8"))
 	root.SetArgs(args)
 	root.SetOut(stdout)
@@ -74,7 +73,8 @@ requests. 'systemctl status orchaws' says what it does or waits for.`,
 	return root.ExecuteContext(ctx)
 }
 
-// pollInterval between two passes: a machine that has booted waits half of it for the next step.
+// pollInterval is the time between passes. On average, a booted instance waits half of it for each
+// step.
 const pollInterval = 4 * time.Second
 
 func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
@@ -89,7 +89,7 @@ func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 	}
 	node := newLocalNode(s, log)
 	defer node.Close()
-	systemd.Ready("begins")
+	systemd.Ready("starting")
 	defer systemd.Stopping()
 	g := gather.New(gather.Config{Interval: min(pollInterval, s.Patience/4), Patience: s.Patience, Logger: log, Say: systemd.Status}, bucket, node, node, ec2Machines{instances})
 	elasticIPs, acts := newMovableAddresses(s, instances), actsDeployer{settings: s, node: node, bucket: bucket, log: log}
@@ -101,11 +101,11 @@ func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 	return group.Wait()
 }
 
-// ec2Machines are what can be known of the others from here.
+// ec2Machines gives auto-join the state of the other instances.
 type ec2Machines struct{ *aws.Instances }
 
 func (ec2Machines) Answers(ctx context.Context, addr, token string) error {
 	return probeNode(ctx, addr, token)
 }
 
-var errNoNotices = errors.New("--notices: name the bucket that the machines find each other by, or write 'notices: s3://BUCKET?region=REGION' into the file of --config")
+var errNoNotices = errors.New("--notices is required: name the bucket in which nodes discover each other, or add 'notices: s3://BUCKET?region=REGION' to the --config file")

@@ -63,7 +63,7 @@ func interfaceWithAddress(address string) (string, error) {
 		return "", fmt.Errorf("list the network interfaces: %w", err)
 	}
 	for _, device := range devices {
-		addrs, _ := device.Addrs() // that of a container may be gone by now
+		addrs, _ := device.Addrs() // a container's interface may have disappeared
 		for _, a := range addrs {
 			if n, ok := a.(*net.IPNet); ok && n.IP.String() == address {
 				return device.Name, nil

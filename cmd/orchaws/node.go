@@ -16,7 +16,7 @@ import (
 	"orch/fsm"
 )
 
-// localNode is the orchd of this machine, as its operator has it.
+// localNode controls the local orchd through its operator API.
 type localNode struct {
 	*api.Client
 	settings *settings
@@ -28,19 +28,19 @@ func newLocalNode(s *settings, log *slog.Logger) *localNode {
 }
 
 const (
-	// queryTimeout bounds a question to orchd, which waits a second for other nodes.
+	// queryTimeout limits a request to orchd, which may wait a second for other nodes.
 	queryTimeout = 10 * time.Second
-	// joinTimeout is longer than orchd takes to init and to join, 20 s.
+	// joinTimeout exceeds the 20 s that orchd may take to init or join.
 	joinTimeout = 30 * time.Second
-	// probeTimeout bounds a handshake with another machine.
+	// probeTimeout limits a TLS handshake with another node.
 	probeTimeout = 5 * time.Second
-	// A token lives for three days, so that whoever has to mend this program has a weekend:
-	// the last quarter of that is left when it is exchanged.
+	// A join token is valid for three days, which leaves a weekend to repair orchaws if it fails.
+	// It is renewed when a quarter of its lifetime is left.
 	tokenLifetime = 72 * time.Hour
 	tokenUses     = 64
 )
 
-// Look implements gather.Orchd.
+// Look returns the state of the local node and its cluster, for auto-join.
 func (n *localNode) Look(ctx context.Context) (l gather.Local, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -57,7 +57,7 @@ func (n *localNode) Look(ctx context.Context) (l gather.Local, err error) {
 	if err != nil {
 		return l, err
 	}
-	_, port, err := net.SplitHostPort(own.Addr) // of the API, the same on all nodes
+	_, port, err := net.SplitHostPort(own.Addr) // the API port is the same on all nodes
 	for _, x := range s.Nodes {
 		if x.Status != fsm.NodeLeft {
 			l.Nodes = append(l.Nodes, gather.Peer{ID: x.ID, Addr: net.JoinHostPort(x.Addr, port), Dead: x.Status == fsm.NodeDead})
@@ -66,7 +66,8 @@ func (n *localNode) Look(ctx context.Context) (l gather.Local, err error) {
 	return l, err
 }
 
-// Invite implements gather.Orchd.
+// Invite returns a join token and the cluster key, for auto-join. If fresh is set, it creates a new
+// token.
 func (n *localNode) Invite(ctx context.Context, fresh bool) (gather.Invitation, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -83,7 +84,7 @@ func (n *localNode) Invite(ctx context.Context, fresh bool) (gather.Invitation, 
 	return gather.Invitation{Token: t.Token, Ends: t.Expires, Uses: t.Uses, Key: string(key)}, err
 }
 
-// Remove implements gather.Orchd.
+// Remove removes a node from the cluster, for auto-join.
 func (n *localNode) Remove(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -91,7 +92,7 @@ func (n *localNode) Remove(ctx context.Context, id string) error {
 	return err
 }
 
-// Init implements gather.Door.
+// Init creates a new cluster, for auto-join.
 func (n *localNode) Init(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -99,7 +100,7 @@ func (n *localNode) Init(ctx context.Context) error {
 	return err
 }
 
-// Join implements gather.Door.
+// Join joins the cluster at addr, for auto-join.
 func (n *localNode) Join(ctx context.Context, addr, token string) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -108,13 +109,13 @@ func (n *localNode) Join(ctx context.Context, addr, token string) error {
 		return err
 	}
 	if s, serr := n.Status(ctx); serr != nil || s.ClusterID != "" {
-		return serr // it is in one since
+		return serr // the node has joined a cluster in the meantime
 	}
 	return fmt.Errorf("%w: %w", gather.ErrCutOff, err)
 }
 
-// probeNode is nil where a node of the cluster that made the token is at addr. It shows that
-// node nothing of the token.
+// probeNode returns nil if a node of the cluster that issued token is listening at addr. It does
+// not send the token.
 func probeNode(ctx context.Context, addr, token string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -11,38 +11,40 @@ import (
 	"time"
 )
 
-// resetTimeout bounds the end of one orchd and the start of the next, within the 90 s that
-// systemd waits for the end of this program.
+// resetTimeout limits stopping and restarting orchd. It is less than the 90 s that systemd waits
+// for this process to exit.
 const resetTimeout = 80 * time.Second
 
-// GiveUp implements gather.Door: what a person would type. orchd has no command for it, for
-// no person needs to give up a cluster whose last node this is.
+// GiveUp implements the auto-join interface. It abandons the local cluster by stopping orchd,
+// moving its data aside and starting it again. orchd has no command for this, because users never
+// need to abandon a cluster from its last node.
 func (n *localNode) GiveUp(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resetTimeout) // or orchd may be left stopped
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resetTimeout) // cancelling could leave orchd stopped
 	defer cancel()
 	if err := runCommand(ctx, "systemctl", "stop", "orchd.service"); err != nil {
 		return err
 	}
-	// Its rules in iptables bear the name of the cluster. There are no containers.
+	// Remove the iptables rules, which are named after the cluster. There are no containers.
 	if err := runCommand(ctx, "orchd", "purge", "--data-dir", n.settings.DataDir); err != nil {
-		n.log.Warn("rules of the cluster that is given up may be left in iptables", "reason", err)
+		n.log.Warn("failed to purge the abandoned cluster; its iptables rules may remain", "reason", err)
 	}
 	to, err := moveClusterDataAside(n.settings.DataDir)
 	if err != nil {
 		return errors.Join(err, runCommand(ctx, "systemctl", "start", "orchd.service"))
 	}
-	n.log.Info("the data of the cluster that was given up are set aside", "folder", to)
+	n.log.Info("moved the abandoned cluster's data aside", "folder", to)
 	return runCommand(ctx, "systemctl", "start", "orchd.service")
 }
 
-// keptOnReset says what in a data folder is not a cluster's: with its key the node is known again
-// where it has been before.
+// keptOnReset reports whether an entry of the data directory is independent of the cluster. The
+// node key is kept so that a cluster that the node belonged to recognizes it.
 func keptOnReset(name string) bool {
 	return name == "lock" || name == "volumes" || name == "node.key" || strings.HasPrefix(name, "left-") || strings.HasPrefix(name, "set-aside-")
 }
 
-// moveClusterDataAside moves the data of a cluster into a folder of their own. Who the node is goes first:
-// cut off after that it is a node that has begun to make a cluster, which is given up again.
+// moveClusterDataAside moves the cluster's data into a new subdirectory. The node's identity is
+// moved first. After an interruption, the node then looks like one with an unfinished bootstrap,
+// and is reset again.
 func moveClusterDataAside(dir string) (string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

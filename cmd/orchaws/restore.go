@@ -24,13 +24,13 @@ import (
 func restoreCmd(s *settings, stdout io.Writer) *cobra.Command {
 	var yes, empty bool
 	cmd := &cobra.Command{
-		Use: "restore", Short: "Make a new cluster of the newest snapshot, when the disks of all machines are lost", Args: cobra.NoArgs,
-		Long: `Make a new cluster of the newest snapshot, when the disks of all machines are lost.
+		Use: "restore", Short: "Create a new cluster from the newest snapshot after all disks are lost", Args: cobra.NoArgs,
+		Long: `Create a new cluster from the newest snapshot after the disks of all nodes are lost.
 
-Type it on one of the new machines; the others join by themselves. It refuses while a node of
-the old cluster answers. Where its machines are only stopped, start them instead: nothing is
-lost then. It may be repeated until it has succeeded.`,
-		Example: "  sudo orchaws restore\n  sudo orchaws restore --empty     # there is no snapshot, or none is wanted",
+Run this on one of the new instances; the others join automatically. It fails if a node of the old
+cluster still responds. If the old instances are only stopped, start them instead, and nothing is
+lost. It is safe to repeat the command until it succeeds.`,
+		Example: "  sudo orchaws restore\n  sudo orchaws restore --empty     # start without a snapshot",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			r := restorer{settings: s, out: stdout, node: newLocalNode(s, slog.New(slog.DiscardHandler))}
 			defer r.node.Close()
@@ -41,14 +41,14 @@ lost then. It may be repeated until it has succeeded.`,
 				fmt.Fprintf(stdout, "%s [y/N] ", what)
 				line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 				if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
-					return errors.New("nothing was done; --yes does it without asking")
+					return errors.New("cancelled; use --yes to skip the confirmation")
 				}
 				return nil
 			})
 		},
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do it without asking")
-	cmd.Flags().BoolVar(&empty, "empty", false, "restore nothing into the new cluster")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&empty, "empty", false, "create an empty cluster instead of restoring a snapshot")
 	return cmd
 }
 
@@ -77,16 +77,16 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 	}
 	if begun := old.Number > 0 && (newest.Cluster == local.Cluster || newest.Maker == local.Node); !begun {
 		if local.Cluster != "" {
-			return fmt.Errorf("this node is in cluster %s: 'orchctl snapshot restore FILE' restores into that", local.Cluster)
+			return fmt.Errorf("this node is already in cluster %s: run 'orchctl snapshot restore FILE' to restore into it", local.Cluster)
 		}
 		if old, err = r.findLostCluster(ctx, newest.Number, empty); err != nil {
 			return err
 		}
-		if err := confirm(fmt.Sprintf("No node of cluster %s answers. Are the disks of all its machines lost, and shall this one make a new cluster?", old.Cluster)); err != nil {
+		if err := confirm(fmt.Sprintf("No node of cluster %s responds. Are the disks of all its nodes lost, and should this node create a new cluster?", old.Cluster)); err != nil {
 			return err
 		}
 		if err := gather.Claim(ctx, r.bucket, newest, local.Node, old.Number); errors.Is(err, fs.ErrExist) {
-			return errors.New("another machine makes a cluster at this very moment: give the same line again in a minute")
+			return errors.New("another node is creating a cluster right now: run this command again in a minute")
 		} else if err != nil {
 			return err
 		}
@@ -97,8 +97,8 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 	return r.restoreSnapshot(ctx, old)
 }
 
-// findLostCluster goes back to the newest cluster that has a snapshot, if any is wanted, and sees that it
-// is lost.
+// findLostCluster searches backwards for the newest cluster that has a snapshot, or just the newest
+// cluster if empty is set. It fails if one of the nodes still responds.
 func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (gather.Notice, error) {
 	for number := from; number > 0; number-- {
 		n, err := gather.ReadNotice(ctx, r.bucket, number)
@@ -110,7 +110,7 @@ func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (g
 		}
 		for _, p := range n.Nodes {
 			if probeNode(ctx, p.Addr, n.Token) == nil {
-				return n, fmt.Errorf("cluster %s is not lost: %s at %s is in it; 'orchctl status' there says what is missing, and 'orchctl recover' makes a cluster of what is left", n.Cluster, p.ID, p.Addr)
+				return n, fmt.Errorf("cluster %s is not lost: node %s at %s still responds; on that node, run 'orchctl status' to see what is missing, or 'orchctl recover' to rebuild the cluster from the remaining nodes", n.Cluster, p.ID, p.Addr)
 			}
 		}
 		if empty {
@@ -120,13 +120,13 @@ func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (g
 			return n, err
 		}
 	}
-	return gather.Notice{}, fmt.Errorf("%s has no snapshot of a cluster that %s names: 'orchaws restore --empty' makes a new cluster without", r.settings.Snapshots, r.settings.Notices)
+	return gather.Notice{}, fmt.Errorf("%s has no snapshot of any cluster recorded in %s: run 'orchaws restore --empty' to create an empty cluster", r.settings.Snapshots, r.settings.Notices)
 }
 
-// newestSnapshot is the name of a cluster's newest snapshot, empty where it has none.
+// newestSnapshot returns the name of a cluster's newest snapshot, or "" if it has none.
 func (r *restorer) newestSnapshot(ctx context.Context, cluster string) (string, error) {
 	if r.settings.Snapshots == "" {
-		return "", errors.New("--snapshots: say where the snapshots are, as orchd's --snapshot-to does")
+		return "", errors.New("--snapshots is required: set it to the value of orchd's --snapshot-to")
 	}
 	place, err := backup.OpenPlace(ctx, r.settings.Snapshots)
 	if err != nil {
@@ -139,36 +139,37 @@ func (r *restorer) newestSnapshot(ctx context.Context, cluster string) (string, 
 	return names[len(names)-1], nil
 }
 
-// bootstrapTimeout is what the service gets to make the cluster that was claimed for it.
+// bootstrapTimeout is how long orchaws.service gets to create the cluster that restore has claimed.
 const bootstrapTimeout = 3 * time.Minute
 
-// waitForLeader waits until this node is in a cluster that has a leader. The service beside brings it
-// there, as it does on every other day.
+// waitForLeader waits until this node is in a cluster that has a leader. The running
+// orchaws.service creates that cluster in the usual way.
 func (r *restorer) waitForLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, bootstrapTimeout)
 	defer cancel()
-	fmt.Fprintln(r.out, "orchaws.service makes the cluster …")
+	fmt.Fprintln(r.out, "Waiting for orchaws.service to create the cluster …")
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
 		local, err := r.node.Look(ctx)
 		if err == nil && local.Leader != "" {
-			fmt.Fprintf(r.out, "This node is in cluster %s; the other machines join by themselves.\n", local.Cluster)
+			fmt.Fprintf(r.out, "This node is in cluster %s; the other nodes will join automatically.\n", local.Cluster)
 			return nil
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return errors.New("this node is in no cluster yet: does the service run? 'systemctl status orchaws' says what it waits for; then give the same line again")
+			return errors.New("this node is not in a cluster yet: run 'systemctl status orchaws' to check that the service is running and see what it is waiting for, then run this command again")
 		}
 	}
 }
 
-// restoreSnapshot has orchctl restore the file, for it knows how to tell what is in it.
+// restoreSnapshot restores the old cluster's newest snapshot. It runs orchctl for that, because
+// orchctl describes the snapshot's contents.
 func (r *restorer) restoreSnapshot(ctx context.Context, old gather.Notice) error {
 	name, err := r.newestSnapshot(ctx, old.Cluster)
 	if err == nil && name == "" {
-		err = fmt.Errorf("no snapshot of cluster %s is there", old.Cluster)
+		err = fmt.Errorf("no snapshot of cluster %s found", old.Cluster)
 	}
 	if err != nil {
 		return err
@@ -189,7 +190,7 @@ func (r *restorer) restoreSnapshot(ctx context.Context, old gather.Notice) error
 	cmd := exec.CommandContext(ctx, "orchctl", "--addr", r.settings.Socket, "snapshot", "restore", file, "--cluster-key", key, "--yes")
 	cmd.Stdout, cmd.Stderr = r.out, r.out
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("orchctl snapshot restore: %w: mend what it says, then give the same line again", err)
+		return fmt.Errorf("orchctl snapshot restore: %w: fix the reported problem, then run this command again", err)
 	}
 	return nil
 }

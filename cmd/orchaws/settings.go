@@ -16,8 +16,8 @@ import (
 	"orch/agent/backup"
 )
 
-// settings come from flags, and what they do not say from a file: what the unit runs with, a
-// person who types `orchaws restore` has too.
+// settings come from flags, with defaults from a file. The file gives a user who runs `orchaws
+// restore` the same settings as the systemd unit.
 type settings struct {
 	File      string        `yaml:"-"`
 	Notices   string        `yaml:"notices"`
@@ -26,18 +26,18 @@ type settings struct {
 	DataDir   string        `yaml:"-"`
 	Acts      string        `yaml:"-"`
 	Patience  time.Duration `yaml:"-"`
-	region    string        // of the notices, and so of the machines
+	region    string        // region of the auto-join bucket, and therefore of the instances
 }
 
-// minPatience is twice the time that a node gets to make a cluster.
+// minPatience is twice the time that a node gets to create a cluster.
 const minPatience = 40 * time.Second
 
 func defaultSettings() *settings {
 	return &settings{File: "/etc/orch/aws.yaml", Socket: "/run/orchd/orchd.sock", DataDir: "/var/lib/orchd", Patience: 2 * time.Minute}
 }
 
-// loadAndValidate reads the file, which must be there if it was named, and says everything that is
-// wrong.
+// loadAndValidate reads the config file, which must exist if it was named explicitly, and reports
+// all invalid settings.
 func (s *settings) loadAndValidate(explicit bool) error {
 	b, err := os.ReadFile(s.File)
 	if err != nil && (explicit || !errors.Is(err, fs.ErrNotExist)) {
@@ -70,10 +70,10 @@ func (s *settings) loadAndValidate(explicit bool) error {
 		errs = append(errs, fmt.Errorf("--notices %w", err))
 	}
 	if s.Snapshots != "" && backup.CheckPlace(s.Snapshots) != nil {
-		errs = append(errs, fmt.Errorf("--snapshots %q: write it as orchd's --snapshot-to: s3://BUCKET?region=REGION", s.Snapshots))
+		errs = append(errs, fmt.Errorf("--snapshots %q: expected s3://BUCKET?region=REGION, as for orchd's --snapshot-to", s.Snapshots))
 	}
 	if s.Patience < minPatience {
-		errs = append(errs, fmt.Errorf("--patience %s: give at least %s, which a slow machine may need to make a cluster", s.Patience, minPatience))
+		errs = append(errs, fmt.Errorf("--patience %s: must be at least %s, which a slow node may need to create a cluster", s.Patience, minPatience))
 	}
 	return errors.Join(errs...)
 }

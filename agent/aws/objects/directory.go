@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// Folder has each object as a file of its own, called by its key.
+// Directory stores each object as a file that is named after its key.
 type Folder struct{ dir string }
 
-// attrsSuffix ends the name of a file that tells about the one beside it: other programs write such.
+// attrsSuffix marks the metadata files that other programs write next to an object.
 const attrsSuffix = ".attrs"
 
-// OpenFolder makes the folder where there is none, for this user alone.
+// OpenDirectory opens dir, and creates it with mode 0700 if it does not exist.
 func OpenFolder(dir string) (*Folder, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -29,8 +29,7 @@ func OpenFolder(dir string) (*Folder, error) {
 
 func (f *Folder) path(key string) string { return filepath.Join(f.dir, filepath.FromSlash(key)) }
 
-// Put stores an object as a whole or not at all, but for a file that ends in .tmp where the process
-// ends meanwhile. It does not wait for the disk.
+// Put writes an object atomically. A crash may leave a .tmp file behind. It does not sync to disk.
 func (f *Folder) Put(ctx context.Context, key, _ string, body []byte) error {
 	path := f.path(key)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -50,7 +49,7 @@ func (f *Folder) Put(ctx context.Context, key, _ string, body []byte) error {
 	return nil
 }
 
-// Open returns a reader of an object and its size.
+// Open returns a reader for an object, and its size.
 func (f *Folder) Open(_ context.Context, key string) (io.ReadSeekCloser, int64, error) {
 	file, err := os.Open(f.path(key))
 	if err != nil {
@@ -67,8 +66,8 @@ func (f *Folder) Open(_ context.Context, key string) (io.ReadSeekCloser, int64, 
 	return file, info.Size(), nil
 }
 
-// List goes through the objects whose keys begin with a prefix. It reads each folder once, and
-// leaves out what it may not read.
+// List iterates over the objects whose keys start with prefix. It reads each directory once, and
+// skips those that it cannot read.
 func (f *Folder) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		err := filepath.WalkDir(f.dir, func(path string, d fs.DirEntry, err error) error {
@@ -93,7 +92,7 @@ func (f *Folder) List(ctx context.Context, prefix string) iter.Seq2[Object, erro
 				return nil
 			}
 			info, err := d.Info()
-			if errors.Is(err, fs.ErrNotExist) { // removed since
+			if errors.Is(err, fs.ErrNotExist) { // deleted in the meantime
 				return nil
 			}
 			if err != nil {
@@ -110,7 +109,7 @@ func (f *Folder) List(ctx context.Context, prefix string) iter.Seq2[Object, erro
 	}
 }
 
-// Delete removes an object, and what another program has written aside of it.
+// Delete removes an object, and any metadata file that another program wrote for it.
 func (f *Folder) Delete(_ context.Context, key string) error {
 	if err := os.Remove(f.path(key)); err != nil {
 		return err

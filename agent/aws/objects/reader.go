@@ -5,16 +5,17 @@ import (
 	"io"
 )
 
-// Reader reads from a place that is asked anew when the client goes to another part, and only once
-// it reads there.
+// Reader adds seeking to a remote object. After a seek, the next Read reopens the object at the new
+// offset.
 type Reader struct {
 	r        io.ReadCloser
 	open     func(from int64) (io.ReadCloser, error)
 	size     int64
-	at, next int64 // of r, and of the client
+	at, next int64 // offset of r, and offset of the next Read
 }
 
-// NewReader returns a reader of size bytes: r has them from the first on, open from any other.
+// NewReader returns a Reader for an object of size bytes. r reads from the start, and open returns
+// a reader from any other offset.
 func NewReader(r io.ReadCloser, size int64, open func(from int64) (io.ReadCloser, error)) *Reader {
 	return &Reader{r: r, size: size, open: open}
 }
@@ -40,7 +41,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Seek asks nobody.
+// Seek implements io.Seeker. It makes no requests.
 func (r *Reader) Seek(offset int64, whence int) (int64, error) {
 	switch whence {
 	case io.SeekCurrent:
@@ -49,11 +50,11 @@ func (r *Reader) Seek(offset int64, whence int) (int64, error) {
 		offset += r.size
 	}
 	if offset < 0 {
-		return 0, errors.New("seek to before the beginning")
+		return 0, errors.New("seek to a negative offset")
 	}
 	r.next = offset
 	return offset, nil
 }
 
-// Close lets go of the place.
+// Close closes the underlying reader.
 func (r *Reader) Close() error { return r.r.Close() }

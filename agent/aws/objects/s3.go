@@ -1,10 +1,11 @@
-// Package objects keeps objects in a bucket of S3 or in a folder: whole ones that fit into
-// memory, each below a key. It owns the way to both, and what they are called by.
+// Package objects stores objects by key in an S3 bucket or a local directory. Objects are written
+// whole, and must fit in memory. The package owns access to both backends and the format of their
+// URLs.
 //
-// An object that is not there is fs.ErrNotExist, and so is a bucket. One that could be made only
-// where there was none is fs.ErrExist. Each method goes by the caller's ctx, retried as the SDK of
-// AWS does; whoever has a reader closes it. It imports nothing of ours, so that every room may use
-// it as it may a library.
+// A missing object or bucket yields fs.ErrNotExist, and a conditional write to an existing object
+// yields fs.ErrExist. Methods use the caller's context, with the retry behaviour of the AWS SDK.
+// Callers must close the readers that they open. The package imports nothing else from this
+// project, so any package may use it like a library.
 package objects
 
 import (
@@ -29,13 +30,13 @@ import (
 	gcaws "gocloud.dev/aws"
 )
 
-// Object is what a list says of one.
+// Object is an entry in a listing.
 type Object struct {
 	Key string
-	At  time.Time // when it was put there
+	At  time.Time // last modification time
 }
 
-// S3 is a bucket, or what of it is below a prefix.
+// S3 is a bucket, optionally restricted to a key prefix.
 type S3 struct {
 	client       *s3.Client
 	name, prefix string
@@ -43,14 +44,14 @@ type S3 struct {
 	kmsKey       *string
 }
 
-// OpenS3 opens s3://BUCKET?region=REGION and asks nobody yet. Credentials come from the
-// environment, the AWS files or the machine's role. The other parameters are prefix, ssetype,
-// kmskeyid, accelerate, disable_https, use_path_style, and those of
+// OpenS3 opens s3://BUCKET?region=REGION without making a request. Credentials come from the
+// environment, the AWS configuration files or the instance role. The other supported parameters are
+// prefix, ssetype, kmskeyid, accelerate, disable_https, use_path_style, and those of
 // https://pkg.go.dev/gocloud.dev/aws#V2ConfigFromURLParams.
 func OpenS3(ctx context.Context, to string) (*S3, error) {
 	u, err := url.Parse(to)
 	if err != nil || u.Scheme != "s3" || u.Host == "" {
-		return nil, errors.New("write a bucket as s3://BUCKET?region=REGION")
+		return nil, errors.New("invalid bucket URL: expected s3://BUCKET?region=REGION")
 	}
 	q := u.Query()
 	take := func(key string) string { defer q.Del(key); return q.Get(key) }
@@ -65,7 +66,7 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 			}
 		}
 		if b.encryption == "" {
-			return nil, fmt.Errorf("ssetype=%s: choose one of %v", kind, b.encryption.Values())
+			return nil, fmt.Errorf("ssetype=%s: expected one of %v", kind, b.encryption.Values())
 		}
 	}
 	var options []func(*s3.Options)
@@ -76,7 +77,7 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 		{"accelerate", func(o *s3.Options, yes bool) { o.UseAccelerate = yes }},
 		{"disable_https", func(o *s3.Options, yes bool) { o.EndpointOptions.DisableHTTPS = yes }},
 		{"use_path_style", func(o *s3.Options, yes bool) { o.UsePathStyle = yes }},
-		{"s3ForcePathStyle", func(o *s3.Options, yes bool) { o.UsePathStyle = yes }}, // what it was called before
+		{"s3ForcePathStyle", func(o *s3.Options, yes bool) { o.UsePathStyle = yes }}, // former name of use_path_style
 	} {
 		value := take(x.key)
 		if value == "" {
@@ -84,7 +85,7 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 		}
 		yes, err := strconv.ParseBool(value)
 		if err != nil {
-			return nil, fmt.Errorf("%s=%s: choose true or false", x.key, value)
+			return nil, fmt.Errorf("%s=%s: expected true or false", x.key, value)
 		}
 		options = append(options, func(o *s3.Options) { x.set(o, yes) })
 	}
@@ -92,28 +93,29 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Else each read from a server without checksums is a line on standard error.
+	// Otherwise every read from a server without checksums logs a line to standard error.
 	quiet := func(o *s3.Options) { o.DisableLogOutputChecksumValidationSkipped = true }
 	b.client = s3.NewFromConfig(cfg, append(options, quiet)...)
 	return b, nil
 }
 
-// escapeKey has S3 take keys as gocloud.dev/blob has written them, whose buckets these once were.
+// escapeKey escapes a key as gocloud.dev/blob does, because existing buckets were written with that
+// library.
 func escapeKey(key string) string { return strings.ReplaceAll(key, "../", "..__0x2f__") }
 
-// Below is what is below a further prefix.
+// WithPrefix returns a view of the objects under an additional prefix.
 func (b S3) Below(prefix string) *S3 {
 	b.prefix += prefix
 	return &b
 }
 
-// Put stores an object as a whole or not at all, whatever is there.
+// Put writes an object atomically, overwriting any existing one.
 func (b *S3) Put(ctx context.Context, key, contentType string, body []byte) error {
 	return b.put(ctx, key, contentType, body, nil)
 }
 
-// Create stores an object where there is none. Of several callers one succeeds
-// (https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html).
+// Create writes an object only if it does not exist. Only one of several concurrent callers
+// succeeds (https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html).
 func (b *S3) Create(ctx context.Context, key, contentType string, body []byte) error {
 	return b.put(ctx, key, contentType, body, aws.String("*"))
 }
@@ -130,7 +132,7 @@ func (b *S3) put(ctx context.Context, key, contentType string, body []byte, ifNo
 	return translateError(err)
 }
 
-// Open returns a reader of an object and its size.
+// Open returns a reader for an object, and its size.
 func (b *S3) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, error) {
 	in := s3.GetObjectInput{Bucket: &b.name, Key: aws.String(b.prefix + key)}
 	out, err := b.client.GetObject(ctx, &in)
@@ -149,7 +151,7 @@ func (b *S3) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, er
 	}), size, nil
 }
 
-// List goes through the objects whose keys begin with a prefix, in the order of their keys.
+// List iterates over the objects whose keys start with prefix, in key order.
 func (b *S3) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: aws.String(b.prefix + prefix)})
@@ -168,14 +170,14 @@ func (b *S3) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 	}
 }
 
-// Delete removes an object. S3 does not say whether there was one.
+// Delete removes an object. S3 does not report whether it existed.
 func (b *S3) Delete(ctx context.Context, key string) error {
 	_, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.name, Key: aws.String(b.prefix + key)})
 	return translateError(err)
 }
 
-// translateError is an error with what it means. What S3 says comes without the number of the request, so
-// that the same fault has the same text.
+// translateError maps S3 errors to fs.ErrNotExist and fs.ErrExist. It drops the request ID, so that
+// a repeated failure has the same text.
 func translateError(err error) error {
 	var apiErr smithy.APIError
 	var responseErr *awshttp.ResponseError
