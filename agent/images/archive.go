@@ -19,17 +19,17 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// largestText is more than any manifest or configuration in an archive has, in bytes.
-const largestText = 4 << 20
+// maxMetadataSize is more than any manifest or configuration in an archive has, in bytes.
+const maxMetadataSize = 4 << 20
 
-func digits(digest string) string { return strings.TrimPrefix(digest, "sha256:") }
+func digestHex(digest string) string { return strings.TrimPrefix(digest, "sha256:") }
 
 // Unpack reads what an engine has saved. Each layer, unpacked, is given to a function as a file
 // in dir that is its to keep or remove; what is returned is the image's configuration. Up to
 // engine 24 a layer's name does not tell its digest, and the list of all comes last: each file
 // is read before it is known what it is.
 func Unpack(r io.Reader, dir string, layers []string, each func(layer, file string, size int64) error) (config []byte, err error) {
-	texts, seen := map[string][]byte{}, map[string]bool{}
+	metadata, seen := map[string][]byte{}, map[string]bool{}
 	for in := tar.NewReader(r); ; {
 		h, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -41,7 +41,7 @@ func Unpack(r io.Reader, dir string, layers []string, each func(layer, file stri
 		if h.Typeflag != tar.TypeReg {
 			continue // a folder, or a link to a layer that is there twice
 		}
-		file, layer, size, err := spool(in, dir)
+		file, layer, size, err := spoolToFile(in, dir)
 		if err != nil {
 			return nil, err
 		}
@@ -49,8 +49,8 @@ func Unpack(r io.Reader, dir string, layers []string, each func(layer, file stri
 		case slices.Contains(layers, layer) && !seen[layer]:
 			seen[layer] = true
 			err = each(layer, file, size)
-		case size <= largestText:
-			texts[path.Clean(h.Name)], err = os.ReadFile(file)
+		case size <= maxMetadataSize:
+			metadata[path.Clean(h.Name)], err = os.ReadFile(file)
 			fallthrough
 		default:
 			err = errors.Join(err, os.Remove(file))
@@ -59,12 +59,12 @@ func Unpack(r io.Reader, dir string, layers []string, each func(layer, file stri
 			return nil, err
 		}
 	}
-	configFile, err := configPath(texts["manifest.json"])
+	configFile, err := configPath(metadata["manifest.json"])
 	if err != nil {
 		return nil, err
 	}
-	switch config = texts[configFile]; {
-	case config == nil && texts["index.json"] != nil:
+	switch config = metadata[configFile]; {
+	case config == nil && metadata["index.json"] != nil:
 		return nil, errors.New("the engine has saved only the manifest: " + incompleteAdvice)
 	case config == nil:
 		return nil, errors.New("the engine has saved no configuration")
@@ -86,16 +86,16 @@ func configPath(manifest []byte) (string, error) {
 	return path.Clean(list[0].Config), nil
 }
 
-// spool writes r, unpacked, into a file, and returns the digest of what is in it.
-func spool(r io.Reader, dir string) (file, digest string, size int64, err error) {
+// spoolToFile writes r, unpacked, into a file, and returns the digest of what is in it.
+func spoolToFile(r io.Reader, dir string) (file, digest string, size int64, err error) {
 	f, err := os.CreateTemp(dir, "part-")
 	if err != nil {
 		return "", "", 0, err
 	}
 	h := sha256.New()
-	plain, done, err := unpacked(r)
+	content, done, err := decompress(r)
 	if err == nil {
-		size, err = io.Copy(io.MultiWriter(f, h), plain)
+		size, err = io.Copy(io.MultiWriter(f, h), content)
 		done()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -104,8 +104,8 @@ func spool(r io.Reader, dir string) (file, digest string, size int64, err error)
 	return f.Name(), fmt.Sprintf("sha256:%x", h.Sum(nil)), size, err
 }
 
-// unpacked reads what may be packed, as an engine with the containerd store saves layers.
-func unpacked(r io.Reader) (plain io.Reader, done func(), err error) {
+// decompress reads what may be packed, as an engine with the containerd store saves layers.
+func decompress(r io.Reader) (content io.Reader, done func(), err error) {
 	b := bufio.NewReaderSize(r, 64<<10)
 	switch magic, _ := b.Peek(4); {
 	case bytes.HasPrefix(magic, []byte{0x1f, 0x8b}):
@@ -121,36 +121,36 @@ func unpacked(r io.Reader) (plain io.Reader, done func(), err error) {
 	return b, func() {}, nil
 }
 
-// write sends an image without its lowest layers, under a name, as soon as each layer is
+// writeArchive sends an image without its lowest layers, under a name, as soon as each layer is
 // there. Every kind of engine reads it: it is an OCI layout with the older list beside it.
-func (it *item) write(ctx context.Context, w io.Writer, name string, layers []string, without int) error {
+func (entry *cacheEntry) writeArchive(ctx context.Context, w io.Writer, name string, layers []string, skip int) error {
 	out := tar.NewWriter(w)
 	sent := map[string]bool{}
-	for _, layer := range layers[min(without, len(layers)):] {
+	for _, layer := range layers[min(skip, len(layers)):] {
 		if sent[layer] {
 			continue
 		}
 		sent[layer] = true
-		if err := it.wait(ctx, func() bool { _, ok := it.sizes[layer]; return ok }); err != nil {
+		if err := entry.wait(ctx, func() bool { _, ok := entry.sizes[layer]; return ok }); err != nil {
 			return fmt.Errorf("layer %s: %w", layer, err)
 		}
-		if err := it.copyLayer(out, layer); err != nil {
+		if err := entry.copyLayer(out, layer); err != nil {
 			return err
 		}
 	}
-	if err := it.wait(ctx, func() bool { return it.config != nil }); err != nil {
+	if err := entry.wait(ctx, func() bool { return entry.config != nil }); err != nil {
 		return err
 	}
-	for _, t := range it.texts(name, layers) {
-		if err := put(out, t.name, int64(len(t.text)), bytes.NewReader(t.text)); err != nil {
+	for _, t := range entry.metadataFiles(name, layers) {
+		if err := writeTarFile(out, t.name, int64(len(t.content)), bytes.NewReader(t.content)); err != nil {
 			return err
 		}
 	}
 	return out.Close()
 }
 
-func (it *item) copyLayer(out *tar.Writer, layer string) error {
-	f, err := os.Open(it.file(layer))
+func (entry *cacheEntry) copyLayer(out *tar.Writer, layer string) error {
+	f, err := os.Open(entry.layerPath(layer))
 	if err != nil {
 		return err
 	}
@@ -159,10 +159,10 @@ func (it *item) copyLayer(out *tar.Writer, layer string) error {
 	if err != nil {
 		return err
 	}
-	return put(out, blob(layer), info.Size(), f)
+	return writeTarFile(out, blobPath(layer), info.Size(), f)
 }
 
-func put(out *tar.Writer, name string, size int64, r io.Reader) error {
+func writeTarFile(out *tar.Writer, name string, size int64, r io.Reader) error {
 	if err := out.WriteHeader(&tar.Header{Name: name, Typeflag: tar.TypeReg, Mode: 0o644, Size: size}); err != nil {
 		return err
 	}
@@ -170,12 +170,12 @@ func put(out *tar.Writer, name string, size int64, r io.Reader) error {
 	return err
 }
 
-func blob(digest string) string { return "blobs/sha256/" + digits(digest) }
+func blobPath(digest string) string { return "blobs/sha256/" + digestHex(digest) }
 
-// text is a small file of an archive.
-type text struct {
-	name string
-	text []byte
+// metadataFile is a small file of an archive.
+type metadataFile struct {
+	name    string
+	content []byte
 }
 
 // descriptor is OCI's: what a blob is, and by which digest it is known.
@@ -186,34 +186,34 @@ type descriptor struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
-func describe(mediaType string, b []byte) descriptor {
+func newDescriptor(mediaType string, b []byte) descriptor {
 	return descriptor{MediaType: mediaType, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(b)), Size: int64(len(b))}
 }
 
-// texts describe the image. The configuration stays as it was, and with it the image's ID.
-func (it *item) texts(name string, layers []string) []text {
-	it.mu.Lock()
-	defer it.mu.Unlock()
+// metadataFiles describe the image. The configuration stays as it was, and with it the image's ID.
+func (entry *cacheEntry) metadataFiles(name string, layers []string) []metadataFile {
+	entry.mu.Lock()
+	defer entry.mu.Unlock()
 	type object map[string]any
-	whole := true
+	complete := true
 	paths, list := []string{}, []descriptor{}
 	for _, l := range layers {
-		size, ok := it.sizes[l]
-		whole = whole && ok
-		paths, list = append(paths, blob(l)), append(list, descriptor{MediaType: "application/vnd.oci.image.layer.v1.tar", Digest: l, Size: size})
+		size, ok := entry.sizes[l]
+		complete = complete && ok
+		paths, list = append(paths, blobPath(l)), append(list, descriptor{MediaType: "application/vnd.oci.image.layer.v1.tar", Digest: l, Size: size})
 	}
 	marshal := func(v any) []byte { b, _ := json.Marshal(v); return b } // strings and numbers alone
-	config := describe("application/vnd.oci.image.config.v1+json", it.config)
-	out := []text{
-		{blob(config.Digest), it.config},
-		{"manifest.json", marshal([]object{{"Config": blob(config.Digest), "RepoTags": []string{name}, "Layers": paths}})},
+	config := newDescriptor("application/vnd.oci.image.config.v1+json", entry.config)
+	out := []metadataFile{
+		{blobPath(config.Digest), entry.config},
+		{"manifest.json", marshal([]object{{"Config": blobPath(config.Digest), "RepoTags": []string{name}, "Layers": paths}})},
 	}
-	if !whole { // an OCI layout has to have every layer
+	if !complete { // an OCI layout has to have every layer
 		return out
 	}
 	const media = "application/vnd.oci.image.manifest.v1+json"
 	manifest := marshal(object{"schemaVersion": 2, "mediaType": media, "config": config, "layers": list})
-	top := describe(media, manifest)
+	top := newDescriptor(media, manifest)
 	top.Annotations = map[string]string{"io.containerd.image.name": "docker.io/" + name, "org.opencontainers.image.ref.name": name[strings.LastIndex(name, ":")+1:]}
-	return append(out, text{blob(top.Digest), manifest}, text{"index.json", marshal(object{"schemaVersion": 2, "manifests": []descriptor{top}})}, text{"oci-layout", []byte(`{"imageLayoutVersion":"1.0.0"}`)})
+	return append(out, metadataFile{blobPath(top.Digest), manifest}, metadataFile{"index.json", marshal(object{"schemaVersion": 2, "manifests": []descriptor{top}})}, metadataFile{"oci-layout", []byte(`{"imageLayoutVersion":"1.0.0"}`)})
 }

@@ -35,7 +35,7 @@ func archive(t testing.TB, files ...file) *bytes.Buffer {
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
 	for _, f := range files {
-		if err := put(w, f.name, int64(len(f.data)), bytes.NewReader(f.data)); err != nil {
+		if err := writeTarFile(w, f.name, int64(len(f.data)), bytes.NewReader(f.data)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -59,43 +59,43 @@ func saved(t testing.TB) *bytes.Buffer {
 
 // TestArchive: what one engine has saved, another one reads without the layers that it has.
 func TestArchive(t *testing.T) {
-	s := newShelf(t.TempDir())
+	s := newLayerCache(t.TempDir())
 	layers := []string{digestOf(low), digestOf(high)}
-	it, fresh, err := s.take("1:ab", 10, nil)
+	entry, fresh, err := s.acquire("1:ab", 10, nil)
 	if err != nil || !fresh {
 		t.Fatal(fresh, err)
 	}
 	written := make(chan error)
 	var whole bytes.Buffer
-	go func() { written <- it.write(t.Context(), &whole, "orch/c1:ab", layers, 0) }() // waits for what is to come
-	got, err := Unpack(saved(t), it.dir, layers, it.put)
+	go func() { written <- entry.writeArchive(t.Context(), &whole, "orch/c1:ab", layers, 0) }() // waits for what is to come
+	got, err := Unpack(saved(t), entry.dir, layers, entry.addLayer)
 	if err != nil || !bytes.Equal(got, config) {
 		t.Fatalf("%s, %v", got, err)
 	}
-	it.end(got, nil)
+	entry.finish(got, nil)
 	if err := <-written; err != nil {
 		t.Fatal(err)
 	}
 	var thin bytes.Buffer
-	if err := it.write(t.Context(), &thin, "orch/c1:ab", layers, 1); err != nil {
+	if err := entry.writeArchive(t.Context(), &thin, "orch/c1:ab", layers, 1); err != nil {
 		t.Fatal(err)
 	}
-	if names := namesIn(t, &thin); strings.Contains(names, digits(layers[0])) || !strings.Contains(names, digits(layers[1])) || !strings.Contains(names, "manifest.json") {
+	if names := namesIn(t, &thin); strings.Contains(names, digestHex(layers[0])) || !strings.Contains(names, digestHex(layers[1])) || !strings.Contains(names, "manifest.json") {
 		t.Errorf("without the lowest layer: %s", names)
 	}
 	var twice bytes.Buffer
-	if err := it.write(t.Context(), &twice, "orch/c1:ab", []string{layers[0], layers[1], layers[0]}, 0); err != nil {
+	if err := entry.writeArchive(t.Context(), &twice, "orch/c1:ab", []string{layers[0], layers[1], layers[0]}, 0); err != nil {
 		t.Fatal(err)
 	}
-	if names := namesIn(t, &twice); strings.Count(names, digits(layers[0])) != 1 {
+	if names := namesIn(t, &twice); strings.Count(names, digestHex(layers[0])) != 1 {
 		t.Errorf("a layer that is there twice: %s", names)
 	}
 	again, err := Unpack(&whole, t.TempDir(), layers, func(_, file string, _ int64) error { return os.Remove(file) })
 	if err != nil || !bytes.Equal(again, config) {
 		t.Errorf("read again: %s, %v", again, err)
 	}
-	it.giveBack()
-	s.sweep(time.Now().Add(2 * keepFor))
+	entry.release()
+	s.evictIdle(time.Now().Add(2 * cacheTTL))
 	if left, err := os.ReadDir(s.dir); err != nil || len(left) != 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
@@ -154,8 +154,8 @@ func FuzzUnpack(f *testing.F) {
 
 // TestNoRoom: an image that does not fit is refused before anything of it is written.
 func TestNoRoom(t *testing.T) {
-	s := newShelf(t.TempDir())
-	if _, _, err := s.take("1:ab", 1<<60, nil); err == nil || !strings.Contains(err.Error(), "no room") {
+	s := newLayerCache(t.TempDir())
+	if _, _, err := s.acquire("1:ab", 1<<60, nil); err == nil || !strings.Contains(err.Error(), "no room") {
 		t.Error(err)
 	}
 }

@@ -61,17 +61,17 @@ func mustPropose(t *testing.T, c *cluster, cmd fsm.Command) {
 
 func TestOnlyDeletedImagesAreReportedAsRemoved(t *testing.T) {
 	e := removingEngine{machine: &machine{images: map[string]Local{}}, inUse: "sha256:used"}
-	k, c, log := idleKeeper(t, e)
+	s, c, log := idleKeeper(t, e)
 	var names []string
 	for _, key := range []string{"sha256:used", "sha256:tagged", "sha256:free", "sha256:later", "sha256:current"} {
 		mustPropose(t, c, fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults(), Digest: key})
 		mustPropose(t, c, fsm.HaveImage{Node: "n1", Key: key, Has: true})
-		e.have(k.name(key), Local{ID: key})
-		names = append(names, k.name(key))
+		e.have(s.localName(key), Local{ID: key})
+		names = append(names, s.localName(key))
 	}
 	e.have("users:1", Local{ID: "sha256:tagged"})
 
-	k.makeRoom(t.Context(), c.View(), names, "the disk is full")
+	s.freeDiskSpace(t.Context(), c.View(), names, "the disk is full")
 	for _, image := range c.View().Images {
 		if got, want := c.copy(image.Key).Has, image.Key != "sha256:free"; got != want {
 			t.Errorf("%s: reported as present = %t, want %t", image.Key, got, want)
@@ -84,12 +84,12 @@ func TestOnlyDeletedImagesAreReportedAsRemoved(t *testing.T) {
 
 func TestImageThatFailedToUnpackIsNotPresent(t *testing.T) {
 	e := removingEngine{machine: &machine{images: map[string]Local{}}, loadErr: errors.New("no space left on device")}
-	k, _, _ := idleKeeper(t, e)
+	s, _, _ := idleKeeper(t, e)
 	image := fsm.KeptImage{Key: byHand, Name: "shop:7", Copies: []fsm.Copy{{Node: "n2", Has: true}}}
-	if err := k.take(t.Context(), "n2", image, func(int64, int64) {}); !errors.Is(err, e.loadErr) {
+	if err := s.fetchFromPeer(t.Context(), "n2", image, func(int64, int64) {}); !errors.Is(err, e.loadErr) {
 		t.Errorf("take = %v, want %v", err, e.loadErr)
 	}
-	if found, err := k.find(t.Context(), image); err != nil || found.ID != "" {
+	if found, err := s.findLocal(t.Context(), image); err != nil || found.ID != "" {
 		t.Errorf("find = %+v, %v; want no image", found, err)
 	}
 }
@@ -101,7 +101,7 @@ func manifestOnly(t *testing.T) *bytes.Buffer {
 
 func TestIncompleteExportIsExplained(t *testing.T) {
 	_, err := Unpack(manifestOnly(t), t.TempDir(), []string{digestOf(low)}, func(_, file string, _ int64) error { return os.Remove(file) })
-	for _, err := range []error{err, Offer{Name: "shop:7"}.check()} {
+	for _, err := range []error{err, Offer{Name: "shop:7"}.validate()} {
 		if err == nil || !strings.Contains(err.Error(), "get it from its registry") {
 			t.Errorf("error = %v, want the cause and the advice", err)
 		}
@@ -111,23 +111,23 @@ func TestIncompleteExportIsExplained(t *testing.T) {
 func TestSkippedLayersAreDownloadedOnceAndRetriedSlowly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := removingEngine{machine: &machine{images: map[string]Local{}, saved: manifestOnly(t).Bytes()}}
-		k, _, _ := idleKeeper(t, e)
-		e.have(k.name(pinned), Local{ID: pinned})
+		s, _, _ := idleKeeper(t, e)
+		e.have(s.localName(pinned), Local{ID: pinned})
 		downloads := 0
-		k.cfg.Download = func(context.Context, string, string, io.Writer) error {
+		s.cfg.Download = func(context.Context, string, string, io.Writer) error {
 			if downloads++; downloads == 1 {
 				return errors.New("the registry is down")
 			}
 			return nil
 		}
-		state := &task{changed: make(chan struct{})}
+		state := &imageTask{changed: make(chan struct{})}
 		for i, step := range []struct {
 			wait time.Duration
 			want int
-		}{{0, 1}, {interval, 1}, {completeRetry, 2}, {completeRetry, 2}} {
+		}{{0, 1}, {checkInterval, 1}, {completeRetry, 2}, {completeRetry, 2}} {
 			time.Sleep(step.wait)
-			k.look(t.Context(), fsm.KeptImage{Key: pinned, Name: "shop:7"}, state)
-			k.work.Wait()
+			s.runTask(t.Context(), fsm.KeptImage{Key: pinned, Name: "shop:7"}, state)
+			s.work.Wait()
 			if downloads != step.want || state.id != pinned {
 				t.Errorf("step %d: %d downloads and ID %q, want %d and %q", i, downloads, state.id, step.want, pinned)
 			}

@@ -11,13 +11,13 @@ import (
 // ErrNotHere means that this node does not have an image that it was asked for.
 var ErrNotHere = errors.New("this node does not have the image")
 
-// here is an image that the table keeps, as this node has it.
-func (k *Keeper) here(ctx context.Context, key string) (Local, error) {
-	image, kept := k.views.View().Image(key)
-	if !kept || k.cfg.Programs {
+// findByKey is an image that the table keeps, as this node has it.
+func (s *Keeper) findByKey(ctx context.Context, key string) (Local, error) {
+	image, kept := s.views.View().Image(key)
+	if !kept || s.cfg.Programs {
 		return Local{}, fmt.Errorf("%w: %s", ErrNotHere, key)
 	}
-	found, err := k.find(ctx, image)
+	found, err := s.findLocal(ctx, image)
 	if err == nil && found.ID == "" {
 		err = fmt.Errorf("%w: %s", ErrNotHere, image.Name)
 	}
@@ -25,69 +25,69 @@ func (k *Keeper) here(ctx context.Context, key string) (Local, error) {
 }
 
 // About says what this node has under a key.
-func (k *Keeper) About(ctx context.Context, key string) (Local, error) { return k.here(ctx, key) }
+func (s *Keeper) About(ctx context.Context, key string) (Local, error) { return s.findByKey(ctx, key) }
 
 // Send writes an image without its lowest layers, for an engine that has those. The engine
 // here saves it once for all who ask within some minutes.
-func (k *Keeper) Send(ctx context.Context, key string, without int, w io.Writer) error {
-	found, err := k.here(ctx, key)
+func (s *Keeper) Send(ctx context.Context, key string, skip int, w io.Writer) error {
+	found, err := s.findByKey(ctx, key)
 	if err != nil {
 		return err
 	}
-	it, fresh, err := k.shelf.take(key, found.Size, nil)
+	entry, fresh, err := s.cache.acquire(key, found.Size, nil)
 	if err != nil {
 		return err
 	}
-	defer it.giveBack()
-	if !fresh && !it.comes(found.Layers[min(without, len(found.Layers)):]) { // pushed, and never whole here
-		if it, fresh, err = k.shelf.take(key+" whole", found.Size, nil); err != nil {
+	defer entry.release()
+	if !fresh && !entry.willHaveLayers(found.Layers[min(skip, len(found.Layers)):]) { // pushed, and never whole here
+		if entry, fresh, err = s.cache.acquire(key+" whole", found.Size, nil); err != nil {
 			return err
 		}
-		defer it.giveBack()
+		defer entry.release()
 	}
 	if fresh {
-		it.use(1)
-		k.mu.Lock()
+		entry.addUsers(1)
+		s.mu.Lock()
 		// Not with the request of the one who happened to be first.
-		begun := k.begin(func() {
-			defer it.giveBack()
-			k.save(k.cfg.Life, it, found)
+		started := s.startWorker(func() {
+			defer entry.release()
+			s.saveToCache(s.cfg.Life, entry, found)
 		})
-		k.mu.Unlock()
-		if !begun {
-			it.end(nil, errors.New("this node stops"))
+		s.mu.Unlock()
+		if !started {
+			entry.finish(nil, errors.New("this node stops"))
 		}
 	}
-	return it.write(ctx, w, k.name(key), found.Layers, without)
+	return entry.writeArchive(ctx, w, s.localName(key), found.Layers, skip)
 }
 
-// comes says whether these layers are there, or will be.
-func (it *item) comes(layers []string) bool {
-	it.mu.Lock()
-	defer it.mu.Unlock()
+// willHaveLayers says whether these layers are there, or will be.
+func (entry *cacheEntry) willHaveLayers(layers []string) bool {
+	entry.mu.Lock()
+	defer entry.mu.Unlock()
 	for _, l := range layers {
-		if _, ok := it.sizes[l]; !ok && (it.ended || it.expected != nil && !slices.Contains(it.expected, l)) {
+		if _, ok := entry.sizes[l]; !ok && (entry.finished || entry.expected != nil && !slices.Contains(entry.expected, l)) {
 			return false
 		}
 	}
 	return true
 }
 
-// save has the engine write an image onto the shelf.
-func (k *Keeper) save(ctx context.Context, it *item, image Local) {
-	err := k.moving(ctx, func(ctx context.Context, progress func(done, all int64)) error {
-		r, err := k.engine.Save(ctx, image.ID)
+// saveToCache has the engine write an image onto the shelf.
+func (s *Keeper) saveToCache(ctx context.Context, entry *cacheEntry, image Local) {
+	err := s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
+		r, err := s.engine.Save(ctx, image.ID)
 		if err != nil {
 			return err
 		}
 		defer r.Close()
-		config, err := Unpack(&counted{r: r, all: image.Size, progress: progress}, it.dir, image.Layers, it.put)
+		config, err := Unpack(&progressReader{r: r, total: image.Size, progress: progress}, entry.dir, image.Layers, entry.addLayer)
 		if err == nil {
-			it.end(config, nil)
+			entry.finish(config, nil)
 		}
 		return err
 	}, func(string) {})
 	if err != nil {
-		it.end(nil, fmt.Errorf("save it here: %w", err))
+		entry.finish(nil, fmt.Errorf("save it here: %w", err))
 	}
 }

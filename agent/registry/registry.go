@@ -68,14 +68,14 @@ func ParseHost(text string) (string, error) {
 
 // Keys finds credentials.
 type Keys struct {
-	known func(host string) (user, password string, ok bool, err error)
+	stored func(host string) (user, password string, ok bool, err error)
 }
 
 // NewKeys returns keys that begin with those that known has. Then come those of this
 // machine: Docker's config.json with the helpers that it names, and for Amazon ECR the role
 // of the machine.
-func NewKeys(known func(host string) (user, password string, ok bool, err error)) *Keys {
-	return &Keys{known}
+func NewKeys(stored func(host string) (user, password string, ok bool, err error)) *Keys {
+	return &Keys{stored}
 }
 
 // For returns who an image's registry is asked by, as the Docker Engine takes it; empty is
@@ -102,20 +102,20 @@ func (k *Keys) WithAuth(ctx context.Context, n Name, request func(auth string) e
 	}
 	auth := ""
 	if *c != (authn.AuthConfig{}) {
-		if auth, err = encode(*c, n.Registry); err != nil {
+		if auth, err = encodeAuthHeader(*c, n.Registry); err != nil {
 			return err
 		}
 	}
 	err = request(auth)
 	if configErr != nil && (errors.Is(err, ErrUnauthorized) || errors.Is(err, ErrDenied) || errors.Is(err, ErrNotFound)) {
-		return fmt.Errorf("%w; Docker's credentials on this node could not be read: %w", err, plain{configErr})
+		return fmt.Errorf("%w; Docker's credentials on this node could not be read: %w", err, sanitizedError{configErr})
 	}
 	return err
 }
 
 // authenticator finds the credentials for a registry. configErr says why Docker's were skipped.
 func (k *Keys) authenticator(ctx context.Context, target authn.Resource) (a authn.Authenticator, configErr, err error) {
-	user, password, ok, err := k.known(Host(target.RegistryStr()))
+	user, password, ok, err := k.stored(Host(target.RegistryStr()))
 	if err != nil || ok {
 		return authn.FromConfig(authn.AuthConfig{Username: user, Password: password}), nil, err
 	}
@@ -126,8 +126,8 @@ func (k *Keys) authenticator(ctx context.Context, target authn.Resource) (a auth
 	return a, configErr, err
 }
 
-// encode is the header X-Registry-Auth of the engine's API.
-func encode(c authn.AuthConfig, server string) (string, error) {
+// encodeAuthHeader is the header X-Registry-Auth of the engine's API.
+func encodeAuthHeader(c authn.AuthConfig, server string) (string, error) {
 	b, err := json.Marshal(map[string]string{
 		"username": c.Username, "password": c.Password, "auth": c.Auth, "identitytoken": c.IdentityToken, "registrytoken": c.RegistryToken, "serveraddress": server,
 	})

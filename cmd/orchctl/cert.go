@@ -15,7 +15,7 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) cert() *cobra.Command {
+func (a *app) certCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "cert", Short: "Certificates for HTTPS: made by themselves, or your own",
 		Long: `Certificates for HTTPS: made by themselves, or your own.
@@ -23,11 +23,11 @@ func (a *app) cert() *cobra.Command {
 'orchctl cert auto letsencrypt', once, and every name under 'hosts' of a service has one from
 then on: it is renewed in time, shown by every node, and who comes by http is sent to https.`,
 	}
-	cmd.AddCommand(a.certAuto(), a.certList(), a.certPut(), a.certOrder(), a.certRemove())
+	cmd.AddCommand(a.certAutoCommand(), a.certListCommand(), a.certPutCommand(), a.certOrderCommand(), a.certRemoveCommand())
 	return cmd
 }
 
-func (a *app) certAuto() *cobra.Command {
+func (a *app) certAutoCommand() *cobra.Command {
 	var mail, ca, eabKeyID, eabKeyFile string
 	var agree bool
 	cmd := &cobra.Command{
@@ -54,20 +54,20 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 				return err
 			}
 			if ca != "" {
-				if account.Roots, err = readSmall(ca); err != nil {
+				if account.Roots, err = readCertFile(ca); err != nil {
 					return fmt.Errorf("--ca: %w", err)
 				}
 			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if args[0] == "off" {
 					if err := c.DropACME(ctx); err != nil {
 						return err
 					}
-					return a.say(map[string]string{"acme": "off"}, "no server is asked any more; the certificates that there are hold until their end")
+					return a.printResult(map[string]string{"acme": "off"}, "no server is asked any more; the certificates that there are hold until their end")
 				}
 				i, err := c.SetACME(ctx, account)
 				if err == nil && !agree {
-					if _, file := cmd.InOrStdin().(*os.File); file && !atTerminal(cmd) && i.Terms != "" {
+					if _, file := cmd.InOrStdin().(*os.File); file && !stdinIsTerminal(cmd) && i.Terms != "" {
 						return fmt.Errorf("nothing was done: give --agree if you agree to the terms of the server, %s", i.Terms)
 					}
 					if err := a.confirm(cmd, i.Terms == "", fmt.Sprintf("Do you agree to the terms of the server, %s?", i.Terms)); err != nil {
@@ -79,7 +79,7 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 				if err != nil {
 					return err
 				}
-				return a.say(i, "%s makes a certificate for each name in the hosts of a service; 'orchctl cert list' shows them", i.Directory)
+				return a.printResult(i, "%s makes a certificate for each name in the hosts of a service; 'orchctl cert list' shows them", i.Directory)
 			})
 		},
 	}
@@ -100,9 +100,9 @@ func readEABKey(file string, stdin io.Reader) (string, error) {
 	case "":
 		return "", nil
 	case "-":
-		key, err = io.ReadAll(io.LimitReader(stdin, maxSmall))
+		key, err = io.ReadAll(io.LimitReader(stdin, maxCertFileSize))
 	default:
-		key, err = readSmall(file)
+		key, err = readCertFile(file)
 	}
 	if path := (*os.PathError)(nil); errors.As(err, &path) {
 		err = path.Err // without the name, which may be the key, given by mistake
@@ -125,11 +125,11 @@ func describeOverrides(i api.CertificateInfo) string {
 	return strings.Join(parts, "; ")
 }
 
-func (a *app) certList() *cobra.Command {
+func (a *app) certListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "The certificates, until when they hold, and the names that have none", Args: cobra.NoArgs, Example: "  orchctl cert list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Certificates(ctx)
 				if err != nil {
 					return err
@@ -151,7 +151,7 @@ func certTable(w io.Writer, list api.CertificateList) {
 		if i.Own {
 			state += ", your own"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", strings.Join(i.Names, ", "), state, dash(i.Issuer), day(i.Until), day(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", strings.Join(i.Names, ", "), state, orDash(i.Issuer), formatTime(i.Until), formatTime(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
 	}
 	switch {
 	case list.ACME == nil:
@@ -161,21 +161,21 @@ func certTable(w io.Writer, list api.CertificateList) {
 	}
 }
 
-func dash(s string) string {
+func orDash(s string) string {
 	if s == "" {
 		return "-"
 	}
 	return s
 }
 
-func day(t time.Time) string {
+func formatTime(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
 	return t.Local().Format(time.DateTime)
 }
 
-func (a *app) certPut() *cobra.Command {
+func (a *app) certPutCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "put CERT.pem KEY.pem", Short: "Have every node show a certificate of your own",
 		Args: func(_ *cobra.Command, args []string) error {
@@ -194,13 +194,13 @@ served. A wildcard does not replace a certificate that lists the name itself.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var files [][]byte
 			for _, name := range args {
-				b, err := readSmall(name)
+				b, err := readCertFile(name)
 				if err != nil {
 					return err
 				}
 				files = append(files, b)
 			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				i, err := c.PutCertificate(ctx, files...)
 				if err != nil {
 					return err
@@ -209,53 +209,53 @@ served. A wildcard does not replace a certificate that lists the name itself.`,
 				if len(i.Overridden) > 0 {
 					except = ", except that " + describeOverrides(i)
 				}
-				return a.say(i, "every node shows it for %s, until %s%s", strings.Join(i.Names, ", "), day(i.Until), except)
+				return a.printResult(i, "every node shows it for %s, until %s%s", strings.Join(i.Names, ", "), formatTime(i.Until), except)
 			})
 		},
 	}
 }
 
-func (a *app) certOrder() *cobra.Command {
+func (a *app) certOrderCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "order NAME", Short: "Have one made for a name at once, with a new key; also for a name that no service has", Args: cobra.ExactArgs(1), Example: "  orchctl cert order www.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.OrderCertificate(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.say(map[string]string{"ordered": args[0]}, "it is ordered; 'orchctl cert list' shows what comes of it")
+				return a.printResult(map[string]string{"ordered": args[0]}, "it is ordered; 'orchctl cert list' shows what comes of it")
 			})
 		},
 	}
 }
 
-func (a *app) certRemove() *cobra.Command {
+func (a *app) certRemoveCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "rm NAME…", Short: "Forget the certificate for a name, with its key", Args: cobra.MinimumNArgs(1), Example: "  orchctl cert rm shop.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				i, err := c.RemoveCertificate(ctx, args...)
 				if err != nil {
 					return err
 				}
-				return a.say(i, "the certificate for %s is forgotten", strings.Join(i.Names, ", "))
+				return a.printResult(i, "the certificate for %s is forgotten", strings.Join(i.Names, ", "))
 			})
 		},
 	}
 }
 
-// maxSmall is more than a certificate, its chain and a key take, in bytes.
-const maxSmall = 256 << 10
+// maxCertFileSize is more than a certificate, its chain and a key take, in bytes.
+const maxCertFileSize = 256 << 10
 
-// readSmall reads a file of certificates or keys.
-func readSmall(name string) ([]byte, error) {
+// readCertFile reads a file of certificates or keys.
+func readCertFile(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxSmall+1))
-	if err == nil && len(b) > maxSmall {
+	b, err := io.ReadAll(io.LimitReader(f, maxCertFileSize+1))
+	if err == nil && len(b) > maxCertFileSize {
 		err = errors.New(name + " is too large for a certificate: name the files CERT.pem and KEY.pem")
 	}
 	return b, err

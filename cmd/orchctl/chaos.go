@@ -19,14 +19,14 @@ import (
 
 // Limits of chaos.
 const (
-	// visitFor is how long requests go on before a fault, and after all is well again.
-	visitFor = time.Second
-	// mostVisits a second are light for any cluster, and enough to find a gap of a tenth of one.
-	mostVisits = 100
+	// probeMargin is how long requests go on before a fault, and after all is well again.
+	probeMargin = time.Second
+	// maxProbeRate a second are light for any cluster, and enough to find a gap of a tenth of one.
+	maxProbeRate = 100
 )
 
-// chaosAsked is what a person wants of `orchctl chaos`.
-type chaosAsked struct {
+// chaosOptions is what a person wants of `orchctl chaos`.
+type chaosOptions struct {
 	faults  []api.Fault
 	service string
 	number  int
@@ -36,8 +36,8 @@ type chaosAsked struct {
 	yes     bool
 }
 
-func (a *app) chaos() *cobra.Command {
-	asked := chaosAsked{}
+func (a *app) chaosCommand() *cobra.Command {
+	opts := chaosOptions{}
 	cmd := &cobra.Command{
 		Use: "chaos [" + strings.ReplaceAll(api.Listed(api.Faults), " or ", ", ") + "]", Short: "Break something on purpose, and see what it costs",
 		Long: `Break something on purpose, and see what it costs.
@@ -54,7 +54,7 @@ those that were on what broke, and with 1 where not.`,
 		Example:   "  orchctl chaos\n  orchctl chaos leader\n  orchctl chaos crash --service acts/2 --yes",
 		ValidArgs: []string{string(api.LeaderKilled), string(api.ContainerCrashed), string(api.ContainerPaused)},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := asked.complete(args); err != nil {
+			if err := opts.parseArgs(args); err != nil {
 				return err
 			}
 			c, err := a.client(cmd.Context())
@@ -62,29 +62,29 @@ those that were on what broke, and with 1 where not.`,
 				return err
 			}
 			defer c.Close()
-			return a.breaks(cmd, c, asked)
+			return a.runChaos(cmd, c, opts)
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&asked.service, "service", "", "whose container is hit: SERVICE, or SERVICE/NUMBER; else the first that bears it")
-	f.DurationVar(&asked.pause, "pause", 5*time.Second, "how long a container is frozen")
-	f.DurationVar(&asked.within, "within", time.Minute, "how long it may take until all is well again")
-	f.IntVar(&asked.rate, "rate", 20, "requests a second, to all nodes together; 0 sends none")
-	f.BoolVar(&asked.yes, "yes", false, "do not ask")
+	f.StringVar(&opts.service, "service", "", "whose container is hit: SERVICE, or SERVICE/NUMBER; else the first that bears it")
+	f.DurationVar(&opts.pause, "pause", 5*time.Second, "how long a container is frozen")
+	f.DurationVar(&opts.within, "within", time.Minute, "how long it may take until all is well again")
+	f.IntVar(&opts.rate, "rate", 20, "requests a second, to all nodes together; 0 sends none")
+	f.BoolVar(&opts.yes, "yes", false, "do not ask")
 	return cmd
 }
 
-// complete reads the words, and says what is wrong.
-func (c *chaosAsked) complete(words []string) error {
+// parseArgs reads the words, and says what is wrong.
+func (c *chaosOptions) parseArgs(args []string) error {
 	c.faults = nil
-	for _, w := range words {
+	for _, w := range args {
 		f := api.Fault(strings.ToLower(w))
 		if !slices.Contains(api.Faults, f) {
 			return fmt.Errorf("%q is no fault: choose %s", w, api.Listed(api.Faults))
 		}
 		c.faults = append(c.faults, f)
 	}
-	if len(words) == 0 {
+	if len(args) == 0 {
 		c.faults = api.Faults
 	}
 	if name, number, ok := strings.Cut(c.service, "/"); ok {
@@ -99,13 +99,13 @@ func (c *chaosAsked) complete(words []string) error {
 		return fmt.Errorf("--pause %s: choose 1ms to %s", c.pause, time.Duration(api.MaxPause)*time.Millisecond)
 	case c.within < time.Second || c.within > time.Hour:
 		return fmt.Errorf("--within %s: choose 1s to 1h", c.within)
-	case c.rate < 0 || c.rate > mostVisits:
-		return fmt.Errorf("--rate %d: choose 0 to %d", c.rate, mostVisits)
+	case c.rate < 0 || c.rate > maxProbeRate:
+		return fmt.Errorf("--rate %d: choose 0 to %d", c.rate, maxProbeRate)
 	}
 	return nil
 }
 
-func (c *chaosAsked) order(f api.Fault) api.ChaosOrder {
+func (c *chaosOptions) requestFor(f api.Fault) api.ChaosOrder {
 	o := api.ChaosOrder{Fault: f}
 	if f != api.LeaderKilled {
 		o.Service, o.Number = c.service, c.number
@@ -116,12 +116,12 @@ func (c *chaosAsked) order(f api.Fault) api.ChaosOrder {
 	return o
 }
 
-// breaks makes every fault, unless one is refused before the first.
-func (a *app) breaks(cmd *cobra.Command, c *api.Client, asked chaosAsked) error {
+// runChaos makes every fault, unless one is refused before the first.
+func (a *app) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOptions) error {
 	var plan []string
-	var orders []api.ChaosOrder
-	for _, f := range asked.faults {
-		o := asked.order(f)
+	var requests []api.ChaosOrder
+	for _, f := range opts.faults {
+		o := opts.requestFor(f)
 		o.Try = true
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 		t, err := c.Chaos(ctx, o)
@@ -129,35 +129,35 @@ func (a *app) breaks(cmd *cobra.Command, c *api.Client, asked chaosAsked) error 
 		if err != nil {
 			return fmt.Errorf("nothing was done: %w", err)
 		}
-		plan = append(plan, "  "+told(t, asked.pause))
+		plan = append(plan, "  "+describeFault(t, opts.pause))
 		o.Try, o.Service, o.Number = false, t.Service, t.Number
-		orders = append(orders, o)
+		requests = append(requests, o)
 	}
-	if err := a.confirm(cmd, asked.yes, "This is about to happen:\n"+strings.Join(plan, "\n")+"\nGo on?"); err != nil {
+	if err := a.confirm(cmd, opts.yes, "This is about to happen:\n"+strings.Join(plan, "\n")+"\nGo on?"); err != nil {
 		return err
 	}
-	var costs []chaosCost
-	for _, o := range orders {
-		cost, err := breakOne(cmd.Context(), c, asked, o)
+	var results []chaosResult
+	for _, o := range requests {
+		result, err := injectFault(cmd.Context(), c, opts, o)
 		if cmd.Context().Err() != nil {
 			return errors.New("stopped: what is frozen goes on now, and what was killed starts again by itself")
 		}
 		if err != nil {
 			return err
 		}
-		costs = append(costs, cost)
+		results = append(results, result)
 	}
-	if err := a.print(costs, func(w io.Writer) { chaosTable(w, costs) }); err != nil {
+	if err := a.print(results, func(w io.Writer) { chaosTable(w, results) }); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(costs, func(c chaosCost) bool { return c.Broken != "" }) {
+	if slices.ContainsFunc(results, func(c chaosResult) bool { return c.Broken != "" }) {
 		return errors.New("not all was as promised")
 	}
 	return nil
 }
 
-// told says what a fault is about to hit.
-func told(t api.ChaosTarget, pause time.Duration) string {
+// describeFault says what a fault is about to hit.
+func describeFault(t api.ChaosTarget, pause time.Duration) string {
 	switch t.Fault {
 	case api.LeaderKilled:
 		if t.From != "" {
@@ -170,9 +170,9 @@ func told(t api.ChaosTarget, pause time.Duration) string {
 	return fmt.Sprintf("pause: container %s/%d on %s is frozen for %s", t.Service, t.Number, t.Node, pause)
 }
 
-// chaosCost is what a fault has cost. Seconds count from the fault; they are absent for what did
+// chaosResult is what a fault has cost. Seconds count from the fault; they are absent for what did
 // not happen.
-type chaosCost struct {
+type chaosResult struct {
 	api.ChaosTarget
 	Requests  int            `json:"requests"`
 	Failed    int            `json:"failed"`
@@ -183,68 +183,68 @@ type chaosCost struct {
 	Broken    string         `json:"broken,omitempty"` // which promise was; empty: none
 }
 
-// breakOne makes a fault under load, and returns when all is well again, or within is over.
-func breakOne(ctx context.Context, c *api.Client, asked chaosAsked, o api.ChaosOrder) (cost chaosCost, err error) {
+// injectFault makes a fault under load, and returns when all is well again, or within is over.
+func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.ChaosOrder) (result chaosResult, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	first := o
 	first.Try = true
-	if cost.ChaosTarget, err = settledFor(ctx, c, first, asked.within); err != nil { // after the fault before
-		return cost, err
+	if result.ChaosTarget, err = waitForTarget(ctx, c, first, opts.within); err != nil { // after the fault before
+		return result, err
 	}
-	v, err := startVisits(ctx, c, cost.ChaosTarget, asked.rate)
+	v, err := startProber(ctx, c, result.ChaosTarget, opts.rate)
 	if err != nil {
-		return cost, err
+		return result, err
 	}
 	defer func() {
 		cancel()
 		v.stop()
 	}()
-	if err := pause(ctx, visitFor); err != nil {
-		return cost, err
+	if err := sleep(ctx, probeMargin); err != nil {
+		return result, err
 	}
-	w, err := startWatch(ctx, c, cost.ChaosTarget, v.served)
+	w, err := newRecoveryWatcher(ctx, c, result.ChaosTarget, v.isServing)
 	if err != nil {
-		return cost, err
+		return result, err
 	}
 	done := make(chan error, 1)
 	go func() {
 		_, err := c.Chaos(ctx, o)
 		done <- err
 	}()
-	if err := w.until(ctx, done, asked.within+time.Duration(o.PauseMS)*time.Millisecond); err != nil {
-		return cost, err
+	if err := w.waitForRecovery(ctx, done, opts.within+time.Duration(o.PauseMS)*time.Millisecond); err != nil {
+		return result, err
 	}
-	if err := pause(ctx, visitFor); err != nil {
-		return cost, err
+	if err := sleep(ctx, probeMargin); err != nil {
+		return result, err
 	}
-	cost.Noticed, cost.NewLeader, cost.Healthy = w.seconds(w.noticed), w.seconds(w.elected), w.seconds(w.healthy)
+	result.Noticed, result.NewLeader, result.Healthy = w.secondsUntil(w.noticed), w.secondsUntil(w.elected), w.secondsUntil(w.healthy)
 	v.stop()
-	unexcused := v.sum(&cost, w)
+	unexpected := v.summarize(&result, w)
 	switch {
 	case w.healthy.IsZero():
-		cost.Broken = fmt.Sprintf("not well again within %s: see 'orchctl status'", asked.within)
-	case unexcused > 0:
-		cost.Broken = fmt.Sprintf("%d requests failed that were not on what broke", unexcused)
+		result.Broken = fmt.Sprintf("not well again within %s: see 'orchctl status'", opts.within)
+	case unexpected > 0:
+		result.Broken = fmt.Sprintf("%d requests failed that were not on what broke", unexpected)
 	}
-	return cost, nil
+	return result, nil
 }
 
-// settledFor asks what a fault would hit until the cluster has got over the one before.
-func settledFor(ctx context.Context, c *api.Client, o api.ChaosOrder, within time.Duration) (t api.ChaosTarget, err error) {
+// waitForTarget asks what a fault would hit until the cluster has got over the one before.
+func waitForTarget(ctx context.Context, c *api.Client, o api.ChaosOrder, within time.Duration) (t api.ChaosTarget, err error) {
 	end := time.Now().Add(within)
 	for {
 		if t, err = c.Chaos(ctx, o); err == nil || ctx.Err() != nil || time.Now().After(end) {
 			return t, err
 		}
-		if perr := pause(ctx, visitFor/4); perr != nil {
+		if perr := sleep(ctx, probeMargin/4); perr != nil {
 			return t, perr
 		}
 	}
 }
 
-// pause waits, unless ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
+// sleep waits, unless ctx ends.
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -253,7 +253,7 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func chaosTable(w io.Writer, costs []chaosCost) {
+func chaosTable(w io.Writer, results []chaosResult) {
 	after := func(s float64) string {
 		if s == 0 {
 			return "-"
@@ -261,14 +261,14 @@ func chaosTable(w io.Writer, costs []chaosCost) {
 		return fmt.Sprintf("%.2f s", s)
 	}
 	fmt.Fprintln(w, "FAULT\tHIT\tREQUESTS\tFAILED\tNOTICED\tNEW LEADER\tHEALTHY\tPROMISE")
-	for _, c := range costs {
+	for _, c := range results {
 		hit := c.Node
 		if c.Service != "" {
 			hit = fmt.Sprintf("%s/%d on %s", c.Service, c.Number, c.Node)
 		}
 		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", c.Fault, hit, c.Requests, c.Failed, after(c.Noticed), after(c.NewLeader), after(c.Healthy), cmp.Or(c.Broken, "held"))
 	}
-	for _, c := range costs {
+	for _, c := range results {
 		for _, cause := range slices.Sorted(maps.Keys(c.Causes)) {
 			fmt.Fprintf(w, "%s: %d failed: %s\n", c.Fault, c.Causes[cause], cause)
 		}

@@ -28,10 +28,10 @@ func TestChaosIsAskedWell(t *testing.T) {
 
 // Which failed requests are the fault's own, and which break the promise.
 func TestChaosExcusesWhatWasHit(t *testing.T) {
-	began := time.Now()
-	at := func(s int) time.Time { return began.Add(time.Duration(s) * time.Second) }
-	w := &watch{began: began, noticed: at(2), healthy: at(5)}
-	v := &visits{list: []visit{
+	start := time.Now()
+	at := func(s int) time.Time { return start.Add(time.Duration(s) * time.Second) }
+	w := &recoveryWatcher{start: start, noticed: at(2), healthy: at(5)}
+	v := &prober{results: []probeResult{
 		{"n1", at(1), "connection refused"},
 		{"n1", at(4), "connection refused"},
 		{"n1", at(6), "connection refused"},
@@ -42,8 +42,8 @@ func TestChaosExcusesWhatWasHit(t *testing.T) {
 		api.LeaderKilled:     2, // by n1 after it was back, and by n2
 		api.ContainerCrashed: 2, // those after the first two seconds
 	} {
-		cost := chaosCost{ChaosTarget: api.ChaosTarget{Fault: fault, Node: "n1"}}
-		if got := v.sum(&cost, w); got != want || cost.Requests != 5 || cost.Failed != 4 || cost.Causes["by n1: connection refused"] != 3 {
+		cost := chaosResult{ChaosTarget: api.ChaosTarget{Fault: fault, Node: "n1"}}
+		if got := v.summarize(&cost, w); got != want || cost.Requests != 5 || cost.Failed != 4 || cost.Causes["by n1: connection refused"] != 3 {
 			t.Errorf("%s: %d are not excused, want %d: %+v", fault, got, want, cost)
 		}
 	}

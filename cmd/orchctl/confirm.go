@@ -11,13 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// atTerminal says whether a person can be asked.
-func atTerminal(cmd *cobra.Command) bool {
-	return terminal(cmd.InOrStdin())
+// stdinIsTerminal says whether a person can be asked.
+func stdinIsTerminal(cmd *cobra.Command) bool {
+	return isTerminal(cmd.InOrStdin())
 }
 
-// terminal says whether a stream is one that a person sits at.
-func terminal(stream any) bool {
+// isTerminal says whether a stream is one that a person sits at.
+func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	if !ok {
 		return false
@@ -32,7 +32,7 @@ func (a *app) confirm(cmd *cobra.Command, yes bool, question string) error {
 	if yes {
 		return nil
 	}
-	if _, isFile := cmd.InOrStdin().(*os.File); isFile && !atTerminal(cmd) {
+	if _, isFile := cmd.InOrStdin().(*os.File); isFile && !stdinIsTerminal(cmd) {
 		return errors.New("nothing was done: give --yes to do it, since there is no terminal to ask at")
 	}
 	fmt.Fprintf(a.stderr, "%s [y/N] ", question)

@@ -37,57 +37,57 @@ func (a *app) client(ctx context.Context) (*api.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		a.by = b
+		a.activeBundle = b
 		return b.client(a.addr)
 	case a.context != "":
-		return a.byContext(ctx, a.context)
+		return a.clientForContext(ctx, a.context)
 	}
-	if c, _ := localNode(ctx); c != nil {
+	if c, _ := findLocalNode(ctx); c != nil {
 		return c, nil
 	}
 	if name, err := currentContext(); err == nil && name != "" {
-		return a.byContext(ctx, name)
+		return a.clientForContext(ctx, name)
 	}
 	return nil, errors.New("no orchd answers here: start one ('orchctl dev up' to try it, 'make up' in a clone, or 'systemctl start orchd'), name a node with --addr or $ORCH_ADDR, or log in to a cluster elsewhere with 'orchctl login BUNDLE'")
 }
 
-// localNode is the first of this machine's sockets that answers, with its path, or nil. Where none
+// findLocalNode is the first of this machine's sockets that answers, with its path, or nil. Where none
 // does at once it is the first that may still do: a node on a busy machine is slow.
-func localNode(ctx context.Context) (*api.Client, string) {
+func findLocalNode(ctx context.Context) (*api.Client, string) {
 	paths := []string{defaultSocket}
 	for _, dir := range devDirs() {
 		found, _ := filepath.Glob(filepath.Join(dir, "node*", "orchd.sock")) // sorted
 		paths = append(paths, found...)
 	}
-	late := ""
+	slow := ""
 	for _, path := range paths {
 		if _, err := os.Stat(path); err != nil {
 			continue
 		}
 		c := api.NewClient(path, nil)
-		err := healthy(ctx, c)
+		err := checkHealth(ctx, c)
 		if err == nil {
 			return c, path
 		}
 		c.Close()
-		if late == "" && errors.Is(err, context.DeadlineExceeded) {
-			late = path
+		if slow == "" && errors.Is(err, context.DeadlineExceeded) {
+			slow = path
 		}
 	}
-	if late != "" {
-		return api.NewClient(late, nil), late
+	if slow != "" {
+		return api.NewClient(slow, nil), slow
 	}
 	return nil, ""
 }
 
-func healthy(ctx context.Context, c *api.Client) error {
+func checkHealth(ctx context.Context, c *api.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	return c.Healthy(ctx)
 }
 
-// byContext is the first node of a context's cluster that answers.
-func (a *app) byContext(ctx context.Context, name string) (*api.Client, error) {
+// clientForContext is the first node of a context's cluster that answers.
+func (a *app) clientForContext(ctx context.Context, name string) (*api.Client, error) {
 	b, err := loadContext(name)
 	if err != nil {
 		return nil, err
@@ -98,8 +98,8 @@ func (a *app) byContext(ctx context.Context, name string) (*api.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		if last = healthy(ctx, c); last == nil {
-			a.by = b
+		if last = checkHealth(ctx, c); last == nil {
+			a.activeBundle = b
 			return c, nil
 		}
 		c.Close()
@@ -144,7 +144,7 @@ func (b *bundle) client(addr string) (*api.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		b.settle(creds, c.ConnectionState().PeerCertificates[0])
+		b.dropOldCAs(creds, c.ConnectionState().PeerCertificates[0])
 		return c, nil
 	}}), nil
 }

@@ -139,7 +139,7 @@ func (b *bundle) store() error {
 	return whole.Write(filepath.Join(dir, b.context+".json"), content)
 }
 
-func (a *app) login() *cobra.Command {
+func (a *app) loginCommand() *cobra.Command {
 	var name string
 	cmd := &cobra.Command{
 		Use: "login BUNDLE", Short: "Use a cluster from this machine, by a bundle that 'orchctl grant' has made; - reads standard input", Args: cobra.ExactArgs(1),
@@ -166,7 +166,7 @@ func (a *app) login() *cobra.Command {
 			if err := b.save(); err != nil {
 				return fmt.Errorf("store the context: %w", err)
 			}
-			return a.say(map[string]string{"context": name, "cluster_id": b.ClusterID}, "Logged in to cluster %s as %s, who has the role %s, until %s.\nIt is context %s, and in use now. The bundle has been stored: delete the file.",
+			return a.printResult(map[string]string{"context": name, "cluster_id": b.ClusterID}, "Logged in to cluster %s as %s, who has the role %s, until %s.\nIt is context %s, and in use now. The bundle has been stored: delete the file.",
 				b.ClusterID, b.Name, b.Role, b.Until.Local().Format(time.DateTime), name)
 		},
 	}
@@ -184,7 +184,7 @@ type contextInfo struct {
 	Current   bool      `json:"current"`
 }
 
-func (a *app) contextCmd() *cobra.Command {
+func (a *app) contextCommand() *cobra.Command {
 	var remove bool
 	cmd := &cobra.Command{
 		Use: "context [NAME]", Short: "List the clusters that you have logged in to, or choose one", Args: cobra.MaximumNArgs(1),
@@ -204,7 +204,7 @@ func (a *app) contextCmd() *cobra.Command {
 				if err := whole.Write(filepath.Join(dir, currentFile), []byte(args[0]+"\n")); err != nil {
 					return err
 				}
-				return a.say(map[string]string{"context": args[0]}, "context %s is in use", args[0])
+				return a.printResult(map[string]string{"context": args[0]}, "context %s is in use", args[0])
 			}
 			if err := os.Remove(filepath.Join(dir, args[0]+".json")); err != nil {
 				return err
@@ -214,7 +214,7 @@ func (a *app) contextCmd() *cobra.Command {
 					return err
 				}
 			}
-			return a.say(map[string]string{"removed": args[0]}, "context %s is gone from this machine; 'orchctl revoke' ends it everywhere", args[0])
+			return a.printResult(map[string]string{"removed": args[0]}, "context %s is gone from this machine; 'orchctl revoke' ends it everywhere", args[0])
 		},
 	}
 	cmd.Flags().BoolVar(&remove, "remove", false, "forget it, key and all")
@@ -259,7 +259,7 @@ func (a *app) listContexts() error {
 	})
 }
 
-func (a *app) grant() *cobra.Command {
+func (a *app) grantCommand() *cobra.Command {
 	var role, out string
 	var ttl time.Duration
 	cmd := &cobra.Command{
@@ -285,7 +285,7 @@ key: hand it over as you would a password.`,
 			if err != nil {
 				return err
 			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				g, err := c.Grant(ctx, api.GrantOrder{Name: args[0], Role: fsm.Role(role), Request: request, TTLMS: ttl.Milliseconds()})
 				if err != nil {
 					return err
@@ -305,7 +305,7 @@ key: hand it over as you would a password.`,
 				if err := whole.Write(out, append(content, '\n')); err != nil {
 					return fmt.Errorf("--out %q: %w", out, err)
 				}
-				return a.say(map[string]string{"name": g.Name, "role": string(g.Role), "file": out}, "%s has the role %s until %s. The bundle is %s: give it to %s, who runs 'orchctl login %s'.",
+				return a.printResult(map[string]string{"name": g.Name, "role": string(g.Role), "file": out}, "%s has the role %s until %s. The bundle is %s: give it to %s, who runs 'orchctl login %s'.",
 					g.Name, g.Role, g.Until.Local().Format(time.DateTime), out, g.Name, filepath.Base(out))
 			})
 		},

@@ -7,20 +7,20 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) dev() *cobra.Command {
+func (a *app) devCommand() *cobra.Command {
 	var dir string
-	var asked devOrder
+	var opts devOptions
 	// with finds the cluster and does f with it.
 	with := func(f func(*devCluster) error) error {
 		exe, err := os.Executable()
 		if err != nil {
 			return err
 		}
-		k, err := kitOf(exe, dir)
+		k, err := findDevLayout(exe, dir)
 		if err != nil {
 			return err
 		}
-		return f(&devCluster{app: a, kit: k})
+		return f(&devCluster{app: a, devLayout: k})
 	}
 	up := &cobra.Command{
 		Use: "up", Short: "Start nodes on this machine with acts on them, and say what to try", Args: cobra.NoArgs,
@@ -32,18 +32,18 @@ reboot, or after the loss of a node. Neither root nor a Docker Engine is needed.
 		Example: "  orchctl dev up\n  orchctl dev up --nodes 5 --engine process",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return with(func(d *devCluster) error {
-				err := d.up(cmd, asked)
+				err := d.up(cmd, opts)
 				if cmd.Context().Err() != nil {
-					return fmt.Errorf("interrupted: '%s' goes on, '%s' ends what has begun", d.upLine, d.downLine)
+					return fmt.Errorf("interrupted: '%s' goes on, '%s' ends what has begun", d.upCommand, d.downCommand)
 				}
 				return err
 			})
 		},
 	}
 	f := up.Flags()
-	f.IntVar(&asked.nodes, "nodes", 3, "how many nodes, 1 to 9; a cluster that is there keeps those that it has")
-	f.StringVar(&asked.engine, "engine", "", "what runs the containers: docker, or process for plain processes (default docker where an engine answers)")
-	f.StringVar(&asked.network, "network", "", "what the nodes' addresses begin with, such as 127.0.5 (default 127.0.0, or the next that is free)")
+	f.IntVar(&opts.nodes, "nodes", 3, "how many nodes, 1 to 9; a cluster that is there keeps those that it has")
+	f.StringVar(&opts.engine, "engine", "", "what runs the containers: docker, or process for plain processes (default docker where an engine answers)")
+	f.StringVar(&opts.network, "network", "", "what the nodes' addresses begin with, such as 127.0.5 (default 127.0.0, or the next that is free)")
 	up.RegisterFlagCompletionFunc("engine", cobra.FixedCompletions([]string{engineDocker, engineProcess}, cobra.ShellCompDirectiveNoFileComp))
 	down := &cobra.Command{
 		Use: "down", Short: "End what 'orchctl dev up' has started, and remove all that it had", Args: cobra.NoArgs, Example: "  orchctl dev down",

@@ -35,29 +35,29 @@ func TestKit(t *testing.T) {
 	t.Setenv("PATH", "")
 	clone, exe := laidOut(t, "bin/orchd", "bin/acts", "deploy/acts.yaml")
 	t.Chdir(clone)
-	if k, err := kitOf(exe, ""); err != nil || k.dir != "run" || k.build != "" || k.ctl != "bin/orchctl" || k.downLine != "make down" {
+	if k, err := findDevLayout(exe, ""); err != nil || k.dir != "run" || k.build != "" || k.ctl != "bin/orchctl" || k.downCommand != "make down" {
 		t.Errorf("in a clone: %+v, %v", k, err)
 	}
 	t.Chdir(state)
-	if k, err := kitOf(exe, ""); err != nil || k.dir != filepath.Join(clone, "run") || k.upLine != exe+" dev up" {
+	if k, err := findDevLayout(exe, ""); err != nil || k.dir != filepath.Join(clone, "run") || k.upCommand != exe+" dev up" {
 		t.Errorf("of a clone, from elsewhere: %+v, %v", k, err)
 	}
 	top, exe := laidOut(t, "bin/orchd", "lib/orch/acts/bin/acts", "lib/orch/acts/acts.yaml")
 	t.Setenv("PATH", filepath.Dir(exe))
-	if k, err := kitOf(exe, ""); err != nil || k.dir != filepath.Join(state, "orch-dev") || k.build != filepath.Join(top, "lib/orch/acts") || k.upLine != "orchctl dev up" {
+	if k, err := findDevLayout(exe, ""); err != nil || k.dir != filepath.Join(state, "orch-dev") || k.build != filepath.Join(top, "lib/orch/acts") || k.upCommand != "orchctl dev up" {
 		t.Errorf("installed: %+v, %v", k, err)
 	}
-	if k, err := kitOf(exe, "x"); err != nil || k.dir != "x" || k.downLine != "orchctl dev down --dir x" {
+	if k, err := findDevLayout(exe, "x"); err != nil || k.dir != "x" || k.downCommand != "orchctl dev down --dir x" {
 		t.Errorf("--dir x: %+v, %v", k, err)
 	}
 	_, alone := laidOut(t)
-	if _, err := kitOf(alone, ""); err == nil || !strings.Contains(err.Error(), "make install") {
+	if _, err := findDevLayout(alone, ""); err == nil || !strings.Contains(err.Error(), "make install") {
 		t.Errorf("an orchctl alone: %v", err)
 	}
 }
 
 func TestDevOrder(t *testing.T) {
-	for want, o := range map[string]devOrder{
+	for want, o := range map[string]devOptions{
 		"":           {nodes: 9, engine: "process", network: "127.1.2"},
 		"--nodes":    {nodes: 10},
 		"--engine":   {nodes: 1, engine: "podman"},
@@ -68,8 +68,8 @@ func TestDevOrder(t *testing.T) {
 			t.Errorf("%+v: %v, want %q", o, err, want)
 		}
 	}
-	d := &devCluster{engine: "docker", network: "127.0.0", kit: kit{downLine: "make down"}}
-	if err := d.agrees(devOrder{engine: "process"}); err == nil || !strings.Contains(err.Error(), "make down") {
+	d := &devCluster{engine: "docker", network: "127.0.0", devLayout: devLayout{downCommand: "make down"}}
+	if err := d.checkCompatible(devOptions{engine: "process"}); err == nil || !strings.Contains(err.Error(), "make down") {
 		t.Errorf("another engine for a cluster that is there: %v", err)
 	}
 }
@@ -81,11 +81,11 @@ func TestForeignFolder(t *testing.T) {
 	if err := os.WriteFile(letter, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d := &devCluster{app: &app{stdout: t.Output(), output: "table"}, kit: kit{dir: dir}}
+	d := &devCluster{app: &app{stdout: t.Output(), output: "table"}, devLayout: devLayout{dir: dir}}
 	if err := d.down(t.Context()); err == nil || !strings.Contains(err.Error(), "--dir") {
 		t.Errorf("down: %v", err)
 	}
-	if held, err := d.hold(); held != nil || err == nil {
+	if held, err := d.lockDir(); held != nil || err == nil {
 		t.Errorf("up: %v", err)
 	}
 	if _, err := os.Stat(letter); err != nil {
@@ -104,16 +104,16 @@ func TestForeignFolder(t *testing.T) {
 
 // TestOneCommandAtATime works on a cluster.
 func TestOneCommandAtATime(t *testing.T) {
-	d := &devCluster{kit: kit{dir: t.TempDir()}}
-	held, err := d.hold()
+	d := &devCluster{devLayout: devLayout{dir: t.TempDir()}}
+	held, err := d.lockDir()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.hold(); err == nil || !strings.Contains(err.Error(), "another command") {
+	if _, err := d.lockDir(); err == nil || !strings.Contains(err.Error(), "another command") {
 		t.Errorf("a second one: %v", err)
 	}
 	held.Close()
-	if held, err = d.hold(); err != nil {
+	if held, err = d.lockDir(); err != nil {
 		t.Fatal(err)
 	}
 	held.Close()
@@ -125,7 +125,7 @@ func TestRoom(t *testing.T) {
 		defer l.Close()
 	}
 	d := &devCluster{nodes: 2}
-	if err := d.settle(t.Context(), devOrder{nodes: 3}); err != nil || d.network == devNetwork || d.nodes != 3 || d.port == "" {
+	if err := d.chooseAddresses(t.Context(), devOptions{nodes: 3}); err != nil || d.network == devNetwork || d.nodes != 3 || d.port == "" {
 		t.Errorf("nodes on %s, port %q: %v", d.network, d.port, err)
 	}
 	l, err := net.Listen("tcp", d.ip(2)+":7480")
@@ -134,7 +134,7 @@ func TestRoom(t *testing.T) {
 	}
 	defer l.Close()
 	again := &devCluster{nodes: 2}
-	if err := again.settle(t.Context(), devOrder{nodes: 2, network: d.network}); err == nil || !strings.Contains(err.Error(), "--network "+d.network) {
+	if err := again.chooseAddresses(t.Context(), devOptions{nodes: 2, network: d.network}); err == nil || !strings.Contains(err.Error(), "--network "+d.network) {
 		t.Errorf("on addresses that others have: %v", err)
 	}
 }
@@ -153,12 +153,12 @@ func TestFindsNodeToTry(t *testing.T) {
 	if out, err := ctl(t, "ps"); err != nil || !strings.Contains(out, "acts/3") {
 		t.Errorf("%v\n%s", err, out)
 	}
-	d := &devCluster{app: &app{timeout: time.Second}, kit: kit{dir: filepath.Join(state, "orch-dev")}}
-	if !d.isAsked(t.Context()) {
+	d := &devCluster{app: &app{timeout: time.Second}, devLayout: devLayout{dir: filepath.Join(state, "orch-dev")}}
+	if !d.isDefaultCluster(t.Context()) {
 		t.Error("orchctl asks it, and does not know")
 	}
 	t.Setenv("ORCH_ADDR", "127.0.0.1:1")
-	if d.isAsked(t.Context()) {
+	if d.isDefaultCluster(t.Context()) {
 		t.Error("orchctl asks another one, and does not know")
 	}
 }
@@ -177,12 +177,12 @@ func TestBegins(t *testing.T) {
 		}
 		proc := "/proc/" + strconv.Itoa(cmd.Process.Pid)
 		shown := func() bool { line, _ := os.ReadFile(proc + "/cmdline"); return len(line) > 0 }
-		if !begins(proc) && !shown() {
+		if !isStarting(proc) && !shown() {
 			t.Error("it has begun, and does not run")
 		}
 		in.Close()
-		if err := within(t.Context(), 10*time.Second, func() error {
-			if shown() || begins(proc) {
+		if err := retryFor(t.Context(), 10*time.Second, func() error {
+			if shown() || isStarting(proc) {
 				return errors.New("it has ended, and runs")
 			}
 			return nil

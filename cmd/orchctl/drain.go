@@ -14,7 +14,7 @@ const defaultDrainDeadline = 10 * time.Minute
 
 const abandonHelp = "also move containers whose volumes have no scope, and leave those data behind"
 
-func (a *app) drain() *cobra.Command {
+func (a *app) drainCommand() *cobra.Command {
 	var deadline time.Duration
 	var abandon bool
 	cmd := &cobra.Command{
@@ -29,7 +29,7 @@ cannot move stays on the node, and 'orchctl status' says why.`,
 			if deadline < time.Millisecond {
 				return fmt.Errorf("--deadline %s: give a time of at least 1ms, for example 10m", deadline)
 			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				drain := c.DrainNode
 				if abandon {
 					drain = c.DrainNodeAbandoningData
@@ -39,7 +39,7 @@ cannot move stays on the node, and 'orchctl status' says why.`,
 				}
 				result := map[string]any{"draining": args[0], "deadline_ms": deadline.Milliseconds()}
 				notes := drainNotes(ctx, c, args[0], result)
-				return a.say(result,
+				return a.printResult(result,
 					"node %s drains: its containers move one after the other, and after %s without waiting for stand-ins; watch 'orchctl ps', end it with 'orchctl undrain %s'%s",
 					args[0], deadline, args[0], notes)
 			})
@@ -66,8 +66,8 @@ func drainNotes(ctx context.Context, c *api.Client, node string, result map[stri
 	return lines
 }
 
-// lostVolumes is a line for each volume whose data cannot be reached.
-func lostVolumes(ctx context.Context, c *api.Client) (lines string) {
+// lostVolumeWarnings is a line for each volume whose data cannot be reached.
+func lostVolumeWarnings(ctx context.Context, c *api.Client) (lines string) {
 	status, _ := c.Status(ctx) // as in drainNotes
 	for _, i := range status.Impaired {
 		if i.What == "volume" {
@@ -77,26 +77,26 @@ func lostVolumes(ctx context.Context, c *api.Client) (lines string) {
 	return lines
 }
 
-func (a *app) undrain() *cobra.Command {
+func (a *app) undrainCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain NODE", Short: "Allow containers on a drained node again", Args: cobra.ExactArgs(1), Example: "  orchctl undrain n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.UndrainNode(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.say(map[string]string{"undrained": args[0]}, "node %s takes containers again; its share moves back one by one", args[0])
+				return a.printResult(map[string]string{"undrained": args[0]}, "node %s takes containers again; its share moves back one by one", args[0])
 			})
 		},
 	}
 }
 
-func (a *app) leave() *cobra.Command {
+func (a *app) leaveCommand() *cobra.Command {
 	var abandon bool
 	cmd := &cobra.Command{
 		Use: "leave", Short: "Move this node's containers and volumes away, then leave the cluster", Args: cobra.NoArgs, Example: "  orchctl leave",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				self, _ := c.Report(ctx) // Leave says why the node does not answer
 				if abandon && self.Node != "" {
 					if err := c.DrainNodeAbandoningData(ctx, self.Node, defaultDrainDeadline); err != nil {
@@ -108,7 +108,7 @@ func (a *app) leave() *cobra.Command {
 				}
 				result := map[string]any{"leaving": true}
 				notes := drainNotes(ctx, c, self.Node, result)
-				return a.say(result, "this node drains and leaves; 'orchctl nodes' on another node shows it as left when it has%s", notes)
+				return a.printResult(result, "this node drains and leaves; 'orchctl nodes' on another node shows it as left when it has%s", notes)
 			})
 		},
 	}

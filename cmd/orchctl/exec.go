@@ -18,8 +18,8 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) exec() *cobra.Command {
-	return a.talks(&cobra.Command{
+func (a *app) execCommand() *cobra.Command {
+	return a.withExec(&cobra.Command{
 		Use: "exec SERVICE[/NUMBER] -- COMMAND [ARGUMENT…]", Short: "Run a command in a container, on whichever node that is",
 		Long: `Run a command in a container, on whichever node that is; without a number in the first that is
 healthy. It ends with the command's exit code.`,
@@ -27,8 +27,8 @@ healthy. It ends with the command's exit code.`,
 	}, false)
 }
 
-func (a *app) run() *cobra.Command {
-	return a.talks(&cobra.Command{
+func (a *app) runCommand() *cobra.Command {
+	return a.withExec(&cobra.Command{
 		Use: "run SERVICE[/NUMBER] -- COMMAND [ARGUMENT…]", Short: "Run a command in a container of its own, which is like the service's",
 		Long: `Run a command in a container of its own, with the image, environment, volumes, files and limits
 of the service's containers, on the node that has the first healthy one, or that of the number. It gets
@@ -37,12 +37,12 @@ no requests, and is removed at its end. orchctl ends with the command's exit cod
 	}, true)
 }
 
-// talks makes a command that runs another one for who is at the terminal.
-func (a *app) talks(cmd *cobra.Command, own bool) *cobra.Command {
+// withExec makes a command that runs another one for who is at the terminal.
+func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 	var input, tty bool
 	cmd.Args = cobra.MinimumNArgs(2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		o := api.ExecOrder{Service: args[0], Command: args[1:], Terminal: tty, Own: own}
+		o := api.ExecOrder{Service: args[0], Command: args[1:], Terminal: tty, Own: oneOff}
 		if name, number, ok := strings.Cut(args[0], "/"); ok {
 			n, err := strconv.Atoi(number)
 			if err != nil || n < 1 {
@@ -55,26 +55,26 @@ func (a *app) talks(cmd *cobra.Command, own bool) *cobra.Command {
 			return err
 		}
 		defer c.Close()
-		talk := api.ExecTalk{Out: a.stdout, Err: a.stderr}
+		streams := api.ExecTalk{Out: a.stdout, Err: a.stderr}
 		if input {
-			talk.In = interruptibleInput{cmd.Context(), cmd.InOrStdin()}
+			streams.In = interruptibleInput{cmd.Context(), cmd.InOrStdin()}
 		}
 		if tty {
-			if !input || !atTerminal(cmd) {
+			if !input || !stdinIsTerminal(cmd) {
 				return errors.New("-t wants a terminal here too: give -it at one, or leave -t out")
 			}
-			back, err := borrowTerminal(cmd.Context(), &o, &talk)
+			restore, err := attachTerminal(cmd.Context(), &o, &streams)
 			if err != nil {
 				return err
 			}
-			defer back()
+			defer restore()
 		}
-		code, err := c.Exec(cmd.Context(), o, talk)
+		code, err := c.Exec(cmd.Context(), o, streams)
 		if err != nil && cmd.Context().Err() != nil {
 			return fmt.Errorf("interrupted before %s had finished", o.Command[0])
 		}
 		if err == nil && code != 0 {
-			return exit{code, fmt.Errorf("%s ended with %d", o.Command[0], code)}
+			return exitError{code, fmt.Errorf("%s ended with %d", o.Command[0], code)}
 		}
 		return err
 	}
@@ -107,8 +107,8 @@ func (r interruptibleInput) Read(b []byte) (int, error) {
 	}
 }
 
-// borrowTerminal hands this terminal over: its keys and its size. back takes it back.
-func borrowTerminal(ctx context.Context, o *api.ExecOrder, talk *api.ExecTalk) (back func(), err error) {
+// attachTerminal hands this terminal over: its keys and its size. back takes it back.
+func attachTerminal(ctx context.Context, o *api.ExecOrder, streams *api.ExecTalk) (restore func(), err error) {
 	fd := int(os.Stdin.Fd())
 	was, err := term.MakeRaw(fd)
 	if err != nil {
@@ -138,7 +138,7 @@ func borrowTerminal(ctx context.Context, o *api.ExecOrder, talk *api.ExecTalk) (
 			}
 		}
 	}()
-	talk.Resized = resized
+	streams.Resized = resized
 	return func() {
 		signal.Stop(changed)
 		cancel()

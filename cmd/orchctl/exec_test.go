@@ -13,7 +13,7 @@ import (
 func TestExec(t *testing.T) {
 	running(t)
 	out, err := ctl(t, "exec", "acts/2", "--", "ls", "-la")
-	if code := (exit{}); !errors.As(err, &code) || code.code != 7 || out != `acts/2 ["ls" "-la" ""] false 0x0` {
+	if code := (exitError{}); !errors.As(err, &code) || code.code != 7 || out != `acts/2 ["ls" "-la" ""] false 0x0` {
 		t.Errorf("%v; it says %s", err, out)
 	}
 	if out, _ := ctl(t, "run", "acts", "--", "ls"); !strings.HasPrefix(out, `alone: acts/0 ["ls"`) {

@@ -10,7 +10,7 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) get() *cobra.Command {
+func (a *app) getCommand() *cobra.Command {
 	var revision uint64
 	cmd := &cobra.Command{
 		Use: "get [SERVICE…]", Short: "The spec of services, as a file that can be applied again",
@@ -18,7 +18,7 @@ func (a *app) get() *cobra.Command {
 default is left out. Sealed values stay sealed: this cluster reads them, another one wants them anew.`,
 		Example: "  orchctl get acts > acts.yaml\n  orchctl get acts --revision 3 | orchctl apply -f -",
 		RunE: func(cmd *cobra.Command, services []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if len(services) == 0 {
 					s, err := c.Status(ctx)
 					if err != nil {

@@ -69,11 +69,11 @@ func TestSlowNodeIsAsked(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if c, found := localNode(t.Context()); c == nil || !strings.HasSuffix(found, path) {
+	if c, found := findLocalNode(t.Context()); c == nil || !strings.HasSuffix(found, path) {
 		t.Errorf("found %q, want %s", found, path)
 	}
 	l.Close()
-	if c, found := localNode(t.Context()); c != nil {
+	if c, found := findLocalNode(t.Context()); c != nil {
 		t.Errorf("where none runs %s is found", found)
 	}
 }

@@ -14,11 +14,11 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) images() *cobra.Command {
+func (a *app) imagesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "images", Short: "The images that the cluster keeps: for what, how big, and which nodes have them", Args: cobra.NoArgs, Example: "  orchctl images\n  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Images(ctx, true)
 				if err != nil {
 					return err
@@ -27,7 +27,7 @@ func (a *app) images() *cobra.Command {
 			})
 		},
 	}
-	cmd.AddCommand(a.pruneImages())
+	cmd.AddCommand(a.imagesPruneCommand())
 	return cmd
 }
 
@@ -44,7 +44,7 @@ func imagesTable(w io.Writer, list []api.ImageInfo) {
 			case n.Has:
 				nodes = append(nodes, n.Node)
 			default:
-				nodes = append(nodes, fmt.Sprintf("not %s (%s)", n.Node, orNothing(n.Reason)))
+				nodes = append(nodes, fmt.Sprintf("not %s (%s)", n.Node, reasonOrUnknown(n.Reason)))
 			}
 		}
 		_, digits, _ := strings.Cut(i.Key, ":")
@@ -56,19 +56,19 @@ func imagesTable(w io.Writer, list []api.ImageInfo) {
 	}
 }
 
-func orNothing(reason string) string {
+func reasonOrUnknown(reason string) string {
 	if reason == "" {
 		return "it has not said why"
 	}
 	return reason
 }
 
-func (a *app) pruneImages() *cobra.Command {
+func (a *app) imagesPruneCommand() *cobra.Command {
 	var dry bool
 	cmd := &cobra.Command{
 		Use: "prune", Short: "Let go of the images that were pushed and that no revision names", Args: cobra.NoArgs, Example: "  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.PruneImages(ctx, dry)
 				if err != nil {
 					return err
@@ -92,23 +92,23 @@ func (a *app) pruneImages() *cobra.Command {
 	return cmd
 }
 
-func (a *app) registry() *cobra.Command {
+func (a *app) registryCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "registry", Short: "The registries that need a password"}
-	cmd.AddCommand(a.registryLogin(), a.registryList(), &cobra.Command{
+	cmd.AddCommand(a.registryLoginCommand(), a.registryListCommand(), &cobra.Command{
 		Use: "logout HOST", Short: "Forget the password of a registry", Args: cobra.ExactArgs(1), Example: "  orchctl registry logout registry.example",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.RemoveRegistry(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.say(map[string]string{"forgotten": args[0]}, "the password of %s is forgotten; what the nodes have of it stays", args[0])
+				return a.printResult(map[string]string{"forgotten": args[0]}, "the password of %s is forgotten; what the nodes have of it stays", args[0])
 			})
 		},
 	})
 	return cmd
 }
 
-func (a *app) registryLogin() *cobra.Command {
+func (a *app) registryLoginCommand() *cobra.Command {
 	var user, file string
 	cmd := &cobra.Command{
 		Use: "login HOST", Short: "Give every node a password for a registry", Args: cobra.ExactArgs(1),
@@ -122,18 +122,18 @@ by the role of its machine.`,
 			if user == "" {
 				return errors.New("--user: name the account, for example -u deploy")
 			}
-			password, err := askSecret(file, cmd.InOrStdin(), a.stderr, "Password")
+			password, err := promptSecret(file, cmd.InOrStdin(), a.stderr, "Password")
 			if err != nil {
 				return fmt.Errorf("--password-file: %w", err)
 			}
 			if password == "" {
 				return errors.New("the password is empty: give it by standard input, or name a file with --password-file")
 			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.PutRegistry(ctx, args[0], user, password); err != nil {
 					return err
 				}
-				return a.say(map[string]string{"registry": args[0], "user": user}, "every node asks %s as %s", args[0], user)
+				return a.printResult(map[string]string{"registry": args[0], "user": user}, "every node asks %s as %s", args[0], user)
 			})
 		},
 	}
@@ -142,11 +142,11 @@ by the role of its machine.`,
 	return cmd
 }
 
-func (a *app) registryList() *cobra.Command {
+func (a *app) registryListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "The registries with a password, and whose it is", Args: cobra.NoArgs, Example: "  orchctl registry list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Registries(ctx)
 				if err != nil {
 					return err

@@ -15,7 +15,7 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) logs() *cobra.Command {
+func (a *app) logsCommand() *cobra.Command {
 	var q api.LogQuery
 	var previous bool
 	var since time.Duration
@@ -38,15 +38,15 @@ func (a *app) logs() *cobra.Command {
 			if previous {
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 				defer cancel()
-				words, err := c.LastWords(ctx, q)
+				crashLogs, err := c.LastWords(ctx, q)
 				if err != nil {
 					return err
 				}
 				if a.output != "json" {
-					lastWords(a.stdout, q, words)
+					printCrashLogs(a.stdout, q, crashLogs)
 					return nil
 				}
-				return a.print(words, nil)
+				return a.print(crashLogs, nil)
 			}
 			if since > 0 {
 				q.Since = time.Now().Add(-since)
@@ -56,7 +56,7 @@ func (a *app) logs() *cobra.Command {
 				q.Times = true
 				enc := json.NewEncoder(a.stdout)
 				enc.SetEscapeHTML(false)
-				out = &lines{each: func(line []byte) error { return enc.Encode(readLine(string(line))) }}
+				out = &lineWriter{each: func(line []byte) error { return enc.Encode(parseLogLine(string(line))) }}
 			}
 			return c.Logs(cmd.Context(), q, out)
 		},
@@ -69,9 +69,9 @@ func (a *app) logs() *cobra.Command {
 	return cmd
 }
 
-// lastWords prints what dead containers said, each with its end.
-func lastWords(w io.Writer, q api.LogQuery, words []api.LastWords) {
-	for _, l := range words {
+// printCrashLogs prints what dead containers said, each with its end.
+func printCrashLogs(w io.Writer, q api.LogQuery, crashLogs []api.LastWords) {
+	for _, l := range crashLogs {
 		for line := range strings.Lines(l.Text) {
 			fmt.Fprintf(w, "%s/%d | %s\n", l.Service, l.Number, strings.TrimRight(line, "\r\n"))
 		}
@@ -81,7 +81,7 @@ func lastWords(w io.Writer, q api.LogQuery, words []api.LastWords) {
 		}
 		fmt.Fprintf(w, "(%s/%d generation %d ended on %s at %s: %s)\n", l.Service, l.Number, l.Generation, l.Node, l.Ended.Local().Format(time.DateTime), l.How)
 	}
-	if len(words) == 0 {
+	if len(crashLogs) == 0 {
 		fmt.Fprintf(w, "(no container of %s has died that a node still knows of)\n", q.Service)
 	}
 }
@@ -95,8 +95,8 @@ type logLine struct {
 	Line    string     `json:"line"`
 }
 
-// readLine reads "acts/3 | TIME line". It leaves out what a node did not say: plain processes have no times.
-func readLine(s string) logLine {
+// parseLogLine reads "acts/3 | TIME line". It leaves out what a node did not say: plain processes have no times.
+func parseLogLine(s string) logLine {
 	from, text, ok := strings.Cut(s, " | ")
 	service, number, two := strings.Cut(from, "/")
 	n, err := strconv.Atoi(number)

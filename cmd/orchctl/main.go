@@ -22,8 +22,8 @@ import (
 // version is set at build time (-ldflags -X).
 var version string
 
-// release is this program's version: the build's own, else what Go noted of it.
-func release() string {
+// buildVersion is this program's version: the build's own, else what Go noted of it.
+func buildVersion() string {
 	if version != "" {
 		return version
 	}
@@ -38,27 +38,27 @@ func main() {
 	defer stop()
 	if err := run(ctx, os.Args[1:], os.Stdout, os.Stderr); err != nil {
 		fmt.Fprintln(os.Stderr, "orchctl:", err)
-		code := exit{code: 1}
+		code := exitError{code: 1}
 		errors.As(err, &code)
 		os.Exit(code.code)
 	}
 }
 
-// exit is an error with an exit code of its own.
-type exit struct {
+// exitError is an error with an exit code of its own.
+type exitError struct {
 	code int
 	error
 }
 
 // app is what every command shares.
 type app struct {
-	addr    string
-	context string
-	output  string
-	timeout time.Duration
-	stdout  io.Writer
-	stderr  io.Writer
-	by      *bundle // the context that the node is asked by; nil by a socket
+	addr         string
+	context      string
+	output       string
+	timeout      time.Duration
+	stdout       io.Writer
+	stderr       io.Writer
+	activeBundle *bundle // the context that the node is asked by; nil by a socket
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
@@ -72,7 +72,7 @@ The node asked is the first of: --addr, $ORCH_ADDR, the context that --context o
 $ORCH_CONTEXT names, /run/orchd/orchd.sock, run/node*/orchd.sock below this folder (what
 'make up' makes), a node of 'orchctl dev up', and the context in use ('orchctl login'). A node
 that is asked by HOST:PORT asks for the certificate of a context.`,
-		Version: release(), SilenceUsage: true, SilenceErrors: true,
+		Version: buildVersion(), SilenceUsage: true, SilenceErrors: true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if a.output == "yaml" && cmd.Name() == "get" {
 				a.output = "table" // which is YAML there
@@ -88,24 +88,24 @@ that is asked by HOST:PORT asks for the certificate of a context.`,
 	f.StringVar(&a.context, "context", "", "cluster to ask, of those that you have logged in to")
 	f.StringVarP(&a.output, "output", "o", "table", "table for people, json for scripts")
 	f.DurationVar(&a.timeout, "timeout", 30*time.Second, "longest wait for an answer; streams have none")
-	for _, cmd := range []*cobra.Command{a.get(), a.exec(), a.run(), a.history(), a.rollback(), a.restart(), a.delete(), a.logs(), a.stopService(), a.startService()} {
-		root.AddCommand(a.completes(cmd, serviceNames))
+	for _, cmd := range []*cobra.Command{a.getCommand(), a.execCommand(), a.runCommand(), a.historyCommand(), a.rollbackCommand(), a.restartCommand(), a.deleteCommand(), a.logsCommand(), a.stopCommand(), a.startCommand()} {
+		root.AddCommand(a.withCompletion(cmd, serviceNames))
 	}
-	for _, cmd := range []*cobra.Command{a.drain(), a.undrain(), a.label(), a.transfer(), a.remove()} {
-		root.AddCommand(a.completes(cmd, nodeNames))
+	for _, cmd := range []*cobra.Command{a.drainCommand(), a.undrainCommand(), a.labelCommand(), a.transferCommand(), a.removeCommand()} {
+		root.AddCommand(a.withCompletion(cmd, nodeNames))
 	}
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
-	root.AddCommand(a.initCmd(), a.join(), a.completes(a.ps(), serviceNames), a.nodes(), a.status(), a.apply(), a.completes(a.scale(), serviceNames, "auto"),
-		a.volume(), a.events(), a.push(), a.images(), a.registry(), a.cert(), a.leave(), a.recover(), a.snapshot(), a.upgrade(), a.version(),
-		a.token(), a.trust(), a.grant(), a.revoke(), a.login(), a.contextCmd(), a.ca(), a.gossip(), a.dev(), a.chaos(), manual.Command("1"))
+	root.AddCommand(a.initCommand(), a.joinCommand(), a.withCompletion(a.psCommand(), serviceNames), a.nodesCommand(), a.statusCommand(), a.applyCommand(), a.withCompletion(a.scaleCommand(), serviceNames, "auto"),
+		a.volumeCommand(), a.eventsCommand(), a.pushCommand(), a.imagesCommand(), a.registryCommand(), a.certCommand(), a.leaveCommand(), a.recoverCommand(), a.snapshotCommand(), a.upgradeCommand(), a.versionCommand(),
+		a.tokenCommand(), a.trustCommand(), a.grantCommand(), a.revokeCommand(), a.loginCommand(), a.contextCommand(), a.caCommand(), a.gossipCommand(), a.devCommand(), a.chaosCommand(), manual.Command("1"))
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	return root.ExecuteContext(ctx)
 }
 
-// with runs f with a client, within the timeout.
-func (a *app) with(cmd *cobra.Command, f func(context.Context, *api.Client) error) error {
+// withClient runs f with a client, within the timeout.
+func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *api.Client) error) error {
 	c, err := a.client(cmd.Context())
 	if err != nil {
 		return err

@@ -7,8 +7,8 @@ import (
 	"orch/agent/api"
 )
 
-// beforeLines prints what a plan says about the before command.
-func beforeLines(w io.Writer, p *api.PlanBefore) {
+// printBeforePlan prints what a plan says about the before command.
+func printBeforePlan(w io.Writer, p *api.PlanBefore) {
 	if p == nil {
 		return
 	}

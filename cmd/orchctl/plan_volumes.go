@@ -15,9 +15,9 @@ import (
 	"orch/fsm"
 )
 
-// volumeLines prints what a plan means for the data of a service, whether it fits into memory, and
+// printVolumePlan prints what a plan means for the data of a service, whether it fits into memory, and
 // whether it pauses.
-func volumeLines(w io.Writer, p api.Plan) {
+func printVolumePlan(w io.Writer, p api.Plan) {
 	for _, v := range p.Volumes {
 		label, scope := "volume", ""
 		if v.Warning {
@@ -39,15 +39,15 @@ func volumeLines(w io.Writer, p api.Plan) {
 	}
 }
 
-// chooseData settles which directory a new cluster volume gets where several nodes have one: that
+// chooseVolumeData settles which directory a new cluster volume gets where several nodes have one: that
 // of --data-from, or of the node that the user names at a terminal. Scripts get the plan's error.
-func (a *app) chooseData(cmd *cobra.Command, specs []fsm.Spec, dataFrom string) error {
+func (a *app) chooseVolumeData(cmd *cobra.Command, specs []fsm.Spec, dataFrom string) error {
 	for i := range specs {
 		specs[i].Source.DataFrom = dataFrom
-		if dataFrom != "" || len(specs[i].Volumes) == 0 || !atTerminal(cmd) {
+		if dataFrom != "" || len(specs[i].Volumes) == 0 || !stdinIsTerminal(cmd) {
 			continue
 		}
-		err := a.with(cmd, func(ctx context.Context, c *api.Client) error {
+		err := a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 			_, err := c.Plan(ctx, specs[i], api.ApplyOptions{})
 			return err
 		})

@@ -35,7 +35,7 @@ func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice
 	named := resolveNames(file, owners, choice.adopt)
 	if len(named.clashes) > 0 && !choice.separate && !choice.adopt {
 		question := describeClashes(named, owners)
-		if !mayAsk || !atTerminal(cmd) {
+		if !mayAsk || !stdinIsTerminal(cmd) {
 			return nil, fmt.Errorf("%snothing was done: choose with --separate or --adopt", question)
 		}
 		if *choice, err = a.askAboutClashes(cmd, question); err != nil {

@@ -11,8 +11,8 @@ import (
 	"orch/fsm"
 )
 
-// projectOf is the one that all services of a file are of.
-func projectOf(specs []fsm.Spec) (string, error) {
+// commonProject is the one that all services of a file are of.
+func commonProject(specs []fsm.Spec) (string, error) {
 	for _, s := range specs {
 		if s.Project == "" || s.Project != specs[0].Project {
 			return "", fmt.Errorf("--prune takes away what an earlier file of the same project had: write 'project: NAME' into each service of this one, also %s", s.Name)
@@ -24,8 +24,8 @@ func projectOf(specs []fsm.Spec) (string, error) {
 	return specs[0].Project, nil
 }
 
-// dropped are plans for the services that earlier files of a project had, and these specs have not.
-func dropped(ctx context.Context, c *api.Client, project string, specs []fsm.Spec) (out []applied, err error) {
+// planDeletions are plans for the services that earlier files of a project had, and these specs have not.
+func planDeletions(ctx context.Context, c *api.Client, project string, specs []fsm.Spec) (out []applyResult, err error) {
 	s, err := c.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -40,28 +40,28 @@ func dropped(ctx context.Context, c *api.Client, project string, specs []fsm.Spe
 		case err != nil:
 			return nil, fmt.Errorf("service %s: %w", name, err)
 		case had.Project == project:
-			out = append(out, applied{Plan: api.Plan{Service: name, Changes: []api.Change{}, Rows: []api.PlanRow{}, Base: 1}, Dropped: true})
+			out = append(out, applyResult{Plan: api.Plan{Service: name, Changes: []api.Change{}, Rows: []api.PlanRow{}, Base: 1}, Dropped: true})
 		}
 	}
 	return out, nil
 }
 
-// withDropped appends the plans for the services that --prune deletes.
-func withDropped(ctx context.Context, timeout time.Duration, c *api.Client, specs []fsm.Spec, plans []applied) ([]applied, error) {
-	project, err := projectOf(specs)
+// appendDeletions appends the plans for the services that --prune deletes.
+func appendDeletions(ctx context.Context, timeout time.Duration, c *api.Client, specs []fsm.Spec, plans []applyResult) ([]applyResult, error) {
+	project, err := commonProject(specs)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	gone, err := dropped(ctx, c, project, specs)
+	gone, err := planDeletions(ctx, c, project, specs)
 	return append(plans, gone...), err
 }
 
-// droppedFirst returns the indexes of plans in the order in which they are carried out. Deletions
+// deletionsFirst returns the indexes of plans in the order in which they are carried out. Deletions
 // come first: the leader waits for a deleted service's containers before it starts another user
 // of its volume, so a renamed database never has two servers.
-func droppedFirst(plans []applied) []int {
+func deletionsFirst(plans []applyResult) []int {
 	var deletions, others []int
 	for i, p := range plans {
 		if p.Dropped {

@@ -20,13 +20,13 @@ import (
 	"orch/fsm"
 )
 
-// pushTries is how often a push goes on where the line broke, pushPause apart.
+// maxPushAttempts is how often a push goes on where the line broke, pushRetryDelay apart.
 const (
-	pushTries = 5
-	pushPause = time.Second
+	maxPushAttempts = 5
+	pushRetryDelay  = time.Second
 )
 
-func (a *app) push() *cobra.Command {
+func (a *app) pushCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "push IMAGE", Short: "Bring an image from the Docker Engine beside orchctl to every node, without a registry", Args: cobra.ExactArgs(1),
@@ -42,31 +42,31 @@ $DOCKER_CONTEXT, or of the context in use ('docker context use').`,
 				return err
 			}
 			defer c.Close()
-			began := time.Now()
-			sent, err := a.bring(cmd.Context(), c, args[0])
+			start := time.Now()
+			sent, err := a.uploadImage(cmd.Context(), c, args[0])
 			if err != nil {
 				return err
 			}
-			nodes, err := a.everywhere(cmd.Context(), c, sent.Key, wait)
+			nodes, err := a.waitForImage(cmd.Context(), c, sent.Key, wait)
 			if err != nil {
 				return err
 			}
-			return a.say(sent, "%s is on %d nodes after %s; %s were sent", args[0], nodes, time.Since(began).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
+			return a.printResult(sent, "%s is on %d nodes after %s; %s were sent", args[0], nodes, time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
 		},
 	}
 	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "wait so long until every node has it")
 	return cmd
 }
 
-// pushed is what a push has done.
-type pushed struct {
+// pushResult is what a push has done.
+type pushResult struct {
 	Image string `json:"image"`
 	Key   string `json:"key"`
 	Sent  int64  `json:"sent"` // bytes of layers, unpacked
 }
 
-// beside is the engine beside orchctl, and an image as it has that.
-func beside(ctx context.Context, name string) (*engine.Docker, engine.Image, error) {
+// openLocalImage is the engine beside orchctl, and an image as it has that.
+func openLocalImage(ctx context.Context, name string) (*engine.Docker, engine.Image, error) {
 	host, err := dockerHost()
 	if err != nil {
 		return nil, engine.Image{}, err
@@ -86,15 +86,15 @@ func beside(ctx context.Context, name string) (*engine.Docker, engine.Image, err
 	return d, i, nil
 }
 
-// bring sends what is missing of an image.
-func (a *app) bring(ctx context.Context, c *api.Client, name string) (pushed, error) {
-	d, image, err := beside(ctx, name)
+// uploadImage sends what is missing of an image.
+func (a *app) uploadImage(ctx context.Context, c *api.Client, name string) (pushResult, error) {
+	d, image, err := openLocalImage(ctx, name)
 	if err != nil {
-		return pushed{}, err
+		return pushResult{}, err
 	}
 	defer d.Close()
 	o := api.ImageOffer{Name: name, Key: image.Fingerprint, Layers: image.Layers, Platform: image.Platform, Size: image.Size}
-	out := pushed{Image: name, Key: o.Key}
+	out := pushResult{Image: name, Key: o.Key}
 	for try := 1; ; try++ {
 		wants, err := c.OfferImage(ctx, o)
 		if err == nil && !wants.Has {
@@ -103,13 +103,13 @@ func (a *app) bring(ctx context.Context, c *api.Client, name string) (pushed, er
 		if err == nil {
 			err = c.PushImage(ctx, o)
 		}
-		var said *api.Error
-		if err == nil || errors.As(err, &said) || ctx.Err() != nil || try == pushTries {
+		var apiErr *api.Error
+		if err == nil || errors.As(err, &apiErr) || ctx.Err() != nil || try == maxPushAttempts {
 			return out, err
 		}
 		fmt.Fprintf(a.stderr, "%v; going on where it was\n", err)
 		select {
-		case <-time.After(pushPause):
+		case <-time.After(pushRetryDelay):
 		case <-ctx.Done():
 		}
 	}
@@ -143,8 +143,8 @@ func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, i
 			return err
 		}
 		done++
-		bar := &progress{to: a.stderr, show: terminal(a.stderr), what: fmt.Sprintf("layer %d of %d", done, len(wants)), done: from, all: size}
-		defer bar.end()
+		bar := &progressBar{to: a.stderr, show: isTerminal(a.stderr), what: fmt.Sprintf("layer %d of %d", done, len(wants)), done: from, total: size}
+		defer bar.clear()
 		if err := c.SendLayer(ctx, o.Key, layer, from, size, io.TeeReader(f, bar)); err != nil {
 			return err
 		}
@@ -153,15 +153,15 @@ func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, i
 	})
 }
 
-// everywhere waits until every node that is alive has an image, and says how many do.
-func (a *app) everywhere(ctx context.Context, c *api.Client, key string, limit time.Duration) (int, error) {
+// waitForImage waits until every node that is alive has an image, and says how many do.
+func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit time.Duration) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
 		list, err := c.Images(ctx, false)
 		i := slices.IndexFunc(list, func(i api.ImageInfo) bool { return i.Key == key })
-		var lacks []string
-		has, lost := 0, 0
+		var missing []string
+		has, failed := 0, 0
 		if err == nil && i >= 0 {
 			nodes, err := c.Nodes(ctx)
 			for _, copied := range list[i].Nodes {
@@ -169,46 +169,46 @@ func (a *app) everywhere(ctx context.Context, c *api.Client, key string, limit t
 				if copied.Has {
 					has++
 				} else if alive || err != nil {
-					lacks = append(lacks, copied.Node+": "+orNothing(copied.Reason))
+					missing = append(missing, copied.Node+": "+reasonOrUnknown(copied.Reason))
 					if copied.Failed {
-						lost++
+						failed++
 					}
 				}
 			}
-			if len(lacks) == 0 && err == nil {
+			if len(missing) == 0 && err == nil {
 				return has, nil
 			}
-			if lost > 0 && lost == len(lacks) {
-				return has, fmt.Errorf("it is on %d nodes, and can not be had by %s; it is tried again by itself ('orchctl images')", has, strings.Join(lacks, "; "))
+			if failed > 0 && failed == len(missing) {
+				return has, fmt.Errorf("it is on %d nodes, and can not be had by %s; it is tried again by itself ('orchctl images')", has, strings.Join(missing, "; "))
 			}
 		}
 		select {
 		case <-time.After(waitInterval / 5):
 		case <-ctx.Done():
-			return 0, fmt.Errorf("not every node has it within --wait %s; they go on by themselves ('orchctl images'): %s", limit, strings.Join(lacks, "; "))
+			return 0, fmt.Errorf("not every node has it within --wait %s; they go on by themselves ('orchctl images'): %s", limit, strings.Join(missing, "; "))
 		}
 	}
 }
 
-// progress is a line on a terminal that says how far a transfer is.
-type progress struct {
-	to        io.Writer
-	show      bool
-	what      string
-	done, all int64
-	at        time.Time
+// progressBar is a line on a terminal that says how far a transfer is.
+type progressBar struct {
+	to          io.Writer
+	show        bool
+	what        string
+	done, total int64
+	at          time.Time
 }
 
-func (p *progress) Write(b []byte) (int, error) {
+func (p *progressBar) Write(b []byte) (int, error) {
 	p.done += int64(len(b))
 	if now := time.Now(); p.show && now.Sub(p.at) > waitInterval {
 		p.at = now
-		fmt.Fprintf(p.to, "\r%s: %s of %s   ", p.what, units.HumanSize(float64(p.done)), units.HumanSize(float64(p.all)))
+		fmt.Fprintf(p.to, "\r%s: %s of %s   ", p.what, units.HumanSize(float64(p.done)), units.HumanSize(float64(p.total)))
 	}
 	return len(b), nil
 }
 
-func (p *progress) end() {
+func (p *progressBar) clear() {
 	if p.show && !p.at.IsZero() {
 		fmt.Fprint(p.to, "\r\033[K")
 	}
@@ -216,34 +216,34 @@ func (p *progress) end() {
 
 // pushMissing offers to bring the images that no node and no registry has, where the engine
 // beside orchctl does, and plans anew then.
-func (a *app) pushMissing(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applied, yes, force bool) ([]applied, error) {
-	brought := false
+func (a *app) pushMissing(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applyResult, yes, force bool) ([]applyResult, error) {
+	uploaded := false
 	for i, p := range plans {
 		if !p.Missing {
 			continue
 		}
-		d, _, err := beside(cmd.Context(), specs[i].Image)
+		d, _, err := openLocalImage(cmd.Context(), specs[i].Image)
 		if err != nil {
 			continue // it is not here either; the plan says what to do
 		}
 		d.Close()
-		if !yes && !atTerminal(cmd) {
+		if !yes && !stdinIsTerminal(cmd) {
 			continue
 		}
 		if err := a.confirm(cmd, yes, fmt.Sprintf("The cluster does not know %s, and the Docker Engine here has it. Push it?", specs[i].Image)); err != nil {
 			return nil, err
 		}
-		if _, err := a.bring(cmd.Context(), c, specs[i].Image); err != nil {
+		if _, err := a.uploadImage(cmd.Context(), c, specs[i].Image); err != nil {
 			return nil, fmt.Errorf("push %s: %w", specs[i].Image, err)
 		}
-		brought = true
+		uploaded = true
 	}
-	if !brought {
+	if !uploaded {
 		return plans, nil
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 	defer cancel()
-	return plansOf(ctx, c, specs, api.ApplyOptions{Restart: force})
+	return planSpecs(ctx, c, specs, api.ApplyOptions{Restart: force})
 }
 
 // dockerHost is the engine that the docker command would ask; empty is that of $DOCKER_HOST,
@@ -256,5 +256,5 @@ func dockerHost() (string, error) {
 	if home, err := os.UserHomeDir(); dir == "" && err == nil {
 		dir = filepath.Join(home, ".docker")
 	}
-	return contextHost(dir, os.Getenv("DOCKER_CONTEXT"))
+	return dockerContextHost(dir, os.Getenv("DOCKER_CONTEXT"))
 }

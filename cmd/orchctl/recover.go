@@ -10,7 +10,7 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) recover() *cobra.Command {
+func (a *app) recoverCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "recover", Short: "Make a cluster again of the nodes that survive, when the majority is lost for good", Args: cobra.NoArgs,
@@ -22,7 +22,7 @@ answer follow it, and those that do not are left behind. Containers are served a
 while. If the lost nodes can be started again, start them instead: nothing is lost then.`,
 		Example: "  orchctl recover          # look\n  orchctl recover --yes    # do it",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				p, err := c.Recovery(ctx)
 				if err != nil {
 					return err
@@ -42,7 +42,7 @@ while. If the lost nodes can be started again, start them instead: nothing is lo
 				if err != nil {
 					return err
 				}
-				return a.say(p, "\nCluster %s is recovered; node %s leads it. Let new nodes join until there are three again; this prints what to type on them:\n\n  orchctl token rotate", p.ClusterID, p.Node)
+				return a.printResult(p, "\nCluster %s is recovered; node %s leads it. Let new nodes join until there are three again; this prints what to type on them:\n\n  orchctl token rotate", p.ClusterID, p.Node)
 			})
 		},
 	}
@@ -65,7 +65,7 @@ func recoveryTable(w io.Writer, p api.Recovery) {
 	fmt.Fprintln(w, "\nWhat only the nodes that are left behind had acknowledged is lost. If one of them can\nbe started again, start it instead.")
 }
 
-func (a *app) remove() *cobra.Command {
+func (a *app) removeCommand() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use: "remove NODE", Short: "Take a node out of the cluster that is lost for good", Args: cobra.ExactArgs(1),
@@ -79,12 +79,12 @@ while it is alive with --force; then exchange what it knew: 'orchctl ca rotate' 
 'orchctl token rotate' (the gossip key is exchanged by itself).`,
 		Example: "  orchctl remove n3\n  orchctl remove n3 --force",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				o, err := c.RemoveNode(ctx, args[0], force)
 				if err != nil {
 					return err
 				}
-				return a.say(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed}, "node %s is removed; 'orchctl nodes' shows who is left%s%s", args[0], unconfirmed(o), lostVolumes(ctx, c))
+				return a.printResult(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed}, "node %s is removed; 'orchctl nodes' shows who is left%s%s", args[0], describeUnconfirmed(o), lostVolumeWarnings(ctx, c))
 			})
 		},
 	}

@@ -18,7 +18,7 @@ import (
 	"orch/fsm"
 )
 
-func (a *app) snapshotRestore() *cobra.Command {
+func (a *app) snapshotRestoreCommand() *cobra.Command {
 	var yes, abandon bool
 	var keyFile string
 	cmd := &cobra.Command{
@@ -41,7 +41,7 @@ that one's key to read them: the file cluster.key of the data folder of any node
 			if err != nil {
 				return err
 			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				var now bytes.Buffer
 				if err := c.Archive(ctx, false, &now); err != nil {
 					return err
@@ -50,7 +50,7 @@ that one's key to read them: the file cluster.key of the data folder of any node
 				if err != nil {
 					return err
 				}
-				if v, err = openSecrets(v, here.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
+				if v, err = decryptSecrets(v, here.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
 					return fmt.Errorf("%s: %w", args[0], err)
 				}
 				v = withEffectiveScale(v)
@@ -68,10 +68,10 @@ that one's key to read them: the file cluster.key of the data folder of any node
 				}
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // the user may have read for long
 				defer cancel()
-				if err := volumes.expect(ctx, c); err != nil {
+				if err := volumes.registerExpected(ctx, c); err != nil {
 					return err
 				}
-				return a.restore(ctx, c, v, here, plan)
+				return a.restoreServices(ctx, c, v, here, plan)
 			})
 		},
 	}
@@ -81,7 +81,7 @@ that one's key to read them: the file cluster.key of the data folder of any node
 	return cmd
 }
 
-func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restored, volumes volumeRestore) error {
+func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep, volumes volumeRestore) error {
 	if a.output == "json" {
 		volumes.describe(a.stderr)
 	}
@@ -100,10 +100,10 @@ func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restored, v
 // maxClusterKey bounds what is read as a cluster's key, in bytes; it has 65.
 const maxClusterKey = 4 << 10
 
-// openSecrets returns the state with the sealed values of its services open, where
+// decryptSecrets returns the state with the sealed values of its services open, where
 // another cluster is to get them: it seals them anew. The cluster that sealed them takes
 // them as they are.
-func openSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.State, error) {
+func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.State, error) {
 	names := secretNames(from)
 	if len(names) == 0 || from.ClusterID == to {
 		return from, nil
@@ -162,21 +162,21 @@ func readClusterKey(file string, stdin io.Reader) ([]byte, error) {
 	return pki.DecodeSealKey(b)
 }
 
-// restored is what restoring does to one service.
-type restored struct {
+// restoreStep is what restoring does to one service.
+type restoreStep struct {
 	Service string `json:"service"`
 	Do      string `json:"do"` // add, change or nothing
 	Image   string `json:"image"`
 	Stopped bool   `json:"stopped,omitempty"`
 }
 
-func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State) ([]restored, error) {
-	plan := []restored{}
+func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State) ([]restoreStep, error) {
+	plan := []restoreStep{}
 	for _, s := range from.ByAge() { // so that of two that name one route the same has it
 		if s.Removing {
 			continue
 		}
-		p := restored{s.Name, "add", s.Spec.Image, s.Stopped}
+		p := restoreStep{s.Name, "add", s.Spec.Image, s.Stopped}
 		if old, ok := to.Service(s.Name); ok {
 			p.Do = "change"
 			same, err := sameSpec(ctx, c, old.Spec, s.Spec)
@@ -202,7 +202,7 @@ func sameSpec(ctx context.Context, c *api.Client, there, s fsm.Spec) (bool, erro
 	return p.Idle(), err
 }
 
-func (a *app) restore(ctx context.Context, c *api.Client, from, to *fsm.State, plan []restored) error {
+func (a *app) restoreServices(ctx context.Context, c *api.Client, from, to *fsm.State, plan []restoreStep) error {
 	done := 0
 	for _, p := range plan {
 		if p.Do == "nothing" {
@@ -218,7 +218,7 @@ func (a *app) restore(ctx context.Context, c *api.Client, from, to *fsm.State, p
 	if a.output == "json" {
 		return nil // the plan was printed, and has been done
 	}
-	return a.say(nil, "\n%d services restored; watch them with 'orchctl ps'", done)
+	return a.printResult(nil, "\n%d services restored; watch them with 'orchctl ps'", done)
 }
 
 // withEffectiveScale gives one container to each service that a shared volume has limited to that.

@@ -71,8 +71,8 @@ func (p volumeRestore) describe(w io.Writer) {
 	}
 }
 
-// expect has to come before the services, whose first container would create a missing volume.
-func (p volumeRestore) expect(ctx context.Context, c *api.Client) error {
+// registerExpected has to come before the services, whose first container would create a missing volume.
+func (p volumeRestore) registerExpected(ctx context.Context, c *api.Client) error {
 	if p.abandon || p.unsupported {
 		return nil
 	}

@@ -16,8 +16,8 @@ import (
 	"orch/fsm"
 )
 
-// applied is a plan, and whether it was done.
-type applied struct {
+// applyResult is a plan, and whether it was done.
+type applyResult struct {
 	api.Plan
 	Applied bool `json:"applied"`
 	// Dropped: the file has it no longer, and it goes.
@@ -38,7 +38,7 @@ by line, and x-orch: in a service takes the keys of our own files.
 If another project has a service or volume of the same name, apply asks whether to separate
 the two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
 
-func (a *app) apply() *cobra.Command {
+func (a *app) applyCommand() *cobra.Command {
 	var file, why, dataFrom string
 	var yes, force, dry, prune bool
 	var wait time.Duration
@@ -48,25 +48,25 @@ func (a *app) apply() *cobra.Command {
 		Long:    applyHelp,
 		Example: "  orchctl apply -f deploy/acts.yaml\n  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'\n  orchctl apply -f compose.yaml\n  orchctl apply -f - < acts.yaml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			name, content, err := source(file, cmd.InOrStdin())
+			name, content, err := readSpecSource(file, cmd.InOrStdin())
 			if err != nil {
 				return err
 			}
-			parsed, err := a.specs(cmd.Context(), name, content)
+			parsed, err := a.parseSpecFile(cmd.Context(), name, content)
 			if err != nil {
 				return err
 			}
-			return a.with(cmd, func(_ context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(_ context.Context, c *api.Client) error {
 				specs, err := a.nameSpecs(cmd, c, parsed, &clash, !yes && !dry)
 				if err == nil {
-					err = a.chooseData(cmd, specs, dataFrom)
+					err = a.chooseVolumeData(cmd, specs, dataFrom)
 				}
 				if err != nil {
 					return err
 				}
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // the user may have been asked
 				defer cancel()
-				plans, err := plansOf(ctx, c, specs, api.ApplyOptions{Restart: force, Why: why})
+				plans, err := planSpecs(ctx, c, specs, api.ApplyOptions{Restart: force, Why: why})
 				if err != nil {
 					return err
 				}
@@ -76,18 +76,18 @@ func (a *app) apply() *cobra.Command {
 					}
 				}
 				if prune {
-					if plans, err = withDropped(cmd.Context(), a.timeout, c, specs, plans); err != nil {
+					if plans, err = appendDeletions(cmd.Context(), a.timeout, c, specs, plans); err != nil {
 						return err
 					}
 				}
-				ask := func() error { return a.confirm(cmd, yes, "Do it?") }
+				confirm := func() error { return a.confirm(cmd, yes, "Do it?") }
 				if dry {
-					ask = nil
+					confirm = nil
 				}
-				if err := a.carryOut(cmd, c, specs, plans, ask, api.ApplyOptions{Restart: force, Why: why, KeepProject: !clash.adopt}); err != nil || wait == 0 {
+				if err := a.applyPlans(cmd, c, specs, plans, confirm, api.ApplyOptions{Restart: force, Why: why, KeepProject: !clash.adopt}); err != nil || wait == 0 {
 					return err
 				}
-				return a.awaitEnd(cmd, c, plans, wait)
+				return a.waitForRollouts(cmd, c, plans, wait)
 			})
 		},
 	}
@@ -105,8 +105,8 @@ func (a *app) apply() *cobra.Command {
 	return cmd
 }
 
-func plansOf(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.ApplyOptions) ([]applied, error) {
-	plans := make([]applied, len(specs))
+func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.ApplyOptions) ([]applyResult, error) {
+	plans := make([]applyResult, len(specs))
 	for i, s := range specs {
 		p, err := c.Plan(ctx, s, o)
 		if errors.Is(err, fsm.ErrRouteTaken) && len(specs) > 1 {
@@ -123,10 +123,10 @@ func plansOf(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.ApplyOp
 	return plans, nil
 }
 
-// carryOut shows the plans, asks where something that runs changes, and applies what is
+// applyPlans shows the plans, asks where something that runs changes, and applies what is
 // not idle; without ask it only shows. The wait for a person's answer does not count as
 // one for the cluster's.
-func (a *app) carryOut(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applied, ask func() error, o api.ApplyOptions) error {
+func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applyResult, confirm func() error, o api.ApplyOptions) error {
 	json := a.output == "json"
 	if !json {
 		for _, p := range plans {
@@ -140,11 +140,11 @@ func (a *app) carryOut(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plan
 		}
 	}
 	var err error
-	if ask != nil && changesWhatRuns(plans) {
-		err = ask()
+	if confirm != nil && changesRunningService(plans) {
+		err = confirm()
 	}
-	for _, i := range droppedFirst(plans) {
-		if err != nil || ask == nil || plans[i].Idle() {
+	for _, i := range deletionsFirst(plans) {
+		if err != nil || confirm == nil || plans[i].Idle() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
@@ -174,15 +174,15 @@ func (a *app) carryOut(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plan
 // waitInterval is the time between two looks at a roll-out that takes seconds.
 const waitInterval = 250 * time.Millisecond
 
-// awaitEnd returns when every plan that was applied has become good, or why one has not.
-func (a *app) awaitEnd(cmd *cobra.Command, c *api.Client, plans []applied, limit time.Duration) error {
+// waitForRollouts returns when every plan that was applied has become good, or why one has not.
+func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyResult, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
 	for _, p := range plans {
 		for p.Applied && !p.Dropped && !p.Stopped {
 			list, err := c.History(ctx, p.Service)
-			var said *api.Error
-			if errors.As(err, &said) { // a node that does not answer may come back
+			var apiErr *api.Error
+			if errors.As(err, &apiErr) { // a node that does not answer may come back
 				return err
 			}
 			i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.Revision == p.Revision })
@@ -202,9 +202,9 @@ func (a *app) awaitEnd(cmd *cobra.Command, c *api.Client, plans []applied, limit
 	return nil
 }
 
-// changesWhatRuns says whether a plan does more than to add a service.
-func changesWhatRuns(plans []applied) bool {
-	return slices.ContainsFunc(plans, func(p applied) bool { return p.Base != 0 && !p.Idle() })
+// changesRunningService says whether a plan does more than to add a service.
+func changesRunningService(plans []applyResult) bool {
+	return slices.ContainsFunc(plans, func(p applyResult) bool { return p.Base != 0 && !p.Idle() })
 }
 
 func planTable(w io.Writer, p api.Plan) {
@@ -241,8 +241,8 @@ func planTable(w io.Writer, p api.Plan) {
 	if p.Note != "" {
 		fmt.Fprintf(w, "  note:\t%s\n", p.Note)
 	}
-	volumeLines(w, p)
-	beforeLines(w, p.Before)
+	printVolumePlan(w, p)
+	printBeforePlan(w, p.Before)
 	fmt.Fprintln(w) // ends the columns of what changes
 	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
 	for _, r := range p.Rows {
@@ -257,7 +257,7 @@ func planTable(w io.Writer, p api.Plan) {
 	}
 }
 
-func (a *app) rollback() *cobra.Command {
+func (a *app) rollbackCommand() *cobra.Command {
 	var to uint64
 	var why string
 	cmd := &cobra.Command{
@@ -265,12 +265,12 @@ func (a *app) rollback() *cobra.Command {
 		Long:    "Take a service back to the newest revision that was good and differs, or to the one of --to,\nas a rolling update. A service whose volume has one writer pauses for it.",
 		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				r, err := c.RollBack(ctx, args[0], to, why)
 				if err != nil {
 					return err
 				}
-				return a.say(r, "service %s goes back from revision %d to what %d was; see how it ends with 'orchctl history %s'", r.Service, r.Left, r.To, r.Service)
+				return a.printResult(r, "service %s goes back from revision %d to what %d was; see how it ends with 'orchctl history %s'", r.Service, r.Left, r.To, r.Service)
 			})
 		},
 	}
@@ -280,16 +280,16 @@ func (a *app) rollback() *cobra.Command {
 	return cmd
 }
 
-func (a *app) restart() *cobra.Command {
+func (a *app) restartCommand() *cobra.Command {
 	var why string
 	cmd := &cobra.Command{
 		Use: "restart SERVICE", Short: "Restart a service's containers with a rolling update", Args: cobra.ExactArgs(1), Example: "  orchctl restart acts",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.Restart(ctx, args[0], why); err != nil {
 					return err
 				}
-				return a.say(map[string]string{"restarted": args[0]}, "the containers of %s begin anew, one after the other; see how it ends with 'orchctl history %s'", args[0], args[0])
+				return a.printResult(map[string]string{"restarted": args[0]}, "the containers of %s begin anew, one after the other; see how it ends with 'orchctl history %s'", args[0], args[0])
 			})
 		},
 	}
@@ -298,11 +298,11 @@ func (a *app) restart() *cobra.Command {
 	return cmd
 }
 
-func (a *app) history() *cobra.Command {
+func (a *app) historyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "history SERVICE", Short: "The revisions of a service and what became of them", Args: cobra.ExactArgs(1), Example: "  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.History(ctx, args[0])
 				if err != nil {
 					return err

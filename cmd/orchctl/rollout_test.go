@@ -66,7 +66,7 @@ func TestApplyAsks(t *testing.T) {
 		t.Errorf("again:\n%s", out)
 	}
 	out = must(t, "apply", "-f", "two.yaml", "--force", "--yes", "-o", "json")
-	var plans []applied
+	var plans []applyResult
 	if err := json.Unmarshal([]byte(out), &plans); err != nil || len(plans) != 1 || !plans[0].Applied || plans[0].Revision != 3 {
 		t.Errorf("by force: %v\n%s", err, out)
 	}

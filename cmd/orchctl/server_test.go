@@ -309,9 +309,9 @@ func TestWithoutALeader(t *testing.T) {
 	l.mu.Lock()
 	l.leads, l.name = false, ""
 	l.mu.Unlock()
-	began := time.Now()
+	start := time.Now()
 	_, err := ctl(t, "scale", "acts", "3")
-	if took := time.Since(began); err == nil || !strings.HasPrefix(err.Error(), "no leader was found") || !strings.Contains(err.Error(), "nothing was changed") || took > 5*time.Second {
+	if took := time.Since(start); err == nil || !strings.HasPrefix(err.Error(), "no leader was found") || !strings.Contains(err.Error(), "nothing was changed") || took > 5*time.Second {
 		t.Errorf("after %s: %v", took, err)
 	}
 	if out := must(t, "status"); !strings.Contains(out, "Leader    none: requests are served") {

@@ -17,18 +17,18 @@ import (
 	"orch/fsm"
 )
 
-func (a *app) snapshot() *cobra.Command {
+func (a *app) snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "snapshot", Short: "Save, look into and restore the cluster's state"}
-	cmd.AddCommand(a.snapshotSave(), a.snapshotInspect(), a.snapshotRestore())
+	cmd.AddCommand(a.snapshotSaveCommand(), a.snapshotInspectCommand(), a.snapshotRestoreCommand())
 	return cmd
 }
 
-func (a *app) snapshotSave() *cobra.Command {
+func (a *app) snapshotSaveCommand() *cobra.Command {
 	var stale bool
 	cmd := &cobra.Command{
 		Use: "save FILE", Short: "Write the state to a file, while the cluster runs", Args: cobra.ExactArgs(1), Example: "  orchctl snapshot save monday.snap",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				var b bytes.Buffer
 				if err := c.Archive(ctx, stale, &b); err != nil {
 					return err
@@ -37,10 +37,10 @@ func (a *app) snapshotSave() *cobra.Command {
 				if err != nil {
 					return fmt.Errorf("what the node sent is damaged: %w", err)
 				}
-				if err := writeNew(args[0], b.Bytes()); err != nil {
+				if err := writeNewFile(args[0], b.Bytes()); err != nil {
 					return err
 				}
-				return a.say(m, "%s: cluster %s, term %d, index %d, %d bytes; 'orchctl snapshot inspect %s' looks into it", args[0], m.ClusterID, m.Term, m.Index, b.Len(), args[0])
+				return a.printResult(m, "%s: cluster %s, term %d, index %d, %d bytes; 'orchctl snapshot inspect %s' looks into it", args[0], m.ClusterID, m.Term, m.Index, b.Len(), args[0])
 			})
 		},
 	}
@@ -48,9 +48,9 @@ func (a *app) snapshotSave() *cobra.Command {
 	return cmd
 }
 
-// writeNew writes a file that only this user can read, as a whole or not at all; one
+// writeNewFile writes a file that only this user can read, as a whole or not at all; one
 // that is there is left alone.
-func writeNew(path string, content []byte) (err error) {
+func writeNewFile(path string, content []byte) (err error) {
 	if _, err := os.Lstat(path); err == nil {
 		return fmt.Errorf("%s is there already: choose another name, or remove it first", path)
 	}
@@ -87,28 +87,28 @@ func readArchive(path string) (backup.Meta, *fsm.State, error) {
 	return m, v, nil
 }
 
-// contents is what a snapshot file holds, for people and scripts.
-type contents struct {
+// snapshotSummary is what a snapshot file holds, for people and scripts.
+type snapshotSummary struct {
 	backup.Meta
-	Services []contained `json:"services"`
-	Nodes    []string    `json:"nodes"`
-	Rows     int         `json:"rows"`
+	Services []snapshotService `json:"services"`
+	Nodes    []string          `json:"nodes"`
+	Rows     int               `json:"rows"`
 }
 
-type contained struct {
+type snapshotService struct {
 	Name  string `json:"name"`
 	Image string `json:"image"`
 	Scale string `json:"scale"`
 }
 
-func look(m backup.Meta, v *fsm.State) contents {
-	c := contents{Meta: m, Services: []contained{}, Nodes: []string{}, Rows: len(v.Containers)}
+func summarizeSnapshot(m backup.Meta, v *fsm.State) snapshotSummary {
+	c := snapshotSummary{Meta: m, Services: []snapshotService{}, Nodes: []string{}, Rows: len(v.Containers)}
 	for _, s := range v.Services {
 		scale := fmt.Sprintf("%d-%d", s.Spec.Scale.Min, s.Spec.Scale.Max)
 		if s.Manual > 0 {
 			scale = fmt.Sprintf("%d by hand", s.Manual)
 		}
-		c.Services = append(c.Services, contained{s.Name, s.Spec.Image, scale})
+		c.Services = append(c.Services, snapshotService{s.Name, s.Spec.Image, scale})
 	}
 	for _, n := range v.Nodes {
 		c.Nodes = append(c.Nodes, n.ID)
@@ -116,7 +116,7 @@ func look(m backup.Meta, v *fsm.State) contents {
 	return c
 }
 
-func (a *app) snapshotInspect() *cobra.Command {
+func (a *app) snapshotInspectCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "inspect FILE", Short: "Check a file and say what it holds; asks no node", Args: cobra.ExactArgs(1), Example: "  orchctl snapshot inspect monday.snap",
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -124,7 +124,7 @@ func (a *app) snapshotInspect() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			c := look(m, v)
+			c := summarizeSnapshot(m, v)
 			return a.print(c, func(w io.Writer) {
 				fmt.Fprintf(w, "Cluster\t%s\nTaken\t%s on node %s (%s)\nHolds\tterm %d, index %d\nNodes\t%v\nContainers\t%d\n\nSERVICE\tIMAGE\tSCALE\n",
 					m.ClusterID, m.TakenAt.Local().Format(time.DateTime), m.Node, m.Version, m.Term, m.Index, c.Nodes, c.Rows)

@@ -29,7 +29,7 @@ func TestSnapshotSaveInspectRestore(t *testing.T) {
 	if _, err := ctl(t, "snapshot", "save", "monday.snap"); err == nil || !strings.Contains(err.Error(), "choose another name") {
 		t.Errorf("a file that is there: %v", err)
 	}
-	var c contents
+	var c snapshotSummary
 	if err := json.Unmarshal([]byte(must(t, "snapshot", "inspect", "monday.snap", "-o", "json")), &c); err != nil || len(c.Services) != 2 || c.Services[0].Scale != "4 by hand" || c.Index != 5 {
 		t.Errorf("inspect: %+v, %v", c, err)
 	}

@@ -16,7 +16,7 @@ import (
 	"orch/fsm"
 )
 
-func (a *app) status() *cobra.Command {
+func (a *app) statusCommand() *cobra.Command {
 	var check bool
 	cmd := &cobra.Command{
 		Use: "status", Short: "Leader, services, nodes, what is impaired, and what happens next", Args: cobra.NoArgs,
@@ -27,29 +27,29 @@ is nothing, with 1 where something is impaired, and with 2 where no node answers
 		Example: "  orchctl status\n  orchctl status --check || echo 'look at the cluster'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var s api.Status
-			err := a.with(cmd, func(ctx context.Context, c *api.Client) (err error) {
+			err := a.withClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
 				s, err = c.Status(ctx)
 				return err
 			})
 			switch {
 			case err != nil && check:
-				return exit{notReachable, err}
+				return exitError{exitUnreachable, err}
 			case err != nil:
 				return err
 			case !check:
 				return a.print(s, func(w io.Writer) { statusTable(w, s) })
 			}
-			faults := faultsOf(s)
+			problems := statusProblems(s)
 			err = a.print(s, func(w io.Writer) {
-				for _, f := range faults {
+				for _, f := range problems {
 					fmt.Fprintln(w, f)
 				}
-				if len(faults) == 0 {
+				if len(problems) == 0 {
 					fmt.Fprintf(w, "well: %d nodes, %d services\n", len(s.Nodes), len(s.Services))
 				}
 			})
-			if err == nil && len(faults) > 0 {
-				err = exit{impaired, errors.New("the cluster is impaired; 'orchctl status' says what to do")}
+			if err == nil && len(problems) > 0 {
+				err = exitError{exitImpaired, errors.New("the cluster is impaired; 'orchctl status' says what to do")}
 			}
 			return err
 		},
@@ -60,12 +60,12 @@ is nothing, with 1 where something is impaired, and with 2 where no node answers
 
 // Exit codes of status --check; 0 is well.
 const (
-	impaired     = 1
-	notReachable = 2
+	exitImpaired    = 1
+	exitUnreachable = 2
 )
 
-// faultsOf are the things that are not as they should be, a line each.
-func faultsOf(s api.Status) (out []string) {
+// statusProblems are the things that are not as they should be, a line each.
+func statusProblems(s api.Status) (out []string) {
 	if s.ClusterID == "" {
 		return []string{"this node is in no cluster"}
 	}
@@ -93,7 +93,7 @@ func statusTable(w io.Writer, s api.Status) {
 	}
 	fmt.Fprintf(w, "Cluster\t%s\nLeader\t%s (term %d, commit index %d)\n", s.ClusterID, leader, s.Term, s.CommitIndex)
 	if s.Votes.All > 0 {
-		fmt.Fprintf(w, "Votes\t%s\n", stake(s.Votes))
+		fmt.Fprintf(w, "Votes\t%s\n", describeQuorum(s.Votes))
 	}
 	fmt.Fprintf(w, "Turns\t%s\n\n", s.TurnMode)
 	for _, i := range s.Impaired {
@@ -106,7 +106,7 @@ func statusTable(w io.Writer, s api.Status) {
 	for _, note := range s.Notes {
 		fmt.Fprintf(w, "NOTE\t%s\n", note)
 	}
-	upgradeLines(w, s.Upgrade)
+	printUpgradeSteps(w, s.Upgrade)
 	servicesTable(w, s.Services)
 	for _, v := range s.Services {
 		if r := v.Rollout; r != nil {
@@ -156,8 +156,8 @@ func hostsCell(v api.ServiceStatus) string {
 	return strings.Join(v.Hosts, ", ") + "\t"
 }
 
-// stake says how many nodes may be lost.
-func stake(v api.Votes) string {
+// describeQuorum says how many nodes may be lost.
+func describeQuorum(v api.Votes) string {
 	have := fmt.Sprintf("%d of %d nodes can acknowledge", v.Able, v.All)
 	switch {
 	case !fsm.Majority(v.Able, v.All):

@@ -15,7 +15,7 @@ func TestStatusCheck(t *testing.T) {
 	code := func(want int, words ...string) {
 		t.Helper()
 		out, err := ctl(t, "status", "--check")
-		got := exit{}
+		got := exitError{}
 		if errors.As(err, &got); got.code != want {
 			t.Errorf("ended with %d (%v), want %d", got.code, err, want)
 		}
@@ -25,7 +25,7 @@ func TestStatusCheck(t *testing.T) {
 			}
 		}
 	}
-	code(impaired, "engine: no answer")
+	code(exitImpaired, "engine: no answer")
 	l.status.Impaired = []api.Impairment{{What: "restarted", Reason: "it was stuck"}, {What: "slow disk", Reason: "a write took 80 ms"}}
 	code(0, "well: 1 nodes, 0 services")
 	for _, c := range []fsm.Command{
@@ -36,9 +36,9 @@ func TestStatusCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	code(impaired, "service acts: 0 of 2 containers are healthy")
+	code(exitImpaired, "service acts: 0 of 2 containers are healthy")
 	t.Setenv("ORCH_ADDR", "./nobody.sock")
-	code(notReachable)
+	code(exitUnreachable)
 }
 
 // TestStatusSaysWhatIsAtStake: how many nodes may be lost, and what became of a new version.
@@ -49,7 +49,7 @@ func TestStatusSaysWhatIsAtStake(t *testing.T) {
 		"1 of 3 nodes can acknowledge: that is no majority":                     {All: 3, Able: 1},
 		"1 of 1 nodes can acknowledge; if one is lost nothing is moved or chan": {All: 1, Able: 1},
 	} {
-		if got := stake(v); !strings.Contains(got, want) {
+		if got := describeQuorum(v); !strings.Contains(got, want) {
 			t.Errorf("%+v: %s", v, got)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"orch/fsm"
 )
 
-func (a *app) stopService() *cobra.Command {
+func (a *app) stopCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "stop SERVICE", Short: "Stop all containers of a service, and keep its spec and data", Args: cobra.ExactArgs(1),
@@ -22,17 +22,17 @@ func (a *app) stopService() *cobra.Command {
 		Example: "  orchctl stop db\n  orchctl stop db --wait 0",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.StopService(ctx, name); err != nil {
 					return err
 				}
 				if wait == 0 {
-					return a.say(map[string]string{"stopping": name}, "service %s is stopping; watch it with 'orchctl ps %[1]s'", name)
+					return a.printResult(map[string]string{"stopping": name}, "service %s is stopping; watch it with 'orchctl ps %[1]s'", name)
 				}
 				if err := a.awaitContainers(cmd, c, name, wait, func(rows []api.Row) bool { return len(rows) == 0 }); err != nil {
 					return fmt.Errorf("service %s has not stopped: %w", name, err)
 				}
-				return a.say(map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again", name)
+				return a.printResult(map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again", name)
 			})
 		},
 	}
@@ -40,19 +40,19 @@ func (a *app) stopService() *cobra.Command {
 	return cmd
 }
 
-func (a *app) startService() *cobra.Command {
+func (a *app) startCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "start SERVICE", Short: "Start a stopped service", Args: cobra.ExactArgs(1),
 		Example: "  orchctl start db\n  orchctl start db --wait 20m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.StartService(ctx, name); err != nil {
 					return err
 				}
 				if wait == 0 {
-					return a.say(map[string]string{"starting": name}, "service %s is starting; watch it with 'orchctl ps %[1]s'", name)
+					return a.printResult(map[string]string{"starting": name}, "service %s is starting; watch it with 'orchctl ps %[1]s'", name)
 				}
 				status, _ := c.Status(ctx) // without it, the wait ends with the same advice
 				for _, p := range status.Pending {
@@ -64,7 +64,7 @@ func (a *app) startService() *cobra.Command {
 				if err := a.awaitContainers(cmd, c, name, wait, func(rows []api.Row) bool { return slices.ContainsFunc(rows, healthy) }); err != nil {
 					return fmt.Errorf("service %s has no healthy container: %w", name, err)
 				}
-				return a.say(map[string]string{"started": name}, "service %s is running", name)
+				return a.printResult(map[string]string{"started": name}, "service %s is running", name)
 			})
 		},
 	}

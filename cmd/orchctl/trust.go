@@ -15,22 +15,22 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) initCmd() *cobra.Command {
+func (a *app) initCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "init", Short: "Make a cluster of this one node", Args: cobra.NoArgs, Example: "  orchctl init",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				adm, err := c.Init(ctx)
 				if err != nil {
 					return err
 				}
-				return a.say(adm, "Cluster %s is made. On each further node, with orchd running:\n\n  %s\n\n%s", adm.ClusterID, joinLine(adm.Token), tokenLimits(adm.Token))
+				return a.printResult(adm, "Cluster %s is made. On each further node, with orchd running:\n\n  %s\n\n%s", adm.ClusterID, joinCommandLine(adm.Token), tokenLimits(adm.Token))
 			})
 		},
 	}
 }
 
-func joinLine(t api.JoinToken) string { return "orchctl join " + t.Addr + " --token " + t.Token }
+func joinCommandLine(t api.JoinToken) string { return "orchctl join " + t.Addr + " --token " + t.Token }
 
 func tokenLimits(t api.JoinToken) string {
 	return fmt.Sprintf("The token is a secret. It lets %d nodes in until %s; 'orchctl token rotate' makes a new one.", t.Uses, t.Expires.Local().Format(time.DateTime))
@@ -39,7 +39,7 @@ func tokenLimits(t api.JoinToken) string {
 // maxToken is the longest token that is read, in bytes; one has 91.
 const maxToken = 4 << 10
 
-func (a *app) join() *cobra.Command {
+func (a *app) joinCommand() *cobra.Command {
 	var token, file string
 	cmd := &cobra.Command{
 		Use: "join ADDR", Short: "Have this node join the cluster of the node at ADDR (IP:PORT of its API)", Args: cobra.ExactArgs(1),
@@ -54,18 +54,18 @@ again: a join that was cut off goes on.`,
 				return errors.New("--token and --token-file: give one of them")
 			}
 			if token == "" {
-				text, err := askToken(file, cmd.InOrStdin(), a.stderr)
+				text, err := promptToken(file, cmd.InOrStdin(), a.stderr)
 				if err != nil {
 					return err
 				}
 				token = text
 			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				adm, err := c.Join(ctx, args[0], token)
 				if err != nil {
 					return err
 				}
-				return a.say(adm, "Joined cluster %s, %d nodes. See them with 'orchctl nodes'.", adm.ClusterID, len(adm.Nodes))
+				return a.printResult(adm, "Joined cluster %s, %d nodes. See them with 'orchctl nodes'.", adm.ClusterID, len(adm.Nodes))
 			})
 		},
 	}
@@ -74,24 +74,24 @@ again: a join that was cut off goes on.`,
 	return cmd
 }
 
-// askToken reads the token from a file or from standard input, where a person is asked
+// promptToken reads the token from a file or from standard input, where a person is asked
 // and does not see it.
-func askToken(file string, stdin io.Reader, stderr io.Writer) (string, error) {
-	text, err := askSecret(file, stdin, stderr, "Token")
+func promptToken(file string, stdin io.Reader, stderr io.Writer) (string, error) {
+	text, err := promptSecret(file, stdin, stderr, "Token")
 	if err != nil {
 		return "", fmt.Errorf("--token-file: %w", err)
 	}
 	return text, nil
 }
 
-// askSecret reads a secret from a file, or from standard input; a terminal does not show it.
-func askSecret(file string, stdin io.Reader, stderr io.Writer, what string) (string, error) {
+// promptSecret reads a secret from a file, or from standard input; a terminal does not show it.
+func promptSecret(file string, stdin io.Reader, stderr io.Writer, what string) (string, error) {
 	if file == "" {
 		file = "-"
 	}
 	if in, ok := stdin.(*os.File); ok && file == "-" {
 		if old, err := unix.IoctlGetTermios(int(in.Fd()), unix.TCGETS); err == nil {
-			return typed(in, *old, stderr, what)
+			return readHiddenLine(in, *old, stderr, what)
 		}
 	}
 	b, err := readSecret(file, stdin, maxToken)
@@ -101,8 +101,8 @@ func askSecret(file string, stdin io.Reader, stderr io.Writer, what string) (str
 	return strings.TrimSpace(string(b)), nil
 }
 
-// typed reads a line from a terminal that does not show it.
-func typed(in *os.File, old unix.Termios, stderr io.Writer, what string) (string, error) {
+// readHiddenLine reads a line from a terminal that does not show it.
+func readHiddenLine(in *os.File, old unix.Termios, stderr io.Writer, what string) (string, error) {
 	fmt.Fprintf(stderr, "%s (it is not shown): ", what)
 	quiet := old
 	quiet.Lflag &^= unix.ECHO
@@ -119,7 +119,7 @@ func typed(in *os.File, old unix.Termios, stderr io.Writer, what string) (string
 	return strings.TrimSpace(string(b[:n])), nil
 }
 
-func (a *app) token() *cobra.Command {
+func (a *app) tokenCommand() *cobra.Command {
 	var quiet bool
 	var ttl time.Duration
 	var uses int
@@ -129,14 +129,14 @@ func (a *app) token() *cobra.Command {
 			return err
 		}
 		if t.Uses == 0 || time.Now().After(t.Expires) {
-			return a.say(t, "The token is void: it let in as many nodes as it was for, or expired at %s. 'orchctl token rotate' makes a new one.", t.Expires.Local().Format(time.DateTime))
+			return a.printResult(t, "The token is void: it let in as many nodes as it was for, or expired at %s. 'orchctl token rotate' makes a new one.", t.Expires.Local().Format(time.DateTime))
 		}
-		return a.say(t, "On each further node, with orchd running:\n\n  %s\n\n%s", joinLine(t), tokenLimits(t))
+		return a.printResult(t, "On each further node, with orchd running:\n\n  %s\n\n%s", joinCommandLine(t), tokenLimits(t))
 	}
 	show := &cobra.Command{
 		Use: "show", Short: "Show the join token, and what to type on a new node", Args: cobra.NoArgs, Example: "  orchctl token show\n  orchctl token show -q > token",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				t, err := c.JoinToken(ctx)
 				if err != nil {
 					return err
@@ -148,7 +148,7 @@ func (a *app) token() *cobra.Command {
 	rotate := &cobra.Command{
 		Use: "rotate", Short: "Make a new join token; the one before is void", Args: cobra.NoArgs, Example: "  orchctl token rotate\n  orchctl token rotate --ttl 1h --uses 1",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				t, err := c.NewJoinToken(ctx, ttl, uses)
 				if err != nil {
 					return err
@@ -167,50 +167,50 @@ func (a *app) token() *cobra.Command {
 	return cmd
 }
 
-func (a *app) gossip() *cobra.Command {
+func (a *app) gossipCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "gossip", Short: "The key that gossip is encrypted with", Example: "  orchctl gossip rotate"}
 	cmd.AddCommand(&cobra.Command{
 		Use: "rotate", Short: "Exchange the gossip key now; it is exchanged each month by itself", Args: cobra.NoArgs, Example: "  orchctl gossip rotate",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.RotateGossip(ctx); err != nil {
 					return err
 				}
-				return a.say(map[string]bool{"rotating": true}, "The gossip key is being exchanged: 'orchctl trust' shows how far it is.")
+				return a.printResult(map[string]bool{"rotating": true}, "The gossip key is being exchanged: 'orchctl trust' shows how far it is.")
 			})
 		},
 	})
 	return cmd
 }
 
-func (a *app) revoke() *cobra.Command {
+func (a *app) revokeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke NAME", Short: "Shut a person out at once", Args: cobra.ExactArgs(1), Example: "  orchctl revoke bob",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				o, err := c.Revoke(ctx, args[0])
 				if err != nil {
 					return err
 				}
-				return a.say(map[string]any{"revoked": args[0], "unconfirmed": o.Unconfirmed}, "%s is shut out%s", args[0], unconfirmed(o))
+				return a.printResult(map[string]any{"revoked": args[0], "unconfirmed": o.Unconfirmed}, "%s is shut out%s", args[0], describeUnconfirmed(o))
 			})
 		},
 	}
 }
 
-// unconfirmed says where one who is shut out may still be let in, and for how long.
-func unconfirmed(o api.ShutOut) (text string) {
+// describeUnconfirmed says where one who is shut out may still be let in, and for how long.
+func describeUnconfirmed(o api.ShutOut) (text string) {
 	for _, id := range o.Unconfirmed {
 		text += fmt.Sprintf("\nnode %s has not confirmed within 1 s; it refuses as soon as it hears of it", id)
 	}
 	return text
 }
 
-func (a *app) trust() *cobra.Command {
+func (a *app) trustCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "trust", Short: "Who may take part: CA, certificates, token, people", Args: cobra.NoArgs, Example: "  orchctl trust",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				t, err := c.Trust(ctx)
 				if err != nil {
 					return err

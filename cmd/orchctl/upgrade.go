@@ -11,7 +11,7 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) upgrade() *cobra.Command {
+func (a *app) upgradeCommand() *cobra.Command {
 	var finish bool
 	cmd := &cobra.Command{
 		Use: "upgrade", Short: "Which release each node runs, and what is left to do for a newer one", Args: cobra.NoArgs,
@@ -22,7 +22,7 @@ node can go back to the release before. When every node runs the new one, --fini
 cluster use what is new in it. From then on the release before can not take part any more.`,
 		Example: "  orchctl upgrade\n  orchctl upgrade --finish",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				s, err := c.Status(ctx)
 				switch {
 				case err != nil:
@@ -37,7 +37,7 @@ cluster use what is new in it. From then on the release before can not take part
 					if err != nil {
 						return err
 					}
-					return a.say(u, "the upgrade is finished: the cluster is at level %d", u.Level)
+					return a.printResult(u, "the upgrade is finished: the cluster is at level %d", u.Level)
 				}
 				return a.print(struct {
 					api.Upgrade
@@ -60,14 +60,14 @@ func upgradeTable(w io.Writer, s api.Status) {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", n.ID, n.Status, n.Version, level)
 	}
 	fmt.Fprintln(w)
-	upgradeLines(w, s.Upgrade)
+	printUpgradeSteps(w, s.Upgrade)
 	if s.Upgrade.Finished() {
 		fmt.Fprintf(w, "The cluster is at level %d, and uses all that its nodes know.\n", s.Upgrade.Level)
 	}
 }
 
-// upgradeLines says what is left to do, and nothing where that is nothing.
-func upgradeLines(w io.Writer, u api.Upgrade) {
+// printUpgradeSteps says what is left to do, and nothing where that is nothing.
+func printUpgradeSteps(w io.Writer, u api.Upgrade) {
 	for _, line := range u.Waits {
 		fmt.Fprintf(w, "The upgrade waits: %s.\n", line)
 	}

@@ -15,28 +15,28 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) volume() *cobra.Command {
+func (a *app) volumeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "volume", Aliases: []string{"volumes"}, Short: "List, move, remove, export and import volumes", Args: cobra.NoArgs,
 		Long:    "List, move, remove, export and import volumes. NAME.N is replica N of a volume of scope replica.",
 		Example: "  orchctl volume ls\n  orchctl volume move db-data n2",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.volumeList())
-	for _, sub := range []*cobra.Command{a.volumeMove(), a.volumeRemove(), a.volumeExport(), a.volumeImport()} {
-		cmd.AddCommand(a.completesVolume(sub))
+	cmd.AddCommand(a.volumeListCommand())
+	for _, sub := range []*cobra.Command{a.volumeMoveCommand(), a.volumeRemoveCommand(), a.volumeExportCommand(), a.volumeImportCommand()} {
+		cmd.AddCommand(a.withVolumeCompletion(sub))
 	}
 	return cmd
 }
 
-func (a *app) volumeList() *cobra.Command {
+func (a *app) volumeListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the volumes with their nodes, sizes and users", Args: cobra.NoArgs,
 		Long: `List the volumes with their nodes, sizes and users. A volume of scope node, or without a scope,
 has a line for each directory. A size that its node cannot measure within a few seconds is unknown.`,
 		Example: "  orchctl volume ls\n  orchctl volume ls -o json | jq '.[] | select(.status != \"ready\")'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Volumes(ctx, true)
 				if err != nil {
 					return err
@@ -72,7 +72,7 @@ type volumeRemoval struct {
 	Pending []string `json:"pending"`
 }
 
-func (a *app) volumeRemove() *cobra.Command {
+func (a *app) volumeRemoveCommand() *cobra.Command {
 	var yes bool
 	var node string
 	var wait time.Duration
@@ -83,7 +83,7 @@ This cannot be undone. With --node, only that node's directory is deleted, if it
 		Example: "  orchctl volume rm db-data\n  orchctl volume rm db-data.3 --yes\n  orchctl volume rm cache --node n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if !yes {
 					if err := a.confirmRemoval(ctx, cmd, c, name, node); err != nil {
 						return err
@@ -121,7 +121,7 @@ func (a *app) confirmRemoval(ctx context.Context, cmd *cobra.Command, c *api.Cli
 // awaitRemoval waits until the directories of removed are gone from the nodes that are up.
 func (a *app) awaitRemoval(cmd *cobra.Command, c *api.Client, name string, removed []api.VolumeInfo, wait time.Duration) error {
 	if wait == 0 {
-		return a.say(volumeRemoval{name, nodesOf(removed)}, "volume %s is being removed; watch it with 'orchctl volume ls'", name)
+		return a.printResult(volumeRemoval{name, nodesOf(removed)}, "volume %s is being removed; watch it with 'orchctl volume ls'", name)
 	}
 	var left []api.VolumeInfo
 	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {

@@ -12,7 +12,7 @@ import (
 	"orch/agent/api"
 )
 
-func (a *app) volumeExport() *cobra.Command {
+func (a *app) volumeExportCommand() *cobra.Command {
 	var node string
 	var live bool
 	cmd := &cobra.Command{
@@ -22,13 +22,13 @@ attributes. Stop its services first. The export fails if one starts meanwhile. -
 		Example: "  orchctl stop db && orchctl volume export db-data > db-data.tar; orchctl start db\n  orchctl volume export cache --node n2 --live | tar -t",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			if terminal(a.stdout) {
+			if isTerminal(a.stdout) {
 				return fmt.Errorf("standard output is a terminal: redirect it, as in 'orchctl volume export %s > %[1]s.tar'", name)
 			}
 			if live {
 				fmt.Fprintln(a.stderr, "warning: with --live, files may change while they are read, so the copy may be inconsistent")
 			}
-			return a.with(cmd, func(_ context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(_ context.Context, c *api.Client) error {
 				out := &countingWriter{w: a.stdout}
 				err := c.ExportVolume(cmd.Context(), name, node, live, out)
 				if err != nil && out.written > 0 {
@@ -54,7 +54,7 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (a *app) volumeImport() *cobra.Command {
+func (a *app) volumeImportCommand() *cobra.Command {
 	var options api.ImportOptions
 	var wait time.Duration
 	cmd := &cobra.Command{
@@ -66,10 +66,10 @@ kept for a day. --timeout does not apply to the upload.`,
 		Example: "  orchctl volume import db-data < db-data.tar\n  tar -C /srv/uploads -c . | orchctl volume import uploads --node n2 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			if atTerminal(cmd) {
+			if stdinIsTerminal(cmd) {
 				return fmt.Errorf("standard input is a terminal: give it a tar archive, as in 'orchctl volume import %s < %[1]s.tar'", name)
 			}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if _, err := c.ImportVolume(ctx, name, options, nil); err != nil {
 					return err
 				}
@@ -92,7 +92,7 @@ kept for a day. --timeout does not apply to the upload.`,
 
 func (a *app) awaitImport(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {
 	if wait == 0 {
-		return a.say(plan, "volume %s is uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
+		return a.printResult(plan, "volume %s is uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
 	}
 	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
 		switch v, _ := findVolume(list, plan.Volume); {
@@ -109,7 +109,7 @@ func (a *app) awaitImport(cmd *cobra.Command, c *api.Client, plan api.ImportPlan
 		return fmt.Errorf("volume %s is uploaded, but not ready: %w", plan.Volume, err)
 	}
 	if plan.Epoch == 0 {
-		return a.say(plan, "the new volume %s is imported and ready on %s", plan.Volume, plan.Node)
+		return a.printResult(plan, "the new volume %s is imported and ready on %s", plan.Volume, plan.Node)
 	}
-	return a.say(plan, "volume %s is imported and ready on %s", plan.Volume, plan.Node)
+	return a.printResult(plan, "volume %s is imported and ready on %s", plan.Volume, plan.Node)
 }

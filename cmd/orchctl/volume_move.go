@@ -23,7 +23,7 @@ type moveResult struct {
 	Done bool `json:"done"`
 }
 
-func (a *app) volumeMove() *cobra.Command {
+func (a *app) volumeMoveCommand() *cobra.Command {
 	var abandon, yes bool
 	var wait time.Duration
 	cmd := &cobra.Command{
@@ -38,7 +38,7 @@ directories.`,
 		Example: "  orchctl volume move db-data n2\n  orchctl volume move etcd-data.2 n4 --wait 0\n  orchctl volume move db-data n3 --abandon-data",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, req := args[0], api.MoveRequest{To: args[1]}
-			return a.with(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if abandon {
 					return a.abandonVolume(ctx, cmd, c, name, req, yes, wait)
 				}
@@ -48,7 +48,7 @@ directories.`,
 				}
 				a.describeMove(plan)
 				if wait == 0 && plan.Copies {
-					return a.say(moveResult{plan, false}, "volume %s is moving to %s; watch it with 'orchctl volume ls'", name, plan.To)
+					return a.printResult(moveResult{plan, false}, "volume %s is moving to %s; watch it with 'orchctl volume ls'", name, plan.To)
 				}
 				return a.awaitMove(cmd, c, moveWatch{plan: plan, names: append([]string{name}, plan.Along...)}, wait)
 			})
@@ -92,7 +92,7 @@ func (a *app) abandonVolume(ctx context.Context, cmd *cobra.Command, c *api.Clie
 		return err
 	}
 	if wait == 0 {
-		return a.say(moveResult{plan, false}, "volume %s belongs to %s now; watch it with 'orchctl volume ls'", name, plan.To)
+		return a.printResult(moveResult{plan, false}, "volume %s belongs to %s now; watch it with 'orchctl volume ls'", name, plan.To)
 	}
 	return a.awaitMove(cmd, c, moveWatch{plan: plan, names: []string{name}, abandoned: true}, wait)
 }
@@ -172,8 +172,8 @@ func (a *app) awaitMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wait
 	case err != nil:
 		return fmt.Errorf("move volume %s to %s: %w", name, to, err)
 	case last.Status == api.VolumeNotCreated:
-		return a.say(result, "volume %s has no data, and is created on %s when a container needs it", name, to)
+		return a.printResult(result, "volume %s has no data, and is created on %s when a container needs it", name, to)
 	default:
-		return a.say(result, "volume %s is ready on %s", name, to)
+		return a.printResult(result, "volume %s is ready on %s", name, to)
 	}
 }

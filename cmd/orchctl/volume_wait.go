@@ -15,8 +15,8 @@ import (
 // pollInterval is short, since a script's next step often waits with the service down.
 const pollInterval = 100 * time.Millisecond
 
-func addWaitFlag(cmd *cobra.Command, wait *time.Duration, standard time.Duration, until string) {
-	cmd.Flags().DurationVar(wait, "wait", standard, "wait this long until "+until+"; 0 returns at once")
+func addWaitFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Duration, until string) {
+	cmd.Flags().DurationVar(wait, "wait", defaultWait, "wait this long until "+until+"; 0 returns at once")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if *wait < 0 {
 			return fmt.Errorf("--wait %s: expected a duration such as 10m, or 0", *wait)
@@ -65,10 +65,10 @@ func poll[T any](parent context.Context, a *app, c *api.Client, limit time.Durat
 
 // reconnect replaces c with a client of a node that responds, unless the user chose the node.
 func (a *app) reconnect(ctx context.Context, c *api.Client) *api.Client {
-	if a.addr != "" || a.by == nil {
+	if a.addr != "" || a.activeBundle == nil {
 		return c
 	}
-	other, err := a.byContext(ctx, a.by.context)
+	other, err := a.clientForContext(ctx, a.activeBundle.context)
 	if err != nil {
 		return c
 	}

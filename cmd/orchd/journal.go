@@ -6,36 +6,36 @@ import (
 	"log/slog"
 )
 
-// journal writes lines as systemd's journal reads them from a service: it has the time
+// newJournalHandler writes lines as systemd's journal reads them from a service: it has the time
 // itself, and takes the level from a number in front (sd-daemon(3)).
-func journal(w io.Writer, opts *slog.HandlerOptions) slog.Handler {
+func newJournalHandler(w io.Writer, opts *slog.HandlerOptions) slog.Handler {
 	opts.ReplaceAttr = func(groups []string, a slog.Attr) slog.Attr {
 		if len(groups) == 0 && a.Key == slog.TimeKey && a.Value.Kind() == slog.KindTime {
 			return slog.Attr{}
 		}
 		return a
 	}
-	return slog.NewTextHandler(numbered{w}, opts)
+	return slog.NewTextHandler(priorityWriter{w}, opts)
 }
 
-// numbered puts a syslog priority in the place of the level that a line begins with.
-type numbered struct{ to io.Writer }
+// priorityWriter puts a syslog priority in the place of the level that a line begins with.
+type priorityWriter struct{ to io.Writer }
 
-func (n numbered) Write(line []byte) (int, error) {
-	number := "<6>"
+func (n priorityWriter) Write(line []byte) (int, error) {
+	priority := "<6>"
 	level, rest, _ := bytes.Cut(line, []byte(" "))
 	switch string(level) {
 	case "level=DEBUG":
-		number = "<7>"
+		priority = "<7>"
 	case "level=INFO":
 	case "level=WARN":
-		number = "<4>"
+		priority = "<4>"
 	case "level=ERROR":
-		number = "<3>"
+		priority = "<3>"
 	default:
 		rest = line
 	}
-	if _, err := n.to.Write(append([]byte(number), rest...)); err != nil {
+	if _, err := n.to.Write(append([]byte(priority), rest...)); err != nil {
 		return 0, err
 	}
 	return len(line), nil

@@ -7,7 +7,7 @@ import (
 
 func TestJournal(t *testing.T) {
 	var out strings.Builder
-	log, err := logger(&out, "debug", "journal")
+	log, err := newLogger(&out, "debug", "journal")
 	if err != nil {
 		t.Fatal(err)
 	}

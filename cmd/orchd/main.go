@@ -50,13 +50,13 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
   orchctl join 127.0.0.1:7480     # and on each further one`,
 		Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			log, err := logger(stderr, level, format)
+			log, err := newLogger(stderr, level, format)
 			if err != nil {
 				return err
 			}
 			beside.Await()
-			ready, begun := beside.Begun()
-			if cfg.Relieve && !begun { // the process that relieves is to be the service manager's child
+			ready, spawned := beside.Begun()
+			if cfg.Relieve && !spawned { // the process that relieves is to be the service manager's child
 				return beside.Begin(cmd.Context())
 			}
 			cfg.Logger, cfg.Started = log, ready
@@ -67,12 +67,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 			return agent.Run(cmd.Context(), cfg.Complete())
 		},
 	}
-	flags(root, &cfg)
-	requestFlags(root, &cfg.Requests)
+	addNodeFlags(root, &cfg)
+	addProxyFlags(root, &cfg.Requests)
 	root.Flags().StringVar(&level, "log-level", "info", "least level that is logged: debug, info, warn or error")
 	root.Flags().BoolVar(&cfg.Relieve, "relieve", false, "take over from the orchd that runs as this node, which ends when its last connection has; for a service manager's reload")
 	root.Flags().StringVar(&format, "log-format", "text", "text, json, or journal: for systemd, which knows the time")
-	root.AddCommand(checkEngine(&cfg, stdout), purge(&cfg, stdout), anew(&cfg, stdout), volumeHelperCommand(), manual.Command("8"), &cobra.Command{
+	root.AddCommand(checkEngineCommand(&cfg, stdout), purgeCommand(&cfg, stdout), resetCommand(&cfg, stdout), volumeHelperCommand(), manual.Command("8"), &cobra.Command{
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		Run: func(*cobra.Command, []string) { fmt.Fprintln(stdout, version) },
 	})
@@ -82,7 +82,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	return root.ExecuteContext(ctx)
 }
 
-func flags(root *cobra.Command, cfg *agent.Config) {
+func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 	f := root.PersistentFlags()
 	f.StringVar(&cfg.NodeID, "node-id", cfg.NodeID, "name of this node, unique in the cluster")
 	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "folder of this node's log, snapshots and identity (mode 0700)")
@@ -111,7 +111,7 @@ func flags(root *cobra.Command, cfg *agent.Config) {
 	f.StringSliceVar(&cfg.PublicAddrs, "public-addr", nil, "IP address that clients reach this node at, where that is not ADDR; repeatable")
 }
 
-func checkEngine(cfg *agent.Config, stdout io.Writer) *cobra.Command {
+func checkEngineCommand(cfg *agent.Config, stdout io.Writer) *cobra.Command {
 	return &cobra.Command{
 		Use: "check-engine", Short: "Say whether the container engine answers", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -124,7 +124,7 @@ func checkEngine(cfg *agent.Config, stdout io.Writer) *cobra.Command {
 	}
 }
 
-func purge(cfg *agent.Config, stdout io.Writer) *cobra.Command {
+func purgeCommand(cfg *agent.Config, stdout io.Writer) *cobra.Command {
 	return &cobra.Command{
 		Use: "purge", Short: "Kill and remove every container of this node, and its rules in iptables; orchd must not be running", Args: cobra.NoArgs,
 		Long: `Kill and remove every container of this node, and its rules in iptables; orchd must not be running.
@@ -150,7 +150,7 @@ orchd was given them.`,
 	}
 }
 
-func logger(w io.Writer, level, format string) (*slog.Logger, error) {
+func newLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
 		return nil, fmt.Errorf("--log-level %q: choose debug, info, warn or error", level)
@@ -161,7 +161,7 @@ func logger(w io.Writer, level, format string) (*slog.Logger, error) {
 	case "json":
 		return slog.New(slog.NewJSONHandler(w, opts)), nil
 	case "journal":
-		return slog.New(journal(w, opts)), nil
+		return slog.New(newJournalHandler(w, opts)), nil
 	}
 	return nil, errors.New("--log-format " + format + ": choose text, json or journal")
 }

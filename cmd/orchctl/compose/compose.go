@@ -51,14 +51,14 @@ func Is(content []byte) bool {
 	return false
 }
 
-// reader turns one project into specs.
-type reader struct {
+// converter turns one project into specs.
+type converter struct {
 	file    string
-	lines   lines
+	lines   lineIndex
 	project *types.Project
-	faults  api.SpecFileError
+	errs    api.SpecFileError
 	notes   api.SpecFileError
-	said    map[string]bool // notes that stand for the whole file
+	noted   map[string]bool // notes that stand for the whole file
 	public  string          // the service that has the route /
 
 	volumes   map[string]fsm.Volume // the top-level ones, by their keys in the file
@@ -68,24 +68,24 @@ type reader struct {
 // Read reads a compose file. Env are the variables that it may name, beside those of the .env
 // in its folder. What is wrong with it is an api.SpecFileError.
 func Read(ctx context.Context, file string, content []byte, env map[string]string) (Project, error) {
-	r := &reader{file: file, lines: readLines(content), said: map[string]bool{}}
+	r := &converter{file: file, lines: newLineIndex(content), noted: map[string]bool{}}
 	if err := r.load(ctx, content, env); err != nil {
 		return Project{}, err
 	}
 	out := Project{Name: r.project.Name, OwnVolumes: r.readVolumes()}
-	for _, s := range r.inOrder() {
-		if spec, chosen, ok := r.spec(s); ok {
-			out.Specs, out.Chosen = append(out.Specs, spec), append(out.Chosen, chosen)
+	for _, s := range r.servicesInOrder() {
+		if spec, exposure, ok := r.convertService(s); ok {
+			out.Specs, out.Chosen = append(out.Specs, spec), append(out.Chosen, exposure)
 		}
 	}
 	out.Anonymous = r.anonymous
-	r.noteProject()
-	if len(out.Specs) == 0 && len(r.faults) == 0 {
-		r.fault("its services all have profiles that are not chosen: name one in COMPOSE_PROFILES", "services")
+	r.checkProjectKeys()
+	if len(out.Specs) == 0 && len(r.errs) == 0 {
+		r.addError("its services all have profiles that are not chosen: name one in COMPOSE_PROFILES", "services")
 	}
-	if len(r.faults) > 0 {
-		slices.SortStableFunc(r.faults, byLine)
-		return Project{}, r.faults
+	if len(r.errs) > 0 {
+		slices.SortStableFunc(r.errs, byLine)
+		return Project{}, r.errs
 	}
 	slices.SortStableFunc(r.notes, byLine)
 	for _, n := range r.notes {
@@ -96,25 +96,25 @@ func Read(ctx context.Context, file string, content []byte, env map[string]strin
 
 func byLine(a, b api.SpecFault) int { return cmp.Compare(a.Line, b.Line) }
 
-// fault says what is wrong with the key at that path of the file.
-func (r *reader) fault(text string, at ...string) {
-	r.faults = append(r.faults, api.SpecFault{File: r.file, Line: r.lines.of(at...), Text: dotted(at) + ": " + text})
+// addError says what is wrong with the key at that path of the file.
+func (r *converter) addError(text string, at ...string) {
+	r.errs = append(r.errs, api.SpecFault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
 }
 
-func (r *reader) note(text string, at ...string) {
-	r.notes = append(r.notes, api.SpecFault{File: r.file, Line: r.lines.of(at...), Text: dotted(at) + ": " + text})
+func (r *converter) addNote(text string, at ...string) {
+	r.notes = append(r.notes, api.SpecFault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
 }
 
-// noteOnce is a note that is true of the whole file.
-func (r *reader) noteOnce(text string, at ...string) {
-	if !r.said[text] {
-		r.said[text] = true
-		r.note(text, at...)
+// addNoteOnce is a note that is true of the whole file.
+func (r *converter) addNoteOnce(text string, at ...string) {
+	if !r.noted[text] {
+		r.noted[text] = true
+		r.addNote(text, at...)
 	}
 }
 
-// inOrder lists the services as they stand in the file, each after those that it depends on.
-func (r *reader) inOrder() (out []types.ServiceConfig) {
+// servicesInOrder lists the services as they stand in the file, each after those that it depends on.
+func (r *converter) servicesInOrder() (out []types.ServiceConfig) {
 	names := slices.SortedFunc(func(yield func(string) bool) {
 		for name := range r.project.Services {
 			if !yield(name) {
@@ -122,7 +122,7 @@ func (r *reader) inOrder() (out []types.ServiceConfig) {
 			}
 		}
 	}, func(a, b string) int {
-		return cmp.Or(cmp.Compare(r.lines.of("services", a), r.lines.of("services", b)), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(r.lines.lineOf("services", a), r.lines.lineOf("services", b)), cmp.Compare(a, b))
 	})
 	seen := map[string]bool{}
 	var visit func(name string)
@@ -145,18 +145,18 @@ func (r *reader) inOrder() (out []types.ServiceConfig) {
 	return out
 }
 
-// noteProject says what is not kept of the keys beside services.
-func (r *reader) noteProject() {
+// checkProjectKeys says what is not kept of the keys beside services.
+func (r *converter) checkProjectKeys() {
 	if len(r.project.Networks) > 1 {
-		r.note("every service of the cluster reaches every other by its name: networks do not part them", "networks")
+		r.addNote("every service of the cluster reaches every other by its name: networks do not part them", "networks")
 	}
 	for _, name := range r.project.DisabledServiceNames() {
-		r.note(fmt.Sprintf("left out: no profile of it is chosen; COMPOSE_PROFILES=%s takes it", r.project.DisabledServices[name].Profiles[0]), "services", name)
+		r.addNote(fmt.Sprintf("left out: no profile of it is chosen; COMPOSE_PROFILES=%s takes it", r.project.DisabledServices[name].Profiles[0]), "services", name)
 	}
 	if len(r.project.Jobs)+len(r.project.DisabledJobs) > 0 {
-		r.note("not run: the cluster runs services that stay", "jobs")
+		r.addNote("not run: the cluster runs services that stay", "jobs")
 	}
 }
 
-// whole is a path in a container as our specs have it.
-func whole(p string) string { return path.Clean("/" + p) }
+// containerPath is a path in a container as our specs have it.
+func containerPath(p string) string { return path.Clean("/" + p) }

@@ -174,7 +174,7 @@ services:
 		Name: "web", Image: "shop:1", Env: map[string]string{"PASSWORD": "mine", "discovery.type": "single"}, User: "1000:1000",
 		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: fsm.Duration(90e9), Tmpfs: []string{"/run"}, Capabilities: []string{"NET_BIND_SERVICE"},
 		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: fsm.Health{Path: "/health", StartTimeout: fsm.Duration(60e9)}, Scale: fsm.Scale{Min: 2},
-		Resources: fsm.Resources{MemoryMiB: 64, Pids: pids}, Files: []fsm.File{
+		Resources: fsm.Resources{MemoryMiB: 64, Pids: defaultPids}, Files: []fsm.File{
 			{Target: "/etc/app.yml", Content: "a: 1\n", Executable: true, Mode: "0555"}, {Target: "/inline", Content: "of demo"},
 			{Target: "/run/secrets/pass", Content: "hunter2", Secret: true}, {Target: "/run/secrets/server.key", Content: "k", Secret: true},
 		},
@@ -204,7 +204,7 @@ func TestEveryKeyIsKeptOrSaid(t *testing.T) {
 			continue
 		}
 		places := 0
-		for _, in := range []bool{slices.Contains(kept, key), notes[key] != "", refusals[key] != ""} {
+		for _, in := range []bool{slices.Contains(supportedKeys, key), ignoredKeys[key] != "", rejectedKeys[key] != ""} {
 			if in {
 				places++
 			}

@@ -13,8 +13,8 @@ import (
 	"orch/fsm"
 )
 
-// containerOptions converts user, hostname, init, shm_size and ulimits.
-func (r *reader) containerOptions(s types.ServiceConfig, d draft, at func(...string) int) {
+// convertContainerOptions converts user, hostname, init, shm_size and ulimits.
+func (r *converter) convertContainerOptions(s types.ServiceConfig, d specDraft, at func(...string) int) {
 	if s.User != "" {
 		d.set(at("user"), numericRoot(s.User), "user")
 	}
@@ -24,8 +24,8 @@ func (r *reader) containerOptions(s types.ServiceConfig, d draft, at func(...str
 	// Docker takes some values that a spec does not. A service works without them.
 	keep := func(probe fsm.Spec, value any, key ...string) {
 		probe.Name, probe.Image = "probe", "probe"
-		if faults, wrong := probe.WithDefaults().Validate().(fsm.SpecError); wrong {
-			r.note("not kept: expected "+faults[0].Want, append([]string{"services", s.Name}, key...)...)
+		if faults, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
+			r.addNote("not kept: expected "+faults[0].Want, append([]string{"services", s.Name}, key...)...)
 			return
 		}
 		d.set(at(key...), value, key...)
@@ -57,9 +57,9 @@ func numericRoot(user string) string {
 
 // fileMode converts the mode of a config or secret. A mode that is meant for another owner could
 // lock the program out, so it is left out.
-func (r *reader) fileMode(ref types.FileReferenceConfig, at ...string) fsm.FileMode {
+func (r *converter) fileMode(ref types.FileReferenceConfig, at ...string) fsm.FileMode {
 	if ref.UID != "" || ref.GID != "" {
-		r.note("uid, gid and mode are not kept: a file belongs to the service's user; name that in user, and remove uid and gid", at...)
+		r.addNote("uid, gid and mode are not kept: a file belongs to the service's user; name that in user, and remove uid and gid", at...)
 		return ""
 	}
 	if ref.Mode == nil {
@@ -67,7 +67,7 @@ func (r *reader) fileMode(ref types.FileReferenceConfig, at ...string) fsm.FileM
 	}
 	mode := fsm.FileMode(fmt.Sprintf("%04o", int64(*ref.Mode)))
 	if mode.Perm() == 0 {
-		r.note("its mode is not kept: expected an octal mode from 0400 to 0777", at...)
+		r.addNote("its mode is not kept: expected an octal mode from 0400 to 0777", at...)
 		return ""
 	}
 	return mode

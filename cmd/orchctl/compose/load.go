@@ -19,19 +19,19 @@ import (
 	"orch/agent/api"
 )
 
-// unset is how the parser warns of a variable.
-var unset = regexp.MustCompile(`The "([^"]+)" variable is not set`)
+// unsetVariableRE is how the parser warns of a variable.
+var unsetVariableRE = regexp.MustCompile(`The "([^"]+)" variable is not set`)
 
 // load has the parser read the project as 'docker compose' does, with the .env beside the file.
-func (r *reader) load(ctx context.Context, content []byte, env map[string]string) (err error) {
+func (r *converter) load(ctx context.Context, content []byte, env map[string]string) (err error) {
 	if faults := api.CheckEntries(r.file, r.lines.root); faults != nil {
 		return faults
 	}
-	if line := endless(r.lines.root, nil); line > 0 {
+	if line := findRecursiveAlias(r.lines.root, nil); line > 0 {
 		return api.SpecFileError{{File: r.file, Line: line, Text: "this alias names what it stands in: write the value out"}}
 	}
-	if r.misspelt(); len(r.faults) > 0 {
-		return r.faults
+	if r.checkUnknownKeys(); len(r.errs) > 0 {
+		return r.errs
 	}
 	dir, err := filepath.Abs(filepath.Dir(r.file))
 	if err != nil {
@@ -41,10 +41,10 @@ func (r *reader) load(ctx context.Context, content []byte, env map[string]string
 	if all == nil {
 		all = types.Mapping{}
 	}
-	if beside := filepath.Join(dir, ".env"); isFile(beside) {
-		own, err := dotenv.GetEnvFromFile(all, []string{beside})
+	if envFile := filepath.Join(dir, ".env"); isFile(envFile) {
+		own, err := dotenv.GetEnvFromFile(all, []string{envFile})
 		if err != nil {
-			return api.SpecFileError{{File: beside, Text: shortened(err, beside)}}
+			return api.SpecFileError{{File: envFile, Text: trimErrorPrefix(err, envFile)}}
 		}
 		all = all.Merge(own)
 	}
@@ -60,24 +60,24 @@ func (r *reader) load(ctx context.Context, content []byte, env map[string]string
 			err = api.SpecFileError{{File: r.file, Text: fmt.Sprintf("the parser of compose files can not read it: %v", bad)}}
 		}
 	}()
-	warnings := overhear(func() {
+	warnings := captureWarnings(func() {
 		r.project, err = loader.LoadWithContext(ctx, files, func(o *loader.Options) {
 			o.SetProjectName(projectName(dir), false)
 			o.Profiles = profiles
 		})
 	})
 	if err != nil {
-		return api.SpecFileError{r.located(err, content)}
+		return api.SpecFileError{r.locateError(err, content)}
 	}
 	for _, name := range r.project.ServiceNames() { // env_file, extends and merges add to what was counted
 		if n := len(r.project.Services[name].Environment); n > api.MaxEntries {
-			r.fault(fmt.Sprintf("has %d variables; at most %d are allowed", n, api.MaxEntries), "services", name)
-			return r.faults
+			r.addError(fmt.Sprintf("has %d variables; at most %d are allowed", n, api.MaxEntries), "services", name)
+			return r.errs
 		}
 	}
 	firstUse := variableLines(content)
 	for _, w := range warnings {
-		if m := unset.FindStringSubmatch(w); m != nil {
+		if m := unsetVariableRE.FindStringSubmatch(w); m != nil {
 			r.notes = append(r.notes, api.SpecFault{File: r.file, Line: firstUse[m[1]], Text: fmt.Sprintf("the variable %s is not set: it stands for nothing", m[1])})
 		}
 	}
@@ -96,30 +96,30 @@ func projectName(dir string) string {
 	return "orch"
 }
 
-// hearing guards the one logger that the parser has for its warnings.
-var hearing sync.Mutex
+// parserLogMu guards the one logger that the parser has for its warnings.
+var parserLogMu sync.Mutex
 
-// overhear runs f, and returns what the parser said meanwhile in place of printing it.
-func overhear(f func()) []string {
-	hearing.Lock()
-	defer hearing.Unlock()
-	log, ear := logrus.StandardLogger(), &ear{}
+// captureWarnings runs f, and returns what the parser said meanwhile in place of printing it.
+func captureWarnings(f func()) []string {
+	parserLogMu.Lock()
+	defer parserLogMu.Unlock()
+	log, hook := logrus.StandardLogger(), &warningHook{}
 	out, hooks := log.Out, log.ReplaceHooks(logrus.LevelHooks{})
 	log.SetOutput(io.Discard)
-	log.AddHook(ear)
+	log.AddHook(hook)
 	defer func() {
 		log.SetOutput(out)
 		log.ReplaceHooks(hooks)
 	}()
 	f()
-	return ear.said
+	return hook.messages
 }
 
-type ear struct{ said []string }
+type warningHook struct{ messages []string }
 
-func (e *ear) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLevel} }
+func (e *warningHook) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLevel} }
 
-func (e *ear) Fire(entry *logrus.Entry) error {
-	e.said = append(e.said, entry.Message)
+func (e *warningHook) Fire(entry *logrus.Entry) error {
+	e.messages = append(e.messages, entry.Message)
 	return nil
 }

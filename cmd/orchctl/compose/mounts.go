@@ -19,48 +19,48 @@ import (
 	"orch/fsm"
 )
 
-// mounts are the volumes, folders in memory and files of a service.
-func (r *reader) mounts(s types.ServiceConfig, d draft) {
+// convertMounts are the volumes, folders in memory and files of a service.
+func (r *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	var volumes []fsm.Volume
 	var files []fsm.File
 	var tmpfs []string
-	line := func(key string) int { return r.lines.of("services", s.Name, key) }
+	line := func(key string) int { return r.lines.lineOf("services", s.Name, key) }
 	for _, t := range s.Tmpfs {
-		folder, options, _ := strings.Cut(t, ":")
+		dir, options, _ := strings.Cut(t, ":")
 		if options != "" {
-			r.note("its options are not kept: each has 64 MiB", "services", s.Name, "tmpfs")
+			r.addNote("its options are not kept: each has 64 MiB", "services", s.Name, "tmpfs")
 		}
-		tmpfs = append(tmpfs, whole(folder))
+		tmpfs = append(tmpfs, containerPath(dir))
 	}
 	for i, v := range s.Volumes {
 		at := []string{"services", s.Name, "volumes", strconv.Itoa(i)}
 		switch v.Type {
 		case types.VolumeTypeVolume:
 			if _, misplaced := v.Extensions["x-orch"]; misplaced {
-				r.fault("these keys belong to the volume: write them in the top-level volumes, as 'volumes: {NAME: {x-orch: {scope: node}}}'", append(at, "x-orch")...)
+				r.addError("these keys belong to the volume: write them in the top-level volumes, as 'volumes: {NAME: {x-orch: {scope: node}}}'", append(at, "x-orch")...)
 			}
 			if v.Source != "" {
 				volumes = append(volumes, r.namedVolume(v, at))
 			}
 		case types.VolumeTypeTmpfs:
-			tmpfs = append(tmpfs, whole(v.Target))
+			tmpfs = append(tmpfs, containerPath(v.Target))
 		case types.VolumeTypeBind:
-			files = append(files, r.bound(s, v, at)...)
+			files = append(files, r.convertBindMount(s, v, at)...)
 		default:
-			r.fault("a mount of type "+v.Type+" is not to be had: put what is in it into the image or a volume", at...)
+			r.addError("a mount of type "+v.Type+" is not to be had: put what is in it into the image or a volume", at...)
 		}
 	}
 	for i, c := range s.Configs {
 		from := types.FileObjectConfig(r.project.Configs[c.Source])
-		if f, ok := r.given(from, cmp.Or(c.Target, c.Source), types.FileReferenceConfig(c), "services", s.Name, "configs", strconv.Itoa(i)); ok {
+		if f, ok := r.convertFileObject(from, cmp.Or(c.Target, c.Source), types.FileReferenceConfig(c), "services", s.Name, "configs", strconv.Itoa(i)); ok {
 			files = append(files, f)
 		}
 	}
 	for i, c := range s.Secrets {
 		from := types.FileObjectConfig(r.project.Secrets[c.Source])
-		f, ok := r.given(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), "services", s.Name, "secrets", strconv.Itoa(i))
+		f, ok := r.convertFileObject(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), "services", s.Name, "secrets", strconv.Itoa(i))
 		if path.IsAbs(c.Target) {
-			f.Target = whole(c.Target)
+			f.Target = containerPath(c.Target)
 		}
 		if f.Secret = true; ok {
 			files = append(files, f)
@@ -77,52 +77,52 @@ func (r *reader) mounts(s types.ServiceConfig, d draft) {
 	}
 }
 
-// closed are names of files whose content the log should not have open.
-var closed = regexp.MustCompile(`(?i)passw|secret|token|credential|\.(key|pem|p12|pfx|jks)$`)
+// secretFileRE are names of files whose content the log should not have open.
+var secretFileRE = regexp.MustCompile(`(?i)passw|secret|token|credential|\.(key|pem|p12|pfx|jks)$`)
 
-// bound is a file of this machine as it is now, or all in a folder that is only read.
-func (r *reader) bound(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) []fsm.File {
-	if names := inFolder(v.Source); v.ReadOnly && len(names) > 0 {
+// convertBindMount is a file of this machine as it is now, or all in a folder that is only read.
+func (r *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) []fsm.File {
+	if names := listFiles(v.Source); v.ReadOnly && len(names) > 0 {
 		var files []fsm.File
 		for _, name := range names {
 			one := v
 			one.Source, one.Target = filepath.Join(v.Source, name), path.Join(v.Target, filepath.ToSlash(name))
-			files = append(files, r.bound(s, one, at)...)
+			files = append(files, r.convertBindMount(s, one, at)...)
 		}
-		r.note("its files come along as they are now, beside what the image has in that folder", at...)
+		r.addNote("its files come along as they are now, beside what the image has in that folder", at...)
 		return files
 	}
-	content, executable, fault := api.ReadBeside(r.file, v.Source)
+	content, executable, problem := api.ReadBeside(r.file, v.Source)
 	info, err := os.Stat(v.Source)
 	switch {
 	case strings.HasSuffix(v.Source, "docker.sock"):
-		fault = "no container gets the engine's socket, which would make it root of the node"
+		problem = "no container gets the engine's socket, which would make it root of the node"
 	case err == nil && info.IsDir(), os.IsNotExist(err) && path.Ext(v.Source) == "": // which Docker would make
-		fault = fmt.Sprintf("the nodes do not have the folder %s. For data take a volume ('%s-data:%s', and 'volumes: {%s-data: }' beside services:), for a configuration write ':ro' behind it, and code belongs in the image",
+		problem = fmt.Sprintf("the nodes do not have the folder %s. For data take a volume ('%s-data:%s', and 'volumes: {%s-data: }' beside services:), for a configuration write ':ro' behind it, and code belongs in the image",
 			v.Source, s.Name, v.Target, s.Name)
 	}
-	if fault != "" {
-		r.fault(fault, at...)
+	if problem != "" {
+		r.addError(problem, at...)
 		return nil
 	}
-	f := fsm.FileOf(whole(v.Target), content)
-	f.Executable, f.Secret = executable, closed.MatchString(path.Base(v.Source))
+	f := fsm.FileOf(containerPath(v.Target), content)
+	f.Executable, f.Secret = executable, secretFileRE.MatchString(path.Base(v.Source))
 	return []fsm.File{f}
 }
 
-// mostInFolder is more than a service can have, so that the fault says how many that are.
-const mostInFolder = 100
+// maxDirFiles is more than a service can have, so that the fault says how many that are.
+const maxDirFiles = 100
 
-// inFolder are the files of a folder and those below it; none where it is no folder.
-func inFolder(folder string) (names []string) {
-	if info, err := os.Stat(folder); err != nil || !info.IsDir() {
+// listFiles are the files of a folder and those below it; none where it is no folder.
+func listFiles(dir string) (names []string) {
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil
 	}
-	filepath.WalkDir(folder, func(p string, e fs.DirEntry, err error) error {
-		if name, rerr := filepath.Rel(folder, p); err == nil && rerr == nil && !e.IsDir() {
+	filepath.WalkDir(dir, func(p string, e fs.DirEntry, err error) error {
+		if name, rerr := filepath.Rel(dir, p); err == nil && rerr == nil && !e.IsDir() {
 			names = append(names, name)
 		}
-		if len(names) > mostInFolder {
+		if len(names) > maxDirFiles {
 			return filepath.SkipAll
 		}
 		return nil // what can not be read is said by who reads it
@@ -130,33 +130,33 @@ func inFolder(folder string) (names []string) {
 	return names
 }
 
-// given is a config or a secret of the project.
-func (r *reader) given(from types.FileObjectConfig, target string, ref types.FileReferenceConfig, at ...string) (fsm.File, bool) {
+// convertFileObject is a config or a secret of the project.
+func (r *converter) convertFileObject(from types.FileObjectConfig, target string, ref types.FileReferenceConfig, at ...string) (fsm.File, bool) {
 	content := []byte(from.Content)
-	fault := ""
+	problem := ""
 	switch {
 	case bool(from.External) || from.Driver != "":
-		fault = "it is kept outside of this file, where the cluster can not read it: name its file"
+		problem = "it is kept outside of this file, where the cluster can not read it: name its file"
 	case from.File != "":
-		content, _, fault = api.ReadBeside(r.file, from.File)
+		content, _, problem = api.ReadBeside(r.file, from.File)
 	case from.Environment != "" && from.Content == "":
-		fault = "the variable " + from.Environment + " has no value"
+		problem = "the variable " + from.Environment + " has no value"
 	}
-	if fault != "" {
-		r.fault(fault, at...)
+	if problem != "" {
+		r.addError(problem, at...)
 		return fsm.File{}, false
 	}
-	f := fsm.FileOf(whole(target), content)
+	f := fsm.FileOf(containerPath(target), content)
 	f.Executable, f.Mode = ref.Mode != nil && *ref.Mode&0o111 != 0, r.fileMode(ref, at...)
 	return f, true
 }
 
-// texts are where other services may name the one of that name: their variables, commands and
+// referenceTexts are where other services may name the one of that name: their variables, commands and
 // files.
-func (r *reader) texts(but string) (out []string) {
+func (r *converter) referenceTexts(except string) (out []string) {
 	for _, name := range r.project.ServiceNames() {
 		s := r.project.Services[name]
-		if name == but {
+		if name == except {
 			continue
 		}
 		for _, variable := range slices.Sorted(maps.Keys(s.Environment)) {

@@ -20,106 +20,106 @@ import (
 // Limits of a container for which the file names none. Compose has none by itself, and what
 // people run in it needs more than our own defaults; cpus has to be what any node has.
 const (
-	memoryMiB = 1024
-	pids      = 1024
+	defaultMemoryMiB = 1024
+	defaultPids      = 1024
 )
 
-// slowest is how long a container may take to be healthy first: a database makes its files then.
-const slowest = time.Minute
+// minStartTimeout is how long a container may take to be healthy first: a database makes its files then.
+const minStartTimeout = time.Minute
 
-// spec makes one service, and says how it is reached. Not ok is one that has a fault.
-func (r *reader) spec(s types.ServiceConfig) (spec fsm.Spec, chosen string, ok bool) {
-	before := len(r.faults)
-	at := func(keys ...string) int { return r.lines.of(append([]string{"services", s.Name}, keys...)...) }
-	own := r.own(s)
-	d := newDraft(at())
+// convertService makes one service, and says how it is reached. Not ok is one that has a fault.
+func (r *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, exposure string, ok bool) {
+	before := len(r.errs)
+	at := func(keys ...string) int { return r.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
+	own := r.readExtension(s)
+	d := newSpecDraft(at())
 	d.set(at(), s.Name, "name")
-	r.refuse(s)
-	r.image(s, d)
-	r.inside(s, d, at)
-	r.environment(s, d)
-	r.health(s, d)
-	r.mounts(s, d)
-	r.number(s, d)
-	chosen = r.reached(s, own, d)
-	d.overlay(own)
-	if len(r.faults) > before {
+	r.checkUnsupportedKeys(s)
+	r.convertImage(s, d)
+	r.convertRuntime(s, d, at)
+	r.convertEnvironment(s, d)
+	r.convertHealthCheck(s, d)
+	r.convertMounts(s, d)
+	r.convertScaleAndLimits(s, d)
+	exposure = r.convertNetworking(s, own, d)
+	d.applyExtension(own)
+	if len(r.errs) > before {
 		return spec, "", false
 	}
 	spec, faults := api.ParseSpec(r.file, d.root)
 	for _, f := range faults {
 		f.Text = "services." + s.Name + ": " + f.Text
-		r.faults = append(r.faults, f)
+		r.errs = append(r.errs, f)
 	}
 	spec.Source.Compose = true
 	r.anonymousVolumes(s, spec, own)
-	return spec, s.Name + ": " + chosen, len(faults) == 0
+	return spec, s.Name + ": " + exposure, len(faults) == 0
 }
 
-// own is what x-orch of a service says, with its lines.
-func (r *reader) own(s types.ServiceConfig) *yaml.Node {
+// readExtension is what x-orch of a service says, with its lines.
+func (r *converter) readExtension(s types.ServiceConfig) *yaml.Node {
 	value, there := s.Extensions["x-orch"]
 	var n yaml.Node
 	if there && value != nil && (n.Encode(value) != nil || n.Kind != yaml.MappingNode) {
-		r.fault("write keys of our own specs below it, as {protocol: tcp}", "services", s.Name, "x-orch")
+		r.addError("write keys of our own specs below it, as {protocol: tcp}", "services", s.Name, "x-orch")
 	}
 	if n.Kind != yaml.MappingNode {
-		return newDraft(0).root
+		return newSpecDraft(0).root
 	}
-	r.place(&n, "services", s.Name, "x-orch")
+	r.assignLines(&n, "services", s.Name, "x-orch")
 	return &n
 }
 
-// place gives each part of a value the line that it has in the file.
-func (r *reader) place(n *yaml.Node, at ...string) {
-	n.Line = r.lines.of(at...)
+// assignLines gives each part of a value the line that it has in the file.
+func (r *converter) assignLines(n *yaml.Node, at ...string) {
+	n.Line = r.lines.lineOf(at...)
 	for i, c := range n.Content {
 		switch {
 		case n.Kind == yaml.SequenceNode:
-			r.place(c, append(slices.Clone(at), strconv.Itoa(i))...)
+			r.assignLines(c, append(slices.Clone(at), strconv.Itoa(i))...)
 		case i%2 == 0:
-			c.Line = r.lines.of(append(slices.Clone(at), c.Value)...)
+			c.Line = r.lines.lineOf(append(slices.Clone(at), c.Value)...)
 		default:
-			r.place(c, append(slices.Clone(at), n.Content[i-1].Value)...)
+			r.assignLines(c, append(slices.Clone(at), n.Content[i-1].Value)...)
 		}
 	}
 }
 
-func (r *reader) image(s types.ServiceConfig, d draft) {
+func (r *converter) convertImage(s types.ServiceConfig, d specDraft) {
 	switch {
 	case s.Image == "" && s.Build != nil:
-		r.fault("give what it makes a name, with image: "+s.Name+":1 beside it, then 'docker compose build && orchctl push "+s.Name+":1'", "services", s.Name, "build")
+		r.addError("give what it makes a name, with image: "+s.Name+":1 beside it, then 'docker compose build && orchctl push "+s.Name+":1'", "services", s.Name, "build")
 	case s.Build != nil:
-		r.note("building is yours: 'docker compose build && orchctl push "+s.Image+"'", "services", s.Name, "build")
+		r.addNote("building is yours: 'docker compose build && orchctl push "+s.Image+"'", "services", s.Name, "build")
 	}
 	if s.Image != "" {
-		d.set(r.lines.of("services", s.Name, "image"), s.Image, "image")
+		d.set(r.lines.lineOf("services", s.Name, "image"), s.Image, "image")
 	}
 	switch policy, _, _ := s.GetPullPolicy(); policy {
 	case types.PullPolicyAlways, types.PullPolicyNever:
-		d.set(r.lines.of("services", s.Name, "pull_policy"), policy, "pull")
+		d.set(r.lines.lineOf("services", s.Name, "pull_policy"), policy, "pull")
 	case types.PullPolicyRefresh:
-		r.note("a registry is asked at each 'orchctl apply', and not between", "services", s.Name, "pull_policy")
+		r.addNote("a registry is asked at each 'orchctl apply', and not between", "services", s.Name, "pull_policy")
 	}
 }
 
-// inside is what a container finds around it. It may write to its image and has Docker's own
+// convertRuntime is what a container finds around it. It may write to its image and has Docker's own
 // capabilities, as with Compose, unless the file says otherwise.
-func (r *reader) inside(s types.ServiceConfig, d draft, at func(...string) int) {
-	for key, words := range map[string][]string{"entrypoint": s.Entrypoint, "command": s.Command} {
-		if words == nil {
+func (r *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(...string) int) {
+	for key, args := range map[string][]string{"entrypoint": s.Entrypoint, "command": s.Command} {
+		if args == nil {
 			continue
 		}
-		if len(words) == 0 {
-			r.note("an empty one does not clear the image's", "services", s.Name, key)
+		if len(args) == 0 {
+			r.addNote("an empty one does not clear the image's", "services", s.Name, key)
 			continue
 		}
-		d.set(at(key), words, key)
+		d.set(at(key), args, key)
 	}
 	if s.WorkingDir != "" {
-		d.set(at("working_dir"), whole(s.WorkingDir), "working_dir")
+		d.set(at("working_dir"), containerPath(s.WorkingDir), "working_dir")
 	}
-	r.containerOptions(s, d, at)
+	r.convertContainerOptions(s, d, at)
 	if s.StopSignal != "" {
 		signal := strings.ToUpper(s.StopSignal)
 		if _, err := strconv.Atoi(signal); err != nil && !strings.HasPrefix(signal, "SIG") {
@@ -131,14 +131,14 @@ func (r *reader) inside(s types.ServiceConfig, d draft, at func(...string) int) 
 		d.set(at("stop_grace_period"), s.StopGracePeriod.String(), "grace")
 	}
 	d.set(at("read_only"), s.ReadOnly, "read_only")
-	d.set(at("cap_drop"), capabilities(s), "capabilities")
+	d.set(at("cap_drop"), effectiveCapabilities(s), "capabilities")
 	if len(s.Labels) > 0 {
 		d.set(at("labels"), map[string]string(s.Labels), "labels")
 	}
 }
 
-// capabilities are Docker's own, without those that cap_drop names and with those of cap_add.
-func capabilities(s types.ServiceConfig) []string {
+// effectiveCapabilities are Docker's own, without those that cap_drop names and with those of cap_add.
+func effectiveCapabilities(s types.ServiceConfig) []string {
 	keeps := []string{"default"}
 	for _, c := range s.CapDrop {
 		switch c = fsm.NormalCapability(c); {
@@ -167,11 +167,11 @@ var (
 	secretValue = regexp.MustCompile(`://[^/\s:@]*:[^/\s@]+@`)
 )
 
-func (r *reader) environment(s types.ServiceConfig, d draft) {
+func (r *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 	for _, name := range slices.Sorted(maps.Keys(s.Environment)) {
-		value, line := s.Environment[name], r.lines.of("services", s.Name, "environment", name)
+		value, line := s.Environment[name], r.lines.lineOf("services", s.Name, "environment", name)
 		if value == nil {
-			r.note("it has no value where orchctl runs, and is left out", "services", s.Name, "environment", name)
+			r.addNote("it has no value where orchctl runs, and is left out", "services", s.Name, "environment", name)
 			continue
 		}
 		key := "env"
@@ -182,8 +182,8 @@ func (r *reader) environment(s types.ServiceConfig, d draft) {
 	}
 }
 
-// number is how many containers there are, and what each may take.
-func (r *reader) number(s types.ServiceConfig, d draft) {
+// convertScaleAndLimits is how many containers there are, and what each may take.
+func (r *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 	deploy := types.DeployConfig{}
 	if s.Deploy != nil {
 		deploy = *s.Deploy
@@ -192,13 +192,13 @@ func (r *reader) number(s types.ServiceConfig, d draft) {
 	if deploy.Resources.Limits != nil {
 		limits = *deploy.Resources.Limits
 	}
-	line := func(keys ...string) int { return r.lines.of(append([]string{"services", s.Name}, keys...)...) }
+	line := func(keys ...string) int { return r.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
 	replicas := line("deploy", "replicas")
 	d.set(replicas, s.GetScale(), "scale", "min")
 	d.set(replicas, s.GetScale(), "scale", "max")
-	memory := cmp.Or(max(0, int64(limits.MemoryBytes)), max(0, int64(s.MemLimit)), memoryMiB<<20)
+	memory := cmp.Or(max(0, int64(limits.MemoryBytes)), max(0, int64(s.MemLimit)), defaultMemoryMiB<<20)
 	d.set(line("deploy", "resources", "limits"), (memory+1<<20-1)>>20, "resources", "memory_mib")
-	d.set(line("deploy", "resources", "limits"), cmp.Or(max(0, limits.Pids), max(0, s.PidsLimit), pids), "resources", "pids")
+	d.set(line("deploy", "resources", "limits"), cmp.Or(max(0, limits.Pids), max(0, s.PidsLimit), defaultPids), "resources", "pids")
 	if cpus := cmp.Or(limits.NanoCPUs.Value(), s.CPUS); cpus > 0 {
 		d.set(line("deploy", "resources", "limits"), math.Round(float64(cpus)*1000)/1000, "resources", "cpus")
 	}

@@ -37,7 +37,7 @@ var volumeKeys = map[string][]string{
 
 // readVolumes reads the top-level volumes, and returns the names of those that belong to the
 // project: a volume with name: or external is meant to be shared.
-func (r *reader) readVolumes() (own []string) {
+func (r *converter) readVolumes() (own []string) {
 	var shared []string
 	r.volumes = map[string]fsm.Volume{}
 	for _, key := range slices.Sorted(maps.Keys(r.project.Volumes)) {
@@ -64,58 +64,58 @@ func volumeName(name string) string {
 }
 
 // volumeOptions returns the valid keys of a top-level volume's x-orch.
-func (r *reader) volumeOptions(volume string, extension any) map[string]string {
+func (r *converter) volumeOptions(volume string, extension any) map[string]string {
 	keys, isMap := extension.(map[string]any)
 	if !isMap && extension != nil {
-		r.fault(fmt.Sprintf("expected keys and values such as {scope: node}, got %v", extension), "volumes", volume, "x-orch")
+		r.addError(fmt.Sprintf("expected keys and values such as {scope: node}, got %v", extension), "volumes", volume, "x-orch")
 	}
 	options := map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		value, allowed := fmt.Sprint(keys[key]), volumeKeys[key]
 		switch {
 		case allowed == nil:
-			r.fault("unknown key; a volume takes scope and if_lost", "volumes", volume, "x-orch", key)
+			r.addError("unknown key; a volume takes scope and if_lost", "volumes", volume, "x-orch", key)
 		case !slices.Contains(allowed, value):
-			r.fault(fmt.Sprintf("expected one of %s, got %q", strings.Join(allowed, ", "), value), "volumes", volume, "x-orch", key)
+			r.addError(fmt.Sprintf("expected one of %s, got %q", strings.Join(allowed, ", "), value), "volumes", volume, "x-orch", key)
 		default:
 			options[key] = value
 		}
 	}
 	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && (scope == fsm.ScopeNode) != (ifLost == fsm.Begin) {
-		r.fault(fmt.Sprintf("%q contradicts scope: %s; remove if_lost", ifLost, scope), "volumes", volume, "x-orch", "if_lost")
+		r.addError(fmt.Sprintf("%q contradicts scope: %s; remove if_lost", ifLost, scope), "volumes", volume, "x-orch", "if_lost")
 		return nil
 	}
 	return options
 }
 
 // namedVolume converts a service's mount of a top-level volume.
-func (r *reader) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.Volume {
+func (r *converter) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.Volume {
 	declared := r.project.Volumes[v.Source]
 	if declared.Driver != "" && declared.Driver != "local" || len(declared.DriverOpts) > 0 {
-		r.fault(noDriver+": take the driver out, or mount the storage in the program", "volumes", v.Source)
+		r.addError(noDriver+": take the driver out, or mount the storage in the program", "volumes", v.Source)
 	}
 	if declared.External {
-		r.note("data in Docker's volume of this name are not copied; 'orchctl volume import' brings them in", "volumes", v.Source)
+		r.addNote("data in Docker's volume of this name are not copied; 'orchctl volume import' brings them in", "volumes", v.Source)
 	}
 	if v.ReadOnly {
-		r.note("the container may write to it", at...)
+		r.addNote("the container may write to it", at...)
 	}
 	if v.Volume != nil && v.Volume.Subpath != "" {
-		r.fault("subpath is not to be had: give this part a volume of its own", at...)
+		r.addError("subpath is not to be had: give this part a volume of its own", at...)
 	}
 	volume := r.volumes[v.Source]
-	volume.Target = whole(v.Target)
+	volume.Target = containerPath(v.Target)
 	return volume
 }
 
 // anonymousVolumes names the anonymous volumes of a service, and notes those that cannot be kept.
 // Docker gives each container its own, so only those of a single container become a volume.
-func (r *reader) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, own *yaml.Node) {
+func (r *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, own *yaml.Node) {
 	for i, v := range s.Volumes {
-		if v.Type != types.VolumeTypeVolume || v.Source != "" || entry(own, "volumes") != nil {
+		if v.Type != types.VolumeTypeVolume || v.Source != "" || mappingValue(own, "volumes") != nil {
 			continue
 		}
-		at, target := []string{"services", s.Name, "volumes", strconv.Itoa(i)}, whole(v.Target)
+		at, target := []string{"services", s.Name, "volumes", strconv.Itoa(i)}, containerPath(v.Target)
 		readable := strings.Map(func(c rune) rune {
 			if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
 				return c
@@ -126,10 +126,10 @@ func (r *reader) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, own *yam
 		kept := spec
 		kept.Volumes = append(slices.Clone(spec.Volumes), volume)
 		if spec.Scale.Max > 1 || kept.Validate() != nil {
-			r.note(AnonymousLost, at...)
+			r.addNote(AnonymousLost, at...)
 			continue
 		}
-		where := api.SpecFault{File: r.file, Line: r.lines.of(at...), Text: dotted(at)}
+		where := api.SpecFault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at)}
 		r.anonymous = append(r.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: where.String()})
 	}
 }

@@ -1,0 +1,103 @@
+package images
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"orch/fsm"
+)
+
+// The containerd store does not download a layer that it has already unpacked from another blob,
+// as after a load. Such an image runs, but cannot be saved, so no other node could get it from here.
+
+// completeRetry is the wait after a failed download of missing layers. It is long because the
+// image runs anyway, and registries count requests.
+const completeRetry = 10 * time.Minute
+
+// incompleteAdvice explains an export without layers.
+const incompleteAdvice = "Docker's containerd image store cannot export a pulled image that shares layers with a loaded one; get it from its registry"
+
+// scheduleCompletion starts to make a pulled image exportable, if that is due. The keeper's lock is held.
+func (s *Keeper) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
+	id := t.id
+	if !isRegistryDigest(image.Key) || id == t.completeID || t.completing || time.Now().Before(t.nextCompletion) || !s.usesContainerdStore() {
+		return
+	}
+	t.completing = s.startWorker(func() {
+		err := s.downloadMissingLayers(s.cfg.Life, image, id)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		t.completing = false
+		if err == nil {
+			t.completeID = id
+		} else if s.cfg.Life.Err() == nil {
+			t.nextCompletion = time.Now().Add(completeRetry)
+			s.log.Warn("image runs here, but other nodes cannot get it from this node yet", "image", image.Name, "key", image.Key, "reason", err)
+		}
+	})
+}
+
+// downloadMissingLayers loads an image from its registry again if the engine cannot export it.
+func (s *Keeper) downloadMissingLayers(ctx context.Context, image fsm.KeptImage, id string) error {
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
+		if ok, err := s.isExportable(ctx, id, progress); ok || err != nil {
+			return err
+		}
+		r, w := io.Pipe()
+		downloaded := make(chan error, 1)
+		go func() {
+			err := s.cfg.Download(ctx, image.Name, image.Key, w)
+			w.CloseWithError(err)
+			downloaded <- err
+		}()
+		err := s.engine.Load(ctx, &progressReader{r: r, progress: progress})
+		r.Close()
+		if derr := <-downloaded; derr != nil && !errors.Is(derr, io.ErrClosedPipe) {
+			return fmt.Errorf("download the layers that the engine skipped: %w", derr)
+		}
+		if err == nil {
+			s.log.Info("downloaded the layers that the engine skipped", "image", image.Name, "key", image.Key)
+		}
+		return err
+	}, func(string) {})
+}
+
+// isExportable reports whether the engine can save an image. If a layer is missing, it leaves out
+// all layers and the configuration. Docker 26 shows this in no other way.
+func (s *Keeper) isExportable(ctx context.Context, id string, progress func(done, total int64)) (bool, error) {
+	r, err := s.engine.Save(ctx, id)
+	if err != nil {
+		return false, err
+	}
+	defer r.Close()
+	var manifest []byte
+	files := map[string]bool{}
+	for archive := tar.NewReader(&progressReader{r: r, progress: progress}); ; {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			config, err := configPath(manifest)
+			return files[config], err
+		}
+		if err == nil && header.Name == "manifest.json" {
+			manifest, err = io.ReadAll(io.LimitReader(archive, maxMetadataSize))
+		}
+		if err != nil {
+			return false, err
+		}
+		files[header.Name] = true
+	}
+}
+
+func (s *Keeper) usesContainerdStore() bool {
+	return s.cfg.ContainerdStore != nil && s.cfg.ContainerdStore()
+}

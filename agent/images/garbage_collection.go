@@ -1,0 +1,134 @@
+package images
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/docker/go-units"
+
+	"orch/fsm"
+)
+
+const (
+	// unusedImageTTL is how long an image that was brought stays after the last revision that named it.
+	unusedImageTTL = 10 * time.Minute
+	// lowDiskThreshold: a disk is short below so many bytes and a tenth of it. The log needs megabytes,
+	// and one image may take the rest.
+	lowDiskThreshold = 2 << 30
+)
+
+// collectGarbage lets go of what orch has brought and no revision names any more; where the disk is
+// short also of what only former revisions name, the oldest first, one at a time. An image that
+// a container still has, or that has a name of somebody else, stays.
+func (s *Keeper) collectGarbage(ctx context.Context, v *fsm.State, now time.Time) {
+	if s.cfg.Programs || now.Sub(s.lastCollection) < checkInterval || !s.cfg.Settled() {
+		return
+	}
+	s.lastCollection = now
+	names, err := s.engine.Names(ctx, s.cfg.Repository())
+	if err != nil {
+		return // a later pass does it
+	}
+	for name := range s.unused {
+		if !slices.Contains(names, name) {
+			delete(s.unused, name)
+		}
+	}
+	for _, name := range names {
+		needed := slices.ContainsFunc(v.Images, func(i fsm.KeptImage) bool { return s.localName(i.Key) == name })
+		since, known := s.unused[name]
+		switch {
+		case needed:
+			delete(s.unused, name)
+		case !known:
+			s.unused[name] = now
+		case now.Sub(since) >= unusedImageTTL:
+			if untagged, _ := s.removeImage(ctx, name, "no revision names it any more"); untagged {
+				delete(s.unused, name)
+			}
+		}
+	}
+	if lowDisk := s.checkDiskSpace(now); lowDisk != "" {
+		s.freeDiskSpace(ctx, v, names, lowDisk)
+	}
+}
+
+// Errors of Engine.Untag that say why no space was freed.
+var (
+	// ErrInUse means that the image keeps the name, because a container uses it.
+	ErrInUse = errors.New("a container uses the image")
+	// ErrOnlyUntagged means that the name is gone and the image is not.
+	ErrOnlyUntagged = errors.New("the image has another name, or another image is built on it")
+)
+
+// removeImage takes orch's name from an image, and reports whether the name and the image are gone.
+func (s *Keeper) removeImage(ctx context.Context, name, reason string) (untagged, deleted bool) {
+	switch err := s.engine.Untag(ctx, name); {
+	case err == nil:
+		s.log.Info("image removed", "image", name, "reason", reason)
+		return true, true
+	case errors.Is(err, ErrOnlyUntagged):
+		s.log.Info("image untagged", "image", name, "reason", reason, "kept", err)
+		return true, false
+	case !errors.Is(err, ErrInUse):
+		s.log.Warn("image not removed; it is tried again", "image", name, "reason", err)
+	}
+	return false, false
+}
+
+// freeDiskSpace removes the oldest image that only former revisions name and that can be deleted, and
+// reports that to the cluster.
+func (s *Keeper) freeDiskSpace(ctx context.Context, v *fsm.State, names []string, lowDisk string) {
+	wanted := v.Wanted()
+	var former []fsm.Revision
+	for _, sv := range v.Services {
+		for _, r := range sv.Revisions {
+			i, kept := v.Image(r.ImageKey())
+			if kept && !slices.Contains(wanted, i.Key) && slices.Contains(names, s.localName(i.Key)) {
+				former = append(former, r)
+			}
+		}
+	}
+	slices.SortStableFunc(former, func(a, b fsm.Revision) int { return cmp.Compare(a.At, b.At) })
+	tried := map[string]bool{}
+	for _, r := range former {
+		key := r.ImageKey()
+		if tried[key] {
+			continue
+		}
+		tried[key] = true
+		if _, deleted := s.removeImage(ctx, s.localName(key), lowDisk); deleted {
+			s.proposeReport(ctx, fsm.HaveImage{Node: s.cfg.Node, Key: key, Reason: "removed, for the disk is short"})
+			return
+		}
+	}
+}
+
+// checkDiskSpace says which disk is short, or nothing, and keeps it for Short.
+func (s *Keeper) checkDiskSpace(now time.Time) string {
+	lowDisk := ""
+	for _, dir := range s.cfg.Disks() {
+		free, total, err := s.cfg.Room(dir)
+		if err == nil && free < lowDiskThreshold && free < total/10 { // an engine may be elsewhere
+			lowDisk = fmt.Sprintf("%s of %s are free on the disk of %s", units.HumanSize(float64(free)), units.HumanSize(float64(total)), dir)
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if lowDisk != "" && s.lowDisk == "" {
+		s.lowDiskSince = now
+	}
+	s.lowDisk = lowDisk
+	return lowDisk
+}
+
+// Short says which disk has little room, and since when; empty is none.
+func (s *Keeper) Short() (reason string, since time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lowDisk, s.lowDiskSince
+}

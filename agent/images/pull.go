@@ -1,0 +1,237 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/docker/go-units"
+
+	"orch/fsm"
+)
+
+// errStalled ends a transfer that makes no progress.
+var errStalled = fmt.Errorf("nothing came for %s", stallTimeout)
+
+// errEngineUnavailable: the engine does not say what is here, and that says nothing of it.
+var errEngineUnavailable = errors.New("the container engine does not answer")
+
+// localName is the one under which the engine keeps an image that was brought: with it no clean-up
+// of what has no name takes it away.
+func (s *Keeper) localName(key string) string {
+	_, hex, _ := strings.Cut(key, ":")
+	return s.cfg.Repository() + ":" + hex[:min(len(hex), 24)]
+}
+
+// isRegistryDigest says whether a key is a digest at a registry, and not a fingerprint.
+func isRegistryDigest(key string) bool { return strings.HasPrefix(key, "sha256:") }
+
+// findLocal looks for an image by every name that it may have here.
+func (s *Keeper) findLocal(ctx context.Context, image fsm.KeptImage) (Local, error) {
+	if s.cfg.Programs {
+		return s.engine.Image(ctx, image.Name)
+	}
+	kept := s.localName(image.Key)
+	names := []string{kept}
+	if isRegistryDigest(image.Key) {
+		names = append(names, s.registry.Pinned(image.Name, image.Key))
+	} else {
+		names = append(names, image.Name)
+		for _, sv := range s.views.View().Services {
+			for _, r := range sv.Revisions {
+				if r.Fingerprint == image.Key && r.ImageID != "" {
+					names = append(names, r.ImageID)
+				}
+			}
+		}
+	}
+	for _, name := range names {
+		found, err := s.engine.Image(ctx, name)
+		if err != nil {
+			return Local{}, err
+		}
+		if found.ID == "" || !isRegistryDigest(image.Key) && found.Fingerprint != image.Key {
+			continue
+		}
+		// The containerd store deletes an image when the next build takes its only tag.
+		if name != kept && (isRegistryDigest(image.Key) || s.usesContainerdStore()) {
+			err = s.engine.Tag(ctx, found.ID, kept)
+		}
+		return found, err
+	}
+	return Local{}, nil
+}
+
+// ensureImage returns an image, which it fetches where it is not here, and how it came.
+func (s *Keeper) ensureImage(ctx context.Context, image fsm.KeptImage, report func(status string)) (Local, string, error) {
+	found, err := s.findLocal(ctx, image)
+	if err != nil {
+		return found, "", fmt.Errorf("%w: %w", errEngineUnavailable, err)
+	}
+	if found.ID != "" {
+		return found, "", nil
+	}
+	if s.cfg.Programs {
+		return found, "", fmt.Errorf("no program stands for %s on %s: name one with --process-image", image.Name, s.cfg.Node)
+	}
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	case <-ctx.Done():
+		return found, "", ctx.Err()
+	}
+	start := time.Now()
+	from, err := s.fetchImage(ctx, image, report)
+	if errors.Is(err, errPlatformMismatch) { // built on each machine by itself, the name means the same
+		if own, oerr := s.engine.Image(ctx, image.Name); oerr == nil && own.ID != "" {
+			return own, "", nil
+		}
+	}
+	if err != nil {
+		return found, "", err
+	}
+	if found, err = s.findLocal(ctx, image); err == nil && found.ID == "" {
+		err = fmt.Errorf("what came from %s is not %s", from, image.Name)
+	}
+	if err != nil {
+		return found, "", err
+	}
+	return found, fmt.Sprintf("from %s in %s", from, time.Since(start).Round(100*time.Millisecond)), nil
+}
+
+// fetchImage gets an image from its registry, else from a node that has it.
+func (s *Keeper) fetchImage(ctx context.Context, image fsm.KeptImage, report func(status string)) (from string, err error) {
+	if isRegistryDigest(image.Key) {
+		err = s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
+			return s.registry.Pull(ctx, image.Name, image.Key, progress)
+		}, func(progressText string) { report("pulling " + image.Name + progressText) })
+		if err == nil || ctx.Err() != nil {
+			return "its registry", err
+		}
+	}
+	holders := s.nodesWithImage(s.views.View(), image)
+	if len(holders) == 0 && err == nil {
+		return "", fmt.Errorf("no node has %s: 'orchctl push %s' brings it from where it was built", image.Name, image.Name)
+	}
+	rand.Shuffle(len(holders), func(i, j int) { holders[i], holders[j] = holders[j], holders[i] })
+	for _, node := range holders {
+		perr := s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
+			return s.fetchFromPeer(ctx, node, image, progress)
+		}, func(progressText string) { report("taking " + image.Name + " from " + node + progressText) })
+		if perr == nil || ctx.Err() != nil {
+			return node, perr
+		}
+		err = errors.Join(err, fmt.Errorf("from %s: %w", node, perr))
+	}
+	return "", toSingleLine(err)
+}
+
+// errPlatformMismatch: an image is built for another kind of processor.
+var errPlatformMismatch = errors.New("another kind of processor")
+
+// Later is an error of a registry that wants to be left alone until then.
+type Later struct {
+	Reason error
+	At     time.Time
+}
+
+func (l Later) Error() string { return l.Reason.Error() }
+
+// toSingleLine joins the lines of an error that is shown in a table.
+func toSingleLine(err error) error { return singleLineError{err} }
+
+type singleLineError struct{ error }
+
+func (l singleLineError) Error() string { return strings.ReplaceAll(l.error.Error(), "\n", "; ") }
+func (l singleLineError) Unwrap() error { return l.error }
+
+// nodesWithImage are the other nodes that have an image and answer.
+func (s *Keeper) nodesWithImage(v *fsm.State, image fsm.KeptImage) (nodes []string) {
+	for _, c := range image.Copies {
+		if n, ok := v.Node(c.Node); ok && c.Has && c.Node != s.cfg.Node && n.Status != fsm.NodeDead {
+			nodes = append(nodes, c.Node)
+		}
+	}
+	return nodes
+}
+
+// fetchFromPeer loads an image of another node, of which only the layers travel that are not here.
+func (s *Keeper) fetchFromPeer(ctx context.Context, node string, image fsm.KeptImage, progress func(done, total int64)) error {
+	remote, err := s.peers.About(ctx, node, image.Key)
+	if err != nil {
+		return err
+	}
+	if own, err := s.engine.Platform(ctx); err != nil || !platformMatches(remote.Platform, own) {
+		return errors.Join(err, fmt.Errorf("%w: it has it for %s, and %s is %s: build it for both and put it into a registry", errPlatformMismatch, remote.Platform, s.cfg.Node, own))
+	}
+	have, err := s.engine.Stack(ctx, remote.Layers)
+	if err != nil {
+		return err
+	}
+	r, err := s.peers.Fetch(ctx, node, image.Key, have)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	return s.loadArchive(ctx, image.Key, &progressReader{r: r, total: remote.Size, progress: progress})
+}
+
+// loadArchive has the engine read an archive with the image of that key. The containerd store keeps an
+// image that it failed to unpack, which would then count as present, so that one is removed.
+func (s *Keeper) loadArchive(ctx context.Context, key string, archive io.Reader) error {
+	err := s.engine.Load(ctx, archive)
+	if err != nil && ctx.Err() == nil && s.usesContainerdStore() {
+		err = errors.Join(err, s.engine.Untag(ctx, s.localName(key)))
+	}
+	return err
+}
+
+// platformMatches compares platforms; a variant of a processor is the engine's to judge.
+func platformMatches(image, node string) bool {
+	osArch := func(p string) string {
+		parts := strings.SplitN(p, "/", 3)
+		return strings.Join(parts[:min(2, len(parts))], "/")
+	}
+	return image == "" || osArch(image) == osArch(node)
+}
+
+// progressReader tells how much has been read.
+type progressReader struct {
+	r           io.Reader
+	done, total int64
+	progress    func(done, total int64)
+}
+
+func (c *progressReader) Read(p []byte) (int, error) {
+	n, err := c.r.Read(p)
+	c.done += int64(n)
+	c.progress(c.done, c.total)
+	return n, err
+}
+
+// runTransfer runs a transfer until it ends, or makes no progress for too long, however long it
+// takes in all; say is told how far it is.
+func (s *Keeper) runTransfer(ctx context.Context, transfer func(ctx context.Context, progress func(done, total int64)) error, report func(progressText string)) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stallTimer := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
+	defer stallTimer.Stop()
+	report("")
+	var lastReport atomic.Int64
+	err := transfer(ctx, func(done, total int64) {
+		stallTimer.Reset(stallTimeout)
+		now := time.Now().UnixMilli()
+		if last := lastReport.Load(); total > 0 && now-last >= progressInterval.Milliseconds()/2 && lastReport.CompareAndSwap(last, now) {
+			report(fmt.Sprintf(", %s of %s", units.HumanSize(float64(min(done, total))), units.HumanSize(float64(total))))
+		}
+	})
+	if err != nil && errors.Is(context.Cause(ctx), errStalled) {
+		return errStalled
+	}
+	return err
+}

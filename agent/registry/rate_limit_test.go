@@ -1,0 +1,61 @@
+package registry
+
+import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestPauseOf(t *testing.T) {
+	now := time.Date(2026, 12, 21, 12, 0, 0, 0, time.UTC)
+	for _, c := range []struct {
+		head map[string]string
+		want time.Duration
+	}{
+		{nil, 0},
+		{map[string]string{"Retry-After": "90"}, 90 * time.Second},
+		{map[string]string{"Retry-After": "-5"}, 0},
+		{map[string]string{"Retry-After": "soon"}, 0},
+		{map[string]string{"Retry-After": "Mon, 21 Dec 2026 12:10:00 GMT"}, 10 * time.Minute},
+		{map[string]string{"RateLimit-Limit": "100;w=21600", "RateLimit-Remaining": "0;w=21600"}, 216 * time.Second},
+		{map[string]string{"RateLimit-Limit": "100;w=21600", "RateLimit-Remaining": "7;w=21600"}, 0},
+	} {
+		h := http.Header{}
+		for k, v := range c.head {
+			h.Set(k, v)
+		}
+		if got := retryDelay(h, now); got != c.want {
+			t.Errorf("%v: %s, want %s", c.head, got, c.want)
+		}
+	}
+}
+
+// TestLimit: a registry that has had too many requests is asked how long to wait, and about
+// other errors it is not.
+func TestLimit(t *testing.T) {
+	asked := 0
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		asked++
+		w.Header().Set("Retry-After", "600")
+		w.WriteHeader(http.StatusTooManyRequests)
+	}))
+	defer s.Close()
+	k := NewKeys(func(string) (string, string, bool, error) { return "", "", false, nil })
+	image := strings.TrimPrefix(s.URL, "http://") + "/shop:7"
+	other := errors.New("manifest unknown")
+	if err := k.Limit(t.Context(), image, other); err != other || asked != 0 {
+		t.Errorf("%v after %d questions", err, asked)
+	}
+	err := k.Limit(t.Context(), image, Said("a.example", errors.New("toomanyrequests: slow down")))
+	var l *Limited
+	if !errors.As(err, &l) || time.Until(l.Until) < 590*time.Second || !strings.Contains(err.Error(), "asked again in 10m0s") || asked == 0 {
+		t.Errorf("%v after %d questions", err, asked)
+	}
+	s.Close()
+	if err := k.Limit(t.Context(), image, errors.New("toomanyrequests")); errors.As(err, &l) || err == nil {
+		t.Errorf("a registry that is down: %v", err)
+	}
+}

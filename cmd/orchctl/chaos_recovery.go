@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// recoveryPollInterval is the time between two looks: short against an election.
+const recoveryPollInterval = 20 * time.Millisecond
+
+// recoveryWatcher is what the node that is asked sees of a fault elsewhere. Times are zero for what has not
+// been seen.
+type recoveryWatcher struct {
+	c             *api.Client
+	isServing     func(ctx context.Context, node string) bool
+	target        api.ChaosTarget
+	before        api.Row  // the container that is hit
+	knownProblems []string // that there are without this one
+	term          uint64
+	start         time.Time
+	noticed       time.Time
+	elected       time.Time
+	healthy       time.Time
+}
+
+func newRecoveryWatcher(ctx context.Context, c *api.Client, t api.ChaosTarget, served func(context.Context, string) bool) (*recoveryWatcher, error) {
+	w := &recoveryWatcher{c: c, target: t, isServing: served}
+	r, err := c.Report(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s, err := c.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	w.knownProblems = statusProblems(s)
+	w.term = r.LastTerm
+	if t.From != "" {
+		w.term++ // of the node that leadership moves to first
+	}
+	if w.before, err = w.targetRow(ctx); err != nil {
+		return nil, err
+	}
+	w.start = time.Now()
+	return w, nil
+}
+
+// waitForRecovery looks until all is well again, or within is over. done gets the end of the fault itself.
+func (w *recoveryWatcher) waitForRecovery(ctx context.Context, done <-chan error, within time.Duration) error {
+	deadline := time.After(within)
+	tick := time.NewTicker(recoveryPollInterval)
+	defer tick.Stop()
+	injected := false
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case err := <-done:
+			if err != nil {
+				return err
+			}
+			injected, done = true, nil
+			if w.target.Fault == api.LeaderKilled {
+				w.start = time.Now() // it answers before it dies, and may have had to become the leader first
+			}
+		case <-deadline:
+			return nil
+		case <-tick.C:
+		}
+		check := w.checkContainer
+		if w.target.Fault == api.LeaderKilled {
+			check = w.checkLeader
+			if !injected {
+				continue
+			}
+		}
+		if recovered, err := check(ctx); err == nil && recovered && injected {
+			w.healthy = time.Now()
+			return nil
+		}
+	}
+}
+
+// checkLeader notes when the leader is missed and when there is another; all is well once the node
+// that was killed takes part and requests again.
+func (w *recoveryWatcher) checkLeader(ctx context.Context) (recovered bool, err error) {
+	if w.elected.IsZero() {
+		r, err := w.c.Report(ctx)
+		if err != nil {
+			return false, err
+		}
+		elected := r.LastTerm > w.term && r.Leader != ""
+		if w.noticed.IsZero() && (r.Leader != w.target.Node || elected) {
+			w.noticed = time.Now()
+		}
+		if elected {
+			w.elected = time.Now()
+		}
+		return false, nil
+	}
+	s, err := w.c.Status(ctx)
+	if err != nil {
+		return false, err
+	}
+	back := slices.ContainsFunc(s.Nodes, func(n api.NodeInfo) bool {
+		return n.ID == w.target.Node && n.Status == fsm.NodeAlive && n.Level > 0
+	})
+	return back && !slices.ContainsFunc(statusProblems(s), w.isNewProblem) && w.isServing(ctx, w.target.Node), nil
+}
+
+// isNewProblem says whether a fault has come with the one that was made.
+func (w *recoveryWatcher) isNewProblem(fault string) bool {
+	what, _, _ := strings.Cut(fault, ":")
+	return !slices.ContainsFunc(w.knownProblems, func(f string) bool { return strings.HasPrefix(f, what+":") })
+}
+
+// checkContainer notes when the container that was hit gets no requests any more; all is well once it,
+// or what has taken its place, does.
+func (w *recoveryWatcher) checkContainer(ctx context.Context) (recovered bool, err error) {
+	row, err := w.targetRow(ctx)
+	if err != nil {
+		return false, err
+	}
+	if w.noticed.IsZero() && (!row.Status || row.Generation != w.before.Generation) {
+		w.noticed = time.Now()
+	}
+	frozen := w.target.Fault == api.ContainerPaused // one that has gone on before anybody noticed is well
+	return row.Status && (frozen || !w.noticed.IsZero()), nil
+}
+
+var errContainerGone = errors.New("the container is gone")
+
+func (w *recoveryWatcher) targetRow(ctx context.Context) (api.Row, error) {
+	if w.target.Service == "" {
+		return api.Row{}, nil
+	}
+	rows, err := w.c.PS(ctx)
+	if err != nil {
+		return api.Row{}, err
+	}
+	i := slices.IndexFunc(rows, func(r api.Row) bool { return r.Service == w.target.Service && r.Number == w.target.Number })
+	if i < 0 {
+		return api.Row{}, errContainerGone
+	}
+	return rows[i], nil
+}
+
+// secondsUntil from the fault to a moment.
+func (w *recoveryWatcher) secondsUntil(at time.Time) float64 {
+	if at.IsZero() {
+		return 0
+	}
+	return max(at.Sub(w.start), time.Millisecond).Seconds()
+}

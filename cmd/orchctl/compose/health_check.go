@@ -1,0 +1,58 @@
+package compose
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/fsm"
+)
+
+// What Docker takes where a healthcheck does not say.
+const (
+	defaultHealthInterval = 30 * time.Second
+	defaultHealthTimeout  = 30 * time.Second
+	defaultHealthRetries  = 3
+)
+
+// convertHealthCheck is the healthcheck of a service. One without is healthy as soon as it takes
+// connections, which reached says once it knows the port.
+func (r *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
+	h := s.HealthCheck
+	line := r.lines.lineOf("services", s.Name, "healthcheck")
+	d.set(line, minStartTimeout.String(), "health", "start_timeout")
+	switch {
+	case h == nil:
+		return
+	case h.Disable || len(h.Test) > 0 && h.Test[0] == "NONE":
+		d.set(line, fsm.AskNothing, "health", "type")
+		return
+	case len(h.Test) < 2:
+		r.addNote("the image's own test is not known here: write it as test:", "services", s.Name, "healthcheck")
+		return
+	}
+	command := []string(h.Test[1:])
+	if h.Test[0] == "CMD-SHELL" {
+		command = append([]string{"/bin/sh", "-c"}, command...)
+	}
+	lineOf := func(key string) int { return r.lines.lineOf("services", s.Name, "healthcheck", key) }
+	interval, timeout, retries := durationOr(h.Interval, defaultHealthInterval), durationOr(h.Timeout, defaultHealthTimeout), uint64(defaultHealthRetries)
+	if h.Retries != nil {
+		retries = cmp.Or(*h.Retries, retries)
+	}
+	d.set(lineOf("test"), fsm.AskCommand, "health", "type")
+	d.set(lineOf("test"), command, "health", "command")
+	d.set(lineOf("interval"), interval.String(), "health", "interval")
+	d.set(lineOf("timeout"), timeout.String(), "health", "timeout")
+	d.set(lineOf("retries"), retries, "health", "failures")
+	first := min(durationOr(h.StartPeriod, 0)+time.Duration(min(retries, 1000))*min(interval, time.Hour), 10*time.Minute)
+	d.set(lineOf("start_period"), max(minStartTimeout, first).String(), "health", "start_timeout")
+}
+
+func durationOr(d *types.Duration, otherwise time.Duration) time.Duration {
+	if d == nil || *d == 0 {
+		return otherwise
+	}
+	return time.Duration(*d)
+}

@@ -1,0 +1,150 @@
+package compose
+
+import (
+	"bytes"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+)
+
+// lineIndex knows where the keys of a file stand, which its parser forgets.
+type lineIndex struct {
+	root    *yaml.Node
+	indexes map[*yaml.Node]keyIndex
+}
+
+func newLineIndex(content []byte) lineIndex {
+	var doc yaml.Node
+	if yaml.NewDecoder(bytes.NewReader(content)).Decode(&doc) != nil || len(doc.Content) == 0 {
+		return lineIndex{&yaml.Node{}, map[*yaml.Node]keyIndex{}}
+	}
+	return lineIndex{doc.Content[0], map[*yaml.Node]keyIndex{}}
+}
+
+// lineOf is the line of a key, or of the nearest one above it that is written. An element of a list
+// is named by its number.
+func (l lineIndex) lineOf(at ...string) int {
+	n, line := l.root, 1
+	for _, key := range at {
+		next, found := l.findChild(n, key, 0)
+		if next == nil {
+			break
+		}
+		n, line = next, found
+	}
+	return line
+}
+
+// maxMergeDepth bounds how deep merges are followed, which may name themselves.
+const maxMergeDepth = 16
+
+// keyIndex finds the keys of one mapping, or the items of one list, without a search.
+type keyIndex struct {
+	entries map[string]keyPosition
+	merged  []*yaml.Node
+}
+
+type keyPosition struct {
+	value *yaml.Node
+	line  int
+}
+
+func (l lineIndex) indexOf(n *yaml.Node) keyIndex {
+	if index, ok := l.indexes[n]; ok {
+		return index
+	}
+	index := keyIndex{entries: map[string]keyPosition{}}
+	add := func(key string, value *yaml.Node, line int) {
+		if _, seen := index.entries[key]; !seen {
+			index.entries[key] = keyPosition{value, line}
+		}
+	}
+	for i, c := range n.Content {
+		switch {
+		case n.Kind == yaml.SequenceNode && c.Kind == yaml.ScalarNode: // KEY=value, and a short form that begins with it
+			name, _, _ := strings.Cut(c.Value, "=")
+			add(c.Value, c, c.Line)
+			add(name, c, c.Line)
+		case n.Kind != yaml.MappingNode || i%2 == 0:
+		case n.Content[i-1].ShortTag() != "!!merge":
+			add(n.Content[i-1].Value, c, n.Content[i-1].Line)
+		case c.Kind == yaml.SequenceNode:
+			index.merged = append(index.merged, c.Content...)
+		default:
+			index.merged = append(index.merged, c)
+		}
+	}
+	l.indexes[n] = index
+	return index
+}
+
+func (l lineIndex) findChild(n *yaml.Node, key string, depth int) (*yaml.Node, int) {
+	if n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	if i, err := strconv.Atoi(key); n.Kind == yaml.SequenceNode && err == nil && i >= 0 && i < len(n.Content) {
+		return n.Content[i], n.Content[i].Line
+	}
+	if depth > maxMergeDepth {
+		return nil, 0
+	}
+	index := l.indexOf(n)
+	if at, ok := index.entries[key]; ok {
+		return at.value, at.line
+	}
+	for _, m := range index.merged {
+		if v, line := l.findChild(m, key, depth+1); v != nil {
+			return v, line
+		}
+	}
+	return nil, 0
+}
+
+// findRecursiveAlias is the line of an alias that names what it stands in, or 0.
+func findRecursiveAlias(n *yaml.Node, above []*yaml.Node) int {
+	if n.Kind == yaml.AliasNode {
+		if slices.Contains(above, n.Alias) {
+			return n.Line
+		}
+		return 0 // what it names is looked at where that stands
+	}
+	above = append(above, n)
+	for _, c := range n.Content {
+		if line := findRecursiveAlias(c, above); line > 0 {
+			return line
+		}
+	}
+	return 0
+}
+
+var variableUse = regexp.MustCompile(`\$\{?(\w+)`)
+
+// variableLines has the first line that uses each variable.
+func variableLines(content []byte) map[string]int {
+	first, number := map[string]int{}, 0
+	for line := range bytes.Lines(content) {
+		number++
+		for _, m := range variableUse.FindAllSubmatch(line, -1) {
+			if name := string(m[1]); first[name] == 0 {
+				first[name] = number
+			}
+		}
+	}
+	return first
+}
+
+// dottedPath is the path of a key as people write it.
+func dottedPath(at []string) string {
+	text := ""
+	for _, key := range at {
+		if _, err := strconv.Atoi(key); err == nil && text != "" {
+			text += "[" + key + "]"
+			continue
+		}
+		text = strings.TrimPrefix(text+"."+key, ".")
+	}
+	return text
+}

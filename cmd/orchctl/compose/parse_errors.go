@@ -1,0 +1,101 @@
+package compose
+
+import (
+	"bytes"
+	"fmt"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"gopkg.in/yaml.v3"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+var (
+	// The parser names a line for syntax, and a path for what its schema refuses.
+	lineRE       = regexp.MustCompile(`\bline (\d+)(?:, column \d+)?: `)
+	keyPathRE    = regexp.MustCompile(`\b(services|volumes|networks|configs|secrets)((?:\.[\w-]+)+)`)
+	unknownKeyRE = regexp.MustCompile(`additional propert(?:y|ies) '([^']+)' not allowed`)
+	// Its other errors have forms of their own.
+	decodingErrorRE  = regexp.MustCompile(`(?s)^decoding failed due to the following error\(s\):\s*'services\[([^\]]+)\]([^']*)'`)
+	serviceErrorRE   = regexp.MustCompile(`^service "([^"]+)" `)
+	missingEnvFileRE = regexp.MustCompile(`^env file (.*) not found`)
+)
+
+// locateError gives an error of the parser the line that it is about.
+func (r *converter) locateError(err error, content []byte) api.SpecFault {
+	f := api.SpecFault{File: r.file, Text: trimErrorPrefix(err, r.file)}
+	f.Text = decodingErrorRE.ReplaceAllString(f.Text, "services.$1$2:")
+	if m := serviceErrorRE.FindStringSubmatch(f.Text); m != nil {
+		f.Line = r.lines.lineOf("services", m[1])
+		return f
+	}
+	if m := missingEnvFileRE.FindStringSubmatch(f.Text); m != nil {
+		f.Line = 1 + bytes.Count(content[:max(0, bytes.Index(content, []byte(filepath.Base(m[1]))))], []byte("\n"))
+		return f
+	}
+	if m := lineRE.FindStringSubmatchIndex(f.Text); m != nil {
+		f.Line, _ = strconv.Atoi(f.Text[m[2]:m[3]])
+		f.Text = f.Text[:m[0]] + f.Text[m[1]:]
+		return f
+	}
+	at := []string{}
+	if m := keyPathRE.FindStringSubmatch(f.Text); m != nil {
+		at = append([]string{m[1]}, strings.Split(m[2][1:], ".")...)
+	}
+	if m := unknownKeyRE.FindStringSubmatch(f.Text); m != nil {
+		at = append(at, m[1])
+	}
+	if len(at) > 0 {
+		f.Line = r.lines.lineOf(at...)
+	}
+	f.Text = strings.Replace(f.Text, " false schema", ": unknown key", 1)
+	return f
+}
+
+// checkUnknownKeys finds the keys of services that there are not, all at once: the parser stops at one.
+func (r *converter) checkUnknownKeys() {
+	known, specKeys := yamlKeys(reflect.TypeFor[types.ServiceConfig]()), yamlKeys(reflect.TypeFor[fsm.Spec]())
+	services := mappingValue(r.lines.root, "services")
+	for i := 0; services != nil && services.Kind == yaml.MappingNode && i+1 < len(services.Content); i += 2 {
+		name, s := services.Content[i].Value, services.Content[i+1]
+		for j := 0; s.Kind == yaml.MappingNode && j+1 < len(s.Content); j += 2 {
+			key := s.Content[j]
+			if key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge" || strings.HasPrefix(key.Value, "x-") || slices.Contains(known, key.Value) {
+				continue
+			}
+			text := "unknown key"
+			if slices.Contains(specKeys, key.Value) {
+				text = "a key of our own specs: write it below x-orch:"
+			} else if meant, _ := api.Closest(key.Value, known); meant != "" {
+				text += fmt.Sprintf("; did you mean %q?", meant)
+			}
+			r.addError(text, "services", name, key.Value)
+		}
+	}
+}
+
+// yamlKeys lists the keys of a type of either kind.
+func yamlKeys(t reflect.Type) (keys []string) {
+	for _, f := range reflect.VisibleFields(t) {
+		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); !f.Anonymous && name != "" && name[0] != '#' && name != "-" && name != "name" {
+			keys = append(keys, name)
+		}
+	}
+	return keys
+}
+
+// trimErrorPrefix leaves out what a fault has before it: the name of the file.
+func trimErrorPrefix(err error, file string) string {
+	text := err.Error()
+	for _, before := range []string{"validating " + file + ": ", "failed to parse " + file + ": ", "failed to read " + file + ": ", "yaml: "} {
+		text = strings.TrimPrefix(text, before)
+	}
+	return strings.TrimSuffix(text, ": invalid compose project")
+}

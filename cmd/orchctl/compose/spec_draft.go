@@ -1,0 +1,111 @@
+package compose
+
+import (
+	"slices"
+
+	"gopkg.in/yaml.v3"
+)
+
+// specDraft is a spec in the making: a document as our own files have it, whose keys bear the lines
+// of the compose file, so that a fault of any of them is found there.
+type specDraft struct{ root *yaml.Node }
+
+func newSpecDraft(line int) specDraft {
+	return specDraft{&yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: line}}
+}
+
+// set writes a key, below another one where at has two.
+func (d specDraft) set(line int, value any, at ...string) {
+	removeMappingKey(d.parent(line, at), at[len(at)-1])
+	d.setNew(line, value, at...)
+}
+
+// parent is the mapping that holds the last key of at. It is created if it is missing.
+func (d specDraft) parent(line int, at []string) *yaml.Node {
+	n := d.root
+	for _, key := range at[:len(at)-1] {
+		inner := mappingValue(n, key)
+		if inner == nil {
+			inner = newSpecDraft(line).root
+			addMappingKey(n, key, inner)
+		}
+		n = inner
+	}
+	return n
+}
+
+// setNew is set for a key that is not there yet, which saves a search through the others.
+func (d specDraft) setNew(line int, value any, at ...string) {
+	var v yaml.Node
+	if v.Encode(value) != nil {
+		return // no value that a reader of this package sets
+	}
+	setLine(&v, line)
+	addMappingKey(d.parent(line, at), at[len(at)-1], &v)
+}
+
+// mergedExtensionKeys are the keys of x-orch whose own keys win one by one; others win as a whole.
+var mergedExtensionKeys = []string{"env", "secret_env", "labels", "resources", "rollout", "health"}
+
+// applyExtension has the keys of own win over those that were made.
+func (d specDraft) applyExtension(own *yaml.Node) {
+	if mappingValue(own, "health") != nil { // another question, with limits of its own
+		first := mappingValue(mappingValue(d.root, "health"), "start_timeout")
+		removeMappingKey(d.root, "health")
+		d.set(first.Line, first.Value, "health", "start_timeout")
+	}
+	for i := 0; i+1 < len(own.Content); i += 2 {
+		key, value := own.Content[i].Value, own.Content[i+1]
+		existing := mappingValue(d.root, key)
+		if existing == nil || !slices.Contains(mergedExtensionKeys, key) || value.Kind != yaml.MappingNode {
+			removeMappingKey(d.root, key)
+			addMappingKey(d.root, key, value)
+			continue
+		}
+		for j := 0; j+1 < len(value.Content); j += 2 {
+			removeMappingKey(existing, value.Content[j].Value)
+			existing.Content = append(existing.Content, value.Content[j], value.Content[j+1])
+		}
+	}
+	// A variable has one of two places, and the one that own names.
+	for _, pair := range [][2]string{{"env", "secret_env"}, {"secret_env", "env"}} {
+		declared, other := mappingValue(own, pair[0]), mappingValue(d.root, pair[1])
+		for i := 0; declared != nil && other != nil && declared.Kind == yaml.MappingNode && i < len(declared.Content); i += 2 {
+			if mappingValue(own, pair[1]) == nil {
+				removeMappingKey(other, declared.Content[i].Value)
+			}
+		}
+		if other != nil && len(other.Content) == 0 {
+			removeMappingKey(d.root, pair[1])
+		}
+	}
+}
+
+func mappingValue(n *yaml.Node, key string) *yaml.Node {
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		if n.Content[i].Value == key {
+			return n.Content[i+1]
+		}
+	}
+	return nil
+}
+
+func addMappingKey(n *yaml.Node, key string, value *yaml.Node) {
+	n.Content = append(n.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: key, Line: value.Line}, value)
+}
+
+func removeMappingKey(n *yaml.Node, key string) {
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		if n.Content[i].Value == key {
+			n.Content = slices.Delete(n.Content, i, i+2)
+			return
+		}
+	}
+}
+
+func setLine(n *yaml.Node, line int) {
+	n.Line = line
+	for _, c := range n.Content {
+		setLine(c, line)
+	}
+}

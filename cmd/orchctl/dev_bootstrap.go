@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// formCluster makes one cluster of the nodes, and returns the first that is in it. Those that are
+// in none join at once, by a token that is good for so many and that no process shows. Each has
+// its vote when it has kept up for 2 s.
+func (d *devCluster) formCluster(ctx context.Context, image string) (first int, err error) {
+	for n := 1; n <= d.nodes; n++ {
+		if err := d.waitForAPI(ctx, n); err != nil {
+			return 0, err
+		}
+	}
+	excluded, err := d.excludedNodes(ctx)
+	if err != nil {
+		return 0, err
+	}
+	var unjoined []int
+	for n := 1; n <= d.nodes; n++ {
+		if !d.isMember(n) {
+			unjoined = append(unjoined, n)
+		} else if first == 0 && !slices.Contains(excluded, n) {
+			first = n
+		}
+	}
+	if first == 0 {
+		if len(excluded) > 0 {
+			return 0, fmt.Errorf("every node of the cluster in %s was left behind by another one: '%s' ends it, '%s' begins anew", d.dir, d.downCommand, d.upCommand)
+		}
+		if err := d.withNode(ctx, 1, func(ctx context.Context, c *api.Client) error { _, err := c.Init(ctx); return err }); err != nil {
+			return 0, err
+		}
+		first, unjoined = 1, unjoined[1:]
+	}
+	for _, n := range excluded {
+		if err := d.resetExcludedNode(ctx, n, first, image); err != nil {
+			return 0, err
+		}
+		unjoined = append(unjoined, n)
+	}
+	if len(unjoined) == 0 {
+		return first, nil
+	}
+	var token api.JoinToken
+	err = d.withNode(ctx, first, func(ctx context.Context, c *api.Client) (err error) {
+		token, err = c.NewJoinToken(ctx, 5*time.Minute, len(unjoined))
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	var joining errgroup.Group
+	for _, n := range unjoined {
+		joining.Go(func() error {
+			err := d.withNode(ctx, n, func(ctx context.Context, c *api.Client) error {
+				_, err := c.Join(ctx, d.ip(first)+":7480", token.Token)
+				return err
+			})
+			if err != nil {
+				err = fmt.Errorf("node n%d did not join: %w; '%s' tries again", n, err, d.upCommand)
+			}
+			return err
+		})
+	}
+	return first, joining.Wait()
+}
+
+// deployActs applies acts as 'orchctl apply --yes' does, without a word.
+func (d *devCluster) deployActs(cmd *cobra.Command, n int, acts fsm.Spec) error {
+	quiet := *d.app
+	quiet.stdout = io.Discard
+	specs := []fsm.Spec{acts}
+	return d.withNode(cmd.Context(), n, func(ctx context.Context, c *api.Client) error {
+		plans, err := planSpecs(ctx, c, specs, api.ApplyOptions{})
+		if err != nil {
+			return err
+		}
+		if plans, err = quiet.pushMissing(cmd, c, specs, plans, true, false); err != nil {
+			return err
+		}
+		return quiet.applyPlans(cmd, c, specs, plans, func() error { return nil }, api.ApplyOptions{})
+	})
+}

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"orch/agent/engine"
+)
+
+// down ends every process and removes every container, file and image of the cluster,
+// however far up has come.
+func (d *devCluster) down(ctx context.Context) error {
+	lock, err := d.lockDir()
+	if err != nil {
+		return err
+	}
+	if lock == nil {
+		return d.printResult(map[string]bool{"removed": false}, "There is no cluster in %s.", d.dir)
+	}
+	defer lock.Close()
+	for n := 1; n <= d.nodes; n++ {
+		if err := d.stopNode(ctx, n); err != nil {
+			return err
+		}
+	}
+	withRetryAdvice := func(err error) error {
+		return fmt.Errorf("%w; %s is kept so that '%s' can be tried again", err, d.dir, d.downCommand)
+	}
+	var purging errgroup.Group
+	for n := 1; n <= d.nodes; n++ {
+		purging.Go(func() error { return d.purgeContainers(ctx, n) })
+	}
+	if err := purging.Wait(); err != nil {
+		return withRetryAdvice(err)
+	}
+	if err := d.removeImages(ctx); err != nil {
+		return withRetryAdvice(err)
+	}
+	if err := os.RemoveAll(d.dir); err != nil {
+		return withRetryAdvice(err)
+	}
+	return d.printResult(map[string]bool{"removed": true}, "The cluster in %s has ended, and nothing of it is left.", d.dir)
+}
+
+// purgeContainers removes the containers of a node, also of clusters that it was in before.
+func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
+	data, err := filepath.Abs(d.dataDir(n))
+	if err != nil {
+		return err
+	}
+	identities, err := filepath.Glob(filepath.Join(data, "left-*", "node.json"))
+	if err != nil {
+		return err
+	}
+	if d.isMember(n) {
+		identities = append(identities, filepath.Join(data, "node.json"))
+	}
+	for _, identity := range identities {
+		var output []byte
+		err := retryFor(ctx, processExitTimeout, func() (err error) { // one that was killed a moment ago may still lock its folder
+			output, err = exec.CommandContext(ctx, d.orchd, "purge", "--data-dir="+filepath.Dir(identity), "--engine="+d.engine, "--process-image=acts="+d.acts).CombinedOutput()
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("the containers of node n%d can not be removed: %s", n, strings.TrimSpace(string(output)))
+		}
+	}
+	return nil
+}
+
+// removeImages removes those that were built for this cluster; what another one's container
+// has stays.
+func (d *devCluster) removeImages(ctx context.Context) error {
+	names := strings.Fields(d.readSetting(imageFile))
+	if len(names) == 0 {
+		return nil
+	}
+	e, err := engine.NewDocker("")
+	if err != nil {
+		return err
+	}
+	defer e.Close()
+	for _, name := range names {
+		if err := e.Untag(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	life "orch/agent/beside"
+)
+
+// startNode starts the daemon of a node, which outlives this program.
+func (d *devCluster) startNode(n int, image string) error {
+	if err := os.MkdirAll(d.dataDir(n), 0o700); err != nil {
+		return err
+	}
+	log, err := os.OpenFile(d.logPath(n), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	absDir, err := filepath.Abs(d.dir)
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command(d.orchd, "--node-id=n"+strconv.Itoa(n), "--data-dir="+filepath.Join(absDir, "node"+strconv.Itoa(n), "data"),
+		"--volume-dir="+filepath.Join(absDir, "volumes"), "--addr="+d.ip(n), "--proxy-addr="+d.ip(n)+":"+d.port, "--metrics-addr="+d.ip(n)+":7483",
+		"--socket=./orchd.sock", "--socket-group=", // of this user alone; the path of a socket is short
+		"--engine="+d.engine, "--process-image="+image+"="+d.acts)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = d.nodeDir(n), log, log
+	cmd.Env = append(os.Environ(), life.Lasting(filepath.Join(absDir, "node"+strconv.Itoa(n), "pid")))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("start node n%d: %w", n, err)
+	}
+	d.pids[n], d.started[n] = cmd.Process.Pid, true
+	if err := os.WriteFile(filepath.Join(d.nodeDir(n), "pid"), []byte(strconv.Itoa(d.pids[n])+"\n"), 0o600); err != nil {
+		return err
+	}
+	return cmd.Process.Release()
+}
+
+// findProcesses notes which nodes run. It asks the kernel, for what a file says of a process may be
+// of an earlier one.
+func (d *devCluster) findProcesses() {
+	all, _ := filepath.Glob("/proc/[0-9]*")
+	for _, proc := range all {
+		dir := processDataDir(proc)
+		for n := 1; dir != "" && n <= maxDevNodes; n++ {
+			if sameFile(dir, d.dataDir(n)) {
+				d.pids[n], _ = strconv.Atoi(filepath.Base(proc))
+			}
+		}
+	}
+}
+
+// isRunning says whether the daemon of a node does.
+func (d *devCluster) isRunning(n int) bool {
+	proc := "/proc/" + strconv.Itoa(d.pids[n])
+	return d.pids[n] != 0 && (sameFile(processDataDir(proc), d.dataDir(n)) || d.started[n] && isStarting(proc))
+}
+
+// isStarting says whether a process has begun and not ended, and the kernel does not show yet what
+// it runs: that comes a moment after its start.
+func isStarting(proc string) bool {
+	stat, err := os.ReadFile(filepath.Join(proc, "stat"))
+	_, state, _ := strings.Cut(string(stat[strings.LastIndexByte(string(stat), ')')+1:]), " ")
+	line, lerr := os.ReadFile(filepath.Join(proc, "cmdline"))
+	return err == nil && lerr == nil && len(line) == 0 && !strings.HasPrefix(state, "Z") && !strings.HasPrefix(state, "X")
+}
+
+// processDataDir is the data folder of a process, which is empty where that is no orchd.
+func processDataDir(proc string) string {
+	line, err := os.ReadFile(filepath.Join(proc, "cmdline"))
+	args := strings.Split(string(line), "\x00")
+	if err != nil || len(args) < 2 || !strings.HasPrefix(args[1], "--node-id=") {
+		return ""
+	}
+	for _, arg := range args {
+		if dir, ok := strings.CutPrefix(arg, "--data-dir="); ok && !filepath.IsAbs(dir) {
+			return filepath.Join(proc, "cwd", dir)
+		} else if ok {
+			return dir
+		}
+	}
+	return ""
+}
+
+// What a node gets to end: it answers the requests that it has first, for 6 s at most, and
+// hands over; a killed one only has to let go.
+const (
+	devStopTimeout = 12 * time.Second
+	devKillTimeout = 5 * time.Second
+)
+
+// stopNode ends the daemon of a node, and returns when it has let go of its files and ports.
+func (d *devCluster) stopNode(ctx context.Context, n int) error {
+	if d.pids[n] == 0 {
+		return nil
+	}
+	proc, err := unix.PidfdOpen(d.pids[n], 0)
+	if errors.Is(err, unix.ESRCH) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("end node n%d: %w", n, err)
+	}
+	defer unix.Close(proc)
+	if !d.isRunning(n) { // the number was given to another process meanwhile
+		return nil
+	}
+	exited := func() error {
+		if gone, err := unix.Poll([]unix.PollFd{{Fd: int32(proc), Events: unix.POLLIN}}, 0); gone == 0 || err != nil {
+			return fmt.Errorf("node n%d (process %d) does not end", n, d.pids[n])
+		}
+		return nil
+	}
+	for _, s := range []struct {
+		signal unix.Signal
+		within time.Duration
+	}{{unix.SIGTERM, devStopTimeout}, {unix.SIGKILL, devKillTimeout}} {
+		if err = unix.PidfdSendSignal(proc, s.signal, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
+			return fmt.Errorf("end node n%d: %w", n, err)
+		}
+		if err = retryFor(ctx, s.within, exited); err == nil || ctx.Err() != nil {
+			return err
+		}
+	}
+	return err
+}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"time"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// withNode has a node's API do f.
+func (d *devCluster) withNode(ctx context.Context, n int, f func(context.Context, *api.Client) error) error {
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+	defer cancel()
+	c := api.NewClient(d.socketPath(n), nil)
+	defer c.Close()
+	return f(ctx, c)
+}
+
+// waitForAPI waits for a node's API; a node that has ended says why.
+func (d *devCluster) waitForAPI(ctx context.Context, n int) error {
+	return d.waitForNode(ctx, n, fmt.Sprintf("node n%d does not answer", n), "did not start", func() error { return d.withNode(ctx, n, checkHealth) })
+}
+
+var errProcessExited = errors.New("its process has ended")
+
+// waitForNode waits for f, as long as the node runs.
+func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exitMessage string, f func() error) error {
+	var end error
+	err := retryFor(ctx, d.timeout, func() error {
+		err := f()
+		if err != nil && !d.isRunning(n) {
+			end = errProcessExited
+			return nil
+		}
+		return err
+	})
+	switch {
+	case end != nil:
+		d.printLogTail(n)
+		return fmt.Errorf("node n%d %s: the reason is above, all of it in %s; '%s' tries again", n, exitMessage, d.logPath(n), d.upCommand)
+	case err != nil:
+		return fmt.Errorf("%s: %w: see %s", timeoutMessage, err, d.logPath(n))
+	}
+	return nil
+}
+
+// awaitSharedVolumes waits until the nodes have found out that they share their volume directory.
+// Before that, all containers of acts would be placed on one node.
+func (d *devCluster) awaitSharedVolumes(ctx context.Context, n int) error {
+	return d.waitForNode(ctx, n, "the nodes have not found their common volume directory", "has ended", func() error {
+		return d.withNode(ctx, n, func(ctx context.Context, c *api.Client) error {
+			s, err := c.Status(ctx)
+			if err != nil || s.Upgrade.Level < fsm.VolumeLevel {
+				return err
+			}
+			return checkSharedVolumes(s.Nodes, d.nodes)
+		})
+	})
+}
+
+// checkSharedVolumes returns an error unless each two of the nodes n1 to nCOUNT share their volumes.
+func checkSharedVolumes(nodes []api.NodeInfo, count int) error {
+	shared := map[string][]string{}
+	for _, node := range nodes {
+		shared[node.ID] = node.SharesVolumes
+	}
+	for a := 1; a < count; a++ {
+		for b := a + 1; b <= count; b++ {
+			if !slices.Contains(shared[fmt.Sprintf("n%d", a)], fmt.Sprintf("n%d", b)) {
+				return fmt.Errorf("n%d does not share it with n%d", a, b)
+			}
+		}
+	}
+	return nil
+}
+
+// printLogTail shows the end of a node's log.
+func (d *devCluster) printLogTail(n int) {
+	log, err := os.ReadFile(d.logPath(n))
+	if err != nil {
+		return
+	}
+	lines := bytes.SplitAfter(log, []byte("\n"))
+	d.stderr.Write(bytes.Join(lines[max(0, len(lines)-6):], nil)) // nothing is after the last end of a line
+}
+
+// waitUntilServing waits until a node answers 200 on its public port.
+func (d *devCluster) waitUntilServing(ctx context.Context, n int) error {
+	direct := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Second}
+	url := d.url(n)
+	if d.routesTaken {
+		url += "-/alive"
+	}
+	err := d.waitForNode(ctx, n, url+" does not answer 200", "has ended", func() error {
+		q, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+		if err != nil {
+			return err
+		}
+		r, err := direct.Do(q)
+		if err != nil {
+			return err
+		}
+		defer r.Body.Close()
+		if r.StatusCode != http.StatusOK {
+			return errors.New(r.Status)
+		}
+		return nil
+	})
+	if err != nil {
+		d.printDiagnostics(ctx, n)
+	}
+	return err
+}
+
+// printDiagnostics says what a node that does not serve knows.
+func (d *devCluster) printDiagnostics(ctx context.Context, n int) {
+	d.withNode(ctx, n, func(ctx context.Context, c *api.Client) error {
+		s, err := c.Status(ctx)
+		if err != nil {
+			return err
+		}
+		rows, err := c.PS(ctx)
+		to := &app{stdout: d.stderr}
+		to.print(nil, func(w io.Writer) { psTable(w, rows) })
+		for _, fault := range statusProblems(s) {
+			fmt.Fprintln(d.stderr, fault)
+		}
+		return err
+	})
+}

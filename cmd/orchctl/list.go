@@ -1,0 +1,208 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// print writes v as JSON, or as the table that rows makes.
+func (a *app) print(v any, table func(w io.Writer)) error {
+	if a.output == "json" {
+		e := json.NewEncoder(a.stdout)
+		e.SetIndent("", "  ")
+		return e.Encode(v)
+	}
+	w := tabwriter.NewWriter(a.stdout, 0, 0, 3, ' ', 0)
+	table(w)
+	return w.Flush()
+}
+
+func (a *app) psCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "ps [SERVICE]", Short: "The container table, or that of one service", Args: cobra.MaximumNArgs(1), Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+				rows, err := c.PS(ctx)
+				if err == nil && len(args) > 0 {
+					rows, err = serviceRows(ctx, c, rows, args[0])
+				}
+				if err != nil {
+					return err
+				}
+				images, _ := c.Images(ctx, false) // an older node does not know them
+				return a.print(rows, func(w io.Writer) {
+					psTable(w, rows)
+					printMissingImages(w, images)
+				})
+			})
+		},
+	}
+}
+
+// serviceRows are the rows of one service, which there has to be.
+func serviceRows(ctx context.Context, c *api.Client, rows []api.Row, service string) ([]api.Row, error) {
+	rows = slices.DeleteFunc(rows, func(r api.Row) bool { return r.Service != service })
+	if len(rows) > 0 {
+		return rows, nil
+	}
+	s, err := c.Status(ctx)
+	if err == nil && !slices.Contains(serviceNames(s), service) {
+		err = fmt.Errorf("%w: %q; 'orchctl ps' shows those that there are", fsm.ErrNoSuchService, service)
+	}
+	return rows, err
+}
+
+func psTable(w io.Writer, rows []api.Row) {
+	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tSTATUS\tTURN\tGENERATION\tPHASE\tIMAGE\tREASON")
+	for _, r := range rows {
+		status := "False"
+		switch {
+		case r.Degraded:
+			status = "Degraded"
+		case r.Status:
+			status = "True"
+		}
+		fmt.Fprintf(w, "%s/%d\t%s\t%d\t%s\t%d\t%d\t%s\t%s\t%s\n", r.Service, r.Number, r.Node, r.Port, status, r.Turn, r.Generation, r.Phase, r.Image, r.Reason)
+	}
+	if len(rows) == 0 {
+		fmt.Fprintln(w, "(no containers: run a service with 'orchctl apply -f FILE', or start a stopped one with 'orchctl start SERVICE')")
+	}
+}
+
+// printMissingImages says what a container may wait for.
+func printMissingImages(w io.Writer, images []api.ImageInfo) {
+	for _, i := range images {
+		for _, n := range i.Nodes {
+			if !n.Has && n.Reason != "" && i.Wanted {
+				fmt.Fprintf(w, "%s is not on %s: %s\n", i.Name, n.Node, n.Reason)
+			}
+		}
+	}
+}
+
+func (a *app) nodesCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "nodes", Short: "The nodes and their roles", Args: cobra.NoArgs, Example: "  orchctl nodes",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+				nodes, err := c.Nodes(ctx)
+				if err != nil {
+					return err
+				}
+				return a.print(nodes, func(w io.Writer) { nodesTable(w, nodes) })
+			})
+		},
+	}
+}
+
+func nodesTable(w io.Writer, nodes []api.NodeInfo) {
+	fmt.Fprintln(w, "NODE\tADDR\tPROXY\tROLE\tSTATUS\tAPPLIED\tVERSION\tLABELS")
+	for _, n := range nodes {
+		var labels []string
+		for _, k := range slices.Sorted(maps.Keys(n.Labels)) {
+			labels = append(labels, k+"="+n.Labels[k])
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", n.ID, n.Addr, n.ProxyAddr, n.Role, n.Status, n.AppliedIndex, n.Version, strings.Join(labels, " "))
+	}
+}
+
+func (a *app) eventsCommand() *cobra.Command {
+	var follow bool
+	var since uint64
+	cmd := &cobra.Command{
+		Use: "events", Short: "What has happened: the last 1,000 changes", Args: cobra.NoArgs, Example: "  orchctl events -f",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := a.client(cmd.Context())
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			out := a.stdout
+			if a.output == "table" {
+				out = &lineWriter{each: func(line []byte) error { return printEvent(a.stdout, line) }}
+			}
+			return c.Events(cmd.Context(), follow, since, out)
+		},
+	}
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on with new ones")
+	cmd.Flags().Uint64Var(&since, "since", 0, "only those after this index")
+	return cmd
+}
+
+// lineWriter gives each whole line that is written to it to a function.
+type lineWriter struct {
+	each func(line []byte) error
+	rest []byte
+}
+
+func (l *lineWriter) Write(p []byte) (int, error) {
+	l.rest = append(l.rest, p...)
+	for {
+		line, rest, ok := bytes.Cut(l.rest, []byte("\n"))
+		if !ok {
+			return len(p), nil
+		}
+		l.rest = rest
+		if err := l.each(line); err != nil {
+			return len(p), err
+		}
+	}
+}
+
+// printEvent turns a line of JSON into one for people.
+func printEvent(w io.Writer, line []byte) error {
+	var e api.Event
+	if err := json.Unmarshal(line, &e); err != nil {
+		return fmt.Errorf("event %q: %w", line, err)
+	}
+	what := e.Service
+	if e.Number > 0 {
+		what += "/" + strconv.Itoa(e.Number)
+	}
+	why := e.Reason
+	if e.By != "" {
+		why = strings.TrimLeft(why+" (by "+e.By+")", " ")
+	}
+	_, err := fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), e.Kind, what, e.Node, why), " "))
+	return err
+}
+
+func (a *app) versionCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "The version of orchctl and of the node it asks", Args: cobra.NoArgs, Example: "  orchctl version",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			v := map[string]string{"orchctl": buildVersion()}
+			if c, err := a.client(cmd.Context()); err == nil {
+				defer c.Close()
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+				defer cancel()
+				r, err := c.Report(ctx)
+				if err != nil && a.addr != "" {
+					return err
+				}
+				if err == nil {
+					v["orchd"], v["node"] = r.Version, r.Node
+				}
+			}
+			return a.print(v, func(w io.Writer) {
+				fmt.Fprintf(w, "orchctl %s\n", v["orchctl"])
+				if v["node"] != "" {
+					fmt.Fprintf(w, "orchd %s (node %s)\n", v["orchd"], v["node"])
+				}
+			})
+		},
+	}
+}
