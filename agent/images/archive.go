@@ -19,15 +19,16 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// maxMetadataSize is more than any manifest or configuration in an archive has, in bytes.
+// maxMetadataSize is an upper bound on the size of a manifest or configuration in an archive, in
+// bytes.
 const maxMetadataSize = 4 << 20
 
 func digestHex(digest string) string { return strings.TrimPrefix(digest, "sha256:") }
 
-// Unpack reads what an engine has saved. Each layer, unpacked, is given to a function as a file
-// in dir that is its to keep or remove; what is returned is the image's configuration. Up to
-// engine 24 a layer's name does not tell its digest, and the list of all comes last: each file
-// is read before it is known what it is.
+// Unpack reads an archive saved by an engine and returns the image's configuration. It decompresses
+// each layer into a file in dir and passes it to each, which must keep or remove the file. Up to
+// engine 24, a layer's file name is not its digest and the manifest comes last, so every file is
+// read before its role is known.
 func Unpack(r io.Reader, dir string, layers []string, each func(layer, file string, size int64) error) (config []byte, err error) {
 	metadata, seen := map[string][]byte{}, map[string]bool{}
 	for in := tar.NewReader(r); ; {
@@ -39,7 +40,7 @@ func Unpack(r io.Reader, dir string, layers []string, each func(layer, file stri
 			return nil, err
 		}
 		if h.Typeflag != tar.TypeReg {
-			continue // a folder, or a link to a layer that is there twice
+			continue // a directory, or a link to a duplicate layer
 		}
 		file, layer, size, err := spoolToFile(in, dir)
 		if err != nil {
@@ -65,13 +66,13 @@ func Unpack(r io.Reader, dir string, layers []string, each func(layer, file stri
 	}
 	switch config = metadata[configFile]; {
 	case config == nil && metadata["index.json"] != nil:
-		return nil, errors.New("the engine has saved only the manifest: " + incompleteAdvice)
+		return nil, errors.New("the engine saved only the manifest: " + incompleteAdvice)
 	case config == nil:
-		return nil, errors.New("the engine has saved no configuration")
+		return nil, errors.New("the engine saved no image configuration")
 	}
 	for _, l := range layers {
 		if !seen[l] {
-			return nil, fmt.Errorf("the engine has not saved layer %s", l)
+			return nil, fmt.Errorf("the engine did not save layer %s", l)
 		}
 	}
 	return config, nil
@@ -81,12 +82,12 @@ func Unpack(r io.Reader, dir string, layers []string, each func(layer, file stri
 func configPath(manifest []byte) (string, error) {
 	var list []struct{ Config string }
 	if err := json.Unmarshal(manifest, &list); err != nil || len(list) != 1 {
-		return "", errors.Join(err, fmt.Errorf("the engine has saved %d images, want one", len(list)))
+		return "", errors.Join(err, fmt.Errorf("expected one image in the saved archive, got %d", len(list)))
 	}
 	return path.Clean(list[0].Config), nil
 }
 
-// spoolToFile writes r, unpacked, into a file, and returns the digest of what is in it.
+// spoolToFile decompresses r into a temporary file and returns the digest of its content.
 func spoolToFile(r io.Reader, dir string) (file, digest string, size int64, err error) {
 	f, err := os.CreateTemp(dir, "part-")
 	if err != nil {
@@ -104,7 +105,7 @@ func spoolToFile(r io.Reader, dir string) (file, digest string, size int64, err 
 	return f.Name(), fmt.Sprintf("sha256:%x", h.Sum(nil)), size, err
 }
 
-// decompress reads what may be packed, as an engine with the containerd store saves layers.
+// decompress detects gzip and zstd. An engine with the containerd store saves layers compressed.
 func decompress(r io.Reader) (content io.Reader, done func(), err error) {
 	b := bufio.NewReaderSize(r, 64<<10)
 	switch magic, _ := b.Peek(4); {
@@ -121,8 +122,9 @@ func decompress(r io.Reader) (content io.Reader, done func(), err error) {
 	return b, func() {}, nil
 }
 
-// writeArchive sends an image without its lowest layers, under a name, as soon as each layer is
-// there. Every kind of engine reads it: it is an OCI layout with the older list beside it.
+// writeArchive streams an image under the given name, skipping its lowest layers. Each layer is
+// written as soon as it is in the cache. The archive is an OCI layout plus the legacy
+// manifest.json, so every engine can load it.
 func (entry *cacheEntry) writeArchive(ctx context.Context, w io.Writer, name string, layers []string, skip int) error {
 	out := tar.NewWriter(w)
 	sent := map[string]bool{}
@@ -172,13 +174,13 @@ func writeTarFile(out *tar.Writer, name string, size int64, r io.Reader) error {
 
 func blobPath(digest string) string { return "blobs/sha256/" + digestHex(digest) }
 
-// metadataFile is a small file of an archive.
+// metadataFile is a small file in an archive, such as a manifest.
 type metadataFile struct {
 	name    string
 	content []byte
 }
 
-// descriptor is OCI's: what a blob is, and by which digest it is known.
+// descriptor is an OCI descriptor: the media type, digest and size of a blob.
 type descriptor struct {
 	MediaType   string            `json:"mediaType"`
 	Digest      string            `json:"digest"`
@@ -190,7 +192,8 @@ func newDescriptor(mediaType string, b []byte) descriptor {
 	return descriptor{MediaType: mediaType, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(b)), Size: int64(len(b))}
 }
 
-// metadataFiles describe the image. The configuration stays as it was, and with it the image's ID.
+// metadataFiles returns the files that describe the image. The configuration is unchanged, so the
+// image keeps its ID.
 func (entry *cacheEntry) metadataFiles(name string, layers []string) []metadataFile {
 	entry.mu.Lock()
 	defer entry.mu.Unlock()
@@ -202,13 +205,13 @@ func (entry *cacheEntry) metadataFiles(name string, layers []string) []metadataF
 		complete = complete && ok
 		paths, list = append(paths, blobPath(l)), append(list, descriptor{MediaType: "application/vnd.oci.image.layer.v1.tar", Digest: l, Size: size})
 	}
-	marshal := func(v any) []byte { b, _ := json.Marshal(v); return b } // strings and numbers alone
+	marshal := func(v any) []byte { b, _ := json.Marshal(v); return b } // strings and numbers always marshal
 	config := newDescriptor("application/vnd.oci.image.config.v1+json", entry.config)
 	out := []metadataFile{
 		{blobPath(config.Digest), entry.config},
 		{"manifest.json", marshal([]object{{"Config": blobPath(config.Digest), "RepoTags": []string{name}, "Layers": paths}})},
 	}
-	if !complete { // an OCI layout has to have every layer
+	if !complete { // an OCI layout must contain every layer
 		return out
 	}
 	const media = "application/vnd.oci.image.manifest.v1+json"

@@ -12,7 +12,8 @@ import (
 )
 
 // The containerd store does not download a layer that it has already unpacked from another blob,
-// as after a load. Such an image runs, but cannot be saved, so no other node could get it from here.
+// for example after a load. Such an image runs but cannot be saved, so other nodes could not fetch
+// it from this one.
 
 // completeRetry is the wait after a failed download of missing layers. It is long because the
 // image runs anyway, and registries count requests.
@@ -21,7 +22,8 @@ const completeRetry = 10 * time.Minute
 // incompleteAdvice explains an export without layers.
 const incompleteAdvice = "Docker's containerd image store cannot export a pulled image that shares layers with a loaded one; get it from its registry"
 
-// scheduleCompletion starts to make a pulled image exportable, if that is due. The keeper's lock is held.
+// scheduleCompletion starts making a pulled image exportable, if an attempt is due. The caller must
+// hold s.mu.
 func (s *Keeper) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
 	id := t.id
 	if !isRegistryDigest(image.Key) || id == t.completeID || t.completing || time.Now().Before(t.nextCompletion) || !s.usesContainerdStore() {
@@ -36,7 +38,7 @@ func (s *Keeper) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
 			t.completeID = id
 		} else if s.cfg.Life.Err() == nil {
 			t.nextCompletion = time.Now().Add(completeRetry)
-			s.log.Warn("image runs here, but other nodes cannot get it from this node yet", "image", image.Name, "key", image.Key, "reason", err)
+			s.log.Warn("image runs on this node but cannot be exported to other nodes yet", "image", image.Name, "key", image.Key, "reason", err)
 		}
 	})
 }
@@ -72,8 +74,8 @@ func (s *Keeper) downloadMissingLayers(ctx context.Context, image fsm.KeptImage,
 	}, func(string) {})
 }
 
-// isExportable reports whether the engine can save an image. If a layer is missing, it leaves out
-// all layers and the configuration. Docker 26 shows this in no other way.
+// isExportable reports whether the engine can save an image. If a layer is missing, the engine
+// omits all layers and the configuration from the archive. Docker 26 gives no other indication.
 func (s *Keeper) isExportable(ctx context.Context, id string, progress func(done, total int64)) (bool, error) {
 	r, err := s.engine.Save(ctx, id)
 	if err != nil {

@@ -14,16 +14,17 @@ import (
 )
 
 const (
-	// unusedImageTTL is how long an image that was brought stays after the last revision that named it.
+	// unusedImageTTL is how long a fetched image is kept after the last revision that used it is
+	// gone.
 	unusedImageTTL = 10 * time.Minute
-	// lowDiskThreshold: a disk is short below so many bytes and a tenth of it. The log needs megabytes,
-	// and one image may take the rest.
+	// lowDiskThreshold is in bytes. A disk is low on space if less than this and less than a tenth
+	// of it is free. The Raft log needs a few megabytes, and a single image may use up the rest.
 	lowDiskThreshold = 2 << 30
 )
 
-// collectGarbage lets go of what orch has brought and no revision names any more; where the disk is
-// short also of what only former revisions name, the oldest first, one at a time. An image that
-// a container still has, or that has a name of somebody else, stays.
+// collectGarbage removes fetched images that no revision uses. If a disk is low on space, it also
+// removes images that only old revisions use, oldest first and one per pass. An image that a
+// container uses, or that has another tag, is kept.
 func (s *Keeper) collectGarbage(ctx context.Context, v *fsm.State, now time.Time) {
 	if s.cfg.Programs || now.Sub(s.lastCollection) < checkInterval || !s.cfg.Settled() {
 		return
@@ -31,7 +32,7 @@ func (s *Keeper) collectGarbage(ctx context.Context, v *fsm.State, now time.Time
 	s.lastCollection = now
 	names, err := s.engine.Names(ctx, s.cfg.Repository())
 	if err != nil {
-		return // a later pass does it
+		return // retried in a later pass
 	}
 	for name := range s.unused {
 		if !slices.Contains(names, name) {
@@ -47,7 +48,7 @@ func (s *Keeper) collectGarbage(ctx context.Context, v *fsm.State, now time.Time
 		case !known:
 			s.unused[name] = now
 		case now.Sub(since) >= unusedImageTTL:
-			if untagged, _ := s.removeImage(ctx, name, "no revision names it any more"); untagged {
+			if untagged, _ := s.removeImage(ctx, name, "no revision uses the image any more"); untagged {
 				delete(s.unused, name)
 			}
 		}
@@ -65,23 +66,23 @@ var (
 	ErrOnlyUntagged = errors.New("the image has another name, or another image is built on it")
 )
 
-// removeImage takes orch's name from an image, and reports whether the name and the image are gone.
+// removeImage removes orch's tag from an image, and reports whether the tag and the image are gone.
 func (s *Keeper) removeImage(ctx context.Context, name, reason string) (untagged, deleted bool) {
 	switch err := s.engine.Untag(ctx, name); {
 	case err == nil:
-		s.log.Info("image removed", "image", name, "reason", reason)
+		s.log.Info("removed image", "image", name, "reason", reason)
 		return true, true
 	case errors.Is(err, ErrOnlyUntagged):
-		s.log.Info("image untagged", "image", name, "reason", reason, "kept", err)
+		s.log.Info("untagged image", "image", name, "reason", reason, "kept", err)
 		return true, false
 	case !errors.Is(err, ErrInUse):
-		s.log.Warn("image not removed; it is tried again", "image", name, "reason", err)
+		s.log.Warn("failed to remove image; will retry", "image", name, "reason", err)
 	}
 	return false, false
 }
 
-// freeDiskSpace removes the oldest image that only former revisions name and that can be deleted, and
-// reports that to the cluster.
+// freeDiskSpace removes the oldest deletable image that only old revisions use, and reports the
+// removal to the cluster.
 func (s *Keeper) freeDiskSpace(ctx context.Context, v *fsm.State, names []string, lowDisk string) {
 	wanted := v.Wanted()
 	var former []fsm.Revision
@@ -102,19 +103,20 @@ func (s *Keeper) freeDiskSpace(ctx context.Context, v *fsm.State, names []string
 		}
 		tried[key] = true
 		if _, deleted := s.removeImage(ctx, s.localName(key), lowDisk); deleted {
-			s.proposeReport(ctx, fsm.HaveImage{Node: s.cfg.Node, Key: key, Reason: "removed, for the disk is short"})
+			s.proposeReport(ctx, fsm.HaveImage{Node: s.cfg.Node, Key: key, Reason: "removed to free disk space"})
 			return
 		}
 	}
 }
 
-// checkDiskSpace says which disk is short, or nothing, and keeps it for Short.
+// checkDiskSpace describes the disk that is low on space, if any, and stores the result for
+// LowDiskSpace.
 func (s *Keeper) checkDiskSpace(now time.Time) string {
 	lowDisk := ""
 	for _, dir := range s.cfg.Disks() {
 		free, total, err := s.cfg.Room(dir)
-		if err == nil && free < lowDiskThreshold && free < total/10 { // an engine may be elsewhere
-			lowDisk = fmt.Sprintf("%s of %s are free on the disk of %s", units.HumanSize(float64(free)), units.HumanSize(float64(total)), dir)
+		if err == nil && free < lowDiskThreshold && free < total/10 { // errors are ignored because the engine may be remote
+			lowDisk = fmt.Sprintf("only %s of %s free on the disk of %s", units.HumanSize(float64(free)), units.HumanSize(float64(total)), dir)
 		}
 	}
 	s.mu.Lock()
@@ -126,7 +128,8 @@ func (s *Keeper) checkDiskSpace(now time.Time) string {
 	return lowDisk
 }
 
-// Short says which disk has little room, and since when; empty is none.
+// LowDiskSpace describes the disk that is low on space and since when. The reason is empty if there
+// is none.
 func (s *Keeper) Short() (reason string, since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

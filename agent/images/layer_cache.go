@@ -13,54 +13,54 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits of the shelf.
+// Limits of the layer cache.
 const (
-	// cacheTTL is how long an image stays on the shelf after its last use: others that lack it
-	// come within seconds, and an upload that was cut off goes on where it was.
+	// cacheTTL is how long an image stays cached after its last use. Other nodes request it within
+	// seconds, and an interrupted upload can resume within this time.
 	cacheTTL = 5 * time.Minute
-	// diskReserve is what a transfer leaves free on the disk, in bytes.
+	// diskReserve is the disk space that a transfer must leave free, in bytes.
 	diskReserve = 256 << 20
 )
 
-// layerCache has the layers of images that are on their way, in files: one saving by the engine
-// serves all nodes that want it.
+// layerCache stores the layers of images in transit as files, so that one export from the engine
+// serves every node that needs the image.
 type layerCache struct {
 	dir string
-	// initDir makes the folder, and removes what an earlier run has left in it, once.
+	// initDir creates the directory and removes leftovers of an earlier run. It runs only once.
 	initDir func() error
 
 	mu    sync.Mutex
 	items map[string]*cacheEntry // by the image's key
 }
 
-// cacheEntry is one image on the shelf, or as much as has come of it.
+// cacheEntry is one image in the cache. It may be incomplete.
 type cacheEntry struct {
 	dir string
-	// expected are the layers that come where it is pushed; nil is all.
+	// expected lists the layers that an upload will deliver. Nil means all layers.
 	expected []string
 
-	mu      sync.Mutex
-	sizes   map[string]int64 // by layer
-	config  []byte
-	err     error
-	finished   bool
-	users   int
-	lastUsed    time.Time
-	changed chan struct{}
+	mu       sync.Mutex
+	sizes    map[string]int64 // by layer
+	config   []byte
+	err      error
+	finished bool
+	users    int
+	lastUsed time.Time
+	changed  chan struct{}
 }
 
 func newLayerCache(dir string) *layerCache {
 	return &layerCache{dir: dir, items: map[string]*cacheEntry{}, initDir: sync.OnceValue(func() error {
 		if err := os.RemoveAll(dir); err != nil {
-			return fmt.Errorf("empty the folder for images that are on their way: %w", err)
+			return fmt.Errorf("clear the image transfer directory: %w", err)
 		}
 		return os.MkdirAll(dir, 0o700)
 	})}
 }
 
-// acquire returns the item of an image and whether it is new, which the caller then fills. The
-// caller gives it back. size is what it may need, in bytes; expected are the layers that will
-// come, nil for all.
+// acquire returns the entry for an image and whether it is new, in which case the caller must fill
+// it. The caller must release it. Size is the disk space that it may need, in bytes. Expected lists
+// the layers that will arrive; nil means all.
 func (s *layerCache) acquire(key string, size int64, expected []string) (entry *cacheEntry, fresh bool, err error) {
 	if err := s.initDir(); err != nil {
 		return nil, false, err
@@ -72,7 +72,7 @@ func (s *layerCache) acquire(key string, size int64, expected []string) (entry *
 		return entry, false, nil
 	}
 	if free, _, err := diskSpace(s.dir); err != nil || free < size+diskReserve {
-		return nil, false, errors.Join(err, fmt.Errorf("no room in %s: %s are free, and %s are needed", s.dir, units.HumanSize(float64(free)), units.HumanSize(float64(size+diskReserve))))
+		return nil, false, errors.Join(err, fmt.Errorf("not enough disk space in %s: %s free, %s needed", s.dir, units.HumanSize(float64(free)), units.HumanSize(float64(size+diskReserve))))
 	}
 	dir, err := os.MkdirTemp(s.dir, "image-")
 	if err != nil {
@@ -80,7 +80,7 @@ func (s *layerCache) acquire(key string, size int64, expected []string) (entry *
 	}
 	entry = &cacheEntry{dir: dir, expected: expected, sizes: map[string]int64{}, users: 1, lastUsed: time.Now(), changed: make(chan struct{})}
 	if old := s.items[key]; old != nil {
-		s.items[old.dir] = old // swept when who uses it has ended
+		s.items[old.dir] = old // evicted once its users have released it
 	}
 	s.items[key] = entry
 	return entry, true, nil
@@ -94,7 +94,7 @@ func diskSpace(dir string) (free, total int64, err error) {
 	return int64(fs.Bavail) * fs.Bsize, int64(fs.Blocks) * fs.Bsize, nil
 }
 
-// evictIdle removes what nobody has used for a while, or can.
+// evictIdle removes the entries without users that have expired or failed.
 func (s *layerCache) evictIdle(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,7 +126,7 @@ func (entry *cacheEntry) addUsers(n int) {
 
 func (entry *cacheEntry) release() { entry.addUsers(-1) }
 
-// update notes something, and wakes who waits for it.
+// update applies f to the entry and wakes its waiters.
 func (entry *cacheEntry) update(f func()) {
 	entry.mu.Lock()
 	defer entry.mu.Unlock()
@@ -135,10 +135,12 @@ func (entry *cacheEntry) update(f func()) {
 	entry.changed = make(chan struct{})
 }
 
-// layerPath is where a layer lies.
-func (entry *cacheEntry) layerPath(layer string) string { return filepath.Join(entry.dir, digestHex(layer)) }
+// layerPath returns the path of a layer's file.
+func (entry *cacheEntry) layerPath(layer string) string {
+	return filepath.Join(entry.dir, digestHex(layer))
+}
 
-// hasLayer says whether a layer is there whole.
+// hasLayer reports whether a layer is completely cached.
 func (entry *cacheEntry) hasLayer(layer string) bool {
 	entry.mu.Lock()
 	defer entry.mu.Unlock()
@@ -146,7 +148,7 @@ func (entry *cacheEntry) hasLayer(layer string) bool {
 	return ok
 }
 
-// addLayer takes a whole layer from another file.
+// addLayer moves a complete layer file into the entry.
 func (entry *cacheEntry) addLayer(layer, file string, size int64) error {
 	if err := os.Rename(file, entry.layerPath(layer)); err != nil {
 		return err
@@ -155,12 +157,12 @@ func (entry *cacheEntry) addLayer(layer, file string, size int64) error {
 	return nil
 }
 
-// finish notes that all has come, or why no more will.
+// finish marks the entry as complete, or as failed if err is not nil.
 func (entry *cacheEntry) finish(config []byte, err error) {
 	entry.update(func() { entry.config, entry.err, entry.finished = config, err, true })
 }
 
-// wait returns when ready says so, or nothing more comes.
+// wait blocks until ready returns true, or until the entry has finished without that.
 func (entry *cacheEntry) wait(ctx context.Context, ready func() bool) error {
 	for {
 		entry.mu.Lock()

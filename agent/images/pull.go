@@ -15,23 +15,24 @@ import (
 	"orch/fsm"
 )
 
-// errStalled ends a transfer that makes no progress.
-var errStalled = fmt.Errorf("nothing came for %s", stallTimeout)
+// errStalled aborts a transfer that makes no progress.
+var errStalled = fmt.Errorf("transfer made no progress for %s", stallTimeout)
 
-// errEngineUnavailable: the engine does not say what is here, and that says nothing of it.
-var errEngineUnavailable = errors.New("the container engine does not answer")
+// errEngineUnavailable means that the engine could not be queried, so the image may or may not be
+// present.
+var errEngineUnavailable = errors.New("the container engine is not responding")
 
-// localName is the one under which the engine keeps an image that was brought: with it no clean-up
-// of what has no name takes it away.
+// localName returns the tag under which the engine stores a fetched image. The tag protects it from
+// the pruning of dangling images.
 func (s *Keeper) localName(key string) string {
 	_, hex, _ := strings.Cut(key, ":")
 	return s.cfg.Repository() + ":" + hex[:min(len(hex), 24)]
 }
 
-// isRegistryDigest says whether a key is a digest at a registry, and not a fingerprint.
+// isRegistryDigest reports whether key is a registry digest rather than a fingerprint.
 func isRegistryDigest(key string) bool { return strings.HasPrefix(key, "sha256:") }
 
-// findLocal looks for an image by every name that it may have here.
+// findLocal looks up an image in the engine under every name that it may have.
 func (s *Keeper) findLocal(ctx context.Context, image fsm.KeptImage) (Local, error) {
 	if s.cfg.Programs {
 		return s.engine.Image(ctx, image.Name)
@@ -67,7 +68,8 @@ func (s *Keeper) findLocal(ctx context.Context, image fsm.KeptImage) (Local, err
 	return Local{}, nil
 }
 
-// ensureImage returns an image, which it fetches where it is not here, and how it came.
+// ensureImage returns the local image, fetching it if necessary. The string describes the fetch and
+// is empty if there was none.
 func (s *Keeper) ensureImage(ctx context.Context, image fsm.KeptImage, report func(status string)) (Local, string, error) {
 	found, err := s.findLocal(ctx, image)
 	if err != nil {
@@ -77,7 +79,7 @@ func (s *Keeper) ensureImage(ctx context.Context, image fsm.KeptImage, report fu
 		return found, "", nil
 	}
 	if s.cfg.Programs {
-		return found, "", fmt.Errorf("no program stands for %s on %s: name one with --process-image", image.Name, s.cfg.Node)
+		return found, "", fmt.Errorf("no executable is configured for image %s on %s: set one with --process-image", image.Name, s.cfg.Node)
 	}
 	select {
 	case s.slots <- struct{}{}:
@@ -87,7 +89,7 @@ func (s *Keeper) ensureImage(ctx context.Context, image fsm.KeptImage, report fu
 	}
 	start := time.Now()
 	from, err := s.fetchImage(ctx, image, report)
-	if errors.Is(err, errPlatformMismatch) { // built on each machine by itself, the name means the same
+	if errors.Is(err, errPlatformMismatch) { // fall back to an image of the same name that was built on this node
 		if own, oerr := s.engine.Image(ctx, image.Name); oerr == nil && own.ID != "" {
 			return own, "", nil
 		}
@@ -96,7 +98,7 @@ func (s *Keeper) ensureImage(ctx context.Context, image fsm.KeptImage, report fu
 		return found, "", err
 	}
 	if found, err = s.findLocal(ctx, image); err == nil && found.ID == "" {
-		err = fmt.Errorf("what came from %s is not %s", from, image.Name)
+		err = fmt.Errorf("the image received from %s is not %s", from, image.Name)
 	}
 	if err != nil {
 		return found, "", err
@@ -104,7 +106,7 @@ func (s *Keeper) ensureImage(ctx context.Context, image fsm.KeptImage, report fu
 	return found, fmt.Sprintf("from %s in %s", from, time.Since(start).Round(100*time.Millisecond)), nil
 }
 
-// fetchImage gets an image from its registry, else from a node that has it.
+// fetchImage pulls an image from its registry, or else copies it from a node that has it.
 func (s *Keeper) fetchImage(ctx context.Context, image fsm.KeptImage, report func(status string)) (from string, err error) {
 	if isRegistryDigest(image.Key) {
 		err = s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
@@ -116,13 +118,13 @@ func (s *Keeper) fetchImage(ctx context.Context, image fsm.KeptImage, report fun
 	}
 	holders := s.nodesWithImage(s.views.View(), image)
 	if len(holders) == 0 && err == nil {
-		return "", fmt.Errorf("no node has %s: 'orchctl push %s' brings it from where it was built", image.Name, image.Name)
+		return "", fmt.Errorf("no node has image %s: run 'orchctl push %s' on the machine that built it", image.Name, image.Name)
 	}
 	rand.Shuffle(len(holders), func(i, j int) { holders[i], holders[j] = holders[j], holders[i] })
 	for _, node := range holders {
 		perr := s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
 			return s.fetchFromPeer(ctx, node, image, progress)
-		}, func(progressText string) { report("taking " + image.Name + " from " + node + progressText) })
+		}, func(progressText string) { report("copying " + image.Name + " from " + node + progressText) })
 		if perr == nil || ctx.Err() != nil {
 			return node, perr
 		}
@@ -131,10 +133,10 @@ func (s *Keeper) fetchImage(ctx context.Context, image fsm.KeptImage, report fun
 	return "", toSingleLine(err)
 }
 
-// errPlatformMismatch: an image is built for another kind of processor.
-var errPlatformMismatch = errors.New("another kind of processor")
+// errPlatformMismatch means that an image was built for another CPU architecture.
+var errPlatformMismatch = errors.New("platform mismatch")
 
-// Later is an error of a registry that wants to be left alone until then.
+// RetryLaterError is returned for a registry that must not be contacted again before At.
 type Later struct {
 	Reason error
 	At     time.Time
@@ -142,7 +144,7 @@ type Later struct {
 
 func (l Later) Error() string { return l.Reason.Error() }
 
-// toSingleLine joins the lines of an error that is shown in a table.
+// toSingleLine joins the lines of an error so that it fits in a table cell.
 func toSingleLine(err error) error { return singleLineError{err} }
 
 type singleLineError struct{ error }
@@ -150,7 +152,7 @@ type singleLineError struct{ error }
 func (l singleLineError) Error() string { return strings.ReplaceAll(l.error.Error(), "\n", "; ") }
 func (l singleLineError) Unwrap() error { return l.error }
 
-// nodesWithImage are the other nodes that have an image and answer.
+// nodesWithImage returns the other nodes that have the image and are not dead.
 func (s *Keeper) nodesWithImage(v *fsm.State, image fsm.KeptImage) (nodes []string) {
 	for _, c := range image.Copies {
 		if n, ok := v.Node(c.Node); ok && c.Has && c.Node != s.cfg.Node && n.Status != fsm.NodeDead {
@@ -160,14 +162,15 @@ func (s *Keeper) nodesWithImage(v *fsm.State, image fsm.KeptImage) (nodes []stri
 	return nodes
 }
 
-// fetchFromPeer loads an image of another node, of which only the layers travel that are not here.
+// fetchFromPeer loads an image from another node. Only the layers that are missing here are
+// transferred.
 func (s *Keeper) fetchFromPeer(ctx context.Context, node string, image fsm.KeptImage, progress func(done, total int64)) error {
 	remote, err := s.peers.About(ctx, node, image.Key)
 	if err != nil {
 		return err
 	}
 	if own, err := s.engine.Platform(ctx); err != nil || !platformMatches(remote.Platform, own) {
-		return errors.Join(err, fmt.Errorf("%w: it has it for %s, and %s is %s: build it for both and put it into a registry", errPlatformMismatch, remote.Platform, s.cfg.Node, own))
+		return errors.Join(err, fmt.Errorf("%w: the image is built for %s, but node %s is %s: build it for both platforms and push it to a registry", errPlatformMismatch, remote.Platform, s.cfg.Node, own))
 	}
 	have, err := s.engine.Stack(ctx, remote.Layers)
 	if err != nil {
@@ -181,8 +184,9 @@ func (s *Keeper) fetchFromPeer(ctx context.Context, node string, image fsm.KeptI
 	return s.loadArchive(ctx, image.Key, &progressReader{r: r, total: remote.Size, progress: progress})
 }
 
-// loadArchive has the engine read an archive with the image of that key. The containerd store keeps an
-// image that it failed to unpack, which would then count as present, so that one is removed.
+// loadArchive loads an archive with the image of the given key into the engine. The containerd
+// store keeps an image that it failed to unpack. That image would count as present, so it is
+// removed.
 func (s *Keeper) loadArchive(ctx context.Context, key string, archive io.Reader) error {
 	err := s.engine.Load(ctx, archive)
 	if err != nil && ctx.Err() == nil && s.usesContainerdStore() {
@@ -191,7 +195,7 @@ func (s *Keeper) loadArchive(ctx context.Context, key string, archive io.Reader)
 	return err
 }
 
-// platformMatches compares platforms; a variant of a processor is the engine's to judge.
+// platformMatches compares OS and architecture. The CPU variant is left to the engine.
 func platformMatches(image, node string) bool {
 	osArch := func(p string) string {
 		parts := strings.SplitN(p, "/", 3)
@@ -200,7 +204,7 @@ func platformMatches(image, node string) bool {
 	return image == "" || osArch(image) == osArch(node)
 }
 
-// progressReader tells how much has been read.
+// progressReader reports how many bytes have been read.
 type progressReader struct {
 	r           io.Reader
 	done, total int64
@@ -214,8 +218,8 @@ func (c *progressReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// runTransfer runs a transfer until it ends, or makes no progress for too long, however long it
-// takes in all; say is told how far it is.
+// runTransfer runs a transfer and passes its progress to report. It aborts the transfer after
+// stallTimeout without progress. The total time is not limited.
 func (s *Keeper) runTransfer(ctx context.Context, transfer func(ctx context.Context, progress func(done, total int64)) error, report func(progressText string)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -8,10 +8,10 @@ import (
 	"slices"
 )
 
-// ErrNotHere means that this node does not have an image that it was asked for.
+// ErrImageNotFound means that this node does not have the requested image.
 var ErrNotHere = errors.New("this node does not have the image")
 
-// findByKey is an image that the table keeps, as this node has it.
+// findByKey returns this node's copy of an image in the cluster state.
 func (s *Keeper) findByKey(ctx context.Context, key string) (Local, error) {
 	image, kept := s.views.View().Image(key)
 	if !kept || s.cfg.Programs {
@@ -24,11 +24,11 @@ func (s *Keeper) findByKey(ctx context.Context, key string) (Local, error) {
 	return found, err
 }
 
-// About says what this node has under a key.
+// About describes the image that this node has under key.
 func (s *Keeper) About(ctx context.Context, key string) (Local, error) { return s.findByKey(ctx, key) }
 
-// Send writes an image without its lowest layers, for an engine that has those. The engine
-// here saves it once for all who ask within some minutes.
+// Send writes an image archive to w, skipping the lowest layers, which the receiver already has.
+// The engine saves the image once for all requests within a few minutes.
 func (s *Keeper) Send(ctx context.Context, key string, skip int, w io.Writer) error {
 	found, err := s.findByKey(ctx, key)
 	if err != nil {
@@ -39,7 +39,7 @@ func (s *Keeper) Send(ctx context.Context, key string, skip int, w io.Writer) er
 		return err
 	}
 	defer entry.release()
-	if !fresh && !entry.willHaveLayers(found.Layers[min(skip, len(found.Layers)):]) { // pushed, and never whole here
+	if !fresh && !entry.willHaveLayers(found.Layers[min(skip, len(found.Layers)):]) { // the entry is from an upload and lacks some layers
 		if entry, fresh, err = s.cache.acquire(key+" whole", found.Size, nil); err != nil {
 			return err
 		}
@@ -48,20 +48,20 @@ func (s *Keeper) Send(ctx context.Context, key string, skip int, w io.Writer) er
 	if fresh {
 		entry.addUsers(1)
 		s.mu.Lock()
-		// Not with the request of the one who happened to be first.
+		// The save is shared, so it must outlive the request that triggered it.
 		started := s.startWorker(func() {
 			defer entry.release()
 			s.saveToCache(s.cfg.Life, entry, found)
 		})
 		s.mu.Unlock()
 		if !started {
-			entry.finish(nil, errors.New("this node stops"))
+			entry.finish(nil, errors.New("this node is shutting down"))
 		}
 	}
 	return entry.writeArchive(ctx, w, s.localName(key), found.Layers, skip)
 }
 
-// willHaveLayers says whether these layers are there, or will be.
+// willHaveLayers reports whether all the layers are in the cache or still expected.
 func (entry *cacheEntry) willHaveLayers(layers []string) bool {
 	entry.mu.Lock()
 	defer entry.mu.Unlock()
@@ -73,7 +73,7 @@ func (entry *cacheEntry) willHaveLayers(layers []string) bool {
 	return true
 }
 
-// saveToCache has the engine write an image onto the shelf.
+// saveToCache exports an image from the engine into the layer cache.
 func (s *Keeper) saveToCache(ctx context.Context, entry *cacheEntry, image Local) {
 	err := s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
 		r, err := s.engine.Save(ctx, image.ID)
@@ -88,6 +88,6 @@ func (s *Keeper) saveToCache(ctx context.Context, entry *cacheEntry, image Local
 		return err
 	}, func(string) {})
 	if err != nil {
-		entry.finish(nil, fmt.Errorf("save it here: %w", err))
+		entry.finish(nil, fmt.Errorf("export image: %w", err))
 	}
 }

@@ -1,10 +1,10 @@
-// Package images brings the images of the cluster to this node: what the table wants here is
-// fetched from its registry, else from a node that has it, and this node hands its own on.
+// Package images distributes the cluster's images. It fetches each image that this node needs from
+// its registry, or else from a node that has it, and serves this node's images to the others.
 //
-// It owns the names under which the engine keeps what was brought, and a folder for what is
-// on its way. It promises: each image is fetched once, however many containers want it;
-// what was begun and failed leaves nothing behind; an image that has a name of the user is never removed.
-// It never decides which image a service has, and no registry is asked what a name means.
+// It owns the tags under which the engine stores fetched images, and a directory for transfers in
+// progress. Each image is fetched once, however many containers need it. A failed transfer leaves
+// nothing behind. An image that a user has tagged is never removed. The package never decides which
+// image a service runs, and never resolves a tag at a registry.
 package images
 
 import (
@@ -20,49 +20,54 @@ import (
 	"orch/fsm"
 )
 
-// Limits of the keeper's loop.
+// Limits of the store's reconcile loop.
 const (
-	// checkInterval is the time between two looks at what is here: somebody may remove it.
+	// checkInterval is the time between checks that an image is still present. A user may have
+	// removed it.
 	checkInterval = 30 * time.Second
-	// minRetryDelay, doubled up to maxRetryDelay, is the wait after a try that failed.
+	// minRetryDelay is the delay after a failed attempt. It doubles up to maxRetryDelay.
 	minRetryDelay = 500 * time.Millisecond
 	maxRetryDelay = time.Minute
-	// failureThreshold is how many tries in a row fail until nobody waits for this node any more.
+	// failureThreshold is the number of consecutive failures after which the cluster stops waiting
+	// for this node.
 	failureThreshold = 3
-	// maxConcurrentFetches is how many images are fetched at once: a line gets no faster by more.
+	// maxConcurrentFetches limits parallel fetches. More would only share the same bandwidth.
 	maxConcurrentFetches = 2
-	// progressInterval is the time between two reports of how far a transfer is.
+	// progressInterval is the time between progress reports for a transfer.
 	progressInterval = 2 * time.Second
-	// stallTimeout is how long a transfer may make no progress until it is given up.
+	// stallTimeout is how long a transfer may make no progress before it is aborted.
 	stallTimeout = 2 * time.Minute
 	// proposeTimeout bounds one report.
 	proposeTimeout = 2 * time.Second
 )
 
-// Config of a keeper.
+// Config configures a Store.
 type Config struct {
 	Node string
-	Dir  string // for what is on its way; its own
-	// Repository begins the names under which the engine keeps what was brought, as orch/6b874a.
+	Dir  string // for transfers in progress; owned by the store
+	// Repository returns the repository under which the engine stores fetched images, such as
+	// orch/6b874a.
 	Repository func() string
-	// Settled says whether the table is known as it is now: what it does not name may go then.
+	// Settled reports whether this node's view is up to date. Unreferenced images are only removed
+	// if it is.
 	Settled func() bool
-	// Disks are folders on the disks that fill with images.
+	// Disks returns a directory on each disk that stores images.
 	Disks func() []string
-	// Room of the disk of a folder, in bytes; nil asks the kernel.
+	// Room returns the free and total bytes of a directory's disk. If it is nil, statfs is used.
 	Room func(dir string) (free, total int64, err error)
 	// ContainerdStore reports whether the engine uses the containerd image store; nil means no.
 	ContainerdStore func() bool
 	// Download writes an image from its registry as an archive. It is needed with that store.
 	Download func(ctx context.Context, name, digest string, w io.Writer) error
-	// Programs: the engine has no images but programs, of which none can be fetched.
+	// Programs is set for the process engine, which runs executables instead of images and cannot
+	// fetch them.
 	Programs bool
-	// Life ends when this node does: for work that outlives the request for it.
+	// Life is canceled when the node stops. It is the context for work that outlives a request.
 	Life   context.Context
 	Logger *slog.Logger
 }
 
-// Views gives the newest table and a poke when it has changed.
+// Views provides the latest cluster state and notifies subscribers of changes.
 type Views interface {
 	View() *fsm.State
 	Subscribe() (<-chan struct{}, func())
@@ -73,17 +78,17 @@ type Proposer interface {
 	Propose(ctx context.Context, c fsm.Command) (any, error)
 }
 
-// Local is an image in this node's engine; without an ID it is not there.
+// LocalImage is an image in this node's engine. An empty ID means that the image is not present.
 type Local struct {
 	ID          string
 	Fingerprint string
-	Digest      string   // at its registry, where it came from one
-	Layers      []string // digests, the lowest first
-	Platform    string   // as linux/arm64
+	Digest      string   // registry digest, if the image was pulled
+	Layers      []string // digests, lowest layer first
+	Platform    string   // such as linux/arm64
 	Size        int64    // bytes
 }
 
-// Engine has images, by any of their names.
+// Engine looks up, tags and removes local images.
 type Engine interface {
 	Image(ctx context.Context, name string) (Local, error)
 	Tag(ctx context.Context, id, name string) error
@@ -93,31 +98,32 @@ type Engine interface {
 	Mover
 }
 
-// Mover brings images in and out of an engine.
+// ImageTransferer exports images from an engine and imports them into it.
 type Mover interface {
 	Save(ctx context.Context, name string) (io.ReadCloser, error)
 	Load(ctx context.Context, archive io.Reader) error
-	// Stack says how many of these layers, from the lowest, need not be in an archive.
+	// Stack returns how many of the layers, counted from the lowest, can be omitted from an
+	// archive.
 	Stack(ctx context.Context, layers []string) (int, error)
 	Platform(ctx context.Context) (string, error)
 }
 
-// Registry fetches what a name means at its registry, by digest.
+// Registry pulls images by digest.
 type Registry interface {
-	// Pinned is the name of a digest in the engine.
+	// Pinned returns the engine's name for the image with the given digest.
 	Pinned(name, digest string) string
 	Pull(ctx context.Context, name, digest string, progress func(done, total int64)) error
 }
 
-// Peers are the other nodes.
+// Peers fetches images from other nodes.
 type Peers interface {
-	// About says what a node has under a key.
+	// About describes the image that a node has under key.
 	About(ctx context.Context, node, key string) (Local, error)
-	// Fetch brings that image without its lowest layers.
+	// Fetch streams that image as an archive, omitting the given number of lowest layers.
 	Fetch(ctx context.Context, node, key string, without int) (io.ReadCloser, error)
 }
 
-// Keeper keeps the images of one node.
+// Store manages the images of one node.
 type Keeper struct {
 	cfg      Config
 	views    Views
@@ -133,26 +139,27 @@ type Keeper struct {
 
 	mu           sync.Mutex
 	tasks        map[string]*imageTask // by key
-	closed       bool                  // nothing more is begun
-	lowDisk      string                // which disk has little room, and since when
+	closed       bool                  // no new workers are started
+	lowDisk      string                // describes the disk that is low on space; empty if none is
 	lowDiskSince time.Time
 
-	// Of Run alone: names that no revision needs, and when that was looked at last.
+	// Used only by Run: since when each tag has been unreferenced, and when garbage was last
+	// collected.
 	unused         map[string]time.Time
 	lastCollection time.Time
 }
 
-// imageTask is one image that shall be here.
+// imageTask tracks one image that this node needs.
 type imageTask struct {
-	id          string // in the engine, once it is here
-	status      string // it came, or how far it is, or why it is not here
+	id          string // image ID in the engine; empty until it is present
+	status      string // where it came from, its progress, or why it is missing
 	failed      bool
-	checked     bool // it has been looked for
+	checked     bool // at least one attempt has finished
 	busy        bool
-	failures    int // that failed in a row
+	failures    int // consecutive failed attempts
 	nextAttempt time.Time
-	holders     int       // nodes that had it at the last try
-	lastReport  time.Time // when its progress was
+	holders     int       // number of nodes that had it at the last attempt
+	lastReport  time.Time // when progress was last reported
 	changed     chan struct{}
 
 	completeID     string // the ID that is known to be exportable
@@ -160,7 +167,7 @@ type imageTask struct {
 	nextCompletion time.Time
 }
 
-// New returns a keeper that does nothing until Run.
+// New returns a Store. It starts nothing until Run is called.
 func New(cfg Config, views Views, propose Proposer, engine Engine, registry Registry, peers Peers) *Keeper {
 	if cfg.Room == nil {
 		cfg.Room = diskSpace
@@ -171,8 +178,8 @@ func New(cfg Config, views Views, propose Proposer, engine Engine, registry Regi
 	}
 }
 
-// Run brings images until ctx or the node's life ends, and returns when all that it began has
-// ended.
+// Run fetches images until ctx is canceled or the node stops. It returns when all its workers have
+// finished.
 func (s *Keeper) Run(ctx context.Context) error {
 	if err := s.cache.initDir(); err != nil {
 		return err
@@ -201,7 +208,8 @@ func (s *Keeper) wake() {
 	}
 }
 
-// reconcile begins what is to be fetched, tells what has changed, and returns when to look again.
+// reconcile starts the fetches that are due, reports changes, and returns the delay until the next
+// pass.
 func (s *Keeper) reconcile(ctx context.Context) time.Duration {
 	v := s.views.View()
 	if _, member := v.Node(s.cfg.Node); !member || v.AtLevel() < 5 {
@@ -211,7 +219,7 @@ func (s *Keeper) reconcile(ctx context.Context) time.Duration {
 	s.mu.Lock()
 	for key, t := range s.tasks {
 		if !slices.Contains(wanted, key) && !t.busy {
-			t.update(func() { t.failed, t.status = true, "no revision names it any more" }) // whoever waits
+			t.update(func() { t.failed, t.status = true, "no revision uses the image any more" }) // wakes any waiters
 			delete(s.tasks, key)
 		}
 	}
@@ -241,7 +249,8 @@ func (s *Keeper) reconcile(ctx context.Context) time.Duration {
 	return next
 }
 
-// ensureTask returns the task of an image, under way where it is time; the keeper's lock is held.
+// ensureTask returns the task for an image and starts an attempt if one is due. The caller must
+// hold s.mu.
 func (s *Keeper) ensureTask(image fsm.KeptImage) *imageTask {
 	t := s.tasks[image.Key]
 	if t == nil {
@@ -255,7 +264,8 @@ func (s *Keeper) ensureTask(image fsm.KeptImage) *imageTask {
 	return t
 }
 
-// startWorker starts work that Run waits for, unless that has ended; the keeper's lock is held.
+// startWorker runs f in a goroutine that Run waits for. It returns false if the store is stopping.
+// The caller must hold s.mu.
 func (s *Keeper) startWorker(f func()) bool {
 	if s.closed || s.cfg.Life.Err() != nil {
 		return false
@@ -264,7 +274,7 @@ func (s *Keeper) startWorker(f func()) bool {
 	return true
 }
 
-// stopWorkers waits for what was begun.
+// stopWorkers prevents new workers from starting and waits for the running ones.
 func (s *Keeper) stopWorkers() {
 	s.mu.Lock()
 	s.closed = true
@@ -272,8 +282,9 @@ func (s *Keeper) stopWorkers() {
 	s.work.Wait()
 }
 
-// nextReport is what is to be told of t, where the table has said, and in how long; progress now
-// and then. Nothing is due after an interval.
+// nextReport returns the task's report and the delay until it is due, given what the cluster state
+// has recorded. Progress updates are rate-limited. If there is nothing to report, the delay is
+// checkInterval.
 func (t *imageTask) nextReport(recorded fsm.Copy, now time.Time) (fsm.HaveImage, time.Duration) {
 	r := fsm.HaveImage{Has: t.id != "", Failed: t.failed, Reason: t.status}
 	switch {
@@ -292,14 +303,14 @@ func (s *Keeper) proposeReport(ctx context.Context, r fsm.HaveImage) bool {
 	return err == nil || errors.Is(err, fsm.ErrStale)
 }
 
-// update changes t, and wakes who waits for it; the keeper's lock is held.
+// update applies change to t and wakes its waiters. The caller must hold the store's lock.
 func (t *imageTask) update(change func()) {
 	change()
 	close(t.changed)
 	t.changed = make(chan struct{})
 }
 
-// runTask finds or brings one image, and notes what became of that.
+// runTask makes one attempt to find or fetch an image and records the result.
 func (s *Keeper) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) {
 	found, status, err := s.ensureImage(ctx, image, func(status string) {
 		s.mu.Lock()
@@ -335,19 +346,19 @@ func (s *Keeper) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask)
 	})
 	switch {
 	case err == nil && status != "":
-		s.log.Info("image is here", "image", image.Name, "key", image.Key, "reason", status)
+		s.log.Info("fetched image", "image", image.Name, "key", image.Key, "reason", status)
 	case err != nil && t.failures == failureThreshold:
-		s.log.Warn("image can not be had; it is tried again", "image", image.Name, "key", image.Key, "reason", err)
+		s.log.Warn("failed to fetch image; will retry", "image", image.Name, "key", image.Key, "reason", err)
 	}
 }
 
-// ID is the image of a revision in this node's engine. It waits while that is on its way;
-// why says that it can not be had.
+// ID returns the ID of a revision's image in this node's engine, waiting while the image is being
+// fetched. If the image cannot be fetched, why holds the reason.
 func (s *Keeper) ID(ctx context.Context, r fsm.Revision) (id, why string, err error) {
 	for {
 		image, kept := s.views.View().Image(r.ImageKey())
 		if !kept {
-			return r.ImageID, "", nil // nobody knew it when it was applied
+			return r.ImageID, "", nil // the image was unknown when the revision was applied
 		}
 		s.mu.Lock()
 		t := s.ensureTask(image)
@@ -367,18 +378,18 @@ func (s *Keeper) ID(ctx context.Context, r fsm.Revision) (id, why string, err er
 		}
 		select {
 		case <-ctx.Done():
-			return "", "", fmt.Errorf("image %s is on its way: %w", image.Name, ctx.Err())
+			return "", "", fmt.Errorf("image %s is still being fetched: %w", image.Name, ctx.Err())
 		case <-changed:
 		}
 	}
 }
 
-// markRemoved has an image that somebody has removed fetched again.
+// markRemoved schedules a new fetch of an image that was removed outside orch.
 func (s *Keeper) markRemoved(t *imageTask, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t.id == id {
-		t.id, t.status, t.nextAttempt = "", "it was removed from outside", time.Time{}
+		t.id, t.status, t.nextAttempt = "", "the image was removed outside orch", time.Time{}
 		s.wake()
 	}
 }

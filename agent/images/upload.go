@@ -14,15 +14,15 @@ import (
 	"orch/fsm"
 )
 
-// ErrOffer means that an image can not be brought as it is offered.
-var ErrOffer = errors.New("not taken")
+// ErrUploadRejected means that an image cannot be uploaded as offered.
+var ErrOffer = errors.New("upload rejected")
 
-// Offer is an image that somebody wants to bring into the cluster.
+// Offer describes an image that a client wants to upload to the cluster.
 type Offer struct {
 	Name   string
 	Key    string // its fingerprint
 	Layers []string
-	// Platform is what it was built for, Size its bytes in all.
+	// Platform is the platform that it was built for. Size is its total size in bytes.
 	Platform string
 	Size     int64
 }
@@ -32,8 +32,7 @@ var (
 	keyRE   = regexp.MustCompile(`^[0-9]{1,3}:[0-9a-f]{2,64}$`)
 )
 
-// validate says what is wrong with an offer. Layers become names of files, and the key part of a
-// name in the engine.
+// validate checks an offer. Layer digests are used as file names, and the key as part of a tag.
 func (o Offer) validate() error {
 	invalid := slices.IndexFunc(o.Layers, func(l string) bool { return !layerRE.MatchString(l) })
 	switch {
@@ -42,24 +41,24 @@ func (o Offer) validate() error {
 	case len(o.Layers) == 0:
 		return fmt.Errorf("%w: the image has no layers", ErrOffer)
 	case invalid >= 0:
-		return fmt.Errorf("%w: layer %.80q: give its digest, sha256: and 64 hex digits", ErrOffer, o.Layers[invalid])
+		return fmt.Errorf("%w: layer %.80q: expected a digest, sha256: followed by 64 hex digits", ErrOffer, o.Layers[invalid])
 	case !keyRE.MatchString(o.Key):
-		return fmt.Errorf("%w: key %.80q: give the image's fingerprint, as 1: and hex digits", ErrOffer, o.Key)
+		return fmt.Errorf("%w: key %.80q: expected an image fingerprint, such as 1: followed by hex digits", ErrOffer, o.Key)
 	}
 	return nil
 }
 
-// Machine is what a node says before an image is brought: how many of its lowest layers the
-// node has, and for what images have to be built.
+// Machine is a node's response before an upload: how many of the image's lowest layers it has, and
+// its platform.
 type Machine struct {
 	Layers   int
 	Platform string
 }
 
-// Machine answers for this node.
+// Machine returns this node's platform and how many of the lowest layers it has.
 func (s *Keeper) Machine(ctx context.Context, layers []string) (m Machine, err error) {
 	if s.cfg.Programs {
-		return m, fmt.Errorf("%w: %s runs programs and has no images", ErrOffer, s.cfg.Node)
+		return m, fmt.Errorf("%w: node %s uses the process engine, which does not support images", ErrOffer, s.cfg.Node)
 	}
 	if m.Platform, err = s.engine.Platform(ctx); err == nil {
 		m.Layers, err = s.engine.Stack(ctx, layers)
@@ -67,13 +66,14 @@ func (s *Keeper) Machine(ctx context.Context, layers []string) (m Machine, err e
 	return m, err
 }
 
-// Wants is what is to be sent of an image.
+// UploadPlan lists the parts of an image that the client must upload.
 type Wants struct {
-	Has    bool             // nothing: it is here
-	Layers map[string]int64 // those that some node lacks, and from which byte on
+	Has    bool             // the image is already present; nothing needs uploading
+	Layers map[string]int64 // layers that some node lacks, with the offset to resume at
 }
 
-// Offered says what is to be sent of an image; machine asks another node.
+// PrepareUpload returns the parts of an image that must be uploaded. It calls machine to query the
+// other nodes.
 func (s *Keeper) Offered(ctx context.Context, o Offer, machine func(ctx context.Context, node string) (Machine, error)) (w Wants, err error) {
 	if err := o.validate(); err != nil {
 		return w, err
@@ -103,7 +103,7 @@ func (s *Keeper) Offered(ctx context.Context, o Offer, machine func(ctx context.
 	return w, nil
 }
 
-// commonLayers is how many of the lowest layers every node has.
+// commonLayers returns how many of the image's lowest layers every live node has.
 func (s *Keeper) commonLayers(ctx context.Context, o Offer, machine func(ctx context.Context, node string) (Machine, error)) (int, error) {
 	var nodes []string
 	for _, n := range s.views.View().Nodes {
@@ -128,9 +128,9 @@ func (s *Keeper) commonLayers(ctx context.Context, o Offer, machine func(ctx con
 		switch {
 		case errs[i] != nil && nodes[i] == s.cfg.Node:
 			return 0, errs[i]
-		case errs[i] != nil: // it gets what it lacks when it answers again
+		case errs[i] != nil: // that node fetches what it lacks when it is reachable again
 		case !platformMatches(o.Platform, m.Platform):
-			return 0, fmt.Errorf("%w: %s is built for %s, and %s is %s: build it for both and put it into a registry", ErrOffer, o.Name, o.Platform, nodes[i], m.Platform)
+			return 0, fmt.Errorf("%w: %s is built for %s, but node %s is %s: build it for both platforms and push it to a registry", ErrOffer, o.Name, o.Platform, nodes[i], m.Platform)
 		default:
 			common = min(common, m.Layers)
 		}
@@ -138,25 +138,25 @@ func (s *Keeper) commonLayers(ctx context.Context, o Offer, machine func(ctx con
 	return max(0, common), nil
 }
 
-// partialPath is where a layer lies of which the end has not come yet.
+// partialPath returns the path of a layer whose upload is incomplete.
 func (entry *cacheEntry) partialPath(layer string) string { return entry.layerPath(layer) + ".part" }
 
-// Layer takes a layer, or the rest of it from a byte on; size is that of the whole. What has
-// come stays where the line breaks.
+// UploadLayer receives a layer starting at offset from. Size is the size of the whole layer. If the
+// connection breaks, the bytes received so far are kept.
 func (s *Keeper) Layer(key, layer string, from, size int64, r io.Reader) error {
 	entry := s.cache.acquireUpload(key)
 	if entry == nil {
-		return fmt.Errorf("%w: the image has not been offered, or too long ago: push it again", ErrOffer)
+		return fmt.Errorf("%w: the upload was not started or has expired: push the image again", ErrOffer)
 	}
 	defer entry.release()
 	if !slices.Contains(entry.expected, layer) {
-		return fmt.Errorf("%w: layer %.80q is not wanted", ErrOffer, layer)
+		return fmt.Errorf("%w: layer %.80q was not requested", ErrOffer, layer)
 	}
 	if entry.hasLayer(layer) {
 		return nil
 	}
 	if free, _, err := s.cfg.Room(entry.dir); err != nil || size-from > free-diskReserve {
-		return errors.Join(err, fmt.Errorf("%w: no room for a layer of %d bytes on %s", ErrOffer, size, s.cfg.Node))
+		return errors.Join(err, fmt.Errorf("%w: not enough disk space for a layer of %d bytes on %s", ErrOffer, size, s.cfg.Node))
 	}
 	f, err := os.OpenFile(entry.partialPath(layer), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -164,11 +164,11 @@ func (s *Keeper) Layer(key, layer string, from, size int64, r io.Reader) error {
 	}
 	defer f.Close()
 	if have, err := f.Seek(0, io.SeekEnd); err != nil || have != from {
-		return errors.Join(err, fmt.Errorf("%w: the layer goes on at byte %d, not %d: push it again", ErrOffer, have, from))
+		return errors.Join(err, fmt.Errorf("%w: expected the layer to resume at byte %d, got %d: push the image again", ErrOffer, have, from))
 	}
 	n, err := io.Copy(f, io.LimitReader(r, size-from+1))
 	if err != nil {
-		return fmt.Errorf("the layer broke off at byte %d of %d: %w", from+n, size, err)
+		return fmt.Errorf("layer upload interrupted at byte %d of %d: %w", from+n, size, err)
 	}
 	h := sha256.New()
 	if _, err = f.Seek(0, io.SeekStart); err == nil {
@@ -178,12 +178,12 @@ func (s *Keeper) Layer(key, layer string, from, size int64, r io.Reader) error {
 		return err
 	}
 	if got := fmt.Sprintf("sha256:%x", h.Sum(nil)); got != layer {
-		return errors.Join(fmt.Errorf("%w: a layer arrived damaged: push it again", ErrOffer), os.Remove(entry.partialPath(layer)))
+		return errors.Join(fmt.Errorf("%w: a layer does not match its digest: push the image again", ErrOffer), os.Remove(entry.partialPath(layer)))
 	}
 	return entry.addLayer(layer, entry.partialPath(layer), size)
 }
 
-// acquireUpload returns the item of an image that is being pushed; the caller gives it back.
+// acquireUpload returns the entry of an upload in progress, or nil. The caller must release it.
 func (s *layerCache) acquireUpload(key string) *cacheEntry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -195,8 +195,8 @@ func (s *layerCache) acquireUpload(key string) *cacheEntry {
 	return entry
 }
 
-// Pushed loads an image whose layers have come into this node's engine, and makes sure that it
-// is the one that was offered. Other nodes get it from here.
+// FinishUpload loads an uploaded image into this node's engine and verifies that it matches the
+// offer. Other nodes then fetch it from this node.
 func (s *Keeper) Pushed(ctx context.Context, o Offer, config []byte) error {
 	if err := o.validate(); err != nil {
 		return err
@@ -208,14 +208,14 @@ func (s *Keeper) Pushed(ctx context.Context, o Offer, config []byte) error {
 	}
 	entry := s.cache.acquireUpload(o.Key)
 	if entry == nil {
-		return fmt.Errorf("%w: the image has not been offered, or too long ago: push it again", ErrOffer)
+		return fmt.Errorf("%w: the upload was not started or has expired: push the image again", ErrOffer)
 	}
 	defer entry.release()
 	if missing := slices.IndexFunc(entry.expected, func(l string) bool { return !entry.hasLayer(l) }); missing >= 0 {
-		return fmt.Errorf("%w: layer %s has not come: push it again", ErrOffer, entry.expected[missing])
+		return fmt.Errorf("%w: layer %s was not uploaded: push the image again", ErrOffer, entry.expected[missing])
 	}
 	if len(config) == 0 {
-		return fmt.Errorf("%w: its configuration has not come: push it again", ErrOffer)
+		return fmt.Errorf("%w: the image configuration is missing: push the image again", ErrOffer)
 	}
 	entry.finish(config, nil)
 	have, err := s.engine.Stack(ctx, o.Layers)
@@ -225,12 +225,12 @@ func (s *Keeper) Pushed(ctx context.Context, o Offer, config []byte) error {
 	r, w := io.Pipe()
 	go func() { w.CloseWithError(entry.writeArchive(ctx, w, s.localName(o.Key), o.Layers, have)) }()
 	err = s.loadArchive(ctx, o.Key, r)
-	r.CloseWithError(err) // ends the writer, where the engine has not read to the end
+	r.CloseWithError(err) // unblocks the writer if the engine stopped reading early
 	if err != nil {
 		return err
 	}
 	if found, err = s.findLocal(ctx, kept); err == nil && found.ID == "" {
-		err = errors.Join(fmt.Errorf("%w: what has come is not what was offered", ErrOffer), s.engine.Untag(ctx, s.localName(o.Key)))
+		err = errors.Join(fmt.Errorf("%w: the uploaded image does not match its fingerprint", ErrOffer), s.engine.Untag(ctx, s.localName(o.Key)))
 		entry.finish(nil, err)
 	}
 	return err

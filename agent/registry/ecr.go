@@ -21,7 +21,7 @@ func isPrivateECR(host string) bool {
 func ecrAuthenticator(ctx context.Context, host string) (authn.Authenticator, error) {
 	r, err := ecr.ExtractRegistry(host)
 	if err != nil {
-		return authn.Anonymous, nil // another registry
+		return authn.Anonymous, nil // not an ECR registry
 	}
 	token, err := ecrToken(ctx, r, host)
 	switch {
@@ -30,7 +30,7 @@ func ecrAuthenticator(ctx context.Context, host string) (authn.Authenticator, er
 	case r.Service == ecr.ServiceECRPublic: // it also serves anonymous users
 		return authn.Anonymous, nil
 	}
-	return nil, fmt.Errorf("this machine got no token for Amazon ECR: give it an IAM role that allows %s (%w)", ecrPermissions, sanitizedError{err})
+	return nil, fmt.Errorf("cannot get a token for Amazon ECR: give this machine an IAM role that allows %s (%w)", ecrPermissions, sanitizedError{err})
 }
 
 func ecrToken(ctx context.Context, r *ecr.Registry, host string) (*ecr.Auth, error) {

@@ -7,12 +7,12 @@ import (
 	"unicode"
 )
 
-// Errors of Said match one of these if the registry has answered and refused.
+// An error from ExplainError matches one of these if the registry rejected the request.
 var (
 	// ErrUnauthorized means that the credentials are wrong or missing.
 	ErrUnauthorized = errors.New("the registry rejected the credentials")
-	// ErrDenied means that the user has no access. Some registries also answer this for a
-	// repository that does not exist.
+	// ErrDenied means that the user has no access. Some registries also return it for a repository
+	// that does not exist.
 	ErrDenied = errors.New("the registry denied access")
 	// ErrNotFound means that the registry does not have the tag or digest.
 	ErrNotFound = errors.New("the registry does not have the image")
@@ -23,7 +23,7 @@ var (
 const ecrAdvice = "registry %[1]s denied access: allow " + ecrPermissions + " for the IAM role of every machine, " +
 	"and remove any stored password, which lasts only 12 hours, with 'orchctl registry logout %[1]s'"
 
-// classifiedError is an error that also matches its kind, without a change to its text.
+// classifiedError also matches its kind in errors.Is. Its text is unchanged.
 type classifiedError struct {
 	error
 	kind error
@@ -32,8 +32,8 @@ type classifiedError struct {
 func (c classifiedError) Unwrap() error        { return c.error }
 func (c classifiedError) Is(target error) bool { return target == c.kind }
 
-// Said turns what the container engine says of a registry into what to do about it. The
-// engine has no types for that, only words.
+// ExplainError adds advice to a registry error reported by the container engine. The engine has no
+// error types for these, so they are matched by text.
 func Said(host string, err error) error {
 	if err == nil {
 		return nil
@@ -54,7 +54,8 @@ func Said(host string, err error) error {
 	return fmt.Errorf("registry %s: %w", host, err)
 }
 
-// sanitizedError is an error whose text is a registry's, which may send what a terminal obeys.
+// sanitizedError replaces control characters in text from a registry, which a terminal might
+// interpret.
 type sanitizedError struct{ error }
 
 func (p sanitizedError) Unwrap() error { return p.error }
@@ -75,15 +76,15 @@ var errorPatterns = []struct {
 	kind    error
 	phrases []string
 }{
-	{"no room on this machine's disk for what %s sends: 'docker system df' shows what takes it", nil, []string{"no space left"}},
-	{"registry %s has had too many requests; with an account ('orchctl registry login') it may allow more", nil, rateLimitPhrases},
-	// Docker Hub adds "unauthorized" to this answer, also when the password is right.
-	{"registry %[1]s has no such image, or not for us: look at its name, or orchctl registry login %[1]s -u NAME", ErrDenied, []string{"access denied", "access to the resource is denied"}},
-	{"registry %[1]s does not know the user or the password: orchctl registry login %[1]s -u NAME", ErrUnauthorized, []string{"incorrect username or password", "authentication required", "unauthorized", "no basic auth"}},
-	{"registry %[1]s has no such image, or not for us: look at its name, or orchctl registry login %[1]s -u NAME", ErrDenied, []string{"forbidden", "denied:"}},
-	{"registry %s has it for no machine of this kind: build it for this one too", nil, []string{"no matching manifest"}},
-	{"registry %s has no such image: look at its name and tag", ErrNotFound, []string{"manifest unknown", "not found", "name unknown", "name_unknown", "manifest_unknown", "repository name not known"}},
-	{"the certificate of registry %[1]s is not known here: put its CA into /etc/docker/certs.d/%[1]s/ca.crt on every node", nil, []string{"x509", "certificate"}},
-	{"registry %s speaks no TLS: name it in insecure-registries of /etc/docker/daemon.json on every node, if you trust the line", nil, []string{"http response to https client"}},
-	{"registry %s does not answer", nil, []string{"no such host", "connection refused", "i/o timeout", "deadline exceeded", "no route to host", "server misbehaving", "request canceled", "awaiting headers", "network is unreachable"}},
+	{"not enough disk space to pull from %s: run 'docker system df' to see what uses it", nil, []string{"no space left"}},
+	{"registry %s is rate limiting requests; logging in ('orchctl registry login') may raise the limit", nil, rateLimitPhrases},
+	// Docker Hub adds "unauthorized" to this response even if the password is correct.
+	{"registry %[1]s has no such image or denied access: check the image name, or run 'orchctl registry login %[1]s -u NAME'", ErrDenied, []string{"access denied", "access to the resource is denied"}},
+	{"registry %[1]s rejected the user name or password: run 'orchctl registry login %[1]s -u NAME'", ErrUnauthorized, []string{"incorrect username or password", "authentication required", "unauthorized", "no basic auth"}},
+	{"registry %[1]s has no such image or denied access: check the image name, or run 'orchctl registry login %[1]s -u NAME'", ErrDenied, []string{"forbidden", "denied:"}},
+	{"registry %s has no image for this node's platform: build the image for this platform too", nil, []string{"no matching manifest"}},
+	{"registry %s has no such image: check its name and tag", ErrNotFound, []string{"manifest unknown", "not found", "name unknown", "name_unknown", "manifest_unknown", "repository name not known"}},
+	{"the certificate of registry %[1]s is not trusted: install its CA as /etc/docker/certs.d/%[1]s/ca.crt on every node", nil, []string{"x509", "certificate"}},
+	{"registry %s does not support TLS: if you trust the network, add it to insecure-registries in /etc/docker/daemon.json on every node", nil, []string{"http response to https client"}},
+	{"registry %s is unreachable", nil, []string{"no such host", "connection refused", "i/o timeout", "deadline exceeded", "no route to host", "server misbehaving", "request canceled", "awaiting headers", "network is unreachable"}},
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 )
 
-// WriteArchive downloads one platform of an image and writes it as an OCI archive that 'docker
-// load' reads. All blobs are as the registry has them, so the image keeps its digest. The engine
-// gives it the name in image.
+// WriteArchive downloads one platform of an image and writes it as an OCI archive for 'docker
+// load'. Blobs are copied unchanged, so the image keeps its digest. The engine tags the loaded
+// image with the given name.
 func (k *Keys) WriteArchive(ctx context.Context, image, platform string, w io.Writer) error {
 	ref, err := name.ParseReference(image, name.WeakValidation)
 	if err != nil {

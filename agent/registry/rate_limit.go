@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	// rateLimitProbeTimeout bounds the question how long a registry wants to be left alone.
+	// rateLimitProbeTimeout bounds the request that asks a registry how long to wait.
 	rateLimitProbeTimeout = 5 * time.Second
-	// maxRateLimitWait is the longest time that a registry is believed.
+	// maxRateLimitWait caps the delay that a registry can request.
 	maxRateLimitWait = 6 * time.Hour
-	// rateLimitWindowDivisor of the window that a registry counts requests in is waited where it does not
-	// say how long: the window moves, and a request becomes free now and then.
+	// rateLimitWindowDivisor sets the delay when a registry sends no Retry-After: this fraction of
+	// its rate limit window. The window slides, so quota frees up gradually.
 	rateLimitWindowDivisor = 100
 )
 
-// Limited is an error of a registry that has had too many requests.
+// RateLimitError means that a registry's rate limit was exceeded.
 type Limited struct {
 	error
-	Until time.Time // it wants to be left alone
+	Until time.Time // do not contact the registry before this time
 }
 
 func (l *Limited) Unwrap() error { return l.error }
 
-// Limit asks a registry that has refused an image for too many requests how long to wait. The
-// engine does not tell what stood in the head of the answer; a question without a body counts
-// for nothing. Other errors are returned as they are.
+// CheckRateLimit asks the registry how long to wait if err is a rate limit error. The engine does
+// not expose the response headers, so this sends a HEAD request, which does not count against the
+// limit. Other errors are returned unchanged.
 func (k *Keys) Limit(ctx context.Context, image string, err error) error {
 	if err == nil || !isRateLimitMessage(err.Error()) {
 		return err
@@ -51,7 +51,7 @@ func (k *Keys) Limit(ctx context.Context, image string, err error) error {
 		return err
 	}
 	delay = min(delay, maxRateLimitWait)
-	return &Limited{fmt.Errorf("%w; it is asked again in %s", err, delay.Round(time.Second)), time.Now().Add(delay)}
+	return &Limited{fmt.Errorf("%w; retrying in %s", err, delay.Round(time.Second)), time.Now().Add(delay)}
 }
 
 func isRateLimitMessage(text string) bool {
@@ -64,13 +64,13 @@ func isRateLimitMessage(text string) bool {
 	return false
 }
 
-// Resolve implements authn.Keychain, with the same credentials as For.
+// Resolve implements authn.Keychain, with the same credentials as AuthHeader.
 func (k *Keys) Resolve(target authn.Resource) (authn.Authenticator, error) {
 	a, _, err := k.authenticator(context.Background(), target)
 	return a, err
 }
 
-// retryDelayRecorder notes for how long an answer wants its sender to be left alone.
+// retryDelayRecorder is an HTTP transport that records the longest delay requested by any response.
 type retryDelayRecorder struct{ delay time.Duration }
 
 func (h *retryDelayRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -81,8 +81,8 @@ func (h *retryDelayRecorder) RoundTrip(r *http.Request) (*http.Response, error) 
 	return resp, err
 }
 
-// retryDelay reads Retry-After (RFC 9110, 10.2.3), else the window of RateLimit-Limit, as
-// "100;w=21600", where RateLimit-Remaining says that nothing is left.
+// retryDelay returns the delay from Retry-After (RFC 9110, 10.2.3). Without that header, it uses
+// the window of RateLimit-Limit, such as "100;w=21600", if RateLimit-Remaining is zero.
 func retryDelay(h http.Header, now time.Time) time.Duration {
 	after := h.Get("Retry-After")
 	if s, err := strconv.Atoi(after); err == nil {

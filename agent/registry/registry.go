@@ -1,10 +1,10 @@
-// Package registry knows what images are called and who may fetch them: it reads names and
-// finds credentials, anew at each question, since tokens end.
+// Package registry parses image references and finds registry credentials. Tokens expire, so
+// credentials are looked up for every request and never cached.
 //
-// It owns the way to people's credential helpers and to Amazon ECR. It promises that no
-// credentials are kept. It never pulls an image: the container engine does, by its own
-// mirrors, proxies and certificates. It asks a registry only for what the engine does not tell:
-// how long to wait after a rate limit, and the configuration of an image that is not here.
+// It owns access to Docker credential helpers and to Amazon ECR. Images are pulled by the container
+// engine, with its own mirrors, proxies and certificates. This package contacts a registry only for
+// what the engine does not provide: how long to wait after a rate limit, the configuration of an
+// image that is not present, and the layers that the containerd store skipped (WriteArchive).
 package registry
 
 import (
@@ -19,22 +19,22 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 )
 
-// Hub is the registry of names without one.
+// DockerHub is the registry of references that do not name one.
 const Hub = "docker.io"
 
-// Name is what an image is called.
+// Name is a parsed image reference.
 type Name struct {
 	Registry   string // host or host:port
-	Repository string // with its registry, as docker.io/library/nginx
-	Digest     string // where the name has one: it means one image for ever
+	Repository string // including the registry, such as docker.io/library/nginx
+	Digest     string // set if the reference is pinned to a digest
 	target     authn.Resource
 }
 
-// Parse reads a name as people write it: nginx:1.27, registry.example/acme/shop@sha256:….
+// Parse parses an image reference such as nginx:1.27 or registry.example/acme/shop@sha256:….
 func Parse(image string) (Name, error) {
 	ref, err := name.ParseReference(image, name.WeakValidation)
 	if err != nil {
-		return Name{}, fmt.Errorf("image %q is no name of an image (%w); write it as nginx:1.27 or registry.example/acme/shop:7", image, err)
+		return Name{}, fmt.Errorf("invalid image reference %q (%w); expected a name such as nginx:1.27 or registry.example/acme/shop:7", image, err)
 	}
 	n := Name{Registry: Host(ref.Context().RegistryStr()), target: ref.Context()}
 	n.Repository = n.Registry + "/" + ref.Context().RepositoryStr()
@@ -44,10 +44,10 @@ func Parse(image string) (Name, error) {
 	return n, nil
 }
 
-// Pinned is the name that means this digest for ever.
+// Pinned returns the immutable reference to digest in this repository.
 func (n Name) Pinned(digest string) string { return n.Repository + "@" + digest }
 
-// Host is the one name of a registry that has several.
+// Host returns the canonical host name of a registry that has aliases.
 func Host(host string) string {
 	switch host {
 	case "index.docker.io", "registry-1.docker.io", "hub.docker.com":
@@ -56,30 +56,29 @@ func Host(host string) string {
 	return host
 }
 
-// ParseHost reads the name of a registry as people type it, with or without https://.
+// ParseHost parses a registry host entered by a user, with or without https://.
 func ParseHost(text string) (string, error) {
 	host := strings.TrimRight(strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(text), "https://"), "http://"), "/")
 	r, err := name.NewRegistry(host, name.StrictValidation)
 	if err != nil || host == "" {
-		return "", fmt.Errorf("registry %q: give its host, as registry.example or registry.example:5000, or docker.io", text)
+		return "", fmt.Errorf("invalid registry %q: expected a host such as registry.example, registry.example:5000 or docker.io", text)
 	}
 	return Host(r.RegistryStr()), nil
 }
 
-// Keys finds credentials.
+// Keychain finds registry credentials.
 type Keys struct {
 	stored func(host string) (user, password string, ok bool, err error)
 }
 
-// NewKeys returns keys that begin with those that known has. Then come those of this
-// machine: Docker's config.json with the helpers that it names, and for Amazon ECR the role
-// of the machine.
+// NewKeychain returns a keychain that tries the stored credentials first, then Docker's config.json
+// and its credential helpers, and finally the machine's IAM role for Amazon ECR.
 func NewKeys(stored func(host string) (user, password string, ok bool, err error)) *Keys {
 	return &Keys{stored}
 }
 
-// For returns who an image's registry is asked by, as the Docker Engine takes it; empty is
-// nobody.
+// AuthHeader returns the credentials for an image's registry, encoded for the Docker Engine API. An
+// empty string means anonymous access.
 func (k *Keys) For(ctx context.Context, n Name) (auth string, err error) {
 	err = k.WithAuth(ctx, n, func(found string) error {
 		auth = found
@@ -88,9 +87,9 @@ func (k *Keys) For(ctx context.Context, n Name) (auth string, err error) {
 	return auth, err
 }
 
-// WithAuth calls request with the credentials that For returns. If Docker's configuration or its
-// credential helper fails, the request is anonymous, because the image may be public. That
-// failure is reported only if request returns an error of Said for a refusal.
+// WithAuth calls request with the credentials that AuthHeader returns. If Docker's configuration or
+// its credential helper fails, the request is anonymous, because the image may be public. That
+// failure is reported only if request returns a rejection classified by ExplainError.
 func (k *Keys) WithAuth(ctx context.Context, n Name, request func(auth string) error) error {
 	a, configErr, err := k.authenticator(ctx, n.target)
 	if err != nil {
@@ -113,7 +112,8 @@ func (k *Keys) WithAuth(ctx context.Context, n Name, request func(auth string) e
 	return err
 }
 
-// authenticator finds the credentials for a registry. configErr says why Docker's were skipped.
+// authenticator finds the credentials for a registry. configErr is the reason why Docker's
+// credentials were skipped.
 func (k *Keys) authenticator(ctx context.Context, target authn.Resource) (a authn.Authenticator, configErr, err error) {
 	user, password, ok, err := k.stored(Host(target.RegistryStr()))
 	if err != nil || ok {
@@ -126,7 +126,7 @@ func (k *Keys) authenticator(ctx context.Context, target authn.Resource) (a auth
 	return a, configErr, err
 }
 
-// encodeAuthHeader is the header X-Registry-Auth of the engine's API.
+// encodeAuthHeader returns the value of the engine API's X-Registry-Auth header.
 func encodeAuthHeader(c authn.AuthConfig, server string) (string, error) {
 	b, err := json.Marshal(map[string]string{
 		"username": c.Username, "password": c.Password, "auth": c.Auth, "identitytoken": c.IdentityToken, "registrytoken": c.RegistryToken, "serveraddress": server,

@@ -1,4 +1,4 @@
-// Package manual has the programs write their own man pages, from what --help says.
+// Package manual generates a command's man pages from its help texts.
 package manual
 
 import (
@@ -6,13 +6,14 @@ import (
 	"github.com/spf13/cobra/doc"
 )
 
-// Command writes the man pages of the program that it is added to, of a section of the manual.
+// Command returns a hidden subcommand that writes the man pages of its root command, for the given
+// manual section.
 func Command(section string) *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "Write the man pages of this program into a folder", Args: cobra.ExactArgs(1), Hidden: true,
+		Use: "man DIR", Short: "Write the man pages to a directory", Args: cobra.ExactArgs(1), Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			root := cmd.Root()
-			root.DisableAutoGenTag = true // it has the date, and the same program writes the same pages
+			root.DisableAutoGenTag = true // the tag contains the date, which would make the pages irreproducible
 			return doc.GenManTree(root, &doc.GenManHeader{Section: section, Source: "orch", Manual: "orch"}, args[0])
 		},
 	}

@@ -1,9 +1,9 @@
-// Package compose makes specs of ours from a file that people have written for Docker Compose.
-// The ecosystem's own parser reads it, with its variables, profiles and what it extends.
+// Package compose converts a Docker Compose file into service specs. The file is parsed by
+// compose-go, which handles variables, profiles and extends.
 //
-// It promises that every key of a service is kept, or said by file, line and key: as a fault
-// where the service would not work without, else as a note. What it returns passes Spec.Validate.
-// It reads files that the file names and changes nothing.
+// Every key of a service is either converted or reported with its file, line and key: as an error
+// if the service would not work without it, and otherwise as a note. The returned specs pass
+// Spec.Validate. The package reads the files that the Compose file refers to, and modifies nothing.
 package compose
 
 import (
@@ -21,13 +21,13 @@ import (
 	"orch/fsm"
 )
 
-// Project is a compose file as services of ours.
+// Project is a converted Compose file.
 type Project struct {
 	Name  string
-	Specs []fsm.Spec // each after those that it depends on
-	// Chosen says how each service is reached, in the order of Specs.
+	Specs []fsm.Spec // in dependency order
+	// Chosen describes how each service is exposed, in the order of Specs.
 	Chosen []string
-	// Notes are what is not kept, by file and line.
+	// Notes lists the ignored settings, with file and line.
 	Notes []string
 	// OwnVolumes names the volumes that belong to the project, which are those without name: or
 	// external.
@@ -36,7 +36,8 @@ type Project struct {
 	Anonymous []AnonymousVolume
 }
 
-// Is says whether a file is for Docker Compose, by what is in it: our own have no services.
+// IsComposeFile reports whether content is a Compose file. Native spec files have no top-level
+// services or include key.
 func Is(content []byte) bool {
 	var doc yaml.Node
 	if yaml.NewDecoder(bytes.NewReader(content)).Decode(&doc) != nil || len(doc.Content) == 0 || doc.Content[0].Kind != yaml.MappingNode {
@@ -51,22 +52,22 @@ func Is(content []byte) bool {
 	return false
 }
 
-// converter turns one project into specs.
+// converter turns one Compose project into specs.
 type converter struct {
 	file    string
 	lines   lineIndex
 	project *types.Project
 	errs    api.SpecFileError
 	notes   api.SpecFileError
-	noted   map[string]bool // notes that stand for the whole file
+	noted   map[string]bool // file-wide notes that were already added
 	public  string          // the service that has the route /
 
-	volumes   map[string]fsm.Volume // the top-level ones, by their keys in the file
+	volumes   map[string]fsm.Volume // top-level volumes, by their key in the file
 	anonymous []AnonymousVolume
 }
 
-// Read reads a compose file. Env are the variables that it may name, beside those of the .env
-// in its folder. What is wrong with it is an api.SpecFileError.
+// Read converts a Compose file. Variables are taken from env and from the .env file in its
+// directory. Problems in the file are returned as an api.SpecFileError.
 func Read(ctx context.Context, file string, content []byte, env map[string]string) (Project, error) {
 	r := &converter{file: file, lines: newLineIndex(content), noted: map[string]bool{}}
 	if err := r.load(ctx, content, env); err != nil {
@@ -81,7 +82,7 @@ func Read(ctx context.Context, file string, content []byte, env map[string]strin
 	out.Anonymous = r.anonymous
 	r.checkProjectKeys()
 	if len(out.Specs) == 0 && len(r.errs) == 0 {
-		r.addError("its services all have profiles that are not chosen: name one in COMPOSE_PROFILES", "services")
+		r.addError("all services belong to inactive profiles: select one with COMPOSE_PROFILES", "services")
 	}
 	if len(r.errs) > 0 {
 		slices.SortStableFunc(r.errs, byLine)
@@ -96,7 +97,7 @@ func Read(ctx context.Context, file string, content []byte, env map[string]strin
 
 func byLine(a, b api.SpecFault) int { return cmp.Compare(a.Line, b.Line) }
 
-// addError says what is wrong with the key at that path of the file.
+// addError records an error for the key at the given path.
 func (r *converter) addError(text string, at ...string) {
 	r.errs = append(r.errs, api.SpecFault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
 }
@@ -105,7 +106,7 @@ func (r *converter) addNote(text string, at ...string) {
 	r.notes = append(r.notes, api.SpecFault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
 }
 
-// addNoteOnce is a note that is true of the whole file.
+// addNoteOnce records a note that applies to the whole file, unless it was already recorded.
 func (r *converter) addNoteOnce(text string, at ...string) {
 	if !r.noted[text] {
 		r.noted[text] = true
@@ -113,7 +114,7 @@ func (r *converter) addNoteOnce(text string, at ...string) {
 	}
 }
 
-// servicesInOrder lists the services as they stand in the file, each after those that it depends on.
+// servicesInOrder returns the services in file order, except that dependencies come first.
 func (r *converter) servicesInOrder() (out []types.ServiceConfig) {
 	names := slices.SortedFunc(func(yield func(string) bool) {
 		for name := range r.project.Services {
@@ -145,18 +146,18 @@ func (r *converter) servicesInOrder() (out []types.ServiceConfig) {
 	return out
 }
 
-// checkProjectKeys says what is not kept of the keys beside services.
+// checkProjectKeys notes the top-level settings that are ignored.
 func (r *converter) checkProjectKeys() {
 	if len(r.project.Networks) > 1 {
-		r.addNote("every service of the cluster reaches every other by its name: networks do not part them", "networks")
+		r.addNote("networks do not isolate services: every service in the cluster can reach every other by name", "networks")
 	}
 	for _, name := range r.project.DisabledServiceNames() {
-		r.addNote(fmt.Sprintf("left out: no profile of it is chosen; COMPOSE_PROFILES=%s takes it", r.project.DisabledServices[name].Profiles[0]), "services", name)
+		r.addNote(fmt.Sprintf("skipped: none of its profiles is active; set COMPOSE_PROFILES=%s to include it", r.project.DisabledServices[name].Profiles[0]), "services", name)
 	}
 	if len(r.project.Jobs)+len(r.project.DisabledJobs) > 0 {
-		r.addNote("not run: the cluster runs services that stay", "jobs")
+		r.addNote("ignored: the cluster only runs long-running services", "jobs")
 	}
 }
 
-// containerPath is a path in a container as our specs have it.
+// containerPath returns p as a clean absolute path, as specs require.
 func containerPath(p string) string { return path.Clean("/" + p) }

@@ -18,14 +18,14 @@ func (r *converter) convertContainerOptions(s types.ServiceConfig, d specDraft, 
 	if s.User != "" {
 		d.set(at("user"), numericRoot(s.User), "user")
 	}
-	if s.Init != nil && *s.Init { // without it, the server gives a Compose service none
+	if s.Init != nil && *s.Init { // without it, the server runs a Compose service with no init
 		d.set(at("init"), true, "init")
 	}
-	// Docker takes some values that a spec does not. A service works without them.
+	// Docker accepts some values that a spec does not. A service works without them.
 	keep := func(probe fsm.Spec, value any, key ...string) {
 		probe.Name, probe.Image = "probe", "probe"
 		if faults, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
-			r.addNote("not kept: expected "+faults[0].Want, append([]string{"services", s.Name}, key...)...)
+			r.addNote("ignored: expected "+faults[0].Want, append([]string{"services", s.Name}, key...)...)
 			return
 		}
 		d.set(at(key...), value, key...)
@@ -55,11 +55,11 @@ func numericRoot(user string) string {
 	return strings.Join(names, ":")
 }
 
-// fileMode converts the mode of a config or secret. A mode that is meant for another owner could
-// lock the program out, so it is left out.
+// fileMode converts the mode of a config or secret. A mode meant for another owner could make the
+// file unreadable for the service, so it is ignored.
 func (r *converter) fileMode(ref types.FileReferenceConfig, at ...string) fsm.FileMode {
 	if ref.UID != "" || ref.GID != "" {
-		r.addNote("uid, gid and mode are not kept: a file belongs to the service's user; name that in user, and remove uid and gid", at...)
+		r.addNote("uid, gid and mode are ignored: files belong to the service's user; set user instead, and remove uid and gid", at...)
 		return ""
 	}
 	if ref.Mode == nil {
@@ -67,7 +67,7 @@ func (r *converter) fileMode(ref types.FileReferenceConfig, at ...string) fsm.Fi
 	}
 	mode := fsm.FileMode(fmt.Sprintf("%04o", int64(*ref.Mode)))
 	if mode.Perm() == 0 {
-		r.addNote("its mode is not kept: expected an octal mode from 0400 to 0777", at...)
+		r.addNote("mode is ignored: expected an octal mode from 0400 to 0777", at...)
 		return ""
 	}
 	return mode

@@ -9,15 +9,15 @@ import (
 	"orch/fsm"
 )
 
-// What Docker takes where a healthcheck does not say.
+// Docker's healthcheck defaults.
 const (
 	defaultHealthInterval = 30 * time.Second
 	defaultHealthTimeout  = 30 * time.Second
 	defaultHealthRetries  = 3
 )
 
-// convertHealthCheck is the healthcheck of a service. One without is healthy as soon as it takes
-// connections, which reached says once it knows the port.
+// convertHealthCheck converts a service's healthcheck. A service without one gets a TCP check,
+// which convertNetworking adds once it knows the port.
 func (r *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 	h := s.HealthCheck
 	line := r.lines.lineOf("services", s.Name, "healthcheck")
@@ -29,7 +29,7 @@ func (r *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 		d.set(line, fsm.AskNothing, "health", "type")
 		return
 	case len(h.Test) < 2:
-		r.addNote("the image's own test is not known here: write it as test:", "services", s.Name, "healthcheck")
+		r.addNote("the image's own healthcheck is not used: specify the command in test:", "services", s.Name, "healthcheck")
 		return
 	}
 	command := []string(h.Test[1:])

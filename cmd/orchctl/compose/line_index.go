@@ -10,7 +10,7 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// lineIndex knows where the keys of a file stand, which its parser forgets.
+// lineIndex maps the keys of a file to line numbers, which the Compose parser discards.
 type lineIndex struct {
 	root    *yaml.Node
 	indexes map[*yaml.Node]keyIndex
@@ -24,8 +24,8 @@ func newLineIndex(content []byte) lineIndex {
 	return lineIndex{doc.Content[0], map[*yaml.Node]keyIndex{}}
 }
 
-// lineOf is the line of a key, or of the nearest one above it that is written. An element of a list
-// is named by its number.
+// lineOf returns the line of the key at the given path, or of its nearest ancestor in the file.
+// List elements are addressed by index.
 func (l lineIndex) lineOf(at ...string) int {
 	n, line := l.root, 1
 	for _, key := range at {
@@ -38,7 +38,7 @@ func (l lineIndex) lineOf(at ...string) int {
 	return line
 }
 
-// maxMergeDepth bounds how deep merges are followed, which may name themselves.
+// maxMergeDepth bounds how deep merge keys are followed, because they may be recursive.
 const maxMergeDepth = 16
 
 // keyIndex finds the keys of one mapping, or the items of one list, without a search.
@@ -64,7 +64,7 @@ func (l lineIndex) indexOf(n *yaml.Node) keyIndex {
 	}
 	for i, c := range n.Content {
 		switch {
-		case n.Kind == yaml.SequenceNode && c.Kind == yaml.ScalarNode: // KEY=value, and a short form that begins with it
+		case n.Kind == yaml.SequenceNode && c.Kind == yaml.ScalarNode: // KEY=value, or a short form that starts with the key
 			name, _, _ := strings.Cut(c.Value, "=")
 			add(c.Value, c, c.Line)
 			add(name, c, c.Line)
@@ -103,13 +103,13 @@ func (l lineIndex) findChild(n *yaml.Node, key string, depth int) (*yaml.Node, i
 	return nil, 0
 }
 
-// findRecursiveAlias is the line of an alias that names what it stands in, or 0.
+// findRecursiveAlias returns the line of an alias that refers to a node containing it, or 0.
 func findRecursiveAlias(n *yaml.Node, above []*yaml.Node) int {
 	if n.Kind == yaml.AliasNode {
 		if slices.Contains(above, n.Alias) {
 			return n.Line
 		}
-		return 0 // what it names is looked at where that stands
+		return 0 // the target is checked where it is defined
 	}
 	above = append(above, n)
 	for _, c := range n.Content {
@@ -122,7 +122,7 @@ func findRecursiveAlias(n *yaml.Node, above []*yaml.Node) int {
 
 var variableUse = regexp.MustCompile(`\$\{?(\w+)`)
 
-// variableLines has the first line that uses each variable.
+// variableLines returns the first line that uses each variable.
 func variableLines(content []byte) map[string]int {
 	first, number := map[string]int{}, 0
 	for line := range bytes.Lines(content) {
@@ -136,7 +136,7 @@ func variableLines(content []byte) map[string]int {
 	return first
 }
 
-// dottedPath is the path of a key as people write it.
+// dottedPath formats a key path, such as services.web.ports[0].
 func dottedPath(at []string) string {
 	text := ""
 	for _, key := range at {

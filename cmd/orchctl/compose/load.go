@@ -19,16 +19,16 @@ import (
 	"orch/agent/api"
 )
 
-// unsetVariableRE is how the parser warns of a variable.
+// unsetVariableRE matches the parser's warning about an unset variable.
 var unsetVariableRE = regexp.MustCompile(`The "([^"]+)" variable is not set`)
 
-// load has the parser read the project as 'docker compose' does, with the .env beside the file.
+// load parses the project as 'docker compose' does, including the .env file in its directory.
 func (r *converter) load(ctx context.Context, content []byte, env map[string]string) (err error) {
 	if faults := api.CheckEntries(r.file, r.lines.root); faults != nil {
 		return faults
 	}
 	if line := findRecursiveAlias(r.lines.root, nil); line > 0 {
-		return api.SpecFileError{{File: r.file, Line: line, Text: "this alias names what it stands in: write the value out"}}
+		return api.SpecFileError{{File: r.file, Line: line, Text: "this alias refers to a value that contains it: write the value out"}}
 	}
 	if r.checkUnknownKeys(); len(r.errs) > 0 {
 		return r.errs
@@ -55,9 +55,9 @@ func (r *converter) load(ctx context.Context, content []byte, env map[string]str
 		}
 	}
 	files := types.ConfigDetails{WorkingDir: dir, Environment: all, ConfigFiles: []types.ConfigFile{{Filename: r.file, Content: content}}}
-	defer func() { // the parser trusts what passes its schema
+	defer func() { // the parser can panic on input that passes its schema
 		if bad := recover(); bad != nil {
-			err = api.SpecFileError{{File: r.file, Text: fmt.Sprintf("the parser of compose files can not read it: %v", bad)}}
+			err = api.SpecFileError{{File: r.file, Text: fmt.Sprintf("the Compose parser cannot read this file: %v", bad)}}
 		}
 	}()
 	warnings := captureWarnings(func() {
@@ -69,7 +69,7 @@ func (r *converter) load(ctx context.Context, content []byte, env map[string]str
 	if err != nil {
 		return api.SpecFileError{r.locateError(err, content)}
 	}
-	for _, name := range r.project.ServiceNames() { // env_file, extends and merges add to what was counted
+	for _, name := range r.project.ServiceNames() { // env_file, extends and merge keys can add entries after the first check
 		if n := len(r.project.Services[name].Environment); n > api.MaxEntries {
 			r.addError(fmt.Sprintf("has %d variables; at most %d are allowed", n, api.MaxEntries), "services", name)
 			return r.errs
@@ -78,7 +78,7 @@ func (r *converter) load(ctx context.Context, content []byte, env map[string]str
 	firstUse := variableLines(content)
 	for _, w := range warnings {
 		if m := unsetVariableRE.FindStringSubmatch(w); m != nil {
-			r.notes = append(r.notes, api.SpecFault{File: r.file, Line: firstUse[m[1]], Text: fmt.Sprintf("the variable %s is not set: it stands for nothing", m[1])})
+			r.notes = append(r.notes, api.SpecFault{File: r.file, Line: firstUse[m[1]], Text: fmt.Sprintf("variable %s is not set: using an empty string", m[1])})
 		}
 	}
 	return nil
@@ -96,10 +96,10 @@ func projectName(dir string) string {
 	return "orch"
 }
 
-// parserLogMu guards the one logger that the parser has for its warnings.
+// parserLogMu guards the global logger that the parser writes its warnings to.
 var parserLogMu sync.Mutex
 
-// captureWarnings runs f, and returns what the parser said meanwhile in place of printing it.
+// captureWarnings runs f and returns the parser's warnings instead of printing them.
 func captureWarnings(f func()) []string {
 	parserLogMu.Lock()
 	defer parserLogMu.Unlock()

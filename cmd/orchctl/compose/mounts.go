@@ -19,7 +19,7 @@ import (
 	"orch/fsm"
 )
 
-// convertMounts are the volumes, folders in memory and files of a service.
+// convertMounts converts the volumes, tmpfs mounts, configs and secrets of a service.
 func (r *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	var volumes []fsm.Volume
 	var files []fsm.File
@@ -28,7 +28,7 @@ func (r *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	for _, t := range s.Tmpfs {
 		dir, options, _ := strings.Cut(t, ":")
 		if options != "" {
-			r.addNote("its options are not kept: each has 64 MiB", "services", s.Name, "tmpfs")
+			r.addNote("options are ignored: each tmpfs mount has 64 MiB", "services", s.Name, "tmpfs")
 		}
 		tmpfs = append(tmpfs, containerPath(dir))
 	}
@@ -37,7 +37,7 @@ func (r *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 		switch v.Type {
 		case types.VolumeTypeVolume:
 			if _, misplaced := v.Extensions["x-orch"]; misplaced {
-				r.addError("these keys belong to the volume: write them in the top-level volumes, as 'volumes: {NAME: {x-orch: {scope: node}}}'", append(at, "x-orch")...)
+				r.addError("these keys belong to the volume: move them to the top-level volumes, as in 'volumes: {NAME: {x-orch: {scope: node}}}'", append(at, "x-orch")...)
 			}
 			if v.Source != "" {
 				volumes = append(volumes, r.namedVolume(v, at))
@@ -47,7 +47,7 @@ func (r *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 		case types.VolumeTypeBind:
 			files = append(files, r.convertBindMount(s, v, at)...)
 		default:
-			r.addError("a mount of type "+v.Type+" is not to be had: put what is in it into the image or a volume", at...)
+			r.addError("mount type "+v.Type+" is not supported: put its content in the image or in a volume", at...)
 		}
 	}
 	for i, c := range s.Configs {
@@ -77,10 +77,11 @@ func (r *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	}
 }
 
-// secretFileRE are names of files whose content the log should not have open.
+// secretFileRE matches the names of files that should not be stored unencrypted in the Raft log.
 var secretFileRE = regexp.MustCompile(`(?i)passw|secret|token|credential|\.(key|pem|p12|pfx|jks)$`)
 
-// convertBindMount is a file of this machine as it is now, or all in a folder that is only read.
+// convertBindMount copies the current content of a bind-mounted file, or of all files in a
+// read-only directory.
 func (r *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) []fsm.File {
 	if names := listFiles(v.Source); v.ReadOnly && len(names) > 0 {
 		var files []fsm.File
@@ -89,16 +90,16 @@ func (r *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolum
 			one.Source, one.Target = filepath.Join(v.Source, name), path.Join(v.Target, filepath.ToSlash(name))
 			files = append(files, r.convertBindMount(s, one, at)...)
 		}
-		r.addNote("its files come along as they are now, beside what the image has in that folder", at...)
+		r.addNote("its files are copied as they are now, and added to the image's files in that directory", at...)
 		return files
 	}
 	content, executable, problem := api.ReadBeside(r.file, v.Source)
 	info, err := os.Stat(v.Source)
 	switch {
 	case strings.HasSuffix(v.Source, "docker.sock"):
-		problem = "no container gets the engine's socket, which would make it root of the node"
-	case err == nil && info.IsDir(), os.IsNotExist(err) && path.Ext(v.Source) == "": // which Docker would make
-		problem = fmt.Sprintf("the nodes do not have the folder %s. For data take a volume ('%s-data:%s', and 'volumes: {%s-data: }' beside services:), for a configuration write ':ro' behind it, and code belongs in the image",
+		problem = "the Docker socket cannot be mounted, because it gives root access to the node"
+	case err == nil && info.IsDir(), os.IsNotExist(err) && path.Ext(v.Source) == "": // Docker would create a directory
+		problem = fmt.Sprintf("the nodes do not have the directory %s. For data, use a volume ('%s-data:%s', and 'volumes: {%s-data: }' at the top level); for configuration, append ':ro'; code belongs in the image",
 			v.Source, s.Name, v.Target, s.Name)
 	}
 	if problem != "" {
@@ -110,10 +111,11 @@ func (r *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolum
 	return []fsm.File{f}
 }
 
-// maxDirFiles is more than a service can have, so that the fault says how many that are.
+// maxDirFiles exceeds the number of files that a service may have, so that validation reports the
+// real limit.
 const maxDirFiles = 100
 
-// listFiles are the files of a folder and those below it; none where it is no folder.
+// listFiles returns the files in dir and its subdirectories, or nil if dir is not a directory.
 func listFiles(dir string) (names []string) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil
@@ -125,22 +127,22 @@ func listFiles(dir string) (names []string) {
 		if len(names) > maxDirFiles {
 			return filepath.SkipAll
 		}
-		return nil // what can not be read is said by who reads it
+		return nil // errors are reported when the file is read
 	})
 	return names
 }
 
-// convertFileObject is a config or a secret of the project.
+// convertFileObject converts a top-level config or secret into a file.
 func (r *converter) convertFileObject(from types.FileObjectConfig, target string, ref types.FileReferenceConfig, at ...string) (fsm.File, bool) {
 	content := []byte(from.Content)
 	problem := ""
 	switch {
 	case bool(from.External) || from.Driver != "":
-		problem = "it is kept outside of this file, where the cluster can not read it: name its file"
+		problem = "external configs and secrets are not supported: specify a file"
 	case from.File != "":
 		content, _, problem = api.ReadBeside(r.file, from.File)
 	case from.Environment != "" && from.Content == "":
-		problem = "the variable " + from.Environment + " has no value"
+		problem = "variable " + from.Environment + " is not set"
 	}
 	if problem != "" {
 		r.addError(problem, at...)
@@ -151,8 +153,8 @@ func (r *converter) convertFileObject(from types.FileObjectConfig, target string
 	return f, true
 }
 
-// referenceTexts are where other services may name the one of that name: their variables, commands and
-// files.
+// referenceTexts returns the variables, commands and files of all services except the given one.
+// They may contain its address.
 func (r *converter) referenceTexts(except string) (out []string) {
 	for _, name := range r.project.ServiceNames() {
 		s := r.project.Services[name]

@@ -14,16 +14,16 @@ import (
 	"orch/fsm"
 )
 
-// endpoint is how a service is found.
+// endpoint describes how a service is reached.
 type endpoint struct {
-	port      int // in its containers; 0 is not known
+	port      int // container port; 0 if unknown
 	protocol  string
-	published string // outside, as the file has it; empty is not public
-	index     string // number of its entry under ports
+	published string // published port as written in the file; empty if not public
+	index     string // index of its entry under ports
 }
 
-// convertNetworking decides how a service is found, writes that into its spec and says it in a few words.
-// What x-orch says stands above all.
+// convertNetworking decides how a service is reached, writes that to the draft and returns a short
+// description. Settings in x-orch take precedence.
 func (r *converter) convertNetworking(s types.ServiceConfig, own *yaml.Node, d specDraft) string {
 	to := r.publishedEndpoint(s)
 	if n := mappingValue(own, "container_port"); n != nil {
@@ -57,38 +57,39 @@ func (r *converter) convertNetworking(s types.ServiceConfig, own *yaml.Node, d s
 	return r.exposeService(s, to, own, d, line)
 }
 
-// exposeService opens the service to the outside, or does not.
+// exposeService makes the service public or private and returns a description of the result.
 func (r *converter) exposeService(s types.ServiceConfig, to endpoint, own *yaml.Node, d specDraft, line int) string {
 	declared := func(key string) bool { return mappingValue(own, key) != nil }
 	routed := declared("hosts") || declared("routes")
 	switch {
 	case routed && to.protocol != fsm.TCP:
-		return "web, for the hosts and routes of its x-orch, and " + describeInternalAddress(s.Name, to)
+		return "HTTP on the hosts and routes in x-orch, and " + describeInternalAddress(s.Name, to)
 	case declared("private") && mappingValue(own, "private").Value != "false":
-		return "private as its x-orch says, " + describeInternalAddress(s.Name, to)
+		return "private (set in x-orch), " + describeInternalAddress(s.Name, to)
 	case to.protocol == fsm.TCP && (to.published != "" || declared("public_port")):
 		if !declared("public_port") {
 			port, _ := strconv.Atoi(to.published)
 			d.set(r.lines.lineOf("services", s.Name, "ports", to.index), cmp.Or(port, to.port), "public_port")
 			return fmt.Sprintf("TCP on port %d of every node, and %s", cmp.Or(port, to.port), describeInternalAddress(s.Name, to))
 		}
-		return "TCP on a port of every node, as x-orch says, and " + describeInternalAddress(s.Name, to)
+		return "TCP on the public port in x-orch, and " + describeInternalAddress(s.Name, to)
 	case to.published == "" && !declared("private"):
 		d.set(line, true, "private")
 		return "not public, " + describeInternalAddress(s.Name, to)
 	case r.public != "":
-		r.addError(fmt.Sprintf("%s has port 80 of every node already, and answers to every name and path there. Say how %s is reached, with one of these lines:\n"+
+		r.addError(fmt.Sprintf("%s already serves all hosts and paths on port 80 of every node. Choose how %s is reached by adding one of these lines:\n"+
 			"      x-orch: {hosts: [%s.example.com]}\n      x-orch: {routes: [/%s], strip_prefix: true}\n      x-orch: {protocol: tcp, public_port: %d}", r.public, s.Name, s.Name, s.Name, suggestPublicPort(to)), "services", s.Name, "ports")
 		return ""
 	}
 	r.public = s.Name
 	if to.published != "80" && to.published != "" {
-		r.addNote(fmt.Sprintf("it answers on port 80 of every node (443 with a certificate), not on %s; for a port of its own give it x-orch: {protocol: tcp, public_port: …}", to.published), "services", s.Name, "ports", to.index)
+		r.addNote(fmt.Sprintf("served on port 80 of every node (443 with a certificate), not on %s; for a dedicated port, set x-orch: {protocol: tcp, public_port: …}", to.published), "services", s.Name, "ports", to.index)
 	}
-	return "web, on port 80 of every node, and " + describeInternalAddress(s.Name, to)
+	return "HTTP on port 80 of every node, and " + describeInternalAddress(s.Name, to)
 }
 
-// suggestPublicPort is the published port, or one that is free where containers have that: 9081 for 8081.
+// suggestPublicPort returns the published port, shifted out of the range reserved for containers:
+// 9081 for 8081.
 func suggestPublicPort(to endpoint) int {
 	port, _ := strconv.Atoi(to.published)
 	if port = cmp.Or(port, to.port); port >= 8000 && port <= fsm.MaxPort {
@@ -97,34 +98,34 @@ func suggestPublicPort(to endpoint) int {
 	return port
 }
 
-// describeInternalAddress says how other containers find it.
+// describeInternalAddress describes how other containers reach a service.
 func describeInternalAddress(name string, to endpoint) string {
 	switch {
 	case to.port == 0:
-		return "with no port; if others ask it for something, x-orch: {container_port: …} says where"
+		return "with no port; if other services connect to it, set x-orch: {container_port: …}"
 	case to.protocol == fsm.TCP:
-		return fmt.Sprintf("inside as %s:%d", name, to.port)
+		return fmt.Sprintf("internally at %s:%d", name, to.port)
 	case to.port == 80:
-		return "inside as http://" + name
+		return "internally at http://" + name
 	}
-	return fmt.Sprintf("inside as http://%s and http://%s:%d", name, name, to.port)
+	return fmt.Sprintf("internally at http://%s and http://%s:%d", name, name, to.port)
 }
 
-// publishedEndpoint is the port that the outside gets: the one that stands for port 80, or else the
-// first. A service has one.
+// publishedEndpoint returns the service's single public port: the one published as 80, or else the
+// first.
 func (r *converter) publishedEndpoint(s types.ServiceConfig) (to endpoint) {
 	var ports []endpoint
 	for i, p := range s.Ports {
 		at := []string{"services", s.Name, "ports", strconv.Itoa(i)}
 		switch {
 		case p.Protocol != "" && p.Protocol != "tcp":
-			r.addNote(strings.ToUpper(p.Protocol)+" is not passed on", at...)
+			r.addNote(strings.ToUpper(p.Protocol)+" ports are not supported", at...)
 		case p.Target == 443 && len(s.Ports) > 1:
-			r.addNote("the nodes speak HTTPS with certificates of their own ('orchctl cert'), and plain HTTP to containers", at...)
+			r.addNote("the nodes terminate TLS with their own certificates ('orchctl cert') and send plain HTTP to containers", at...)
 		case p.Target == 443:
-			r.addError("the nodes speak HTTPS with certificates of their own ('orchctl cert'): have it listen for plain HTTP, and name that port", at...)
+			r.addError("the nodes terminate TLS with their own certificates ('orchctl cert'): make the service listen for plain HTTP, and publish that port", at...)
 		case strings.HasPrefix(p.HostIP, "127.") || p.HostIP == "::1":
-			r.addNote("a port for one machine alone, so it is not public; x-orch: {routes: [/]} makes it so", at...)
+			r.addNote("a loopback port is not made public; set x-orch: {routes: [/]} to expose it", at...)
 			ports = append(ports, endpoint{port: int(p.Target), index: strconv.Itoa(i)})
 		default:
 			ports = append(ports, endpoint{port: int(p.Target), published: cmp.Or(p.Published, strconv.Itoa(int(p.Target))), index: strconv.Itoa(i)})
@@ -136,14 +137,14 @@ func (r *converter) publishedEndpoint(s types.ServiceConfig) (to endpoint) {
 	first := max(0, slices.IndexFunc(ports, func(p endpoint) bool { return p.published == "80" }))
 	for i, p := range ports {
 		if i != first && p.port != ports[first].port {
-			r.addNote(fmt.Sprintf("port %d is not reached: a service has one, here %d; x-orch: {container_port: %d} takes this", p.port, ports[first].port, p.port), "services", s.Name, "ports", p.index)
+			r.addNote(fmt.Sprintf("port %d is ignored: a service has one port, here %d; set x-orch: {container_port: %d} to use this one instead", p.port, ports[first].port, p.port), "services", s.Name, "ports", p.index)
 		}
 	}
 	return ports[first]
 }
 
-// inferContainerPort is where a service without ports listens: as expose says, as others name it, or as
-// its image does by custom.
+// inferContainerPort finds the port of a service that publishes none: from expose, from the address
+// that other services use for it, or from its image.
 func (r *converter) inferContainerPort(s types.ServiceConfig) (port int, protocol string) {
 	for _, text := range s.Expose {
 		number, _, _ := strings.Cut(text, "/")

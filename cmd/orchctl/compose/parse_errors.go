@@ -18,17 +18,17 @@ import (
 )
 
 var (
-	// The parser names a line for syntax, and a path for what its schema refuses.
+	// The parser reports a line for syntax errors, and a key path for schema violations.
 	lineRE       = regexp.MustCompile(`\bline (\d+)(?:, column \d+)?: `)
 	keyPathRE    = regexp.MustCompile(`\b(services|volumes|networks|configs|secrets)((?:\.[\w-]+)+)`)
 	unknownKeyRE = regexp.MustCompile(`additional propert(?:y|ies) '([^']+)' not allowed`)
-	// Its other errors have forms of their own.
+	// Its other errors each have their own format.
 	decodingErrorRE  = regexp.MustCompile(`(?s)^decoding failed due to the following error\(s\):\s*'services\[([^\]]+)\]([^']*)'`)
 	serviceErrorRE   = regexp.MustCompile(`^service "([^"]+)" `)
 	missingEnvFileRE = regexp.MustCompile(`^env file (.*) not found`)
 )
 
-// locateError gives an error of the parser the line that it is about.
+// locateError attaches a line number to a parser error.
 func (r *converter) locateError(err error, content []byte) api.SpecFault {
 	f := api.SpecFault{File: r.file, Text: trimErrorPrefix(err, r.file)}
 	f.Text = decodingErrorRE.ReplaceAllString(f.Text, "services.$1$2:")
@@ -59,7 +59,7 @@ func (r *converter) locateError(err error, content []byte) api.SpecFault {
 	return f
 }
 
-// checkUnknownKeys finds the keys of services that there are not, all at once: the parser stops at one.
+// checkUnknownKeys reports all unknown service keys at once. The parser would stop at the first.
 func (r *converter) checkUnknownKeys() {
 	known, specKeys := yamlKeys(reflect.TypeFor[types.ServiceConfig]()), yamlKeys(reflect.TypeFor[fsm.Spec]())
 	services := mappingValue(r.lines.root, "services")
@@ -72,7 +72,7 @@ func (r *converter) checkUnknownKeys() {
 			}
 			text := "unknown key"
 			if slices.Contains(specKeys, key.Value) {
-				text = "a key of our own specs: write it below x-orch:"
+				text = "this is an orch spec key: move it under x-orch:"
 			} else if meant, _ := api.Closest(key.Value, known); meant != "" {
 				text += fmt.Sprintf("; did you mean %q?", meant)
 			}
@@ -81,7 +81,7 @@ func (r *converter) checkUnknownKeys() {
 	}
 }
 
-// yamlKeys lists the keys of a type of either kind.
+// yamlKeys returns the YAML keys of a Compose service or spec type.
 func yamlKeys(t reflect.Type) (keys []string) {
 	for _, f := range reflect.VisibleFields(t) {
 		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); !f.Anonymous && name != "" && name[0] != '#' && name != "-" && name != "name" {
@@ -91,7 +91,7 @@ func yamlKeys(t reflect.Type) (keys []string) {
 	return keys
 }
 
-// trimErrorPrefix leaves out what a fault has before it: the name of the file.
+// trimErrorPrefix removes the file name and other boilerplate from a parser error.
 func trimErrorPrefix(err error, file string) string {
 	text := err.Error()
 	for _, before := range []string{"validating " + file + ": ", "failed to parse " + file + ": ", "failed to read " + file + ": ", "yaml: "} {

@@ -17,17 +17,19 @@ import (
 	"orch/fsm"
 )
 
-// Limits of a container for which the file names none. Compose has none by itself, and what
-// people run in it needs more than our own defaults; cpus has to be what any node has.
+// Default container limits. Compose sets none, and typical Compose workloads need more than orch's
+// own defaults. There is no default for cpus, because the value must fit every node.
 const (
 	defaultMemoryMiB = 1024
 	defaultPids      = 1024
 )
 
-// minStartTimeout is how long a container may take to be healthy first: a database makes its files then.
+// minStartTimeout is the least time that a container gets to become healthy. A database initializes
+// its files on the first start.
 const minStartTimeout = time.Minute
 
-// convertService makes one service, and says how it is reached. Not ok is one that has a fault.
+// convertService converts one service and describes how it is exposed. If the service has errors,
+// ok is false.
 func (r *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, exposure string, ok bool) {
 	before := len(r.errs)
 	at := func(keys ...string) int { return r.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
@@ -56,12 +58,12 @@ func (r *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, exposu
 	return spec, s.Name + ": " + exposure, len(faults) == 0
 }
 
-// readExtension is what x-orch of a service says, with its lines.
+// readExtension returns the service's x-orch mapping, with line numbers.
 func (r *converter) readExtension(s types.ServiceConfig) *yaml.Node {
 	value, there := s.Extensions["x-orch"]
 	var n yaml.Node
 	if there && value != nil && (n.Encode(value) != nil || n.Kind != yaml.MappingNode) {
-		r.addError("write keys of our own specs below it, as {protocol: tcp}", "services", s.Name, "x-orch")
+		r.addError("expected a mapping of orch spec keys, such as {protocol: tcp}", "services", s.Name, "x-orch")
 	}
 	if n.Kind != yaml.MappingNode {
 		return newSpecDraft(0).root
@@ -70,7 +72,7 @@ func (r *converter) readExtension(s types.ServiceConfig) *yaml.Node {
 	return &n
 }
 
-// assignLines gives each part of a value the line that it has in the file.
+// assignLines sets the line number of n and its children to their position in the file.
 func (r *converter) assignLines(n *yaml.Node, at ...string) {
 	n.Line = r.lines.lineOf(at...)
 	for i, c := range n.Content {
@@ -88,9 +90,9 @@ func (r *converter) assignLines(n *yaml.Node, at ...string) {
 func (r *converter) convertImage(s types.ServiceConfig, d specDraft) {
 	switch {
 	case s.Image == "" && s.Build != nil:
-		r.addError("give what it makes a name, with image: "+s.Name+":1 beside it, then 'docker compose build && orchctl push "+s.Name+":1'", "services", s.Name, "build")
+		r.addError("the built image needs a name: add image: "+s.Name+":1, then run 'docker compose build && orchctl push "+s.Name+":1'", "services", s.Name, "build")
 	case s.Build != nil:
-		r.addNote("building is yours: 'docker compose build && orchctl push "+s.Image+"'", "services", s.Name, "build")
+		r.addNote("orch does not build images: run 'docker compose build && orchctl push "+s.Image+"'", "services", s.Name, "build")
 	}
 	if s.Image != "" {
 		d.set(r.lines.lineOf("services", s.Name, "image"), s.Image, "image")
@@ -99,19 +101,19 @@ func (r *converter) convertImage(s types.ServiceConfig, d specDraft) {
 	case types.PullPolicyAlways, types.PullPolicyNever:
 		d.set(r.lines.lineOf("services", s.Name, "pull_policy"), policy, "pull")
 	case types.PullPolicyRefresh:
-		r.addNote("a registry is asked at each 'orchctl apply', and not between", "services", s.Name, "pull_policy")
+		r.addNote("the registry is only checked by 'orchctl apply'", "services", s.Name, "pull_policy")
 	}
 }
 
-// convertRuntime is what a container finds around it. It may write to its image and has Docker's own
-// capabilities, as with Compose, unless the file says otherwise.
+// convertRuntime converts the settings of the container's process. As with Compose, the root file
+// system is writable and Docker's default capabilities apply, unless the file says otherwise.
 func (r *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(...string) int) {
 	for key, args := range map[string][]string{"entrypoint": s.Entrypoint, "command": s.Command} {
 		if args == nil {
 			continue
 		}
 		if len(args) == 0 {
-			r.addNote("an empty one does not clear the image's", "services", s.Name, key)
+			r.addNote("an empty value does not clear the image's default", "services", s.Name, key)
 			continue
 		}
 		d.set(at(key), args, key)
@@ -137,7 +139,7 @@ func (r *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(.
 	}
 }
 
-// effectiveCapabilities are Docker's own, without those that cap_drop names and with those of cap_add.
+// effectiveCapabilities returns Docker's default capabilities, minus cap_drop, plus cap_add.
 func effectiveCapabilities(s types.ServiceConfig) []string {
 	keeps := []string{"default"}
 	for _, c := range s.CapDrop {
@@ -161,7 +163,8 @@ func effectiveCapabilities(s types.ServiceConfig) []string {
 	return keeps
 }
 
-// secretName and secretValue are of variables that the log and snapshots should not have open.
+// secretName and secretValue match variables that should not be stored unencrypted in the Raft log
+// and snapshots.
 var (
 	secretName  = regexp.MustCompile(`(?i)passw|secret|token|credential|(api|private|access|encryption|signing)_?key`)
 	secretValue = regexp.MustCompile(`://[^/\s:@]*:[^/\s@]+@`)
@@ -171,7 +174,7 @@ func (r *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 	for _, name := range slices.Sorted(maps.Keys(s.Environment)) {
 		value, line := s.Environment[name], r.lines.lineOf("services", s.Name, "environment", name)
 		if value == nil {
-			r.addNote("it has no value where orchctl runs, and is left out", "services", s.Name, "environment", name)
+			r.addNote("ignored: it is not set in orchctl's environment", "services", s.Name, "environment", name)
 			continue
 		}
 		key := "env"
@@ -182,7 +185,8 @@ func (r *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 	}
 }
 
-// convertScaleAndLimits is how many containers there are, and what each may take.
+// convertScaleAndLimits converts the number of replicas, the resource limits and the rolling
+// update's parallelism.
 func (r *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 	deploy := types.DeployConfig{}
 	if s.Deploy != nil {

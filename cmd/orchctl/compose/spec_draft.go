@@ -6,15 +6,15 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// specDraft is a spec in the making: a document as our own files have it, whose keys bear the lines
-// of the compose file, so that a fault of any of them is found there.
+// specDraft is a spec under construction: a YAML document in the native format. Its nodes carry the
+// line numbers of the Compose file, so that validation errors point there.
 type specDraft struct{ root *yaml.Node }
 
 func newSpecDraft(line int) specDraft {
 	return specDraft{&yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: line}}
 }
 
-// set writes a key, below another one where at has two.
+// set sets the key at the given path, replacing any previous value.
 func (d specDraft) set(line int, value any, at ...string) {
 	removeMappingKey(d.parent(line, at), at[len(at)-1])
 	d.setNew(line, value, at...)
@@ -34,22 +34,23 @@ func (d specDraft) parent(line int, at []string) *yaml.Node {
 	return n
 }
 
-// setNew is set for a key that is not there yet, which saves a search through the others.
+// setNew is set for a key known to be absent. It skips the search for a previous value.
 func (d specDraft) setNew(line int, value any, at ...string) {
 	var v yaml.Node
 	if v.Encode(value) != nil {
-		return // no value that a reader of this package sets
+		return // cannot happen for the values that this package sets
 	}
 	setLine(&v, line)
 	addMappingKey(d.parent(line, at), at[len(at)-1], &v)
 }
 
-// mergedExtensionKeys are the keys of x-orch whose own keys win one by one; others win as a whole.
+// mergedExtensionKeys are the x-orch keys that are merged entry by entry. All others replace the
+// converted value.
 var mergedExtensionKeys = []string{"env", "secret_env", "labels", "resources", "rollout", "health"}
 
-// applyExtension has the keys of own win over those that were made.
+// applyExtension overrides the converted keys with those of the service's x-orch.
 func (d specDraft) applyExtension(own *yaml.Node) {
-	if mappingValue(own, "health") != nil { // another question, with limits of its own
+	if mappingValue(own, "health") != nil { // a different health check does not inherit the converted limits
 		first := mappingValue(mappingValue(d.root, "health"), "start_timeout")
 		removeMappingKey(d.root, "health")
 		d.set(first.Line, first.Value, "health", "start_timeout")
@@ -67,7 +68,7 @@ func (d specDraft) applyExtension(own *yaml.Node) {
 			existing.Content = append(existing.Content, value.Content[j], value.Content[j+1])
 		}
 	}
-	// A variable has one of two places, and the one that own names.
+	// A variable is in either env or secret_env, and x-orch decides which.
 	for _, pair := range [][2]string{{"env", "secret_env"}, {"secret_env", "env"}} {
 		declared, other := mappingValue(own, pair[0]), mappingValue(d.root, pair[1])
 		for i := 0; declared != nil && other != nil && declared.Kind == yaml.MappingNode && i < len(declared.Content); i += 2 {

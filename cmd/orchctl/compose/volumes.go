@@ -16,16 +16,16 @@ import (
 	"orch/fsm"
 )
 
-// AnonymousVolume is a volume without a name, such as "- /var/lib/mysql", under the name that it
-// can be kept by. It is not in the service's spec, because adding it to a service that runs would
-// restart that on an empty volume.
+// AnonymousVolume is a volume without a name, such as "- /var/lib/mysql", with a generated name. It
+// is not in the service's spec, because adding it to a running service would restart that service
+// on an empty volume.
 type AnonymousVolume struct {
 	Service string
 	Volume  fsm.Volume
 	At      string // file, line and key
 }
 
-// AnonymousLost says what becomes of an anonymous volume that is not kept, and how to keep it.
+// AnonymousLost explains what happens to an anonymous volume that is not kept, and how to keep it.
 const AnonymousLost = "the volume has no name, so its data are lost when the container is updated or moved; " +
 	"they survive a restart on the same node only if the image declares this VOLUME. To keep them, give the volume a name"
 
@@ -42,7 +42,7 @@ func (r *converter) readVolumes() (own []string) {
 	r.volumes = map[string]fsm.Volume{}
 	for _, key := range slices.Sorted(maps.Keys(r.project.Volumes)) {
 		declared := r.project.Volumes[key]
-		// The parser puts the project first, but the directory may have another name tomorrow.
+		// The parser prefixes the project name, which changes if the directory is renamed.
 		name, unnamed := declared.Name, declared.Name == r.project.Name+"_"+key
 		if unnamed {
 			name = key
@@ -92,16 +92,16 @@ func (r *converter) volumeOptions(volume string, extension any) map[string]strin
 func (r *converter) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.Volume {
 	declared := r.project.Volumes[v.Source]
 	if declared.Driver != "" && declared.Driver != "local" || len(declared.DriverOpts) > 0 {
-		r.addError(noDriver+": take the driver out, or mount the storage in the program", "volumes", v.Source)
+		r.addError(noDriver+": remove the driver, or mount the storage from the application", "volumes", v.Source)
 	}
 	if declared.External {
-		r.addNote("data in Docker's volume of this name are not copied; 'orchctl volume import' brings them in", "volumes", v.Source)
+		r.addNote("data in the Docker volume of this name are not copied; use 'orchctl volume import'", "volumes", v.Source)
 	}
 	if v.ReadOnly {
-		r.addNote("the container may write to it", at...)
+		r.addNote("read-only is ignored: the container can write to the volume", at...)
 	}
 	if v.Volume != nil && v.Volume.Subpath != "" {
-		r.addError("subpath is not to be had: give this part a volume of its own", at...)
+		r.addError("subpath is not supported: use a separate volume", at...)
 	}
 	volume := r.volumes[v.Source]
 	volume.Target = containerPath(v.Target)
