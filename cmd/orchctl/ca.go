@@ -15,18 +15,18 @@ import (
 )
 
 func (a *app) caCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "ca", Short: "The authority that signs certificates", Example: "  orchctl ca rotate"}
+	cmd := &cobra.Command{Use: "ca", Short: "Manage the cluster's certificate authority", Example: "  orchctl ca rotate"}
 	cmd.AddCommand(&cobra.Command{
-		Use: "rotate", Short: "Exchange the CA while everything goes on", Args: cobra.NoArgs, Example: "  orchctl ca rotate",
-		Long: `Exchange the CA while everything goes on.
+		Use: "rotate", Short: "Rotate the cluster CA without downtime", Args: cobra.NoArgs, Example: "  orchctl ca rotate",
+		Long: `Rotate the cluster CA without downtime.
 
-A new CA is trusted by every node; then it signs, and every node has a new certificate;
-then the old CA goes. Where all nodes answer that takes seconds. 'orchctl trust' shows how
-far it is.
+First every node trusts the new CA. Then it starts signing and every node gets a new
+certificate. Finally the old CA is removed. This takes seconds if all nodes are reachable.
+Run 'orchctl trust' to see the progress.
 
-The context that this command is given by has a certificate of the new CA before it ends.
-All other bundles stop as soon as the new CA signs: each needs a new 'orchctl grant', which
-may be made from the end of this command on.`,
+The current context gets a certificate from the new CA before this command returns. All
+other bundles stop working as soon as the new CA signs. Replace them with 'orchctl grant',
+which you can run as soon as this command has returned.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.withClient(cmd, a.rotateCA) },
 	})
 	return cmd
@@ -44,17 +44,18 @@ func (a *app) rotateCA(ctx context.Context, c *api.Client) error {
 	var own, renewed string
 	if b := a.activeBundle; b != nil {
 		if err := b.storeRenewedCertificate(r); err != nil {
-			return fmt.Errorf("a new CA is being put in place, and context %q could not be given a certificate of it (%w), so it ends within seconds: type 'orchctl ca rotate' again, or 'orchctl grant %s --role %s' on a node", b.context, err, b.Name, b.Role)
+			return fmt.Errorf("the CA is being rotated, but context %q could not get a new certificate (%w) and will stop working within seconds: run 'orchctl ca rotate' again, or run 'orchctl grant %s --role %s' on a node", b.context, err, b.Name, b.Role)
 		}
-		own, renewed = b.Name, fmt.Sprintf(" Context %s has a certificate of the new CA.", b.context)
+		own, renewed = b.Name, fmt.Sprintf(" Context %s has a certificate from the new CA.", b.context)
 	}
 	if !r.Begun {
-		return fmt.Errorf("an exchange of the CA is under way, so no other was begun: 'orchctl trust' shows what it waits for.%s", renewed)
+		return fmt.Errorf("a CA rotation is already in progress: run 'orchctl trust' to see what it is waiting for.%s", renewed)
 	}
-	return a.printResult(map[string]bool{"rotating": true}, "A new CA is being put in place: 'orchctl trust' shows how far it is.%s%s", renewed, newBundlesAdvice(before.People, own))
+	return a.printResult(map[string]bool{"rotating": true}, "CA rotation started. Run 'orchctl trust' to see its progress.%s%s", renewed, newBundlesAdvice(before.People, own))
 }
 
-// newBundlesAdvice says who needs one; own is the person whose context goes on.
+// newBundlesAdvice lists the commands that give each user a new bundle. It skips own, whose context
+// was renewed.
 func newBundlesAdvice(users []api.PersonInfo, own string) string {
 	var lines strings.Builder
 	for _, p := range users {
@@ -65,10 +66,10 @@ func newBundlesAdvice(users []api.PersonInfo, own string) string {
 	if lines.Len() == 0 {
 		return ""
 	}
-	return "\nThe bundles of these people stop as soon as it signs, which may be in a second. New ones may be made now, and go on working:\n" + lines.String()
+	return "\nThese users' bundles stop working as soon as the new CA signs, which may be within a second. You can create their new bundles now:\n" + lines.String()
 }
 
-// storeRenewedCertificate stores the certificate of a new CA that the cluster has made for this context.
+// storeRenewedCertificate stores the certificate that the new CA issued for this context.
 func (b *bundle) storeRenewedCertificate(r api.Rotated) error {
 	next := *b
 	next.Certificate, next.Authorities = r.Certificate, r.Authorities
@@ -81,15 +82,15 @@ func (b *bundle) storeRenewedCertificate(r api.Rotated) error {
 		return err
 	}
 	if id.Person != b.Name || id.Cluster != b.ClusterID {
-		return fmt.Errorf("it is for %s in cluster %s", id, id.Cluster)
+		return fmt.Errorf("the certificate was issued for %s in cluster %s", id, id.Cluster)
 	}
 	next.Until = creds.Cert.NotAfter
 	return next.store()
 }
 
-// dropOldCAs has the context forget the CAs before its own when a node shows a certificate of
-// that one: it signs by then, every node trusts it, and the key of one before may be in
-// the hands of others. What can not be stored is tried again at the next connection.
+// dropOldCAs makes the context stop trusting CAs older than its own issuer, once a node presents a
+// certificate from that issuer. By then the new CA signs and every node trusts it, and the key of
+// an older CA may be compromised. If the context cannot be saved, the next connection tries again.
 func (b *bundle) dropOldCAs(creds *pki.Credentials, node *x509.Certificate) {
 	own := slices.IndexFunc(creds.CAs, func(ca *x509.Certificate) bool { return pki.Digest(ca) == creds.Issuer() })
 	if own < 1 || node.CheckSignatureFrom(creds.CAs[own]) != nil {
@@ -97,7 +98,7 @@ func (b *bundle) dropOldCAs(creds *pki.Credentials, node *x509.Certificate) {
 	}
 	now, err := loadContext(b.context)
 	if err != nil || !bytes.Equal(now.Certificate, b.Certificate) {
-		return // it is another by now, and says for itself whom it trusts
+		return // the context was replaced and has its own list of CAs
 	}
 	now.Authorities = pki.EncodeCerts(creds.CAs[own:]...)
 	now.store()

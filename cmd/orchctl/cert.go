@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,11 +16,12 @@ import (
 
 func (a *app) certCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "cert", Short: "Certificates for HTTPS: made by themselves, or your own",
-		Long: `Certificates for HTTPS: made by themselves, or your own.
+		Use: "cert", Short: "Manage TLS certificates (ACME or your own)",
+		Long: `Manage TLS certificates (ACME or your own).
 
-'orchctl cert auto letsencrypt', once, and every name under 'hosts' of a service has one from
-then on: it is renewed in time, shown by every node, and who comes by http is sent to https.`,
+Run 'orchctl cert auto letsencrypt' once to get a certificate for every name in the 'hosts'
+of a service. Certificates are renewed automatically and served by every node, and HTTP
+requests are redirected to HTTPS.`,
 	}
 	cmd.AddCommand(a.certAutoCommand(), a.certListCommand(), a.certPutCommand(), a.certOrderCommand(), a.certRemoveCommand())
 	return cmd
@@ -31,18 +31,18 @@ func (a *app) certAutoCommand() *cobra.Command {
 	var mail, ca, eabKeyID, eabKeyFile string
 	var agree bool
 	cmd := &cobra.Command{
-		Use: "auto SERVER", Short: "Have an ACME server make a certificate for each name, and renew it",
+		Use: "auto SERVER", Short: "Issue and renew certificates automatically with ACME",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return errors.New("name the server: 'orchctl cert auto letsencrypt', or the URL of another one's directory")
+				return errors.New("expected an ACME server: run 'orchctl cert auto letsencrypt', or pass the directory URL of another server")
 			}
 			return nil
 		},
-		Long: `Have an ACME server make a certificate for each name, and renew it.
+		Long: `Issue and renew certificates automatically with ACME.
 
-SERVER is letsencrypt, or letsencrypt-staging to try it, or the URL of another one's directory.
-The names have to lead to these nodes, and port 80 has to be open to all: that is where the
-server asks. 'off' in place of SERVER has none be asked any more.
+SERVER is letsencrypt, letsencrypt-staging (for testing), or the directory URL of another
+ACME server. The host names must resolve to the cluster's nodes, and port 80 must be publicly
+reachable for the server's challenges. Pass 'off' as SERVER to disable ACME.
 
 Some CAs, such as ZeroSSL and Google, require external account binding. Pass their key ID with
 --eab-kid and their HMAC key in a file. The key is used once to register, and is not stored.`,
@@ -63,14 +63,14 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 					if err := c.DropACME(ctx); err != nil {
 						return err
 					}
-					return a.printResult(map[string]string{"acme": "off"}, "no server is asked any more; the certificates that there are hold until their end")
+					return a.printResult(map[string]string{"acme": "off"}, "ACME is disabled; existing certificates stay valid until they expire")
 				}
 				i, err := c.SetACME(ctx, account)
 				if err == nil && !agree {
 					if _, file := cmd.InOrStdin().(*os.File); file && !stdinIsTerminal(cmd) && i.Terms != "" {
-						return fmt.Errorf("nothing was done: give --agree if you agree to the terms of the server, %s", i.Terms)
+						return fmt.Errorf("nothing was done: pass --agree to accept the server's terms of service, %s", i.Terms)
 					}
-					if err := a.confirm(cmd, i.Terms == "", fmt.Sprintf("Do you agree to the terms of the server, %s?", i.Terms)); err != nil {
+					if err := a.confirm(cmd, i.Terms == "", fmt.Sprintf("Do you agree to the server's terms of service, %s?", i.Terms)); err != nil {
 						return err
 					}
 					account.Agree = true
@@ -79,15 +79,15 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 				if err != nil {
 					return err
 				}
-				return a.printResult(i, "%s makes a certificate for each name in the hosts of a service; 'orchctl cert list' shows them", i.Directory)
+				return a.printResult(i, "%s will issue a certificate for every host of a service; see 'orchctl cert list'", i.Directory)
 			})
 		},
 	}
-	cmd.Flags().StringVar(&mail, "mail", "", "address at which the server reaches you")
-	cmd.Flags().StringVar(&ca, "ca", "", "file with the CA of a server that is not known to everybody")
-	cmd.Flags().StringVar(&eabKeyID, "eab-kid", "", "key ID for external account binding")
-	cmd.Flags().StringVar(&eabKeyFile, "eab-key-file", "", "file with the HMAC key for external account binding; - reads standard input")
-	cmd.Flags().BoolVar(&agree, "agree", false, "agree to the server's terms without being asked")
+	cmd.Flags().StringVar(&mail, "mail", "", "Contact email address for the ACME account")
+	cmd.Flags().StringVar(&ca, "ca", "", "File with the CA certificate of a private ACME server")
+	cmd.Flags().StringVar(&eabKeyID, "eab-kid", "", "Key ID for external account binding")
+	cmd.Flags().StringVar(&eabKeyFile, "eab-key-file", "", "File with the HMAC key for external account binding (- for stdin)")
+	cmd.Flags().BoolVar(&agree, "agree", false, "Accept the server's terms of service without prompting")
 	return cmd
 }
 
@@ -105,10 +105,10 @@ func readEABKey(file string, stdin io.Reader) (string, error) {
 		key, err = readCertFile(file)
 	}
 	if path := (*os.PathError)(nil); errors.As(err, &path) {
-		err = path.Err // without the name, which may be the key, given by mistake
+		err = path.Err // omit the file name, in case the user passed the key itself
 	}
 	if err == nil && strings.TrimSpace(string(key)) == "" {
-		err = errors.New("it is empty")
+		err = errors.New("the file is empty")
 	}
 	if err != nil {
 		return "", fmt.Errorf("--eab-key-file: %w; expected a file that contains the HMAC key", err)
@@ -116,7 +116,8 @@ func readEABKey(file string, stdin io.Reader) (string, error) {
 	return string(key), nil
 }
 
-// describeOverrides names the hosts that get another own certificate; empty if there are none.
+// describeOverrides lists the hosts for which another uploaded certificate is served. It is empty
+// if there are none.
 func describeOverrides(i api.CertificateInfo) string {
 	var parts []string
 	for _, o := range i.Overridden {
@@ -127,7 +128,7 @@ func describeOverrides(i api.CertificateInfo) string {
 
 func (a *app) certListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "The certificates, until when they hold, and the names that have none", Args: cobra.NoArgs, Example: "  orchctl cert list",
+		Use: "list", Short: "List certificates, their expiry, and hosts without one", Args: cobra.NoArgs, Example: "  orchctl cert list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Certificates(ctx)
@@ -142,7 +143,7 @@ func (a *app) certListCommand() *cobra.Command {
 
 func certTable(w io.Writer, list api.CertificateList) {
 	if len(list.Certificates) == 0 {
-		fmt.Fprintln(w, "there is none yet: a service gets one for each name under its hosts, 'orchctl cert order NAME' has one made for another")
+		fmt.Fprintln(w, "no certificates yet: each host of a service gets one, and 'orchctl cert order NAME' orders one for any other name")
 	} else {
 		fmt.Fprintln(w, "NAMES\tSTATE\tISSUER\tUNTIL\tNEXT ORDER\tWHY")
 	}
@@ -155,41 +156,29 @@ func certTable(w io.Writer, list api.CertificateList) {
 	}
 	switch {
 	case list.ACME == nil:
-		fmt.Fprintln(w, "\nNo ACME server is asked: 'orchctl cert auto letsencrypt' has one make them.")
+		fmt.Fprintln(w, "\nACME is disabled: run 'orchctl cert auto letsencrypt' to issue certificates automatically.")
 	default:
-		fmt.Fprintf(w, "\nMade by %s\n", list.ACME.Directory)
+		fmt.Fprintf(w, "\nACME server: %s\n", list.ACME.Directory)
 	}
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
-
-func formatTime(t time.Time) string {
-	if t.IsZero() {
-		return "-"
-	}
-	return t.Local().Format(time.DateTime)
 }
 
 func (a *app) certPutCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "put CERT.pem KEY.pem", Short: "Have every node show a certificate of your own",
+		Use: "put CERT.pem KEY.pem", Short: "Upload a TLS certificate and key",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 || len(args) > 4 {
-				return errors.New("name the files: 'orchctl cert put CERT.pem KEY.pem'")
+				return errors.New("expected the certificate and key files: 'orchctl cert put CERT.pem KEY.pem'")
 			}
 			return nil
 		},
-		Long: `Have every node show a certificate of your own.
+		Long: `Upload a TLS certificate and key, to be served by every node.
 
-It holds for the names in it, and goes before one that a server has made. The files are PEM or
-DER, in any order; one file with both will do, and so will the chain in a file of its own. The
-key is kept sealed. If several of your certificates list a name, the one that was put last is
-served. A wildcard does not replace a certificate that lists the name itself.`,
+The certificate is served for the names that it lists, and takes precedence over ACME
+certificates. Files may be PEM or DER, in any order. The certificate, chain and key may be
+in one file or in separate files. The key is stored encrypted.
+
+If several uploaded certificates list a name, the latest one is served. A wildcard does not
+replace a certificate that lists the name itself.`,
 		Example: "  orchctl cert put fullchain.pem privkey.pem",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var files [][]byte
@@ -209,7 +198,7 @@ served. A wildcard does not replace a certificate that lists the name itself.`,
 				if len(i.Overridden) > 0 {
 					except = ", except that " + describeOverrides(i)
 				}
-				return a.printResult(i, "every node shows it for %s, until %s%s", strings.Join(i.Names, ", "), formatTime(i.Until), except)
+				return a.printResult(i, "every node serves the certificate for %s until %s%s", strings.Join(i.Names, ", "), formatTime(i.Until), except)
 			})
 		},
 	}
@@ -217,13 +206,13 @@ served. A wildcard does not replace a certificate that lists the name itself.`,
 
 func (a *app) certOrderCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "order NAME", Short: "Have one made for a name at once, with a new key; also for a name that no service has", Args: cobra.ExactArgs(1), Example: "  orchctl cert order www.example.com",
+		Use: "order NAME", Short: "Order a certificate with a new key now, even for a name that no service uses", Args: cobra.ExactArgs(1), Example: "  orchctl cert order www.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.OrderCertificate(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"ordered": args[0]}, "it is ordered; 'orchctl cert list' shows what comes of it")
+				return a.printResult(map[string]string{"ordered": args[0]}, "certificate ordered; run 'orchctl cert list' to see the result")
 			})
 		},
 	}
@@ -231,20 +220,20 @@ func (a *app) certOrderCommand() *cobra.Command {
 
 func (a *app) certRemoveCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "rm NAME…", Short: "Forget the certificate for a name, with its key", Args: cobra.MinimumNArgs(1), Example: "  orchctl cert rm shop.example.com",
+		Use: "rm NAME…", Short: "Remove the certificate and key for a name", Args: cobra.MinimumNArgs(1), Example: "  orchctl cert rm shop.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				i, err := c.RemoveCertificate(ctx, args...)
 				if err != nil {
 					return err
 				}
-				return a.printResult(i, "the certificate for %s is forgotten", strings.Join(i.Names, ", "))
+				return a.printResult(i, "removed the certificate for %s", strings.Join(i.Names, ", "))
 			})
 		},
 	}
 }
 
-// maxCertFileSize is more than a certificate, its chain and a key take, in bytes.
+// maxCertFileSize is an upper bound on a certificate with its chain and key, in bytes.
 const maxCertFileSize = 256 << 10
 
 // readCertFile reads a file of certificates or keys.
@@ -256,7 +245,7 @@ func readCertFile(name string) ([]byte, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxCertFileSize+1))
 	if err == nil && len(b) > maxCertFileSize {
-		err = errors.New(name + " is too large for a certificate: name the files CERT.pem and KEY.pem")
+		err = errors.New(name + " is too large for a certificate: expected files such as CERT.pem and KEY.pem")
 	}
 	return b, err
 }

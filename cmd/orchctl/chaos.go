@@ -17,15 +17,16 @@ import (
 	"orch/agent/api"
 )
 
-// Limits of chaos.
+// Limits of the chaos command.
 const (
-	// probeMargin is how long requests go on before a fault, and after all is well again.
+	// probeMargin is how long probes run before a fault and after recovery.
 	probeMargin = time.Second
-	// maxProbeRate a second are light for any cluster, and enough to find a gap of a tenth of one.
+	// maxProbeRate is in requests per second. It is a light load for any cluster, and enough to
+	// detect a 100 ms outage.
 	maxProbeRate = 100
 )
 
-// chaosOptions is what a person wants of `orchctl chaos`.
+// chaosOptions holds the arguments and flags of `orchctl chaos`.
 type chaosOptions struct {
 	faults  []api.Fault
 	service string
@@ -39,18 +40,20 @@ type chaosOptions struct {
 func (a *app) chaosCommand() *cobra.Command {
 	opts := chaosOptions{}
 	cmd := &cobra.Command{
-		Use: "chaos [" + strings.ReplaceAll(api.Listed(api.Faults), " or ", ", ") + "]", Short: "Break something on purpose, and see what it costs",
-		Long: `Break something on purpose, and see what it costs.
+		Use: "chaos [" + strings.ReplaceAll(api.Listed(api.Faults), " or ", ", ") + "]", Short: "Inject a fault and measure its impact",
+		Long: `Inject a fault and measure its impact.
 
-  leader  kills the daemon of the node that leads; its containers go on
-  crash   kills a container
-  pause   freezes a container for --pause
+  leader   kill the leader's daemon; its containers keep running
+  crash    kill a container
+  pause    freeze a container for the duration of --pause
 
-All three one after the other where none is named. It says what it would hit and asks first.
-Where the cluster would not bear it, it does nothing and says why. Meanwhile it sends some
-requests to the public port of every node. Everything mends itself, also when this command is
-cut off. It ends with 0 where all was well again within --within and no request failed but
-those that were on what broke, and with 1 where not.`,
+Without arguments, all three faults are injected in turn. The command shows its targets and
+asks for confirmation first. If the cluster cannot tolerate a fault, it explains why and does
+nothing. During each fault it sends requests to the public port of every node. The cluster
+recovers automatically, even if this command is interrupted.
+
+The exit code is 0 if the cluster recovered within --within and only requests on the faulted
+node or container failed. Otherwise it is 1.`,
 		Example:   "  orchctl chaos\n  orchctl chaos leader\n  orchctl chaos crash --service acts/2 --yes",
 		ValidArgs: []string{string(api.LeaderKilled), string(api.ContainerCrashed), string(api.ContainerPaused)},
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -66,21 +69,21 @@ those that were on what broke, and with 1 where not.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&opts.service, "service", "", "whose container is hit: SERVICE, or SERVICE/NUMBER; else the first that bears it")
-	f.DurationVar(&opts.pause, "pause", 5*time.Second, "how long a container is frozen")
-	f.DurationVar(&opts.within, "within", time.Minute, "how long it may take until all is well again")
-	f.IntVar(&opts.rate, "rate", 20, "requests a second, to all nodes together; 0 sends none")
-	f.BoolVar(&opts.yes, "yes", false, "do not ask")
+	f.StringVar(&opts.service, "service", "", "Target SERVICE or SERVICE/NUMBER (default: the first that can tolerate the fault)")
+	f.DurationVar(&opts.pause, "pause", 5*time.Second, "How long to freeze the container")
+	f.DurationVar(&opts.within, "within", time.Minute, "Maximum time to wait for recovery")
+	f.IntVar(&opts.rate, "rate", 20, "Requests per second across all nodes (0 to send none)")
+	f.BoolVar(&opts.yes, "yes", false, "Do not prompt for confirmation")
 	return cmd
 }
 
-// parseArgs reads the words, and says what is wrong.
+// parseArgs parses the fault names and validates the flags.
 func (c *chaosOptions) parseArgs(args []string) error {
 	c.faults = nil
 	for _, w := range args {
 		f := api.Fault(strings.ToLower(w))
 		if !slices.Contains(api.Faults, f) {
-			return fmt.Errorf("%q is no fault: choose %s", w, api.Listed(api.Faults))
+			return fmt.Errorf("unknown fault %q: expected %s", w, api.Listed(api.Faults))
 		}
 		c.faults = append(c.faults, f)
 	}
@@ -90,17 +93,17 @@ func (c *chaosOptions) parseArgs(args []string) error {
 	if name, number, ok := strings.Cut(c.service, "/"); ok {
 		n, err := strconv.Atoi(number)
 		if err != nil || n < 1 || name == "" {
-			return fmt.Errorf("--service %q: write it as acts, or acts/2", c.service)
+			return fmt.Errorf("--service %q: expected SERVICE or SERVICE/NUMBER, such as acts or acts/2", c.service)
 		}
 		c.service, c.number = name, n
 	}
 	switch {
 	case c.pause < time.Millisecond || c.pause > api.MaxPause*time.Millisecond:
-		return fmt.Errorf("--pause %s: choose 1ms to %s", c.pause, time.Duration(api.MaxPause)*time.Millisecond)
+		return fmt.Errorf("--pause %s: must be between 1ms and %s", c.pause, time.Duration(api.MaxPause)*time.Millisecond)
 	case c.within < time.Second || c.within > time.Hour:
-		return fmt.Errorf("--within %s: choose 1s to 1h", c.within)
+		return fmt.Errorf("--within %s: must be between 1s and 1h", c.within)
 	case c.rate < 0 || c.rate > maxProbeRate:
-		return fmt.Errorf("--rate %d: choose 0 to %d", c.rate, maxProbeRate)
+		return fmt.Errorf("--rate %d: must be between 0 and %d", c.rate, maxProbeRate)
 	}
 	return nil
 }
@@ -116,7 +119,7 @@ func (c *chaosOptions) requestFor(f api.Fault) api.ChaosOrder {
 	return o
 }
 
-// runChaos makes every fault, unless one is refused before the first.
+// runChaos injects each fault in turn. It injects none if the dry run of any is rejected.
 func (a *app) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOptions) error {
 	var plan []string
 	var requests []api.ChaosOrder
@@ -133,14 +136,14 @@ func (a *app) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOptions) err
 		o.Try, o.Service, o.Number = false, t.Service, t.Number
 		requests = append(requests, o)
 	}
-	if err := a.confirm(cmd, opts.yes, "This is about to happen:\n"+strings.Join(plan, "\n")+"\nGo on?"); err != nil {
+	if err := a.confirm(cmd, opts.yes, "These faults will be injected:\n"+strings.Join(plan, "\n")+"\nContinue?"); err != nil {
 		return err
 	}
 	var results []chaosResult
 	for _, o := range requests {
 		result, err := injectFault(cmd.Context(), c, opts, o)
 		if cmd.Context().Err() != nil {
-			return errors.New("stopped: what is frozen goes on now, and what was killed starts again by itself")
+			return errors.New("interrupted: frozen containers resume now, and killed processes restart automatically")
 		}
 		if err != nil {
 			return err
@@ -151,45 +154,46 @@ func (a *app) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOptions) err
 		return err
 	}
 	if slices.ContainsFunc(results, func(c chaosResult) bool { return c.Broken != "" }) {
-		return errors.New("not all was as promised")
+		return errors.New("the cluster did not meet all its guarantees")
 	}
 	return nil
 }
 
-// describeFault says what a fault is about to hit.
+// describeFault describes what a fault is about to do.
 func describeFault(t api.ChaosTarget, pause time.Duration) string {
 	switch t.Fault {
 	case api.LeaderKilled:
 		if t.From != "" {
-			return fmt.Sprintf("leader: %s leads, and is the node that is asked; it hands over to %s, whose daemon is killed", t.From, t.Node)
+			return fmt.Sprintf("leader: %s is the leader and serves this command, so it transfers leadership to %s, whose daemon is killed", t.From, t.Node)
 		}
-		return fmt.Sprintf("leader: the daemon of %s is killed, which leads; its containers go on", t.Node)
+		return fmt.Sprintf("leader: the daemon of the leader %s is killed; its containers keep running", t.Node)
 	case api.ContainerCrashed:
 		return fmt.Sprintf("crash: container %s/%d on %s is killed", t.Service, t.Number, t.Node)
 	}
 	return fmt.Sprintf("pause: container %s/%d on %s is frozen for %s", t.Service, t.Number, t.Node, pause)
 }
 
-// chaosResult is what a fault has cost. Seconds count from the fault; they are absent for what did
-// not happen.
+// chaosResult is the measured impact of a fault. Times are in seconds since the fault, and are
+// omitted for events that did not happen.
 type chaosResult struct {
 	api.ChaosTarget
 	Requests  int            `json:"requests"`
 	Failed    int            `json:"failed"`
-	Causes    map[string]int `json:"causes,omitempty"` // of failures
+	Causes    map[string]int `json:"causes,omitempty"` // number of failed requests by cause
 	Noticed   float64        `json:"noticed_s,omitempty"`
 	NewLeader float64        `json:"new_leader_s,omitempty"`
 	Healthy   float64        `json:"healthy_s,omitempty"`
-	Broken    string         `json:"broken,omitempty"` // which promise was; empty: none
+	Broken    string         `json:"broken,omitempty"` // the violated guarantee, if any
 }
 
-// injectFault makes a fault under load, and returns when all is well again, or within is over.
+// injectFault injects one fault under load. It returns when the cluster has recovered or --within
+// has elapsed.
 func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.ChaosOrder) (result chaosResult, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	first := o
 	first.Try = true
-	if result.ChaosTarget, err = waitForTarget(ctx, c, first, opts.within); err != nil { // after the fault before
+	if result.ChaosTarget, err = waitForTarget(ctx, c, first, opts.within); err != nil { // wait for recovery from the previous fault
 		return result, err
 	}
 	v, err := startProber(ctx, c, result.ChaosTarget, opts.rate)
@@ -223,14 +227,15 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 	unexpected := v.summarize(&result, w)
 	switch {
 	case w.healthy.IsZero():
-		result.Broken = fmt.Sprintf("not well again within %s: see 'orchctl status'", opts.within)
+		result.Broken = fmt.Sprintf("not recovered within %s: see 'orchctl status'", opts.within)
 	case unexpected > 0:
-		result.Broken = fmt.Sprintf("%d requests failed that were not on what broke", unexpected)
+		result.Broken = plural(unexpected, "request") + " failed outside the faulted node or container"
 	}
 	return result, nil
 }
 
-// waitForTarget asks what a fault would hit until the cluster has got over the one before.
+// waitForTarget repeats the dry run of a fault until the cluster can tolerate it, and returns its
+// target.
 func waitForTarget(ctx context.Context, c *api.Client, o api.ChaosOrder, within time.Duration) (t api.ChaosTarget, err error) {
 	end := time.Now().Add(within)
 	for {
@@ -243,7 +248,7 @@ func waitForTarget(ctx context.Context, c *api.Client, o api.ChaosOrder, within 
 	}
 }
 
-// sleep waits, unless ctx ends.
+// sleep waits for d, or until ctx is canceled.
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

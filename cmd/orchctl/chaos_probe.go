@@ -14,10 +14,10 @@ import (
 	"orch/agent/api"
 )
 
-// probeTimeout is how long a visitor waits for an answer: longer than a container is paused for.
+// probeTimeout is how long a probe waits for a response. It exceeds the longest container pause.
 const probeTimeout = 90 * time.Second
 
-// prober are requests to the public ports of all nodes while something breaks.
+// prober sends requests to the public ports of all nodes during a fault.
 type prober struct {
 	clients map[string]*http.Client // by node
 	cancel  context.CancelFunc
@@ -26,18 +26,19 @@ type prober struct {
 	results []probeResult
 }
 
-// probeResult is one request; cause is empty where it was answered.
+// probeResult is the outcome of one request. Its cause is empty if it succeeded.
 type probeResult struct {
 	node  string
 	start time.Time
 	cause string
 }
 
-// startProber sends requests until stop, rate of them a second. Each node has to answer one before.
+// startProber sends rate requests per second until stop is called. It fails unless every node
+// responds to an initial request.
 func startProber(ctx context.Context, c *api.Client, t api.ChaosTarget, rate int) (*prober, error) {
 	probing, end := context.WithCancel(ctx)
 	v := &prober{cancel: end, clients: map[string]*http.Client{}}
-	if t.Path == "" || rate == 0 { // nothing there takes requests
+	if t.Path == "" || rate == 0 { // there is nothing to send requests to
 		return v, nil
 	}
 	nodes, err := c.Nodes(ctx)
@@ -49,7 +50,7 @@ func startProber(ctx context.Context, c *api.Client, t api.ChaosTarget, rate int
 		client := newProbeClient(n.ProxyAddr)
 		if cause := sendProbe(ctx, client, t); cause != "" {
 			v.stop()
-			return nil, fmt.Errorf("node %s does not answer at %s from here, before the fault is made: %s; run this where clients reach it, or with --rate 0", n.ID, n.ProxyAddr, cause)
+			return nil, fmt.Errorf("node %s is not reachable at %s from here, even before the fault: %s; run this command where clients can reach the node, or pass --rate 0", n.ID, n.ProxyAddr, cause)
 		}
 		v.clients[n.ID] = client
 		v.wg.Go(func() {
@@ -59,7 +60,8 @@ func startProber(ctx context.Context, c *api.Client, t api.ChaosTarget, rate int
 	return v, nil
 }
 
-// probeNode sends requests to one node as long as asking lasts; none waits for the one before.
+// probeNode sends requests to one node at a fixed rate until probing is canceled. Requests do not
+// wait for earlier ones.
 func (v *prober) probeNode(ctx, probing context.Context, node string, client *http.Client, t api.ChaosTarget, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -79,19 +81,20 @@ func (v *prober) probeNode(ctx, probing context.Context, node string, client *ht
 	}
 }
 
-// isServing says whether a node takes requests, as far as it is asked for any.
+// isServing reports whether a node serves requests. It is true for nodes that are not probed.
 func (v *prober) isServing(ctx context.Context, node string) bool {
 	client := v.clients[node]
 	return client == nil || sendProbe(ctx, client, api.ChaosTarget{Path: "/-/alive"}) == ""
 }
 
-// stop returns when the last request has its answer.
+// stop stops sending requests and waits for those in flight.
 func (v *prober) stop() {
 	v.cancel()
 	v.wg.Wait()
 }
 
-// newProbeClient reaches a node whatever name is asked for, each time on a new connection.
+// newProbeClient returns a client that connects to one node regardless of the URL's host, with a
+// new connection per request.
 func newProbeClient(proxyAddr string) *http.Client {
 	host, port, _ := net.SplitHostPort(proxyAddr)
 	return &http.Client{Timeout: probeTimeout, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -106,12 +109,13 @@ func newProbeClient(proxyAddr string) *http.Client {
 	}}}
 }
 
-// sendProbe sends one request and says what was wrong with the answer; what the service itself says is
-// no fault of the cluster's.
+// sendProbe sends one request and returns why it failed, or "". An error response from the service
+// itself does not count as a failure. The causes are keys in the JSON output, so their wording is
+// fixed.
 func sendProbe(ctx context.Context, client *http.Client, t api.ChaosTarget) (cause string) {
 	host := t.Host
 	if host == "" {
-		host = "orch.invalid" // any will do
+		host = "orch.invalid" // the service accepts any host
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+host+t.Path, nil)
 	if err != nil {
@@ -138,8 +142,9 @@ func sendProbe(ctx context.Context, client *http.Client, t api.ChaosTarget) (cau
 	return ""
 }
 
-// summarize counts the requests, and returns how many have failed that were not on what broke: those by
-// a node whose daemon was down, and those that had begun before a broken container was noticed.
+// summarize counts the requests and returns the number of unexpected failures. A failure is
+// expected if the request went to a node whose daemon was down, or started before the faulted
+// container was detected.
 func (v *prober) summarize(result *chaosResult, w *recoveryWatcher) (unexpected int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

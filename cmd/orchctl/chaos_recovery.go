@@ -11,17 +11,17 @@ import (
 	"orch/fsm"
 )
 
-// recoveryPollInterval is the time between two looks: short against an election.
+// recoveryPollInterval is short compared to an election.
 const recoveryPollInterval = 20 * time.Millisecond
 
-// recoveryWatcher is what the node that is asked sees of a fault elsewhere. Times are zero for what has not
-// been seen.
+// recoveryWatcher follows a fault and its recovery as seen by the node that orchctl is connected
+// to. Times are zero until the event is observed.
 type recoveryWatcher struct {
 	c             *api.Client
 	isServing     func(ctx context.Context, node string) bool
 	target        api.ChaosTarget
-	before        api.Row  // the container that is hit
-	knownProblems []string // that there are without this one
+	before        api.Row  // the target container before the fault
+	knownProblems []string // problems that existed before the fault
 	term          uint64
 	start         time.Time
 	noticed       time.Time
@@ -42,7 +42,7 @@ func newRecoveryWatcher(ctx context.Context, c *api.Client, t api.ChaosTarget, s
 	w.knownProblems = statusProblems(s)
 	w.term = r.LastTerm
 	if t.From != "" {
-		w.term++ // of the node that leadership moves to first
+		w.term++ // the leadership transfer before the fault takes one term
 	}
 	if w.before, err = w.targetRow(ctx); err != nil {
 		return nil, err
@@ -51,7 +51,8 @@ func newRecoveryWatcher(ctx context.Context, c *api.Client, t api.ChaosTarget, s
 	return w, nil
 }
 
-// waitForRecovery looks until all is well again, or within is over. done gets the end of the fault itself.
+// waitForRecovery polls until the cluster has recovered or within has elapsed. done delivers the
+// result of injecting the fault.
 func (w *recoveryWatcher) waitForRecovery(ctx context.Context, done <-chan error, within time.Duration) error {
 	deadline := time.After(within)
 	tick := time.NewTicker(recoveryPollInterval)
@@ -67,7 +68,7 @@ func (w *recoveryWatcher) waitForRecovery(ctx context.Context, done <-chan error
 			}
 			injected, done = true, nil
 			if w.target.Fault == api.LeaderKilled {
-				w.start = time.Now() // it answers before it dies, and may have had to become the leader first
+				w.start = time.Now() // the target responds just before it dies, and may first have had to become the leader
 			}
 		case <-deadline:
 			return nil
@@ -87,8 +88,8 @@ func (w *recoveryWatcher) waitForRecovery(ctx context.Context, done <-chan error
 	}
 }
 
-// checkLeader notes when the leader is missed and when there is another; all is well once the node
-// that was killed takes part and requests again.
+// checkLeader records when the leader's loss is noticed and when a new one is elected. The cluster
+// has recovered once the killed node has rejoined and serves requests.
 func (w *recoveryWatcher) checkLeader(ctx context.Context) (recovered bool, err error) {
 	if w.elected.IsZero() {
 		r, err := w.c.Report(ctx)
@@ -114,14 +115,14 @@ func (w *recoveryWatcher) checkLeader(ctx context.Context) (recovered bool, err 
 	return back && !slices.ContainsFunc(statusProblems(s), w.isNewProblem) && w.isServing(ctx, w.target.Node), nil
 }
 
-// isNewProblem says whether a fault has come with the one that was made.
+// isNewProblem reports whether a problem appeared after the fault was injected.
 func (w *recoveryWatcher) isNewProblem(fault string) bool {
 	what, _, _ := strings.Cut(fault, ":")
 	return !slices.ContainsFunc(w.knownProblems, func(f string) bool { return strings.HasPrefix(f, what+":") })
 }
 
-// checkContainer notes when the container that was hit gets no requests any more; all is well once it,
-// or what has taken its place, does.
+// checkContainer records when the target container stops getting requests. The cluster has
+// recovered once the container or its replacement gets them again.
 func (w *recoveryWatcher) checkContainer(ctx context.Context) (recovered bool, err error) {
 	row, err := w.targetRow(ctx)
 	if err != nil {
@@ -130,7 +131,7 @@ func (w *recoveryWatcher) checkContainer(ctx context.Context) (recovered bool, e
 	if w.noticed.IsZero() && (!row.Status || row.Generation != w.before.Generation) {
 		w.noticed = time.Now()
 	}
-	frozen := w.target.Fault == api.ContainerPaused // one that has gone on before anybody noticed is well
+	frozen := w.target.Fault == api.ContainerPaused // a paused container may resume before the pause is noticed
 	return row.Status && (frozen || !w.noticed.IsZero()), nil
 }
 
@@ -151,7 +152,7 @@ func (w *recoveryWatcher) targetRow(ctx context.Context) (api.Row, error) {
 	return rows[i], nil
 }
 
-// secondsUntil from the fault to a moment.
+// secondsUntil returns the seconds from the fault to at, or 0 if at is zero.
 func (w *recoveryWatcher) secondsUntil(at time.Time) float64 {
 	if at.IsZero() {
 		return 0

@@ -12,11 +12,11 @@ import (
 	"orch/fsm"
 )
 
-// completeTimeout is what a person waits for at the Tab key.
+// completeTimeout is the longest that a user waits after pressing Tab.
 const completeTimeout = time.Second
 
-// withCompletion has the shell offer names for the first argument of a command, and words for
-// the second.
+// withCompletion adds shell completion to cmd: names for the first argument, and the fixed values
+// in second for the second.
 func (a *app) withCompletion(cmd *cobra.Command, names func(api.Status) []string, second ...string) *cobra.Command {
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		var all []string
@@ -42,7 +42,7 @@ func (a *app) withCompletion(cmd *cobra.Command, names func(api.Status) []string
 	return cmd
 }
 
-// withVolumeCompletion has the shell offer volumes for the first argument of a command, and nodes for
+// withVolumeCompletion adds shell completion to cmd: volumes for the first argument, and nodes for
 // its --node flag or else its second argument.
 func (a *app) withVolumeCompletion(cmd *cobra.Command) *cobra.Command {
 	nodes := a.withCompletion(&cobra.Command{}, nodeNames).ValidArgsFunction

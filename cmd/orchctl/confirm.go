@@ -11,12 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stdinIsTerminal says whether a person can be asked.
+// stdinIsTerminal reports whether the user can be prompted.
 func stdinIsTerminal(cmd *cobra.Command) bool {
 	return isTerminal(cmd.InOrStdin())
 }
 
-// isTerminal says whether a stream is one that a person sits at.
+// isTerminal reports whether stream is a terminal.
 func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	if !ok {
@@ -26,14 +26,14 @@ func isTerminal(stream any) bool {
 	return err == nil
 }
 
-// confirm asks before something that can not be undone. Where nobody can be asked it
-// says how to go on without.
+// confirm prompts before an irreversible action. Without a terminal it returns an error that points
+// to --yes.
 func (a *app) confirm(cmd *cobra.Command, yes bool, question string) error {
 	if yes {
 		return nil
 	}
 	if _, isFile := cmd.InOrStdin().(*os.File); isFile && !stdinIsTerminal(cmd) {
-		return errors.New("nothing was done: give --yes to do it, since there is no terminal to ask at")
+		return errors.New("nothing was done: there is no terminal to prompt on; pass --yes to confirm")
 	}
 	fmt.Fprintf(a.stderr, "%s [y/N] ", question)
 	line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
@@ -43,7 +43,7 @@ func (a *app) confirm(cmd *cobra.Command, yes bool, question string) error {
 	return errors.New("nothing was done")
 }
 
-// acceptYes lets scripts pass --yes to a command that changes a service and never asks.
+// acceptYes lets scripts pass --yes to a command that changes a service but never prompts.
 func acceptYes(cmd *cobra.Command) {
-	cmd.Flags().BoolP("yes", "y", false, "accepted for scripts; this command never asks")
+	cmd.Flags().BoolP("yes", "y", false, "Accepted for scripts; this command never prompts")
 }

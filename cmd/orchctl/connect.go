@@ -18,7 +18,7 @@ import (
 // defaultSocket is where an installed orchd listens.
 const defaultSocket = "/run/orchd/orchd.sock"
 
-// client finds the node to ask, and what to show it.
+// client chooses the node to connect to and the credentials to use.
 func (a *app) client(ctx context.Context) (*api.Client, error) {
 	if a.addr == "" {
 		a.addr = os.Getenv("ORCH_ADDR")
@@ -31,7 +31,7 @@ func (a *app) client(ctx context.Context) (*api.Client, error) {
 		return api.NewClient(a.addr, nil), nil
 	case a.addr != "":
 		if _, _, err := net.SplitHostPort(a.addr); err != nil {
-			return nil, fmt.Errorf("address %q (--addr or $ORCH_ADDR): give HOST:PORT of a node's API, for example 127.0.0.1:7480, or the path of its socket with a / in it", a.addr)
+			return nil, fmt.Errorf("invalid address %q (--addr or $ORCH_ADDR): expected the HOST:PORT of a node's API, such as 127.0.0.1:7480, or a socket path that contains a /", a.addr)
 		}
 		b, err := loadContext(a.context)
 		if err != nil {
@@ -48,11 +48,12 @@ func (a *app) client(ctx context.Context) (*api.Client, error) {
 	if name, err := currentContext(); err == nil && name != "" {
 		return a.clientForContext(ctx, name)
 	}
-	return nil, errors.New("no orchd answers here: start one ('orchctl dev up' to try it, 'make up' in a clone, or 'systemctl start orchd'), name a node with --addr or $ORCH_ADDR, or log in to a cluster elsewhere with 'orchctl login BUNDLE'")
+	return nil, errors.New("no orchd is running here: start one ('orchctl dev up' to try it out, 'make up' in a clone, or 'systemctl start orchd'), select a node with --addr or $ORCH_ADDR, or log in to a remote cluster with 'orchctl login BUNDLE'")
 }
 
-// findLocalNode is the first of this machine's sockets that answers, with its path, or nil. Where none
-// does at once it is the first that may still do: a node on a busy machine is slow.
+// findLocalNode returns a client for the first local socket that responds, and its path. If none
+// responds in time, it falls back to the first that timed out, because a node on a busy machine is
+// slow. Otherwise it returns nil.
 func findLocalNode(ctx context.Context) (*api.Client, string) {
 	paths := []string{defaultSocket}
 	for _, dir := range devDirs() {
@@ -86,7 +87,7 @@ func checkHealth(ctx context.Context, c *api.Client) error {
 	return c.Healthy(ctx)
 }
 
-// clientForContext is the first node of a context's cluster that answers.
+// clientForContext returns a client for the first node of the context's cluster that responds.
 func (a *app) clientForContext(ctx context.Context, name string) (*api.Client, error) {
 	b, err := loadContext(name)
 	if err != nil {
@@ -104,10 +105,10 @@ func (a *app) clientForContext(ctx context.Context, name string) (*api.Client, e
 		}
 		c.Close()
 	}
-	return nil, fmt.Errorf("no node of context %q answers: %w", b.context, last)
+	return nil, fmt.Errorf("no node of context %q is reachable: %w", b.context, last)
 }
 
-// credentials are what the bundle holds, if its parts fit.
+// credentials decodes the bundle's key and certificates, and checks that they match.
 func (b *bundle) credentials() (*pki.Credentials, error) {
 	key, err := pki.DecodeKey(b.Key)
 	if err != nil {
@@ -124,14 +125,14 @@ func (b *bundle) credentials() (*pki.Credentials, error) {
 	return pki.Credentials{Cluster: b.ClusterID, Key: key, Cert: certs[0], CAs: cas}.Complete()
 }
 
-// client speaks to a node of the cluster by the bundle's certificate.
+// client returns a client for the node at addr that authenticates with the bundle's certificate.
 func (b *bundle) client(addr string) (*api.Client, error) {
 	creds, err := b.credentials()
 	if err != nil {
 		return nil, fmt.Errorf("context %q: %w: log in again with 'orchctl login BUNDLE'", b.context, err)
 	}
 	if end := creds.Cert.NotAfter; time.Now().After(end) {
-		return nil, fmt.Errorf("context %q: its certificate ended at %s: an admin makes a new bundle with 'orchctl grant %s --role %s'", b.context, end.Format(time.DateTime), b.Name, b.Role)
+		return nil, fmt.Errorf("context %q: the certificate expired at %s: ask an admin for a new bundle ('orchctl grant %s --role %s')", b.context, end.Format(time.DateTime), b.Name, b.Role)
 	}
 	var live pki.Live
 	live.Set(creds)
@@ -139,7 +140,7 @@ func (b *bundle) client(addr string) (*api.Client, error) {
 	return api.NewClient(addr, &http.Transport{IdleConnTimeout: time.Second, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		c, err := conns.Dial(ctx, addr, tls)
 		if errors.Is(err, pki.ErrUntrusted) {
-			err = fmt.Errorf("%w (if the CA of the cluster was rotated since, an admin makes a new bundle with 'orchctl grant %s --role %s')", err, b.Name, b.Role)
+			err = fmt.Errorf("%w (if the cluster CA was rotated, ask an admin for a new bundle: 'orchctl grant %s --role %s')", err, b.Name, b.Role)
 		}
 		if err != nil {
 			return nil, err

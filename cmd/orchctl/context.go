@@ -21,7 +21,8 @@ import (
 	"orch/fsm"
 )
 
-// bundle is all that a person needs to use a cluster from elsewhere. It is a secret.
+// bundle holds the credentials and addresses that a user needs for remote access to a cluster. It
+// is a secret.
 type bundle struct {
 	Version     int       `json:"version"`
 	ClusterID   string    `json:"cluster_id"`
@@ -38,32 +39,32 @@ type bundle struct {
 
 const bundleVersion = 1
 
-// maxBundle is the longest file that is read, in bytes: a bundle has some four thousand.
+// maxBundle is the maximum size of a bundle file, in bytes. A typical bundle has about 4,000.
 const maxBundle = 1 << 20
 
 func readBundle(b []byte) (*bundle, error) {
 	var out bundle
 	if err := json.Unmarshal(b, &out); err != nil || out.ClusterID == "" || !pki.ValidName(out.Name) || len(out.Addrs) == 0 {
-		return nil, errors.New("it is not a bundle: give the file that 'orchctl grant' has written")
+		return nil, errors.New("not a bundle: expected a file created by 'orchctl grant'")
 	}
 	if out.Version != bundleVersion {
-		return nil, fmt.Errorf("it is a bundle of version %d, and this orchctl reads version %d: use the orchctl of the cluster's release", out.Version, bundleVersion)
+		return nil, fmt.Errorf("the bundle has version %d, but this orchctl reads version %d: use the orchctl of the cluster's release", out.Version, bundleVersion)
 	}
 	return &out, nil
 }
 
-// contextsDir is where contexts are stored: a file of mode 0600 each.
+// contextsDir returns the directory that stores the contexts, each in a file of mode 0600.
 func contextsDir() (string, error) {
 	dir, err := os.UserConfigDir()
 	if err != nil {
-		return "", fmt.Errorf("where are contexts kept? %w", err)
+		return "", fmt.Errorf("cannot find the configuration directory: %w", err)
 	}
 	return filepath.Join(dir, "orch", "contexts"), nil
 }
 
 const currentFile = "current"
 
-// currentContext is the name of the one in use, or empty.
+// currentContext returns the name of the current context, or "" if there is none.
 func currentContext() (string, error) {
 	dir, err := contextsDir()
 	if err != nil {
@@ -76,7 +77,7 @@ func currentContext() (string, error) {
 	return strings.TrimSpace(string(b)), err
 }
 
-// loadContext reads a context; an empty name is the current one.
+// loadContext reads a context. An empty name means the current context.
 func loadContext(name string) (*bundle, error) {
 	if name == "" {
 		var err error
@@ -85,7 +86,7 @@ func loadContext(name string) (*bundle, error) {
 		}
 	}
 	if name == "" {
-		return nil, errors.New("a node asks who you are when it is not asked by its socket: log in first with 'orchctl login BUNDLE' (an admin makes the bundle with 'orchctl grant NAME --role ROLE'), or run orchctl on the node itself")
+		return nil, errors.New("remote access requires credentials: log in with 'orchctl login BUNDLE' (an admin creates the bundle with 'orchctl grant NAME --role ROLE'), or run orchctl on the node itself")
 	}
 	dir, err := contextsDir()
 	if err != nil {
@@ -96,7 +97,7 @@ func loadContext(name string) (*bundle, error) {
 		return nil, fmt.Errorf("context %q: use lower-case letters, digits, dots, dashes and underscores", name)
 	}
 	if err := pki.CheckPrivate(path); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("there is no context %q: 'orchctl context' lists those there are", name)
+		return nil, fmt.Errorf("context %q not found: run 'orchctl context' to list contexts", name)
 	} else if err != nil {
 		return nil, err
 	}
@@ -112,7 +113,7 @@ func loadContext(name string) (*bundle, error) {
 	return out, nil
 }
 
-// save stores a bundle as the context of its name and makes that the current one.
+// save stores the bundle as a context and makes it the current one.
 func (b *bundle) save() error {
 	if err := b.store(); err != nil {
 		return err
@@ -142,7 +143,8 @@ func (b *bundle) store() error {
 func (a *app) loginCommand() *cobra.Command {
 	var name string
 	cmd := &cobra.Command{
-		Use: "login BUNDLE", Short: "Use a cluster from this machine, by a bundle that 'orchctl grant' has made; - reads standard input", Args: cobra.ExactArgs(1),
+		Use: "login BUNDLE", Short: "Log in to a cluster with a bundle from 'orchctl grant'", Args: cobra.ExactArgs(1),
+		Long:    "Log in to a cluster with a bundle from 'orchctl grant'. Pass - to read the bundle from stdin.",
 		Example: "  orchctl login bob.bundle\n  ssh node1 orchctl grant bob --role read --out - | orchctl login -",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			content, err := readSecret(args[0], cmd.InOrStdin(), maxBundle)
@@ -166,15 +168,15 @@ func (a *app) loginCommand() *cobra.Command {
 			if err := b.save(); err != nil {
 				return fmt.Errorf("store the context: %w", err)
 			}
-			return a.printResult(map[string]string{"context": name, "cluster_id": b.ClusterID}, "Logged in to cluster %s as %s, who has the role %s, until %s.\nIt is context %s, and in use now. The bundle has been stored: delete the file.",
+			return a.printResult(map[string]string{"context": name, "cluster_id": b.ClusterID}, "Logged in to cluster %s as %s with role %s, valid until %s.\nThe current context is now %s. The bundle has been stored, so delete the file.",
 				b.ClusterID, b.Name, b.Role, b.Until.Local().Format(time.DateTime), name)
 		},
 	}
-	cmd.Flags().StringVar(&name, "name", "", "what to call the context (default NAME.CLUSTER)")
+	cmd.Flags().StringVar(&name, "name", "", "Name of the context (default NAME.CLUSTER)")
 	return cmd
 }
 
-// contextInfo is a line of 'orchctl context'.
+// contextInfo is one entry in the output of 'orchctl context'.
 type contextInfo struct {
 	Name      string    `json:"name"`
 	ClusterID string    `json:"cluster_id"`
@@ -187,7 +189,7 @@ type contextInfo struct {
 func (a *app) contextCommand() *cobra.Command {
 	var remove bool
 	cmd := &cobra.Command{
-		Use: "context [NAME]", Short: "List the clusters that you have logged in to, or choose one", Args: cobra.MaximumNArgs(1),
+		Use: "context [NAME]", Short: "List the clusters that you are logged in to, or switch to one", Args: cobra.MaximumNArgs(1),
 		Example: "  orchctl context\n  orchctl context bob.1f3a90\n  orchctl context bob.1f3a90 --remove",
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -204,7 +206,7 @@ func (a *app) contextCommand() *cobra.Command {
 				if err := whole.Write(filepath.Join(dir, currentFile), []byte(args[0]+"\n")); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"context": args[0]}, "context %s is in use", args[0])
+				return a.printResult(map[string]string{"context": args[0]}, "switched to context %s", args[0])
 			}
 			if err := os.Remove(filepath.Join(dir, args[0]+".json")); err != nil {
 				return err
@@ -214,10 +216,10 @@ func (a *app) contextCommand() *cobra.Command {
 					return err
 				}
 			}
-			return a.printResult(map[string]string{"removed": args[0]}, "context %s is gone from this machine; 'orchctl revoke' ends it everywhere", args[0])
+			return a.printResult(map[string]string{"removed": args[0]}, "removed context %s from this machine; use 'orchctl revoke' to revoke its access everywhere", args[0])
 		},
 	}
-	cmd.Flags().BoolVar(&remove, "remove", false, "forget it, key and all")
+	cmd.Flags().BoolVar(&remove, "remove", false, "Remove the context and its key")
 	return cmd
 }
 
@@ -254,7 +256,7 @@ func (a *app) listContexts() error {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", c.Name, c.ClusterID, c.Person, c.Role, c.Until.Local().Format(time.DateTime), mark)
 		}
 		if len(list) == 0 {
-			fmt.Fprintln(w, "(none: 'orchctl login BUNDLE' makes one)")
+			fmt.Fprintln(w, "(no contexts: create one with 'orchctl login BUNDLE')")
 		}
 	})
 }
@@ -263,19 +265,19 @@ func (a *app) grantCommand() *cobra.Command {
 	var role, out string
 	var ttl time.Duration
 	cmd := &cobra.Command{
-		Use: "grant NAME --role read|deploy|admin", Short: "Let a person use this cluster from elsewhere: makes a bundle for 'orchctl login'", Args: cobra.ExactArgs(1),
-		Long: `Let a person use this cluster from elsewhere: makes a bundle for 'orchctl login'.
+		Use: "grant NAME --role read|deploy|admin", Short: "Grant a user remote access by creating a login bundle", Args: cobra.ExactArgs(1),
+		Long: `Grant a user remote access by creating a bundle for 'orchctl login'.
 
-read looks; deploy also changes services; admin also changes nodes, keys and grants. A
-second grant for a name replaces the first, whose bundle is void. The bundle holds a
-key: hand it over as you would a password.`,
+The read role can view the cluster. The deploy role can also change services. The admin role
+can also change nodes, keys and grants. A new grant for the same name invalidates the previous
+bundle. The bundle contains a private key, so treat it like a password.`,
 		Example: "  orchctl grant bob --role read\n  orchctl grant ci --role deploy --ttl 720h --out ci.bundle",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if out == "" {
 				out = args[0] + ".bundle"
 			}
 			if _, err := os.Lstat(out); err == nil && out != "-" {
-				return fmt.Errorf("--out %q: it is there already: move it away, or choose another file", out)
+				return fmt.Errorf("--out %q: the file already exists: move it, or choose another name", out)
 			}
 			key, err := pki.NewKey()
 			if err != nil {
@@ -305,20 +307,20 @@ key: hand it over as you would a password.`,
 				if err := whole.Write(out, append(content, '\n')); err != nil {
 					return fmt.Errorf("--out %q: %w", out, err)
 				}
-				return a.printResult(map[string]string{"name": g.Name, "role": string(g.Role), "file": out}, "%s has the role %s until %s. The bundle is %s: give it to %s, who runs 'orchctl login %s'.",
+				return a.printResult(map[string]string{"name": g.Name, "role": string(g.Role), "file": out}, "Granted %s the role %s until %s. The bundle is in %s: give it to %s, who logs in with 'orchctl login %s'.",
 					g.Name, g.Role, g.Until.Local().Format(time.DateTime), out, g.Name, filepath.Base(out))
 			})
 		},
 	}
-	cmd.Flags().StringVar(&role, "role", "", "read, deploy or admin")
-	cmd.Flags().StringVar(&out, "out", "", "file to write, - for standard output (default NAME.bundle)")
-	cmd.Flags().DurationVar(&ttl, "ttl", 90*24*time.Hour, "how long it is valid, at most 8784h")
+	cmd.Flags().StringVar(&role, "role", "", "Role to grant: read, deploy or admin")
+	cmd.Flags().StringVar(&out, "out", "", "File to write, or - for stdout (default NAME.bundle)")
+	cmd.Flags().DurationVar(&ttl, "ttl", 90*24*time.Hour, "How long the grant is valid (at most 8784h)")
 	cmd.MarkFlagRequired("role")
 	cmd.RegisterFlagCompletionFunc("role", roleNames)
 	return cmd
 }
 
-// readSecret reads a file, or standard input where it is named -.
+// readSecret reads a file, or standard input if file is "-".
 func readSecret(file string, stdin io.Reader, limit int64) ([]byte, error) {
 	if file == "-" {
 		return io.ReadAll(io.LimitReader(stdin, limit))

@@ -10,7 +10,7 @@ import (
 func (a *app) devCommand() *cobra.Command {
 	var dir string
 	var opts devOptions
-	// with finds the cluster and does f with it.
+	// with locates the development cluster and calls f with it.
 	with := func(f func(*devCluster) error) error {
 		exe, err := os.Executable()
 		if err != nil {
@@ -23,36 +23,37 @@ func (a *app) devCommand() *cobra.Command {
 		return f(&devCluster{app: a, devLayout: k})
 	}
 	up := &cobra.Command{
-		Use: "up", Short: "Start nodes on this machine with acts on them, and say what to try", Args: cobra.NoArgs,
-		Long: `Start nodes on this machine with acts on them, and say what to try.
+		Use: "up", Short: "Start a local cluster with the sample application", Args: cobra.NoArgs,
+		Long: `Start a local cluster with the sample application, acts, and suggest what to try.
 
-Each node is an orchd on a loopback address of its own, beside whatever else runs here. What
-runs already is left alone and what is missing comes back with its data: type it again after a
-reboot, or after the loss of a node. Neither root nor a Docker Engine is needed.`,
+Each node is an orchd process on its own loopback address, so it does not interfere with
+anything else on this machine. Running nodes are left alone and stopped nodes restart with
+their data, so you can run this command again after a reboot or after killing a node.
+Neither root nor Docker is required.`,
 		Example: "  orchctl dev up\n  orchctl dev up --nodes 5 --engine process",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return with(func(d *devCluster) error {
 				err := d.up(cmd, opts)
 				if cmd.Context().Err() != nil {
-					return fmt.Errorf("interrupted: '%s' goes on, '%s' ends what has begun", d.upCommand, d.downCommand)
+					return fmt.Errorf("interrupted: run '%s' to continue, or '%s' to clean up", d.upCommand, d.downCommand)
 				}
 				return err
 			})
 		},
 	}
 	f := up.Flags()
-	f.IntVar(&opts.nodes, "nodes", 3, "how many nodes, 1 to 9; a cluster that is there keeps those that it has")
-	f.StringVar(&opts.engine, "engine", "", "what runs the containers: docker, or process for plain processes (default docker where an engine answers)")
-	f.StringVar(&opts.network, "network", "", "what the nodes' addresses begin with, such as 127.0.5 (default 127.0.0, or the next that is free)")
+	f.IntVar(&opts.nodes, "nodes", 3, "Number of nodes, 1 to 9 (an existing cluster never shrinks)")
+	f.StringVar(&opts.engine, "engine", "", "Container engine: docker, or process for plain processes (default docker, if available)")
+	f.StringVar(&opts.network, "network", "", "Prefix of the nodes' addresses, such as 127.0.5 (default 127.0.0, or the next free one)")
 	up.RegisterFlagCompletionFunc("engine", cobra.FixedCompletions([]string{engineDocker, engineProcess}, cobra.ShellCompDirectiveNoFileComp))
 	down := &cobra.Command{
-		Use: "down", Short: "End what 'orchctl dev up' has started, and remove all that it had", Args: cobra.NoArgs, Example: "  orchctl dev down",
+		Use: "down", Short: "Stop the local cluster and delete all its data", Args: cobra.NoArgs, Example: "  orchctl dev down",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return with(func(d *devCluster) error { return d.down(cmd.Context()) })
 		},
 	}
-	cmd := &cobra.Command{Use: "dev", Short: "A cluster on this machine, to try", Example: "  orchctl dev up\n  orchctl dev down"}
-	cmd.PersistentFlags().StringVar(&dir, "dir", "", "folder of the cluster (default ~/.local/state/orch-dev, by $XDG_STATE_HOME; run/ in a clone)")
+	cmd := &cobra.Command{Use: "dev", Short: "Run a local development cluster", Example: "  orchctl dev up\n  orchctl dev down"}
+	cmd.PersistentFlags().StringVar(&dir, "dir", "", "Directory of the cluster (default $XDG_STATE_HOME/orch-dev or ~/.local/state/orch-dev; run/ in a clone)")
 	cmd.MarkPersistentFlagDirname("dir")
 	cmd.AddCommand(up, down)
 	return cmd

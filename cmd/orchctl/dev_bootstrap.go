@@ -14,9 +14,9 @@ import (
 	"orch/fsm"
 )
 
-// formCluster makes one cluster of the nodes, and returns the first that is in it. Those that are
-// in none join at once, by a token that is good for so many and that no process shows. Each has
-// its vote when it has kept up for 2 s.
+// formCluster joins all nodes into one cluster and returns its first member. New nodes join
+// concurrently, with a token that is limited to their number and never appears on a command line.
+// Each becomes a voter after it has kept up for 2 s.
 func (d *devCluster) formCluster(ctx context.Context, image string) (first int, err error) {
 	for n := 1; n <= d.nodes; n++ {
 		if err := d.waitForAPI(ctx, n); err != nil {
@@ -37,7 +37,7 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 	}
 	if first == 0 {
 		if len(excluded) > 0 {
-			return 0, fmt.Errorf("every node of the cluster in %s was left behind by another one: '%s' ends it, '%s' begins anew", d.dir, d.downCommand, d.upCommand)
+			return 0, fmt.Errorf("every node in %s was excluded by a cluster recovery: run '%s', then '%s' to start over", d.dir, d.downCommand, d.upCommand)
 		}
 		if err := d.withNode(ctx, 1, func(ctx context.Context, c *api.Client) error { _, err := c.Init(ctx); return err }); err != nil {
 			return 0, err
@@ -69,7 +69,7 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 				return err
 			})
 			if err != nil {
-				err = fmt.Errorf("node n%d did not join: %w; '%s' tries again", n, err, d.upCommand)
+				err = fmt.Errorf("node n%d failed to join: %w; run '%s' to retry", n, err, d.upCommand)
 			}
 			return err
 		})
@@ -77,7 +77,7 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 	return first, joining.Wait()
 }
 
-// deployActs applies acts as 'orchctl apply --yes' does, without a word.
+// deployActs applies acts like 'orchctl apply --yes', but prints nothing.
 func (d *devCluster) deployActs(cmd *cobra.Command, n int, acts fsm.Spec) error {
 	quiet := *d.app
 	quiet.stdout = io.Discard

@@ -16,35 +16,35 @@ import (
 	"orch/agent/whole"
 )
 
-// What runs containers, as orchd is told.
+// Values of orchd's --engine flag.
 const (
 	engineDocker  = "docker"
 	engineProcess = "process"
 )
 
-// The files of a cluster's folder that say how it was started. The first one also says that
-// the folder is a cluster's, whose content may be removed.
+// Files in the cluster's directory that record its settings. The engine file also marks the
+// directory as a development cluster, whose content may be deleted.
 const (
 	engineFile  = "engine"
 	networkFile = "network"
 	portFile    = "port"
-	imageFile   = "image" // that was built for this cluster alone, a line each
+	imageFile   = "image" // images built for this cluster, one per line
 )
 
-// maxDevNodes are as many as one digit counts; five bear the loss of two.
+// maxDevNodes keeps node numbers to one digit. Five nodes already tolerate the loss of two.
 const maxDevNodes = 9
 
-// devCluster is a cluster to try: processes of this machine, and their folder.
+// devCluster is a development cluster: orchd processes on this machine, and their directory.
 type devCluster struct {
 	*app
 	devLayout
 	nodes       int
 	engine      string
-	network     string // what the nodes' addresses begin with
-	port        string // public one of each node
-	routesTaken bool   // a service of somebody's has the routes of acts
+	network     string // prefix of the nodes' addresses
+	port        string // public port of each node
+	routesTaken bool   // a user's service has the routes of acts
 	pids        [maxDevNodes + 1]int
-	started     [maxDevNodes + 1]bool // by this very command
+	started     [maxDevNodes + 1]bool // started by this command
 }
 
 func (d *devCluster) nodeDir(n int) string    { return filepath.Join(d.dir, "node"+strconv.Itoa(n)) }
@@ -53,14 +53,14 @@ func (d *devCluster) socketPath(n int) string { return filepath.Join(d.nodeDir(n
 func (d *devCluster) logPath(n int) string    { return filepath.Join(d.nodeDir(n), "orchd.log") }
 func (d *devCluster) ip(n int) string         { return d.network + "." + strconv.Itoa(n) }
 
-// isMember says whether a node is in a cluster.
+// isMember reports whether a node belongs to a cluster.
 func (d *devCluster) isMember(n int) bool {
 	info, err := os.Stat(filepath.Join(d.dataDir(n), "node.json"))
 	return err == nil && info.Size() > 0
 }
 
 func (d *devCluster) readSetting(file string) string {
-	b, _ := os.ReadFile(filepath.Join(d.dir, file)) // what can not be read is chosen anew
+	b, _ := os.ReadFile(filepath.Join(d.dir, file)) // an unreadable setting is chosen again
 	return strings.TrimSpace(string(b))
 }
 
@@ -68,15 +68,16 @@ func (d *devCluster) writeSetting(file, value string) error {
 	return whole.Write(filepath.Join(d.dir, file), []byte(value+"\n"))
 }
 
-// lockDir opens the folder for one command at a time. It refuses one that is not of such a
-// cluster: what is in it would be removed one day. It returns nil where there is none.
+// lockDir locks the cluster's directory against concurrent commands and loads its settings. It
+// rejects a directory with other content, because down would delete it. It returns nil if the
+// directory does not exist.
 func (d *devCluster) lockDir() (*os.File, error) {
 	list, err := os.ReadDir(d.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf("%w: another user has a cluster there: end it as that user, or choose another folder with --dir", err)
+		return nil, fmt.Errorf("%w: another user has a cluster there: stop it as that user, or choose another directory with --dir", err)
 	}
 	if err != nil {
 		return nil, err
@@ -86,7 +87,7 @@ func (d *devCluster) lockDir() (*os.File, error) {
 	}
 	d.engine = d.readSetting(engineFile)
 	if len(list) > 0 && d.engine != engineDocker && d.engine != engineProcess {
-		return nil, fmt.Errorf("--dir %q: something else is in that folder: name one that is empty, or not there yet", d.dir)
+		return nil, fmt.Errorf("--dir %q: the directory contains other files: choose an empty or new directory", d.dir)
 	}
 	f, err := os.Open(d.dir)
 	if err != nil {
@@ -94,14 +95,14 @@ func (d *devCluster) lockDir() (*os.File, error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		f.Close()
-		return nil, fmt.Errorf("another command is at work on the cluster in %s: type this again when it has ended", d.dir)
+		return nil, fmt.Errorf("another command is using the cluster in %s: try again when it has finished", d.dir)
 	}
 	for n := 1; n <= maxDevNodes; n++ {
 		if _, err := os.Stat(d.nodeDir(n)); err == nil {
 			d.nodes = n
 		}
 	}
-	if d.nodes == 0 { // an up that came to nothing binds nobody
+	if d.nodes == 0 { // ignore the settings of an up that started no node
 		d.engine = ""
 		return f, nil
 	}

@@ -13,8 +13,8 @@ import (
 	"orch/agent/engine"
 )
 
-// down ends every process and removes every container, file and image of the cluster,
-// however far up has come.
+// down stops every process and removes every container, file and image of the cluster, even if up
+// did not finish.
 func (d *devCluster) down(ctx context.Context) error {
 	lock, err := d.lockDir()
 	if err != nil {
@@ -30,7 +30,7 @@ func (d *devCluster) down(ctx context.Context) error {
 		}
 	}
 	withRetryAdvice := func(err error) error {
-		return fmt.Errorf("%w; %s is kept so that '%s' can be tried again", err, d.dir, d.downCommand)
+		return fmt.Errorf("%w; %s was kept so that you can retry '%s'", err, d.dir, d.downCommand)
 	}
 	var purging errgroup.Group
 	for n := 1; n <= d.nodes; n++ {
@@ -45,10 +45,10 @@ func (d *devCluster) down(ctx context.Context) error {
 	if err := os.RemoveAll(d.dir); err != nil {
 		return withRetryAdvice(err)
 	}
-	return d.printResult(map[string]bool{"removed": true}, "The cluster in %s has ended, and nothing of it is left.", d.dir)
+	return d.printResult(map[string]bool{"removed": true}, "Stopped and removed the cluster in %s.", d.dir)
 }
 
-// purgeContainers removes the containers of a node, also of clusters that it was in before.
+// purgeContainers removes a node's containers, including those from its earlier clusters.
 func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
 	data, err := filepath.Abs(d.dataDir(n))
 	if err != nil {
@@ -63,19 +63,19 @@ func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
 	}
 	for _, identity := range identities {
 		var output []byte
-		err := retryFor(ctx, processExitTimeout, func() (err error) { // one that was killed a moment ago may still lock its folder
+		err := retryFor(ctx, processExitTimeout, func() (err error) { // a node that was just killed may still hold the lock on its directory
 			output, err = exec.CommandContext(ctx, d.orchd, "purge", "--data-dir="+filepath.Dir(identity), "--engine="+d.engine, "--process-image=acts="+d.acts).CombinedOutput()
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("the containers of node n%d can not be removed: %s", n, strings.TrimSpace(string(output)))
+			return fmt.Errorf("cannot remove the containers of node n%d: %s", n, strings.TrimSpace(string(output)))
 		}
 	}
 	return nil
 }
 
-// removeImages removes those that were built for this cluster; what another one's container
-// has stays.
+// removeImages removes the images that were built for this cluster. An image that another cluster's
+// container uses is kept.
 func (d *devCluster) removeImages(ctx context.Context) error {
 	names := strings.Fields(d.readSetting(imageFile))
 	if len(names) == 0 {

@@ -16,7 +16,8 @@ import (
 	"orch/fsm"
 )
 
-// actsSpec is acts as it runs on loopback: it shows its internals there, for people to try.
+// actsSpec returns the spec of acts for a loopback cluster, with its internal routes and debug
+// headers enabled.
 func (d *devCluster) actsSpec() (fsm.Spec, error) {
 	content, err := os.ReadFile(d.spec)
 	if err != nil {
@@ -31,7 +32,7 @@ func (d *devCluster) actsSpec() (fsm.Spec, error) {
 	if d.engine != engineDocker {
 		return s, nil
 	}
-	if uid := os.Geteuid(); uid != 0 { // an orchd without root can not give a volume to others
+	if uid := os.Geteuid(); uid != 0 { // without root, orchd cannot chown a volume to another user
 		s.User = fmt.Sprintf("%d:%d", uid, os.Getegid())
 	}
 	if d.build != "" {
@@ -40,8 +41,8 @@ func (d *devCluster) actsSpec() (fsm.Spec, error) {
 	return s, err
 }
 
-// imageName is one for this very build of acts. The plain name belongs to whoever runs acts
-// on this engine too, perhaps of another release.
+// imageName returns a tag specific to this build of acts. The plain tag may be used by another
+// installation on the same engine, possibly of another release.
 func (d *devCluster) imageName() (string, error) {
 	sum := sha256.New()
 	for _, path := range []string{d.acts, filepath.Join(d.build, "Dockerfile")} {
@@ -57,7 +58,7 @@ func (d *devCluster) imageName() (string, error) {
 	return fmt.Sprintf("acts:dev-%.6x", sum.Sum(nil)), nil
 }
 
-// chooseEngine takes Docker where it answers, unless something else was asked for.
+// chooseEngine selects Docker if it is available, unless another engine was requested.
 func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 	if d.engine == engineProcess || requested == engineProcess {
 		d.engine = engineProcess
@@ -75,16 +76,16 @@ func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 	case ctx.Err() != nil:
 		return err
 	case d.engine == engineDocker:
-		return fmt.Errorf("the cluster in %s runs on a Docker Engine, which does not answer: %w: start it ('systemctl start docker')", d.dir, err)
+		return fmt.Errorf("the cluster in %s uses Docker, which is not responding: %w: start it with 'systemctl start docker'", d.dir, err)
 	case requested == engineDocker:
-		return fmt.Errorf("--engine docker: it does not answer: %w: start it ('systemctl start docker'), or choose process", err)
+		return fmt.Errorf("--engine docker: Docker is not responding: %w: start it with 'systemctl start docker', or use --engine process", err)
 	default:
 		d.engine = engineProcess
 	}
 	return nil
 }
 
-// ensureImage builds the image of acts where the engine has none.
+// ensureImage builds the acts image if the engine does not have it.
 func (d *devCluster) ensureImage(ctx context.Context, name string) error {
 	if d.engine != engineDocker {
 		return nil
@@ -104,15 +105,15 @@ func (d *devCluster) ensureImage(ctx context.Context, name string) error {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, "docker", "build", "-q", "-t", name, d.build)
-	if os.Getenv("DOCKER_HOST") == "" { // the engine that orchd has, whatever 'docker context use' says
+	if os.Getenv("DOCKER_HOST") == "" { // use the same engine as orchd, regardless of 'docker context use'
 		cmd.Env = append(os.Environ(), "DOCKER_HOST=unix:///var/run/docker.sock")
 	}
 	output, err := cmd.CombinedOutput()
 	if errors.Is(err, exec.ErrNotFound) {
-		return fmt.Errorf("the image of acts is built by the docker command, which is not here: install it, or choose --engine process")
+		return fmt.Errorf("building the acts image requires the docker command: install it, or use --engine process")
 	}
 	if err != nil {
-		return fmt.Errorf("build the image of acts: %w: %s", err, strings.TrimSpace(string(output)))
+		return fmt.Errorf("build the acts image: %w: %s", err, strings.TrimSpace(string(output)))
 	}
 	return nil
 }

@@ -9,19 +9,19 @@ import (
 	"path/filepath"
 )
 
-// devLayout is what a cluster to try is made of, where it is kept, and what a person types.
+// devLayout holds the paths that a development cluster needs, and the commands to show to the user.
 type devLayout struct {
-	orchd, acts string // programs
-	spec        string // of acts
-	build       string // folder that the image of acts is built from; empty in a clone, where make does that
-	dir         string // of the cluster
-	ctl         string // this program, as a person types it
-	upCommand   string // what starts the cluster, as typed
-	downCommand string // what ends it
+	orchd, acts string // binaries
+	spec        string // spec file of acts
+	build       string // build context of the acts image; empty in a clone, where make builds it
+	dir         string // directory of the cluster
+	ctl         string // how the user invokes orchctl
+	upCommand   string // command that starts the cluster
+	downCommand string // command that removes it
 }
 
-// findDevLayout finds what lies beside an orchctl, in a clone or as `make install` and the packages
-// lay it out. dir is the folder that was asked for; empty is the usual one.
+// findDevLayout locates the files that belong to the orchctl at exe, either in a clone or as
+// installed by `make install` or a package. An empty dir selects the default cluster directory.
 func findDevLayout(exe, dir string) (devLayout, error) {
 	bin := filepath.Dir(exe)
 	top := filepath.Dir(bin)
@@ -37,7 +37,7 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 	}
 	for _, path := range []string{k.orchd, k.acts, k.spec} {
 		if _, err := os.Stat(path); err != nil {
-			return k, fmt.Errorf("%w: it belongs to this orchctl; install all of orch by its package or 'make install', or type 'make up' in a clone", err)
+			return k, fmt.Errorf("%w: orchctl needs this file; install all of orch from its package or with 'make install', or run 'make up' in a clone", err)
 		}
 	}
 	here, err := os.Getwd()
@@ -61,20 +61,20 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 	return k, nil
 }
 
-// devDir is where an installed orchctl keeps this user's cluster to try.
+// devDir returns the default directory of this user's development cluster for an installed orchctl.
 func devDir() (string, error) {
-	if state := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(state) { // others are ignored, as its specification says
+	if state := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(state) { // the XDG specification says to ignore relative paths
 		return filepath.Join(state, "orch-dev"), nil
 	}
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return "", fmt.Errorf("where are your files kept? %w: name a folder for the cluster with --dir", err)
+		return "", fmt.Errorf("cannot find your home directory: %w: choose a directory for the cluster with --dir", err)
 	}
 	return filepath.Join(home, ".local", "state", "orch-dev"), nil
 }
 
-// devDirs are where clusters to try may be: that of a clone, below the current folder, and
-// that of an installed orchctl.
+// devDirs returns the directories that may hold a development cluster: that of a clone in the
+// current directory, and that of an installed orchctl.
 func devDirs() []string {
 	dirs := []string{"run"}
 	if dir, err := devDir(); err == nil {
@@ -83,7 +83,7 @@ func devDirs() []string {
 	return dirs
 }
 
-// sameFile says whether two paths are of one file.
+// sameFile reports whether two paths refer to the same file.
 func sameFile(a, b string) bool {
 	x, err := os.Stat(a)
 	if err != nil {

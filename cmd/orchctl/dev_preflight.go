@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// devOptions is what somebody asks for; what is empty is left to this program.
+// devOptions holds the flags of `dev up`. Empty values are chosen automatically.
 type devOptions struct {
 	nodes           int
 	engine, network string
@@ -17,48 +17,48 @@ type devOptions struct {
 
 func (o devOptions) validate() error {
 	if o.nodes < 1 || o.nodes > maxDevNodes {
-		return fmt.Errorf("--nodes %d: choose 1 to %d", o.nodes, maxDevNodes)
+		return fmt.Errorf("--nodes %d: must be between 1 and %d", o.nodes, maxDevNodes)
 	}
 	if o.engine != "" && o.engine != engineDocker && o.engine != engineProcess {
-		return fmt.Errorf("--engine %q: choose %s or %s", o.engine, engineDocker, engineProcess)
+		return fmt.Errorf("--engine %q: expected %s or %s", o.engine, engineDocker, engineProcess)
 	}
 	if first, err := netip.ParseAddr(o.network + ".1"); o.network != "" && (err != nil || !first.Is4() || !first.IsLoopback()) {
-		return fmt.Errorf("--network %q: give the first three numbers of loopback addresses, such as 127.0.5", o.network)
+		return fmt.Errorf("--network %q: expected the first three octets of a loopback address, such as 127.0.5", o.network)
 	}
 	return nil
 }
 
-// devNetwork is the usual one; the next ones are taken where others are on it.
+// devNetwork is the default address prefix. If it is in use, the following ones are tried.
 const (
 	devNetwork  = "127.0.0"
 	devNetworks = 10
 )
 
-// checkCompatible refuses what the cluster that is there can not become.
+// checkCompatible rejects options that conflict with the existing cluster.
 func (d *devCluster) checkCompatible(opts devOptions) error {
-	for _, s := range []struct{ flag, asked, is string }{{"engine", opts.engine, d.engine}, {"network", opts.network, d.network}} {
-		if s.asked != "" && s.is != "" && s.asked != s.is {
-			return fmt.Errorf("--%s %s: the cluster in %s has %s: leave that out, or end the cluster first with '%s'", s.flag, s.asked, d.dir, s.is, d.downCommand)
+	for _, s := range []struct{ flag, requested, current string }{{"engine", opts.engine, d.engine}, {"network", opts.network, d.network}} {
+		if s.requested != "" && s.current != "" && s.requested != s.current {
+			return fmt.Errorf("--%s %s: the cluster in %s uses %s: omit the flag, or remove the cluster first with '%s'", s.flag, s.requested, d.dir, s.current, d.downCommand)
 		}
 	}
 	return nil
 }
 
-// chooseAddresses makes one of what is asked for and what is there: how many nodes there are to be,
-// and at which addresses.
+// chooseAddresses determines the number of nodes and their addresses from the options and the
+// existing cluster.
 func (d *devCluster) chooseAddresses(ctx context.Context, opts devOptions) error {
 	d.nodes = max(d.nodes, opts.nodes)
 	switch {
 	case d.network != "":
-		// A node that was killed a moment ago may still have its ports.
+		// A node that was just killed may still hold its ports.
 		if err := retryFor(ctx, processExitTimeout, d.checkPortsFree); err != nil {
-			return fmt.Errorf("a node can not start: %w: end what has it ('ss -ltnp' names it), or begin anew with '%s' and '%s'", err, d.downCommand, d.upCommand)
+			return fmt.Errorf("cannot start a node: %w: stop the process that uses the port (see 'ss -ltnp'), or start over with '%s' and '%s'", err, d.downCommand, d.upCommand)
 		}
 		return nil
 	case opts.network != "":
 		d.network = opts.network
 		if err := d.checkPortsFree(); err != nil {
-			return fmt.Errorf("--network %s: %w: choose another, or leave that out", opts.network, err)
+			return fmt.Errorf("--network %s: %w: choose another network, or omit the flag", opts.network, err)
 		}
 	default:
 		if err := d.chooseNetwork(); err != nil {
@@ -68,7 +68,7 @@ func (d *devCluster) chooseAddresses(ctx context.Context, opts devOptions) error
 	return d.choosePort()
 }
 
-// processExitTimeout is how long a process may take to end that was killed.
+// processExitTimeout is how long a killed process may take to exit.
 const processExitTimeout = 5 * time.Second
 
 func (d *devCluster) chooseNetwork() error {
@@ -83,11 +83,11 @@ func (d *devCluster) chooseNetwork() error {
 			first = err
 		}
 	}
-	return fmt.Errorf("%w, and so it is up to 127.0.%d: end what has it ('ss -ltnp' names it), or choose other addresses with --network", first, devNetworks-1)
+	return fmt.Errorf("%w, and no network up to 127.0.%d is free: stop the processes that use the ports (see 'ss -ltnp'), or choose other addresses with --network", first, devNetworks-1)
 }
 
-// checkPortsFree says whether the ports are free at which the nodes that do not run are to listen:
-// API, Raft, gossip and metrics, and the public one where that is known.
+// checkPortsFree checks the ports of the nodes that are not running: API, Raft, gossip, metrics,
+// and the public port once it is chosen.
 func (d *devCluster) checkPortsFree() error {
 	ports := []string{"7480", "7481", "7482", "7483"}
 	if d.port != "" {
@@ -106,7 +106,7 @@ func (d *devCluster) checkPortsFree() error {
 	return nil
 }
 
-// checkCanListen says whether this user may listen at an address, and nobody does.
+// checkCanListen returns an error unless this user can listen on addr.
 func checkCanListen(addr string) error {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -115,7 +115,7 @@ func checkCanListen(addr string) error {
 	return l.Close()
 }
 
-// choosePort takes 80 where every node can have it, else the next.
+// choosePort selects port 80 if every node can use it, or else the next candidate.
 func (d *devCluster) choosePort() error {
 	ports := []string{"80", "8080", "9080"}
 	var err error
@@ -124,13 +124,13 @@ func (d *devCluster) choosePort() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("none of the ports %s is to be had, and the nodes need a public one: %w: 'ss -ltnp' names what has it", strings.Join(ports, ", "), err)
+	return fmt.Errorf("the nodes need a public port, but none of %s is available: %w: run 'ss -ltnp' to see what uses them", strings.Join(ports, ", "), err)
 }
 
-// devPollInterval is the time between two looks at something that takes a moment.
+// devPollInterval is the time between checks while waiting for a local node.
 const devPollInterval = 20 * time.Millisecond
 
-// retryFor calls f until it returns nil, for so long at most; then its last error counts.
+// retryFor calls f until it returns nil or limit has elapsed, and returns its last error.
 func retryFor(ctx context.Context, limit time.Duration, f func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -14,10 +14,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	life "orch/agent/beside"
+	"orch/agent/beside"
 )
 
-// startNode starts the daemon of a node, which outlives this program.
+// startNode starts a node's daemon, which keeps running after orchctl exits.
 func (d *devCluster) startNode(n int, image string) error {
 	if err := os.MkdirAll(d.dataDir(n), 0o700); err != nil {
 		return err
@@ -33,10 +33,10 @@ func (d *devCluster) startNode(n int, image string) error {
 	}
 	cmd := exec.Command(d.orchd, "--node-id=n"+strconv.Itoa(n), "--data-dir="+filepath.Join(absDir, "node"+strconv.Itoa(n), "data"),
 		"--volume-dir="+filepath.Join(absDir, "volumes"), "--addr="+d.ip(n), "--proxy-addr="+d.ip(n)+":"+d.port, "--metrics-addr="+d.ip(n)+":7483",
-		"--socket=./orchd.sock", "--socket-group=", // of this user alone; the path of a socket is short
+		"--socket=./orchd.sock", "--socket-group=", // for this user only; relative because socket paths are limited in length
 		"--engine="+d.engine, "--process-image="+image+"="+d.acts)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = d.nodeDir(n), log, log
-	cmd.Env = append(os.Environ(), life.Lasting(filepath.Join(absDir, "node"+strconv.Itoa(n), "pid")))
+	cmd.Env = append(os.Environ(), beside.Lasting(filepath.Join(absDir, "node"+strconv.Itoa(n), "pid")))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start node n%d: %w", n, err)
@@ -48,8 +48,7 @@ func (d *devCluster) startNode(n int, image string) error {
 	return cmd.Process.Release()
 }
 
-// findProcesses notes which nodes run. It asks the kernel, for what a file says of a process may be
-// of an earlier one.
+// findProcesses records which nodes are running. It scans /proc, because a PID file may be stale.
 func (d *devCluster) findProcesses() {
 	all, _ := filepath.Glob("/proc/[0-9]*")
 	for _, proc := range all {
@@ -62,14 +61,14 @@ func (d *devCluster) findProcesses() {
 	}
 }
 
-// isRunning says whether the daemon of a node does.
+// isRunning reports whether a node's daemon is running.
 func (d *devCluster) isRunning(n int) bool {
 	proc := "/proc/" + strconv.Itoa(d.pids[n])
 	return d.pids[n] != 0 && (sameFile(processDataDir(proc), d.dataDir(n)) || d.started[n] && isStarting(proc))
 }
 
-// isStarting says whether a process has begun and not ended, and the kernel does not show yet what
-// it runs: that comes a moment after its start.
+// isStarting reports whether a process is alive but has no command line in /proc yet, as happens
+// briefly after it starts.
 func isStarting(proc string) bool {
 	stat, err := os.ReadFile(filepath.Join(proc, "stat"))
 	_, state, _ := strings.Cut(string(stat[strings.LastIndexByte(string(stat), ')')+1:]), " ")
@@ -77,7 +76,7 @@ func isStarting(proc string) bool {
 	return err == nil && lerr == nil && len(line) == 0 && !strings.HasPrefix(state, "Z") && !strings.HasPrefix(state, "X")
 }
 
-// processDataDir is the data folder of a process, which is empty where that is no orchd.
+// processDataDir returns the data directory of an orchd process, or "" for any other process.
 func processDataDir(proc string) string {
 	line, err := os.ReadFile(filepath.Join(proc, "cmdline"))
 	args := strings.Split(string(line), "\x00")
@@ -94,14 +93,14 @@ func processDataDir(proc string) string {
 	return ""
 }
 
-// What a node gets to end: it answers the requests that it has first, for 6 s at most, and
-// hands over; a killed one only has to let go.
+// Timeouts for stopping a node. After SIGTERM it finishes its requests, for at most 6 s, and hands
+// over. After SIGKILL it only has to exit.
 const (
 	devStopTimeout = 12 * time.Second
 	devKillTimeout = 5 * time.Second
 )
 
-// stopNode ends the daemon of a node, and returns when it has let go of its files and ports.
+// stopNode stops a node's daemon and waits until it has released its files and ports.
 func (d *devCluster) stopNode(ctx context.Context, n int) error {
 	if d.pids[n] == 0 {
 		return nil
@@ -111,15 +110,15 @@ func (d *devCluster) stopNode(ctx context.Context, n int) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("end node n%d: %w", n, err)
+		return fmt.Errorf("stop node n%d: %w", n, err)
 	}
 	defer unix.Close(proc)
-	if !d.isRunning(n) { // the number was given to another process meanwhile
+	if !d.isRunning(n) { // the PID was reused by another process
 		return nil
 	}
 	exited := func() error {
 		if gone, err := unix.Poll([]unix.PollFd{{Fd: int32(proc), Events: unix.POLLIN}}, 0); gone == 0 || err != nil {
-			return fmt.Errorf("node n%d (process %d) does not end", n, d.pids[n])
+			return fmt.Errorf("node n%d (process %d) did not exit", n, d.pids[n])
 		}
 		return nil
 	}
@@ -128,7 +127,7 @@ func (d *devCluster) stopNode(ctx context.Context, n int) error {
 		within time.Duration
 	}{{unix.SIGTERM, devStopTimeout}, {unix.SIGKILL, devKillTimeout}} {
 		if err = unix.PidfdSendSignal(proc, s.signal, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-			return fmt.Errorf("end node n%d: %w", n, err)
+			return fmt.Errorf("stop node n%d: %w", n, err)
 		}
 		if err = retryFor(ctx, s.within, exited); err == nil || ctx.Err() != nil {
 			return err

@@ -11,14 +11,14 @@ import (
 	"orch/fsm"
 )
 
-// excludedNodes are the nodes that their cluster goes on without, since it was recovered while
-// they were down. Each member finds out when it is back.
+// excludedNodes returns the nodes that were excluded because the cluster was recovered while they
+// were down. A node finds this out when it restarts.
 func (d *devCluster) excludedNodes(ctx context.Context) (out []int, err error) {
 	for n := 1; n <= d.nodes; n++ {
 		if !d.isMember(n) {
 			continue
 		}
-		err := d.waitForNode(ctx, n, fmt.Sprintf("node n%d does not find its cluster", n), "has ended", func() error {
+		err := d.waitForNode(ctx, n, fmt.Sprintf("node n%d cannot find its cluster", n), "exited", func() error {
 			return d.withNode(ctx, n, func(ctx context.Context, c *api.Client) error {
 				behind := c.Ready(ctx)
 				if behind == nil {
@@ -39,10 +39,10 @@ func (d *devCluster) excludedNodes(ctx context.Context) (out []int, err error) {
 	return out, nil
 }
 
-// resetExcludedNode has a node that was left behind set its data aside: it does by itself once the
-// cluster, which node first is in, has removed it for good.
+// resetExcludedNode makes an excluded node set its data aside. The node does so automatically once
+// it has been removed from the cluster, which is reached through node first.
 func (d *devCluster) resetExcludedNode(ctx context.Context, n, first int, image string) error {
-	d.printNote(fmt.Sprintf("The cluster went on without node n%d, which joins it anew; what it had of the old one is set aside in %s.", n, d.dataDir(n)))
+	d.printNote(fmt.Sprintf("The cluster was recovered without node n%d, which now rejoins as a new node. Its old data are set aside in %s.", n, d.dataDir(n)))
 	err := d.withNode(ctx, first, func(ctx context.Context, c *api.Client) error {
 		_, err := c.RemoveNode(ctx, "n"+strconv.Itoa(n), false)
 		return err
@@ -58,7 +58,7 @@ func (d *devCluster) resetExcludedNode(ctx context.Context, n, first int, image 
 	}
 	err = retryFor(ctx, d.timeout, func() error {
 		if d.isRunning(n) {
-			return fmt.Errorf("node n%d does not leave the old cluster: see %s", n, d.logPath(n))
+			return fmt.Errorf("node n%d did not leave the old cluster: see %s", n, d.logPath(n))
 		}
 		return nil
 	})

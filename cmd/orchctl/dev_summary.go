@@ -12,7 +12,7 @@ import (
 	"orch/agent/api"
 )
 
-// devNode is a node of a cluster to try, for scripts.
+// devNode is a node of a development cluster in the JSON output.
 type devNode struct {
 	Node   string `json:"node"`
 	URL    string `json:"url"`
@@ -20,7 +20,7 @@ type devNode struct {
 	PID    int    `json:"pid"`
 }
 
-// url is where a node serves.
+// url returns a node's public URL.
 func (d *devCluster) url(n int) string {
 	if d.port == "80" {
 		return "http://" + d.ip(n) + "/"
@@ -28,7 +28,7 @@ func (d *devCluster) url(n int) string {
 	return "http://" + d.ip(n) + ":" + d.port + "/"
 }
 
-// printSummary says what is there and what to try.
+// printSummary prints the running containers, the URLs and some commands to try.
 func (d *devCluster) printSummary(ctx context.Context, first int, took time.Duration) error {
 	var rows []api.Row
 	err := d.withNode(ctx, first, func(ctx context.Context, c *api.Client) (err error) {
@@ -50,26 +50,26 @@ func (d *devCluster) printSummary(ctx context.Context, first int, took time.Dura
 	if d.output == "json" {
 		return d.print(nodes, nil)
 	}
-	fmt.Fprintf(d.stdout, "Up: the first answers came %.1f s after the start.\n\n", took.Seconds())
+	fmt.Fprintf(d.stdout, "Cluster is up: first responses after %.1f s.\n\n", took.Seconds())
 	if err := d.print(nil, func(w io.Writer) { psTable(w, rows) }); err != nil {
 		return err
 	}
-	fmt.Fprintf(d.stdout, "\nThe service answers on%s\nIts data are in SQLite, which is for one machine.\n\nTry next:\n", urls)
+	fmt.Fprintf(d.stdout, "\nThe service is available at%s\nIt stores its data in SQLite, which only works on a single machine.\n\nTry next:\n", urls)
 	url := strings.TrimSuffix(d.url(1), "/")
-	if !d.isDefaultCluster(ctx) { // the last node outlives what is tried next
-		d.printSuggestion("export ORCH_ADDR="+nodes[d.nodes-1].Socket, "orchctl asks this cluster from then on, and no other")
+	if !d.isDefaultCluster(ctx) { // use the last node, which survives the suggestions below
+		d.printSuggestion("export ORCH_ADDR="+nodes[d.nodes-1].Socket, "point orchctl at this cluster")
 	}
-	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see X-Orch-Container change from one answer to the next")
-	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps", "50 requests in two minutes make three containers")
+	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see X-Orch-Container change with each response")
+	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps", "autoscale to three containers with 50 requests in two minutes")
 	d.printSuggestion("curl -X POST "+url+"/api/v1/_crash; "+d.ctl+" events -f", "crash a container and see it replaced")
 	if d.nodes > 1 {
-		d.printSuggestion("kill -9 $(cat "+filepath.Join(d.nodeDir(1), "pid")+"); "+d.ctl+" status", "lose a node (the leader, if it is n1); '"+d.upCommand+"' brings it back")
+		d.printSuggestion("kill -9 $(cat "+filepath.Join(d.nodeDir(1), "pid")+"); "+d.ctl+" status", "kill a node (the leader, if it is n1); '"+d.upCommand+"' restarts it")
 	}
-	d.printSuggestion(d.downCommand, "the end of it")
+	d.printSuggestion(d.downCommand, "remove the cluster")
 	return nil
 }
 
-// printSuggestion prints a command and what it does, below each other where the command is long.
+// printSuggestion prints a command and its description, on two lines if the command is long.
 func (d *devCluster) printSuggestion(command, does string) {
 	const column = 60
 	if len(command) > column {
@@ -78,7 +78,7 @@ func (d *devCluster) printSuggestion(command, does string) {
 	fmt.Fprintf(d.stdout, "  %-*s %s\n", column, command, does)
 }
 
-// isDefaultCluster says whether orchctl finds this cluster by itself.
+// isDefaultCluster reports whether orchctl connects to this cluster by default.
 func (d *devCluster) isDefaultCluster(ctx context.Context) bool {
 	if os.Getenv("ORCH_ADDR") != "" || os.Getenv("ORCH_CONTEXT") != "" {
 		return false

@@ -12,8 +12,8 @@ import (
 	"orch/fsm"
 )
 
-// up starts what does not run, makes one cluster of it with acts on it, and returns when
-// every node serves.
+// up starts the nodes that are not running, joins them into a cluster, deploys acts, and waits
+// until every node serves it.
 func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	ctx, start := cmd.Context(), time.Now()
 	if err := opts.validate(); err != nil {
@@ -49,8 +49,8 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 		return err
 	}
 	err = d.deployActs(cmd, first, acts)
-	if errors.Is(err, fsm.ErrRouteTaken) { // somebody has a service of his own here
-		d.printNote("acts is not applied: " + err.Error())
+	if errors.Is(err, fsm.ErrRouteTaken) { // the user has deployed their own service
+		d.printNote("acts was not deployed: " + err.Error())
 		d.routesTaken, err = true, nil
 	}
 	if err != nil {
@@ -64,10 +64,10 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	return d.printSummary(ctx, first, time.Since(start))
 }
 
-// createAndLockDir makes the folder where there is none, and holds it.
+// createAndLockDir creates the cluster's directory if necessary and locks it.
 func (d *devCluster) createAndLockDir() (*os.File, error) {
 	if len(d.socketPath(1)) > maxSocketPath {
-		return nil, fmt.Errorf("--dir %q: the sockets in it would have paths of more than %d bytes, which unix does not allow: choose a shorter one", d.dir, maxSocketPath)
+		return nil, fmt.Errorf("--dir %q: the socket paths would exceed the Unix limit of %d bytes: choose a shorter path", d.dir, maxSocketPath)
 	}
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (d *devCluster) createAndLockDir() (*os.File, error) {
 	return lock, nil
 }
 
-// prepare decides how the cluster is to be, and writes that down for the next time.
+// prepare chooses the cluster's settings and saves them for the next run.
 func (d *devCluster) prepare(ctx context.Context, opts devOptions) error {
 	if err := d.checkCompatible(opts); err != nil {
 		return err
@@ -91,27 +91,27 @@ func (d *devCluster) prepare(ctx context.Context, opts devOptions) error {
 	if err := d.chooseEngine(ctx, opts.engine); err != nil {
 		return err
 	}
-	if err := d.writeSetting(engineFile, d.engine); err != nil { // first: it says whose folder this is
+	if err := d.writeSetting(engineFile, d.engine); err != nil { // written first, because it marks the directory as a cluster's
 		return err
 	}
 	if err := d.chooseAddresses(ctx, opts); err != nil {
 		return err
 	}
 	if d.engine == engineProcess && opts.engine == "" {
-		d.printNote("No Docker Engine answers this user here: containers run as plain processes (--engine process).")
+		d.printNote("Docker is not available to this user, so containers run as plain processes (--engine process).")
 	}
 	if d.port != "80" {
-		d.printNote("Port 80 is not to be had here (in use, or not allowed): the nodes listen on " + d.port + " instead.")
+		d.printNote("Port 80 is unavailable (in use, or not permitted), so the nodes listen on " + d.port + " instead.")
 	}
 	return errors.Join(d.writeSetting(networkFile, d.network), d.writeSetting(portFile, d.port))
 }
 
-// printNote tells people something that they may not expect.
+// printNote tells the user about something that they may not expect.
 func (d *devCluster) printNote(line string) {
 	if d.output != "json" {
 		fmt.Fprintln(d.stdout, line)
 	}
 }
 
-// maxSocketPath is the longest path of a unix socket, in bytes.
+// maxSocketPath is the maximum length of a Unix socket path, in bytes.
 const maxSocketPath = 107

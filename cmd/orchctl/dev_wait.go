@@ -15,7 +15,7 @@ import (
 	"orch/fsm"
 )
 
-// withNode has a node's API do f.
+// withNode calls f with a client for node n.
 func (d *devCluster) withNode(ctx context.Context, n int, f func(context.Context, *api.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
@@ -24,14 +24,14 @@ func (d *devCluster) withNode(ctx context.Context, n int, f func(context.Context
 	return f(ctx, c)
 }
 
-// waitForAPI waits for a node's API; a node that has ended says why.
+// waitForAPI waits until a node's API responds. If the node exits, the end of its log is printed.
 func (d *devCluster) waitForAPI(ctx context.Context, n int) error {
-	return d.waitForNode(ctx, n, fmt.Sprintf("node n%d does not answer", n), "did not start", func() error { return d.withNode(ctx, n, checkHealth) })
+	return d.waitForNode(ctx, n, fmt.Sprintf("node n%d is not responding", n), "did not start", func() error { return d.withNode(ctx, n, checkHealth) })
 }
 
-var errProcessExited = errors.New("its process has ended")
+var errProcessExited = errors.New("the process exited")
 
-// waitForNode waits for f, as long as the node runs.
+// waitForNode retries f until it succeeds, the timeout elapses or the node exits.
 func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exitMessage string, f func() error) error {
 	var end error
 	err := retryFor(ctx, d.timeout, func() error {
@@ -45,7 +45,7 @@ func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exi
 	switch {
 	case end != nil:
 		d.printLogTail(n)
-		return fmt.Errorf("node n%d %s: the reason is above, all of it in %s; '%s' tries again", n, exitMessage, d.logPath(n), d.upCommand)
+		return fmt.Errorf("node n%d %s: see the reason above and the full log in %s; run '%s' to retry", n, exitMessage, d.logPath(n), d.upCommand)
 	case err != nil:
 		return fmt.Errorf("%s: %w: see %s", timeoutMessage, err, d.logPath(n))
 	}
@@ -55,7 +55,7 @@ func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exi
 // awaitSharedVolumes waits until the nodes have found out that they share their volume directory.
 // Before that, all containers of acts would be placed on one node.
 func (d *devCluster) awaitSharedVolumes(ctx context.Context, n int) error {
-	return d.waitForNode(ctx, n, "the nodes have not found their common volume directory", "has ended", func() error {
+	return d.waitForNode(ctx, n, "the nodes have not detected their shared volume directory", "exited", func() error {
 		return d.withNode(ctx, n, func(ctx context.Context, c *api.Client) error {
 			s, err := c.Status(ctx)
 			if err != nil || s.Upgrade.Level < fsm.VolumeLevel {
@@ -66,7 +66,8 @@ func (d *devCluster) awaitSharedVolumes(ctx context.Context, n int) error {
 	})
 }
 
-// checkSharedVolumes returns an error unless each two of the nodes n1 to nCOUNT share their volumes.
+// checkSharedVolumes returns an error unless every pair of the nodes n1 to nCOUNT shares its
+// volumes.
 func checkSharedVolumes(nodes []api.NodeInfo, count int) error {
 	shared := map[string][]string{}
 	for _, node := range nodes {
@@ -82,24 +83,24 @@ func checkSharedVolumes(nodes []api.NodeInfo, count int) error {
 	return nil
 }
 
-// printLogTail shows the end of a node's log.
+// printLogTail prints the last lines of a node's log.
 func (d *devCluster) printLogTail(n int) {
 	log, err := os.ReadFile(d.logPath(n))
 	if err != nil {
 		return
 	}
 	lines := bytes.SplitAfter(log, []byte("\n"))
-	d.stderr.Write(bytes.Join(lines[max(0, len(lines)-6):], nil)) // nothing is after the last end of a line
+	d.stderr.Write(bytes.Join(lines[max(0, len(lines)-6):], nil)) // five lines: the last element is empty
 }
 
-// waitUntilServing waits until a node answers 200 on its public port.
+// waitUntilServing waits until a node responds with 200 on its public port.
 func (d *devCluster) waitUntilServing(ctx context.Context, n int) error {
 	direct := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Second}
 	url := d.url(n)
 	if d.routesTaken {
 		url += "-/alive"
 	}
-	err := d.waitForNode(ctx, n, url+" does not answer 200", "has ended", func() error {
+	err := d.waitForNode(ctx, n, url+" did not respond with 200", "exited", func() error {
 		q, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		if err != nil {
 			return err
@@ -120,7 +121,7 @@ func (d *devCluster) waitUntilServing(ctx context.Context, n int) error {
 	return err
 }
 
-// printDiagnostics says what a node that does not serve knows.
+// printDiagnostics prints the containers and problems as seen by a node that is not serving.
 func (d *devCluster) printDiagnostics(ctx context.Context, n int) {
 	d.withNode(ctx, n, func(ctx context.Context, c *api.Client) error {
 		s, err := c.Status(ctx)

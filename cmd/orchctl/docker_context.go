@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// dockerContextHost is the address of a Docker context, of the one in use where name is empty; the
-// address is empty for the usual engine. Docker keeps them in its configuration's folder, each
-// under the digest of its name.
+// dockerContextHost returns the address of a Docker context, or of the current one if name is
+// empty. It returns "" for the default engine. Docker stores each context in its configuration
+// directory, under the digest of the name.
 func dockerContextHost(dir, name string) (string, error) {
 	if name == "" {
 		var config struct {
@@ -38,12 +38,12 @@ func dockerContextHost(dir, name string) (string, error) {
 	case host == "":
 		return "", fmt.Errorf("docker context %q has no address: choose another with 'docker context use', or set $DOCKER_HOST", name)
 	case strings.HasPrefix(host, "ssh://"):
-		return "", fmt.Errorf("docker context %q goes by ssh (%s): run orchctl there, or give $DOCKER_HOST a socket that ssh forwards", name, host)
+		return "", fmt.Errorf("docker context %q uses SSH (%s), which is not supported: run orchctl on that host, or set $DOCKER_HOST to a socket forwarded by ssh", name, host)
 	}
 	return host, nil
 }
 
-// readJSON reads a file; one that is not there is empty.
+// readJSON decodes a JSON file. A missing file is treated as empty.
 func readJSON(file string, into any) error {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
@@ -53,7 +53,7 @@ func readJSON(file string, into any) error {
 		err = json.Unmarshal(b, into)
 	}
 	if err != nil {
-		return fmt.Errorf("docker's configuration: %s: %w", file, err)
+		return fmt.Errorf("read Docker configuration %s: %w", file, err)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 const defaultDrainDeadline = 10 * time.Minute
 
-const abandonHelp = "also move containers whose volumes have no scope, and leave those data behind"
+const abandonHelp = "Also move containers whose volumes have no scope, leaving their data behind"
 
 func (a *app) drainCommand() *cobra.Command {
 	var deadline time.Duration
@@ -27,7 +27,7 @@ cannot move stays on the node, and 'orchctl status' says why.`,
 		Example: "  orchctl drain n2 --deadline 10m\n  orchctl nodes\n  orchctl undrain n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if deadline < time.Millisecond {
-				return fmt.Errorf("--deadline %s: give a time of at least 1ms, for example 10m", deadline)
+				return fmt.Errorf("--deadline %s: expected a duration of at least 1ms, such as 10m", deadline)
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				drain := c.DrainNode
@@ -40,20 +40,20 @@ cannot move stays on the node, and 'orchctl status' says why.`,
 				result := map[string]any{"draining": args[0], "deadline_ms": deadline.Milliseconds()}
 				notes := drainNotes(ctx, c, args[0], result)
 				return a.printResult(result,
-					"node %s drains: its containers move one after the other, and after %s without waiting for stand-ins; watch 'orchctl ps', end it with 'orchctl undrain %s'%s",
+					"node %s is draining: its containers move one at a time, and after %s without waiting for replacements; watch with 'orchctl ps', cancel with 'orchctl undrain %s'%s",
 					args[0], deadline, args[0], notes)
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&deadline, "deadline", defaultDrainDeadline, "after this time what is left moves without waiting for a stand-in; volumes are still copied")
+	cmd.Flags().DurationVar(&deadline, "deadline", defaultDrainDeadline, "After this time, move the remaining containers without waiting for replacements (volumes are still copied)")
 	cmd.Flags().BoolVar(&abandon, "abandon-data", false, abandonHelp)
 	return cmd
 }
 
-// drainNotes are lines about what holds up a node that is being emptied, and about its data. It
-// adds the former to result, for the JSON output.
+// drainNotes returns lines about what blocks a draining node, and about its data. It also adds the
+// blocker to result, for the JSON output.
 func drainNotes(ctx context.Context, c *api.Client, node string, result map[string]any) (lines string) {
-	status, _ := c.Status(ctx) // the command has succeeded without it, and 'orchctl status' says the same
+	status, _ := c.Status(ctx) // best effort: the command has succeeded, and 'orchctl status' shows the same
 	for _, n := range status.Nodes {
 		if n.ID == node && n.Blocked != "" {
 			result["blocked"] = n.Blocked
@@ -66,7 +66,7 @@ func drainNotes(ctx context.Context, c *api.Client, node string, result map[stri
 	return lines
 }
 
-// lostVolumeWarnings is a line for each volume whose data cannot be reached.
+// lostVolumeWarnings returns a line for each volume whose data are unreachable.
 func lostVolumeWarnings(ctx context.Context, c *api.Client) (lines string) {
 	status, _ := c.Status(ctx) // as in drainNotes
 	for _, i := range status.Impaired {
@@ -85,7 +85,7 @@ func (a *app) undrainCommand() *cobra.Command {
 				if err := c.UndrainNode(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"undrained": args[0]}, "node %s takes containers again; its share moves back one by one", args[0])
+				return a.printResult(map[string]string{"undrained": args[0]}, "node %s accepts containers again; they move back one at a time", args[0])
 			})
 		},
 	}
@@ -97,7 +97,7 @@ func (a *app) leaveCommand() *cobra.Command {
 		Use: "leave", Short: "Move this node's containers and volumes away, then leave the cluster", Args: cobra.NoArgs, Example: "  orchctl leave",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				self, _ := c.Report(ctx) // Leave says why the node does not answer
+				self, _ := c.Report(ctx) // if the node is unreachable, Leave reports why
 				if abandon && self.Node != "" {
 					if err := c.DrainNodeAbandoningData(ctx, self.Node, defaultDrainDeadline); err != nil {
 						return err
@@ -108,7 +108,7 @@ func (a *app) leaveCommand() *cobra.Command {
 				}
 				result := map[string]any{"leaving": true}
 				notes := drainNotes(ctx, c, self.Node, result)
-				return a.printResult(result, "this node drains and leaves; 'orchctl nodes' on another node shows it as left when it has%s", notes)
+				return a.printResult(result, "this node is draining and will leave the cluster; 'orchctl nodes' on another node shows it as left when it is done%s", notes)
 			})
 		},
 	}

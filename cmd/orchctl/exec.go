@@ -20,24 +20,27 @@ import (
 
 func (a *app) execCommand() *cobra.Command {
 	return a.withExec(&cobra.Command{
-		Use: "exec SERVICE[/NUMBER] -- COMMAND [ARGUMENT…]", Short: "Run a command in a container, on whichever node that is",
-		Long: `Run a command in a container, on whichever node that is; without a number in the first that is
-healthy. It ends with the command's exit code.`,
+		Use: "exec SERVICE[/NUMBER] -- COMMAND [ARGUMENT…]", Short: "Run a command in a running container",
+		Long: `Run a command in a running container, on any node. Without NUMBER, the first healthy
+container is used. orchctl exits with the command's exit code.`,
 		Example: "  orchctl exec acts -- ls /data\n  orchctl exec -it acts/2 -- sh\n  orchctl exec -i db -- psql < dump.sql",
 	}, false)
 }
 
 func (a *app) runCommand() *cobra.Command {
 	return a.withExec(&cobra.Command{
-		Use: "run SERVICE[/NUMBER] -- COMMAND [ARGUMENT…]", Short: "Run a command in a container of its own, which is like the service's",
-		Long: `Run a command in a container of its own, with the image, environment, volumes, files and limits
-of the service's containers, on the node that has the first healthy one, or that of the number. It gets
-no requests, and is removed at its end. orchctl ends with the command's exit code; Ctrl-C ends the command.`,
+		Use: "run SERVICE[/NUMBER] -- COMMAND [ARGUMENT…]", Short: "Run a one-off command in a new container",
+		Long: `Run a one-off command in a new container.
+
+The container has the service's image, environment, volumes, files and limits. It runs on the
+node of container NUMBER, or else of the first healthy container. It receives no requests and
+is removed when the command exits. orchctl exits with the command's exit code, and Ctrl-C
+stops the command.`,
 		Example: "  orchctl run shop -- ./manage.py migrate\n  orchctl run -it shop -- sh",
 	}, true)
 }
 
-// withExec makes a command that runs another one for who is at the terminal.
+// withExec adds the flags and implementation shared by exec and run.
 func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 	var input, tty bool
 	cmd.Args = cobra.MinimumNArgs(2)
@@ -46,7 +49,7 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 		if name, number, ok := strings.Cut(args[0], "/"); ok {
 			n, err := strconv.Atoi(number)
 			if err != nil || n < 1 {
-				return fmt.Errorf("%q names no container: write it as acts/2, or acts for any", args[0])
+				return fmt.Errorf("invalid container %q: expected SERVICE or SERVICE/NUMBER, such as acts or acts/2", args[0])
 			}
 			o.Service, o.Number = name, n
 		}
@@ -61,7 +64,7 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 		}
 		if tty {
 			if !input || !stdinIsTerminal(cmd) {
-				return errors.New("-t wants a terminal here too: give -it at one, or leave -t out")
+				return errors.New("-t requires -i and a terminal: use -it from a terminal, or omit -t")
 			}
 			restore, err := attachTerminal(cmd.Context(), &o, &streams)
 			if err != nil {
@@ -74,21 +77,21 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 			return fmt.Errorf("interrupted before %s had finished", o.Command[0])
 		}
 		if err == nil && code != 0 {
-			return exitError{code, fmt.Errorf("%s ended with %d", o.Command[0], code)}
+			return exitError{code, fmt.Errorf("%s exited with code %d", o.Command[0], code)}
 		}
 		return err
 	}
 	f := cmd.Flags()
-	f.BoolVarP(&input, "stdin", "i", false, "give it what comes by standard input")
-	f.BoolVarP(&tty, "tty", "t", false, "give it a terminal")
+	f.BoolVarP(&input, "stdin", "i", false, "Keep stdin open")
+	f.BoolVarP(&tty, "tty", "t", false, "Allocate a pseudo-TTY")
 	return cmd
 }
 
-// interruptWait is how long the end of the input waits for a signal that may have caused it.
+// interruptWait is how long to wait at the end of the input for a signal that may have caused it.
 const interruptWait = 200 * time.Millisecond
 
-// interruptibleInput tells an interruption from the end of the input. Ctrl-C ends all programs of a
-// pipeline, so the pipe may close just before this one has handled its own signal.
+// interruptibleInput distinguishes an interrupt from the end of the input. Ctrl-C stops every
+// process in a pipeline, so the pipe may close just before orchctl has handled its own signal.
 type interruptibleInput struct {
 	ctx context.Context
 	in  io.Reader
@@ -107,12 +110,13 @@ func (r interruptibleInput) Read(b []byte) (int, error) {
 	}
 }
 
-// attachTerminal hands this terminal over: its keys and its size. back takes it back.
+// attachTerminal puts the terminal into raw mode and forwards its size. Calling restore undoes
+// both.
 func attachTerminal(ctx context.Context, o *api.ExecOrder, streams *api.ExecTalk) (restore func(), err error) {
 	fd := int(os.Stdin.Fd())
 	was, err := term.MakeRaw(fd)
 	if err != nil {
-		return nil, fmt.Errorf("use this terminal: %w", err)
+		return nil, fmt.Errorf("set the terminal to raw mode: %w", err)
 	}
 	size := func() api.ExecSize {
 		w, h, err := term.GetSize(fd)

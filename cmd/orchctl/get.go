@@ -13,9 +13,10 @@ import (
 func (a *app) getCommand() *cobra.Command {
 	var revision uint64
 	cmd := &cobra.Command{
-		Use: "get [SERVICE…]", Short: "The spec of services, as a file that can be applied again",
-		Long: `The spec of services, as a file that can be applied again; of all where none is named. What is a
-default is left out. Sealed values stay sealed: this cluster reads them, another one wants them anew.`,
+		Use: "get [SERVICE…]", Short: "Print service specs in a form that can be applied again", SuggestFor: []string{"inspect", "describe", "show"},
+		Long: `Print service specs in a form that can be applied again. Without arguments, all services
+are printed. Default values are omitted. Secrets stay encrypted: this cluster can read them,
+but another cluster needs the plain values.`,
 		Example: "  orchctl get acts > acts.yaml\n  orchctl get acts --revision 3 | orchctl apply -f -",
 		RunE: func(cmd *cobra.Command, services []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -52,6 +53,6 @@ default is left out. Sealed values stay sealed: this cluster reads them, another
 			})
 		},
 	}
-	cmd.Flags().Uint64Var(&revision, "revision", 0, "as this revision has it; 'orchctl history' lists them")
+	cmd.Flags().Uint64Var(&revision, "revision", 0, "Print this revision (see 'orchctl history')")
 	return cmd
 }

@@ -16,7 +16,7 @@ import (
 
 func (a *app) imagesCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "images", Short: "The images that the cluster keeps: for what, how big, and which nodes have them", Args: cobra.NoArgs, Example: "  orchctl images\n  orchctl images prune --dry-run",
+		Use: "images", Short: "List images with their sizes, revisions and nodes", Args: cobra.NoArgs, Example: "  orchctl images\n  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Images(ctx, true)
@@ -58,7 +58,7 @@ func imagesTable(w io.Writer, list []api.ImageInfo) {
 
 func reasonOrUnknown(reason string) string {
 	if reason == "" {
-		return "it has not said why"
+		return "no reason reported"
 	}
 	return reason
 }
@@ -66,42 +66,42 @@ func reasonOrUnknown(reason string) string {
 func (a *app) imagesPruneCommand() *cobra.Command {
 	var dry bool
 	cmd := &cobra.Command{
-		Use: "prune", Short: "Let go of the images that were pushed and that no revision names", Args: cobra.NoArgs, Example: "  orchctl images prune --dry-run",
+		Use: "prune", Short: "Remove unused pushed images", Args: cobra.NoArgs, Example: "  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.PruneImages(ctx, dry)
 				if err != nil {
 					return err
 				}
-				what := "let go"
+				what := "removed"
 				if dry {
-					what = "would go"
+					what = "would be removed"
 				}
 				return a.print(list, func(w io.Writer) {
 					for _, i := range list {
 						fmt.Fprintf(w, "%s\t%s\n", i.Name, what)
 					}
 					if len(list) == 0 {
-						fmt.Fprintln(w, "every image is needed by a revision")
+						fmt.Fprintln(w, "no unused images")
 					}
 				})
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say which")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "List the images without removing them")
 	return cmd
 }
 
 func (a *app) registryCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "registry", Short: "The registries that need a password"}
+	cmd := &cobra.Command{Use: "registry", Short: "Manage registry credentials"}
 	cmd.AddCommand(a.registryLoginCommand(), a.registryListCommand(), &cobra.Command{
-		Use: "logout HOST", Short: "Forget the password of a registry", Args: cobra.ExactArgs(1), Example: "  orchctl registry logout registry.example",
+		Use: "logout HOST", Short: "Remove the credentials for a registry", Args: cobra.ExactArgs(1), Example: "  orchctl registry logout registry.example",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.RemoveRegistry(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"forgotten": args[0]}, "the password of %s is forgotten; what the nodes have of it stays", args[0])
+				return a.printResult(map[string]string{"forgotten": args[0]}, "removed the credentials for %s; images that were already pulled are kept", args[0])
 			})
 		},
 	})
@@ -111,40 +111,40 @@ func (a *app) registryCommand() *cobra.Command {
 func (a *app) registryLoginCommand() *cobra.Command {
 	var user, file string
 	cmd := &cobra.Command{
-		Use: "login HOST", Short: "Give every node a password for a registry", Args: cobra.ExactArgs(1),
-		Long: `Give every node a password for a registry.
+		Use: "login HOST", Short: "Store registry credentials for all nodes", Args: cobra.ExactArgs(1),
+		Long: `Store registry credentials for all nodes.
 
-It is read from --password-file, or else from standard input, and kept sealed. Without one a
-node asks by what Docker's config.json has for orchd's user, helpers included, and Amazon ECR
-by the role of its machine.`,
+The password is read from --password-file or stdin, and is stored encrypted. Without stored
+credentials, a node uses the Docker config.json of orchd's user, including credential helpers.
+For Amazon ECR it uses the machine's IAM role.`,
 		Example: "  orchctl registry login registry.example -u deploy\n  pass show registry | orchctl registry login docker.io -u acme",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if user == "" {
-				return errors.New("--user: name the account, for example -u deploy")
+				return errors.New("--user is required, for example -u deploy")
 			}
 			password, err := promptSecret(file, cmd.InOrStdin(), a.stderr, "Password")
 			if err != nil {
 				return fmt.Errorf("--password-file: %w", err)
 			}
 			if password == "" {
-				return errors.New("the password is empty: give it by standard input, or name a file with --password-file")
+				return errors.New("the password is empty: pass it on stdin or with --password-file")
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.PutRegistry(ctx, args[0], user, password); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"registry": args[0], "user": user}, "every node asks %s as %s", args[0], user)
+				return a.printResult(map[string]string{"registry": args[0], "user": user}, "all nodes now log in to %s as %s", args[0], user)
 			})
 		},
 	}
-	cmd.Flags().StringVarP(&user, "user", "u", "", "the account")
-	cmd.Flags().StringVar(&file, "password-file", "", "a file with the password; - is standard input")
+	cmd.Flags().StringVarP(&user, "user", "u", "", "User name")
+	cmd.Flags().StringVar(&file, "password-file", "", "File with the password (- for stdin)")
 	return cmd
 }
 
 func (a *app) registryListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "The registries with a password, and whose it is", Args: cobra.NoArgs, Example: "  orchctl registry list",
+		Use: "list", Short: "List the registries with stored credentials", Args: cobra.NoArgs, Example: "  orchctl registry list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Registries(ctx)

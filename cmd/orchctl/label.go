@@ -12,10 +12,11 @@ import (
 
 func (a *app) labelCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "label NODE KEY=VALUE… KEY-…", Short: "Give a node labels, or take them away with a dash", Args: cobra.MinimumNArgs(2),
-		Long: `Give a node labels, or take them away with a dash. A service whose file says nodes: {disk: ssd}
-runs on nodes with that label only. Containers of every service are spread over the values of
-the label zone first.`,
+		Use: "label NODE KEY=VALUE… KEY-…", Short: "Add or remove node labels", Args: cobra.MinimumNArgs(2),
+		Long: `Add or remove node labels. KEY=VALUE sets a label, and KEY- removes it.
+
+A service with nodes: {disk: ssd} in its spec only runs on nodes with that label. The
+containers of every service are first spread across the values of the zone label.`,
 		Example: "  orchctl label n1 disk=ssd zone=eu-west-1a\n  orchctl label n1 disk-",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			l := api.Labels{Set: map[string]string{}}
@@ -25,14 +26,14 @@ the label zone first.`,
 				} else if k, ok := strings.CutSuffix(arg, "-"); ok && k != "" {
 					l.Drop = append(l.Drop, k)
 				} else {
-					return fmt.Errorf("%q: write %s=VALUE to set it, or %s- to take it away", arg, arg, arg)
+					return fmt.Errorf("invalid label %q: use %s=VALUE to set it, or %s- to remove it", arg, arg, arg)
 				}
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.LabelNode(ctx, args[0], l); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"labelled": args[0]}, "node %s is labelled; 'orchctl nodes' shows how", args[0])
+				return a.printResult(map[string]string{"labelled": args[0]}, "updated the labels of node %s; see 'orchctl nodes'", args[0])
 			})
 		},
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -18,21 +16,9 @@ import (
 	"orch/fsm"
 )
 
-// print writes v as JSON, or as the table that rows makes.
-func (a *app) print(v any, table func(w io.Writer)) error {
-	if a.output == "json" {
-		e := json.NewEncoder(a.stdout)
-		e.SetIndent("", "  ")
-		return e.Encode(v)
-	}
-	w := tabwriter.NewWriter(a.stdout, 0, 0, 3, ' ', 0)
-	table(w)
-	return w.Flush()
-}
-
 func (a *app) psCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ps [SERVICE]", Short: "The container table, or that of one service", Args: cobra.MaximumNArgs(1), Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
+		Use: "ps [SERVICE]", Short: "List containers", Args: cobra.MaximumNArgs(1), Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				rows, err := c.PS(ctx)
@@ -42,7 +28,7 @@ func (a *app) psCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				images, _ := c.Images(ctx, false) // an older node does not know them
+				images, _ := c.Images(ctx, false) // older nodes do not have this route
 				return a.print(rows, func(w io.Writer) {
 					psTable(w, rows)
 					printMissingImages(w, images)
@@ -52,7 +38,7 @@ func (a *app) psCommand() *cobra.Command {
 	}
 }
 
-// serviceRows are the rows of one service, which there has to be.
+// serviceRows returns the rows of one service, or an error if the service does not exist.
 func serviceRows(ctx context.Context, c *api.Client, rows []api.Row, service string) ([]api.Row, error) {
 	rows = slices.DeleteFunc(rows, func(r api.Row) bool { return r.Service != service })
 	if len(rows) > 0 {
@@ -60,7 +46,7 @@ func serviceRows(ctx context.Context, c *api.Client, rows []api.Row, service str
 	}
 	s, err := c.Status(ctx)
 	if err == nil && !slices.Contains(serviceNames(s), service) {
-		err = fmt.Errorf("%w: %q; 'orchctl ps' shows those that there are", fsm.ErrNoSuchService, service)
+		err = fmt.Errorf("%w: %q; run 'orchctl ls' to list services", fsm.ErrNoSuchService, service)
 	}
 	return rows, err
 }
@@ -82,7 +68,7 @@ func psTable(w io.Writer, rows []api.Row) {
 	}
 }
 
-// printMissingImages says what a container may wait for.
+// printMissingImages lists the images that containers may be waiting for.
 func printMissingImages(w io.Writer, images []api.ImageInfo) {
 	for _, i := range images {
 		for _, n := range i.Nodes {
@@ -93,9 +79,34 @@ func printMissingImages(w io.Writer, images []api.ImageInfo) {
 	}
 }
 
+func (a *app) listServicesCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "ls", Short: "List services", Args: cobra.NoArgs, SuggestFor: []string{"services", "list"},
+		Example: "  orchctl ls\n  orchctl ls -o json | jq '.[].name'",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+				s, err := c.Status(ctx)
+				if err != nil {
+					return err
+				}
+				if s.ClusterID == "" {
+					return fmt.Errorf("%w; create one with 'orchctl init', or join one with 'orchctl join ADDR'", api.ErrNotMember)
+				}
+				services := append([]api.ServiceStatus{}, s.Services...) // [] rather than null in JSON
+				return a.print(services, func(w io.Writer) {
+					servicesTable(w, services)
+					if len(services) == 0 {
+						fmt.Fprintln(w, "(no services: create one with 'orchctl apply -f FILE')")
+					}
+				})
+			})
+		},
+	}
+}
+
 func (a *app) nodesCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "nodes", Short: "The nodes and their roles", Args: cobra.NoArgs, Example: "  orchctl nodes",
+		Use: "nodes", Short: "List nodes", Args: cobra.NoArgs, Example: "  orchctl nodes",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				nodes, err := c.Nodes(ctx)
@@ -123,7 +134,7 @@ func (a *app) eventsCommand() *cobra.Command {
 	var follow bool
 	var since uint64
 	cmd := &cobra.Command{
-		Use: "events", Short: "What has happened: the last 1,000 changes", Args: cobra.NoArgs, Example: "  orchctl events -f",
+		Use: "events", Short: "Show the last 1,000 cluster events", Args: cobra.NoArgs, Example: "  orchctl events -f",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.client(cmd.Context())
 			if err != nil {
@@ -137,32 +148,12 @@ func (a *app) eventsCommand() *cobra.Command {
 			return c.Events(cmd.Context(), follow, since, out)
 		},
 	}
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on with new ones")
-	cmd.Flags().Uint64Var(&since, "since", 0, "only those after this index")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "Follow new events")
+	cmd.Flags().Uint64Var(&since, "since", 0, "Only show events after this index")
 	return cmd
 }
 
-// lineWriter gives each whole line that is written to it to a function.
-type lineWriter struct {
-	each func(line []byte) error
-	rest []byte
-}
-
-func (l *lineWriter) Write(p []byte) (int, error) {
-	l.rest = append(l.rest, p...)
-	for {
-		line, rest, ok := bytes.Cut(l.rest, []byte("\n"))
-		if !ok {
-			return len(p), nil
-		}
-		l.rest = rest
-		if err := l.each(line); err != nil {
-			return len(p), err
-		}
-	}
-}
-
-// printEvent turns a line of JSON into one for people.
+// printEvent formats a JSON event as a line of text.
 func printEvent(w io.Writer, line []byte) error {
 	var e api.Event
 	if err := json.Unmarshal(line, &e); err != nil {
@@ -182,7 +173,7 @@ func printEvent(w io.Writer, line []byte) error {
 
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "The version of orchctl and of the node it asks", Args: cobra.NoArgs, Example: "  orchctl version",
+		Use: "version", Short: "Show the version of orchctl and of the connected node", Args: cobra.NoArgs, Example: "  orchctl version",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := map[string]string{"orchctl": buildVersion()}
 			if c, err := a.client(cmd.Context()); err == nil {

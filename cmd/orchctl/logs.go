@@ -20,14 +20,14 @@ func (a *app) logsCommand() *cobra.Command {
 	var previous bool
 	var since time.Duration
 	cmd := &cobra.Command{
-		Use: "logs SERVICE", Short: "What the containers of a service print, over all nodes", Args: cobra.ExactArgs(1),
+		Use: "logs SERVICE", Short: "Show a service's logs from all nodes", Args: cobra.ExactArgs(1),
 		Example: "  orchctl logs acts -f --number 2\n  orchctl logs acts --since 10m\n  orchctl logs acts --previous    # why did it die?",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if since < 0 {
-				return fmt.Errorf("--since %s: how long ago, as 10m", since)
+				return fmt.Errorf("--since %s: expected a positive duration, such as 10m", since)
 			}
 			if previous && (q.Follow || since > 0) {
-				return errors.New("--previous is about containers that have ended: leave -f and --since out")
+				return errors.New("--previous shows exited containers and cannot be combined with -f or --since")
 			}
 			c, err := a.client(cmd.Context())
 			if err != nil {
@@ -61,28 +61,28 @@ func (a *app) logsCommand() *cobra.Command {
 			return c.Logs(cmd.Context(), q, out)
 		},
 	}
-	cmd.Flags().BoolVarP(&q.Follow, "follow", "f", false, "go on with new lines, also of containers that start later")
-	cmd.Flags().IntVar(&q.Number, "number", 0, "only this container (default all)")
-	cmd.Flags().IntVar(&q.Tail, "tail", 100, "lines from the end of each; 0 is all")
-	cmd.Flags().BoolVar(&previous, "previous", false, "the last words of containers that have died, and how they ended")
-	cmd.Flags().DurationVar(&since, "since", 0, "only what was printed in this time, as 10m")
+	cmd.Flags().BoolVarP(&q.Follow, "follow", "f", false, "Follow log output, including containers that start later")
+	cmd.Flags().IntVar(&q.Number, "number", 0, "Only show the container with this number (default all)")
+	cmd.Flags().IntVar(&q.Tail, "tail", 100, "Number of lines to show from the end of each log (0 for all)")
+	cmd.Flags().BoolVar(&previous, "previous", false, "Show the last output and exit reason of crashed containers")
+	cmd.Flags().DurationVar(&since, "since", 0, "Only show logs newer than this duration, such as 10m")
 	return cmd
 }
 
-// printCrashLogs prints what dead containers said, each with its end.
+// printCrashLogs prints the last output of each crashed container, followed by its exit reason.
 func printCrashLogs(w io.Writer, q api.LogQuery, crashLogs []api.LastWords) {
 	for _, l := range crashLogs {
 		for line := range strings.Lines(l.Text) {
 			fmt.Fprintf(w, "%s/%d | %s\n", l.Service, l.Number, strings.TrimRight(line, "\r\n"))
 		}
 		if l.Number == 0 {
-			fmt.Fprintf(w, "(of node %s: %s)\n", l.Node, l.How)
+			fmt.Fprintf(w, "(node %s: %s)\n", l.Node, l.How)
 			continue
 		}
-		fmt.Fprintf(w, "(%s/%d generation %d ended on %s at %s: %s)\n", l.Service, l.Number, l.Generation, l.Node, l.Ended.Local().Format(time.DateTime), l.How)
+		fmt.Fprintf(w, "(%s/%d generation %d exited on %s at %s: %s)\n", l.Service, l.Number, l.Generation, l.Node, l.Ended.Local().Format(time.DateTime), l.How)
 	}
 	if len(crashLogs) == 0 {
-		fmt.Fprintf(w, "(no container of %s has died that a node still knows of)\n", q.Service)
+		fmt.Fprintf(w, "(no node has a crash log for %s)\n", q.Service)
 	}
 }
 
@@ -95,13 +95,14 @@ type logLine struct {
 	Line    string     `json:"line"`
 }
 
-// parseLogLine reads "acts/3 | TIME line". It leaves out what a node did not say: plain processes have no times.
+// parseLogLine parses "acts/3 | TIME line". The time is optional, because the process engine
+// records none.
 func parseLogLine(s string) logLine {
 	from, text, ok := strings.Cut(s, " | ")
 	service, number, two := strings.Cut(from, "/")
 	n, err := strconv.Atoi(number)
 	if !ok || !two || err != nil && number != "before" {
-		return logLine{Line: s} // of a node itself
+		return logLine{Line: s} // a message from the node itself
 	}
 	l := logLine{Service: service, Number: n, Before: number == "before", Line: text}
 	first, rest, _ := strings.Cut(text, " ")

@@ -1,5 +1,5 @@
-// Command orchctl is the operator's command: it asks a node's API and prints tables
-// for people or JSON for scripts.
+// Command orchctl manages an orch cluster. It calls a node's API and prints the results as tables
+// or JSON.
 package main
 
 import (
@@ -16,13 +16,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
-	"orch/cmd/manual"
 )
 
 // version is set at build time (-ldflags -X).
 var version string
 
-// buildVersion is this program's version: the build's own, else what Go noted of it.
+// buildVersion returns the version set at build time, or else the module version recorded by Go.
 func buildVersion() string {
 	if version != "" {
 		return version
@@ -44,13 +43,13 @@ func main() {
 	}
 }
 
-// exitError is an error with an exit code of its own.
+// exitError is an error with a specific exit code.
 type exitError struct {
 	code int
 	error
 }
 
-// app is what every command shares.
+// app holds the global flags and the streams that all commands share.
 type app struct {
 	addr         string
 	context      string
@@ -58,53 +57,50 @@ type app struct {
 	timeout      time.Duration
 	stdout       io.Writer
 	stderr       io.Writer
-	activeBundle *bundle // the context that the node is asked by; nil by a socket
+	activeBundle *bundle // the context in use; nil when connected through a socket
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	a := &app{stdout: stdout, stderr: stderr}
-	root := &cobra.Command{
-		Use:   "orchctl",
-		Short: "See and steer a cluster",
-		Long: `See and steer a cluster.
-
-The node asked is the first of: --addr, $ORCH_ADDR, the context that --context or
-$ORCH_CONTEXT names, /run/orchd/orchd.sock, run/node*/orchd.sock below this folder (what
-'make up' makes), a node of 'orchctl dev up', and the context in use ('orchctl login'). A node
-that is asked by HOST:PORT asks for the certificate of a context.`,
-		Version: buildVersion(), SilenceUsage: true, SilenceErrors: true,
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if a.output == "yaml" && cmd.Name() == "get" {
-				a.output = "table" // which is YAML there
-			}
-			if a.output != "table" && a.output != "json" {
-				return fmt.Errorf("--output %q: choose table or json", a.output)
-			}
-			return nil
-		},
-	}
-	f := root.PersistentFlags()
-	f.StringVar(&a.addr, "addr", "", "node to ask: HOST:PORT of its API, or the path of its socket")
-	f.StringVar(&a.context, "context", "", "cluster to ask, of those that you have logged in to")
-	f.StringVarP(&a.output, "output", "o", "table", "table for people, json for scripts")
-	f.DurationVar(&a.timeout, "timeout", 30*time.Second, "longest wait for an answer; streams have none")
-	for _, cmd := range []*cobra.Command{a.getCommand(), a.execCommand(), a.runCommand(), a.historyCommand(), a.rollbackCommand(), a.restartCommand(), a.deleteCommand(), a.logsCommand(), a.stopCommand(), a.startCommand()} {
-		root.AddCommand(a.withCompletion(cmd, serviceNames))
-	}
-	for _, cmd := range []*cobra.Command{a.drainCommand(), a.undrainCommand(), a.labelCommand(), a.transferCommand(), a.removeCommand()} {
-		root.AddCommand(a.withCompletion(cmd, nodeNames))
-	}
-	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
-	root.AddCommand(a.initCommand(), a.joinCommand(), a.withCompletion(a.psCommand(), serviceNames), a.nodesCommand(), a.statusCommand(), a.applyCommand(), a.withCompletion(a.scaleCommand(), serviceNames, "auto"),
-		a.volumeCommand(), a.eventsCommand(), a.pushCommand(), a.imagesCommand(), a.registryCommand(), a.certCommand(), a.leaveCommand(), a.recoverCommand(), a.snapshotCommand(), a.upgradeCommand(), a.versionCommand(),
-		a.tokenCommand(), a.trustCommand(), a.grantCommand(), a.revokeCommand(), a.loginCommand(), a.contextCommand(), a.caCommand(), a.gossipCommand(), a.devCommand(), a.chaosCommand(), manual.Command("1"))
+	root := a.rootCommand()
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	return root.ExecuteContext(ctx)
 }
 
-// withClient runs f with a client, within the timeout.
+func (a *app) rootCommand() *cobra.Command {
+	root := &cobra.Command{
+		Use:   "orchctl",
+		Short: "Manage an orch cluster",
+		Long: `Manage an orch cluster.
+
+orchctl connects to the first of: --addr, $ORCH_ADDR, the context in --context or $ORCH_CONTEXT,
+/run/orchd/orchd.sock, run/node*/orchd.sock in the current directory (from 'make up'), a node
+started by 'orchctl dev up', and the current context (from 'orchctl login'). Connecting to a
+HOST:PORT address requires the certificate of a context.`,
+		Version: buildVersion(), SilenceUsage: true, SilenceErrors: true,
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			if a.output == "yaml" && cmd.Name() == "get" {
+				a.output = "table" // the default output of get is YAML
+			}
+			if a.output != "table" && a.output != "json" {
+				return fmt.Errorf("--output %q: expected table or json", a.output)
+			}
+			return nil
+		},
+	}
+	f := root.PersistentFlags()
+	f.StringVar(&a.addr, "addr", "", "Node to connect to: the HOST:PORT of its API, or the path of its socket")
+	f.StringVar(&a.context, "context", "", "Context to use (see 'orchctl context')")
+	f.StringVarP(&a.output, "output", "o", "table", "Output format: table or json")
+	f.DurationVar(&a.timeout, "timeout", 30*time.Second, "Request timeout (does not apply to streams)")
+	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
+	a.addCommands(root)
+	return root
+}
+
+// withClient calls f with a client and a context that expires after --timeout.
 func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *api.Client) error) error {
 	c, err := a.client(cmd.Context())
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"orch/agent/api"
 )
 
-// printBeforePlan prints what a plan says about the before command.
+// printBeforePlan prints the plan's note and warning about the before command.
 func printBeforePlan(w io.Writer, p *api.PlanBefore) {
 	if p == nil {
 		return

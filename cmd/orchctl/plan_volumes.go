@@ -15,8 +15,8 @@ import (
 	"orch/fsm"
 )
 
-// printVolumePlan prints what a plan means for the data of a service, whether it fits into memory, and
-// whether it pauses.
+// printVolumePlan prints what a plan means for a service's data, whether the service fits into
+// memory, and whether it pauses.
 func printVolumePlan(w io.Writer, p api.Plan) {
 	for _, v := range p.Volumes {
 		label, scope := "volume", ""
@@ -39,8 +39,9 @@ func printVolumePlan(w io.Writer, p api.Plan) {
 	}
 }
 
-// chooseVolumeData settles which directory a new cluster volume gets where several nodes have one: that
-// of --data-from, or of the node that the user names at a terminal. Scripts get the plan's error.
+// chooseVolumeData decides which directory a new cluster volume keeps if several nodes have one:
+// that of --data-from, or of the node that the user enters at the prompt. Scripts get the plan's
+// error instead.
 func (a *app) chooseVolumeData(cmd *cobra.Command, specs []fsm.Spec, dataFrom string) error {
 	for i := range specs {
 		specs[i].Source.DataFrom = dataFrom

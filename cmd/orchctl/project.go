@@ -14,17 +14,17 @@ import (
 	"orch/fsm"
 )
 
-// clashFlags say how apply settles names that belong to another project.
+// clashFlags select how apply resolves names that belong to another project.
 type clashFlags struct{ separate, adopt bool }
 
 func (f *clashFlags) register(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.separate, "separate", false, "name a service or volume PROJECT-NAME where another project has its name")
-	cmd.Flags().BoolVar(&f.adopt, "adopt", false, "take over the services and volumes of another project that have the names in this file")
+	cmd.Flags().BoolVar(&f.separate, "separate", false, "Rename a service or volume to PROJECT-NAME if another project uses its name")
+	cmd.Flags().BoolVar(&f.adopt, "adopt", false, "Take over another project's services and volumes that have the names in this file")
 	cmd.MarkFlagsMutuallyExclusive("separate", "adopt")
 }
 
-// nameSpecs returns the specs of a file with their names in the cluster. Where a name clashes and
-// no flag says what to do, it asks if mayAsk is set, and stores the answer in choice.
+// nameSpecs returns the specs of a file with their names in the cluster. If a name clashes and no
+// flag resolves it, it prompts if mayAsk is set, and stores the user's decision in choice.
 func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice *clashFlags, mayAsk bool) ([]fsm.Spec, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 	defer cancel()
@@ -59,8 +59,8 @@ func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice
 	return named.specs, nil
 }
 
-// readOwners asks who has which name. A node of an earlier release has no route for that, so the
-// answer is put together from its specs.
+// readOwners returns the project that owns each name. Older nodes do not have that route, so the
+// result is then derived from their specs.
 func readOwners(ctx context.Context, c *api.Client) (api.Owners, error) {
 	owners, err := c.Owners(ctx)
 	if !errors.Is(err, api.ErrNoRoute) {
@@ -74,7 +74,7 @@ func readOwners(ctx context.Context, c *api.Client) (api.Owners, error) {
 	for _, name := range serviceNames(status) {
 		spec, err := c.Spec(ctx, name, 0)
 		switch {
-		case errors.Is(err, fsm.ErrNoSuchService): // it has just gone
+		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
 		case errors.Is(err, api.ErrNoRoute): // a release without projects
 			return api.Owners{}, nil
 		case err != nil:
@@ -135,17 +135,18 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 	return text.String()
 }
 
-// checkSeparable returns why the clashes cannot be settled by separating, or nil.
+// checkSeparable returns an error if the clashes cannot be resolved by separating.
 func checkSeparable(named namedSpecs, owners api.Owners) error {
 	for _, c := range named.clashes {
 		switch {
 		case c.project == "":
 			return fmt.Errorf("service %s has no project to be named after: add 'project: NAME' to it, or rename it", c.plain)
 		case owners.Level < fsm.VolumeLevel:
-			return fmt.Errorf("separating projects needs level %d: 'orchctl upgrade' says what is missing, 'orchctl upgrade --finish' raises the level; or rename %s %s in the file",
+			return fmt.Errorf("separating projects requires state level %d: run 'orchctl upgrade' to see what is missing and 'orchctl upgrade --finish' to raise the level, or rename %s %s in the file",
 				fsm.VolumeLevel, c.kind, c.plain)
 		}
-		// The volumes of our own files keep their names, so two databases would get one directory.
+		// Volumes in native spec files keep their names, so two databases would share one
+		// directory.
 		for _, spec := range named.specs {
 			for _, v := range spec.Volumes {
 				if c.kind == kindService && spec.Name == c.separate && !spec.Source.Compose && slices.Contains(owners.Mounts[c.name], v.Name) {
@@ -157,7 +158,7 @@ func checkSeparable(named namedSpecs, owners api.Owners) error {
 	return nil
 }
 
-// describeNames says what is adopted, and which names differ from those in the file.
+// describeNames lists what is adopted, and which names differ from those in the file.
 func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt bool) (lines []string) {
 	add := func(format string, args ...any) {
 		if line := fmt.Sprintf(format, args...); !slices.Contains(lines, line) {
@@ -187,7 +188,7 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 	return lines
 }
 
-// warnOfTakeovers names the services that restoring a snapshot takes from another project.
+// warnOfTakeovers warns about services that restoring a snapshot takes over from another project.
 func (a *app) warnOfTakeovers(snapshot, cluster *fsm.State) {
 	owners := api.OwnersOf(cluster).Services
 	for _, sv := range snapshot.Services {

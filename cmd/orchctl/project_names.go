@@ -23,7 +23,7 @@ const (
 type nameClash struct {
 	kind     string
 	plain    string   // in the file
-	name     string   // in the cluster; not plain where it was separated before
+	name     string   // in the cluster; differs from plain if it was separated before
 	project  string   // of the file
 	owners   []string // "" stands for services without a project
 	separate string   // the name that separating gives it
@@ -42,12 +42,12 @@ type nameResolver struct {
 	file     specFile
 	owners   api.Owners
 	adopt    bool
-	services map[string]map[string]string // the separated ones, by project
-	volumes  map[string]string            // all of the project's own that were seen
-	inFile   map[string]bool              // names that a separated one cannot get
+	services map[string]map[string]string // separated services, by project
+	volumes  map[string]string            // the project's own volumes seen so far
+	inFile   map[string]bool              // names that are not available for separating
 }
 
-// resolveNames finds the clashes of a file, and settles them all by adopting or by separating.
+// resolveNames finds the name clashes of a file and resolves them all by adopting or by separating.
 func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 	r := nameResolver{file: file, owners: owners, adopt: adopt,
 		services: map[string]map[string]string{}, volumes: map[string]string{}, inFile: map[string]bool{}}
@@ -75,14 +75,14 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 func (r *nameResolver) serviceName(spec fsm.Spec) string {
 	separated := r.services[spec.Project]
 	plain, name := spec.Name, cmp.Or(separated[spec.Name], spec.Name)
-	// What 'orchctl get' prints has the names of the cluster already.
+	// The output of 'orchctl get' already has the cluster's names.
 	for _, key := range slices.Sorted(maps.Keys(spec.Separated.Services)) {
 		if spec.Separated.Services[key] == spec.Name {
 			plain, name = key, spec.Name
 		}
 	}
 	owners := r.ownersOf(kindService, name)
-	// One of our own files may add 'project:' to a service that had none.
+	// A native spec file may add 'project:' to a service that had none.
 	joins := !spec.Source.Compose && slices.Equal(owners, []string{""})
 	reserved := spec.Source.Compose && name == plain && hasValue(separated, name)
 	if !reserved && (len(owners) == 0 || slices.Contains(owners, spec.Project) || joins) {
@@ -143,8 +143,8 @@ func (r *nameResolver) anonymousVolumes(plain string, spec fsm.Spec) (kept []fsm
 	return kept
 }
 
-// ownersOf returns the projects that have a name. A separated name stays its project's when
-// nothing uses it.
+// ownersOf returns the projects that own a name. A separated name stays reserved for its project
+// even if nothing uses it.
 func (r *nameResolver) ownersOf(kind, name string) (owners []string) {
 	if project, ok := r.owners.Services[name]; ok && kind == kindService {
 		return []string{project}
@@ -185,11 +185,11 @@ func (r *nameResolver) settle(c nameClash) string {
 	return c.separate
 }
 
-// maxNameLength is that of a service or a volume.
+// maxNameLength is the maximum length of a service or volume name.
 const maxNameLength = 31
 
-// separatedName is PROJECT-NAME. Where that is too long, and from the second attempt on, it is
-// shortened and ends with a hash.
+// separatedName returns PROJECT-NAME. If that is too long, and from the second attempt on, the name
+// is shortened and ends with a hash.
 func separatedName(project, plain string, attempt int) string {
 	prefix := strings.ReplaceAll(project, "_", "-")
 	if prefix == "" || prefix[0] < 'a' { // a name begins with a letter

@@ -11,11 +11,11 @@ import (
 	"orch/fsm"
 )
 
-// commonProject is the one that all services of a file are of.
+// commonProject returns the project that all specs belong to, or an error if there is none.
 func commonProject(specs []fsm.Spec) (string, error) {
 	for _, s := range specs {
 		if s.Project == "" || s.Project != specs[0].Project {
-			return "", fmt.Errorf("--prune takes away what an earlier file of the same project had: write 'project: NAME' into each service of this one, also %s", s.Name)
+			return "", fmt.Errorf("--prune removes services by project: add the same 'project: NAME' to every service in this file, including %s", s.Name)
 		}
 	}
 	if len(specs) == 0 {
@@ -24,7 +24,7 @@ func commonProject(specs []fsm.Spec) (string, error) {
 	return specs[0].Project, nil
 }
 
-// planDeletions are plans for the services that earlier files of a project had, and these specs have not.
+// planDeletions returns a deletion plan for each service of the project that is not in specs.
 func planDeletions(ctx context.Context, c *api.Client, project string, specs []fsm.Spec) (out []applyResult, err error) {
 	s, err := c.Status(ctx)
 	if err != nil {
@@ -36,7 +36,7 @@ func planDeletions(ctx context.Context, c *api.Client, project string, specs []f
 		}
 		had, err := c.Spec(ctx, name, 0)
 		switch {
-		case errors.Is(err, fsm.ErrNoSuchService): // it has just gone
+		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
 		case err != nil:
 			return nil, fmt.Errorf("service %s: %w", name, err)
 		case had.Project == project:

@@ -20,7 +20,7 @@ import (
 	"orch/fsm"
 )
 
-// maxPushAttempts is how often a push goes on where the line broke, pushRetryDelay apart.
+// An interrupted push is attempted up to maxPushAttempts times, pushRetryDelay apart.
 const (
 	maxPushAttempts = 5
 	pushRetryDelay  = time.Second
@@ -29,12 +29,12 @@ const (
 func (a *app) pushCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use: "push IMAGE", Short: "Bring an image from the Docker Engine beside orchctl to every node, without a registry", Args: cobra.ExactArgs(1),
-		Long: `Bring an image from the Docker Engine beside orchctl to every node, without a registry.
+		Use: "push IMAGE", Short: "Upload a local image to all nodes, without a registry", Args: cobra.ExactArgs(1),
+		Long: `Upload a local image to all nodes, without a registry.
 
-Only the layers travel that some node lacks, compressed, and once: the nodes hand them to each
-other. One that was cut off goes on where it was. The engine is that of $DOCKER_HOST, of
-$DOCKER_CONTEXT, or of the context in use ('docker context use').`,
+Only the layers that some node lacks are uploaded. They are compressed and sent once, and the
+nodes copy them from each other. An interrupted upload resumes where it stopped. The image is
+read from the Docker Engine selected by $DOCKER_HOST, $DOCKER_CONTEXT or 'docker context use'.`,
 		Example: "  docker build -t shop:7 . && orchctl push shop:7\n  DOCKER_HOST=unix:///run/user/1000/docker.sock orchctl push shop:7",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := a.client(cmd.Context())
@@ -51,21 +51,21 @@ $DOCKER_CONTEXT, or of the context in use ('docker context use').`,
 			if err != nil {
 				return err
 			}
-			return a.printResult(sent, "%s is on %d nodes after %s; %s were sent", args[0], nodes, time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
+			return a.printResult(sent, "%s is on %s after %s; uploaded %s", args[0], plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
 		},
 	}
-	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "wait so long until every node has it")
+	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "How long to wait until every node has the image")
 	return cmd
 }
 
-// pushResult is what a push has done.
+// pushResult is the JSON output of push.
 type pushResult struct {
 	Image string `json:"image"`
 	Key   string `json:"key"`
-	Sent  int64  `json:"sent"` // bytes of layers, unpacked
+	Sent  int64  `json:"sent"` // bytes of uncompressed layers
 }
 
-// openLocalImage is the engine beside orchctl, and an image as it has that.
+// openLocalImage connects to the local Docker Engine and looks up an image in it.
 func openLocalImage(ctx context.Context, name string) (*engine.Docker, engine.Image, error) {
 	host, err := dockerHost()
 	if err != nil {
@@ -77,7 +77,7 @@ func openLocalImage(ctx context.Context, name string) (*engine.Docker, engine.Im
 	}
 	i, err := d.Image(ctx, name)
 	if err == nil && i.ID == "" {
-		err = fmt.Errorf("the Docker Engine here has no image %s: build it ('docker build -t %s .'), or name the engine that has it with $DOCKER_HOST", name, name)
+		err = fmt.Errorf("image %s not found in the local Docker Engine: build it ('docker build -t %s .'), or select another engine with $DOCKER_HOST", name, name)
 	}
 	if err != nil {
 		d.Close()
@@ -86,7 +86,7 @@ func openLocalImage(ctx context.Context, name string) (*engine.Docker, engine.Im
 	return d, i, nil
 }
 
-// uploadImage sends what is missing of an image.
+// uploadImage uploads the parts of an image that the cluster lacks.
 func (a *app) uploadImage(ctx context.Context, c *api.Client, name string) (pushResult, error) {
 	d, image, err := openLocalImage(ctx, name)
 	if err != nil {
@@ -107,7 +107,7 @@ func (a *app) uploadImage(ctx context.Context, c *api.Client, name string) (push
 		if err == nil || errors.As(err, &apiErr) || ctx.Err() != nil || try == maxPushAttempts {
 			return out, err
 		}
-		fmt.Fprintf(a.stderr, "%v; going on where it was\n", err)
+		fmt.Fprintf(a.stderr, "%v; resuming the upload\n", err)
 		select {
 		case <-time.After(pushRetryDelay):
 		case <-ctx.Done():
@@ -115,7 +115,7 @@ func (a *app) uploadImage(ctx context.Context, c *api.Client, name string) (push
 	}
 }
 
-// sendLayers saves the image and sends the layers that are wanted, from where they are.
+// sendLayers exports the image and uploads the wanted layers, each from its resume offset.
 func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, id string, o api.ImageOffer, wants map[string]int64, sent *int64) ([]byte, error) {
 	dir, err := os.MkdirTemp("", "orchctl-push-")
 	if err != nil {
@@ -153,7 +153,8 @@ func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, i
 	})
 }
 
-// waitForImage waits until every node that is alive has an image, and says how many do.
+// waitForImage waits until every live node has the image, and returns the number of nodes that have
+// it.
 func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit time.Duration) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -179,18 +180,18 @@ func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit
 				return has, nil
 			}
 			if failed > 0 && failed == len(missing) {
-				return has, fmt.Errorf("it is on %d nodes, and can not be had by %s; it is tried again by itself ('orchctl images')", has, strings.Join(missing, "; "))
+				return has, fmt.Errorf("image is on %s; the other transfers failed and will be retried (see 'orchctl images'): %s", plural(has, "node"), strings.Join(missing, "; "))
 			}
 		}
 		select {
 		case <-time.After(waitInterval / 5):
 		case <-ctx.Done():
-			return 0, fmt.Errorf("not every node has it within --wait %s; they go on by themselves ('orchctl images'): %s", limit, strings.Join(missing, "; "))
+			return 0, fmt.Errorf("the image did not reach every node within --wait %s; transfers continue in the background (see 'orchctl images'): %s", limit, strings.Join(missing, "; "))
 		}
 	}
 }
 
-// progressBar is a line on a terminal that says how far a transfer is.
+// progressBar shows the progress of a transfer on one terminal line.
 type progressBar struct {
 	to          io.Writer
 	show        bool
@@ -214,8 +215,8 @@ func (p *progressBar) clear() {
 	}
 }
 
-// pushMissing offers to bring the images that no node and no registry has, where the engine
-// beside orchctl does, and plans anew then.
+// pushMissing offers to push the images that no node or registry has but the local Docker Engine
+// does. After a push it computes the plans again.
 func (a *app) pushMissing(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applyResult, yes, force bool) ([]applyResult, error) {
 	uploaded := false
 	for i, p := range plans {
@@ -224,13 +225,13 @@ func (a *app) pushMissing(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, p
 		}
 		d, _, err := openLocalImage(cmd.Context(), specs[i].Image)
 		if err != nil {
-			continue // it is not here either; the plan says what to do
+			continue // not available locally either; the plan explains what to do
 		}
 		d.Close()
 		if !yes && !stdinIsTerminal(cmd) {
 			continue
 		}
-		if err := a.confirm(cmd, yes, fmt.Sprintf("The cluster does not know %s, and the Docker Engine here has it. Push it?", specs[i].Image)); err != nil {
+		if err := a.confirm(cmd, yes, fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?", specs[i].Image)); err != nil {
 			return nil, err
 		}
 		if _, err := a.uploadImage(cmd.Context(), c, specs[i].Image); err != nil {
@@ -246,8 +247,8 @@ func (a *app) pushMissing(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, p
 	return planSpecs(ctx, c, specs, api.ApplyOptions{Restart: force})
 }
 
-// dockerHost is the engine that the docker command would ask; empty is that of $DOCKER_HOST,
-// or the usual one.
+// dockerHost returns the engine address that the docker command would use. An empty address means
+// $DOCKER_HOST or the default socket.
 func dockerHost() (string, error) {
 	if os.Getenv("DOCKER_HOST") != "" {
 		return "", nil

@@ -13,14 +13,15 @@ import (
 func (a *app) recoverCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "recover", Short: "Make a cluster again of the nodes that survive, when the majority is lost for good", Args: cobra.NoArgs,
-		Long: `Make a cluster again of the nodes that survive, when the majority is lost for good.
+		Use: "recover", Short: "Recover the cluster after a permanent loss of quorum", Args: cobra.NoArgs,
+		Long: `Recover the cluster from the surviving nodes after a permanent loss of quorum.
 
-It shows what this node's disk holds, who else answers, and what would be lost; with
---yes, or after a question, this node becomes the first of the cluster, the others that
-answer follow it, and those that do not are left behind. Containers are served all the
-while. If the lost nodes can be started again, start them instead: nothing is lost then.`,
-		Example: "  orchctl recover          # look\n  orchctl recover --yes    # do it",
+The command shows what this node has on disk, which other nodes are reachable, and what would
+be lost. After confirmation this node becomes the leader, reachable nodes follow it, and
+unreachable nodes are excluded. Containers keep serving throughout.
+
+If the lost nodes can be restarted, do that instead, because it loses no data.`,
+		Example: "  orchctl recover          # show the plan\n  orchctl recover --yes    # recover",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				p, err := c.Recovery(ctx)
@@ -42,11 +43,11 @@ while. If the lost nodes can be started again, start them instead: nothing is lo
 				if err != nil {
 					return err
 				}
-				return a.printResult(p, "\nCluster %s is recovered; node %s leads it. Let new nodes join until there are three again; this prints what to type on them:\n\n  orchctl token rotate", p.ClusterID, p.Node)
+				return a.printResult(p, "\nRecovered cluster %s with node %s as the leader. Add nodes until there are three again. To get the join command, run:\n\n  orchctl token rotate", p.ClusterID, p.Node)
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do it without asking")
+	cmd.Flags().BoolVar(&yes, "yes", false, "Do not prompt for confirmation")
 	return cmd
 }
 
@@ -56,27 +57,29 @@ func recoveryTable(w io.Writer, p api.Recovery) {
 	fmt.Fprintln(w, "NODE\tRAFT\tVOTER\tANSWERS\tHOLDS\tWOULD")
 	fmt.Fprintf(w, "%s\t\ttrue\ttrue\tterm %d, index %d\tlead\n", p.Node, p.Holds.Term, p.Holds.Index)
 	for _, m := range p.Members {
-		holds, would := "?", "be left behind, with whatever only it holds"
+		holds, would := "?", "be excluded, losing any changes that only it has"
 		if m.Answers {
 			holds, would = fmt.Sprintf("term %d, index %d", m.Holds.Term, m.Holds.Index), "set its log aside and follow"
 		}
 		fmt.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s\n", m.ID, m.Addr, m.Voter, m.Answers, holds, would)
 	}
-	fmt.Fprintln(w, "\nWhat only the nodes that are left behind had acknowledged is lost. If one of them can\nbe started again, start it instead.")
+	fmt.Fprintln(w, "\nChanges that only the excluded nodes acknowledged will be lost. If you can restart one of\nthose nodes, do that instead.")
 }
 
 func (a *app) removeCommand() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
-		Use: "remove NODE", Short: "Take a node out of the cluster that is lost for good", Args: cobra.ExactArgs(1),
-		Long: `Take a node out of the cluster that is lost for good: it loses its vote at once instead of
-after a day, and its containers are made elsewhere. One that is alive leaves by itself
-('orchctl leave' on it). One that has left is forgotten. Services whose volumes are on the
-node do not start empty: they wait, and 'orchctl status' says for what.
+		Use: "remove NODE", Short: "Remove a permanently lost node from the cluster", Args: cobra.ExactArgs(1),
+		Long: `Remove a permanently lost node from the cluster.
 
-Its key is shut out at once, everywhere. A node that somebody has broken into is removed
-while it is alive with --force; then exchange what it knew: 'orchctl ca rotate' and
-'orchctl token rotate' (the gossip key is exchanged by itself).`,
+The node stops being a voter immediately instead of after a day, and its containers are
+recreated on other nodes. To remove a healthy node, run 'orchctl leave' on it instead. Removing
+a node that has left deletes its record. Services with volumes on the node do not start empty:
+they wait, and 'orchctl status' shows why.
+
+The node's key is revoked immediately on all nodes. To remove a compromised node that is still
+running, pass --force, then run 'orchctl ca rotate' and 'orchctl token rotate'. The gossip key
+is rotated automatically.`,
 		Example: "  orchctl remove n3\n  orchctl remove n3 --force",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -84,10 +87,10 @@ while it is alive with --force; then exchange what it knew: 'orchctl ca rotate' 
 				if err != nil {
 					return err
 				}
-				return a.printResult(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed}, "node %s is removed; 'orchctl nodes' shows who is left%s%s", args[0], describeUnconfirmed(o), lostVolumeWarnings(ctx, c))
+				return a.printResult(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed}, "removed node %s; 'orchctl nodes' lists the remaining nodes%s%s", args[0], describeUnconfirmed(o), lostVolumeWarnings(ctx, c))
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "also a node that is alive: what is in flight on it fails")
+	cmd.Flags().BoolVar(&force, "force", false, "Remove the node even if it is alive; its in-flight requests fail")
 	return cmd
 }

@@ -22,19 +22,19 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 	var yes, abandon bool
 	var keyFile string
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Put the services of a file into this cluster, new or not", Args: cobra.ExactArgs(1),
-		Long: `Put the services of a file into this cluster: their specs, and what was scaled by hand.
+		Use: "restore FILE", Short: "Restore the services in a snapshot to a new or existing cluster", Args: cobra.ExactArgs(1),
+		Long: `Restore the services in a snapshot: their specs and manually set replica counts.
 
-Containers are then started as for any new service, with numbers and ports from the
-first on. Nodes, turns, counts and events of the old cluster are not taken over, nor
-people, nor services that the file does not have. A stopped service stays stopped. It may be
-repeated.
+Containers start as for a new service, with new numbers and ports. The old cluster's nodes,
+users, turns, request counts and events are not restored. Services that are not in the snapshot
+are left alone, and a stopped service stays stopped. It is safe to repeat a restore.
 
-The data of volumes are not in the file. A volume of scope cluster or replica that had data does
+A snapshot does not contain volume data. A volume of scope cluster or replica that had data does
 not start empty: its services wait until a node has its directory, or until you import it.
 
-Values of secret_env and secret files are sealed by the cluster that the file is of. Another cluster needs
-that one's key to read them: the file cluster.key of the data folder of any node of it.`,
+The values of secret_env and secret files are encrypted with the original cluster's key. To
+restore them to another cluster, pass the file cluster.key from the data directory of any node
+of the original cluster.`,
 		Example: "  orchctl snapshot restore monday.snap\n  orchctl snapshot restore monday.snap --cluster-key old/cluster.key",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, v, err := readArchive(args[0])
@@ -66,7 +66,7 @@ that one's key to read them: the file cluster.key of the data folder of any node
 				if err := a.confirm(cmd, yes, "Restore these services?"); err != nil {
 					return err
 				}
-				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // the user may have read for long
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // restart the timeout after the prompt
 				defer cancel()
 				if err := volumes.registerExpected(ctx, c); err != nil {
 					return err
@@ -75,9 +75,9 @@ that one's key to read them: the file cluster.key of the data folder of any node
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do it without asking")
-	cmd.Flags().StringVar(&keyFile, "cluster-key", "", "cluster.key of the cluster that the file is of, to open its secrets; - is standard input")
-	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "let volumes whose data no node has start empty")
+	cmd.Flags().BoolVar(&yes, "yes", false, "Do not prompt for confirmation")
+	cmd.Flags().StringVar(&keyFile, "cluster-key", "", "Path to the original cluster's cluster.key, to decrypt secrets (- for stdin)")
+	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "Let volumes start empty if no node has their data")
 	return cmd
 }
 
@@ -97,19 +97,19 @@ func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep
 	})
 }
 
-// maxClusterKey bounds what is read as a cluster's key, in bytes; it has 65.
+// maxClusterKey is the maximum size of a cluster key file, in bytes. A real one has 65.
 const maxClusterKey = 4 << 10
 
-// decryptSecrets returns the state with the sealed values of its services open, where
-// another cluster is to get them: it seals them anew. The cluster that sealed them takes
-// them as they are.
+// decryptSecrets returns the state with its services' secrets decrypted if they are restored to
+// another cluster, which encrypts them again with its own key. The original cluster accepts them as
+// they are.
 func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.State, error) {
 	names := secretNames(from)
 	if len(names) == 0 || from.ClusterID == to {
 		return from, nil
 	}
 	if keyFile == "" {
-		return nil, fmt.Errorf("%s: sealed by cluster %s, so that cluster %s can not open it: give that cluster's key with --cluster-key FILE ('cluster.key' in the data folder of any of its nodes); without it, leave this file and apply the services from their own files, where the values are plain",
+		return nil, fmt.Errorf("%s: encrypted by cluster %s, so cluster %s cannot decrypt it: pass the original cluster's key with --cluster-key FILE ('cluster.key' in the data directory of any of its nodes), or apply the services from their original spec files instead",
 			strings.Join(names, ", "), from.ClusterID, to)
 	}
 	key, err := readClusterKey(keyFile, stdin)
@@ -136,10 +136,10 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 	return &out, nil
 }
 
-// secretNames lists what is sealed in the services of a state.
+// secretNames lists the encrypted values in the services of a state.
 func secretNames(v *fsm.State) (names []string) {
 	for _, s := range v.Services {
-		_, _ = s.Spec.Secrets(func(at, _, value string) (string, error) { // none of these fails
+		_, _ = s.Spec.Secrets(func(at, _, value string) (string, error) { // the callback never fails
 			if !s.Removing && pki.SealedEnv(value) {
 				names = append(names, s.Name+" "+at)
 			}
@@ -162,7 +162,7 @@ func readClusterKey(file string, stdin io.Reader) ([]byte, error) {
 	return pki.DecodeSealKey(b)
 }
 
-// restoreStep is what restoring does to one service.
+// restoreStep is what a restore does to one service.
 type restoreStep struct {
 	Service string `json:"service"`
 	Do      string `json:"do"` // add, change or nothing
@@ -172,7 +172,7 @@ type restoreStep struct {
 
 func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State) ([]restoreStep, error) {
 	plan := []restoreStep{}
-	for _, s := range from.ByAge() { // so that of two that name one route the same has it
+	for _, s := range from.ByAge() { // oldest first, so that a contested route goes to the same service as before
 		if s.Removing {
 			continue
 		}
@@ -192,8 +192,8 @@ func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State) ([]res
 	return plan, nil
 }
 
-// sameSpec says whether a spec is what the cluster has. Only a node can tell whether a
-// secret that is open here is the one that is sealed there.
+// sameSpec reports whether s equals the cluster's spec. Only a node can compare a plain secret with
+// an encrypted one.
 func sameSpec(ctx context.Context, c *api.Client, there, s fsm.Spec) (bool, error) {
 	if reflect.DeepEqual(there, s) || !s.HasSecrets() {
 		return reflect.DeepEqual(there, s), nil
@@ -216,13 +216,13 @@ func (a *app) restoreServices(ctx context.Context, c *api.Client, from, to *fsm.
 		done++
 	}
 	if a.output == "json" {
-		return nil // the plan was printed, and has been done
+		return nil // the plan has already been printed
 	}
-	return a.printResult(nil, "\n%d services restored; watch them with 'orchctl ps'", done)
+	return a.printResult(nil, "\n%s restored; watch with 'orchctl ps'", plural(done, "service"))
 }
 
-// withEffectiveScale gives one container to each service that a shared volume has limited to that.
-// Its spec as it is stored would be refused.
+// withEffectiveScale sets the scale to one container for each service that a shared volume limits
+// to one. Its stored spec would be rejected.
 func withEffectiveScale(from *fsm.State) *fsm.State {
 	out := *from
 	out.Services = slices.Clone(from.Services)

@@ -57,21 +57,22 @@ func (p volumeRestore) describe(w io.Writer) {
 	for _, r := range p.volumes {
 		names = append(names, r.Key)
 	}
-	fmt.Fprintf(w, "\nVolumes that had data, which are not in the file: %s\n", strings.Join(names, ", "))
+	fmt.Fprintf(w, "\nThese volumes had data, which the snapshot does not contain: %s\n", strings.Join(names, ", "))
 	switch {
 	case p.abandon:
 		fmt.Fprintln(w, "With --abandon-data, each starts empty unless a node has its directory.")
 	case p.unsupported:
 		fmt.Fprintln(w, "warning: they may start empty, because this cluster has not finished its upgrade. To prevent that, run 'orchctl upgrade --finish' first.")
 	default:
-		fmt.Fprint(w, `Each continues on the node that has its directory. If none has, or several, its services wait:
-  orchctl volume import NAME < NAME.tar          brings the data in
-  orchctl volume move NAME NODE --abandon-data   continues with what NODE has, or empty
+		fmt.Fprint(w, `Each volume stays on the node that has its directory. If no node or several nodes have it, its services wait:
+  orchctl volume import NAME < NAME.tar          imports the data
+  orchctl volume move NAME NODE --abandon-data   uses the data on NODE, or starts empty
 `)
 	}
 }
 
-// registerExpected has to come before the services, whose first container would create a missing volume.
+// registerExpected must run before the services are restored, because their first container would
+// create a missing volume.
 func (p volumeRestore) registerExpected(ctx context.Context, c *api.Client) error {
 	if p.abandon || p.unsupported {
 		return nil

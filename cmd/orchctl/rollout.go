@@ -16,24 +16,26 @@ import (
 	"orch/fsm"
 )
 
-// applyResult is a plan, and whether it was done.
+// applyResult is a plan and whether it was applied.
 type applyResult struct {
 	api.Plan
 	Applied bool `json:"applied"`
-	// Dropped: the file has it no longer, and it goes.
+	// Dropped is set for a service that --prune deletes because it is no longer in the file.
 	Dropped bool `json:"dropped,omitempty"`
 }
 
-const applyHelp = `Add or change the services of a YAML file, after showing what that does, row by row.
+const applyHelp = `Create or update the services in a spec file or a Docker Compose file.
 
-What changes a service that runs is done with --yes, or when you say so at the prompt;
-what only adds services is done at once. New containers come first: a stand-in of the
-new version is healthy before a container of the old one drains, stops and begins anew.
-A version that does not become healthy goes back by itself. A service with a volume
-that allows one writer stops first; the plan says when that means a pause.
+The command first shows the plan for each container. New services are created immediately.
+Changes to running services need confirmation or --yes.
 
-A file for Docker Compose is taken too, known by its services:. What is not kept of it is said
-by line, and x-orch: in a service takes the keys of our own files.
+Changes are applied as a rolling update: a container of the new revision is healthy before an
+old one is drained and replaced. A revision that does not become healthy is rolled back
+automatically. A service whose volume allows only one writer is stopped first, and the plan
+shows when that causes downtime.
+
+A Compose file is recognized by its services: key. Unsupported settings are reported with their
+line numbers. Use x-orch: in a Compose service to set orch spec keys.
 
 If another project has a service or volume of the same name, apply asks whether to separate
 the two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
@@ -44,7 +46,7 @@ func (a *app) applyCommand() *cobra.Command {
 	var wait time.Duration
 	var clash clashFlags
 	cmd := &cobra.Command{
-		Use: "apply -f FILE", Short: "Add or change the services of a YAML file, ours or Docker Compose's, after showing what that does", Args: cobra.NoArgs,
+		Use: "apply -f FILE", Short: "Create or update services from a spec or Compose file", Args: cobra.NoArgs, SuggestFor: []string{"deploy", "up", "create", "update"},
 		Long:    applyHelp,
 		Example: "  orchctl apply -f deploy/acts.yaml\n  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'\n  orchctl apply -f compose.yaml\n  orchctl apply -f - < acts.yaml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -64,7 +66,7 @@ func (a *app) applyCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // the user may have been asked
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // restart the timeout after any prompt
 				defer cancel()
 				plans, err := planSpecs(ctx, c, specs, api.ApplyOptions{Restart: force, Why: why})
 				if err != nil {
@@ -80,7 +82,7 @@ func (a *app) applyCommand() *cobra.Command {
 						return err
 					}
 				}
-				confirm := func() error { return a.confirm(cmd, yes, "Do it?") }
+				confirm := func() error { return a.confirm(cmd, yes, "Apply these changes?") }
 				if dry {
 					confirm = nil
 				}
@@ -92,14 +94,14 @@ func (a *app) applyCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVarP(&file, "file", "f", "", "the file; - is standard input")
-	f.BoolVarP(&yes, "yes", "y", false, "do it without asking")
-	f.BoolVar(&dry, "dry-run", false, "show the plan and do nothing")
-	f.BoolVar(&force, "force", false, "replace every container, also where nothing has changed: for an image built again under its tag")
-	f.BoolVar(&prune, "prune", false, "remove the services that earlier files of the same project had, and this one has not")
-	f.DurationVar(&wait, "wait", 0, "wait so long for the roll-outs to end, and fail where one does not go well")
-	f.StringVar(&why, "why", "", "a line for the history")
-	f.StringVar(&dataFrom, "data-from", "", "node whose directory a volume keeps when it gets scope cluster and several nodes have one")
+	f.StringVarP(&file, "file", "f", "", "Spec or Compose file (- for stdin)")
+	f.BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
+	f.BoolVar(&dry, "dry-run", false, "Show the plan without applying it")
+	f.BoolVar(&force, "force", false, "Replace all containers even if nothing changed, such as after rebuilding an image with the same tag")
+	f.BoolVar(&prune, "prune", false, "Remove the project's services that are no longer in the file")
+	f.DurationVar(&wait, "wait", 0, "Wait this long for rolling updates to finish, and fail if one does not succeed")
+	f.StringVar(&why, "why", "", "Reason to record in the history")
+	f.StringVar(&dataFrom, "data-from", "", "Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
 	clash.register(cmd)
 	cmd.MarkFlagRequired("file")
 	return cmd
@@ -110,7 +112,7 @@ func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.Apply
 	for i, s := range specs {
 		p, err := c.Plan(ctx, s, o)
 		if errors.Is(err, fsm.ErrRouteTaken) && len(specs) > 1 {
-			err = fmt.Errorf("%w; where another service of this file lets go of it, apply that one alone first", err)
+			err = fmt.Errorf("%w; if another service in this file gives up the route, apply that service on its own first", err)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("service %s: %w", s.Name, err)
@@ -123,15 +125,15 @@ func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.Apply
 	return plans, nil
 }
 
-// applyPlans shows the plans, asks where something that runs changes, and applies what is
-// not idle; without ask it only shows. The wait for a person's answer does not count as
-// one for the cluster's.
+// applyPlans prints the plans, calls confirm if a running service changes, and applies every plan
+// that is not idle. If confirm is nil, it only prints. Time spent at the prompt does not count
+// against the timeout.
 func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applyResult, confirm func() error, o api.ApplyOptions) error {
 	json := a.output == "json"
 	if !json {
 		for _, p := range plans {
 			if p.Dropped {
-				fmt.Fprintf(a.stdout, "service %s is not in the file any more: it drains and goes; its volumes stay\n", p.Service)
+				fmt.Fprintf(a.stdout, "service %s is no longer in the file: it will be drained and removed; its volumes are kept\n", p.Service)
 				continue
 			}
 			if err := a.print(nil, func(w io.Writer) { planTable(w, p.Plan) }); err != nil {
@@ -148,7 +150,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 			continue
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-		name, done := plans[i].Service, "service %[1]s applied; watch it with 'orchctl ps' and 'orchctl status', see how it ends with 'orchctl history %[1]s'\n"
+		name, done := plans[i].Service, "service %[1]s applied; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'\n"
 		if plans[i].Dropped {
 			done = "service %s is draining\n"
 			err = c.Delete(ctx, name)
@@ -171,10 +173,11 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 	return err
 }
 
-// waitInterval is the time between two looks at a roll-out that takes seconds.
+// waitInterval is the time between checks of a rolling update, which takes seconds.
 const waitInterval = 250 * time.Millisecond
 
-// waitForRollouts returns when every plan that was applied has become good, or why one has not.
+// waitForRollouts waits until every applied revision is good. It returns an error if one fails or
+// limit elapses.
 func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyResult, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
@@ -182,7 +185,7 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 		for p.Applied && !p.Dropped && !p.Stopped {
 			list, err := c.History(ctx, p.Service)
 			var apiErr *api.Error
-			if errors.As(err, &apiErr) { // a node that does not answer may come back
+			if errors.As(err, &apiErr) { // other errors are retried, because an unreachable node may come back
 				return err
 			}
 			i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.Revision == p.Revision })
@@ -190,19 +193,19 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 				break
 			}
 			if i >= 0 && list[i].Outcome != fsm.Rolling {
-				return fmt.Errorf("service %s: revision %d is %s: %s; 'orchctl history %s' says what runs now", p.Service, p.Revision, list[i].Outcome, list[i].Reason, p.Service)
+				return fmt.Errorf("service %s: revision %d is %s: %s; run 'orchctl history %s' to see the current revision", p.Service, p.Revision, list[i].Outcome, list[i].Reason, p.Service)
 			}
 			select {
 			case <-time.After(waitInterval):
 			case <-ctx.Done():
-				return fmt.Errorf("service %s: revision %d has not been rolled out within --wait %s; it goes on by itself, and 'orchctl status' says how far it is", p.Service, p.Revision, limit)
+				return fmt.Errorf("service %s: revision %d was not rolled out within --wait %s; the rolling update continues, and 'orchctl status' shows its progress", p.Service, p.Revision, limit)
 			}
 		}
 	}
 	return nil
 }
 
-// changesRunningService says whether a plan does more than to add a service.
+// changesRunningService reports whether any plan changes an existing service.
 func changesRunningService(plans []applyResult) bool {
 	return slices.ContainsFunc(plans, func(p applyResult) bool { return p.Base != 0 && !p.Idle() })
 }
@@ -231,7 +234,7 @@ func planTable(w io.Writer, p api.Plan) {
 	for _, c := range p.Changes {
 		none := "(none)"
 		if c.Key == "hosts" {
-			none = "(every name)"
+			none = "(any host)"
 		}
 		fmt.Fprintf(w, "  %s:\t%s\t->\t%s\n", c.Key, cmp.Or(c.From, none), cmp.Or(c.To, none))
 	}
@@ -243,7 +246,7 @@ func planTable(w io.Writer, p api.Plan) {
 	}
 	printVolumePlan(w, p)
 	printBeforePlan(w, p.Before)
-	fmt.Fprintln(w) // ends the columns of what changes
+	fmt.Fprintln(w) // the blank line ends the column layout of the changes
 	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
 	for _, r := range p.Rows {
 		node, port := r.Node, fmt.Sprint(r.Port)
@@ -261,8 +264,8 @@ func (a *app) rollbackCommand() *cobra.Command {
 	var to uint64
 	var why string
 	cmd := &cobra.Command{
-		Use: "rollback SERVICE", Short: "Take a service back to what it was", Args: cobra.ExactArgs(1),
-		Long:    "Take a service back to the newest revision that was good and differs, or to the one of --to,\nas a rolling update. A service whose volume has one writer pauses for it.",
+		Use: "rollback SERVICE", Short: "Roll a service back to an earlier revision", Args: cobra.ExactArgs(1),
+		Long:    "Roll a service back with a rolling update, to the revision in --to or else to the latest good\nrevision that differs from the current one. A service whose volume has one writer pauses meanwhile.",
 		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -270,12 +273,12 @@ func (a *app) rollbackCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.printResult(r, "service %s goes back from revision %d to what %d was; see how it ends with 'orchctl history %s'", r.Service, r.Left, r.To, r.Service)
+				return a.printResult(r, "rolling back service %s from revision %d to revision %d; see the result with 'orchctl history %s'", r.Service, r.Left, r.To, r.Service)
 			})
 		},
 	}
-	cmd.Flags().Uint64Var(&to, "to", 0, "revision to go back to; 0 is the newest good one that differs")
-	cmd.Flags().StringVar(&why, "why", "by hand", "a line for the history")
+	cmd.Flags().Uint64Var(&to, "to", 0, "Revision to roll back to (default: the latest good one that differs)")
+	cmd.Flags().StringVar(&why, "why", "by hand", "Reason to record in the history")
 	acceptYes(cmd)
 	return cmd
 }
@@ -289,18 +292,18 @@ func (a *app) restartCommand() *cobra.Command {
 				if err := c.Restart(ctx, args[0], why); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"restarted": args[0]}, "the containers of %s begin anew, one after the other; see how it ends with 'orchctl history %s'", args[0], args[0])
+				return a.printResult(map[string]string{"restarted": args[0]}, "restarting the containers of %s one at a time; see the result with 'orchctl history %s'", args[0], args[0])
 			})
 		},
 	}
-	cmd.Flags().StringVar(&why, "why", "restart by hand", "a line for the history")
+	cmd.Flags().StringVar(&why, "why", "restart by hand", "Reason to record in the history")
 	acceptYes(cmd)
 	return cmd
 }
 
 func (a *app) historyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "history SERVICE", Short: "The revisions of a service and what became of them", Args: cobra.ExactArgs(1), Example: "  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
+		Use: "history SERVICE", Short: "List a service's revisions and their outcomes", Args: cobra.ExactArgs(1), Example: "  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.History(ctx, args[0])

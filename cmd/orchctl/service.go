@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
-	"os"
 	"strconv"
 	"time"
 
@@ -13,32 +11,13 @@ import (
 	"orch/agent/api"
 )
 
-// printResult prints what was done, for people; scripts look at the exit code.
-func (a *app) printResult(v any, format string, args ...any) error {
-	return a.print(v, func(w io.Writer) { fmt.Fprintf(w, format+"\n", args...) })
-}
-
-func readSpecSource(file string, stdin io.Reader) (string, []byte, error) {
-	if file == "-" {
-		b, err := io.ReadAll(io.LimitReader(stdin, api.MaxSpecFile+1))
-		return "standard input", b, err
-	}
-	f, err := os.Open(file)
-	if err != nil {
-		return "", nil, fmt.Errorf("--file: %w", err)
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, api.MaxSpecFile+1))
-	return file, b, err
-}
-
 func (a *app) deleteCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "delete SERVICE", Short: "Drain and remove a service; its volumes stay", Args: cobra.ExactArgs(1), SuggestFor: []string{"rm"},
+		Use: "delete SERVICE", Short: "Drain and remove a service, keeping its volumes", Args: cobra.ExactArgs(1), SuggestFor: []string{"rm"},
 		Example: "  orchctl delete acts\n  orchctl delete acts --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if stdinIsTerminal(cmd) { // a script has always meant it
+			if stdinIsTerminal(cmd) { // scripts are not prompted, and do not need --yes
 				if err := a.confirm(cmd, yes, fmt.Sprintf("Remove service %s and all its containers?", args[0])); err != nil {
 					return err
 				}
@@ -47,23 +26,23 @@ func (a *app) deleteCommand() *cobra.Command {
 				if err := c.Delete(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"deleted": args[0]}, "service %s is draining; it is gone when its last request has ended", args[0])
+				return a.printResult(map[string]string{"deleted": args[0]}, "service %s is draining; it will be removed when its last request has finished", args[0])
 			})
 		},
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do it without asking")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	return cmd
 }
 
 func (a *app) scaleCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "scale SERVICE N|auto", Short: "Fix the number of containers, or give it back to the rule", Args: cobra.ExactArgs(2), Example: "  orchctl scale acts 5\n  orchctl scale acts auto",
+		Use: "scale SERVICE N|auto", Short: "Set the number of replicas, or return to autoscaling", Args: cobra.ExactArgs(2), Example: "  orchctl scale acts 5\n  orchctl scale acts auto",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			count := 0
 			if args[1] != "auto" {
 				n, err := strconv.Atoi(args[1])
 				if err != nil || n < 1 {
-					return fmt.Errorf("%q: give a number of containers from 1, or auto; 'orchctl stop' runs none", args[1])
+					return fmt.Errorf("invalid replica count %q: expected a number of at least 1, or auto; use 'orchctl stop' to run no containers", args[1])
 				}
 				count = n
 			}
@@ -79,7 +58,7 @@ func (a *app) scaleCommand() *cobra.Command {
 
 func (a *app) transferCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer [NODE]", Short: "Move leadership to another node", Args: cobra.MaximumNArgs(1), Example: "  orchctl transfer n2",
+		Use: "transfer [NODE]", Short: "Transfer leadership to another node", Args: cobra.MaximumNArgs(1), Example: "  orchctl transfer n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			to := ""
 			if len(args) == 1 {
@@ -97,14 +76,14 @@ func (a *app) transferCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"leader": s.Leader}, "leadership moved; the leader is now %s", s.Leader)
+				return a.printResult(map[string]string{"leader": s.Leader}, "leadership transferred; the leader is now %s", s.Leader)
 			})
 		},
 	}
 }
 
-// waitForNewLeader waits until the node asked knows the new leader: to, or where that is empty
-// any but the one before.
+// waitForNewLeader waits until the node reports to as the leader. If to is empty, any leader other
+// than before will do.
 func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
 	defer cancel()
@@ -116,12 +95,13 @@ func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (ap
 		select {
 		case <-time.After(electionInterval):
 		case <-ctx.Done():
-			return s, fmt.Errorf("leadership was handed over, but within %s this node knows no new leader (it knows %q): see 'orchctl status', and try again", electionTimeout, s.Leader)
+			return s, fmt.Errorf("leadership was transferred, but this node saw no new leader within %s (last known leader: %q): check 'orchctl status' and try again", electionTimeout, s.Leader)
 		}
 	}
 }
 
-// electionTimeout is ten elections of the lan profile, electionInterval a sixth of one.
+// electionTimeout is the time of ten elections in the lan profile, and electionInterval a sixth of
+// one.
 const (
 	electionTimeout  = 3 * time.Second
 	electionInterval = 50 * time.Millisecond

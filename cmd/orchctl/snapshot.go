@@ -18,7 +18,7 @@ import (
 )
 
 func (a *app) snapshotCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "snapshot", Short: "Save, look into and restore the cluster's state"}
+	cmd := &cobra.Command{Use: "snapshot", Short: "Save, inspect and restore snapshots of the cluster state"}
 	cmd.AddCommand(a.snapshotSaveCommand(), a.snapshotInspectCommand(), a.snapshotRestoreCommand())
 	return cmd
 }
@@ -26,7 +26,7 @@ func (a *app) snapshotCommand() *cobra.Command {
 func (a *app) snapshotSaveCommand() *cobra.Command {
 	var stale bool
 	cmd := &cobra.Command{
-		Use: "save FILE", Short: "Write the state to a file, while the cluster runs", Args: cobra.ExactArgs(1), Example: "  orchctl snapshot save monday.snap",
+		Use: "save FILE", Short: "Save the state of the running cluster to a file", Args: cobra.ExactArgs(1), Example: "  orchctl snapshot save monday.snap",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				var b bytes.Buffer
@@ -35,24 +35,24 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 				}
 				m, _, err := backup.Read(bytes.NewReader(b.Bytes()))
 				if err != nil {
-					return fmt.Errorf("what the node sent is damaged: %w", err)
+					return fmt.Errorf("the node sent a damaged snapshot: %w", err)
 				}
 				if err := writeNewFile(args[0], b.Bytes()); err != nil {
 					return err
 				}
-				return a.printResult(m, "%s: cluster %s, term %d, index %d, %d bytes; 'orchctl snapshot inspect %s' looks into it", args[0], m.ClusterID, m.Term, m.Index, b.Len(), args[0])
+				return a.printResult(m, "%s: cluster %s, term %d, index %d, %d bytes; view it with 'orchctl snapshot inspect %s'", args[0], m.ClusterID, m.Term, m.Index, b.Len(), args[0])
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&stale, "stale", false, "take what the node holds, also when there is no leader to ask for the newest")
+	cmd.Flags().BoolVar(&stale, "stale", false, "Save this node's possibly stale state, even if there is no leader")
 	return cmd
 }
 
-// writeNewFile writes a file that only this user can read, as a whole or not at all; one
-// that is there is left alone.
+// writeNewFile atomically creates a file that only this user can read. It never overwrites an
+// existing file.
 func writeNewFile(path string, content []byte) (err error) {
 	if _, err := os.Lstat(path); err == nil {
-		return fmt.Errorf("%s is there already: choose another name, or remove it first", path)
+		return fmt.Errorf("%s already exists: choose another name, or remove it first", path)
 	}
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp") // 0600
 	if err != nil {
@@ -68,7 +68,7 @@ func writeNewFile(path string, content []byte) (err error) {
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	if err = os.Link(f.Name(), path); err != nil { // unlike a rename it replaces nothing
+	if err = os.Link(f.Name(), path); err != nil { // unlike a rename, a link fails if the file exists
 		return err
 	}
 	return os.Remove(f.Name())
@@ -87,7 +87,7 @@ func readArchive(path string) (backup.Meta, *fsm.State, error) {
 	return m, v, nil
 }
 
-// snapshotSummary is what a snapshot file holds, for people and scripts.
+// snapshotSummary is the output of `snapshot inspect`.
 type snapshotSummary struct {
 	backup.Meta
 	Services []snapshotService `json:"services"`
@@ -106,6 +106,7 @@ func summarizeSnapshot(m backup.Meta, v *fsm.State) snapshotSummary {
 	for _, s := range v.Services {
 		scale := fmt.Sprintf("%d-%d", s.Spec.Scale.Min, s.Spec.Scale.Max)
 		if s.Manual > 0 {
+			// part of the JSON output
 			scale = fmt.Sprintf("%d by hand", s.Manual)
 		}
 		c.Services = append(c.Services, snapshotService{s.Name, s.Spec.Image, scale})
@@ -118,7 +119,7 @@ func summarizeSnapshot(m backup.Meta, v *fsm.State) snapshotSummary {
 
 func (a *app) snapshotInspectCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "inspect FILE", Short: "Check a file and say what it holds; asks no node", Args: cobra.ExactArgs(1), Example: "  orchctl snapshot inspect monday.snap",
+		Use: "inspect FILE", Short: "Verify a snapshot file and show its contents, offline", Args: cobra.ExactArgs(1), Example: "  orchctl snapshot inspect monday.snap",
 		RunE: func(_ *cobra.Command, args []string) error {
 			m, v, err := readArchive(args[0])
 			if err != nil {

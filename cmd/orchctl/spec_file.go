@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -27,8 +28,8 @@ func (f specFile) ownsVolume(name string) bool {
 		slices.ContainsFunc(f.anonymous, func(a compose.AnonymousVolume) bool { return a.Volume.Name == name })
 }
 
-// parseSpecFile reads the services of a file: one of ours, or one for Docker Compose. Of that it says,
-// beside the output, how each service is reached and what is not kept.
+// parseSpecFile parses a native spec file or a Compose file. For a Compose file it prints to stderr
+// how each service is exposed and which settings are ignored.
 func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (specFile, error) {
 	if len(content) > api.MaxSpecFile || !compose.Is(content) {
 		specs, err := api.ParseSpecs(file, content)
@@ -43,7 +44,7 @@ func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (s
 	if err != nil {
 		return specFile{}, err
 	}
-	fmt.Fprintf(a.stderr, "%s is for Docker Compose. Its services here:\n", file)
+	fmt.Fprintf(a.stderr, "%s is a Docker Compose file with these services:\n", file)
 	for _, line := range p.Chosen {
 		fmt.Fprintln(a.stderr, "  "+line)
 	}
@@ -55,4 +56,19 @@ func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (s
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
 	return specFile{p.Specs, p.OwnVolumes, p.Anonymous}, nil
+}
+
+// readSpecSource reads the file of --file, or standard input for "-". It returns a name for messages.
+func readSpecSource(file string, stdin io.Reader) (string, []byte, error) {
+	if file == "-" {
+		b, err := io.ReadAll(io.LimitReader(stdin, api.MaxSpecFile+1))
+		return "standard input", b, err
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return "", nil, fmt.Errorf("--file: %w", err)
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, api.MaxSpecFile+1))
+	return file, b, err
 }

@@ -19,12 +19,12 @@ import (
 func (a *app) statusCommand() *cobra.Command {
 	var check bool
 	cmd := &cobra.Command{
-		Use: "status", Short: "Leader, services, nodes, what is impaired, and what happens next", Args: cobra.NoArgs,
-		Long: `Leader, services, nodes, what is impaired, and what happens next.
+		Use: "status", Short: "Show the cluster's leader, services, nodes and problems", Args: cobra.NoArgs,
+		Long: `Show the cluster's leader, services, nodes, problems and pending actions.
 
-With --check it says in a line each what is not as it should be, and ends with 0 where that
-is nothing, with 1 where something is impaired, and with 2 where no node answers.`,
-		Example: "  orchctl status\n  orchctl status --check || echo 'look at the cluster'",
+With --check, print only the problems, one per line. The exit code is 0 if there are none,
+1 if the cluster is impaired, and 2 if no node is reachable.`,
+		Example: "  orchctl status\n  orchctl status --check || echo 'the cluster needs attention'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var s api.Status
 			err := a.withClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
@@ -45,32 +45,32 @@ is nothing, with 1 where something is impaired, and with 2 where no node answers
 					fmt.Fprintln(w, f)
 				}
 				if len(problems) == 0 {
-					fmt.Fprintf(w, "well: %d nodes, %d services\n", len(s.Nodes), len(s.Services))
+					fmt.Fprintf(w, "well: %d nodes, %d services\n", len(s.Nodes), len(s.Services)) // scripts match this line
 				}
 			})
 			if err == nil && len(problems) > 0 {
-				err = exitError{exitImpaired, errors.New("the cluster is impaired; 'orchctl status' says what to do")}
+				err = exitError{exitImpaired, errors.New("the cluster is impaired; run 'orchctl status' for advice")}
 			}
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&check, "check", false, "for scripts: say what is impaired, and end with 0, 1 or 2")
+	cmd.Flags().BoolVar(&check, "check", false, "Print only the problems, and exit with 0 (healthy), 1 (impaired) or 2 (unreachable)")
 	return cmd
 }
 
-// Exit codes of status --check; 0 is well.
+// Exit codes of status --check. A healthy cluster gives 0.
 const (
 	exitImpaired    = 1
 	exitUnreachable = 2
 )
 
-// statusProblems are the things that are not as they should be, a line each.
+// statusProblems returns one line for each problem in s.
 func statusProblems(s api.Status) (out []string) {
 	if s.ClusterID == "" {
-		return []string{"this node is in no cluster"}
+		return []string{"this node is not in a cluster"}
 	}
 	for _, i := range s.Impaired {
-		if i.What != "restarted" && i.What != "slow disk" { // it has mended itself, or all goes on
+		if i.What != "restarted" && i.What != "slow disk" { // these are already resolved, or do not affect service
 			out = append(out, i.What+": "+i.Reason)
 		}
 	}
@@ -85,10 +85,10 @@ func statusProblems(s api.Status) (out []string) {
 func statusTable(w io.Writer, s api.Status) {
 	leader := s.Leader
 	if leader == "" {
-		leader = "none: requests are served, but nothing is moved or scaled until a majority of nodes is back"
+		leader = "none: requests are served, but nothing is rescheduled or scaled until quorum is restored"
 	}
 	if s.ClusterID == "" {
-		fmt.Fprintln(w, "This node is in no cluster yet: 'orchctl init' makes one, 'orchctl join ADDR' joins one.")
+		fmt.Fprintln(w, "This node is not in a cluster yet: create one with 'orchctl init', or join one with 'orchctl join ADDR'.")
 		return
 	}
 	fmt.Fprintf(w, "Cluster\t%s\nLeader\t%s (term %d, commit index %d)\n", s.ClusterID, leader, s.Term, s.CommitIndex)
@@ -119,7 +119,7 @@ func statusTable(w io.Writer, s api.Status) {
 		fmt.Fprintln(w, "\nNEXT\tIN\tWHY")
 	}
 	for _, p := range s.Pending {
-		in := "-" // no clock decides
+		in := "-" // not scheduled for a specific time
 		if p.DueInMS > 0 {
 			in = (time.Duration(p.DueInMS) * time.Millisecond).Round(100 * time.Millisecond).String()
 		}
@@ -127,7 +127,7 @@ func statusTable(w io.Writer, s api.Status) {
 	}
 }
 
-// servicesTable has a column for hosts where a service has some.
+// servicesTable prints the services. It has a HOSTS column only if some service has hosts.
 func servicesTable(w io.Writer, services []api.ServiceStatus) {
 	title, hosts := "", func(api.ServiceStatus) string { return "" }
 	if slices.ContainsFunc(services, func(v api.ServiceStatus) bool { return len(v.Hosts) > 0 }) {
@@ -143,40 +143,40 @@ func servicesTable(w io.Writer, services []api.ServiceStatus) {
 	}
 }
 
-// hostsCell names the first hosts of a service: a table has room for two.
+// hostsCell lists up to two hosts of a service, to keep the table narrow.
 func hostsCell(v api.ServiceStatus) string {
 	switch n := len(v.Hosts); {
 	case v.Inside:
 		return "-\t"
 	case n == 0:
-		return "every name\t"
+		return "any host\t"
 	case n > 2:
 		return fmt.Sprintf("%s and %d more\t", v.Hosts[0], n-1)
 	}
 	return strings.Join(v.Hosts, ", ") + "\t"
 }
 
-// describeQuorum says how many nodes may be lost.
+// describeQuorum describes how many more voters the cluster can lose.
 func describeQuorum(v api.Votes) string {
-	have := fmt.Sprintf("%d of %d nodes can acknowledge", v.Able, v.All)
+	have := fmt.Sprintf("%d of %d voters available", v.Able, v.All)
 	switch {
 	case !fsm.Majority(v.Able, v.All):
-		return have + ": that is no majority, and nothing is decided"
+		return have + ": no quorum, so no changes can be made"
 	case v.MayLose > 0:
-		return fmt.Sprintf("%s; %d more may be lost, and decisions go on", have, v.MayLose)
+		return fmt.Sprintf("%s; the cluster can lose %d more and keep quorum", have, v.MayLose)
 	case v.All < 3:
-		return have + "; if one is lost nothing is moved or changed until it is back: three nodes bear the loss of one"
+		return have + "; losing one blocks all changes until it is back: three nodes tolerate the loss of one"
 	}
-	return have + "; if one more is lost nothing is moved or changed until it is back"
+	return have + "; losing one more blocks all changes until it is back"
 }
 
-// rolloutLine says how the newest version fares, or why it is not there.
+// rolloutLine describes the progress or failure of a service's latest rolling update.
 func rolloutLine(service string, r api.Rollout) string {
 	switch {
 	case r.Outcome == fsm.Rolling:
 		return fmt.Sprintf("%s: revision %d is being rolled out", service, r.Revision)
 	case r.Runs == r.Revision:
-		return fmt.Sprintf("%s: the roll-out of revision %d has failed: %s", service, r.Revision, r.Reason)
+		return fmt.Sprintf("%s: the rollout of revision %d failed: %s", service, r.Revision, r.Reason)
 	}
-	return fmt.Sprintf("%s: revision %d has failed and went back: %s; what runs is revision %d", service, r.Revision, r.Reason, r.Runs)
+	return fmt.Sprintf("%s: revision %d failed and was rolled back: %s; now running revision %d", service, r.Revision, r.Reason, r.Runs)
 }

@@ -16,9 +16,9 @@ import (
 func (a *app) stopCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use: "stop SERVICE", Short: "Stop all containers of a service, and keep its spec and data", Args: cobra.ExactArgs(1),
-		Long: `Stop all containers of a service, and keep its spec and data. It stays stopped, also through
-'orchctl apply', until 'orchctl start'. 'orchctl run' still works.`,
+		Use: "stop SERVICE", Short: "Stop a service, keeping its spec and data", Args: cobra.ExactArgs(1),
+		Long: `Stop all containers of a service, keeping its spec and data. The service stays stopped
+until 'orchctl start', even after 'orchctl apply'. 'orchctl run' still works.`,
 		Example: "  orchctl stop db\n  orchctl stop db --wait 0",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
@@ -36,7 +36,7 @@ func (a *app) stopCommand() *cobra.Command {
 			})
 		},
 	}
-	addWaitFlag(cmd, &wait, 5*time.Minute, "no container is left")
+	addWaitFlag(cmd, &wait, 5*time.Minute, "all containers have stopped")
 	return cmd
 }
 
@@ -54,7 +54,7 @@ func (a *app) startCommand() *cobra.Command {
 				if wait == 0 {
 					return a.printResult(map[string]string{"starting": name}, "service %s is starting; watch it with 'orchctl ps %[1]s'", name)
 				}
-				status, _ := c.Status(ctx) // without it, the wait ends with the same advice
+				status, _ := c.Status(ctx) // best effort: if the wait times out, it gives the same advice
 				for _, p := range status.Pending {
 					if p.What == "start "+name {
 						fmt.Fprintln(a.stderr, "waiting:", p.Reason)
@@ -80,7 +80,7 @@ func (a *app) awaitContainers(cmd *cobra.Command, c *api.Client, service string,
 		case done(rows):
 			return "", nil
 		case len(rows) == 0:
-			return "no container is placed, and 'orchctl status' says why", nil
+			return "no container is scheduled; run 'orchctl status' to see why", nil
 		}
 		row := rows[0]
 		return strings.TrimSuffix(fmt.Sprintf("%s/%d on %s is %s: %s", service, row.Number, row.Node, row.Phase, row.Reason), ": "), nil

@@ -14,12 +14,12 @@ import (
 func (a *app) upgradeCommand() *cobra.Command {
 	var finish bool
 	cmd := &cobra.Command{
-		Use: "upgrade", Short: "Which release each node runs, and what is left to do for a newer one", Args: cobra.NoArgs,
-		Long: `Which release each node runs, and what is left to do for a newer one.
+		Use: "upgrade", Short: "Show the progress of an upgrade, or finish it", Args: cobra.NoArgs,
+		Long: `Show each node's version and the remaining steps of an upgrade.
 
-Install the new release on one node after the other; the cluster goes on meanwhile, and any
-node can go back to the release before. When every node runs the new one, --finish lets the
-cluster use what is new in it. From then on the release before can not take part any more.`,
+Install the new release on one node at a time. The cluster keeps running, and any node can
+still be downgraded. When every node runs the new release, --finish enables its new features.
+After that, nodes with the previous release can no longer take part.`,
 		Example: "  orchctl upgrade\n  orchctl upgrade --finish",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -30,14 +30,14 @@ cluster use what is new in it. From then on the release before can not take part
 				case s.ClusterID == "":
 					return api.ErrNotMember
 				case s.Upgrade.Level == 0:
-					return errors.New("this node runs an older release, which knows nothing of upgrades: install the new one here, or ask a node that runs it (--addr)")
+					return errors.New("this node runs an older release without upgrade support: install the new release on it, or connect to an upgraded node with --addr")
 				}
 				if finish {
 					u, err := c.FinishUpgrade(ctx)
 					if err != nil {
 						return err
 					}
-					return a.printResult(u, "the upgrade is finished: the cluster is at level %d", u.Level)
+					return a.printResult(u, "upgrade finished: the cluster is at state level %d", u.Level)
 				}
 				return a.print(struct {
 					api.Upgrade
@@ -46,14 +46,14 @@ cluster use what is new in it. From then on the release before can not take part
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&finish, "finish", false, "let the cluster use what every node knows by now")
+	cmd.Flags().BoolVar(&finish, "finish", false, "Enable the features that all nodes now support")
 	return cmd
 }
 
 func upgradeTable(w io.Writer, s api.Status) {
 	fmt.Fprintln(w, "NODE\tSTATUS\tVERSION\tLEVEL")
 	for _, n := range s.Nodes {
-		level := "-" // it does not answer
+		level := "-" // the node is unreachable
 		if n.Level > 0 {
 			level = fmt.Sprint(n.Level)
 		}
@@ -62,16 +62,16 @@ func upgradeTable(w io.Writer, s api.Status) {
 	fmt.Fprintln(w)
 	printUpgradeSteps(w, s.Upgrade)
 	if s.Upgrade.Finished() {
-		fmt.Fprintf(w, "The cluster is at level %d, and uses all that its nodes know.\n", s.Upgrade.Level)
+		fmt.Fprintf(w, "The cluster is at state level %d, the highest that its nodes support.\n", s.Upgrade.Level)
 	}
 }
 
-// printUpgradeSteps says what is left to do, and nothing where that is nothing.
+// printUpgradeSteps prints the remaining steps of an upgrade, if there are any.
 func printUpgradeSteps(w io.Writer, u api.Upgrade) {
 	for _, line := range u.Waits {
-		fmt.Fprintf(w, "The upgrade waits: %s.\n", line)
+		fmt.Fprintf(w, "The upgrade is waiting: %s.\n", line)
 	}
 	if !u.Finished() && len(u.Waits) == 0 {
-		fmt.Fprintln(w, "Every node runs the new release: 'orchctl upgrade --finish' lets the cluster use what is new in it.")
+		fmt.Fprintln(w, "Every node runs the new release: run 'orchctl upgrade --finish' to enable its new features.")
 	}
 }

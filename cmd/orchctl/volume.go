@@ -17,7 +17,7 @@ import (
 
 func (a *app) volumeCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "volume", Aliases: []string{"volumes"}, Short: "List, move, remove, export and import volumes", Args: cobra.NoArgs,
+		Use: "volume", Aliases: []string{"volumes"}, Short: "Manage volumes", Args: cobra.NoArgs,
 		Long:    "List, move, remove, export and import volumes. NAME.N is replica N of a volume of scope replica.",
 		Example: "  orchctl volume ls\n  orchctl volume move db-data n2",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -31,9 +31,9 @@ func (a *app) volumeCommand() *cobra.Command {
 
 func (a *app) volumeListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List the volumes with their nodes, sizes and users", Args: cobra.NoArgs,
-		Long: `List the volumes with their nodes, sizes and users. A volume of scope node, or without a scope,
-has a line for each directory. A size that its node cannot measure within a few seconds is unknown.`,
+		Use: "ls", Aliases: []string{"list"}, Short: "List volumes with their nodes, sizes and services", Args: cobra.NoArgs,
+		Long: `List volumes with their nodes, sizes and services. A volume of scope node, or without a scope,
+has one line per directory. A size is unknown if its node cannot measure it within a few seconds.`,
 		Example: "  orchctl volume ls\n  orchctl volume ls -o json | jq '.[] | select(.status != \"ready\")'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -77,7 +77,7 @@ func (a *app) volumeRemoveCommand() *cobra.Command {
 	var node string
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Delete a volume that no service uses, with its data", Args: cobra.ExactArgs(1),
+		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Delete an unused volume and its data", Args: cobra.ExactArgs(1),
 		Long: `Delete a volume that no service uses, with all its replicas and its directories on all nodes.
 This cannot be undone. With --node, only that node's directory is deleted, if it is not in use.`,
 		Example: "  orchctl volume rm db-data\n  orchctl volume rm db-data.3 --yes\n  orchctl volume rm cache --node n2",
@@ -99,9 +99,9 @@ This cannot be undone. With --node, only that node's directory is deleted, if it
 			})
 		},
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do it without asking")
-	cmd.Flags().StringVar(&node, "node", "", "delete only this node's directory")
-	addWaitFlag(cmd, &wait, time.Minute, "the nodes that are up have deleted it")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
+	cmd.Flags().StringVar(&node, "node", "", "Delete only this node's directory")
+	addWaitFlag(cmd, &wait, time.Minute, "all live nodes have deleted the volume")
 	return cmd
 }
 
@@ -115,7 +115,7 @@ func (a *app) confirmRemoval(ctx context.Context, cmd *cobra.Command, c *api.Cli
 			fmt.Fprintf(a.stderr, "%s on %s, size %s\n", v.Name, strings.Join(v.Nodes(), ", "), volumeSize(v))
 		}
 	}
-	return a.confirm(cmd, false, fmt.Sprintf("Delete %s with these data? This cannot be undone.", name))
+	return a.confirm(cmd, false, fmt.Sprintf("Delete %s and its data? This cannot be undone.", name))
 }
 
 // awaitRemoval waits until the directories of removed are gone from the nodes that are up.
@@ -127,7 +127,7 @@ func (a *app) awaitRemoval(cmd *cobra.Command, c *api.Client, name string, remov
 	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
 		left = slices.DeleteFunc(list, func(v api.VolumeInfo) bool {
 			return !slices.ContainsFunc(removed, func(old api.VolumeInfo) bool {
-				// A line that is still as it was comes from a node that has not applied the removal.
+				// An unchanged entry comes from a node that has not applied the removal yet.
 				unchanged := v.Recorded == old.Recorded && v.Epoch == old.Epoch && v.Status == old.Status && (v.Recorded || len(v.Users) == 0)
 				return v.Name == old.Name && (v.Node == old.Node || slices.Contains(old.SharedWith, v.Node)) && (v.Status == api.VolumeRemoving || unchanged)
 			})
@@ -144,11 +144,11 @@ func (a *app) awaitRemoval(cmd *cobra.Command, c *api.Client, name string, remov
 	return a.print(result, func(w io.Writer) {
 		fmt.Fprintf(w, "volume %s is removed\n", name)
 		for _, node := range result.Pending {
-			fmt.Fprintf(w, "node %s is down, and deletes its directory when it is back\n", node)
+			fmt.Fprintf(w, "node %s is down and will delete its directory when it is back\n", node)
 		}
 		for _, v := range removed {
 			if v.NodeDown && !slices.Contains(result.Pending, v.Node) {
-				fmt.Fprintf(w, "node %s is not in the cluster any more: %s stays on its disk\n", v.Node, v.Name)
+				fmt.Fprintf(w, "node %s is no longer in the cluster: %s stays on its disk\n", v.Node, v.Name)
 			}
 		}
 	})

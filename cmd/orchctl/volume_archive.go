@@ -16,7 +16,7 @@ func (a *app) volumeExportCommand() *cobra.Command {
 	var node string
 	var live bool
 	cmd := &cobra.Command{
-		Use: "export NAME", Short: "Write a volume to standard output as a tar archive", Args: cobra.ExactArgs(1),
+		Use: "export NAME", Short: "Export a volume to stdout as a tar archive", Args: cobra.ExactArgs(1),
 		Long: `Write a volume to standard output as a tar archive, with owners, modes, links and extended
 attributes. Stop its services first. The export fails if one starts meanwhile. --timeout does not apply.`,
 		Example: "  orchctl stop db && orchctl volume export db-data > db-data.tar; orchctl start db\n  orchctl volume export cache --node n2 --live | tar -t",
@@ -38,8 +38,8 @@ attributes. Stop its services first. The export fails if one starts meanwhile. -
 			})
 		},
 	}
-	cmd.Flags().StringVar(&node, "node", "", "export this node's directory, where several nodes have one")
-	cmd.Flags().BoolVar(&live, "live", false, "export while containers use the volume; the copy may be inconsistent")
+	cmd.Flags().StringVar(&node, "node", "", "Export this node's directory, if several nodes have one")
+	cmd.Flags().BoolVar(&live, "live", false, "Export while containers use the volume (the copy may be inconsistent)")
 	return cmd
 }
 
@@ -58,16 +58,16 @@ func (a *app) volumeImportCommand() *cobra.Command {
 	var options api.ImportOptions
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use: "import NAME", Short: "Fill a volume from a tar archive on standard input", Args: cobra.ExactArgs(1),
-		Long: `Fill a volume from a tar archive on standard input, which may be compressed with gzip. Stop its
-services first. A volume that does not exist is created, so data can be brought in before the first
-apply. The archive replaces the whole content, and only once all of it has arrived. The old content is
-kept for a day. --timeout does not apply to the upload.`,
+		Use: "import NAME", Short: "Import a volume from a tar archive on stdin", Args: cobra.ExactArgs(1),
+		Long: `Import a volume from a tar archive on stdin, which may be compressed with gzip. Stop its
+services first. A volume that does not exist is created, so you can import data before the first
+apply. The archive replaces the whole content, but only after it has been fully received. The old
+content is kept for a day. --timeout does not apply to the upload.`,
 		Example: "  orchctl volume import db-data < db-data.tar\n  tar -C /srv/uploads -c . | orchctl volume import uploads --node n2 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			if stdinIsTerminal(cmd) {
-				return fmt.Errorf("standard input is a terminal: give it a tar archive, as in 'orchctl volume import %s < %[1]s.tar'", name)
+				return fmt.Errorf("standard input is a terminal: redirect a tar archive to it, as in 'orchctl volume import %s < %[1]s.tar'", name)
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if _, err := c.ImportVolume(ctx, name, options, nil); err != nil {
@@ -75,7 +75,7 @@ kept for a day. --timeout does not apply to the upload.`,
 				}
 				plan, err := c.ImportVolume(cmd.Context(), name, options, cmd.InOrStdin())
 				if refusal := (*api.Error)(nil); err != nil && !errors.As(err, &refusal) {
-					return fmt.Errorf("the import broke off; 'orchctl events' shows volume-imported if it was completed: %w", err)
+					return fmt.Errorf("the import was interrupted; 'orchctl events' shows volume-imported if it completed: %w", err)
 				}
 				if err != nil {
 					return err
@@ -84,8 +84,8 @@ kept for a day. --timeout does not apply to the upload.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&options.Node, "node", "", "put the volume on this node, instead of the one that has it")
-	cmd.Flags().BoolVarP(&options.Replace, "yes", "y", false, "replace the data that the volume has")
+	cmd.Flags().StringVar(&options.Node, "node", "", "Import to this node instead of the volume's current node")
+	cmd.Flags().BoolVarP(&options.Replace, "yes", "y", false, "Replace the volume's existing data")
 	addWaitFlag(cmd, &wait, time.Minute, "the volume is ready, after the upload")
 	return cmd
 }

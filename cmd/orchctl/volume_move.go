@@ -14,7 +14,7 @@ import (
 	"orch/fsm"
 )
 
-// progressInterval is the least time between two lines about the same phase of a move.
+// progressInterval is the minimum time between two progress lines in the same phase of a move.
 const progressInterval = 2 * time.Second
 
 // moveResult is what `volume move` prints as JSON.
@@ -54,8 +54,8 @@ directories.`,
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "give up the volume's data, and continue with what NODE has")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "abandon the data without asking")
+	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "Discard the volume's data and use whatever NODE has")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt before abandoning data")
 	addWaitFlag(cmd, &wait, 6*time.Hour, "the volume is ready on NODE")
 	return cmd
 }
@@ -64,9 +64,9 @@ func (a *app) describeMove(plan api.MovePlan) {
 	if !plan.Copies || a.output == "json" {
 		return
 	}
-	fmt.Fprintf(a.stdout, "volume %s moves from %s to %s\n", plan.Volume.Name, plan.Volume.Node, plan.To)
+	fmt.Fprintf(a.stdout, "moving volume %s from %s to %s\n", plan.Volume.Name, plan.Volume.Node, plan.To)
 	if len(plan.Along) > 0 {
-		fmt.Fprintf(a.stdout, "volumes that move along: %s\n", strings.Join(plan.Along, ", "))
+		fmt.Fprintf(a.stdout, "volumes that move with it: %s\n", strings.Join(plan.Along, ", "))
 	}
 	if len(plan.Pauses) > 0 {
 		fmt.Fprintf(a.stdout, "services that pause for the last part of the copy: %s\n", strings.Join(plan.Pauses, ", "))
@@ -101,19 +101,19 @@ func (a *app) describeAbandon(plan api.MovePlan) {
 	v := plan.Volume
 	switch {
 	case v.Node == "":
-		fmt.Fprintf(a.stderr, "This gives up all data of %s that are not on %s (%s).\n", v.Name, plan.To, v.Message)
+		fmt.Fprintf(a.stderr, "This discards all data of %s that are not on %s (%s).\n", v.Name, plan.To, v.Message)
 	case v.Status == api.VolumeReady:
-		fmt.Fprintf(a.stderr, "This gives up the data of %s on %s, although they are intact. Without --abandon-data they would be moved.\n", v.Name, v.Node)
+		fmt.Fprintf(a.stderr, "This discards the data of %s on %s, although they are intact. Without --abandon-data they would be moved.\n", v.Name, v.Node)
 	default:
-		fmt.Fprintf(a.stderr, "This gives up the data of %s on %s (%s).\n", v.Name, v.Node, v.Message)
+		fmt.Fprintf(a.stderr, "This discards the data of %s on %s (%s).\n", v.Name, v.Node, v.Message)
 	}
 	if plan.TargetHasData {
-		fmt.Fprintf(a.stderr, "%s has a directory of that name: the volume continues with what is in it.\n", plan.To)
+		fmt.Fprintf(a.stderr, "%s has a directory of that name: the volume will use its content.\n", plan.To)
 	} else {
 		fmt.Fprintf(a.stderr, "%s has no data under that name: the volume starts empty.\n", plan.To)
 	}
 	if len(plan.Pauses) > 0 {
-		fmt.Fprintf(a.stderr, "Services that continue with that: %s.\n", strings.Join(plan.Pauses, ", "))
+		fmt.Fprintf(a.stderr, "Affected services: %s.\n", strings.Join(plan.Pauses, ", "))
 	}
 	if len(plan.Along) > 0 {
 		fmt.Fprintf(a.stderr, "Its services wait until these volumes are on %s too: %s.\n", plan.To, strings.Join(plan.Along, ", "))
@@ -138,7 +138,7 @@ func (m moveWatch) check(list []api.VolumeInfo) (pending string, err error) {
 		case !arrived && v.Failure.ID > m.plan.After:
 			return "", errors.New(v.Failure.Reason + "; it stays on " + v.Node)
 		case !arrived && v.Epoch > m.plan.After:
-			return "", fmt.Errorf("another command has put %s on %s", name, v.Node)
+			return "", fmt.Errorf("another command moved %s to %s", name, v.Node)
 		case arrived && v.Status == api.VolumeMissing:
 			return "", fmt.Errorf("%s does not have the data of %s: see 'orchctl events'", v.Node, name)
 		case arrived && v.Status == api.VolumeReady:
@@ -156,7 +156,7 @@ func (a *app) awaitMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wait
 	var shown string
 	var shownPhase fsm.MovePhase
 	var shownAt time.Time
-	if wait == 0 { // nothing is copied, so the command has done it all
+	if wait == 0 { // nothing is copied, so the move is already complete
 		wait = a.timeout
 	}
 	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {

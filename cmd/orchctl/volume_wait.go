@@ -16,7 +16,7 @@ import (
 const pollInterval = 100 * time.Millisecond
 
 func addWaitFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Duration, until string) {
-	cmd.Flags().DurationVar(wait, "wait", defaultWait, "wait this long until "+until+"; 0 returns at once")
+	cmd.Flags().DurationVar(wait, "wait", defaultWait, "How long to wait until "+until+" (0 to return immediately)")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if *wait < 0 {
 			return fmt.Errorf("--wait %s: expected a duration such as 10m, or 0", *wait)
@@ -25,8 +25,8 @@ func addWaitFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Durat
 	}
 }
 
-// poll calls fetch until check returns an error, or nothing that is still pending. If the node
-// stops responding it tries again, through another node of the context if there is one.
+// poll calls fetch until check returns an error or reports nothing pending. If the node stops
+// responding, it retries, through another node of the context if there is one.
 func poll[T any](parent context.Context, a *app, c *api.Client, limit time.Duration,
 	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
 	ctx, cancel := context.WithTimeout(parent, limit)
@@ -56,9 +56,9 @@ func poll[T any](parent context.Context, a *app, c *api.Client, limit time.Durat
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			if parent.Err() != nil {
-				return fmt.Errorf("the wait was interrupted, and the cluster carries on (%s)", pending)
+				return fmt.Errorf("the wait was interrupted; the operation continues in the cluster (%s)", pending)
 			}
-			return fmt.Errorf("--wait %s is over, and the cluster carries on (%s)", limit, pending)
+			return fmt.Errorf("timed out after --wait %s; the operation continues in the cluster (%s)", limit, pending)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func (a *app) awaitVolumes(cmd *cobra.Command, c *api.Client, limit time.Duratio
 	return poll(cmd.Context(), a, c, limit, fetch, check)
 }
 
-// findVolume returns the line of a volume of scope cluster, or of a replica.
+// findVolume returns the entry for a volume of scope cluster, or for a replica.
 func findVolume(list []api.VolumeInfo, name string) (api.VolumeInfo, bool) {
 	i := slices.IndexFunc(list, func(info api.VolumeInfo) bool { return info.Recorded && info.Name == name })
 	if i < 0 {

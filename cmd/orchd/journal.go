@@ -6,8 +6,8 @@ import (
 	"log/slog"
 )
 
-// newJournalHandler writes lines as systemd's journal reads them from a service: it has the time
-// itself, and takes the level from a number in front (sd-daemon(3)).
+// newJournalHandler formats log lines for the systemd journal, which adds its own timestamp and
+// reads the level from a numeric prefix (sd-daemon(3)).
 func newJournalHandler(w io.Writer, opts *slog.HandlerOptions) slog.Handler {
 	opts.ReplaceAttr = func(groups []string, a slog.Attr) slog.Attr {
 		if len(groups) == 0 && a.Key == slog.TimeKey && a.Value.Kind() == slog.KindTime {
@@ -18,7 +18,7 @@ func newJournalHandler(w io.Writer, opts *slog.HandlerOptions) slog.Handler {
 	return slog.NewTextHandler(priorityWriter{w}, opts)
 }
 
-// priorityWriter puts a syslog priority in the place of the level that a line begins with.
+// priorityWriter replaces the level at the start of a line with a syslog priority.
 type priorityWriter struct{ to io.Writer }
 
 func (n priorityWriter) Write(line []byte) (int, error) {

@@ -12,17 +12,17 @@ import (
 
 func resetCommand(cfg *agent.Config, stdout io.Writer) *cobra.Command {
 	return &cobra.Command{
-		Use: "anew", Short: "Set a damaged log aside, so that this node gets all from the others", Args: cobra.NoArgs,
-		Long: `Set a damaged log aside, so that this node gets all from the others.
+		Use: "reset", Short: "Reset this node's Raft state and resync it from the cluster", Args: cobra.NoArgs,
+		Long: `Reset this node's Raft state and resync it from the cluster. Use this if the log is damaged.
 
-Its volumes and containers stay, and so does its key. What it had of the cluster is moved into a
-folder beside; nothing is deleted. On the machines of deploy/aws the node joins again by itself.
-
-It asks the other nodes first, and changes nothing where they have no leader.`,
-		Example: "  orchd anew",
+The node keeps its volumes, containers and key. Its cluster state is moved to a separate
+directory, and nothing is deleted. On machines set up with deploy/aws, the node rejoins
+automatically. The command contacts the other nodes first, and changes nothing if they have
+no leader.`,
+		Example: "  orchd reset",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("node-id") {
-				cfg.NodeID = "" // whichever the folder is of
+				cfg.NodeID = "" // use the ID stored in the data directory
 			}
 			aside, via, err := agent.Anew(cmd.Context(), cfg.Complete())
 			if err != nil {
@@ -32,11 +32,19 @@ It asks the other nodes first, and changes nothing where they have no leader.`,
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(stdout, `the damaged data are in %s
-As soon as orchd runs, let it join again, with the token that 'orchctl token show' prints on another node:
+			fmt.Fprintf(stdout, `moved the damaged data to %s
+Start orchd, then rejoin the cluster with the join token from another node:
   ssh %s orchctl token show -q | orchctl join %s
 `, aside, host, via)
 			return nil
 		},
 	}
+}
+
+// resetAliasCommand is reset under its released name. Unlike a cobra alias, it keeps its man page
+// and its shell completion.
+func resetAliasCommand(cfg *agent.Config, stdout io.Writer) *cobra.Command {
+	cmd := resetCommand(cfg, stdout)
+	cmd.Use, cmd.Short = "anew", "Alias for 'orchd reset'"
+	return cmd
 }

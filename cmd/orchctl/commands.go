@@ -1,0 +1,78 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"orch/cmd/manual"
+)
+
+// addCommands adds every command to root, in the groups that `orchctl help` shows.
+func (a *app) addCommands(root *cobra.Command) {
+	addGroup := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+		for _, cmd := range commands {
+			cmd.GroupID = title
+			root.AddCommand(cmd)
+		}
+	}
+	// These complete the first argument with the name of a service or a node.
+	service := func(cmd *cobra.Command) *cobra.Command { return a.withCompletion(cmd, serviceNames) }
+	node := func(cmd *cobra.Command) *cobra.Command { return a.withCompletion(cmd, nodeNames) }
+
+	addGroup("Services", a.applyCommand(), a.listServicesCommand(), a.serviceCommand(), service(a.getCommand()),
+		a.withCompletion(a.scaleCommand(), serviceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
+		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), service(a.deleteCommand()))
+	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()))
+	addGroup("Cluster", a.initCommand(), a.statusCommand(), a.eventsCommand(), a.upgradeCommand(), node(a.transferCommand()))
+	addGroup("Nodes", a.nodesCommand(), a.nodeCommand(), a.joinCommand(), a.leaveCommand(),
+		node(a.drainCommand()), node(a.undrainCommand()), node(a.labelCommand()), node(a.removeCommand()))
+	addGroup("Volumes", a.volumeCommand())
+	addGroup("Images", a.imagesCommand(), a.pushCommand(), a.registryCommand())
+	addGroup("Access and certificates", a.loginCommand(), a.contextCommand(), a.grantCommand(), a.revokeCommand(),
+		a.tokenCommand(), a.trustCommand(), a.caCommand(), a.gossipCommand(), a.certCommand())
+	addGroup("Backup and recovery", a.snapshotCommand(), a.recoverCommand())
+	addGroup("Development", a.devCommand(), a.chaosCommand())
+
+	const other = "Other commands"
+	addGroup(other, a.versionCommand(), manual.Command("1"))
+	root.SetHelpCommandGroupID(other)
+	root.SetCompletionCommandGroupID(other)
+}
+
+// nodeCommand offers the node commands under the names that Docker users expect.
+func (a *app) nodeCommand() *cobra.Command {
+	return parentCommand("node", "Manage nodes (ls, rm, drain, undrain)",
+		asSubcommand(a.nodesCommand(), "node", "ls", "list"),
+		asSubcommand(a.withCompletion(a.removeCommand(), nodeNames), "node", "rm", "remove"),
+		asSubcommand(a.withCompletion(a.drainCommand(), nodeNames), "node", "drain"),
+		asSubcommand(a.withCompletion(a.undrainCommand(), nodeNames), "node", "undrain"))
+}
+
+// serviceCommand offers the service commands under the names that Docker users expect.
+func (a *app) serviceCommand() *cobra.Command {
+	return parentCommand("service", "Manage services (ls, rm)",
+		asSubcommand(a.listServicesCommand(), "service", "ls", "list"),
+		asSubcommand(a.withCompletion(a.deleteCommand(), serviceNames), "service", "rm", "remove", "delete"))
+}
+
+// parentCommand returns a command that only holds subcommands. It is runnable because cobra
+// would otherwise print the help and exit with 0 for an unknown subcommand.
+func parentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: name, Short: short, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(subcommands...)
+	return cmd
+}
+
+// asSubcommand renames a top-level command to `orchctl PARENT NAME`, including its examples.
+func asSubcommand(cmd *cobra.Command, parent, name string, aliases ...string) *cobra.Command {
+	old := cmd.Name()
+	cmd.Use = name + strings.TrimPrefix(cmd.Use, old)
+	cmd.Aliases, cmd.SuggestFor = aliases, nil
+	cmd.Example = strings.ReplaceAll(cmd.Example, "orchctl "+old, "orchctl "+parent+" "+name)
+	return cmd
+}
