@@ -44,7 +44,7 @@ type draft struct {
 func Apply(s *State, index, term uint64, stamp int64, c Command) (*State, any, error) {
 	d := &draft{State: *s, index: index}
 	d.Applied, d.Term, d.Stamp = index, term, max(s.Stamp, stamp)
-	d.by = clip(Author(c))
+	d.by = truncate(Author(c))
 	result, err := c.apply(d)
 	if err != nil {
 		d.State = *s
@@ -54,11 +54,11 @@ func Apply(s *State, index, term uint64, stamp int64, c Command) (*State, any, e
 	return &d.State, result, nil
 }
 
-func (d *draft) event(kind, service string, number int, node, reason string) {
-	d.events(Event{Kind: kind, Service: service, Number: number, Node: node, Reason: clip(reason)})
+func (d *draft) addEvent(kind, service string, number int, node, reason string) {
+	d.appendEvent(Event{Kind: kind, Service: service, Number: number, Node: node, Reason: truncate(reason)})
 }
 
-func (d *draft) events(e Event) {
+func (d *draft) appendEvent(e Event) {
 	d.Changed = d.index
 	e.Index, e.At, e.By = d.index, d.Stamp, d.by
 	old := d.Events
@@ -68,14 +68,14 @@ func (d *draft) events(e Event) {
 	d.Events = append(slices.Clip(old), e)
 }
 
-func clip(reason string) string {
+func truncate(reason string) string {
 	if len(reason) > MaxReason {
 		return strings.ToValidUTF8(reason[:MaxReason], "")
 	}
 	return reason
 }
 
-func (d *draft) service(name string) (*Service, error) {
+func (d *draft) editService(name string) (*Service, error) {
 	i, ok := findService(d.Services, name)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchService, name)
@@ -84,8 +84,8 @@ func (d *draft) service(name string) (*Service, error) {
 	return &d.Services[i], nil
 }
 
-// row returns a copy-on-write row that r may still change.
-func (d *draft) row(r Row) (*Container, error) {
+// editRow returns a copy-on-write row that r may still change.
+func (d *draft) editRow(r Row) (*Container, error) {
 	i, ok := findContainer(d.Containers, r.Service, r.Number)
 	if !ok {
 		return nil, fmt.Errorf("%w: %s/%d", ErrNoSuchRow, r.Service, r.Number)
@@ -94,25 +94,25 @@ func (d *draft) row(r Row) (*Container, error) {
 		return nil, fmt.Errorf("%w: %s/%d is at generation %d, index %d; seen was generation %d, index %d",
 			ErrStale, r.Service, r.Number, have.Generation, have.Index, r.Generation, r.Seen)
 	}
-	return d.touch(i), nil
+	return d.touchRow(i), nil
 }
 
-func (d *draft) touch(i int) *Container {
+func (d *draft) touchRow(i int) *Container {
 	d.Containers = slices.Clone(d.Containers)
 	d.Changed = d.index
 	d.Containers[i].Index = d.index
 	return &d.Containers[i]
 }
 
-// drop removes a row, and its service with the last row of one that is to go.
-func (d *draft) drop(c Container) {
+// removeRow removes a row, and its service with the last row of one that is to go.
+func (d *draft) removeRow(c Container) {
 	i, _ := findContainer(d.Containers, c.Service, c.Number)
 	d.Containers = slices.Delete(slices.Clone(d.Containers), i, i+1)
 	d.Changed = d.index
-	d.dropIfGone(c.Service)
+	d.removeServiceIfEmpty(c.Service)
 }
 
-func (d *draft) dropIfGone(name string) {
+func (d *draft) removeServiceIfEmpty(name string) {
 	i, ok := findService(d.Services, name)
 	if !ok || !d.Services[i].Removing || len(d.Rows(name)) > 0 {
 		return
@@ -124,8 +124,8 @@ func (d *draft) dropIfGone(name string) {
 	d.reserveAddress(d.Services[i])
 	d.Services = slices.Delete(slices.Clone(d.Services), i, i+1)
 	d.Leases = slices.DeleteFunc(slices.Clone(d.Leases), func(l Lease) bool { return l.Service == name })
-	d.keepImages()
-	d.event("service-removed", name, 0, "", "its last container has stopped")
+	d.syncImages()
+	d.addEvent("service-removed", name, 0, "", "its last container has stopped")
 }
 
 func (c InitCluster) apply(d *draft) (any, error) {
@@ -136,8 +136,8 @@ func (c InitCluster) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: this is cluster %s, not %s", ErrForeign, d.ClusterID, c.ClusterID)
 	}
 	d.ClusterID, d.Level = c.ClusterID, max(d.Level, c.Level)
-	c.begin(d)
-	d.event("cluster-made", "", 0, "", c.ClusterID)
+	c.initTrust(d)
+	d.addEvent("cluster-made", "", 0, "", c.ClusterID)
 	return nil, nil
 }
 
@@ -148,7 +148,7 @@ func (c Note) apply(d *draft) (any, error) {
 	if slices.ContainsFunc(d.Events, func(e Event) bool { return c.ID != "" && e.ID == c.ID }) {
 		return nil, nil
 	}
-	d.events(Event{Kind: c.What, Service: c.Service, Number: c.Number, Node: c.Node, Reason: clip(c.Reason), ID: c.ID})
+	d.appendEvent(Event{Kind: c.What, Service: c.Service, Number: c.Number, Node: c.Node, Reason: truncate(c.Reason), ID: c.ID})
 	return nil, nil
 }
 
@@ -174,7 +174,7 @@ func (c TakeTurns) apply(d *draft) (any, error) {
 			return last.From, nil
 		}
 	}
-	s, err := d.service(c.Service)
+	s, err := d.editService(c.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -187,14 +187,14 @@ func (c TakeTurns) apply(d *draft) (any, error) {
 	}
 	s.Turn += c.Count
 	if c.Served > 0 || c.Busy > 0 || c.Worked > 0 {
-		s.Buckets = count(s.Buckets, Bucket{d.Stamp/1000 - int64(c.Ago), c.Served, c.Busy, c.Worked}, s.Spec.Scale)
+		s.Buckets = addToBuckets(s.Buckets, Bucket{d.Stamp/1000 - int64(c.Ago), c.Served, c.Busy, c.Worked}, s.Spec.Scale)
 	}
 	return lease.From, nil
 }
 
-// count adds what was reported to a copy of the buckets and lets go of those
+// addToBuckets adds what was reported to a copy of the buckets and lets go of those
 // that neither the window nor the cooldown can see any more.
-func count(old []Bucket, more Bucket, sc Scale) []Bucket {
+func addToBuckets(old []Bucket, more Bucket, sc Scale) []Bucket {
 	keep := int64(sc.Window+sc.Cooldown)/1e9 + 1
 	b := make([]Bucket, 0, len(old)+1)
 	for _, x := range old {

@@ -75,18 +75,18 @@ func (c SetACME) apply(d *draft) (any, error) {
 		return nil, nil
 	case next.Directory == "":
 		d.ACME = ACME{}
-		d.event("acme", "", 0, "", "no server is asked for certificates any more")
+		d.addEvent("acme", "", 0, "", "no server is asked for certificates any more")
 		return nil, nil
 	case next.Key == "":
 		return nil, fmt.Errorf("%w: an account at %s without a key", ErrOutOfRange, next.Directory)
 	}
-	next.Since, next.By = d.Stamp, clip(c.By)
+	next.Since, next.By = d.Stamp, truncate(c.By)
 	d.ACME = next
 	d.Certificates = slices.Clone(d.Certificates)
 	for i := range d.Certificates { // what another server has refused this one may not
 		d.Certificates[i].Tries, d.Certificates[i].RetryAt = 0, 0
 	}
-	d.event("acme", "", 0, "", next.Directory+" is asked for certificates")
+	d.addEvent("acme", "", 0, "", next.Directory+" is asked for certificates")
 	return nil, nil
 }
 
@@ -94,15 +94,15 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 	if err := c.Pair.check(); err != nil {
 		return nil, err
 	}
-	if old, ok := d.Certificate(c.Names...); ok && old.Own && old.Pair.same(c.Pair) {
+	if old, ok := d.Certificate(c.Names...); ok && old.Own && old.Pair.equal(c.Pair) {
 		return nil, nil
 	}
-	x, err := d.certificate(c.Names)
+	x, err := d.editCertificate(c.Names)
 	if err != nil {
 		return nil, err
 	}
-	*x = Certificate{Names: c.Names, Own: true, Pair: c.Pair, Since: d.Stamp, By: clip(c.By), Priority: d.nextCertificatePriority()}
-	d.event("certificate", "", 0, "", lasts(c.Names, c.Pair))
+	*x = Certificate{Names: c.Names, Own: true, Pair: c.Pair, Since: d.Stamp, By: truncate(c.By), Priority: d.nextCertificatePriority()}
+	d.addEvent("certificate", "", 0, "", describeCertificate(c.Names, c.Pair))
 	return nil, nil
 }
 
@@ -110,41 +110,41 @@ func (c AskCertificate) apply(d *draft) (any, error) {
 	if strings.HasPrefix(c.Name, "*") {
 		return nil, fmt.Errorf("%w: an ACME server gives no certificate for %s by way of port 80: 'orchctl cert put' keeps one of your own", ErrOutOfRange, c.Name)
 	}
-	old, there := d.Certificate(c.Name)
+	old, exists := d.Certificate(c.Name)
 	switch {
-	case there && old.Own && (d.blocksOrders(old) || d.Stamp < old.Pair.ExpiringAt()):
+	case exists && old.Own && (d.blocksOrders(old) || d.Stamp < old.Pair.ExpiringAt()):
 		return nil, fmt.Errorf("%w: %s has a certificate of your own: 'orchctl cert rm' it first", ErrExists, c.Name)
 	case old.RetryAt == AtOnce:
 		return nil, nil
 	}
-	x, err := d.certificate([]string{c.Name})
+	x, err := d.editCertificate([]string{c.Name})
 	if err != nil {
 		return nil, err
 	}
-	x.By, x.RetryAt = clip(c.By), AtOnce
-	x.Asked = old.Asked || !slices.Contains(d.hosted(), c.Name) // else it goes when no service has the name
-	d.event("certificate-asked", "", 0, "", c.Name)
+	x.By, x.RetryAt = truncate(c.By), AtOnce
+	x.Asked = old.Asked || !slices.Contains(d.serviceHosts(), c.Name) // else it goes when no service has the name
+	d.addEvent("certificate-asked", "", 0, "", c.Name)
 	return nil, nil
 }
 
 func (c RemoveCertificate) apply(d *draft) (any, error) {
-	i, there := findCertificate(d.Certificates, c.Names)
-	if !there {
+	i, exists := findCertificate(d.Certificates, c.Names)
+	if !exists {
 		return nil, nil
 	}
 	d.Certificates = slices.Delete(slices.Clone(d.Certificates), i, i+1)
-	d.event("certificate-removed", "", 0, "", strings.TrimSuffix(strings.Join(c.Names, ", ")+": "+c.Reason, ": "))
+	d.addEvent("certificate-removed", "", 0, "", strings.TrimSuffix(strings.Join(c.Names, ", ")+": "+c.Reason, ": "))
 	return nil, nil
 }
 
 func (c BeginOrder) apply(d *draft) (any, error) {
-	switch old, there := d.Certificate(c.Name); {
+	switch old, exists := d.Certificate(c.Name); {
 	case d.blocksOrders(old):
 		return nil, fmt.Errorf("%w: %s has a certificate of somebody's own now", ErrStale, c.Name)
-	case there && old.Tries == c.Tries && old.RetryAt == c.RetryAt && old.Token == c.Token && old.Answer == c.Answer:
+	case exists && old.Tries == c.Tries && old.RetryAt == c.RetryAt && old.Token == c.Token && old.Answer == c.Answer:
 		return nil, nil
 	}
-	x, err := d.certificate([]string{c.Name})
+	x, err := d.editCertificate([]string{c.Name})
 	if err != nil {
 		return nil, err
 	}
@@ -153,24 +153,24 @@ func (c BeginOrder) apply(d *draft) (any, error) {
 }
 
 func (c EndOrder) apply(d *draft) (any, error) {
-	old, there := d.Certificate(c.Name)
-	if !there || d.blocksOrders(old) {
+	old, exists := d.Certificate(c.Name)
+	if !exists || d.blocksOrders(old) {
 		return nil, fmt.Errorf("%w: nobody waits for a certificate for %s any more", ErrStale, c.Name)
 	}
-	made := c.Pair.check() == nil
-	if made && old.ACMEPair().same(c.Pair) || !made && old.Token == "" && old.RetryAt == c.RetryAt && old.Reason == clip(c.Reason) {
+	issued := c.Pair.check() == nil
+	if issued && old.ACMEPair().equal(c.Pair) || !issued && old.Token == "" && old.RetryAt == c.RetryAt && old.Reason == truncate(c.Reason) {
 		return nil, nil
 	}
-	x, err := d.certificate([]string{c.Name})
+	x, err := d.editCertificate([]string{c.Name})
 	if err != nil {
 		return nil, err
 	}
-	x.Token, x.Answer, x.RetryAt, x.Reason = "", "", c.RetryAt, clip(c.Reason)
+	x.Token, x.Answer, x.RetryAt, x.Reason = "", "", c.RetryAt, truncate(c.Reason)
 	if d.ACME.Directory != "" {
 		d.ACME.PausedUntil = max(d.ACME.PausedUntil, c.PauseUntil)
 	}
-	if !made {
-		d.event("certificate-failed", "", 0, "", c.Name+": "+c.Reason)
+	if !issued {
+		d.addEvent("certificate-failed", "", 0, "", c.Name+": "+c.Reason)
 		return nil, nil
 	}
 	if x.Own {
@@ -178,11 +178,11 @@ func (c EndOrder) apply(d *draft) (any, error) {
 	} else {
 		x.Pair, x.Since, x.Tries = c.Pair, d.Stamp, 0
 	}
-	d.event("certificate", "", 0, "", lasts(x.Names, c.Pair))
+	d.addEvent("certificate", "", 0, "", describeCertificate(x.Names, c.Pair))
 	return nil, nil
 }
 
-// lasts says for an event which certificate there is now.
-func lasts(names []string, p Pair) string {
+// describeCertificate says for an event which certificate there is now.
+func describeCertificate(names []string, p Pair) string {
 	return fmt.Sprintf("%s: by %s, until %s", strings.Join(names, ", "), p.Issuer, time.UnixMilli(p.Until).UTC().Format(time.DateTime))
 }

@@ -10,7 +10,7 @@ func (c PutNode) apply(d *draft) (any, error) {
 	if n.ID == "" || n.RaftAddr == "" || n.APIAddr == "" {
 		return nil, fmt.Errorf("%w: a node needs an ID, a Raft address and an API address", ErrOutOfRange)
 	}
-	if err := d.addrFree(n); err != nil {
+	if err := d.checkAddrFree(n); err != nil {
 		return nil, err
 	}
 	i, ok := findNode(d.Nodes, n.ID)
@@ -23,7 +23,7 @@ func (c PutNode) apply(d *draft) (any, error) {
 	if !ok {
 		n = n.Keeping(Node{Status: NodeAlive, Since: d.Stamp, Index: d.index})
 		d.Nodes = slices.Insert(slices.Clone(d.Nodes), i, n)
-		d.event("node-joined", "", 0, n.ID, n.Addr)
+		d.addEvent("node-joined", "", 0, n.ID, n.Addr)
 		return nil, nil
 	}
 	old := d.Nodes[i]
@@ -52,12 +52,12 @@ func (c PutNode) apply(d *draft) (any, error) {
 	n.Index = d.index
 	d.Nodes = slices.Clone(d.Nodes)
 	d.Nodes[i] = n
-	d.event("node-changed", "", 0, n.ID, n.Addr+" "+n.Version)
+	d.addEvent("node-changed", "", 0, n.ID, n.Addr+" "+n.Version)
 	return nil, nil
 }
 
-// addrFree says whether another node that is not gone holds an address of n.
-func (d *draft) addrFree(n Node) error {
+// checkAddrFree says whether another node that is not gone holds an address of n.
+func (d *draft) checkAddrFree(n Node) error {
 	held := d.Holders(n)
 	if len(held) == 0 {
 		return nil
@@ -79,7 +79,7 @@ func (c SetNodeStatus) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: node %s", ErrStale, c.ID)
 	}
 	if d.Nodes[i].Status.gone() && !c.Status.gone() {
-		if err := d.addrFree(d.Nodes[i]); err != nil {
+		if err := d.checkAddrFree(d.Nodes[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -91,9 +91,9 @@ func (c SetNodeStatus) apply(d *draft) (any, error) {
 	d.Nodes = slices.Clone(d.Nodes)
 	n := &d.Nodes[i]
 	n.Leaves = n.ToldToLeave() && c.Status == NodeDead
-	n.Status, n.Reason, n.Since, n.Index = c.Status, clip(c.Reason), d.Stamp, d.index
-	d.keepImages()
-	d.event("node-"+string(c.Status), "", 0, c.ID, c.Reason)
+	n.Status, n.Reason, n.Since, n.Index = c.Status, truncate(c.Reason), d.Stamp, d.index
+	d.syncImages()
+	d.addEvent("node-"+string(c.Status), "", 0, c.ID, c.Reason)
 	return nil, nil
 }
 
@@ -112,7 +112,7 @@ func (c RemoveNode) apply(d *draft) (any, error) {
 	d.Nodes = slices.Delete(slices.Clone(d.Nodes), i, i+1)
 	d.forgetVolumesOf(removed)
 	d.Leases = slices.DeleteFunc(slices.Clone(d.Leases), func(l Lease) bool { return l.Node == c.ID })
-	d.keepImages()
-	d.event("node-removed", "", 0, c.ID, "")
+	d.syncImages()
+	d.addEvent("node-removed", "", 0, c.ID, "")
 	return nil, nil
 }

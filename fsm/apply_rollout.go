@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// containers is the part of a spec that a container is made from: what changes
+// containerConfig is the part of a spec that a container is made from: what changes
 // beyond it takes effect without a new one. A field that is added here by a later
 // release belongs to the containers unless it is taken out below.
-func (s Spec) containers() Spec {
+func (s Spec) containerConfig() Spec {
 	s.Pull, s.PortBase, s.Hosts, s.Routes, s.Scale, s.Rollout = "", 0, nil, nil, Scale{}, Rollout{}
 	s.Health = Health{Path: s.Health.Path, Type: s.Health.Type, Command: s.Health.Command}
 	s.Turn, s.Uncounted, s.ExposeInternal, s.DebugHeaders, s.StripPrefix = "", nil, false, false, false
@@ -28,11 +28,11 @@ func (s Spec) containers() Spec {
 }
 
 // SameContainers says whether a and b ask for the same containers.
-func SameContainers(a, b Spec) bool { return sameSpec(a.containers(), b.containers()) }
+func SameContainers(a, b Spec) bool { return sameSpec(a.containerConfig(), b.containerConfig()) }
 
-// revision is what c makes of a service whose newest revision is last.
-func (c PutService) revision(last Revision) Revision {
-	r := Revision{Number: last.Number + 1, Build: last.Build, Spec: c.Spec, By: clip(c.By), Why: clip(c.Why), Restart: clip(c.Restart), ImageID: clip(c.ImageID), Fingerprint: clip(c.Fingerprint), Digest: clip(c.Digest)}
+// newRevision is what c makes of a service whose newest revision is last.
+func (c PutService) newRevision(last Revision) Revision {
+	r := Revision{Number: last.Number + 1, Build: last.Build, Spec: c.Spec, By: truncate(c.By), Why: truncate(c.Why), Restart: truncate(c.Restart), ImageID: truncate(c.ImageID), Fingerprint: truncate(c.Fingerprint), Digest: truncate(c.Digest)}
 	if c.image() == (Image{}) && last.Spec.Image == c.Spec.Image {
 		r.ImageID, r.Fingerprint, r.Digest = last.ImageID, last.Fingerprint, last.Digest
 	}
@@ -42,28 +42,28 @@ func (c PutService) revision(last Revision) Revision {
 	return r
 }
 
-// learn notes what the containers of a build were started from, where that was not known
+// recordImage notes what the containers of a build were started from, where that was not known
 // when it was applied.
-func (d *draft) learn(r *Container, i Image) {
-	s, err := d.service(r.Service)
+func (d *draft) recordImage(r *Container, i Image) {
+	s, err := d.editService(r.Service)
 	if err != nil || i.Fingerprint == "" {
 		return
 	}
 	s.Revisions = slices.Clone(s.Revisions)
 	for n := range s.Revisions {
-		if v := &s.Revisions[n]; v.Build == r.Build && v.Fingerprint == "" && (v.ImageID == "" || v.ImageID == clip(i.ID)) {
-			v.ImageID, v.Fingerprint = clip(i.ID), clip(i.Fingerprint)
+		if v := &s.Revisions[n]; v.Build == r.Build && v.Fingerprint == "" && (v.ImageID == "" || v.ImageID == truncate(i.ID)) {
+			v.ImageID, v.Fingerprint = truncate(i.ID), truncate(i.Fingerprint)
 		}
 	}
-	d.keepImages()
+	d.syncImages()
 }
 
-func (sv Service) restarted(id string) bool {
-	return slices.ContainsFunc(sv.Revisions, func(r Revision) bool { return r.Restart == clip(id) })
+func (sv Service) hasRestart(id string) bool {
+	return slices.ContainsFunc(sv.Revisions, func(r Revision) bool { return r.Restart == truncate(id) })
 }
 
-// revise makes r the newest revision of s, and forgets those that are too many.
-func (d *draft) revise(s *Service, r Revision) {
+// addRevision makes r the newest revision of s, and forgets those that are too many.
+func (d *draft) addRevision(s *Service, r Revision) {
 	r.At, r.Outcome = d.Stamp, Rolling
 	s.Revisions = slices.Clone(s.Revisions)
 	if n := len(s.Revisions); n > 0 && s.Revisions[n-1].Outcome == Rolling {
@@ -76,7 +76,7 @@ func (d *draft) revise(s *Service, r Revision) {
 		s.Manual = min(max(s.Manual, s.Spec.Scale.Min), s.Spec.Scale.Max)
 	}
 	for i := 0; i < len(s.Revisions)-1 && len(s.Revisions) > MaxRevisions; {
-		if d.needed(s, i) {
+		if d.revisionNeeded(s, i) {
 			i++
 			continue
 		}
@@ -84,9 +84,9 @@ func (d *draft) revise(s *Service, r Revision) {
 	}
 }
 
-// needed says whether revision i is the last one to tell what a row runs, or the
+// revisionNeeded says whether revision i is the last one to tell what a row runs, or the
 // newest that is good.
-func (d *draft) needed(s *Service, i int) bool {
+func (d *draft) revisionNeeded(s *Service, i int) bool {
 	r := s.Revisions[i]
 	later := s.Revisions[i+1:]
 	if r.Outcome == Good && !slices.ContainsFunc(later, func(o Revision) bool { return o.Outcome == Good }) {
@@ -102,7 +102,7 @@ func (d *draft) needed(s *Service, i int) bool {
 }
 
 func (c RollBack) apply(d *draft) (any, error) {
-	s, err := d.service(c.Service)
+	s, err := d.editService(c.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -121,15 +121,15 @@ func (c RollBack) apply(d *draft) (any, error) {
 	if c.Failed {
 		s.Revisions = slices.Clone(s.Revisions)
 		last := &s.Revisions[len(s.Revisions)-1]
-		last.Outcome, last.Reason, last.Ended = Failed, clip(c.Reason), d.Stamp
+		last.Outcome, last.Reason, last.Ended = Failed, truncate(c.Reason), d.Stamp
 	} else if err := d.ambiguousRollback(c.Service, to); err != nil {
 		return nil, err
 	}
 	s.Index = d.index
-	d.revise(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: d.keepingScopes(was, d.keepingRoutes(*s, to.Spec)), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: clip(c.By), Why: clip(c.Reason), From: c.To})
-	d.keepImages()
+	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: d.withCurrentScopes(was, d.withoutTakenRoutes(*s, to.Spec)), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: truncate(c.By), Why: truncate(c.Reason), From: c.To})
+	d.syncImages()
 	d.trackVolumes()
-	d.event("rolled-back", c.Service, 0, "", fmt.Sprintf("from revision %d to %d: %s%s", c.Left, c.To, c.Reason, renamed(was, s.Spec)))
+	d.addEvent("rolled-back", c.Service, 0, "", fmt.Sprintf("from revision %d to %d: %s%s", c.Left, c.To, c.Reason, hostChangeSuffix(was, s.Spec)))
 	return nil, nil
 }
 
@@ -137,7 +137,7 @@ func (c EndRollout) apply(d *draft) (any, error) {
 	if c.Outcome != Good && c.Outcome != Failed {
 		return nil, fmt.Errorf("%w: outcome %q", ErrOutOfRange, c.Outcome)
 	}
-	s, err := d.service(c.Service)
+	s, err := d.editService(c.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -152,18 +152,18 @@ func (c EndRollout) apply(d *draft) (any, error) {
 	}
 	s.Revisions = slices.Clone(s.Revisions)
 	r := &s.Revisions[len(s.Revisions)-1]
-	r.Outcome, r.Reason, r.Ended = c.Outcome, clip(c.Reason), d.Stamp
+	r.Outcome, r.Reason, r.Ended = c.Outcome, truncate(c.Reason), d.Stamp
 	s.Index = d.index
 	kind := "rolled-out"
 	if c.Outcome == Failed {
 		kind = "roll-out-failed"
 	}
-	d.event(kind, c.Service, 0, "", fmt.Sprintf("revision %d: %s", c.Revision, c.Reason))
+	d.addEvent(kind, c.Service, 0, "", fmt.Sprintf("revision %d: %s", c.Revision, c.Reason))
 	return nil, nil
 }
 
 func (c Renew) apply(d *draft) (any, error) {
-	r, err := d.row(c.Row)
+	r, err := d.editRow(c.Row)
 	if err != nil {
 		return nil, err
 	}
@@ -178,27 +178,27 @@ func (c Renew) apply(d *draft) (any, error) {
 	if next.Build != c.Build {
 		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, r.Service, next.Build, c.Build)
 	}
-	if err := d.placeable(c.Node, r.Port, r); err != nil {
+	if err := d.checkPlacement(c.Node, r.Port, r); err != nil {
 		return nil, err
 	}
-	if err := d.volumesAllow(next.Spec, r.Number, c.Node); err != nil {
+	if err := d.checkVolumePlacement(next.Spec, r.Number, c.Node); err != nil {
 		return nil, err
 	}
-	r.Desired, r.DrainDeadline, r.NextNode, r.Reason = Draining, c.Deadline, c.Node, clip(c.Reason)
-	d.event("renewing", r.Service, r.Number, r.Node, c.Reason)
+	r.Desired, r.DrainDeadline, r.NextNode, r.Reason = Draining, c.Deadline, c.Node, truncate(c.Reason)
+	d.addEvent("renewing", r.Service, r.Number, r.Node, c.Reason)
 	return nil, nil
 }
 
-// ended is the end of a row that was to stop: it begins anew where that was ordered,
+// handleRowStopped is the end of a row that was to stop: it begins anew where that was ordered,
 // with the build of nextRevision, or goes.
-func (d *draft) ended(r *Container) {
+func (d *draft) handleRowStopped(r *Container) {
 	if r.Paused {
 		d.resume(r)
 		return
 	}
 	sv, ok := d.Service(r.Service)
 	if r.NextNode == "" || !ok || sv.Removing || sv.Stopped {
-		d.drop(*r)
+		d.removeRow(*r)
 		return
 	}
 	node := r.Node
@@ -207,18 +207,18 @@ func (d *draft) ended(r *Container) {
 	}
 	next := d.nextRevision(sv, *r)
 	if d.claimVolumes(next.Spec, r.Number, node) != nil {
-		d.drop(*r) // the leader places another one when the volumes allow it
+		d.removeRow(*r) // the leader places another one when the volumes allow it
 		return
 	}
-	d.status(r, false)
+	d.setHealthy(r, false)
 	r.Build, r.Image, r.ImageID = next.Build, next.Spec.Image, next.ImageID
 	r.Began, r.Proven, r.Failures = d.Stamp, false, 0
 	why := fmt.Sprintf("revision %d", next.Number)
 	if node != r.Node {
 		why = "moved from node " + r.Node
 	}
-	d.begin(r, node, why)
-	d.event("renewed", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
+	d.startGeneration(r, node, why)
+	d.addEvent("renewed", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
 }
 
 func (c DrainNode) apply(d *draft) (any, error) {
@@ -235,10 +235,10 @@ func (c DrainNode) apply(d *draft) (any, error) {
 	d.Nodes = slices.Clone(d.Nodes)
 	d.Nodes[i].DrainDeadline, d.Nodes[i].AbandonData, d.Nodes[i].Index = c.Deadline, c.AbandonData, d.index
 	if c.Deadline == 0 {
-		d.event("node-undrained", "", 0, c.ID, "")
+		d.addEvent("node-undrained", "", 0, c.ID, "")
 		return nil, nil
 	}
-	d.event("node-drained", "", 0, c.ID, "")
+	d.addEvent("node-drained", "", 0, c.ID, "")
 	return nil, nil
 }
 

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// placeable says whether a row may be put on node and port; except is the row
+// checkPlacement says whether a row may be put on node and port; except is the row
 // that may hold the port already.
-func (d *draft) placeable(node string, port int, except *Container) error {
+func (d *draft) checkPlacement(node string, port int, except *Container) error {
 	n, ok := d.Node(node)
 	if !ok {
 		return fmt.Errorf("%w: %q", ErrNoSuchNode, node)
@@ -39,18 +39,18 @@ func (c Place) apply(d *draft) (any, error) {
 	if c.Number < 1 {
 		return nil, fmt.Errorf("%w: container number %d", ErrOutOfRange, c.Number)
 	}
-	if err := d.placeable(c.Node, c.Port, nil); err != nil {
+	if err := d.checkPlacement(c.Node, c.Port, nil); err != nil {
 		return nil, err
 	}
 	s := d.Services[si]
-	made, ok := d.RevisionToPlace(s)
+	revision, ok := d.RevisionToPlace(s)
 	if !ok {
 		return nil, fmt.Errorf("%w: service %s waits for its before command", ErrStale, s.Name)
 	}
-	if volume, single := d.SingleWriter(made.Spec); single && len(d.rows(s.Name)) > 0 {
+	if volume, single := d.SingleWriter(revision.Spec); single && len(d.rows(s.Name)) > 0 {
 		return nil, fmt.Errorf("%w: %s would have two writers", ErrVolumeConflict, volume)
 	}
-	if err := d.claimVolumes(made.Spec, c.Number, c.Node); err != nil {
+	if err := d.claimVolumes(revision.Spec, c.Number, c.Node); err != nil {
 		return nil, err
 	}
 	if len(s.LastNodes) > 0 {
@@ -59,23 +59,23 @@ func (c Place) apply(d *draft) (any, error) {
 	}
 	row := Container{
 		Service: c.Service, Number: c.Number, Generation: 1, Node: c.Node, Port: c.Port,
-		Desired: Running, Observed: Pending, Build: made.Build, Image: made.Spec.Image, ImageID: made.ImageID,
-		Reason: clip(c.Reason), Since: d.Stamp, Began: d.Stamp, StandIn: c.StandIn, Created: d.index, Index: d.index,
+		Desired: Running, Observed: Pending, Build: revision.Build, Image: revision.Spec.Image, ImageID: revision.ImageID,
+		Reason: truncate(c.Reason), Since: d.Stamp, Began: d.Stamp, StandIn: c.StandIn, Created: d.index, Index: d.index,
 	}
 	d.Containers = slices.Insert(slices.Clone(d.Containers), i, row)
-	d.event("placed", c.Service, c.Number, c.Node, fmt.Sprintf("port %d: %s", c.Port, c.Reason))
+	d.addEvent("placed", c.Service, c.Number, c.Node, fmt.Sprintf("port %d: %s", c.Port, c.Reason))
 	return nil, nil
 }
 
 func (c SetStatus) apply(d *draft) (any, error) {
-	r, err := d.row(c.Row)
+	r, err := d.editRow(c.Row)
 	if err != nil {
 		return nil, err
 	}
 	if c.Status && r.Observed != Running {
 		return nil, fmt.Errorf("%w: %s/%d is %s, not running", ErrStale, r.Service, r.Number, r.Observed)
 	}
-	r.Reason = clip(c.Reason)
+	r.Reason = truncate(c.Reason)
 	kind, was := "unhealthy", r.Silent
 	switch {
 	case !c.Silent:
@@ -87,18 +87,18 @@ func (c SetStatus) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	if r.Status != c.Status {
-		d.status(r, c.Status)
+		d.setHealthy(r, c.Status)
 	}
 	r.Proven = r.Proven || c.Status
 	if c.Status && !c.Silent {
 		kind = "healthy"
 	}
-	d.event(kind, r.Service, r.Number, r.Node, c.Reason)
+	d.addEvent(kind, r.Service, r.Number, r.Node, c.Reason)
 	return nil, nil
 }
 
-// status turns Status over; failures before a stable time are forgotten.
-func (d *draft) status(r *Container, healthy bool) {
+// setHealthy turns Status over; failures before a stable time are forgotten.
+func (d *draft) setHealthy(r *Container, healthy bool) {
 	if sv, _ := d.Service(r.Service); r.Status && d.Stamp-r.Since >= sv.Spec.StableFor() {
 		r.Failures = 0
 	}
@@ -106,23 +106,23 @@ func (d *draft) status(r *Container, healthy bool) {
 }
 
 func (c Relaunch) apply(d *draft) (any, error) {
-	r, err := d.row(c.Row)
+	r, err := d.editRow(c.Row)
 	if err != nil {
 		return nil, err
 	}
 	if r.Desired != Running {
 		return nil, fmt.Errorf("%w: %s/%d is to be %s", ErrStale, r.Service, r.Number, r.Desired)
 	}
-	if err := d.placeable(c.Node, c.Port, r); err != nil {
+	if err := d.checkPlacement(c.Node, c.Port, r); err != nil {
 		return nil, err
 	}
 	sv, _ := d.Service(r.Service)
 	if err := d.claimVolumes(sv.SpecOf(*r), r.Number, c.Node); err != nil {
 		return nil, err
 	}
-	d.status(r, false)
+	d.setHealthy(r, false)
 	if c.Unfit && r.Node != c.Node {
-		s, err := d.service(r.Service)
+		s, err := d.editService(r.Service)
 		if err != nil {
 			return nil, err
 		}
@@ -132,65 +132,65 @@ func (c Relaunch) apply(d *draft) (any, error) {
 		r.Began = d.Stamp
 	}
 	r.Port, r.Failures = c.Port, c.Failures
-	d.begin(r, c.Node, c.Reason)
-	d.event("relaunched", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, c.Reason))
+	d.startGeneration(r, c.Node, c.Reason)
+	d.addEvent("relaunched", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, c.Reason))
 	return nil, nil
 }
 
-// begin starts the next generation of a row, of the build that the row has.
-func (d *draft) begin(r *Container, node, reason string) {
+// startGeneration starts the next generation of a row, of the build that the row has.
+func (d *draft) startGeneration(r *Container, node, reason string) {
 	r.Generation++
 	r.Node, r.Desired, r.Observed, r.LocalAddr = node, Running, Pending, ""
-	r.PortTaken, r.RetryAt, r.Reason, r.Since = false, 0, clip(reason), d.Stamp
+	r.PortTaken, r.RetryAt, r.Reason, r.Since = false, 0, truncate(reason), d.Stamp
 	r.DrainDeadline, r.NextNode, r.Silent = 0, "", 0
 }
 
 func (c BackOff) apply(d *draft) (any, error) {
-	r, err := d.row(c.Row)
+	r, err := d.editRow(c.Row)
 	if err != nil {
 		return nil, err
 	}
 	if r.Status {
-		d.status(r, false)
+		d.setHealthy(r, false)
 	}
-	r.RetryAt, r.Failures, r.Reason = c.RetryAt, c.Failures, clip(c.Reason)
-	d.event("back-off", r.Service, r.Number, r.Node, c.Reason)
+	r.RetryAt, r.Failures, r.Reason = c.RetryAt, c.Failures, truncate(c.Reason)
+	d.addEvent("back-off", r.Service, r.Number, r.Node, c.Reason)
 	return nil, nil
 }
 
 func (c Drain) apply(d *draft) (any, error) {
-	r, err := d.row(c.Row)
+	r, err := d.editRow(c.Row)
 	if err != nil {
 		return nil, err
 	}
 	if r.Desired != Running {
 		return nil, fmt.Errorf("%w: %s/%d is to be %s", ErrStale, r.Service, r.Number, r.Desired)
 	}
-	r.Desired, r.DrainDeadline, r.Reason = Draining, c.Deadline, clip(c.Reason)
-	d.event("draining", r.Service, r.Number, r.Node, c.Reason)
+	r.Desired, r.DrainDeadline, r.Reason = Draining, c.Deadline, truncate(c.Reason)
+	d.addEvent("draining", r.Service, r.Number, r.Node, c.Reason)
 	return nil, nil
 }
 
 func (c Stop) apply(d *draft) (any, error) {
-	r, err := d.row(c.Row)
+	r, err := d.editRow(c.Row)
 	if err != nil {
 		return nil, err
 	}
 	if r.Desired == Stopped {
 		return nil, fmt.Errorf("%w: %s/%d is to be stopped already", ErrStale, r.Service, r.Number)
 	}
-	r.Desired, r.Reason = Stopped, clip(c.Reason)
-	d.status(r, false)
-	d.event("stopping", r.Service, r.Number, r.Node, c.Reason)
+	r.Desired, r.Reason = Stopped, truncate(c.Reason)
+	d.setHealthy(r, false)
+	d.addEvent("stopping", r.Service, r.Number, r.Node, c.Reason)
 	if r.Observed == Stopped {
-		d.event("stopped", r.Service, r.Number, r.Node, "it had ended before")
-		d.ended(r)
+		d.addEvent("stopped", r.Service, r.Number, r.Node, "it had ended before")
+		d.handleRowStopped(r)
 	}
 	return nil, nil
 }
 
 func (c Forget) apply(d *draft) (any, error) {
-	r, err := d.row(c.Row)
+	r, err := d.editRow(c.Row)
 	if err != nil {
 		return nil, err
 	}
@@ -200,8 +200,8 @@ func (c Forget) apply(d *draft) (any, error) {
 	if r.Paused && d.RowFrozen(*r) {
 		return nil, fmt.Errorf("%w: the end of %s/%d has to be confirmed while its volume moves", ErrVolumeConflict, r.Service, r.Number)
 	}
-	d.event("forgotten", r.Service, r.Number, r.Node, c.Reason)
-	d.ended(r)
+	d.addEvent("forgotten", r.Service, r.Number, r.Node, c.Reason)
+	d.handleRowStopped(r)
 	return nil, nil
 }
 
@@ -223,35 +223,35 @@ func (c Observe) apply(d *draft) (any, error) {
 	next := have
 	next.Observed, next.LocalAddr, next.PortTaken = c.Phase, c.LocalAddr, c.PortTaken
 	if c.Reason != "" {
-		next.Reason = clip(c.Reason)
+		next.Reason = truncate(c.Reason)
 	}
 	if next == have {
 		return nil, nil
 	}
-	d.learn(&have, Image{ID: c.ImageID, Fingerprint: c.Fingerprint})
+	d.recordImage(&have, Image{ID: c.ImageID, Fingerprint: c.Fingerprint})
 	if c.Phase == Running {
 		d.markUsed(d.RowVolumes(have), c.Node)
 	}
 	if c.Phase == Running && have.Observed != Running && !have.Status {
 		next.Since, next.RetryAt = d.Stamp, 0 // what an engine needs to begin is not held against the container
 	}
-	r := d.touch(i)
+	r := d.touchRow(i)
 	next.Index = r.Index
 	*r = next
 	if c.PortTaken && !have.PortTaken {
-		d.event("port-taken", r.Service, r.Number, r.Node, c.Reason)
+		d.addEvent("port-taken", r.Service, r.Number, r.Node, c.Reason)
 	}
 	if c.Phase != Stopped || have.Observed == Stopped {
 		return nil, nil
 	}
 	if r.Status {
-		d.status(r, false)
+		d.setHealthy(r, false)
 	}
 	if r.Desired != Running {
-		d.event("stopped", r.Service, r.Number, r.Node, c.Reason)
-		d.ended(r)
+		d.addEvent("stopped", r.Service, r.Number, r.Node, c.Reason)
+		d.handleRowStopped(r)
 		return nil, nil
 	}
-	d.event("died", r.Service, r.Number, r.Node, c.Reason)
+	d.addEvent("died", r.Service, r.Number, r.Node, c.Reason)
 	return nil, nil
 }

@@ -23,17 +23,17 @@ func (c PutService) apply(d *draft) (any, error) {
 		if d.AtLevel() >= 2 {
 			s.Added = d.Stamp
 		}
-		d.revise(&s, c.revision(Revision{}))
+		d.addRevision(&s, c.newRevision(Revision{}))
 		d.Services = slices.Insert(slices.Clone(d.Services), i, s)
-		d.nameInside()
-		d.keepImages()
-		d.event("service-added", s.Name, 0, "", s.Spec.Image+renamed(Spec{}, s.Spec))
+		d.assignAddresses()
+		d.syncImages()
+		d.addEvent("service-added", s.Name, 0, "", s.Spec.Image+hostChangeSuffix(Spec{}, s.Spec))
 		d.declareVolumes(c.Spec, c.DataFrom)
 		d.recordSeparated(c.Spec)
 		return nil, nil
 	}
 	old := d.Services[i]
-	same := sameSpec(old.Spec, c.Spec) && !old.Newest().Retagged(c.Spec, c.image()) && (c.Restart == "" || old.restarted(c.Restart))
+	same := sameSpec(old.Spec, c.Spec) && !old.Newest().Retagged(c.Spec, c.image()) && (c.Restart == "" || old.hasRestart(c.Restart))
 	if !old.Removing && same {
 		return nil, nil
 	}
@@ -53,28 +53,28 @@ func (c PutService) apply(d *draft) (any, error) {
 	s := &d.Services[i]
 	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing || c.Stopped && s.Removing
 	if !same {
-		d.revise(s, d.withBeforeFrom(old, c.revision(old.Newest())))
+		d.addRevision(s, d.withBeforeFrom(old, c.newRevision(old.Newest())))
 	}
-	d.keepImages()
-	d.event("service-changed", s.Name, 0, "", fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, renamed(old.Spec, s.Spec)))
+	d.syncImages()
+	d.addEvent("service-changed", s.Name, 0, "", fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, hostChangeSuffix(old.Spec, s.Spec)))
 	d.declareVolumes(c.Spec, c.DataFrom)
 	d.recordSeparated(c.Spec)
 	return nil, nil
 }
 
 func (c RemoveService) apply(d *draft) (any, error) {
-	s, err := d.service(c.Name)
+	s, err := d.editService(c.Name)
 	if err != nil || s.Removing {
 		return nil, err
 	}
 	s.Removing, s.Index = true, d.index
-	d.event("service-removing", c.Name, 0, "", "")
-	d.dropIfGone(c.Name)
+	d.addEvent("service-removing", c.Name, 0, "", "")
+	d.removeServiceIfEmpty(c.Name)
 	return nil, nil
 }
 
 func (c ScaleByHand) apply(d *draft) (any, error) {
-	s, err := d.service(c.Service)
+	s, err := d.editService(c.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -87,15 +87,15 @@ func (c ScaleByHand) apply(d *draft) (any, error) {
 	}
 	s.Manual, s.Index = c.Count, d.index
 	if c.Count == 0 {
-		d.event("scale-auto", c.Service, 0, "", "")
+		d.addEvent("scale-auto", c.Service, 0, "", "")
 		return nil, nil
 	}
-	d.event("scale-by-hand", c.Service, 0, "", fmt.Sprintf("%d containers", c.Count))
+	d.addEvent("scale-by-hand", c.Service, 0, "", fmt.Sprintf("%d containers", c.Count))
 	return nil, nil
 }
 
 func (c Decide) apply(d *draft) (any, error) {
-	s, err := d.service(c.Service)
+	s, err := d.editService(c.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func (c Decide) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %d containers", ErrOutOfRange, c.Decision.Desired)
 	}
 	s.Decision, s.Index = c.Decision, d.index
-	s.Decision.Reason = clip(s.Decision.Reason)
-	d.event("scaled", c.Service, 0, "", s.Decision.Reason)
+	s.Decision.Reason = truncate(s.Decision.Reason)
+	d.addEvent("scaled", c.Service, 0, "", s.Decision.Reason)
 	return nil, nil
 }

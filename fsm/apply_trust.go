@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// begin is the trust of a new cluster.
-func (c InitCluster) begin(d *draft) {
+// initTrust is the trust of a new cluster.
+func (c InitCluster) initTrust(d *draft) {
 	if c.Authority == nil {
 		return // written by a cluster without authentication
 	}
@@ -31,14 +31,14 @@ func (c Admit) apply(d *draft) (any, error) {
 	if err := d.Trust.Admits(&d.State, n.ID, n.Key, c.Token, d.Stamp); err != nil {
 		return nil, err
 	}
-	if old, known := d.Node(n.ID); !known || !old.isIn(n.Key) {
+	if old, known := d.Node(n.ID); !known || !old.isMemberWithKey(n.Key) {
 		d.Trust.Token.Uses--
 	}
 	return PutNode{Node: n}.apply(d)
 }
 
-// isIn says whether this node is in the cluster with that key: it joins again.
-func (n Node) isIn(key string) bool { return n.Status != NodeLeft && n.Key == key }
+// isMemberWithKey says whether this node is in the cluster with that key: it joins again.
+func (n Node) isMemberWithKey(key string) bool { return n.Status != NodeLeft && n.Key == key }
 
 // Admits says why a node with that key may not join by a token, given by its digest, at
 // now (stamp, ms), or nil. One that joins again needs no token: its key says who it is.
@@ -49,7 +49,7 @@ func (t Trust) Admits(s *State, id, key, token string, now int64) error {
 		return fmt.Errorf("%w: node %s has shown no key", ErrOutOfRange, id)
 	case t.IsRevoked(key):
 		return fmt.Errorf("%w: this key was node %s's, which has left or was removed: start with an empty data folder, which makes a new key", ErrRefused, id)
-	case known && old.isIn(key):
+	case known && old.isMemberWithKey(key):
 		return nil
 	case t.Token.Digest == "" || t.Token.Digest != token:
 		return fmt.Errorf("%w: the join token is not the one that is valid now: 'orchctl token show' on a node of the cluster prints that", ErrRefused)
@@ -74,7 +74,7 @@ func (c PutToken) apply(d *draft) (any, error) {
 	t := c.Token
 	t.Since = d.Stamp
 	d.Trust.Token = t
-	d.event("token-made", "", 0, "", fmt.Sprintf("for %d nodes, until %s", t.Uses, time.UnixMilli(t.Expires).UTC().Format(time.RFC3339)))
+	d.addEvent("token-made", "", 0, "", fmt.Sprintf("for %d nodes, until %s", t.Uses, time.UnixMilli(t.Expires).UTC().Format(time.RFC3339)))
 	return nil, nil
 }
 
@@ -83,7 +83,7 @@ func (c Grant) apply(d *draft) (any, error) {
 	if p.Name == "" || p.Key == "" || !p.Role.Valid() {
 		return nil, fmt.Errorf("%w: a grant needs a name, a key and a role of read, deploy or admin, not %q", ErrOutOfRange, p.Role)
 	}
-	i, ok := findPerson(d.Trust.People, p.Name)
+	i, ok := findUser(d.Trust.People, p.Name)
 	if ok {
 		if p.Since = d.Trust.People[i].Since; p == d.Trust.People[i] {
 			return nil, nil
@@ -99,17 +99,17 @@ func (c Grant) apply(d *draft) (any, error) {
 	} else {
 		d.Trust.People = slices.Insert(d.Trust.People, i, p)
 	}
-	d.event("granted", "", 0, "", fmt.Sprintf("%s has the role %s", p.Name, p.Role))
+	d.addEvent("granted", "", 0, "", fmt.Sprintf("%s has the role %s", p.Name, p.Role))
 	return nil, nil
 }
 
 func (c Revoke) apply(d *draft) (any, error) {
-	i, ok := findPerson(d.Trust.People, c.Name)
+	i, ok := findUser(d.Trust.People, c.Name)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q has no grant", ErrNoSuchPerson, c.Name)
 	}
 	d.Trust.People = slices.Delete(slices.Clone(d.Trust.People), i, i+1)
-	d.event("revoked", "", 0, "", c.Name)
+	d.addEvent("revoked", "", 0, "", c.Name)
 	return nil, nil
 }
 
@@ -136,9 +136,9 @@ func (d *draft) revokeKey(n Node, left bool) error {
 	return nil
 }
 
-// forgetKeys lets go of revocations that are older than every CA that is trusted: there
+// pruneRevocations lets go of revocations that are older than every CA that is trusted: there
 // is no certificate for those keys that counts, nor can there be one.
-func (t *Trust) forgetKeys() {
+func (t *Trust) pruneRevocations() {
 	t.Revoked = slices.DeleteFunc(slices.Clone(t.Revoked), func(r Revocation) bool {
 		return !slices.ContainsFunc(t.Authorities, func(a Authority) bool { return a.Since <= r.At() })
 	})
@@ -147,8 +147,8 @@ func (t *Trust) forgetKeys() {
 	}
 }
 
-// trust returns the authorities and gossip keys for a change that was made from seen.
-func (d *draft) trust(seen uint64) (*Trust, error) {
+// editTrust returns the authorities and gossip keys for a change that was made from seen.
+func (d *draft) editTrust(seen uint64) (*Trust, error) {
 	if d.Trust.Index > seen {
 		return nil, fmt.Errorf("%w: authorities or gossip keys", ErrStale)
 	}
@@ -166,48 +166,48 @@ func (c AddAuthority) apply(d *draft) (any, error) {
 	case n > 1:
 		return nil, fmt.Errorf("%w: a rotation of the CA is under way: 'orchctl status' shows what it waits for", ErrExists)
 	}
-	t, err := d.trust(c.Seen)
+	t, err := d.editTrust(c.Seen)
 	if err != nil {
 		return nil, err
 	}
 	a := c.Authority
 	a.Since = d.Stamp
 	t.Authorities = append(slices.Clone(t.Authorities), a)
-	d.event("ca-added", "", 0, "", "a new CA is trusted beside the old one: "+short(a.Digest))
+	d.addEvent("ca-added", "", 0, "", "a new CA is trusted beside the old one: "+shortDigest(a.Digest))
 	return nil, nil
 }
 
 func (c SetSigner) apply(d *draft) (any, error) {
 	if _, ok := d.Trust.Authority(c.Digest); !ok {
-		return nil, fmt.Errorf("%w: no CA %s is trusted", ErrOutOfRange, short(c.Digest))
+		return nil, fmt.Errorf("%w: no CA %s is trusted", ErrOutOfRange, shortDigest(c.Digest))
 	}
 	if d.Trust.Signer == c.Digest {
 		return nil, nil
 	}
-	t, err := d.trust(c.Seen)
+	t, err := d.editTrust(c.Seen)
 	if err != nil {
 		return nil, err
 	}
 	t.Signer = c.Digest
-	d.event("ca-signs", "", 0, "", "certificates are signed by the new CA: "+short(c.Digest))
+	d.addEvent("ca-signs", "", 0, "", "certificates are signed by the new CA: "+shortDigest(c.Digest))
 	return nil, nil
 }
 
 func (c DropAuthority) apply(d *draft) (any, error) {
 	if d.Trust.Signer == c.Digest {
-		return nil, fmt.Errorf("%w: CA %s signs", ErrOutOfRange, short(c.Digest))
+		return nil, fmt.Errorf("%w: CA %s signs", ErrOutOfRange, shortDigest(c.Digest))
 	}
 	i := slices.IndexFunc(d.Trust.Authorities, func(a Authority) bool { return a.Digest == c.Digest })
 	if i < 0 {
 		return nil, nil
 	}
-	t, err := d.trust(c.Seen)
+	t, err := d.editTrust(c.Seen)
 	if err != nil {
 		return nil, err
 	}
 	t.Authorities = slices.Delete(slices.Clone(t.Authorities), i, i+1)
-	t.forgetKeys()
-	d.event("ca-dropped", "", 0, "", "the old CA is trusted no more: "+short(c.Digest))
+	t.pruneRevocations()
+	d.addEvent("ca-dropped", "", 0, "", "the old CA is trusted no more: "+shortDigest(c.Digest))
 	return nil, nil
 }
 
@@ -215,7 +215,7 @@ func (c SetGossipKeys) apply(d *draft) (any, error) {
 	if len(c.Keys) == 0 {
 		return nil, fmt.Errorf("%w: gossip needs a key", ErrOutOfRange)
 	}
-	t, err := d.trust(c.Seen)
+	t, err := d.editTrust(c.Seen)
 	if err != nil {
 		return nil, err
 	}
@@ -226,8 +226,8 @@ func (c SetGossipKeys) apply(d *draft) (any, error) {
 		}
 	}
 	t.Gossip = keys
-	d.event("gossip-keys", "", 0, "", c.Reason)
+	d.addEvent("gossip-keys", "", 0, "", c.Reason)
 	return nil, nil
 }
 
-func short(digest string) string { return digest[:min(12, len(digest))] }
+func shortDigest(digest string) string { return digest[:min(12, len(digest))] }

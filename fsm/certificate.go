@@ -46,11 +46,11 @@ const MaxCertificates = 1000
 
 // Covers says whether the certificate is for a host: its * stands for one label.
 func (c Certificate) Covers(host string) bool {
-	return slices.Contains(c.Names, host) || slices.Contains(c.Names, anyBeside(host))
+	return slices.Contains(c.Names, host) || slices.Contains(c.Names, wildcardFor(host))
 }
 
-// anyBeside is the name with * that covers a host; empty where none does.
-func anyBeside(host string) string {
+// wildcardFor is the name with * that covers a host; empty where none does.
+func wildcardFor(host string) string {
 	_, parent, _ := strings.Cut(host, ".")
 	if parent == "" {
 		return ""
@@ -80,8 +80,8 @@ func (c Certificate) Due() int64 {
 	return max(c.RetryAt, p.Until-(p.Until-p.From)/3)
 }
 
-// hosted are the very names that services answer to.
-func (s *State) hosted() (names []string) {
+// serviceHosts are the very names that services answer to.
+func (s *State) serviceHosts() (names []string) {
 	for _, sv := range s.Services {
 		for _, host := range sv.Spec.Hosts {
 			if !sv.Removing && !strings.HasPrefix(host, "*") && !numericRE.MatchString(host) {
@@ -117,18 +117,18 @@ type ACME struct {
 	PausedUntil int64 `json:"paused_until,omitempty" level:"12"`
 }
 
-// certificate gives a copy-on-write row for these names, which is made where there is none.
-func (d *draft) certificate(names []string) (*Certificate, error) {
+// editCertificate gives a copy-on-write row for these names, which is made where there is none.
+func (d *draft) editCertificate(names []string) (*Certificate, error) {
 	for i, name := range names {
 		if NormalHost(name) != name || !ValidHost(name) || i > 0 && names[i-1] >= name {
 			return nil, fmt.Errorf("%w: a certificate for %q", ErrOutOfRange, names)
 		}
 	}
-	i, there := findCertificate(d.Certificates, names)
+	i, exists := findCertificate(d.Certificates, names)
 	switch {
 	case len(names) == 0 || len(names) > MaxHosts:
 		return nil, fmt.Errorf("%w: a certificate for %d names; 1 to %d can be kept", ErrOutOfRange, len(names), MaxHosts)
-	case there:
+	case exists:
 		d.Certificates = slices.Clone(d.Certificates)
 	case len(d.Certificates) >= MaxCertificates:
 		return nil, fmt.Errorf("%w: there are %d certificates already: 'orchctl cert rm' removes one", ErrOutOfRange, MaxCertificates)
@@ -146,7 +146,7 @@ func (p Pair) check() error {
 	return nil
 }
 
-func (p Pair) same(o Pair) bool {
+func (p Pair) equal(o Pair) bool {
 	return slices.Equal(p.Chain, o.Chain) && p.Key == o.Key
 }
 

@@ -35,7 +35,7 @@ func TestCertificates(t *testing.T) {
 	}
 	s = must(t, s, BeginOrder{Name: "a.example", Tries: 2, Token: "t", Answer: "t.x"})
 	s = must(t, s, EndOrder{Name: "a.example", Pair: made})
-	if c, _ := s.Certificate("a.example"); !c.Pair.same(made) || c.Tries != 0 || c.Reason != "" {
+	if c, _ := s.Certificate("a.example"); !c.Pair.equal(made) || c.Tries != 0 || c.Reason != "" {
 		t.Errorf("made %+v", c)
 	}
 	s = must(t, s, PutCertificate{Names: []string{"a.example"}, Pair: mine})

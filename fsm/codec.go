@@ -21,8 +21,8 @@ var ErrCorrupt = errors.New("corrupt command")
 // stop and be upgraded; skipping it would make this node diverge.
 var ErrUnknownCommand = errors.New("unknown command: upgrade this node")
 
-// headLen is kind, version, CRC-32C and stamp, in bytes.
-const headLen = 1 + 1 + 4 + 8
+// headerLen is kind, version, CRC-32C and stamp, in bytes.
+const headerLen = 1 + 1 + 4 + 8
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -33,10 +33,10 @@ func Encode(stamp int64, c Command) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode command %d: %w", c.Kind(), err)
 	}
-	if headLen+len(body) > MaxCommand {
-		return nil, fmt.Errorf("command %d is %d bytes long; at most %d are allowed: make the spec smaller", c.Kind(), headLen+len(body), MaxCommand)
+	if headerLen+len(body) > MaxCommand {
+		return nil, fmt.Errorf("command %d is %d bytes long; at most %d are allowed: make the spec smaller", c.Kind(), headerLen+len(body), MaxCommand)
 	}
-	b := make([]byte, headLen, headLen+len(body))
+	b := make([]byte, headerLen, headerLen+len(body))
 	b[0], b[1] = byte(c.Kind()), formats[c.Kind()].version
 	binary.BigEndian.PutUint64(b[6:], uint64(stamp))
 	b = append(b, body...)
@@ -51,7 +51,7 @@ func checksum(b []byte) uint32 {
 // Decode reads what Encode wrote. It never panics; any other bytes give
 // ErrCorrupt or ErrUnknownCommand.
 func Decode(b []byte) (stamp int64, c Command, err error) {
-	if len(b) < headLen || len(b) > MaxCommand {
+	if len(b) < headerLen || len(b) > MaxCommand {
 		return 0, nil, fmt.Errorf("%w: %d bytes long", ErrCorrupt, len(b))
 	}
 	if got, want := binary.BigEndian.Uint32(b[2:]), checksum(b); got != want {
@@ -61,8 +61,8 @@ func Decode(b []byte) (stamp int64, c Command, err error) {
 	if f.decode == nil || b[1] > f.version {
 		return 0, nil, fmt.Errorf("%w: kind %d version %d", ErrUnknownCommand, b[0], b[1])
 	}
-	if c, err = f.decode(b[headLen:]); err == nil {
-		err = tooNew(c)
+	if c, err = f.decode(b[headerLen:]); err == nil {
+		err = checkSupportedLevel(c)
 	}
 	return int64(binary.BigEndian.Uint64(b[6:])), c, err
 }

@@ -245,7 +245,7 @@ func TestDecodeRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	remade := func(kind, version byte, body string) []byte {
-		b := append(bytes.Clone(good[:headLen]), body...)
+		b := append(bytes.Clone(good[:headerLen]), body...)
 		b[0], b[1] = kind, version
 		sum := checksum(b)
 		b[2], b[3], b[4], b[5] = byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum)
@@ -256,7 +256,7 @@ func TestDecodeRefuses(t *testing.T) {
 		want error
 	}{
 		"nothing":          {nil, ErrCorrupt},
-		"too short":        {good[:headLen-1], ErrCorrupt},
+		"too short":        {good[:headerLen-1], ErrCorrupt},
 		"a bit turned":     {append(bytes.Clone(good[:len(good)-1]), '~'), ErrCorrupt},
 		"a newer kind":     {remade(200, 1, "{}"), ErrUnknownCommand},
 		"a newer version":  {remade(4, formats[4].version+1, "{}"), ErrUnknownCommand},
@@ -285,7 +285,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		// Whatever the bytes, the checksum shall not hide the rest of the decoder.
 		data = bytes.Clone(data)
-		if len(data) >= headLen {
+		if len(data) >= headerLen {
 			sum := checksum(data)
 			data[2], data[3], data[4], data[5] = byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum)
 		}
@@ -301,8 +301,8 @@ func FuzzDecode(f *testing.F) {
 		if err != nil || at != stamp {
 			t.Fatalf("%#v is not read back: %v", c, err)
 		}
-		twice, err := Encode(at, same)
-		if err != nil || !bytes.Equal(again, twice) {
+		duplicate, err := Encode(at, same)
+		if err != nil || !bytes.Equal(again, duplicate) {
 			t.Fatalf("%#v is written in two ways", c)
 		}
 		needs, _ := Needs(c)

@@ -80,88 +80,88 @@ const (
 	KindReportMemory Kind = 80
 )
 
-// format is how one kind of command stands in the log.
-type format struct {
+// commandFormat is how one kind of command stands in the log.
+type commandFormat struct {
 	// version is the version byte that this release writes, and the highest it
 	// reads. It rises alone, when the meaning of this kind changes: an older node
 	// goes on until it meets a command of that kind, and not before.
 	version byte
 	decode  func(body []byte) (Command, error)
-	newer   []newKey // the keys that came after level 1
+	leveled []leveledField // the keys that came after level 1
 }
 
-func written[C Command](version byte) format {
-	return format{version, decodeAs[C], newKeys(reflect.TypeFor[C]())}
+func formatOf[C Command](version byte) commandFormat {
+	return commandFormat{version, decodeAs[C], leveledFields(reflect.TypeFor[C]())}
 }
 
 // formats is the table of commands: one line a kind, which no release takes away.
 // What it does not have, or has in a lower version, was written by a newer release;
 // a node that meets it stops, for it would diverge if it guessed.
-var formats = [256]format{
-	KindInitCluster:   written[InitCluster](1),
-	KindPutNode:       written[PutNode](1),
-	KindSetNodeStatus: written[SetNodeStatus](1),
-	KindRemoveNode:    written[RemoveNode](1),
-	KindPutService:    written[PutService](1),
-	KindRemoveService: written[RemoveService](1),
-	KindScaleByHand:   written[ScaleByHand](1),
-	KindDecide:        written[Decide](1),
-	KindPlace:         written[Place](1),
-	KindSetStatus:     written[SetStatus](1),
-	KindRelaunch:      written[Relaunch](1),
-	KindBackOff:       written[BackOff](1),
-	KindDrain:         written[Drain](1),
-	KindStop:          written[Stop](1),
-	KindForget:        written[Forget](1),
-	KindObserve:       written[Observe](1),
-	KindTakeTurns:     written[TakeTurns](1),
-	KindNote:          written[Note](1),
-	KindSetLevel:      written[SetLevel](1),
+var formats = [256]commandFormat{
+	KindInitCluster:   formatOf[InitCluster](1),
+	KindPutNode:       formatOf[PutNode](1),
+	KindSetNodeStatus: formatOf[SetNodeStatus](1),
+	KindRemoveNode:    formatOf[RemoveNode](1),
+	KindPutService:    formatOf[PutService](1),
+	KindRemoveService: formatOf[RemoveService](1),
+	KindScaleByHand:   formatOf[ScaleByHand](1),
+	KindDecide:        formatOf[Decide](1),
+	KindPlace:         formatOf[Place](1),
+	KindSetStatus:     formatOf[SetStatus](1),
+	KindRelaunch:      formatOf[Relaunch](1),
+	KindBackOff:       formatOf[BackOff](1),
+	KindDrain:         formatOf[Drain](1),
+	KindStop:          formatOf[Stop](1),
+	KindForget:        formatOf[Forget](1),
+	KindObserve:       formatOf[Observe](1),
+	KindTakeTurns:     formatOf[TakeTurns](1),
+	KindNote:          formatOf[Note](1),
+	KindSetLevel:      formatOf[SetLevel](1),
 
-	KindRenew:       written[Renew](1),
-	KindRollBack:    written[RollBack](1),
-	KindEndRollout:  written[EndRollout](1),
-	KindDrainNode:   written[DrainNode](1),
-	KindLabelNode:   written[LabelNode](1),
-	KindBeginTask:   written[BeginTask](1),
-	KindEndTask:     written[EndTask](1),
-	KindStopService: written[StopService](1),
-	KindTimeOutTask: written[TimeOutTask](1),
+	KindRenew:       formatOf[Renew](1),
+	KindRollBack:    formatOf[RollBack](1),
+	KindEndRollout:  formatOf[EndRollout](1),
+	KindDrainNode:   formatOf[DrainNode](1),
+	KindLabelNode:   formatOf[LabelNode](1),
+	KindBeginTask:   formatOf[BeginTask](1),
+	KindEndTask:     formatOf[EndTask](1),
+	KindStopService: formatOf[StopService](1),
+	KindTimeOutTask: formatOf[TimeOutTask](1),
 
-	KindAdmit:         written[Admit](1),
-	KindPutToken:      written[PutToken](1),
-	KindGrant:         written[Grant](1),
-	KindRevoke:        written[Revoke](1),
-	KindAddAuthority:  written[AddAuthority](1),
-	KindSetSigner:     written[SetSigner](1),
-	KindDropAuthority: written[DropAuthority](1),
-	KindSetGossipKeys: written[SetGossipKeys](1),
+	KindAdmit:         formatOf[Admit](1),
+	KindPutToken:      formatOf[PutToken](1),
+	KindGrant:         formatOf[Grant](1),
+	KindRevoke:        formatOf[Revoke](1),
+	KindAddAuthority:  formatOf[AddAuthority](1),
+	KindSetSigner:     formatOf[SetSigner](1),
+	KindDropAuthority: formatOf[DropAuthority](1),
+	KindSetGossipKeys: formatOf[SetGossipKeys](1),
 
-	KindKeepImage:      written[KeepImage](1),
-	KindHaveImage:      written[HaveImage](1),
-	KindPutRegistry:    written[PutRegistry](1),
-	KindRemoveRegistry: written[RemoveRegistry](1),
-	KindDropImage:      written[DropImage](1),
+	KindKeepImage:      formatOf[KeepImage](1),
+	KindHaveImage:      formatOf[HaveImage](1),
+	KindPutRegistry:    formatOf[PutRegistry](1),
+	KindRemoveRegistry: formatOf[RemoveRegistry](1),
+	KindDropImage:      formatOf[DropImage](1),
 
-	KindSetACME:           written[SetACME](1),
-	KindPutCertificate:    written[PutCertificate](1),
-	KindAskCertificate:    written[AskCertificate](1),
-	KindRemoveCertificate: written[RemoveCertificate](1),
-	KindBeginOrder:        written[BeginOrder](1),
-	KindEndOrder:          written[EndOrder](1),
+	KindSetACME:           formatOf[SetACME](1),
+	KindPutCertificate:    formatOf[PutCertificate](1),
+	KindAskCertificate:    formatOf[AskCertificate](1),
+	KindRemoveCertificate: formatOf[RemoveCertificate](1),
+	KindBeginOrder:        formatOf[BeginOrder](1),
+	KindEndOrder:          formatOf[EndOrder](1),
 
-	KindReportVolumes: written[ReportVolumes](1),
-	KindShareVolumes:  written[ShareVolumes](1),
-	KindRemoveVolume:  written[RemoveVolume](1),
-	KindExpectVolume:  written[ExpectVolume](1),
-	KindImportVolume:  written[ImportVolume](1),
-	KindMoveVolume:    written[MoveVolume](1),
-	KindReportMove:    written[ReportMove](1),
-	KindFreezeMove:    written[FreezeMove](1),
-	KindFinishMove:    written[FinishMove](1),
-	KindAbortMove:     written[AbortMove](1),
+	KindReportVolumes: formatOf[ReportVolumes](1),
+	KindShareVolumes:  formatOf[ShareVolumes](1),
+	KindRemoveVolume:  formatOf[RemoveVolume](1),
+	KindExpectVolume:  formatOf[ExpectVolume](1),
+	KindImportVolume:  formatOf[ImportVolume](1),
+	KindMoveVolume:    formatOf[MoveVolume](1),
+	KindReportMove:    formatOf[ReportMove](1),
+	KindFreezeMove:    formatOf[FreezeMove](1),
+	KindFinishMove:    formatOf[FinishMove](1),
+	KindAbortMove:     formatOf[AbortMove](1),
 
-	KindReportMemory: written[ReportMemory](1),
+	KindReportMemory: formatOf[ReportMemory](1),
 }
 
 // Command is one change of the state.

@@ -60,12 +60,12 @@ func (SetSigner) Kind() Kind     { return KindSetSigner }
 func (DropAuthority) Kind() Kind { return KindDropAuthority }
 func (SetGossipKeys) Kind() Kind { return KindSetGossipKeys }
 
-// author is implemented by commands that a person may have asked for; it names who.
-type author interface{ author() string }
+// authoredCommand is implemented by commands that a person may have asked for; it names who.
+type authoredCommand interface{ author() string }
 
 // Author is who asked for a command; empty for the cluster itself.
 func Author(c Command) string {
-	if a, ok := c.(author); ok {
+	if a, ok := c.(authoredCommand); ok {
 		return a.author()
 	}
 	return ""

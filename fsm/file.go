@@ -50,12 +50,12 @@ func FileOf(target string, content []byte) File {
 	return File{Target: target, Content: base64.StdEncoding.EncodeToString(content), Encoding: Base64}
 }
 
-// sealedFile begins the content of a file that is sealed, as orch/agent/pki writes it.
-const sealedFile = "sealed:"
+// sealedPrefix begins the content of a file that is sealed, as orch/agent/pki writes it.
+const sealedPrefix = "sealed:"
 
-// length is how long it is in the log, in bytes: sealed, each byte is written as two.
-func (f File) length() int {
-	if f.Secret && !strings.HasPrefix(f.Content, sealedFile) {
+// encodedSize is how long it is in the log, in bytes: sealed, each byte is written as two.
+func (f File) encodedSize() int {
+	if f.Secret && !strings.HasPrefix(f.Content, sealedPrefix) {
 		return 2 * len(f.Content)
 	}
 	b, _ := json.Marshal(f.Content) // a string always can be
@@ -68,17 +68,17 @@ func (s Spec) checkFiles(check func(ok bool, key string, value any, want string)
 	length := 0
 	for i, f := range s.Files {
 		key := fmt.Sprintf("files[%d]", i)
-		whole := strings.HasPrefix(f.Target, "/") && path.Clean(f.Target) == f.Target && f.Target != "/" && !strings.ContainsAny(f.Target, ":,\x00")
-		check(whole, key+".target", fmt.Sprintf("%q", f.Target), "a whole path such as /etc/nginx/nginx.conf")
+		absolute := strings.HasPrefix(f.Target, "/") && path.Clean(f.Target) == f.Target && f.Target != "/" && !strings.ContainsAny(f.Target, ":,\x00")
+		check(absolute, key+".target", fmt.Sprintf("%q", f.Target), "a whole path such as /etc/nginx/nginx.conf")
 		taken := slices.Contains(s.Tmpfs, f.Target) || slices.ContainsFunc(s.Volumes, func(v Volume) bool { return path.Clean(v.Target) == f.Target }) ||
 			slices.ContainsFunc(s.Files[:i], func(o File) bool { return o.Target == f.Target || strings.HasPrefix(f.Target, o.Target+"/") })
-		check(!whole || !taken, key+".target", fmt.Sprintf("%q", f.Target), "a path that no volume, no tmpfs and no file before has")
+		check(!absolute || !taken, key+".target", fmt.Sprintf("%q", f.Target), "a path that no volume, no tmpfs and no file before has")
 		check(f.Encoding == "" || f.Encoding == Base64, key+".encoding", fmt.Sprintf("%q", f.Encoding), `"base64" for what is no text, else nothing`)
 		_, err := f.Bytes()
-		check(err == nil || strings.HasPrefix(f.Content, sealedFile), key+".content", "it", "base64, as its encoding says")
+		check(err == nil || strings.HasPrefix(f.Content, sealedPrefix), key+".content", "it", "base64, as its encoding says")
 		check(utf8.ValidString(f.Content), key+".content", "it", "text in UTF-8; write what is none with encoding: base64")
 		before := length
-		length += f.length()
+		length += f.encodedSize()
 		if before <= MaxFiles {
 			check(length <= MaxFiles, key, fmt.Sprintf("%d KiB, with the files before it,", (length+1023)>>10),
 				fmt.Sprintf("the files of a service have at most %d KiB together, secret ones half of that: put larger ones into the image or a volume", MaxFiles>>10))

@@ -27,20 +27,20 @@ func NormalHost(host string) string {
 }
 
 var (
-	nameOfHostRE = regexp.MustCompile(`^(\*\.)?([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?\.)*[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$`)
-	numericRE    = regexp.MustCompile(`(^|\.)[0-9]+$`)
-	addressRE    = regexp.MustCompile(`^(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])(\.(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3}$`)
+	hostPatternRE = regexp.MustCompile(`^(\*\.)?([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?\.)*[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$`)
+	numericRE     = regexp.MustCompile(`(^|\.)[0-9]+$`)
+	addressRE     = regexp.MustCompile(`^(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])(\.(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3}$`)
 )
 
 // ValidHost says whether a service may have that host: a name, *. and a name, or an IPv4
 // address, which is what ends with a number to every browser.
 func ValidHost(host string) bool {
 	h := NormalHost(host)
-	return len(h) <= 253 && nameOfHostRE.MatchString(h) && (!numericRE.MatchString(h) || addressRE.MatchString(h))
+	return len(h) <= 253 && hostPatternRE.MatchString(h) && (!numericRE.MatchString(h) || addressRE.MatchString(h))
 }
 
-// wantedHost says what would be right in place of a host that is not valid.
-func wantedHost(host string) string {
+// expectedHost says what would be right in place of a host that is not valid.
+func expectedHost(host string) string {
 	name, path := host, ""
 	if _, after, ok := strings.Cut(name, "://"); ok {
 		name = after
@@ -77,10 +77,10 @@ func (s Spec) checkHosts(check func(ok bool, key string, value any, want string)
 	for i, h := range s.Hosts {
 		key, value := fmt.Sprintf("hosts[%d]", i), fmt.Sprintf("%q", h)
 		if !ValidHost(h) {
-			check(false, key, value, wantedHost(h))
+			check(false, key, value, expectedHost(h))
 			continue
 		}
-		if before, twice := first[NormalHost(h)]; twice {
+		if before, duplicate := first[NormalHost(h)]; duplicate {
 			check(false, key, value, fmt.Sprintf("it is hosts[%d] again: name it once", before))
 			continue
 		}
@@ -88,9 +88,9 @@ func (s Spec) checkHosts(check func(ok bool, key string, value any, want string)
 	}
 }
 
-// renamed ends an event with the names that a service answers to from now on, where they are
+// hostChangeSuffix ends an event with the names that a service answers to from now on, where they are
 // others than before.
-func renamed(was, is Spec) string {
+func hostChangeSuffix(was, is Spec) string {
 	switch {
 	case slices.Equal(was.Hosts, is.Hosts):
 		return ""

@@ -78,7 +78,7 @@ func FuzzHost(f *testing.F) {
 			}
 			return
 		}
-		want := wantedHost(h)
+		want := expectedHost(h)
 		if proposed, ok := strings.CutPrefix(want, "the name alone, "); ok {
 			if proposed, _, _ = strings.Cut(proposed, "; "); !ValidHost(proposed) {
 				t.Errorf("%q: %s", h, want)

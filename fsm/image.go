@@ -25,13 +25,13 @@ func (r Revision) Retagged(s Spec, now Image) bool {
 	case r.Spec.Image != s.Image:
 		return false
 	case r.Digest != "" && now.Digest != "":
-		return r.Digest != clip(now.Digest)
+		return r.Digest != truncate(now.Digest)
 	case r.Fingerprint != "" && now.Fingerprint != "":
-		return r.Fingerprint != clip(now.Fingerprint)
+		return r.Fingerprint != truncate(now.Fingerprint)
 	case r.Fingerprint != "" && now.Digest != "": // its registry has another one than that
 		return true
 	}
-	return r.ImageID != "" && now.ID != "" && r.ImageID != clip(now.ID)
+	return r.ImageID != "" && now.ID != "" && r.ImageID != truncate(now.ID)
 }
 
 // ImageKey names what the image of a revision is, the same on every node: the digest at its
@@ -60,8 +60,8 @@ type Copy struct {
 
 // On is what a node has said of the image.
 func (i KeptImage) On(node string) Copy {
-	n, said := slices.BinarySearchFunc(i.Copies, node, func(c Copy, node string) int { return cmp.Compare(c.Node, node) })
-	if !said {
+	n, reported := slices.BinarySearchFunc(i.Copies, node, func(c Copy, node string) int { return cmp.Compare(c.Node, node) })
+	if !reported {
 		return Copy{Node: node}
 	}
 	return i.Copies[n]
@@ -117,8 +117,8 @@ func (s *State) Wanted() (keys []string) {
 	return slices.DeleteFunc(slices.Compact(keys), func(k string) bool { _, kept := s.Image(k); return !kept })
 }
 
-// keepImages brings the list of images in line with the revisions and nodes there are.
-func (d *draft) keepImages() {
+// syncImages brings the list of images in line with the revisions and nodes there are.
+func (d *draft) syncImages() {
 	if d.AtLevel() < 5 {
 		return
 	}
@@ -176,14 +176,14 @@ func (c KeepImage) apply(d *draft) (any, error) {
 	for i := range d.Images {
 		d.Images[i].Pushed = filter(d.Images[i].Pushed, func(name string) bool { return name != c.Name })
 	}
-	i, there := findImage(d.Images, c.Key)
-	if !there {
+	i, exists := findImage(d.Images, c.Key)
+	if !exists {
 		d.Images = slices.Insert(d.Images, i, KeptImage{Key: c.Key})
 	}
 	d.Images[i].Pushed = append(d.Images[i].Pushed, c.Name) // of the copy that filter has made
 	slices.Sort(d.Images[i].Pushed)
-	d.keepImages()
-	d.event("image-pushed", "", 0, "", c.Name)
+	d.syncImages()
+	d.addEvent("image-pushed", "", 0, "", c.Name)
 	return nil, nil
 }
 
@@ -206,8 +206,8 @@ func (c DropImage) apply(d *draft) (any, error) {
 	name := d.Images[i].Name
 	d.Images = slices.Clone(d.Images)
 	d.Images[i].Pushed = nil
-	d.keepImages()
-	d.event("image-dropped", "", 0, "", name)
+	d.syncImages()
+	d.addEvent("image-dropped", "", 0, "", name)
 	return nil, nil
 }
 
@@ -227,16 +227,16 @@ func (HaveImage) Kind() Kind { return KindHaveImage }
 func (c HaveImage) apply(d *draft) (any, error) {
 	i, ok := findImage(d.Images, c.Key)
 	if !ok {
-		return nil, fmt.Errorf("%w: image %s is not kept", ErrStale, clip(c.Key))
+		return nil, fmt.Errorf("%w: image %s is not kept", ErrStale, truncate(c.Key))
 	}
 	if n, ok := d.Node(c.Node); !ok || n.Status == NodeLeft {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.Node)
 	}
-	now := Copy{Node: c.Node, Has: c.Has, Failed: c.Failed && !c.Has, Reason: clip(c.Reason), At: d.Stamp}
+	now := Copy{Node: c.Node, Has: c.Has, Failed: c.Failed && !c.Has, Reason: truncate(c.Reason), At: d.Stamp}
 	image := d.Images[i]
-	at, said := slices.BinarySearchFunc(image.Copies, c.Node, func(o Copy, node string) int { return cmp.Compare(o.Node, node) })
+	at, reported := slices.BinarySearchFunc(image.Copies, c.Node, func(o Copy, node string) int { return cmp.Compare(o.Node, node) })
 	var old Copy
-	if said {
+	if reported {
 		old = image.Copies[at]
 		if old.Has == now.Has && old.Failed == now.Failed {
 			now.At = old.At
@@ -254,9 +254,9 @@ func (c HaveImage) apply(d *draft) (any, error) {
 	switch {
 	case now.Reason == "":
 	case now.Has && !old.Has:
-		d.event("image-came", "", 0, c.Node, image.Name+": "+now.Reason)
+		d.addEvent("image-came", "", 0, c.Node, image.Name+": "+now.Reason)
 	case now.Failed && !old.Failed:
-		d.event("image-missing", "", 0, c.Node, image.Name+": "+now.Reason)
+		d.addEvent("image-missing", "", 0, c.Node, image.Name+": "+now.Reason)
 	}
 	return nil, nil
 }

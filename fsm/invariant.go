@@ -9,7 +9,7 @@ import (
 // Check returns the first invariant that s breaks, or nil. Tests call it after
 // every apply, Restore before it accepts a snapshot.
 func Check(s *State) error {
-	for _, check := range []func(*State) error{checkOrder, checkRows, checkRevisions, checkTurns, checkEvents, checkTrust, checkImages, checkCertificates, checkInside, checkVolumeRecords, checkLevel} {
+	for _, check := range []func(*State) error{checkOrder, checkRows, checkRevisions, checkTurns, checkEvents, checkTrust, checkImages, checkCertificates, checkServiceAddresses, checkVolumeRecords, checkLevel} {
 		if err := check(s); err != nil {
 			return fmt.Errorf("invariant broken at index %d: %w", s.Applied, err)
 		}
@@ -19,7 +19,7 @@ func Check(s *State) error {
 
 // checkOrder: every list is sorted and no key stands twice.
 func checkOrder(s *State) error {
-	rising := func(what string, n int, order func(i int) int) error {
+	checkSorted := func(what string, n int, order func(i int) int) error {
 		for i := 1; i < n; i++ {
 			if order(i) >= 0 {
 				return fmt.Errorf("%s: entry %d is not after entry %d", what, i, i-1)
@@ -29,12 +29,12 @@ func checkOrder(s *State) error {
 	}
 	c, l, v, n := s.Containers, s.Leases, s.Services, s.Nodes
 	return cmp.Or(
-		rising("services", len(v), func(i int) int { return cmp.Compare(v[i-1].Name, v[i].Name) }),
-		rising("nodes", len(n), func(i int) int { return cmp.Compare(n[i-1].ID, n[i].ID) }),
-		rising("containers", len(c), func(i int) int {
+		checkSorted("services", len(v), func(i int) int { return cmp.Compare(v[i-1].Name, v[i].Name) }),
+		checkSorted("nodes", len(n), func(i int) int { return cmp.Compare(n[i-1].ID, n[i].ID) }),
+		checkSorted("containers", len(c), func(i int) int {
 			return cmp.Or(cmp.Compare(c[i-1].Service, c[i].Service), cmp.Compare(c[i-1].Number, c[i].Number))
 		}),
-		rising("leases", len(l), func(i int) int {
+		checkSorted("leases", len(l), func(i int) int {
 			return cmp.Or(cmp.Compare(l[i-1].Service, l[i].Service), cmp.Compare(l[i-1].Node, l[i].Node))
 		}),
 	)
@@ -98,8 +98,8 @@ func checkRevisions(s *State) error {
 	return nil
 }
 
-// checkInside: no two services share an address inside.
-func checkInside(s *State) error {
+// checkServiceAddresses: no two services share an address inside.
+func checkServiceAddresses(s *State) error {
 	owners := map[int]string{}
 	for _, sv := range s.Services {
 		if other, taken := owners[sv.Inside]; taken && sv.Inside != 0 {

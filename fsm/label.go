@@ -43,18 +43,18 @@ func (c LabelNode) apply(d *draft) (any, error) {
 	if len(labels) > MaxLabels {
 		return nil, fmt.Errorf("%w: %d labels of node %s; at most %d", ErrOutOfRange, len(labels), c.ID, MaxLabels)
 	}
-	text := writeLabels(labels)
+	text := encodeLabels(labels)
 	if text == d.Nodes[i].Labels {
 		return nil, nil
 	}
 	d.Nodes = slices.Clone(d.Nodes)
 	d.Nodes[i].Labels, d.Nodes[i].Index = text, d.index
-	d.event("node-labelled", "", 0, c.ID, text)
+	d.addEvent("node-labelled", "", 0, c.ID, text)
 	return nil, nil
 }
 
-// writeLabels is how a node keeps them: K=V,K=V by name.
-func writeLabels(labels map[string]string) string {
+// encodeLabels is how a node keeps them: K=V,K=V by name.
+func encodeLabels(labels map[string]string) string {
 	var all []string
 	for _, k := range sortedKeys(labels) {
 		all = append(all, k+"="+labels[k])

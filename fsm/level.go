@@ -62,53 +62,53 @@ func (c SetLevel) apply(d *draft) (any, error) {
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services { // while its first revision is known
 		if s := &d.Services[i]; s.Added == 0 {
-			s.Added = s.added()
+			s.Added = s.createdAt()
 		}
 	}
-	d.nameInside()
-	d.keepImages()
+	d.assignAddresses()
+	d.syncImages()
 	d.trackVolumes()
-	d.event("level-raised", "", 0, "", fmt.Sprintf("every node knows level %d", c.Level))
+	d.addEvent("level-raised", "", 0, "", fmt.Sprintf("every node knows level %d", c.Level))
 	return nil, nil
 }
 
-// raises is implemented by commands that set the level.
-type raises interface{ raisesTo() int }
+// levelSetter is implemented by commands that set the level.
+type levelSetter interface{ targetLevel() int }
 
-func (c SetLevel) raisesTo() int    { return c.Level }
-func (c InitCluster) raisesTo() int { return c.Level }
+func (c SetLevel) targetLevel() int    { return c.Level }
+func (c InitCluster) targetLevel() int { return c.Level }
 
-// tooNew says why this release can not go on behind a command, or nil.
-func tooNew(c Command) error {
-	if r, ok := c.(raises); ok && r.raisesTo() > NewestLevel {
-		return newer(ErrUnknownCommand, r.raisesTo())
+// checkSupportedLevel says why this release can not go on behind a command, or nil.
+func checkSupportedLevel(c Command) error {
+	if r, ok := c.(levelSetter); ok && r.targetLevel() > NewestLevel {
+		return newerLevelError(ErrUnknownCommand, r.targetLevel())
 	}
 	return nil
 }
 
-func newer(err error, level int) error {
+func newerLevelError(err error, level int) error {
 	return fmt.Errorf("%w: the state of the cluster is at level %d, and this release knows levels up to %d: install the release that the other nodes run", err, level, NewestLevel)
 }
 
 // Needs is the level from which on a command may be proposed, and the key for which.
 func Needs(c Command) (level int, key string) {
-	level, key = highest(reflect.ValueOf(c), formats[c.Kind()].newer, "")
+	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
 	if put, is := c.(PutService); is && level < ContainerOptionsLevel && put.Spec.namesUser() {
 		return ContainerOptionsLevel, "spec.user by name"
 	}
 	return level, key
 }
 
-// newKey is a field of a struct that came after level 1, or has such a field below it.
-type newKey struct {
-	field int
-	name  string // in JSON
-	level int    // 0 where only what is below it came later
-	below []newKey
+// leveledField is a field of a struct that came after level 1, or has such a field below it.
+type leveledField struct {
+	field  int
+	name   string // in JSON
+	level  int    // 0 where only what is below it came later
+	nested []leveledField
 }
 
-// newKeys lists those of a type.
-func newKeys(t reflect.Type) (keys []newKey) {
+// leveledFields lists those of a type.
+func leveledFields(t reflect.Type) (keys []leveledField) {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()
 	}
@@ -117,18 +117,18 @@ func newKeys(t reflect.Type) (keys []newKey) {
 	}
 	for i := range t.NumField() {
 		f := t.Field(i)
-		k := newKey{field: i, below: newKeys(f.Type)}
+		k := leveledField{field: i, nested: leveledFields(f.Type)}
 		k.name, _, _ = strings.Cut(f.Tag.Get("json"), ",")
 		k.level, _ = strconv.Atoi(f.Tag.Get("level"))
-		if k.level > 0 || len(k.below) > 0 {
+		if k.level > 0 || len(k.nested) > 0 {
 			keys = append(keys, k)
 		}
 	}
 	return keys
 }
 
-// highest is the highest level of what is set in v, and its key.
-func highest(v reflect.Value, keys []newKey, path string) (level int, key string) {
+// highestLevel is the highest level of what is set in v, and its key.
+func highestLevel(v reflect.Value, keys []leveledField, path string) (level int, key string) {
 	raise := func(l int, k string) {
 		if l > level {
 			level, key = l, k
@@ -137,10 +137,10 @@ func highest(v reflect.Value, keys []newKey, path string) (level int, key string
 	switch {
 	case len(keys) == 0:
 	case v.Kind() == reflect.Pointer && !v.IsNil():
-		return highest(v.Elem(), keys, path)
+		return highestLevel(v.Elem(), keys, path)
 	case v.Kind() == reflect.Slice:
 		for i := range v.Len() {
-			raise(highest(v.Index(i), keys, path+"["+strconv.Itoa(i)+"]"))
+			raise(highestLevel(v.Index(i), keys, path+"["+strconv.Itoa(i)+"]"))
 		}
 	case v.Kind() == reflect.Struct:
 		for _, k := range keys {
@@ -148,17 +148,17 @@ func highest(v reflect.Value, keys []newKey, path string) (level int, key string
 			if k.level > 0 && !f.IsZero() {
 				raise(k.level, at)
 			}
-			raise(highest(f, k.below, at))
+			raise(highestLevel(f, k.nested, at))
 		}
 	}
 	return level, key
 }
 
-var newColumns = newKeys(reflect.TypeFor[State]())
+var leveledStateFields = leveledFields(reflect.TypeFor[State]())
 
 // checkLevel: nothing is set that came with a later level than the state has.
 func checkLevel(s *State) error {
-	if level, key := highest(reflect.ValueOf(*s), newColumns, ""); level > s.AtLevel() {
+	if level, key := highestLevel(reflect.ValueOf(*s), leveledStateFields, ""); level > s.AtLevel() {
 		return fmt.Errorf("%s is of level %d, the state of level %d", key, level, s.AtLevel())
 	}
 	return nil

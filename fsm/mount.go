@@ -20,14 +20,14 @@ const maxMounts = 32
 // checkMounts finds what is wrong with the mounts of a spec.
 func (s Spec) checkMounts(check func(ok bool, key string, value any, want string)) {
 	check(len(s.Mounts) <= maxMounts, "mounts", fmt.Sprintf("a list of %d", len(s.Mounts)), fmt.Sprintf("at most %d", maxMounts))
-	whole := func(p string) bool {
+	absolute := func(p string) bool {
 		return strings.HasPrefix(p, "/") && path.Clean(p) == p && p != "/" && !strings.ContainsAny(p, "\x00\r\n")
 	}
 	for i, m := range s.Mounts {
 		key := fmt.Sprintf("mounts[%d]", i)
-		check(whole(m.Source), key+".source", fmt.Sprintf("%q", m.Source), "a whole path of the machine, such as /srv/pictures, which orchd is told to allow")
+		check(absolute(m.Source), key+".source", fmt.Sprintf("%q", m.Source), "a whole path of the machine, such as /srv/pictures, which orchd is told to allow")
 		taken := slices.ContainsFunc(s.Mounts[:i], func(o Mount) bool { return o.Target == m.Target }) ||
 			slices.ContainsFunc(s.Volumes, func(v Volume) bool { return path.Clean(v.Target) == m.Target }) || slices.Contains(s.Tmpfs, m.Target)
-		check(whole(m.Target) && !taken, key+".target", fmt.Sprintf("%q", m.Target), "a whole path in the container, such as /pictures, where nothing else is mounted")
+		check(absolute(m.Target) && !taken, key+".target", fmt.Sprintf("%q", m.Target), "a whole path in the container, such as /pictures, where nothing else is mounted")
 	}
 }

@@ -25,7 +25,7 @@ func (c ReportMemory) apply(d *draft) (any, error) {
 	i, ok := findNode(d.Nodes, c.Node)
 	switch {
 	case !ok:
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, clip(c.Node))
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(c.Node))
 	case c.MemoryMiB < 1 || c.MemoryMiB > maxNodeMemoryMiB:
 		return nil, fmt.Errorf("%w: memory_mib is %d, expected 1 to %d", ErrOutOfRange, c.MemoryMiB, maxNodeMemoryMiB)
 	case d.Nodes[i].MemoryMiB != c.MemoryMiB:

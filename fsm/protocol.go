@@ -51,9 +51,9 @@ func (s Spec) HealthUnnamed() bool {
 	return s.Health.Type == "" && s.Health.Path == defaultHealthPath
 }
 
-// askTimeout is the default of health.timeout: a program takes longer to start than a container
+// defaultHealthTimeout is the default of health.timeout: a program takes longer to start than a container
 // to answer.
-func (s Spec) askTimeout() Duration {
+func (s Spec) defaultHealthTimeout() Duration {
 	if s.HealthType() != AskCommand {
 		return Duration(750 * time.Millisecond)
 	}
@@ -63,8 +63,8 @@ func (s Spec) askTimeout() Duration {
 // checkProtocol finds what is wrong with what a spec says of how it is reached and asked.
 func (s Spec) checkProtocol(check func(ok bool, key string, value any, want string)) {
 	check(slices.Contains([]string{"", HTTP, HTTP2, TCP}, s.Protocol), "protocol", fmt.Sprintf("%q", s.Protocol), `"http", "http2" (gRPC) or "tcp"`)
-	check(s.Public() || len(s.Hosts) == 0, "hosts", strings.Join(s.Hosts, ", "), s.unreachable())
-	check(s.Public() || len(s.Routes) == 0, "routes", strings.Join(s.Routes, ", "), s.unreachable())
+	check(s.Public() || len(s.Hosts) == 0, "hosts", strings.Join(s.Hosts, ", "), s.notPublicMessage())
+	check(s.Public() || len(s.Routes) == 0, "routes", strings.Join(s.Routes, ", "), s.notPublicMessage())
 	check(s.PublicPort == 0 || s.Protocol == TCP, "public_port", s.PublicPort, "a key of services with protocol: tcp; others are found by hosts and routes")
 	check(s.PublicPort == 0 || !s.Private, "public_port", s.PublicPort, "nothing for a private service: leave out one of the two")
 	if s.PublicPort != 0 {
@@ -72,14 +72,14 @@ func (s Spec) checkProtocol(check func(ok bool, key string, value any, want stri
 		check(free, "public_port", s.PublicPort, fmt.Sprintf("between 1 and 65535, and not 8000 to %d, which containers have", MaxPort))
 	}
 	check(slices.Contains([]string{"", AskHTTP, AskGRPC, AskTCP, AskCommand, AskNothing}, s.Health.Type), "health.type", fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command" or "none"`)
-	asks := s.HealthType() == AskCommand
-	check(asks == (len(s.Health.Command) > 0), "health.command", fmt.Sprintf("%q", s.Health.Command), `a program and its arguments, with health.type: command`)
-	for i, word := range s.Health.Command {
-		check(!strings.Contains(word, "\x00") && (i > 0 || word != ""), fmt.Sprintf("health.command[%d]", i), fmt.Sprintf("%q", word), "a program and its arguments, each an element of the list")
+	usesCommand := s.HealthType() == AskCommand
+	check(usesCommand == (len(s.Health.Command) > 0), "health.command", fmt.Sprintf("%q", s.Health.Command), `a program and its arguments, with health.type: command`)
+	for i, arg := range s.Health.Command {
+		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("health.command[%d]", i), fmt.Sprintf("%q", arg), "a program and its arguments, each an element of the list")
 	}
 }
 
-func (s Spec) unreachable() string {
+func (s Spec) notPublicMessage() string {
 	if s.Private {
 		return "nothing for a private service, which has no address outside: leave out one of the two"
 	}

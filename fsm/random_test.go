@@ -62,12 +62,12 @@ func TestCommandTwiceIsOnce(t *testing.T) {
 		log, states := drawLog(t)
 		for i, e := range log {
 			once, first, err := Apply(states[i], uint64(i+1), 1, e.stamp, e.cmd)
-			twice, second, again := Apply(once, uint64(i+2), 1, e.stamp, e.cmd)
+			duplicate, second, again := Apply(once, uint64(i+2), 1, e.stamp, e.cmd)
 			if n, ok := e.cmd.(Note); ok && n.ID == "" {
 				continue // a note without an ID asks to stand as often as it is said
 			}
-			if !sameContent(t, once, twice) {
-				t.Fatalf("%#v changes the state again:\n%s\n%s", e.cmd, snapshotBytes(t, once), snapshotBytes(t, twice))
+			if !sameContent(t, once, duplicate) {
+				t.Fatalf("%#v changes the state again:\n%s\n%s", e.cmd, snapshotBytes(t, once), snapshotBytes(t, duplicate))
 			}
 			if err == nil && again == nil && first != second {
 				t.Fatalf("%#v gives %v, then %v", e.cmd, first, second)

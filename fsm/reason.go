@@ -18,9 +18,9 @@ const NoEngine = "the container engine does not answer: "
 // an engine begins with who reports the error, and ends with the error.
 func Brief(reason string, more int) string {
 	const head, gap = 40, " … "
-	room := max(MaxReason-more, 2*head)
-	if len(reason) <= room {
+	limit := max(MaxReason-more, 2*head)
+	if len(reason) <= limit {
 		return reason
 	}
-	return strings.ToValidUTF8(reason[:head]+gap+reason[len(reason)-(room-head-len(gap)):], "")
+	return strings.ToValidUTF8(reason[:head]+gap+reason[len(reason)-(limit-head-len(gap)):], "")
 }

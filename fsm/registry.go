@@ -49,20 +49,20 @@ func (c PutRegistry) apply(d *draft) (any, error) {
 	if c.Host == "" || c.Secret == "" {
 		return nil, fmt.Errorf("%w: a registry needs a host and a password", ErrOutOfRange)
 	}
-	i, there := findRegistry(d.Registries, c.Host)
-	r := Registry{Host: c.Host, User: c.User, Secret: c.Secret, Since: d.Stamp, By: clip(c.By)}
+	i, exists := findRegistry(d.Registries, c.Host)
+	r := Registry{Host: c.Host, User: c.User, Secret: c.Secret, Since: d.Stamp, By: truncate(c.By)}
 	d.Registries = slices.Clone(d.Registries)
 	switch {
-	case there && d.Registries[i].User == c.User && d.Registries[i].Secret == c.Secret:
+	case exists && d.Registries[i].User == c.User && d.Registries[i].Secret == c.Secret:
 		return nil, nil
-	case there:
+	case exists:
 		d.Registries[i] = r
 	case len(d.Registries) >= MaxRegistries:
 		return nil, fmt.Errorf("%w: %d registries are known already: 'orchctl registry logout' forgets one", ErrOutOfRange, MaxRegistries)
 	default:
 		d.Registries = slices.Insert(d.Registries, i, r)
 	}
-	d.event("registry-known", "", 0, "", fmt.Sprintf("%s, as %s", c.Host, c.User))
+	d.addEvent("registry-known", "", 0, "", fmt.Sprintf("%s, as %s", c.Host, c.User))
 	return nil, nil
 }
 
@@ -78,11 +78,11 @@ func (RemoveRegistry) Kind() Kind { return KindRemoveRegistry }
 func (c RemoveRegistry) author() string { return c.By }
 
 func (c RemoveRegistry) apply(d *draft) (any, error) {
-	i, there := findRegistry(d.Registries, c.Host)
-	if !there {
+	i, exists := findRegistry(d.Registries, c.Host)
+	if !exists {
 		return nil, nil
 	}
 	d.Registries = slices.Delete(slices.Clone(d.Registries), i, i+1)
-	d.event("registry-forgotten", "", 0, "", c.Host)
+	d.addEvent("registry-forgotten", "", 0, "", c.Host)
 	return nil, nil
 }

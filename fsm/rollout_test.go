@@ -87,7 +87,7 @@ func TestRenewMeets(t *testing.T) {
 	t.Run("the end of its service", func(t *testing.T) {
 		s := must(t, draining(t), RemoveService{Name: "acts"})
 		s = must(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
-		if _, there := s.Container("acts", 1); there {
+		if _, exists := s.Container("acts", 1); exists {
 			t.Error("it began anew")
 		}
 	})
@@ -314,12 +314,12 @@ func TestRowsAreNeverLost(t *testing.T) {
 		_, states := drawLog(t)
 		for i := 1; i < len(states); i++ {
 			for _, was := range states[i-1].Containers {
-				now, there := states[i].Container(was.Service, was.Number)
+				now, exists := states[i].Container(was.Service, was.Number)
 				sv, _ := states[i-1].Service(was.Service)
-				if was.NextNode != "" && !sv.Removing && !there {
+				if was.NextNode != "" && !sv.Removing && !exists {
 					t.Fatalf("%+v is gone", was)
 				}
-				if there && now.Created == was.Created && now.Build != was.Build && (now.Generation != was.Generation+1 || now.Proven) {
+				if exists && now.Created == was.Created && now.Build != was.Build && (now.Generation != was.Generation+1 || now.Proven) {
 					t.Fatalf("%+v came to another build as %+v", was, now)
 				}
 			}

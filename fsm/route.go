@@ -24,11 +24,11 @@ func (r Route) String() string { return r.Host + r.Path }
 // prefix decoded, without empty and dot segments and without a slash at its end. /shop, /shop/,
 // //shop and /%73hop are one.
 func NormalRoute(host, prefix string) Route {
-	return Route{NormalHost(host), path.Clean("/" + unescape(prefix))}
+	return Route{NormalHost(host), path.Clean("/" + unescapePath(prefix))}
 }
 
-// unescape decodes %XX; what has any other % stays as it is.
-func unescape(s string) string {
+// unescapePath decodes %XX; what has any other % stays as it is.
+func unescapePath(s string) string {
 	out := make([]byte, 0, len(s))
 	for i := 0; i < len(s); i++ {
 		if s[i] != '%' {
@@ -73,7 +73,7 @@ func (s *State) ByAge() []Service {
 			}
 			return -1
 		}
-		return cmp.Compare(a.added(), b.added())
+		return cmp.Compare(a.createdAt(), b.createdAt())
 	})
 	return services
 }
@@ -98,8 +98,8 @@ func (s *State) Shadowed() (out []Shadow) {
 	return out
 }
 
-// added is the stamp (ms) at which a service came, as far as that is known.
-func (sv Service) added() int64 {
+// createdAt is the stamp (ms) at which a service came, as far as that is known.
+func (sv Service) createdAt() int64 {
 	if sv.Added == 0 && len(sv.Revisions) > 0 {
 		return sv.Revisions[0].At
 	}
@@ -133,9 +133,9 @@ func (s Spec) routes() []Route {
 // RoutesFree says why a service may not have the routes of spec, or nil. What it has had
 // so far it may keep: a state of an earlier release may hold a route twice.
 func (s *State) RoutesFree(spec Spec) error {
-	taken := s.takenFrom(spec.Name)
+	taken := s.routeConflicts(spec.Name)
 	for _, r := range spec.routes() {
-		if owner, not := taken(r); not {
+		if owner, conflict := taken(r); conflict {
 			return fmt.Errorf("%w: %s is %s's; %s", ErrRouteTaken, r, owner, s.OwnRoutes(spec.Name))
 		}
 	}
@@ -145,8 +145,8 @@ func (s *State) RoutesFree(spec Spec) error {
 	return nil
 }
 
-// takenFrom says of each route who has it, where a service may not.
-func (s *State) takenFrom(service string) func(Route) (owner string, taken bool) {
+// routeConflicts says of each route who has it, where a service may not.
+func (s *State) routeConflicts(service string) func(Route) (owner string, taken bool) {
 	if s.AtLevel() < 2 {
 		return func(Route) (string, bool) { return "", false }
 	}
@@ -171,15 +171,15 @@ func (s *State) OwnRoutes(service string) string {
 	return fmt.Sprintf("give %s %s of its own in its file, for example 'routes: [/%s]'", service, what, service)
 }
 
-// keepingRoutes is a spec that a service goes back to, without the hosts or routes that others
+// withoutTakenRoutes is a spec that a service goes back to, without the hosts or routes that others
 // have got since; where none is left it keeps those that it has.
-func (s *State) keepingRoutes(sv Service, back Spec) Spec {
-	taken := s.takenFrom(back.Name)
+func (s *State) withoutTakenRoutes(sv Service, back Spec) Spec {
+	taken := s.routeConflicts(back.Name)
 	if owner := s.PortOwner(back.PublicPort); owner != "" && owner != back.Name {
 		back.PublicPort = sv.Spec.PublicPort
 	}
 	lost := func(hosts, routes []string) bool {
-		return slices.ContainsFunc(Spec{Hosts: hosts, Routes: routes}.routes(), func(r Route) bool { _, not := taken(r); return not })
+		return slices.ContainsFunc(Spec{Hosts: hosts, Routes: routes}.routes(), func(r Route) bool { _, conflict := taken(r); return conflict })
 	}
 	hosts := slices.DeleteFunc(slices.Clone(back.Hosts), func(h string) bool { return lost([]string{h}, back.Routes) })
 	if len(hosts) > 0 {

@@ -32,7 +32,7 @@ func TestUnescape(t *testing.T) {
 		if err != nil {
 			want = s
 		}
-		if got := unescape(s); got != want {
+		if got := unescapePath(s); got != want {
 			t.Fatalf("%q becomes %q, want %q", s, got, want)
 		}
 	})

@@ -83,8 +83,8 @@ func TestWaysOut(t *testing.T) {
 		t.Errorf("drained after its end it is %s", r.Phase())
 	}
 	s = must(t, s, Stop{Row: row(t, s, 2).Row()})
-	if _, there := s.Container("acts", 2); there || last(s).Kind != "stopped" {
-		t.Errorf("told to stop after its end: %v, %+v", there, last(s))
+	if _, exists := s.Container("acts", 2); exists || last(s).Kind != "stopped" {
+		t.Errorf("told to stop after its end: %v, %+v", exists, last(s))
 	}
 }
 

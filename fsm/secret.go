@@ -7,11 +7,11 @@ import (
 
 // Secrets returns s with each of its secret values as turn gives it back. The value stands at
 // key; name is that of the variable or, for a file, its path, so that no two are alike.
-func (s Spec) Secrets(turn func(key, name, value string) (string, error)) (Spec, error) {
+func (s Spec) Secrets(convert func(key, name, value string) (string, error)) (Spec, error) {
 	var err error
 	s.SecretEnv = maps.Clone(s.SecretEnv)
 	for _, name := range sortedKeys(s.SecretEnv) {
-		if s.SecretEnv[name], err = turn("secret_env."+name, name, s.SecretEnv[name]); err != nil {
+		if s.SecretEnv[name], err = convert("secret_env."+name, name, s.SecretEnv[name]); err != nil {
 			return s, err
 		}
 	}
@@ -20,7 +20,7 @@ func (s Spec) Secrets(turn func(key, name, value string) (string, error)) (Spec,
 		if !f.Secret {
 			continue
 		}
-		if s.Files[i].Content, err = turn("files "+f.Target, f.Target, f.Content); err != nil {
+		if s.Files[i].Content, err = convert("files "+f.Target, f.Target, f.Content); err != nil {
 			return s, err
 		}
 	}

@@ -25,8 +25,8 @@ func (d *draft) reserveAddress(s Service) {
 	d.ReservedAddresses = append(slices.Clone(kept), ReservedAddress{Service: s.Name, Number: s.Inside})
 }
 
-// nameInside gives an address to each service that has none yet.
-func (d *draft) nameInside() {
+// assignAddresses gives an address to each service that has none yet.
+func (d *draft) assignAddresses() {
 	if d.AtLevel() < 8 {
 		return
 	}

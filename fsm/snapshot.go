@@ -54,10 +54,10 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&s); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrSnapshot, cmp.Or(fromLater(b), err))
+		return nil, fmt.Errorf("%w: %w", ErrSnapshot, cmp.Or(checkSnapshotLevel(b), err))
 	}
 	if s.AtLevel() > NewestLevel {
-		return nil, fmt.Errorf("%w: %w", ErrSnapshot, newer(ErrNewer, s.Level))
+		return nil, fmt.Errorf("%w: %w", ErrSnapshot, newerLevelError(ErrNewer, s.Level))
 	}
 	if _, err := d.Token(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the state", ErrSnapshot)
@@ -68,14 +68,14 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	return &s, nil
 }
 
-// fromLater says that a body that was not understood is of a level that this release does
+// checkSnapshotLevel says that a body that was not understood is of a level that this release does
 // not know, or nil.
-func fromLater(body []byte) error {
+func checkSnapshotLevel(body []byte) error {
 	var s struct {
 		Level int `json:"level"`
 	}
 	if json.Unmarshal(body, &s) != nil || s.Level <= NewestLevel {
 		return nil
 	}
-	return newer(ErrNewer, s.Level)
+	return newerLevelError(ErrNewer, s.Level)
 }

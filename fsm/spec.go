@@ -214,34 +214,34 @@ const defaultMaxContainers = 10
 // WithDefaults returns s with every zero field set to its default. The scaling
 // rule is the original orchestrator's: floor(N/20)+1 over two minutes, 1 to 10.
 func (s Spec) WithDefaults() Spec {
-	or(&s.ContainerPort, 8000)
-	or(&s.PortBase, 8000)
-	or(&s.Health.Path, defaultHealthPath)
-	or(&s.Health.Timeout, s.askTimeout())
-	or(&s.Health.Failures, 1)
-	or(&s.Health.StartTimeout, Duration(15*time.Second))
-	or(&s.Scale.Min, 1)
+	setDefault(&s.ContainerPort, 8000)
+	setDefault(&s.PortBase, 8000)
+	setDefault(&s.Health.Path, defaultHealthPath)
+	setDefault(&s.Health.Timeout, s.defaultHealthTimeout())
+	setDefault(&s.Health.Failures, 1)
+	setDefault(&s.Health.StartTimeout, Duration(15*time.Second))
+	setDefault(&s.Scale.Min, 1)
 	if s.HasScope(ScopeCluster) || s.HasScope(ScopeReplica) {
-		or(&s.Scale.Max, s.Scale.Min)
+		setDefault(&s.Scale.Max, s.Scale.Min)
 	}
-	or(&s.Scale.Max, max(defaultMaxContainers, s.Scale.Min))
+	setDefault(&s.Scale.Max, max(defaultMaxContainers, s.Scale.Min))
 	if s.Scale.byLoad() {
-		or(&s.Scale.Window, Duration(30*time.Second))
+		setDefault(&s.Scale.Window, Duration(30*time.Second))
 	} else {
-		or(&s.Scale.Window, Duration(2*time.Minute))
-		or(&s.Scale.RequestsPerContainer, 20)
+		setDefault(&s.Scale.Window, Duration(2*time.Minute))
+		setDefault(&s.Scale.RequestsPerContainer, 20)
 	}
-	or(&s.Scale.Cooldown, Duration(2*time.Minute))
-	or(&s.Resources.MemoryMiB, 256)
-	or(&s.Resources.CPUs, 1)
-	or(&s.Resources.Pids, 256)
-	or(&s.Rollout.Parallel, 1)
-	or(&s.Rollout.HealthyWithin, max(Duration(30*time.Second), 2*s.Health.StartTimeout))
-	or(&s.Turn, "leased")
-	or(&s.MaxBody, 16<<20)
-	or(&s.Timeout, Duration(30*time.Second))
-	or(&s.Drain, Duration(30*time.Second))
-	or(&s.Grace, Duration(10*time.Second))
+	setDefault(&s.Scale.Cooldown, Duration(2*time.Minute))
+	setDefault(&s.Resources.MemoryMiB, 256)
+	setDefault(&s.Resources.CPUs, 1)
+	setDefault(&s.Resources.Pids, 256)
+	setDefault(&s.Rollout.Parallel, 1)
+	setDefault(&s.Rollout.HealthyWithin, max(Duration(30*time.Second), 2*s.Health.StartTimeout))
+	setDefault(&s.Turn, "leased")
+	setDefault(&s.MaxBody, 16<<20)
+	setDefault(&s.Timeout, Duration(30*time.Second))
+	setDefault(&s.Drain, Duration(30*time.Second))
+	setDefault(&s.Grace, Duration(10*time.Second))
 	if len(s.Routes) == 0 && s.Public() {
 		s.Routes = []string{"/"}
 	}
@@ -266,7 +266,7 @@ func (s Spec) StableFor() int64 {
 	return max(StableAfter, time.Duration(s.Rollout.Steady).Milliseconds())
 }
 
-func or[T comparable](p *T, v T) {
+func setDefault[T comparable](p *T, v T) {
 	var zero T
 	if *p == zero {
 		*p = v
@@ -307,69 +307,69 @@ func (s Spec) Validate() error {
 			e = append(e, Fault{key, fmt.Sprintf("%v", value), want})
 		}
 	}
-	between := func(key string, v, low, high int64, unit string) {
+	checkRange := func(key string, v, low, high int64, unit string) {
 		check(v >= low && v <= high, key, v, fmt.Sprintf("between %d and %d%s", low, high, unit))
 	}
-	spanning := func(key string, d Duration, low, high time.Duration) {
+	checkDuration := func(key string, d Duration, low, high time.Duration) {
 		check(time.Duration(d) >= low && time.Duration(d) <= high, key, time.Duration(d), fmt.Sprintf("between %s and %s", low, high))
 	}
 	check(nameRE.MatchString(s.Name), "name", fmt.Sprintf("%q", s.Name), "a lower-case letter, then up to 30 lower-case letters, digits and dashes")
 	check(s.Image != "" && len(s.Image) <= 255 && !strings.ContainsAny(s.Image, " \t\r\n"), "image", fmt.Sprintf("%q", s.Image), "an image reference such as acts:latest")
 	check(s.Project == "" || projectRE.MatchString(s.Project), "project", fmt.Sprintf("%q", s.Project), "a name such as shop: lower-case letters, digits, dashes and underscores")
 	check(slices.Contains([]string{"", PullMissing, PullAlways, PullNever}, s.Pull), "pull", fmt.Sprintf("%q", s.Pull), `"missing", "always" or "never"`)
-	between("container_port", int64(s.ContainerPort), 1, 65535, "")
-	between("port_base", int64(s.PortBase), 8000, MaxPort, "")
-	between("health.failures", int64(s.Health.Failures), 1, int64(max(10*time.Second, time.Duration(s.Timeout))/time.Second), "")
-	spanning("health.timeout", s.Health.Timeout, 50*time.Millisecond, max(900*time.Millisecond, time.Duration(s.Timeout)))
+	checkRange("container_port", int64(s.ContainerPort), 1, 65535, "")
+	checkRange("port_base", int64(s.PortBase), 8000, MaxPort, "")
+	checkRange("health.failures", int64(s.Health.Failures), 1, int64(max(10*time.Second, time.Duration(s.Timeout))/time.Second), "")
+	checkDuration("health.timeout", s.Health.Timeout, 50*time.Millisecond, max(900*time.Millisecond, time.Duration(s.Timeout)))
 	check(s.Health.Host == "" || hostRE.MatchString(s.Health.Host), "health.host", fmt.Sprintf("%q", s.Health.Host), "a host name, with a port if need be: shop.example or shop.example:8080")
-	spanning("health.start_timeout", s.Health.StartTimeout, time.Second, 10*time.Minute)
+	checkDuration("health.start_timeout", s.Health.StartTimeout, time.Second, 10*time.Minute)
 	if s.Health.Silence != 0 {
-		spanning("health.silence", s.Health.Silence, time.Second, time.Hour)
+		checkDuration("health.silence", s.Health.Silence, time.Second, time.Hour)
 	}
 	if s.Health.Interval != 0 {
-		spanning("health.interval", s.Health.Interval, time.Second, time.Hour)
+		checkDuration("health.interval", s.Health.Interval, time.Second, time.Hour)
 	}
-	between("scale.max", int64(s.Scale.Max), 1, 500, "")
-	between("scale.min", int64(s.Scale.Min), 1, int64(max(s.Scale.Max, 1)), " (scale.max)")
+	checkRange("scale.max", int64(s.Scale.Max), 1, 500, "")
+	checkRange("scale.min", int64(s.Scale.Min), 1, int64(max(s.Scale.Max, 1)), " (scale.max)")
 	if !s.Scale.byLoad() || s.Scale.RequestsPerContainer != 0 {
-		between("scale.requests_per_container", int64(s.Scale.RequestsPerContainer), 1, 1e9, "")
+		checkRange("scale.requests_per_container", int64(s.Scale.RequestsPerContainer), 1, 1e9, "")
 	}
-	between("scale.in_flight", int64(s.Scale.InFlight), 0, 1e6, "; 0 does not count them")
-	between("scale.cpu", int64(s.Scale.CPU), 0, 100, " percent of resources.cpus; 0 does not count it")
+	checkRange("scale.in_flight", int64(s.Scale.InFlight), 0, 1e6, "; 0 does not count them")
+	checkRange("scale.cpu", int64(s.Scale.CPU), 0, 100, " percent of resources.cpus; 0 does not count it")
 	check(s.Scale.Count == "" || s.Scale.Count == AllRequests, "scale.count", fmt.Sprintf("%q", s.Scale.Count), `"all"; leave it out to count requests below /api/ alone`)
-	spanning("scale.window", s.Scale.Window, time.Second, 10*time.Minute)
-	spanning("scale.cooldown", s.Scale.Cooldown, time.Second, 30*time.Minute)
-	between("resources.memory_mib", s.Resources.MemoryMiB, 6, 1<<20, " MiB")
+	checkDuration("scale.window", s.Scale.Window, time.Second, 10*time.Minute)
+	checkDuration("scale.cooldown", s.Scale.Cooldown, time.Second, 30*time.Minute)
+	checkRange("resources.memory_mib", s.Resources.MemoryMiB, 6, 1<<20, " MiB")
 	check(s.Resources.CPUs >= 0.01 && s.Resources.CPUs <= 512, "resources.cpus", s.Resources.CPUs, "between 0.01 and 512")
-	between("resources.pids", s.Resources.Pids, 16, 1<<20, "")
-	between("rollout.parallel", int64(s.Rollout.Parallel), 1, 50, "")
-	spanning("rollout.healthy_within", s.Rollout.HealthyWithin, max(time.Second, time.Duration(s.Health.StartTimeout)), time.Hour)
+	checkRange("resources.pids", s.Resources.Pids, 16, 1<<20, "")
+	checkRange("rollout.parallel", int64(s.Rollout.Parallel), 1, 50, "")
+	checkDuration("rollout.healthy_within", s.Rollout.HealthyWithin, max(time.Second, time.Duration(s.Health.StartTimeout)), time.Hour)
 	if s.Rollout.Steady != 0 {
-		spanning("rollout.steady", s.Rollout.Steady, time.Millisecond, time.Hour)
+		checkDuration("rollout.steady", s.Rollout.Steady, time.Millisecond, time.Hour)
 	}
 	check(s.Turn == "leased" || s.Turn == "exact", "turn", fmt.Sprintf("%q", s.Turn), `"leased" or "exact"`)
-	between("max_body", s.MaxBody, 1, 1<<40, " bytes")
-	spanning("timeout", s.Timeout, 100*time.Millisecond, time.Hour)
-	spanning("drain", s.Drain, 0, time.Hour)
-	spanning("grace", s.Grace, 0, 10*time.Minute)
-	path := func(key, p string) {
+	checkRange("max_body", s.MaxBody, 1, 1<<40, " bytes")
+	checkDuration("timeout", s.Timeout, 100*time.Millisecond, time.Hour)
+	checkDuration("drain", s.Drain, 0, time.Hour)
+	checkDuration("grace", s.Grace, 0, 10*time.Minute)
+	checkPath := func(key, p string) {
 		check(strings.HasPrefix(p, "/") && len(p) <= 200 && !strings.ContainsAny(p, " \t\r\n?#"), key, fmt.Sprintf("%q", p), "a path that begins with / and has no blanks, ? or #")
 	}
-	path("health.path", s.Health.Path)
+	checkPath("health.path", s.Health.Path)
 	s.checkHosts(check)
 	s.checkProtocol(check)
 	s.checkNodes(check)
-	s.checkReplies(check)
+	s.checkResponseRules(check)
 	s.checkMounts(check)
 	s.checkBefore(check)
-	s.checkInside(check)
+	s.checkContainerSettings(check)
 	s.checkContainerOptions(check)
 	s.checkFiles(check)
 	for i, r := range s.Routes {
-		path(fmt.Sprintf("routes[%d]", i), r)
+		checkPath(fmt.Sprintf("routes[%d]", i), r)
 	}
 	for i, r := range s.Uncounted {
-		path(fmt.Sprintf("uncounted[%d]", i), r)
+		checkPath(fmt.Sprintf("uncounted[%d]", i), r)
 	}
 	s.checkVolumes(check)
 	s.checkSeparated(check)
@@ -377,9 +377,9 @@ func (s Spec) Validate() error {
 		check(envRE.MatchString(k) && !strings.Contains(s.Env[k], "\x00"), "env."+k, fmt.Sprintf("%q", k), "letters, digits, _ . and -, not beginning with a digit")
 	}
 	for _, k := range sortedKeys(s.SecretEnv) {
-		_, twice := s.Env[k]
+		_, duplicate := s.Env[k]
 		check(envRE.MatchString(k) && !strings.Contains(s.SecretEnv[k], "\x00"), "secret_env."+k, "its name or a NUL in its value", "letters, digits, _ . and -, not beginning with a digit")
-		check(!twice, "secret_env."+k, "that env has it too", "name it once")
+		check(!duplicate, "secret_env."+k, "that env has it too", "name it once")
 	}
 	if len(e) == 0 {
 		return nil

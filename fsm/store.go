@@ -13,15 +13,15 @@ import (
 type Store struct {
 	current atomic.Pointer[State]
 
-	mu      sync.Mutex
-	advance chan struct{} // closed and replaced at each apply
-	pokes   map[chan struct{}]struct{}
-	fatal   error
+	mu          sync.Mutex
+	advance     chan struct{} // closed and replaced at each apply
+	subscribers map[chan struct{}]struct{}
+	fatal       error
 }
 
 // NewStore returns a store with an empty state.
 func NewStore() *Store {
-	s := &Store{advance: make(chan struct{}), pokes: map[chan struct{}]struct{}{}}
+	s := &Store{advance: make(chan struct{}), subscribers: map[chan struct{}]struct{}{}}
 	s.current.Store(&State{})
 	return s
 }
@@ -43,7 +43,7 @@ func (s *Store) Apply(index, term uint64, data []byte) any {
 	old := s.View()
 	next, result, err := Apply(old, index, term, stamp, c)
 	s.current.Store(next)
-	s.poke(next.Changed != old.Changed)
+	s.notify(next.Changed != old.Changed)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (s *Store) stop(err error) error {
 	s.mu.Lock()
 	s.fatal = err
 	s.mu.Unlock()
-	s.poke(true)
+	s.notify(true)
 	return err
 }
 
@@ -68,9 +68,9 @@ func (s *Store) Fatal() error {
 }
 
 // Poke has subscribers look again, where they read more than this store.
-func (s *Store) Poke() { s.poke(true) }
+func (s *Store) Poke() { s.notify(true) }
 
-func (s *Store) poke(changed bool) {
+func (s *Store) notify(changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.advance)
@@ -78,7 +78,7 @@ func (s *Store) poke(changed bool) {
 	if !changed {
 		return
 	}
-	for ch := range s.pokes {
+	for ch := range s.subscribers {
 		select {
 		case ch <- struct{}{}:
 		default:
@@ -92,11 +92,11 @@ func (s *Store) poke(changed bool) {
 func (s *Store) Subscribe() (<-chan struct{}, func()) {
 	ch := make(chan struct{}, 1)
 	s.mu.Lock()
-	s.pokes[ch] = struct{}{}
+	s.subscribers[ch] = struct{}{}
 	s.mu.Unlock()
 	return ch, func() {
 		s.mu.Lock()
-		delete(s.pokes, ch)
+		delete(s.subscribers, ch)
 		s.mu.Unlock()
 	}
 }
@@ -126,6 +126,6 @@ func (s *Store) Restore(r io.Reader) error {
 		return err
 	}
 	s.current.Store(next)
-	s.poke(true)
+	s.notify(true)
 	return nil
 }

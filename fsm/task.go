@@ -53,7 +53,7 @@ func (BeginTask) Kind() Kind { return KindBeginTask }
 func (EndTask) Kind() Kind { return KindEndTask }
 
 func (c BeginTask) apply(d *draft) (any, error) {
-	s, err := d.service(c.Service)
+	s, err := d.editService(c.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -80,12 +80,12 @@ func (c BeginTask) apply(d *draft) (any, error) {
 	if d.AtLevel() >= TaskLevel {
 		s.Task.Began = d.Stamp
 	}
-	d.event("task-begun", c.Service, 0, c.Node, c.Reason)
+	d.addEvent("task-begun", c.Service, 0, c.Node, c.Reason)
 	return nil, nil
 }
 
 func (c EndTask) apply(d *draft) (any, error) {
-	s, err := d.service(c.Service)
+	s, err := d.editService(c.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -98,14 +98,14 @@ func (c EndTask) apply(d *draft) (any, error) {
 	s.Index = d.index
 	s.Task.Phase = Stopped
 	if !s.Task.TimedOut {
-		s.Task.Good, s.Task.Canceled, s.Task.Reason = c.Good, c.Canceled, clip(c.Reason)
+		s.Task.Good, s.Task.Canceled, s.Task.Reason = c.Good, c.Canceled, truncate(c.Reason)
 	}
 	if c.Good {
 		d.markUsed(d.VolumesOf(s.TaskRevision().Spec, 0), c.Node)
 	}
-	d.event("task-ended", c.Service, 0, c.Node, s.Task.Reason)
+	d.addEvent("task-ended", c.Service, 0, c.Node, s.Task.Reason)
 	if d.AtLevel() >= TaskLevel {
-		d.dropIfGone(c.Service)
+		d.removeServiceIfEmpty(c.Service)
 	}
 	return nil, nil
 }
@@ -122,8 +122,8 @@ func (sv Service) Unprepared() bool {
 
 // checkBefore finds what is wrong with the command of a spec.
 func (s Spec) checkBefore(check func(ok bool, key string, value any, want string)) {
-	for i, word := range s.Before {
-		check(!strings.Contains(word, "\x00") && (i > 0 || word != ""), fmt.Sprintf("before[%d]", i), fmt.Sprintf("%q", word), "a program and its arguments, each an element of the list")
+	for i, arg := range s.Before {
+		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("before[%d]", i), fmt.Sprintf("%q", arg), "a program and its arguments, each an element of the list")
 	}
 	limit := time.Duration(s.BeforeTimeout)
 	check(limit == 0 || limit >= time.Second, "before_timeout", limit, "at least 1s; leave it out for no limit")

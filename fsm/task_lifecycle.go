@@ -97,7 +97,7 @@ type TimeOutTask struct {
 func (TimeOutTask) Kind() Kind { return KindTimeOutTask }
 
 func (c TimeOutTask) apply(d *draft) (any, error) {
-	s, err := d.service(c.Service)
+	s, err := d.editService(c.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (c TimeOutTask) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	s.Index = d.index
-	s.Task.TimedOut, s.Task.Reason = true, clip(c.Reason)
-	d.event("task-timed-out", c.Service, 0, s.Task.Node, c.Reason)
+	s.Task.TimedOut, s.Task.Reason = true, truncate(c.Reason)
+	d.addEvent("task-timed-out", c.Service, 0, s.Task.Node, c.Reason)
 	return nil, nil
 }

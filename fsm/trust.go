@@ -112,7 +112,7 @@ const (
 
 // Person returns the person of that name.
 func (t Trust) Person(name string) (Person, bool) {
-	i, ok := findPerson(t.People, name)
+	i, ok := findUser(t.People, name)
 	if !ok {
 		return Person{}, false
 	}
@@ -144,7 +144,7 @@ func (t Trust) Authority(digest string) (Authority, bool) {
 	return Authority{}, false
 }
 
-func findPerson(s []Person, name string) (int, bool) {
+func findUser(s []Person, name string) (int, bool) {
 	return slices.BinarySearchFunc(s, name, func(p Person, n string) int { return cmp.Compare(p.Name, n) })
 }
 

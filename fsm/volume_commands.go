@@ -77,7 +77,7 @@ func (c StopService) author() string  { return c.By }
 
 func checkVolumeKey(key string) error {
 	if _, _, ok := ParseVolumeKey(key); !ok {
-		return fmt.Errorf("%w: volume %q: expected a name such as db-data, or db-data.2 for a replica", ErrOutOfRange, clip(key))
+		return fmt.Errorf("%w: volume %q: expected a name such as db-data, or db-data.2 for a replica", ErrOutOfRange, truncate(key))
 	}
 	return nil
 }
@@ -138,14 +138,14 @@ func (c ReportVolumes) merge(s *State, found map[string]FoundDirectory) []Volume
 func (d *draft) confirmVolume(r VolumeRecord, present bool) {
 	switch {
 	case present && r.State != VolumeReady:
-		ready := d.volume(r.Key)
+		ready := d.editVolume(r.Key)
 		ready.State, ready.Missing, ready.Index = VolumeReady, false, d.index
 	case present && r.Missing:
-		d.volume(r.Key).Missing = false
-		d.event("volume-found", "", 0, r.Node, r.Key)
+		d.editVolume(r.Key).Missing = false
+		d.addEvent("volume-found", "", 0, r.Node, r.Key)
 	case !present && !r.Missing && r.State != VolumeNew:
-		d.volume(r.Key).Missing = true
-		d.event("volume-missing", "", 0, r.Node, r.Key+": the node does not have its data")
+		d.editVolume(r.Key).Missing = true
+		d.addEvent("volume-missing", "", 0, r.Node, r.Key+": the node does not have its data")
 	}
 }
 
@@ -153,7 +153,7 @@ func (c ShareVolumes) apply(d *draft) (any, error) {
 	a, okA := findNode(d.Nodes, c.Node)
 	b, okB := findNode(d.Nodes, c.With)
 	if !okA || !okB || a == b {
-		return nil, fmt.Errorf("%w: %q and %q are not two nodes", ErrNoSuchNode, clip(c.Node), clip(c.With))
+		return nil, fmt.Errorf("%w: %q and %q are not two nodes", ErrNoSuchNode, truncate(c.Node), truncate(c.With))
 	}
 	if d.SameLocation(c.Node, c.With) == c.Shared {
 		return nil, nil
@@ -193,7 +193,7 @@ func (d *draft) forgetVolumesOf(n Node) {
 
 // reassign names another node of the same location as the owner. The directory stays the same.
 func (d *draft) reassign(key, node string) {
-	r := d.volume(key)
+	r := d.editVolume(key)
 	r.Node, r.Index = node, d.index
 }
 
@@ -217,7 +217,7 @@ func (c RemoveVolume) apply(d *draft) (any, error) {
 	}
 	d.Directories = dirs
 	d.Volumes = filter(d.Volumes, func(r VolumeRecord) bool { return c.Node != "" || !keyCovers(c.Key, r.Key) })
-	d.event("volume-removed", "", 0, c.Node, c.Key)
+	d.addEvent("volume-removed", "", 0, c.Node, c.Key)
 	d.trackVolumes()
 	return nil, nil
 }
@@ -238,7 +238,7 @@ func (s *State) VolumeRemovable(key, node string) error {
 		return fmt.Errorf("%w: %s is in use by %s: remove it from the spec, or 'orchctl delete' the service first", ErrVolumeConflict, key, strings.Join(users, ", "))
 	}
 	if len(dirs) == 0 && node != "" {
-		return fmt.Errorf("%w: %q has no directory on %s", ErrNoSuchVolume, key, clip(node))
+		return fmt.Errorf("%w: %q has no directory on %s", ErrNoSuchVolume, key, truncate(node))
 	}
 	if len(dirs) == 0 && len(records) == 0 {
 		return fmt.Errorf("%w: %q", ErrNoSuchVolume, key)
@@ -270,8 +270,8 @@ func (c ExpectVolume) apply(d *draft) (any, error) {
 	if _, recorded := d.Volume(c.Key); recorded || len(d.VolumeRows(c.Key)) > 0 {
 		return nil, nil
 	}
-	d.addVolume(c.Key, clip(c.Project), VolumeExpected)
-	d.event("volume-expected", "", 0, "", c.Key)
+	d.addVolume(c.Key, truncate(c.Project), VolumeExpected)
+	d.addEvent("volume-expected", "", 0, "", c.Key)
 	d.trackVolumes()
 	return nil, nil
 }
@@ -306,7 +306,7 @@ func (s *State) VolumeImportable(key string) error {
 func (c ImportVolume) apply(d *draft) (any, error) {
 	old, recorded := d.Volume(c.Key)
 	if c.Incoming == "" || len(c.Incoming) > MaxReason || strings.ContainsAny(c.Incoming, "/\x00") || c.Incoming[0] == '.' {
-		return nil, fmt.Errorf("%w: staged copy %q", ErrOutOfRange, clip(c.Incoming))
+		return nil, fmt.Errorf("%w: staged copy %q", ErrOutOfRange, truncate(c.Incoming))
 	}
 	if old.Incoming == c.Incoming {
 		return nil, nil
@@ -315,7 +315,7 @@ func (c ImportVolume) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if n, ok := d.Node(c.Node); !ok || n.Status.gone() {
-		return nil, fmt.Errorf("%w: %q", ErrNodeDown, clip(c.Node))
+		return nil, fmt.Errorf("%w: %q", ErrNodeDown, truncate(c.Node))
 	}
 	if old.Epoch != c.Epoch {
 		return nil, fmt.Errorf("%w: volume %s is at epoch %d, not %d", ErrStale, c.Key, old.Epoch, c.Epoch)
@@ -323,15 +323,15 @@ func (c ImportVolume) apply(d *draft) (any, error) {
 	if !recorded {
 		d.addVolume(c.Key, "", VolumeNew)
 	}
-	r := d.volume(c.Key)
+	r := d.editVolume(c.Key)
 	d.setOwner(r, c.Node, VolumeExpected)
 	r.Incoming, r.Replaces = c.Incoming, old.Epoch
-	d.event("volume-imported", "", 0, c.Node, c.Key)
+	d.addEvent("volume-imported", "", 0, c.Node, c.Key)
 	return nil, nil
 }
 
 func (c StopService) apply(d *draft) (any, error) {
-	s, err := d.service(c.Service)
+	s, err := d.editService(c.Service)
 	switch {
 	case err != nil || s.Stopped == c.Stopped:
 		return nil, err
@@ -346,7 +346,7 @@ func (c StopService) apply(d *draft) (any, error) {
 			s.LastNodes = nodes
 		}
 	}
-	d.event(kind, c.Service, 0, "", "")
+	d.addEvent(kind, c.Service, 0, "", "")
 	return nil, nil
 }
 

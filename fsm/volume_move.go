@@ -151,11 +151,11 @@ func (s *State) Copyable(r VolumeRecord) error {
 func (c MoveVolume) apply(d *draft) (any, error) {
 	r, ok := d.Volume(c.Key)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchVolume, clip(c.Key))
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchVolume, truncate(c.Key))
 	}
 	switch target, ok := d.Node(c.To); {
 	case !ok:
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, clip(c.To))
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(c.To))
 	case !c.Abandon && (r.Move.To == c.To || r.Node == c.To && !r.Moving() && !r.Missing):
 		return nil, nil
 	case !c.Abandon && r.Node == c.To && r.Moving():
@@ -169,12 +169,12 @@ func (c MoveVolume) apply(d *draft) (any, error) {
 	case c.Abandon:
 		return nil, c.abandon(d, r)
 	case d.Claimable(r):
-		d.setOwner(d.volume(r.Key), c.To, VolumeNew)
-		d.event("volume-created", "", 0, c.To, r.Key)
+		d.setOwner(d.editVolume(r.Key), c.To, VolumeNew)
+		d.addEvent("volume-created", "", 0, c.To, r.Key)
 		return nil, nil
 	case !r.Moving() && !r.Missing && d.SameLocation(r.Node, c.To):
 		d.reassign(r.Key, c.To)
-		d.event("volume-moved", "", 0, c.To, fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
+		d.addEvent("volume-moved", "", 0, c.To, fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
 		return nil, nil
 	}
 	if err := d.Copyable(r); err != nil {
@@ -187,8 +187,8 @@ func (c MoveVolume) apply(d *draft) (any, error) {
 		if member.Node == c.To {
 			continue
 		}
-		d.volume(member.Key).Move = VolumeMove{ID: d.index, To: c.To, Phase: MoveCopying, Since: d.Stamp, ForDrain: c.ForDrain}
-		d.event("volume-moving", "", 0, member.Node, fmt.Sprintf("%s to %s: %s", member.Key, c.To, c.Reason))
+		d.editVolume(member.Key).Move = VolumeMove{ID: d.index, To: c.To, Phase: MoveCopying, Since: d.Stamp, ForDrain: c.ForDrain}
+		d.addEvent("volume-moving", "", 0, member.Node, fmt.Sprintf("%s to %s: %s", member.Key, c.To, c.Reason))
 	}
 	return nil, nil
 }
@@ -200,12 +200,12 @@ func (c MoveVolume) abandon(d *draft, r VolumeRecord) error {
 	if r.Node == c.To && r.State == VolumeReady && !r.Missing {
 		return nil // there is nothing to give up
 	}
-	d.setOwner(d.volume(r.Key), c.To, VolumeNew)
+	d.setOwner(d.editVolume(r.Key), c.To, VolumeNew)
 	reason := r.Key + " continues with what this node has"
 	if r.Node != "" {
 		reason += "; its data on " + r.Node + " were abandoned"
 	}
-	d.event("volume-abandoned", "", 0, c.To, reason)
+	d.addEvent("volume-abandoned", "", 0, c.To, reason)
 	// Also a container on the target may have a directory mounted that has been deleted.
 	for _, row := range d.VolumeRows(r.Key) {
 		if n, _ := d.Node(row.Node); !n.Status.gone() && row.Desired == Running {
@@ -216,8 +216,8 @@ func (c MoveVolume) abandon(d *draft, r VolumeRecord) error {
 	return nil
 }
 
-// move returns the records of a move that is under way; node, if given, has to be its target.
-func (d *draft) move(id uint64, node string) ([]VolumeRecord, error) {
+// activeMove returns the records of a move that is under way; node, if given, has to be its target.
+func (d *draft) activeMove(id uint64, node string) ([]VolumeRecord, error) {
 	records := d.MoveOf(id)
 	if len(records) == 0 || node != "" && records[0].Move.To != node {
 		return nil, fmt.Errorf("%w: move %d has ended", ErrStale, id)
@@ -228,13 +228,13 @@ func (d *draft) move(id uint64, node string) ([]VolumeRecord, error) {
 func (d *draft) updateMove(records []VolumeRecord, next VolumeMove) {
 	for _, r := range records {
 		if r.Move != next {
-			d.volume(r.Key).Move = next
+			d.editVolume(r.Key).Move = next
 		}
 	}
 }
 
 func (c ReportMove) apply(d *draft) (any, error) {
-	records, err := d.move(c.ID, c.Node)
+	records, err := d.activeMove(c.ID, c.Node)
 	if err != nil {
 		return nil, err
 	}
@@ -248,7 +248,7 @@ func (c ReportMove) apply(d *draft) (any, error) {
 }
 
 func (c FreezeMove) apply(d *draft) (any, error) {
-	records, err := d.move(c.ID, "")
+	records, err := d.activeMove(c.ID, "")
 	if err != nil {
 		return nil, err
 	}
@@ -272,15 +272,15 @@ func (c FreezeMove) apply(d *draft) (any, error) {
 func (d *draft) pause(row Container, reason string) {
 	sv, _ := d.Service(row.Service)
 	i, _ := findContainer(d.Containers, row.Service, row.Number)
-	r := d.touch(i)
-	r.Paused, r.NextNode, r.Reason = true, "", clip(reason)
+	r := d.touchRow(i)
+	r.Paused, r.NextNode, r.Reason = true, "", truncate(reason)
 	if r.Desired == Running {
 		r.Desired, r.DrainDeadline = Draining, d.Stamp+sv.Spec.PauseDrain().Milliseconds()
 	}
 	if r.Observed == Stopped {
 		r.Desired = Stopped
 	}
-	d.event("pausing", r.Service, r.Number, r.Node, reason)
+	d.addEvent("pausing", r.Service, r.Number, r.Node, reason)
 }
 
 // resume starts the next generation of a paused row whose container has ended, on the node of its
@@ -292,7 +292,7 @@ func (d *draft) resume(r *Container) {
 	}
 	sv, _ := d.Service(r.Service)
 	if sv.Removing || sv.Stopped {
-		d.drop(*r)
+		d.removeRow(*r)
 		return
 	}
 	node, why := r.Node, "its volume is on this node"
@@ -301,21 +301,21 @@ func (d *draft) resume(r *Container) {
 			node, why = v.Node, "moved with its volume from node "+r.Node
 		}
 	}
-	if d.volumesAllow(sv.SpecOf(*r), r.Number, node) != nil {
-		d.drop(*r) // it came during the move, and has another volume that must follow first
+	if d.checkVolumePlacement(sv.SpecOf(*r), r.Number, node) != nil {
+		d.removeRow(*r) // it came during the move, and has another volume that must follow first
 		return
 	}
-	d.status(r, false)
+	d.setHealthy(r, false)
 	r.Paused, r.Began = false, d.Stamp
-	d.begin(r, node, why)
-	d.event("resumed", r.Service, r.Number, r.Node, why)
+	d.startGeneration(r, node, why)
+	d.addEvent("resumed", r.Service, r.Number, r.Node, why)
 }
 
 func (d *draft) resumeAll() {
 	for _, row := range d.Containers {
 		if row.Paused && row.Observed == Stopped && !d.RowFrozen(row) {
 			i, _ := findContainer(d.Containers, row.Service, row.Number)
-			d.resume(d.touch(i))
+			d.resume(d.touchRow(i))
 		}
 	}
 }
@@ -327,45 +327,45 @@ func (s *State) MoveIdle(id uint64) bool {
 }
 
 func (c FinishMove) apply(d *draft) (any, error) {
-	records, err := d.move(c.ID, c.Node)
+	records, err := d.activeMove(c.ID, c.Node)
 	if err != nil {
 		return nil, err
 	}
 	if target, ok := d.Node(c.Node); !ok || target.Status.gone() {
-		return nil, fmt.Errorf("%w: %q", ErrNodeDown, clip(c.Node))
+		return nil, fmt.Errorf("%w: %q", ErrNodeDown, truncate(c.Node))
 	}
 	if !d.MoveIdle(c.ID) {
 		return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, records[0].Key)
 	}
 	for _, old := range records {
-		switch r := d.volume(old.Key); {
+		switch r := d.editVolume(old.Key); {
 		case slices.Contains(c.Copied, old.Key):
 			d.setOwner(r, c.Node, VolumeExpected)
 			r.Incoming, r.Replaces = old.Move.Incoming(), old.Epoch
 			if slices.ContainsFunc(d.DirectoriesOf(old.Key), func(dir VolumeDirectory) bool { return dir.Node == c.Node && !dir.Empty }) {
-				d.event("volume-set-aside", "", 0, c.Node, old.Key+": the unused directory of that name goes to .previous in the volume directory")
+				d.addEvent("volume-set-aside", "", 0, c.Node, old.Key+": the unused directory of that name goes to .previous in the volume directory")
 			}
 		case old.State == VolumeNew: // nothing has run on it, so it starts from the image
 			d.setOwner(r, c.Node, VolumeNew)
 		default:
 			return nil, fmt.Errorf("%w: %s has data, and was not copied", ErrVolumeConflict, old.Key)
 		}
-		d.event("volume-moved", "", 0, c.Node, fmt.Sprintf("%s from %s", old.Key, old.Node))
+		d.addEvent("volume-moved", "", 0, c.Node, fmt.Sprintf("%s from %s", old.Key, old.Node))
 	}
 	d.resumeAll()
 	return nil, nil
 }
 
 func (c AbortMove) apply(d *draft) (any, error) {
-	records, err := d.move(c.ID, c.Node)
+	records, err := d.activeMove(c.ID, c.Node)
 	if err != nil {
 		return nil, err
 	}
 	for _, old := range records {
-		r := d.volume(old.Key)
+		r := d.editVolume(old.Key)
 		r.Move = VolumeMove{}
-		r.Failure = MoveFailure{ID: c.ID, To: old.Move.To, At: d.Stamp, Count: old.Failure.Count + 1, Reason: clip(c.Reason)}
-		d.event("volume-move-failed", "", 0, old.Node, fmt.Sprintf("%s to %s: %s", old.Key, old.Move.To, c.Reason))
+		r.Failure = MoveFailure{ID: c.ID, To: old.Move.To, At: d.Stamp, Count: old.Failure.Count + 1, Reason: truncate(c.Reason)}
+		d.addEvent("volume-move-failed", "", 0, old.Node, fmt.Sprintf("%s to %s: %s", old.Key, old.Move.To, c.Reason))
 	}
 	d.resumeAll()
 	return nil, nil

@@ -157,9 +157,9 @@ func TestVolumeCommandsAreIdempotentAndLeaveOldStatesAlone(t *testing.T) {
 		var written [][]byte
 		eachVolumeStep(t, func(_, after *State, c Command) {
 			published, written = append(published, after), append(written, snapshotBytes(t, after))
-			twice, _, _ := Apply(after, after.Applied+1, 1, after.Stamp, c)
-			if twice.Changed != after.Changed && !sameContent(t, after, twice) {
-				t.Fatalf("%#v changes the state again:\n%s\n%s", c, snapshotBytes(t, after), snapshotBytes(t, twice))
+			duplicate, _, _ := Apply(after, after.Applied+1, 1, after.Stamp, c)
+			if duplicate.Changed != after.Changed && !sameContent(t, after, duplicate) {
+				t.Fatalf("%#v changes the state again:\n%s\n%s", c, snapshotBytes(t, after), snapshotBytes(t, duplicate))
 			}
 		})
 		for i, s := range published {

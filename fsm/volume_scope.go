@@ -109,7 +109,7 @@ func (s *State) ambiguousData(spec Spec, v Volume, dataFrom string) error {
 	}
 	slices.Sort(nodes)
 	if dataFrom != "" {
-		return fmt.Errorf("%w: --data-from %s: that node has no data of %s; choose one of %s", ErrVolumeAmbiguous, clip(dataFrom), v.Name, strings.Join(nodes, ", "))
+		return fmt.Errorf("%w: --data-from %s: that node has no data of %s; choose one of %s", ErrVolumeAmbiguous, truncate(dataFrom), v.Name, strings.Join(nodes, ", "))
 	}
 	return fmt.Errorf("%w: %s has a directory on each of %s, and scope cluster uses one: choose it with 'orchctl apply --data-from NODE'. "+
 		"The others stay on their disks; 'orchctl volume ls' shows their sizes", ErrVolumeAmbiguous, v.Name, strings.Join(nodes, ", "))
@@ -129,9 +129,9 @@ func (s *State) anyAt(nodes []string, node string) bool {
 	return slices.ContainsFunc(nodes, func(other string) bool { return s.SameLocation(other, node) })
 }
 
-// keepingScopes is the spec of an earlier revision, with the scopes that its volumes have now where
+// withCurrentScopes is the spec of an earlier revision, with the scopes that its volumes have now where
 // going back would split their data, add writers, or choose among directories.
-func (s *State) keepingScopes(current, earlier Spec) Spec {
+func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 	if s.AtLevel() < VolumeLevel {
 		return earlier
 	}
@@ -163,11 +163,11 @@ func (d *draft) declareVolumes(spec Spec, dataFrom string) {
 		i, recorded := findVolume(d.Volumes, v.Name)
 		switch {
 		case recorded && v.perNode():
-			d.event("volume-unpinned", spec.Name, 0, d.Volumes[i].Node, fmt.Sprintf("%s has %s: each node has its own directory now", v.Name, v.declaration()))
+			d.addEvent("volume-unpinned", spec.Name, 0, d.Volumes[i].Node, fmt.Sprintf("%s has %s: each node has its own directory now", v.Name, v.declaration()))
 			d.Volumes = slices.Delete(slices.Clone(d.Volumes), i, i+1)
 		case !recorded && (v.Scope == ScopeCluster || spec.impliesCluster(v)) && d.anyAt(d.DataLocations(v.Name), dataFrom):
 			d.setOwner(d.addVolume(v.Name, spec.Project, VolumeNew), dataFrom, VolumeExpected)
-			d.event("volume-adopted", spec.Name, 0, dataFrom, v.Name+": its directory on this node was chosen")
+			d.addEvent("volume-adopted", spec.Name, 0, dataFrom, v.Name+": its directory on this node was chosen")
 		}
 		if spec.Project != "" && d.onlyProject(v.Name, spec.Project) {
 			d.setProject(v.Name, spec.Project)
@@ -186,7 +186,7 @@ func (d *draft) onlyProject(volume, project string) bool {
 func (d *draft) setProject(volume, project string) {
 	for _, r := range d.Volumes {
 		if r.Name() == volume && r.Project != project {
-			d.volume(r.Key).Project = project
+			d.editVolume(r.Key).Project = project
 		}
 	}
 }
@@ -242,12 +242,12 @@ func (d *draft) locateVolume(r VolumeRecord) {
 	case len(nodes) != 1 || d.Unreported() != "":
 		return
 	}
-	d.setOwner(d.volume(r.Key), nodes[0], state)
-	d.event("volume-adopted", "", 0, nodes[0], r.Key+": its data are on this node")
+	d.setOwner(d.editVolume(r.Key), nodes[0], state)
+	d.addEvent("volume-adopted", "", 0, nodes[0], r.Key+": its data are on this node")
 }
 
-// volume returns a copy-on-write record that exists.
-func (d *draft) volume(key string) *VolumeRecord {
+// editVolume returns a copy-on-write record that exists.
+func (d *draft) editVolume(key string) *VolumeRecord {
 	i, _ := findVolume(d.Volumes, key)
 	d.Volumes, d.Changed = slices.Clone(d.Volumes), d.index
 	return &d.Volumes[i]
@@ -268,7 +268,7 @@ func (d *draft) setOwner(r *VolumeRecord, node string, state VolumeState) {
 // claimVolumes refuses a container of that spec and number on a node that does not have its
 // volumes. Those without an owner go to that node.
 func (d *draft) claimVolumes(spec Spec, number int, node string) error {
-	if err := d.volumesAllow(spec, number, node); err != nil {
+	if err := d.checkVolumePlacement(spec, number, node); err != nil {
 		return err
 	}
 	for _, v := range spec.Volumes {
@@ -277,14 +277,14 @@ func (d *draft) claimVolumes(spec Spec, number int, node string) error {
 			d.addVolume(key, spec.Project, VolumeNew)
 		}
 		if r, recorded := d.Volume(key); recorded && r.Node == "" {
-			d.setOwner(d.volume(key), node, VolumeNew)
-			d.event("volume-created", spec.Name, 0, node, key)
+			d.setOwner(d.editVolume(key), node, VolumeNew)
+			d.addEvent("volume-created", spec.Name, 0, node, key)
 		}
 	}
 	return nil
 }
 
-func (s *State) volumesAllow(spec Spec, number int, node string) error {
+func (s *State) checkVolumePlacement(spec Spec, number int, node string) error {
 	for _, r := range s.VolumesOf(spec, number) {
 		switch {
 		case r.Frozen():
@@ -303,7 +303,7 @@ func (s *State) volumesAllow(spec Spec, number int, node string) error {
 func (d *draft) markUsed(records []VolumeRecord, node string) {
 	for _, r := range records {
 		if r.State == VolumeNew && r.Node != "" && d.SameLocation(r.Node, node) {
-			used := d.volume(r.Key)
+			used := d.editVolume(r.Key)
 			used.State, used.Index = VolumeExpected, d.index
 		}
 	}

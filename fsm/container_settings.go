@@ -44,24 +44,24 @@ const (
 
 var signalRE = regexp.MustCompile(`^(SIG[A-Z][A-Z0-9+-]{1,10}|[1-9][0-9]?)$`)
 
-// checkInside finds what is wrong with what a spec says of the inside of its containers.
-func (s Spec) checkInside(check func(ok bool, key string, value any, want string)) {
-	whole := func(key, p string) bool {
+// checkContainerSettings finds what is wrong with what a spec says of the inside of its containers.
+func (s Spec) checkContainerSettings(check func(ok bool, key string, value any, want string)) {
+	absolute := func(key, p string) bool {
 		ok := strings.HasPrefix(p, "/") && path.Clean(p) == p && p != "/" && !strings.ContainsAny(p, ":,\x00")
 		check(ok, key, fmt.Sprintf("%q", p), "a whole path such as /var/cache/nginx")
 		return ok
 	}
-	for i, word := range s.Entrypoint {
-		check(!strings.Contains(word, "\x00") && (i > 0 || word != ""), fmt.Sprintf("entrypoint[%d]", i), fmt.Sprintf("%q", word), "a program and its arguments, each an element of the list")
+	for i, arg := range s.Entrypoint {
+		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("entrypoint[%d]", i), fmt.Sprintf("%q", arg), "a program and its arguments, each an element of the list")
 	}
 	if s.WorkingDir != "" && s.WorkingDir != "/" {
-		whole("working_dir", s.WorkingDir)
+		absolute("working_dir", s.WorkingDir)
 	}
 	check(s.StopSignal == "" || signalRE.MatchString(s.StopSignal), "stop_signal", fmt.Sprintf("%q", s.StopSignal), "a signal such as SIGQUIT")
 	check(len(s.Tmpfs) <= maxTmpfs, "tmpfs", fmt.Sprintf("a list of %d", len(s.Tmpfs)), fmt.Sprintf("at most %d", maxTmpfs))
 	for i, p := range s.Tmpfs {
 		key := fmt.Sprintf("tmpfs[%d]", i)
-		if whole(key, p) {
+		if absolute(key, p) {
 			taken := slices.Contains(s.Tmpfs[:i], p) || slices.ContainsFunc(s.Volumes, func(v Volume) bool { return path.Clean(v.Target) == p })
 			check(!taken, key, fmt.Sprintf("%q", p), "a folder that neither tmpfs nor volumes has named before")
 		}

@@ -30,7 +30,7 @@ func (c Certificate) ACMEPair() Pair {
 // the hosts of services and the names that were ordered by hand, except those with an own
 // certificate that is not about to expire.
 func (s *State) ACMENames(now int64) []string {
-	names, covered := s.hosted(), map[string]bool{}
+	names, covered := s.serviceHosts(), map[string]bool{}
 	for _, c := range s.Certificates {
 		if c.Asked {
 			names = append(names, c.Names...)
@@ -43,7 +43,7 @@ func (s *State) ACMENames(now int64) []string {
 	}
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
-		return covered[name] || covered[anyBeside(name)]
+		return covered[name] || covered[wildcardFor(name)]
 	})
 }
 

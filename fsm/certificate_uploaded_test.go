@@ -55,7 +55,7 @@ func TestExpiringOwnCertificateGetsFallback(t *testing.T) {
 	s = must(t, s, AskCertificate{Name: "a.example"})
 	s = must(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
 	s = must(t, s, EndOrder{Name: "a.example", Pair: issued})
-	if c, _ := s.Certificate("a.example"); !c.Own || !c.Pair.same(own) || !c.Fallback.same(issued) || c.Due() != issued.From+600_000 {
+	if c, _ := s.Certificate("a.example"); !c.Own || !c.Pair.equal(own) || !c.Fallback.equal(issued) || c.Due() != issued.From+600_000 {
 		t.Errorf("entry = %+v, want the own certificate, and a fallback that is renewed after two thirds of its life", c)
 	}
 }
