@@ -8,39 +8,39 @@ import (
 	"strings"
 )
 
-// Refusals: the closed set of answers of a command that changed nothing. They
-// are definite: the command was applied and refused, on every node alike.
+// The errors of a refused command. A refusal is definite: every node has applied the command and
+// refused it in the same way, and nothing has changed.
 var (
-	ErrStale         = errors.New("stale: the state has changed since it was looked at")
+	ErrStale         = errors.New("the cluster state has changed in the meantime")
 	ErrNoSuchService = errors.New("no such service")
 	ErrNoSuchRow     = errors.New("no such container")
 	ErrNoSuchNode    = errors.New("no such node")
-	ErrExists        = errors.New("exists already")
+	ErrExists        = errors.New("already exists")
 	ErrPortInUse     = errors.New("port in use")
 	ErrAddrInUse     = errors.New("address in use by another node")
 	ErrNodeInUse     = errors.New("node still has containers")
 	ErrNodeDown      = errors.New("node is not alive")
 	ErrOutOfRange    = errors.New("out of range")
 	ErrForeign       = errors.New("belongs to another cluster")
-	ErrRefused       = errors.New("not let in")
-	ErrNoSuchPerson  = errors.New("no such person")
+	ErrRefused       = errors.New("access denied")
+	ErrNoSuchPerson  = errors.New("no such user")
 )
 
-// StableAfter is how long (ms) a container must have been healthy for its
-// earlier failures to be forgotten: ten probes in a row.
+// StableAfter is how long (ms) a container must be healthy before its failure count is reset: ten
+// consecutive health checks.
 const StableAfter = 10_000
 
-// draft is the next state while a command is being applied. Its slices are
-// shared with the old state until a copy is taken by the methods below.
+// draft is the next state while a command is being applied. It shares its slices with the old
+// state, so they must be copied before they are modified.
 type draft struct {
 	State
 	index uint64
-	by    string // who asked for the command
+	by    string // who requested the command
 }
 
-// Apply returns the state after command c, proposed at stamp (ms) and committed
-// at index in term. The old state is left as it was. The result is a value or a
-// refusal; a refused command changes nothing but Applied, Term and Stamp.
+// Apply returns the state after command c, which was proposed at stamp (ms) and committed at index
+// in term. It does not modify s. A refused command returns an error and changes only Applied, Term
+// and Stamp.
 func Apply(s *State, index, term uint64, stamp int64, c Command) (*State, any, error) {
 	d := &draft{State: *s, index: index}
 	d.Applied, d.Term, d.Stamp = index, term, max(s.Stamp, stamp)
@@ -54,6 +54,8 @@ func Apply(s *State, index, term uint64, stamp int64, c Command) (*State, any, e
 	return &d.State, result, nil
 }
 
+// addEvent appends an event. The reason becomes part of the replicated state, so its wording must
+// not change within a level. Package api rewords old texts for display.
 func (d *draft) addEvent(kind, service string, number int, node, reason string) {
 	d.appendEvent(Event{Kind: kind, Service: service, Number: number, Node: node, Reason: truncate(reason)})
 }
@@ -84,14 +86,14 @@ func (d *draft) editService(name string) (*Service, error) {
 	return &d.Services[i], nil
 }
 
-// editRow returns a copy-on-write row that r may still change.
+// editRow returns a writable copy of the row, or ErrStale if it has changed since r was read.
 func (d *draft) editRow(r Row) (*Container, error) {
 	i, ok := findContainer(d.Containers, r.Service, r.Number)
 	if !ok {
 		return nil, fmt.Errorf("%w: %s/%d", ErrNoSuchRow, r.Service, r.Number)
 	}
 	if have := d.Containers[i]; have.Generation != r.Generation || have.Index > r.Seen {
-		return nil, fmt.Errorf("%w: %s/%d is at generation %d, index %d; seen was generation %d, index %d",
+		return nil, fmt.Errorf("%w: %s/%d is at generation %d, index %d; expected generation %d, index %d",
 			ErrStale, r.Service, r.Number, have.Generation, have.Index, r.Generation, r.Seen)
 	}
 	return d.touchRow(i), nil
@@ -104,7 +106,8 @@ func (d *draft) touchRow(i int) *Container {
 	return &d.Containers[i]
 }
 
-// removeRow removes a row, and its service with the last row of one that is to go.
+// removeRow removes a row. If it was the last row of a service that is being deleted, it removes
+// the service too.
 func (d *draft) removeRow(c Container) {
 	i, _ := findContainer(d.Containers, c.Service, c.Number)
 	d.Containers = slices.Delete(slices.Clone(d.Containers), i, i+1)
@@ -143,7 +146,7 @@ func (c InitCluster) apply(d *draft) (any, error) {
 
 func (c Note) apply(d *draft) (any, error) {
 	if n := len(c.ID) + len(c.What) + len(c.Service) + len(c.Node); n > MaxReason {
-		return nil, fmt.Errorf("%w: a note whose names are %d bytes long; at most %d", ErrOutOfRange, n, MaxReason)
+		return nil, fmt.Errorf("%w: the names in the note are %d bytes long, and the limit is %d", ErrOutOfRange, n, MaxReason)
 	}
 	if slices.ContainsFunc(d.Events, func(e Event) bool { return c.ID != "" && e.ID == c.ID }) {
 		return nil, nil
@@ -154,7 +157,7 @@ func (c Note) apply(d *draft) (any, error) {
 
 func (c TakeTurns) apply(d *draft) (any, error) {
 	if c.Count > MaxTurnsPerTake {
-		return nil, fmt.Errorf("%w: %d turns at once; at most %d", ErrOutOfRange, c.Count, MaxTurnsPerTake)
+		return nil, fmt.Errorf("%w: cannot take %d turns at once; the limit is %d", ErrOutOfRange, c.Count, MaxTurnsPerTake)
 	}
 	if _, ok := d.Node(c.Node); !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.Node)
@@ -192,8 +195,8 @@ func (c TakeTurns) apply(d *draft) (any, error) {
 	return lease.From, nil
 }
 
-// addToBuckets adds what was reported to a copy of the buckets and lets go of those
-// that neither the window nor the cooldown can see any more.
+// addToBuckets adds a report to a copy of the buckets, and drops those that are older than the
+// window plus the cooldown.
 func addToBuckets(old []Bucket, more Bucket, sc Scale) []Bucket {
 	keep := int64(sc.Window+sc.Cooldown)/1e9 + 1
 	b := make([]Bucket, 0, len(old)+1)

@@ -7,36 +7,36 @@ import (
 	"time"
 )
 
-// SetACME names the server that makes certificates from now on; without a directory none
-// is asked any more.
+// SetACME configures the ACME server. An empty directory disables ACME.
 type SetACME struct {
 	ACME ACME   `json:"acme,omitzero"`
 	By   string `json:"by" level:"7"`
 }
 
-// PutCertificate keeps a certificate of somebody's own.
+// PutCertificate stores a certificate that a user has uploaded.
 type PutCertificate struct {
 	Names []string `json:"names" level:"7"`
 	Pair  Pair     `json:"pair"`
 	By    string   `json:"by,omitempty"`
 }
 
-// AskCertificate wants a certificate for a name from the ACME server, and at once: also where
-// there is one, or the last order has failed and the next would begin later.
+// RequestCertificate requests an immediate ACME order for a name, even if it has a certificate or a
+// failed order is backing off.
 type AskCertificate struct {
 	Name string `json:"name" level:"7"`
 	By   string `json:"by,omitempty"`
 }
 
-// RemoveCertificate forgets a certificate, and the wish for one.
+// RemoveCertificate removes a certificate, or the request for one.
 type RemoveCertificate struct {
 	Names  []string `json:"names" level:"7"`
 	Reason string   `json:"reason,omitempty"`
 	By     string   `json:"by,omitempty"`
 }
 
-// BeginOrder notes that the leader orders a certificate for a name, and what port 80 is to say
-// for it. RetryAt is when the next order may begin where this leader comes to no end.
+// BeginOrder records that the leader is ordering a certificate for a name, and the HTTP-01
+// challenge response to serve. RetryAt is when the next order may start if this leader never
+// finishes.
 type BeginOrder struct {
 	Name    string `json:"name" level:"7"`
 	Tries   int    `json:"tries"`
@@ -45,17 +45,18 @@ type BeginOrder struct {
 	Answer  string `json:"answer,omitempty"`
 }
 
-// EndOrder notes what has come of it: a certificate, or a reason and when the next one may begin.
+// EndOrder records the result of an order: a certificate, or a reason and the time of the next
+// attempt.
 type EndOrder struct {
 	Name    string `json:"name" level:"7"`
 	Pair    Pair   `json:"pair,omitzero"`
 	RetryAt int64  `json:"retry_at,omitempty"`
 	Reason  string `json:"reason,omitempty"`
-	// PauseUntil is the stamp (ms) before which no other name is ordered either.
+	// PauseUntil is the timestamp (ms) before which no other name is ordered either.
 	PauseUntil int64 `json:"pause_until,omitempty" level:"12"`
 }
 
-// Kind of each command.
+// Kind implements Command.
 func (SetACME) Kind() Kind           { return KindSetACME }
 func (PutCertificate) Kind() Kind    { return KindPutCertificate }
 func (AskCertificate) Kind() Kind    { return KindAskCertificate }
@@ -78,12 +79,12 @@ func (c SetACME) apply(d *draft) (any, error) {
 		d.addEvent("acme", "", 0, "", "no server is asked for certificates any more")
 		return nil, nil
 	case next.Key == "":
-		return nil, fmt.Errorf("%w: an account at %s without a key", ErrOutOfRange, next.Directory)
+		return nil, fmt.Errorf("%w: the account at %s has no key", ErrOutOfRange, next.Directory)
 	}
 	next.Since, next.By = d.Stamp, truncate(c.By)
 	d.ACME = next
 	d.Certificates = slices.Clone(d.Certificates)
-	for i := range d.Certificates { // what another server has refused this one may not
+	for i := range d.Certificates { // the new server may accept what the old one rejected
 		d.Certificates[i].Tries, d.Certificates[i].RetryAt = 0, 0
 	}
 	d.addEvent("acme", "", 0, "", next.Directory+" is asked for certificates")
@@ -108,12 +109,12 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 
 func (c AskCertificate) apply(d *draft) (any, error) {
 	if strings.HasPrefix(c.Name, "*") {
-		return nil, fmt.Errorf("%w: an ACME server gives no certificate for %s by way of port 80: 'orchctl cert put' keeps one of your own", ErrOutOfRange, c.Name)
+		return nil, fmt.Errorf("%w: cannot order %s: wildcard certificates cannot be issued with the HTTP-01 challenge; upload your own with 'orchctl cert put'", ErrOutOfRange, c.Name)
 	}
 	old, exists := d.Certificate(c.Name)
 	switch {
 	case exists && old.Own && (d.blocksOrders(old) || d.Stamp < old.Pair.ExpiringAt()):
-		return nil, fmt.Errorf("%w: %s has a certificate of your own: 'orchctl cert rm' it first", ErrExists, c.Name)
+		return nil, fmt.Errorf("%w: %s has an uploaded certificate: remove it first with 'orchctl cert rm'", ErrExists, c.Name)
 	case old.RetryAt == AtOnce:
 		return nil, nil
 	}
@@ -122,7 +123,7 @@ func (c AskCertificate) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	x.By, x.RetryAt = truncate(c.By), AtOnce
-	x.Asked = old.Asked || !slices.Contains(d.serviceHosts(), c.Name) // else it goes when no service has the name
+	x.Asked = old.Asked || !slices.Contains(d.serviceHosts(), c.Name) // otherwise it is removed once no service has the name
 	d.addEvent("certificate-asked", "", 0, "", c.Name)
 	return nil, nil
 }
@@ -140,7 +141,7 @@ func (c RemoveCertificate) apply(d *draft) (any, error) {
 func (c BeginOrder) apply(d *draft) (any, error) {
 	switch old, exists := d.Certificate(c.Name); {
 	case d.blocksOrders(old):
-		return nil, fmt.Errorf("%w: %s has a certificate of somebody's own now", ErrStale, c.Name)
+		return nil, fmt.Errorf("%w: %s now has an uploaded certificate", ErrStale, c.Name)
 	case exists && old.Tries == c.Tries && old.RetryAt == c.RetryAt && old.Token == c.Token && old.Answer == c.Answer:
 		return nil, nil
 	}
@@ -155,7 +156,7 @@ func (c BeginOrder) apply(d *draft) (any, error) {
 func (c EndOrder) apply(d *draft) (any, error) {
 	old, exists := d.Certificate(c.Name)
 	if !exists || d.blocksOrders(old) {
-		return nil, fmt.Errorf("%w: nobody waits for a certificate for %s any more", ErrStale, c.Name)
+		return nil, fmt.Errorf("%w: a certificate for %s is no longer needed", ErrStale, c.Name)
 	}
 	issued := c.Pair.check() == nil
 	if issued && old.ACMEPair().equal(c.Pair) || !issued && old.Token == "" && old.RetryAt == c.RetryAt && old.Reason == truncate(c.Reason) {
@@ -182,7 +183,7 @@ func (c EndOrder) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// describeCertificate says for an event which certificate there is now.
+// describeCertificate returns the event text for a new certificate.
 func describeCertificate(names []string, p Pair) string {
 	return fmt.Sprintf("%s: by %s, until %s", strings.Join(names, ", "), p.Issuer, time.UnixMilli(p.Until).UTC().Format(time.DateTime))
 }

@@ -18,7 +18,7 @@ func (c PutNode) apply(d *draft) (any, error) {
 		n.Key = d.Nodes[i].Key
 	}
 	if d.Trust.IsRevoked(n.Key) {
-		return nil, fmt.Errorf("%w: the key of node %s is shut out: start with an empty data folder, which makes a new key", ErrRefused, n.ID)
+		return nil, fmt.Errorf("%w: the key of node %s is revoked: start with an empty data directory to generate a new key", ErrRefused, n.ID)
 	}
 	if !ok {
 		n = n.Keeping(Node{Status: NodeAlive, Since: d.Stamp, Index: d.index})
@@ -29,7 +29,7 @@ func (c PutNode) apply(d *draft) (any, error) {
 	old := d.Nodes[i]
 	if old.Key != "" && n.Key != old.Key {
 		if old.Status != NodeLeft {
-			return nil, fmt.Errorf("%w: node %s has another key", ErrExists, n.ID)
+			return nil, fmt.Errorf("%w: node %s already exists with a different key", ErrExists, n.ID)
 		}
 		if err := d.revokeKey(old, true); err != nil {
 			return nil, err
@@ -56,7 +56,7 @@ func (c PutNode) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// checkAddrFree says whether another node that is not gone holds an address of n.
+// checkAddrFree returns an error if another node that is neither dead nor left has an address of n.
 func (d *draft) checkAddrFree(n Node) error {
 	held := d.Holders(n)
 	if len(held) == 0 {
@@ -69,7 +69,7 @@ func (d *draft) checkAddrFree(n Node) error {
 
 func (c SetNodeStatus) apply(d *draft) (any, error) {
 	if !c.Status.valid() {
-		return nil, fmt.Errorf("%w: node status %q", ErrOutOfRange, c.Status)
+		return nil, fmt.Errorf("%w: invalid node status %q", ErrOutOfRange, c.Status)
 	}
 	i, ok := findNode(d.Nodes, c.ID)
 	if !ok {

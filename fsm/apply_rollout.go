@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// containerConfig is the part of a spec that a container is made from: what changes
-// beyond it takes effect without a new one. A field that is added here by a later
-// release belongs to the containers unless it is taken out below.
+// containerConfig returns the part of a spec that containers are created from. Changes to other
+// fields take effect without replacing containers. A new field replaces containers unless it is
+// cleared here.
 func (s Spec) containerConfig() Spec {
 	s.Pull, s.PortBase, s.Hosts, s.Routes, s.Scale, s.Rollout = "", 0, nil, nil, Scale{}, Rollout{}
 	s.Health = Health{Path: s.Health.Path, Type: s.Health.Type, Command: s.Health.Command}
@@ -27,10 +27,10 @@ func (s Spec) containerConfig() Spec {
 	return s
 }
 
-// SameContainers says whether a and b ask for the same containers.
+// SameContainers reports whether a and b describe the same containers.
 func SameContainers(a, b Spec) bool { return sameSpec(a.containerConfig(), b.containerConfig()) }
 
-// newRevision is what c makes of a service whose newest revision is last.
+// newRevision returns the revision that c creates for a service whose newest revision is last.
 func (c PutService) newRevision(last Revision) Revision {
 	r := Revision{Number: last.Number + 1, Build: last.Build, Spec: c.Spec, By: truncate(c.By), Why: truncate(c.Why), Restart: truncate(c.Restart), ImageID: truncate(c.ImageID), Fingerprint: truncate(c.Fingerprint), Digest: truncate(c.Digest)}
 	if c.image() == (Image{}) && last.Spec.Image == c.Spec.Image {
@@ -42,8 +42,8 @@ func (c PutService) newRevision(last Revision) Revision {
 	return r
 }
 
-// recordImage notes what the containers of a build were started from, where that was not known
-// when it was applied.
+// recordImage records the image that a build's containers were started from, if that was unknown
+// when the build was applied.
 func (d *draft) recordImage(r *Container, i Image) {
 	s, err := d.editService(r.Service)
 	if err != nil || i.Fingerprint == "" {
@@ -62,7 +62,7 @@ func (sv Service) hasRestart(id string) bool {
 	return slices.ContainsFunc(sv.Revisions, func(r Revision) bool { return r.Restart == truncate(id) })
 }
 
-// addRevision makes r the newest revision of s, and forgets those that are too many.
+// addRevision makes r the newest revision of s, and drops old revisions beyond the limit.
 func (d *draft) addRevision(s *Service, r Revision) {
 	r.At, r.Outcome = d.Stamp, Rolling
 	s.Revisions = slices.Clone(s.Revisions)
@@ -84,8 +84,8 @@ func (d *draft) addRevision(s *Service, r Revision) {
 	}
 }
 
-// revisionNeeded says whether revision i is the last one to tell what a row runs, or the
-// newest that is good.
+// revisionNeeded reports whether revision i must be kept: it is the newest good one, the last that
+// describes a row's build, or has a running task.
 func (d *draft) revisionNeeded(s *Service, i int) bool {
 	r := s.Revisions[i]
 	later := s.Revisions[i+1:]
@@ -109,13 +109,13 @@ func (c RollBack) apply(d *draft) (any, error) {
 	newest := s.Newest()
 	switch {
 	case s.Removing:
-		return nil, fmt.Errorf("%w: %q is to be removed", ErrNoSuchService, c.Service)
+		return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, c.Service)
 	case newest.Number != c.Left:
 		return nil, fmt.Errorf("%w: service %s is at revision %d, not %d", ErrStale, c.Service, newest.Number, c.Left)
 	}
 	i := slices.IndexFunc(s.Revisions, func(r Revision) bool { return r.Number == c.To })
 	if i < 0 || c.To == c.Left {
-		return nil, fmt.Errorf("%w: revision %d of service %s, which is at %d: choose another of `orchctl history %s`", ErrOutOfRange, c.To, c.Service, c.Left, c.Service)
+		return nil, fmt.Errorf("%w: cannot roll back to revision %d of service %s, which is at revision %d: choose another from 'orchctl history %s'", ErrOutOfRange, c.To, c.Service, c.Left, c.Service)
 	}
 	to, was := s.Revisions[i], s.Spec
 	if c.Failed {
@@ -135,7 +135,7 @@ func (c RollBack) apply(d *draft) (any, error) {
 
 func (c EndRollout) apply(d *draft) (any, error) {
 	if c.Outcome != Good && c.Outcome != Failed {
-		return nil, fmt.Errorf("%w: outcome %q", ErrOutOfRange, c.Outcome)
+		return nil, fmt.Errorf("%w: invalid rollout outcome %q", ErrOutOfRange, c.Outcome)
 	}
 	s, err := d.editService(c.Service)
 	if err != nil {
@@ -148,7 +148,7 @@ func (c EndRollout) apply(d *draft) (any, error) {
 	case last.Outcome == c.Outcome:
 		return nil, nil
 	case last.Outcome == Good:
-		return nil, fmt.Errorf("%w: revision %d of %s is good", ErrStale, c.Revision, c.Service)
+		return nil, fmt.Errorf("%w: revision %d of %s has already been rolled out", ErrStale, c.Revision, c.Service)
 	}
 	s.Revisions = slices.Clone(s.Revisions)
 	r := &s.Revisions[len(s.Revisions)-1]
@@ -168,7 +168,7 @@ func (c Renew) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if r.Desired != Running {
-		return nil, fmt.Errorf("%w: %s/%d is to be %s", ErrStale, r.Service, r.Number, r.Desired)
+		return nil, fmt.Errorf("%w: the desired state of %s/%d is %s", ErrStale, r.Service, r.Number, r.Desired)
 	}
 	sv, ok := d.Service(r.Service)
 	if !ok || sv.Removing {
@@ -189,8 +189,8 @@ func (c Renew) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// handleRowStopped is the end of a row that was to stop: it begins anew where that was ordered,
-// with the build of nextRevision, or goes.
+// handleRowStopped handles a row that has stopped as requested. If a renewal was requested, the row
+// restarts with the build of nextRevision. Otherwise it is removed.
 func (d *draft) handleRowStopped(r *Container) {
 	if r.Paused {
 		d.resume(r)
@@ -242,8 +242,8 @@ func (c DrainNode) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// sameSpec compares what a snapshot keeps: an empty list and none at all are one.
-// Else a node that was restored would answer otherwise than one that was not.
+// sameSpec compares specs as a snapshot stores them, so an empty list equals a nil one. Otherwise a
+// node restored from a snapshot would diverge from the others.
 func sameSpec(a, b Spec) bool {
 	x, errX := json.Marshal(a)
 	y, errY := json.Marshal(b)

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// checkPlacement says whether a row may be put on node and port; except is the row
-// that may hold the port already.
+// checkPlacement returns an error if a row cannot be placed on node and port. except is the row
+// that may already have the port.
 func (d *draft) checkPlacement(node string, port int, except *Container) error {
 	n, ok := d.Node(node)
 	if !ok {
@@ -16,7 +16,7 @@ func (d *draft) checkPlacement(node string, port int, except *Container) error {
 		return fmt.Errorf("%w: %s is %s", ErrNodeDown, node, n.Status)
 	}
 	if port < 1 || port > MaxPort {
-		return fmt.Errorf("%w: port %d", ErrOutOfRange, port)
+		return fmt.Errorf("%w: invalid port %d", ErrOutOfRange, port)
 	}
 	for _, o := range d.Containers {
 		same := except != nil && o.Service == except.Service && o.Number == except.Number
@@ -34,10 +34,10 @@ func (c Place) apply(d *draft) (any, error) {
 	}
 	i, ok := findContainer(d.Containers, c.Service, c.Number)
 	if ok {
-		return nil, fmt.Errorf("%w: %s/%d", ErrExists, c.Service, c.Number)
+		return nil, fmt.Errorf("%w: container %s/%d already exists", ErrExists, c.Service, c.Number)
 	}
 	if c.Number < 1 {
-		return nil, fmt.Errorf("%w: container number %d", ErrOutOfRange, c.Number)
+		return nil, fmt.Errorf("%w: invalid container number %d", ErrOutOfRange, c.Number)
 	}
 	if err := d.checkPlacement(c.Node, c.Port, nil); err != nil {
 		return nil, err
@@ -45,10 +45,10 @@ func (c Place) apply(d *draft) (any, error) {
 	s := d.Services[si]
 	revision, ok := d.RevisionToPlace(s)
 	if !ok {
-		return nil, fmt.Errorf("%w: service %s waits for its before command", ErrStale, s.Name)
+		return nil, fmt.Errorf("%w: service %s is waiting for its before command", ErrStale, s.Name)
 	}
 	if volume, single := d.SingleWriter(revision.Spec); single && len(d.rows(s.Name)) > 0 {
-		return nil, fmt.Errorf("%w: %s would have two writers", ErrVolumeConflict, volume)
+		return nil, fmt.Errorf("%w: volume %s would have two writers", ErrVolumeConflict, volume)
 	}
 	if err := d.claimVolumes(revision.Spec, c.Number, c.Node); err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func (c SetStatus) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// setHealthy turns Status over; failures before a stable time are forgotten.
+// setHealthy sets Status. It resets the failure count if the row has been healthy for long enough.
 func (d *draft) setHealthy(r *Container, healthy bool) {
 	if sv, _ := d.Service(r.Service); r.Status && d.Stamp-r.Since >= sv.Spec.StableFor() {
 		r.Failures = 0
@@ -111,7 +111,7 @@ func (c Relaunch) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if r.Desired != Running {
-		return nil, fmt.Errorf("%w: %s/%d is to be %s", ErrStale, r.Service, r.Number, r.Desired)
+		return nil, fmt.Errorf("%w: the desired state of %s/%d is %s", ErrStale, r.Service, r.Number, r.Desired)
 	}
 	if err := d.checkPlacement(c.Node, c.Port, r); err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (c Relaunch) apply(d *draft) (any, error) {
 		}
 		s.Unfit = append(slices.DeleteFunc(slices.Clone(s.Unfit), func(u Unfit) bool { return u.Node == r.Node }), Unfit{r.Node, r.Build, d.Stamp})
 	}
-	if r.Node != c.Node && !c.Unfit { // what the other node did is not held against the build, that none can run it is
+	if r.Node != c.Node && !c.Unfit { // a failed node does not count against the build, but a build that no node can run does
 		r.Began = d.Stamp
 	}
 	r.Port, r.Failures = c.Port, c.Failures
@@ -137,7 +137,7 @@ func (c Relaunch) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// startGeneration starts the next generation of a row, of the build that the row has.
+// startGeneration starts the next generation of a row, keeping its build.
 func (d *draft) startGeneration(r *Container, node, reason string) {
 	r.Generation++
 	r.Node, r.Desired, r.Observed, r.LocalAddr = node, Running, Pending, ""
@@ -164,7 +164,7 @@ func (c Drain) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if r.Desired != Running {
-		return nil, fmt.Errorf("%w: %s/%d is to be %s", ErrStale, r.Service, r.Number, r.Desired)
+		return nil, fmt.Errorf("%w: the desired state of %s/%d is %s", ErrStale, r.Service, r.Number, r.Desired)
 	}
 	r.Desired, r.DrainDeadline, r.Reason = Draining, c.Deadline, truncate(c.Reason)
 	d.addEvent("draining", r.Service, r.Number, r.Node, c.Reason)
@@ -177,7 +177,7 @@ func (c Stop) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if r.Desired == Stopped {
-		return nil, fmt.Errorf("%w: %s/%d is to be stopped already", ErrStale, r.Service, r.Number)
+		return nil, fmt.Errorf("%w: %s/%d is already being stopped", ErrStale, r.Service, r.Number)
 	}
 	r.Desired, r.Reason = Stopped, truncate(c.Reason)
 	d.setHealthy(r, false)
@@ -195,10 +195,10 @@ func (c Forget) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if r.Desired == Running {
-		return nil, fmt.Errorf("%w: %s/%d is to be running", ErrStale, r.Service, r.Number)
+		return nil, fmt.Errorf("%w: the desired state of %s/%d is running", ErrStale, r.Service, r.Number)
 	}
 	if r.Paused && d.RowFrozen(*r) {
-		return nil, fmt.Errorf("%w: the end of %s/%d has to be confirmed while its volume moves", ErrVolumeConflict, r.Service, r.Number)
+		return nil, fmt.Errorf("%w: %s/%d must be confirmed as stopped while its volume is moving", ErrVolumeConflict, r.Service, r.Number)
 	}
 	d.addEvent("forgotten", r.Service, r.Number, r.Node, c.Reason)
 	d.handleRowStopped(r)
@@ -207,7 +207,7 @@ func (c Forget) apply(d *draft) (any, error) {
 
 func (c Observe) apply(d *draft) (any, error) {
 	if c.Phase.rank() < 0 || c.Phase == Draining {
-		return nil, fmt.Errorf("%w: observed phase %q", ErrOutOfRange, c.Phase)
+		return nil, fmt.Errorf("%w: invalid observed phase %q", ErrOutOfRange, c.Phase)
 	}
 	i, ok := findContainer(d.Containers, c.Service, c.Number)
 	if !ok {
@@ -215,7 +215,7 @@ func (c Observe) apply(d *draft) (any, error) {
 	}
 	have := d.Containers[i]
 	if c.Created != 0 && have.Created != c.Created {
-		return nil, fmt.Errorf("%w: %s/%d was placed at index %d; seen was the one of %d", ErrStale, c.Service, c.Number, have.Created, c.Created)
+		return nil, fmt.Errorf("%w: %s/%d was placed at index %d, not %d", ErrStale, c.Service, c.Number, have.Created, c.Created)
 	}
 	if have.Generation != c.Generation || have.Node != c.Node || c.Phase.rank() < have.Observed.rank() {
 		return nil, fmt.Errorf("%w: %s/%d is at generation %d, %s on %s", ErrStale, c.Service, c.Number, have.Generation, have.Observed, have.Node)
@@ -233,7 +233,7 @@ func (c Observe) apply(d *draft) (any, error) {
 		d.markUsed(d.RowVolumes(have), c.Node)
 	}
 	if c.Phase == Running && have.Observed != Running && !have.Status {
-		next.Since, next.RetryAt = d.Stamp, 0 // what an engine needs to begin is not held against the container
+		next.Since, next.RetryAt = d.Stamp, 0 // the engine's startup time does not count against the container
 	}
 	r := d.touchRow(i)
 	next.Index = r.Index

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// PutService does not validate the spec: the rules of validation may change
-// between releases, the meaning of a log may not. Proposers validate.
+// apply does not validate the spec, because validation rules may change between releases and the
+// meaning of a log must not. Proposers validate it.
 func (c PutService) apply(d *draft) (any, error) {
 	if c.Spec.Name == "" {
 		return nil, fmt.Errorf("%w: a service needs a name", ErrOutOfRange)
@@ -41,7 +41,7 @@ func (c PutService) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: service %s", ErrStale, old.Name)
 	}
 	if newest := old.Newest().Number; c.Base != 0 && c.Base != newest {
-		return nil, fmt.Errorf("%w: service %s is at revision %d; the change was made from %d", ErrStale, old.Name, newest, c.Base)
+		return nil, fmt.Errorf("%w: service %s is at revision %d, but the change is based on revision %d", ErrStale, old.Name, newest, c.Base)
 	}
 	if err := d.RoutesFree(c.Spec); err != nil && !c.Shadowed {
 		return nil, err
@@ -80,7 +80,7 @@ func (c ScaleByHand) apply(d *draft) (any, error) {
 	}
 	sc := s.Spec.Scale
 	if c.Count != 0 && (c.Count < sc.Min || c.Count > sc.Max) {
-		return nil, fmt.Errorf("%w: %d containers; the spec of %s allows %d to %d: choose a number between them, or change scale.min or scale.max and apply it", ErrOutOfRange, c.Count, c.Service, sc.Min, sc.Max)
+		return nil, fmt.Errorf("%w: invalid number of replicas %d: %s allows %d to %d; choose a number in that range, or change scale.min or scale.max and apply the file", ErrOutOfRange, c.Count, c.Service, sc.Min, sc.Max)
 	}
 	if s.Manual == c.Count {
 		return nil, nil
@@ -103,7 +103,7 @@ func (c Decide) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: service %s", ErrStale, c.Service)
 	}
 	if c.Decision.Desired < 0 {
-		return nil, fmt.Errorf("%w: %d containers", ErrOutOfRange, c.Decision.Desired)
+		return nil, fmt.Errorf("%w: invalid number of replicas %d", ErrOutOfRange, c.Decision.Desired)
 	}
 	s.Decision, s.Index = c.Decision, d.index
 	s.Decision.Reason = truncate(s.Decision.Reason)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// initTrust is the trust of a new cluster.
+// initTrust sets up the CA, gossip key and join token of a new cluster.
 func (c InitCluster) initTrust(d *draft) {
 	if c.Authority == nil {
 		return // written by a cluster without authentication
@@ -37,28 +37,29 @@ func (c Admit) apply(d *draft) (any, error) {
 	return PutNode{Node: n}.apply(d)
 }
 
-// isMemberWithKey says whether this node is in the cluster with that key: it joins again.
+// isMemberWithKey reports whether the node is a member with that key, which means that it is
+// rejoining.
 func (n Node) isMemberWithKey(key string) bool { return n.Status != NodeLeft && n.Key == key }
 
-// Admits says why a node with that key may not join by a token, given by its digest, at
-// now (stamp, ms), or nil. One that joins again needs no token: its key says who it is.
+// CheckAdmission returns why a node with that key may not join at now (ms), or nil. token is the
+// digest of the join token. A rejoining node needs no token, because its key identifies it.
 func (t Trust) Admits(s *State, id, key, token string, now int64) error {
 	old, known := s.Node(id)
 	switch {
 	case key == "":
-		return fmt.Errorf("%w: node %s has shown no key", ErrOutOfRange, id)
+		return fmt.Errorf("%w: node %s presented no key", ErrOutOfRange, id)
 	case t.IsRevoked(key):
-		return fmt.Errorf("%w: this key was node %s's, which has left or was removed: start with an empty data folder, which makes a new key", ErrRefused, id)
+		return fmt.Errorf("%w: this key belonged to node %s, which has left or was removed: start with an empty data directory to generate a new key", ErrRefused, id)
 	case known && old.isMemberWithKey(key):
 		return nil
 	case t.Token.Digest == "" || t.Token.Digest != token:
-		return fmt.Errorf("%w: the join token is not the one that is valid now: 'orchctl token show' on a node of the cluster prints that", ErrRefused)
+		return fmt.Errorf("%w: invalid join token: run 'orchctl token show' on a cluster node to get the current one", ErrRefused)
 	case now > t.Token.Expires:
-		return fmt.Errorf("%w: the join token expired at %s: 'orchctl token rotate' on a node of the cluster makes a new one", ErrRefused, time.UnixMilli(t.Token.Expires).UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w: the join token expired at %s: run 'orchctl token rotate' on a cluster node to create a new one", ErrRefused, time.UnixMilli(t.Token.Expires).UTC().Format(time.RFC3339))
 	case t.Token.Uses <= 0:
-		return fmt.Errorf("%w: the join token is used up: 'orchctl token rotate' on a node of the cluster makes a new one", ErrRefused)
-	case known && old.Status != NodeLeft: // only who has the token is told of names
-		return fmt.Errorf("%w: node %s is in the cluster with another key (%s, %s): give this node another --node-id; if this is that machine and it has lost its data, first run 'orchctl remove %s' on another node once 'orchctl nodes' calls it dead",
+		return fmt.Errorf("%w: the join token has no uses left: run 'orchctl token rotate' on a cluster node to create a new one", ErrRefused)
+	case known && old.Status != NodeLeft: // reveal node names only to callers with a valid token
+		return fmt.Errorf("%w: node %s is already in the cluster with a different key (%s, %s): give this node another --node-id; if it is the same machine and has lost its data, wait until 'orchctl nodes' shows it as dead, then run 'orchctl remove %s' on another node",
 			ErrExists, id, old.Status, old.RaftAddr, id)
 	}
 	return nil
@@ -66,10 +67,10 @@ func (t Trust) Admits(s *State, id, key, token string, now int64) error {
 
 func (c PutToken) apply(d *draft) (any, error) {
 	if c.Token.Digest == "" || c.Token.Uses < 1 {
-		return nil, fmt.Errorf("%w: a join token needs a digest and a use", ErrOutOfRange)
+		return nil, fmt.Errorf("%w: a join token needs a digest and at least one use", ErrOutOfRange)
 	}
 	if c.Token.Digest == d.Trust.Token.Digest {
-		return nil, nil // said twice; some of its uses may be spent
+		return nil, nil // a repeated command; some uses may already be spent
 	}
 	t := c.Token
 	t.Since = d.Stamp
@@ -90,7 +91,7 @@ func (c Grant) apply(d *draft) (any, error) {
 		}
 	}
 	if !ok && len(d.Trust.People) >= MaxPeople {
-		return nil, fmt.Errorf("%w: %d people have a grant, which is the most: 'orchctl revoke NAME' one first", ErrOutOfRange, MaxPeople)
+		return nil, fmt.Errorf("%w: the limit of %d users is reached: revoke one first with 'orchctl revoke NAME'", ErrOutOfRange, MaxPeople)
 	}
 	p.Since = d.Stamp
 	d.Trust.People = slices.Clone(d.Trust.People)
@@ -106,15 +107,15 @@ func (c Grant) apply(d *draft) (any, error) {
 func (c Revoke) apply(d *draft) (any, error) {
 	i, ok := findUser(d.Trust.People, c.Name)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q has no grant", ErrNoSuchPerson, c.Name)
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchPerson, c.Name)
 	}
 	d.Trust.People = slices.Delete(slices.Clone(d.Trust.People), i, i+1)
 	d.addEvent("revoked", "", 0, "", c.Name)
 	return nil, nil
 }
 
-// revokeKey shuts out the key of a node for as long as a certificate for it may be made.
-// left says that the node has left, or counts as if it had; else it is removed by hand.
+// revokeKey revokes a node's key for as long as a certificate could be issued for it. left is true
+// if the node has left or counts as having left, and false if a user removed it.
 func (d *draft) revokeKey(n Node, left bool) error {
 	if n.Key == "" {
 		return nil
@@ -123,21 +124,21 @@ func (d *draft) revokeKey(n Node, left bool) error {
 	i, ok := findRevocation(d.Trust.Revoked, n.Key)
 	switch {
 	case ok && (left || !d.Trust.Revoked[i].Left):
-		return nil // as it was, by hand or not
+		return nil // keep the existing revocation
 	case ok:
 		r.Since = d.Trust.Revoked[i].At()
 		d.Trust.Revoked = slices.Clone(d.Trust.Revoked)
 		d.Trust.Revoked[i] = r
 		return nil
 	case len(d.Trust.Revoked) >= MaxRevoked:
-		return fmt.Errorf("%w: the keys of %d nodes are shut out, which is the most: 'orchctl ca rotate' makes them all worthless", ErrOutOfRange, MaxRevoked)
+		return fmt.Errorf("%w: the limit of %d revoked node keys is reached: run 'orchctl ca rotate' to clear the list", ErrOutOfRange, MaxRevoked)
 	}
 	d.Trust.Revoked = slices.Insert(slices.Clone(d.Trust.Revoked), i, r)
 	return nil
 }
 
-// pruneRevocations lets go of revocations that are older than every CA that is trusted: there
-// is no certificate for those keys that counts, nor can there be one.
+// pruneRevocations drops the revocations that are older than every trusted CA. No valid certificate
+// for those keys exists or can be issued.
 func (t *Trust) pruneRevocations() {
 	t.Revoked = slices.DeleteFunc(slices.Clone(t.Revoked), func(r Revocation) bool {
 		return !slices.ContainsFunc(t.Authorities, func(a Authority) bool { return a.Since <= r.At() })
@@ -147,7 +148,8 @@ func (t *Trust) pruneRevocations() {
 	}
 }
 
-// editTrust returns the authorities and gossip keys for a change that was made from seen.
+// editTrust returns the authorities and gossip keys for modification, or ErrStale if they changed
+// after index seen.
 func (d *draft) editTrust(seen uint64) (*Trust, error) {
 	if d.Trust.Index > seen {
 		return nil, fmt.Errorf("%w: authorities or gossip keys", ErrStale)
@@ -162,9 +164,9 @@ func (c AddAuthority) apply(d *draft) (any, error) {
 	}
 	switch n := len(d.Trust.Authorities); {
 	case n == 0:
-		return nil, fmt.Errorf("%w: this cluster was made without a CA", ErrOutOfRange)
+		return nil, fmt.Errorf("%w: this cluster was created without a CA", ErrOutOfRange)
 	case n > 1:
-		return nil, fmt.Errorf("%w: a rotation of the CA is under way: 'orchctl status' shows what it waits for", ErrExists)
+		return nil, fmt.Errorf("%w: a CA rotation is already in progress: run 'orchctl status' to see what it is waiting for", ErrExists)
 	}
 	t, err := d.editTrust(c.Seen)
 	if err != nil {
@@ -179,7 +181,7 @@ func (c AddAuthority) apply(d *draft) (any, error) {
 
 func (c SetSigner) apply(d *draft) (any, error) {
 	if _, ok := d.Trust.Authority(c.Digest); !ok {
-		return nil, fmt.Errorf("%w: no CA %s is trusted", ErrOutOfRange, shortDigest(c.Digest))
+		return nil, fmt.Errorf("%w: CA %s is not trusted", ErrOutOfRange, shortDigest(c.Digest))
 	}
 	if d.Trust.Signer == c.Digest {
 		return nil, nil
@@ -195,7 +197,7 @@ func (c SetSigner) apply(d *draft) (any, error) {
 
 func (c DropAuthority) apply(d *draft) (any, error) {
 	if d.Trust.Signer == c.Digest {
-		return nil, fmt.Errorf("%w: CA %s signs", ErrOutOfRange, shortDigest(c.Digest))
+		return nil, fmt.Errorf("%w: cannot remove CA %s, which is the signing CA", ErrOutOfRange, shortDigest(c.Digest))
 	}
 	i := slices.IndexFunc(d.Trust.Authorities, func(a Authority) bool { return a.Digest == c.Digest })
 	if i < 0 {
@@ -213,7 +215,7 @@ func (c DropAuthority) apply(d *draft) (any, error) {
 
 func (c SetGossipKeys) apply(d *draft) (any, error) {
 	if len(c.Keys) == 0 {
-		return nil, fmt.Errorf("%w: gossip needs a key", ErrOutOfRange)
+		return nil, fmt.Errorf("%w: at least one gossip key is required", ErrOutOfRange)
 	}
 	t, err := d.editTrust(c.Seen)
 	if err != nil {

@@ -6,50 +6,50 @@ import (
 	"strings"
 )
 
-// Certificate is what the cluster shows over TLS for some names. Its key is Names. It is a
-// person's own, or the leader sees that an ACME server makes one, for one name each.
+// Certificate is a TLS certificate that the cluster serves, keyed by Names. A user has either
+// uploaded it (Own), or the leader orders it from an ACME server, one name per certificate.
 type Certificate struct {
-	Names []string `json:"names"` // normalised, in order
+	Names []string `json:"names"` // normalized and sorted
 	Own   bool     `json:"own,omitempty"`
-	// Asked: somebody wants it whether or not a service has the name among its hosts.
+	// Asked is set if a user requested it, whether or not a service has the name among its hosts.
 	Asked bool   `json:"asked,omitempty"`
-	Pair  Pair   `json:"pair,omitzero"` // zero while there is none yet
-	Since int64  `json:"since"`         // stamp of the pair, or of the wish for one, ms
+	Pair  Pair   `json:"pair,omitzero"` // zero until it is issued
+	Since int64  `json:"since"`         // timestamp of the pair or of the request, ms
 	By    string `json:"by,omitempty"`
-	// Priority decides between own certificates that list the same name: the highest is served.
-	// Among equals, which older releases stored, it is the one that expires last.
+	// Priority decides between uploaded certificates that list the same name: the highest is
+	// served. Among equals, which older releases stored, the one that expires last is served.
 	Priority uint64 `json:"priority,omitempty" level:"12"`
-	// Fallback is from the ACME server, and is served once the own certificate has expired.
+	// Fallback comes from the ACME server, and is served once the uploaded certificate has expired.
 	Fallback Pair `json:"fallback,omitzero" level:"12"`
 
-	// What follows is of orders. Tries counts those that have begun since the last success.
+	// The remaining fields track orders. Tries counts the orders started since the last success.
 	Tries   int    `json:"tries,omitempty"`
-	TriedAt int64  `json:"tried_at,omitempty"` // stamp, ms
-	RetryAt int64  `json:"retry_at,omitempty"` // stamp (ms) before which none begins; AtOnce
-	Reason  string `json:"reason,omitempty"`   // why the last one has failed
-	// Token and Answer are what port 80 says to the ACME server, as long as an order goes on.
+	TriedAt int64  `json:"tried_at,omitempty"` // timestamp, ms
+	RetryAt int64  `json:"retry_at,omitempty"` // earliest time (ms) of the next order, or RetryNow
+	Reason  string `json:"reason,omitempty"`   // why the last order failed
+	// Token and Answer are the HTTP-01 challenge and its response, while an order is in progress.
 	Token  string `json:"token,omitempty"`
 	Answer string `json:"answer,omitempty"`
 }
 
-// Pair is a certificate with its key.
+// KeyPair is a certificate chain with its private key.
 type Pair struct {
-	Chain  []byte `json:"chain"` // DER, one after the other, that of the names first
+	Chain  []byte `json:"chain"` // concatenated DER certificates, leaf first
 	Key    string `json:"key"`   // PKCS #8, sealed; see agent/pki
 	Issuer string `json:"issuer"`
 	From   int64  `json:"from"`  // ms since the Unix epoch
-	Until  int64  `json:"until"` // likewise
+	Until  int64  `json:"until"` // ms since the Unix epoch
 }
 
 // MaxCertificates keeps the state below 10 MiB.
 const MaxCertificates = 1000
 
-// Covers says whether the certificate is for a host: its * stands for one label.
+// Covers reports whether the certificate is valid for a host. A wildcard matches one label.
 func (c Certificate) Covers(host string) bool {
 	return slices.Contains(c.Names, host) || slices.Contains(c.Names, wildcardFor(host))
 }
 
-// wildcardFor is the name with * that covers a host; empty where none does.
+// wildcardFor returns the wildcard name that covers a host, or "" if there is none.
 func wildcardFor(host string) string {
 	_, parent, _ := strings.Cut(host, ".")
 	if parent == "" {
@@ -58,8 +58,8 @@ func wildcardFor(host string) string {
 	return "*." + parent
 }
 
-// NextOrder returns the stamp (ms) from which a certificate for c may be ordered. Only an order
-// that a user asked for ignores a pause of the server.
+// NextOrder returns the earliest time (ms) at which c may be ordered. Only an order requested by a
+// user ignores the server's pause.
 func (a ACME) NextOrder(c Certificate) int64 {
 	if c.RetryAt == AtOnce {
 		return 0
@@ -67,11 +67,11 @@ func (a ACME) NextOrder(c Certificate) int64 {
 	return max(c.Due(), a.PausedUntil)
 }
 
-// AtOnce as RetryAt of a certificate has one ordered whatever there is.
+// RetryNow, as a certificate's RetryAt, forces an immediate order.
 const AtOnce = -1
 
-// Due is the stamp (ms) from which on the next one may be ordered: when a third of its life is
-// left, and not before RetryAt.
+// Due returns the earliest time (ms) of the next order: when a third of the certificate's lifetime
+// is left, but not before RetryAt.
 func (c Certificate) Due() int64 {
 	if c.RetryAt == AtOnce {
 		return 0
@@ -80,7 +80,7 @@ func (c Certificate) Due() int64 {
 	return max(c.RetryAt, p.Until-(p.Until-p.From)/3)
 }
 
-// serviceHosts are the very names that services answer to.
+// serviceHosts returns the hosts of all services, except wildcards and IP addresses.
 func (s *State) serviceHosts() (names []string) {
 	for _, sv := range s.Services {
 		for _, host := range sv.Spec.Hosts {
@@ -96,7 +96,7 @@ func findCertificate(list []Certificate, names []string) (int, bool) {
 	return slices.BinarySearchFunc(list, names, func(c Certificate, names []string) int { return slices.Compare(c.Names, names) })
 }
 
-// Certificate returns the one for exactly these names.
+// Certificate returns the certificate for exactly these names.
 func (s *State) Certificate(names ...string) (Certificate, bool) {
 	i, ok := findCertificate(s.Certificates, names)
 	if !ok {
@@ -105,33 +105,33 @@ func (s *State) Certificate(names ...string) (Certificate, bool) {
 	return s.Certificates[i], true
 }
 
-// ACME is the server that makes certificates, and the cluster's account there.
+// ACME describes the ACME server and the cluster's account on it.
 type ACME struct {
-	Directory string `json:"directory"`       // URL; empty: none is asked
-	Roots     []byte `json:"roots,omitempty"` // PEM, by which the server is known; empty: those of the machine
-	Mail      string `json:"mail,omitempty"`  //
-	Key       string `json:"key,omitempty"`   // of the account, PKCS #8, sealed
-	Since     int64  `json:"since,omitempty"` // stamp, ms
+	Directory string `json:"directory"`       // URL; empty if ACME is disabled
+	Roots     []byte `json:"roots,omitempty"` // PEM roots that verify the server; empty for the system roots
+	Mail      string `json:"mail,omitempty"`  // contact address
+	Key       string `json:"key,omitempty"`   // account key, PKCS #8, sealed
+	Since     int64  `json:"since,omitempty"` // timestamp, ms
 	By        string `json:"by,omitempty"`
-	// PausedUntil is the stamp (ms) before which the server has asked to get no orders.
+	// PausedUntil is the time (ms) before which the server has asked not to receive orders.
 	PausedUntil int64 `json:"paused_until,omitempty" level:"12"`
 }
 
-// editCertificate gives a copy-on-write row for these names, which is made where there is none.
+// editCertificate returns a writable entry for these names, creating it if necessary.
 func (d *draft) editCertificate(names []string) (*Certificate, error) {
 	for i, name := range names {
 		if NormalHost(name) != name || !ValidHost(name) || i > 0 && names[i-1] >= name {
-			return nil, fmt.Errorf("%w: a certificate for %q", ErrOutOfRange, names)
+			return nil, fmt.Errorf("%w: invalid certificate names %q", ErrOutOfRange, names)
 		}
 	}
 	i, exists := findCertificate(d.Certificates, names)
 	switch {
 	case len(names) == 0 || len(names) > MaxHosts:
-		return nil, fmt.Errorf("%w: a certificate for %d names; 1 to %d can be kept", ErrOutOfRange, len(names), MaxHosts)
+		return nil, fmt.Errorf("%w: the certificate has %d names; expected 1 to %d", ErrOutOfRange, len(names), MaxHosts)
 	case exists:
 		d.Certificates = slices.Clone(d.Certificates)
 	case len(d.Certificates) >= MaxCertificates:
-		return nil, fmt.Errorf("%w: there are %d certificates already: 'orchctl cert rm' removes one", ErrOutOfRange, MaxCertificates)
+		return nil, fmt.Errorf("%w: the limit of %d certificates is reached: remove one with 'orchctl cert rm'", ErrOutOfRange, MaxCertificates)
 	default:
 		d.Certificates = slices.Insert(slices.Clone(d.Certificates), i, Certificate{Names: names, Since: d.Stamp})
 	}
@@ -141,7 +141,7 @@ func (d *draft) editCertificate(names []string) (*Certificate, error) {
 
 func (p Pair) check() error {
 	if len(p.Chain) == 0 || p.Key == "" || p.From >= p.Until {
-		return fmt.Errorf("%w: a certificate without its key, or that never holds", ErrOutOfRange)
+		return fmt.Errorf("%w: the certificate has no key or an empty validity period", ErrOutOfRange)
 	}
 	return nil
 }
@@ -155,13 +155,13 @@ func checkCertificates(s *State) error {
 	for i, c := range s.Certificates {
 		switch {
 		case len(c.Names) == 0 || !slices.IsSorted(c.Names):
-			return fmt.Errorf("certificate %d is for %q", i, c.Names)
+			return fmt.Errorf("certificate %d has invalid names %q", i, c.Names)
 		case i > 0 && slices.Compare(s.Certificates[i-1].Names, c.Names) >= 0:
 			return fmt.Errorf("certificates: entry %d is not after entry %d", i, i-1)
 		case c.Own && c.Pair.check() != nil, s.blocksOrders(c) && (c.Tries != 0 || c.Token != "" || c.Asked):
-			return fmt.Errorf("the certificate for %q is somebody's own, and ordered", c.Names)
+			return fmt.Errorf("the uploaded certificate for %q is invalid or has an order", c.Names)
 		case !c.Own && len(c.Names) != 1:
-			return fmt.Errorf("one certificate is ordered for %q", c.Names)
+			return fmt.Errorf("the ACME certificate for %q has more than one name", c.Names)
 		}
 	}
 	return nil

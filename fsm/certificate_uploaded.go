@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// certificatePriorityLevel is the level from which the own certificate that was put last is
-// served, an own certificate can have a fallback from ACME, and orders can be paused.
+// certificatePriorityLevel is the level from which the most recently uploaded certificate is
+// served, an uploaded certificate can have an ACME fallback, and orders can be paused.
 const certificatePriorityLevel = 12
 
 // maxExpiryMargin is how long before its expiry a long-lived certificate counts as expiring.
@@ -26,9 +26,9 @@ func (c Certificate) ACMEPair() Pair {
 	return c.Pair
 }
 
-// ACMENames returns, sorted, the names that need a certificate from the ACME server at now (ms):
-// the hosts of services and the names that were ordered by hand, except those with an own
-// certificate that is not about to expire.
+// ACMENames returns the sorted names that need an ACME certificate at now (ms): the hosts of
+// services and the names that users ordered, except those with an uploaded certificate that is not
+// about to expire.
 func (s *State) ACMENames(now int64) []string {
 	names, covered := s.serviceHosts(), map[string]bool{}
 	for _, c := range s.Certificates {
@@ -47,14 +47,14 @@ func (s *State) ACMENames(now int64) []string {
 	})
 }
 
-// blocksOrders reports whether an entry cannot hold the state of an order. An own certificate for
-// a single name has the same key as the order for that name, and older releases keep only one.
+// blocksOrders reports whether an entry cannot hold the state of an order. An uploaded certificate
+// for a single name has the same key as the order for that name, and older releases keep only one.
 func (s *State) blocksOrders(c Certificate) bool {
 	return c.Own && s.AtLevel() < certificatePriorityLevel
 }
 
-// PreferredCertificate returns the own certificate that is served among those that list name and
-// have not expired at now (ms). The proxy makes the same choice for each handshake.
+// PreferredCertificate returns the uploaded certificate that is served among those that list name
+// and have not expired at now (ms). The proxy makes the same choice for each handshake.
 func (s *State) PreferredCertificate(name string, now int64) (best Certificate, found bool) {
 	for _, c := range s.Certificates {
 		if !c.Own || c.Pair.Until <= now || !slices.Contains(c.Names, name) {
@@ -67,7 +67,7 @@ func (s *State) PreferredCertificate(name string, now int64) (best Certificate, 
 	return best, found
 }
 
-// nextCertificatePriority returns the priority of a certificate that is put now.
+// nextCertificatePriority returns the priority of a newly uploaded certificate.
 func (s *State) nextCertificatePriority() (next uint64) {
 	if s.AtLevel() < certificatePriorityLevel {
 		return 0

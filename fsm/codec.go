@@ -10,24 +10,24 @@ import (
 	"io"
 )
 
-// MaxCommand is the longest encoded command, in bytes. Raft copies an entry to
-// every follower in one message; 64 KiB keeps heartbeats from waiting behind it.
+// MaxCommand limits an encoded command, in bytes. Raft sends an entry to each follower in one
+// message; at 64 KiB it does not delay heartbeats.
 const MaxCommand = 64 << 10
 
-// ErrCorrupt means that bytes are not a command: damaged on disk or on the way.
+// ErrCorrupt means that a command was damaged on disk or in transit.
 var ErrCorrupt = errors.New("corrupt command")
 
 // ErrUnknownCommand means that a newer release wrote the command. The node must
 // stop and be upgraded; skipping it would make this node diverge.
 var ErrUnknownCommand = errors.New("unknown command: upgrade this node")
 
-// headerLen is kind, version, CRC-32C and stamp, in bytes.
+// headerLen is the size of the kind, version, CRC-32C and timestamp, in bytes.
 const headerLen = 1 + 1 + 4 + 8
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Encode returns c as it stands in the log: kind, version, CRC-32C (of all the
-// rest), stamp in milliseconds (all big-endian), body as JSON.
+// Encode returns the log entry for c: kind, version, CRC-32C of everything else, timestamp in
+// milliseconds (all big-endian), and the body as JSON.
 func Encode(stamp int64, c Command) ([]byte, error) {
 	body, err := json.Marshal(c)
 	if err != nil {
@@ -55,7 +55,7 @@ func Decode(b []byte) (stamp int64, c Command, err error) {
 		return 0, nil, fmt.Errorf("%w: %d bytes long", ErrCorrupt, len(b))
 	}
 	if got, want := binary.BigEndian.Uint32(b[2:]), checksum(b); got != want {
-		return 0, nil, fmt.Errorf("%w: checksum %08x, content has %08x", ErrCorrupt, got, want)
+		return 0, nil, fmt.Errorf("%w: checksum is %08x, expected %08x", ErrCorrupt, got, want)
 	}
 	f := formats[b[0]]
 	if f.decode == nil || b[1] > f.version {
@@ -67,8 +67,8 @@ func Decode(b []byte) (stamp int64, c Command, err error) {
 	return int64(binary.BigEndian.Uint64(b[6:])), c, err
 }
 
-// decodeAs decodes a body strictly: a key that this release does not know was
-// written by a newer one and must not be dropped silently.
+// decodeAs decodes a body strictly. An unknown key was written by a newer release and must not be
+// dropped silently.
 func decodeAs[C Command](body []byte) (Command, error) {
 	var c C
 	d := json.NewDecoder(bytes.NewReader(body))
@@ -77,7 +77,7 @@ func decodeAs[C Command](body []byte) (Command, error) {
 		return nil, fmt.Errorf("%w: kind %d: %w", ErrCorrupt, c.Kind(), err)
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return nil, fmt.Errorf("%w: kind %d: bytes after the body", ErrCorrupt, c.Kind())
+		return nil, fmt.Errorf("%w: kind %d: unexpected data after the body", ErrCorrupt, c.Kind())
 	}
 	return c, nil
 }

@@ -2,8 +2,8 @@ package fsm
 
 import "reflect"
 
-// Kind numbers a command in the log. Numbers are given by hand, once, and never
-// change or return: logs of every release must stay readable.
+// Kind identifies a command in the log. Numbers are assigned manually and are never changed or
+// reused, because the logs of every release must stay readable.
 type Kind uint8
 
 // The command table.
@@ -28,7 +28,7 @@ const (
 	KindNote          Kind = 18
 	KindSetLevel      Kind = 19
 
-	// Roll-outs and moves have 20 to 29.
+	// Rollouts and moves use 20 to 29.
 	KindRenew       Kind = 20
 	KindRollBack    Kind = 21
 	KindEndRollout  Kind = 22
@@ -39,7 +39,7 @@ const (
 	KindStopService Kind = 27
 	KindTimeOutTask Kind = 28
 
-	// Who may take part has 30 to 39.
+	// Authentication uses 30 to 39.
 	KindAdmit         Kind = 30
 	KindPutToken      Kind = 31
 	KindGrant         Kind = 32
@@ -49,14 +49,14 @@ const (
 	KindDropAuthority Kind = 36
 	KindSetGossipKeys Kind = 37
 
-	// Images have 40 to 49.
+	// Images use 40 to 49.
 	KindKeepImage      Kind = 40
 	KindHaveImage      Kind = 41
 	KindPutRegistry    Kind = 42
 	KindRemoveRegistry Kind = 43
 	KindDropImage      Kind = 44
 
-	// Certificates have 50 to 59.
+	// Certificates use 50 to 59.
 	KindSetACME           Kind = 50
 	KindPutCertificate    Kind = 51
 	KindAskCertificate    Kind = 52
@@ -64,7 +64,7 @@ const (
 	KindBeginOrder        Kind = 54
 	KindEndOrder          Kind = 55
 
-	// Volumes have 60 to 79.
+	// Volumes use 60 to 79.
 	KindReportVolumes Kind = 60
 	KindShareVolumes  Kind = 61
 	KindRemoveVolume  Kind = 62
@@ -76,27 +76,26 @@ const (
 	KindFinishMove    Kind = 68
 	KindAbortMove     Kind = 69
 
-	// The resources of nodes have 80 to 89.
+	// Node resources use 80 to 89.
 	KindReportMemory Kind = 80
 )
 
-// commandFormat is how one kind of command stands in the log.
+// commandFormat describes how one kind of command is stored in the log.
 type commandFormat struct {
-	// version is the version byte that this release writes, and the highest it
-	// reads. It rises alone, when the meaning of this kind changes: an older node
-	// goes on until it meets a command of that kind, and not before.
+	// version is the version byte that this release writes, and the highest that it reads. Each
+	// kind has its own, so an older node keeps running until it meets a changed command.
 	version byte
 	decode  func(body []byte) (Command, error)
-	leveled []leveledField // the keys that came after level 1
+	leveled []leveledField // the fields added after level 1
 }
 
 func formatOf[C Command](version byte) commandFormat {
 	return commandFormat{version, decodeAs[C], leveledFields(reflect.TypeFor[C]())}
 }
 
-// formats is the table of commands: one line a kind, which no release takes away.
-// What it does not have, or has in a lower version, was written by a newer release;
-// a node that meets it stops, for it would diverge if it guessed.
+// formats is the table of commands. Entries are never removed. A command that is missing here or
+// has a higher version was written by a newer release; a node stops when it reads one, because
+// guessing would make it diverge.
 var formats = [256]commandFormat{
 	KindInitCluster:   formatOf[InitCluster](1),
 	KindPutNode:       formatOf[PutNode](1),
@@ -170,46 +169,44 @@ type Command interface {
 	apply(*draft) (any, error)
 }
 
-// InitCluster is the first command of every log; it gives the cluster its ID, and what
-// nodes and people are known by.
+// InitCluster is the first command of every log. It sets the cluster's ID and credentials.
 type InitCluster struct {
 	ClusterID string     `json:"cluster_id"`
 	Authority *Authority `json:"authority,omitempty"`
 	Gossip    *GossipKey `json:"gossip,omitempty"`
 	Token     *JoinToken `json:"token,omitempty"`
 	By        string     `json:"by,omitempty"`
-	// Level of the state, which a new cluster begins with: nobody else is there yet.
+	// Level is the initial state level. It can be the newest, because there are no other nodes yet.
 	Level int `json:"level,omitempty"`
 }
 
-// PutNode adds a node, which becomes alive, or changes its addresses or version.
-// One that had left is alive again; one that is dead is so once the leader sees it.
+// PutNode adds a node as alive, or updates its addresses or version. A node that had left becomes
+// alive again; a dead one stays dead until the leader sees it.
 type PutNode struct {
 	Node Node `json:"node"`
 }
 
-// SetNodeStatus records what the leader believes of a node.
+// SetNodeStatus records the leader's view of a node.
 type SetNodeStatus struct {
 	ID     string     `json:"id"`
 	Seen   uint64     `json:"seen"` // Node.Index
 	Status NodeStatus `json:"status"`
 	Reason string     `json:"reason,omitempty"`
-	// Revoke shuts its key out at once.
+	// Revoke also revokes the node's key immediately.
 	Revoke bool   `json:"revoke,omitempty"`
 	By     string `json:"by,omitempty"`
 }
 
-// RemoveNode takes a node without containers out of the table, and shuts its key out.
+// RemoveNode removes a node without containers from the state, and revokes its key.
 type RemoveNode struct {
 	ID string `json:"id"`
 	By string `json:"by,omitempty"`
 }
 
-// PutService adds a service or replaces its spec, which makes a revision. Seen is
-// the Service.Index it was made from, Base the revision, 0 for whatever there is.
-// Restart, chosen anew for each wish, has every container replaced though the spec
-// be the same. ImageID is what the image means where it was asked; another one than
-// before is a change, since a tag may be given to a new image.
+// PutService adds a service or replaces its spec, creating a revision. Seen is the Service.Index
+// and Base the revision that the change is based on; 0 accepts any. Restart, which is unique per
+// request, replaces every container even if the spec is unchanged. ImageID is what the image name
+// resolved to; a different ID counts as a change, because a tag can move to a new image.
 type PutService struct {
 	Spec    Spec   `json:"spec"`
 	Seen    uint64 `json:"seen,omitempty"`
@@ -218,34 +215,34 @@ type PutService struct {
 	ImageID string `json:"image_id,omitempty"`
 	By      string `json:"by,omitempty"`
 	Why     string `json:"why,omitempty"`
-	// Fingerprint is of what is in the image; see Image.
+	// Fingerprint identifies the image's content; see Image.
 	Fingerprint string `json:"fingerprint,omitempty" level:"4"`
-	// Digest is what its registry knows the image by.
+	// Digest is the image's registry digest.
 	Digest string `json:"digest,omitempty" level:"5"`
-	// Shadowed: its routes may be another service's, which keeps them. It was so in the
-	// state that it is restored from.
+	// Shadowed accepts routes that belong to another service, which keeps them. It is used to
+	// restore a state that had such a conflict.
 	Shadowed bool `json:"shadowed,omitempty" level:"2"`
-	// DataFrom is the node whose directory a new cluster volume gets, where several have one.
+	// DataFrom is the node whose directory a new cluster volume uses, if several nodes have one.
 	DataFrom string `json:"data_from,omitempty" level:"11"`
-	// Stopped adds the service as a stopped one, for a restore. It does not stop one that exists.
+	// Stopped creates the service in the stopped state, for a restore. It does not stop an existing
+	// one.
 	Stopped bool `json:"stopped,omitempty" level:"11"`
 }
 
-// RemoveService asks for the end of a service; when its last container is gone
-// the service goes too.
+// RemoveService starts deleting a service. The service is removed with its last container.
 type RemoveService struct {
 	Name string `json:"name"`
 	By   string `json:"by,omitempty"`
 }
 
-// ScaleByHand fixes the number of containers; Count 0 gives it back to the rule.
+// ManualScale sets the number of replicas. Count 0 returns the service to autoscaling.
 type ScaleByHand struct {
 	Service string `json:"service"`
 	Count   int    `json:"count"`
 	By      string `json:"by,omitempty"`
 }
 
-// Decide records a scale decision.
+// Decide records a scaling decision.
 type Decide struct {
 	Service  string   `json:"service"`
 	Seen     uint64   `json:"seen"` // Service.Index
@@ -262,7 +259,7 @@ type Place struct {
 	StandIn bool   `json:"stand_in,omitempty"`
 }
 
-// Row names a row and the version of it that a command was born from.
+// Row identifies a row, and the version of it that a command is based on.
 type Row struct {
 	Service    string `json:"service"`
 	Number     int    `json:"number"`
@@ -270,8 +267,8 @@ type Row struct {
 	Seen       uint64 `json:"seen"` // Container.Index
 }
 
-// SetStatus records the verdict of the health API. Silent says that the container has not
-// refused or failed, but says nothing: it is busy, or hangs.
+// SetStatus records the result of a health check. Silent means that the check timed out rather than
+// failed: the container is busy or hung.
 type SetStatus struct {
 	Row    Row    `json:"row"`
 	Status bool   `json:"status"`
@@ -279,18 +276,19 @@ type SetStatus struct {
 	Silent bool   `json:"silent,omitempty" level:"3"`
 }
 
-// Relaunch begins the next generation of a row, on Node and Port.
+// Relaunch starts the next generation of a row, on Node and Port.
 type Relaunch struct {
 	Row      Row    `json:"row"`
 	Node     string `json:"node"`
 	Port     int    `json:"port"`
 	Failures int    `json:"failures"`
 	Reason   string `json:"reason,omitempty"`
-	// Unfit: it goes because its node could not run it, which the service remembers.
+	// Unfit means that the row moves because its node could not run it. The service records that
+	// node.
 	Unfit bool `json:"unfit,omitempty" level:"4"`
 }
 
-// BackOff makes a row wait until RetryAt (stamp, ms) before its next relaunch.
+// BackOff delays a row's next relaunch until RetryAt (ms).
 type BackOff struct {
 	Row      Row    `json:"row"`
 	RetryAt  int64  `json:"retry_at"`
@@ -298,28 +296,28 @@ type BackOff struct {
 	Reason   string `json:"reason,omitempty"`
 }
 
-// Drain takes a row out of rotation for good; Deadline is a stamp, ms.
+// Drain takes a row out of rotation permanently. Deadline is a timestamp in ms.
 type Drain struct {
 	Row      Row    `json:"row"`
 	Deadline int64  `json:"deadline"`
 	Reason   string `json:"reason,omitempty"`
 }
 
-// Stop tells the owner to stop a drained row. The row goes when it has.
+// Stop tells a drained row's node to stop it. The row is removed once it has stopped.
 type Stop struct {
 	Row    Row    `json:"row"`
 	Reason string `json:"reason,omitempty"`
 }
 
-// Forget removes a row that is to stop and whose node cannot say that it has.
+// Forget removes a stopping row whose node cannot confirm that it has stopped.
 type Forget struct {
 	Row    Row    `json:"row"`
 	Reason string `json:"reason,omitempty"`
 }
 
-// Observe is the owning node's report of one of its rows. It needs no Seen:
-// phases of a generation only go forward. Created is the row's, so that a late
-// report of a row that is gone does not meet its successor; 0 is whichever.
+// Observe is a node's report about one of its rows. It needs no Seen, because the phases of a
+// generation only move forward. Created is the row's Created index, which keeps a late report about
+// a removed row from affecting its successor; 0 matches any.
 type Observe struct {
 	Node       string `json:"node"`
 	Service    string `json:"service"`
@@ -330,13 +328,13 @@ type Observe struct {
 	LocalAddr  string `json:"local_addr,omitempty"`
 	PortTaken  bool   `json:"port_taken,omitempty"`
 	Reason     string `json:"reason,omitempty"`
-	// ImageID and Fingerprint are of the image that a container was started from; see Image.
+	// ImageID and Fingerprint identify the image that the container was started from; see Image.
 	ImageID     string `json:"image_id,omitempty" level:"4"`
 	Fingerprint string `json:"fingerprint,omitempty" level:"4"`
 }
 
-// TakeTurns issues Count turns to a node and counts Served requests. Its result
-// is the first turn, a uint64. The same (Epoch, Seq) again gives the same run.
+// TakeTurns issues Count turns to a node and counts Served requests. Its result is the first turn,
+// a uint64. Repeating the same Epoch and Seq returns the same range.
 type TakeTurns struct {
 	Service string `json:"service"`
 	Node    string `json:"node"`
@@ -344,15 +342,15 @@ type TakeTurns struct {
 	Seq     uint64 `json:"seq"`
 	Count   uint64 `json:"count"`
 	Served  uint64 `json:"served"`
-	// Busy and Worked are what containers of this node have done; see Bucket.
+	// Busy and Worked are the load of this node's containers; see Bucket.
 	Busy   uint64 `json:"busy,omitempty" level:"9"`
 	Worked uint64 `json:"worked,omitempty" level:"9"`
-	// Ago is how many seconds before this command all that was: the node had reached no leader.
+	// Ago is the age of these counts in seconds, if the node could not reach a leader earlier.
 	Ago uint32 `json:"ago,omitempty" level:"10"`
 }
 
-// Note adds an event that changes nothing else. ID is chosen by the proposer so
-// that a repeated note stands once; without an ID it stands as often as it is said.
+// Note adds an event and changes nothing else. The proposer chooses ID so that a repeated note is
+// recorded once. Notes without an ID are not deduplicated.
 type Note struct {
 	ID      string `json:"id"`
 	What    string `json:"kind"`
@@ -363,18 +361,18 @@ type Note struct {
 	By      string `json:"by,omitempty"`
 }
 
-// Renew drains a row and has it begin anew on Node, with the service's newest build
-// (Build, else it is stale), when it has stopped: same number, same port.
+// Renew drains a row and, once it has stopped, restarts it on Node with the same number and port.
+// Build must be the service's newest build, or the command is stale.
 type Renew struct {
 	Row      Row    `json:"row"`
 	Node     string `json:"node"`
 	Build    uint64 `json:"build"`
-	Deadline int64  `json:"deadline"` // of the drain; a stamp, ms
+	Deadline int64  `json:"deadline"` // drain deadline; a timestamp in ms
 	Reason   string `json:"reason,omitempty"`
 }
 
-// RollBack takes a service from revision Left, its newest, back to what revision To
-// was, as a new revision. Failed says that Left has shown to be no good.
+// RollBack creates a new revision from revision To. Left must be the service's newest revision.
+// Failed marks Left as failed.
 type RollBack struct {
 	Service string `json:"service"`
 	Left    uint64 `json:"left"`
@@ -384,7 +382,7 @@ type RollBack struct {
 	Reason  string `json:"reason,omitempty"`
 }
 
-// EndRollout records what became of a service's newest revision.
+// EndRollout records the outcome of a service's newest revision.
 type EndRollout struct {
 	Service  string  `json:"service"`
 	Revision uint64  `json:"revision"`
@@ -392,17 +390,17 @@ type EndRollout struct {
 	Reason   string  `json:"reason,omitempty"`
 }
 
-// DrainNode has a node's containers made elsewhere until Deadline (stamp, ms) and no
-// more put there; Deadline 0 ends that.
+// DrainNode moves all containers off a node by Deadline (ms), and keeps new ones away. Deadline 0
+// ends the drain.
 type DrainNode struct {
 	ID       string `json:"id"`
 	Deadline int64  `json:"deadline,omitempty"`
 	By       string `json:"by,omitempty"`
-	// AbandonData: see Node.
+	// AbandonData sets Node.AbandonData.
 	AbandonData bool `json:"abandon_data,omitempty" level:"11"`
 }
 
-// Kind of each command.
+// Kind implements Command.
 func (InitCluster) Kind() Kind   { return KindInitCluster }
 func (PutNode) Kind() Kind       { return KindPutNode }
 func (SetNodeStatus) Kind() Kind { return KindSetNodeStatus }

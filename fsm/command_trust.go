@@ -1,49 +1,49 @@
 package fsm
 
-// Admit lets a node in by a join token, before it gets its certificate. It may be
-// repeated: a node that is in the table with the same key costs no further use.
+// Admit admits a node with a join token, before it gets its certificate. It is idempotent: a node
+// that is already a member with the same key does not use up the token.
 type Admit struct {
 	Node  Node   `json:"node"`
 	Token string `json:"token"` // digest of its secret
 }
 
-// PutToken makes the one join token; the one before is void.
+// PutToken replaces the cluster's join token.
 type PutToken struct {
 	Token JoinToken `json:"token"` // without Since
 	By    string    `json:"by,omitempty"`
 }
 
-// Grant lets a person in, or gives another role or key to one who is.
+// Grant gives a user access, or changes an existing user's role or key.
 type Grant struct {
 	Person Person `json:"person"` // without Since
 }
 
-// Revoke shuts a person out.
+// Revoke revokes a user's access.
 type Revoke struct {
 	Name string `json:"name"`
 	By   string `json:"by,omitempty"`
 }
 
-// AddAuthority has a further CA trusted, which does not sign yet.
+// AddAuthority trusts an additional CA, which does not sign yet.
 type AddAuthority struct {
 	Seen      uint64    `json:"seen"` // Trust.Index
 	Authority Authority `json:"authority"`
 	By        string    `json:"by,omitempty"`
 }
 
-// SetSigner has a trusted CA sign from now on.
+// SetSigner makes a trusted CA the signing CA.
 type SetSigner struct {
 	Seen   uint64 `json:"seen"`
 	Digest string `json:"digest"`
 }
 
-// DropAuthority has a CA that does not sign trusted no more.
+// DropAuthority stops trusting a CA. It must not be the signing CA.
 type DropAuthority struct {
 	Seen   uint64 `json:"seen"`
 	Digest string `json:"digest"`
 }
 
-// SetGossipKeys replaces the keys of gossip; the first is written with.
+// SetGossipKeys replaces the gossip keys. The first is used for encryption.
 type SetGossipKeys struct {
 	Seen   uint64      `json:"seen"`
 	Keys   []GossipKey `json:"keys"`
@@ -60,10 +60,10 @@ func (SetSigner) Kind() Kind     { return KindSetSigner }
 func (DropAuthority) Kind() Kind { return KindDropAuthority }
 func (SetGossipKeys) Kind() Kind { return KindSetGossipKeys }
 
-// authoredCommand is implemented by commands that a person may have asked for; it names who.
+// authoredCommand is implemented by commands that a user can request.
 type authoredCommand interface{ author() string }
 
-// Author is who asked for a command; empty for the cluster itself.
+// Author returns who requested a command, or "" for the cluster itself.
 func Author(c Command) string {
 	if a, ok := c.(authoredCommand); ok {
 		return a.author()

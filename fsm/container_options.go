@@ -12,7 +12,8 @@ import (
 	"github.com/docker/go-units"
 )
 
-// ContainerOptionsLevel brought hostname, init, shm_size, ulimits, files[].mode and users by name.
+// ContainerOptionsLevel introduced hostname, init, shm_size, ulimits, files[].mode and users by
+// name.
 const ContainerOptionsLevel = 12
 
 // HasInit reports whether the containers get an init process. Spec.Init says whether the service's
@@ -61,7 +62,7 @@ func (s Size) Bytes() int64 {
 	return n
 }
 
-// Normalized gives equal sizes one spelling. An invalid size stays as it is.
+// Normalized returns the canonical form of a size. An invalid size is returned unchanged.
 func (s Size) Normalized() Size {
 	n := s.Bytes()
 	if n == 0 {
@@ -88,7 +89,7 @@ func (m FileMode) Perm() fs.FileMode {
 	return fs.FileMode(n)
 }
 
-// Normalized gives equal modes one spelling. An invalid mode stays as it is.
+// Normalized returns the canonical form of a mode. An invalid mode is returned unchanged.
 func (m FileMode) Normalized() FileMode {
 	if m.Perm() == 0 {
 		return m
@@ -107,8 +108,8 @@ var (
 func (s Spec) namesUser() bool { return strings.Trim(s.User, "0123456789:") != "" }
 
 func (s Spec) checkContainerOptions(check func(ok bool, key string, value any, want string)) {
-	check(accountRE.MatchString(s.User), "user", strconv.Quote(s.User), "a user of the image or a numeric ID, with a group if needed: postgres, 1000 or 1000:1000")
-	check(hostnameRE.MatchString(s.Hostname), "hostname", strconv.Quote(s.Hostname), "a host name such as broker: at most 63 letters, digits, dashes and dots")
+	check(accountRE.MatchString(s.User), "user", strconv.Quote(s.User), "a user name or numeric ID with an optional group, such as postgres, 1000 or 1000:1000")
+	check(hostnameRE.MatchString(s.Hostname), "hostname", strconv.Quote(s.Hostname), "a host name such as broker, with at most 63 letters, digits, dashes and dots")
 	check(s.ShmSize == "" || s.ShmSize.Bytes() > 0, "shm_size", strconv.Quote(string(s.ShmSize)), "a size between 64k and 1024g, such as 256m")
 	for i, f := range s.Files {
 		check(f.Mode == "" || f.Mode.Perm() != 0, fmt.Sprintf("files[%d].mode", i), strconv.Quote(string(f.Mode)), "an octal mode from 0400 to 0777, such as 0640")
@@ -118,11 +119,11 @@ func (s Spec) checkContainerOptions(check func(ok bool, key string, value any, w
 		value := fmt.Sprintf("{soft: %d, hard: %d}", limit.Soft, limit.Hard)
 		switch {
 		case !slices.Contains(ulimitNames, name):
-			check(false, key, "the name", "one of "+strings.Join(ulimitNames, ", "))
+			check(false, key, strconv.Quote(name), "one of "+strings.Join(ulimitNames, ", "))
 		case name == "nofile" && min(limit.Soft, limit.Hard) < 1:
-			check(false, key, value, "a positive number such as 65536: Linux has no unlimited nofile")
+			check(false, key, value, "a positive number such as 65536; Linux has no unlimited nofile")
 		case min(limit.Soft, limit.Hard) < unlimited:
-			check(false, key, value, "a number from 0 up, or -1 for no limit")
+			check(false, key, value, "a non-negative number, or -1 for no limit")
 		case limit.Hard != unlimited:
 			check(limit.Soft != unlimited && limit.Soft <= limit.Hard, key, value, "a soft limit that is not above the hard limit")
 		}

@@ -8,15 +8,16 @@ import (
 )
 
 const (
-	// MaxHosts of one service: as many names as public authorities put into one certificate.
+	// MaxHosts limits the hosts of a service to the number of names that public CAs allow in a
+	// certificate.
 	MaxHosts = 100
-	// MaxNamed is how many routes a service with hosts may have, each host with each path
-	// prefix: every node has them all at hand.
+	// MaxHostRoutes limits hosts times path prefixes for a service, because every node keeps all
+	// combinations in memory.
 	MaxNamed = 1000
 )
 
-// NormalHost is a host as two of them are compared: in lower case, without the dot at its
-// end. It leaves other letters than ASCII alone: whoever reads specs has converted them.
+// NormalHost returns a host in the form used for comparison: lower case, without a trailing dot.
+// Non-ASCII letters are left alone, because they are converted when a spec is read.
 func NormalHost(host string) string {
 	return strings.TrimSuffix(strings.Map(func(r rune) rune {
 		if r >= 'A' && r <= 'Z' {
@@ -32,14 +33,14 @@ var (
 	addressRE     = regexp.MustCompile(`^(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])(\.(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3}$`)
 )
 
-// ValidHost says whether a service may have that host: a name, *. and a name, or an IPv4
-// address, which is what ends with a number to every browser.
+// ValidHost reports whether host is a DNS name, a wildcard name or an IPv4 address. Browsers treat
+// any host that ends in a number as an IPv4 address.
 func ValidHost(host string) bool {
 	h := NormalHost(host)
 	return len(h) <= 253 && hostPatternRE.MatchString(h) && (!numericRE.MatchString(h) || addressRE.MatchString(h))
 }
 
-// expectedHost says what would be right in place of a host that is not valid.
+// expectedHost describes what to write instead of an invalid host.
 func expectedHost(host string) string {
 	name, path := host, ""
 	if _, after, ok := strings.Cut(name, "://"); ok {
@@ -51,27 +52,27 @@ func expectedHost(host string) string {
 	name, port, _ := strings.Cut(name, ":")
 	switch {
 	case host == "*" || host == "*.":
-		return "leave hosts out: a service without them answers to every name; *.example.com is every name below example.com"
+		return "a name such as *.example.com; omit hosts to serve any host"
 	case strings.Count(host, ":") > 1 && !strings.Contains(host, "://"):
-		return "an IPv6 address can be no host; a service without hosts answers to it"
+		return "a name or an IPv4 address; omit hosts to serve an IPv6 address"
 	case !ValidHost(name):
-		return "a name such as shop.example.com, or *.example.com for every name below it"
+		return "a name such as shop.example.com, or *.example.com for all its subdomains"
 	case path != "":
-		return fmt.Sprintf("the name alone, %s; paths stand below routes", name)
+		return fmt.Sprintf("only the name %s; put paths under routes", name)
 	case port != "":
-		return fmt.Sprintf("the name alone, %s; it holds on every port", name)
+		return fmt.Sprintf("only the name %s; it applies to every port", name)
 	}
-	return fmt.Sprintf("the name alone, %s", name)
+	return fmt.Sprintf("only the name %s", name)
 }
 
-// checkHosts finds what is wrong with the hosts of a spec.
+// checkHosts validates the hosts of a spec.
 func (s Spec) checkHosts(check func(ok bool, key string, value any, want string)) {
 	if n := len(s.Hosts); n > MaxHosts {
-		check(false, "hosts", fmt.Sprintf("a list of %d", n), fmt.Sprintf("at most %d; *.example.com stands for every name below example.com", MaxHosts))
+		check(false, "hosts", n, fmt.Sprintf("at most %d entries; *.example.com matches all subdomains of example.com", MaxHosts))
 		return
 	}
 	if n := len(s.Hosts) * len(s.Routes); len(s.Hosts) > 0 && n > MaxNamed {
-		check(false, "hosts", fmt.Sprintf("%d names with %d routes each", len(s.Hosts), len(s.Routes)), fmt.Sprintf("at most %d of both together: name fewer, or make services of them", MaxNamed))
+		check(false, "hosts", n, fmt.Sprintf("at most %d combinations of hosts and routes; use fewer, or split the service", MaxNamed))
 	}
 	first := map[string]int{}
 	for i, h := range s.Hosts {
@@ -81,15 +82,15 @@ func (s Spec) checkHosts(check func(ok bool, key string, value any, want string)
 			continue
 		}
 		if before, duplicate := first[NormalHost(h)]; duplicate {
-			check(false, key, value, fmt.Sprintf("it is hosts[%d] again: name it once", before))
+			check(false, key, "", fmt.Sprintf("%s duplicates hosts[%d]: list it once", value, before))
 			continue
 		}
 		first[NormalHost(h)] = i
 	}
 }
 
-// hostChangeSuffix ends an event with the names that a service answers to from now on, where they are
-// others than before.
+// hostChangeSuffix returns the suffix of an event that lists a service's new hosts, or "" if they
+// are unchanged. The text is part of the replicated state.
 func hostChangeSuffix(was, is Spec) string {
 	switch {
 	case slices.Equal(was.Hosts, is.Hosts):

@@ -6,20 +6,19 @@ import (
 	"slices"
 )
 
-// Image is what the name of an image means; what is not known is empty.
+// Image identifies what an image name resolved to. Unknown fields are empty.
 type Image struct {
-	ID string // on the node that was asked: engines of two kinds give one image two
-	// Fingerprint is the same wherever the same is in it. Below level 4 nobody asks for it.
+	ID string // on the queried node; different kinds of engines give the same image different IDs
+	// Fingerprint depends only on the image's content. It is not used below level 4.
 	Fingerprint string
-	// Digest is what its registry knows it by, for machines of every kind at once. Below
-	// level 5 no registry is asked.
+	// Digest is the registry's digest for all platforms. Registries are not queried below level 5.
 	Digest string
 }
 
 func (c PutService) image() Image { return Image{c.ImageID, c.Fingerprint, c.Digest} }
 
-// Retagged says whether the image of s, by the name that it has in r too, is another
-// one by now.
+// Retagged reports whether s has the same image name as r, but the name now resolves to a different
+// image.
 func (r Revision) Retagged(s Spec, now Image) bool {
 	switch {
 	case r.Spec.Image != s.Image:
@@ -28,37 +27,38 @@ func (r Revision) Retagged(s Spec, now Image) bool {
 		return r.Digest != truncate(now.Digest)
 	case r.Fingerprint != "" && now.Fingerprint != "":
 		return r.Fingerprint != truncate(now.Fingerprint)
-	case r.Fingerprint != "" && now.Digest != "": // its registry has another one than that
+	case r.Fingerprint != "" && now.Digest != "": // the registry has a different image
 		return true
 	}
 	return r.ImageID != "" && now.ID != "" && r.ImageID != truncate(now.ID)
 }
 
-// ImageKey names what the image of a revision is, the same on every node: the digest at its
-// registry, else the fingerprint. It is empty where nobody knew the image yet.
+// ImageKey identifies a revision's image on every node: by its registry digest, or else by its
+// fingerprint. It is empty if the image has not been resolved yet.
 func (r Revision) ImageKey() string { return cmp.Or(r.Digest, r.Fingerprint) }
 
-// KeptImage is an image that the cluster brings to every node, since a revision names it or
-// somebody has pushed it.
+// KeptImage is an image that the cluster distributes to every node, because a revision uses it or a
+// user has pushed it.
 type KeptImage struct {
 	Key  string `json:"key"`  // see Revision.ImageKey
-	Name string `json:"name"` // that it has in the newest spec with it, else was pushed by
-	// Pushed are the names that it was pushed by, sorted; each means one image.
+	Name string `json:"name"` // its name in the newest spec that uses it, or else the name it was pushed as
+	// Pushed lists the names that it was pushed as, sorted. Each name refers to one image.
 	Pushed []string `json:"pushed,omitempty"`
 	Copies []Copy   `json:"copies,omitempty"` // by Node
 }
 
-// Copy is what a node says of an image.
+// ImageCopy is a node's report about an image.
 type Copy struct {
 	Node string `json:"node"`
 	Has  bool   `json:"has,omitempty"`
-	// Failed: it could not be had. It is tried again, but nobody waits for it.
+	// Failed means that the node could not get the image. It retries, but rollouts do not wait for
+	// it.
 	Failed bool   `json:"failed,omitempty"`
-	Reason string `json:"reason,omitempty"` // how far it is, or why it is not there
-	At     int64  `json:"at"`               // stamp of the change, ms
+	Reason string `json:"reason,omitempty"` // the progress, or why the image is missing
+	At     int64  `json:"at"`               // timestamp of the change, ms
 }
 
-// On is what a node has said of the image.
+// On returns a node's report about the image.
 func (i KeptImage) On(node string) Copy {
 	n, reported := slices.BinarySearchFunc(i.Copies, node, func(c Copy, node string) int { return cmp.Compare(c.Node, node) })
 	if !reported {
@@ -71,7 +71,7 @@ func findImage(images []KeptImage, key string) (int, bool) {
 	return slices.BinarySearchFunc(images, key, func(i KeptImage, key string) int { return cmp.Compare(i.Key, key) })
 }
 
-// Image returns the kept image of that key.
+// Image returns the kept image with that key.
 func (s *State) Image(key string) (KeptImage, bool) {
 	i, ok := findImage(s.Images, key)
 	if !ok {
@@ -80,7 +80,7 @@ func (s *State) Image(key string) (KeptImage, bool) {
 	return s.Images[i], true
 }
 
-// PushedImage returns the image that was pushed by a name.
+// PushedImage returns the image that was pushed as name.
 func (s *State) PushedImage(name string) (KeptImage, bool) {
 	for _, i := range s.Images {
 		if slices.Contains(i.Pushed, name) {
@@ -90,8 +90,8 @@ func (s *State) PushedImage(name string) (KeptImage, bool) {
 	return KeptImage{}, false
 }
 
-// Wanted lists the images that every node shall have now: those of the newest revisions, of
-// what runs, and what was pushed. Older revisions keep theirs where they are.
+// WantedImages returns the keys of the images that every node should have: those of the newest
+// revisions, those in use, and pushed ones. Images of older revisions stay where they are.
 func (s *State) Wanted() (keys []string) {
 	type made struct {
 		service string
@@ -117,7 +117,7 @@ func (s *State) Wanted() (keys []string) {
 	return slices.DeleteFunc(slices.Compact(keys), func(k string) bool { _, kept := s.Image(k); return !kept })
 }
 
-// syncImages brings the list of images in line with the revisions and nodes there are.
+// syncImages updates the list of images to match the current revisions and nodes.
 func (d *draft) syncImages() {
 	if d.AtLevel() < 5 {
 		return
@@ -152,22 +152,21 @@ func (d *draft) syncImages() {
 	d.Images = kept
 }
 
-// KeepImage has every node get an image that was pushed by a name, which means this one from
-// now on.
+// KeepImage distributes a pushed image to every node, and points Name at it.
 type KeepImage struct {
 	Key  string `json:"key" level:"5"`
 	Name string `json:"name"`
 	By   string `json:"by,omitempty"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (KeepImage) Kind() Kind { return KindKeepImage }
 
 func (c KeepImage) author() string { return c.By }
 
 func (c KeepImage) apply(d *draft) (any, error) {
 	if c.Key == "" || c.Name == "" || len(c.Key) > MaxReason || len(c.Name) > MaxReason {
-		return nil, fmt.Errorf("%w: an image is kept by a key and a name of up to %d bytes", ErrOutOfRange, MaxReason)
+		return nil, fmt.Errorf("%w: an image needs a key and a name of at most %d bytes", ErrOutOfRange, MaxReason)
 	}
 	if old, ok := d.PushedImage(c.Name); ok && old.Key == c.Key {
 		return nil, nil
@@ -180,20 +179,20 @@ func (c KeepImage) apply(d *draft) (any, error) {
 	if !exists {
 		d.Images = slices.Insert(d.Images, i, KeptImage{Key: c.Key})
 	}
-	d.Images[i].Pushed = append(d.Images[i].Pushed, c.Name) // of the copy that filter has made
+	d.Images[i].Pushed = append(d.Images[i].Pushed, c.Name) // filter has made a copy
 	slices.Sort(d.Images[i].Pushed)
 	d.syncImages()
 	d.addEvent("image-pushed", "", 0, "", c.Name)
 	return nil, nil
 }
 
-// DropImage takes the names of a pushed image away, and the image where no revision needs it.
+// DropImage removes the names of a pushed image, and the image itself if no revision uses it.
 type DropImage struct {
 	Key string `json:"key" level:"5"`
 	By  string `json:"by,omitempty"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (DropImage) Kind() Kind { return KindDropImage }
 
 func (c DropImage) author() string { return c.By }
@@ -211,8 +210,8 @@ func (c DropImage) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// HaveImage is a node's report of an image that the cluster keeps. One with a reason makes an
-// event where the image comes, or can not be had.
+// HaveImage is a node's report about a kept image. If it has a reason, an event is added when the
+// image arrives or its transfer fails.
 type HaveImage struct {
 	Node   string `json:"node"`
 	Key    string `json:"key" level:"5"`
@@ -221,13 +220,13 @@ type HaveImage struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (HaveImage) Kind() Kind { return KindHaveImage }
 
 func (c HaveImage) apply(d *draft) (any, error) {
 	i, ok := findImage(d.Images, c.Key)
 	if !ok {
-		return nil, fmt.Errorf("%w: image %s is not kept", ErrStale, truncate(c.Key))
+		return nil, fmt.Errorf("%w: image %s is no longer tracked", ErrStale, truncate(c.Key))
 	}
 	if n, ok := d.Node(c.Node); !ok || n.Status == NodeLeft {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.Node)
@@ -261,7 +260,7 @@ func (c HaveImage) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// checkImages: they stand in order, with one copy for each node that is in the table.
+// checkImages checks that images are sorted, with at most one copy for each known node.
 func checkImages(s *State) error {
 	for i, image := range s.Images {
 		if i > 0 && s.Images[i-1].Key >= image.Key {
@@ -269,7 +268,7 @@ func checkImages(s *State) error {
 		}
 		for n, c := range image.Copies {
 			if _, ok := s.Node(c.Node); !ok || n > 0 && image.Copies[n-1].Node >= c.Node {
-				return fmt.Errorf("image %s: copy of %q is out of order, or of no node", image.Key, c.Node)
+				return fmt.Errorf("image %s: the copy on %q is out of order, or its node is unknown", image.Key, c.Node)
 			}
 		}
 	}

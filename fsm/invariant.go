@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Check returns the first invariant that s breaks, or nil. Tests call it after
-// every apply, Restore before it accepts a snapshot.
+// Check returns the first invariant that s violates, or nil. Tests call it after every command, and
+// Restore calls it before accepting a snapshot.
 func Check(s *State) error {
 	for _, check := range []func(*State) error{checkOrder, checkRows, checkRevisions, checkTurns, checkEvents, checkTrust, checkImages, checkCertificates, checkServiceAddresses, checkVolumeRecords, checkLevel} {
 		if err := check(s); err != nil {
@@ -17,7 +17,7 @@ func Check(s *State) error {
 	return nil
 }
 
-// checkOrder: every list is sorted and no key stands twice.
+// checkOrder checks that every list is sorted and has no duplicate keys.
 func checkOrder(s *State) error {
 	checkSorted := func(what string, n int, order func(i int) int) error {
 		for i := 1; i < n; i++ {
@@ -40,8 +40,7 @@ func checkOrder(s *State) error {
 	)
 }
 
-// checkRows: each row has its service, its node and a port of its own, and its
-// columns agree.
+// checkRows checks that each row has a service, a node, a unique port and consistent fields.
 func checkRows(s *State) error {
 	ports := map[int]string{}
 	for _, c := range s.Containers {
@@ -56,26 +55,26 @@ func checkRows(s *State) error {
 		case !hasService:
 			return fmt.Errorf("%s has no service", name)
 		case !hasNode:
-			return fmt.Errorf("%s is on node %q, which is not in the table", name, c.Node)
+			return fmt.Errorf("%s is on unknown node %q", name, c.Node)
 		case c.Number < 1 || c.Generation < 1:
 			return fmt.Errorf("%s has generation %d", name, c.Generation)
 		case !slices.Contains([]Phase{Running, Draining, Stopped}, c.Desired):
-			return fmt.Errorf("%s is desired %q", name, c.Desired)
+			return fmt.Errorf("%s has the invalid desired phase %q", name, c.Desired)
 		case !slices.Contains([]Phase{Pending, Starting, Running, Stopped}, c.Observed):
-			return fmt.Errorf("%s is observed %q", name, c.Observed)
+			return fmt.Errorf("%s has the invalid observed phase %q", name, c.Observed)
 		case c.Status && c.Observed != Running:
 			return fmt.Errorf("%s is healthy but %s", name, c.Observed)
 		case c.NextNode != "" && c.Desired == Running:
-			return fmt.Errorf("%s is to run, and to begin anew on %s", name, c.NextNode)
+			return fmt.Errorf("%s should be running, but is also due to restart on %s", name, c.NextNode)
 		case c.Index > s.Applied || c.Created > c.Index:
-			return fmt.Errorf("%s was made at %d, touched at %d", name, c.Created, c.Index)
+			return fmt.Errorf("%s was created at index %d and modified at index %d", name, c.Created, c.Index)
 		}
 	}
 	return nil
 }
 
-// checkRevisions: they stand in order, the newest has the service's spec, and what
-// each row runs can be told.
+// checkRevisions checks that revisions are in order, that the newest has the service's spec, and
+// that every row's build has a revision.
 func checkRevisions(s *State) error {
 	for _, sv := range s.Services {
 		builds := map[uint64]bool{}
@@ -87,23 +86,23 @@ func checkRevisions(s *State) error {
 			last, builds[r.Build] = r.Number, true
 		}
 		if !sameSpec(sv.Newest().Spec, sv.Spec) {
-			return fmt.Errorf("%s has another spec than its revision %d", sv.Name, last)
+			return fmt.Errorf("the spec of %s differs from its revision %d", sv.Name, last)
 		}
 		for _, c := range s.Rows(sv.Name) {
 			if !builds[c.Build] {
-				return fmt.Errorf("%s/%d is of build %d, which no revision tells of", c.Service, c.Number, c.Build)
+				return fmt.Errorf("%s/%d has build %d, which no revision describes", c.Service, c.Number, c.Build)
 			}
 		}
 	}
 	return nil
 }
 
-// checkServiceAddresses: no two services share an address inside.
+// checkServiceAddresses checks that no two services share an internal address.
 func checkServiceAddresses(s *State) error {
 	owners := map[int]string{}
 	for _, sv := range s.Services {
 		if other, taken := owners[sv.Inside]; taken && sv.Inside != 0 {
-			return fmt.Errorf("%s and %s share the address %d inside", other, sv.Name, sv.Inside)
+			return fmt.Errorf("%s and %s share the internal address %d", other, sv.Name, sv.Inside)
 		}
 		owners[sv.Inside] = sv.Name
 	}
@@ -116,7 +115,7 @@ func checkServiceAddresses(s *State) error {
 	return nil
 }
 
-// checkTurns: no node holds a turn that was not issued, no two hold the same.
+// checkTurns checks that every leased turn was issued, and to only one node.
 func checkTurns(s *State) error {
 	for i, l := range s.Leases {
 		sv, ok := s.Service(l.Service)
@@ -124,7 +123,7 @@ func checkTurns(s *State) error {
 			return fmt.Errorf("lease of %s on %s has no service", l.Service, l.Node)
 		}
 		if l.From+l.Count > sv.Turn {
-			return fmt.Errorf("lease of %s on %s ends at %d, issued are %d", l.Service, l.Node, l.From+l.Count, sv.Turn)
+			return fmt.Errorf("lease of %s on %s ends at %d, but only %d turns were issued", l.Service, l.Node, l.From+l.Count, sv.Turn)
 		}
 		for _, o := range s.Leases[:i] {
 			if o.Service == l.Service && o.From < l.From+l.Count && l.From < o.From+o.Count {
@@ -142,10 +141,10 @@ func checkTurns(s *State) error {
 	return nil
 }
 
-// checkEvents: the ring is bounded and in order.
+// checkEvents checks that the event log is bounded and in order.
 func checkEvents(s *State) error {
 	if len(s.Events) > MaxEvents {
-		return fmt.Errorf("%d events", len(s.Events))
+		return fmt.Errorf("too many events: %d", len(s.Events))
 	}
 	for i := 1; i < len(s.Events); i++ {
 		if s.Events[i-1].Index > s.Events[i].Index {

@@ -7,15 +7,14 @@ import (
 	"strings"
 )
 
-// ZoneLabel is the label by which containers of a service are spread, before they are over the
-// nodes of one zone.
+// ZoneLabel is the node label for zones. A service's containers are spread across zones first, and
+// then across the nodes of each zone.
 const ZoneLabel = "zone"
 
-// MaxLabels of one node.
+// MaxLabels limits the labels of a node.
 const MaxLabels = 32
 
-// LabelNode gives a node labels, and takes others away: containers of services that ask for one go
-// to the nodes that have it.
+// LabelNode sets and removes labels of a node. Services can use labels to select their nodes.
 type LabelNode struct {
 	ID   string            `json:"id" level:"8"`
 	Set  map[string]string `json:"set,omitempty"`
@@ -23,7 +22,7 @@ type LabelNode struct {
 	By   string            `json:"by,omitempty"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (LabelNode) Kind() Kind { return KindLabelNode }
 
 func (c LabelNode) author() string { return c.By }
@@ -41,7 +40,7 @@ func (c LabelNode) apply(d *draft) (any, error) {
 		labels[k] = v
 	}
 	if len(labels) > MaxLabels {
-		return nil, fmt.Errorf("%w: %d labels of node %s; at most %d", ErrOutOfRange, len(labels), c.ID, MaxLabels)
+		return nil, fmt.Errorf("%w: too many labels (%d) on node %s; the limit is %d", ErrOutOfRange, len(labels), c.ID, MaxLabels)
 	}
 	text := encodeLabels(labels)
 	if text == d.Nodes[i].Labels {
@@ -53,7 +52,7 @@ func (c LabelNode) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// encodeLabels is how a node keeps them: K=V,K=V by name.
+// encodeLabels returns the stored form of labels: K=V,K=V, sorted by key.
 func encodeLabels(labels map[string]string) string {
 	var all []string
 	for _, k := range sortedKeys(labels) {
@@ -62,7 +61,7 @@ func encodeLabels(labels map[string]string) string {
 	return strings.Join(all, ",")
 }
 
-// LabelSet are the labels of a node.
+// LabelSet returns the labels of a node.
 func (n Node) LabelSet() map[string]string {
 	out := map[string]string{}
 	for _, pair := range strings.Split(n.Labels, ",") {
@@ -73,8 +72,8 @@ func (n Node) LabelSet() map[string]string {
 	return out
 }
 
-// Zone is where a node is, as far as spreading goes: a node that nobody has labelled is a zone of
-// its own.
+// Zone returns the node's failure domain for spreading. A node without a zone label is its own
+// zone.
 func (n Node) Zone() string {
 	if zone, ok := n.LabelSet()[ZoneLabel]; ok {
 		return ZoneLabel + "=" + zone
@@ -82,7 +81,7 @@ func (n Node) Zone() string {
 	return n.ID
 }
 
-// Takes says whether containers of a service may be on a node.
+// MatchesNode reports whether a node has the labels that the spec requires.
 func (s Spec) Takes(n Node) bool {
 	if len(s.Nodes) == 0 {
 		return true
@@ -101,13 +100,13 @@ var (
 	valueRE = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?)?$`)
 )
 
-// GoodLabel says whether a node can have that label.
+// ValidLabel reports whether k=v is a valid node label.
 func GoodLabel(k, v string) bool { return labelRE.MatchString(k) && valueRE.MatchString(v) }
 
-// checkNodes finds what is wrong with what a spec asks of its nodes.
+// checkNodes validates the placement constraints of a spec.
 func (s Spec) checkNodes(check func(ok bool, key string, value any, want string)) {
 	for _, k := range sortedKeys(s.Nodes) {
-		check(GoodLabel(k, s.Nodes[k]), "nodes."+k, fmt.Sprintf("%q", s.Nodes[k]), "a label as 'orchctl label' gives it, for example disk: ssd")
+		check(GoodLabel(k, s.Nodes[k]), "nodes."+k, fmt.Sprintf("%q", s.Nodes[k]), "a valid node label such as disk: ssd")
 	}
-	check(s.Scale.PerNode >= 0, "scale.per_node", s.Scale.PerNode, "1 or more; leave it out for no limit")
+	check(s.Scale.PerNode >= 0, "scale.per_node", s.Scale.PerNode, "1 or more; omit it for no limit")
 }

@@ -9,36 +9,36 @@ import (
 	"strings"
 )
 
-// A level says what the log and the snapshots of a cluster may hold. A node stops at
-// what it does not know, so nothing new is written before every node knows it:
+// A level defines what the log and the snapshots of a cluster may contain. A node stops when it
+// reads something unknown, so nothing new is written until every node supports it:
 //
 //   - the state has a level, which SetLevel raises ('orchctl upgrade --finish');
-//   - a key or a column that came later has the tag `level:"N"`, and is neither proposed
-//     nor set below that level;
-//   - what a command of an earlier release does changes only from a level on.
+//   - a field that was added later has the tag `level:"N"`, and is neither proposed nor set
+//     below that level;
+//   - the effect of an existing command may change only from a new level on.
 
-// NewestLevel is the highest level that this release knows. Level 1 is what the first
-// release knows, which has no word for levels.
+// NewestLevel is the highest level that this release supports. Level 1 is the first release, which
+// predates levels.
 const NewestLevel = 12
 
-// ErrLevel means that a command has something in it that not every node knows yet.
-var ErrLevel = errors.New("not every node of this cluster knows it yet")
+// ErrLevel means that a command uses a feature that not every node supports yet.
+var ErrLevel = errors.New("not supported by every node of this cluster yet")
 
 // ErrNewer means that a state was written by a newer release.
 var ErrNewer = errors.New("upgrade this node")
 
-// AtLevel is the level of the state.
+// AtLevel returns the level of the state.
 func (s *State) AtLevel() int { return max(1, s.Level) }
 
-// SetLevel raises the level. Seen is the index of the state in which every node was found
-// to know it: a node that came or changed since may be an older one.
+// SetLevel raises the level. Seen is the index of the state in which every node was found to
+// support it. A node that joined or changed since then may run an older release.
 type SetLevel struct {
 	Level int    `json:"level"`
 	Seen  uint64 `json:"seen"`
 	By    string `json:"by,omitempty"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (SetLevel) Kind() Kind { return KindSetLevel }
 
 func (c SetLevel) author() string { return c.By }
@@ -60,7 +60,7 @@ func (c SetLevel) apply(d *draft) (any, error) {
 	}
 	d.Level = c.Level
 	d.Services = slices.Clone(d.Services)
-	for i := range d.Services { // while its first revision is known
+	for i := range d.Services { // while its first revision is still known
 		if s := &d.Services[i]; s.Added == 0 {
 			s.Added = s.createdAt()
 		}
@@ -78,7 +78,7 @@ type levelSetter interface{ targetLevel() int }
 func (c SetLevel) targetLevel() int    { return c.Level }
 func (c InitCluster) targetLevel() int { return c.Level }
 
-// checkSupportedLevel says why this release can not go on behind a command, or nil.
+// checkSupportedLevel returns an error if c raises the level beyond what this release supports.
 func checkSupportedLevel(c Command) error {
 	if r, ok := c.(levelSetter); ok && r.targetLevel() > NewestLevel {
 		return newerLevelError(ErrUnknownCommand, r.targetLevel())
@@ -87,10 +87,11 @@ func checkSupportedLevel(c Command) error {
 }
 
 func newerLevelError(err error, level int) error {
-	return fmt.Errorf("%w: the state of the cluster is at level %d, and this release knows levels up to %d: install the release that the other nodes run", err, level, NewestLevel)
+	return fmt.Errorf("%w: the cluster is at state level %d, and this release supports levels up to %d: install the release that the other nodes run", err, level, NewestLevel)
 }
 
-// Needs is the level from which on a command may be proposed, and the key for which.
+// RequiredLevel returns the lowest level at which a command may be proposed, and the key that
+// requires it.
 func Needs(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
 	if put, is := c.(PutService); is && level < ContainerOptionsLevel && put.Spec.namesUser() {
@@ -99,15 +100,15 @@ func Needs(c Command) (level int, key string) {
 	return level, key
 }
 
-// leveledField is a field of a struct that came after level 1, or has such a field below it.
+// leveledField is a struct field that was added after level 1, or that contains such a field.
 type leveledField struct {
 	field  int
-	name   string // in JSON
-	level  int    // 0 where only what is below it came later
+	name   string // JSON name
+	level  int    // 0 if only nested fields were added later
 	nested []leveledField
 }
 
-// leveledFields lists those of a type.
+// leveledFields lists the leveled fields of a type.
 func leveledFields(t reflect.Type) (keys []leveledField) {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()
@@ -127,7 +128,7 @@ func leveledFields(t reflect.Type) (keys []leveledField) {
 	return keys
 }
 
-// highestLevel is the highest level of what is set in v, and its key.
+// highestLevel returns the highest level among the fields set in v, and the key of that field.
 func highestLevel(v reflect.Value, keys []leveledField, path string) (level int, key string) {
 	raise := func(l int, k string) {
 		if l > level {
@@ -156,10 +157,10 @@ func highestLevel(v reflect.Value, keys []leveledField, path string) (level int,
 
 var leveledStateFields = leveledFields(reflect.TypeFor[State]())
 
-// checkLevel: nothing is set that came with a later level than the state has.
+// checkLevel checks that no field from a level above the state's is set.
 func checkLevel(s *State) error {
 	if level, key := highestLevel(reflect.ValueOf(*s), leveledStateFields, ""); level > s.AtLevel() {
-		return fmt.Errorf("%s is of level %d, the state of level %d", key, level, s.AtLevel())
+		return fmt.Errorf("%s requires level %d, but the state is at level %d", key, level, s.AtLevel())
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ type ReportMemory struct {
 	MemoryMiB int64  `json:"memory_mib"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (ReportMemory) Kind() Kind { return KindReportMemory }
 
 // apply leaves the node's index alone, so that a command about its status does not become stale.
@@ -35,10 +35,10 @@ func (c ReportMemory) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// ExplicitMemoryMiB is the memory limit, or 0 if it is a default. A default says nothing about what
-// the program needs, and on a small machine a few of them add up to more than it has. Stored specs
-// have their defaults filled in, so these are recognised by their values: 256 MiB, and for a Compose
-// file 1 GiB together with 1,024 processes.
+// ExplicitMemoryMiB returns the memory limit, or 0 if it is a default. A default says nothing about
+// what the program needs, and a few of them exceed the memory of a small machine. Stored specs have
+// their defaults filled in, so defaults are recognized by value: 256 MiB, or for a Compose file 1
+// GiB together with 1,024 processes.
 func (r Resources) ExplicitMemoryMiB() int64 {
 	if r.MemoryMiB == 256 || r.MemoryMiB == 1024 && r.Pids == 1024 {
 		return 0

@@ -22,7 +22,7 @@ type Separated struct {
 // IsZero reports whether nothing is separated. It makes empty maps encode like absent ones.
 func (s Separated) IsZero() bool { return len(s.Services)+len(s.Volumes) == 0 }
 
-// With returns the names of both; those of other win. It changes neither.
+// With returns the union of both, preferring the names of other. It modifies neither.
 func (s Separated) With(other Separated) Separated {
 	return Separated{mergeNames(s.Services, other.Services), mergeNames(s.Volumes, other.Volumes)}
 }
@@ -88,11 +88,11 @@ func (s *State) projectInUse(p SeparatedProject) bool {
 
 // checkSeparated validates the separated names of a spec.
 func (s Spec) checkSeparated(check func(ok bool, key string, value any, want string)) {
-	check(s.Separated.IsZero() || s.Project != "", "project", `""`, "separated names belong to a project: set project, or remove separated")
+	check(s.Separated.IsZero() || s.Project != "", "project", "", "separated names require a project: set project, or remove separated")
 	checkNames := func(key string, names map[string]string) {
 		for _, plain := range sortedKeys(names) {
 			check(nameRE.MatchString(plain) && nameRE.MatchString(names[plain]) && plain != names[plain], key+"."+plain, fmt.Sprintf("%q", names[plain]),
-				"expected the name in the file and another name in the cluster, such as db: shop-db")
+				"a name in the file mapped to a different name in the cluster, such as db: shop-db")
 		}
 	}
 	checkNames("separated.services", s.Separated.Services)

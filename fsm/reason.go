@@ -2,20 +2,24 @@ package fsm
 
 import "strings"
 
-// Exposes begins the reason of an Observe where a container's image names other ports than
-// container_port: what is asked for there may never answer.
+// Workers write the prefixes below into the state, and the leader matches them. The two may run
+// different releases, so the texts must not change.
+
+// ReasonExposedPort starts the reason of an Observe if the image exposes ports other than
+// container_port, where the container may therefore never respond.
 const Exposes = "the image exposes port "
 
-// CanNotRun begins the reason of an Observe where a container could not be started on its
-// node, which follows: another node may be able to.
+// ReasonCannotRun starts the reason of an Observe if a container could not be started on its node,
+// whose ID follows. Another node may be able to start it.
 const CanNotRun = "can not run on "
 
-// NoEngine begins the reason of a row that waits for the engine of its node: another node may
-// have it.
+// ReasonNoEngine starts the reason of a row that is waiting for its node's container engine. The
+// row may be moved to another node.
 const NoEngine = "the container engine does not answer: "
 
-// Brief leaves out the middle of a reason that is too long to be kept with so many bytes more:
-// an engine begins with who reports the error, and ends with the error.
+// ShortenReason elides the middle of a reason so that it fits into MaxReason with more bytes to
+// spare. It keeps both ends, because engine errors start with their source and end with their
+// cause.
 func Brief(reason string, more int) string {
 	const head, gap = 40, " … "
 	limit := max(MaxReason-more, 2*head)

@@ -17,7 +17,7 @@ func (s *State) CheckRedirects(spec Spec) error {
 			continue
 		}
 		if want := spec.unreachableRedirect(from); want != "" {
-			faults = append(faults, Fault{"redirect." + from, strconv.Quote(spec.Redirect[from]), "no request reaches this redirect: " + want})
+			faults = append(faults, Fault{"redirect." + from, "", "no request reaches this redirect: " + want})
 		}
 	}
 	if len(faults) == 0 {
@@ -26,7 +26,7 @@ func (s *State) CheckRedirects(spec Spec) error {
 	return faults
 }
 
-// unreachableRedirect returns what would make the redirect of from work; empty if it does.
+// unreachableRedirect returns how to fix the redirect of from, or "" if requests can reach it.
 func (s Spec) unreachableRedirect(from string) (want string) {
 	isPath, source := strings.HasPrefix(from, "/"), redirectSource(from)
 	switch {
@@ -55,7 +55,7 @@ func redirectSource(from string) string {
 	return NormalHost(from)
 }
 
-// pathWithin reports whether a normalised path is prefix or lies below it.
+// pathWithin reports whether a normalized path equals prefix or is below it.
 func pathWithin(path, prefix string) bool {
 	return strings.HasPrefix(path+"/", strings.TrimSuffix(prefix, "/")+"/")
 }

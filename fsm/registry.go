@@ -6,24 +6,24 @@ import (
 	"slices"
 )
 
-// Registry is what the cluster knows of a registry: by whom it is asked. Its key is Host.
+// Registry holds the credentials for an image registry. Its key is Host.
 type Registry struct {
 	Host string `json:"host"`
 	User string `json:"user"`
 	// Secret is the password, sealed; see agent/pki.
 	Secret string `json:"secret"`
-	Since  int64  `json:"since"` // stamp, ms
+	Since  int64  `json:"since"` // timestamp, ms
 	By     string `json:"by,omitempty"`
 }
 
-// MaxRegistries is more than anybody has accounts at.
+// MaxRegistries limits the number of registry logins.
 const MaxRegistries = 100
 
 func findRegistry(list []Registry, host string) (int, bool) {
 	return slices.BinarySearchFunc(list, host, func(r Registry, host string) int { return cmp.Compare(r.Host, host) })
 }
 
-// Registry returns the registry of a host.
+// Registry returns the credentials for a host.
 func (s *State) Registry(host string) (Registry, bool) {
 	i, ok := findRegistry(s.Registries, host)
 	if !ok {
@@ -32,7 +32,7 @@ func (s *State) Registry(host string) (Registry, bool) {
 	return s.Registries[i], true
 }
 
-// PutRegistry has a registry be asked by a user from now on.
+// PutRegistry stores the credentials for a registry.
 type PutRegistry struct {
 	Host   string `json:"host" level:"5"`
 	User   string `json:"user"`
@@ -40,7 +40,7 @@ type PutRegistry struct {
 	By     string `json:"by,omitempty"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (PutRegistry) Kind() Kind { return KindPutRegistry }
 
 func (c PutRegistry) author() string { return c.By }
@@ -58,7 +58,7 @@ func (c PutRegistry) apply(d *draft) (any, error) {
 	case exists:
 		d.Registries[i] = r
 	case len(d.Registries) >= MaxRegistries:
-		return nil, fmt.Errorf("%w: %d registries are known already: 'orchctl registry logout' forgets one", ErrOutOfRange, MaxRegistries)
+		return nil, fmt.Errorf("%w: the limit of %d registries is reached: remove one with 'orchctl registry logout'", ErrOutOfRange, MaxRegistries)
 	default:
 		d.Registries = slices.Insert(d.Registries, i, r)
 	}
@@ -66,13 +66,13 @@ func (c PutRegistry) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// RemoveRegistry forgets by whom a registry was asked.
+// RemoveRegistry deletes the credentials for a registry.
 type RemoveRegistry struct {
 	Host string `json:"host" level:"5"`
 	By   string `json:"by,omitempty"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (RemoveRegistry) Kind() Kind { return KindRemoveRegistry }
 
 func (c RemoveRegistry) author() string { return c.By }

@@ -10,24 +10,24 @@ import (
 )
 
 // ErrRouteTaken means that a route belongs to another service.
-var ErrRouteTaken = errors.New("the route belongs to another service")
+var ErrRouteTaken = errors.New("route conflict")
 
-// Route is where requests come from: a host and a path prefix.
+// Route matches requests by host and path prefix.
 type Route struct {
-	Host string // empty is every name that no other route has
+	Host string // empty matches any host that no other route has
 	Path string
 }
 
 func (r Route) String() string { return r.Host + r.Path }
 
-// NormalRoute is a route as two of them are compared: the host as NormalHost has it, the path
-// prefix decoded, without empty and dot segments and without a slash at its end. /shop, /shop/,
-// //shop and /%73hop are one.
+// NormalRoute returns a route in the form used for comparison. The host is as in NormalHost. The
+// path prefix is decoded, and has no empty or dot segments and no trailing slash, so /shop, /shop/,
+// //shop and /%73hop are equal.
 func NormalRoute(host, prefix string) Route {
 	return Route{NormalHost(host), path.Clean("/" + unescapePath(prefix))}
 }
 
-// unescapePath decodes %XX; what has any other % stays as it is.
+// unescapePath decodes %XX. A string with an invalid escape is returned unchanged.
 func unescapePath(s string) string {
 	out := make([]byte, 0, len(s))
 	for i := 0; i < len(s); i++ {
@@ -48,9 +48,8 @@ func unescapePath(s string) string {
 	return string(out)
 }
 
-// RouteOwners gives each route, normalised, the one service that it belongs to: of those
-// that name it one that is to stay before one that goes, then the one that has been there
-// the longest.
+// RouteOwners maps each normalized route to the service that owns it. If several declare it,
+// services that are not being deleted win, and then the oldest.
 func (s *State) RouteOwners() map[Route]string {
 	owners := map[Route]string{}
 	for _, sv := range s.ByAge() {
@@ -63,7 +62,7 @@ func (s *State) RouteOwners() map[Route]string {
 	return owners
 }
 
-// ByAge are the services that are to stay, the oldest first, then those that go.
+// ByAge returns the services oldest first, with those that are being deleted at the end.
 func (s *State) ByAge() []Service {
 	services := slices.Clone(s.Services)
 	slices.SortStableFunc(services, func(a, b Service) int {
@@ -78,14 +77,14 @@ func (s *State) ByAge() []Service {
 	return services
 }
 
-// Shadow is a route that a service names and another one has.
+// Shadow is a route that one service declares but another owns.
 type Shadow struct {
 	Route          Route
 	Service, Owner string
 }
 
-// Shadowed lists them. Only a state that an earlier release has written can have some, or one
-// that was restored from such.
+// Shadowed lists the shadowed routes. They exist only in states written by an earlier release, or
+// restored from one.
 func (s *State) Shadowed() (out []Shadow) {
 	owners := s.RouteOwners()
 	for _, sv := range s.Services {
@@ -98,7 +97,7 @@ func (s *State) Shadowed() (out []Shadow) {
 	return out
 }
 
-// createdAt is the stamp (ms) at which a service came, as far as that is known.
+// createdAt returns the time (ms) at which a service was created, as far as it is known.
 func (sv Service) createdAt() int64 {
 	if sv.Added == 0 && len(sv.Revisions) > 0 {
 		return sv.Revisions[0].At
@@ -106,7 +105,7 @@ func (sv Service) createdAt() int64 {
 	return sv.Added
 }
 
-// Names are the hosts of a spec; one that has none answers to every name, which is "".
+// Names returns the hosts of a spec. A spec without hosts serves any host, which is written as "".
 func (s Spec) Names() []string {
 	if len(s.Hosts) == 0 {
 		return []string{""}
@@ -114,8 +113,8 @@ func (s Spec) Names() []string {
 	return s.Hosts
 }
 
-// routes are those of a spec, normalised: each path prefix under each of its names; no prefix
-// written means all.
+// routes returns the normalized routes of a spec: every path prefix for every host. No prefix means
+// all paths.
 func (s Spec) routes() []Route {
 	prefixes := s.Routes
 	if len(prefixes) == 0 && s.Public() {
@@ -130,22 +129,23 @@ func (s Spec) routes() []Route {
 	return out
 }
 
-// RoutesFree says why a service may not have the routes of spec, or nil. What it has had
-// so far it may keep: a state of an earlier release may hold a route twice.
+// CheckRoutes returns an error if spec claims another service's route or public port. A service may
+// keep the routes it already has, because an earlier release allowed duplicates.
 func (s *State) RoutesFree(spec Spec) error {
 	taken := s.routeConflicts(spec.Name)
 	for _, r := range spec.routes() {
 		if owner, conflict := taken(r); conflict {
-			return fmt.Errorf("%w: %s is %s's; %s", ErrRouteTaken, r, owner, s.OwnRoutes(spec.Name))
+			return fmt.Errorf("%w: route %s belongs to service %s; %s", ErrRouteTaken, r, owner, s.OwnRoutes(spec.Name))
 		}
 	}
 	if owner := s.PortOwner(spec.PublicPort); owner != "" && owner != spec.Name {
-		return fmt.Errorf("%w: public_port %d is %s's; choose another", ErrRouteTaken, spec.PublicPort, owner)
+		return fmt.Errorf("%w: public_port %d belongs to service %s; choose another", ErrRouteTaken, spec.PublicPort, owner)
 	}
 	return nil
 }
 
-// routeConflicts says of each route who has it, where a service may not.
+// routeConflicts returns a function that reports whether a route is unavailable to service, and who
+// owns it.
 func (s *State) routeConflicts(service string) func(Route) (owner string, taken bool) {
 	if s.AtLevel() < 2 {
 		return func(Route) (string, bool) { return "", false }
@@ -162,17 +162,17 @@ func (s *State) routeConflicts(service string) func(Route) (owner string, taken 
 	}
 }
 
-// OwnRoutes says how a service gets routes that no other one has.
+// RouteConflictHint explains how to give a service routes that do not conflict.
 func (s *State) OwnRoutes(service string) string {
 	what := "routes"
 	if s.AtLevel() >= 6 {
 		what = "routes or hosts"
 	}
-	return fmt.Sprintf("give %s %s of its own in its file, for example 'routes: [/%s]'", service, what, service)
+	return fmt.Sprintf("give %s its own %s in its file, for example 'routes: [/%s]'", service, what, service)
 }
 
-// withoutTakenRoutes is a spec that a service goes back to, without the hosts or routes that others
-// have got since; where none is left it keeps those that it has.
+// withoutTakenRoutes returns the spec of a rollback without the hosts or routes that other services
+// have taken since. If none would be left, the service keeps its current ones.
 func (s *State) withoutTakenRoutes(sv Service, back Spec) Spec {
 	taken := s.routeConflicts(back.Name)
 	if owner := s.PortOwner(back.PublicPort); owner != "" && owner != back.Name {

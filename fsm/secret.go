@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Secrets returns s with each of its secret values as turn gives it back. The value stands at
-// key; name is that of the variable or, for a file, its path, so that no two are alike.
+// MapSecrets returns s with each secret value replaced by the result of convert. key is the value's
+// key in the spec, and name is the variable's name or the file's path, which is unique.
 func (s Spec) Secrets(convert func(key, name, value string) (string, error)) (Spec, error) {
 	var err error
 	s.SecretEnv = maps.Clone(s.SecretEnv)
@@ -27,7 +27,7 @@ func (s Spec) Secrets(convert func(key, name, value string) (string, error)) (Sp
 	return s, nil
 }
 
-// HasSecrets says whether any value of it is secret.
+// HasSecrets reports whether the spec has any secret values.
 func (s Spec) HasSecrets() bool {
 	return len(s.SecretEnv) > 0 || slices.ContainsFunc(s.Files, func(f File) bool { return f.Secret })
 }

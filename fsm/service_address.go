@@ -2,8 +2,8 @@ package fsm
 
 import "slices"
 
-// MaxInside is the highest number of a service's address inside the cluster. There are as many as
-// ports for containers: no more services can run.
+// MaxServiceAddress is the highest number of a service's internal address. It equals the number of
+// container ports, which also limits how many services can run.
 const MaxInside = 1000
 
 // maxReservedAddresses is how many deleted services keep their address.
@@ -25,7 +25,7 @@ func (d *draft) reserveAddress(s Service) {
 	d.ReservedAddresses = append(slices.Clone(kept), ReservedAddress{Service: s.Name, Number: s.Inside})
 }
 
-// assignAddresses gives an address to each service that has none yet.
+// assignAddresses gives an internal address to each service that has none yet.
 func (d *draft) assignAddresses() {
 	if d.AtLevel() < 8 {
 		return

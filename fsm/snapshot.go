@@ -11,10 +11,10 @@ import (
 	"io"
 )
 
-// ErrSnapshot means that bytes are not a snapshot that this release can read.
+// ErrSnapshot means that the data is not a snapshot that this release can read.
 var ErrSnapshot = errors.New("unreadable snapshot")
 
-// snapshotMagic opens a snapshot: a name and the version of the format.
+// snapshotMagic starts a snapshot, and includes the format version.
 const snapshotMagic = "orchsnp1"
 
 // MaxSnapshot bounds what Restore reads, in bytes: 500 rows, 1,000 events and
@@ -60,7 +60,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, newerLevelError(ErrNewer, s.Level))
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return nil, fmt.Errorf("%w: bytes after the state", ErrSnapshot)
+		return nil, fmt.Errorf("%w: unexpected data after the state", ErrSnapshot)
 	}
 	if err := Check(&s); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
@@ -68,8 +68,8 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	return &s, nil
 }
 
-// checkSnapshotLevel says that a body that was not understood is of a level that this release does
-// not know, or nil.
+// checkSnapshotLevel returns an error if a body that could not be decoded has a level that this
+// release does not support.
 func checkSnapshotLevel(body []byte) error {
 	var s struct {
 		Level int `json:"level"`

@@ -19,34 +19,35 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d)
 func (d *Duration) UnmarshalText(b []byte) error {
 	v, err := time.ParseDuration(string(b))
 	if err != nil {
-		return fmt.Errorf("%q is not a duration; write for example 2m, 30s or 750ms", b)
+		return fmt.Errorf("invalid duration %q: expected a value such as 2m, 30s or 750ms", b)
 	}
 	*d = Duration(v)
 	return nil
 }
 
-// Spec says what a service is: its image, where its requests come from, how it
-// is watched and how it is scaled. Zero fields take the values of Defaults.
+// Spec defines a service: its image, routes, health check and scaling. WithDefaults fills in its
+// zero fields.
 type Spec struct {
 	Name  string `json:"name" yaml:"name"`
 	Image string `json:"image" yaml:"image"`
-	// Pull says when the image's registry is asked what the name means: see PullMissing.
+	// Pull says when the registry is queried to resolve the image; see PullMissing.
 	Pull    string            `json:"pull,omitempty" yaml:"pull,omitempty" level:"5"`
 	Command []string          `json:"command,omitempty" yaml:"command,omitempty"`
 	Env     map[string]string `json:"env,omitempty" yaml:"env,omitempty"`
-	// SecretEnv is environment too, whose values are sealed wherever they are kept.
+	// SecretEnv holds environment variables whose values are always stored sealed.
 	SecretEnv map[string]string `json:"secret_env,omitempty" yaml:"secret_env,omitempty"`
 	User      string            `json:"user,omitempty" yaml:"user,omitempty"` // USER or USER:GROUP, by name or number
 
-	// What follows to Labels is the image's own where it is absent; inside.go checks it.
+	// The fields from here to Labels default to the image's settings; see checkContainerSettings.
 	Entrypoint []string `json:"entrypoint,omitempty" yaml:"entrypoint,omitempty" level:"7"`
 	WorkingDir string   `json:"working_dir,omitempty" yaml:"working_dir,omitempty" level:"7"`
 	StopSignal string   `json:"stop_signal,omitempty" yaml:"stop_signal,omitempty" level:"7"`
-	// Tmpfs are folders in memory that it may write to, beside /tmp and its volumes.
+	// Tmpfs lists writable in-memory directories, in addition to /tmp and the volumes.
 	Tmpfs []string `json:"tmpfs,omitempty" yaml:"tmpfs,omitempty" level:"7"`
-	// ReadOnly false lets it write to all of its image; what it writes there goes with it.
+	// ReadOnly set to false makes the root filesystem writable. Changes are lost with the
+	// container.
 	ReadOnly *bool `json:"read_only,omitempty" yaml:"read_only,omitempty" level:"7"`
-	// Capabilities of root that it keeps, of DefaultCapabilities; absent is none.
+	// Capabilities lists which of DefaultCapabilities root keeps. The default is none.
 	Capabilities []string          `json:"capabilities,omitempty" yaml:"capabilities,omitempty" level:"7"`
 	Labels       map[string]string `json:"labels,omitempty" yaml:"labels,omitempty" level:"7"`
 
@@ -61,38 +62,37 @@ type Spec struct {
 
 	// ContainerPort is where the service listens inside its container.
 	ContainerPort int `json:"container_port,omitempty" yaml:"container_port,omitempty"`
-	// PortBase is the first port of the machine it is published on.
+	// PortBase is the first host port that its containers are published on.
 	PortBase int `json:"port_base,omitempty" yaml:"port_base,omitempty"`
-	// Hosts are the names that it answers to: shop.example.com, or *.example.com for every
-	// one below that. None are all those that no other service has.
+	// Hosts are the host names that it serves: shop.example.com, or *.example.com for all
+	// subdomains. Without hosts it serves every host that no other service has.
 	Hosts  []string `json:"hosts,omitempty" yaml:"hosts,omitempty" level:"6"`
 	Routes []string `json:"routes,omitempty" yaml:"routes,omitempty"` // path prefixes
-	// StripPrefix leaves the route out of the paths that containers see.
+	// StripPrefix removes the route's prefix from the paths that containers see.
 	StripPrefix bool `json:"strip_prefix,omitempty" yaml:"strip_prefix,omitempty" level:"7"`
-	// Before is a command that has to come to a good end in a new version before that begins.
+	// Before is a command that must succeed in a new version before its rollout starts.
 	Before []string `json:"before,omitempty" yaml:"before,omitempty" level:"8"`
 	// BeforeTimeout limits the time that Before may take; zero is no limit.
 	BeforeTimeout Duration `json:"before_timeout,omitempty" yaml:"before_timeout,omitempty" level:"12"`
-	// Headers are set on every answer; an empty value takes one away.
+	// Headers are set on every response. An empty value removes the header.
 	Headers map[string]string `json:"headers,omitempty" yaml:"headers,omitempty" level:"8"`
-	// Redirect sends who comes by a host, or to what is below a path, elsewhere.
+	// Redirect maps a host or path prefix to a redirect target.
 	Redirect map[string]string `json:"redirect,omitempty" yaml:"redirect,omitempty" level:"8"`
-	// Page is the HTML that people see while no container answers.
+	// Page is the HTML error page that is served while no container is available.
 	Page string `json:"page,omitempty" yaml:"page,omitempty" level:"8"`
-	// Private services have no route; others of the cluster reach them by name.
+	// Private services have no routes. Other services reach them by name.
 	Private bool `json:"private,omitempty" yaml:"private,omitempty" level:"8"`
-	// Protocol is what its containers speak; empty is HTTP.
+	// Protocol is the protocol of its containers. Empty means HTTP.
 	Protocol string `json:"protocol,omitempty" yaml:"protocol,omitempty" level:"8"`
-	// PublicPort is where every node takes the connections of a service that speaks TCP.
+	// PublicPort is the port on which every node accepts connections for a TCP service.
 	PublicPort int      `json:"public_port,omitempty" yaml:"public_port,omitempty" level:"8"`
 	Volumes    []Volume `json:"volumes,omitempty" yaml:"volumes,omitempty"`
-	// Project is what services of one file have in common, so that those are found which it no
-	// longer has.
+	// Project groups the services of one file, so that services removed from the file can be found.
 	Project string `json:"project,omitempty" yaml:"project,omitempty" level:"8"`
 	// Separated has the separated services of its project, which its containers find by their
 	// plain names, and its own separated volumes. orchctl apply sets it.
 	Separated Separated `json:"separated,omitzero" yaml:"separated,omitempty" level:"11"`
-	// Nodes are labels that a node must have to get its containers.
+	// Nodes lists the labels that a node must have to run its containers.
 	Nodes  map[string]string `json:"nodes,omitempty" yaml:"nodes,omitempty" level:"8"`
 	Files  []File            `json:"files,omitempty" yaml:"files,omitempty" level:"8"`
 	Mounts []Mount           `json:"mounts,omitempty" yaml:"mounts,omitempty" level:"8"`
@@ -104,14 +104,14 @@ type Spec struct {
 
 	// Turn is "leased" or "exact".
 	Turn string `json:"turn,omitempty" yaml:"turn,omitempty"`
-	// Uncounted are path prefixes whose requests do not count for scaling;
-	// paths outside /api/ never do. Absent are the defaults; an empty list is none.
+	// Uncounted lists path prefixes whose requests do not count for autoscaling. Paths outside
+	// /api/ count only with AllRequests. nil selects the defaults, and an empty list means none.
 	Uncounted      []string `json:"uncounted,omitzero" yaml:"uncounted,omitempty"`
 	ExposeInternal bool     `json:"expose_internal,omitempty" yaml:"expose_internal,omitempty"`
 	DebugHeaders   bool     `json:"debug_headers,omitempty" yaml:"debug_headers,omitempty"`
 	// MaxBody is the largest request body, in bytes.
 	MaxBody int64 `json:"max_body,omitempty" yaml:"max_body,omitempty"`
-	// Timeout bounds the wait for the head of an answer.
+	// Timeout limits the wait for response headers.
 	Timeout Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`
 	// Drain bounds the wait for in-flight requests before a planned stop.
 	Drain Duration `json:"drain,omitempty" yaml:"drain,omitempty"`
@@ -123,18 +123,19 @@ type Spec struct {
 
 // The values of Spec.Pull; empty is PullMissing.
 const (
-	// PullMissing asks the registry, and goes on with what the cluster has where that is silent.
+	// PullMissing queries the registry, and falls back to the cluster's image if that fails.
 	PullMissing = "missing"
-	PullAlways  = "always" // refuses where the registry is silent
-	PullNever   = "never"  // goes by what the nodes have
+	PullAlways  = "always" // fails if the registry is unavailable
+	PullNever   = "never"  // uses only the images on the nodes
 )
 
-// Volume is a folder of the machine shared by the containers on it.
+// Volume is a host directory that is shared by the containers on that host.
 type Volume struct {
-	Name   string `json:"name" yaml:"name"`     // folder below the node's volume folder
+	Name   string `json:"name" yaml:"name"`     // subdirectory of the node's volume directory
 	Target string `json:"target" yaml:"target"` // absolute path in the container
-	// IfLost says what a container does whose node is lost with its data: Wait for them, or
-	// Begin elsewhere with what is there. Empty is Wait for the only container of a service.
+	// IfLost says what a container does when its node is lost with the data: wait for it
+	// (IfLostWait), or start elsewhere with whatever is there (IfLostBegin). Empty means wait if it
+	// is the service's only container.
 	IfLost string `json:"if_lost,omitempty" yaml:"if_lost,omitempty" level:"4"`
 	// Scope says how many directories the volume has; see ScopeCluster and State.ScopeOf.
 	Scope string `json:"scope,omitempty" yaml:"scope,omitempty" level:"11"`
@@ -146,47 +147,48 @@ const (
 	Begin = "begin"
 )
 
-// Health says how a container is probed.
+// Health configures the health check.
 type Health struct {
 	Path     string   `json:"path,omitempty" yaml:"path,omitempty"`
 	Timeout  Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`
-	Failures int      `json:"failures,omitempty" yaml:"failures,omitempty"` // in a row until Status is False
-	// StartTimeout is how long a new container may take until its first good answer.
+	Failures int      `json:"failures,omitempty" yaml:"failures,omitempty"` // consecutive failures until the container is unhealthy
+	// StartTimeout is how long a new container may take to pass its first check.
 	StartTimeout Duration `json:"start_timeout,omitempty" yaml:"start_timeout,omitempty"`
-	// Host is the Host header that it is asked with; empty is its address.
+	// Host is the Host header of the check. Empty means the container's address.
 	Host string `json:"host,omitempty" yaml:"host,omitempty" level:"2"`
-	// Silence is how long a container that has been healthy may say nothing until it is
-	// replaced; see SilentFor.
+	// Silence is how long a previously healthy container may be unresponsive before it is replaced;
+	// see SilentFor.
 	Silence Duration `json:"silence,omitempty" yaml:"silence,omitempty" level:"3"`
-	// Type says how it is asked; see HealthType.
+	// Type is the kind of check; see HealthType.
 	Type string `json:"type,omitempty" yaml:"type,omitempty" level:"8"`
-	// Command is run in the container; 0 is healthy.
+	// Command runs in the container. Exit code 0 means healthy.
 	Command []string `json:"command,omitempty" yaml:"command,omitempty" level:"8"`
-	// Interval is the time between two questions; empty is a second.
+	// Interval is the time between checks. Empty means one second.
 	Interval Duration `json:"interval,omitempty" yaml:"interval,omitempty" level:"8"`
 }
 
-// Scale says how many containers there shall be.
+// Scale configures the number of replicas and autoscaling.
 type Scale struct {
 	Min                  int      `json:"min,omitempty" yaml:"min,omitempty"`
 	Max                  int      `json:"max,omitempty" yaml:"max,omitempty"`
 	Window               Duration `json:"window,omitempty" yaml:"window,omitempty"`
 	RequestsPerContainer int      `json:"requests_per_container,omitempty" yaml:"requests_per_container,omitempty"`
 	Cooldown             Duration `json:"cooldown,omitempty" yaml:"cooldown,omitempty"`
-	// Count says which requests call for containers: those of the API, or AllRequests.
+	// Count selects the requests that count for autoscaling: API requests by default, or
+	// AllRequests.
 	Count string `json:"count,omitempty" yaml:"count,omitempty" level:"8"`
-	// PerNode is the most that are put on one node, stand-ins aside; 0 is no limit.
+	// PerNode limits the containers on one node, not counting stand-ins. 0 means no limit.
 	PerNode int `json:"per_node,omitempty" yaml:"per_node,omitempty" level:"8"`
-	// InFlight calls for a container for each so many requests at a time.
+	// InFlight is the target number of concurrent requests per container.
 	InFlight int `json:"in_flight,omitempty" yaml:"in_flight,omitempty" level:"9"`
-	// CPU calls for a container for each so many percent of what one may use of processors.
+	// CPU is the target CPU usage per container, in percent of its limit.
 	CPU int `json:"cpu,omitempty" yaml:"cpu,omitempty" level:"9"`
 }
 
-// byLoad: what goes on at a time counts, and not how much there was.
+// byLoad reports whether autoscaling uses concurrency or CPU rather than a request count.
 func (s Scale) byLoad() bool { return s.InFlight != 0 || s.CPU != 0 }
 
-// AllRequests in Scale.Count has every request and connection count, not only those below /api/.
+// AllRequests in Scale.Count counts every request and connection, not only those under /api/.
 const AllRequests = "all"
 
 // Resources are the limits of one container.
@@ -196,14 +198,15 @@ type Resources struct {
 	Pids      int64   `json:"pids,omitempty" yaml:"pids,omitempty"`
 }
 
-// Rollout says how a new version takes the place of the old one.
+// Rollout configures rolling updates.
 type Rollout struct {
 	// Parallel is how many containers are replaced at once, each with a stand-in.
 	Parallel int `json:"parallel,omitempty" yaml:"parallel,omitempty"`
-	// HealthyWithin is how long a container of the new version may take until it has
-	// been healthy once; then the service goes back to the version before.
+	// HealthyWithin is how long a new container may take to become healthy before the update is
+	// rolled back.
 	HealthyWithin Duration `json:"healthy_within,omitempty" yaml:"healthy_within,omitempty"`
-	// Steady is how long a new container must have been healthy to count; see SteadyFor.
+	// Steady is how long a new container must stay healthy before the update continues; see
+	// SteadyFor.
 	Steady Duration `json:"steady,omitempty" yaml:"steady,omitempty" level:"3"`
 	// Order is StopFirst, or empty to start the new container first where the volumes allow it.
 	Order string `json:"order,omitempty" yaml:"order,omitempty" level:"11"`
@@ -251,17 +254,16 @@ func (s Spec) WithDefaults() Spec {
 	return s
 }
 
-// SilentFor is how long a container may say nothing until it is replaced: as long as it may
-// take for an answer, unless the spec says otherwise.
+// SilentFor returns how long a container may be unresponsive before it is replaced. It defaults to
+// the request timeout.
 func (s Spec) SilentFor() time.Duration { return time.Duration(cmp.Or(s.Health.Silence, s.Timeout)) }
 
-// SteadyFor is how long a container of a new version must have been healthy to count.
+// SteadyFor returns how long a new container must stay healthy before a rolling update continues.
 func (s Spec) SteadyFor() time.Duration {
 	return time.Duration(cmp.Or(s.Rollout.Steady, Duration(10*time.Second)))
 }
 
-// StableFor is how long (ms) a container must have been healthy for its failures to be
-// forgotten.
+// StableFor returns how long (ms) a container must be healthy before its failure count is reset.
 func (s Spec) StableFor() int64 {
 	return max(StableAfter, time.Duration(s.Rollout.Steady).Milliseconds())
 }
@@ -273,14 +275,21 @@ func setDefault[T comparable](p *T, v T) {
 	}
 }
 
-// Fault is one thing wrong with a spec: the key, its value, what would be right.
+// Fault is one problem in a spec. Value is the invalid value. Want describes a valid one,
+// optionally followed by "; " and a hint. If Value is empty, Want is the complete explanation.
 type Fault struct {
 	Key, Value, Want string
 }
 
-func (f Fault) String() string { return fmt.Sprintf("%s: %s is wrong; %s", f.Key, f.Value, f.Want) }
+func (f Fault) String() string {
+	if f.Value == "" {
+		return f.Key + ": " + f.Want
+	}
+	expected, _, _ := strings.Cut(f.Want, "; ")
+	return fmt.Sprintf("%s: expected %s, got %s%s", f.Key, expected, f.Value, f.Want[len(expected):])
+}
 
-// SpecError is every fault of a spec at once.
+// SpecError lists all faults of a spec.
 type SpecError []Fault
 
 func (e SpecError) Error() string {
@@ -288,7 +297,7 @@ func (e SpecError) Error() string {
 	for i, f := range e {
 		lines[i] = f.String()
 	}
-	return "spec: " + strings.Join(lines, "; ")
+	return "invalid spec: " + strings.Join(lines, "; ")
 }
 
 var (
@@ -298,8 +307,7 @@ var (
 	envRE     = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
 )
 
-// Validate says everything that is wrong with a spec that has its defaults, as
-// a SpecError, or nil.
+// Validate returns a SpecError with all faults of a spec, or nil. The defaults must be filled in.
 func (s Spec) Validate() error {
 	var e SpecError
 	check := func(ok bool, key string, value any, want string) {
@@ -308,20 +316,20 @@ func (s Spec) Validate() error {
 		}
 	}
 	checkRange := func(key string, v, low, high int64, unit string) {
-		check(v >= low && v <= high, key, v, fmt.Sprintf("between %d and %d%s", low, high, unit))
+		check(v >= low && v <= high, key, v, fmt.Sprintf("%d to %d%s", low, high, unit))
 	}
 	checkDuration := func(key string, d Duration, low, high time.Duration) {
-		check(time.Duration(d) >= low && time.Duration(d) <= high, key, time.Duration(d), fmt.Sprintf("between %s and %s", low, high))
+		check(time.Duration(d) >= low && time.Duration(d) <= high, key, time.Duration(d), fmt.Sprintf("%s to %s", low, high))
 	}
-	check(nameRE.MatchString(s.Name), "name", fmt.Sprintf("%q", s.Name), "a lower-case letter, then up to 30 lower-case letters, digits and dashes")
+	check(nameRE.MatchString(s.Name), "name", fmt.Sprintf("%q", s.Name), "a lower-case letter followed by up to 30 lower-case letters, digits and dashes")
 	check(s.Image != "" && len(s.Image) <= 255 && !strings.ContainsAny(s.Image, " \t\r\n"), "image", fmt.Sprintf("%q", s.Image), "an image reference such as acts:latest")
-	check(s.Project == "" || projectRE.MatchString(s.Project), "project", fmt.Sprintf("%q", s.Project), "a name such as shop: lower-case letters, digits, dashes and underscores")
+	check(s.Project == "" || projectRE.MatchString(s.Project), "project", fmt.Sprintf("%q", s.Project), "a name of lower-case letters, digits, dashes and underscores, such as shop")
 	check(slices.Contains([]string{"", PullMissing, PullAlways, PullNever}, s.Pull), "pull", fmt.Sprintf("%q", s.Pull), `"missing", "always" or "never"`)
 	checkRange("container_port", int64(s.ContainerPort), 1, 65535, "")
 	checkRange("port_base", int64(s.PortBase), 8000, MaxPort, "")
 	checkRange("health.failures", int64(s.Health.Failures), 1, int64(max(10*time.Second, time.Duration(s.Timeout))/time.Second), "")
 	checkDuration("health.timeout", s.Health.Timeout, 50*time.Millisecond, max(900*time.Millisecond, time.Duration(s.Timeout)))
-	check(s.Health.Host == "" || hostRE.MatchString(s.Health.Host), "health.host", fmt.Sprintf("%q", s.Health.Host), "a host name, with a port if need be: shop.example or shop.example:8080")
+	check(s.Health.Host == "" || hostRE.MatchString(s.Health.Host), "health.host", fmt.Sprintf("%q", s.Health.Host), "a host name with an optional port, such as shop.example or shop.example:8080")
 	checkDuration("health.start_timeout", s.Health.StartTimeout, time.Second, 10*time.Minute)
 	if s.Health.Silence != 0 {
 		checkDuration("health.silence", s.Health.Silence, time.Second, time.Hour)
@@ -334,13 +342,13 @@ func (s Spec) Validate() error {
 	if !s.Scale.byLoad() || s.Scale.RequestsPerContainer != 0 {
 		checkRange("scale.requests_per_container", int64(s.Scale.RequestsPerContainer), 1, 1e9, "")
 	}
-	checkRange("scale.in_flight", int64(s.Scale.InFlight), 0, 1e6, "; 0 does not count them")
-	checkRange("scale.cpu", int64(s.Scale.CPU), 0, 100, " percent of resources.cpus; 0 does not count it")
-	check(s.Scale.Count == "" || s.Scale.Count == AllRequests, "scale.count", fmt.Sprintf("%q", s.Scale.Count), `"all"; leave it out to count requests below /api/ alone`)
+	checkRange("scale.in_flight", int64(s.Scale.InFlight), 0, 1e6, "; 0 disables it")
+	checkRange("scale.cpu", int64(s.Scale.CPU), 0, 100, " percent of resources.cpus; 0 disables it")
+	check(s.Scale.Count == "" || s.Scale.Count == AllRequests, "scale.count", fmt.Sprintf("%q", s.Scale.Count), `"all"; omit it to count only requests under /api/`)
 	checkDuration("scale.window", s.Scale.Window, time.Second, 10*time.Minute)
 	checkDuration("scale.cooldown", s.Scale.Cooldown, time.Second, 30*time.Minute)
 	checkRange("resources.memory_mib", s.Resources.MemoryMiB, 6, 1<<20, " MiB")
-	check(s.Resources.CPUs >= 0.01 && s.Resources.CPUs <= 512, "resources.cpus", s.Resources.CPUs, "between 0.01 and 512")
+	check(s.Resources.CPUs >= 0.01 && s.Resources.CPUs <= 512, "resources.cpus", s.Resources.CPUs, "0.01 to 512")
 	checkRange("resources.pids", s.Resources.Pids, 16, 1<<20, "")
 	checkRange("rollout.parallel", int64(s.Rollout.Parallel), 1, 50, "")
 	checkDuration("rollout.healthy_within", s.Rollout.HealthyWithin, max(time.Second, time.Duration(s.Health.StartTimeout)), time.Hour)
@@ -353,7 +361,7 @@ func (s Spec) Validate() error {
 	checkDuration("drain", s.Drain, 0, time.Hour)
 	checkDuration("grace", s.Grace, 0, 10*time.Minute)
 	checkPath := func(key, p string) {
-		check(strings.HasPrefix(p, "/") && len(p) <= 200 && !strings.ContainsAny(p, " \t\r\n?#"), key, fmt.Sprintf("%q", p), "a path that begins with / and has no blanks, ? or #")
+		check(strings.HasPrefix(p, "/") && len(p) <= 200 && !strings.ContainsAny(p, " \t\r\n?#"), key, fmt.Sprintf("%q", p), "a path that starts with / and has no spaces, ? or #")
 	}
 	checkPath("health.path", s.Health.Path)
 	s.checkHosts(check)
@@ -374,12 +382,12 @@ func (s Spec) Validate() error {
 	s.checkVolumes(check)
 	s.checkSeparated(check)
 	for _, k := range sortedKeys(s.Env) {
-		check(envRE.MatchString(k) && !strings.Contains(s.Env[k], "\x00"), "env."+k, fmt.Sprintf("%q", k), "letters, digits, _ . and -, not beginning with a digit")
+		check(envRE.MatchString(k) && !strings.Contains(s.Env[k], "\x00"), "env."+k, fmt.Sprintf("%q", k), "a name of letters, digits, _ . and - that does not start with a digit, and a value without NUL")
 	}
 	for _, k := range sortedKeys(s.SecretEnv) {
 		_, duplicate := s.Env[k]
-		check(envRE.MatchString(k) && !strings.Contains(s.SecretEnv[k], "\x00"), "secret_env."+k, "its name or a NUL in its value", "letters, digits, _ . and -, not beginning with a digit")
-		check(!duplicate, "secret_env."+k, "that env has it too", "name it once")
+		check(envRE.MatchString(k) && !strings.Contains(s.SecretEnv[k], "\x00"), "secret_env."+k, "", "invalid variable: use a name of letters, digits, _ . and - that does not start with a digit, and a value without NUL")
+		check(!duplicate, "secret_env."+k, "", "also set in env: remove one of them")
 	}
 	if len(e) == 0 {
 		return nil

@@ -1,19 +1,18 @@
-// Package fsm is the replicated state of a cluster: the container table, the
-// turn, the services, the nodes and what the control loops must remember.
+// Package fsm is the replicated state machine of a cluster. The state holds the container table,
+// turns, services, nodes, and whatever the control loops must remember.
 //
-// It owns the meaning of every command. It promises that Apply is a pure
-// function of (state, command): no clock, no chance, no I/O, no map order, so
-// that equal logs give equal snapshot bytes on every node. A published *State
-// is never written to again; readers keep it as long as they like.
+// The package defines the meaning of every command. Apply is a pure function of the state and the
+// command: it uses no clock, randomness, I/O or map order, so equal logs yield identical snapshots
+// on every node. A published *State is immutable, and readers may keep it indefinitely.
 //
-// It never talks to Raft, Docker or the network.
+// The package does not depend on Raft, Docker or the network.
 package fsm
 
-// Phase is where a container is on its way. Phases of one generation only go
-// forward; a relaunch is a new generation.
+// Phase is a container's lifecycle phase. Within a generation, phases only move forward; a relaunch
+// starts a new generation.
 type Phase string
 
-// The phases, in the order in which a generation passes them.
+// The phases, in order.
 const (
 	Pending  Phase = "pending"
 	Starting Phase = "starting"
@@ -22,7 +21,7 @@ const (
 	Stopped  Phase = "stopped"
 )
 
-// rank orders the phases; an unknown phase has no rank (-1).
+// rank returns the position of a phase, or -1 if it is unknown.
 func (p Phase) rank() int {
 	switch p {
 	case Pending:
@@ -39,7 +38,7 @@ func (p Phase) rank() int {
 	return -1
 }
 
-// NodeStatus is what the leader believes of a node.
+// NodeStatus is the leader's view of a node.
 type NodeStatus string
 
 // The states of a node, as `orchctl nodes` prints them.
@@ -59,27 +58,27 @@ func (s NodeStatus) valid() bool {
 	return false
 }
 
-// gone says whether a node has ended, as far as anybody knows: others may take its
-// addresses, and it may come back at another one.
+// gone reports whether a node is dead or has left. Other nodes may then take its addresses, and it
+// may return with different ones.
 func (s NodeStatus) gone() bool { return s == NodeDead || s == NodeLeft }
 
 // State is one version of the replicated state. All slices are sorted by their
 // keys. It is immutable once published by a Store.
 type State struct {
-	// Level says what the state and the log may hold (see NewestLevel); absent is 1.
+	// Level defines what the state and the log may contain (see NewestLevel). Absent means 1.
 	Level     int    `json:"level,omitempty" level:"2"`
 	ClusterID string `json:"cluster_id"`
 	// Applied is the index of the last command applied, Term its Raft term.
 	Applied uint64 `json:"applied"`
 	Term    uint64 `json:"term"`
-	// Changed is the index that last changed more than turns and counts.
+	// Changed is the last index that changed anything other than turns and request counts.
 	Changed uint64 `json:"changed"`
-	// Stamp is the newest time seen in a command, in milliseconds since the
-	// Unix epoch. It is the only clock of the state and never goes back.
+	// Stamp is the newest timestamp of any command, in milliseconds since the Unix epoch. It is the
+	// state's only clock and never goes backward.
 	Stamp int64 `json:"stamp"`
 
-	// TurnFloor is above every turn of the services that are gone: one that comes
-	// back under an old name begins here, so that no turn is issued twice.
+	// TurnFloor is above every turn of the deleted services. A service that reuses a name starts
+	// here, so that no turn is issued twice.
 	TurnFloor uint64 `json:"turn_floor,omitempty"`
 
 	Services   []Service   `json:"services,omitempty"`   // by Name
@@ -96,7 +95,7 @@ type State struct {
 	ACME         ACME          `json:"acme,omitzero" level:"7"`
 	Certificates []Certificate `json:"certificates,omitempty" level:"7"` // by Names
 
-	Inside int `json:"inside,omitempty" level:"8"` // the newest of Service.Inside
+	Inside int `json:"inside,omitempty" level:"8"` // the most recently assigned Service.Inside
 
 	ReservedAddresses []ReservedAddress `json:"reserved_addresses,omitempty" level:"12"` // oldest first
 
@@ -106,38 +105,39 @@ type State struct {
 	Separated []SeparatedProject `json:"separated,omitempty" level:"11"` // by Project
 }
 
-// Service is a spec and what the cluster knows about the service as a whole.
+// Service is a spec together with the service's cluster-wide state.
 type Service struct {
 	Name string `json:"name"`
 	Spec Spec   `json:"spec"`
-	// Revisions are the specs it has had, oldest first, at most MaxRevisions and
-	// those that a row still runs. The last one has Spec.
+	// Revisions is its history, oldest first: up to MaxRevisions, plus any that a row still runs.
+	// The last one has Spec.
 	Revisions []Revision `json:"revisions,omitempty"`
-	// Index is the index that last touched this service, turns and counts aside.
+	// Index is the last index that modified this service, not counting turns and request counts.
 	Index uint64 `json:"index"`
-	// Manual is the number of containers set by hand; 0 means automatic.
+	// Manual is the manually set number of replicas; 0 means autoscaling.
 	Manual int `json:"manual,omitempty"`
-	// Removing is true once the service is to go; its containers drain first.
+	// Removing is true while the service is being deleted. Its containers drain first.
 	Removing bool `json:"removing,omitempty"`
-	// Stopped is true while the service is to run no container.
+	// Stopped is true while the service should run no containers.
 	Stopped bool `json:"stopped,omitempty" level:"11"`
 	// LastNodes are the nodes that had its containers when it was stopped, until it gets one again.
 	// They have the data of its volumes without a scope.
 	LastNodes []string `json:"last_nodes,omitempty" level:"11"`
 	// Turn is the next turn to be issued.
 	Turn uint64 `json:"turn"`
-	// Buckets count the requests served, one bucket a second, oldest first.
+	// Buckets count the requests served, one bucket per second, oldest first.
 	Buckets []Bucket `json:"buckets,omitempty"`
-	// Decision is the last scale decision.
+	// Decision is the last scaling decision.
 	Decision Decision `json:"decision"`
-	// Added is the stamp (ms) at which the service came: of two that name one route the
-	// older one has it.
+	// Added is the time (ms) at which the service was created. If two services declare the same
+	// route, the older one owns it.
 	Added int64 `json:"added,omitempty" level:"2"`
-	// Unfit are the nodes that could not run it, each with the newest time.
+	// Unfit lists the nodes that could not run it, each with its latest failure.
 	Unfit []Unfit `json:"unfit,omitempty" level:"4"`
-	// Task is the last command that ran before a roll-out.
+	// Task is the latest run of the before command.
 	Task Task `json:"task,omitzero" level:"8"`
-	// Inside is the number of its address on the containers' side of every node, from 1.
+	// Inside is the number of its service discovery address on every node's container network, from
+	// 1.
 	Inside int `json:"inside,omitempty" level:"8"`
 }
 
@@ -145,64 +145,63 @@ type Service struct {
 type Unfit struct {
 	Node  string `json:"node"`
 	Build uint64 `json:"build"`
-	At    int64  `json:"at"` // stamp, ms
+	At    int64  `json:"at"` // timestamp, ms
 }
 
-// Outcome is how the roll-out of a revision has ended, or that it has not.
+// Outcome is the status of a revision's rollout.
 type Outcome string
 
-// The outcomes of a roll-out.
+// The outcomes of a rollout.
 const (
 	Rolling  Outcome = "rolling"
 	Good     Outcome = "good"
 	Failed   Outcome = "failed"
-	Replaced Outcome = "replaced" // by another before its end
+	Replaced Outcome = "replaced" // superseded before it finished
 )
 
-// Revision is one version of a service's spec, and what became of it.
+// Revision is one version of a service's spec, and the outcome of its rollout.
 type Revision struct {
 	Number uint64 `json:"number"` // from 1
-	// Build names the containers that the spec asks for: the number of the revision
-	// that first asked for these. Revisions of one build differ only in what no
-	// container has to be replaced for.
+	// Build identifies the container configuration, by the number of the first revision that had
+	// it. Revisions of the same build differ only in settings that need no new containers.
 	Build uint64 `json:"build"`
 	Spec  Spec   `json:"spec"`
-	// BeforeFrom is the revision that asked for another run of the before command within this
-	// build, or 0 if the build's first run stands.
+	// BeforeFrom is the revision that required another run of the before command within this build,
+	// or 0 if the build's first run still applies.
 	BeforeFrom uint64 `json:"before_from,omitempty" level:"12"`
-	// ImageID is what the spec's image meant where it was applied; empty if unknown.
+	// ImageID is what the image name resolved to when the spec was applied; empty if unknown.
 	ImageID string `json:"image_id,omitempty"`
-	// Fingerprint is of what is in that image, on whichever engine; see Image.
+	// Fingerprint identifies the image's content on any engine; see Image.
 	Fingerprint string `json:"fingerprint,omitempty" level:"4"`
-	// Digest is what its registry knows the image by; empty where none was asked.
+	// Digest is the image's registry digest; empty if no registry was queried.
 	Digest string `json:"digest,omitempty" level:"5"`
-	At     int64  `json:"at"` // stamp, ms
+	At     int64  `json:"at"` // timestamp, ms
 	By     string `json:"by,omitempty"`
 	Why    string `json:"why,omitempty"`
-	// From is the revision that this one takes the service back to, or 0.
+	// From is the revision that this one rolls back to, or 0.
 	From uint64 `json:"from,omitempty"`
-	// Restart tells repeated requests for new containers of one spec apart.
+	// Restart identifies a restart request, so that a retry is not mistaken for another one.
 	Restart string  `json:"restart,omitempty"`
 	Outcome Outcome `json:"outcome"`
 	Reason  string  `json:"reason,omitempty"`
-	Ended   int64   `json:"ended,omitempty"` // stamp of the outcome, ms
+	Ended   int64   `json:"ended,omitempty"` // timestamp of the outcome, ms
 }
 
-// Bucket counts what was reported of requests within one second.
+// Bucket holds the request statistics of one second.
 type Bucket struct {
 	Second int64  `json:"s"` // seconds since the Unix epoch
 	Count  uint64 `json:"n"`
-	// Busy is the time that requests were in flight, Worked that of processors, in ms: of two
-	// requests for a second each it is two seconds.
+	// Busy is the total time that requests were in flight, and Worked the CPU time, both in ms. Two
+	// requests of one second each add up to two seconds.
 	Busy   uint64 `json:"b,omitempty" level:"9"`
 	Worked uint64 `json:"w,omitempty" level:"9"`
 }
 
-// Decision is how many containers a service shall have, and why.
+// Decision is the desired number of replicas of a service, and the reason for it.
 type Decision struct {
 	Desired  int    `json:"desired"`
-	Requests uint64 `json:"requests"` // in the window, when it was decided
-	At       int64  `json:"at"`       // stamp, ms
+	Requests uint64 `json:"requests"` // in the window at the time of the decision
+	At       int64  `json:"at"`       // timestamp, ms
 	Reason   string `json:"reason"`
 }
 
@@ -213,48 +212,48 @@ type Container struct {
 	Generation uint64 `json:"generation"`
 	Node       string `json:"node"`
 	Port       int    `json:"port"`
-	// Status is true while the container answers its health API.
+	// Status is true while the container passes its health check.
 	Status bool `json:"status"`
-	// Desired is running, draining or stopped: the leader's will.
+	// Desired is running, draining or stopped. The leader sets it.
 	Desired Phase `json:"desired"`
-	// Observed is pending, starting, running or stopped: what its node saw.
+	// Observed is pending, starting, running or stopped. The container's node sets it.
 	Observed Phase `json:"observed"`
-	// LocalAddr is host:port of the container on its own node's bridge, or
-	// empty where only the published port answers.
+	// LocalAddr is the container's host:port on its node's bridge, or empty if only the published
+	// port is reachable.
 	LocalAddr string `json:"local_addr,omitempty"`
-	// Build is the build (see Revision) that this generation is of.
+	// Build is the build of this generation; see Revision.
 	Build uint64 `json:"build"`
-	// Began is the stamp (ms) at which the row came to its build, or to its node
-	// with it; Proven that it has been healthy since.
+	// Began is the time (ms) at which the row got its current build or node. Proven is true if it
+	// has been healthy since then.
 	Began  int64 `json:"began"`
 	Proven bool  `json:"proven,omitempty"`
-	// NextNode is where the row begins anew once it has been drained and has
-	// stopped; empty where it goes.
+	// NextNode is where the row restarts after it has drained and stopped. If it is empty, the row
+	// is removed.
 	NextNode string `json:"next_node,omitempty"`
 	// Paused is true on a row whose container stops for the move of a volume. The row stays, and
 	// starts again when the move has ended.
 	Paused bool `json:"paused,omitempty" level:"11"`
-	// StandIn is true on a row that was placed to serve while others begin anew: it is
-	// the first to go.
+	// StandIn is true for a temporary row that serves while others are replaced. It is removed
+	// first.
 	StandIn bool   `json:"stand_in,omitempty"`
 	Image   string `json:"image"`
-	ImageID string `json:"image_id,omitempty"` // the one to run where it is there
+	ImageID string `json:"image_id,omitempty"` // the image to run, if the node has it
 	Reason  string `json:"reason,omitempty"`
-	// PortTaken is true when the node found the port in use by someone else.
+	// PortTaken is true if the node found the port in use by another process.
 	PortTaken bool `json:"port_taken,omitempty"`
-	// Failures counts relaunches since it was last healthy for long.
+	// Failures counts the relaunches since it was last healthy for StableFor.
 	Failures int `json:"failures,omitempty"`
-	// RetryAt is the stamp (ms) before which it is not relaunched; 0 is none.
+	// RetryAt is the earliest time (ms) of the next relaunch, or 0.
 	RetryAt int64 `json:"retry_at,omitempty"`
-	// Since is the stamp (ms) at which Status last changed, or the generation began, or
-	// its container did.
+	// Since is the time (ms) of the last Status change, or of the start of the generation or its
+	// container.
 	Since int64 `json:"since"`
-	// Silent is the stamp (ms) since which its container is there but says nothing; 0
-	// while it answers.
+	// Silent is the time (ms) since which its container has been running but unresponsive; 0 while
+	// it responds.
 	Silent int64 `json:"silent,omitempty" level:"3"`
-	// DrainDeadline is the stamp (ms) at which draining ends at the latest.
+	// DrainDeadline is the latest time (ms) at which draining ends.
 	DrainDeadline int64 `json:"drain_deadline,omitempty"`
-	// Created is the index that placed the row, Index the one that last touched it.
+	// Created is the index that placed the row, and Index the last one that modified it.
 	Created uint64 `json:"created"`
 	Index   uint64 `json:"index"`
 }
@@ -270,17 +269,16 @@ type Node struct {
 	Version    string     `json:"version"`
 	Status     NodeStatus `json:"status"`
 	Reason     string     `json:"reason,omitempty"`
-	Since      int64      `json:"since"` // stamp of the last change of Status, ms
-	// DrainDeadline is set while the node shall have no containers: the stamp (ms)
-	// at which they go without waiting for a stand-in.
+	Since      int64      `json:"since"` // timestamp of the last change of Status, ms
+	// DrainDeadline is set while the node is drained. After this time (ms), its containers are
+	// stopped without waiting for stand-ins.
 	DrainDeadline int64 `json:"drain_deadline,omitempty"`
-	// Leaves is set while a node that was told to leave is dead: it goes on with that
-	// when it returns.
+	// Leaves is set if the node died while it was leaving. It continues to leave when it returns.
 	Leaves bool `json:"leaves,omitempty"`
-	// Key is the digest of the public key that its certificate is for.
+	// Key is the digest of its certificate's public key.
 	Key   string `json:"key,omitempty"`
 	Index uint64 `json:"index"`
-	// Labels that people have given it; see LabelSet.
+	// Labels are set by users; see LabelSet.
 	Labels string `json:"labels,omitempty" level:"8"`
 	// SharesVolumes lists the nodes with the same volume directory; see SharedWith.
 	SharesVolumes string `json:"shares_volumes,omitempty" level:"11"`
@@ -292,45 +290,44 @@ type Node struct {
 	MemoryMiB int64 `json:"memory_mib,omitempty" level:"12"`
 }
 
-// Lease is the last run of turns that a node took of a service. It makes a
-// repeated TakeTurns give the same run and count once.
+// Lease is the last range of turns that a node took for a service. It makes TakeTurns idempotent.
 type Lease struct {
 	Service string `json:"service"`
 	Node    string `json:"node"`
-	Epoch   uint64 `json:"epoch"` // one life of the node's daemon
+	Epoch   uint64 `json:"epoch"` // identifies one run of the node's daemon
 	Seq     uint64 `json:"seq"`
 	From    uint64 `json:"from"`
 	Count   uint64 `json:"count"`
 }
 
-// Event is one change that a person may want to know about.
+// Event is a change that users may want to know about.
 type Event struct {
 	Index   uint64 `json:"index"`
-	At      int64  `json:"at"` // stamp, ms
+	At      int64  `json:"at"` // timestamp, ms
 	Kind    string `json:"kind"`
 	Service string `json:"service,omitempty"`
 	Number  int    `json:"number,omitempty"`
 	Node    string `json:"node,omitempty"`
 	Reason  string `json:"reason,omitempty"`
-	By      string `json:"by,omitempty"` // who asked for it; empty for the cluster itself
-	// ID tells repeated notes apart; see Note.
+	By      string `json:"by,omitempty"` // who requested it; empty for the cluster itself
+	// ID deduplicates repeated notes; see Note.
 	ID string `json:"id,omitempty"`
 }
 
 // Limits of the state.
 const (
-	// MaxEvents is the length of the ring of events: a thousand lines are
-	// more than a night of trouble and under 200 KiB.
+	// MaxEvents limits the event log. A thousand events cover more than a night of failures, in
+	// under 200 KiB.
 	MaxEvents = 1000
-	// MaxRevisions of a service are kept: two weeks of a release a day, and with the
-	// largest specs under a megabyte.
+	// MaxRevisions is how many revisions a service keeps: two weeks of daily releases, and under a
+	// megabyte with the largest specs.
 	MaxRevisions = 10
 	// MaxReason is the longest reason kept, in bytes: one line of a terminal.
 	MaxReason = 200
 	// MaxPort is the highest port a container gets, so that a firewall rule can
 	// name the range 8000-8999.
 	MaxPort = 8999
-	// MaxTurnsPerTake is the longest run of turns issued at once: a node that
-	// serves 100,000 req/s takes 5,000 for 50 ms; 16 times that is a mistake.
+	// MaxTurnsPerTake limits the turns issued at once. A node that serves 100,000 req/s takes 5,000
+	// for 50 ms, so a request for many times that is a bug.
 	MaxTurnsPerTake = 1 << 16
 )

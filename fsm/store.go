@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// Store holds the newest state, applies commands to it in the order of the log
-// and tells readers. One goroutine applies (Raft's); any number read.
+// Store holds the current state, applies commands in log order, and notifies readers. One goroutine
+// (Raft's) applies commands; any number may read.
 type Store struct {
 	current atomic.Pointer[State]
 
@@ -29,9 +29,8 @@ func NewStore() *Store {
 // View returns the newest state. It never blocks.
 func (s *Store) View() *State { return s.current.Load() }
 
-// Apply decodes and applies one log entry. The result is the command's value or
-// its refusal (an error). An entry that cannot be decoded stops this store: see
-// Fatal.
+// Apply decodes and applies one log entry, and returns the command's result or error. An entry that
+// cannot be decoded stops the store; see Fatal.
 func (s *Store) Apply(index, term uint64, data []byte) any {
 	if err := s.Fatal(); err != nil {
 		return err
@@ -50,7 +49,7 @@ func (s *Store) Apply(index, term uint64, data []byte) any {
 	return result
 }
 
-// stop has this store apply nothing more, for err, which it returns.
+// stop records a fatal error and returns it. The store applies nothing afterwards.
 func (s *Store) stop(err error) error {
 	s.mu.Lock()
 	s.fatal = err
@@ -59,15 +58,16 @@ func (s *Store) stop(err error) error {
 	return err
 }
 
-// Fatal returns why this store can apply nothing more, or nil. A node whose
-// store is fatal must stop: going on would be to diverge.
+// Fatal returns the error that stopped the store, or nil. After such an error the node must stop,
+// or it would diverge.
 func (s *Store) Fatal() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.fatal
 }
 
-// Poke has subscribers look again, where they read more than this store.
+// Poke notifies subscribers without a change to the store, for those that also depend on other
+// data.
 func (s *Store) Poke() { s.notify(true) }
 
 func (s *Store) notify(changed bool) {
@@ -86,9 +86,9 @@ func (s *Store) notify(changed bool) {
 	}
 }
 
-// Subscribe returns a channel that gets a poke after the table has changed
-// (turns and counts do not poke), and a function that ends it. Subscribe first,
-// then read the view: no change is lost between.
+// Subscribe returns a channel that is signaled when the state changes, not counting turns and
+// request counts, and a function that unsubscribes. Subscribe before reading the view, so that no
+// change is missed.
 func (s *Store) Subscribe() (<-chan struct{}, func()) {
 	ch := make(chan struct{}, 1)
 	s.mu.Lock()
@@ -101,22 +101,22 @@ func (s *Store) Subscribe() (<-chan struct{}, func()) {
 	}
 }
 
-// Next is closed when another entry has been applied, of whatever kind, or Poke was called. Ask
-// for it first, then read the view.
+// Next returns a channel that is closed when any entry is applied or Poke is called. Call it before
+// reading the view.
 func (s *Store) Next() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.advance
 }
 
-// Snapshot returns a function that writes the state of this moment.
+// Snapshot returns a function that writes the current state.
 func (s *Store) Snapshot() func(io.Writer) error {
 	v := s.View()
 	return func(w io.Writer) error { return WriteSnapshot(w, v) }
 }
 
-// Restore replaces the state by a snapshot; where it fails the old one stays. One of a
-// newer release stops this store: the leader has nothing else to send.
+// Restore replaces the state with a snapshot, and keeps the old state if that fails. A snapshot
+// from a newer release stops the store, because the leader has nothing else to send.
 func (s *Store) Restore(r io.Reader) error {
 	next, err := ReadSnapshot(r)
 	if errors.Is(err, ErrNewer) {

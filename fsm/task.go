@@ -7,25 +7,26 @@ import (
 	"time"
 )
 
-// Task is the command that a service wants to come to a good end before its newest build begins,
-// and how far that is.
+// Task is a run of a service's before command, which must succeed before the newest build is rolled
+// out.
 type Task struct {
 	Build   uint64 `json:"build"`   // the TaskID of the revisions that it is for
-	Attempt int    `json:"attempt"` // from 1; a new one after a lost node or a cancellation
+	Attempt int    `json:"attempt"` // from 1; incremented after a lost node or a cancellation
 	Node    string `json:"node"`
 	Phase   Phase  `json:"phase"` // Running, or Stopped
 	Good    bool   `json:"good,omitempty"`
 	Reason  string `json:"reason,omitempty"`
-	// Began is the stamp (ms) of this attempt's start.
+	// Began is the time (ms) at which this attempt started.
 	Began int64 `json:"began,omitempty" level:"12"`
-	// TimedOut: it has failed by exceeding before_timeout. It is Running until its container has ended.
+	// TimedOut is set if it exceeded before_timeout. Its phase stays Running until its container
+	// has exited.
 	TimedOut bool `json:"timed_out,omitempty" level:"12"`
-	// Canceled: it was stopped without a result, and runs again if it is still needed.
+	// Canceled is set if it was stopped without a result. It runs again if it is still needed.
 	Canceled bool `json:"canceled,omitempty" level:"12"`
 }
 
-// BeginTask has a node run the command of a service's newest build. Attempt is the one that it
-// follows: 0 for the first of a build.
+// BeginTask makes a node run the before command of a service's newest build. Attempt is the
+// previous attempt, or 0 for the first of a build.
 type BeginTask struct {
 	Service string `json:"service" level:"8"`
 	Build   uint64 `json:"build"`
@@ -34,7 +35,7 @@ type BeginTask struct {
 	Reason  string `json:"reason,omitempty"`
 }
 
-// EndTask is what the node says of the end.
+// EndTask is the node's report that a task has finished.
 type EndTask struct {
 	Service string `json:"service" level:"8"`
 	Build   uint64 `json:"build"`
@@ -42,14 +43,14 @@ type EndTask struct {
 	Node    string `json:"node"`
 	Good    bool   `json:"good,omitempty"`
 	Reason  string `json:"reason,omitempty"`
-	// Canceled: it was stopped, or its node was lost, when it was not wanted any more.
+	// Canceled is set if it was stopped, or its node was lost, after it was no longer needed.
 	Canceled bool `json:"canceled,omitempty" level:"12"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (BeginTask) Kind() Kind { return KindBeginTask }
 
-// Kind of the command.
+// Kind implements Command.
 func (EndTask) Kind() Kind { return KindEndTask }
 
 func (c BeginTask) apply(d *draft) (any, error) {
@@ -68,7 +69,7 @@ func (c BeginTask) apply(d *draft) (any, error) {
 		last = s.Task.Attempt
 	}
 	if n, ok := d.Node(c.Node); last != c.Attempt || s.Task.Build == c.Build && (s.Task.Good || s.Task.Failed()) {
-		return nil, fmt.Errorf("%w: attempt %d of %s has begun, or ended", ErrStale, last, c.Service)
+		return nil, fmt.Errorf("%w: attempt %d of %s has already started or finished", ErrStale, last, c.Service)
 	} else if !ok || n.Status.gone() {
 		return nil, fmt.Errorf("%w: %q", ErrNodeDown, c.Node)
 	}
@@ -90,7 +91,7 @@ func (c EndTask) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if s.Task.Build != c.Build || s.Task.Attempt != c.Attempt || s.Task.Node != c.Node {
-		return nil, fmt.Errorf("%w: another task of %s is under way", ErrStale, c.Service)
+		return nil, fmt.Errorf("%w: another task of %s is in progress", ErrStale, c.Service)
 	}
 	if s.Task.Phase == Stopped {
 		return nil, nil
@@ -110,8 +111,8 @@ func (c EndTask) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// Unprepared says whether the newest build of a service may not begin yet, since its command has
-// not come to a good end. A way back takes none, unless that version had failed.
+// NeedsBeforeTask reports whether the newest build must wait for its before command to succeed. A
+// rollback does not need it, unless the target version had failed.
 func (sv Service) Unprepared() bool {
 	newest := sv.Newest()
 	ran := slices.ContainsFunc(sv.Revisions, func(r Revision) bool {
@@ -120,12 +121,12 @@ func (sv Service) Unprepared() bool {
 	return len(sv.Spec.Before) > 0 && !ran && !(sv.Task.Build == newest.TaskID() && sv.Task.Good)
 }
 
-// checkBefore finds what is wrong with the command of a spec.
+// checkBefore validates the before command of a spec.
 func (s Spec) checkBefore(check func(ok bool, key string, value any, want string)) {
 	for i, arg := range s.Before {
-		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("before[%d]", i), fmt.Sprintf("%q", arg), "a program and its arguments, each an element of the list")
+		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("before[%d]", i), fmt.Sprintf("%q", arg), "a program and its arguments as list items")
 	}
 	limit := time.Duration(s.BeforeTimeout)
-	check(limit == 0 || limit >= time.Second, "before_timeout", limit, "at least 1s; leave it out for no limit")
-	check(limit == 0 || len(s.Before) > 0, "before_timeout", limit, "it limits the command under before: add that, or leave it out")
+	check(limit == 0 || limit >= time.Second, "before_timeout", limit, "at least 1s; omit it for no limit")
+	check(limit == 0 || len(s.Before) > 0, "before_timeout", "", "requires a before command: add one, or remove before_timeout")
 }

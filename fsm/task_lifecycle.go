@@ -29,7 +29,7 @@ func (sv Service) TaskRevision() Revision {
 
 // TaskWanted reports whether the service's task runs and should continue. Its node stops any other.
 func (s *State) TaskWanted(sv Service) bool {
-	stopped := sv.Stopped && s.AtLevel() >= TaskLevel // below, nothing could make it run again
+	stopped := sv.Stopped && s.AtLevel() >= TaskLevel // below this level, nothing could restart it
 	return sv.Task.Phase == Running && sv.Task.Build == sv.Newest().TaskID() && !sv.Task.TimedOut && !sv.Removing && !stopped
 }
 
@@ -39,7 +39,7 @@ func (s *State) AwaitsTask(sv Service) bool {
 	return sv.Unprepared() || s.AtLevel() >= TaskLevel && sv.Task.Phase == Running
 }
 
-// RevisionToPlace is the revision that a new container of a service is made from. While the newest one
+// RevisionToPlace returns the revision for a new container of a service. While the newest one
 // awaits a task, that is a version which still has containers: the last good one, or else the last
 // that has been healthy. It reports false if there is none.
 func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
@@ -93,7 +93,7 @@ type TimeOutTask struct {
 	Reason  string `json:"reason,omitempty"`
 }
 
-// Kind of the command.
+// Kind implements Command.
 func (TimeOutTask) Kind() Kind { return KindTimeOutTask }
 
 func (c TimeOutTask) apply(d *draft) (any, error) {

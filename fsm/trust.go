@@ -6,36 +6,36 @@ import (
 	"slices"
 )
 
-// Role is what a person may do.
+// Role defines a user's permissions.
 type Role string
 
-// The roles; each may do what those before it may.
+// The roles. Each includes the permissions of those before it.
 const (
-	RoleRead   Role = "read"   // look
+	RoleRead   Role = "read"   // view the cluster
 	RoleDeploy Role = "deploy" // change services
-	RoleAdmin  Role = "admin"  // change the cluster, and who may do what
+	RoleAdmin  Role = "admin"  // manage the cluster and its users
 )
 
 var roles = []Role{RoleRead, RoleDeploy, RoleAdmin}
 
-// Valid says whether there is such a role.
+// Valid reports whether the role exists.
 func (r Role) Valid() bool { return slices.Contains(roles, r) }
 
-// Includes says whether r may do what least may. No role includes nothing.
+// Includes reports whether r has all permissions of least. An invalid role has none.
 func (r Role) Includes(least Role) bool {
 	return r.Valid() && slices.Index(roles, r) >= slices.Index(roles, least)
 }
 
-// Trust is who may take part in the cluster. What is secret in it is sealed under the
-// cluster's key, which is neither in the log nor in a snapshot.
+// Trust holds the cluster's CAs, keys and users. Its secrets are sealed with the cluster key, which
+// is in neither the log nor a snapshot.
 type Trust struct {
-	// Authorities are those whose certificates count, the oldest first.
+	// Authorities are the trusted CAs, oldest first.
 	Authorities []Authority `json:"authorities,omitempty"`
 	// Signer is the Digest of the authority that signs.
 	Signer string `json:"signer,omitempty"`
-	// Gossip are the keys that gossip is read with; the first is written with.
+	// Gossip lists the keys that decrypt gossip. The first is used for encryption.
 	Gossip []GossipKey `json:"gossip,omitempty"`
-	// Index is the index that last touched authorities or gossip keys.
+	// Index is the last index that modified the authorities or gossip keys.
 	Index uint64 `json:"index,omitempty"`
 
 	Token   JoinToken    `json:"token,omitzero"`
@@ -48,7 +48,7 @@ type Authority struct {
 	Digest string `json:"digest"` // SHA-256 of the certificate, in hex
 	Cert   []byte `json:"cert"`   // DER
 	Key    []byte `json:"key"`    // sealed
-	Since  int64  `json:"since"`  // stamp, ms
+	Since  int64  `json:"since"`  // timestamp, ms
 }
 
 // GossipKey encrypts gossip.
@@ -58,40 +58,40 @@ type GossipKey struct {
 	Since int64  `json:"since"`
 }
 
-// JoinToken lets nodes in until it expires or is used up.
+// JoinToken lets nodes join until it expires or is used up.
 type JoinToken struct {
 	Digest  string `json:"digest"`  // SHA-256 of the secret, in hex
 	Secret  []byte `json:"secret"`  // sealed
-	Expires int64  `json:"expires"` // stamp, ms
-	Uses    int    `json:"uses"`    // that are left
-	Since   int64  `json:"since"`   // stamp, ms
+	Expires int64  `json:"expires"` // timestamp, ms
+	Uses    int    `json:"uses"`    // remaining uses
+	Since   int64  `json:"since"`   // timestamp, ms
 }
 
-// Person may use the API from elsewhere, by a certificate for Key.
+// User has remote access to the API with a client certificate for Key.
 type Person struct {
 	Name  string `json:"name"`
 	Role  Role   `json:"role"`
 	Key   string `json:"key"`   // digest of the public key
-	Until int64  `json:"until"` // end of the certificate; a stamp, ms
+	Until int64  `json:"until"` // expiry of the certificate, ms
 	Since int64  `json:"since"`
 	By    string `json:"by,omitempty"`
 }
 
-// Revocation shuts out the key of a node that is gone. It stands as long as a CA is
-// trusted that was there when the node was: a node that is cut off makes certificates
-// for itself with that, whatever the age of its first.
+// Revocation revokes the key of a former node. It is kept as long as any CA from the node's time is
+// trusted, because a disconnected node can use that CA to renew its own certificate indefinitely.
 type Revocation struct {
 	Key   string `json:"key"`
 	Node  string `json:"node"`
-	Until int64  `json:"until,omitempty"` // revokedFor later than Since, where there is no Since: stamp, ms
-	Since int64  `json:"since,omitempty"` // stamp, ms
-	// Left: it has left, or counts as if it had, since it was Lost: it was not told to
-	// leave, and may come back and believe itself a member. Neither: removed by hand.
+	Until int64  `json:"until,omitempty"` // in records without Since: the time of revocation plus revokedFor, ms
+	Since int64  `json:"since,omitempty"` // timestamp, ms
+	// Left is set if the node has left or counts as having left. Lost is also set if it was not
+	// told to leave, and so may return believing that it is a member. If neither is set, a user
+	// removed it.
 	Left bool `json:"left,omitempty"`
 	Lost bool `json:"lost,omitempty"`
 }
 
-// At is when the key was shut out: stamp, ms.
+// At returns the time (ms) at which the key was revoked.
 func (r Revocation) At() int64 {
 	if r.Since == 0 {
 		return r.Until - revokedFor
@@ -103,14 +103,15 @@ func (r Revocation) At() int64 {
 const revokedFor = 100 * 24 * 3600 * 1000
 
 const (
-	// MaxPeople bounds the list: a cluster is steered by a team, not by its users.
+	// MaxUsers limits the number of users. They are the team that operates the cluster, not its
+	// customers.
 	MaxPeople = 200
-	// MaxRevoked bounds the list: a node a day goes, for ten years, which is the life
-	// of a CA; with its end the list is emptied. Half a megabyte.
+	// MaxRevoked allows for one removed node per day over the ten-year lifetime of a CA, after
+	// which the list is cleared. That takes half a megabyte.
 	MaxRevoked = 4000
 )
 
-// Person returns the person of that name.
+// User returns the user with that name.
 func (t Trust) Person(name string) (Person, bool) {
 	i, ok := findUser(t.People, name)
 	if !ok {
@@ -119,13 +120,13 @@ func (t Trust) Person(name string) (Person, bool) {
 	return t.People[i], true
 }
 
-// IsRevoked says whether a key is shut out.
+// IsRevoked reports whether a key is revoked.
 func (t Trust) IsRevoked(key string) bool {
 	_, ok := t.Revocation(key)
 	return ok
 }
 
-// Revocation returns that of a key.
+// Revocation returns the revocation of a key.
 func (t Trust) Revocation(key string) (Revocation, bool) {
 	i, ok := findRevocation(t.Revoked, key)
 	if !ok {
@@ -152,18 +153,18 @@ func findRevocation(s []Revocation, key string) (int, bool) {
 	return slices.BinarySearchFunc(s, key, func(r Revocation, k string) int { return cmp.Compare(r.Key, k) })
 }
 
-// checkTrust: the lists are sorted and bounded, and the CA that signs is trusted.
+// checkTrust checks that the lists are sorted and bounded, and that the signing CA is trusted.
 func checkTrust(s *State) error {
 	t := s.Trust
 	if _, ok := t.Authority(t.Signer); t.Signer != "" && !ok || t.Signer == "" && len(t.Authorities) > 0 {
-		return fmt.Errorf("CA %q signs and is not trusted", t.Signer)
+		return fmt.Errorf("signing CA %q is not trusted", t.Signer)
 	}
 	if len(t.People) > MaxPeople || len(t.Authorities) > 2 || len(t.Revoked) > MaxRevoked {
-		return fmt.Errorf("%d people, %d CAs, %d revoked keys", len(t.People), len(t.Authorities), len(t.Revoked))
+		return fmt.Errorf("limit exceeded: %d users, %d CAs, %d revoked keys", len(t.People), len(t.Authorities), len(t.Revoked))
 	}
 	for i := 1; i < len(t.People); i++ {
 		if t.People[i-1].Name >= t.People[i].Name {
-			return fmt.Errorf("person %q is not after %q", t.People[i].Name, t.People[i-1].Name)
+			return fmt.Errorf("user %q is not after %q", t.People[i].Name, t.People[i-1].Name)
 		}
 	}
 	for i := 1; i < len(t.Revoked); i++ {

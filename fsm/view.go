@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// The methods below read one immutable version of the state. They return copies
-// or values, never something that writes through.
+// The methods below read one immutable version of the state. They return copies, so callers cannot
+// modify it.
 
 func findService(s []Service, name string) (int, bool) {
 	return slices.BinarySearchFunc(s, name, func(s Service, n string) int { return cmp.Compare(s.Name, n) })
@@ -54,7 +54,7 @@ func (s *State) Rows(service string) []Container {
 	return append([]Container(nil), s.rows(service)...)
 }
 
-// rows is Rows as the state has them, not to be written to.
+// rows is like Rows, but returns the state's own slice, which must not be modified.
 func (s *State) rows(service string) []Container {
 	from, _ := findContainer(s.Containers, service, 0)
 	n, _ := slices.BinarySearchFunc(s.Containers[from:], service, func(c Container, service string) int {
@@ -76,16 +76,16 @@ func (s *State) Rotation(service string) []Container {
 	return filter(s.rows(service), s.InRotation)
 }
 
-// InRotation says whether a row may get requests: healthy, to be running, on a node
-// that has not left. A dead daemon takes nothing out of rotation: containers
-// outlive it, and Status says whether they answer. But see Degraded.
+// InRotation reports whether a row may get requests: it is healthy, should be running, and its node
+// has not left. A dead daemon does not take rows out of rotation, because containers outlive it and
+// Status says whether they respond. See also Degraded.
 func (s *State) InRotation(c Container) bool {
 	n, ok := s.Node(c.Node)
 	return ok && c.Status && c.Desired == Running && n.Status != NodeLeft
 }
 
-// Degraded reports whether a row is in rotation on a dead node. Its container answers, but
-// reaches other services only through orchd, so proxies prefer the other rows.
+// Degraded reports whether a row is in rotation on a dead node. Its container responds, but reaches
+// other services only through orchd, so proxies prefer the other rows.
 func (s *State) Degraded(c Container) bool {
 	n, _ := s.Node(c.Node)
 	return n.Status == NodeDead && c.Status && c.Desired == Running
@@ -105,8 +105,8 @@ func (s *State) TurnRow(service string) (Container, bool) {
 	return rows[sv.Turn%uint64(len(rows))], true
 }
 
-// Phase is the one word for a row: draining and stopping are the leader's will,
-// everything else is what the node saw.
+// Phase summarizes a row's desired and observed phases. It is Draining from when the leader wants
+// the row stopped until it has stopped, and otherwise the observed phase.
 func (c Container) Phase() Phase {
 	if c.Desired != Running && c.Observed != Stopped {
 		return Draining
@@ -114,7 +114,7 @@ func (c Container) Phase() Phase {
 	return c.Observed
 }
 
-// Newest is the last of a service's revisions: the one that it is to run.
+// Newest returns the service's latest revision, which is the one that it should run.
 func (sv Service) Newest() Revision {
 	if len(sv.Revisions) == 0 {
 		return Revision{}
@@ -122,8 +122,7 @@ func (sv Service) Newest() Revision {
 	return sv.Revisions[len(sv.Revisions)-1]
 }
 
-// LastGood is the newest revision whose roll-out went well, other than the one that
-// the service is to run.
+// LastGood returns the latest successfully rolled out revision before the newest one.
 func (sv Service) LastGood() (Revision, bool) {
 	for i := len(sv.Revisions) - 2; i >= 0; i-- {
 		if sv.Revisions[i].Outcome == Good {
@@ -133,8 +132,8 @@ func (sv Service) LastGood() (Revision, bool) {
 	return Revision{}, false
 }
 
-// Before is the newest revision that was good and has another spec than the service
-// is to have now: what it goes back to by hand.
+// RollbackTarget returns the default target of a manual rollback: the latest good revision that
+// differs from the current one.
 func (sv Service) Before() (Revision, bool) {
 	for i := len(sv.Revisions) - 2; i >= 0; i-- {
 		if r := sv.Revisions[i]; r.Outcome == Good && (r.Build != sv.Newest().Build || !sameSpec(r.Spec, sv.Spec)) {
@@ -144,7 +143,7 @@ func (sv Service) Before() (Revision, bool) {
 	return Revision{}, false
 }
 
-// Made is the revision that row's generation is made from: the newest of its build.
+// RevisionOf returns the revision that a row runs: the newest one of its build.
 func (sv Service) Made(row Container) Revision {
 	for _, r := range slices.Backward(sv.Revisions) {
 		if r.Build == row.Build {
@@ -154,12 +153,12 @@ func (sv Service) Made(row Container) Revision {
 	return Revision{Spec: sv.Spec}
 }
 
-// SpecOf is the spec that row's generation is made from.
+// SpecOf returns the spec that a row runs.
 func (sv Service) SpecOf(row Container) Spec { return sv.Made(row).Spec }
 
-// Awaits names a volume of a spec without whose data no container of it begins: not elsewhere
-// while their node is lost, nor as a stand-in. Begun empty, the only container of a service
-// would write what nobody can put together again.
+// RequiredVolume returns a volume without whose data the spec's containers must not start, whether
+// on another node after a failure or as a stand-in. If a service's only container started empty,
+// its writes could not be merged with the old data.
 func (s *State) Awaits(spec Spec) (volume string, waits bool) {
 	if volume, single := s.SingleWriter(spec); single {
 		return volume, true
@@ -177,17 +176,17 @@ func (s *State) Awaits(spec Spec) (volume string, waits bool) {
 	return "", false
 }
 
-// Majority says whether so many of all voters can decide.
+// Majority reports whether able out of all voters form a quorum.
 func Majority(able, all int) bool { return able*2 > all }
 
-// Leaving says whether a node shall have no containers: it drains, or is to leave.
+// Leaving reports whether a node should have no containers, because it is drained or leaving.
 func (n Node) Leaving() bool { return n.ToldToLeave() || n.DrainDeadline != 0 }
 
-// ToldToLeave says whether a node is on its way out of the cluster, dead or not.
+// ToldToLeave reports whether a node is leaving the cluster, even if it is currently dead.
 func (n Node) ToldToLeave() bool { return n.Status == NodeDraining || n.Leaves }
 
-// Keeping returns n, as a node tells of itself, with the columns of old that are not its
-// own to tell.
+// WithClusterFields returns n, a node's report about itself, with the fields that the cluster
+// manages copied from old.
 func (n Node) Keeping(old Node) Node {
 	n.Status, n.Reason, n.Since, n.Index = old.Status, old.Reason, old.Since, old.Index
 	n.DrainDeadline, n.Leaves, n.Labels = old.DrainDeadline, old.Leaves, old.Labels
@@ -196,14 +195,14 @@ func (n Node) Keeping(old Node) Node {
 	return n
 }
 
-// Holders are the nodes besides n that have an address of n and are not gone.
+// AddressConflicts returns the other nodes that have an address of n and are neither dead nor left.
 func (s *State) Holders(n Node) []Node {
 	return filter(s.Nodes, func(o Node) bool {
 		return o.ID != n.ID && (o.RaftAddr == n.RaftAddr || o.APIAddr == n.APIAddr) && !o.Status.gone()
 	})
 }
 
-// Row names this version of c for a command that is born from it.
+// Row identifies this version of c, for a command that is based on it.
 func (c Container) Row() Row {
 	return Row{Service: c.Service, Number: c.Number, Generation: c.Generation, Seen: c.Index}
 }
@@ -221,7 +220,7 @@ func (sv Service) Requests(now, window int64) uint64 {
 	return n
 }
 
-// Lease returns the last run of turns that node took of service.
+// Lease returns the last range of turns that node took for service.
 func (s *State) Lease(service, node string) (Lease, bool) {
 	for _, l := range s.Leases {
 		if l.Service == service && l.Node == node {

@@ -22,11 +22,11 @@ const (
 // StopFirst in Rollout.Order stops each container before its replacement starts.
 const StopFirst = "stop-first"
 
-// Refusals of commands about volumes.
+// Errors of volume commands.
 var (
 	ErrNoSuchVolume = errors.New("no such volume")
-	// ErrVolumeConflict means that a command would separate a service from its data, or give
-	// them a second writer.
+	// ErrVolumeConflict means that a command would separate a service from its data, or give the
+	// data a second writer.
 	ErrVolumeConflict = errors.New("volume conflict")
 	// ErrVolumeAmbiguous means that several nodes have data under a volume's name, and that the
 	// user has to choose one.
@@ -53,8 +53,8 @@ type VolumeRecord struct {
 	// Key names the record and its directory; see VolumeKey.
 	Key     string `json:"key"`
 	Project string `json:"project,omitempty"`
-	// Node is the owner. It is empty until the first user is placed or the data are found, and
-	// may name a node that has been removed.
+	// Node is the owner. It is empty until the first user is placed or the data is found, and may
+	// name a node that has been removed.
 	Node string `json:"node,omitempty"`
 	// Epoch is the index of the command that made Node's directory the valid one.
 	Epoch uint64      `json:"epoch,omitempty"`
@@ -150,14 +150,14 @@ func (s Spec) checkVolumes(check func(ok bool, key string, value any, want strin
 		check(nameRE.MatchString(v.Name), key+".name", fmt.Sprintf("%q", v.Name), "a name such as acts-data")
 		check(strings.HasPrefix(v.Target, "/") && len(v.Target) > 1 && !strings.Contains(v.Target, ".."), key+".target", fmt.Sprintf("%q", v.Target), "an absolute path such as /data")
 		check(v.IfLost == "" || v.IfLost == Wait || v.IfLost == Begin, key+".if_lost", fmt.Sprintf("%q", v.IfLost), `"wait" or "begin"`)
-		check(slices.Contains([]string{"", ScopeCluster, ScopeReplica, ScopeNode}, v.Scope), key+".scope", scope, `expected "cluster", "replica" or "node"`)
-		check(v.IfLost != Begin || v.Scope != ScopeCluster && v.Scope != ScopeReplica, key+".if_lost", `"begin"`,
+		check(slices.Contains([]string{"", ScopeCluster, ScopeReplica, ScopeNode}, v.Scope), key+".scope", scope, `"cluster", "replica" or "node"`)
+		check(v.IfLost != Begin || v.Scope != ScopeCluster && v.Scope != ScopeReplica, key+".if_lost", "",
 			fmt.Sprintf("a volume of scope %s never starts empty: remove if_lost, or use scope: node", v.Scope))
-		check(v.IfLost != Wait || v.Scope != ScopeNode, key+".if_lost", `"wait"`, "containers do not wait for a volume of scope node: remove if_lost, or use scope: cluster")
+		check(v.IfLost != Wait || v.Scope != ScopeNode, key+".if_lost", "", "containers do not wait for a volume of scope node: remove if_lost, or use scope: cluster")
 		first, _ := s.Volume(v.Name)
-		check(first.Scope == v.Scope, key+".scope", scope, fmt.Sprintf("volume %s is listed twice: give both the same scope", v.Name))
+		check(first.Scope == v.Scope, key+".scope", "", fmt.Sprintf("volume %s is listed twice: give both the same scope", v.Name))
 	}
-	check(s.Rollout.Order == "" || s.Rollout.Order == StopFirst, "rollout.order", fmt.Sprintf("%q", s.Rollout.Order), `expected "stop-first"; without the key, the volumes decide`)
+	check(s.Rollout.Order == "" || s.Rollout.Order == StopFirst, "rollout.order", fmt.Sprintf("%q", s.Rollout.Order), `"stop-first"; omit it to let the volumes decide`)
 }
 
 func findVolume(s []VolumeRecord, key string) (int, bool) {
@@ -168,8 +168,8 @@ func compareDirectories(a, b VolumeDirectory) int {
 	return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Node, b.Node))
 }
 
-// checkVolumeRecords: each volume has one record and so one owner, and a paused container has a
-// volume that moves, or is still stopping for one.
+// checkVolumeRecords checks that each volume has one record and thus one owner, and that a paused
+// container has a moving volume or is still stopping.
 func checkVolumeRecords(s *State) error {
 	for i, r := range s.Volumes {
 		switch {

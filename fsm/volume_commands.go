@@ -55,14 +55,15 @@ type ImportVolume struct {
 	By       string `json:"by,omitempty"`
 }
 
-// StopService keeps a service and its data but runs no container of it, or ends that.
+// StopService stops all containers of a service while keeping the service and its data, or starts
+// it again.
 type StopService struct {
 	Service string `json:"service" level:"11"`
 	Stopped bool   `json:"stopped,omitempty"`
 	By      string `json:"by,omitempty"`
 }
 
-// Kind of each command.
+// Kind implements Command.
 func (ReportVolumes) Kind() Kind { return KindReportVolumes }
 func (ShareVolumes) Kind() Kind  { return KindShareVolumes }
 func (RemoveVolume) Kind() Kind  { return KindRemoveVolume }
@@ -77,7 +78,7 @@ func (c StopService) author() string  { return c.By }
 
 func checkVolumeKey(key string) error {
 	if _, _, ok := ParseVolumeKey(key); !ok {
-		return fmt.Errorf("%w: volume %q: expected a name such as db-data, or db-data.2 for a replica", ErrOutOfRange, truncate(key))
+		return fmt.Errorf("%w: invalid volume name %q: expected a name such as db-data, or db-data.2 for a replica", ErrOutOfRange, truncate(key))
 	}
 	return nil
 }
@@ -111,14 +112,14 @@ func (c ReportVolumes) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// merge returns the directories of the state with those of the reporting node replaced. An order
-// to remove one stays until a node of its location has seen the order and finds it gone.
+// merge returns the state's directories with those of the reporting node replaced. A removal
+// request stays until a node at its location has seen the request and finds the directory gone.
 func (c ReportVolumes) merge(s *State, found map[string]FoundDirectory) []VolumeDirectory {
 	var next []VolumeDirectory
 	ordered := map[string]bool{}
 	for _, dir := range s.Directories {
 		f, present := found[dir.Key]
-		removed := !present || f.Epoch >= dir.Remove // what is there now is newer than the order
+		removed := !present || f.Epoch >= dir.Remove // the current directory is newer than the request
 		if dir.Remove == 0 && dir.Node == c.Node || dir.Remove != 0 && removed && dir.Remove <= c.Seen && s.SameLocation(dir.Node, c.Node) {
 			continue
 		}
@@ -235,7 +236,7 @@ func (s *State) VolumeRemovable(key, node string) error {
 	dirs := filter(s.Directories, func(dir VolumeDirectory) bool { return keyCovers(key, dir.Key) && dir.Remove == 0 && at(dir.Node) })
 	name, replica, _ := ParseVolumeKey(key)
 	if users := s.VolumeUsers(name); len(users) > 0 && node == "" && replica == 0 {
-		return fmt.Errorf("%w: %s is in use by %s: remove it from the spec, or 'orchctl delete' the service first", ErrVolumeConflict, key, strings.Join(users, ", "))
+		return fmt.Errorf("%w: volume %s is in use by %s: remove it from the spec, or 'orchctl delete' the service first", ErrVolumeConflict, key, strings.Join(users, ", "))
 	}
 	if len(dirs) == 0 && node != "" {
 		return fmt.Errorf("%w: %q has no directory on %s", ErrNoSuchVolume, key, truncate(node))
@@ -249,15 +250,15 @@ func (s *State) VolumeRemovable(key, node string) error {
 	}
 	for _, k := range keys {
 		if rows := filter(s.VolumeRows(k), func(row Container) bool { return at(row.Node) }); len(rows) > 0 {
-			return fmt.Errorf("%w: %s is in use by %s/%d on %s", ErrVolumeConflict, k, rows[0].Service, rows[0].Number, rows[0].Node)
+			return fmt.Errorf("%w: volume %s is in use by %s/%d on %s", ErrVolumeConflict, k, rows[0].Service, rows[0].Number, rows[0].Node)
 		}
 	}
 	for _, r := range records {
 		switch {
 		case r.Moving():
-			return fmt.Errorf("%w: %s is moving to %s: try again when the move has ended", ErrVolumeConflict, r.Key, r.Move.To)
+			return fmt.Errorf("%w: volume %s is moving to %s: try again when the move has finished", ErrVolumeConflict, r.Key, r.Move.To)
 		case node != "" && at(r.Node):
-			return fmt.Errorf("%w: the directory on %s is volume %s itself: leave out the node to remove the volume", ErrVolumeConflict, node, r.Key)
+			return fmt.Errorf("%w: the directory on %s is volume %s itself: omit the node to remove the volume", ErrVolumeConflict, node, r.Key)
 		}
 	}
 	return nil
@@ -284,16 +285,16 @@ func (s *State) VolumeImportable(key string) error {
 	name, replica, _ := ParseVolumeKey(key)
 	record, recorded := s.Volume(key)
 	if rows := s.VolumeRows(key); len(rows) > 0 {
-		return fmt.Errorf("%w: %s is in use by %s/%d: run 'orchctl stop %[3]s' first", ErrVolumeConflict, key, rows[0].Service, rows[0].Number)
+		return fmt.Errorf("%w: volume %s is in use by %s/%d: run 'orchctl stop %[3]s' first", ErrVolumeConflict, key, rows[0].Service, rows[0].Number)
 	}
 	if service := s.VolumeTask(key); service != "" {
-		return fmt.Errorf("%w: %s is in use by the before command of %s", ErrVolumeConflict, key, service)
+		return fmt.Errorf("%w: volume %s is in use by the before command of %s", ErrVolumeConflict, key, service)
 	}
 	if record.Moving() {
-		return fmt.Errorf("%w: %s is moving to %s: try again when the move has ended", ErrVolumeConflict, key, record.Move.To)
+		return fmt.Errorf("%w: volume %s is moving to %s: try again when the move has finished", ErrVolumeConflict, key, record.Move.To)
 	}
 	if slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool { return r.Name() == name && (r.Scope() == ScopeReplica) != (replica > 0) }) {
-		return fmt.Errorf("%w: volume %s has another scope: name it as 'orchctl volume ls' does", ErrVolumeConflict, name)
+		return fmt.Errorf("%w: volume %s has a different scope: use the name that 'orchctl volume ls' shows", ErrVolumeConflict, name)
 	}
 	for _, sv := range s.Services {
 		if v, uses := sv.Spec.Volume(name); uses && !recorded && (v.Scope != ScopeReplica || replica == 0) {
@@ -306,7 +307,7 @@ func (s *State) VolumeImportable(key string) error {
 func (c ImportVolume) apply(d *draft) (any, error) {
 	old, recorded := d.Volume(c.Key)
 	if c.Incoming == "" || len(c.Incoming) > MaxReason || strings.ContainsAny(c.Incoming, "/\x00") || c.Incoming[0] == '.' {
-		return nil, fmt.Errorf("%w: staged copy %q", ErrOutOfRange, truncate(c.Incoming))
+		return nil, fmt.Errorf("%w: invalid name for a staged copy: %q", ErrOutOfRange, truncate(c.Incoming))
 	}
 	if old.Incoming == c.Incoming {
 		return nil, nil
@@ -350,7 +351,7 @@ func (c StopService) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// nodesOf lists the nodes that have a container of a service, stand-ins aside.
+// nodesOf lists the nodes that have a container of a service, not counting stand-ins.
 func (s *State) nodesOf(service string) (nodes []string) {
 	for _, row := range s.rows(service) {
 		if !row.StandIn && !slices.Contains(nodes, row.Node) {

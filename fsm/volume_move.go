@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// MovePhase is how far a move is. Phases only go forward.
+// MovePhase is the progress of a move. Phases only move forward.
 type MovePhase string
 
 // The phases of a move.
@@ -20,13 +20,13 @@ const (
 	MoveFrozen MovePhase = "frozen"
 )
 
-// VolumeMove is a move under way. Volumes that move together have equal values.
+// VolumeMove is a move in progress. Volumes that move together have equal values.
 type VolumeMove struct {
 	ID    uint64    `json:"id"` // the index of its MoveVolume
 	To    string    `json:"to"`
 	Phase MovePhase `json:"phase"`
-	Since int64     `json:"since"` // stamp of the phase or of the last progress, ms
-	// ForDrain marks a move that the leader began to empty a node.
+	Since int64     `json:"since"` // timestamp of the phase or of the last progress, ms
+	// ForDrain marks a move that the leader started to drain a node.
 	ForDrain bool `json:"for_drain,omitempty"`
 	// Bytes of Total are done in the current round of the copy.
 	Bytes int64 `json:"bytes,omitempty"`
@@ -37,12 +37,12 @@ type VolumeMove struct {
 type MoveFailure struct {
 	ID     uint64 `json:"id"`
 	To     string `json:"to"`
-	At     int64  `json:"at"`    // stamp, ms
+	At     int64  `json:"at"`    // timestamp, ms
 	Count  int    `json:"count"` // failures in a row
 	Reason string `json:"reason"`
 }
 
-// Moving reports whether a move is under way.
+// Moving reports whether a move is in progress.
 func (r VolumeRecord) Moving() bool { return r.Move.ID != 0 }
 
 // Frozen reports whether no container may start on the volume, because of a move.
@@ -51,10 +51,10 @@ func (r VolumeRecord) Frozen() bool { return r.Move.Phase == MoveFrozen }
 // Incoming is the name under which the target stages the copies of a move.
 func (m VolumeMove) Incoming() string { return "move-" + strconv.FormatUint(m.ID, 10) }
 
-// MoveVolume begins to move a volume, and those of its group at the same location, to a node. Seen
-// is the record's Index. A move to the owner cancels the one under way. With Abandon nothing is
-// copied: this volume alone goes to the node at once, and continues with the directory that it
-// finds there or with a new one.
+// MoveVolume starts moving a volume, and those of its group at the same location, to a node. Seen
+// is the record's Index. A move to the owner cancels the one in progress. With Abandon nothing is
+// copied: only this volume is assigned to the node, immediately, and uses the directory that exists
+// there or a new one.
 type MoveVolume struct {
 	Key      string `json:"key" level:"11"`
 	Seen     uint64 `json:"seen"`
@@ -79,8 +79,8 @@ type FreezeMove struct {
 	ID uint64 `json:"id" level:"11"`
 }
 
-// FinishMove is the target's word that it has a verified copy of the idle volumes on disk. It
-// switches owner and epoch, and resumes the paused containers there.
+// FinishMove is the target's confirmation that it has a verified copy of the idle volumes on disk.
+// It switches the owner and epoch, and resumes the paused containers there.
 type FinishMove struct {
 	ID   uint64 `json:"id" level:"11"`
 	Node string `json:"node"`
@@ -96,7 +96,7 @@ type AbortMove struct {
 	Reason string `json:"reason"`
 }
 
-// Kind of each command.
+// Kind implements Command.
 func (MoveVolume) Kind() Kind { return KindMoveVolume }
 func (ReportMove) Kind() Kind { return KindReportMove }
 func (FreezeMove) Kind() Kind { return KindFreezeMove }
@@ -137,13 +137,13 @@ func (s *State) Copyable(r VolumeRecord) error {
 	source, member := s.Node(r.Node)
 	switch {
 	case r.Moving():
-		return fmt.Errorf("%w: %s is already moving to %s; a move to %s cancels that", ErrVolumeConflict, r.Key, r.Move.To, r.Node)
+		return fmt.Errorf("%w: volume %s is already moving to %s; move it to %s to cancel that", ErrVolumeConflict, r.Key, r.Move.To, r.Node)
 	case r.Node == "":
-		return fmt.Errorf("%w: %s is on no node yet", ErrVolumeConflict, r.Key)
+		return fmt.Errorf("%w: volume %s is not on any node yet", ErrVolumeConflict, r.Key)
 	case !member || source.Status.gone():
-		return fmt.Errorf("%w: %s is on %s, which is down: start that node, or give up the data with --abandon-data", ErrVolumeConflict, r.Key, r.Node)
+		return fmt.Errorf("%w: volume %s is on %s, which is down: start that node, or give up the data with --abandon-data", ErrVolumeConflict, r.Key, r.Node)
 	case r.Missing:
-		return fmt.Errorf("%w: the data of %s are missing on %s: restore them, or give them up with --abandon-data", ErrVolumeConflict, r.Key, r.Node)
+		return fmt.Errorf("%w: the data of volume %s is missing on %s: restore it, or give it up with --abandon-data", ErrVolumeConflict, r.Key, r.Node)
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (c MoveVolume) apply(d *draft) (any, error) {
 	case target.Status != NodeAlive:
 		return nil, fmt.Errorf("%w: %s is %s", ErrNodeDown, c.To, target.Status)
 	case target.Leaving():
-		return nil, fmt.Errorf("%w: %s is drained: run 'orchctl undrain %[2]s' first", ErrVolumeConflict, c.To)
+		return nil, fmt.Errorf("%w: node %s is drained: run 'orchctl undrain %[2]s' first", ErrVolumeConflict, c.To)
 	case c.Abandon:
 		return nil, c.abandon(d, r)
 	case d.Claimable(r):
@@ -206,7 +206,7 @@ func (c MoveVolume) abandon(d *draft, r VolumeRecord) error {
 		reason += "; its data on " + r.Node + " were abandoned"
 	}
 	d.addEvent("volume-abandoned", "", 0, c.To, reason)
-	// Also a container on the target may have a directory mounted that has been deleted.
+	// A container on the target may also have a deleted directory mounted.
 	for _, row := range d.VolumeRows(r.Key) {
 		if n, _ := d.Node(row.Node); !n.Status.gone() && row.Desired == Running {
 			d.pause(row, "the data of volume "+r.Key+" were abandoned")
@@ -216,7 +216,7 @@ func (c MoveVolume) abandon(d *draft, r VolumeRecord) error {
 	return nil
 }
 
-// activeMove returns the records of a move that is under way; node, if given, has to be its target.
+// activeMove returns the records of a move in progress. If node is given, it must be the target.
 func (d *draft) activeMove(id uint64, node string) ([]VolumeRecord, error) {
 	records := d.MoveOf(id)
 	if len(records) == 0 || node != "" && records[0].Move.To != node {
@@ -302,7 +302,7 @@ func (d *draft) resume(r *Container) {
 		}
 	}
 	if d.checkVolumePlacement(sv.SpecOf(*r), r.Number, node) != nil {
-		d.removeRow(*r) // it came during the move, and has another volume that must follow first
+		d.removeRow(*r) // it was added during the move, and has another volume that must move first
 		return
 	}
 	d.setHealthy(r, false)
@@ -348,7 +348,7 @@ func (c FinishMove) apply(d *draft) (any, error) {
 		case old.State == VolumeNew: // nothing has run on it, so it starts from the image
 			d.setOwner(r, c.Node, VolumeNew)
 		default:
-			return nil, fmt.Errorf("%w: %s has data, and was not copied", ErrVolumeConflict, old.Key)
+			return nil, fmt.Errorf("%w: volume %s has data that was not copied", ErrVolumeConflict, old.Key)
 		}
 		d.addEvent("volume-moved", "", 0, c.Node, fmt.Sprintf("%s from %s", old.Key, old.Node))
 	}

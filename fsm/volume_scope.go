@@ -11,7 +11,7 @@ func (s Spec) impliesCluster(v Volume) bool {
 	return v.Scope == "" && v.IfLost != Begin && s.Scale.Max == 1
 }
 
-// perNode reports whether a volume asks for a directory on each node by name.
+// perNode reports whether a volume explicitly asks for a directory on each node.
 func (v Volume) perNode() bool { return v.Scope == ScopeNode || v.IfLost == Begin }
 
 func (v Volume) declaration() string {
@@ -73,7 +73,7 @@ func (s *State) conflictWithUsers(spec Spec, v Volume) error {
 	return nil
 }
 
-// conflictWithRecord refuses a declaration that would not find the data that exist.
+// conflictWithRecord refuses a declaration that would not find the existing data.
 func (s *State) conflictWithRecord(spec Spec, v Volume) error {
 	record, recorded := s.Volume(v.Name)
 	replicas := slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool { return r.Name() == v.Name && r.Scope() == ScopeReplica })
@@ -111,7 +111,7 @@ func (s *State) ambiguousData(spec Spec, v Volume, dataFrom string) error {
 	if dataFrom != "" {
 		return fmt.Errorf("%w: --data-from %s: that node has no data of %s; choose one of %s", ErrVolumeAmbiguous, truncate(dataFrom), v.Name, strings.Join(nodes, ", "))
 	}
-	return fmt.Errorf("%w: %s has a directory on each of %s, and scope cluster uses one: choose it with 'orchctl apply --data-from NODE'. "+
+	return fmt.Errorf("%w: volume %s has a directory on each of %s, but scope cluster uses only one: choose it with 'orchctl apply --data-from NODE'. "+
 		"The others stay on their disks; 'orchctl volume ls' shows their sizes", ErrVolumeAmbiguous, v.Name, strings.Join(nodes, ", "))
 }
 
@@ -191,8 +191,8 @@ func (d *draft) setProject(volume, project string) {
 	}
 }
 
-// trackVolumes adds the records that the specs call for, and gives each record without an owner
-// to the node that has its data, where that is beyond doubt.
+// trackVolumes adds the records that the specs require, and assigns each record without an owner to
+// the node that has its data, if that is unambiguous.
 func (d *draft) trackVolumes() {
 	if d.AtLevel() < VolumeLevel {
 		return
@@ -246,7 +246,7 @@ func (d *draft) locateVolume(r VolumeRecord) {
 	d.addEvent("volume-adopted", "", 0, nodes[0], r.Key+": its data are on this node")
 }
 
-// editVolume returns a copy-on-write record that exists.
+// editVolume returns a writable copy of an existing record.
 func (d *draft) editVolume(key string) *VolumeRecord {
 	i, _ := findVolume(d.Volumes, key)
 	d.Volumes, d.Changed = slices.Clone(d.Volumes), d.index
@@ -288,11 +288,11 @@ func (s *State) checkVolumePlacement(spec Spec, number int, node string) error {
 	for _, r := range s.VolumesOf(spec, number) {
 		switch {
 		case r.Frozen():
-			return fmt.Errorf("%w: %s is moving", ErrVolumeConflict, r.Key)
+			return fmt.Errorf("%w: volume %s is moving", ErrVolumeConflict, r.Key)
 		case r.Node == "" && !s.Claimable(r):
-			return fmt.Errorf("%w: it is not known where the data of %s are", ErrVolumeConflict, r.Key)
+			return fmt.Errorf("%w: the location of the data of volume %s is unknown", ErrVolumeConflict, r.Key)
 		case r.Node != "" && !s.SameLocation(r.Node, node):
-			return fmt.Errorf("%w: %s is on %s, not on %s", ErrVolumeConflict, r.Key, r.Node, node)
+			return fmt.Errorf("%w: volume %s is on %s, not on %s", ErrVolumeConflict, r.Key, r.Node, node)
 		}
 	}
 	return nil

@@ -35,8 +35,8 @@ func (s *State) RowVolumes(row Container) []VolumeRecord {
 	return s.VolumesOf(sv.SpecOf(row), row.Number)
 }
 
-// ScopeOf is the scope that a volume of a spec has in effect: a record outranks the spec. It is
-// empty for a volume without a scope, which is one directory on each node.
+// ScopeOf returns the effective scope of a volume; a record overrides the spec. It is empty for a
+// volume without a scope, which has one directory on each node.
 func (s *State) ScopeOf(v Volume) string {
 	if v.Scope == ScopeReplica {
 		return ScopeReplica
@@ -240,7 +240,7 @@ func (s *State) RowFrozen(row Container) bool {
 // VolumeTask names a service whose before command runs with the key mounted, or is empty.
 func (s *State) VolumeTask(key string) string {
 	for _, sv := range s.Services {
-		// Below TaskLevel nobody reports the end of a superseded command.
+		// Below TaskLevel, the end of a superseded command is never reported.
 		unreported := s.AtLevel() < TaskLevel && sv.Task.Build != sv.Newest().Build
 		if sv.Task.Phase != Running || unreported || !sv.TaskRevision().Spec.mounts(key, 0) {
 			continue
