@@ -13,8 +13,8 @@ import (
 	"orch/fsm"
 )
 
-// archive answers with a file that docs/operate.md describes; stale=1 takes it also
-// without a leader.
+// getSnapshot serves a snapshot file, as described in docs/operate.md. With stale=1 it does not
+// need a leader.
 func (s *Server) archive(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
 	defer cancel()
@@ -25,10 +25,10 @@ func (s *Server) archive(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
 	w.Header().Set("Content-Length", strconv.Itoa(len(b)))
-	w.Write(b) // a reader that is gone has cut it off, and its checksum will say so
+	w.Write(b) // a client detects a truncated file by its checksum
 }
 
-// Archive copies the cluster's state as a snapshot file to w.
+// Archive writes a snapshot file of the cluster's state to w.
 func (c *Client) Archive(ctx context.Context, stale bool, w io.Writer) error {
 	path := "/v1/snapshot"
 	if stale {
@@ -40,15 +40,15 @@ func (c *Client) Archive(ctx context.Context, stale bool, w io.Writer) error {
 	}
 	defer r.Close()
 	if _, err := io.Copy(w, r); err != nil {
-		return fmt.Errorf("snapshot of %s: %w", c.name, err)
+		return fmt.Errorf("download snapshot from %s: %w", c.name, err)
 	}
 	return nil
 }
 
-// forceTimeout bounds a removal by force, which may have to judge (1 s, twice), to take
-// leadership (3 s) and a vote, to commit and to see that it is known (1 s). One that was cut
-// off between vote and table is made good by the roll, which takes the node in again, or by
-// the same command once more, which finishes it.
+// forceRemoveTimeout limits a forced removal, which may have to check the quorum (1 s, twice),
+// transfer leadership (3 s), remove a voter, commit, and wait for confirmation (1 s). If it is
+// interrupted after removing the voter, either the leader's node reconciler adds the voter back or
+// a repeated command completes the removal.
 const forceTimeout = 12 * time.Second
 
 func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) {
@@ -60,16 +60,16 @@ func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) {
 		err := s.afresh(ctx, func() error { return s.node.RemoveNode(ctx, r.PathValue("id"), force, s.by(r)) })
 		switch {
 		case perhaps && errors.Is(err, fsm.ErrNoSuchNode):
-			return nil // the try before this one has done it
+			return nil // the previous attempt succeeded
 		case perhaps && errors.Is(err, fsm.ErrStale):
-			return fmt.Errorf("%w: %w", ErrUnknown, err) // it may have, and the table here does not show it yet
+			return fmt.Errorf("%w: %w", ErrUnknown, err) // the previous attempt may have succeeded without being visible here yet
 		}
 		return err
 	}))
 }
 
-// RemoveNode takes a node out of the cluster that is lost for good, or with force one
-// that is alive.
+// RemoveNode removes a permanently lost node from the cluster. With force it also removes a live
+// one.
 func (c *Client) RemoveNode(ctx context.Context, id string, force bool) (o ShutOut, err error) {
 	path := "/v1/nodes/" + url.PathEscape(id)
 	if force {

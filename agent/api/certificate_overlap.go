@@ -8,15 +8,15 @@ import (
 	"orch/fsm"
 )
 
-// CertificateOverride is a name that an own certificate covers, but for which another own
+// CertificateOverride is a name that an uploaded certificate covers, but for which another uploaded
 // certificate is served.
 type CertificateOverride struct {
 	Name string   `json:"name"`
 	By   []string `json:"by"` // the names of the certificate that is served
 }
 
-// overrides lists the names for which c is not served at now (ms). A wildcard always gives way
-// to a certificate that lists the name itself.
+// certificateOverrides lists the names for which c is not served at now (ms). A certificate that
+// lists a name exactly always wins over a wildcard.
 func overrides(v *fsm.State, c fsm.Certificate, now int64) (out []CertificateOverride) {
 	if !c.Own || c.Pair.Until <= now {
 		return nil
@@ -36,8 +36,8 @@ func overrides(v *fsm.State, c fsm.Certificate, now int64) (out []CertificateOve
 	return out
 }
 
-// stateAfterPut returns v if it has the certificate already. This node can be behind the leader,
-// and then the result of the command is computed from what it has.
+// stateAfterPut returns v if it already has the certificate. Otherwise this node is behind the
+// leader, and the command is applied to a copy of v.
 func stateAfterPut(v *fsm.State, c fsm.PutCertificate) (*fsm.State, error) {
 	if stored, _ := v.Certificate(c.Names...); stored.Pair.Key == c.Pair.Key {
 		return v, nil
@@ -60,6 +60,6 @@ func checkServed(c fsm.Certificate, overridden []CertificateOverride) error {
 		return nil
 	}
 	slices.Sort(commands)
-	return fmt.Errorf("%w: the certificate is stored, but is not served for %s, where another one expires no earlier: run %s, or run 'orchctl upgrade --finish' and put it again",
+	return fmt.Errorf("%w: the certificate is stored, but is not served for %s because another one expires no earlier: run %s, or run 'orchctl upgrade --finish' and upload it again",
 		fsm.ErrExists, strings.Join(names, ", "), strings.Join(slices.Compact(commands), " and "))
 }

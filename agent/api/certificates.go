@@ -21,48 +21,48 @@ type Certifier interface {
 	Account(ctx context.Context, a ACMEAccount) (c fsm.SetACME, terms string, err error)
 }
 
-// ACMEAccount is what a person says of the server that certificates are to come from.
+// ACMEAccount is a user's choice of ACME server and account.
 type ACMEAccount struct {
 	Server string `json:"server"`         // letsencrypt, or the URL of a directory
-	Roots  []byte `json:"ca,omitempty"`   // a file with its CA, where no machine knows that
-	Mail   string `json:"mail,omitempty"` // for the server
-	Agree  bool   `json:"agree"`          // to its terms
+	Roots  []byte `json:"ca,omitempty"`   // PEM file with the server's CA, if the system does not trust it
+	Mail   string `json:"mail,omitempty"` // contact address
+	Agree  bool   `json:"agree"`          // accept the server's terms of service
 	// EABKeyID and EABHMACKey (base64url) are for servers that require external account binding.
 	EABKeyID   string `json:"eab_kid,omitempty"`
 	EABHMACKey string `json:"eab_hmac_key,omitempty"`
 }
 
-// ACMEInfo is the server that certificates come from.
+// ACMEInfo describes the configured ACME server.
 type ACMEInfo struct {
 	Directory string    `json:"directory"`
 	Mail      string    `json:"mail,omitempty"`
 	Since     time.Time `json:"since,omitzero"`
 	By        string    `json:"by,omitempty"`
-	Terms     string    `json:"terms,omitempty"` // where they stand, as long as they are not agreed to
+	Terms     string    `json:"terms,omitempty"` // URL of the terms of service, until they are accepted
 }
 
-// CertificateInfo is a certificate, or a name that has none.
+// CertificateInfo describes a certificate, or a name that has none.
 type CertificateInfo struct {
 	Names  []string  `json:"names"`
-	Own    bool      `json:"own"` // somebody has put it
+	Own    bool      `json:"own"` // uploaded by a user
 	Issuer string    `json:"issuer,omitempty"`
 	Until  time.Time `json:"until,omitzero"`
 	State  string    `json:"state"`            // valid, ended, ordered, failed or none
-	Reason string    `json:"reason,omitempty"` // of the last failure, or why there is none
+	Reason string    `json:"reason,omitempty"` // why the last order failed, or why there is no certificate
 	Tried  time.Time `json:"tried,omitzero"`
-	Next   time.Time `json:"next,omitzero"` // order, at the earliest
+	Next   time.Time `json:"next,omitzero"` // earliest time of the next order
 	By     string    `json:"by,omitempty"`
-	// Overridden are the names that an own certificate covers but is not served for.
+	// Overridden are the names that an uploaded certificate covers but is not served for.
 	Overridden []CertificateOverride `json:"overridden,omitempty"`
 }
 
-// CertificateList is all that there is to know of certificates, but for keys.
+// CertificateList describes the cluster's certificates, without their keys.
 type CertificateList struct {
-	ACME         *ACMEInfo         `json:"acme,omitempty"` // nil: no server is asked
+	ACME         *ACMEInfo         `json:"acme,omitempty"` // nil if ACME is disabled
 	Certificates []CertificateInfo `json:"certificates"`
 }
 
-// Certificates lists those of a table, and the names that need one.
+// Certificates lists the certificates in a state, and the names that still need one.
 func Certificates(v *fsm.State, now time.Time) CertificateList {
 	out := CertificateList{Certificates: []CertificateInfo{}}
 	if a := v.ACME; a.Directory != "" {
@@ -93,8 +93,8 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 	return out
 }
 
-// certificateEntries returns the state's certificates, with the ACME fallback of an own
-// certificate as an entry of its own.
+// certificateEntries returns the state's certificates. The ACME fallback of an uploaded certificate
+// gets a separate entry.
 func certificateEntries(v *fsm.State, ordered []string) (out []fsm.Certificate) {
 	for _, c := range v.Certificates {
 		if !c.Own {
@@ -117,7 +117,7 @@ func stamped(ms int64) time.Time {
 	return time.UnixMilli(ms).UTC()
 }
 
-// uncovered are the names of services that no row of certificates is about.
+// uncoveredHosts returns the hosts of services that no certificate entry covers.
 func uncovered(v *fsm.State) (names []string) {
 	for _, s := range v.Services {
 		for _, host := range s.Spec.Hosts {
@@ -131,12 +131,12 @@ func uncovered(v *fsm.State) (names []string) {
 	return slices.Compact(names)
 }
 
-// lacking says why a name has no certificate, and how it gets one.
+// missingCertificateInfo explains why a name has no certificate and how to get one.
 func lacking(name string, asked bool) CertificateInfo {
-	i := CertificateInfo{Names: []string{name}, State: "none", Reason: "'orchctl cert auto letsencrypt' has one made, 'orchctl cert put' takes your own"}
+	i := CertificateInfo{Names: []string{name}, State: "none", Reason: "run 'orchctl cert auto letsencrypt' to get one, or upload your own with 'orchctl cert put'"}
 	switch {
 	case strings.HasPrefix(name, "*"):
-		i.Reason = "ACME servers make none for a * by way of port 80: 'orchctl cert put' takes your own"
+		i.Reason = "wildcard certificates cannot be issued with the HTTP-01 challenge: upload your own with 'orchctl cert put'"
 	case asked:
 		i.State, i.Reason = "ordered", ""
 	}
@@ -187,10 +187,10 @@ func (s *Server) orderCertificate(w http.ResponseWriter, r *http.Request) {
 	}
 	err := read(w, r, &body)
 	if err == nil && s.node.View().ACME.Directory == "" {
-		err = fmt.Errorf("%w: no ACME server is named yet: 'orchctl cert auto letsencrypt' names one", ErrBad)
+		err = fmt.Errorf("%w: no ACME server is configured: run 'orchctl cert auto letsencrypt' first", ErrBad)
 	}
 	if err == nil && !fsm.ValidHost(body.Name) {
-		err = fmt.Errorf("%w: %q is no name that a certificate is made for: write it as www.example.com", ErrBad, body.Name)
+		err = fmt.Errorf("%w: invalid certificate name %q: expected a host name such as www.example.com", ErrBad, body.Name)
 	}
 	if err != nil {
 		fail(w, err)
@@ -212,14 +212,15 @@ func (s *Server) removeCertificate(w http.ResponseWriter, r *http.Request) {
 	reply(w, CertificateInfo{Names: names, State: "none"}, err)
 }
 
-// removable finds the certificate that somebody means by some of its names.
+// findCertificateToRemove returns all names of the certificate that the user identified by some of
+// them.
 func removable(v *fsm.State, names []string) ([]string, error) {
 	for i := range names {
 		names[i] = fsm.NormalHost(names[i])
 	}
 	slices.Sort(names)
 	exact, there := v.Certificate(names...)
-	if !exact.Own { // one's own that is for these names and more is meant before one that was made
+	if !exact.Own { // prefer an uploaded certificate with additional names to an ACME one
 		var fit []string
 		for _, c := range v.Certificates {
 			if c.Own && len(names) > 0 && !slices.ContainsFunc(names, func(n string) bool { return !slices.Contains(c.Names, n) }) {
@@ -230,15 +231,15 @@ func removable(v *fsm.State, names []string) ([]string, error) {
 		case len(fit) == 1:
 			return strings.Fields(fit[0]), nil
 		case len(fit) > 1:
-			return nil, fmt.Errorf("%w: %d certificates are for %s: give all names of the one, 'orchctl cert rm %s'", ErrBad, len(fit), strings.Join(names, ", "), fit[0])
+			return nil, fmt.Errorf("%w: %d certificates cover %s: list all names of the one to remove, for example 'orchctl cert rm %s'", ErrBad, len(fit), strings.Join(names, ", "), fit[0])
 		case !there:
-			return nil, fmt.Errorf("%w: there is no certificate for %s: 'orchctl cert list' shows those that there are", ErrBad, strings.Join(names, ", "))
+			return nil, fmt.Errorf("%w: there is no certificate for %s: run 'orchctl cert list' to list them", ErrBad, strings.Join(names, ", "))
 		}
 	}
 	if !exact.Own && v.ACME.Directory != "" {
 		for _, s := range v.Services {
 			if !s.Removing && slices.ContainsFunc(s.Spec.Hosts, func(h string) bool { return fsm.NormalHost(h) == names[0] }) {
-				return nil, fmt.Errorf("%w: %s answers to %s, and would get another one: take the name out of its hosts, or put a certificate of your own", ErrBad, s.Name, names[0])
+				return nil, fmt.Errorf("%w: service %s has the host %s, so a new certificate would be ordered: remove the name from its hosts, or upload your own certificate", ErrBad, s.Name, names[0])
 			}
 		}
 	}
@@ -263,32 +264,33 @@ func (s *Server) setACME(w http.ResponseWriter, r *http.Request) {
 	reply(w, ACMEInfo{Directory: c.ACME.Directory, Mail: c.ACME.Mail, Terms: terms, By: c.By}, err)
 }
 
-// Certificates returns those that the cluster has, and the names that need one.
+// Certificates returns the cluster's certificates, and the names that still need one.
 func (c *Client) Certificates(ctx context.Context) (list CertificateList, err error) {
 	return list, c.call(ctx, http.MethodGet, "/v1/certificates", nil, &list)
 }
 
-// PutCertificate keeps a certificate of one's own with its key, from files as they are.
+// PutCertificate uploads a certificate and its key, given as the contents of their files.
 func (c *Client) PutCertificate(ctx context.Context, files ...[]byte) (i CertificateInfo, err error) {
 	return i, c.call(ctx, http.MethodPost, "/v1/certificates", map[string]any{"files": files}, &i)
 }
 
-// OrderCertificate has one made for a name, at once.
+// OrderCertificate orders a certificate for a name immediately.
 func (c *Client) OrderCertificate(ctx context.Context, name string) error {
 	return c.call(ctx, http.MethodPost, "/v1/certificates/order", map[string]string{"name": name}, nil)
 }
 
-// RemoveCertificate forgets the one that is for these names.
+// RemoveCertificate removes the certificate for these names.
 func (c *Client) RemoveCertificate(ctx context.Context, names ...string) (i CertificateInfo, err error) {
 	return i, c.call(ctx, http.MethodDelete, "/v1/certificates?"+url.Values{"name": names}.Encode(), nil, &i)
 }
 
-// SetACME names the server that certificates come from, or with Agree false asks for its terms.
+// SetACME configures the ACME server. If a.Agree is false, it only returns the server's terms of
+// service.
 func (c *Client) SetACME(ctx context.Context, a ACMEAccount) (i ACMEInfo, err error) {
 	return i, c.call(ctx, http.MethodPost, "/v1/acme", a, &i)
 }
 
-// DropACME has no server be asked any more.
+// DisableACME stops the cluster from ordering certificates.
 func (c *Client) DropACME(ctx context.Context) error {
 	return c.call(ctx, http.MethodDelete, "/v1/acme", nil, nil)
 }

@@ -9,42 +9,43 @@ import (
 	"time"
 )
 
-// Fault is one that people make on purpose, to see what it costs.
+// Fault is a kind of failure that can be injected to measure its impact.
 type Fault string
 
-// The faults.
+// The faults that can be injected.
 const (
-	LeaderKilled     Fault = "leader" // its daemon; containers go on
+	LeaderKilled     Fault = "leader" // kills its daemon; the containers keep running
 	ContainerCrashed Fault = "crash"
 	ContainerPaused  Fault = "pause"
 )
 
-// Faults are all of them, in the order in which they are made.
+// Faults lists all faults in the order in which they are injected.
 var Faults = []Fault{LeaderKilled, ContainerCrashed, ContainerPaused}
 
-// MaxPause is the longest time that a container is paused for, in ms.
+// MaxPause is the longest that a container can be paused, in ms.
 const MaxPause = 60_000
 
-// ChaosOrder is a fault that is to be made.
+// ChaosRequest describes a fault to inject.
 type ChaosOrder struct {
 	Fault   Fault  `json:"fault"`
-	Service string `json:"service,omitempty"` // empty: the first that bears it
-	Number  int    `json:"number,omitempty"`  // 0: any
+	Service string `json:"service,omitempty"` // empty selects the first service that can tolerate it
+	Number  int    `json:"number,omitempty"`  // 0 selects any container
 	PauseMS int64  `json:"pause_ms,omitempty"`
-	Try     bool   `json:"try,omitempty"` // nothing is done but to say what would be hit
-	// Local: the node that is asked is the one to be hit, and the fault has been allowed.
+	Try     bool   `json:"try,omitempty"` // dry run: only report the target
+	// Local marks a request forwarded to the target node after the safety check has passed.
 	Local bool `json:"local,omitempty"`
 }
 
-// ChaosTarget is what a fault hits.
+// ChaosTarget is what a fault affects.
 type ChaosTarget struct {
 	Fault   Fault  `json:"fault"`
 	Node    string `json:"node"`
 	Service string `json:"service,omitempty"`
 	Number  int    `json:"number,omitempty"`
-	// From is the node that leads and is asked, and hands over first: it has to see the rest.
+	// From is set if the leader received the request. It transfers leadership first, so that it
+	// survives to observe the result.
 	From string `json:"from,omitempty"`
-	// Host and Path are of a service that takes requests; empty where none does.
+	// Host and Path address a service that takes requests. They are empty if there is none.
 	Host string `json:"host,omitempty"`
 	Path string `json:"path,omitempty"`
 }
@@ -56,20 +57,20 @@ type Breaker interface {
 	Chaos(ctx context.Context, o ChaosOrder, by string) (ChaosTarget, error)
 }
 
-// Check says what is wrong with an order.
+// Check validates the request.
 func (o ChaosOrder) Check() error {
 	switch {
 	case !slices.Contains(Faults, o.Fault):
-		return fmt.Errorf("%w: fault %q: choose %s", ErrBad, o.Fault, Listed(Faults))
+		return badRequestf("unknown fault %q: expected %s", o.Fault, Listed(Faults))
 	case o.Number < 0 || o.Number > 0 && o.Service == "":
-		return fmt.Errorf("%w: container %q/%d: name its service, and its number from 1", ErrBad, o.Service, o.Number)
+		return badRequestf("invalid container %q/%d: expected a service and a number from 1", o.Service, o.Number)
 	case o.Fault == ContainerPaused && (o.PauseMS < 1 || o.PauseMS > MaxPause):
-		return fmt.Errorf("%w: a pause of %d ms: choose 1 to %d", ErrBad, o.PauseMS, MaxPause)
+		return badRequestf("invalid pause of %d ms: expected 1 to %d", o.PauseMS, MaxPause)
 	}
 	return nil
 }
 
-// Listed is "a, b or c".
+// JoinOr formats words as "a, b or c".
 func Listed[T ~string](words []T) string {
 	var out strings.Builder
 	for i, w := range words {
@@ -91,13 +92,13 @@ func (s *Server) chaos(w http.ResponseWriter, r *http.Request) {
 		err = o.Check()
 	}
 	if err == nil && o.Local && s.identify(r).Node == "" {
-		err = fmt.Errorf("%w: local is what nodes say to each other, once a fault has been allowed: leave it out", ErrBad)
+		err = fmt.Errorf("%w: local is reserved for requests between nodes: omit it", ErrBad)
 	}
 	if err != nil {
 		fail(w, err)
 		return
 	}
-	// A pause may outlast what a request may take to come.
+	// A pause can be longer than the server's read timeout.
 	if err := http.NewResponseController(w).SetReadDeadline(time.Time{}); err != nil {
 		fail(w, err)
 		return
@@ -106,7 +107,8 @@ func (s *Server) chaos(w http.ResponseWriter, r *http.Request) {
 	reply(w, t, err)
 }
 
-// Chaos makes a fault, and returns when a pause is over; to end ctx ends it too.
+// Chaos injects a fault. For a pause it returns when the pause is over; canceling ctx ends the
+// pause.
 func (c *Client) Chaos(ctx context.Context, o ChaosOrder) (t ChaosTarget, err error) {
 	return t, c.call(ctx, http.MethodPost, "/v1/chaos", o, &t)
 }

@@ -17,15 +17,15 @@ import (
 	"orch/fsm"
 )
 
-// Client speaks to one node.
+// Client calls the API of one node.
 type Client struct {
 	http *http.Client
 	base string
-	name string // for people
+	name string // for error messages
 }
 
-// NewClient returns a client of the node at addr: host:port, or the path of its unix
-// socket. transport may be nil.
+// NewClient returns a client for the node at addr, which is host:port or the path of a Unix socket.
+// transport may be nil.
 func NewClient(addr string, transport *http.Transport) *Client {
 	if strings.Contains(addr, "/") {
 		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -39,21 +39,21 @@ func NewClient(addr string, transport *http.Transport) *Client {
 	return &Client{&http.Client{Transport: transport}, "http://" + addr, addr}
 }
 
-// Close lets idle connections go.
+// Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// maxAnswer bounds an answer that is not a stream, in bytes: 500 rows are 200 KiB.
+// maxResponseSize limits responses that are not streamed, in bytes. 500 rows take 200 KiB.
 const maxAnswer = 16 << 20
 
 func (c *Client) open(ctx context.Context, method, path string, body []byte) (io.ReadCloser, error) {
 	return c.send(ctx, method, path, bytes.NewReader(body))
 }
 
-// send sends what body has, however long that is.
+// send streams body, which may have any length, and returns the response body.
 func (c *Client) send(ctx context.Context, method, path string, body io.Reader) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s: %w", c.name, err)
+		return nil, fmt.Errorf("request to %s: %w", c.name, err)
 	}
 	if hop(ctx) > 0 {
 		req.Header.Set(forwardedHeader, "1")
@@ -61,9 +61,9 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 	resp, err := c.http.Do(req)
 	switch {
 	case errors.Is(err, context.Canceled):
-		return nil, fmt.Errorf("ask %s: %w", c.name, err)
+		return nil, fmt.Errorf("request to %s: %w", c.name, err)
 	case err != nil:
-		return nil, fmt.Errorf("%w of %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
+		return nil, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
 	}
 	if resp.StatusCode != http.StatusOK {
 		defer resp.Body.Close()
@@ -78,7 +78,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 	if in != nil {
 		var err error
 		if body, err = json.Marshal(in); err != nil {
-			return fmt.Errorf("ask %s: %w", c.name, err)
+			return fmt.Errorf("request to %s: %w", c.name, err)
 		}
 	}
 	return c.raw(ctx, method, path, body, out)
@@ -92,23 +92,23 @@ func (c *Client) raw(ctx context.Context, method, path string, body []byte, out 
 	defer r.Close()
 	b, err := io.ReadAll(io.LimitReader(r, maxAnswer))
 	if err != nil {
-		return fmt.Errorf("answer of %s: %w", c.name, err)
+		return fmt.Errorf("read response from %s: %w", c.name, err)
 	}
 	if out == nil {
 		return nil
 	}
 	if err := json.Unmarshal(b, out); err != nil {
-		return fmt.Errorf("answer of %s: %w", c.name, err)
+		return fmt.Errorf("decode response from %s: %w", c.name, err)
 	}
 	return nil
 }
 
-// Healthy returns nil where an orchd answers.
+// Healthy returns nil if orchd responds.
 func (c *Client) Healthy(ctx context.Context) error {
 	return c.call(ctx, http.MethodGet, "/-/healthy", nil, nil)
 }
 
-// Ready says why the node should get no requests, or nil.
+// Ready returns nil if the node is ready for requests, and otherwise the reason why not.
 func (c *Client) Ready(ctx context.Context) error {
 	return c.call(ctx, http.MethodGet, "/-/ready", nil, nil)
 }
@@ -128,20 +128,21 @@ func (c *Client) Status(ctx context.Context) (s Status, err error) {
 	return s, c.call(ctx, http.MethodGet, "/v1/status", nil, &s)
 }
 
-// Apply adds a service or changes it.
+// Apply creates or updates a service.
 func (c *Client) Apply(ctx context.Context, s fsm.Spec, o ApplyOptions) error {
 	_, err := c.sendSpec(ctx, "/v1/services", s, o, nil)
 	return err
 }
 
-// ApplyOptions say how a spec is to be applied.
+// ApplyOptions control how a spec is applied.
 type ApplyOptions struct {
-	Base    uint64 // revision that the plan was made from; 0 is whichever there is
-	Restart bool   // every container begins anew, whatever has changed
+	Base    uint64 // revision that the plan was based on; 0 accepts any
+	Restart bool   // replace every container, even if nothing has changed
 	Why     string
-	Digest  string // of the image, as the plan has it
-	Stopped bool   // a service that is new is added as a stopped one
-	// Shadowed: it is restored, and its routes may be another service's, which keeps them.
+	Digest  string // the image digest from the plan
+	Stopped bool   // create a new service in the stopped state
+	// Shadowed is set for a restore. It accepts routes that belong to another service, which keeps
+	// them.
 	Shadowed bool
 	// KeepProject refuses to replace a service of another project.
 	KeepProject bool
@@ -173,7 +174,7 @@ func (o ApplyOptions) query() url.Values {
 	return v
 }
 
-// Plan says what applying a spec would do.
+// Plan returns what applying a spec would do.
 func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (p Plan, err error) {
 	notes, err := c.sendSpec(ctx, "/v1/plan", s, o, &p)
 	for _, note := range notes {
@@ -182,27 +183,27 @@ func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (p Plan, 
 	return p, err
 }
 
-// History returns the revisions of a service, the newest first.
+// History returns the revisions of a service, newest first.
 func (c *Client) History(ctx context.Context, service string) (list []RevisionInfo, err error) {
 	return list, c.call(ctx, http.MethodGet, "/v1/services/"+url.PathEscape(service)+"/revisions", nil, &list)
 }
 
-// RollBack takes a service back to a revision; 0 is the newest good one before.
+// RollBack rolls a service back to a revision; 0 selects the previous good one.
 func (c *Client) RollBack(ctx context.Context, service string, to uint64, why string) (r RolledBack, err error) {
 	return r, c.call(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/rollback", map[string]any{"to": to, "why": why}, &r)
 }
 
-// Restart has every container of a service begin anew.
+// Restart replaces every container of a service with a rolling update.
 func (c *Client) Restart(ctx context.Context, service, why string) error {
 	return c.call(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/restart", map[string]string{"why": why}, nil)
 }
 
-// DrainNode has a node's containers made elsewhere.
+// DrainNode moves all containers off a node.
 func (c *Client) DrainNode(ctx context.Context, id string, within time.Duration) error {
 	return c.call(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(id)+"/drain", map[string]int64{"deadline_ms": within.Milliseconds()}, nil)
 }
 
-// UndrainNode lets a node have containers again.
+// UndrainNode allows containers on a drained node again.
 func (c *Client) UndrainNode(ctx context.Context, id string) error {
 	return c.call(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(id)+"/undrain", nil, nil)
 }
@@ -212,27 +213,27 @@ func (c *Client) Delete(ctx context.Context, service string) error {
 	return c.call(ctx, http.MethodDelete, "/v1/services/"+url.PathEscape(service), nil, nil)
 }
 
-// Scale fixes the number of containers; 0 gives it back to the rule.
+// Scale sets the number of replicas; 0 returns the service to autoscaling.
 func (c *Client) Scale(ctx context.Context, service string, count int) error {
 	return c.call(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/scale", map[string]int{"count": count}, nil)
 }
 
-// Init makes a cluster of this one node.
+// Init creates a new cluster with this node as its only member.
 func (c *Client) Init(ctx context.Context) (a Admission, err error) {
 	return a, c.call(ctx, http.MethodPost, "/v1/init", nil, &a)
 }
 
-// Join has the node join the cluster of the node at addr.
+// Join makes the node join the cluster of the node at addr.
 func (c *Client) Join(ctx context.Context, addr, token string) (a Admission, err error) {
 	return a, c.call(ctx, http.MethodPost, "/v1/join", map[string]string{"addr": addr, "token": token}, &a)
 }
 
-// Leave has the node hand over its containers and leave.
+// Leave makes the node move its containers to other nodes and leave the cluster.
 func (c *Client) Leave(ctx context.Context) error {
 	return c.call(ctx, http.MethodPost, "/v1/leave", nil, nil)
 }
 
-// Transfer moves leadership to a node, or to the most advanced where to is empty.
+// Transfer transfers leadership to a node. If to is empty, the most up-to-date node is chosen.
 func (c *Client) Transfer(ctx context.Context, to string) error {
 	if err := mayForward(ctx); err != nil {
 		return err
@@ -240,7 +241,7 @@ func (c *Client) Transfer(ctx context.Context, to string) error {
 	return c.call(ctx, http.MethodPost, "/v1/transfer", map[string]string{"to": to}, nil)
 }
 
-// Events copies events, a line of JSON each, to w.
+// Events writes events to w, one JSON object per line.
 func (c *Client) Events(ctx context.Context, follow bool, since uint64, w io.Writer) error {
 	path := "/v1/events?since=" + strconv.FormatUint(since, 10)
 	if follow {
@@ -254,7 +255,7 @@ func (c *Client) Logs(ctx context.Context, q LogQuery, w io.Writer) error {
 	return c.stream(ctx, "/v1/logs?"+q.encode(), w)
 }
 
-// LastWords returns what the dead containers of a service printed at last.
+// CrashLogs returns the last output of a service's dead containers.
 func (c *Client) LastWords(ctx context.Context, q LogQuery) (words []LastWords, err error) {
 	return words, c.call(ctx, http.MethodGet, "/v1/last-words?"+q.encode(), nil, &words)
 }
@@ -279,16 +280,15 @@ func (c *Client) stream(ctx context.Context, path string, w io.Writer) error {
 	}
 	defer r.Close()
 	if _, err := io.Copy(w, r); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("answer of %s: %w", c.name, err)
+		return fmt.Errorf("read response from %s: %w", c.name, err)
 	}
 	return nil
 }
 
-// Propose has the leader at this client's address commit a command. Where that node can
-// not be reached the error is ErrNoLeader (nothing was sent); where its answer is lost it
-// is ErrUnknown.
+// Propose sends a command to the leader at this client's address. It returns ErrNoLeader if that
+// node is unreachable and nothing was sent, and ErrUnknown if the response was lost.
 func (c *Client) Propose(ctx context.Context, cmd fsm.Command) (any, error) {
-	data, err := fsm.Encode(0, cmd) // the leader stamps it
+	data, err := fsm.Encode(0, cmd) // the leader sets the timestamp
 	if err != nil {
 		return nil, err
 	}
@@ -303,8 +303,8 @@ func (c *Client) Propose(ctx context.Context, cmd fsm.Command) (any, error) {
 	return *out.Turn, nil
 }
 
-// Reached gives an error of the way to the leader its meaning: one that can not be
-// connected to is none, and nothing was written; one that was cut off may have written.
+// ClassifyForwardError classifies a network error from a request to the leader. A failed dial
+// becomes ErrNoLeader, because nothing was written. Any other failure becomes ErrUnknown.
 func Reached(err error) error {
 	var answered *Error
 	if err == nil || errors.As(err, &answered) {
@@ -312,34 +312,34 @@ func Reached(err error) error {
 	}
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {
-		return fmt.Errorf("%w: the last one does not answer: %w", ErrNoLeader, err)
+		return fmt.Errorf("%w: the last known leader is unreachable: %w", ErrNoLeader, err)
 	}
 	return fmt.Errorf("%w: %w", ErrUnknown, err)
 }
 
-// TakeVote has the leader take a node out of Raft that joins anew.
+// RemoveVoter asks the leader to remove a rejoining node from the Raft configuration.
 func (c *Client) TakeVote(ctx context.Context, id string) error {
 	return c.call(ctx, http.MethodDelete, "/v1/node/votes/"+url.PathEscape(id), nil, nil)
 }
 
-// Report asks a node for its own state.
+// Report returns the node's own state.
 func (c *Client) Report(ctx context.Context) (r Report, err error) {
 	return r, c.call(ctx, http.MethodGet, "/v1/node/report", nil, &r)
 }
 
-// Committed is the leader's report, once it has applied all that was committed.
+// Committed returns the leader's report after it has applied all committed entries.
 func (c *Client) Committed(ctx context.Context) (Report, error) {
 	var r Report
 	err := c.call(ctx, http.MethodGet, "/v1/node/report?committed=1", nil, &r)
 	return r, err
 }
 
-// Probe asks a node to probe a row of its own.
+// Probe asks a node to check the health of one of its containers.
 func (c *Client) Probe(ctx context.Context, r RowRef) (v Verdict, err error) {
 	return v, c.call(ctx, http.MethodPost, "/v1/node/probe", r, &v)
 }
 
-// Suspect has the leader probe a row at once.
+// Suspect asks the leader to check a container's health immediately.
 func (c *Client) Suspect(ctx context.Context, r RowRef) error {
 	return c.call(ctx, http.MethodPost, "/v1/suspect", r, nil)
 }

@@ -11,9 +11,9 @@ import (
 	"orch/fsm"
 )
 
-// resolveDefaults decides whose defaults a spec gets. A new service gets those of this release, and
-// an existing one keeps its own, so that an unchanged file is no change. A service from a snapshot
-// is restored as it was.
+// resolveDefaults decides which release's defaults a spec gets. A new service gets those of this
+// release, and an existing one keeps its own, so that an unchanged file causes no update. A service
+// from a snapshot is restored as it was.
 func resolveDefaults(v *fsm.State, spec fsm.Spec, restored bool) fsm.Spec {
 	switch old, exists := v.Service(spec.Name); {
 	case exists && !old.Removing:
@@ -26,14 +26,14 @@ func resolveDefaults(v *fsm.State, spec fsm.Spec, restored bool) fsm.Spec {
 	}
 	switch {
 	case spec.DefaultsLevel == 0 && !spec.HasInit():
-		spec.Init = nil // init: false asks for what it has
+		spec.Init = nil // init: false is already its default
 	case spec.Source.Compose && spec.Init == nil:
 		spec.Init = new(false)
 	}
 	return spec
 }
 
-// normalizeOptions gives equal sizes and modes one spelling.
+// normalizeOptions converts sizes and modes to their canonical form.
 func normalizeOptions(spec fsm.Spec) fsm.Spec {
 	spec.ShmSize, spec.Files = spec.ShmSize.Normalized(), slices.Clone(spec.Files)
 	for i, f := range spec.Files {
@@ -42,9 +42,9 @@ func normalizeOptions(spec fsm.Spec) fsm.Spec {
 	return spec
 }
 
-// ulimit checks one entry of ulimits, and expands a single number to both limits.
+// checkUlimit checks one entry of ulimits, and expands a single number to both limits.
 func (w *specWalk) ulimit(n *yaml.Node, path string) (ok bool) {
-	const want = "a number, or both limits: {soft: 1024, hard: 65536}"
+	const want = "a number or both limits, such as {soft: 1024, hard: 65536}"
 	if _, err := strconv.ParseInt(n.Value, 10, 64); err == nil && n.Kind == yaml.ScalarNode {
 		value := n.Value
 		*n = yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: n.Line}
@@ -59,10 +59,10 @@ func (w *specWalk) ulimit(n *yaml.Node, path string) (ok bool) {
 }
 
 // optionsIgnored is the plan's note on a spec that went through withoutOptions.
-const optionsIgnored = "hostname, init, shm_size, ulimits and the modes of files are left out, because the cluster has not finished its upgrade. " +
+const optionsIgnored = "hostname, init, shm_size, ulimits and file modes are ignored because the cluster has not finished its upgrade. " +
 	"Apply this file again after 'orchctl upgrade --finish'"
 
-// withoutOptions leaves out the keys of a Compose file that earlier releases ignored.
+// withoutOptions removes the keys of a Compose file that earlier releases ignored.
 func withoutOptions(spec fsm.Spec) fsm.Spec {
 	spec.Hostname, spec.Init, spec.ShmSize, spec.Ulimits, spec.Files = "", nil, "", nil, slices.Clone(spec.Files)
 	for i := range spec.Files {
@@ -71,8 +71,8 @@ func withoutOptions(spec fsm.Spec) fsm.Spec {
 	return spec
 }
 
-// sendSpec posts a spec, and returns notes on what it had to leave out. A Compose file that an
-// earlier release accepted keeps working during an upgrade.
+// sendSpec posts a spec, and returns notes on what it had to omit. A Compose file that an earlier
+// release accepted keeps working during an upgrade.
 func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o ApplyOptions, out any) (notes []string, err error) {
 	noScopes, err := c.postSpec(ctx, path, spec, o, out)
 	refused := errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBad) // an older node does not know the key

@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-// dashboard is one page without scripts or foreign hosts; it asks for itself again.
+// dashboardTemplate is a single self-refreshing page without scripts or external resources.
 var dashboard = template.Must(template.New("dashboard").Parse(`<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta http-equiv="refresh" content="2"><meta name="viewport" content="width=device-width">
 <title>orch {{.Node}}</title>
@@ -15,14 +15,14 @@ body { margin: 1.5rem; } table { border-collapse: collapse; margin: .5rem 0 1.5r
 th, td { text-align: left; padding: .25rem .8rem .25rem 0; border-bottom: 1px solid #8884; } .bad { color: #c22; font-weight: 600; }
 </style></head><body>
 <h1>Cluster seen from {{.Node}}</h1>
-<p>{{with .Status.Leader}}Leader {{.}}{{else}}<span class="bad">No leader: requests are served, nothing is moved or scaled</span>{{end}}, term {{.Status.Term}}, commit index {{.Status.CommitIndex}}, turns {{.Status.TurnMode}}</p>
+<p>{{with .Status.Leader}}Leader {{.}}{{else}}<span class="bad">No leader: requests are still served, but nothing is rescheduled or scaled</span>{{end}}, term {{.Status.Term}}, commit index {{.Status.CommitIndex}}, turns {{.Status.TurnMode}}</p>
 {{range .Status.Impaired}}<p class="bad">{{.What}}: {{.Reason}}. {{.Meaning}}</p>{{end}}
 <h2>Containers</h2><table><tr><th>Container<th>Node<th>Port<th>Status<th>Turn<th>Generation<th>Phase<th>Image<th>Reason</tr>
-{{range .Rows}}<tr><td>{{.Service}}/{{.Number}}<td>{{.Node}}<td>{{.Port}}<td>{{if .Status}}True{{else}}<span class="bad">False</span>{{end}}<td>{{.Turn}}<td>{{.Generation}}<td>{{.Phase}}<td>{{.Image}}<td>{{.Reason}}</tr>{{else}}<tr><td colspan="9">none: run a service with "orchctl apply -f FILE"</tr>{{end}}</table>
-{{with .Status.Pending}}<h2>Next</h2><table><tr><th>What<th>In<th>Why</tr>
+{{range .Rows}}<tr><td>{{.Service}}/{{.Number}}<td>{{.Node}}<td>{{.Port}}<td>{{if .Status}}True{{else}}<span class="bad">False</span>{{end}}<td>{{.Turn}}<td>{{.Generation}}<td>{{.Phase}}<td>{{.Image}}<td>{{.Reason}}</tr>{{else}}<tr><td colspan="9">No containers. Deploy a service with "orchctl apply -f FILE"</tr>{{end}}</table>
+{{with .Status.Pending}}<h2>Pending actions</h2><table><tr><th>Action<th>Due in<th>Reason</tr>
 {{range .}}<tr><td>{{.What}}<td>{{.DueInMS}} ms<td>{{.Reason}}</tr>{{end}}</table>
-{{end}}<h2>Services</h2><table><tr><th>Service<th>Desired<th>Healthy<th>Range<th>Turn<th>Requests<th>Hosts<th>Why</tr>
-{{range .Status.Services}}<tr><td>{{.Name}}<td>{{.Desired}}<td>{{.Healthy}}<td>{{.Min}}-{{.Max}}<td>{{.Turn}}<td>{{.RequestsInWindow}}<td>{{if .Inside}}-{{else}}{{range .Hosts}}{{.}} {{else}}every name{{end}}{{end}}<td>{{.ScaleReason}}</tr>{{end}}</table>
+{{end}}<h2>Services</h2><table><tr><th>Service<th>Desired<th>Healthy<th>Range<th>Turn<th>Requests<th>Hosts<th>Reason</tr>
+{{range .Status.Services}}<tr><td>{{.Name}}<td>{{.Desired}}<td>{{.Healthy}}<td>{{.Min}}-{{.Max}}<td>{{.Turn}}<td>{{.RequestsInWindow}}<td>{{if .Inside}}-{{else}}{{range .Hosts}}{{.}} {{else}}any host{{end}}{{end}}<td>{{.ScaleReason}}</tr>{{end}}</table>
 <h2>Nodes</h2><table><tr><th>Node<th>Address<th>Role<th>Status<th>Applied<th>Version</tr>
 {{range .Status.Nodes}}<tr><td>{{.ID}}<td>{{.Addr}}<td>{{.Role}}<td>{{.Status}}<td>{{.AppliedIndex}}<td>{{.Version}}</tr>{{end}}</table>
 </body></html>
@@ -34,7 +34,7 @@ type Shown interface {
 	Self
 }
 
-// Dashboard is the page of the metrics listener: read-only, for loopback.
+// Dashboard returns the read-only status page that the metrics listener serves on loopback.
 func Dashboard(node Shown) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/" {
@@ -49,6 +49,6 @@ func Dashboard(node Shown) http.Handler {
 			Status Status
 			Rows   []Row
 		}{node.Report().Node, node.Status(r.Context()), Rows(node.View())}
-		dashboard.Execute(w, data) // the reader is gone where this fails
+		dashboard.Execute(w, data) // fails only if the client has disconnected
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// maxDrain is the longest time that a node may be given to drain: a day of maintenance.
+// maxDrainDeadline is the longest that a drain may take: a day of maintenance.
 const maxDrain = 24 * time.Hour
 
 type drainRequest struct {
@@ -23,14 +23,14 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	err := read(w, r, &body)
 	within := time.Duration(body.DeadlineMS) * time.Millisecond
 	if err == nil && (body.DeadlineMS < 1 || within > maxDrain) {
-		err = fmt.Errorf("%w: deadline %s: give between 1ms and %s, for example 10m", ErrBad, within, maxDrain)
+		err = fmt.Errorf("%w: invalid deadline %s: expected 1ms to %s, for example 10m", ErrBad, within, maxDrain)
 	}
 	id := r.PathValue("id")
 	abandon := fsm.DrainNode{ID: id, AbandonData: true, By: s.by(r)}
 	if err == nil && body.AbandonData {
 		err = s.node.Understood(r.Context(), abandon)
 	}
-	// A node that leaves is being emptied already; it only needs the permission.
+	// A leaving node is already being drained; it only needs permission to abandon data.
 	if n, _ := s.node.View().Node(id); err == nil && !(body.AbandonData && n.ToldToLeave()) {
 		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { return s.node.DrainNode(ctx, id, within, s.by(r)) })
 	}
@@ -47,7 +47,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
 	if n, _ := s.node.View().Node(id); n.ToldToLeave() {
-		reply(w, struct{}{}, fmt.Errorf("%w: node %s is leaving the cluster, and undrain cannot cancel that: join it again after it has left", ErrBad, id))
+		reply(w, struct{}{}, fmt.Errorf("%w: cannot undrain node %s because it is leaving the cluster: join it again after it has left", ErrBad, id))
 		return
 	}
 	s.write(w, r, fsm.DrainNode{ID: id, By: s.by(r)})

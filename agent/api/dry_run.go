@@ -12,7 +12,7 @@ import (
 	"orch/fsm"
 )
 
-// putCommand is the command that applying a spec proposes. A plan checks the same one.
+// putCommand builds the command that applies a spec. A plan checks the same command.
 func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, base uint64) fsm.PutService {
 	query, level := r.URL.Query(), s.node.View().AtLevel()
 	c := fsm.PutService{Spec: spec, Base: base, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.by(r), Why: query.Get("why")}
@@ -20,7 +20,7 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 		c.Restart = rand.Text()
 	}
 	c.Stopped = query.Get("stopped") == "1"
-	c.Shadowed = query.Get("shadowed") == "1" && level >= 2 // below, no route is refused
+	c.Shadowed = query.Get("shadowed") == "1" && level >= 2 // level 1 does not reject route conflicts
 	if level >= fsm.VolumeLevel {
 		c.DataFrom = spec.Source.DataFrom
 	}
@@ -31,13 +31,13 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 func checkSize(c fsm.PutService) error {
 	if _, err := fsm.Encode(0, c); err != nil {
 		body, _ := json.Marshal(c) // Encode has marshalled it already
-		return fmt.Errorf("%w: the service has %d bytes as JSON; at most %d are allowed, with orch's own fields: move large values of env and files into the image or a volume",
+		return fmt.Errorf("%w: the service is %d bytes as JSON, and the limit is %d including orch's own fields: move large values of env and files into the image or a volume",
 			ErrTooLarge, len(body), fsm.MaxCommand)
 	}
 	return nil
 }
 
-// dryRun takes c through the steps of a proposal, on a copy of the state.
+// dryRun performs the checks of a proposal and applies c to a copy of the state.
 func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) error {
 	if err := checkSize(c); err != nil {
 		return err
@@ -55,8 +55,8 @@ type checkedSpec struct {
 	Query string   `json:"query,omitempty"`
 }
 
-// checkTogether applies specs in order to a copy of the state. It finds the conflicts between them,
-// which the plan of each cannot see.
+// checkTogether applies specs in order to a copy of the state. It finds conflicts between them,
+// which their individual plans cannot detect.
 func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
 	var list []checkedSpec
 	if err := read(w, r, &list); err != nil {
@@ -80,7 +80,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
 func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
 	query, err := url.ParseQuery(c.Query)
 	if err != nil {
-		return nil, fmt.Errorf("%w: query: %w", ErrBad, err)
+		return nil, fmt.Errorf("%w: invalid query: %w", ErrBad, err)
 	}
 	c.Spec.Source = decodeSource(query)
 	spec := typed(c.Spec)
@@ -97,8 +97,8 @@ func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
 	return next, err
 }
 
-// CheckTogether returns the error that applying specs in order would meet because of a conflict
-// between them. An older node cannot tell, and that is no error.
+// CheckTogether returns the error that a conflict between specs would cause if they were applied in
+// order. It returns nil if the node is too old to check.
 func (c *Client) CheckTogether(ctx context.Context, specs []fsm.Spec) error {
 	list := make([]checkedSpec, len(specs))
 	for i, spec := range specs {

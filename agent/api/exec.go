@@ -12,17 +12,18 @@ import (
 	"github.com/coder/websocket"
 )
 
-// ExecOrder is a command to be run in a container.
+// ExecRequest describes a command to run in a container.
 type ExecOrder struct {
 	Service  string   `json:"service"`
-	Number   int      `json:"number,omitempty"` // 0 is any that is healthy
+	Number   int      `json:"number,omitempty"` // 0 selects any healthy container
 	Command  []string `json:"command"`
 	Terminal bool     `json:"terminal,omitempty"`
-	Input    bool     `json:"input,omitempty"` // there will be some
+	Input    bool     `json:"input,omitempty"` // the client will send standard input
 	Size     ExecSize `json:"size,omitzero"`
-	Local    bool     `json:"local,omitempty"` // it is not passed on to another node
-	// Own: it runs in a container of its own, which is like the service's. That has a route of
-	// its own, so that an older node refuses it and does not run it elsewhere.
+	Local    bool     `json:"local,omitempty"` // do not forward to another node
+	// Own runs the command in a new one-off container that is configured like the service's. It
+	// uses a separate route, so that an older node rejects the request instead of using an existing
+	// container.
 	Own bool `json:"-"`
 }
 
@@ -33,7 +34,7 @@ func (o ExecOrder) route() string {
 	return "/v1/exec"
 }
 
-// program is what may stand in a log: arguments may be secrets.
+// program returns the part of the command that is safe to log. Arguments may contain secrets.
 func (o ExecOrder) program() string {
 	if len(o.Command) == 0 {
 		return ""
@@ -41,32 +42,32 @@ func (o ExecOrder) program() string {
 	return o.Command[0]
 }
 
-// ExecSize is that of a terminal, in characters.
+// ExecSize is the size of a terminal, in characters.
 type ExecSize struct {
 	Width  uint `json:"width"`
 	Height uint `json:"height"`
 }
 
-// ExecTalk is what goes on with a command: the other side of its terminal or pipes.
+// ExecStreams connects to a command's terminal or pipes.
 type ExecTalk struct {
-	In       io.Reader // nil: none
+	In       io.Reader // nil if there is no input
 	Out, Err io.Writer
 	Resized  <-chan ExecSize
 }
 
-// execWord is what the sides say to each other beside bytes, as a text message.
+// execMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
 type execWord struct {
-	Order *ExecOrder `json:"order,omitempty"` // the first
+	Order *ExecOrder `json:"order,omitempty"` // first message from the client
 	Size  *ExecSize  `json:"size,omitempty"`
-	End   bool       `json:"end,omitempty"`   // of the input
-	Code  *int       `json:"code,omitempty"`  // the last: how it ended
-	Error *Error     `json:"error,omitempty"` // the last: it was not run
+	End   bool       `json:"end,omitempty"`   // end of input
+	Code  *int       `json:"code,omitempty"`  // last message: the exit code
+	Error *Error     `json:"error,omitempty"` // last message: the command could not be run
 }
 
 const (
-	// execMessage is the longest message, in bytes; io.Copy sends 32 KiB.
+	// maxExecMessage limits a message, in bytes. io.Copy writes 32 KiB at a time.
 	execMessage = 64 << 10
-	// maxArguments of a command in bytes, as a kernel takes them at least.
+	// maxArgumentBytes limits the size of a command to what every kernel accepts.
 	maxArguments = 32 << 10
 )
 
@@ -75,16 +76,16 @@ var (
 	errInputUnreadable = errors.New("the command was killed, because its input could not be read")
 )
 
-// exec runs a command for somebody who talks with it over a WebSocket.
+// exec runs a command in an existing container and connects it to a WebSocket.
 func (s *Server) exec(w http.ResponseWriter, r *http.Request) { s.talk(w, r, false) }
 
-// run is exec in a container of its own.
+// run is like exec, but uses a new one-off container.
 func (s *Server) run(w http.ResponseWriter, r *http.Request) { s.talk(w, r, true) }
 
 func (s *Server) talk(w http.ResponseWriter, r *http.Request, own bool) {
 	c, err := websocket.Accept(w, r, nil)
 	if err != nil {
-		return // it has been told
+		return // Accept has sent an error response
 	}
 	defer c.CloseNow()
 	c.SetReadLimit(execMessage)
@@ -92,7 +93,7 @@ func (s *Server) talk(w http.ResponseWriter, r *http.Request, own bool) {
 	defer cancel()
 	var first execWord
 	if kind, b, err := c.Read(ctx); err != nil || kind != websocket.MessageText || json.Unmarshal(b, &first) != nil || first.Order == nil {
-		c.Close(websocket.StatusPolicyViolation, "the first message is the order, as JSON")
+		c.Close(websocket.StatusPolicyViolation, "the first message must be the request, as JSON")
 		return
 	}
 	first.Order.Own = own
@@ -104,14 +105,14 @@ func (s *Server) talk(w http.ResponseWriter, r *http.Request, own bool) {
 		talk.In = in
 	}
 	heard := make(chan struct{})
-	go func() { // ends with the connection
+	go func() { // exits when the connection closes
 		defer close(heard)
 		hearInput(ctx, c, feed, resized)
-		cancel() // nobody is there any more
-		// Only the client says that the input is complete. This does not undo an end that it has sent.
+		cancel() // the client has disconnected
+		// Only the client can mark the input as complete. If it already has, this has no effect.
 		feed.CloseWithError(errInputCut)
 	}()
-	s.log.Info("a command is run", "by", s.by(r), "service", first.Order.Service, "number", first.Order.Number, "program", first.Order.program())
+	s.log.Info("running command", "by", s.by(r), "service", first.Order.Service, "number", first.Order.Number, "program", first.Order.program())
 	code, err := s.node.Exec(ctx, *first.Order, talk)
 	last := execWord{Code: &code}
 	if err != nil {
@@ -126,7 +127,7 @@ func (s *Server) talk(w http.ResponseWriter, r *http.Request, own bool) {
 	<-heard
 }
 
-// hearInput gives a command what its person types.
+// receiveInput passes the client's input and terminal size changes to the command.
 func hearInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, resized chan ExecSize) {
 	for {
 		kind, b, err := c.Read(ctx)
@@ -134,7 +135,7 @@ func hearInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, resi
 			return
 		}
 		if kind == websocket.MessageBinary {
-			feed.Write(b) // fails where the command has ended
+			feed.Write(b) // fails if the command has exited
 			continue
 		}
 		var w execWord
@@ -146,7 +147,7 @@ func hearInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, resi
 		}
 		if w.Size != nil {
 			select {
-			case <-resized: // only the newest counts
+			case <-resized: // only the latest size matters
 			default:
 			}
 			resized <- *w.Size
@@ -154,7 +155,7 @@ func hearInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, resi
 	}
 }
 
-// execOut writes to the other side.
+// execWriter writes messages to the other end of the WebSocket.
 type execOut struct {
 	ctx context.Context
 	c   *websocket.Conn
@@ -168,7 +169,7 @@ func (o *execOut) say(w execWord) error {
 	return o.c.Write(o.ctx, websocket.MessageText, b)
 }
 
-// stream sends bytes with the number of their stream before them; 0 is none.
+// stream returns a writer that prefixes each message with the stream number, unless that is 0.
 func (o *execOut) stream(number byte) io.Writer {
 	return writerFunc(func(b []byte) (int, error) {
 		for rest := b; len(rest) > 0; {
@@ -186,8 +187,8 @@ func (o *execOut) stream(number byte) io.Writer {
 	})
 }
 
-// sendInput sends the input, and announces its end only if all of it was read. It returns the
-// error of a read; sending fails when the command has ended, which the caller learns by itself.
+// sendInput sends the input, and announces its end only if all of it was read. It returns only read
+// errors. Sending fails when the command has exited, which the caller detects separately.
 func (o *execOut) sendInput(in io.Reader) error {
 	buffer, to := make([]byte, execMessage/2), o.stream(0)
 	for {
@@ -209,8 +210,8 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// Exec runs a command in a container and returns its exit code. A reader of talk.In that has
-// nothing to give when the command ends is left waiting.
+// Exec runs a command in a container and returns its exit code. A Read of streams.In that is
+// blocked when the command exits stays blocked.
 func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -220,7 +221,7 @@ func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int
 			b, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 			return 0, failure(resp.StatusCode, b)
 		}
-		return 0, fmt.Errorf("%w of %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
+		return 0, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
 	}
 	defer conn.CloseNow()
 	conn.SetReadLimit(execMessage)
@@ -255,7 +256,7 @@ func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int
 			return 0, cause
 		}
 		if err != nil {
-			return 0, fmt.Errorf("%w of %s: the command was cut off: %w", ErrUnreachable, c.name, err)
+			return 0, fmt.Errorf("%w from %s: the connection to the command was lost: %w", ErrUnreachable, c.name, err)
 		}
 		if kind == websocket.MessageBinary && len(b) > 0 {
 			to := talk.Out
@@ -280,7 +281,7 @@ func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int
 	}
 }
 
-// Check says what is wrong with an order.
+// Check validates the request.
 func (o ExecOrder) Check() error {
 	size := 0
 	for _, word := range o.Command {
@@ -288,9 +289,9 @@ func (o ExecOrder) Check() error {
 	}
 	switch {
 	case len(o.Command) == 0 || o.Command[0] == "":
-		return fmt.Errorf("%w: no command: name a program, for example 'orchctl %s %s -- ls /'", ErrBad, strings.TrimPrefix(o.route(), "/v1/"), o.Service)
+		return badRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'", strings.TrimPrefix(o.route(), "/v1/"), o.Service)
 	case size > maxArguments:
-		return fmt.Errorf("%w: a command of %d bytes; at most %d: give the rest as its input", ErrBad, size, maxArguments)
+		return badRequestf("the command is %d bytes long, and the limit is %d: pass the rest on standard input", size, maxArguments)
 	}
 	return nil
 }

@@ -11,8 +11,8 @@ import (
 	"orch/fsm"
 )
 
-// Signs of life, for whoever asks: /-/healthy says that orchd runs, /-/ready that this
-// node should get requests.
+// HealthHandler serves the unauthenticated health endpoints: /-/healthy reports that orchd is
+// running, and /-/ready that this node should receive requests.
 func Signs(node interface{ Ready() error }) http.Handler {
 	m := http.NewServeMux()
 	m.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, struct{}{}) })
@@ -26,8 +26,8 @@ func Signs(node interface{ Ready() error }) http.Handler {
 	return m
 }
 
-// report is what this node says of itself. With committed=1 it is to lead, and has applied
-// first what was committed before: a new leader may not have.
+// report serves this node's own state. With committed=1 the node must be the leader, and first
+// applies all committed entries, which a new leader may not have done yet.
 func (s *Server) report(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("committed") != "1" {
 		answer(w, http.StatusOK, s.node.Report())
@@ -38,13 +38,12 @@ func (s *Server) report(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	said := s.node.Report() // only now, for it has the time
+	said := s.node.Report() // after the wait, because it contains the current time
 	said.AppliedIndex = v.Applied
 	answer(w, http.StatusOK, said)
 }
 
-// events writes a line of JSON an event; with follow=1 it goes on until the reader
-// leaves.
+// events writes one JSON object per line. With follow=1 it continues until the client disconnects.
 func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	since, err := number(r, "since")
 	if err != nil {
@@ -78,7 +77,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// logs streams plain text, "acts/3 | line" for each line.
+// logs streams plain text in the form "acts/3 | line".
 func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 	q, err := logQuery(r)
 	if err == nil {
@@ -92,7 +91,7 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	if err := s.node.Logs(r.Context(), q, &flusher{w, http.NewResponseController(w)}); err != nil && r.Context().Err() == nil {
-		fmt.Fprintf(w, "orchd: logs of %s end here: %v\n", q.Service, err)
+		fmt.Fprintf(w, "orchd: log stream of %s failed: %v\n", q.Service, err)
 	}
 }
 
@@ -109,7 +108,8 @@ func logQuery(r *http.Request) (LogQuery, error) {
 	return q, errors.Join(errs[:]...)
 }
 
-// lastWords is what is kept of a service's dead containers; the service may have gone since.
+// crashLogs serves the saved output of a service's dead containers, even if the service has been
+// deleted.
 func (s *Server) lastWords(w http.ResponseWriter, r *http.Request) {
 	q, err := logQuery(r)
 	if err != nil {
@@ -120,7 +120,7 @@ func (s *Server) lastWords(w http.ResponseWriter, r *http.Request) {
 	reply(w, words, err)
 }
 
-// flusher sends each write at once.
+// flushWriter flushes after every write.
 type flusher struct {
 	http.ResponseWriter
 	c *http.ResponseController
@@ -177,7 +177,7 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	ctx := withHop(r)
-	if hop(ctx) > 1 { // the node that forwarded it tries again by itself
+	if hop(ctx) > 1 { // the forwarding node does the retrying
 		reply(w, struct{}{}, s.node.Transfer(ctx, body.To, ""))
 		return
 	}

@@ -8,11 +8,11 @@ import (
 	"orch/fsm"
 )
 
-// sentHosts writes the hosts of a spec as clients send them: in lower case, without the dot at
-// the end, and names with other letters than ASCII in their form for DNS, münchen.example as
-// xn--mnchen-3ya.example. What is no host stays as it was typed, for whoever says so.
+// normalizeHosts converts the hosts of a spec to the form that clients send: lower case, without a
+// trailing dot, and in Punycode (münchen.example becomes xn--mnchen-3ya.example). Invalid hosts
+// are left unchanged, so that validation can quote them.
 func sentHosts(spec fsm.Spec) fsm.Spec {
-	var hosts []string // not those of the caller
+	var hosts []string // do not modify the caller's slice
 	for _, typed := range spec.Hosts {
 		if sent := sentHost(typed); fsm.ValidHost(sent) {
 			typed = sent

@@ -21,8 +21,8 @@ type imageVolumeReader interface {
 	ImageVolumes(ctx context.Context, name string, image Meaning) ([]string, error)
 }
 
-// planImage resolves the spec's image, and adds a warning to its note for each VOLUME that no
-// volume of the spec stores.
+// planImage resolves the spec's image, and adds a warning to its note for each VOLUME that is not
+// backed by a volume of the spec.
 func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (Meaning, error) {
 	image, err := s.node.Image(ctx, spec, "")
 	reader, can := s.node.(imageVolumeReader)
@@ -57,13 +57,14 @@ func imageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
 		}
 		name := unusedVolumeName(spec.Name, names)
 		names = append(names, name)
-		warnings = append(warnings, fmt.Sprintf("the image's VOLUME %s is not in a volume, so each container has its own data there and loses them when it moves to another node or is scaled away: "+
-			"to keep them, add 'volumes: [{name: %s, target: %s}]' (Compose: '%s:%s')", target, name, target, name, target))
+		warnings = append(warnings, fmt.Sprintf("the image's VOLUME %s is not in a volume, so each container has its own data there and loses it when it moves to another node or is scaled down: "+
+			"to keep it, add 'volumes: [{name: %s, target: %s}]' (Compose: '%s:%s')", target, name, target, name, target))
 	}
 	return warnings
 }
 
-// imageVolumeTakeovers says what becomes of the data in each VOLUME that an update puts into a volume.
+// imageVolumeTakeovers describes what happens to the data of each VOLUME that an update puts into a
+// volume.
 func imageVolumeTakeovers(v *fsm.State, old, spec fsm.Spec, paths []string) (notes []string) {
 	for _, target := range paths {
 		if storesPath(old, target) || !storesPath(spec, target) {
@@ -74,8 +75,8 @@ func imageVolumeTakeovers(v *fsm.State, old, spec fsm.Spec, paths []string) (not
 			notes = append(notes, fmt.Sprintf("volume %s takes over the data that the container has in the image's VOLUME %s", spec.Volumes[i].Name, target))
 			continue
 		}
-		notes = append(notes, fmt.Sprintf("the data that containers have in the image's VOLUME %s may not come along: they stay in .image-volumes in each node's volume directory. "+
-			"They come along if the service has one container, no 'before', and a new volume with exactly that target", target))
+		notes = append(notes, fmt.Sprintf("existing data in the image's VOLUME %s may not be migrated: it stays in .image-volumes in each node's volume directory. "+
+			"It is migrated if the service has one container, no 'before', and a new volume with exactly that target", target))
 	}
 	return notes
 }
@@ -94,9 +95,9 @@ func storesPath(spec fsm.Spec, target string) bool {
 	return false
 }
 
-// unusedVolumeName suggests a name that fits the 31 characters of a volume's.
+// unusedVolumeName suggests a name within the 31-character limit for volume names.
 func unusedVolumeName(service string, taken []string) string {
-	if len(service) > 23 { // services that differ only in their ends must not get one volume
+	if len(service) > 23 { // services that differ only in their suffix must not get the same volume
 		service = fmt.Sprintf("%.16s-%.3x", service, sha256.Sum256([]byte(service)))
 	}
 	name := service + "-data"

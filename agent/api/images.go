@@ -36,15 +36,15 @@ type Imager interface {
 	Login(ctx context.Context, host, user, password string) (fsm.PutRegistry, error)
 }
 
-// Meaning is what the image of a spec means, and what is to be said of that.
+// ResolvedImage is the result of resolving a spec's image name, with a note for the user.
 type Meaning struct {
 	fsm.Image
 	Note string
-	// Missing: nothing is known of it here, and no registry says that it has it.
+	// Missing is set if neither this node nor a registry is known to have the image.
 	Missing bool
 }
 
-// ImageAbout is an image as one node has it.
+// ImageDetails describes an image as stored on one node.
 type ImageAbout struct {
 	ID          string   `json:"id"`
 	Fingerprint string   `json:"fingerprint"`
@@ -54,13 +54,14 @@ type ImageAbout struct {
 	Size        int64    `json:"size"`
 }
 
-// ImageMachine is what a node says before an image is brought.
+// NodeImageInfo is what a node reports before an image transfer: how many of its layers it has, and
+// its platform.
 type ImageMachine struct {
 	Layers   int    `json:"layers"`
 	Platform string `json:"platform"`
 }
 
-// ImageOffer is an image that somebody brings; Config is sent when its layers have come.
+// ImageOffer describes an image that a user is pushing. Config is sent after the layers.
 type ImageOffer struct {
 	Name     string          `json:"name"`
 	Key      string          `json:"key"`
@@ -70,32 +71,32 @@ type ImageOffer struct {
 	Config   json.RawMessage `json:"config,omitempty"`
 }
 
-// ImageWants is what is to be sent of an image.
+// ImageUploadPlan says which parts of an image have to be uploaded.
 type ImageWants struct {
-	Has    bool             `json:"has"`    // nothing: the node has it
-	Layers map[string]int64 `json:"layers"` // those that some node lacks, and from which byte on
+	Has    bool             `json:"has"`    // the node already has the image
+	Layers map[string]int64 `json:"layers"` // the layers that some node lacks, with the offset to resume from
 }
 
-// ImageInfo is an image that the cluster keeps.
+// ImageInfo describes an image that the cluster tracks.
 type ImageInfo struct {
 	Name     string      `json:"name"`
 	Key      string      `json:"key"`
 	Pushed   bool        `json:"pushed"`
-	Wanted   bool        `json:"wanted"`   // every node shall have it; else former revisions alone name it
-	Size     int64       `json:"size"`     // bytes; 0 where that was not asked, or the node does not have it
-	Services []string    `json:"services"` // as "acts 3": the revisions that name it
+	Wanted   bool        `json:"wanted"`   // every node should have it; false if only old revisions use it
+	Size     int64       `json:"size"`     // bytes; 0 if not requested, or if this node does not have the image
+	Services []string    `json:"services"` // the revisions that use it, such as "acts 3"
 	Nodes    []ImageCopy `json:"nodes"`
 }
 
-// ImageCopy is what a node has of it.
+// ImageCopy is the status of an image on one node.
 type ImageCopy struct {
 	Node   string `json:"node"`
 	Has    bool   `json:"has"`
-	Failed bool   `json:"failed"` // it could not be had; it is tried again now and then
+	Failed bool   `json:"failed"` // the transfer failed, and is retried periodically
 	Reason string `json:"reason"`
 }
 
-// Images lists what the cluster keeps, by name.
+// Images lists the cluster's images, sorted by name.
 func Images(v *fsm.State) []ImageInfo {
 	out, wanted := []ImageInfo{}, v.Wanted()
 	for _, i := range v.Images {
@@ -144,10 +145,10 @@ func (s *Server) imageRoutes(shared, deploy, among func(string, http.HandlerFunc
 	})
 }
 
-// sizesTimeout bounds what the engine is asked for a list.
+// imageSizesTimeout limits how long a listing waits for the container engine.
 const sizesTimeout = 2 * time.Second
 
-// images lists what the table knows; with sizes=1 the engine is asked too.
+// listImages lists the images in the state. With sizes=1 it also queries the container engine.
 func (s *Server) images(w http.ResponseWriter, r *http.Request) {
 	list := Images(s.node.View())
 	ctx, cancel := context.WithTimeout(r.Context(), sizesTimeout)
@@ -163,7 +164,7 @@ func (s *Server) images(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusOK, list)
 }
 
-// archiveOf streams an image. What goes wrong after the first byte breaks the answer off.
+// sendImageArchive streams an image. An error after the first byte aborts the response.
 func (s *Server) archiveOf(w http.ResponseWriter, r *http.Request) {
 	without, err := number(r, "without")
 	if err != nil {
@@ -175,14 +176,14 @@ func (s *Server) archiveOf(w http.ResponseWriter, r *http.Request) {
 	switch err := s.node.SendImage(r.Context(), r.URL.Query().Get("key"), without, out); {
 	case err == nil:
 	case out.yes:
-		s.log.Warn("image not sent to its end", "reason", err)
+		s.log.Warn("failed to send image", "reason", err)
 		panic(http.ErrAbortHandler)
 	default:
 		fail(w, err)
 	}
 }
 
-// begun notes that an answer has begun.
+// trackingWriter records whether the response body has been started.
 type begun struct {
 	http.ResponseWriter
 	yes bool
@@ -207,10 +208,10 @@ func (s *Server) offer(w http.ResponseWriter, r *http.Request) {
 	reply(w, wants, err)
 }
 
-// uploadPause is how long an upload may say nothing.
+// uploadIdleTimeout is how long an upload may stall.
 const uploadPause = time.Minute
 
-// patient lets a body take as long as it goes on coming.
+// idleTimeoutReader extends the read deadline as long as data keeps arriving.
 type patient struct {
 	io.Reader
 	c *http.ResponseController
@@ -228,7 +229,7 @@ func (s *Server) layer(w http.ResponseWriter, r *http.Request) {
 	from, err := strconv.ParseInt(q.Get("from"), 10, 64)
 	size, serr := strconv.ParseInt(q.Get("size"), 10, 64)
 	if err != nil || serr != nil || from < 0 || size < from {
-		fail(w, fmt.Errorf("%w: from=%q size=%q: give bytes", ErrBad, q.Get("from"), q.Get("size")))
+		fail(w, fmt.Errorf("%w: invalid from=%q or size=%q: expected byte counts with from <= size", ErrBad, q.Get("from"), q.Get("size")))
 		return
 	}
 	z, err := zstd.NewReader(patient{r.Body, http.NewResponseController(w)}, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
@@ -252,7 +253,7 @@ func (s *Server) push(w http.ResponseWriter, r *http.Request) {
 	s.write(w, r, fsm.KeepImage{Key: o.Key, Name: o.Name, By: s.by(r)})
 }
 
-// prune forgets what was pushed and no revision names; with dry=1 it only says what.
+// pruneImages removes the pushed images that no revision uses. With dry=1 it only lists them.
 func (s *Server) prune(w http.ResponseWriter, r *http.Request) {
 	idle := slices.DeleteFunc(Images(s.node.View()), func(i ImageInfo) bool { return len(i.Services) > 0 })
 	if r.URL.Query().Get("dry") == "1" {
@@ -271,7 +272,7 @@ func (s *Server) prune(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusOK, idle)
 }
 
-// Images returns the images of the cluster, with their sizes where those are wanted.
+// Images returns the cluster's images, optionally with their sizes.
 func (c *Client) Images(ctx context.Context, sizes bool) (list []ImageInfo, err error) {
 	path := "/v1/images"
 	if sizes {
@@ -280,7 +281,7 @@ func (c *Client) Images(ctx context.Context, sizes bool) (list []ImageInfo, err 
 	return list, c.call(ctx, http.MethodGet, path, nil, &list)
 }
 
-// PruneImages forgets the images that no revision names, or with dry only lists them.
+// PruneImages removes the images that no revision uses. With dry it only lists them.
 func (c *Client) PruneImages(ctx context.Context, dry bool) (list []ImageInfo, err error) {
 	path := "/v1/images/prune"
 	if dry {
@@ -289,12 +290,12 @@ func (c *Client) PruneImages(ctx context.Context, dry bool) (list []ImageInfo, e
 	return list, c.call(ctx, http.MethodPost, path, nil, &list)
 }
 
-// OfferImage says what is to be sent of an image.
+// OfferImage returns which parts of an image have to be uploaded.
 func (c *Client) OfferImage(ctx context.Context, o ImageOffer) (wants ImageWants, err error) {
 	return wants, c.call(ctx, http.MethodPost, "/v1/images/offer", o, &wants)
 }
 
-// SendLayer sends the rest of a layer, compressed.
+// SendLayer compresses and uploads a layer, starting at offset from.
 func (c *Client) SendLayer(ctx context.Context, key, layer string, from, size int64, rest io.Reader) error {
 	r, w := io.Pipe()
 	defer r.Close()
@@ -314,22 +315,22 @@ func (c *Client) SendLayer(ctx context.Context, key, layer string, from, size in
 	return body.Close()
 }
 
-// PushImage has every node get an image whose layers have been sent.
+// PushImage distributes an image to every node after its layers have been uploaded.
 func (c *Client) PushImage(ctx context.Context, o ImageOffer) error {
 	return c.call(ctx, http.MethodPost, "/v1/images", o, nil)
 }
 
-// ImageAbout says what the node has under a key.
+// ImageDetails describes the node's image with that key.
 func (c *Client) ImageAbout(ctx context.Context, key string) (a ImageAbout, err error) {
 	return a, c.call(ctx, http.MethodGet, "/v1/node/image?"+url.Values{"key": {key}}.Encode(), nil, &a)
 }
 
-// ImageArchive is that image without its lowest layers.
+// ImageArchive returns an archive of the image without the given number of base layers.
 func (c *Client) ImageArchive(ctx context.Context, key string, without int) (io.ReadCloser, error) {
 	return c.open(ctx, http.MethodGet, "/v1/node/image/archive?"+url.Values{"key": {key}, "without": {strconv.Itoa(without)}}.Encode(), nil)
 }
 
-// ImageMachine asks a node before an image is brought.
+// NodeImageInfo queries a node before an image transfer.
 func (c *Client) ImageMachine(ctx context.Context, layers []string) (m ImageMachine, err error) {
 	return m, c.call(ctx, http.MethodPost, "/v1/node/machine", layers, &m)
 }

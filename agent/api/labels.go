@@ -9,7 +9,7 @@ import (
 	"orch/fsm"
 )
 
-// Labels are those that a node gets, and those that it loses.
+// Labels lists the labels to set on a node and to remove from it.
 type Labels struct {
 	Set  map[string]string `json:"set,omitempty"`
 	Drop []string          `json:"drop,omitempty"`
@@ -23,7 +23,7 @@ func (s *Server) labelNode(w http.ResponseWriter, r *http.Request) {
 	}
 	for k, v := range l.Set {
 		if !fsm.GoodLabel(k, v) {
-			fail(w, fmt.Errorf("%w: label %s=%s: write letters, digits and . _ / - between them, at most 63 on each side, for example disk=ssd", ErrBad, k, v))
+			fail(w, fmt.Errorf("%w: invalid label %s=%s: key and value must be at most 63 letters and digits, with . _ / - allowed in between, for example disk=ssd", ErrBad, k, v))
 			return
 		}
 	}

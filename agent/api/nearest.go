@@ -10,12 +10,11 @@ import (
 	"orch/fsm"
 )
 
-// maxTypos is how far from a known key an unknown one may be to be taken for it: a
-// letter or two wrong.
+// maxTypos is the largest edit distance at which an unknown key counts as a misspelling.
 const maxTypos = 2
 
-// nearest says which key was probably meant: one of known (then also by itself), one
-// that belongs elsewhere, or else any of those there are.
+// suggestKey returns a hint for an unknown key: the known key that was probably meant (also
+// returned separately), the place where the key belongs, or a list of the valid keys.
 func nearest(key string, known map[string]int) (hint, meant string) {
 	all := slices.Sorted(maps.Keys(known))
 	meant, least := Closest(key, all)
@@ -23,15 +22,16 @@ func nearest(key string, known map[string]int) (hint, meant string) {
 		if least > 1 {
 			return home, ""
 		}
-		return fmt.Sprintf("did you mean %q? %s", meant, home), meant // host may be hosts, or health.host
+		return fmt.Sprintf("did you mean %q? %s", meant, home), meant // "host" could be hosts or health.host
 	}
 	if meant != "" {
 		return fmt.Sprintf("did you mean %q?", meant), meant
 	}
-	return "known are " + strings.Join(all, ", "), ""
+	return "valid keys are " + strings.Join(all, ", "), ""
 }
 
-// Closest is the word that was probably meant, and by how many typos it was missed; empty is none.
+// Closest returns the known word that is closest to typed, and its edit distance. The word is empty
+// if none is close.
 func Closest(typed string, known []string) (meant string, typos int) {
 	typos = maxTypos + 1
 	for _, k := range known {
@@ -42,12 +42,12 @@ func Closest(typed string, known []string) (meant string, typos int) {
 	return meant, typos
 }
 
-// home says where a key that is right in another place belongs.
+// misplacedKeyHint says where a key belongs if it is valid elsewhere in a spec.
 func home(key string) (string, bool) {
 	spec := reflect.TypeFor[fsm.Spec]()
 	top := keysOf(spec)
 	if _, ok := top[key]; ok {
-		return fmt.Sprintf("%q belongs at the left margin, beside name:", key), true
+		return fmt.Sprintf("%q belongs at the top level, next to name:", key), true
 	}
 	for _, group := range slices.Sorted(maps.Keys(top)) {
 		t := spec.Field(top[group]).Type
@@ -55,14 +55,15 @@ func home(key string) (string, bool) {
 			continue
 		}
 		if _, ok := keysOf(t)[key]; ok {
-			return fmt.Sprintf("%q belongs below %s:", key, group), true
+			return fmt.Sprintf("%q belongs under %s:", key, group), true
 		}
 	}
 	return "", false
 }
 
-// distance is how many letters must be put in, left out, changed or swapped with the
-// next to make b of a (optimal string alignment), over bytes; both are short.
+// editDistance returns the number of insertions, deletions, substitutions and adjacent
+// transpositions that turn a into b (optimal string alignment). It compares bytes; both strings are
+// short.
 func distance(a, b string) int {
 	if len(a) > 2*maxShown {
 		return len(a)

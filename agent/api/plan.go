@@ -10,56 +10,57 @@ import (
 	"orch/fsm"
 )
 
-// Change is one key of a spec that is not what it was. Values of env are never shown.
+// Change is a spec key whose value changes. Environment values are never shown.
 type Change struct {
 	Key  string `json:"key"`
-	From string `json:"from"` // empty where it was not there
-	To   string `json:"to"`   // empty where it will not be
+	From string `json:"from"` // empty if the key is added
+	To   string `json:"to"`   // empty if the key is removed
 }
 
-// Plan is what applying a spec would do.
+// Plan describes what applying a spec would do.
 type Plan struct {
 	Service string `json:"service"`
-	// Base is the revision that the plan was made from, Revision the one it would make;
-	// they are equal where nothing is to be done.
+	// Base is the revision that the plan is based on, and Revision the one it would create. They
+	// are equal if nothing changes.
 	Base     uint64    `json:"base"`
 	Revision uint64    `json:"revision"`
 	Changes  []Change  `json:"changes"`
 	Rows     []PlanRow `json:"rows"`
-	// Digest is what the registry of its image says that the name means; Note what it says
-	// else, or why it was not asked.
+	// Digest is what the registry resolved the image name to. Note has further remarks, such as why
+	// the registry was not queried.
 	Digest string `json:"digest,omitempty"`
 	Note   string `json:"note,omitempty"`
-	// Missing: nothing is known of the image here, and no registry says that it has it.
+	// Missing is set if neither this node nor a registry is known to have the image.
 	Missing bool `json:"missing,omitempty"`
 	// Volumes are all volumes of the spec.
 	Volumes []PlanVolume `json:"volumes,omitempty"`
 	// Memory is a warning that its containers fit on no node.
 	Memory string `json:"memory,omitempty"`
-	// Pause: the service is down from the stop of its container until the new one is healthy.
+	// Pause is set if the service is down between stopping the old container and the new one
+	// becoming healthy.
 	Pause bool `json:"pause,omitempty"`
-	// Stopped: the service is stopped, and runs the new revision when it is started.
+	// Stopped is set if the service is stopped. It runs the new revision once it is started.
 	Stopped bool `json:"stopped,omitempty"`
 	// Before says what happens to the before command; nil if there is none and none is running.
 	Before *PlanBefore `json:"before,omitempty"`
 }
 
-// Idle says that there is nothing to do.
+// Idle reports whether there is nothing to do.
 func (p Plan) Idle() bool { return p.Revision == p.Base }
 
-// PlanRow is what becomes of one container.
+// PlanRow describes what happens to one container.
 type PlanRow struct {
 	Number int    `json:"number"`
-	Node   string `json:"node"` // empty where the leader will choose
+	Node   string `json:"node"` // empty if the leader will choose
 	Port   int    `json:"port"`
-	// Action is place (it is new), stand-in (it serves while others begin anew, and
-	// goes), renew (it drains, and begins anew under its number and port) or keep.
+	// Action is "place" (a new container), "stand-in" (a temporary one that serves while others are
+	// replaced), "renew" (drained and replaced, keeping its number and port) or "keep".
 	Action string `json:"action"`
 	Reason string `json:"reason"`
 }
 
-// PlanOf says what applying spec to v would do, whose image means that; with restart
-// every container begins anew, whatever has changed.
+// PlanOf returns what applying spec to v would do, given the resolved image. With restart, every
+// container is replaced even if nothing has changed.
 func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	sv, there := v.Service(spec.Name)
 	base := sv.Newest().Number
@@ -71,7 +72,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	if !there {
 		p.Revision = 1
 		for n := 1; n <= spec.Scale.Min; n++ {
-			p.Rows = append(p.Rows, PlanRow{Number: n, Action: "place", Reason: "the service is new; it begins with scale.min"})
+			p.Rows = append(p.Rows, PlanRow{Number: n, Action: "place", Reason: "new service, starting with scale.min replicas"})
 		}
 		return p
 	}
@@ -88,12 +89,12 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	highest, port := 0, 0
 	for _, c := range v.Rows(spec.Name) {
 		highest, port = max(highest, c.Number), max(port, c.Port)
-		row := PlanRow{Number: c.Number, Node: c.Node, Port: c.Port, Action: "keep", Reason: "nothing of its container changes"}
+		row := PlanRow{Number: c.Number, Node: c.Node, Port: c.Port, Action: "keep", Reason: "unchanged"}
 		if renew {
-			row.Action, row.Reason = "renew", fmt.Sprintf("drains when a stand-in is healthy, then begins anew with %s", spec.Image)
+			row.Action, row.Reason = "renew", fmt.Sprintf("drained once a stand-in is healthy, then replaced with %s", spec.Image)
 		}
 		if renew && alone {
-			row.Reason = fmt.Sprintf("stops first, then starts with %s; nothing stands in", spec.Image)
+			row.Reason = fmt.Sprintf("stopped first, then started with %s; no stand-in", spec.Image)
 		}
 		for _, r := range after.VolumesOf(spec, c.Number) {
 			if r.Node != "" && !after.SameLocation(r.Node, c.Node) {
@@ -109,28 +110,28 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	first := len(p.Rows)
 	for i := range min(spec.Rollout.Parallel, first) {
 		p.Rows = append(p.Rows, PlanRow{Number: highest + 1 + i, Port: port + 1 + i, Action: "stand-in",
-			Reason: fmt.Sprintf("first; unless it is healthy within %s the service goes back", time.Duration(spec.Rollout.HealthyWithin))})
+			Reason: fmt.Sprintf("starts first; the update is rolled back unless it is healthy within %s", time.Duration(spec.Rollout.HealthyWithin))})
 	}
 	slices.SortStableFunc(p.Rows, func(a, b PlanRow) int { return strings.Compare(b.Action, a.Action) }) // stand-ins first
 	return p
 }
 
-// again says that the name of an image has come to mean another one.
+// retagChange describes an image tag that now points to a different image.
 func again(r fsm.Revision, now fsm.Image) Change {
 	if now.Digest != "" {
-		return Change{"image (moved)", brief(r.Digest), brief(now.Digest)}
+		return Change{"image (new digest)", brief(r.Digest), brief(now.Digest)}
 	}
-	return Change{"image (built again)", brief(r.ImageID), brief(now.ID)}
+	return Change{"image (rebuilt)", brief(r.ImageID), brief(now.ID)}
 }
 
-// brief is an image's ID as Docker shows it.
+// shortImageID abbreviates an image ID as Docker does.
 func brief(id string) string {
 	id = strings.TrimPrefix(id, "sha256:")
 	return id[:min(12, len(id))]
 }
 
-// Diff lists the keys in which two specs differ, sorted. What an environment value or a file
-// is stays unsaid: it may be a secret.
+// Diff lists the keys that differ between two specs, sorted. Environment values and file contents
+// are redacted, because they may be secret.
 func Diff(a, b fsm.Spec) []Change {
 	was, is := flat(a), flat(b)
 	out := []Change{}
@@ -146,9 +147,9 @@ func Diff(a, b fsm.Spec) []Change {
 	}
 	for i := range out {
 		if c := &out[i]; strings.HasPrefix(c.Key, "env.") || strings.HasPrefix(c.Key, "secret_env.") || strings.HasPrefix(c.Key, "files.") {
-			c.From, c.To = hidden(c.From, "the value before"), hidden(c.To, "another value")
+			c.From, c.To = hidden(c.From, "old value"), hidden(c.To, "new value")
 			if c.From == "" {
-				c.To = "a value"
+				c.To = "(new value)"
 			}
 		}
 	}
@@ -163,7 +164,7 @@ func hidden(value, word string) string {
 	return "(" + word + ")"
 }
 
-// flat is a spec as keys like scale.min and their JSON values; its files stand by their paths.
+// flattenSpec maps keys such as scale.min to their JSON values. Files are keyed by their paths.
 func flat(s fsm.Spec) map[string]string {
 	out := map[string]string{}
 	for _, f := range s.Files {
@@ -176,7 +177,7 @@ func flat(s fsm.Spec) map[string]string {
 		err = json.Unmarshal(b, &top)
 	}
 	if err != nil {
-		return out // no spec that was read from JSON or YAML comes here
+		return out // unreachable for a spec that was read from JSON or YAML
 	}
 	flatten(out, "", top)
 	return out
@@ -205,15 +206,15 @@ type RevisionInfo struct {
 	At       time.Time   `json:"at"`
 	By       string      `json:"by"`
 	Why      string      `json:"why"`
-	From     uint64      `json:"from"` // the revision it goes back to, or 0
+	From     uint64      `json:"from"` // the revision it rolls back to, or 0
 	Outcome  fsm.Outcome `json:"outcome"`
 	Reason   string      `json:"reason"`
-	Changes  []Change    `json:"changes"` // against the one before
-	// Lost: no node has its image any more.
+	Changes  []Change    `json:"changes"` // compared with the previous revision
+	// Lost is set if no node has its image anymore.
 	Lost bool `json:"lost,omitempty"`
 }
 
-// History is the revisions of a service, the newest first.
+// History returns the revisions of a service, newest first.
 func History(v *fsm.State, sv fsm.Service) []RevisionInfo {
 	out := make([]RevisionInfo, 0, len(sv.Revisions))
 	for i, r := range sv.Revisions {

@@ -7,12 +7,12 @@ import (
 	"orch/fsm"
 )
 
-// PlanBefore is what an apply means for the before command of a service.
+// PlanBefore describes how an apply affects a service's before command.
 type PlanBefore struct {
-	// Runs: the new revision starts the command.
+	// Runs is set if the new revision starts the command.
 	Runs bool   `json:"runs"`
 	Note string `json:"note,omitempty"`
-	// Warning is set if a command is running, and this apply stops it or waits for its end.
+	// Warning is set if a command is running and this apply stops it or waits for it.
 	Warning string `json:"warning,omitempty"`
 }
 

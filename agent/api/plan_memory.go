@@ -6,8 +6,8 @@ import (
 	"orch/fsm"
 )
 
-// memoryWarning says that containers of a spec fit on no node, or is empty. Only explicit limits
-// count. after is the state with the spec applied.
+// memoryWarning returns a warning if the containers of a spec do not fit on the nodes, and
+// otherwise "". Only explicit limits count. after is the state with the spec applied.
 func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
 	limit := spec.Resources.ExplicitMemoryMiB()
 	if limit == 0 {
@@ -36,7 +36,7 @@ func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
 	case limit > largest.MemoryMiB:
 		return fmt.Sprintf("resources.memory_mib is %d, but the largest node that can run it, %s, has %d MiB; it starts anyway, and may be killed for lack of memory", limit, largest.ID, largest.MemoryMiB)
 	}
-	return fmt.Sprintf("resources.memory_mib is %d, and the nodes have room for %d of its %d containers; all start anyway, and may be killed for lack of memory", limit, places, wanted)
+	return fmt.Sprintf("resources.memory_mib is %d, so the nodes have enough memory for only %d of %d replicas; all start anyway, and may be killed for lack of memory", limit, places, wanted)
 }
 
 // mayRun reports whether a node can get containers of a spec, given its labels and their cluster volumes.

@@ -43,7 +43,7 @@ func OwnersOf(v *fsm.State) Owners {
 		}
 	}
 	for _, r := range v.Volumes {
-		// Data that were imported under a new name are for whoever uses that name first.
+		// Data imported under a new name belongs to the first project that uses the name.
 		imported := r.Incoming != "" && r.Replaces == 0
 		if r.Project != "" || !imported && len(o.Volumes[r.Name()]) == 0 {
 			addVolume(r.Name(), r.Project)
@@ -65,8 +65,8 @@ func (c *Client) Owners(ctx context.Context) (o Owners, err error) {
 	return o, c.call(ctx, http.MethodGet, "/v1/owners", nil, &o)
 }
 
-// checkProject refuses a spec that would take what is another project's. A client that does not
-// send keep_project may move a service between projects, as it always could.
+// checkProject refuses a spec that would take over another project's service or volume. A client
+// that does not send keep_project may still move a service between projects.
 func (s *Server) checkProject(r *http.Request, spec fsm.Spec) error {
 	v, query := s.node.View(), r.URL.Query()
 	if query.Get("shadowed") == "1" { // a snapshot is restored as it is
@@ -78,7 +78,7 @@ func (s *Server) checkProject(r *http.Request, spec fsm.Spec) error {
 	return checkPlainNames(v, spec)
 }
 
-// otherOwner is the project that a spec would take its service from, or empty.
+// otherOwner returns the project that a spec would take its service from, or "".
 func otherOwner(v *fsm.State, spec fsm.Spec) string {
 	if old, ok := v.Service(spec.Name); ok && !old.Removing && old.Spec.Project != spec.Project {
 		return old.Spec.Project

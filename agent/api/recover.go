@@ -5,55 +5,55 @@ import (
 	"net/http"
 )
 
-// Recovery is what a node holds of a cluster that has lost its quorum, and what
-// recovering it here would mean.
+// Recovery describes what a node has of a cluster that has lost its quorum, and what a recovery on
+// this node would do.
 type Recovery struct {
 	ClusterID string     `json:"cluster_id"`
-	Node      string     `json:"node"`   // the one that is asked
-	Leader    string     `json:"leader"` // empty: there is none, which is why one recovers
-	Epoch     uint64     `json:"epoch"`  // number of the newest recovery, 0 before the first; a later one has a higher
+	Node      string     `json:"node"`   // the queried node
+	Leader    string     `json:"leader"` // empty if there is no leader, as expected for a recovery
+	Epoch     uint64     `json:"epoch"`  // increases with each recovery; 0 before the first
 	Holds     Holding    `json:"holds"`
-	Members   []Survivor `json:"members"` // the others that have or had a vote, or were to get one
+	Members   []Survivor `json:"members"` // the other current, former and prospective voters
 	Services  int        `json:"services"`
 	Rows      int        `json:"rows"`
-	// Refused says why it can not be done here, and what to do; empty where it can.
+	// Refused explains why this node cannot be recovered, and what to do. It is empty if it can be.
 	Refused string `json:"refused"`
 }
 
-// Holding is the newest entry on a node's disk.
+// LogPosition identifies the last log entry on a node's disk.
 type Holding struct {
 	Term    uint64 `json:"term"`
 	Index   uint64 `json:"index"`
 	Applied uint64 `json:"applied_index"`
 }
 
-// Less says whether h is behind o: of two logs the one with the newer term is ahead.
+// Less reports whether h is behind o. Terms are compared first.
 func (h Holding) Less(o Holding) bool {
 	return h.Term < o.Term || h.Term == o.Term && h.Index < o.Index
 }
 
-// Survivor is another member; it survives where it answers.
+// Survivor describes another member. It has survived if it responds.
 type Survivor struct {
 	ID      string  `json:"id"`
-	Addr    string  `json:"addr"` // of its Raft
+	Addr    string  `json:"addr"` // Raft address
 	Voter   bool    `json:"voter"`
 	Answers bool    `json:"answers"`
 	Holds   Holding `json:"holds"`
-	Leader  string  `json:"leader,omitempty"` // whom it follows; then there may be a quorum that this node does not hear
+	Leader  string  `json:"leader,omitempty"` // its leader; if set, there may be a quorum that this node cannot reach
 }
 
-// RecoverOrder makes a cluster of the survivors. It names what the person who gives it
-// has seen, and is refused where that has changed.
+// RecoverRequest forms a cluster from the survivors. It carries the log position that the user saw,
+// and is refused if that has changed.
 type RecoverOrder struct {
 	ClusterID string `json:"cluster_id"`
 	Term      uint64 `json:"term"`
 	Index     uint64 `json:"index"`
 }
 
-// FollowOrder has a survivor set its log aside and wait for the recovered cluster.
+// FollowRequest tells a survivor to set its log aside and wait for the recovered cluster.
 type FollowOrder struct {
 	ClusterID string `json:"cluster_id"`
-	Node      string `json:"node"` // that was recovered
+	Node      string `json:"node"` // the recovered node
 	Epoch     uint64 `json:"epoch"`
 }
 
@@ -78,7 +78,7 @@ func (s *Server) recover(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout) // for the questions that come first
+	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout) // limits the initial checks
 	defer cancel()
 	p, err := s.node.Recover(ctx, o, s.by(r))
 	reply(w, p, err)
@@ -93,17 +93,17 @@ func (s *Server) follow(w http.ResponseWriter, r *http.Request) {
 	reply(w, struct{}{}, s.node.Follow(r.Context(), o))
 }
 
-// Recovery says what the node holds and what recovering it would mean.
+// Recovery returns what the node has, and what recovering it would do.
 func (c *Client) Recovery(ctx context.Context) (p Recovery, err error) {
 	return p, c.call(ctx, http.MethodGet, "/v1/recover", nil, &p)
 }
 
-// Recover makes a cluster of the survivors.
+// Recover forms a cluster from the survivors.
 func (c *Client) Recover(ctx context.Context, o RecoverOrder) (p Recovery, err error) {
 	return p, c.call(ctx, http.MethodPost, "/v1/recover", o, &p)
 }
 
-// Follow has a survivor follow the node that was recovered.
+// Follow tells a survivor to follow the recovered node.
 func (c *Client) Follow(ctx context.Context, o FollowOrder) error {
 	return c.call(ctx, http.MethodPost, "/v1/node/follow", o, nil)
 }

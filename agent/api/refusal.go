@@ -11,38 +11,38 @@ import (
 	"orch/fsm"
 )
 
-// Sentinels of the API itself.
+// Errors of the API itself. Those of the state machine are in package fsm.
 var (
-	// ErrNoLeader: no leader is known; nothing was written.
+	// ErrNoLeader means that no leader is known. Nothing was written.
 	ErrNoLeader = errors.New("no leader")
-	// ErrUnknown: the command may or may not have been committed; look, and try again.
+	// ErrUnknown means that the command may or may not have been committed. Check the state and
+	// retry.
 	ErrUnknown = errors.New("outcome unknown")
-	// ErrNotMember: this node is in no cluster yet.
-	ErrNotMember = errors.New("this node is in no cluster yet")
-	// ErrMember: this node is in a cluster already.
-	ErrMember = errors.New("this node is in a cluster already")
-	// ErrBad: the request itself is wrong.
+	// ErrNotMember means that this node has not joined a cluster.
+	ErrNotMember = errors.New("this node is not in a cluster yet")
+	// ErrMember means that this node has already joined a cluster.
+	ErrMember = errors.New("this node is already in a cluster")
+	// ErrBadRequest means that the request is invalid.
 	ErrBad = errors.New("bad request")
-	// ErrTooLarge: the body is longer than is read.
+	// ErrTooLarge means that the request body exceeds the limit.
 	ErrTooLarge = errors.New("body too large")
-	// ErrUnreachable: a node that had to be asked does not answer.
-	ErrUnreachable = errors.New("no answer")
-	// ErrForbidden: the caller may not ask this.
-	ErrForbidden = errors.New("not allowed")
-	// ErrRemoved: the caller's key is shut out.
-	ErrRemoved = errors.New("shut out")
-	// ErrLeft: the caller is a node that has left, or was lost for too long.
+	// ErrUnreachable means that a required node does not respond.
+	ErrUnreachable = errors.New("no response")
+	// ErrForbidden means that the caller lacks permission.
+	ErrForbidden = errors.New("permission denied")
+	// ErrRemoved means that the caller's key has been revoked.
+	ErrRemoved = errors.New("access revoked")
+	// ErrLeft means that the caller is a node that has left, or was lost for too long.
 	ErrLeft = errors.New("has left the cluster")
-	// ErrUnborne: a fault that the cluster would not bear now was not made.
-	ErrUnborne = errors.New("the cluster would not bear it")
-	// ErrTooMany: an address has failed so often that it has to wait.
+	// ErrUnsafeFault means that a fault was not injected because the cluster could not tolerate it.
+	ErrUnborne = errors.New("cannot inject the fault safely")
+	// ErrTooMany means that an address is rate-limited after too many failures.
 	ErrTooMany = errors.New("too many attempts")
-	// ErrNoRoute: the node does not have that path of the API, most likely because it is older.
-	ErrNoRoute = errors.New("is it an orchd of this version?")
+	// ErrNoRoute means that the node does not have the API path, most likely because it is older.
+	ErrNoRoute = errors.New("check that it runs this version of orchd")
 )
 
-// Error is an answer that is not a success. errors.Is finds the sentinel behind its
-// code, also on the other side of the wire.
+// Error is an error response. errors.Is matches the sentinel for its code, also on the client.
 type Error struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
@@ -60,38 +60,38 @@ func (e *Error) Unwrap() error {
 	return nil
 }
 
-// refusals are the codes, what each means on either side of the wire, and what to do
-// next where the error itself does not say.
+// errorCodes maps each code to its sentinel and HTTP status. The hint is appended to messages that
+// do not suggest a command themselves.
 var refusals = []struct {
 	code   string
 	err    error
 	status int
-	next   string
+	hint   string
 }{
-	{"stale", fsm.ErrStale, http.StatusConflict, "look again, and repeat what is still wanted"},
-	{"no_such_service", fsm.ErrNoSuchService, http.StatusNotFound, "`orchctl status` lists the services, `orchctl apply -f FILE` adds one"},
-	{"no_such_container", fsm.ErrNoSuchRow, http.StatusNotFound, "`orchctl ps` lists the containers"},
-	{"no_such_node", fsm.ErrNoSuchNode, http.StatusNotFound, "`orchctl nodes` lists the nodes"},
+	{"stale", fsm.ErrStale, http.StatusConflict, "check the current state and try again"},
+	{"no_such_service", fsm.ErrNoSuchService, http.StatusNotFound, "run 'orchctl status' to list services, or 'orchctl apply -f FILE' to create one"},
+	{"no_such_container", fsm.ErrNoSuchRow, http.StatusNotFound, "run 'orchctl ps' to list containers"},
+	{"no_such_node", fsm.ErrNoSuchNode, http.StatusNotFound, "run 'orchctl nodes' to list nodes"},
 	{"exists", fsm.ErrExists, http.StatusConflict, ""},
-	{"port_in_use", fsm.ErrPortInUse, http.StatusConflict, "`orchctl ps` shows by whom"},
+	{"port_in_use", fsm.ErrPortInUse, http.StatusConflict, "run 'orchctl ps' to see which container has it"},
 	{"address_in_use", fsm.ErrAddrInUse, http.StatusConflict, ""},
-	{"node_in_use", fsm.ErrNodeInUse, http.StatusConflict, "`orchctl leave` on that node moves them first"},
-	{"node_down", fsm.ErrNodeDown, http.StatusConflict, "`orchctl nodes` shows which are alive"},
+	{"node_in_use", fsm.ErrNodeInUse, http.StatusConflict, "run 'orchctl leave' on that node to move them first"},
+	{"node_down", fsm.ErrNodeDown, http.StatusConflict, "run 'orchctl nodes' to see which nodes are alive"},
 	{"out_of_range", fsm.ErrOutOfRange, http.StatusBadRequest, ""},
 	{"foreign", fsm.ErrForeign, http.StatusConflict, ""},
 	{"route_taken", fsm.ErrRouteTaken, http.StatusConflict, ""},
-	{"no_such_volume", fsm.ErrNoSuchVolume, http.StatusNotFound, "`orchctl volume ls` lists the volumes"},
+	{"no_such_volume", fsm.ErrNoSuchVolume, http.StatusNotFound, "run 'orchctl volume ls' to list volumes"},
 	{"volume_conflict", fsm.ErrVolumeConflict, http.StatusConflict, ""},
 	{"volume_ambiguous", fsm.ErrVolumeAmbiguous, http.StatusConflict, ""},
 	{"project_conflict", fsm.ErrProjectConflict, http.StatusConflict, ""},
 	{"level", fsm.ErrLevel, http.StatusConflict, ""},
-	{"no_such_person", fsm.ErrNoSuchPerson, http.StatusNotFound, "`orchctl trust` lists them"},
+	{"no_such_person", fsm.ErrNoSuchPerson, http.StatusNotFound, "run 'orchctl trust' to list users"},
 	{"too_many", ErrTooMany, http.StatusTooManyRequests, ""},
 	{"refused", fsm.ErrRefused, http.StatusForbidden, ""},
 	{"removed", ErrRemoved, http.StatusForbidden, ""},
 	{"left", ErrLeft, http.StatusForbidden, ""},
-	{"outcome_unknown", ErrUnknown, http.StatusServiceUnavailable, "see `orchctl status`, and give the command again: to repeat it does no harm"},
-	{"no_leader", ErrNoLeader, http.StatusServiceUnavailable, "see `orchctl status`"},
+	{"outcome_unknown", ErrUnknown, http.StatusServiceUnavailable, "check 'orchctl status' and run the command again, which is safe"},
+	{"no_leader", ErrNoLeader, http.StatusServiceUnavailable, "see 'orchctl status'"},
 	{"not_member", ErrNotMember, http.StatusConflict, ""},
 	{"member", ErrMember, http.StatusConflict, ""},
 	{"unborne", ErrUnborne, http.StatusConflict, ""},
@@ -99,10 +99,10 @@ var refusals = []struct {
 	{"bad_request", ErrBad, http.StatusBadRequest, ""},
 	{"forbidden", ErrForbidden, http.StatusForbidden, ""},
 	{"unreachable", ErrUnreachable, http.StatusBadGateway, ""},
-	{"timeout", context.DeadlineExceeded, http.StatusGatewayTimeout, "see `orchctl status` for what does not answer, and try again"},
+	{"timeout", context.DeadlineExceeded, http.StatusGatewayTimeout, "run 'orchctl status' to see what is not responding, and try again"},
 }
 
-// fail answers err in the one shape that errors have.
+// writeError writes err as a JSON error response.
 func fail(w http.ResponseWriter, err error) {
 	e, status := refusal(err)
 	if errors.Is(err, ErrNoLeader) {
@@ -111,22 +111,47 @@ func fail(w http.ResponseWriter, err error) {
 	answer(w, status, map[string]*Error{"error": e})
 }
 
-// refusal is an error as others are told of it.
+// categoryErrors are sentinels that only select an error code. The text after them is a complete
+// sentence, so users are not shown the sentinel's own text.
+var categoryErrors = []error{
+	ErrBad, ErrTooLarge, fsm.ErrOutOfRange, fsm.ErrExists, fsm.ErrRouteTaken,
+	fsm.ErrVolumeConflict, fsm.ErrVolumeAmbiguous, fsm.ErrProjectConflict,
+}
+
+// userMessage returns the text of err without the prefixes of categoryErrors.
+func userMessage(err error) string {
+	message := err.Error()
+	for _, category := range categoryErrors {
+		if errors.Is(err, category) {
+			message = strings.Replace(message, category.Error()+": ", "", 1)
+		}
+	}
+	return message
+}
+
+// badRequestf returns an ErrBadRequest for checks that also run in the client, where the message
+// does not pass through userMessage.
+func badRequestf(format string, args ...any) error {
+	return &Error{"bad_request", fmt.Sprintf(format, args...)}
+}
+
+// toAPIError converts err to an error response and its HTTP status.
 func refusal(err error) (e *Error, status int) {
-	e, status, next := &Error{"internal", err.Error()}, http.StatusInternalServerError, "the log of orchd on this node says more"
-	var wrong fsm.SpecError
-	if errors.As(err, &wrong) {
+	e, status, hint := &Error{"internal", userMessage(err)}, http.StatusInternalServerError, "see the orchd log on this node for details"
+	var invalid fsm.SpecError
+	if errors.As(err, &invalid) {
 		err = fmt.Errorf("%w: %w", ErrBad, err)
 	}
 	for _, r := range refusals {
 		if errors.Is(err, r.err) {
-			e.Code, status, next = r.code, r.status, r.next
+			e.Code, status, hint = r.code, r.status, r.hint
 			break
 		}
 	}
-	var said *Error // by another node, with what to do
-	if next != "" && !errors.As(err, &said) && !strings.Contains(e.Message, "orchctl") {
-		e.Message += "; " + next
+	// An error from another node, of any release, already has its hint.
+	var remote *Error
+	if hint != "" && !errors.As(err, &remote) && !strings.Contains(e.Message, "orchctl") {
+		e.Message += "; " + hint
 	}
 	return e, status
 }
@@ -135,19 +160,19 @@ func answer(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
-	json.NewEncoder(w).Encode(body) // the peer is gone where this fails
+	json.NewEncoder(w).Encode(body) // fails only if the client has disconnected
 }
 
-// failure reads what fail wrote.
+// decodeError parses a response written by writeError.
 func failure(status int, body []byte) error {
 	var b struct {
 		Error *Error `json:"error"`
 	}
 	if json.Unmarshal(body, &b) != nil || b.Error == nil {
 		if status == http.StatusNotFound || status == http.StatusMethodNotAllowed {
-			return fmt.Errorf("the node answered %d %s: %w", status, http.StatusText(status), ErrNoRoute)
+			return fmt.Errorf("the node responded with %d %s: %w", status, http.StatusText(status), ErrNoRoute)
 		}
-		return fmt.Errorf("the node answered %d %s: is it an orchd of this version?", status, http.StatusText(status))
+		return fmt.Errorf("the node responded with %d %s: check that it runs this version of orchd", status, http.StatusText(status))
 	}
 	return b.Error
 }

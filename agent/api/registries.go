@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// RegistryInfo is a registry that the cluster has a password for.
+// RegistryInfo describes a registry that the cluster has credentials for.
 type RegistryInfo struct {
 	Host  string    `json:"host"`
 	User  string    `json:"user"`
@@ -18,7 +18,7 @@ type RegistryInfo struct {
 	By    string    `json:"by"`
 }
 
-// Registries lists them, without their passwords.
+// Registries lists the registries in a state, without their passwords.
 func Registries(v *fsm.State) []RegistryInfo {
 	out := []RegistryInfo{}
 	for _, r := range v.Registries {
@@ -30,7 +30,7 @@ func Registries(v *fsm.State) []RegistryInfo {
 func (s *Server) removeRegistry(w http.ResponseWriter, r *http.Request) {
 	host := r.PathValue("host")
 	if _, ok := s.node.View().Registry(host); !ok {
-		fail(w, fmt.Errorf("%w: no password is known for registry %q: 'orchctl registry list' shows those that are", ErrBad, host))
+		fail(w, fmt.Errorf("%w: not logged in to registry %q: run 'orchctl registry list' to list the registries", ErrBad, host))
 		return
 	}
 	s.write(w, r, fsm.RemoveRegistry{Host: host, By: s.by(r)})
@@ -44,7 +44,7 @@ func (s *Server) putRegistry(w http.ResponseWriter, r *http.Request) {
 	}
 	err := read(w, r, &body)
 	if err == nil && (body.User == "" || body.Password == "") {
-		err = fmt.Errorf("%w: a registry needs a user and a password", ErrBad)
+		err = fmt.Errorf("%w: a registry login requires a user and a password", ErrBad)
 	}
 	var c fsm.PutRegistry
 	if err == nil {
@@ -58,17 +58,17 @@ func (s *Server) putRegistry(w http.ResponseWriter, r *http.Request) {
 	s.write(w, r, c)
 }
 
-// Registries returns those that the cluster has a password for.
+// Registries returns the registries that the cluster has credentials for.
 func (c *Client) Registries(ctx context.Context) (list []RegistryInfo, err error) {
 	return list, c.call(ctx, http.MethodGet, "/v1/registries", nil, &list)
 }
 
-// PutRegistry has nodes ask a registry as a user.
+// PutRegistry stores the credentials that nodes use for a registry.
 func (c *Client) PutRegistry(ctx context.Context, host, user, password string) error {
 	return c.call(ctx, http.MethodPost, "/v1/registries", map[string]string{"host": host, "user": user, "password": password}, nil)
 }
 
-// RemoveRegistry forgets a registry's password.
+// RemoveRegistry deletes a registry's credentials.
 func (c *Client) RemoveRegistry(ctx context.Context, host string) error {
 	return c.call(ctx, http.MethodDelete, "/v1/registries/"+url.PathEscape(host), nil, nil)
 }

@@ -12,7 +12,7 @@ import (
 	"orch/fsm"
 )
 
-// spec reads a spec from a body; its secrets are sealed before anything else sees them.
+// readSpec reads and validates the spec in a request body. It seals the secrets before returning.
 func (s *Server) spec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) {
 	var spec fsm.Spec
 	if err := read(w, r, &spec); err != nil {
@@ -72,7 +72,8 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusOK, p)
 }
 
-// apply puts a spec; base is the revision that the plan was made from.
+// apply creates or updates a service. The base parameter is the revision that the plan was based
+// on.
 func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	spec, err := s.spec(w, r)
 	base, berr := number(r, "base")
@@ -105,7 +106,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 		err = read(w, r, &body)
 	}
 	if err == nil && sv.Stopped {
-		err = fmt.Errorf("%w: service %s is stopped: 'orchctl start %[2]s' starts it", ErrBad, sv.Name)
+		err = fmt.Errorf("%w: service %s is stopped: run 'orchctl start %[2]s' to start it", ErrBad, sv.Name)
 	}
 	var image Meaning
 	if err == nil {
@@ -135,14 +136,14 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request) {
 	reply(w, History(s.node.View(), sv), err)
 }
 
-// RolledBack is the answer to a rollback.
+// RolledBack is the response to a rollback.
 type RolledBack struct {
 	Service string `json:"service"`
 	Left    uint64 `json:"left"`
 	To      uint64 `json:"to"`
 }
 
-// rollBack takes a service back to a revision, or to the newest good one before.
+// rollBack rolls a service back to the given revision, or to the previous good one.
 func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		To  uint64 `json:"to"`
@@ -160,7 +161,7 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 	if c.To == 0 {
 		before, ok := sv.Before()
 		if !ok {
-			fail(w, fmt.Errorf("%w: service %s has had no other revision that was good; `orchctl history %s` lists them: name one with --to", fsm.ErrOutOfRange, sv.Name, sv.Name))
+			fail(w, fmt.Errorf("%w: service %s has no earlier good revision: choose one from 'orchctl history %s' and pass it with --to", fsm.ErrOutOfRange, sv.Name, sv.Name))
 			return
 		}
 		c.To = before.Number
@@ -169,7 +170,7 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		_, err := s.node.Propose(ctx, c)
 		if perhaps && errors.Is(err, fsm.ErrStale) {
 			if now, ok := s.node.View().Service(sv.Name); ok && now.Newest().From == c.To {
-				return nil // the try before this one has done it
+				return nil // the previous attempt succeeded
 			}
 		}
 		return err

@@ -91,19 +91,19 @@ type Node interface {
 	Breaker
 }
 
-// LogQuery says which output of which containers is wanted.
+// LogQuery selects containers and the part of their output to return.
 type LogQuery struct {
 	Service string
-	Number  int // 0 is all
+	Number  int // 0 selects all containers
 	Follow  bool
-	Tail    int  // lines; 0 is all
-	Local   bool // only those of the node asked
+	Tail    int  // number of lines; 0 means all
+	Local   bool // only containers on the queried node
 	Since   time.Time
-	Times   bool // each line begins with its time
+	Times   bool // prefix each line with its timestamp
 	Before  bool // only the last before command
 }
 
-// LastWords is what a dead container printed at last, and how it ended.
+// CrashLog is the last output of a dead container, and how it exited.
 type LastWords struct {
 	Service    string    `json:"service"`
 	Number     int       `json:"number"`
@@ -116,34 +116,34 @@ type LastWords struct {
 
 // Limits of the server.
 const (
-	// maxBody of a request, in bytes: a spec has to fit into a command.
+	// maxBody limits a request body, in bytes. A spec has to fit into a command.
 	maxBody = 1 << 20
-	// leaderWait is how long a write waits for a leader: three elections of the lan
-	// profile, and short enough that a command ends within 5 s.
+	// leaderWait is how long a write waits for a leader: three elections in the lan profile, and
+	// short enough for a command to finish within 5 s.
 	leaderWait = 3 * time.Second
 	// writeTimeout bounds one write.
 	writeTimeout = 4 * time.Second
-	// shutdownTimeout is for answers under way when the node stops.
+	// shutdownTimeout is how long in-flight responses may take when the node stops.
 	shutdownTimeout = 2 * time.Second
 	// joinTimeout bounds init and join, which wait for their first commit.
 	joinTimeout = 20 * time.Second
 )
 
-// Server answers the API of one node.
+// Server serves the API of one node.
 type Server struct {
 	node     Node
 	log      *slog.Logger
 	identify Identify
 	http     *http.Server
-	// volumePeer is nil where the node takes no part in moves.
+	// volumePeer is nil if the node does not take part in volume moves.
 	volumePeer VolumePeer
 	// volumeAccess is zero in a server without a volume directory.
 	volumeAccess VolumeAccess
-	// connContext is http.Server's.
+	// connContext is passed to http.Server.
 	connContext func(context.Context, net.Conn) context.Context
 }
 
-// Option changes a server before it runs.
+// Option configures a Server.
 type Option func(*Server)
 
 // NewServer returns a server; Run starts it.
@@ -164,14 +164,14 @@ func NewServer(node Node, log *slog.Logger, options ...Option) *Server {
 	return s
 }
 
-// WithConnContext notes something of each connection for Identify.
+// WithConnContext sets a function that attaches per-connection data for Identify.
 func WithConnContext(f func(context.Context, net.Conn) context.Context) Option {
 	return func(s *Server) { s.connContext = f }
 }
 
-// Run serves on every listener until ctx ends, then lets answers finish.
+// Run serves on every listener until ctx is done, and then shuts down gracefully.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
-	// A stream that is followed ends with the server.
+	// Streaming responses end when the server stops.
 	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
 	var g errgroup.Group
 	for _, l := range listeners {
@@ -191,25 +191,24 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	return g.Wait()
 }
 
-// noBrowsers refuses what only a browser sends: a web page that a person on this machine
-// looks at must not steer the cluster, neither by a form (Origin) nor by a name that has
-// come to mean this address (Host).
+// rejectBrowsers refuses requests that only a browser would send. A web page opened on this machine
+// must not control the cluster, either by a cross-site request (Origin) or by DNS rebinding (Host).
 func noBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := hostOf(r); r.Header.Get("Origin") != "" || host != socketHost && net.ParseIP(host) == nil {
-			answer(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "this API is not for web pages: ask it by its IP address, with orchctl or curl"}})
+			answer(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "this API does not accept browser requests: call it by IP address with orchctl or curl"}})
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// OnlyHere refuses requests by a name that is not this machine's own: a web page whose
-// name has come to mean loopback must not read what this machine alone may.
+// RequireDirectHost refuses requests whose Host is neither an IP address nor localhost, so that a
+// web page cannot use DNS rebinding to read endpoints on loopback.
 func OnlyHere(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := hostOf(r); host != "" && host != "localhost" && net.ParseIP(host) == nil {
-			answer(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "ask this by an IP address or as localhost"}})
+			answer(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "use an IP address or localhost as the host"}})
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -224,7 +223,7 @@ func hostOf(r *http.Request) string {
 	return strings.Trim(host, "[]")
 }
 
-// socketHost stands for the node in requests over its unix socket.
+// socketHost is the Host header of requests over the Unix socket.
 const socketHost = "orchd"
 
 func (s *Server) routes() http.Handler {
@@ -235,7 +234,7 @@ func (s *Server) routes() http.Handler {
 	}
 	shared := to(access{fsm.RoleRead, true})
 	deploy, admin := to(access{fsm.RoleDeploy, false}), to(access{fsm.RoleAdmin, false})
-	either := to(access{fsm.RoleAdmin, true}) // a person asks it, or a node that passes it on
+	either := to(access{fsm.RoleAdmin, true}) // called by a user, or forwarded by a node
 	among := to(access{"", true})
 
 	m.Handle("GET /-/", Signs(s.node))
@@ -251,8 +250,8 @@ func (s *Server) routes() http.Handler {
 	shared("GET /v1/last-words", s.lastWords)
 	shared("GET /v1/node/report", s.report)
 	shared("GET /v1/services/{name}/revisions", s.history)
-	deploy("GET /v1/services/{name}", s.specOf)              // env is in it
-	to(access{fsm.RoleDeploy, true})("GET /v1/exec", s.exec) // a node passes it on
+	deploy("GET /v1/services/{name}", s.specOf)              // the spec contains env
+	to(access{fsm.RoleDeploy, true})("GET /v1/exec", s.exec) // nodes forward it
 	to(access{fsm.RoleDeploy, true})("GET /v1/run", s.run)
 	deploy("GET /v1/owners", s.owners)
 	deploy("POST /v1/plan", s.plan)
@@ -272,7 +271,7 @@ func (s *Server) routes() http.Handler {
 	either("POST /v1/transfer", s.transfer)
 	either("POST /v1/chaos", s.chaos)
 	admin("DELETE /v1/nodes/{id}", s.removeNode)
-	admin("GET /v1/snapshot", s.archive) // specs are in it
+	admin("GET /v1/snapshot", s.archive) // the snapshot contains specs
 	shared("GET /v1/recover", s.recovery)
 	admin("POST /v1/recover", s.recover)
 	among("POST /v1/node/follow", s.follow)
@@ -291,14 +290,14 @@ func (s *Server) routes() http.Handler {
 	return m
 }
 
-// read decodes a JSON body strictly: one value, no key that is not known.
+// readJSON decodes a request body strictly: exactly one value, and no unknown keys.
 func read(w http.ResponseWriter, r *http.Request, into any) error {
 	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody))
 	d.DisallowUnknownFields()
 	err := d.Decode(into)
 	if err == nil {
 		if _, more := d.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("more follows after the JSON value")
+			err = errors.New("unexpected data after the JSON value")
 			if long := (*http.MaxBytesError)(nil); errors.As(more, &long) {
 				err = long
 			}
@@ -313,16 +312,16 @@ func badBody(err error) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &long):
-		return fmt.Errorf("%w: at most %d bytes are read; send less", ErrTooLarge, long.Limit)
+		return fmt.Errorf("%w: the request body exceeds the limit of %d bytes", ErrTooLarge, long.Limit)
 	case errors.Is(err, io.EOF):
-		return fmt.Errorf("%w: the body is empty; send the JSON that docs/api.md shows for this path", ErrBad)
+		return fmt.Errorf("%w: the request body is empty; see docs/api.md for the expected JSON", ErrBad)
 	}
-	return fmt.Errorf("%w: body: %w; docs/api.md shows the JSON for this path", ErrBad, err)
+	return fmt.Errorf("%w: invalid request body: %w; see docs/api.md for the expected JSON", ErrBad, err)
 }
 
 func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 	var body struct {
-		Count int `json:"count"` // 0 is automatic
+		Count int `json:"count"` // 0 means autoscaling
 	}
 	if err := read(w, r, &body); err != nil {
 		fail(w, err)
@@ -342,12 +341,12 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 	s.write(w, r, fsm.ScaleByHand{Service: name, Count: body.Count, By: s.by(r)})
 }
 
-// proposed is what a command gave: the first turn, of TakeTurns alone.
+// proposeResponse is the result of a command. Only TakeTurns has one: the first turn.
 type proposed struct {
 	Turn *uint64 `json:"turn,omitempty"`
 }
 
-// propose is the leader's end of a forwarded command: it is never forwarded again.
+// propose handles a forwarded command on the leader. It never forwards it again.
 func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 	data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, fsm.MaxCommand))
 	if err != nil {
@@ -384,7 +383,7 @@ func number(r *http.Request, key string) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 {
-		return 0, fmt.Errorf("%w: %s=%q: give a whole number from 0", ErrBad, key, text)
+		return 0, fmt.Errorf("%w: invalid %s=%q: expected a non-negative integer", ErrBad, key, text)
 	}
 	return n, nil
 }

@@ -6,8 +6,8 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// MaxEntries is the most keys of one mapping, or items of one list, in a spec or Compose file. More
-// never fit into a command, and YAML decoders compare each key of a mapping with every other.
+// MaxEntries limits the keys of a mapping and the items of a list in a spec or Compose file. More
+// would never fit into a command, and YAML decoders compare each key of a mapping with every other.
 const MaxEntries = 10_000
 
 // CheckEntries returns a fault if a mapping or list below n has more than MaxEntries entries.

@@ -16,12 +16,11 @@ import (
 	"orch/fsm"
 )
 
-// beside are the keys that specs have in files alone: what they name is read with the file,
-// and stands in its place.
+// includeKeys are the keys that exist only in spec files. Each names another file, whose content
+// replaces the key while the spec is read.
 var beside = map[reflect.Type]string{reflect.TypeFor[fsm.Spec](): "env_file", reflect.TypeFor[fsm.File](): "source"}
 
-// readBeside puts the content of sources into the files of a document, and the lines of its
-// env_file into its env.
+// resolveIncludes reads the files that a document refers to with files[].source, page and env_file.
 func (w *specWalk) readBeside(root *yaml.Node) {
 	if list := child(root, "files"); list != nil && list.Kind == yaml.SequenceNode {
 		for i, item := range list.Content {
@@ -31,10 +30,10 @@ func (w *specWalk) readBeside(root *yaml.Node) {
 	if page := child(root, "page"); page != nil && page.Kind == yaml.ScalarNode && page.ShortTag() == "!!str" && !strings.Contains(page.Value, "<") {
 		b, _, fault := ReadBeside(w.file, page.Value)
 		if fault == "" && !utf8.Valid(b) {
-			fault = "it is no text in UTF-8: save it as that"
+			fault = "the file is not valid UTF-8: save it as UTF-8"
 		}
 		if fault != "" {
-			w.wrong(page, "page", shown(page), "HTML, or the name of a file beside this one; "+fault)
+			w.wrong(page, "page", shown(page), "HTML or the path of a file relative to this one; "+fault)
 		} else {
 			page.Value = string(bytes.TrimPrefix(b, []byte("\ufeff")))
 		}
@@ -48,16 +47,20 @@ func (w *specWalk) readSource(item *yaml.Node, path string) {
 	case item.Kind != yaml.MappingNode:
 		return
 	case source == nil && content == nil:
-		w.wrong(item, path, "it", `source: with the name of a file beside this one, or content: with its text`)
+		w.wrong(item, path, "", "set either source (a path relative to this file) or content")
 		return
 	case source == nil:
 		return
 	case content != nil:
-		w.wrong(source, path+".source", shown(source), "the file has its content: below too; keep one of them")
+		w.wrong(source, path+".source", "", "cannot be combined with content: remove one of them")
 	default:
 		b, executable, fault := ReadBeside(w.file, source.Value)
-		if fault != "" || source.Kind != yaml.ScalarNode {
-			w.wrong(source, path+".source", shown(source), fault)
+		if source.Kind != yaml.ScalarNode {
+			w.wrong(source, path+".source", shown(source), "a file name")
+			break
+		}
+		if fault != "" {
+			w.wrong(source, path+".source", "", fault)
 			break
 		}
 		f := fsm.FileOf("", b)
@@ -73,27 +76,27 @@ func (w *specWalk) readSource(item *yaml.Node, path string) {
 	drop(item, "source")
 }
 
-// ReadBeside reads a small file that another one names, by a path relative to that one. A
-// fault says why it can not be had.
+// ReadInclude reads a small file whose path is relative to another file. If it cannot, fault says
+// why.
 func ReadBeside(file, name string) (content []byte, executable bool, fault string) {
 	path := name
 	if !filepath.IsAbs(name) {
 		path = filepath.Join(filepath.Dir(file), name)
 	}
-	info, err := os.Stat(path) // before it is opened: a pipe would wait
+	info, err := os.Stat(path) // stat first, because opening a pipe would block
 	switch {
 	case name == "":
-		return nil, false, "the name of a file"
+		return nil, false, "the file name is empty"
 	case os.IsNotExist(err):
-		return nil, false, fmt.Sprintf("there is no file %s", path)
+		return nil, false, fmt.Sprintf("file %s does not exist", path)
 	case err != nil:
 		return nil, false, err.Error()
 	case info.IsDir():
-		return nil, false, fmt.Sprintf("%s is a folder: name its files one by one", path)
+		return nil, false, fmt.Sprintf("%s is a directory: list its files individually", path)
 	case !info.Mode().IsRegular():
-		return nil, false, fmt.Sprintf("%s is no regular file", path)
+		return nil, false, fmt.Sprintf("%s is not a regular file", path)
 	case info.Size() > fsm.MaxFiles:
-		return nil, false, fmt.Sprintf("%s has %d KiB, and the files of a service have at most %d together: put it into the image or a volume", path, (info.Size()+1023)>>10, fsm.MaxFiles>>10)
+		return nil, false, fmt.Sprintf("%s is %d KiB, and the files of a service are limited to %d KiB in total: put it into the image or a volume", path, (info.Size()+1023)>>10, fsm.MaxFiles>>10)
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -106,7 +109,7 @@ func ReadBeside(file, name string) (content []byte, executable bool, fault strin
 	return content, info.Mode().Perm()&0o111 != 0, ""
 }
 
-// child is the value of a key of a mapping, or nil.
+// mappingValue returns the value of a key in a mapping, or nil.
 func child(n *yaml.Node, key string) *yaml.Node {
 	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Value == key {
@@ -116,7 +119,7 @@ func child(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// put adds a key to a mapping, as if it stood in that line.
+// addKey adds a key to a mapping, as if it were on the given line.
 func put(n *yaml.Node, key, value string, line int) {
 	n.Content = append(n.Content,
 		&yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: key, Line: line},

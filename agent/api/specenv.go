@@ -12,8 +12,8 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// readEnvFiles adds the lines of the files that env_file names to env. What stands in the
-// document wins, then the last file.
+// readEnvFiles adds the variables from env_file to env. Values in the document take precedence,
+// then those of later files.
 func (w *specWalk) readEnvFiles(root *yaml.Node) {
 	named := child(root, "env_file")
 	if named == nil {
@@ -26,7 +26,7 @@ func (w *specWalk) readEnvFiles(root *yaml.Node) {
 	values, lines := map[string]string{}, map[string]int{}
 	for _, n := range list {
 		if n.Kind != yaml.ScalarNode {
-			w.wrong(n, "env_file", shown(n), "the name of a file, or a list of names")
+			w.wrong(n, "env_file", shown(n), "a file name or a list of file names")
 			continue
 		}
 		content, _, fault := ReadBeside(w.file, n.Value)
@@ -35,7 +35,7 @@ func (w *specWalk) readEnvFiles(root *yaml.Node) {
 			own, fault = envOf(content)
 		}
 		if fault != "" {
-			w.wrong(n, "env_file", shown(n), fault)
+			w.wrong(n, "env_file", "", shown(n)+": "+fault)
 			continue
 		}
 		for name, value := range own {
@@ -50,7 +50,7 @@ func (w *specWalk) readEnvFiles(root *yaml.Node) {
 		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: "env", Line: named.Line}, env)
 	}
 	if env.Kind != yaml.MappingNode {
-		return // which is a fault of its own
+		return // reported later as a type error
 	}
 	for _, n := range []*yaml.Node{env, secret} {
 		for i := 0; n != nil && n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
@@ -65,12 +65,12 @@ func (w *specWalk) readEnvFiles(root *yaml.Node) {
 	}
 }
 
-// What follows in these errors of the parser is the line, which may hold a password. For a
-// quote that is not closed it names the last line of the file.
+// These parser errors end with the offending line, which may contain a password. For an unclosed
+// quote, the parser reports the last line of the file.
 var (
 	badName  = regexp.MustCompile(`(?s)( in variable name) .*$`)
 	openEnd  = regexp.MustCompile(`(?s)^line \d+: unterminated quoted value .*$`)
-	openText = "a quoted value has no end"
+	openText = "unterminated quoted value"
 )
 
 var (
@@ -87,11 +87,11 @@ func namesMatching(re *regexp.Regexp, content []byte) map[string]bool {
 	return names
 }
 
-// envOf reads KEY=value lines as Docker Compose does. A value may name variables of the same
-// file, and no others: the same file means the same wherever it is applied.
+// parseEnvFile reads KEY=value lines as Docker Compose does. A value may refer only to variables in
+// the same file, so that the file means the same wherever it is applied.
 func envOf(content []byte) (values map[string]string, fault string) {
 	if !utf8.Valid(content) {
-		return nil, "it is no text in UTF-8: save it as that"
+		return nil, "the file is not valid UTF-8: save it as UTF-8"
 	}
 	asked := map[string]bool{}
 	parse := func(found bool) error {
@@ -102,19 +102,19 @@ func envOf(content []byte) (values map[string]string, fault string) {
 		})
 		return err
 	}
-	err := parse(true) // the parser would print which variables it misses
+	err := parse(true) // otherwise the parser prints a warning for each undefined variable
 	bare, withFallback := namesMatching(bareName, content), namesMatching(nameWithFallback, content)
 	for _, name := range slices.Sorted(maps.Keys(asked)) {
 		_, here := values[name]
 		if err == nil && (bare[name] || !here && !withFallback[name]) {
-			return nil, fmt.Sprintf("it gives %s no value: write %s=value, and $$ or single quotes for a $ that is one", name, name)
+			return nil, fmt.Sprintf("variable %s has no value: write %s=value, and use $$ or single quotes for a literal $", name, name)
 		}
 	}
 	if err == nil {
 		err = parse(false)
 	}
 	if err != nil {
-		return nil, openEnd.ReplaceAllString(badName.ReplaceAllString(err.Error(), "$1"), openText) + ": write KEY=value lines, with every quote closed"
+		return nil, openEnd.ReplaceAllString(badName.ReplaceAllString(err.Error(), "$1"), openText) + ": expected KEY=value lines with all quotes closed"
 	}
 	return values, ""
 }

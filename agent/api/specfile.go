@@ -17,14 +17,14 @@ import (
 	"orch/fsm"
 )
 
-// MaxSpecFile is the longest spec file read, in bytes: a spec must fit into one
-// command of 64 KiB, and a file may hold several.
+// MaxSize limits a spec file, in bytes. A spec must fit into one command of 64 KiB, and a file may
+// contain several.
 const MaxSpecFile = 1 << 20
 
-// SpecFault is one thing wrong with a spec file.
+// Fault is one problem in a spec file.
 type SpecFault struct {
 	File string
-	Line int // from 1; 0 where it is the whole file
+	Line int // from 1; 0 refers to the whole file
 	Text string
 }
 
@@ -35,7 +35,7 @@ func (f SpecFault) String() string {
 	return fmt.Sprintf("%s:%d: %s", f.File, f.Line, f.Text)
 }
 
-// SpecFileError is everything that is wrong with a file, one line a fault.
+// Error lists all problems in a file, one per line.
 type SpecFileError []SpecFault
 
 func (e SpecFileError) Error() string {
@@ -46,34 +46,34 @@ func (e SpecFileError) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// ParseSpecs reads the services of a YAML file, several documents allowed, with
-// defaults filled in, and with what they name beside it. Unknown keys and wrong values are a SpecFileError: every fault
-// at once, each with file, line, key and what would be right.
+// Parse reads the services in a YAML file, which may have several documents. It fills in defaults
+// and reads included files. Unknown keys and invalid values yield an Error that lists every fault
+// with its file, line, key and expected value.
 func ParseSpecs(file string, content []byte) ([]fsm.Spec, error) {
 	if len(content) > MaxSpecFile {
-		return nil, SpecFileError{{file, 0, fmt.Sprintf("is %d bytes long; at most %d are read: split it", len(content), MaxSpecFile)}}
+		return nil, SpecFileError{{file, 0, fmt.Sprintf("the file is %d bytes long, and the limit is %d: split it", len(content), MaxSpecFile)}}
 	}
 	var specs []fsm.Spec
 	var faults SpecFileError
-	names := map[string]int{} // and the line of each
+	names := map[string]int{} // service name to line number
 	for d := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var doc yaml.Node
 		err := d.Decode(&doc)
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil { // what follows can not be told apart any more
+		if err != nil { // the parser cannot continue after a syntax error
 			if line := notText(content); line > 0 {
-				return nil, SpecFileError{{file, line, "this line has letters in an old encoding: save the file as UTF-8"}}
+				return nil, SpecFileError{{file, line, "this line is not valid UTF-8: save the file as UTF-8"}}
 			}
 			return nil, append(faults, syntaxFault(file, err))
 		}
 		if doc.Kind != yaml.DocumentNode || doc.Content[0].ShortTag() == "!!null" {
-			continue // nothing between two ---
+			continue // empty document
 		}
 		spec, wrong := ParseSpec(file, doc.Content[0])
 		if first, twice := names[spec.Name]; twice && spec.Name != "" {
-			wrong = append(wrong, SpecFault{file, doc.Content[0].Line, fmt.Sprintf("name: %q stands twice in this file, first in the document of line %d; give each service a name of its own", spec.Name, first)})
+			wrong = append(wrong, SpecFault{file, doc.Content[0].Line, fmt.Sprintf("name: duplicate service %q, first defined in the document at line %d; give each service a unique name", spec.Name, first)})
 		} else {
 			names[spec.Name] = doc.Content[0].Line
 		}
@@ -83,13 +83,13 @@ func ParseSpecs(file string, content []byte) ([]fsm.Spec, error) {
 		return nil, faults
 	}
 	if len(specs) == 0 {
-		return nil, SpecFileError{{file, 0, "holds no service; begin with name: and image:"}}
+		return nil, SpecFileError{{file, 0, "the file defines no service; start with name: and image:"}}
 	}
 	return specs, nil
 }
 
-// ParseSpec reads one document. What is wrong is taken out of it, so that the rest is
-// checked too.
+// ParseDocument reads one YAML document. It removes invalid parts from root, so that the rest can
+// be checked too.
 func ParseSpec(file string, root *yaml.Node) (spec fsm.Spec, faults SpecFileError) {
 	if faults := CheckEntries(file, root); faults != nil {
 		return spec, faults
@@ -119,7 +119,8 @@ func ParseSpec(file string, root *yaml.Node) (spec fsm.Spec, faults SpecFileErro
 	return spec, w.faults
 }
 
-// notText is the first line that is not in UTF-8, or 0. UTF-16 is text to YAML.
+// firstInvalidUTF8Line returns the first line that is not valid UTF-8, or 0. YAML also accepts
+// UTF-16.
 func notText(content []byte) int {
 	if utf8.Valid(content) || bytes.HasPrefix(content, []byte("\xff\xfe")) || bytes.HasPrefix(content, []byte("\xfe\xff")) {
 		return 0
@@ -136,7 +137,7 @@ func notText(content []byte) int {
 
 var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): ((?s).*)$`)
 
-// syntaxFault takes the line out of the parser's own words.
+// syntaxFault converts a YAML parser error to a Fault, extracting the line number.
 func syntaxFault(file string, err error) SpecFault {
 	f := SpecFault{File: file, Text: err.Error()}
 	if m := yamlLine.FindStringSubmatch(f.Text); m != nil {
@@ -144,10 +145,10 @@ func syntaxFault(file string, err error) SpecFault {
 		f.Text = m[2]
 	}
 	f.Text = strings.TrimPrefix(f.Text, "yaml: ")
-	want := "write `key: value` lines, indented with blanks and never with tabs, with every quote and bracket closed"
+	want := "use 'key: value' lines, indent with spaces instead of tabs, and close all quotes and brackets"
 	if strings.Contains(f.Text, "expected alphabetic or numeric") || strings.HasPrefix(f.Text, "unknown anchor") {
-		want = `a value that begins with * or & needs quotes: "*.example.com"` // else it names another value
+		want = `quote a value that begins with * or &: "*.example.com"` // otherwise it is an alias or an anchor
 	}
-	f.Text = "this is no YAML: " + f.Text + "; " + want
+	f.Text = "invalid YAML: " + f.Text + "; " + want
 	return f
 }

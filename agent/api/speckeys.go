@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -14,15 +15,15 @@ import (
 	"orch/fsm"
 )
 
-// specWalk goes over the nodes of a document beside the type that they are to become.
-// It notes the line of each key and every fault, and takes what is at fault out of the
-// document: unknown keys go, wrong values become null.
+// documentChecker walks a YAML document along with the Go type that it decodes into. It records the
+// line of each key and every fault. It also removes unknown keys and replaces invalid values with
+// null.
 type specWalk struct {
 	file   string
-	spec   reflect.Value // a spec of nothing but defaults
+	spec   reflect.Value // a spec with only default values
 	faults SpecFileError
 	lines  map[string]int
-	blame  map[string]bool // keys that have their fault already
+	blame  map[string]bool // keys that already have a fault
 }
 
 func newSpecWalk(file string) *specWalk {
@@ -32,7 +33,7 @@ func newSpecWalk(file string) *specWalk {
 	}
 }
 
-// blamed says whether key, or what it stands below, has a fault already.
+// hasFault reports whether key or one of its parents already has a fault.
 func (w *specWalk) blamed(key string) bool {
 	for ; key != ""; key = above(key) {
 		if w.blame[key] {
@@ -42,7 +43,7 @@ func (w *specWalk) blamed(key string) bool {
 	return false
 }
 
-// lineOf is the line of a key, or of the nearest one above it that is written.
+// lineOf returns the line of a key, or of its nearest parent that appears in the file.
 func (w *specWalk) lineOf(key string, otherwise int) int {
 	for ; key != ""; key = above(key) {
 		if n, ok := w.lines[key]; ok {
@@ -52,15 +53,12 @@ func (w *specWalk) lineOf(key string, otherwise int) int {
 	return otherwise
 }
 
-// above is the key that a key stands below: scale of scale.min, volumes of volumes[1].
+// parentKey returns the parent of a key: scale for scale.min, volumes for volumes[1].
 func above(key string) string { return key[:max(0, strings.LastIndexAny(key, ".["))] }
 
-// wrong notes a fault of the value n, which becomes null.
+// rejectValue records a fault for n and replaces n with null. value and want are as in fsm.Fault.
 func (w *specWalk) wrong(n *yaml.Node, path, value, want string) {
-	text := fmt.Sprintf("%s: %s is wrong; %s", path, value, want)
-	if path == "" {
-		text = value + " is no spec; " + want
-	}
+	text := fsm.Fault{Key: cmp.Or(path, "service"), Value: value, Want: want}.String()
 	w.faults = append(w.faults, SpecFault{w.file, n.Line, text})
 	w.blame[path] = true
 	if path != "" {
@@ -68,31 +66,31 @@ func (w *specWalk) wrong(n *yaml.Node, path, value, want string) {
 	}
 }
 
-// value checks what stands at path against the type and the default that it has there.
+// checkValue checks the node at path against the type and value of its default.
 func (w *specWalk) value(n *yaml.Node, def reflect.Value, path string) {
 	switch {
 	case n.Kind == yaml.AliasNode:
-		w.wrong(n, path, shown(n), "aliases are not read here: write the value out")
+		w.wrong(n, path, "", "YAML aliases such as "+shown(n)+" are not supported: write the value in full")
 	case def.Type() == reflect.TypeFor[fsm.Ulimit]() && !w.ulimit(n, path):
-	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null": // as good as left out
+	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null": // same as omitted
 	case def.Kind() == reflect.Struct && n.Kind != yaml.MappingNode:
-		w.wrong(n, path, shown(n), "keys and values, one a line: "+strings.Join(slices.Sorted(maps.Keys(keysOf(def.Type()))), ", "))
+		w.wrong(n, path, shown(n), "a mapping; valid keys are "+strings.Join(slices.Sorted(maps.Keys(keysOf(def.Type()))), ", "))
 	case def.Kind() == reflect.Struct:
 		w.keys(n, def, path)
 	case def.Kind() == reflect.Map && n.Kind != yaml.MappingNode:
-		w.wrong(n, path, shown(n), "keys and values, for example {KEY: value}")
+		w.wrong(n, path, shown(n), "a mapping such as {KEY: value}")
 	case def.Kind() == reflect.Map:
 		w.entries(n, def.Type().Elem(), path)
 	case def.Kind() == reflect.Slice && n.Kind != yaml.SequenceNode:
-		w.wrong(n, path, shown(n), "a list, for example [first, second], or a line that begins with - for each")
+		w.wrong(n, path, shown(n), "a list such as [first, second]")
 	case def.Kind() == reflect.Slice && len(n.Content) == 0 && def.Len() > 0 && !mayBeNone[path]:
-		w.wrong(n, path, "[]", fmt.Sprintf("an empty list stands for the default, %v: leave the key out, or name at least one", def))
+		w.wrong(n, path, "", fmt.Sprintf("an empty list would mean the default, %v: omit the key, or add at least one item", def))
 	case def.Kind() == reflect.Slice:
 		for i, item := range n.Content {
 			at := path + "[" + strconv.Itoa(i) + "]"
 			w.lines[at] = item.Line
-			if item.Kind == yaml.ScalarNode && item.ShortTag() == "!!null" { // which would be left out
-				w.wrong(item, at, "nothing", `write "" for an empty text, or take the line out`)
+			if item.Kind == yaml.ScalarNode && item.ShortTag() == "!!null" { // the decoder would drop it silently
+				w.wrong(item, at, "", `empty list item: write "" for an empty string, or remove the line`)
 				continue
 			}
 			w.value(item, reflect.Zero(def.Type().Elem()), at)
@@ -102,7 +100,7 @@ func (w *specWalk) value(n *yaml.Node, def reflect.Value, path string) {
 	}
 }
 
-// keys checks a mapping that becomes a struct.
+// checkStruct checks a mapping that decodes into a struct.
 func (w *specWalk) keys(n *yaml.Node, def reflect.Value, path string) {
 	known := keysOf(def.Type())
 	w.pairs(n, path, func(k, v *yaml.Node, at string) bool {
@@ -114,7 +112,7 @@ func (w *specWalk) keys(n *yaml.Node, def reflect.Value, path string) {
 			hint, meant := nearest(k.Value, known)
 			w.faults = append(w.faults, SpecFault{w.file, k.Line, fmt.Sprintf("%s: unknown key; %s", at, hint)})
 			if meant != "" {
-				w.blame[join(path, meant)] = true // it is not missing, it is misspelt
+				w.blame[join(path, meant)] = true // do not also report the misspelled key as missing
 			}
 			return false
 		}
@@ -123,7 +121,7 @@ func (w *specWalk) keys(n *yaml.Node, def reflect.Value, path string) {
 	})
 }
 
-// entries checks a mapping whose keys are free.
+// checkMap checks a mapping with arbitrary keys.
 func (w *specWalk) entries(n *yaml.Node, elem reflect.Type, path string) {
 	w.pairs(n, path, func(_, v *yaml.Node, at string) bool {
 		w.value(v, reflect.Zero(elem), at)
@@ -131,24 +129,24 @@ func (w *specWalk) entries(n *yaml.Node, elem reflect.Type, path string) {
 	})
 }
 
-// pairs calls keep for each key of a mapping, once, and lets go of those that it does
-// not keep.
+// filterPairs calls keep once for each key of a mapping, and removes the keys for which it returns
+// false.
 func (w *specWalk) pairs(n *yaml.Node, path string, keep func(k, v *yaml.Node, at string) bool) {
 	var kept []*yaml.Node
-	seen := map[string]int{} // by the whole key: at may be shortened
+	seen := map[string]int{} // by full key, because at may be truncated
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k, v := n.Content[i], n.Content[i+1]
 		at := join(path, word(k))
 		first, twice := seen[k.Value]
 		switch {
 		case k.Kind != yaml.ScalarNode || k.ShortTag() == "!!merge":
-			w.faults = append(w.faults, SpecFault{w.file, k.Line, at + ": is no plain word; aliases and merges are not read here: write keys and values out"})
+			w.faults = append(w.faults, SpecFault{w.file, k.Line, at + ": expected a plain key; YAML aliases and merge keys are not supported"})
 			continue
 		case twice:
-			w.faults = append(w.faults, SpecFault{w.file, k.Line, fmt.Sprintf("%s: stands here and in line %d; keep one of them", at, first)})
+			w.faults = append(w.faults, SpecFault{w.file, k.Line, fmt.Sprintf("%s: duplicate key, first set on line %d; remove one of them", at, first)})
 			continue
 		}
-		whole := join(path, k.Value) // as Validate names it
+		whole := join(path, k.Value) // the key as Validate reports it
 		seen[k.Value], w.lines[at], w.lines[whole] = k.Line, k.Line, k.Line
 		if keep(k, v, at) {
 			kept = append(kept, k, v)
@@ -157,15 +155,15 @@ func (w *specWalk) pairs(n *yaml.Node, path string, keep func(k, v *yaml.Node, a
 	n.Content = kept
 }
 
-// mayBeNone are the lists that are something else when they are empty than when they are left out.
+// mayBeEmpty are the lists for which empty and omitted mean different things.
 var mayBeNone = map[string]bool{"routes": true, "uncounted": true}
 
 func join(path, key string) string { return strings.TrimPrefix(path+"."+key, ".") }
 
-// maxShownKey is longer than maxShown, because names often differ only in their ends.
+// maxShownKey is longer than maxShown, because names often differ only in their suffix.
 const maxShownKey = 120
 
-// word is a key as a fault names it.
+// displayKey formats a key for a fault.
 func word(k *yaml.Node) string {
 	plain := func(r rune) bool { return r > ' ' && r <= '~' }
 	if k.Kind == yaml.ScalarNode && len(k.Value) <= maxShownKey && strings.IndexFunc(k.Value, func(r rune) bool { return !plain(r) }) < 0 {
@@ -174,8 +172,8 @@ func word(k *yaml.Node) string {
 	return shown(k)
 }
 
-// scalar checks a value that is neither a list nor keys and values. A zero that is
-// written out where the default is another value would be taken for "not written".
+// checkScalar checks a value that is neither a list nor a mapping. It rejects an explicit zero if
+// the default is not zero, because that would be treated as unset.
 func (w *specWalk) scalar(n *yaml.Node, def reflect.Value, path string) {
 	into := reflect.New(def.Type())
 	clean(n, def, path)
@@ -185,18 +183,18 @@ func (w *specWalk) scalar(n *yaml.Node, def reflect.Value, path string) {
 		return
 	}
 	if into.Elem().IsZero() && !def.IsZero() && def.Kind() != reflect.Bool {
-		w.wrong(n, path, shown(n), fmt.Sprintf("it stands for the default, %s: leave the key out, or write another value", text(def)))
+		w.wrong(n, path, "", fmt.Sprintf("%s would mean the default, %s: omit the key, or use another value", shown(n), text(def)))
 	}
 }
 
-// words are the keys whose value is one of a few words, whatever their letter case.
+// enumKeyRE matches the keys whose values are case-insensitive enums.
 var words = regexp.MustCompile(`^(turn|pull|protocol|health\.type|scale\.count|volumes\[\d+\]\.if_lost)$`)
 
-// leadingZero begins a number that YAML 1.1 takes for an octal one, and YAML 1.2 does not.
+// leadingZero matches numbers that are octal in YAML 1.1 but decimal in YAML 1.2.
 var leadingZero = regexp.MustCompile(`^[-+]?0[0-9_]`)
 
-// clean writes a value as its type has it where it can only mean one thing: "3" and 3.0 for
-// a number, "true" in quotes, 30 S for a duration.
+// coerceScalar converts unambiguous values to the expected type: "3" and 3.0 to a number, "true" to
+// a boolean, 30 S to a duration.
 func clean(n *yaml.Node, def reflect.Value, path string) {
 	if n.Kind != yaml.ScalarNode {
 		return
@@ -223,13 +221,13 @@ func clean(n *yaml.Node, def reflect.Value, path string) {
 	}
 }
 
-// sizes are the keys that count bytes, and how many make one of theirs.
+// sizeUnits maps the keys that are sizes to their unit in bytes.
 var sizes = map[string]int64{"max_body": 1, "resources.memory_mib": 1 << 20}
 
 var sizeRE = regexp.MustCompile(`(?i)^([1-9][0-9]{0,8}) ?([KMG])iB$`)
 
-// inUnit writes a size as its key counts it: 16 MiB is 16777216 bytes. What is no size, or no
-// whole number of the key's unit, stays as it is.
+// convertSize converts a size such as 16 MiB to the unit of its key. Anything that is not a whole
+// number of that unit is returned unchanged.
 func inUnit(value, path string) string {
 	unit := sizes[path]
 	m := sizeRE.FindStringSubmatch(value)
@@ -244,7 +242,7 @@ func inUnit(value, path string) string {
 	return strconv.FormatInt(n/unit, 10)
 }
 
-// wanted says in words what a scalar of that type looks like, and whether n may be one.
+// expectedScalar describes a scalar of def's type, and reports whether n can be one.
 func wanted(def reflect.Value, n *yaml.Node) (string, bool) {
 	tag := n.ShortTag()
 	isScalar := n.Kind == yaml.ScalarNode
@@ -252,18 +250,18 @@ func wanted(def reflect.Value, n *yaml.Node) (string, bool) {
 	case def.Type() == reflect.TypeFor[fsm.Duration]():
 		return "a duration such as 2m, 30s or 750ms", isScalar
 	case (def.Kind() == reflect.Int || def.Kind() == reflect.Int64) && leadingZero.MatchString(n.Value):
-		return "a number that begins with 0 is read in two ways: write it without the 0", false
+		return "a number without a leading 0", false
 	case def.Kind() == reflect.Int || def.Kind() == reflect.Int64:
-		return "a whole number", isScalar && tag == "!!int"
+		return "an integer", isScalar && tag == "!!int"
 	case def.Kind() == reflect.Float64:
 		return "a number", isScalar && (tag == "!!int" || tag == "!!float")
 	case def.Kind() == reflect.Bool || def.Type() == reflect.TypeFor[*bool]():
 		return "true or false", isScalar
 	}
-	return "a text", isScalar
+	return "a string", isScalar
 }
 
-// text is a default as it would be written.
+// formatDefault formats a default value as it would appear in a file.
 func text(v reflect.Value) string {
 	if b, ok := v.Interface().(interface{ MarshalText() ([]byte, error) }); ok {
 		if t, err := b.MarshalText(); err == nil {
@@ -273,14 +271,14 @@ func text(v reflect.Value) string {
 	return fmt.Sprint(v)
 }
 
-// maxShown is the longest value repeated in a fault, in bytes: half a line.
+// maxShown limits a value quoted in a fault to half a line, in bytes.
 const maxShown = 40
 
-// shown is a value as a fault repeats it.
+// displayValue formats a value for a fault.
 func shown(n *yaml.Node) string {
 	switch {
 	case n.Kind == yaml.MappingNode:
-		return "a block of keys and values"
+		return "a mapping"
 	case n.Kind == yaml.SequenceNode:
 		return "a list"
 	case n.Kind == yaml.AliasNode:
@@ -293,7 +291,7 @@ func shown(n *yaml.Node) string {
 	return strconv.Quote(n.Value)
 }
 
-// keysOf gives each key of a struct and its field.
+// yamlKeys maps the YAML keys of a struct to their field indexes.
 func keysOf(t reflect.Type) map[string]int {
 	keys := map[string]int{}
 	for i := range t.NumField() {

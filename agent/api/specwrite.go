@@ -16,15 +16,14 @@ import (
 	"orch/fsm"
 )
 
-// WriteSpec writes a spec as a file that ParseSpecs reads as the same one, without what is the
-// default anyway.
+// Marshal returns a file that Parse reads back as the same spec. Default values are omitted.
 func WriteSpec(spec fsm.Spec) ([]byte, error) {
-	spec.DefaultsLevel = 0 // the cluster that the file is applied to decides it
+	spec.DefaultsLevel = 0 // set by the cluster that the file is applied to
 	var root yaml.Node
 	if err := root.Encode(spec); err != nil {
 		return nil, err
 	}
-	if spec.Uncounted != nil && len(spec.Uncounted) == 0 { // which is not the same as none written
+	if spec.Uncounted != nil && len(spec.Uncounted) == 0 { // empty differs from omitted
 		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: "uncounted"}, &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle})
 	}
 	text := func() []byte {
@@ -32,7 +31,7 @@ func WriteSpec(spec fsm.Spec) ([]byte, error) {
 		e := yaml.NewEncoder(&b)
 		e.SetIndent(2)
 		if e.Encode(&root) != nil || e.Close() != nil {
-			return nil // nothing reads that as the same
+			return nil // never parses as the same spec
 		}
 		return b.Bytes()
 	}
@@ -52,14 +51,14 @@ func WriteSpec(spec fsm.Spec) ([]byte, error) {
 		return err == nil && bytes.Equal(got, want)
 	}
 	if !same() {
-		return nil, fmt.Errorf("the spec of %s can not be written as a file that this release reads: take it as JSON", spec.Name)
+		return nil, fmt.Errorf("cannot write the spec of %s as a YAML file that this release can read: use JSON output instead", spec.Name)
 	}
 	trim(&root, same)
 	return text(), nil
 }
 
-// trim takes out every key without which the document still means the same: a whole block, or else
-// what is in it.
+// removeDefaults removes every key without which the document still means the same. It tries a
+// whole block first, and then the keys in it.
 func trim(n *yaml.Node, same func() bool) {
 	for i := 0; i < len(n.Content); {
 		all, value := n.Content, n.Content[i+1]
@@ -69,14 +68,14 @@ func trim(n *yaml.Node, same func() bool) {
 		}
 		n.Content = all
 		switch all[i].Value {
-		case "health", "scale", "resources", "rollout": // in other blocks nothing is a default
+		case "health", "scale", "resources", "rollout": // other blocks have no defaults
 			trim(value, same)
 		}
 		i += 2
 	}
 }
 
-// specOf answers the spec of a service as it was applied; sealed values stay sealed.
+// getSpec serves the spec of a service as it was applied. Sealed values stay sealed.
 func (s *Server) specOf(w http.ResponseWriter, r *http.Request) {
 	sv, err := s.service(r)
 	revision, nerr := number(r, "revision")
@@ -85,7 +84,7 @@ func (s *Server) specOf(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if revision == 0 {
-		sv.Spec.DefaultsLevel = 0 // it is no key of a file
+		sv.Spec.DefaultsLevel = 0 // not a key of spec files
 		answer(w, http.StatusOK, sv.Spec)
 		return
 	}
@@ -96,10 +95,10 @@ func (s *Server) specOf(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	fail(w, fmt.Errorf("%w: service %s has no revision %d any more; 'orchctl history %s' lists them", ErrBad, sv.Name, revision, sv.Name))
+	fail(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions", ErrBad, sv.Name, revision, sv.Name))
 }
 
-// Spec returns the spec of a service as a revision has it; 0 is the newest.
+// Spec returns the spec of one revision of a service; 0 selects the newest.
 func (c *Client) Spec(ctx context.Context, service string, revision uint64) (s fsm.Spec, err error) {
 	path := "/v1/services/" + url.PathEscape(service)
 	if revision != 0 {

@@ -9,7 +9,7 @@ import (
 	"orch/fsm"
 )
 
-// table answers with the whole table, as a snapshot; the leader's alone.
+// getState serves the whole state as a snapshot. Only the leader can.
 func (s *Server) table(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
 	defer cancel()
@@ -24,10 +24,10 @@ func (s *Server) table(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Length", strconv.Itoa(b.Len()))
-	w.Write(b.Bytes()) // a reader that is gone has cut it off, and its checksum will say so
+	w.Write(b.Bytes()) // a client detects a truncated snapshot by its checksum
 }
 
-// Table asks the leader at this client's address for the table of now.
+// Table returns the current state from the leader at this client's address.
 func (c *Client) Table(ctx context.Context) (*fsm.State, error) {
 	r, err := c.open(ctx, http.MethodGet, "/v1/node/table", nil)
 	if err != nil {

@@ -36,19 +36,19 @@ type Truster interface {
 	Seal(s fsm.Spec) (fsm.Spec, error)
 }
 
-// AdmitRequest is how a node asks to be let in.
+// AdmitRequest is a node's request to join the cluster.
 type AdmitRequest struct {
 	Node     fsm.Node `json:"node"`
-	Secret   []byte   `json:"secret"`   // of the join token
-	Request  []byte   `json:"request"`  // PKCS #10, which says nothing but the key
-	Now      int64    `json:"now"`      // the joiner's clock, ms
-	Protocol int      `json:"protocol"` // what the joiner speaks with other nodes
-	// Level is the newest that the joiner knows. It travels beside the body, of which the
-	// first release takes no key that it does not know.
+	Secret   []byte   `json:"secret"`   // the join token's secret
+	Request  []byte   `json:"request"`  // PKCS #10; only its public key is used
+	Now      int64    `json:"now"`      // the joining node's clock, ms
+	Protocol int      `json:"protocol"` // the joining node's protocol version
+	// Level is the newest level that the joining node supports. It is sent in the query, because
+	// the first release rejects unknown keys in the body.
 	Level int `json:"-"`
 }
 
-// Admitted is what a node gets that is let in. It is for that node's eyes alone.
+// Admitted is the response to an admitted node. It contains secrets that only this node may see.
 type Admitted struct {
 	Admission
 	Certificate []byte   `json:"certificate"` // PEM
@@ -57,60 +57,60 @@ type Admitted struct {
 	GossipKeys  [][]byte `json:"gossip_keys"`
 }
 
-// JoinToken lets nodes in. Token itself is a secret.
+// JoinToken lets nodes join. Token is a secret.
 type JoinToken struct {
 	Token   string    `json:"token"`
-	Addr    string    `json:"addr"` // of the API of a node to join through
+	Addr    string    `json:"addr"` // API address of a node to join through
 	Expires time.Time `json:"expires"`
-	Uses    int       `json:"uses"` // that are left
+	Uses    int       `json:"uses"` // remaining uses
 }
 
-// TokenOrder asks for a new token.
+// TokenRequest requests a new join token.
 type TokenOrder struct {
 	TTLMS int64 `json:"ttl_ms"`
 	Uses  int   `json:"uses"`
 }
 
-// GrantOrder asks for a certificate for a person.
+// GrantRequest requests a client certificate for a user.
 type GrantOrder struct {
 	Name    string   `json:"name"`
 	Role    fsm.Role `json:"role"`
 	Request []byte   `json:"request"` // PKCS #10
-	TTLMS   int64    `json:"ttl_ms"`  // life of the certificate
+	TTLMS   int64    `json:"ttl_ms"`  // lifetime of the certificate
 }
 
-// Granted is what a person needs besides the key.
+// Granted is everything that a user needs to connect, except the private key.
 type Granted struct {
 	ClusterID   string    `json:"cluster_id"`
 	Name        string    `json:"name"`
 	Role        fsm.Role  `json:"role"`
 	Certificate []byte    `json:"certificate"` // PEM
 	Authorities []byte    `json:"authorities"` // PEM
-	Addrs       []string  `json:"addrs"`       // of the API of every node
+	Addrs       []string  `json:"addrs"`       // API addresses of all nodes
 	Until       time.Time `json:"until"`
 }
 
-// Rotated says that a new CA is trusted beside the one that signs.
+// Rotated reports that a new CA is trusted in addition to the signing one.
 type Rotated struct {
-	Begun bool `json:"begun"` // false where an exchange was under way already
-	// Certificate of the new CA for the key and the grant of the person who asked, and the
-	// CAs to trust with it; both empty on the socket.
+	Begun bool `json:"begun"` // false if a rotation was already in progress
+	// Certificate is the calling user's certificate from the new CA, and Authorities are the CAs to
+	// trust with it. Both are empty on the Unix socket.
 	Certificate []byte `json:"certificate,omitempty"` // PEM
 	Authorities []byte `json:"authorities,omitempty"` // PEM
 }
 
-// Trust is who may take part, without secrets.
+// Trust describes the cluster's CAs, keys and users, without secrets.
 type Trust struct {
-	Node        CertInfo        `json:"node"` // the certificate of the node that was asked
+	Node        CertInfo        `json:"node"` // the queried node's certificate
 	Authorities []AuthorityInfo `json:"authorities"`
 	Token       TokenInfo       `json:"token"`
 	Gossip      []KeyInfo       `json:"gossip"`
 	People      []PersonInfo    `json:"people"`
 	Revoked     []RevokedInfo   `json:"revoked"`
-	Pending     string          `json:"pending"` // what an exchange of keys waits for; empty without one
+	Pending     string          `json:"pending"` // what a key rotation is waiting for; empty if there is none
 }
 
-// CertInfo is a certificate of a node.
+// CertInfo describes a node's certificate.
 type CertInfo struct {
 	Node  string    `json:"node"`
 	CA    string    `json:"ca"` // digest
@@ -118,7 +118,7 @@ type CertInfo struct {
 	Renew time.Time `json:"renew"`
 }
 
-// AuthorityInfo is a CA that is trusted.
+// AuthorityInfo describes a trusted CA.
 type AuthorityInfo struct {
 	Digest string    `json:"digest"`
 	Signs  bool      `json:"signs"`
@@ -138,7 +138,7 @@ type KeyInfo struct {
 	Since time.Time `json:"since"`
 }
 
-// PersonInfo is one who may use the API from elsewhere.
+// UserInfo describes a user with remote access to the API.
 type PersonInfo struct {
 	Name  string    `json:"name"`
 	Role  fsm.Role  `json:"role"`
@@ -146,18 +146,19 @@ type PersonInfo struct {
 	By    string    `json:"by"`
 }
 
-// RevokedInfo is a node whose key is shut out.
+// RevokedInfo describes a node whose key is revoked.
 type RevokedInfo struct {
 	Node  string    `json:"node"`
 	Since time.Time `json:"since"`
 }
 
-// ShutOut says how far the word has come that somebody is shut out. It is committed.
+// RevocationResult reports how far a committed revocation has propagated.
 type ShutOut struct {
-	Unconfirmed []string `json:"unconfirmed"` // nodes; each refuses as soon as it hears of it
+	Unconfirmed []string `json:"unconfirmed"` // nodes that have not confirmed it; each enforces it once it catches up
 }
 
-// shutOut answers when every node that answers knows, and names those that do not.
+// replyRevocation responds once all reachable nodes have applied a revocation, and lists the
+// others.
 func (s *Server) shutOut(w http.ResponseWriter, r *http.Request, err error) {
 	o := ShutOut{Unconfirmed: []string{}}
 	if err == nil {
@@ -166,8 +167,8 @@ func (s *Server) shutOut(w http.ResponseWriter, r *http.Request, err error) {
 	reply(w, o, err)
 }
 
-// trustRoutes are those of this file; admin and read wrap a handler, and join is for
-// strangers, who have nothing but a token.
+// trustRoutes registers the routes for authentication. join registers unauthenticated routes, whose
+// callers have only a join token.
 func (s *Server) trustRoutes(read, admin, join func(pattern string, h http.HandlerFunc)) {
 	join("POST /v1/admit", s.admit)
 	read("GET /v1/trust", func(w http.ResponseWriter, r *http.Request) {
@@ -202,18 +203,18 @@ func (s *Server) trustRoutes(read, admin, join func(pattern string, h http.Handl
 	})
 }
 
-// maxAdmit bounds what is read of a stranger, in bytes: a node and a request for a
-// certificate have under a thousand.
+// maxAdmitBody limits an unauthenticated request body, in bytes. A node record and a certificate
+// request take less than a thousand.
 const maxAdmit = 16 << 10
 
-// tooManyPause comes before the answer to an address that has to wait: each of its
-// connections, of which a node keeps 512, can ask 20 times a second.
+// rateLimitDelay delays the response to a rate-limited address. Each connection, of which a node
+// keeps 512, can then make 20 requests per second.
 const tooManyPause = 50 * time.Millisecond
 
 func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
-	ended, err := s.node.MayTry(r.RemoteAddr) // before a byte of it is read
+	ended, err := s.node.MayTry(r.RemoteAddr) // before reading the body
 	if err != nil {
-		select { // or a flood would be as fast as it is cheap to refuse
+		select { // slow down floods
 		case <-time.After(tooManyPause):
 		case <-r.Context().Done():
 		}
@@ -240,7 +241,7 @@ func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
 	reply(w, a, err)
 }
 
-// Limits of what lets others in.
+// Limits for join tokens and grants.
 const (
 	maxTokenTTL  = 30 * 24 * time.Hour
 	maxTokenUses = 1000
@@ -254,9 +255,9 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil:
 	case ttl < time.Second || ttl > maxTokenTTL:
-		err = fmt.Errorf("%w: ttl %s: give between 1s and %s, for example 1h", ErrBad, ttl, maxTokenTTL)
+		err = fmt.Errorf("%w: invalid ttl %s: expected 1s to %s, for example 1h", ErrBad, ttl, maxTokenTTL)
 	case o.Uses < 1 || o.Uses > maxTokenUses:
-		err = fmt.Errorf("%w: uses %d: give between 1 and %d", ErrBad, o.Uses, maxTokenUses)
+		err = fmt.Errorf("%w: invalid number of uses %d: expected 1 to %d", ErrBad, o.Uses, maxTokenUses)
 	}
 	if err != nil {
 		fail(w, err)
@@ -277,9 +278,9 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil:
 	case !o.Role.Valid():
-		err = fmt.Errorf("%w: role %q: choose read, deploy or admin", ErrBad, o.Role)
+		err = fmt.Errorf("%w: invalid role %q: expected read, deploy or admin", ErrBad, o.Role)
 	case ttl < time.Minute || ttl > maxGrantTTL:
-		err = fmt.Errorf("%w: ttl %s: give between 1m and %s, for example 720h", ErrBad, ttl, maxGrantTTL)
+		err = fmt.Errorf("%w: invalid ttl %s: expected 1m to %s, for example 720h", ErrBad, ttl, maxGrantTTL)
 	}
 	if err != nil {
 		fail(w, err)
@@ -293,42 +294,42 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 	reply(w, g, err)
 }
 
-// Admit asks the cluster to take a node in.
+// Admit asks the cluster to admit a node.
 func (c *Client) Admit(ctx context.Context, q AdmitRequest) (a Admitted, err error) {
 	return a, c.call(ctx, http.MethodPost, "/v1/admit?level="+strconv.Itoa(fsm.NewestLevel), q, &a)
 }
 
-// Trust says who may take part.
+// Trust returns the cluster's CAs, keys and users.
 func (c *Client) Trust(ctx context.Context) (t Trust, err error) {
 	return t, c.call(ctx, http.MethodGet, "/v1/trust", nil, &t)
 }
 
-// JoinToken returns the token that is valid now.
+// JoinToken returns the current join token.
 func (c *Client) JoinToken(ctx context.Context) (t JoinToken, err error) {
 	return t, c.call(ctx, http.MethodGet, "/v1/token", nil, &t)
 }
 
-// NewJoinToken makes a new token; the one before is void.
+// NewJoinToken creates a join token and invalidates the previous one.
 func (c *Client) NewJoinToken(ctx context.Context, ttl time.Duration, uses int) (t JoinToken, err error) {
 	return t, c.call(ctx, http.MethodPost, "/v1/token", TokenOrder{ttl.Milliseconds(), uses}, &t)
 }
 
-// Grant has a certificate made for a person.
+// Grant issues a client certificate for a user.
 func (c *Client) Grant(ctx context.Context, o GrantOrder) (g Granted, err error) {
 	return g, c.call(ctx, http.MethodPost, "/v1/people", o, &g)
 }
 
-// Revoke shuts a person out.
+// Revoke revokes a user's access.
 func (c *Client) Revoke(ctx context.Context, name string) (o ShutOut, err error) {
 	return o, c.call(ctx, http.MethodDelete, "/v1/people/"+url.PathEscape(name), nil, &o)
 }
 
-// RotateCA begins the exchange of the CA.
+// RotateCA starts a CA rotation.
 func (c *Client) RotateCA(ctx context.Context) (r Rotated, err error) {
 	return r, c.call(ctx, http.MethodPost, "/v1/ca/rotate", nil, &r)
 }
 
-// RotateGossip begins the exchange of the key of gossip.
+// RotateGossip starts a gossip key rotation.
 func (c *Client) RotateGossip(ctx context.Context) error {
 	return c.call(ctx, http.MethodPost, "/v1/gossip/rotate", nil, nil)
 }

@@ -2,11 +2,11 @@ package api
 
 import "orch/fsm"
 
-// typed is a spec as the state keeps it, of one as people write it; whoever reads a spec from
-// outside calls it, so that a file that says the same is no change.
+// Normalize converts a spec as users write it to the form stored in the state, with defaults filled
+// in. Call it on every spec from outside, so that an equivalent file causes no update.
 func typed(spec fsm.Spec) fsm.Spec {
 	spec.Source = sourceOf(spec)
-	var keeps []string // not those of the caller
+	var keeps []string // do not modify the caller's slice
 	for _, c := range spec.Capabilities {
 		keeps = append(keeps, fsm.NormalCapability(c))
 	}

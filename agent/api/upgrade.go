@@ -8,11 +8,11 @@ import (
 	"orch/fsm"
 )
 
-// Upgrade is how far a cluster is on its way to a newer release.
+// Upgrade describes the progress of an upgrade to a newer release.
 type Upgrade struct {
-	Level int `json:"level"` // what its state may hold now
-	To    int `json:"to"`    // the highest level that a node knows
-	// Waits says what has to happen before the level can be raised, a line each.
+	Level int `json:"level"` // the current state level
+	To    int `json:"to"`    // the highest level that any node supports
+	// Waits lists what has to happen before the level can be raised.
 	Waits []string `json:"waits"`
 }
 
@@ -24,11 +24,11 @@ type Upgrader interface {
 	FinishUpgrade(ctx context.Context, by string) (Upgrade, error)
 }
 
-// Finished says that nothing is left to do.
+// Finished reports whether nothing is left to do.
 func (u Upgrade) Finished() bool { return u.To <= u.Level && len(u.Waits) == 0 }
 
-// UpgradeOf is how far a cluster is whose nodes report so; one without a report does not
-// answer.
+// UpgradeOf computes the progress of an upgrade from the nodes' reports. A node without a report
+// counts as unreachable.
 func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 	u := Upgrade{Level: v.AtLevel(), To: v.AtLevel(), Waits: []string{}}
 	for _, r := range reports {
@@ -39,18 +39,18 @@ func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 		switch {
 		case n.Status == fsm.NodeLeft || answers && r.Knows() >= u.To:
 		case answers && r.Knows() < u.Level:
-			u.Waits = append(u.Waits, fmt.Sprintf("node %s runs orchd %s, which is too old for this cluster (it knows level %d, the cluster is at %d): install the release of the other nodes there", n.ID, r.Version, r.Knows(), u.Level))
+			u.Waits = append(u.Waits, fmt.Sprintf("node %s runs orchd %s, which is too old for this cluster (it supports state level %d, and the cluster is at %d): install the same release as on the other nodes", n.ID, r.Version, r.Knows(), u.Level))
 		case answers:
 			u.Waits = append(u.Waits, fmt.Sprintf("node %s still runs orchd %s: install the new release there", n.ID, r.Version))
 		case u.To > u.Level:
-			u.Waits = append(u.Waits, fmt.Sprintf("node %s (%s) does not answer: start it with the new release, or take it out with 'orchctl remove %s'", n.ID, n.Status, n.ID))
+			u.Waits = append(u.Waits, fmt.Sprintf("node %s (%s) is not responding: start it with the new release, or remove it with 'orchctl remove %s'", n.ID, n.Status, n.ID))
 		}
 	}
 	return u
 }
 
-// Knows is the newest level that the node knows; the first release says nothing of it. It
-// is 0 of a node that did not answer.
+// SupportedLevel returns the newest level that the node supports, or 0 if it did not respond. The
+// first release reports no level and supports 1.
 func (r Report) Knows() int {
 	if r.Node == "" {
 		return 0
@@ -67,7 +67,7 @@ func (s *Server) finishUpgrade(w http.ResponseWriter, r *http.Request) {
 	reply(w, u, err)
 }
 
-// FinishUpgrade raises the level of the cluster's state to what every node knows.
+// FinishUpgrade raises the state level to the highest that every node supports.
 func (c *Client) FinishUpgrade(ctx context.Context) (u Upgrade, err error) {
 	return u, c.call(ctx, http.MethodPost, "/v1/upgrade", nil, &u)
 }

@@ -11,7 +11,7 @@ import (
 	"net/url"
 )
 
-// StopService keeps a service and its data, and runs no container of it.
+// StopService stops all containers of a service, but keeps the service and its data.
 func (c *Client) StopService(ctx context.Context, service string) error {
 	return c.volumeCall(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/stop", nil, nil)
 }
@@ -27,20 +27,20 @@ func (c *Client) Volumes(ctx context.Context, sizes bool) (list []VolumeInfo, er
 	return list, err
 }
 
-// MoveVolume begins to move a volume with its data.
+// MoveVolume starts moving a volume with its data.
 func (c *Client) MoveVolume(ctx context.Context, name string, req MoveRequest) (plan MovePlan, err error) {
 	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/move", nil), req, &plan)
 	return plan, err
 }
 
-// AbandonVolume gives a volume to a node without its data.
+// AbandonVolume assigns a volume to a node without its data.
 func (c *Client) AbandonVolume(ctx context.Context, name string, req MoveRequest) (plan MovePlan, err error) {
 	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/abandon", nil), req, &plan)
 	return plan, err
 }
 
-// RemoveVolume has the nodes delete a volume, or only one node's directory, and returns what is
-// affected. With dry it only checks.
+// RemoveVolume deletes a volume, or only one node's directory, and returns what is affected. With
+// dry it only checks.
 func (c *Client) RemoveVolume(ctx context.Context, name, node string, dry bool) (list []VolumeInfo, err error) {
 	err = c.volumeCall(ctx, http.MethodDelete, volumePath(name, "", url.Values{"node": {node}, "dry": {queryFlag(dry)}}), nil, &list)
 	return list, err
@@ -56,8 +56,9 @@ func (c *Client) ExportVolume(ctx context.Context, name, node string, live bool,
 	return c.download(ctx, volumePath(name, "/export", url.Values{"node": {node}, "live": {queryFlag(live)}}), w)
 }
 
-// ImportVolume makes a tar the content of a volume; a nil archive only checks. The volume is ready
-// once its node has confirmed the data. After an error, a Read of archive may still be waiting.
+// ImportVolume replaces the content of a volume with a tar archive; with a nil archive it only
+// checks. The volume is ready once its node has confirmed the data. After an error, a Read of
+// archive may still be blocked.
 func (c *Client) ImportVolume(ctx context.Context, name string, o ImportOptions, archive io.Reader) (plan ImportPlan, err error) {
 	path := volumePath(name, "/import", url.Values{"node": {o.Node}, "replace": {queryFlag(o.Replace)}, "dry": {queryFlag(archive == nil)}})
 	if archive == nil {
@@ -79,19 +80,19 @@ func queryFlag(on bool) string {
 	return "0"
 }
 
-// volumeRequest is send for routes that older releases lack, and with access to trailers.
+// volumeRequest is like send, for routes that older releases lack. It gives access to trailers.
 func (c *Client) volumeRequest(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s: %w", c.name, err)
+		return nil, fmt.Errorf("request to %s: %w", c.name, err)
 	}
 	req.Header.Set("TE", "trailers")
 	resp, err := c.http.Do(req)
 	switch {
 	case errors.Is(err, context.Canceled):
-		return nil, fmt.Errorf("ask %s: %w", c.name, err)
+		return nil, fmt.Errorf("request to %s: %w", c.name, err)
 	case err != nil:
-		return nil, fmt.Errorf("%w of %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
+		return nil, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
 	case resp.StatusCode == http.StatusOK:
 		return resp, nil
 	}
@@ -107,7 +108,7 @@ func (c *Client) volumeCall(ctx context.Context, method, path string, in, out an
 	var body []byte
 	if in != nil {
 		if body, err = json.Marshal(in); err != nil {
-			return fmt.Errorf("ask %s: %w", c.name, err)
+			return fmt.Errorf("request to %s: %w", c.name, err)
 		}
 	}
 	return c.exchange(ctx, method, path, bytes.NewReader(body), out)
@@ -124,7 +125,7 @@ func (c *Client) exchange(ctx context.Context, method, path string, body io.Read
 		err = json.Unmarshal(text, out)
 	}
 	if err != nil {
-		return fmt.Errorf("response of %s: %w", c.name, err)
+		return fmt.Errorf("read response from %s: %w", c.name, err)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// VolumeStore is a node's volume directory, as package volumes keeps it.
+// VolumeStore is a node's volume directory, as implemented by package volumes.
 type VolumeStore interface {
 	Path(key string) string
 	Open(v *fsm.State, r fsm.VolumeRecord) error
@@ -21,13 +21,13 @@ type VolumeStore interface {
 	Reserve() int64
 }
 
-// VolumeAccess is what the volume routes need of their node, besides the state.
+// VolumeAccess is what the volume routes need from their node, in addition to the state.
 type VolumeAccess struct {
 	Node  string
 	Store VolumeStore
 	// Peer returns a client of another node.
 	Peer func(node string) (*Client, error)
-	// Usage, Export and Import are those of package volumecopy.
+	// Usage, Export and Import are implemented by package volumecopy.
 	Usage  func(ctx context.Context, dir string) (bytes, files int64, err error)
 	Export func(ctx context.Context, w io.Writer, dir string) error
 	Import func(ctx context.Context, r io.Reader, dir string, minFree int64) error

@@ -18,7 +18,7 @@ const (
 	errorTrailer = "Orch-Error"
 	// maxTrailerMessage keeps the trailer, with JSON's escapes, within the 4 KiB that net/http reads.
 	maxTrailerMessage = 600
-	// withheldBytes are a tar's end marker and one more, so that an archive without them is
+	// withheldBytes covers a tar's end marker plus one byte, so that an archive without them is
 	// visibly truncated.
 	withheldBytes = 2*512 + 1
 )
@@ -33,7 +33,7 @@ func (s *Server) exportVolume(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	s.log.Info("a volume is exported", "by", s.by(r), "volume", key, "from", node)
+	s.log.Info("exporting volume", "by", s.by(r), "volume", key, "from", node)
 	s.sendExport(w, r, s.diskOf(node), key)
 }
 
@@ -58,15 +58,16 @@ func exportSource(v *fsm.State, key, node string) (string, error) {
 	case len(locations) == 0:
 		return "", fmt.Errorf("%w: no node has a directory %q", fsm.ErrNoSuchVolume, key)
 	case len(locations) > 1:
-		return "", fmt.Errorf("%w: %s has a directory on each of %s: choose one with --node", fsm.ErrVolumeAmbiguous, key, strings.Join(locations, ", "))
+		return "", fmt.Errorf("%w: volume %s has a directory on each of %s: choose one with --node", fsm.ErrVolumeAmbiguous, key, strings.Join(locations, ", "))
 	case liveNodeAt(v, locations[0]) == "":
 		return "", fmt.Errorf("%w: %s is on %s: start that node", fsm.ErrNodeDown, key, locations[0])
 	}
 	return liveNodeAt(v, locations[0]), nil
 }
 
-// sendExport streams a tar. A later error goes into a trailer if the client reads trailers, and
-// else breaks the connection, so that no client takes the response for complete.
+// sendExport streams a tar. An error after the first byte goes into a trailer if the client reads
+// trailers. Otherwise it aborts the connection, so that no client mistakes the response for
+// complete.
 func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeDisk, key string) {
 	w.Header().Set("Content-Type", "application/x-tar")
 	w.Header().Set("Trailer", errorTrailer)
@@ -80,7 +81,7 @@ func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeD
 		fail(w, err)
 		return
 	}
-	s.log.Warn("volume export broke off", "volume", key, "reason", err)
+	s.log.Warn("volume export failed", "volume", key, "reason", err)
 	if r.Header.Get("TE") != "trailers" {
 		panic(http.ErrAbortHandler)
 	}
@@ -90,8 +91,8 @@ func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeD
 	w.Header().Set(errorTrailer, string(text))
 }
 
-// export writes a directory of this node as a tar. It holds the end back until it knows that
-// nothing has written to the directory meanwhile; with live, only that it was not replaced.
+// export writes a local directory as a tar. It withholds the end until it knows that nothing wrote
+// to the directory in the meantime. With live, it only checks that the directory was not replaced.
 func (d localDisk) export(ctx context.Context, key string, live bool, w io.Writer) error {
 	if err := checkVolumeName(key); err != nil {
 		return err
@@ -138,7 +139,7 @@ func (d localDisk) export(ctx context.Context, key string, live bool, w io.Write
 	return err
 }
 
-// exportGuard notices what would make an export inconsistent.
+// exportGuard detects changes that would make an export inconsistent.
 type exportGuard struct {
 	disk    localDisk
 	key     string
@@ -149,11 +150,11 @@ type exportGuard struct {
 
 func (g exportGuard) checkStart(ctx context.Context) error {
 	if user := g.writer(g.start); user != "" {
-		return fmt.Errorf("%w: %s is in use by %s: run 'orchctl stop %[3]s' first, or add --live for a copy that may be inconsistent", fsm.ErrVolumeConflict, g.key, user)
+		return fmt.Errorf("%w: volume %s is in use by %s: run 'orchctl stop %[3]s' first, or add --live for a copy that may be inconsistent", fsm.ErrVolumeConflict, g.key, user)
 	}
 	if record, ok := g.start.Volume(g.key); ok && g.start.SameLocation(record.Node, g.disk.Node) {
 		if record.State == fsm.VolumeNew && len(g.start.DirectoriesOf(g.key)) == 0 {
-			return fmt.Errorf("%w: %s is not created yet, so it has no data to export", fsm.ErrVolumeConflict, g.key)
+			return fmt.Errorf("%w: volume %s has not been created yet, so it has no data to export", fsm.ErrVolumeConflict, g.key)
 		}
 		if err := g.disk.Store.Open(g.start, record); err != nil {
 			return fmt.Errorf("%w: %w; see 'orchctl volume ls'", fsm.ErrVolumeConflict, err)
@@ -199,7 +200,7 @@ func (g exportGuard) checkUnchanged() error {
 	removed := slices.ContainsFunc(g.start.DirectoriesOf(g.key), here) && !slices.ContainsFunc(v.DirectoriesOf(g.key), here)
 	switch {
 	case removed || now.Epoch != before.Epoch:
-		return fmt.Errorf("%w: %s was moved, replaced or removed during the export: see 'orchctl volume ls'", fsm.ErrVolumeConflict, g.key)
+		return fmt.Errorf("%w: volume %s was moved, replaced or removed during the export: see 'orchctl volume ls'", fsm.ErrVolumeConflict, g.key)
 	case g.writer(v) != "":
 		return fmt.Errorf("%w: service %s started during the export of %s: run 'orchctl stop %[2]s' and export again", fsm.ErrVolumeConflict, g.writer(v), g.key)
 	case !g.live && g.disk.OneOffs(g.key) != g.oneOffs:

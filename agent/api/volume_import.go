@@ -15,29 +15,30 @@ import (
 	"orch/fsm"
 )
 
-// ImportOptions say where an archive goes.
+// ImportOptions control where an archive is imported.
 type ImportOptions struct {
 	Node    string // empty for the volume's node
 	Replace bool   // existing data may be replaced
 }
 
-// ImportPlan says what an import does.
+// ImportPlan describes what an import does.
 type ImportPlan struct {
 	Volume string `json:"volume"`
 	Node   string `json:"node"`
-	// Replaces is set if the volume has data. Epoch is theirs; the imported data get a higher one.
+	// Replaces is set if the volume has data. Epoch is that of the existing data; the imported data
+	// gets a higher one.
 	Replaces bool   `json:"replaces"`
 	Epoch    uint64 `json:"epoch"`
 }
 
-// importCommitTimeout outlasts an election by far, because a failure costs the whole upload.
+// importCommitTimeout is much longer than an election, because a failure wastes the whole upload.
 const importCommitTimeout = 30 * time.Second
 
 // importName matches the names under which imports are staged.
 var importName = regexp.MustCompile(`^import-[A-Z2-7]{1,64}$`)
 
-// importVolume has the target node stage the body, and then proposes the switch. With dry=1 it
-// only checks.
+// importVolume stages the body on the target node, and then proposes the switch. With dry=1 it only
+// checks.
 func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 	body, done := uploadBody(w, r)
 	defer done()
@@ -95,11 +96,12 @@ func (s *Server) discardImport(ctx context.Context, c fsm.ImportVolume) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
 	defer cancel()
 	if err := s.diskOf(c.Node).discard(ctx, c.Incoming); err != nil {
-		s.log.Warn("a failed import stays on its node for a day", "volume", c.Key, "staged", c.Incoming, "reason", err)
+		s.log.Warn("failed to discard staged import; it will be deleted after a day", "volume", c.Key, "staged", c.Incoming, "reason", err)
 	}
 }
 
-// planImport returns what an import would do, or why it is refused. self is the node asked.
+// planImport returns what an import would do, or why it is refused. self is the node that handles
+// the request.
 func planImport(v *fsm.State, key, self string, options ImportOptions) (ImportPlan, error) {
 	if err := v.VolumeImportable(key); err != nil {
 		return ImportPlan{}, err
@@ -116,7 +118,7 @@ func planImport(v *fsm.State, key, self string, options ImportOptions) (ImportPl
 		err = checkImportNode(v, key, plan.Node)
 	}
 	if err == nil && plan.Replaces && !options.Replace {
-		err = fmt.Errorf("%w: %s has data, which the import would replace: add --yes to do that", fsm.ErrVolumeConflict, key)
+		err = fmt.Errorf("%w: volume %s has data, which the import would replace: add --yes to confirm", fsm.ErrVolumeConflict, key)
 	}
 	return plan, err
 }
@@ -152,7 +154,7 @@ func checkImportNode(v *fsm.State, key, node string) error {
 	}
 	for _, other := range v.VolumeGroup(key) {
 		if other.Key != key && !other.Missing && liveNodeAt(v, other.Node) != "" && !v.SameLocation(other.Node, node) {
-			return fmt.Errorf("%w: %s is mounted together with %s, which is on %s: import it there, or run 'orchctl volume move %[3]s %[5]s' first",
+			return fmt.Errorf("%w: volume %s is mounted together with %s, which is on %s: import it there, or run 'orchctl volume move %[3]s %[5]s' first",
 				fsm.ErrVolumeConflict, key, other.Key, other.Node, node)
 		}
 	}
@@ -167,7 +169,7 @@ func checkImportName(incoming string) error {
 	return nil
 }
 
-// stage unpacks an archive beside the volumes, where it survives a power failure.
+// stage unpacks an archive next to the volumes and syncs it to disk.
 func (d localDisk) stage(ctx context.Context, incoming, key string, archive io.Reader) error {
 	if err := errors.Join(checkImportName(incoming), checkVolumeName(key)); err != nil {
 		return err
@@ -214,7 +216,8 @@ type uploadReader struct {
 	control *http.ResponseController
 }
 
-// Read leaves no deadline behind: it would cancel the request while the files are being synced.
+// Read clears the deadline afterwards, because it would cancel the request while the files are
+// being synced.
 func (u uploadReader) Read(p []byte) (int, error) {
 	if err := u.control.SetReadDeadline(time.Now().Add(uploadPause)); err != nil {
 		return 0, err

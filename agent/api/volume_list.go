@@ -16,7 +16,7 @@ import (
 	"orch/fsm"
 )
 
-// VolumeStatus is the condition of a volume, for scripts.
+// VolumeStatus is the machine-readable status of a volume.
 type VolumeStatus string
 
 // The values of VolumeInfo.Status.
@@ -45,7 +45,7 @@ type VolumeInfo struct {
 	Size     *int64       `json:"size"` // bytes on the disk; null if unknown
 	Users    []string     `json:"users"`
 	Status   VolumeStatus `json:"status"`
-	Message  string       `json:"message"` // the status, for people
+	Message  string       `json:"message"` // human-readable status
 	// Recorded is set on the line of the volume itself, if its scope is cluster or replica.
 	Recorded bool            `json:"recorded"`
 	Epoch    uint64          `json:"epoch,omitempty"`
@@ -191,7 +191,7 @@ func (i *VolumeInfo) locate(v *fsm.State, node string) {
 	i.Node, i.SharedWith, i.NodeDown = node, n.SharedWith(), node != "" && liveNodeAt(v, node) == ""
 }
 
-// liveNodeAt returns node if it is up, else one that is up and shares its directory, else nothing.
+// liveNodeAt returns node if it is up, or else a live node that shares its directory, or else "".
 func liveNodeAt(v *fsm.State, node string) string {
 	n, _ := v.Node(node)
 	for _, id := range append([]string{node}, n.SharedWith()...) {
@@ -241,7 +241,7 @@ func (s *Server) addSizes(ctx context.Context, v *fsm.State, list []VolumeInfo) 
 			}
 			sizes, err := s.diskOf(node).measure(ctx, keys)
 			if err != nil {
-				s.log.Debug("volume sizes are unknown", "node", node, "reason", err)
+				s.log.Debug("failed to measure volumes", "node", node, "reason", err)
 			}
 			for _, line := range lines {
 				if size, known := sizes[line.Name]; known {

@@ -15,11 +15,12 @@ import (
 type MoveRequest struct {
 	To  string `json:"to"`
 	Dry bool   `json:"dry,omitempty"` // only check and plan
-	// Epoch, if set, refuses the request once the volume has another epoch than the user saw.
+	// Epoch, if set, makes the request fail if the volume's epoch is no longer the one that the
+	// user saw.
 	Epoch *uint64 `json:"epoch,omitempty"`
 }
 
-// MovePlan says what a move does.
+// MovePlan describes what a move does.
 type MovePlan struct {
 	Volume VolumeInfo `json:"volume"` // before the move
 	To     string     `json:"to"`
@@ -32,7 +33,8 @@ type MovePlan struct {
 	Pauses []string `json:"pauses"`
 	// TargetHasData is set if the target has a directory of this name with files in it.
 	TargetHasData bool `json:"target_has_data"`
-	// After is below the ID of the move and the epoch that follows from it, and not below earlier ones.
+	// After is less than the move's ID and its resulting epoch, and at least those of earlier
+	// moves.
 	After uint64 `json:"after"`
 }
 
@@ -55,9 +57,10 @@ func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, abandon bool
 			return err
 		}
 		if req.Epoch != nil && *req.Epoch != plan.Volume.Epoch {
-			return fmt.Errorf("%w: volume %s has changed meanwhile, and is on %q now", fsm.ErrStale, key, plan.Volume.Node)
+			return fmt.Errorf("%w: volume %s is now on %q", fsm.ErrStale, key, plan.Volume.Node)
 		}
-		// A repeated move is recognised, but would start again if the first had failed meanwhile.
+		// A repeated move is recognized, but would start again if the first had failed in the
+		// meantime.
 		return s.commit(r.Context(), !abandon, func(ctx context.Context, _ bool) error {
 			_, err := s.node.Propose(ctx, c)
 			return err
@@ -73,10 +76,10 @@ func planMove(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 		return MovePlan{}, whyImmovable(v, c.Key)
 	case !c.Abandon && record.Node == "" && !v.Claimable(record):
 		_, status := recordStatus(v, record)
-		return MovePlan{}, fmt.Errorf("%w: %s is on no node (%s): bring data in with 'orchctl volume import', or add --abandon-data to continue with what %s has",
+		return MovePlan{}, fmt.Errorf("%w: volume %s is not on any node (%s): import data with 'orchctl volume import', or add --abandon-data to continue with what %s has",
 			fsm.ErrVolumeConflict, c.Key, status, c.To)
 	case c.Abandon && record.State == fsm.VolumeReady && !record.Missing && v.SameLocation(record.Node, c.To):
-		return MovePlan{}, fmt.Errorf("%w: %s has its data on %s, so there is nothing to abandon", fsm.ErrVolumeConflict, c.Key, c.To)
+		return MovePlan{}, fmt.Errorf("%w: volume %s has its data on %s, so there is nothing to abandon", fsm.ErrVolumeConflict, c.Key, c.To)
 	}
 	next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, c)
 	if err != nil {
@@ -128,9 +131,9 @@ func whyImmovable(v *fsm.State, key string) error {
 	}
 	switch declared := declaredInfo(v, key); {
 	case declared.Scope == fsm.ScopeNode:
-		return fmt.Errorf("%w: %s has scope: node, so each node has a directory of its own and none moves: use scope: cluster for data that follow their service", fsm.ErrVolumeConflict, key)
+		return fmt.Errorf("%w: cannot move volume %s: it has scope: node, so each node has its own directory; use scope: cluster for data that follows its service", fsm.ErrVolumeConflict, key)
 	case declared.Scope == "" && len(declared.Users) > 0:
-		return fmt.Errorf("%w: %s has no scope, so each node has a directory of its own and none moves: add scope: cluster to it in %s and apply that first",
+		return fmt.Errorf("%w: cannot move volume %s: it has no scope, so each node has its own directory; add scope: cluster to it in %s and apply that first",
 			fsm.ErrVolumeConflict, key, strings.Join(declared.Users, ", "))
 	case len(v.DirectoriesOf(key)) > 0:
 		return fmt.Errorf("%w: %s is a directory that no service uses as a volume of scope cluster or replica: apply such a service first, or use 'orchctl volume export' and 'import'", fsm.ErrVolumeConflict, key)
@@ -142,7 +145,7 @@ func whyImmovable(v *fsm.State, key string) error {
 func checkNotReplicated(v *fsm.State, key string) error {
 	for _, r := range v.Volumes {
 		if r.Name() == key && r.Key != key {
-			return fmt.Errorf("%w: %s has scope: replica: name one replica, such as %s", fsm.ErrVolumeConflict, key, r.Key)
+			return fmt.Errorf("%w: volume %s has scope: replica: name one replica, such as %s", fsm.ErrVolumeConflict, key, r.Key)
 		}
 	}
 	return nil

@@ -19,7 +19,7 @@ type CopyRequest struct {
 	Arch  string // the target's GOARCH
 }
 
-// VolumePeer is what other nodes ask about this node's volume directory.
+// VolumePeer serves other nodes' requests about this node's volume directory.
 type VolumePeer interface {
 	// ReadNonce returns the nonce that a node has written, as this node reads it.
 	ReadNonce(node string) (string, error)
@@ -30,7 +30,7 @@ type VolumePeer interface {
 // WithVolumePeer serves the routes that nodes use to move volumes.
 func WithVolumePeer(p VolumePeer) Option { return func(s *Server) { s.volumePeer = p } }
 
-// copyProtocol is what the connection of a round is upgraded to.
+// copyProtocol is the protocol that a copy connection is upgraded to.
 const copyProtocol = "orch-volume-copy"
 
 type nonceReply struct {
@@ -88,13 +88,13 @@ func (c *Client) OpenCopy(ctx context.Context, copy CopyRequest) (io.ReadWriteCl
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+"/v1/node/volume-copy?"+q.Encode(), nil)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s: %w", c.name, err)
+		return nil, fmt.Errorf("request to %s: %w", c.name, err)
 	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", copyProtocol)
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("%w of %s: %w", ErrUnreachable, c.name, err)
+		return nil, fmt.Errorf("%w from %s: %w", ErrUnreachable, c.name, err)
 	}
 	if stream, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
 		return stream, nil

@@ -8,18 +8,18 @@ import (
 	"orch/fsm"
 )
 
-// PlanVolume is a volume of a service as it will be.
+// PlanVolume describes a volume of a service after the apply.
 type PlanVolume struct {
 	Name   string `json:"name"`
 	Target string `json:"target"`
 	Scope  string `json:"scope"`          // empty without one
-	Node   string `json:"node,omitempty"` // of a cluster volume that has one
-	// Note says what becomes of its data; Warning is set where they are at risk.
+	Node   string `json:"node,omitempty"` // the node of a cluster volume, once it has one
+	// Note says what happens to its data. Warning is set if the data is at risk.
 	Note    string `json:"note"`
 	Warning bool   `json:"warning,omitempty"`
 }
 
-// applied returns the state as it will be with a spec, or v where the spec is refused.
+// stateWithSpec returns the state after applying spec, or v if the spec is refused.
 func applied(v *fsm.State, spec fsm.Spec) *fsm.State {
 	next, _, _ := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom})
 	return next
@@ -43,9 +43,9 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 		case p.Scope == "" && x.IfLost != fsm.Begin:
 			p.Note = "a directory on the node of its container"
 		default:
-			p.Note = "one directory on each node; a container on another node does not see these data"
+			p.Note = "one directory on each node; a container on another node does not see this data"
 			if old, was := before.Volume(x.Name); was && old.Node != "" {
-				p.Note, p.Warning = p.Note+"; the present data stay on "+old.Node+", but containers may now be placed on other nodes", true
+				p.Note, p.Warning = p.Note+"; the existing data stays on "+old.Node+", but containers may now be placed on other nodes", true
 			}
 		}
 		out = append(out, p)
@@ -53,7 +53,7 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 	return out
 }
 
-// clusterVolumeWarning says what a user may not expect of a cluster volume, or is empty.
+// clusterVolumeWarning returns a warning about surprising behavior of a cluster volume, or "".
 func clusterVolumeWarning(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeRecord) string {
 	old, _ := before.Service(spec.Name)
 	_, had := old.Spec.Volume(r.Key)
@@ -73,7 +73,7 @@ func droppedVolumes(v *fsm.State, spec fsm.Spec) (notes []string) {
 	old, _ := v.Service(spec.Name)
 	for _, x := range old.Spec.Volumes {
 		if _, kept := spec.Volume(x.Name); !kept && len(v.DataLocations(x.Key(1))) > 0 {
-			notes = append(notes, fmt.Sprintf("volume %s is no longer mounted; its data stay until 'orchctl volume rm %[1]s'", x.Name))
+			notes = append(notes, fmt.Sprintf("volume %s is no longer mounted; its data is kept until 'orchctl volume rm %[1]s'", x.Name))
 		}
 	}
 	return notes
@@ -86,11 +86,11 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 	case after.Claimable(r):
 		note = "new; it is created on the node of its first container"
 	case r.Node == "":
-		return "the service waits, because it is not known where its data are: see 'orchctl status'"
+		return "the service waits because the location of its data is unknown: see 'orchctl status'"
 	case old.Node == "":
-		note = fmt.Sprintf("the existing directory on %s becomes the one directory of the cluster", r.Node)
+		note = fmt.Sprintf("the existing directory on %s becomes the cluster-wide directory", r.Node)
 	default:
-		note = "its data are on " + r.Node
+		note = "its data is on " + r.Node
 	}
 	for _, other := range after.VolumesOf(spec, 0) {
 		if r.Node != "" && other.Node != "" && !after.SameLocation(r.Node, other.Node) {
@@ -98,7 +98,7 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 		}
 	}
 	if unused := slices.DeleteFunc(after.DataLocations(r.Key), func(node string) bool { return after.SameLocation(r.Node, node) }); len(unused) > 0 {
-		note += fmt.Sprintf("; the data on %s are kept but not used", strings.Join(unused, ", "))
+		note += fmt.Sprintf("; the data on %s is kept but not used", strings.Join(unused, ", "))
 	}
 	if users := slices.DeleteFunc(after.VolumeUsers(r.Key), func(name string) bool { return name == spec.Name }); len(users) > 0 {
 		note += "; shared with " + strings.Join(users, ", ")
@@ -113,8 +113,9 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 	return note
 }
 
-// sharedVolumes says whose directories on each node a service is about to share: two files may mean
-// two volumes by one name. For a cluster volume, its own line of the plan says so.
+// sharedVolumes warns when a service is about to share per-node directories with another, since two
+// files may use one name for different volumes. For a cluster volume, its own line of the plan says
+// so.
 func sharedVolumes(v *fsm.State, spec fsm.Spec) (notes []string) {
 	old, _ := v.Service(spec.Name)
 	for _, x := range spec.Volumes {
@@ -123,15 +124,15 @@ func sharedVolumes(v *fsm.State, spec fsm.Spec) (notes []string) {
 		}
 		for _, other := range v.VolumeUsers(x.Name) {
 			if other != spec.Name {
-				notes = append(notes, fmt.Sprintf("volume %s is %s's too: on one node both see the same files", x.Name, other))
+				notes = append(notes, fmt.Sprintf("volume %s is also used by %s: on the same node both see the same files", x.Name, other))
 			}
 		}
 	}
 	return notes
 }
 
-// UnscopedWarning says how a volume without a scope can get a second writer or a second directory,
-// and what to apply. It is empty where that cannot happen, or is asked for.
+// UnscopedWarning explains how a volume without a scope can get a second writer or a second
+// directory, and how to prevent that. It returns "" if that cannot happen or is intended.
 func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
 	if v.ScopeOf(x) != "" || x.IfLost == fsm.Begin {
 		return ""

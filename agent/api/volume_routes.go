@@ -28,7 +28,7 @@ func requireVolumeLevel(v *fsm.State) error {
 	case v.ClusterID == "":
 		return ErrNotMember
 	case v.AtLevel() < fsm.VolumeLevel:
-		return fmt.Errorf("%w: volume commands, stop and start need level %d, and the cluster is at level %d: 'orchctl upgrade' says what is missing, 'orchctl upgrade --finish' raises the level",
+		return fmt.Errorf("%w: volume commands, stop and start need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
 			fsm.ErrLevel, fsm.VolumeLevel, v.AtLevel())
 	}
 	return nil
@@ -36,7 +36,7 @@ func requireVolumeLevel(v *fsm.State) error {
 
 func checkVolumeName(key string) error {
 	if _, _, ok := fsm.ParseVolumeKey(key); !ok {
-		return fmt.Errorf("%w: volume %.80q: expected a name such as db-data, or db-data.2 for a replica", ErrBad, key)
+		return fmt.Errorf("%w: invalid volume name %.80q: expected a name such as db-data, or db-data.2 for a replica", ErrBad, key)
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
 	reply(w, list, s.commit(r.Context(), true, func(ctx context.Context, perhaps bool) error {
 		_, err := s.node.Propose(ctx, c)
 		if perhaps && errors.Is(err, fsm.ErrNoSuchVolume) {
-			return nil // the previous attempt has done it
+			return nil // the previous attempt succeeded
 		}
 		return err
 	}))

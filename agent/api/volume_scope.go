@@ -11,15 +11,15 @@ import (
 	"orch/fsm"
 )
 
-// sourceOf is what a spec tells before it gets its defaults.
+// sourceOf records the facts about a spec that are lost when its defaults are filled in.
 func sourceOf(spec fsm.Spec) fsm.SpecSource {
 	source := spec.Source
 	source.DefaultScale = source.DefaultScale || len(spec.Volumes) > 0 && spec.Scale.Max == 0 && spec.Scale.Min <= 1
 	return source
 }
 
-// The source of a spec travels in the query, which an older node ignores. It would refuse a new
-// key in the body.
+// The source of a spec is sent in the query, which an older node ignores. It would reject a new key
+// in the body.
 
 func encodeSource(q url.Values, spec fsm.Spec) {
 	if spec.Source.DefaultScale && spec.Scale.Max == defaultMax(spec) {
@@ -37,15 +37,16 @@ func decodeSource(q url.Values) fsm.SpecSource {
 	return fsm.SpecSource{DefaultScale: q.Get("default_scale") == "1", Compose: q.Get("compose") == "1", DataFrom: q.Get("data_from")}
 }
 
-// defaultMax tells a scale.max that is still the default from one that a program has set since.
+// defaultMax returns the default scale.max of a spec, to distinguish it from a value that a caller
+// has set since.
 func defaultMax(spec fsm.Spec) int {
 	spec.Scale.Max = 0
 	return spec.WithDefaults().Scale.Max
 }
 
-// resolveScopes gives a scope to the volumes that a file leaves without one. A file that says
-// nothing about scaling means one directory and one container. A service whose data are on several
-// nodes already keeps its meaning.
+// resolveScopes assigns a scope to volumes that have none. A file that says nothing about scaling
+// means one directory and one container. A service that already has data on several nodes keeps its
+// behavior.
 func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 	old, exists := v.Service(spec.Name)
 	if v.AtLevel() < fsm.VolumeLevel {
@@ -65,7 +66,7 @@ func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 			spec.Volumes[i].Scope = inherited
 		case keepsMeaning || spread(v, spec, x.Name):
 		case spec.Source.Compose && had && was.Scope == "" && old.Spec.Scale.Max == spec.Scale.Max:
-			// A file that is deployed is no change.
+			// Reapplying a deployed file must not change it.
 		case spec.Source.Compose || spec.Source.DefaultScale:
 			spec.Volumes[i].Scope = fsm.ScopeCluster
 			if spec.Source.Compose && spec.Scale.Max > 1 {
@@ -81,7 +82,7 @@ func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 
 func undeclared(x fsm.Volume) bool { return x.Scope == "" && x.IfLost != fsm.Begin }
 
-// declaredByOthers is the scope that another service gives a volume, or empty.
+// declaredByOthers returns the scope that another service gives a volume, or "".
 func declaredByOthers(v *fsm.State, service, volume string) string {
 	for _, sv := range v.Services {
 		if x, _ := sv.Spec.Volume(volume); sv.Name != service && !sv.Removing && x.Scope != "" {
@@ -91,8 +92,8 @@ func declaredByOthers(v *fsm.State, service, volume string) string {
 	return ""
 }
 
-// spread reports whether a volume is in use as a directory on each node: it has data on several,
-// or another service counts on that.
+// usedPerNode reports whether a volume is in use as a directory on each node: it has data on
+// several nodes, or another service relies on that.
 func spread(v *fsm.State, spec fsm.Spec, volume string) bool {
 	if _, recorded := v.Volume(volume); recorded {
 		return false
@@ -107,10 +108,10 @@ func spread(v *fsm.State, spec fsm.Spec, volume string) bool {
 	return len(v.DataLocations(volume)) > 1 && (len(users) > 0 || spec.Scale.Max > 1 && spec.Source.Compose)
 }
 
-// ifLostLevel is the level that brought if_lost. Below it, no container waits for its volume.
+// ifLostLevel is the level that introduced if_lost. Below it, no container waits for its volume.
 const ifLostLevel = 4
 
-// withoutScopes is the nearest spec that a cluster at a level below fsm.VolumeLevel accepts.
+// withoutScopes returns the closest spec that a cluster below fsm.VolumeLevel accepts.
 func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 	spec.Volumes = slices.Clone(spec.Volumes)
 	for i, x := range spec.Volumes {
@@ -125,7 +126,7 @@ func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 }
 
 // scopesIgnored is the plan's note on a spec that went through withoutScopes.
-const scopesIgnored = "scope is left out, because the cluster has not finished its upgrade: each node has its own directory. " +
+const scopesIgnored = "scope is ignored because the cluster has not finished its upgrade: each node has its own directory. " +
 	"Apply this file again after 'orchctl upgrade --finish'"
 
 // postSpec sends a spec. If the cluster is too old for its scopes, it sends it again without them
@@ -148,7 +149,8 @@ func (c *Client) postSpec(ctx context.Context, path string, spec fsm.Spec, o App
 	return true, post(withoutScopes(spec, status.Upgrade.Level))
 }
 
-// secondWriter explains why a service cannot be scaled above one container, or is nil.
+// checkSingleWriter refuses to scale a service above one container if it has a single-writer
+// volume.
 func secondWriter(v *fsm.State, sv fsm.Service, count int) error {
 	volume, single := v.SingleWriter(sv.Spec)
 	if !single || count <= 1 {

@@ -1,10 +1,8 @@
-// Package api is the HTTP API of a node: what orchctl speaks, and what nodes say to
-// each other. It owns the JSON that scripts rely on, the mapping of refusals to codes
-// and back, and the way to the leader.
+// Package api is the HTTP API of a node, used by orchctl and by other nodes. It defines the JSON
+// that scripts rely on, maps errors to codes and back, and forwards writes to the leader.
 //
-// It promises that a write is forwarded at most once, that every error has one shape
-// and says what to do next, and that no body or wait is without a limit. It decides
-// nothing: it asks the node that it is given.
+// A write is forwarded at most once, every error has the same format and says what to do next, and
+// every body and wait has a limit. The work itself is done by the Backend.
 package api
 
 import (
@@ -23,12 +21,12 @@ type Row struct {
 	Addr       string    `json:"addr"` // node address:port
 	Port       int       `json:"port"`
 	Status     bool      `json:"status"`
-	Turn       int       `json:"turn"` // 1 on the row whose turn it is
+	Turn       int       `json:"turn"` // 1 for the row that gets the next request
 	Generation uint64    `json:"generation"`
 	Phase      fsm.Phase `json:"phase"`
 	Image      string    `json:"image"`
 	Reason     string    `json:"reason"`
-	// Degraded: it answers its health check, but its node is dead.
+	// Degraded is set if the container passes its health check but its node is dead.
 	Degraded bool `json:"degraded,omitempty"`
 }
 
@@ -41,12 +39,12 @@ type NodeInfo struct {
 	Status       fsm.NodeStatus `json:"status"`
 	AppliedIndex uint64         `json:"applied_index"`
 	Version      string         `json:"version"`
-	Level        int            `json:"level,omitempty"` // that it knows; absent where it does not answer
-	// Labels that people have given it.
+	Level        int            `json:"level,omitempty"` // the level it supports; absent if it does not respond
+	// Labels are set by users.
 	Labels map[string]string `json:"labels,omitempty"`
-	// Data says what becomes of the volumes of a node that is drained or leaves.
+	// Data says what happens to the volumes of a draining or leaving node.
 	Data string `json:"data,omitempty"`
-	// Blocked says why containers cannot move off a node that is drained or leaves.
+	// Blocked says why containers cannot move off a draining or leaving node.
 	Blocked string `json:"blocked,omitempty"`
 	// MemoryMiB is the memory of its machine; absent until the node has reported it.
 	MemoryMiB int64 `json:"memory_mib,omitempty"`
@@ -54,7 +52,7 @@ type NodeInfo struct {
 	SharesVolumes []string `json:"shares_volumes,omitempty"`
 }
 
-// Status is the state of the cluster as one node knows it.
+// Status is the state of the cluster as seen by one node.
 type Status struct {
 	ClusterID   string          `json:"cluster_id"`
 	Leader      string          `json:"leader"` // empty when there is none
@@ -68,24 +66,24 @@ type Status struct {
 	Impaired    []Impairment    `json:"impaired"`
 	Upgrade     Upgrade         `json:"upgrade"`
 	Votes       Votes           `json:"votes"`
-	// Notes are what works, but deserves a look.
+	// Notes describe things that work but deserve attention.
 	Notes []string `json:"notes,omitempty"`
 }
 
-// Votes say what decisions rest on.
+// Votes describes the Raft quorum.
 type Votes struct {
-	All  int `json:"all"`  // nodes that have a vote
-	Able int `json:"able"` // those that can acknowledge now
-	// MayLose is how many more of them may be lost until nothing is decided any more.
+	All  int `json:"all"`  // voters
+	Able int `json:"able"` // voters that can acknowledge writes now
+	// MayLose is how many more voters can fail without losing the quorum.
 	MayLose int `json:"may_lose"`
 }
 
 // ServiceStatus is a service as `status` shows it.
 type ServiceStatus struct {
 	Name string `json:"name"`
-	// Hosts are the names that it answers to; absent where that is every one.
+	// Hosts are the host names that it serves; absent if it serves any host.
 	Hosts []string `json:"hosts,omitempty"`
-	// Inside: only other services reach it, by its name, and who connects to its public port.
+	// Inside is set if the service is reachable only by service discovery or on its public port.
 	Inside           bool   `json:"inside,omitempty"`
 	Desired          int    `json:"desired"`
 	Healthy          int    `json:"healthy"`
@@ -94,33 +92,33 @@ type ServiceStatus struct {
 	Turn             uint64 `json:"turn"`
 	RequestsInWindow uint64 `json:"requests_in_window"`
 	ScaleReason      string `json:"scale_reason"`
-	// Degraded containers answer on a dead node. Healthy does not count them.
+	// Degraded counts responsive containers on dead nodes. They are not included in Healthy.
 	Degraded int `json:"degraded,omitempty"`
-	// Rollout is the last one, where it goes on or has failed.
+	// Rollout is the latest rollout, if it is in progress or has failed.
 	Rollout *Rollout `json:"rollout,omitempty"`
 }
 
-// Rollout is what has become of the newest version that somebody asked for.
+// Rollout is the status of the most recently requested revision.
 type Rollout struct {
 	Revision uint64      `json:"revision"`
 	Outcome  fsm.Outcome `json:"outcome"` // rolling or failed
 	Reason   string      `json:"reason"`
-	Runs     uint64      `json:"runs"` // the revision that the service is at
+	Runs     uint64      `json:"runs"` // the service's current revision
 }
 
-// Pending is something that will happen by itself.
+// Pending is an action that the cluster will take automatically.
 type Pending struct {
 	What    string `json:"what"`
 	Reason  string `json:"reason"`
 	DueInMS int64  `json:"due_in_ms"`
 }
 
-// Impairment is a part of the answering node that does not work as it should.
+// Impairment is a part of the responding node that is not working properly.
 type Impairment struct {
 	What    string    `json:"what"`
 	Reason  string    `json:"reason"`
-	Since   time.Time `json:"since,omitzero"` // zero where it is not known
-	Meaning string    `json:"meaning"`        // what goes on, and what to do
+	Since   time.Time `json:"since,omitzero"` // zero if unknown
+	Meaning string    `json:"meaning"`        // the impact, and what to do
 }
 
 // Event is a line of `events`.
@@ -132,35 +130,35 @@ type Event struct {
 	Number  int       `json:"number"`
 	Node    string    `json:"node"`
 	Reason  string    `json:"reason"`
-	By      string    `json:"by,omitempty"` // who asked for it; empty for the cluster itself
+	By      string    `json:"by,omitempty"` // who requested it; empty for the cluster itself
 }
 
-// Report is what a node tells the leader of itself.
+// Report is the state that a node reports about itself to the leader.
 type Report struct {
 	Node         string `json:"node"`
 	AppliedIndex uint64 `json:"applied_index"`
 	ServingIndex uint64 `json:"serving_index"`
 	InFlight     []Load `json:"in_flight"`
 	Version      string `json:"version"`
-	// Now is the cluster's time there, in ms since the Unix epoch; 0 from an older release.
+	// Now is the node's cluster time, in ms since the Unix epoch; 0 from an older release.
 	Now int64 `json:"now,omitempty"`
-	// The newest entry on its disk, committed or not.
+	// LastTerm and LastIndex identify the last entry on its disk, committed or not.
 	LastTerm  uint64 `json:"last_term"`
 	LastIndex uint64 `json:"last_index"`
 	// TrustIndex is the version of CAs and gossip keys that the node uses.
 	TrustIndex uint64 `json:"trust_index"`
-	// Fenced: its disk takes no writes, so that it acknowledges nothing.
+	// Fenced is set if its disk rejects writes, so that it cannot acknowledge entries.
 	Fenced bool `json:"fenced,omitempty"`
-	// NoLeader: it has heard no leader for longer than an election takes; where there is
-	// one, its Raft port is shut, and it acknowledges nothing either.
+	// NoLeader is set if it has not heard from a leader for longer than an election takes. If there
+	// is a leader, the node's Raft port is blocked and it cannot acknowledge entries either.
 	NoLeader bool `json:"no_leader,omitempty"`
-	// Leader is whom its Raft follows at the moment, empty for nobody.
+	// Leader is its current Raft leader, or empty.
 	Leader string `json:"leader,omitempty"`
-	// Level is the newest of the cluster's state that it knows; see Knows.
+	// Level is the newest state level that it supports; see SupportedLevel.
 	Level int `json:"level,omitempty"`
-	// Public is where clients outside reach it.
+	// Public lists its addresses for external clients.
 	Public []string `json:"public,omitempty"`
-	// Impaired is what it can not do for the cluster, as its leader or as the next one.
+	// Impaired lists the leader duties that it cannot perform, now or if it is elected.
 	Impaired []Impairment `json:"impaired,omitempty"`
 }
 
@@ -179,23 +177,23 @@ type RowRef struct {
 	Generation uint64 `json:"generation"`
 }
 
-// Verdict is what a container's own node says of its health.
+// ProbeResult is the result of a health check by the container's own node.
 type Verdict struct {
 	Healthy bool   `json:"healthy"`
 	Reason  string `json:"reason"`
-	Silent  bool   `json:"silent,omitempty"` // nothing came in time
+	Silent  bool   `json:"silent,omitempty"` // the check timed out
 }
 
-// Admission is what a joining node is told.
+// Admission is the response to a joining node.
 type Admission struct {
 	ClusterID string     `json:"cluster_id"`
 	Nodes     []fsm.Node `json:"nodes"`
-	Epoch     uint64     `json:"epoch,omitempty"` // number of the newest recovery of the cluster
-	// Token lets further nodes in; init alone says it.
+	Epoch     uint64     `json:"epoch,omitempty"` // number of the cluster's latest recovery
+	// Token lets more nodes join. Only init returns it.
 	Token JoinToken `json:"token,omitzero"`
 }
 
-// Rows turns a view into what `ps` shows, sorted by service and number.
+// Rows converts a state to the output of `ps`, sorted by service and number.
 func Rows(v *fsm.State) []Row {
 	rows := make([]Row, 0, len(v.Containers))
 	for _, c := range v.Containers {
@@ -209,7 +207,7 @@ func Rows(v *fsm.State) []Row {
 		}
 		for _, volume := range v.RowVolumes(c) {
 			if volume.Moving() {
-				r.Reason = fmt.Sprintf("volume %s moves to %s: %s", volume.Key, volume.Move.To, v.MoveProgress(volume))
+				r.Reason = fmt.Sprintf("volume %s is moving to %s: %s", volume.Key, volume.Move.To, v.MoveProgress(volume))
 			}
 		}
 		if t, ok := v.TurnRow(c.Service); ok && t.Number == c.Number {
@@ -220,7 +218,7 @@ func Rows(v *fsm.State) []Row {
 	return rows
 }
 
-// Services turns a view into the services of `status`; now is a stamp in ms.
+// Services converts a state to the services shown by `status`. now is a timestamp in ms.
 func Services(v *fsm.State, now int64) []ServiceStatus {
 	out := make([]ServiceStatus, 0, len(v.Services))
 	for _, s := range v.Services {
@@ -236,8 +234,8 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 	return out
 }
 
-// rolloutOf is the roll-out of the newest revision, or where that is the way back from one
-// that has failed, of that one.
+// rolloutOf returns the rollout of the newest revision. If that is an automatic rollback, it
+// returns the failed rollout instead.
 func rolloutOf(s fsm.Service) *Rollout {
 	n := len(s.Revisions)
 	if n == 0 || s.Stopped {
@@ -254,5 +252,5 @@ func rolloutOf(s fsm.Service) *Rollout {
 }
 
 func event(e fsm.Event) Event {
-	return Event{Index: e.Index, At: time.UnixMilli(e.At).UTC(), Kind: e.Kind, Service: e.Service, Number: e.Number, Node: e.Node, Reason: e.Reason, By: e.By}
+	return Event{Index: e.Index, At: time.UnixMilli(e.At).UTC(), Kind: e.Kind, Service: e.Service, Number: e.Number, Node: e.Node, Reason: displayReason(e), By: e.By}
 }

@@ -10,19 +10,19 @@ import (
 	"orch/fsm"
 )
 
-// retry calls f until it finds a leader, for leaderWait at the most: an election is no
-// reason to fail a command. Where repeat is true f is also called again after an outcome
-// that is not known, and is told so.
+// retry calls f until there is a leader, for at most leaderWait, so that an election does not fail
+// a command. If repeat is true, it also retries after an unknown outcome, and then calls f with
+// maybeApplied set.
 func retry(ctx context.Context, repeat bool, f func(ctx context.Context, perhaps bool) error) error {
 	return retryFor(ctx, writeTimeout, repeat, f)
 }
 
-// retryFor is retry of what is more than a write, within that limit.
+// retryFor is like retry, with a custom time limit for operations that take longer than one write.
 func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx context.Context, perhaps bool) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	give := time.After(limit - (writeTimeout - leaderWait))
-	var perhaps error // the last outcome that is not known
+	var perhaps error // the last error with an unknown outcome
 	for {
 		err := f(ctx, perhaps != nil)
 		unknown := errors.Is(err, ErrUnknown)
@@ -38,18 +38,18 @@ func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx 
 		case <-give:
 		case <-ctx.Done():
 		}
-		if perhaps != nil { // "nothing was changed" would be a guess
+		if perhaps != nil { // we cannot claim that nothing was changed
 			return perhaps
 		}
-		return fmt.Errorf("%w was found in time, so nothing was changed; the containers are served all the same: see `orchctl status` for the nodes that are missing, start them, and try again (%w)", ErrNoLeader, err)
+		return fmt.Errorf("%w was found in time, so nothing was changed; requests are still being served: run 'orchctl status' to find the missing nodes, start them, and try again (%w)", ErrNoLeader, err)
 	}
 }
 
-// retryInterval is a sixth of the lan profile's election.
+// retryInterval is a sixth of the election timeout in the lan profile.
 const retryInterval = 50 * time.Millisecond
 
-// commit is retry of a write that a person asks for: afterwards the node that was asked
-// shows what was written, whoever leads.
+// commit retries a user's write, and then waits until this node has applied it, so that the user
+// can read it back.
 func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Context, perhaps bool) error) error {
 	err := retry(ctx, repeat, f)
 	if err == nil {
@@ -58,8 +58,9 @@ func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Con
 	return err
 }
 
-// afresh calls decide, which makes its command from this node's table, again where that table
-// was behind. The person who asked has looked at nothing, so "stale" is no answer for them.
+// retryIfStale calls decide, which builds a command from this node's state, and calls it again if
+// that state was out of date. The user did not supply the state, so a stale error would be useless
+// to them.
 func (s *Server) afresh(ctx context.Context, decide func() error) error {
 	for look := 1; ; look++ {
 		err := decide()
@@ -72,17 +73,17 @@ func (s *Server) afresh(ctx context.Context, decide func() error) error {
 	}
 }
 
-// mostLooks allows for a node that was behind, and a step of the leader's right after that.
+// maxStaleAttempts allows for a lagging node, followed by one concurrent change by the leader.
 const mostLooks = 3
 
-// decide is commit of what the node decides afresh, and what may not be repeated.
+// commitWithFreshState combines commit and retryIfStale for operations that are not safe to repeat.
 func (s *Server) decide(ctx context.Context, f func(context.Context) error) error {
 	return s.commit(ctx, false, func(ctx context.Context, _ bool) error {
 		return s.afresh(ctx, func() error { return f(ctx) })
 	})
 }
 
-// write commits a command that may be repeated, through the leader.
+// proposeAndReply commits an idempotent command through the leader and writes the response.
 func (s *Server) write(w http.ResponseWriter, r *http.Request, c fsm.Command) {
 	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
 		_, err := s.node.Propose(ctx, c)
@@ -95,19 +96,19 @@ func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
 	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, perhaps bool) error {
 		_, err := s.node.Propose(ctx, c)
 		if perhaps && errors.Is(err, fsm.ErrNoSuchService) {
-			return nil // the try before this one has done it
+			return nil // the previous attempt succeeded
 		}
 		return err
 	}))
 }
 
-// forwardedHeader marks a request that a node makes while it answers another one.
+// forwardedHeader marks a request that a node makes while handling another one.
 const forwardedHeader = "Orch-Forwarded"
 
 type hopKey struct{}
 
-// hop is 0 outside of a request, 1 while one of a person or of a node's own accord is
-// answered, 2 while one is that was forwarded.
+// hopCount returns 0 outside a request, 1 while handling a direct request, and 2 while handling a
+// forwarded one.
 func hop(ctx context.Context) int {
 	n, _ := ctx.Value(hopKey{}).(int)
 	return n
@@ -121,11 +122,11 @@ func withHop(r *http.Request) context.Context {
 	return context.WithValue(r.Context(), hopKey{}, n)
 }
 
-// mayForward refuses a second hop: two nodes that take each other for the leader would
-// else send a request to and fro.
+// checkMayForward refuses a second hop. Two nodes that each consider the other the leader would
+// otherwise forward a request forever.
 func mayForward(ctx context.Context) error {
 	if hop(ctx) > 1 {
-		return fmt.Errorf("%w: the node that this was forwarded to does not lead any more", ErrNoLeader)
+		return fmt.Errorf("%w: the request was forwarded to a node that is no longer the leader", ErrNoLeader)
 	}
 	return nil
 }
