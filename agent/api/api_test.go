@@ -332,7 +332,7 @@ func TestBadRequests(t *testing.T) {
 // TestWebPagesAreRefused: what a page in a browser on this machine could send.
 func TestWebPagesAreRefused(t *testing.T) {
 	n, _ := leading(t)
-	h := noBrowsers(NewServer(n, slog.New(slog.DiscardHandler), whole).routes())
+	h := rejectBrowsers(NewServer(n, slog.New(slog.DiscardHandler), whole).routes())
 	for _, c := range []struct {
 		host, origin string
 		want         int

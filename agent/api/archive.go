@@ -15,12 +15,12 @@ import (
 
 // getSnapshot serves a snapshot file, as described in docs/operate.md. With stale=1 it does not
 // need a leader.
-func (s *Server) archive(w http.ResponseWriter, r *http.Request) {
+func (s *Server) getSnapshot(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
 	defer cancel()
 	b, err := s.node.Archive(ctx, r.URL.Query().Get("stale") == "1")
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
@@ -49,19 +49,19 @@ func (c *Client) Archive(ctx context.Context, stale bool, w io.Writer) error {
 // transfer leadership (3 s), remove a voter, commit, and wait for confirmation (1 s). If it is
 // interrupted after removing the voter, either the leader's node reconciler adds the voter back or
 // a repeated command completes the removal.
-const forceTimeout = 12 * time.Second
+const forceRemoveTimeout = 12 * time.Second
 
 func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) {
 	force, limit := r.URL.Query().Get("force") == "1", writeTimeout
 	if force {
-		limit = forceTimeout
+		limit = forceRemoveTimeout
 	}
-	s.shutOut(w, r, retryFor(r.Context(), limit, true, func(ctx context.Context, perhaps bool) error {
-		err := s.afresh(ctx, func() error { return s.node.RemoveNode(ctx, r.PathValue("id"), force, s.by(r)) })
+	s.replyRevocation(w, r, retryFor(r.Context(), limit, true, func(ctx context.Context, maybeApplied bool) error {
+		err := s.retryIfStale(ctx, func() error { return s.node.RemoveNode(ctx, r.PathValue("id"), force, s.callerName(r)) })
 		switch {
-		case perhaps && errors.Is(err, fsm.ErrNoSuchNode):
+		case maybeApplied && errors.Is(err, fsm.ErrNoSuchNode):
 			return nil // the previous attempt succeeded
-		case perhaps && errors.Is(err, fsm.ErrStale):
+		case maybeApplied && errors.Is(err, fsm.ErrStale):
 			return fmt.Errorf("%w: %w", ErrUnknown, err) // the previous attempt may have succeeded without being visible here yet
 		}
 		return err

@@ -17,7 +17,7 @@ type CertificateOverride struct {
 
 // certificateOverrides lists the names for which c is not served at now (ms). A certificate that
 // lists a name exactly always wins over a wildcard.
-func overrides(v *fsm.State, c fsm.Certificate, now int64) (out []CertificateOverride) {
+func certificateOverrides(v *fsm.State, c fsm.Certificate, now int64) (out []CertificateOverride) {
 	if !c.Own || c.Pair.Until <= now {
 		return nil
 	}

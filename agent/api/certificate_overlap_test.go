@@ -22,7 +22,7 @@ func TestPutReportsNamesThatKeepAnotherCertificate(t *testing.T) {
 			t.Fatal(err)
 		}
 		stored, _ := v.Certificate(put.Names...)
-		got := overrides(v, stored, 1)
+		got := certificateOverrides(v, stored, 1)
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("level %d: overrides = %v, want %v", level, got, want)
 		}

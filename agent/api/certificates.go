@@ -66,15 +66,15 @@ type CertificateList struct {
 func Certificates(v *fsm.State, now time.Time) CertificateList {
 	out := CertificateList{Certificates: []CertificateInfo{}}
 	if a := v.ACME; a.Directory != "" {
-		out.ACME = &ACMEInfo{Directory: a.Directory, Mail: a.Mail, Since: stamped(a.Since), By: a.By}
+		out.ACME = &ACMEInfo{Directory: a.Directory, Mail: a.Mail, Since: timeFromMillis(a.Since), By: a.By}
 	}
 	ordered := v.ACMENames(now.UnixMilli())
 	for _, c := range certificateEntries(v, ordered) {
-		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: stamped(c.Pair.Until), Reason: c.Reason, Tried: stamped(c.TriedAt), By: c.By}
+		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: timeFromMillis(c.Pair.Until), Reason: c.Reason, Tried: timeFromMillis(c.TriedAt), By: c.By}
 		if out.ACME != nil && !c.Own && slices.Contains(ordered, c.Names[0]) {
-			i.Next = stamped(v.ACME.NextOrder(c))
+			i.Next = timeFromMillis(v.ACME.NextOrder(c))
 		}
-		i.Overridden = overrides(v, c, now.UnixMilli())
+		i.Overridden = certificateOverrides(v, c, now.UnixMilli())
 		switch {
 		case c.Pair.Until > now.UnixMilli():
 			i.State = "valid"
@@ -87,8 +87,8 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 		}
 		out.Certificates = append(out.Certificates, i)
 	}
-	for _, name := range uncovered(v) {
-		out.Certificates = append(out.Certificates, lacking(name, out.ACME != nil))
+	for _, name := range uncoveredHosts(v) {
+		out.Certificates = append(out.Certificates, missingCertificateInfo(name, out.ACME != nil))
 	}
 	return out
 }
@@ -110,7 +110,7 @@ func certificateEntries(v *fsm.State, ordered []string) (out []fsm.Certificate) 
 	return out
 }
 
-func stamped(ms int64) time.Time {
+func timeFromMillis(ms int64) time.Time {
 	if ms == 0 {
 		return time.Time{}
 	}
@@ -118,7 +118,7 @@ func stamped(ms int64) time.Time {
 }
 
 // uncoveredHosts returns the hosts of services that no certificate entry covers.
-func uncovered(v *fsm.State) (names []string) {
+func uncoveredHosts(v *fsm.State) (names []string) {
 	for _, s := range v.Services {
 		for _, host := range s.Spec.Hosts {
 			name := fsm.NormalHost(host)
@@ -132,12 +132,12 @@ func uncovered(v *fsm.State) (names []string) {
 }
 
 // missingCertificateInfo explains why a name has no certificate and how to get one.
-func lacking(name string, asked bool) CertificateInfo {
+func missingCertificateInfo(name string, acmeEnabled bool) CertificateInfo {
 	i := CertificateInfo{Names: []string{name}, State: "none", Reason: "run 'orchctl cert auto letsencrypt' to get one, or upload your own with 'orchctl cert put'"}
 	switch {
 	case strings.HasPrefix(name, "*"):
 		i.Reason = "wildcard certificates cannot be issued with the HTTP-01 challenge: upload your own with 'orchctl cert put'"
-	case asked:
+	case acmeEnabled:
 		i.State, i.Reason = "ordered", ""
 	}
 	return i
@@ -145,25 +145,25 @@ func lacking(name string, asked bool) CertificateInfo {
 
 func (s *Server) certificateRoutes(shared, deploy, admin func(string, http.HandlerFunc)) {
 	shared("GET /v1/certificates", func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusOK, Certificates(s.node.View(), time.Now()))
+		writeJSON(w, http.StatusOK, Certificates(s.node.View(), time.Now()))
 	})
 	deploy("POST /v1/certificates", s.putCertificate)
 	deploy("DELETE /v1/certificates", s.removeCertificate)
 	deploy("POST /v1/certificates/order", s.orderCertificate)
 	admin("POST /v1/acme", s.setACME)
-	admin("DELETE /v1/acme", func(w http.ResponseWriter, r *http.Request) { s.write(w, r, fsm.SetACME{By: s.by(r)}) })
+	admin("DELETE /v1/acme", func(w http.ResponseWriter, r *http.Request) { s.proposeAndReply(w, r, fsm.SetACME{By: s.callerName(r)}) })
 }
 
 func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Files [][]byte `json:"files"`
 	}
-	err := read(w, r, &body)
+	err := readJSON(w, r, &body)
 	var c fsm.PutCertificate
 	if err == nil {
 		c, err = s.node.Pair(body.Files)
 	}
-	c.By = s.by(r)
+	c.By = s.callerName(r)
 	if err == nil {
 		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { _, err := s.node.Propose(ctx, c); return err })
 	}
@@ -172,12 +172,12 @@ func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 		v, err = stateAfterPut(s.node.View(), c)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	stored, _ := v.Certificate(c.Names...)
-	i := CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: stamped(c.Pair.Until), State: "valid", By: c.By}
-	i.Overridden = overrides(v, stored, time.Now().UnixMilli())
+	i := CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: timeFromMillis(c.Pair.Until), State: "valid", By: c.By}
+	i.Overridden = certificateOverrides(v, stored, time.Now().UnixMilli())
 	reply(w, i, checkServed(stored, i.Overridden))
 }
 
@@ -185,7 +185,7 @@ func (s *Server) orderCertificate(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Name string `json:"name"`
 	}
-	err := read(w, r, &body)
+	err := readJSON(w, r, &body)
 	if err == nil && s.node.View().ACME.Directory == "" {
 		err = fmt.Errorf("%w: no ACME server is configured: run 'orchctl cert auto letsencrypt' first", ErrBad)
 	}
@@ -193,20 +193,20 @@ func (s *Server) orderCertificate(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("%w: invalid certificate name %q: expected a host name such as www.example.com", ErrBad, body.Name)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	s.write(w, r, fsm.AskCertificate{Name: fsm.NormalHost(body.Name), By: s.by(r)})
+	s.proposeAndReply(w, r, fsm.AskCertificate{Name: fsm.NormalHost(body.Name), By: s.callerName(r)})
 }
 
 func (s *Server) removeCertificate(w http.ResponseWriter, r *http.Request) {
-	names, err := removable(s.node.View(), r.URL.Query()["name"])
+	names, err := findCertificateToRemove(s.node.View(), r.URL.Query()["name"])
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-		_, err := s.node.Propose(ctx, fsm.RemoveCertificate{Names: names, By: s.by(r)})
+		_, err := s.node.Propose(ctx, fsm.RemoveCertificate{Names: names, By: s.callerName(r)})
 		return err
 	})
 	reply(w, CertificateInfo{Names: names, State: "none"}, err)
@@ -214,12 +214,12 @@ func (s *Server) removeCertificate(w http.ResponseWriter, r *http.Request) {
 
 // findCertificateToRemove returns all names of the certificate that the user identified by some of
 // them.
-func removable(v *fsm.State, names []string) ([]string, error) {
+func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 	for i := range names {
 		names[i] = fsm.NormalHost(names[i])
 	}
 	slices.Sort(names)
-	exact, there := v.Certificate(names...)
+	exact, exists := v.Certificate(names...)
 	if !exact.Own { // prefer an uploaded certificate with additional names to an ACME one
 		var fit []string
 		for _, c := range v.Certificates {
@@ -232,7 +232,7 @@ func removable(v *fsm.State, names []string) ([]string, error) {
 			return strings.Fields(fit[0]), nil
 		case len(fit) > 1:
 			return nil, fmt.Errorf("%w: %d certificates cover %s: list all names of the one to remove, for example 'orchctl cert rm %s'", ErrBad, len(fit), strings.Join(names, ", "), fit[0])
-		case !there:
+		case !exists:
 			return nil, fmt.Errorf("%w: there is no certificate for %s: run 'orchctl cert list' to list them", ErrBad, strings.Join(names, ", "))
 		}
 	}
@@ -248,7 +248,7 @@ func removable(v *fsm.State, names []string) ([]string, error) {
 
 func (s *Server) setACME(w http.ResponseWriter, r *http.Request) {
 	var body ACMEAccount
-	err := read(w, r, &body)
+	err := readJSON(w, r, &body)
 	if err == nil {
 		err = s.node.Understood(r.Context(), fsm.SetACME{By: "x"})
 	}
@@ -258,7 +258,7 @@ func (s *Server) setACME(w http.ResponseWriter, r *http.Request) {
 		c, terms, err = s.node.Account(r.Context(), body)
 	}
 	if err == nil && body.Agree {
-		c.By, terms = s.by(r), ""
+		c.By, terms = s.callerName(r), ""
 		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { _, err := s.node.Propose(ctx, c); return err })
 	}
 	reply(w, ACMEInfo{Directory: c.ACME.Directory, Mail: c.ACME.Mail, Terms: terms, By: c.By}, err)

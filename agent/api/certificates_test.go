@@ -61,7 +61,7 @@ func TestRemovableCertificate(t *testing.T) {
 		"*.own.example": "*.own.example own.example", "X.example.": "own.example x.example", "z.example": "z.example", "c.example": "c.example", "own.example x.example": "own.example x.example",
 		"own.example": "2 certificates are for own.example", "a.example": "shop answers to a.example", "nobody.example": "there is no certificate", "": "there is no certificate",
 	} {
-		got, err := removable(v, strings.Fields(names))
+		got, err := findCertificateToRemove(v, strings.Fields(names))
 		if err == nil && strings.Join(got, " ") != want || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %q, %v; want %s", names, got, err, want)
 		}

@@ -87,7 +87,7 @@ func Listed[T ~string](words []T) string {
 
 func (s *Server) chaos(w http.ResponseWriter, r *http.Request) {
 	var o ChaosOrder
-	err := read(w, r, &o)
+	err := readJSON(w, r, &o)
 	if err == nil {
 		err = o.Check()
 	}
@@ -95,15 +95,15 @@ func (s *Server) chaos(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("%w: local is reserved for requests between nodes: omit it", ErrBad)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	// A pause can be longer than the server's read timeout.
 	if err := http.NewResponseController(w).SetReadDeadline(time.Time{}); err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	t, err := s.node.Chaos(r.Context(), o, s.by(r))
+	t, err := s.node.Chaos(r.Context(), o, s.callerName(r))
 	reply(w, t, err)
 }
 

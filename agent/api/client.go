@@ -43,7 +43,7 @@ func NewClient(addr string, transport *http.Transport) *Client {
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // maxResponseSize limits responses that are not streamed, in bytes. 500 rows take 200 KiB.
-const maxAnswer = 16 << 20
+const maxResponseSize = 16 << 20
 
 func (c *Client) open(ctx context.Context, method, path string, body []byte) (io.ReadCloser, error) {
 	return c.send(ctx, method, path, bytes.NewReader(body))
@@ -55,7 +55,7 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 	if err != nil {
 		return nil, fmt.Errorf("request to %s: %w", c.name, err)
 	}
-	if hop(ctx) > 0 {
+	if hopCount(ctx) > 0 {
 		req.Header.Set(forwardedHeader, "1")
 	}
 	resp, err := c.http.Do(req)
@@ -67,8 +67,8 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 	}
 	if resp.StatusCode != http.StatusOK {
 		defer resp.Body.Close()
-		b, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-		return nil, failure(resp.StatusCode, b)
+		b, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
+		return nil, decodeError(resp.StatusCode, b)
 	}
 	return resp.Body, nil
 }
@@ -81,16 +81,16 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 			return fmt.Errorf("request to %s: %w", c.name, err)
 		}
 	}
-	return c.raw(ctx, method, path, body, out)
+	return c.callRaw(ctx, method, path, body, out)
 }
 
-func (c *Client) raw(ctx context.Context, method, path string, body []byte, out any) error {
+func (c *Client) callRaw(ctx context.Context, method, path string, body []byte, out any) error {
 	r, err := c.open(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	b, err := io.ReadAll(io.LimitReader(r, maxAnswer))
+	b, err := io.ReadAll(io.LimitReader(r, maxResponseSize))
 	if err != nil {
 		return fmt.Errorf("read response from %s: %w", c.name, err)
 	}
@@ -235,7 +235,7 @@ func (c *Client) Leave(ctx context.Context) error {
 
 // Transfer transfers leadership to a node. If to is empty, the most up-to-date node is chosen.
 func (c *Client) Transfer(ctx context.Context, to string) error {
-	if err := mayForward(ctx); err != nil {
+	if err := checkMayForward(ctx); err != nil {
 		return err
 	}
 	return c.call(ctx, http.MethodPost, "/v1/transfer", map[string]string{"to": to}, nil)
@@ -292,11 +292,11 @@ func (c *Client) Propose(ctx context.Context, cmd fsm.Command) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := mayForward(ctx); err != nil {
+	if err := checkMayForward(ctx); err != nil {
 		return nil, err
 	}
-	var out proposed
-	err = c.raw(ctx, http.MethodPost, "/v1/propose", data, &out)
+	var out proposeResponse
+	err = c.callRaw(ctx, http.MethodPost, "/v1/propose", data, &out)
 	if err != nil || out.Turn == nil {
 		return nil, Reached(err)
 	}
@@ -306,8 +306,8 @@ func (c *Client) Propose(ctx context.Context, cmd fsm.Command) (any, error) {
 // ClassifyForwardError classifies a network error from a request to the leader. A failed dial
 // becomes ErrNoLeader, because nothing was written. Any other failure becomes ErrUnknown.
 func Reached(err error) error {
-	var answered *Error
-	if err == nil || errors.As(err, &answered) {
+	var apiErr *Error
+	if err == nil || errors.As(err, &apiErr) {
 		return err
 	}
 	var op *net.OpError

@@ -43,16 +43,16 @@ func normalizeOptions(spec fsm.Spec) fsm.Spec {
 }
 
 // checkUlimit checks one entry of ulimits, and expands a single number to both limits.
-func (w *specWalk) ulimit(n *yaml.Node, path string) (ok bool) {
+func (w *documentChecker) checkUlimit(n *yaml.Node, path string) (ok bool) {
 	const want = "a number or both limits, such as {soft: 1024, hard: 65536}"
 	if _, err := strconv.ParseInt(n.Value, 10, 64); err == nil && n.Kind == yaml.ScalarNode {
 		value := n.Value
 		*n = yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: n.Line}
-		put(n, "soft", value, n.Line)
-		put(n, "hard", value, n.Line)
+		addKey(n, "soft", value, n.Line)
+		addKey(n, "hard", value, n.Line)
 	}
-	if child(n, "soft") == nil || child(n, "hard") == nil {
-		w.wrong(n, path, shown(n), want)
+	if mappingValue(n, "soft") == nil || mappingValue(n, "hard") == nil {
+		w.rejectValue(n, path, displayValue(n), want)
 		return false
 	}
 	return true

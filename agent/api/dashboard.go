@@ -6,7 +6,7 @@ import (
 )
 
 // dashboardTemplate is a single self-refreshing page without scripts or external resources.
-var dashboard = template.Must(template.New("dashboard").Parse(`<!doctype html>
+var dashboardTemplate = template.Must(template.New("dashboard").Parse(`<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta http-equiv="refresh" content="2"><meta name="viewport" content="width=device-width">
 <title>orch {{.Node}}</title>
 <style>
@@ -49,6 +49,6 @@ func Dashboard(node Shown) http.Handler {
 			Status Status
 			Rows   []Row
 		}{node.Report().Node, node.Status(r.Context()), Rows(node.View())}
-		dashboard.Execute(w, data) // fails only if the client has disconnected
+		dashboardTemplate.Execute(w, data) // fails only if the client has disconnected
 	})
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // maxDrainDeadline is the longest that a drain may take: a day of maintenance.
-const maxDrain = 24 * time.Hour
+const maxDrainDeadline = 24 * time.Hour
 
 type drainRequest struct {
 	DeadlineMS  int64 `json:"deadline_ms"`
@@ -20,19 +20,19 @@ type drainRequest struct {
 
 func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	var body drainRequest
-	err := read(w, r, &body)
+	err := readJSON(w, r, &body)
 	within := time.Duration(body.DeadlineMS) * time.Millisecond
-	if err == nil && (body.DeadlineMS < 1 || within > maxDrain) {
-		err = fmt.Errorf("%w: invalid deadline %s: expected 1ms to %s, for example 10m", ErrBad, within, maxDrain)
+	if err == nil && (body.DeadlineMS < 1 || within > maxDrainDeadline) {
+		err = fmt.Errorf("%w: invalid deadline %s: expected 1ms to %s, for example 10m", ErrBad, within, maxDrainDeadline)
 	}
 	id := r.PathValue("id")
-	abandon := fsm.DrainNode{ID: id, AbandonData: true, By: s.by(r)}
+	abandon := fsm.DrainNode{ID: id, AbandonData: true, By: s.callerName(r)}
 	if err == nil && body.AbandonData {
 		err = s.node.Understood(r.Context(), abandon)
 	}
 	// A leaving node is already being drained; it only needs permission to abandon data.
 	if n, _ := s.node.View().Node(id); err == nil && !(body.AbandonData && n.ToldToLeave()) {
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { return s.node.DrainNode(ctx, id, within, s.by(r)) })
+		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { return s.node.DrainNode(ctx, id, within, s.callerName(r)) })
 	}
 	if err != nil || !body.AbandonData {
 		reply(w, struct{}{}, err)
@@ -41,7 +41,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	v := s.node.View()
 	n, _ := v.Node(id)
 	abandon.Deadline = max(n.DrainDeadline, v.Stamp+body.DeadlineMS)
-	s.write(w, r, abandon)
+	s.proposeAndReply(w, r, abandon)
 }
 
 func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
@@ -50,7 +50,7 @@ func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
 		reply(w, struct{}{}, fmt.Errorf("%w: cannot undrain node %s because it is leaving the cluster: join it again after it has left", ErrBad, id))
 		return
 	}
-	s.write(w, r, fsm.DrainNode{ID: id, By: s.by(r)})
+	s.proposeAndReply(w, r, fsm.DrainNode{ID: id, By: s.callerName(r)})
 }
 
 // DrainNodeAbandoningData is DrainNode that also moves the containers whose volumes have no scope,

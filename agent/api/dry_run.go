@@ -15,7 +15,7 @@ import (
 // putCommand builds the command that applies a spec. A plan checks the same command.
 func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, base uint64) fsm.PutService {
 	query, level := r.URL.Query(), s.node.View().AtLevel()
-	c := fsm.PutService{Spec: spec, Base: base, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.by(r), Why: query.Get("why")}
+	c := fsm.PutService{Spec: spec, Base: base, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.callerName(r), Why: query.Get("why")}
 	if query.Get("restart") == "1" {
 		c.Restart = rand.Text()
 	}
@@ -59,22 +59,22 @@ type checkedSpec struct {
 // which their individual plans cannot detect.
 func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
 	var list []checkedSpec
-	if err := read(w, r, &list); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &list); err != nil {
+		writeError(w, err)
 		return
 	}
 	v := s.node.View()
 	for _, item := range list {
 		var err error
 		if v, err = item.applyTo(v); err != nil {
-			fail(w, fmt.Errorf("service %.40s: %w", item.Spec.Name, err))
+			writeError(w, fmt.Errorf("service %.40s: %w", item.Spec.Name, err))
 			return
 		}
 		if r.Context().Err() != nil {
 			return
 		}
 	}
-	answer(w, http.StatusOK, struct{}{})
+	writeJSON(w, http.StatusOK, struct{}{})
 }
 
 func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {

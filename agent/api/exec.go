@@ -55,8 +55,8 @@ type ExecTalk struct {
 	Resized  <-chan ExecSize
 }
 
-// execMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
-type execWord struct {
+// maxExecMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
+type execMessage struct {
 	Order *ExecOrder `json:"order,omitempty"` // first message from the client
 	Size  *ExecSize  `json:"size,omitempty"`
 	End   bool       `json:"end,omitempty"`   // end of input
@@ -66,69 +66,69 @@ type execWord struct {
 
 const (
 	// maxExecMessage limits a message, in bytes. io.Copy writes 32 KiB at a time.
-	execMessage = 64 << 10
+	maxExecMessage = 64 << 10
 	// maxArgumentBytes limits the size of a command to what every kernel accepts.
-	maxArguments = 32 << 10
+	maxArgumentBytes = 32 << 10
 )
 
 var (
-	errInputCut        = errors.New("the connection closed before the end of the input")
+	errInputTruncated  = errors.New("the connection closed before the end of the input")
 	errInputUnreadable = errors.New("the command was killed, because its input could not be read")
 )
 
 // exec runs a command in an existing container and connects it to a WebSocket.
-func (s *Server) exec(w http.ResponseWriter, r *http.Request) { s.talk(w, r, false) }
+func (s *Server) exec(w http.ResponseWriter, r *http.Request) { s.serveExec(w, r, false) }
 
 // run is like exec, but uses a new one-off container.
-func (s *Server) run(w http.ResponseWriter, r *http.Request) { s.talk(w, r, true) }
+func (s *Server) run(w http.ResponseWriter, r *http.Request) { s.serveExec(w, r, true) }
 
-func (s *Server) talk(w http.ResponseWriter, r *http.Request, own bool) {
+func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) {
 	c, err := websocket.Accept(w, r, nil)
 	if err != nil {
 		return // Accept has sent an error response
 	}
 	defer c.CloseNow()
-	c.SetReadLimit(execMessage)
+	c.SetReadLimit(maxExecMessage)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	var first execWord
+	var first execMessage
 	if kind, b, err := c.Read(ctx); err != nil || kind != websocket.MessageText || json.Unmarshal(b, &first) != nil || first.Order == nil {
 		c.Close(websocket.StatusPolicyViolation, "the first message must be the request, as JSON")
 		return
 	}
-	first.Order.Own = own
-	out := &execOut{ctx: ctx, c: c}
+	first.Order.Own = oneOff
+	out := &execWriter{ctx: ctx, c: c}
 	resized := make(chan ExecSize, 1)
-	talk := ExecTalk{Out: out.stream(1), Err: out.stream(2), Resized: resized}
+	streams := ExecTalk{Out: out.stream(1), Err: out.stream(2), Resized: resized}
 	in, feed := io.Pipe()
 	if first.Order.Input {
-		talk.In = in
+		streams.In = in
 	}
-	heard := make(chan struct{})
+	inputDone := make(chan struct{})
 	go func() { // exits when the connection closes
-		defer close(heard)
-		hearInput(ctx, c, feed, resized)
+		defer close(inputDone)
+		receiveInput(ctx, c, feed, resized)
 		cancel() // the client has disconnected
 		// Only the client can mark the input as complete. If it already has, this has no effect.
-		feed.CloseWithError(errInputCut)
+		feed.CloseWithError(errInputTruncated)
 	}()
-	s.log.Info("running command", "by", s.by(r), "service", first.Order.Service, "number", first.Order.Number, "program", first.Order.program())
-	code, err := s.node.Exec(ctx, *first.Order, talk)
-	last := execWord{Code: &code}
+	s.log.Info("running command", "by", s.callerName(r), "service", first.Order.Service, "number", first.Order.Number, "program", first.Order.program())
+	code, err := s.node.Exec(ctx, *first.Order, streams)
+	last := execMessage{Code: &code}
 	if err != nil {
-		last = execWord{}
-		last.Error, _ = refusal(err)
+		last = execMessage{}
+		last.Error, _ = toAPIError(err)
 	}
 	in.Close()
-	if out.say(last) == nil {
+	if out.sendMessage(last) == nil {
 		c.Close(websocket.StatusNormalClosure, "")
 	}
 	c.CloseNow()
-	<-heard
+	<-inputDone
 }
 
 // receiveInput passes the client's input and terminal size changes to the command.
-func hearInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, resized chan ExecSize) {
+func receiveInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, resized chan ExecSize) {
 	for {
 		kind, b, err := c.Read(ctx)
 		if err != nil {
@@ -138,7 +138,7 @@ func hearInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, resi
 			feed.Write(b) // fails if the command has exited
 			continue
 		}
-		var w execWord
+		var w execMessage
 		if json.Unmarshal(b, &w) != nil {
 			return
 		}
@@ -156,12 +156,12 @@ func hearInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, resi
 }
 
 // execWriter writes messages to the other end of the WebSocket.
-type execOut struct {
+type execWriter struct {
 	ctx context.Context
 	c   *websocket.Conn
 }
 
-func (o *execOut) say(w execWord) error {
+func (o *execWriter) sendMessage(w execMessage) error {
 	b, err := json.Marshal(w)
 	if err != nil {
 		return err
@@ -170,10 +170,10 @@ func (o *execOut) say(w execWord) error {
 }
 
 // stream returns a writer that prefixes each message with the stream number, unless that is 0.
-func (o *execOut) stream(number byte) io.Writer {
+func (o *execWriter) stream(number byte) io.Writer {
 	return writerFunc(func(b []byte) (int, error) {
 		for rest := b; len(rest) > 0; {
-			n := min(len(rest), execMessage/2)
+			n := min(len(rest), maxExecMessage/2)
 			message := rest[:n]
 			if number != 0 {
 				message = append([]byte{number}, message...)
@@ -189,15 +189,15 @@ func (o *execOut) stream(number byte) io.Writer {
 
 // sendInput sends the input, and announces its end only if all of it was read. It returns only read
 // errors. Sending fails when the command has exited, which the caller detects separately.
-func (o *execOut) sendInput(in io.Reader) error {
-	buffer, to := make([]byte, execMessage/2), o.stream(0)
+func (o *execWriter) sendInput(in io.Reader) error {
+	buffer, to := make([]byte, maxExecMessage/2), o.stream(0)
 	for {
 		n, err := in.Read(buffer)
 		if _, sendErr := to.Write(buffer[:n]); sendErr != nil {
 			return nil
 		}
 		if err == io.EOF {
-			o.say(execWord{End: true})
+			o.sendMessage(execMessage{End: true})
 			return nil
 		}
 		if err != nil {
@@ -212,27 +212,27 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 // Exec runs a command in a container and returns its exit code. A Read of streams.In that is
 // blocked when the command exits stays blocked.
-func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int, err error) {
+func (c *Client) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (code int, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	conn, resp, err := websocket.Dial(ctx, "ws"+strings.TrimPrefix(c.base, "http")+o.route(), &websocket.DialOptions{HTTPClient: c.http})
 	if err != nil {
 		if resp != nil && resp.Body != nil {
-			b, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-			return 0, failure(resp.StatusCode, b)
+			b, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
+			return 0, decodeError(resp.StatusCode, b)
 		}
 		return 0, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
 	}
 	defer conn.CloseNow()
-	conn.SetReadLimit(execMessage)
-	out := &execOut{ctx: ctx, c: conn}
-	o.Input = talk.In != nil
-	if err := out.say(execWord{Order: &o}); err != nil {
+	conn.SetReadLimit(maxExecMessage)
+	out := &execWriter{ctx: ctx, c: conn}
+	o.Input = streams.In != nil
+	if err := out.sendMessage(execMessage{Order: &o}); err != nil {
 		return 0, err
 	}
-	if talk.In != nil {
+	if streams.In != nil {
 		go func() {
-			if err := out.sendInput(talk.In); err != nil {
+			if err := out.sendInput(streams.In); err != nil {
 				cancel(fmt.Errorf("%w: %w", errInputUnreadable, err))
 			}
 		}()
@@ -242,11 +242,11 @@ func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int
 			select {
 			case <-ctx.Done():
 				return
-			case size, ok := <-talk.Resized:
+			case size, ok := <-streams.Resized:
 				if !ok {
 					return
 				}
-				out.say(execWord{Size: &size})
+				out.sendMessage(execMessage{Size: &size})
 			}
 		}
 	}()
@@ -259,16 +259,16 @@ func (c *Client) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (code int
 			return 0, fmt.Errorf("%w from %s: the connection to the command was lost: %w", ErrUnreachable, c.name, err)
 		}
 		if kind == websocket.MessageBinary && len(b) > 0 {
-			to := talk.Out
+			to := streams.Out
 			if b[0] == 2 {
-				to = talk.Err
+				to = streams.Err
 			}
 			if _, err := to.Write(b[1:]); err != nil {
 				return 0, err
 			}
 			continue
 		}
-		var w execWord
+		var w execMessage
 		switch err := json.Unmarshal(b, &w); {
 		case err != nil:
 			return 0, err
@@ -290,8 +290,8 @@ func (o ExecOrder) Check() error {
 	switch {
 	case len(o.Command) == 0 || o.Command[0] == "":
 		return badRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'", strings.TrimPrefix(o.route(), "/v1/"), o.Service)
-	case size > maxArguments:
-		return badRequestf("the command is %d bytes long, and the limit is %d: pass the rest on standard input", size, maxArguments)
+	case size > maxArgumentBytes:
+		return badRequestf("the command is %d bytes long, and the limit is %d: pass the rest on standard input", size, maxArgumentBytes)
 	}
 	return nil
 }

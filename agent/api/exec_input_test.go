@@ -19,11 +19,11 @@ type inputRecorder struct {
 	ended chan error
 }
 
-func (n inputRecorder) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (int, error) {
+func (n inputRecorder) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error) {
 	if n.next != nil {
-		return n.next.Exec(ctx, o, talk)
+		return n.next.Exec(ctx, o, streams)
 	}
-	_, err := io.Copy(io.Discard, io.TeeReader(talk.In, ignoreErrors(talk.Out)))
+	_, err := io.Copy(io.Discard, io.TeeReader(streams.In, ignoreErrors(streams.Out)))
 	n.ended <- err
 	return 0, nil
 }

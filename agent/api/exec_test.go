@@ -15,7 +15,7 @@ import (
 
 // Exec is a command that says back what it hears, then what size its terminal has got; "wait" is
 // one that nobody ends but its person.
-func (n *one) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (int, error) {
+func (n *one) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error) {
 	if err := o.Check(); err != nil {
 		return 0, err
 	}
@@ -23,20 +23,20 @@ func (n *one) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (int, error)
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, o.Service)
 	}
 	if o.Command[0] == "wait" {
-		fmt.Fprint(talk.Out, "waits")
+		fmt.Fprint(streams.Out, "waits")
 		<-ctx.Done()
 		close(n.ended)
 		return 137, nil
 	}
 	if o.Own {
-		fmt.Fprint(talk.Err, "alone: ")
+		fmt.Fprint(streams.Err, "alone: ")
 	}
-	fmt.Fprintf(talk.Err, "%s/%d %q %v", o.Service, o.Number, o.Command, o.Size)
-	if talk.In != nil {
-		io.Copy(talk.Out, talk.In)
+	fmt.Fprintf(streams.Err, "%s/%d %q %v", o.Service, o.Number, o.Command, o.Size)
+	if streams.In != nil {
+		io.Copy(streams.Out, streams.In)
 	}
 	if o.Terminal {
-		fmt.Fprint(talk.Out, <-talk.Resized)
+		fmt.Fprint(streams.Out, <-streams.Resized)
 	}
 	return 3, nil
 }
@@ -44,13 +44,13 @@ func (n *one) Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (int, error)
 // TestExecTalks: both sides hear each other, however much there is to say, and how it ended.
 func TestExecTalks(t *testing.T) {
 	c := serve(t, &one{Store: fsm.NewStore(), leads: true})
-	said := strings.Repeat("0123456789abcdef", 1<<16)
+	report := strings.Repeat("0123456789abcdef", 1<<16)
 	var out, errs bytes.Buffer
 	resized := make(chan ExecSize, 1)
 	resized <- ExecSize{132, 43}
 	order := ExecOrder{Service: "acts", Number: 2, Command: []string{"cat", "-"}, Terminal: true, Size: ExecSize{80, 24}}
-	code, err := c.Exec(t.Context(), order, ExecTalk{In: strings.NewReader(said), Out: &out, Err: &errs, Resized: resized})
-	if err != nil || code != 3 || out.String() != said+"{132 43}" || errs.String() != `acts/2 ["cat" "-"] {80 24}` {
+	code, err := c.Exec(t.Context(), order, ExecTalk{In: strings.NewReader(report), Out: &out, Err: &errs, Resized: resized})
+	if err != nil || code != 3 || out.String() != report+"{132 43}" || errs.String() != `acts/2 ["cat" "-"] {80 24}` {
 		t.Errorf("code %d, %v; %d bytes came back; it said %s", code, err, out.Len(), &errs)
 	}
 	errs.Reset()

@@ -15,13 +15,13 @@ import (
 // running, and /-/ready that this node should receive requests.
 func Signs(node interface{ Ready() error }) http.Handler {
 	m := http.NewServeMux()
-	m.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, struct{}{}) })
+	m.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, struct{}{}) })
 	m.HandleFunc("GET /-/ready", func(w http.ResponseWriter, _ *http.Request) {
 		if err := node.Ready(); err != nil {
-			answer(w, http.StatusServiceUnavailable, map[string]*Error{"error": {"not_ready", err.Error()}})
+			writeJSON(w, http.StatusServiceUnavailable, map[string]*Error{"error": {"not_ready", err.Error()}})
 			return
 		}
-		answer(w, http.StatusOK, struct{}{})
+		writeJSON(w, http.StatusOK, struct{}{})
 	})
 	return m
 }
@@ -30,27 +30,27 @@ func Signs(node interface{ Ready() error }) http.Handler {
 // applies all committed entries, which a new leader may not have done yet.
 func (s *Server) report(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("committed") != "1" {
-		answer(w, http.StatusOK, s.node.Report())
+		writeJSON(w, http.StatusOK, s.node.Report())
 		return
 	}
 	v, err := s.node.LeaderView(r.Context())
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	said := s.node.Report() // after the wait, because it contains the current time
-	said.AppliedIndex = v.Applied
-	answer(w, http.StatusOK, said)
+	report := s.node.Report() // after the wait, because it contains the current time
+	report.AppliedIndex = v.Applied
+	writeJSON(w, http.StatusOK, report)
 }
 
 // events writes one JSON object per line. With follow=1 it continues until the client disconnects.
 func (s *Server) events(w http.ResponseWriter, r *http.Request) {
-	since, err := number(r, "since")
+	since, err := queryInt(r, "since")
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	poke, end := s.node.Subscribe()
+	changed, end := s.node.Subscribe()
 	defer end()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	last, enc, flush := uint64(since), json.NewEncoder(w), http.NewResponseController(w)
@@ -61,7 +61,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 				continue
 			}
 			next = e.Index
-			if err := enc.Encode(event(e)); err != nil {
+			if err := enc.Encode(toEvent(e)); err != nil {
 				return
 			}
 		}
@@ -72,7 +72,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-r.Context().Done():
 			return
-		case <-poke:
+		case <-changed:
 		}
 	}
 }
@@ -86,11 +86,11 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	if err := s.node.Logs(r.Context(), q, &flusher{w, http.NewResponseController(w)}); err != nil && r.Context().Err() == nil {
+	if err := s.node.Logs(r.Context(), q, &flushWriter{w, http.NewResponseController(w)}); err != nil && r.Context().Err() == nil {
 		fmt.Fprintf(w, "orchd: log stream of %s failed: %v\n", q.Service, err)
 	}
 }
@@ -100,9 +100,9 @@ func logQuery(r *http.Request) (LogQuery, error) {
 	q := LogQuery{Service: r.URL.Query().Get("service"), Follow: set("follow"), Local: set("local"), Times: set("times"), Before: set("before")}
 	var errs [3]error
 	var since int
-	q.Number, errs[0] = number(r, "number")
-	q.Tail, errs[1] = number(r, "tail")
-	if since, errs[2] = number(r, "since"); since > 0 {
+	q.Number, errs[0] = queryInt(r, "number")
+	q.Tail, errs[1] = queryInt(r, "tail")
+	if since, errs[2] = queryInt(r, "since"); since > 0 {
 		q.Since = time.UnixMilli(int64(since))
 	}
 	return q, errors.Join(errs[:]...)
@@ -110,10 +110,10 @@ func logQuery(r *http.Request) (LogQuery, error) {
 
 // crashLogs serves the saved output of a service's dead containers, even if the service has been
 // deleted.
-func (s *Server) lastWords(w http.ResponseWriter, r *http.Request) {
+func (s *Server) crashLogs(w http.ResponseWriter, r *http.Request) {
 	q, err := logQuery(r)
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	words, err := s.node.LastWords(r.Context(), q)
@@ -121,12 +121,12 @@ func (s *Server) lastWords(w http.ResponseWriter, r *http.Request) {
 }
 
 // flushWriter flushes after every write.
-type flusher struct {
+type flushWriter struct {
 	http.ResponseWriter
 	c *http.ResponseController
 }
 
-func (f *flusher) Write(p []byte) (int, error) {
+func (f *flushWriter) Write(p []byte) (int, error) {
 	n, err := f.ResponseWriter.Write(p)
 	if err == nil {
 		err = f.c.Flush()
@@ -134,10 +134,10 @@ func (f *flusher) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (s *Server) init(w http.ResponseWriter, r *http.Request) {
+func (s *Server) initCluster(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)
 	defer cancel()
-	a, err := s.node.Init(ctx, s.by(r))
+	a, err := s.node.Init(ctx, s.callerName(r))
 	reply(w, a, err)
 }
 
@@ -146,8 +146,8 @@ func (s *Server) join(w http.ResponseWriter, r *http.Request) {
 		Addr  string `json:"addr"`
 		Token string `json:"token"`
 	}
-	if err := read(w, r, &body); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &body); err != nil {
+		writeError(w, err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)
@@ -158,52 +158,52 @@ func (s *Server) join(w http.ResponseWriter, r *http.Request) {
 
 func reply(w http.ResponseWriter, body any, err error) {
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	answer(w, http.StatusOK, body)
+	writeJSON(w, http.StatusOK, body)
 }
 
 func (s *Server) leave(w http.ResponseWriter, r *http.Request) {
-	reply(w, struct{}{}, s.decide(r.Context(), func(ctx context.Context) error { return s.node.Leave(ctx, s.by(r)) }))
+	reply(w, struct{}{}, s.commitWithFreshState(r.Context(), func(ctx context.Context) error { return s.node.Leave(ctx, s.callerName(r)) }))
 }
 
 func (s *Server) transfer(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		To string `json:"to"`
 	}
-	if err := read(w, r, &body); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &body); err != nil {
+		writeError(w, err)
 		return
 	}
 	ctx := withHop(r)
-	if hop(ctx) > 1 { // the forwarding node does the retrying
+	if hopCount(ctx) > 1 { // the forwarding node does the retrying
 		reply(w, struct{}{}, s.node.Transfer(ctx, body.To, ""))
 		return
 	}
-	reply(w, struct{}{}, retry(ctx, false, func(ctx context.Context, _ bool) error { return s.node.Transfer(ctx, body.To, s.by(r)) }))
+	reply(w, struct{}{}, retry(ctx, false, func(ctx context.Context, _ bool) error { return s.node.Transfer(ctx, body.To, s.callerName(r)) }))
 }
 
 func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
 	var ref RowRef
-	if err := read(w, r, &ref); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &ref); err != nil {
+		writeError(w, err)
 		return
 	}
 	verdict, err := s.node.Probe(r.Context(), ref)
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	answer(w, http.StatusOK, verdict)
+	writeJSON(w, http.StatusOK, verdict)
 }
 
 func (s *Server) suspect(w http.ResponseWriter, r *http.Request) {
 	var ref RowRef
-	if err := read(w, r, &ref); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &ref); err != nil {
+		writeError(w, err)
 		return
 	}
 	s.node.Suspect(ref)
-	answer(w, http.StatusOK, struct{}{})
+	writeJSON(w, http.StatusOK, struct{}{})
 }

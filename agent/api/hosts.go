@@ -11,10 +11,10 @@ import (
 // normalizeHosts converts the hosts of a spec to the form that clients send: lower case, without a
 // trailing dot, and in Punycode (münchen.example becomes xn--mnchen-3ya.example). Invalid hosts
 // are left unchanged, so that validation can quote them.
-func sentHosts(spec fsm.Spec) fsm.Spec {
+func normalizeHosts(spec fsm.Spec) fsm.Spec {
 	var hosts []string // do not modify the caller's slice
 	for _, typed := range spec.Hosts {
-		if sent := sentHost(typed); fsm.ValidHost(sent) {
+		if sent := normalizeHost(typed); fsm.ValidHost(sent) {
 			typed = sent
 		}
 		hosts = append(hosts, typed)
@@ -23,7 +23,7 @@ func sentHosts(spec fsm.Spec) fsm.Spec {
 	return spec
 }
 
-func sentHost(typed string) string {
+func normalizeHost(typed string) string {
 	host := strings.TrimSpace(typed)
 	if strings.IndexFunc(host, func(r rune) bool { return r > '~' }) >= 0 {
 		name, wild := strings.CutPrefix(host, "*.")

@@ -29,27 +29,27 @@ type Identify func(r *http.Request) Identity
 func WithIdentify(f Identify) Option { return func(s *Server) { s.identify = f } }
 
 // identifyAnonymous is the default Identify function. It treats every caller as anonymous.
-func nobody(*http.Request) Identity { return Identity{} }
+func identifyAnonymous(*http.Request) Identity { return Identity{} }
 
 // accessRule says who may use a route: users with a minimum role, nodes, or both.
-type access struct {
-	least fsm.Role // empty if no user may
-	nodes bool
+type accessRule struct {
+	minRole fsm.Role // empty if no user may
+	nodes   bool
 }
 
-func (a access) allows(who Identity) bool {
-	return a.nodes && who.Node != "" || a.least != "" && who.Role.Includes(a.least)
+func (a accessRule) allows(caller Identity) bool {
+	return a.nodes && caller.Node != "" || a.minRole != "" && caller.Role.Includes(a.minRole)
 }
 
 // authorize wraps a handler so that it serves only the callers that the rule allows.
-func (s *Server) only(a access, next http.HandlerFunc) http.Handler {
+func (s *Server) authorize(a accessRule, next http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		who := s.identify(r)
+		caller := s.identify(r)
 		switch {
-		case who.Refused != nil:
-			fail(w, who.Refused)
-		case !a.allows(who):
-			fail(w, fmt.Errorf("%w: %s", ErrForbidden, denied(who, a, r)))
+		case caller.Refused != nil:
+			writeError(w, caller.Refused)
+		case !a.allows(caller):
+			writeError(w, fmt.Errorf("%w: %s", ErrForbidden, denialMessage(caller, a, r)))
 		default:
 			next(w, r)
 		}
@@ -57,18 +57,18 @@ func (s *Server) only(a access, next http.HandlerFunc) http.Handler {
 }
 
 // denialMessage explains which permission is missing and how to get it.
-func denied(who Identity, a access, r *http.Request) string {
+func denialMessage(caller Identity, a accessRule, r *http.Request) string {
 	what := r.Method + " " + r.URL.Path
 	switch {
-	case who.Name == "":
+	case caller.Name == "":
 		return fmt.Sprintf("%s requires authentication: run orchctl on a cluster node to use its socket, or log in with a bundle from 'orchctl grant'", what)
-	case a.least == "":
-		return fmt.Sprintf("%s may not call %s: it is reserved for nodes", who.Name, what)
-	case who.Role == "":
-		return fmt.Sprintf("%s may not call %s: it requires a user with the role %s", who.Name, what, a.least)
+	case a.minRole == "":
+		return fmt.Sprintf("%s may not call %s: it is reserved for nodes", caller.Name, what)
+	case caller.Role == "":
+		return fmt.Sprintf("%s may not call %s: it requires a user with the role %s", caller.Name, what, a.minRole)
 	}
-	return fmt.Sprintf("%s has the role %s, but %s requires %s: ask an admin to run 'orchctl grant %s --role %s'", who.Name, who.Role, what, a.least, who.Name, a.least)
+	return fmt.Sprintf("%s has the role %s, but %s requires %s: ask an admin to run 'orchctl grant %s --role %s'", caller.Name, caller.Role, what, a.minRole, caller.Name, a.minRole)
 }
 
 // callerName returns the caller's name for the history.
-func (s *Server) by(r *http.Request) string { return s.identify(r).Name }
+func (s *Server) callerName(r *http.Request) string { return s.identify(r).Name }

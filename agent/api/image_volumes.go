@@ -71,7 +71,7 @@ func imageVolumeTakeovers(v *fsm.State, old, spec fsm.Spec, paths []string) (not
 			continue
 		}
 		i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return path.Clean(x.Target) == target })
-		if i >= 0 && len(spec.Before) == 0 && len(v.Rows(spec.Name)) == 1 && len(v.DirectoriesOf(spec.Volumes[i].Name)) == 0 && applied(v, spec).StopsFirst(spec) {
+		if i >= 0 && len(spec.Before) == 0 && len(v.Rows(spec.Name)) == 1 && len(v.DirectoriesOf(spec.Volumes[i].Name)) == 0 && stateWithSpec(v, spec).StopsFirst(spec) {
 			notes = append(notes, fmt.Sprintf("volume %s takes over the data that the container has in the image's VOLUME %s", spec.Volumes[i].Name, target))
 			continue
 		}

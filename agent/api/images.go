@@ -120,23 +120,23 @@ func Images(v *fsm.State) []ImageInfo {
 	return out
 }
 
-func (s *Server) imageRoutes(shared, deploy, among func(string, http.HandlerFunc)) {
-	shared("GET /v1/images", s.images)
-	deploy("POST /v1/images/offer", s.offer)
-	deploy("PUT /v1/images/layer", s.layer)
-	deploy("POST /v1/images", s.push)
-	deploy("POST /v1/images/prune", s.prune)
-	shared("GET /v1/registries", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, Registries(s.node.View())) })
+func (s *Server) imageRoutes(shared, deploy, nodesOnly func(string, http.HandlerFunc)) {
+	shared("GET /v1/images", s.listImages)
+	deploy("POST /v1/images/offer", s.offerImage)
+	deploy("PUT /v1/images/layer", s.uploadLayer)
+	deploy("POST /v1/images", s.pushImage)
+	deploy("POST /v1/images/prune", s.pruneImages)
+	shared("GET /v1/registries", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Registries(s.node.View())) })
 	deploy("POST /v1/registries", s.putRegistry)
 	deploy("DELETE /v1/registries/{host}", s.removeRegistry)
-	among("GET /v1/node/image", func(w http.ResponseWriter, r *http.Request) {
+	nodesOnly("GET /v1/node/image", func(w http.ResponseWriter, r *http.Request) {
 		about, err := s.node.AboutImage(r.Context(), r.URL.Query().Get("key"))
 		reply(w, about, err)
 	})
-	among("GET /v1/node/image/archive", s.archiveOf)
-	among("POST /v1/node/machine", func(w http.ResponseWriter, r *http.Request) {
+	nodesOnly("GET /v1/node/image/archive", s.sendImageArchive)
+	nodesOnly("POST /v1/node/machine", func(w http.ResponseWriter, r *http.Request) {
 		var layers []string
-		err := read(w, r, &layers)
+		err := readJSON(w, r, &layers)
 		var m ImageMachine
 		if err == nil {
 			m, err = s.node.Machine(r.Context(), layers)
@@ -146,12 +146,12 @@ func (s *Server) imageRoutes(shared, deploy, among func(string, http.HandlerFunc
 }
 
 // imageSizesTimeout limits how long a listing waits for the container engine.
-const sizesTimeout = 2 * time.Second
+const imageSizesTimeout = 2 * time.Second
 
 // listImages lists the images in the state. With sizes=1 it also queries the container engine.
-func (s *Server) images(w http.ResponseWriter, r *http.Request) {
+func (s *Server) listImages(w http.ResponseWriter, r *http.Request) {
 	list := Images(s.node.View())
-	ctx, cancel := context.WithTimeout(r.Context(), sizesTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), imageSizesTimeout)
 	defer cancel()
 	for i := range list {
 		if r.URL.Query().Get("sizes") != "1" || ctx.Err() != nil {
@@ -161,47 +161,47 @@ func (s *Server) images(w http.ResponseWriter, r *http.Request) {
 			list[i].Size = about.Size
 		}
 	}
-	answer(w, http.StatusOK, list)
+	writeJSON(w, http.StatusOK, list)
 }
 
 // sendImageArchive streams an image. An error after the first byte aborts the response.
-func (s *Server) archiveOf(w http.ResponseWriter, r *http.Request) {
-	without, err := number(r, "without")
+func (s *Server) sendImageArchive(w http.ResponseWriter, r *http.Request) {
+	without, err := queryInt(r, "without")
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
-	out := &begun{ResponseWriter: w}
+	out := &trackingWriter{ResponseWriter: w}
 	switch err := s.node.SendImage(r.Context(), r.URL.Query().Get("key"), without, out); {
 	case err == nil:
-	case out.yes:
+	case out.started:
 		s.log.Warn("failed to send image", "reason", err)
 		panic(http.ErrAbortHandler)
 	default:
-		fail(w, err)
+		writeError(w, err)
 	}
 }
 
 // trackingWriter records whether the response body has been started.
-type begun struct {
+type trackingWriter struct {
 	http.ResponseWriter
-	yes bool
+	started bool
 }
 
-func (b *begun) Write(p []byte) (int, error) {
-	b.yes = true
+func (b *trackingWriter) Write(p []byte) (int, error) {
+	b.started = true
 	return b.ResponseWriter.Write(p)
 }
 
-func (s *Server) offer(w http.ResponseWriter, r *http.Request) {
+func (s *Server) offerImage(w http.ResponseWriter, r *http.Request) {
 	var o ImageOffer
-	err := read(w, r, &o)
+	err := readJSON(w, r, &o)
 	if err == nil {
 		err = s.node.Understood(r.Context(), fsm.KeepImage{Key: o.Key, Name: o.Name})
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	wants, err := s.node.OfferImage(r.Context(), o)
@@ -209,30 +209,30 @@ func (s *Server) offer(w http.ResponseWriter, r *http.Request) {
 }
 
 // uploadIdleTimeout is how long an upload may stall.
-const uploadPause = time.Minute
+const uploadIdleTimeout = time.Minute
 
 // idleTimeoutReader extends the read deadline as long as data keeps arriving.
-type patient struct {
+type idleTimeoutReader struct {
 	io.Reader
 	c *http.ResponseController
 }
 
-func (p patient) Read(b []byte) (int, error) {
-	if err := p.c.SetReadDeadline(time.Now().Add(uploadPause)); err != nil {
+func (p idleTimeoutReader) Read(b []byte) (int, error) {
+	if err := p.c.SetReadDeadline(time.Now().Add(uploadIdleTimeout)); err != nil {
 		return 0, err
 	}
 	return p.Reader.Read(b)
 }
 
-func (s *Server) layer(w http.ResponseWriter, r *http.Request) {
+func (s *Server) uploadLayer(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	from, err := strconv.ParseInt(q.Get("from"), 10, 64)
 	size, serr := strconv.ParseInt(q.Get("size"), 10, 64)
 	if err != nil || serr != nil || from < 0 || size < from {
-		fail(w, fmt.Errorf("%w: invalid from=%q or size=%q: expected byte counts with from <= size", ErrBad, q.Get("from"), q.Get("size")))
+		writeError(w, fmt.Errorf("%w: invalid from=%q or size=%q: expected byte counts with from <= size", ErrBad, q.Get("from"), q.Get("size")))
 		return
 	}
-	z, err := zstd.NewReader(patient{r.Body, http.NewResponseController(w)}, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
+	z, err := zstd.NewReader(idleTimeoutReader{r.Body, http.NewResponseController(w)}, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
 	if err == nil {
 		defer z.Close()
 		err = s.node.TakeLayer(r.Context(), q.Get("key"), q.Get("layer"), from, size, z)
@@ -240,36 +240,36 @@ func (s *Server) layer(w http.ResponseWriter, r *http.Request) {
 	reply(w, struct{}{}, err)
 }
 
-func (s *Server) push(w http.ResponseWriter, r *http.Request) {
+func (s *Server) pushImage(w http.ResponseWriter, r *http.Request) {
 	var o ImageOffer
-	err := read(w, r, &o)
+	err := readJSON(w, r, &o)
 	if err == nil {
 		err = s.node.PushImage(r.Context(), o)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	s.write(w, r, fsm.KeepImage{Key: o.Key, Name: o.Name, By: s.by(r)})
+	s.proposeAndReply(w, r, fsm.KeepImage{Key: o.Key, Name: o.Name, By: s.callerName(r)})
 }
 
 // pruneImages removes the pushed images that no revision uses. With dry=1 it only lists them.
-func (s *Server) prune(w http.ResponseWriter, r *http.Request) {
+func (s *Server) pruneImages(w http.ResponseWriter, r *http.Request) {
 	idle := slices.DeleteFunc(Images(s.node.View()), func(i ImageInfo) bool { return len(i.Services) > 0 })
 	if r.URL.Query().Get("dry") == "1" {
-		answer(w, http.StatusOK, idle)
+		writeJSON(w, http.StatusOK, idle)
 		return
 	}
 	for _, i := range idle {
 		if err := s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-			_, err := s.node.Propose(ctx, fsm.DropImage{Key: i.Key, By: s.by(r)})
+			_, err := s.node.Propose(ctx, fsm.DropImage{Key: i.Key, By: s.callerName(r)})
 			return err
 		}); err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
 	}
-	answer(w, http.StatusOK, idle)
+	writeJSON(w, http.StatusOK, idle)
 }
 
 // Images returns the cluster's images, optionally with their sizes.

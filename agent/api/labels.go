@@ -17,17 +17,17 @@ type Labels struct {
 
 func (s *Server) labelNode(w http.ResponseWriter, r *http.Request) {
 	var l Labels
-	if err := read(w, r, &l); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &l); err != nil {
+		writeError(w, err)
 		return
 	}
 	for k, v := range l.Set {
 		if !fsm.GoodLabel(k, v) {
-			fail(w, fmt.Errorf("%w: invalid label %s=%s: key and value must be at most 63 letters and digits, with . _ / - allowed in between, for example disk=ssd", ErrBad, k, v))
+			writeError(w, fmt.Errorf("%w: invalid label %s=%s: key and value must be at most 63 letters and digits, with . _ / - allowed in between, for example disk=ssd", ErrBad, k, v))
 			return
 		}
 	}
-	s.write(w, r, fsm.LabelNode{ID: r.PathValue("id"), Set: l.Set, Drop: l.Drop, By: s.by(r)})
+	s.proposeAndReply(w, r, fsm.LabelNode{ID: r.PathValue("id"), Set: l.Set, Drop: l.Drop, By: s.callerName(r)})
 }
 
 // LabelNode changes the labels of a node.

@@ -15,10 +15,10 @@ const maxTypos = 2
 
 // suggestKey returns a hint for an unknown key: the known key that was probably meant (also
 // returned separately), the place where the key belongs, or a list of the valid keys.
-func nearest(key string, known map[string]int) (hint, meant string) {
+func suggestKey(key string, known map[string]int) (hint, meant string) {
 	all := slices.Sorted(maps.Keys(known))
 	meant, least := Closest(key, all)
-	if home, ok := home(key); ok {
+	if home, ok := misplacedKeyHint(key); ok {
 		if least > 1 {
 			return home, ""
 		}
@@ -35,7 +35,7 @@ func nearest(key string, known map[string]int) (hint, meant string) {
 func Closest(typed string, known []string) (meant string, typos int) {
 	typos = maxTypos + 1
 	for _, k := range known {
-		if d := distance(typed, k); d < typos && d < len(k) {
+		if d := editDistance(typed, k); d < typos && d < len(k) {
 			meant, typos = k, d
 		}
 	}
@@ -43,9 +43,9 @@ func Closest(typed string, known []string) (meant string, typos int) {
 }
 
 // misplacedKeyHint says where a key belongs if it is valid elsewhere in a spec.
-func home(key string) (string, bool) {
+func misplacedKeyHint(key string) (string, bool) {
 	spec := reflect.TypeFor[fsm.Spec]()
-	top := keysOf(spec)
+	top := yamlKeys(spec)
 	if _, ok := top[key]; ok {
 		return fmt.Sprintf("%q belongs at the top level, next to name:", key), true
 	}
@@ -54,7 +54,7 @@ func home(key string) (string, bool) {
 		if t.Kind() != reflect.Struct {
 			continue
 		}
-		if _, ok := keysOf(t)[key]; ok {
+		if _, ok := yamlKeys(t)[key]; ok {
 			return fmt.Sprintf("%q belongs under %s:", key, group), true
 		}
 	}
@@ -64,7 +64,7 @@ func home(key string) (string, bool) {
 // editDistance returns the number of insertions, deletions, substitutions and adjacent
 // transpositions that turn a into b (optimal string alignment). It compares bytes; both strings are
 // short.
-func distance(a, b string) int {
+func editDistance(a, b string) int {
 	if len(a) > 2*maxShown {
 		return len(a)
 	}

@@ -62,14 +62,14 @@ type PlanRow struct {
 // PlanOf returns what applying spec to v would do, given the resolved image. With restart, every
 // container is replaced even if nothing has changed.
 func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
-	sv, there := v.Service(spec.Name)
+	sv, exists := v.Service(spec.Name)
 	base := sv.Newest().Number
 	p := Plan{Service: spec.Name, Base: base, Revision: base, Changes: []Change{}, Rows: []PlanRow{}}
-	after := applied(v, spec)
+	after := stateWithSpec(v, spec)
 	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Removing
 	p.Before = planBefore(v, spec, image, restart)
 	p.Memory = memoryWarning(v, after, spec)
-	if !there {
+	if !exists {
 		p.Revision = 1
 		for n := 1; n <= spec.Scale.Min; n++ {
 			p.Rows = append(p.Rows, PlanRow{Number: n, Action: "place", Reason: "new service, starting with scale.min replicas"})
@@ -79,13 +79,13 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	p.Changes = Diff(sv.Spec, spec)
 	retagged := sv.Newest().Retagged(spec, image)
 	if retagged {
-		p.Changes = append(p.Changes, again(sv.Newest(), image))
+		p.Changes = append(p.Changes, retagChange(sv.Newest(), image))
 	}
 	if len(p.Changes) > 0 || restart || sv.Removing {
 		p.Revision++
 	}
 	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)
-	alone := after.StopsFirst(spec)
+	stopsFirst := after.StopsFirst(spec)
 	highest, port := 0, 0
 	for _, c := range v.Rows(spec.Name) {
 		highest, port = max(highest, c.Number), max(port, c.Port)
@@ -93,7 +93,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 		if renew {
 			row.Action, row.Reason = "renew", fmt.Sprintf("drained once a stand-in is healthy, then replaced with %s", spec.Image)
 		}
-		if renew && alone {
+		if renew && stopsFirst {
 			row.Reason = fmt.Sprintf("stopped first, then started with %s; no stand-in", spec.Image)
 		}
 		for _, r := range after.VolumesOf(spec, c.Number) {
@@ -103,8 +103,8 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 		}
 		p.Rows = append(p.Rows, row)
 	}
-	p.Pause = renew && alone && len(p.Rows) > 0 && min(len(p.Rows), spec.Scale.Max) <= spec.Rollout.Parallel
-	if !renew || alone {
+	p.Pause = renew && stopsFirst && len(p.Rows) > 0 && min(len(p.Rows), spec.Scale.Max) <= spec.Rollout.Parallel
+	if !renew || stopsFirst {
 		return p
 	}
 	first := len(p.Rows)
@@ -117,15 +117,15 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 }
 
 // retagChange describes an image tag that now points to a different image.
-func again(r fsm.Revision, now fsm.Image) Change {
+func retagChange(r fsm.Revision, now fsm.Image) Change {
 	if now.Digest != "" {
-		return Change{"image (new digest)", brief(r.Digest), brief(now.Digest)}
+		return Change{"image (new digest)", shortImageID(r.Digest), shortImageID(now.Digest)}
 	}
-	return Change{"image (rebuilt)", brief(r.ImageID), brief(now.ID)}
+	return Change{"image (rebuilt)", shortImageID(r.ImageID), shortImageID(now.ID)}
 }
 
 // shortImageID abbreviates an image ID as Docker does.
-func brief(id string) string {
+func shortImageID(id string) string {
 	id = strings.TrimPrefix(id, "sha256:")
 	return id[:min(12, len(id))]
 }
@@ -133,7 +133,7 @@ func brief(id string) string {
 // Diff lists the keys that differ between two specs, sorted. Environment values and file contents
 // are redacted, because they may be secret.
 func Diff(a, b fsm.Spec) []Change {
-	was, is := flat(a), flat(b)
+	was, is := flattenSpec(a), flattenSpec(b)
 	out := []Change{}
 	for k, from := range was {
 		if to, ok := is[k]; !ok || to != from {
@@ -147,7 +147,7 @@ func Diff(a, b fsm.Spec) []Change {
 	}
 	for i := range out {
 		if c := &out[i]; strings.HasPrefix(c.Key, "env.") || strings.HasPrefix(c.Key, "secret_env.") || strings.HasPrefix(c.Key, "files.") {
-			c.From, c.To = hidden(c.From, "old value"), hidden(c.To, "new value")
+			c.From, c.To = redactValue(c.From, "old value"), redactValue(c.To, "new value")
 			if c.From == "" {
 				c.To = "(new value)"
 			}
@@ -157,7 +157,7 @@ func Diff(a, b fsm.Spec) []Change {
 	return out
 }
 
-func hidden(value, word string) string {
+func redactValue(value, word string) string {
 	if value == "" {
 		return ""
 	}
@@ -165,7 +165,7 @@ func hidden(value, word string) string {
 }
 
 // flattenSpec maps keys such as scale.min to their JSON values. Files are keyed by their paths.
-func flat(s fsm.Spec) map[string]string {
+func flattenSpec(s fsm.Spec) map[string]string {
 	out := map[string]string{}
 	for _, f := range s.Files {
 		out["files."+f.Target] = fmt.Sprintf("%+v", f)
@@ -179,15 +179,15 @@ func flat(s fsm.Spec) map[string]string {
 	if err != nil {
 		return out // unreachable for a spec that was read from JSON or YAML
 	}
-	flatten(out, "", top)
+	flattenJSON(out, "", top)
 	return out
 }
 
-func flatten(out map[string]string, path string, m map[string]json.RawMessage) {
+func flattenJSON(out map[string]string, path string, m map[string]json.RawMessage) {
 	for k, raw := range m {
 		var below map[string]json.RawMessage
 		if json.Unmarshal(raw, &below) == nil {
-			flatten(out, path+k+".", below)
+			flattenJSON(out, path+k+".", below)
 			continue
 		}
 		out[path+k] = unescapeHTML.Replace(strings.Trim(string(raw), `"`))

@@ -57,7 +57,7 @@ func OwnersOf(v *fsm.State) Owners {
 
 func (s *Server) owners(w http.ResponseWriter, r *http.Request) {
 	s.node.CatchUp(r.Context()) // another project may have been applied a moment ago, through any node
-	answer(w, http.StatusOK, OwnersOf(s.node.View()))
+	writeJSON(w, http.StatusOK, OwnersOf(s.node.View()))
 }
 
 // Owners returns which project each name belongs to.

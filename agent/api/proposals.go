@@ -9,7 +9,7 @@ import (
 
 // requiredRoles lists the commands that a node may forward for a user, with the role each requires.
 // Only the leader may propose a command that is neither here nor in authorizeProposal.
-var asked = map[fsm.Kind]fsm.Role{
+var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindPutService: fsm.RoleDeploy, fsm.KindRemoveService: fsm.RoleDeploy, fsm.KindScaleByHand: fsm.RoleDeploy, fsm.KindRollBack: fsm.RoleDeploy,
 	fsm.KindSetNodeStatus: fsm.RoleAdmin, fsm.KindRemoveNode: fsm.RoleAdmin, fsm.KindDrainNode: fsm.RoleAdmin, fsm.KindLabelNode: fsm.RoleAdmin, fsm.KindNote: fsm.RoleAdmin,
 	fsm.KindKeepImage: fsm.RoleDeploy, fsm.KindDropImage: fsm.RoleDeploy, fsm.KindPutRegistry: fsm.RoleDeploy, fsm.KindRemoveRegistry: fsm.RoleDeploy,
@@ -22,56 +22,56 @@ var asked = map[fsm.Kind]fsm.Role{
 
 // authorizeProposal checks that a node may ask the leader to commit a command. A node may only
 // report on itself and forward the requests of users.
-func mayPropose(who Identity, v *fsm.State, c fsm.Command) error {
-	own := func(node string) error {
-		if node != who.Node {
-			return fmt.Errorf("%w: node %s may not act on behalf of node %q", ErrForbidden, who.Node, node)
+func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
+	requireSelf := func(node string) error {
+		if node != caller.Node {
+			return fmt.Errorf("%w: node %s may not act on behalf of node %q", ErrForbidden, caller.Node, node)
 		}
 		return nil
 	}
 	switch c := c.(type) {
 	case fsm.Observe:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.TakeTurns:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.HaveImage:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.EndTask:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.ReportMemory:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.ReportVolumes:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.ShareVolumes:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.ReportMove:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.FinishMove:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.AbortMove:
-		return own(c.Node)
+		return requireSelf(c.Node)
 	case fsm.PutNode:
-		if c.Node.Key != "" && c.Node.Key != who.Key {
-			return fmt.Errorf("%w: node %s proposed a key that differs from its certificate", ErrForbidden, who.Node)
+		if c.Node.Key != "" && c.Node.Key != caller.Key {
+			return fmt.Errorf("%w: node %s proposed a key that differs from its certificate", ErrForbidden, caller.Node)
 		}
-		return own(c.Node.ID)
+		return requireSelf(c.Node.ID)
 	case fsm.Note:
 		if c.What == "died" {
-			return own(c.Node)
+			return requireSelf(c.Node)
 		}
 	case fsm.Admit:
 		return nil // authorized by the join token that it contains
 	case fsm.SetNodeStatus:
-		leaves := c.ID == who.Node && c.Status == fsm.NodeDraining && !c.Revoke
+		leaves := c.ID == caller.Node && c.Status == fsm.NodeDraining && !c.Revoke
 		if removed := c.Status == fsm.NodeLeft && c.Revoke; !leaves && !removed {
 			return fmt.Errorf("%w: only the leader may mark node %q as %s", ErrForbidden, c.ID, c.Status)
 		}
 	case fsm.SetGossipKeys:
 		if g := v.Trust.Gossip; len(c.Keys) != 2 || len(g) == 0 || c.Keys[0].ID != g[0].ID {
-			return fmt.Errorf("%w: node %s may only add a gossip key; the leader completes the rotation", ErrForbidden, who.Node)
+			return fmt.Errorf("%w: node %s may only add a gossip key; the leader completes the rotation", ErrForbidden, caller.Node)
 		}
 	}
-	least, ok := asked[c.Kind()]
+	least, ok := requiredRoles[c.Kind()]
 	if !ok {
 		return fmt.Errorf("%w: only the leader may propose command %d", ErrForbidden, c.Kind())
 	}
@@ -79,11 +79,11 @@ func mayPropose(who Identity, v *fsm.State, c fsm.Command) error {
 		least = fsm.RoleAdmin
 	}
 	by := fsm.Author(c)
-	if strings.HasSuffix(by, " on "+who.Node) { // a local user on the node's socket
+	if strings.HasSuffix(by, " on "+caller.Node) { // a local user on the node's socket
 		return nil
 	}
 	if p, ok := v.Trust.Person(by); !ok || !p.Role.Includes(least) {
-		return fmt.Errorf("%w: %q lacks the role %s, which is required for command %d from node %s", ErrForbidden, by, least, c.Kind(), who.Node)
+		return fmt.Errorf("%w: %q lacks the role %s, which is required for command %d from node %s", ErrForbidden, by, least, c.Kind(), caller.Node)
 	}
 	return nil
 }

@@ -67,27 +67,27 @@ type Recoverer interface {
 	Follow(ctx context.Context, o FollowOrder) error
 }
 
-func (s *Server) recovery(w http.ResponseWriter, r *http.Request) {
+func (s *Server) getRecovery(w http.ResponseWriter, r *http.Request) {
 	p, err := s.node.Recovery(r.Context())
 	reply(w, p, err)
 }
 
-func (s *Server) recover(w http.ResponseWriter, r *http.Request) {
+func (s *Server) recoverCluster(w http.ResponseWriter, r *http.Request) {
 	var o RecoverOrder
-	if err := read(w, r, &o); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &o); err != nil {
+		writeError(w, err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout) // limits the initial checks
 	defer cancel()
-	p, err := s.node.Recover(ctx, o, s.by(r))
+	p, err := s.node.Recover(ctx, o, s.callerName(r))
 	reply(w, p, err)
 }
 
 func (s *Server) follow(w http.ResponseWriter, r *http.Request) {
 	var o FollowOrder
-	if err := read(w, r, &o); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &o); err != nil {
+		writeError(w, err)
 		return
 	}
 	reply(w, struct{}{}, s.node.Follow(r.Context(), o))

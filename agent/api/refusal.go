@@ -52,7 +52,7 @@ func (e *Error) Error() string { return e.Message }
 
 // Unwrap returns the sentinel of the code.
 func (e *Error) Unwrap() error {
-	for _, r := range refusals {
+	for _, r := range errorCodes {
 		if r.code == e.Code {
 			return r.err
 		}
@@ -62,7 +62,7 @@ func (e *Error) Unwrap() error {
 
 // errorCodes maps each code to its sentinel and HTTP status. The hint is appended to messages that
 // do not suggest a command themselves.
-var refusals = []struct {
+var errorCodes = []struct {
 	code   string
 	err    error
 	status int
@@ -103,12 +103,12 @@ var refusals = []struct {
 }
 
 // writeError writes err as a JSON error response.
-func fail(w http.ResponseWriter, err error) {
-	e, status := refusal(err)
+func writeError(w http.ResponseWriter, err error) {
+	e, status := toAPIError(err)
 	if errors.Is(err, ErrNoLeader) {
 		w.Header().Set("Retry-After", "1")
 	}
-	answer(w, status, map[string]*Error{"error": e})
+	writeJSON(w, status, map[string]*Error{"error": e})
 }
 
 // categoryErrors are sentinels that only select an error code. The text after them is a complete
@@ -136,13 +136,13 @@ func badRequestf(format string, args ...any) error {
 }
 
 // toAPIError converts err to an error response and its HTTP status.
-func refusal(err error) (e *Error, status int) {
+func toAPIError(err error) (e *Error, status int) {
 	e, status, hint := &Error{"internal", userMessage(err)}, http.StatusInternalServerError, "see the orchd log on this node for details"
 	var invalid fsm.SpecError
 	if errors.As(err, &invalid) {
 		err = fmt.Errorf("%w: %w", ErrBad, err)
 	}
-	for _, r := range refusals {
+	for _, r := range errorCodes {
 		if errors.Is(err, r.err) {
 			e.Code, status, hint = r.code, r.status, r.hint
 			break
@@ -156,7 +156,7 @@ func refusal(err error) (e *Error, status int) {
 	return e, status
 }
 
-func answer(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
@@ -164,7 +164,7 @@ func answer(w http.ResponseWriter, status int, body any) {
 }
 
 // decodeError parses a response written by writeError.
-func failure(status int, body []byte) error {
+func decodeError(status int, body []byte) error {
 	var b struct {
 		Error *Error `json:"error"`
 	}

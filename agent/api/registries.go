@@ -30,10 +30,10 @@ func Registries(v *fsm.State) []RegistryInfo {
 func (s *Server) removeRegistry(w http.ResponseWriter, r *http.Request) {
 	host := r.PathValue("host")
 	if _, ok := s.node.View().Registry(host); !ok {
-		fail(w, fmt.Errorf("%w: not logged in to registry %q: run 'orchctl registry list' to list the registries", ErrBad, host))
+		writeError(w, fmt.Errorf("%w: not logged in to registry %q: run 'orchctl registry list' to list the registries", ErrBad, host))
 		return
 	}
-	s.write(w, r, fsm.RemoveRegistry{Host: host, By: s.by(r)})
+	s.proposeAndReply(w, r, fsm.RemoveRegistry{Host: host, By: s.callerName(r)})
 }
 
 func (s *Server) putRegistry(w http.ResponseWriter, r *http.Request) {
@@ -42,7 +42,7 @@ func (s *Server) putRegistry(w http.ResponseWriter, r *http.Request) {
 		User     string `json:"user"`
 		Password string `json:"password"`
 	}
-	err := read(w, r, &body)
+	err := readJSON(w, r, &body)
 	if err == nil && (body.User == "" || body.Password == "") {
 		err = fmt.Errorf("%w: a registry login requires a user and a password", ErrBad)
 	}
@@ -51,11 +51,11 @@ func (s *Server) putRegistry(w http.ResponseWriter, r *http.Request) {
 		c, err = s.node.Login(r.Context(), body.Host, body.User, body.Password)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	c.By = s.by(r)
-	s.write(w, r, c)
+	c.By = s.callerName(r)
+	s.proposeAndReply(w, r, c)
 }
 
 // Registries returns the registries that the cluster has credentials for.

@@ -13,9 +13,9 @@ import (
 )
 
 // readSpec reads and validates the spec in a request body. It seals the secrets before returning.
-func (s *Server) spec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) {
+func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) {
 	var spec fsm.Spec
-	if err := read(w, r, &spec); err != nil {
+	if err := readJSON(w, r, &spec); err != nil {
 		return spec, err
 	}
 	spec.Source = decodeSource(r.URL.Query())
@@ -39,7 +39,7 @@ func (s *Server) spec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) 
 }
 
 func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
-	spec, err := s.spec(w, r)
+	spec, err := s.readSpec(w, r)
 	if err == nil {
 		err = s.node.Understood(r.Context(), fsm.PutService{Spec: spec})
 	}
@@ -54,7 +54,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		image, err = s.planImage(r.Context(), spec)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	v := s.node.View()
@@ -62,35 +62,35 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	if !p.Idle() {
 		c := s.putCommand(r, spec, image.Image, p.Base)
 		if err := s.dryRun(r.Context(), v, c); err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
 	}
 	p.Digest, p.Missing = image.Digest, image.Missing
 	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumes(s.node.View(), spec), droppedVolumes(s.node.View(), spec)), warnOfTakeover(s.node.View(), spec, image.Note)), func(s string) bool { return s == "" })
 	p.Note = strings.Join(notes, "; ")
-	answer(w, http.StatusOK, p)
+	writeJSON(w, http.StatusOK, p)
 }
 
 // apply creates or updates a service. The base parameter is the revision that the plan was based
 // on.
 func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
-	spec, err := s.spec(w, r)
-	base, berr := number(r, "base")
+	spec, err := s.readSpec(w, r)
+	base, berr := queryInt(r, "base")
 	var image Meaning
 	if err = errors.Join(err, berr); err == nil {
 		image, err = s.node.Image(r.Context(), spec, r.URL.Query().Get("digest"))
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	c := s.putCommand(r, spec, image.Image, uint64(base))
 	if err := checkSize(c); err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	s.write(w, r, c)
+	s.proposeAndReply(w, r, c)
 }
 
 // ErrRegistryAccess means that a tag could not be resolved because the credentials for its registry
@@ -101,9 +101,9 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Why string `json:"why"`
 	}
-	sv, err := s.service(r)
+	sv, err := s.lookupService(r)
 	if err == nil {
-		err = read(w, r, &body)
+		err = readJSON(w, r, &body)
 	}
 	if err == nil && sv.Stopped {
 		err = fmt.Errorf("%w: service %s is stopped: run 'orchctl start %[2]s' to start it", ErrBad, sv.Name)
@@ -117,13 +117,13 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 		image, err = Meaning{}, nil
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	s.write(w, r, fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.by(r), Why: body.Why})
+	s.proposeAndReply(w, r, fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.callerName(r), Why: body.Why})
 }
 
-func (s *Server) service(r *http.Request) (fsm.Service, error) {
+func (s *Server) lookupService(r *http.Request) (fsm.Service, error) {
 	sv, ok := s.node.View().Service(r.PathValue("name"))
 	if !ok {
 		return sv, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, r.PathValue("name"))
@@ -132,7 +132,7 @@ func (s *Server) service(r *http.Request) (fsm.Service, error) {
 }
 
 func (s *Server) history(w http.ResponseWriter, r *http.Request) {
-	sv, err := s.service(r)
+	sv, err := s.lookupService(r)
 	reply(w, History(s.node.View(), sv), err)
 }
 
@@ -149,26 +149,26 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		To  uint64 `json:"to"`
 		Why string `json:"why"`
 	}
-	sv, err := s.service(r)
+	sv, err := s.lookupService(r)
 	if err == nil {
-		err = read(w, r, &body)
+		err = readJSON(w, r, &body)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	c := fsm.RollBack{Service: sv.Name, Left: sv.Newest().Number, To: body.To, By: s.by(r), Reason: body.Why}
+	c := fsm.RollBack{Service: sv.Name, Left: sv.Newest().Number, To: body.To, By: s.callerName(r), Reason: body.Why}
 	if c.To == 0 {
 		before, ok := sv.Before()
 		if !ok {
-			fail(w, fmt.Errorf("%w: service %s has no earlier good revision: choose one from 'orchctl history %s' and pass it with --to", fsm.ErrOutOfRange, sv.Name, sv.Name))
+			writeError(w, fmt.Errorf("%w: service %s has no earlier good revision: choose one from 'orchctl history %s' and pass it with --to", fsm.ErrOutOfRange, sv.Name, sv.Name))
 			return
 		}
 		c.To = before.Number
 	}
-	reply(w, RolledBack{sv.Name, c.Left, c.To}, s.commit(r.Context(), true, func(ctx context.Context, perhaps bool) error {
+	reply(w, RolledBack{sv.Name, c.Left, c.To}, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.node.Propose(ctx, c)
-		if perhaps && errors.Is(err, fsm.ErrStale) {
+		if maybeApplied && errors.Is(err, fsm.ErrStale) {
 			if now, ok := s.node.View().Service(sv.Name); ok && now.Newest().From == c.To {
 				return nil // the previous attempt succeeded
 			}

@@ -58,7 +58,7 @@ type Self interface {
 	Logs(ctx context.Context, q LogQuery, w io.Writer) error
 	LastWords(ctx context.Context, q LogQuery) ([]LastWords, error)
 	// Exec runs a command in a container, and returns its exit code.
-	Exec(ctx context.Context, o ExecOrder, talk ExecTalk) (int, error)
+	Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error)
 	// Archive is the replicated state as a file; a stale one may be behind.
 	Archive(ctx context.Context, stale bool) ([]byte, error)
 }
@@ -148,12 +148,12 @@ type Option func(*Server)
 
 // NewServer returns a server; Run starts it.
 func NewServer(node Node, log *slog.Logger, options ...Option) *Server {
-	s := &Server{node: node, log: log, identify: nobody}
+	s := &Server{node: node, log: log, identify: identifyAnonymous}
 	for _, o := range options {
 		o(s)
 	}
 	s.http = &http.Server{
-		Handler:           noBrowsers(s.routes()),
+		Handler:           rejectBrowsers(s.routes()),
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       30 * time.Second,
 		IdleTimeout:       2 * time.Minute,
@@ -193,10 +193,10 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 
 // rejectBrowsers refuses requests that only a browser would send. A web page opened on this machine
 // must not control the cluster, either by a cross-site request (Origin) or by DNS rebinding (Host).
-func noBrowsers(next http.Handler) http.Handler {
+func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := hostOf(r); r.Header.Get("Origin") != "" || host != socketHost && net.ParseIP(host) == nil {
-			answer(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "this API does not accept browser requests: call it by IP address with orchctl or curl"}})
+			writeJSON(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "this API does not accept browser requests: call it by IP address with orchctl or curl"}})
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -208,7 +208,7 @@ func noBrowsers(next http.Handler) http.Handler {
 func OnlyHere(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := hostOf(r); host != "" && host != "localhost" && net.ParseIP(host) == nil {
-			answer(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "use an IP address or localhost as the host"}})
+			writeJSON(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "use an IP address or localhost as the host"}})
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -229,30 +229,30 @@ const socketHost = "orchd"
 func (s *Server) routes() http.Handler {
 	m := http.NewServeMux()
 	open := func(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
-	to := func(a access) func(string, http.HandlerFunc) {
-		return func(pattern string, h http.HandlerFunc) { m.Handle(pattern, s.only(a, h)) }
+	to := func(a accessRule) func(string, http.HandlerFunc) {
+		return func(pattern string, h http.HandlerFunc) { m.Handle(pattern, s.authorize(a, h)) }
 	}
-	shared := to(access{fsm.RoleRead, true})
-	deploy, admin := to(access{fsm.RoleDeploy, false}), to(access{fsm.RoleAdmin, false})
-	either := to(access{fsm.RoleAdmin, true}) // called by a user, or forwarded by a node
-	among := to(access{"", true})
+	shared := to(accessRule{fsm.RoleRead, true})
+	deploy, admin := to(accessRule{fsm.RoleDeploy, false}), to(accessRule{fsm.RoleAdmin, false})
+	adminOrNode := to(accessRule{fsm.RoleAdmin, true}) // called by a user, or forwarded by a node
+	nodesOnly := to(accessRule{"", true})
 
 	m.Handle("GET /-/", Signs(s.node))
-	shared("GET /v1/ps", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, Rows(s.node.View())) })
+	shared("GET /v1/ps", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Rows(s.node.View())) })
 	shared("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, http.StatusOK, s.node.Status(r.Context()))
+		writeJSON(w, http.StatusOK, s.node.Status(r.Context()))
 	})
 	shared("GET /v1/nodes", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, http.StatusOK, s.node.Status(r.Context()).Nodes)
+		writeJSON(w, http.StatusOK, s.node.Status(r.Context()).Nodes)
 	})
 	shared("GET /v1/events", s.events)
 	shared("GET /v1/logs", s.logs)
-	shared("GET /v1/last-words", s.lastWords)
+	shared("GET /v1/last-words", s.crashLogs)
 	shared("GET /v1/node/report", s.report)
 	shared("GET /v1/services/{name}/revisions", s.history)
-	deploy("GET /v1/services/{name}", s.specOf)              // the spec contains env
-	to(access{fsm.RoleDeploy, true})("GET /v1/exec", s.exec) // nodes forward it
-	to(access{fsm.RoleDeploy, true})("GET /v1/run", s.run)
+	deploy("GET /v1/services/{name}", s.getSpec)                 // the spec contains env
+	to(accessRule{fsm.RoleDeploy, true})("GET /v1/exec", s.exec) // nodes forward it
+	to(accessRule{fsm.RoleDeploy, true})("GET /v1/run", s.run)
 	deploy("GET /v1/owners", s.owners)
 	deploy("POST /v1/plan", s.plan)
 	deploy("POST /v1/check", s.checkTogether)
@@ -262,36 +262,36 @@ func (s *Server) routes() http.Handler {
 	admin("POST /v1/nodes/{id}/drain", s.drainNode)
 	admin("POST /v1/nodes/{id}/undrain", s.undrainNode)
 	admin("POST /v1/nodes/{id}/labels", s.labelNode)
-	deploy("DELETE /v1/services/{name}", s.remove)
+	deploy("DELETE /v1/services/{name}", s.removeService)
 	deploy("POST /v1/services/{name}/scale", s.scale)
 	admin("POST /v1/upgrade", s.finishUpgrade)
-	admin("POST /v1/init", s.init)
+	admin("POST /v1/init", s.initCluster)
 	admin("POST /v1/join", s.join)
 	admin("POST /v1/leave", s.leave)
-	either("POST /v1/transfer", s.transfer)
-	either("POST /v1/chaos", s.chaos)
+	adminOrNode("POST /v1/transfer", s.transfer)
+	adminOrNode("POST /v1/chaos", s.chaos)
 	admin("DELETE /v1/nodes/{id}", s.removeNode)
-	admin("GET /v1/snapshot", s.archive) // the snapshot contains specs
-	shared("GET /v1/recover", s.recovery)
-	admin("POST /v1/recover", s.recover)
-	among("POST /v1/node/follow", s.follow)
-	among("POST /v1/propose", s.propose)
-	among("POST /v1/node/probe", s.probe)
-	among("DELETE /v1/node/votes/{id}", func(w http.ResponseWriter, r *http.Request) {
+	admin("GET /v1/snapshot", s.getSnapshot) // the snapshot contains specs
+	shared("GET /v1/recover", s.getRecovery)
+	admin("POST /v1/recover", s.recoverCluster)
+	nodesOnly("POST /v1/node/follow", s.follow)
+	nodesOnly("POST /v1/propose", s.propose)
+	nodesOnly("POST /v1/node/probe", s.probe)
+	nodesOnly("DELETE /v1/node/votes/{id}", func(w http.ResponseWriter, r *http.Request) {
 		reply(w, struct{}{}, s.node.TakeVote(r.Context(), r.PathValue("id")))
 	})
-	among("POST /v1/suspect", s.suspect)
-	among("GET /v1/node/table", s.table)
-	s.imageRoutes(shared, deploy, among)
-	s.volumePeerRoutes(among)
+	nodesOnly("POST /v1/suspect", s.suspect)
+	nodesOnly("GET /v1/node/table", s.getState)
+	s.imageRoutes(shared, deploy, nodesOnly)
+	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(shared, deploy, admin)
-	s.volumeRoutes(shared, deploy, admin, among)
+	s.volumeRoutes(shared, deploy, admin, nodesOnly)
 	s.trustRoutes(shared, admin, open)
 	return m
 }
 
 // readJSON decodes a request body strictly: exactly one value, and no unknown keys.
-func read(w http.ResponseWriter, r *http.Request, into any) error {
+func readJSON(w http.ResponseWriter, r *http.Request, into any) error {
 	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody))
 	d.DisallowUnknownFields()
 	err := d.Decode(into)
@@ -303,10 +303,10 @@ func read(w http.ResponseWriter, r *http.Request, into any) error {
 			}
 		}
 	}
-	return badBody(err)
+	return wrapBodyError(err)
 }
 
-func badBody(err error) error {
+func wrapBodyError(err error) error {
 	var long *http.MaxBytesError
 	switch {
 	case err == nil:
@@ -323,26 +323,26 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Count int `json:"count"` // 0 means autoscaling
 	}
-	if err := read(w, r, &body); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &body); err != nil {
+		writeError(w, err)
 		return
 	}
 	name := r.PathValue("name")
 	v := s.node.View()
 	sv, _ := v.Service(name)
 	if sv.Removing {
-		fail(w, fmt.Errorf("%w: service %s is being deleted: apply its file to keep it", ErrBad, name))
+		writeError(w, fmt.Errorf("%w: service %s is being deleted: apply its file to keep it", ErrBad, name))
 		return
 	}
-	if err := secondWriter(v, sv, body.Count); err != nil {
-		fail(w, err)
+	if err := checkSingleWriter(v, sv, body.Count); err != nil {
+		writeError(w, err)
 		return
 	}
-	s.write(w, r, fsm.ScaleByHand{Service: name, Count: body.Count, By: s.by(r)})
+	s.proposeAndReply(w, r, fsm.ScaleByHand{Service: name, Count: body.Count, By: s.callerName(r)})
 }
 
 // proposeResponse is the result of a command. Only TakeTurns has one: the first turn.
-type proposed struct {
+type proposeResponse struct {
 	Turn *uint64 `json:"turn,omitempty"`
 }
 
@@ -350,33 +350,33 @@ type proposed struct {
 func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 	data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, fsm.MaxCommand))
 	if err != nil {
-		fail(w, badBody(err))
+		writeError(w, wrapBodyError(err))
 		return
 	}
 	_, c, err := fsm.Decode(data)
 	if err != nil {
-		fail(w, fmt.Errorf("%w: %w", ErrBad, err))
+		writeError(w, fmt.Errorf("%w: %w", ErrBad, err))
 		return
 	}
-	if err := mayPropose(s.identify(r), s.node.View(), c); err != nil {
-		fail(w, err)
+	if err := authorizeProposal(s.identify(r), s.node.View(), c); err != nil {
+		writeError(w, err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
 	defer cancel()
 	result, err := s.node.ProposeHere(ctx, c)
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	var out proposed
+	var out proposeResponse
 	if turn, ok := result.(uint64); ok {
 		out.Turn = &turn
 	}
-	answer(w, http.StatusOK, out)
+	writeJSON(w, http.StatusOK, out)
 }
 
-func number(r *http.Request, key string) (int, error) {
+func queryInt(r *http.Request, key string) (int, error) {
 	text := r.URL.Query().Get(key)
 	if text == "" {
 		return 0, nil

@@ -23,7 +23,7 @@ func checkEntries(file string, n *yaml.Node, name string) SpecFileError {
 	}
 	for i, c := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 0 {
-			name = word(c)
+			name = displayKey(c)
 		}
 		if faults := checkEntries(file, c, name); faults != nil {
 			return faults

@@ -18,22 +18,22 @@ import (
 
 // includeKeys are the keys that exist only in spec files. Each names another file, whose content
 // replaces the key while the spec is read.
-var beside = map[reflect.Type]string{reflect.TypeFor[fsm.Spec](): "env_file", reflect.TypeFor[fsm.File](): "source"}
+var includeKeys = map[reflect.Type]string{reflect.TypeFor[fsm.Spec](): "env_file", reflect.TypeFor[fsm.File](): "source"}
 
 // resolveIncludes reads the files that a document refers to with files[].source, page and env_file.
-func (w *specWalk) readBeside(root *yaml.Node) {
-	if list := child(root, "files"); list != nil && list.Kind == yaml.SequenceNode {
+func (w *documentChecker) resolveIncludes(root *yaml.Node) {
+	if list := mappingValue(root, "files"); list != nil && list.Kind == yaml.SequenceNode {
 		for i, item := range list.Content {
 			w.readSource(item, "files["+strconv.Itoa(i)+"]")
 		}
 	}
-	if page := child(root, "page"); page != nil && page.Kind == yaml.ScalarNode && page.ShortTag() == "!!str" && !strings.Contains(page.Value, "<") {
+	if page := mappingValue(root, "page"); page != nil && page.Kind == yaml.ScalarNode && page.ShortTag() == "!!str" && !strings.Contains(page.Value, "<") {
 		b, _, fault := ReadBeside(w.file, page.Value)
 		if fault == "" && !utf8.Valid(b) {
 			fault = "the file is not valid UTF-8: save it as UTF-8"
 		}
 		if fault != "" {
-			w.wrong(page, "page", shown(page), "HTML or the path of a file relative to this one; "+fault)
+			w.rejectValue(page, "page", displayValue(page), "HTML or the path of a file relative to this one; "+fault)
 		} else {
 			page.Value = string(bytes.TrimPrefix(b, []byte("\ufeff")))
 		}
@@ -41,39 +41,39 @@ func (w *specWalk) readBeside(root *yaml.Node) {
 	w.readEnvFiles(root)
 }
 
-func (w *specWalk) readSource(item *yaml.Node, path string) {
-	source, content := child(item, "source"), child(item, "content")
+func (w *documentChecker) readSource(item *yaml.Node, path string) {
+	source, content := mappingValue(item, "source"), mappingValue(item, "content")
 	switch {
 	case item.Kind != yaml.MappingNode:
 		return
 	case source == nil && content == nil:
-		w.wrong(item, path, "", "set either source (a path relative to this file) or content")
+		w.rejectValue(item, path, "", "set either source (a path relative to this file) or content")
 		return
 	case source == nil:
 		return
 	case content != nil:
-		w.wrong(source, path+".source", "", "cannot be combined with content: remove one of them")
+		w.rejectValue(source, path+".source", "", "cannot be combined with content: remove one of them")
 	default:
 		b, executable, fault := ReadBeside(w.file, source.Value)
 		if source.Kind != yaml.ScalarNode {
-			w.wrong(source, path+".source", shown(source), "a file name")
+			w.rejectValue(source, path+".source", displayValue(source), "a file name")
 			break
 		}
 		if fault != "" {
-			w.wrong(source, path+".source", "", fault)
+			w.rejectValue(source, path+".source", "", fault)
 			break
 		}
 		f := fsm.FileOf("", b)
-		put(item, "content", f.Content, source.Line)
+		addKey(item, "content", f.Content, source.Line)
 		if f.Encoding != "" {
-			drop(item, "encoding")
-			put(item, "encoding", f.Encoding, source.Line)
+			removeKey(item, "encoding")
+			addKey(item, "encoding", f.Encoding, source.Line)
 		}
-		if executable && child(item, "executable") == nil {
-			put(item, "executable", "true", source.Line)
+		if executable && mappingValue(item, "executable") == nil {
+			addKey(item, "executable", "true", source.Line)
 		}
 	}
-	drop(item, "source")
+	removeKey(item, "source")
 }
 
 // ReadInclude reads a small file whose path is relative to another file. If it cannot, fault says
@@ -110,7 +110,7 @@ func ReadBeside(file, name string) (content []byte, executable bool, fault strin
 }
 
 // mappingValue returns the value of a key in a mapping, or nil.
-func child(n *yaml.Node, key string) *yaml.Node {
+func mappingValue(n *yaml.Node, key string) *yaml.Node {
 	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Value == key {
 			return n.Content[i+1]
@@ -120,13 +120,13 @@ func child(n *yaml.Node, key string) *yaml.Node {
 }
 
 // addKey adds a key to a mapping, as if it were on the given line.
-func put(n *yaml.Node, key, value string, line int) {
+func addKey(n *yaml.Node, key, value string, line int) {
 	n.Content = append(n.Content,
 		&yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: key, Line: line},
 		&yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value, Line: line})
 }
 
-func drop(n *yaml.Node, key string) {
+func removeKey(n *yaml.Node, key string) {
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Value == key {
 			n.Content = append(n.Content[:i:i], n.Content[i+2:]...)

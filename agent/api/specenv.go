@@ -14,8 +14,8 @@ import (
 
 // readEnvFiles adds the variables from env_file to env. Values in the document take precedence,
 // then those of later files.
-func (w *specWalk) readEnvFiles(root *yaml.Node) {
-	named := child(root, "env_file")
+func (w *documentChecker) readEnvFiles(root *yaml.Node) {
+	named := mappingValue(root, "env_file")
 	if named == nil {
 		return
 	}
@@ -26,26 +26,26 @@ func (w *specWalk) readEnvFiles(root *yaml.Node) {
 	values, lines := map[string]string{}, map[string]int{}
 	for _, n := range list {
 		if n.Kind != yaml.ScalarNode {
-			w.wrong(n, "env_file", shown(n), "a file name or a list of file names")
+			w.rejectValue(n, "env_file", displayValue(n), "a file name or a list of file names")
 			continue
 		}
 		content, _, fault := ReadBeside(w.file, n.Value)
 		var own map[string]string
 		if fault == "" {
-			own, fault = envOf(content)
+			own, fault = parseEnvFile(content)
 		}
 		if fault != "" {
-			w.wrong(n, "env_file", "", shown(n)+": "+fault)
+			w.rejectValue(n, "env_file", "", displayValue(n)+": "+fault)
 			continue
 		}
 		for name, value := range own {
 			values[name], lines[name] = value, n.Line
 		}
 	}
-	drop(root, "env_file")
-	env, secret := child(root, "env"), child(root, "secret_env")
+	removeKey(root, "env_file")
+	env, secret := mappingValue(root, "env"), mappingValue(root, "secret_env")
 	if env == nil || env.ShortTag() == "!!null" {
-		drop(root, "env")
+		removeKey(root, "env")
 		env = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: named.Line}
 		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: "env", Line: named.Line}, env)
 	}
@@ -58,7 +58,7 @@ func (w *specWalk) readEnvFiles(root *yaml.Node) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		put(env, name, values[name], lines[name])
+		addKey(env, name, values[name], lines[name])
 	}
 	if faults := checkEntries(w.file, env, "env with env_file"); faults != nil {
 		w.faults, env.Content = append(w.faults, faults...), nil
@@ -68,9 +68,9 @@ func (w *specWalk) readEnvFiles(root *yaml.Node) {
 // These parser errors end with the offending line, which may contain a password. For an unclosed
 // quote, the parser reports the last line of the file.
 var (
-	badName  = regexp.MustCompile(`(?s)( in variable name) .*$`)
-	openEnd  = regexp.MustCompile(`(?s)^line \d+: unterminated quoted value .*$`)
-	openText = "unterminated quoted value"
+	badNameRE           = regexp.MustCompile(`(?s)( in variable name) .*$`)
+	unterminatedRE      = regexp.MustCompile(`(?s)^line \d+: unterminated quoted value .*$`)
+	unterminatedMessage = "unterminated quoted value"
 )
 
 var (
@@ -89,22 +89,22 @@ func namesMatching(re *regexp.Regexp, content []byte) map[string]bool {
 
 // parseEnvFile reads KEY=value lines as Docker Compose does. A value may refer only to variables in
 // the same file, so that the file means the same wherever it is applied.
-func envOf(content []byte) (values map[string]string, fault string) {
+func parseEnvFile(content []byte) (values map[string]string, fault string) {
 	if !utf8.Valid(content) {
 		return nil, "the file is not valid UTF-8: save it as UTF-8"
 	}
-	asked := map[string]bool{}
+	referenced := map[string]bool{}
 	parse := func(found bool) error {
 		var err error
 		values, err = dotenv.ParseWithLookup(bytes.NewReader(content), func(name string) (string, bool) {
-			asked[name] = true
+			referenced[name] = true
 			return "", found
 		})
 		return err
 	}
 	err := parse(true) // otherwise the parser prints a warning for each undefined variable
 	bare, withFallback := namesMatching(bareName, content), namesMatching(nameWithFallback, content)
-	for _, name := range slices.Sorted(maps.Keys(asked)) {
+	for _, name := range slices.Sorted(maps.Keys(referenced)) {
 		_, here := values[name]
 		if err == nil && (bare[name] || !here && !withFallback[name]) {
 			return nil, fmt.Sprintf("variable %s has no value: write %s=value, and use $$ or single quotes for a literal $", name, name)
@@ -114,7 +114,7 @@ func envOf(content []byte) (values map[string]string, fault string) {
 		err = parse(false)
 	}
 	if err != nil {
-		return nil, openEnd.ReplaceAllString(badName.ReplaceAllString(err.Error(), "$1"), openText) + ": expected KEY=value lines with all quotes closed"
+		return nil, unterminatedRE.ReplaceAllString(badNameRE.ReplaceAllString(err.Error(), "$1"), unterminatedMessage) + ": expected KEY=value lines with all quotes closed"
 	}
 	return values, ""
 }

@@ -63,7 +63,7 @@ func ParseSpecs(file string, content []byte) ([]fsm.Spec, error) {
 			break
 		}
 		if err != nil { // the parser cannot continue after a syntax error
-			if line := notText(content); line > 0 {
+			if line := firstInvalidUTF8Line(content); line > 0 {
 				return nil, SpecFileError{{file, line, "this line is not valid UTF-8: save the file as UTF-8"}}
 			}
 			return nil, append(faults, syntaxFault(file, err))
@@ -71,13 +71,13 @@ func ParseSpecs(file string, content []byte) ([]fsm.Spec, error) {
 		if doc.Kind != yaml.DocumentNode || doc.Content[0].ShortTag() == "!!null" {
 			continue // empty document
 		}
-		spec, wrong := ParseSpec(file, doc.Content[0])
-		if first, twice := names[spec.Name]; twice && spec.Name != "" {
-			wrong = append(wrong, SpecFault{file, doc.Content[0].Line, fmt.Sprintf("name: duplicate service %q, first defined in the document at line %d; give each service a unique name", spec.Name, first)})
+		spec, invalid := ParseSpec(file, doc.Content[0])
+		if first, duplicate := names[spec.Name]; duplicate && spec.Name != "" {
+			invalid = append(invalid, SpecFault{file, doc.Content[0].Line, fmt.Sprintf("name: duplicate service %q, first defined in the document at line %d; give each service a unique name", spec.Name, first)})
 		} else {
 			names[spec.Name] = doc.Content[0].Line
 		}
-		specs, faults = append(specs, spec), append(faults, wrong...)
+		specs, faults = append(specs, spec), append(faults, invalid...)
 	}
 	if len(faults) > 0 {
 		return nil, faults
@@ -94,9 +94,9 @@ func ParseSpec(file string, root *yaml.Node) (spec fsm.Spec, faults SpecFileErro
 	if faults := CheckEntries(file, root); faults != nil {
 		return spec, faults
 	}
-	w := newSpecWalk(file)
-	w.readBeside(root)
-	w.value(root, w.spec, "")
+	w := newDocumentChecker(file)
+	w.resolveIncludes(root)
+	w.checkValue(root, w.defaults, "")
 	if root.Kind != yaml.MappingNode {
 		return spec, w.faults
 	}
@@ -107,10 +107,10 @@ func ParseSpec(file string, root *yaml.Node) (spec fsm.Spec, faults SpecFileErro
 		spec.Private = spec.Protocol == ""
 	}
 	spec = typed(spec)
-	var wrong fsm.SpecError
-	if errors.As(spec.Validate(), &wrong) {
-		for _, f := range wrong {
-			if !w.blamed(f.Key) {
+	var invalid fsm.SpecError
+	if errors.As(spec.Validate(), &invalid) {
+		for _, f := range invalid {
+			if !w.hasFault(f.Key) {
 				w.faults = append(w.faults, SpecFault{file, w.lineOf(f.Key, root.Line), f.String()})
 			}
 		}
@@ -121,7 +121,7 @@ func ParseSpec(file string, root *yaml.Node) (spec fsm.Spec, faults SpecFileErro
 
 // firstInvalidUTF8Line returns the first line that is not valid UTF-8, or 0. YAML also accepts
 // UTF-16.
-func notText(content []byte) int {
+func firstInvalidUTF8Line(content []byte) int {
 	if utf8.Valid(content) || bytes.HasPrefix(content, []byte("\xff\xfe")) || bytes.HasPrefix(content, []byte("\xfe\xff")) {
 		return 0
 	}

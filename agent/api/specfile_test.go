@@ -179,7 +179,7 @@ func TestHostsAreReadAsClientsSendThem(t *testing.T) {
 			t.Errorf("%s: %+v, %v", typed, specs, err)
 			continue
 		}
-		if again := sentHosts(specs[0]); !slices.Equal(again.Hosts, specs[0].Hosts) {
+		if again := normalizeHosts(specs[0]); !slices.Equal(again.Hosts, specs[0].Hosts) {
 			t.Errorf("%s: the server makes %v of %v", typed, again.Hosts, specs[0].Hosts)
 		}
 	}
@@ -221,7 +221,7 @@ func FuzzParseSpecs(f *testing.F) {
 			if text, err := WriteSpec(s); err != nil {
 				t.Errorf("%q can not be written again: %v\n%s", b, err, text)
 			}
-			if got, err := json.Marshal(sentHosts(back.WithDefaults())); err != nil || !bytes.Equal(got, sent) {
+			if got, err := json.Marshal(normalizeHosts(back.WithDefaults())); err != nil || !bytes.Equal(got, sent) {
 				t.Errorf("%q: the server makes %s of %s, %v", b, got, sent, err)
 			}
 		}

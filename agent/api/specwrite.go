@@ -44,7 +44,7 @@ func WriteSpec(spec fsm.Spec) ([]byte, error) {
 		if err != nil || len(back) != 1 {
 			return false
 		}
-		if back[0].Source.DefaultScale && slices.ContainsFunc(spec.Volumes, undeclared) {
+		if back[0].Source.DefaultScale && slices.ContainsFunc(spec.Volumes, lacksScope) {
 			return false // without scale.max, the file would ask for one container
 		}
 		got, err := json.Marshal(back[0])
@@ -53,13 +53,13 @@ func WriteSpec(spec fsm.Spec) ([]byte, error) {
 	if !same() {
 		return nil, fmt.Errorf("cannot write the spec of %s as a YAML file that this release can read: use JSON output instead", spec.Name)
 	}
-	trim(&root, same)
+	removeDefaults(&root, same)
 	return text(), nil
 }
 
 // removeDefaults removes every key without which the document still means the same. It tries a
 // whole block first, and then the keys in it.
-func trim(n *yaml.Node, same func() bool) {
+func removeDefaults(n *yaml.Node, same func() bool) {
 	for i := 0; i < len(n.Content); {
 		all, value := n.Content, n.Content[i+1]
 		n.Content = append(append([]*yaml.Node{}, all[:i]...), all[i+2:]...)
@@ -69,33 +69,33 @@ func trim(n *yaml.Node, same func() bool) {
 		n.Content = all
 		switch all[i].Value {
 		case "health", "scale", "resources", "rollout": // other blocks have no defaults
-			trim(value, same)
+			removeDefaults(value, same)
 		}
 		i += 2
 	}
 }
 
 // getSpec serves the spec of a service as it was applied. Sealed values stay sealed.
-func (s *Server) specOf(w http.ResponseWriter, r *http.Request) {
-	sv, err := s.service(r)
-	revision, nerr := number(r, "revision")
+func (s *Server) getSpec(w http.ResponseWriter, r *http.Request) {
+	sv, err := s.lookupService(r)
+	revision, nerr := queryInt(r, "revision")
 	if err = errors.Join(err, nerr); err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	if revision == 0 {
 		sv.Spec.DefaultsLevel = 0 // not a key of spec files
-		answer(w, http.StatusOK, sv.Spec)
+		writeJSON(w, http.StatusOK, sv.Spec)
 		return
 	}
 	for _, v := range sv.Revisions {
 		if v.Number == uint64(revision) {
 			v.Spec.DefaultsLevel = 0
-			answer(w, http.StatusOK, v.Spec)
+			writeJSON(w, http.StatusOK, v.Spec)
 			return
 		}
 	}
-	fail(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions", ErrBad, sv.Name, revision, sv.Name))
+	writeError(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions", ErrBad, sv.Name, revision, sv.Name))
 }
 
 // Spec returns the spec of one revision of a service; 0 selects the newest.

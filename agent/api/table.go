@@ -10,7 +10,7 @@ import (
 )
 
 // getState serves the whole state as a snapshot. Only the leader can.
-func (s *Server) table(w http.ResponseWriter, r *http.Request) {
+func (s *Server) getState(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
 	defer cancel()
 	v, err := s.node.LeaderView(ctx)
@@ -19,7 +19,7 @@ func (s *Server) table(w http.ResponseWriter, r *http.Request) {
 		err = fsm.WriteSnapshot(&b, v)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")

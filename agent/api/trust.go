@@ -159,7 +159,7 @@ type ShutOut struct {
 
 // replyRevocation responds once all reachable nodes have applied a revocation, and lists the
 // others.
-func (s *Server) shutOut(w http.ResponseWriter, r *http.Request, err error) {
+func (s *Server) replyRevocation(w http.ResponseWriter, r *http.Request, err error) {
 	o := ShutOut{Unconfirmed: []string{}}
 	if err == nil {
 		o.Unconfirmed = append(o.Unconfirmed, s.node.Unconfirmed(r.Context())...)
@@ -182,8 +182,8 @@ func (s *Server) trustRoutes(read, admin, join func(pattern string, h http.Handl
 	admin("POST /v1/token", s.newToken)
 	admin("POST /v1/people", s.grant)
 	admin("DELETE /v1/people/{name}", func(w http.ResponseWriter, r *http.Request) {
-		s.shutOut(w, r, retry(r.Context(), false, func(ctx context.Context, _ bool) error {
-			return s.node.Revoke(ctx, r.PathValue("name"), s.by(r))
+		s.replyRevocation(w, r, retry(r.Context(), false, func(ctx context.Context, _ bool) error {
+			return s.node.Revoke(ctx, r.PathValue("name"), s.callerName(r))
 		}))
 	})
 	admin("POST /v1/ca/rotate", func(w http.ResponseWriter, r *http.Request) {
@@ -192,44 +192,44 @@ func (s *Server) trustRoutes(read, admin, join func(pattern string, h http.Handl
 			key = r.TLS.PeerCertificates[0].PublicKey
 		}
 		var done Rotated
-		err := s.decide(r.Context(), func(ctx context.Context) (err error) {
-			done, err = s.node.RotateCA(ctx, s.by(r), key)
+		err := s.commitWithFreshState(r.Context(), func(ctx context.Context) (err error) {
+			done, err = s.node.RotateCA(ctx, s.callerName(r), key)
 			return err
 		})
 		reply(w, done, err)
 	})
 	admin("POST /v1/gossip/rotate", func(w http.ResponseWriter, r *http.Request) {
-		reply(w, struct{}{}, s.decide(r.Context(), func(ctx context.Context) error { return s.node.RotateGossip(ctx, s.by(r)) }))
+		reply(w, struct{}{}, s.commitWithFreshState(r.Context(), func(ctx context.Context) error { return s.node.RotateGossip(ctx, s.callerName(r)) }))
 	})
 }
 
 // maxAdmitBody limits an unauthenticated request body, in bytes. A node record and a certificate
 // request take less than a thousand.
-const maxAdmit = 16 << 10
+const maxAdmitBody = 16 << 10
 
 // rateLimitDelay delays the response to a rate-limited address. Each connection, of which a node
 // keeps 512, can then make 20 requests per second.
-const tooManyPause = 50 * time.Millisecond
+const rateLimitDelay = 50 * time.Millisecond
 
 func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
 	ended, err := s.node.MayTry(r.RemoteAddr) // before reading the body
 	if err != nil {
 		select { // slow down floods
-		case <-time.After(tooManyPause):
+		case <-time.After(rateLimitDelay):
 		case <-r.Context().Done():
 		}
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	defer func() { ended(err) }()
 	var q AdmitRequest
-	r.Body = http.MaxBytesReader(w, r.Body, maxAdmit)
-	if err = read(w, r, &q); err != nil {
-		fail(w, err)
+	r.Body = http.MaxBytesReader(w, r.Body, maxAdmitBody)
+	if err = readJSON(w, r, &q); err != nil {
+		writeError(w, err)
 		return
 	}
-	if q.Level, err = number(r, "level"); err != nil {
-		fail(w, err)
+	if q.Level, err = queryInt(r, "level"); err != nil {
+		writeError(w, err)
 		return
 	}
 	q.Level = max(1, q.Level)
@@ -250,7 +250,7 @@ const (
 
 func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 	var o TokenOrder
-	err := read(w, r, &o)
+	err := readJSON(w, r, &o)
 	ttl := time.Duration(o.TTLMS) * time.Millisecond
 	switch {
 	case err != nil:
@@ -260,12 +260,12 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("%w: invalid number of uses %d: expected 1 to %d", ErrBad, o.Uses, maxTokenUses)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	var t JoinToken
 	err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
-		t, err = s.node.NewJoinToken(ctx, o, s.by(r))
+		t, err = s.node.NewJoinToken(ctx, o, s.callerName(r))
 		return err
 	})
 	reply(w, t, err)
@@ -273,7 +273,7 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 	var o GrantOrder
-	err := read(w, r, &o)
+	err := readJSON(w, r, &o)
 	ttl := time.Duration(o.TTLMS) * time.Millisecond
 	switch {
 	case err != nil:
@@ -283,12 +283,12 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("%w: invalid ttl %s: expected 1m to %s, for example 720h", ErrBad, ttl, maxGrantTTL)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	var g Granted
 	err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
-		g, err = s.node.Grant(ctx, o, s.by(r))
+		g, err = s.node.Grant(ctx, o, s.callerName(r))
 		return err
 	})
 	reply(w, g, err)

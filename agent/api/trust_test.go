@@ -61,19 +61,19 @@ func TestWhoMayDoWhat(t *testing.T) {
 		if pattern, _, _ := strings.Cut(named.Replace(route), "?"); !strings.Contains(string(page), "`"+pattern+"`") {
 			t.Errorf("docs/api.md does not have `%s`", pattern)
 		}
-		for who := range callers {
+		for caller := range callers {
 			ctx, cancel := context.WithCancel(t.Context())
 			r := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader("?")) // a body that is refused later
-			r.Header.Set("Who", who)
+			r.Header.Set("Who", caller)
 			w := httptest.NewRecorder()
 			cancel() // nothing waits for a leader
 			h.ServeHTTP(w, r)
-			allowed := strings.Contains(" "+may+" ", " "+who+" ")
+			allowed := strings.Contains(" "+may+" ", " "+caller+" ")
 			if (w.Code != http.StatusForbidden) != allowed {
-				t.Errorf("%s by %s: %d %s", route, who, w.Code, w.Body)
+				t.Errorf("%s by %s: %d %s", route, caller, w.Code, w.Body)
 			}
-			if !allowed && (who == "removed") != strings.Contains(w.Body.String(), `"removed"`) {
-				t.Errorf("%s by %s: %s", route, who, w.Body)
+			if !allowed && (caller == "removed") != strings.Contains(w.Body.String(), `"removed"`) {
+				t.Errorf("%s by %s: %s", route, caller, w.Body)
 			}
 		}
 	}
@@ -83,7 +83,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 func TestStrangersSayLittle(t *testing.T) {
 	n, _ := leading(t)
 	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return Identity{Key: "k"} })).routes()
-	for size, want := range map[int]int{100: http.StatusConflict, maxAdmit + 1: http.StatusRequestEntityTooLarge} {
+	for size, want := range map[int]int{100: http.StatusConflict, maxAdmitBody + 1: http.StatusRequestEntityTooLarge} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/admit", strings.NewReader(`{"protocol":1}`+strings.Repeat(" ", size-14))))
 		if w.Code != want {
@@ -110,7 +110,7 @@ func TestJoinsAreRefusedUnread(t *testing.T) {
 	}
 	n.shut = true
 	began := time.Now()
-	if w := ask("{"); time.Since(began) < tooManyPause || w.Code != http.StatusTooManyRequests || !strings.Contains(w.Body.String(), "wait 7s") || len(n.tried) != 2 {
+	if w := ask("{"); time.Since(began) < rateLimitDelay || w.Code != http.StatusTooManyRequests || !strings.Contains(w.Body.String(), "wait 7s") || len(n.tried) != 2 {
 		t.Errorf("%d %s, %v", w.Code, w.Body, n.tried)
 	}
 }
@@ -141,7 +141,7 @@ func TestNodesSpeakForThemselves(t *testing.T) {
 		}
 	}
 	v := n.View()
-	who := Identity{Name: "node n2", Node: "n2", Key: "k2"}
+	caller := Identity{Name: "node n2", Node: "n2", Key: "k2"}
 	grant := func(by string) fsm.Command {
 		return fsm.Grant{Person: fsm.Person{Name: "eve", Role: fsm.RoleAdmin, By: by}}
 	}
@@ -183,12 +183,12 @@ func TestNodesSpeakForThemselves(t *testing.T) {
 		"that a CA goes":            {fsm.DropAuthority{}, false},
 		"other gossip keys":         {fsm.SetGossipKeys{Keys: []fsm.GossipKey{{ID: "mine"}}, By: "ada"}, false},
 	} {
-		if err := mayPropose(who, v, x.c); (err == nil) != x.may || err != nil && !errors.Is(err, ErrForbidden) {
+		if err := authorizeProposal(caller, v, x.c); (err == nil) != x.may || err != nil && !errors.Is(err, ErrForbidden) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	// And at the route.
-	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return who })).routes()
+	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return caller })).routes()
 	data, err := fsm.Encode(0, grant("root on n1"))
 	if err != nil {
 		t.Fatal(err)

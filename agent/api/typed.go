@@ -6,16 +6,16 @@ import "orch/fsm"
 // in. Call it on every spec from outside, so that an equivalent file causes no update.
 func typed(spec fsm.Spec) fsm.Spec {
 	spec.Source = sourceOf(spec)
-	var keeps []string // do not modify the caller's slice
+	var capabilities []string // do not modify the caller's slice
 	for _, c := range spec.Capabilities {
-		keeps = append(keeps, fsm.NormalCapability(c))
+		capabilities = append(capabilities, fsm.NormalCapability(c))
 	}
-	spec.Capabilities = keeps
+	spec.Capabilities = capabilities
 	switch spec.Protocol {
 	case fsm.HTTP:
 		spec.Protocol = ""
 	case "h2c", "grpc":
 		spec.Protocol = fsm.HTTP2
 	}
-	return sentHosts(normalizeOptions(spec).WithDefaults())
+	return normalizeHosts(normalizeOptions(spec).WithDefaults())
 }

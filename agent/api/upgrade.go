@@ -35,12 +35,12 @@ func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 		u.To = max(u.To, r.Knows())
 	}
 	for _, n := range v.Nodes {
-		r, answers := reports[n.ID]
+		r, responded := reports[n.ID]
 		switch {
-		case n.Status == fsm.NodeLeft || answers && r.Knows() >= u.To:
-		case answers && r.Knows() < u.Level:
+		case n.Status == fsm.NodeLeft || responded && r.Knows() >= u.To:
+		case responded && r.Knows() < u.Level:
 			u.Waits = append(u.Waits, fmt.Sprintf("node %s runs orchd %s, which is too old for this cluster (it supports state level %d, and the cluster is at %d): install the same release as on the other nodes", n.ID, r.Version, r.Knows(), u.Level))
-		case answers:
+		case responded:
 			u.Waits = append(u.Waits, fmt.Sprintf("node %s still runs orchd %s: install the new release there", n.ID, r.Version))
 		case u.To > u.Level:
 			u.Waits = append(u.Waits, fmt.Sprintf("node %s (%s) is not responding: start it with the new release, or remove it with 'orchctl remove %s'", n.ID, n.Status, n.ID))
@@ -61,7 +61,7 @@ func (r Report) Knows() int {
 func (s *Server) finishUpgrade(w http.ResponseWriter, r *http.Request) {
 	var u Upgrade
 	err := retry(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
-		u, err = s.node.FinishUpgrade(ctx, s.by(r))
+		u, err = s.node.FinishUpgrade(ctx, s.callerName(r))
 		return err
 	})
 	reply(w, u, err)

@@ -97,11 +97,11 @@ func (c *Client) volumeRequest(ctx context.Context, method, path string, body io
 		return resp, nil
 	}
 	defer resp.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if resp.StatusCode == http.StatusNotFound && !json.Valid(text) {
 		return nil, fmt.Errorf("the orchd at %s is too old for volume commands, stop and start: install this release on every node, then run 'orchctl upgrade --finish'", c.name)
 	}
-	return nil, failure(resp.StatusCode, text)
+	return nil, decodeError(resp.StatusCode, text)
 }
 
 func (c *Client) volumeCall(ctx context.Context, method, path string, in, out any) (err error) {
@@ -120,7 +120,7 @@ func (c *Client) exchange(ctx context.Context, method, path string, body io.Read
 		return err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err == nil && out != nil {
 		err = json.Unmarshal(text, out)
 	}

@@ -64,11 +64,11 @@ type localDisk struct {
 }
 
 // diskRoutes serve localDisk to the remoteDisk of other nodes.
-func (s *Server) diskRoutes(among func(string, http.HandlerFunc)) {
+func (s *Server) diskRoutes(nodesOnly func(string, http.HandlerFunc)) {
 	route := func(pattern string, h func(http.ResponseWriter, *http.Request, localDisk)) {
-		among(pattern, func(w http.ResponseWriter, r *http.Request) {
+		nodesOnly(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if s.volumeAccess.Store == nil {
-				fail(w, errNoVolumeAccess)
+				writeError(w, errNoVolumeAccess)
 				return
 			}
 			h(w, r, localDisk{s.volumeAccess, s.node})
@@ -76,8 +76,8 @@ func (s *Server) diskRoutes(among func(string, http.HandlerFunc)) {
 	}
 	route("POST /v1/node/disk/sizes", func(w http.ResponseWriter, r *http.Request, d localDisk) {
 		var keys []string
-		if err := read(w, r, &keys); err != nil {
-			fail(w, err)
+		if err := readJSON(w, r, &keys); err != nil {
+			writeError(w, err)
 			return
 		}
 		sizes, err := d.measure(r.Context(), keys)

@@ -30,10 +30,10 @@ func (s *Server) exportVolume(w http.ResponseWriter, r *http.Request) {
 		node, err = exportSource(v, key, node)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	s.log.Info("exporting volume", "by", s.by(r), "volume", key, "from", node)
+	s.log.Info("exporting volume", "by", s.callerName(r), "volume", key, "from", node)
 	s.sendExport(w, r, s.diskOf(node), key)
 }
 
@@ -71,21 +71,21 @@ func exportSource(v *fsm.State, key, node string) (string, error) {
 func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeDisk, key string) {
 	w.Header().Set("Content-Type", "application/x-tar")
 	w.Header().Set("Trailer", errorTrailer)
-	out := &begun{ResponseWriter: w}
+	out := &trackingWriter{ResponseWriter: w}
 	err := disk.export(r.Context(), key, r.URL.Query().Get("live") == "1", out)
 	if err == nil {
 		return
 	}
-	if !out.yes {
+	if !out.started {
 		w.Header().Del("Trailer")
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	s.log.Warn("volume export failed", "volume", key, "reason", err)
 	if r.Header.Get("TE") != "trailers" {
 		panic(http.ErrAbortHandler)
 	}
-	e, _ := refusal(err)
+	e, _ := toAPIError(err)
 	e.Message = e.Message[:min(len(e.Message), maxTrailerMessage)]
 	text, _ := json.Marshal(e) // two strings always encode
 	w.Header().Set(errorTrailer, string(text))

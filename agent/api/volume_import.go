@@ -53,10 +53,10 @@ func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 		reply(w, plan, err)
 		return
 	}
-	c := fsm.ImportVolume{Key: key, Node: plan.Node, Epoch: plan.Epoch, Incoming: "import-" + rand.Text(), By: s.by(r)}
+	c := fsm.ImportVolume{Key: key, Node: plan.Node, Epoch: plan.Epoch, Incoming: "import-" + rand.Text(), By: s.callerName(r)}
 	if err := s.diskOf(c.Node).stage(r.Context(), c.Incoming, key, body); err != nil {
 		s.discardImport(r.Context(), c)
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	options.Node = plan.Node
@@ -219,7 +219,7 @@ type uploadReader struct {
 // Read clears the deadline afterwards, because it would cancel the request while the files are
 // being synced.
 func (u uploadReader) Read(p []byte) (int, error) {
-	if err := u.control.SetReadDeadline(time.Now().Add(uploadPause)); err != nil {
+	if err := u.control.SetReadDeadline(time.Now().Add(uploadIdleTimeout)); err != nil {
 		return 0, err
 	}
 	defer u.control.SetReadDeadline(time.Time{})

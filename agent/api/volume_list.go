@@ -212,14 +212,14 @@ const (
 func (s *Server) listVolumes(w http.ResponseWriter, r *http.Request) {
 	v := s.node.View()
 	if err := requireVolumeLevel(v); err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	list := volumeList(v)
 	if r.URL.Query().Get("sizes") == "1" {
 		s.addSizes(r.Context(), v, list)
 	}
-	answer(w, http.StatusOK, list)
+	writeJSON(w, http.StatusOK, list)
 }
 
 // addSizes queries all nodes of the list at once. What is not measured in time stays unknown.

@@ -40,19 +40,19 @@ type MovePlan struct {
 
 func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, abandon bool) {
 	var req MoveRequest
-	if err := read(w, r, &req); err != nil {
-		fail(w, err)
+	if err := readJSON(w, r, &req); err != nil {
+		writeError(w, err)
 		return
 	}
 	key := r.PathValue("key")
 	if _, err := s.volumeView(r.Context(), key, req.To); err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	var plan MovePlan
-	reply(w, &plan, s.afresh(r.Context(), func() (err error) {
+	reply(w, &plan, s.retryIfStale(r.Context(), func() (err error) {
 		v := s.node.View()
-		c := fsm.MoveVolume{Key: key, Seen: v.Applied, To: req.To, Abandon: abandon, Reason: "requested", By: s.by(r)}
+		c := fsm.MoveVolume{Key: key, Seen: v.Applied, To: req.To, Abandon: abandon, Reason: "requested", By: s.callerName(r)}
 		if plan, err = planMove(v, c); err != nil || req.Dry {
 			return err
 		}

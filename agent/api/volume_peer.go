@@ -37,20 +37,20 @@ type nonceReply struct {
 	Nonce string `json:"nonce"`
 }
 
-func (s *Server) volumePeerRoutes(among func(string, http.HandlerFunc)) {
+func (s *Server) volumePeerRoutes(nodesOnly func(string, http.HandlerFunc)) {
 	if s.volumePeer == nil {
 		return
 	}
-	among("GET /v1/node/volume-nonce", func(w http.ResponseWriter, r *http.Request) {
+	nodesOnly("GET /v1/node/volume-nonce", func(w http.ResponseWriter, r *http.Request) {
 		nonce, err := s.volumePeer.ReadNonce(s.identify(r).Node)
 		reply(w, nonceReply{nonce}, err)
 	})
-	among("GET /v1/node/volume-copy", s.sendVolume)
+	nodesOnly("GET /v1/node/volume-copy", s.sendVolume)
 }
 
 func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	move, err := number(r, "move")
+	move, err := queryInt(r, "move")
 	var send func(context.Context, io.ReadWriteCloser)
 	if err == nil {
 		send, err = s.volumePeer.OpenCopy(r.Context(), s.identify(r).Node, CopyRequest{q.Get("key"), uint64(move), q.Get("final") == "1", q.Get("arch")})
@@ -61,7 +61,7 @@ func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
 		conn, _, err = http.NewResponseController(w).Hijack()
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	defer conn.Close()
@@ -100,6 +100,6 @@ func (c *Client) OpenCopy(ctx context.Context, copy CopyRequest) (io.ReadWriteCl
 		return stream, nil
 	}
 	defer resp.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	return nil, failure(resp.StatusCode, body)
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
+	return nil, decodeError(resp.StatusCode, body)
 }

@@ -20,7 +20,7 @@ type PlanVolume struct {
 }
 
 // stateWithSpec returns the state after applying spec, or v if the spec is refused.
-func applied(v *fsm.State, spec fsm.Spec) *fsm.State {
+func stateWithSpec(v *fsm.State, spec fsm.Spec) *fsm.State {
 	next, _, _ := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom})
 	return next
 }
@@ -150,10 +150,10 @@ func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
 	if v.AtLevel() < fsm.VolumeLevel {
 		return risk + ". For one writer, apply scale.max: 1"
 	}
-	cure := "For one directory and one writer, apply scope: cluster with scale.max: 1"
+	remedy := "For one directory and one writer, apply scope: cluster with scale.max: 1"
 	if len(nodes) > 1 {
 		slices.Sort(nodes)
-		cure += fmt.Sprintf(" and --data-from one of %s", strings.Join(nodes, ", "))
+		remedy += fmt.Sprintf(" and --data-from one of %s", strings.Join(nodes, ", "))
 	}
-	return fmt.Sprintf("%s. %s; for a cache, scope: node", risk, cure)
+	return fmt.Sprintf("%s. %s; for a cache, scope: node", risk, remedy)
 }

@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-func (s *Server) volumeRoutes(shared, deploy, admin, among func(string, http.HandlerFunc)) {
+func (s *Server) volumeRoutes(shared, deploy, admin, nodesOnly func(string, http.HandlerFunc)) {
 	deploy("POST /v1/services/{name}/stop", func(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, true) })
 	deploy("POST /v1/services/{name}/start", func(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, false) })
 	shared("GET /v1/volumes", s.listVolumes)
@@ -20,7 +20,7 @@ func (s *Server) volumeRoutes(shared, deploy, admin, among func(string, http.Han
 	admin("POST /v1/volumes/{key}/expect", s.expectVolume)
 	deploy("GET /v1/volumes/{key}/export", s.exportVolume)
 	admin("POST /v1/volumes/{key}/import", s.importVolume)
-	s.diskRoutes(among)
+	s.diskRoutes(nodesOnly)
 }
 
 func requireVolumeLevel(v *fsm.State) error {
@@ -63,30 +63,30 @@ func (s *Server) setStopped(w http.ResponseWriter, r *http.Request, stopped bool
 		s.node.CatchUp(r.Context())
 	}
 	if err := requireVolumeLevel(s.node.View()); err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	s.write(w, r, fsm.StopService{Service: r.PathValue("name"), Stopped: stopped, By: s.by(r)})
+	s.proposeAndReply(w, r, fsm.StopService{Service: r.PathValue("name"), Stopped: stopped, By: s.callerName(r)})
 }
 
 func (s *Server) expectVolume(w http.ResponseWriter, r *http.Request) {
 	key := r.PathValue("key")
 	if _, err := s.volumeView(r.Context(), key, ""); err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	s.write(w, r, fsm.ExpectVolume{Key: key, Project: r.URL.Query().Get("project"), By: s.by(r)})
+	s.proposeAndReply(w, r, fsm.ExpectVolume{Key: key, Project: r.URL.Query().Get("project"), By: s.callerName(r)})
 }
 
 // removeVolume responds with the lines that it removes; with dry=1 it only checks.
 func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
-	c := fsm.RemoveVolume{Key: r.PathValue("key"), Node: r.URL.Query().Get("node"), By: s.by(r)}
+	c := fsm.RemoveVolume{Key: r.PathValue("key"), Node: r.URL.Query().Get("node"), By: s.callerName(r)}
 	v, err := s.volumeView(r.Context(), c.Key, c.Node)
 	if err == nil {
 		err = v.VolumeRemovable(c.Key, c.Node)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	list := slices.DeleteFunc(volumeList(v), func(i VolumeInfo) bool {
@@ -94,12 +94,12 @@ func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
 	})
 	if r.URL.Query().Get("dry") == "1" {
 		s.addSizes(r.Context(), v, list)
-		answer(w, http.StatusOK, list)
+		writeJSON(w, http.StatusOK, list)
 		return
 	}
-	reply(w, list, s.commit(r.Context(), true, func(ctx context.Context, perhaps bool) error {
+	reply(w, list, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.node.Propose(ctx, c)
-		if perhaps && errors.Is(err, fsm.ErrNoSuchVolume) {
+		if maybeApplied && errors.Is(err, fsm.ErrNoSuchVolume) {
 			return nil // the previous attempt succeeded
 		}
 		return err

@@ -50,21 +50,21 @@ func defaultMax(spec fsm.Spec) int {
 func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 	old, exists := v.Service(spec.Name)
 	if v.AtLevel() < fsm.VolumeLevel {
-		if spec.Source.DefaultScale && slices.ContainsFunc(spec.Volumes, undeclared) && (!exists || old.Spec.Scale.Max == 1) {
+		if spec.Source.DefaultScale && slices.ContainsFunc(spec.Volumes, lacksScope) && (!exists || old.Spec.Scale.Max == 1) {
 			spec.Scale.Max = 1
 		}
 		return spec
 	}
 	spec.Volumes = slices.Clone(spec.Volumes)
-	keepsMeaning := slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return undeclared(x) && spread(v, spec, x.Name) }) &&
+	keepsMeaning := slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return lacksScope(x) && usedPerNode(v, spec, x.Name) }) &&
 		len(v.VolumesOf(spec, 0)) == 0
 	for i, x := range spec.Volumes {
 		was, had := old.Spec.Volume(x.Name)
 		switch inherited := declaredByOthers(v, spec.Name, x.Name); {
-		case !undeclared(x):
+		case !lacksScope(x):
 		case inherited == fsm.ScopeReplica, inherited == fsm.ScopeNode && x.IfLost == "":
 			spec.Volumes[i].Scope = inherited
-		case keepsMeaning || spread(v, spec, x.Name):
+		case keepsMeaning || usedPerNode(v, spec, x.Name):
 		case spec.Source.Compose && had && was.Scope == "" && old.Spec.Scale.Max == spec.Scale.Max:
 			// Reapplying a deployed file must not change it.
 		case spec.Source.Compose || spec.Source.DefaultScale:
@@ -80,7 +80,7 @@ func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 	return spec
 }
 
-func undeclared(x fsm.Volume) bool { return x.Scope == "" && x.IfLost != fsm.Begin }
+func lacksScope(x fsm.Volume) bool { return x.Scope == "" && x.IfLost != fsm.Begin }
 
 // declaredByOthers returns the scope that another service gives a volume, or "".
 func declaredByOthers(v *fsm.State, service, volume string) string {
@@ -94,7 +94,7 @@ func declaredByOthers(v *fsm.State, service, volume string) string {
 
 // usedPerNode reports whether a volume is in use as a directory on each node: it has data on
 // several nodes, or another service relies on that.
-func spread(v *fsm.State, spec fsm.Spec, volume string) bool {
+func usedPerNode(v *fsm.State, spec fsm.Spec, volume string) bool {
 	if _, recorded := v.Volume(volume); recorded {
 		return false
 	}
@@ -151,7 +151,7 @@ func (c *Client) postSpec(ctx context.Context, path string, spec fsm.Spec, o App
 
 // checkSingleWriter refuses to scale a service above one container if it has a single-writer
 // volume.
-func secondWriter(v *fsm.State, sv fsm.Service, count int) error {
+func checkSingleWriter(v *fsm.State, sv fsm.Service, count int) error {
 	volume, single := v.SingleWriter(sv.Spec)
 	if !single || count <= 1 {
 		return nil

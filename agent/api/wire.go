@@ -251,6 +251,6 @@ func rolloutOf(s fsm.Service) *Rollout {
 	return &Rollout{r.Number, r.Outcome, r.Reason, runs}
 }
 
-func event(e fsm.Event) Event {
+func toEvent(e fsm.Event) Event {
 	return Event{Index: e.Index, At: time.UnixMilli(e.At).UTC(), Kind: e.Kind, Service: e.Service, Number: e.Number, Node: e.Node, Reason: displayReason(e), By: e.By}
 }

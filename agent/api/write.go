@@ -13,21 +13,21 @@ import (
 // retry calls f until there is a leader, for at most leaderWait, so that an election does not fail
 // a command. If repeat is true, it also retries after an unknown outcome, and then calls f with
 // maybeApplied set.
-func retry(ctx context.Context, repeat bool, f func(ctx context.Context, perhaps bool) error) error {
+func retry(ctx context.Context, repeat bool, f func(ctx context.Context, maybeApplied bool) error) error {
 	return retryFor(ctx, writeTimeout, repeat, f)
 }
 
 // retryFor is like retry, with a custom time limit for operations that take longer than one write.
-func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx context.Context, perhaps bool) error) error {
+func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx context.Context, lastUnknown bool) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	give := time.After(limit - (writeTimeout - leaderWait))
-	var perhaps error // the last error with an unknown outcome
+	giveUp := time.After(limit - (writeTimeout - leaderWait))
+	var lastUnknown error // the last error with an unknown outcome
 	for {
-		err := f(ctx, perhaps != nil)
+		err := f(ctx, lastUnknown != nil)
 		unknown := errors.Is(err, ErrUnknown)
 		if unknown {
-			perhaps = err
+			lastUnknown = err
 		}
 		if !errors.Is(err, ErrNoLeader) && !(unknown && repeat) {
 			return err
@@ -35,11 +35,11 @@ func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx 
 		select {
 		case <-time.After(retryInterval):
 			continue
-		case <-give:
+		case <-giveUp:
 		case <-ctx.Done():
 		}
-		if perhaps != nil { // we cannot claim that nothing was changed
-			return perhaps
+		if lastUnknown != nil { // we cannot claim that nothing was changed
+			return lastUnknown
 		}
 		return fmt.Errorf("%w was found in time, so nothing was changed; requests are still being served: run 'orchctl status' to find the missing nodes, start them, and try again (%w)", ErrNoLeader, err)
 	}
@@ -50,7 +50,7 @@ const retryInterval = 50 * time.Millisecond
 
 // commit retries a user's write, and then waits until this node has applied it, so that the user
 // can read it back.
-func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Context, perhaps bool) error) error {
+func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Context, maybeApplied bool) error) error {
 	err := retry(ctx, repeat, f)
 	if err == nil {
 		s.node.CatchUp(ctx)
@@ -61,10 +61,10 @@ func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Con
 // retryIfStale calls decide, which builds a command from this node's state, and calls it again if
 // that state was out of date. The user did not supply the state, so a stale error would be useless
 // to them.
-func (s *Server) afresh(ctx context.Context, decide func() error) error {
-	for look := 1; ; look++ {
+func (s *Server) retryIfStale(ctx context.Context, decide func() error) error {
+	for attempt := 1; ; attempt++ {
 		err := decide()
-		if !errors.Is(err, fsm.ErrStale) || look == mostLooks {
+		if !errors.Is(err, fsm.ErrStale) || attempt == maxStaleAttempts {
 			return err
 		}
 		if s.node.CatchUp(ctx); ctx.Err() != nil {
@@ -74,28 +74,28 @@ func (s *Server) afresh(ctx context.Context, decide func() error) error {
 }
 
 // maxStaleAttempts allows for a lagging node, followed by one concurrent change by the leader.
-const mostLooks = 3
+const maxStaleAttempts = 3
 
 // commitWithFreshState combines commit and retryIfStale for operations that are not safe to repeat.
-func (s *Server) decide(ctx context.Context, f func(context.Context) error) error {
+func (s *Server) commitWithFreshState(ctx context.Context, f func(context.Context) error) error {
 	return s.commit(ctx, false, func(ctx context.Context, _ bool) error {
-		return s.afresh(ctx, func() error { return f(ctx) })
+		return s.retryIfStale(ctx, func() error { return f(ctx) })
 	})
 }
 
 // proposeAndReply commits an idempotent command through the leader and writes the response.
-func (s *Server) write(w http.ResponseWriter, r *http.Request, c fsm.Command) {
+func (s *Server) proposeAndReply(w http.ResponseWriter, r *http.Request, c fsm.Command) {
 	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
 		_, err := s.node.Propose(ctx, c)
 		return err
 	}))
 }
 
-func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
-	c := fsm.RemoveService{Name: r.PathValue("name"), By: s.by(r)}
-	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, perhaps bool) error {
+func (s *Server) removeService(w http.ResponseWriter, r *http.Request) {
+	c := fsm.RemoveService{Name: r.PathValue("name"), By: s.callerName(r)}
+	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.node.Propose(ctx, c)
-		if perhaps && errors.Is(err, fsm.ErrNoSuchService) {
+		if maybeApplied && errors.Is(err, fsm.ErrNoSuchService) {
 			return nil // the previous attempt succeeded
 		}
 		return err
@@ -109,7 +109,7 @@ type hopKey struct{}
 
 // hopCount returns 0 outside a request, 1 while handling a direct request, and 2 while handling a
 // forwarded one.
-func hop(ctx context.Context) int {
+func hopCount(ctx context.Context) int {
 	n, _ := ctx.Value(hopKey{}).(int)
 	return n
 }
@@ -124,8 +124,8 @@ func withHop(r *http.Request) context.Context {
 
 // checkMayForward refuses a second hop. Two nodes that each consider the other the leader would
 // otherwise forward a request forever.
-func mayForward(ctx context.Context) error {
-	if hop(ctx) > 1 {
+func checkMayForward(ctx context.Context) error {
+	if hopCount(ctx) > 1 {
 		return fmt.Errorf("%w: the request was forwarded to a node that is no longer the leader", ErrNoLeader)
 	}
 	return nil

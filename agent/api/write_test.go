@@ -83,10 +83,10 @@ func TestRetry(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			tries, began := 0, time.Now()
-			err := retry(t.Context(), c.repeat, func(_ context.Context, perhaps bool) error {
+			err := retry(t.Context(), c.repeat, func(_ context.Context, maybeApplied bool) error {
 				err := c.errs[min(tries, len(c.errs)-1)]
-				if want := tries > 0 && errors.Is(c.errs[0], ErrUnknown); perhaps != want {
-					t.Errorf("%s, try %d: perhaps is %v", name, tries, perhaps)
+				if want := tries > 0 && errors.Is(c.errs[0], ErrUnknown); maybeApplied != want {
+					t.Errorf("%s, try %d: perhaps is %v", name, tries, maybeApplied)
 				}
 				tries++
 				return err
@@ -219,12 +219,12 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	w := httptest.NewRecorder()
-	if fail(w, fmt.Errorf("ask: %w", &Error{"stale", "stale; said by the leader"})); strings.Count(w.Body.String(), ";") != 1 {
+	if writeError(w, fmt.Errorf("ask: %w", &Error{"stale", "stale; said by the leader"})); strings.Count(w.Body.String(), ";") != 1 {
 		t.Errorf("said again: %s", w.Body)
 	}
 	for _, err := range []error{fsm.ErrStale, fsm.ErrNoSuchRow, fsm.ErrNoSuchNode, fsm.ErrNodeInUse, fsm.ErrNodeDown, ErrUnknown, context.DeadlineExceeded, errors.New("x")} {
 		w := httptest.NewRecorder()
-		fail(w, err)
+		writeError(w, err)
 		if !strings.Contains(w.Body.String(), "; ") {
 			t.Errorf("%v: %s", err, w.Body)
 		}
