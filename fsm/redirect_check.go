@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 )
 
