@@ -12,30 +12,6 @@ import (
 	"orch/fsm"
 )
 
-// Truster decides who may take part in the cluster.
-type Truster interface {
-	// MayTry counts a join that an address begins, and refuses it where too many have
-	// failed. ended is to be told how it went; nil costs the address nothing.
-	MayTry(from string) (ended func(error), err error)
-	// Admit takes a node into the cluster, whose connection has shown key.
-	Admit(ctx context.Context, r AdmitRequest, key string) (Admitted, error)
-	Trust(ctx context.Context) (Trust, error)
-	JoinToken(ctx context.Context) (JoinToken, error)
-	// NewJoinToken makes the one token that lets nodes in.
-	NewJoinToken(ctx context.Context, o TokenOrder, by string) (JoinToken, error)
-	Grant(ctx context.Context, g GrantOrder, by string) (Granted, error)
-	Revoke(ctx context.Context, name, by string) error
-	// Unconfirmed names the nodes that do not say within a moment that they have
-	// applied all that this one has.
-	Unconfirmed(ctx context.Context) []string
-	// RotateCA and RotateGossip begin an exchange that the leader ends. key is that of the
-	// person who asks, whose certificate would end with it; nil on the socket.
-	RotateCA(ctx context.Context, by string, key crypto.PublicKey) (Rotated, error)
-	RotateGossip(ctx context.Context, by string) error
-	// Seal hides the secret values of a spec; those that are sealed already it checks.
-	Seal(s fsm.Spec) (fsm.Spec, error)
-}
-
 // AdmitRequest is a node's request to join the cluster.
 type AdmitRequest struct {
 	Node     fsm.Node `json:"node"`
@@ -162,7 +138,7 @@ type ShutOut struct {
 func (s *Server) replyRevocation(w http.ResponseWriter, r *http.Request, err error) {
 	o := ShutOut{Unconfirmed: []string{}}
 	if err == nil {
-		o.Unconfirmed = append(o.Unconfirmed, s.node.Unconfirmed(r.Context())...)
+		o.Unconfirmed = append(o.Unconfirmed, s.backend.Proposer.Unconfirmed(r.Context())...)
 	}
 	reply(w, o, err)
 }
@@ -172,18 +148,18 @@ func (s *Server) replyRevocation(w http.ResponseWriter, r *http.Request, err err
 func (s *Server) trustRoutes(read, admin, join func(pattern string, h http.HandlerFunc)) {
 	join("POST /v1/admit", s.admit)
 	read("GET /v1/trust", func(w http.ResponseWriter, r *http.Request) {
-		t, err := s.node.Trust(r.Context())
+		t, err := s.backend.Users.Trust(r.Context())
 		reply(w, t, err)
 	})
 	admin("GET /v1/token", func(w http.ResponseWriter, r *http.Request) {
-		t, err := s.node.JoinToken(r.Context())
+		t, err := s.backend.Admitter.JoinToken(r.Context())
 		reply(w, t, err)
 	})
 	admin("POST /v1/token", s.newToken)
 	admin("POST /v1/people", s.grant)
 	admin("DELETE /v1/people/{name}", func(w http.ResponseWriter, r *http.Request) {
 		s.replyRevocation(w, r, retry(r.Context(), false, func(ctx context.Context, _ bool) error {
-			return s.node.Revoke(ctx, r.PathValue("name"), s.callerName(r))
+			return s.backend.Users.Revoke(ctx, r.PathValue("name"), s.callerName(r))
 		}))
 	})
 	admin("POST /v1/ca/rotate", func(w http.ResponseWriter, r *http.Request) {
@@ -193,13 +169,13 @@ func (s *Server) trustRoutes(read, admin, join func(pattern string, h http.Handl
 		}
 		var done Rotated
 		err := s.commitWithFreshState(r.Context(), func(ctx context.Context) (err error) {
-			done, err = s.node.RotateCA(ctx, s.callerName(r), key)
+			done, err = s.backend.Keys.RotateCA(ctx, s.callerName(r), key)
 			return err
 		})
 		reply(w, done, err)
 	})
 	admin("POST /v1/gossip/rotate", func(w http.ResponseWriter, r *http.Request) {
-		reply(w, struct{}{}, s.commitWithFreshState(r.Context(), func(ctx context.Context) error { return s.node.RotateGossip(ctx, s.callerName(r)) }))
+		reply(w, struct{}{}, s.commitWithFreshState(r.Context(), func(ctx context.Context) error { return s.backend.Keys.RotateGossip(ctx, s.callerName(r)) }))
 	})
 }
 
@@ -212,7 +188,7 @@ const maxAdmitBody = 16 << 10
 const rateLimitDelay = 50 * time.Millisecond
 
 func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
-	ended, err := s.node.MayTry(r.RemoteAddr) // before reading the body
+	ended, err := s.backend.Admitter.MayTry(r.RemoteAddr) // before reading the body
 	if err != nil {
 		select { // slow down floods
 		case <-time.After(rateLimitDelay):
@@ -235,7 +211,7 @@ func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
 	q.Level = max(1, q.Level)
 	var a Admitted
 	err = retry(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
-		a, err = s.node.Admit(ctx, q, s.identify(r).Key)
+		a, err = s.backend.Admitter.Admit(ctx, q, s.identify(r).Key)
 		return err
 	})
 	reply(w, a, err)
@@ -265,7 +241,7 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 	}
 	var t JoinToken
 	err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
-		t, err = s.node.NewJoinToken(ctx, o, s.callerName(r))
+		t, err = s.backend.Admitter.NewJoinToken(ctx, o, s.callerName(r))
 		return err
 	})
 	reply(w, t, err)
@@ -288,7 +264,7 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 	}
 	var g Granted
 	err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
-		g, err = s.node.Grant(ctx, o, s.callerName(r))
+		g, err = s.backend.Users.Grant(ctx, o, s.callerName(r))
 		return err
 	})
 	reply(w, g, err)

@@ -12,15 +12,6 @@ import (
 	"orch/fsm"
 )
 
-// Certifier reads and seals what belongs to certificates, and speaks to ACME servers.
-type Certifier interface {
-	// Pair finds a certificate and its key in files.
-	Pair(files [][]byte) (fsm.PutCertificate, error)
-	// Account makes the cluster's account at a server, once its terms are agreed to; before
-	// that it only says where they stand.
-	Account(ctx context.Context, a ACMEAccount) (c fsm.SetACME, terms string, err error)
-}
-
 // ACMEAccount is a user's choice of ACME server and account.
 type ACMEAccount struct {
 	Server string `json:"server"`         // letsencrypt, or the URL of a directory
@@ -145,13 +136,15 @@ func missingCertificateInfo(name string, acmeEnabled bool) CertificateInfo {
 
 func (s *Server) certificateRoutes(shared, deploy, admin func(string, http.HandlerFunc)) {
 	shared("GET /v1/certificates", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, Certificates(s.node.View(), time.Now()))
+		writeJSON(w, http.StatusOK, Certificates(s.view(), time.Now()))
 	})
 	deploy("POST /v1/certificates", s.putCertificate)
 	deploy("DELETE /v1/certificates", s.removeCertificate)
 	deploy("POST /v1/certificates/order", s.orderCertificate)
 	admin("POST /v1/acme", s.setACME)
-	admin("DELETE /v1/acme", func(w http.ResponseWriter, r *http.Request) { s.proposeAndReply(w, r, fsm.SetACME{By: s.callerName(r)}) })
+	admin("DELETE /v1/acme", func(w http.ResponseWriter, r *http.Request) {
+		s.proposeAndReply(w, r, fsm.SetACME{By: s.callerName(r)})
+	})
 }
 
 func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
@@ -161,15 +154,15 @@ func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 	err := readJSON(w, r, &body)
 	var c fsm.PutCertificate
 	if err == nil {
-		c, err = s.node.Pair(body.Files)
+		c, err = s.backend.Certificates.Pair(body.Files)
 	}
 	c.By = s.callerName(r)
 	if err == nil {
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { _, err := s.node.Propose(ctx, c); return err })
+		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { _, err := s.backend.Proposer.Propose(ctx, c); return err })
 	}
 	var v *fsm.State
 	if err == nil {
-		v, err = stateAfterPut(s.node.View(), c)
+		v, err = stateAfterPut(s.view(), c)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -186,7 +179,7 @@ func (s *Server) orderCertificate(w http.ResponseWriter, r *http.Request) {
 		Name string `json:"name"`
 	}
 	err := readJSON(w, r, &body)
-	if err == nil && s.node.View().ACME.Directory == "" {
+	if err == nil && s.view().ACME.Directory == "" {
 		err = fmt.Errorf("%w: no ACME server is configured: run 'orchctl cert auto letsencrypt' first", ErrBad)
 	}
 	if err == nil && !fsm.ValidHost(body.Name) {
@@ -200,13 +193,13 @@ func (s *Server) orderCertificate(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) removeCertificate(w http.ResponseWriter, r *http.Request) {
-	names, err := findCertificateToRemove(s.node.View(), r.URL.Query()["name"])
+	names, err := findCertificateToRemove(s.view(), r.URL.Query()["name"])
 	if err != nil {
 		writeError(w, err)
 		return
 	}
 	err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-		_, err := s.node.Propose(ctx, fsm.RemoveCertificate{Names: names, By: s.callerName(r)})
+		_, err := s.backend.Proposer.Propose(ctx, fsm.RemoveCertificate{Names: names, By: s.callerName(r)})
 		return err
 	})
 	reply(w, CertificateInfo{Names: names, State: "none"}, err)
@@ -250,16 +243,16 @@ func (s *Server) setACME(w http.ResponseWriter, r *http.Request) {
 	var body ACMEAccount
 	err := readJSON(w, r, &body)
 	if err == nil {
-		err = s.node.Understood(r.Context(), fsm.SetACME{By: "x"})
+		err = s.backend.Upgrader.Understood(r.Context(), fsm.SetACME{By: "x"})
 	}
 	var c fsm.SetACME
 	var terms string
 	if err == nil {
-		c, terms, err = s.node.Account(r.Context(), body)
+		c, terms, err = s.backend.Certificates.Account(r.Context(), body)
 	}
 	if err == nil && body.Agree {
 		c.By, terms = s.callerName(r), ""
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { _, err := s.node.Propose(ctx, c); return err })
+		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { _, err := s.backend.Proposer.Propose(ctx, c); return err })
 	}
 	reply(w, ACMEInfo{Directory: c.ACME.Directory, Mail: c.ACME.Mail, Terms: terms, By: c.By}, err)
 }

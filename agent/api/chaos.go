@@ -50,13 +50,6 @@ type ChaosTarget struct {
 	Path string `json:"path,omitempty"`
 }
 
-// Breaker makes faults on purpose.
-type Breaker interface {
-	// Chaos makes a fault, where the cluster bears it. It returns when a pause is over, which it is
-	// as soon as ctx ends.
-	Chaos(ctx context.Context, o ChaosOrder, by string) (ChaosTarget, error)
-}
-
 // Check validates the request.
 func (o ChaosOrder) Check() error {
 	switch {
@@ -103,7 +96,7 @@ func (s *Server) chaos(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	t, err := s.node.Chaos(r.Context(), o, s.callerName(r))
+	t, err := s.backend.Faults.Chaos(r.Context(), o, s.callerName(r))
 	reply(w, t, err)
 }
 

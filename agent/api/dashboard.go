@@ -3,6 +3,8 @@ package api
 import (
 	"html/template"
 	"net/http"
+
+	"orch/fsm"
 )
 
 // dashboardTemplate is a single self-refreshing page without scripts or external resources.
@@ -28,14 +30,8 @@ th, td { text-align: left; padding: .25rem .8rem .25rem 0; border-bottom: 1px so
 </body></html>
 `))
 
-// Shown is what the dashboard reads.
-type Shown interface {
-	Table
-	Self
-}
-
-// Dashboard returns the read-only status page that the metrics listener serves on loopback.
-func Dashboard(node Shown) http.Handler {
+// DashboardHandler returns the read-only status page that the metrics listener serves on loopback.
+func DashboardHandler(state interface{ View() *fsm.State }, status StatusReporter) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/" {
 			http.NotFound(w, r)
@@ -48,7 +44,7 @@ func Dashboard(node Shown) http.Handler {
 			Node   string
 			Status Status
 			Rows   []Row
-		}{node.Report().Node, node.Status(r.Context()), Rows(node.View())}
+		}{status.Report().Node, status.Status(r.Context()), Rows(state.View())}
 		dashboardTemplate.Execute(w, data) // fails only if the client has disconnected
 	})
 }

@@ -28,17 +28,19 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
 	abandon := fsm.DrainNode{ID: id, AbandonData: true, By: s.callerName(r)}
 	if err == nil && body.AbandonData {
-		err = s.node.Understood(r.Context(), abandon)
+		err = s.backend.Upgrader.Understood(r.Context(), abandon)
 	}
 	// A leaving node is already being drained; it only needs permission to abandon data.
-	if n, _ := s.node.View().Node(id); err == nil && !(body.AbandonData && n.ToldToLeave()) {
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { return s.node.DrainNode(ctx, id, within, s.callerName(r)) })
+	if n, _ := s.view().Node(id); err == nil && !(body.AbandonData && n.ToldToLeave()) {
+		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
+			return s.backend.Nodes.DrainNode(ctx, id, within, s.callerName(r))
+		})
 	}
 	if err != nil || !body.AbandonData {
 		reply(w, struct{}{}, err)
 		return
 	}
-	v := s.node.View()
+	v := s.view()
 	n, _ := v.Node(id)
 	abandon.Deadline = max(n.DrainDeadline, v.Stamp+body.DeadlineMS)
 	s.proposeAndReply(w, r, abandon)
@@ -46,7 +48,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
-	if n, _ := s.node.View().Node(id); n.ToldToLeave() {
+	if n, _ := s.view().Node(id); n.ToldToLeave() {
 		reply(w, struct{}{}, fmt.Errorf("%w: cannot undrain node %s because it is leaving the cluster: join it again after it has left", ErrBad, id))
 		return
 	}

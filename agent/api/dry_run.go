@@ -14,7 +14,7 @@ import (
 
 // putCommand builds the command that applies a spec. A plan checks the same command.
 func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, base uint64) fsm.PutService {
-	query, level := r.URL.Query(), s.node.View().AtLevel()
+	query, level := r.URL.Query(), s.view().AtLevel()
 	c := fsm.PutService{Spec: spec, Base: base, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.callerName(r), Why: query.Get("why")}
 	if query.Get("restart") == "1" {
 		c.Restart = rand.Text()
@@ -42,7 +42,7 @@ func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) err
 	if err := checkSize(c); err != nil {
 		return err
 	}
-	if err := s.node.Understood(ctx, c); err != nil {
+	if err := s.backend.Upgrader.Understood(ctx, c); err != nil {
 		return err
 	}
 	_, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, c)
@@ -63,7 +63,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	v := s.node.View()
+	v := s.view()
 	for _, item := range list {
 		var err error
 		if v, err = item.applyTo(v); err != nil {

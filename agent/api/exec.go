@@ -113,7 +113,7 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 		feed.CloseWithError(errInputTruncated)
 	}()
 	s.log.Info("running command", "by", s.callerName(r), "service", first.Order.Service, "number", first.Order.Number, "program", first.Order.program())
-	code, err := s.node.Exec(ctx, *first.Order, streams)
+	code, err := s.backend.Executor.Exec(ctx, *first.Order, streams)
 	last := execMessage{Code: &code}
 	if err != nil {
 		last = execMessage{}

@@ -30,15 +30,15 @@ func Signs(node interface{ Ready() error }) http.Handler {
 // applies all committed entries, which a new leader may not have done yet.
 func (s *Server) report(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("committed") != "1" {
-		writeJSON(w, http.StatusOK, s.node.Report())
+		writeJSON(w, http.StatusOK, s.backend.Status.Report())
 		return
 	}
-	v, err := s.node.LeaderView(r.Context())
+	v, err := s.backend.State.LeaderView(r.Context())
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	report := s.node.Report() // after the wait, because it contains the current time
+	report := s.backend.Status.Report() // after the wait, because it contains the current time
 	report.AppliedIndex = v.Applied
 	writeJSON(w, http.StatusOK, report)
 }
@@ -50,13 +50,13 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	changed, end := s.node.Subscribe()
+	changed, end := s.backend.State.Subscribe()
 	defer end()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	last, enc, flush := uint64(since), json.NewEncoder(w), http.NewResponseController(w)
 	for {
 		next := last
-		for _, e := range s.node.View().Events {
+		for _, e := range s.view().Events {
 			if e.Index <= last {
 				continue
 			}
@@ -81,7 +81,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 	q, err := logQuery(r)
 	if err == nil {
-		if _, ok := s.node.View().Service(q.Service); !ok {
+		if _, ok := s.view().Service(q.Service); !ok {
 			err = fmt.Errorf("%w: %q", fsm.ErrNoSuchService, q.Service)
 		}
 	}
@@ -90,7 +90,7 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	if err := s.node.Logs(r.Context(), q, &flushWriter{w, http.NewResponseController(w)}); err != nil && r.Context().Err() == nil {
+	if err := s.backend.Logs.Logs(r.Context(), q, &flushWriter{w, http.NewResponseController(w)}); err != nil && r.Context().Err() == nil {
 		fmt.Fprintf(w, "orchd: log stream of %s failed: %v\n", q.Service, err)
 	}
 }
@@ -116,7 +116,7 @@ func (s *Server) crashLogs(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	words, err := s.node.LastWords(r.Context(), q)
+	words, err := s.backend.Logs.LastWords(r.Context(), q)
 	reply(w, words, err)
 }
 
@@ -137,7 +137,7 @@ func (f *flushWriter) Write(p []byte) (int, error) {
 func (s *Server) initCluster(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)
 	defer cancel()
-	a, err := s.node.Init(ctx, s.callerName(r))
+	a, err := s.backend.Joiner.Init(ctx, s.callerName(r))
 	reply(w, a, err)
 }
 
@@ -152,7 +152,7 @@ func (s *Server) join(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)
 	defer cancel()
-	a, err := s.node.Join(ctx, body.Addr, body.Token)
+	a, err := s.backend.Joiner.Join(ctx, body.Addr, body.Token)
 	reply(w, a, err)
 }
 
@@ -165,7 +165,7 @@ func reply(w http.ResponseWriter, body any, err error) {
 }
 
 func (s *Server) leave(w http.ResponseWriter, r *http.Request) {
-	reply(w, struct{}{}, s.commitWithFreshState(r.Context(), func(ctx context.Context) error { return s.node.Leave(ctx, s.callerName(r)) }))
+	reply(w, struct{}{}, s.commitWithFreshState(r.Context(), func(ctx context.Context) error { return s.backend.Nodes.Leave(ctx, s.callerName(r)) }))
 }
 
 func (s *Server) transfer(w http.ResponseWriter, r *http.Request) {
@@ -178,10 +178,12 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx := withHop(r)
 	if hopCount(ctx) > 1 { // the forwarding node does the retrying
-		reply(w, struct{}{}, s.node.Transfer(ctx, body.To, ""))
+		reply(w, struct{}{}, s.backend.Quorum.Transfer(ctx, body.To, ""))
 		return
 	}
-	reply(w, struct{}{}, retry(ctx, false, func(ctx context.Context, _ bool) error { return s.node.Transfer(ctx, body.To, s.callerName(r)) }))
+	reply(w, struct{}{}, retry(ctx, false, func(ctx context.Context, _ bool) error {
+		return s.backend.Quorum.Transfer(ctx, body.To, s.callerName(r))
+	}))
 }
 
 func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
@@ -190,7 +192,7 @@ func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	verdict, err := s.node.Probe(r.Context(), ref)
+	verdict, err := s.backend.Prober.Probe(r.Context(), ref)
 	if err != nil {
 		writeError(w, err)
 		return
@@ -204,6 +206,6 @@ func (s *Server) suspect(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	s.node.Suspect(ref)
+	s.backend.Prober.Suspect(ref)
 	writeJSON(w, http.StatusOK, struct{}{})
 }

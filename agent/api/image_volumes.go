@@ -15,17 +15,11 @@ import (
 // imageVolumesTimeout is how long a plan waits for an image's configuration.
 const imageVolumesTimeout = 4 * time.Second
 
-// imageVolumeReader is a Node that can read the VOLUME instructions of an image.
-type imageVolumeReader interface {
-	// ImageVolumes returns their paths. An image that is not known anywhere has none.
-	ImageVolumes(ctx context.Context, name string, image Meaning) ([]string, error)
-}
-
 // planImage resolves the spec's image, and adds a warning to its note for each VOLUME that is not
 // backed by a volume of the spec.
 func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (Meaning, error) {
-	image, err := s.node.Image(ctx, spec, "")
-	reader, can := s.node.(imageVolumeReader)
+	image, err := s.backend.ImageResolver.Image(ctx, spec, "")
+	reader, can := s.backend.ImageResolver.(imageVolumeReader)
 	if err != nil || !can {
 		return image, err
 	}
@@ -33,8 +27,8 @@ func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (Meaning, error) 
 	defer cancel()
 	paths, err := reader.ImageVolumes(ctx, spec.Image, image)
 	notes := imageVolumeWarnings(spec, paths)
-	if old, exists := s.node.View().Service(spec.Name); exists {
-		notes = append(notes, imageVolumeTakeovers(s.node.View(), old.Spec, spec, paths)...)
+	if old, exists := s.view().Service(spec.Name); exists {
+		notes = append(notes, imageVolumeTakeovers(s.view(), old.Spec, spec, paths)...)
 	}
 	if err != nil {
 		notes = append(notes, fmt.Sprintf("could not check whether %s has a VOLUME that is missing from 'volumes': %v", spec.Image, err))

@@ -18,24 +18,6 @@ import (
 	"orch/fsm"
 )
 
-// Imager moves images into the cluster and between its nodes.
-type Imager interface {
-	// AboutImage is what this node has under a key.
-	AboutImage(ctx context.Context, key string) (ImageAbout, error)
-	// SendImage writes an archive of it without its lowest layers.
-	SendImage(ctx context.Context, key string, without int, w io.Writer) error
-	// Machine says how many of an image's lowest layers this node has, and what it runs.
-	Machine(ctx context.Context, layers []string) (ImageMachine, error)
-	// OfferImage says what is to be sent of an image.
-	OfferImage(ctx context.Context, o ImageOffer) (ImageWants, error)
-	// TakeLayer takes a layer from a byte on; size is that of the whole.
-	TakeLayer(ctx context.Context, key, layer string, from, size int64, r io.Reader) error
-	// PushImage has every node get an image whose layers have come.
-	PushImage(ctx context.Context, o ImageOffer) error
-	// Login makes sure that a registry knows a user by that password, and seals it.
-	Login(ctx context.Context, host, user, password string) (fsm.PutRegistry, error)
-}
-
 // ResolvedImage is the result of resolving a spec's image name, with a note for the user.
 type Meaning struct {
 	fsm.Image
@@ -126,11 +108,11 @@ func (s *Server) imageRoutes(shared, deploy, nodesOnly func(string, http.Handler
 	deploy("PUT /v1/images/layer", s.uploadLayer)
 	deploy("POST /v1/images", s.pushImage)
 	deploy("POST /v1/images/prune", s.pruneImages)
-	shared("GET /v1/registries", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Registries(s.node.View())) })
+	shared("GET /v1/registries", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Registries(s.view())) })
 	deploy("POST /v1/registries", s.putRegistry)
 	deploy("DELETE /v1/registries/{host}", s.removeRegistry)
 	nodesOnly("GET /v1/node/image", func(w http.ResponseWriter, r *http.Request) {
-		about, err := s.node.AboutImage(r.Context(), r.URL.Query().Get("key"))
+		about, err := s.backend.ImageSource.AboutImage(r.Context(), r.URL.Query().Get("key"))
 		reply(w, about, err)
 	})
 	nodesOnly("GET /v1/node/image/archive", s.sendImageArchive)
@@ -139,7 +121,7 @@ func (s *Server) imageRoutes(shared, deploy, nodesOnly func(string, http.Handler
 		err := readJSON(w, r, &layers)
 		var m ImageMachine
 		if err == nil {
-			m, err = s.node.Machine(r.Context(), layers)
+			m, err = s.backend.ImageSource.Machine(r.Context(), layers)
 		}
 		reply(w, m, err)
 	})
@@ -150,14 +132,14 @@ const imageSizesTimeout = 2 * time.Second
 
 // listImages lists the images in the state. With sizes=1 it also queries the container engine.
 func (s *Server) listImages(w http.ResponseWriter, r *http.Request) {
-	list := Images(s.node.View())
+	list := Images(s.view())
 	ctx, cancel := context.WithTimeout(r.Context(), imageSizesTimeout)
 	defer cancel()
 	for i := range list {
 		if r.URL.Query().Get("sizes") != "1" || ctx.Err() != nil {
 			break
 		}
-		if about, err := s.node.AboutImage(ctx, list[i].Key); err == nil {
+		if about, err := s.backend.ImageSource.AboutImage(ctx, list[i].Key); err == nil {
 			list[i].Size = about.Size
 		}
 	}
@@ -173,7 +155,7 @@ func (s *Server) sendImageArchive(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
 	out := &trackingWriter{ResponseWriter: w}
-	switch err := s.node.SendImage(r.Context(), r.URL.Query().Get("key"), without, out); {
+	switch err := s.backend.ImageSource.SendImage(r.Context(), r.URL.Query().Get("key"), without, out); {
 	case err == nil:
 	case out.started:
 		s.log.Warn("failed to send image", "reason", err)
@@ -198,13 +180,13 @@ func (s *Server) offerImage(w http.ResponseWriter, r *http.Request) {
 	var o ImageOffer
 	err := readJSON(w, r, &o)
 	if err == nil {
-		err = s.node.Understood(r.Context(), fsm.KeepImage{Key: o.Key, Name: o.Name})
+		err = s.backend.Upgrader.Understood(r.Context(), fsm.KeepImage{Key: o.Key, Name: o.Name})
 	}
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	wants, err := s.node.OfferImage(r.Context(), o)
+	wants, err := s.backend.ImageReceiver.OfferImage(r.Context(), o)
 	reply(w, wants, err)
 }
 
@@ -235,7 +217,7 @@ func (s *Server) uploadLayer(w http.ResponseWriter, r *http.Request) {
 	z, err := zstd.NewReader(idleTimeoutReader{r.Body, http.NewResponseController(w)}, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
 	if err == nil {
 		defer z.Close()
-		err = s.node.TakeLayer(r.Context(), q.Get("key"), q.Get("layer"), from, size, z)
+		err = s.backend.ImageReceiver.TakeLayer(r.Context(), q.Get("key"), q.Get("layer"), from, size, z)
 	}
 	reply(w, struct{}{}, err)
 }
@@ -244,7 +226,7 @@ func (s *Server) pushImage(w http.ResponseWriter, r *http.Request) {
 	var o ImageOffer
 	err := readJSON(w, r, &o)
 	if err == nil {
-		err = s.node.PushImage(r.Context(), o)
+		err = s.backend.ImageReceiver.PushImage(r.Context(), o)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -255,14 +237,14 @@ func (s *Server) pushImage(w http.ResponseWriter, r *http.Request) {
 
 // pruneImages removes the pushed images that no revision uses. With dry=1 it only lists them.
 func (s *Server) pruneImages(w http.ResponseWriter, r *http.Request) {
-	idle := slices.DeleteFunc(Images(s.node.View()), func(i ImageInfo) bool { return len(i.Services) > 0 })
+	idle := slices.DeleteFunc(Images(s.view()), func(i ImageInfo) bool { return len(i.Services) > 0 })
 	if r.URL.Query().Get("dry") == "1" {
 		writeJSON(w, http.StatusOK, idle)
 		return
 	}
 	for _, i := range idle {
 		if err := s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-			_, err := s.node.Propose(ctx, fsm.DropImage{Key: i.Key, By: s.callerName(r)})
+			_, err := s.backend.Proposer.Propose(ctx, fsm.DropImage{Key: i.Key, By: s.callerName(r)})
 			return err
 		}); err != nil {
 			writeError(w, err)

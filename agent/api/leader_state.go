@@ -13,7 +13,7 @@ import (
 func (s *Server) getState(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
 	defer cancel()
-	v, err := s.node.LeaderView(ctx)
+	v, err := s.backend.State.LeaderView(ctx)
 	var b bytes.Buffer
 	if err == nil {
 		err = fsm.WriteSnapshot(&b, v)

@@ -56,8 +56,8 @@ func OwnersOf(v *fsm.State) Owners {
 }
 
 func (s *Server) owners(w http.ResponseWriter, r *http.Request) {
-	s.node.CatchUp(r.Context()) // another project may have been applied a moment ago, through any node
-	writeJSON(w, http.StatusOK, OwnersOf(s.node.View()))
+	s.backend.Proposer.CatchUp(r.Context()) // another project may have been applied a moment ago, through any node
+	writeJSON(w, http.StatusOK, OwnersOf(s.view()))
 }
 
 // Owners returns which project each name belongs to.
@@ -68,7 +68,7 @@ func (c *Client) Owners(ctx context.Context) (o Owners, err error) {
 // checkProject refuses a spec that would take over another project's service or volume. A client
 // that does not send keep_project may still move a service between projects.
 func (s *Server) checkProject(r *http.Request, spec fsm.Spec) error {
-	v, query := s.node.View(), r.URL.Query()
+	v, query := s.view(), r.URL.Query()
 	if query.Get("shadowed") == "1" { // a snapshot is restored as it is
 		return nil
 	}

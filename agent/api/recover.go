@@ -57,18 +57,8 @@ type FollowOrder struct {
 	Epoch     uint64 `json:"epoch"`
 }
 
-// Recoverer makes a cluster again whose quorum is lost for good.
-type Recoverer interface {
-	Recovery(ctx context.Context) (Recovery, error)
-	// Recover refuses what must not be recovered within ctx; what it has begun it brings
-	// to an end, also after that.
-	Recover(ctx context.Context, o RecoverOrder, by string) (Recovery, error)
-	// Follow is asked by the node that was recovered.
-	Follow(ctx context.Context, o FollowOrder) error
-}
-
 func (s *Server) getRecovery(w http.ResponseWriter, r *http.Request) {
-	p, err := s.node.Recovery(r.Context())
+	p, err := s.backend.Recoverer.Recovery(r.Context())
 	reply(w, p, err)
 }
 
@@ -80,7 +70,7 @@ func (s *Server) recoverCluster(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout) // limits the initial checks
 	defer cancel()
-	p, err := s.node.Recover(ctx, o, s.callerName(r))
+	p, err := s.backend.Recoverer.Recover(ctx, o, s.callerName(r))
 	reply(w, p, err)
 }
 
@@ -90,7 +80,7 @@ func (s *Server) follow(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	reply(w, struct{}{}, s.node.Follow(r.Context(), o))
+	reply(w, struct{}{}, s.backend.Recoverer.Follow(r.Context(), o))
 }
 
 // Recovery returns what the node has, and what recovering it would do.

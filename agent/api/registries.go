@@ -29,7 +29,7 @@ func Registries(v *fsm.State) []RegistryInfo {
 
 func (s *Server) removeRegistry(w http.ResponseWriter, r *http.Request) {
 	host := r.PathValue("host")
-	if _, ok := s.node.View().Registry(host); !ok {
+	if _, ok := s.view().Registry(host); !ok {
 		writeError(w, fmt.Errorf("%w: not logged in to registry %q: run 'orchctl registry list' to list the registries", ErrBad, host))
 		return
 	}
@@ -48,7 +48,7 @@ func (s *Server) putRegistry(w http.ResponseWriter, r *http.Request) {
 	}
 	var c fsm.PutRegistry
 	if err == nil {
-		c, err = s.node.Login(r.Context(), body.Host, body.User, body.Password)
+		c, err = s.backend.ImageResolver.Login(r.Context(), body.Host, body.User, body.Password)
 	}
 	if err != nil {
 		writeError(w, err)

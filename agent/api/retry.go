@@ -53,7 +53,7 @@ const retryInterval = 50 * time.Millisecond
 func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Context, maybeApplied bool) error) error {
 	err := retry(ctx, repeat, f)
 	if err == nil {
-		s.node.CatchUp(ctx)
+		s.backend.Proposer.CatchUp(ctx)
 	}
 	return err
 }
@@ -67,7 +67,7 @@ func (s *Server) retryIfStale(ctx context.Context, decide func() error) error {
 		if !errors.Is(err, fsm.ErrStale) || attempt == maxStaleAttempts {
 			return err
 		}
-		if s.node.CatchUp(ctx); ctx.Err() != nil {
+		if s.backend.Proposer.CatchUp(ctx); ctx.Err() != nil {
 			return err
 		}
 	}
@@ -86,7 +86,7 @@ func (s *Server) commitWithFreshState(ctx context.Context, f func(context.Contex
 // proposeAndReply commits an idempotent command through the leader and writes the response.
 func (s *Server) proposeAndReply(w http.ResponseWriter, r *http.Request, c fsm.Command) {
 	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-		_, err := s.node.Propose(ctx, c)
+		_, err := s.backend.Proposer.Propose(ctx, c)
 		return err
 	}))
 }
@@ -94,7 +94,7 @@ func (s *Server) proposeAndReply(w http.ResponseWriter, r *http.Request, c fsm.C
 func (s *Server) removeService(w http.ResponseWriter, r *http.Request) {
 	c := fsm.RemoveService{Name: r.PathValue("name"), By: s.callerName(r)}
 	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
-		_, err := s.node.Propose(ctx, c)
+		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrNoSuchService) {
 			return nil // the previous attempt succeeded
 		}

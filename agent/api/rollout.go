@@ -23,8 +23,8 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	if err := spec.Validate(); err != nil {
 		return spec, err
 	}
-	s.node.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
-	v, restored := s.node.View(), r.URL.Query().Get("shadowed") == "1"
+	s.backend.Proposer.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
+	v, restored := s.view(), r.URL.Query().Get("shadowed") == "1"
 	if err := v.CheckRedirects(spec); err != nil && !restored { // a snapshot is restored as it is
 		return spec, err
 	}
@@ -35,19 +35,19 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	if err := s.checkProject(r, spec); err != nil {
 		return spec, err
 	}
-	return s.node.Seal(spec)
+	return s.backend.Keys.Seal(spec)
 }
 
 func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	spec, err := s.readSpec(w, r)
 	if err == nil {
-		err = s.node.Understood(r.Context(), fsm.PutService{Spec: spec})
+		err = s.backend.Upgrader.Understood(r.Context(), fsm.PutService{Spec: spec})
 	}
 	if err == nil && r.URL.Query().Get("shadowed") != "1" {
-		err = s.node.View().RoutesFree(spec)
+		err = s.view().RoutesFree(spec)
 	}
 	if err == nil {
-		err = s.node.View().VolumeConflict(spec, spec.Source.DataFrom)
+		err = s.view().VolumeConflict(spec, spec.Source.DataFrom)
 	}
 	var image Meaning
 	if err == nil {
@@ -57,7 +57,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	v := s.node.View()
+	v := s.view()
 	p := PlanOf(v, spec, image.Image, r.URL.Query().Get("restart") == "1")
 	if !p.Idle() {
 		c := s.putCommand(r, spec, image.Image, p.Base)
@@ -67,7 +67,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	p.Digest, p.Missing = image.Digest, image.Missing
-	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumes(s.node.View(), spec), droppedVolumes(s.node.View(), spec)), warnOfTakeover(s.node.View(), spec, image.Note)), func(s string) bool { return s == "" })
+	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumes(s.view(), spec), droppedVolumes(s.view(), spec)), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
 	p.Note = strings.Join(notes, "; ")
 	writeJSON(w, http.StatusOK, p)
 }
@@ -79,7 +79,7 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	base, berr := queryInt(r, "base")
 	var image Meaning
 	if err = errors.Join(err, berr); err == nil {
-		image, err = s.node.Image(r.Context(), spec, r.URL.Query().Get("digest"))
+		image, err = s.backend.ImageResolver.Image(r.Context(), spec, r.URL.Query().Get("digest"))
 	}
 	if err != nil {
 		writeError(w, err)
@@ -110,7 +110,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	}
 	var image Meaning
 	if err == nil {
-		image, err = s.node.Image(r.Context(), sv.Spec, "")
+		image, err = s.backend.ImageResolver.Image(r.Context(), sv.Spec, "")
 	}
 	if errors.Is(err, ErrRegistryAccess) { // a restart promises no new image, so it keeps the current one
 		s.log.Warn("restarting with the current image", "service", sv.Name, "reason", err)
@@ -124,7 +124,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) lookupService(r *http.Request) (fsm.Service, error) {
-	sv, ok := s.node.View().Service(r.PathValue("name"))
+	sv, ok := s.view().Service(r.PathValue("name"))
 	if !ok {
 		return sv, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, r.PathValue("name"))
 	}
@@ -133,7 +133,7 @@ func (s *Server) lookupService(r *http.Request) (fsm.Service, error) {
 
 func (s *Server) history(w http.ResponseWriter, r *http.Request) {
 	sv, err := s.lookupService(r)
-	reply(w, History(s.node.View(), sv), err)
+	reply(w, History(s.view(), sv), err)
 }
 
 // RolledBack is the response to a rollback.
@@ -167,9 +167,9 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		c.To = before.Number
 	}
 	reply(w, RolledBack{sv.Name, c.Left, c.To}, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
-		_, err := s.node.Propose(ctx, c)
+		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrStale) {
-			if now, ok := s.node.View().Service(sv.Name); ok && now.Newest().From == c.To {
+			if now, ok := s.view().Service(sv.Name); ok && now.Newest().From == c.To {
 				return nil // the previous attempt succeeded
 			}
 		}

@@ -18,79 +18,6 @@ import (
 	"orch/fsm"
 )
 
-// Table is the replicated state as this node knows it.
-type Table interface {
-	View() *fsm.State
-	Subscribe() (<-chan struct{}, func())
-}
-
-// Writer commits commands: Propose through the leader wherever it is, ProposeHere
-// only if this node leads (ErrNoLeader otherwise).
-type Writer interface {
-	Propose(ctx context.Context, c fsm.Command) (any, error)
-	ProposeHere(ctx context.Context, c fsm.Command) (any, error)
-	// CatchUp waits, for a moment at the most, until View has what the leader has now.
-	CatchUp(ctx context.Context)
-}
-
-// Operator does what a person asks of this node.
-type Operator interface {
-	Init(ctx context.Context, by string) (Admission, error)
-	Join(ctx context.Context, addr, token string) (Admission, error)
-	Leave(ctx context.Context, by string) error
-	// Transfer moves leadership; by is empty where another node passes it on.
-	Transfer(ctx context.Context, to, by string) error
-	// RemoveNode takes a lost node out of the cluster, or by force one that is alive.
-	RemoveNode(ctx context.Context, id string, force bool, by string) error
-	// Image is what the image of a spec means, empty where that is not known. A digest that
-	// was found before is taken as it is.
-	Image(ctx context.Context, s fsm.Spec, digest string) (Meaning, error)
-	// DrainNode has a node's containers made elsewhere, within that time with a stand-in
-	// for each, and no more put there.
-	DrainNode(ctx context.Context, id string, within time.Duration, by string) error
-}
-
-// Self is what this node knows of itself and of the cluster.
-type Self interface {
-	Status(ctx context.Context) Status
-	Report() Report
-	Ready() error
-	Logs(ctx context.Context, q LogQuery, w io.Writer) error
-	LastWords(ctx context.Context, q LogQuery) ([]LastWords, error)
-	// Exec runs a command in a container, and returns its exit code.
-	Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error)
-	// Archive is the replicated state as a file; a stale one may be behind.
-	Archive(ctx context.Context, stale bool) ([]byte, error)
-}
-
-// Peer is what other nodes ask of this one.
-type Peer interface {
-	// Probe asks a container of this node for its health. An error means that it could not be
-	// asked.
-	Probe(ctx context.Context, r RowRef) (Verdict, error)
-	// TakeVote takes a node out of Raft that joins anew; the leader's alone.
-	TakeVote(ctx context.Context, id string) error
-	// Suspect has the leader probe a row at once. It does not block.
-	Suspect(r RowRef)
-	// LeaderView is the table with all that has been committed; the leader's alone.
-	LeaderView(ctx context.Context) (*fsm.State, error)
-}
-
-// Node is all that the server asks of its node.
-type Node interface {
-	Table
-	Writer
-	Operator
-	Self
-	Peer
-	Recoverer
-	Truster
-	Upgrader
-	Imager
-	Certifier
-	Breaker
-}
-
 // LogQuery selects containers and the part of their output to return.
 type LogQuery struct {
 	Service string
@@ -131,7 +58,7 @@ const (
 
 // Server serves the API of one node.
 type Server struct {
-	node     Node
+	backend  Backend
 	log      *slog.Logger
 	identify Identify
 	http     *http.Server
@@ -146,9 +73,9 @@ type Server struct {
 // Option configures a Server.
 type Option func(*Server)
 
-// NewServer returns a server; Run starts it.
-func NewServer(node Node, log *slog.Logger, options ...Option) *Server {
-	s := &Server{node: node, log: log, identify: identifyAnonymous}
+// New returns a server for a backend. Run starts it.
+func New(backend Backend, log *slog.Logger, options ...Option) *Server {
+	s := &Server{backend: backend, log: log, identify: identifyAnonymous}
 	for _, o := range options {
 		o(s)
 	}
@@ -163,6 +90,8 @@ func NewServer(node Node, log *slog.Logger, options ...Option) *Server {
 	}
 	return s
 }
+
+func (s *Server) view() *fsm.State { return s.backend.State.View() }
 
 // WithConnContext sets a function that attaches per-connection data for Identify.
 func WithConnContext(f func(context.Context, net.Conn) context.Context) Option {
@@ -237,13 +166,13 @@ func (s *Server) routes() http.Handler {
 	adminOrNode := to(accessRule{fsm.RoleAdmin, true}) // called by a user, or forwarded by a node
 	nodesOnly := to(accessRule{"", true})
 
-	m.Handle("GET /-/", Signs(s.node))
-	shared("GET /v1/ps", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Rows(s.node.View())) })
+	m.Handle("GET /-/", Signs(s.backend.Status))
+	shared("GET /v1/ps", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Rows(s.view())) })
 	shared("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusOK, s.node.Status(r.Context()))
+		writeJSON(w, http.StatusOK, s.backend.Status.Status(r.Context()))
 	})
 	shared("GET /v1/nodes", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusOK, s.node.Status(r.Context()).Nodes)
+		writeJSON(w, http.StatusOK, s.backend.Status.Status(r.Context()).Nodes)
 	})
 	shared("GET /v1/events", s.events)
 	shared("GET /v1/logs", s.logs)
@@ -278,7 +207,7 @@ func (s *Server) routes() http.Handler {
 	nodesOnly("POST /v1/propose", s.propose)
 	nodesOnly("POST /v1/node/probe", s.probe)
 	nodesOnly("DELETE /v1/node/votes/{id}", func(w http.ResponseWriter, r *http.Request) {
-		reply(w, struct{}{}, s.node.TakeVote(r.Context(), r.PathValue("id")))
+		reply(w, struct{}{}, s.backend.Quorum.TakeVote(r.Context(), r.PathValue("id")))
 	})
 	nodesOnly("POST /v1/suspect", s.suspect)
 	nodesOnly("GET /v1/node/table", s.getState)
@@ -328,7 +257,7 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	name := r.PathValue("name")
-	v := s.node.View()
+	v := s.view()
 	sv, _ := v.Service(name)
 	if sv.Removing {
 		writeError(w, fmt.Errorf("%w: service %s is being deleted: apply its file to keep it", ErrBad, name))
@@ -358,13 +287,13 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 		writeError(w, fmt.Errorf("%w: %w", ErrBad, err))
 		return
 	}
-	if err := authorizeProposal(s.identify(r), s.node.View(), c); err != nil {
+	if err := authorizeProposal(s.identify(r), s.view(), c); err != nil {
 		writeError(w, err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
 	defer cancel()
-	result, err := s.node.ProposeHere(ctx, c)
+	result, err := s.backend.Proposer.ProposeHere(ctx, c)
 	if err != nil {
 		writeError(w, err)
 		return

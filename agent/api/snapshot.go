@@ -18,7 +18,7 @@ import (
 func (s *Server) getSnapshot(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
 	defer cancel()
-	b, err := s.node.Archive(ctx, r.URL.Query().Get("stale") == "1")
+	b, err := s.backend.Snapshots.Archive(ctx, r.URL.Query().Get("stale") == "1")
 	if err != nil {
 		writeError(w, err)
 		return
@@ -57,7 +57,7 @@ func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) {
 		limit = forceRemoveTimeout
 	}
 	s.replyRevocation(w, r, retryFor(r.Context(), limit, true, func(ctx context.Context, maybeApplied bool) error {
-		err := s.retryIfStale(ctx, func() error { return s.node.RemoveNode(ctx, r.PathValue("id"), force, s.callerName(r)) })
+		err := s.retryIfStale(ctx, func() error { return s.backend.Nodes.RemoveNode(ctx, r.PathValue("id"), force, s.callerName(r)) })
 		switch {
 		case maybeApplied && errors.Is(err, fsm.ErrNoSuchNode):
 			return nil // the previous attempt succeeded

@@ -16,14 +16,6 @@ type Upgrade struct {
 	Waits []string `json:"waits"`
 }
 
-// Upgrader keeps nodes of two releases in one cluster.
-type Upgrader interface {
-	// Understood says why not every node would understand a command, or nil.
-	Understood(ctx context.Context, c fsm.Command) error
-	// FinishUpgrade lets the cluster use what every node knows by now.
-	FinishUpgrade(ctx context.Context, by string) (Upgrade, error)
-}
-
 // Finished reports whether nothing is left to do.
 func (u Upgrade) Finished() bool { return u.To <= u.Level && len(u.Waits) == 0 }
 
@@ -61,7 +53,7 @@ func (r Report) Knows() int {
 func (s *Server) finishUpgrade(w http.ResponseWriter, r *http.Request) {
 	var u Upgrade
 	err := retry(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
-		u, err = s.node.FinishUpgrade(ctx, s.callerName(r))
+		u, err = s.backend.Upgrader.FinishUpgrade(ctx, s.callerName(r))
 		return err
 	})
 	reply(w, u, err)

@@ -50,17 +50,19 @@ type volumeDisk interface {
 
 func (s *Server) diskOf(node string) volumeDisk {
 	if node == s.volumeAccess.Node {
-		return localDisk{s.volumeAccess, s.node}
+		return s.localDisk()
 	}
 	return remoteDisk{node, s.volumeAccess.Peer}
 }
 
 type localDisk struct {
 	VolumeAccess
-	state interface {
-		Table
-		CatchUp(ctx context.Context)
-	}
+	state    StateReader
+	proposer Proposer
+}
+
+func (s *Server) localDisk() localDisk {
+	return localDisk{s.volumeAccess, s.backend.State, s.backend.Proposer}
 }
 
 // diskRoutes serve localDisk to the remoteDisk of other nodes.
@@ -71,7 +73,7 @@ func (s *Server) diskRoutes(nodesOnly func(string, http.HandlerFunc)) {
 				writeError(w, errNoVolumeAccess)
 				return
 			}
-			h(w, r, localDisk{s.volumeAccess, s.node})
+			h(w, r, s.localDisk())
 		})
 	}
 	route("POST /v1/node/disk/sizes", func(w http.ResponseWriter, r *http.Request, d localDisk) {

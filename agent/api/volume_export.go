@@ -97,7 +97,7 @@ func (d localDisk) export(ctx context.Context, key string, live bool, w io.Write
 	if err := checkVolumeName(key); err != nil {
 		return err
 	}
-	d.state.CatchUp(ctx)
+	d.proposer.CatchUp(ctx)
 	changes, unsubscribe := d.state.Subscribe()
 	defer unsubscribe()
 	guard := exportGuard{disk: d, key: key, live: live, start: d.state.View(), oneOffs: d.OneOffs(key)}

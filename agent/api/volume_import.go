@@ -67,19 +67,19 @@ func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 // have failed, since a committed one has no other data; the node's sweep deletes it otherwise.
 func (s *Server) commitImport(ctx context.Context, c fsm.ImportVolume, options ImportOptions) error {
 	// The upload may have taken long enough for the volume to get data.
-	if _, err := planImport(s.node.View(), c.Key, c.Node, options); err != nil {
+	if _, err := planImport(s.view(), c.Key, c.Node, options); err != nil {
 		s.discardImport(ctx, c)
 		return err
 	}
 	uncertain := false
 	err := retryFor(ctx, importCommitTimeout, true, func(ctx context.Context, _ bool) error {
-		_, err := s.node.Propose(ctx, c)
+		_, err := s.backend.Proposer.Propose(ctx, c)
 		uncertain = uncertain || err != nil && !isRefusal(err)
 		return err
 	})
 	switch {
 	case err == nil:
-		s.node.CatchUp(ctx)
+		s.backend.Proposer.CatchUp(ctx)
 	case !uncertain:
 		s.discardImport(ctx, c)
 	}

@@ -210,7 +210,7 @@ const (
 )
 
 func (s *Server) listVolumes(w http.ResponseWriter, r *http.Request) {
-	v := s.node.View()
+	v := s.view()
 	if err := requireVolumeLevel(v); err != nil {
 		writeError(w, err)
 		return

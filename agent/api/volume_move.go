@@ -51,7 +51,7 @@ func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, abandon bool
 	}
 	var plan MovePlan
 	reply(w, &plan, s.retryIfStale(r.Context(), func() (err error) {
-		v := s.node.View()
+		v := s.view()
 		c := fsm.MoveVolume{Key: key, Seen: v.Applied, To: req.To, Abandon: abandon, Reason: "requested", By: s.callerName(r)}
 		if plan, err = planMove(v, c); err != nil || req.Dry {
 			return err
@@ -62,7 +62,7 @@ func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, abandon bool
 		// A repeated move is recognized, but would start again if the first had failed in the
 		// meantime.
 		return s.commit(r.Context(), !abandon, func(ctx context.Context, _ bool) error {
-			_, err := s.node.Propose(ctx, c)
+			_, err := s.backend.Proposer.Propose(ctx, c)
 			return err
 		})
 	}))

@@ -47,8 +47,8 @@ func (s *Server) volumeView(ctx context.Context, key, node string) (*fsm.State, 
 	if err := checkVolumeName(key); err != nil {
 		return nil, err
 	}
-	s.node.CatchUp(ctx)
-	v := s.node.View()
+	s.backend.Proposer.CatchUp(ctx)
+	v := s.view()
 	if err := requireVolumeLevel(v); err != nil {
 		return nil, err
 	}
@@ -59,10 +59,10 @@ func (s *Server) volumeView(ctx context.Context, key, node string) (*fsm.State, 
 }
 
 func (s *Server) setStopped(w http.ResponseWriter, r *http.Request, stopped bool) {
-	if s.node.View().AtLevel() < fsm.VolumeLevel {
-		s.node.CatchUp(r.Context())
+	if s.view().AtLevel() < fsm.VolumeLevel {
+		s.backend.Proposer.CatchUp(r.Context())
 	}
-	if err := requireVolumeLevel(s.node.View()); err != nil {
+	if err := requireVolumeLevel(s.view()); err != nil {
 		writeError(w, err)
 		return
 	}
@@ -98,7 +98,7 @@ func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	reply(w, list, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
-		_, err := s.node.Propose(ctx, c)
+		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrNoSuchVolume) {
 			return nil // the previous attempt succeeded
 		}

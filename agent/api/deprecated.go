@@ -1,0 +1,142 @@
+package api
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+
+	"orch/fsm"
+)
+
+// Node is everything that a server needs, as one interface.
+//
+// Deprecated: Use Backend.
+type Node interface {
+	Table
+	Writer
+	Operator
+	Self
+	Peer
+	Recoverer
+	Truster
+	Upgrader
+	Imager
+	Certifier
+	Breaker
+}
+
+// NewServer returns a server whose whole backend is node.
+//
+// Deprecated: Use New.
+func NewServer(node Node, log *slog.Logger, options ...Option) *Server {
+	return New(Backend{
+		State:         node,
+		Proposer:      node,
+		Upgrader:      node,
+		Joiner:        node,
+		Nodes:         node,
+		Quorum:        node,
+		Recoverer:     node,
+		Status:        node,
+		Logs:          node,
+		Executor:      node,
+		Snapshots:     node,
+		Prober:        node,
+		Admitter:      node,
+		Users:         node,
+		Keys:          node,
+		ImageResolver: node,
+		ImageSource:   node,
+		ImageReceiver: node,
+		Certificates:  node,
+		Faults:        node,
+	}, log, options...)
+}
+
+// Table is a part of Node.
+//
+// Deprecated: Use StateReader.
+type Table interface {
+	View() *fsm.State
+	Subscribe() (<-chan struct{}, func())
+}
+
+// Writer is a part of Node.
+//
+// Deprecated: Use Proposer.
+type Writer interface {
+	Propose(ctx context.Context, c fsm.Command) (any, error)
+	ProposeHere(ctx context.Context, c fsm.Command) (any, error)
+	CatchUp(ctx context.Context)
+}
+
+// Operator is a part of Node.
+//
+// Deprecated: Use Joiner, NodeManager, QuorumManager and ImageResolver.
+type Operator interface {
+	Joiner
+	NodeManager
+	Transfer(ctx context.Context, to, by string) error
+	Image(ctx context.Context, s fsm.Spec, digest string) (Meaning, error)
+}
+
+// Self is a part of Node.
+//
+// Deprecated: Use StatusReporter, LogReader, Executor and SnapshotExporter.
+type Self interface {
+	StatusReporter
+	LogReader
+	Executor
+	SnapshotExporter
+}
+
+// Peer is a part of Node.
+//
+// Deprecated: Use Prober, QuorumManager and StateReader.
+type Peer interface {
+	Prober
+	TakeVote(ctx context.Context, id string) error
+	LeaderView(ctx context.Context) (*fsm.State, error)
+}
+
+// Truster is a part of Node.
+//
+// Deprecated: Use Admitter, UserManager, KeyManager and Proposer.
+type Truster interface {
+	Admitter
+	UserManager
+	KeyManager
+	Unconfirmed(ctx context.Context) []string
+}
+
+// Imager is a part of Node.
+//
+// Deprecated: Use ImageSource, ImageReceiver and ImageResolver.
+type Imager interface {
+	ImageSource
+	ImageReceiver
+	Login(ctx context.Context, host, user, password string) (fsm.PutRegistry, error)
+}
+
+// Certifier is a part of Node.
+//
+// Deprecated: Use CertificateService.
+type Certifier = CertificateService
+
+// Breaker is a part of Node.
+//
+// Deprecated: Use FaultInjector.
+type Breaker = FaultInjector
+
+// Shown is the argument of Dashboard.
+//
+// Deprecated: Use DashboardHandler, which does not need it.
+type Shown interface {
+	Table
+	Self
+}
+
+// Dashboard returns the read-only status page.
+//
+// Deprecated: Use DashboardHandler.
+func Dashboard(node Shown) http.Handler { return DashboardHandler(node, node) }
