@@ -343,3 +343,12 @@ func (c *Client) Probe(ctx context.Context, r RowRef) (v Verdict, err error) {
 func (c *Client) Suspect(ctx context.Context, r RowRef) error {
 	return c.call(ctx, http.MethodPost, "/v1/suspect", r, nil)
 }
+
+// Spec returns the spec of one revision of a service; 0 selects the newest.
+func (c *Client) Spec(ctx context.Context, service string, revision uint64) (s fsm.Spec, err error) {
+	path := "/v1/services/" + url.PathEscape(service)
+	if revision != 0 {
+		path += "?revision=" + strconv.FormatUint(revision, 10)
+	}
+	return s, c.call(ctx, http.MethodGet, path, nil, &s)
+}

@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
-
-	"gopkg.in/yaml.v3"
 
 	"orch/fsm"
 )
@@ -31,31 +28,6 @@ func resolveDefaults(v *fsm.State, spec fsm.Spec, restored bool) fsm.Spec {
 		spec.Init = new(false)
 	}
 	return spec
-}
-
-// normalizeOptions converts sizes and modes to their canonical form.
-func normalizeOptions(spec fsm.Spec) fsm.Spec {
-	spec.ShmSize, spec.Files = spec.ShmSize.Normalized(), slices.Clone(spec.Files)
-	for i, f := range spec.Files {
-		spec.Files[i].Mode = f.Mode.Normalized()
-	}
-	return spec
-}
-
-// checkUlimit checks one entry of ulimits, and expands a single number to both limits.
-func (w *documentChecker) checkUlimit(n *yaml.Node, path string) (ok bool) {
-	const want = "a number or both limits, such as {soft: 1024, hard: 65536}"
-	if _, err := strconv.ParseInt(n.Value, 10, 64); err == nil && n.Kind == yaml.ScalarNode {
-		value := n.Value
-		*n = yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: n.Line}
-		addKey(n, "soft", value, n.Line)
-		addKey(n, "hard", value, n.Line)
-	}
-	if mappingValue(n, "soft") == nil || mappingValue(n, "hard") == nil {
-		w.rejectValue(n, path, displayValue(n), want)
-		return false
-	}
-	return true
 }
 
 // optionsIgnored is the plan's note on a spec that went through withoutOptions.

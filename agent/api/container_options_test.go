@@ -7,12 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
 func parseWeb(t *testing.T, keys string, compose bool) fsm.Spec {
 	t.Helper()
-	specs, err := ParseSpecs("web.yaml", []byte("name: web\nimage: web:1\nroutes: [/web]\n"+keys))
+	specs, err := specfile.Parse("web.yaml", []byte("name: web\nimage: web:1\nroutes: [/web]\n"+keys))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,13 +44,13 @@ func applyWeb(t *testing.T, n *one, c *Client, spec fsm.Spec, o ApplyOptions) st
 	}
 	wantNoChange(t, c, "the same file", spec)
 	got, err := c.Spec(t.Context(), "web", 0)
-	asYAML, yamlErr := WriteSpec(got)
+	asYAML, yamlErr := specfile.Marshal(got)
 	asJSON, jsonErr := json.Marshal(got)
 	if err := errors.Join(err, yamlErr, jsonErr); err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range [][]byte{asYAML, asJSON} {
-		back, err := ParseSpecs("get", file)
+		back, err := specfile.Parse("get", file)
 		if err != nil {
 			t.Fatalf("%v\n%s", err, file)
 		}
@@ -153,7 +154,7 @@ func TestInvalidContainerOptions(t *testing.T) {
 		"files: [{target: /a, content: a, mode: 384}]":  `files[0].mode: "384" is wrong; an octal mode`,
 		"files: [{target: /a, content: a, mode: 4755}]": `files[0].mode: "4755" is wrong`,
 	} {
-		_, err := ParseSpecs("web.yaml", []byte("name: web\nimage: web:1\n"+keys))
+		_, err := specfile.Parse("web.yaml", []byte("name: web\nimage: web:1\n"+keys))
 		if err == nil || !strings.HasPrefix(err.Error(), "web.yaml:3: ") || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %v, want one error in line 3 with %q", keys, err, want)
 		}

@@ -5,6 +5,9 @@ import (
 	"log/slog"
 	"net/http"
 
+	"gopkg.in/yaml.v3"
+
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -140,3 +143,61 @@ type Shown interface {
 //
 // Deprecated: Use DashboardHandler.
 func Dashboard(node Shown) http.Handler { return DashboardHandler(node, node) }
+
+// MaxSpecFile limits a spec file, in bytes.
+//
+// Deprecated: Use specfile.MaxSize.
+const MaxSpecFile = specfile.MaxSize
+
+// MaxEntries limits the entries of a mapping or list in a spec file.
+//
+// Deprecated: Use specfile.MaxEntries.
+const MaxEntries = specfile.MaxEntries
+
+// SpecFault is one problem in a spec file.
+//
+// Deprecated: Use specfile.Fault.
+type SpecFault = specfile.Fault
+
+// SpecFileError lists all problems in a spec file.
+//
+// Deprecated: Use specfile.Error.
+type SpecFileError = specfile.Error
+
+// ParseSpecs reads the services in a YAML file.
+//
+// Deprecated: Use specfile.Parse.
+func ParseSpecs(file string, content []byte) ([]fsm.Spec, error) {
+	return specfile.Parse(file, content)
+}
+
+// ParseSpec reads one YAML document.
+//
+// Deprecated: Use specfile.ParseDocument.
+func ParseSpec(file string, root *yaml.Node) (fsm.Spec, SpecFileError) {
+	return specfile.ParseDocument(file, root)
+}
+
+// WriteSpec returns a spec as a YAML file.
+//
+// Deprecated: Use specfile.Marshal.
+func WriteSpec(spec fsm.Spec) ([]byte, error) { return specfile.Marshal(spec) }
+
+// CheckEntries returns a fault if a mapping or list has too many entries.
+//
+// Deprecated: Use specfile.CheckEntries.
+func CheckEntries(file string, n *yaml.Node) SpecFileError { return specfile.CheckEntries(file, n) }
+
+// ReadBeside reads a small file whose path is relative to another file.
+//
+// Deprecated: Use specfile.ReadInclude.
+func ReadBeside(file, name string) (content []byte, executable bool, fault string) {
+	return specfile.ReadInclude(file, name)
+}
+
+// Closest returns the known word that is closest to typed.
+//
+// Deprecated: Use specfile.Closest.
+func Closest(typed string, known []string) (meant string, typos int) {
+	return specfile.Closest(typed, known)
+}

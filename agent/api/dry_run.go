@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -83,7 +84,7 @@ func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
 		return nil, fmt.Errorf("%w: invalid query: %w", ErrBad, err)
 	}
 	c.Spec.Source = decodeSource(query)
-	spec := typed(c.Spec)
+	spec := specfile.Normalize(c.Spec)
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"orch/agent/specfile"
 	"strings"
 	"testing"
 )
@@ -16,11 +17,11 @@ func TestLongServiceNamesGetDistinctVolumeSuggestions(t *testing.T) {
 func TestSpecWithTooManyVariablesIsRefused(t *testing.T) {
 	var file strings.Builder
 	file.WriteString("name: app\nimage: x\nenv:\n")
-	for i := range MaxEntries + 1 {
+	for i := range specfile.MaxEntries + 1 {
 		fmt.Fprintf(&file, "  V%d: x\n", i)
 	}
 	const want = "app.yaml:4: env has 10001 entries; at most 10000"
-	if _, err := ParseSpecs("app.yaml", []byte(file.String())); err == nil || !strings.Contains(err.Error(), want) {
+	if _, err := specfile.Parse("app.yaml", []byte(file.String())); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("error = %v, want %q", err, want)
 	}
 }

@@ -2,6 +2,7 @@ package api
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"orch/fsm"
@@ -11,5 +12,17 @@ func TestDiffShowsShellOperatorsAsWritten(t *testing.T) {
 	got := Diff(fsm.Spec{}, fsm.Spec{Before: []string{`a && b <in >out \u0026`}})
 	if want := []Change{{"before", "", `["a && b <in >out \\u0026"]`}}; !slices.Equal(got, want) {
 		t.Errorf("changes = %v, want %v", got, want)
+	}
+}
+
+// TestFilesAreNotShownInADiff, only that they differ.
+func TestFilesAreNotShownInADiff(t *testing.T) {
+	a := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter2"}, {Target: "/b"}}}
+	b := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter3"}, {Target: "/c", Content: "hunter4"}}}
+	want := []Change{{"files./a", "(the value before)", "(another value)"}, {"files./b", "(the value before)", ""}, {"files./c", "", "(a value)"}}
+	for i, c := range Diff(a, b) {
+		if i >= len(want) || c.Key != want[i].Key || strings.Contains(c.From+c.To, "hunter") {
+			t.Errorf("%+v", c)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -19,7 +20,7 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 		return spec, err
 	}
 	spec.Source = decodeSource(r.URL.Query())
-	spec = typed(spec)
+	spec = specfile.Normalize(spec)
 	if err := spec.Validate(); err != nil {
 		return spec, err
 	}
@@ -175,4 +176,27 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		}
 		return err
 	}))
+}
+
+// getSpec serves the spec of a service as it was applied. Sealed values stay sealed.
+func (s *Server) getSpec(w http.ResponseWriter, r *http.Request) {
+	sv, err := s.lookupService(r)
+	revision, nerr := queryInt(r, "revision")
+	if err = errors.Join(err, nerr); err != nil {
+		writeError(w, err)
+		return
+	}
+	if revision == 0 {
+		sv.Spec.DefaultsLevel = 0 // not a key of spec files
+		writeJSON(w, http.StatusOK, sv.Spec)
+		return
+	}
+	for _, v := range sv.Revisions {
+		if v.Number == uint64(revision) {
+			v.Spec.DefaultsLevel = 0
+			writeJSON(w, http.StatusOK, v.Spec)
+			return
+		}
+	}
+	writeError(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions", ErrBad, sv.Name, revision, sv.Name))
 }

@@ -11,13 +11,6 @@ import (
 	"orch/fsm"
 )
 
-// sourceOf records the facts about a spec that are lost when its defaults are filled in.
-func sourceOf(spec fsm.Spec) fsm.SpecSource {
-	source := spec.Source
-	source.DefaultScale = source.DefaultScale || len(spec.Volumes) > 0 && spec.Scale.Max == 0 && spec.Scale.Min <= 1
-	return source
-}
-
 // The source of a spec is sent in the query, which an older node ignores. It would reject a new key
 // in the body.
 

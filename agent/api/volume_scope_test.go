@@ -6,12 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
 func parseDB(t *testing.T, volume, rest string) fsm.Spec {
 	t.Helper()
-	specs, err := ParseSpecs("db.yaml", []byte("name: db\nimage: db:1\nroutes: [/db]\nvolumes: [{name: data, target: /data"+volume+"}]\n"+rest))
+	specs, err := specfile.Parse("db.yaml", []byte("name: db\nimage: db:1\nroutes: [/db]\nvolumes: [{name: data, target: /data"+volume+"}]\n"+rest))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,11 +45,11 @@ func stored(t *testing.T, n *one, c *Client, spec fsm.Spec) string {
 	}
 	v := n.View()
 	sv, _ := v.Service("db")
-	file, err := WriteSpec(sv.Spec)
+	file, err := specfile.Marshal(sv.Spec)
 	if err != nil {
 		t.Fatal(err)
 	}
-	back, _ := ParseSpecs("get", file)
+	back, _ := specfile.Parse("get", file)
 	if again, err := c.Plan(t.Context(), back[0], ApplyOptions{}); err != nil || !again.Idle() {
 		t.Errorf("the output of get: %+v, %v; want no change\n%s", again.Changes, err, file)
 	}

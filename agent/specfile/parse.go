@@ -1,4 +1,6 @@
-package api
+// Package specfile reads and writes the YAML files that define services. It reports every problem
+// in a file at once, each with its line, and converts equivalent spellings to one canonical spec.
+package specfile
 
 import (
 	"bytes"
@@ -19,16 +21,16 @@ import (
 
 // MaxSize limits a spec file, in bytes. A spec must fit into one command of 64 KiB, and a file may
 // contain several.
-const MaxSpecFile = 1 << 20
+const MaxSize = 1 << 20
 
 // Fault is one problem in a spec file.
-type SpecFault struct {
+type Fault struct {
 	File string
 	Line int // from 1; 0 refers to the whole file
 	Text string
 }
 
-func (f SpecFault) String() string {
+func (f Fault) String() string {
 	if f.Line == 0 {
 		return f.File + ": " + f.Text
 	}
@@ -36,9 +38,9 @@ func (f SpecFault) String() string {
 }
 
 // Error lists all problems in a file, one per line.
-type SpecFileError []SpecFault
+type Error []Fault
 
-func (e SpecFileError) Error() string {
+func (e Error) Error() string {
 	lines := make([]string, len(e))
 	for i, f := range e {
 		lines[i] = f.String()
@@ -49,12 +51,12 @@ func (e SpecFileError) Error() string {
 // Parse reads the services in a YAML file, which may have several documents. It fills in defaults
 // and reads included files. Unknown keys and invalid values yield an Error that lists every fault
 // with its file, line, key and expected value.
-func ParseSpecs(file string, content []byte) ([]fsm.Spec, error) {
-	if len(content) > MaxSpecFile {
-		return nil, SpecFileError{{file, 0, fmt.Sprintf("the file is %d bytes long, and the limit is %d: split it", len(content), MaxSpecFile)}}
+func Parse(file string, content []byte) ([]fsm.Spec, error) {
+	if len(content) > MaxSize {
+		return nil, Error{{file, 0, fmt.Sprintf("the file is %d bytes long, and the limit is %d: split it", len(content), MaxSize)}}
 	}
 	var specs []fsm.Spec
-	var faults SpecFileError
+	var faults Error
 	names := map[string]int{} // service name to line number
 	for d := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var doc yaml.Node
@@ -64,16 +66,16 @@ func ParseSpecs(file string, content []byte) ([]fsm.Spec, error) {
 		}
 		if err != nil { // the parser cannot continue after a syntax error
 			if line := firstInvalidUTF8Line(content); line > 0 {
-				return nil, SpecFileError{{file, line, "this line is not valid UTF-8: save the file as UTF-8"}}
+				return nil, Error{{file, line, "this line is not valid UTF-8: save the file as UTF-8"}}
 			}
 			return nil, append(faults, syntaxFault(file, err))
 		}
 		if doc.Kind != yaml.DocumentNode || doc.Content[0].ShortTag() == "!!null" {
 			continue // empty document
 		}
-		spec, invalid := ParseSpec(file, doc.Content[0])
+		spec, invalid := ParseDocument(file, doc.Content[0])
 		if first, duplicate := names[spec.Name]; duplicate && spec.Name != "" {
-			invalid = append(invalid, SpecFault{file, doc.Content[0].Line, fmt.Sprintf("name: duplicate service %q, first defined in the document at line %d; give each service a unique name", spec.Name, first)})
+			invalid = append(invalid, Fault{file, doc.Content[0].Line, fmt.Sprintf("name: duplicate service %q, first defined in the document at line %d; give each service a unique name", spec.Name, first)})
 		} else {
 			names[spec.Name] = doc.Content[0].Line
 		}
@@ -83,40 +85,40 @@ func ParseSpecs(file string, content []byte) ([]fsm.Spec, error) {
 		return nil, faults
 	}
 	if len(specs) == 0 {
-		return nil, SpecFileError{{file, 0, "the file defines no service; start with name: and image:"}}
+		return nil, Error{{file, 0, "the file defines no service; start with name: and image:"}}
 	}
 	return specs, nil
 }
 
 // ParseDocument reads one YAML document. It removes invalid parts from root, so that the rest can
 // be checked too.
-func ParseSpec(file string, root *yaml.Node) (spec fsm.Spec, faults SpecFileError) {
+func ParseDocument(file string, root *yaml.Node) (spec fsm.Spec, faults Error) {
 	if faults := CheckEntries(file, root); faults != nil {
 		return spec, faults
 	}
-	w := newDocumentChecker(file)
-	w.resolveIncludes(root)
-	w.checkValue(root, w.defaults, "")
+	c := newDocumentChecker(file)
+	c.resolveIncludes(root)
+	c.checkValue(root, c.defaults, "")
 	if root.Kind != yaml.MappingNode {
-		return spec, w.faults
+		return spec, c.faults
 	}
 	if err := root.Decode(&spec); err != nil {
-		return spec, append(w.faults, syntaxFault(file, err))
+		return spec, append(c.faults, syntaxFault(file, err))
 	}
 	if spec.Routes != nil && len(spec.Routes) == 0 {
 		spec.Private = spec.Protocol == ""
 	}
-	spec = typed(spec)
+	spec = Normalize(spec)
 	var invalid fsm.SpecError
 	if errors.As(spec.Validate(), &invalid) {
 		for _, f := range invalid {
-			if !w.hasFault(f.Key) {
-				w.faults = append(w.faults, SpecFault{file, w.lineOf(f.Key, root.Line), f.String()})
+			if !c.hasFault(f.Key) {
+				c.faults = append(c.faults, Fault{file, c.lineOf(f.Key, root.Line), f.String()})
 			}
 		}
 	}
-	slices.SortStableFunc(w.faults, func(a, b SpecFault) int { return cmp.Compare(a.Line, b.Line) })
-	return spec, w.faults
+	slices.SortStableFunc(c.faults, func(a, b Fault) int { return cmp.Compare(a.Line, b.Line) })
+	return spec, c.faults
 }
 
 // firstInvalidUTF8Line returns the first line that is not valid UTF-8, or 0. YAML also accepts
@@ -138,8 +140,8 @@ func firstInvalidUTF8Line(content []byte) int {
 var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): ((?s).*)$`)
 
 // syntaxFault converts a YAML parser error to a Fault, extracting the line number.
-func syntaxFault(file string, err error) SpecFault {
-	f := SpecFault{File: file, Text: err.Error()}
+func syntaxFault(file string, err error) Fault {
+	f := Fault{File: file, Text: err.Error()}
 	if m := yamlLine.FindStringSubmatch(f.Text); m != nil {
 		f.Line, _ = strconv.Atoi(m[1])
 		f.Text = m[2]

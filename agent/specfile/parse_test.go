@@ -1,4 +1,4 @@
-package api
+package specfile
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ func TestShippedSpecIsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	specs, err := ParseSpecs("acts.yaml", b)
+	specs, err := Parse("acts.yaml", b)
 	if err != nil || len(specs) != 1 {
 		t.Fatalf("%+v, %v", specs, err)
 	}
@@ -82,8 +82,8 @@ func TestWrongSpecsNameFileLineAndKey(t *testing.T) {
 			},
 		},
 	} {
-		_, err := ParseSpecs("f.yaml", []byte(c.yaml))
-		var faults SpecFileError
+		_, err := Parse("f.yaml", []byte(c.yaml))
+		var faults Error
 		if !errors.As(err, &faults) || len(faults) != len(c.want) {
 			t.Errorf("%s: %v, want %d faults", name, err, len(c.want))
 			continue
@@ -98,7 +98,7 @@ func TestWrongSpecsNameFileLineAndKey(t *testing.T) {
 
 // TestSeveralServices in one file; nothing between two lines of dashes is no service.
 func TestSeveralServices(t *testing.T) {
-	specs, err := ParseSpecs("f.yaml", []byte("# two\n---\nname: a\nimage: x\nscale:\n---\n---\nname: b\nimage: y\nuser: 1000\nenv: {PORT: 80, EMPTY: }\ndrain: 1ms\n---\n"))
+	specs, err := Parse("f.yaml", []byte("# two\n---\nname: a\nimage: x\nscale:\n---\n---\nname: b\nimage: y\nuser: 1000\nenv: {PORT: 80, EMPTY: }\ndrain: 1ms\n---\n"))
 	if err != nil || len(specs) != 2 {
 		t.Fatalf("%+v, %v", specs, err)
 	}
@@ -123,7 +123,7 @@ drain: 1M 30s
 env: {PORT: 0777, MODE: LEASED, WAIT: 30 S, YES: yes, HALF: "0.50", DAY: 2026-12-21, BIG: 1_000, OFF: Off}
 command: ["", 0777, --Verbose]
 `
-	specs, err := ParseSpecs("f.yaml", []byte(typed))
+	specs, err := Parse("f.yaml", []byte(typed))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestHowAServiceIsReached(t *testing.T) {
 		"protocol: TCP":  {Protocol: fsm.TCP},
 		"protocol: tcp\nroutes: []\npublic_port: '1883'": {Protocol: fsm.TCP, PublicPort: 1883},
 	} {
-		specs, err := ParseSpecs("f.yaml", []byte("name: a\nimage: x\n"+typed+"\nlabels: {turn: LEFT, type: Big}\n"))
+		specs, err := Parse("f.yaml", []byte("name: a\nimage: x\n"+typed+"\nlabels: {turn: LEFT, type: Big}\n"))
 		if err != nil {
 			t.Errorf("%s: %v", typed, err)
 			continue
@@ -174,7 +174,7 @@ func TestHostsAreReadAsClientsSendThem(t *testing.T) {
 		"[straße.example, 例え。テスト, 10.0.0.1]":         "xn--strae-oqa.example xn--r8jz45g.xn--zckzah 10.0.0.1",
 		"[]": "",
 	} {
-		specs, err := ParseSpecs("f.yaml", []byte("\ufeffname: shop\r\nimage: x\r\nhosts: "+typed+"\r\n"))
+		specs, err := Parse("f.yaml", []byte("\ufeffname: shop\r\nimage: x\r\nhosts: "+typed+"\r\n"))
 		if err != nil || strings.Join(specs[0].Hosts, " ") != want {
 			t.Errorf("%s: %+v, %v", typed, specs, err)
 			continue
@@ -185,9 +185,9 @@ func TestHostsAreReadAsClientsSendThem(t *testing.T) {
 	}
 }
 
-// FuzzParseSpecs: what is accepted is right, and what the server makes of it is what was
+// FuzzParse: what is accepted is right, and what the server makes of it is what was
 // written; what is refused says where and what.
-func FuzzParseSpecs(f *testing.F) {
+func FuzzParse(f *testing.F) {
 	f.Add([]byte("name: acts\nimage: a\n"))
 	f.Add([]byte("name: acts\nimage: a\nvolumes: [{name: x, target: /y}]\n---\nscale: {min: 1}"))
 	f.Add([]byte("name: acts\nimage: &a a\nenv: {A: *a, <<: {b: c}}\nroutes: []\ntimeout: 0s\nscale: {min: 2.5, max: !!binary AA==}\n? [x]\n: y"))
@@ -196,8 +196,8 @@ func FuzzParseSpecs(f *testing.F) {
 	f.Add([]byte("name: a\nimage: x\nfiles: [{target: /a, content: ''}, {target: /b, content: /w==, encoding: base64, secret: yes}, {target: /c, content: \"\\ufeffx\\r\\n\\u2028\"}]\nenv_file: none"))
 	f.Add([]byte("name: a\nimage: x\nfiles: [{target: /a, content: ''}, {target: /c, content: \"\\ufeffx\\r\\n \\n\", executable: true}]"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		specs, err := ParseSpecs("f.yaml", b)
-		var faults SpecFileError
+		specs, err := Parse("f.yaml", b)
+		var faults Error
 		if err != nil && (!errors.As(err, &faults) || len(faults) == 0) {
 			t.Fatalf("%q: %v names no fault", b, err)
 		}
@@ -218,7 +218,7 @@ func FuzzParseSpecs(f *testing.F) {
 			if err := json.Unmarshal(sent, &back); err != nil {
 				t.Fatalf("%q: %v", b, err)
 			}
-			if text, err := WriteSpec(s); err != nil {
+			if text, err := Marshal(s); err != nil {
 				t.Errorf("%q can not be written again: %v\n%s", b, err, text)
 			}
 			if got, err := json.Marshal(normalizeHosts(back.WithDefaults())); err != nil || !bytes.Equal(got, sent) {

@@ -1,4 +1,4 @@
-package api
+package specfile
 
 import (
 	"cmp"
@@ -21,7 +21,7 @@ import (
 type documentChecker struct {
 	file     string
 	defaults reflect.Value // a spec with only default values
-	faults   SpecFileError
+	faults   Error
 	lines    map[string]int
 	faulty   map[string]bool // keys that already have a fault
 }
@@ -34,9 +34,9 @@ func newDocumentChecker(file string) *documentChecker {
 }
 
 // hasFault reports whether key or one of its parents already has a fault.
-func (w *documentChecker) hasFault(key string) bool {
+func (c *documentChecker) hasFault(key string) bool {
 	for ; key != ""; key = parentKey(key) {
-		if w.faulty[key] {
+		if c.faulty[key] {
 			return true
 		}
 	}
@@ -44,9 +44,9 @@ func (w *documentChecker) hasFault(key string) bool {
 }
 
 // lineOf returns the line of a key, or of its nearest parent that appears in the file.
-func (w *documentChecker) lineOf(key string, otherwise int) int {
+func (c *documentChecker) lineOf(key string, otherwise int) int {
 	for ; key != ""; key = parentKey(key) {
-		if n, ok := w.lines[key]; ok {
+		if n, ok := c.lines[key]; ok {
 			return n
 		}
 	}
@@ -57,81 +57,81 @@ func (w *documentChecker) lineOf(key string, otherwise int) int {
 func parentKey(key string) string { return key[:max(0, strings.LastIndexAny(key, ".["))] }
 
 // rejectValue records a fault for n and replaces n with null. value and want are as in fsm.Fault.
-func (w *documentChecker) rejectValue(n *yaml.Node, path, value, want string) {
+func (c *documentChecker) rejectValue(n *yaml.Node, path, value, want string) {
 	text := fsm.Fault{Key: cmp.Or(path, "service"), Value: value, Want: want}.String()
-	w.faults = append(w.faults, SpecFault{w.file, n.Line, text})
-	w.faulty[path] = true
+	c.faults = append(c.faults, Fault{c.file, n.Line, text})
+	c.faulty[path] = true
 	if path != "" {
 		*n = yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Value: "null", Line: n.Line}
 	}
 }
 
 // checkValue checks the node at path against the type and value of its default.
-func (w *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path string) {
+func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path string) {
 	switch {
 	case n.Kind == yaml.AliasNode:
-		w.rejectValue(n, path, "", "YAML aliases such as "+displayValue(n)+" are not supported: write the value in full")
-	case def.Type() == reflect.TypeFor[fsm.Ulimit]() && !w.checkUlimit(n, path):
+		c.rejectValue(n, path, "", "YAML aliases such as "+displayValue(n)+" are not supported: write the value in full")
+	case def.Type() == reflect.TypeFor[fsm.Ulimit]() && !c.checkUlimit(n, path):
 	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null": // same as omitted
 	case def.Kind() == reflect.Struct && n.Kind != yaml.MappingNode:
-		w.rejectValue(n, path, displayValue(n), "a mapping; valid keys are "+strings.Join(slices.Sorted(maps.Keys(yamlKeys(def.Type()))), ", "))
+		c.rejectValue(n, path, displayValue(n), "a mapping; valid keys are "+strings.Join(slices.Sorted(maps.Keys(yamlKeys(def.Type()))), ", "))
 	case def.Kind() == reflect.Struct:
-		w.checkStruct(n, def, path)
+		c.checkStruct(n, def, path)
 	case def.Kind() == reflect.Map && n.Kind != yaml.MappingNode:
-		w.rejectValue(n, path, displayValue(n), "a mapping such as {KEY: value}")
+		c.rejectValue(n, path, displayValue(n), "a mapping such as {KEY: value}")
 	case def.Kind() == reflect.Map:
-		w.checkMap(n, def.Type().Elem(), path)
+		c.checkMap(n, def.Type().Elem(), path)
 	case def.Kind() == reflect.Slice && n.Kind != yaml.SequenceNode:
-		w.rejectValue(n, path, displayValue(n), "a list such as [first, second]")
+		c.rejectValue(n, path, displayValue(n), "a list such as [first, second]")
 	case def.Kind() == reflect.Slice && len(n.Content) == 0 && def.Len() > 0 && !mayBeEmpty[path]:
-		w.rejectValue(n, path, "", fmt.Sprintf("an empty list would mean the default, %v: omit the key, or add at least one item", def))
+		c.rejectValue(n, path, "", fmt.Sprintf("an empty list would mean the default, %v: omit the key, or add at least one item", def))
 	case def.Kind() == reflect.Slice:
 		for i, item := range n.Content {
 			at := path + "[" + strconv.Itoa(i) + "]"
-			w.lines[at] = item.Line
+			c.lines[at] = item.Line
 			if item.Kind == yaml.ScalarNode && item.ShortTag() == "!!null" { // the decoder would drop it silently
-				w.rejectValue(item, at, "", `empty list item: write "" for an empty string, or remove the line`)
+				c.rejectValue(item, at, "", `empty list item: write "" for an empty string, or remove the line`)
 				continue
 			}
-			w.checkValue(item, reflect.Zero(def.Type().Elem()), at)
+			c.checkValue(item, reflect.Zero(def.Type().Elem()), at)
 		}
 	default:
-		w.checkScalar(n, def, path)
+		c.checkScalar(n, def, path)
 	}
 }
 
 // checkStruct checks a mapping that decodes into a struct.
-func (w *documentChecker) checkStruct(n *yaml.Node, def reflect.Value, path string) {
+func (c *documentChecker) checkStruct(n *yaml.Node, def reflect.Value, path string) {
 	known := yamlKeys(def.Type())
-	w.filterPairs(n, path, func(k, v *yaml.Node, at string) bool {
+	c.filterPairs(n, path, func(k, v *yaml.Node, at string) bool {
 		field, ok := known[k.Value]
 		if !ok {
 			if name := includeKeys[def.Type()]; name != "" {
 				known[name] = 0
 			}
 			hint, meant := suggestKey(k.Value, known)
-			w.faults = append(w.faults, SpecFault{w.file, k.Line, fmt.Sprintf("%s: unknown key; %s", at, hint)})
+			c.faults = append(c.faults, Fault{c.file, k.Line, fmt.Sprintf("%s: unknown key; %s", at, hint)})
 			if meant != "" {
-				w.faulty[joinKey(path, meant)] = true // do not also report the misspelled key as missing
+				c.faulty[joinKey(path, meant)] = true // do not also report the misspelled key as missing
 			}
 			return false
 		}
-		w.checkValue(v, def.Field(field), at)
+		c.checkValue(v, def.Field(field), at)
 		return true
 	})
 }
 
 // checkMap checks a mapping with arbitrary keys.
-func (w *documentChecker) checkMap(n *yaml.Node, elem reflect.Type, path string) {
-	w.filterPairs(n, path, func(_, v *yaml.Node, at string) bool {
-		w.checkValue(v, reflect.Zero(elem), at)
+func (c *documentChecker) checkMap(n *yaml.Node, elem reflect.Type, path string) {
+	c.filterPairs(n, path, func(_, v *yaml.Node, at string) bool {
+		c.checkValue(v, reflect.Zero(elem), at)
 		return true
 	})
 }
 
 // filterPairs calls keep once for each key of a mapping, and removes the keys for which it returns
 // false.
-func (w *documentChecker) filterPairs(n *yaml.Node, path string, keep func(k, v *yaml.Node, at string) bool) {
+func (c *documentChecker) filterPairs(n *yaml.Node, path string, keep func(k, v *yaml.Node, at string) bool) {
 	var kept []*yaml.Node
 	seen := map[string]int{} // by full key, because at may be truncated
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -140,14 +140,14 @@ func (w *documentChecker) filterPairs(n *yaml.Node, path string, keep func(k, v 
 		first, duplicate := seen[k.Value]
 		switch {
 		case k.Kind != yaml.ScalarNode || k.ShortTag() == "!!merge":
-			w.faults = append(w.faults, SpecFault{w.file, k.Line, at + ": expected a plain key; YAML aliases and merge keys are not supported"})
+			c.faults = append(c.faults, Fault{c.file, k.Line, at + ": expected a plain key; YAML aliases and merge keys are not supported"})
 			continue
 		case duplicate:
-			w.faults = append(w.faults, SpecFault{w.file, k.Line, fmt.Sprintf("%s: duplicate key, first set on line %d; remove one of them", at, first)})
+			c.faults = append(c.faults, Fault{c.file, k.Line, fmt.Sprintf("%s: duplicate key, first set on line %d; remove one of them", at, first)})
 			continue
 		}
 		whole := joinKey(path, k.Value) // the key as Validate reports it
-		seen[k.Value], w.lines[at], w.lines[whole] = k.Line, k.Line, k.Line
+		seen[k.Value], c.lines[at], c.lines[whole] = k.Line, k.Line, k.Line
 		if keep(k, v, at) {
 			kept = append(kept, k, v)
 		}
@@ -174,16 +174,16 @@ func displayKey(k *yaml.Node) string {
 
 // checkScalar checks a value that is neither a list nor a mapping. It rejects an explicit zero if
 // the default is not zero, because that would be treated as unset.
-func (w *documentChecker) checkScalar(n *yaml.Node, def reflect.Value, path string) {
+func (c *documentChecker) checkScalar(n *yaml.Node, def reflect.Value, path string) {
 	into := reflect.New(def.Type())
 	coerceScalar(n, def, path)
 	want, ok := expectedScalar(def, n)
 	if !ok || n.Decode(into.Interface()) != nil {
-		w.rejectValue(n, path, displayValue(n), want)
+		c.rejectValue(n, path, displayValue(n), want)
 		return
 	}
 	if into.Elem().IsZero() && !def.IsZero() && def.Kind() != reflect.Bool {
-		w.rejectValue(n, path, "", fmt.Sprintf("%s would mean the default, %s: omit the key, or use another value", displayValue(n), formatDefault(def)))
+		c.rejectValue(n, path, "", fmt.Sprintf("%s would mean the default, %s: omit the key, or use another value", displayValue(n), formatDefault(def)))
 	}
 }
 
@@ -300,4 +300,20 @@ func yamlKeys(t reflect.Type) map[string]int {
 		}
 	}
 	return keys
+}
+
+// checkUlimit checks one entry of ulimits, and expands a single number to both limits.
+func (c *documentChecker) checkUlimit(n *yaml.Node, path string) (ok bool) {
+	const want = "a number or both limits, such as {soft: 1024, hard: 65536}"
+	if _, err := strconv.ParseInt(n.Value, 10, 64); err == nil && n.Kind == yaml.ScalarNode {
+		value := n.Value
+		*n = yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: n.Line}
+		addKey(n, "soft", value, n.Line)
+		addKey(n, "hard", value, n.Line)
+	}
+	if mappingValue(n, "soft") == nil || mappingValue(n, "hard") == nil {
+		c.rejectValue(n, path, displayValue(n), want)
+		return false
+	}
+	return true
 }

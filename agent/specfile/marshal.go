@@ -1,15 +1,10 @@
-package api
+package specfile
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 
 	"gopkg.in/yaml.v3"
 
@@ -17,7 +12,7 @@ import (
 )
 
 // Marshal returns a file that Parse reads back as the same spec. Default values are omitted.
-func WriteSpec(spec fsm.Spec) ([]byte, error) {
+func Marshal(spec fsm.Spec) ([]byte, error) {
 	spec.DefaultsLevel = 0 // set by the cluster that the file is applied to
 	var root yaml.Node
 	if err := root.Encode(spec); err != nil {
@@ -40,7 +35,7 @@ func WriteSpec(spec fsm.Spec) ([]byte, error) {
 		return nil, err
 	}
 	same := func() bool {
-		back, err := ParseSpecs("", text())
+		back, err := Parse("", text())
 		if err != nil || len(back) != 1 {
 			return false
 		}
@@ -75,34 +70,5 @@ func removeDefaults(n *yaml.Node, same func() bool) {
 	}
 }
 
-// getSpec serves the spec of a service as it was applied. Sealed values stay sealed.
-func (s *Server) getSpec(w http.ResponseWriter, r *http.Request) {
-	sv, err := s.lookupService(r)
-	revision, nerr := queryInt(r, "revision")
-	if err = errors.Join(err, nerr); err != nil {
-		writeError(w, err)
-		return
-	}
-	if revision == 0 {
-		sv.Spec.DefaultsLevel = 0 // not a key of spec files
-		writeJSON(w, http.StatusOK, sv.Spec)
-		return
-	}
-	for _, v := range sv.Revisions {
-		if v.Number == uint64(revision) {
-			v.Spec.DefaultsLevel = 0
-			writeJSON(w, http.StatusOK, v.Spec)
-			return
-		}
-	}
-	writeError(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions", ErrBad, sv.Name, revision, sv.Name))
-}
-
-// Spec returns the spec of one revision of a service; 0 selects the newest.
-func (c *Client) Spec(ctx context.Context, service string, revision uint64) (s fsm.Spec, err error) {
-	path := "/v1/services/" + url.PathEscape(service)
-	if revision != 0 {
-		path += "?revision=" + strconv.FormatUint(revision, 10)
-	}
-	return s, c.call(ctx, http.MethodGet, path, nil, &s)
-}
+// lacksScope reports whether the cluster chooses the scope of a volume when its file is applied.
+func lacksScope(v fsm.Volume) bool { return v.Scope == "" && v.IfLost != fsm.Begin }

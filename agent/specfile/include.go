@@ -1,4 +1,4 @@
-package api
+package specfile
 
 import (
 	"bytes"
@@ -21,46 +21,46 @@ import (
 var includeKeys = map[reflect.Type]string{reflect.TypeFor[fsm.Spec](): "env_file", reflect.TypeFor[fsm.File](): "source"}
 
 // resolveIncludes reads the files that a document refers to with files[].source, page and env_file.
-func (w *documentChecker) resolveIncludes(root *yaml.Node) {
+func (c *documentChecker) resolveIncludes(root *yaml.Node) {
 	if list := mappingValue(root, "files"); list != nil && list.Kind == yaml.SequenceNode {
 		for i, item := range list.Content {
-			w.readSource(item, "files["+strconv.Itoa(i)+"]")
+			c.readSource(item, "files["+strconv.Itoa(i)+"]")
 		}
 	}
 	if page := mappingValue(root, "page"); page != nil && page.Kind == yaml.ScalarNode && page.ShortTag() == "!!str" && !strings.Contains(page.Value, "<") {
-		b, _, fault := ReadBeside(w.file, page.Value)
+		b, _, fault := ReadInclude(c.file, page.Value)
 		if fault == "" && !utf8.Valid(b) {
 			fault = "the file is not valid UTF-8: save it as UTF-8"
 		}
 		if fault != "" {
-			w.rejectValue(page, "page", displayValue(page), "HTML or the path of a file relative to this one; "+fault)
+			c.rejectValue(page, "page", displayValue(page), "HTML or the path of a file relative to this one; "+fault)
 		} else {
 			page.Value = string(bytes.TrimPrefix(b, []byte("\ufeff")))
 		}
 	}
-	w.readEnvFiles(root)
+	c.readEnvFiles(root)
 }
 
-func (w *documentChecker) readSource(item *yaml.Node, path string) {
+func (c *documentChecker) readSource(item *yaml.Node, path string) {
 	source, content := mappingValue(item, "source"), mappingValue(item, "content")
 	switch {
 	case item.Kind != yaml.MappingNode:
 		return
 	case source == nil && content == nil:
-		w.rejectValue(item, path, "", "set either source (a path relative to this file) or content")
+		c.rejectValue(item, path, "", "set either source (a path relative to this file) or content")
 		return
 	case source == nil:
 		return
 	case content != nil:
-		w.rejectValue(source, path+".source", "", "cannot be combined with content: remove one of them")
+		c.rejectValue(source, path+".source", "", "cannot be combined with content: remove one of them")
 	default:
-		b, executable, fault := ReadBeside(w.file, source.Value)
+		b, executable, fault := ReadInclude(c.file, source.Value)
 		if source.Kind != yaml.ScalarNode {
-			w.rejectValue(source, path+".source", displayValue(source), "a file name")
+			c.rejectValue(source, path+".source", displayValue(source), "a file name")
 			break
 		}
 		if fault != "" {
-			w.rejectValue(source, path+".source", "", fault)
+			c.rejectValue(source, path+".source", "", fault)
 			break
 		}
 		f := fsm.FileOf("", b)
@@ -78,7 +78,7 @@ func (w *documentChecker) readSource(item *yaml.Node, path string) {
 
 // ReadInclude reads a small file whose path is relative to another file. If it cannot, fault says
 // why.
-func ReadBeside(file, name string) (content []byte, executable bool, fault string) {
+func ReadInclude(file, name string) (content []byte, executable bool, fault string) {
 	path := name
 	if !filepath.IsAbs(name) {
 		path = filepath.Join(filepath.Dir(file), name)

@@ -1,4 +1,4 @@
-package api
+package specfile
 
 import (
 	"maps"
@@ -33,7 +33,7 @@ func TestFilesBesideASpec(t *testing.T) {
 	if err := os.Chmod(filepath.Join(dir, "start.sh"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	specs, err := ParseSpecs(f, []byte("name: web\nimage: x\nfiles:\n- {target: /a, source: default.conf}\n- target: /b\n  source: conf/key\n  secret: true\n- {target: /c, source: ./start.sh}\n- target: /d\n  content: |\n    one\n    two\n"))
+	specs, err := Parse(f, []byte("name: web\nimage: x\nfiles:\n- {target: /a, source: default.conf}\n- target: /b\n  source: conf/key\n  secret: true\n- {target: /c, source: ./start.sh}\n- target: /d\n  content: |\n    one\n    two\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestFilesBesideASpec(t *testing.T) {
 		"{target: a, source: default.conf}":              "files[0].target: \"a\" is wrong",
 		"{target: /a, sorce: default.conf}":              "source: with the name of a file",
 	} {
-		_, err := ParseSpecs(f, []byte("name: web\nimage: x\nfiles:\n- "+typed+"\n"))
+		_, err := Parse(f, []byte("name: web\nimage: x\nfiles:\n- "+typed+"\n"))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.HasPrefix(err.Error(), f+":4: ") {
 			t.Errorf("%s: %v, want %s", typed, err, want)
 		}
@@ -78,7 +78,7 @@ func TestEnvFiles(t *testing.T) {
 		"env_file: [app.env, ./other.env]\nenv: {B: mine}\nsecret_env: {C: mine}": {"A": "9", "B": "mine", "D": "12", "E": "", "F": "a=b#c", "G": "one\ntwo", "H": "8"},
 		"env:\nenv_file:\n- default": {"A": "latest"},
 	} {
-		specs, err := ParseSpecs(f, []byte("name: web\nimage: x\n"+typed+"\n"))
+		specs, err := Parse(f, []byte("name: web\nimage: x\n"+typed+"\n"))
 		if err != nil || !maps.Equal(specs[0].Env, want) {
 			t.Errorf("%s: %v, %v", typed, specs, err)
 		}
@@ -87,21 +87,9 @@ func TestEnvFiles(t *testing.T) {
 		"none.env": "there is no file", "open.env": "a quoted value has no end", "blank.env": "line 1: ", "dollar": "it gives ter2 no value", "bare": "it gives PASSWORD no value",
 		"utf16": "UTF-8", "": "the name of a file",
 	} {
-		_, err := ParseSpecs(f, []byte("name: web\nimage: x\nenv_file: \""+name+"\"\n"))
+		_, err := Parse(f, []byte("name: web\nimage: x\nenv_file: \""+name+"\"\n"))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.HasPrefix(err.Error(), f+":3: env_file: ") || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v, want %s", name, err, want)
-		}
-	}
-}
-
-// TestFilesAreNotShownInADiff, only that they differ.
-func TestFilesAreNotShownInADiff(t *testing.T) {
-	a := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter2"}, {Target: "/b"}}}
-	b := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter3"}, {Target: "/c", Content: "hunter4"}}}
-	want := []Change{{"files./a", "(the value before)", "(another value)"}, {"files./b", "(the value before)", ""}, {"files./c", "", "(a value)"}}
-	for i, c := range Diff(a, b) {
-		if i >= len(want) || c.Key != want[i].Key || strings.Contains(c.From+c.To, "hunter") {
-			t.Errorf("%+v", c)
 		}
 	}
 }
@@ -113,7 +101,7 @@ func TestPageBesideTheSpec(t *testing.T) {
 		t.Fatal(err)
 	}
 	for page, want := range map[string]string{"down.html": "<h1>Back at noon</h1>\r\n", "<b>Soon</b>": "<b>Soon</b>", "gone.html": ""} {
-		specs, err := ParseSpecs(filepath.Join(dir, "shop.yaml"), []byte("name: shop\nimage: x\npage: "+page+"\n"))
+		specs, err := Parse(filepath.Join(dir, "shop.yaml"), []byte("name: shop\nimage: x\npage: "+page+"\n"))
 		if want == "" && (err == nil || !strings.Contains(err.Error(), "shop.yaml:3: page: ")) || want != "" && (err != nil || specs[0].Page != want) {
 			t.Errorf("%s: %v, %v", page, specs, err)
 		}

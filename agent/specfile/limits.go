@@ -1,4 +1,4 @@
-package api
+package specfile
 
 import (
 	"fmt"
@@ -11,15 +11,15 @@ import (
 const MaxEntries = 10_000
 
 // CheckEntries returns a fault if a mapping or list below n has more than MaxEntries entries.
-func CheckEntries(file string, n *yaml.Node) SpecFileError { return checkEntries(file, n, "the file") }
+func CheckEntries(file string, n *yaml.Node) Error { return checkEntries(file, n, "the file") }
 
-func checkEntries(file string, n *yaml.Node, name string) SpecFileError {
+func checkEntries(file string, n *yaml.Node, name string) Error {
 	count := len(n.Content)
 	if n.Kind == yaml.MappingNode {
 		count /= 2
 	}
 	if count > MaxEntries {
-		return SpecFileError{{file, n.Line, fmt.Sprintf("%s has %d entries; at most %d are allowed: move them into a file in the image or a volume", name, count, MaxEntries)}}
+		return Error{{file, n.Line, fmt.Sprintf("%s has %d entries; at most %d are allowed: move them into a file in the image or a volume", name, count, MaxEntries)}}
 	}
 	for i, c := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 0 {

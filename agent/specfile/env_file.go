@@ -1,4 +1,4 @@
-package api
+package specfile
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 
 // readEnvFiles adds the variables from env_file to env. Values in the document take precedence,
 // then those of later files.
-func (w *documentChecker) readEnvFiles(root *yaml.Node) {
+func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 	named := mappingValue(root, "env_file")
 	if named == nil {
 		return
@@ -26,16 +26,16 @@ func (w *documentChecker) readEnvFiles(root *yaml.Node) {
 	values, lines := map[string]string{}, map[string]int{}
 	for _, n := range list {
 		if n.Kind != yaml.ScalarNode {
-			w.rejectValue(n, "env_file", displayValue(n), "a file name or a list of file names")
+			c.rejectValue(n, "env_file", displayValue(n), "a file name or a list of file names")
 			continue
 		}
-		content, _, fault := ReadBeside(w.file, n.Value)
+		content, _, fault := ReadInclude(c.file, n.Value)
 		var own map[string]string
 		if fault == "" {
 			own, fault = parseEnvFile(content)
 		}
 		if fault != "" {
-			w.rejectValue(n, "env_file", "", displayValue(n)+": "+fault)
+			c.rejectValue(n, "env_file", "", displayValue(n)+": "+fault)
 			continue
 		}
 		for name, value := range own {
@@ -60,8 +60,8 @@ func (w *documentChecker) readEnvFiles(root *yaml.Node) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		addKey(env, name, values[name], lines[name])
 	}
-	if faults := checkEntries(w.file, env, "env with env_file"); faults != nil {
-		w.faults, env.Content = append(w.faults, faults...), nil
+	if faults := checkEntries(c.file, env, "env with env_file"); faults != nil {
+		c.faults, env.Content = append(c.faults, faults...), nil
 	}
 }
 

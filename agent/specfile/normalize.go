@@ -1,0 +1,40 @@
+package specfile
+
+import (
+	"orch/fsm"
+	"slices"
+)
+
+// Normalize converts a spec as users write it to the form stored in the state, with defaults filled
+// in. Call it on every spec from outside, so that an equivalent file causes no update.
+func Normalize(spec fsm.Spec) fsm.Spec {
+	spec.Source = sourceOf(spec)
+	var capabilities []string // do not modify the caller's slice
+	for _, c := range spec.Capabilities {
+		capabilities = append(capabilities, fsm.NormalCapability(c))
+	}
+	spec.Capabilities = capabilities
+	switch spec.Protocol {
+	case fsm.HTTP:
+		spec.Protocol = ""
+	case "h2c", "grpc":
+		spec.Protocol = fsm.HTTP2
+	}
+	return normalizeHosts(normalizeOptions(spec).WithDefaults())
+}
+
+// normalizeOptions converts sizes and modes to their canonical form.
+func normalizeOptions(spec fsm.Spec) fsm.Spec {
+	spec.ShmSize, spec.Files = spec.ShmSize.Normalized(), slices.Clone(spec.Files)
+	for i, f := range spec.Files {
+		spec.Files[i].Mode = f.Mode.Normalized()
+	}
+	return spec
+}
+
+// sourceOf records the facts about a spec that are lost when its defaults are filled in.
+func sourceOf(spec fsm.Spec) fsm.SpecSource {
+	source := spec.Source
+	source.DefaultScale = source.DefaultScale || len(spec.Volumes) > 0 && spec.Scale.Max == 0 && spec.Scale.Min <= 1
+	return source
+}
