@@ -16,7 +16,7 @@ import (
 
 func digestOf(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }
 
-func packed(b []byte) []byte {
+func gzipped(b []byte) []byte {
 	var out bytes.Buffer
 	z := gzip.NewWriter(&out)
 	z.Write(b)
@@ -24,13 +24,13 @@ func packed(b []byte) []byte {
 	return out.Bytes()
 }
 
-// file is one in an archive.
-type file struct {
+// tarEntry is one in an archive.
+type tarEntry struct {
 	name string
 	data []byte
 }
 
-func archive(t testing.TB, files ...file) *bytes.Buffer {
+func buildArchive(t testing.TB, files ...tarEntry) *bytes.Buffer {
 	t.Helper()
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
@@ -46,30 +46,30 @@ func archive(t testing.TB, files ...file) *bytes.Buffer {
 }
 
 var (
-	low, high = []byte(strings.Repeat("low", 1000)), []byte(strings.Repeat("high", 1000))
-	config    = []byte(`{"architecture":"arm64"}`)
+	lowerLayer, upperLayer = []byte(strings.Repeat("low", 1000)), []byte(strings.Repeat("high", 1000))
+	imageConfig            = []byte(`{"architecture":"arm64"}`)
 )
 
-// saved is an image as engines save it: up to 24 by names that say nothing, the list last;
+// savedImage is an image as engines save it: up to 24 by names that say nothing, the list last;
 // layers may be packed.
-func saved(t testing.TB) *bytes.Buffer {
-	return archive(t, file{"a/layer.tar", packed(high)}, file{"c0ff.json", config}, file{"b/layer.tar", low}, file{"b/VERSION", []byte("1.0")},
-		file{"manifest.json", []byte(`[{"Config":"c0ff.json","Layers":["b/layer.tar","a/layer.tar"]}]`)})
+func savedImage(t testing.TB) *bytes.Buffer {
+	return buildArchive(t, tarEntry{"a/layer.tar", gzipped(upperLayer)}, tarEntry{"c0ff.json", imageConfig}, tarEntry{"b/layer.tar", lowerLayer}, tarEntry{"b/VERSION", []byte("1.0")},
+		tarEntry{"manifest.json", []byte(`[{"Config":"c0ff.json","Layers":["b/layer.tar","a/layer.tar"]}]`)})
 }
 
-// TestArchive: what one engine has saved, another one reads without the layers that it has.
-func TestArchive(t *testing.T) {
+// TestSavedImageIsSentWithoutKnownLayers: what one engine has saved, another one reads without the layers that it has.
+func TestSavedImageIsSentWithoutKnownLayers(t *testing.T) {
 	s := newLayerCache(t.TempDir())
-	layers := []string{digestOf(low), digestOf(high)}
+	layers := []string{digestOf(lowerLayer), digestOf(upperLayer)}
 	entry, fresh, err := s.acquire("1:ab", 10, nil)
 	if err != nil || !fresh {
 		t.Fatal(fresh, err)
 	}
 	written := make(chan error)
-	var whole bytes.Buffer
-	go func() { written <- entry.writeArchive(t.Context(), &whole, "orch/c1:ab", layers, 0) }() // waits for what is to come
-	got, err := Unpack(saved(t), entry.dir, layers, entry.addLayer)
-	if err != nil || !bytes.Equal(got, config) {
+	var full bytes.Buffer
+	go func() { written <- entry.writeArchive(t.Context(), &full, "orch/c1:ab", layers, 0) }() // waits for what is to come
+	got, err := Unpack(savedImage(t), entry.dir, layers, entry.addLayer)
+	if err != nil || !bytes.Equal(got, imageConfig) {
 		t.Fatalf("%s, %v", got, err)
 	}
 	entry.finish(got, nil)
@@ -80,18 +80,18 @@ func TestArchive(t *testing.T) {
 	if err := entry.writeArchive(t.Context(), &thin, "orch/c1:ab", layers, 1); err != nil {
 		t.Fatal(err)
 	}
-	if names := namesIn(t, &thin); strings.Contains(names, digestHex(layers[0])) || !strings.Contains(names, digestHex(layers[1])) || !strings.Contains(names, "manifest.json") {
+	if names := archiveNames(t, &thin); strings.Contains(names, digestHex(layers[0])) || !strings.Contains(names, digestHex(layers[1])) || !strings.Contains(names, "manifest.json") {
 		t.Errorf("without the lowest layer: %s", names)
 	}
 	var twice bytes.Buffer
 	if err := entry.writeArchive(t.Context(), &twice, "orch/c1:ab", []string{layers[0], layers[1], layers[0]}, 0); err != nil {
 		t.Fatal(err)
 	}
-	if names := namesIn(t, &twice); strings.Count(names, digestHex(layers[0])) != 1 {
+	if names := archiveNames(t, &twice); strings.Count(names, digestHex(layers[0])) != 1 {
 		t.Errorf("a layer that is there twice: %s", names)
 	}
-	again, err := Unpack(&whole, t.TempDir(), layers, func(_, file string, _ int64) error { return os.Remove(file) })
-	if err != nil || !bytes.Equal(again, config) {
+	again, err := Unpack(&full, t.TempDir(), layers, func(_, file string, _ int64) error { return os.Remove(file) })
+	if err != nil || !bytes.Equal(again, imageConfig) {
 		t.Errorf("read again: %s, %v", again, err)
 	}
 	entry.release()
@@ -101,7 +101,7 @@ func TestArchive(t *testing.T) {
 	}
 }
 
-func namesIn(t *testing.T, r io.Reader) string {
+func archiveNames(t *testing.T, r io.Reader) string {
 	t.Helper()
 	var names []string
 	for in := tar.NewReader(r); ; {
@@ -116,18 +116,18 @@ func namesIn(t *testing.T, r io.Reader) string {
 	}
 }
 
-// TestUnpackRefuses what is no image, or not whole, and leaves nothing behind.
-func TestUnpackRefuses(t *testing.T) {
-	layers := []string{digestOf(low), digestOf(high)}
-	list := file{"manifest.json", []byte(`[{"Config":"c.json"}]`)}
+// TestUnpackRejectsInvalidArchives what is no image, or not whole, and leaves nothing behind.
+func TestUnpackRejectsInvalidArchives(t *testing.T) {
+	layers := []string{digestOf(lowerLayer), digestOf(upperLayer)}
+	list := tarEntry{"manifest.json", []byte(`[{"Config":"c.json"}]`)}
 	for name, in := range map[string]io.Reader{
 		"no archive":    strings.NewReader("hello"),
-		"nothing":       archive(t),
-		"cut off":       io.LimitReader(saved(t), 2000),
-		"a layer short": archive(t, file{"l", low}, file{"c.json", config}, list),
-		"no list":       archive(t, file{"l", low}, file{"h", high}, file{"c.json", config}),
-		"no config":     archive(t, file{"l", low}, file{"h", high}, list),
-		"bad packing":   archive(t, file{"l", []byte{0x1f, 0x8b, 1, 2}}, list),
+		"nothing":       buildArchive(t),
+		"cut off":       io.LimitReader(savedImage(t), 2000),
+		"a layer short": buildArchive(t, tarEntry{"l", lowerLayer}, tarEntry{"c.json", imageConfig}, list),
+		"no list":       buildArchive(t, tarEntry{"l", lowerLayer}, tarEntry{"h", upperLayer}, tarEntry{"c.json", imageConfig}),
+		"no config":     buildArchive(t, tarEntry{"l", lowerLayer}, tarEntry{"h", upperLayer}, list),
+		"bad packing":   buildArchive(t, tarEntry{"l", []byte{0x1f, 0x8b, 1, 2}}, list),
 	} {
 		dir := t.TempDir()
 		got, err := Unpack(in, dir, layers, func(_, file string, _ int64) error { return os.Remove(file) })
@@ -141,19 +141,19 @@ func TestUnpackRefuses(t *testing.T) {
 }
 
 func FuzzUnpack(f *testing.F) {
-	f.Add(saved(f).Bytes())
-	f.Add(archive(f, file{"manifest.json", []byte(`[{"Config":"../x"}]`)}).Bytes())
+	f.Add(savedImage(f).Bytes())
+	f.Add(buildArchive(f, tarEntry{"manifest.json", []byte(`[{"Config":"../x"}]`)}).Bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		dir := t.TempDir()
-		Unpack(bytes.NewReader(b), dir, []string{digestOf(low)}, func(_, file string, _ int64) error { return os.Remove(file) })
+		Unpack(bytes.NewReader(b), dir, []string{digestOf(lowerLayer)}, func(_, file string, _ int64) error { return os.Remove(file) })
 		if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
 			t.Errorf("left behind: %v, %v", left, err)
 		}
 	})
 }
 
-// TestNoRoom: an image that does not fit is refused before anything of it is written.
-func TestNoRoom(t *testing.T) {
+// TestCacheRejectsImageLargerThanDisk: an image that does not fit is refused before anything of it is written.
+func TestCacheRejectsImageLargerThanDisk(t *testing.T) {
 	s := newLayerCache(t.TempDir())
 	if _, _, err := s.acquire("1:ab", 1<<60, nil); err == nil || !strings.Contains(err.Error(), "no room") {
 		t.Error(err)

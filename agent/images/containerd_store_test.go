@@ -17,7 +17,7 @@ import (
 
 // removingEngine deletes an image with its last name, and keeps all names of an image in use.
 type removingEngine struct {
-	*machine
+	*fakeBackend
 	inUse   string // an ID
 	loadErr error
 }
@@ -38,12 +38,12 @@ func (e removingEngine) Untag(_ context.Context, name string) error {
 }
 
 func (e removingEngine) Load(ctx context.Context, r io.Reader) error {
-	return errors.Join(e.machine.Load(ctx, r), e.loadErr)
+	return errors.Join(e.fakeBackend.Load(ctx, r), e.loadErr)
 }
 
-// idleKeeper returns a keeper for the containerd store that is not running, and its log.
-func idleKeeper(t *testing.T, e removingEngine) (*Keeper, *cluster, *bytes.Buffer) {
-	c, log := &cluster{Store: fsm.NewStore()}, &bytes.Buffer{}
+// newIdleStore returns a keeper for the containerd store that is not running, and its log.
+func newIdleStore(t *testing.T, e removingEngine) (*Keeper, *fakeCluster, *bytes.Buffer) {
+	c, log := &fakeCluster{Store: fsm.NewStore()}, &bytes.Buffer{}
 	mustPropose(t, c, fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	mustPropose(t, c, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "n1", APIAddr: "n1", RaftAddr: "n1"}})
 	return New(Config{
@@ -52,7 +52,7 @@ func idleKeeper(t *testing.T, e removingEngine) (*Keeper, *cluster, *bytes.Buffe
 	}, c, c, e, e, e), c, log
 }
 
-func mustPropose(t *testing.T, c *cluster, cmd fsm.Command) {
+func mustPropose(t *testing.T, c *fakeCluster, cmd fsm.Command) {
 	t.Helper()
 	if _, err := c.Propose(t.Context(), cmd); err != nil {
 		t.Fatal(err)
@@ -60,20 +60,20 @@ func mustPropose(t *testing.T, c *cluster, cmd fsm.Command) {
 }
 
 func TestOnlyDeletedImagesAreReportedAsRemoved(t *testing.T) {
-	e := removingEngine{machine: &machine{images: map[string]Local{}}, inUse: "sha256:used"}
-	s, c, log := idleKeeper(t, e)
+	e := removingEngine{fakeBackend: &fakeBackend{images: map[string]Local{}}, inUse: "sha256:used"}
+	s, c, log := newIdleStore(t, e)
 	var names []string
 	for _, key := range []string{"sha256:used", "sha256:tagged", "sha256:free", "sha256:later", "sha256:current"} {
 		mustPropose(t, c, fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults(), Digest: key})
 		mustPropose(t, c, fsm.HaveImage{Node: "n1", Key: key, Has: true})
-		e.have(s.localName(key), Local{ID: key})
+		e.addImage(s.localName(key), Local{ID: key})
 		names = append(names, s.localName(key))
 	}
-	e.have("users:1", Local{ID: "sha256:tagged"})
+	e.addImage("users:1", Local{ID: "sha256:tagged"})
 
 	s.freeDiskSpace(t.Context(), c.View(), names, "the disk is full")
 	for _, image := range c.View().Images {
-		if got, want := c.copy(image.Key).Has, image.Key != "sha256:free"; got != want {
+		if got, want := c.recordedCopy(image.Key).Has, image.Key != "sha256:free"; got != want {
 			t.Errorf("%s: reported as present = %t, want %t", image.Key, got, want)
 		}
 	}
@@ -83,9 +83,9 @@ func TestOnlyDeletedImagesAreReportedAsRemoved(t *testing.T) {
 }
 
 func TestImageThatFailedToUnpackIsNotPresent(t *testing.T) {
-	e := removingEngine{machine: &machine{images: map[string]Local{}}, loadErr: errors.New("no space left on device")}
-	s, _, _ := idleKeeper(t, e)
-	image := fsm.KeptImage{Key: byHand, Name: "shop:7", Copies: []fsm.Copy{{Node: "n2", Has: true}}}
+	e := removingEngine{fakeBackend: &fakeBackend{images: map[string]Local{}}, loadErr: errors.New("no space left on device")}
+	s, _, _ := newIdleStore(t, e)
+	image := fsm.KeptImage{Key: fingerprintKey, Name: "shop:7", Copies: []fsm.Copy{{Node: "n2", Has: true}}}
 	if err := s.fetchFromPeer(t.Context(), "n2", image, func(int64, int64) {}); !errors.Is(err, e.loadErr) {
 		t.Errorf("take = %v, want %v", err, e.loadErr)
 	}
@@ -96,11 +96,11 @@ func TestImageThatFailedToUnpackIsNotPresent(t *testing.T) {
 
 // manifestOnly is what the containerd store saves of an image that lacks a layer.
 func manifestOnly(t *testing.T) *bytes.Buffer {
-	return archive(t, file{"index.json", []byte("{}")}, file{"manifest.json", []byte(`[{"Config":"blobs/sha256/c0"}]`)})
+	return buildArchive(t, tarEntry{"index.json", []byte("{}")}, tarEntry{"manifest.json", []byte(`[{"Config":"blobs/sha256/c0"}]`)})
 }
 
 func TestIncompleteExportIsExplained(t *testing.T) {
-	_, err := Unpack(manifestOnly(t), t.TempDir(), []string{digestOf(low)}, func(_, file string, _ int64) error { return os.Remove(file) })
+	_, err := Unpack(manifestOnly(t), t.TempDir(), []string{digestOf(lowerLayer)}, func(_, file string, _ int64) error { return os.Remove(file) })
 	for _, err := range []error{err, Offer{Name: "shop:7"}.validate()} {
 		if err == nil || !strings.Contains(err.Error(), "get it from its registry") {
 			t.Errorf("error = %v, want the cause and the advice", err)
@@ -110,9 +110,9 @@ func TestIncompleteExportIsExplained(t *testing.T) {
 
 func TestSkippedLayersAreDownloadedOnceAndRetriedSlowly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		e := removingEngine{machine: &machine{images: map[string]Local{}, saved: manifestOnly(t).Bytes()}}
-		s, _, _ := idleKeeper(t, e)
-		e.have(s.localName(pinned), Local{ID: pinned})
+		e := removingEngine{fakeBackend: &fakeBackend{images: map[string]Local{}, saved: manifestOnly(t).Bytes()}}
+		s, _, _ := newIdleStore(t, e)
+		e.addImage(s.localName(registryDigest), Local{ID: registryDigest})
 		downloads := 0
 		s.cfg.Download = func(context.Context, string, string, io.Writer) error {
 			if downloads++; downloads == 1 {
@@ -126,10 +126,10 @@ func TestSkippedLayersAreDownloadedOnceAndRetriedSlowly(t *testing.T) {
 			want int
 		}{{0, 1}, {checkInterval, 1}, {completeRetry, 2}, {completeRetry, 2}} {
 			time.Sleep(step.wait)
-			s.runTask(t.Context(), fsm.KeptImage{Key: pinned, Name: "shop:7"}, state)
+			s.runTask(t.Context(), fsm.KeptImage{Key: registryDigest, Name: "shop:7"}, state)
 			s.work.Wait()
-			if downloads != step.want || state.id != pinned {
-				t.Errorf("step %d: %d downloads and ID %q, want %d and %q", i, downloads, state.id, step.want, pinned)
+			if downloads != step.want || state.id != registryDigest {
+				t.Errorf("step %d: %d downloads and ID %q, want %d and %q", i, downloads, state.id, step.want, registryDigest)
 			}
 		}
 	})

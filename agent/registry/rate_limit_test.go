@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestPauseOf(t *testing.T) {
+func TestRetryDelayFromHeaders(t *testing.T) {
 	now := time.Date(2026, 12, 21, 12, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		head map[string]string
@@ -33,12 +33,12 @@ func TestPauseOf(t *testing.T) {
 	}
 }
 
-// TestLimit: a registry that has had too many requests is asked how long to wait, and about
+// TestOnlyRateLimitErrorsProbeTheRegistry: a registry that has had too many requests is asked how long to wait, and about
 // other errors it is not.
-func TestLimit(t *testing.T) {
-	asked := 0
+func TestOnlyRateLimitErrorsProbeTheRegistry(t *testing.T) {
+	requests := 0
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked++
+		requests++
 		w.Header().Set("Retry-After", "600")
 		w.WriteHeader(http.StatusTooManyRequests)
 	}))
@@ -46,13 +46,13 @@ func TestLimit(t *testing.T) {
 	k := NewKeys(func(string) (string, string, bool, error) { return "", "", false, nil })
 	image := strings.TrimPrefix(s.URL, "http://") + "/shop:7"
 	other := errors.New("manifest unknown")
-	if err := k.Limit(t.Context(), image, other); err != other || asked != 0 {
-		t.Errorf("%v after %d questions", err, asked)
+	if err := k.Limit(t.Context(), image, other); err != other || requests != 0 {
+		t.Errorf("%v after %d questions", err, requests)
 	}
 	err := k.Limit(t.Context(), image, Said("a.example", errors.New("toomanyrequests: slow down")))
 	var l *Limited
-	if !errors.As(err, &l) || time.Until(l.Until) < 590*time.Second || !strings.Contains(err.Error(), "asked again in 10m0s") || asked == 0 {
-		t.Errorf("%v after %d questions", err, asked)
+	if !errors.As(err, &l) || time.Until(l.Until) < 590*time.Second || !strings.Contains(err.Error(), "asked again in 10m0s") || requests == 0 {
+		t.Errorf("%v after %d questions", err, requests)
 	}
 	s.Close()
 	if err := k.Limit(t.Context(), image, errors.New("toomanyrequests")); errors.As(err, &l) || err == nil {

@@ -53,9 +53,9 @@ func TestParseHost(t *testing.T) {
 	}
 }
 
-// TestKeysFor: the cluster's own credentials win over those of the machine, which are read
+// TestStoredCredentialsOverrideDockerConfig: the cluster's own credentials win over those of the machine, which are read
 // anew at each question, and nobody's are none.
-func TestKeysFor(t *testing.T) {
+func TestStoredCredentialsOverrideDockerConfig(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("DOCKER_CONFIG", dir)
 	known := map[string]string{"a.example": "secret"}
@@ -63,7 +63,7 @@ func TestKeysFor(t *testing.T) {
 		password, ok := known[host]
 		return "bob", password, ok, nil
 	})
-	asked := func(image string) map[string]string {
+	credentialsFor := func(image string) map[string]string {
 		t.Helper()
 		n, err := Parse(image)
 		if err != nil {
@@ -86,26 +86,26 @@ func TestKeysFor(t *testing.T) {
 		}
 		return out
 	}
-	if got := asked("a.example/shop:7"); got["username"] != "bob" || got["password"] != "secret" || got["serveraddress"] != "a.example" {
+	if got := credentialsFor("a.example/shop:7"); got["username"] != "bob" || got["password"] != "secret" || got["serveraddress"] != "a.example" {
 		t.Errorf("the cluster's own: %v", got)
 	}
-	if got := asked("b.example/shop:7"); got != nil {
+	if got := credentialsFor("b.example/shop:7"); got != nil {
 		t.Errorf("nobody's: %v", got)
 	}
 	config := `{"auths": {"b.example": {"auth": "` + base64.StdEncoding.EncodeToString([]byte("eve:pass")) + `"}, "a.example": {"auth": "eDp5"}}}`
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := asked("b.example/shop:7"); got["username"] != "eve" || got["password"] != "pass" {
+	if got := credentialsFor("b.example/shop:7"); got["username"] != "eve" || got["password"] != "pass" {
 		t.Errorf("the machine's: %v", got)
 	}
-	if got := asked("a.example/shop:7"); got["username"] != "bob" {
+	if got := credentialsFor("a.example/shop:7"); got["username"] != "bob" {
 		t.Errorf("the cluster's own beside the machine's: %v", got)
 	}
 }
 
-// TestSaid: what engines say of registries, and what one is told to do.
-func TestSaid(t *testing.T) {
+// TestEngineErrorsGetAdvice: what engines say of registries, and what one is told to do.
+func TestEngineErrorsGetAdvice(t *testing.T) {
 	for text, want := range map[string]string{
 		"Head \"https://a.example/v2/shop/manifests/7\": unauthorized: authentication required": "orchctl registry login a.example -u NAME",
 		"pull access denied for shop, repository does not exist or may require 'docker login'":  "has no such image, or not for us",
@@ -132,9 +132,9 @@ func TestSaid(t *testing.T) {
 	}
 }
 
-// TestHelpers: a credential helper of this machine is asked, and for Amazon ECR the registry's
+// TestCredentialHelpersAndECR: a credential helper of this machine is asked, and for Amazon ECR the registry's
 // own service, by the role that the machine has.
-func TestHelpers(t *testing.T) {
+func TestCredentialHelpersAndECR(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("DOCKER_CONFIG", dir)
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))

@@ -22,9 +22,9 @@ import (
 	"orch/fsm"
 )
 
-// realNode runs a node that makes a cluster of its own, and returns its configuration and
+// startRealNode runs a node that makes a cluster of its own, and returns its configuration and
 // the token of the cluster.
-func realNode(t *testing.T) (agent.Config, string) {
+func startRealNode(t *testing.T) (agent.Config, string) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "orch") // the path of a socket is short
 	if err != nil {
@@ -48,7 +48,7 @@ func realNode(t *testing.T) (agent.Config, string) {
 		}
 		node.Close()
 	})
-	until(t, "the node runs", func() error { return node.Healthy(t.Context()) })
+	waitUntil(t, "the node runs", func() error { return node.Healthy(t.Context()) })
 	a, err := node.Init(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -56,13 +56,13 @@ func realNode(t *testing.T) (agent.Config, string) {
 	return c, a.Token.Token
 }
 
-// until waits for a condition, long enough for a busy machine.
-func until(t *testing.T, what string, is func() error) {
+// waitUntil waits for a condition, long enough for a busy machine.
+func waitUntil(t *testing.T, what string, check func() error) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for end := time.Now().Add(time.Minute); ; <-tick.C {
-		err := is()
+		err := check()
 		if err == nil {
 			return
 		}
@@ -72,9 +72,9 @@ func until(t *testing.T, what string, is func() error) {
 	}
 }
 
-// admitSilent has the cluster admit a node that never answers, which holds up every
+// admitUnreachableNode has the cluster admit a node that never answers, which holds up every
 // exchange of keys.
-func admitSilent(t *testing.T, addr, token string) {
+func admitUnreachableNode(t *testing.T, addr, token string) {
 	t.Helper()
 	secret, err := pki.ParseToken(token)
 	if err != nil {
@@ -108,21 +108,21 @@ func admitSilent(t *testing.T, addr, token string) {
 	}
 }
 
-// TestCARotationKeepsWhoDrivesIt, on a real node: who rotates the CA from a context goes on
+// TestCARotationRenewsCallersContext, on a real node: who rotates the CA from a context goes on
 // by it without a gap, and so do bundles that are made from then on, also where a node
 // that does not answer holds the exchange up. All others end, and are named.
-func TestCARotationKeepsWhoDrivesIt(t *testing.T) {
+func TestCARotationRenewsCallersContext(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("ORCH_ADDR", "")
-	node, token := realNode(t)
-	as := func(home string, args ...string) (string, error) {
+	node, token := startRealNode(t)
+	runAs := func(home string, args ...string) (string, error) {
 		t.Helper()
 		t.Setenv("XDG_CONFIG_HOME", home)
-		return ctl(t, append([]string{"--context", "it"}, args...)...)
+		return runCLI(t, append([]string{"--context", "it"}, args...)...)
 	}
-	can := func(home string, args ...string) string {
+	mustRunAs := func(home string, args ...string) string {
 		t.Helper()
-		out, err := as(home, args...)
+		out, err := runAs(home, args...)
 		if err != nil {
 			t.Fatalf("orchctl %s: %v", strings.Join(args, " "), err)
 		}
@@ -130,7 +130,7 @@ func TestCARotationKeepsWhoDrivesIt(t *testing.T) {
 	}
 	trust := func(home string) (x api.Trust) {
 		t.Helper()
-		if err := json.Unmarshal([]byte(can(home, "trust", "-o", "json")), &x); err != nil {
+		if err := json.Unmarshal([]byte(mustRunAs(home, "trust", "-o", "json")), &x); err != nil {
 			t.Fatal(err)
 		}
 		return x
@@ -149,18 +149,18 @@ func TestCARotationKeepsWhoDrivesIt(t *testing.T) {
 		return b, len(cas)
 	}
 	ann, laptop, cat, bob := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
-	must(t, "--addr", node.Socket, "grant", "ann", "--role", "admin")
-	must(t, "--addr", node.Socket, "grant", "cat", "--role", "read")
-	can(ann, "login", "ann.bundle", "--name", "it")
-	can(laptop, "login", "ann.bundle", "--name", "it")
-	can(cat, "login", "cat.bundle", "--name", "it")
-	admitSilent(t, node.APIAddr, token)
+	mustRun(t, "--addr", node.Socket, "grant", "ann", "--role", "admin")
+	mustRun(t, "--addr", node.Socket, "grant", "cat", "--role", "read")
+	mustRunAs(ann, "login", "ann.bundle", "--name", "it")
+	mustRunAs(laptop, "login", "ann.bundle", "--name", "it")
+	mustRunAs(cat, "login", "cat.bundle", "--name", "it")
+	admitUnreachableNode(t, node.APIAddr, token)
 	before, _ := stored(ann)
 
-	out := can(ann, "ca", "rotate")
-	for want, there := range map[string]bool{"Context it has a certificate of the new CA": true, "stop as soon as it signs": true, "orchctl grant cat --role read": true, "orchctl grant ann": false} {
-		if strings.Contains(out, want) != there {
-			t.Errorf("%q: %v, want %v, in\n%s", want, !there, there, out)
+	out := mustRunAs(ann, "ca", "rotate")
+	for want, present := range map[string]bool{"Context it has a certificate of the new CA": true, "stop as soon as it signs": true, "orchctl grant cat --role read": true, "orchctl grant ann": false} {
+		if strings.Contains(out, want) != present {
+			t.Errorf("%q: %v, want %v, in\n%s", want, !present, present, out)
 		}
 	}
 	if x := trust(ann); len(x.Authorities) != 2 || !x.Authorities[0].Signs || !strings.Contains(x.Pending, "node n9") {
@@ -169,16 +169,16 @@ func TestCARotationKeepsWhoDrivesIt(t *testing.T) {
 	if _, n := stored(ann); n != 2 {
 		t.Errorf("%d CAs while the old one signs", n)
 	}
-	if _, err := as(ann, "ca", "rotate"); err == nil || !strings.Contains(err.Error(), "under way") || !strings.Contains(err.Error(), "Context it has a certificate") {
+	if _, err := runAs(ann, "ca", "rotate"); err == nil || !strings.Contains(err.Error(), "under way") || !strings.Contains(err.Error(), "Context it has a certificate") {
 		t.Errorf("twice: %v", err)
 	}
-	can(ann, "grant", "bob", "--role", "read")
-	can(bob, "login", "bob.bundle", "--name", "it")
-	can(bob, "ps")
-	can(laptop, "ps")
-	can(ann, "remove", "n9", "--force")
-	until(t, "one CA is left", func() error {
-		can(bob, "--addr", node.APIAddr, "ps")
+	mustRunAs(ann, "grant", "bob", "--role", "read")
+	mustRunAs(bob, "login", "bob.bundle", "--name", "it")
+	mustRunAs(bob, "ps")
+	mustRunAs(laptop, "ps")
+	mustRunAs(ann, "remove", "n9", "--force")
+	waitUntil(t, "one CA is left", func() error {
+		mustRunAs(bob, "--addr", node.APIAddr, "ps")
 		if x := trust(ann); len(x.Authorities) != 1 { // it fails the test where it is let in no more
 			return errors.New(x.Pending)
 		}
@@ -191,12 +191,12 @@ func TestCARotationKeepsWhoDrivesIt(t *testing.T) {
 	if longer := after.Until.Sub(before.Until); longer > time.Minute || longer < -time.Minute {
 		t.Errorf("the grant ends %s later", longer)
 	}
-	can(bob, "ps")
+	mustRunAs(bob, "ps")
 	if _, n := stored(bob); n != 1 {
 		t.Errorf("the old CA is trusted by a new bundle: %d CAs", n)
 	}
 	for home, line := range map[string]string{laptop: "orchctl grant ann --role admin", cat: "orchctl grant cat --role read"} {
-		if _, err := as(home, "ps"); err == nil || !strings.Contains(err.Error(), line) {
+		if _, err := runAs(home, "ps"); err == nil || !strings.Contains(err.Error(), line) {
 			t.Errorf("a bundle of the old CA: %v, want %q", err, line)
 		}
 	}

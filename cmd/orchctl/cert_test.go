@@ -14,12 +14,12 @@ import (
 	"orch/scripts/local"
 )
 
-func TestCertPutSaysWhichCertificateIsServed(t *testing.T) {
-	node, _ := realNode(t)
+func TestCertPutReportsWhichCertificateIsServed(t *testing.T) {
+	node, _ := startRealNode(t)
 	put := func(hosts ...string) string {
 		t.Helper()
 		cert, key := local.Certificate(t, t.TempDir(), hosts...)
-		out, err := ctl(t, "--addr", node.Socket, "cert", "put", cert, key)
+		out, err := runCLI(t, "--addr", node.Socket, "cert", "put", cert, key)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -29,7 +29,7 @@ func TestCertPutSaysWhichCertificateIsServed(t *testing.T) {
 	if out, want := put("a.test", "*.b.test"), ", except that www.b.test gets the certificate for a.test, www.b.test\n"; !strings.HasSuffix(out, want) {
 		t.Errorf("cert put printed %q, want it to end with %q", out, want)
 	}
-	out, err := ctl(t, "--addr", node.Socket, "cert", "list")
+	out, err := runCLI(t, "--addr", node.Socket, "cert", "list")
 	if want := "a.test gets the certificate for *.b.test, a.test"; err != nil || !strings.Contains(out, want) {
 		t.Errorf("cert list printed %q, %v, want %q in it", out, err, want)
 	}
@@ -38,7 +38,7 @@ func TestCertPutSaysWhichCertificateIsServed(t *testing.T) {
 func TestCertAutoWithExternalAccountBinding(t *testing.T) {
 	secret := base64.RawURLEncoding.EncodeToString([]byte("an HMAC key of the test, 32 long"))
 	server := local.ACMEWithBinding(t, 1, time.Hour, func(string) []net.IP { return nil }, map[string]string{"customer": secret})
-	node, _ := realNode(t)
+	node, _ := startRealNode(t)
 	file := filepath.Join(t.TempDir(), "hmac")
 	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestCertAutoWithExternalAccountBinding(t *testing.T) {
 		{"--eab-kid customer --eab-key-file " + secret, "expected a file"},
 		{"--eab-kid customer --eab-key-file " + file, "makes a certificate for each name"},
 	} {
-		out, err := ctl(t, append([]string{"--addr", node.Socket, "cert", "auto", server.Directory, "--ca", server.CA, "--agree"}, strings.Fields(c.flags)...)...)
+		out, err := runCLI(t, append([]string{"--addr", node.Socket, "cert", "auto", server.Directory, "--ca", server.CA, "--agree"}, strings.Fields(c.flags)...)...)
 		if err != nil {
 			out += err.Error()
 		}

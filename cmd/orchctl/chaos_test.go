@@ -8,7 +8,7 @@ import (
 	"orch/agent/api"
 )
 
-func TestChaosIsAskedWell(t *testing.T) {
+func TestChaosValidatesArguments(t *testing.T) {
 	t.Setenv("ORCH_ADDR", "/nowhere/orchd.sock") // nothing is to be asked
 	for line, want := range map[string]string{
 		"chaos leadr":                       `"leadr" is no fault: choose leader, crash or pause`,
@@ -27,7 +27,7 @@ func TestChaosIsAskedWell(t *testing.T) {
 }
 
 // Which failed requests are the fault's own, and which break the promise.
-func TestChaosExcusesWhatWasHit(t *testing.T) {
+func TestChaosCountsOnlyUnexpectedFailures(t *testing.T) {
 	start := time.Now()
 	at := func(s int) time.Time { return start.Add(time.Duration(s) * time.Second) }
 	w := &recoveryWatcher{start: start, noticed: at(2), healthy: at(5)}
@@ -42,9 +42,9 @@ func TestChaosExcusesWhatWasHit(t *testing.T) {
 		api.LeaderKilled:     2, // by n1 after it was back, and by n2
 		api.ContainerCrashed: 2, // those after the first two seconds
 	} {
-		cost := chaosResult{ChaosTarget: api.ChaosTarget{Fault: fault, Node: "n1"}}
-		if got := v.summarize(&cost, w); got != want || cost.Requests != 5 || cost.Failed != 4 || cost.Causes["by n1: connection refused"] != 3 {
-			t.Errorf("%s: %d are not excused, want %d: %+v", fault, got, want, cost)
+		result := chaosResult{ChaosTarget: api.ChaosTarget{Fault: fault, Node: "n1"}}
+		if got := v.summarize(&result, w); got != want || result.Requests != 5 || result.Failed != 4 || result.Causes["by n1: connection refused"] != 3 {
+			t.Errorf("%s: %d are not excused, want %d: %+v", fault, got, want, result)
 		}
 	}
 }

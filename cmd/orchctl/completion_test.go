@@ -7,7 +7,7 @@ import (
 
 // TestCompletion offers what there is, as the shell's script asks for it.
 func TestCompletion(t *testing.T) {
-	running(t)
+	serveActs(t)
 	for _, c := range []struct {
 		args []string
 		want string
@@ -20,16 +20,16 @@ func TestCompletion(t *testing.T) {
 		{[]string{"grant", "bob", "--role", ""}, "read deploy admin"},
 		{[]string{"ps", "-o", ""}, "table json"},
 	} {
-		out := must(t, append([]string{"__completeNoDesc"}, c.args...)...)
+		out := mustRun(t, append([]string{"__completeNoDesc"}, c.args...)...)
 		offered, _, _ := strings.Cut(out, ":") // a line with a number for the shell ends them
 		if got := strings.Join(strings.Fields(offered), " "); got != c.want {
 			t.Errorf("%v: %q, want %q", c.args, got, c.want)
 		}
 	}
-	if out := must(t, "--version"); !strings.Contains(out, "orchctl version ") {
+	if out := mustRun(t, "--version"); !strings.Contains(out, "orchctl version ") {
 		t.Errorf("--version: %s", out)
 	}
-	if _, err := ctl(t, "rm", "acts"); err == nil || !strings.Contains(err.Error(), "delete") {
+	if _, err := runCLI(t, "rm", "acts"); err == nil || !strings.Contains(err.Error(), "delete") {
 		t.Errorf("rm: %v", err)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// laidOut is a folder with these files, and the path of an orchctl in its bin/.
-func laidOut(t *testing.T, files ...string) (top, exe string) {
+// createLayout is a folder with these files, and the path of an orchctl in its bin/.
+func createLayout(t *testing.T, files ...string) (top, exe string) {
 	t.Helper()
 	top = t.TempDir()
 	for _, name := range append(files, "bin/orchctl") {
@@ -28,12 +28,12 @@ func laidOut(t *testing.T, files ...string) (top, exe string) {
 	return top, filepath.Join(top, "bin/orchctl")
 }
 
-// TestKit: what a cluster to try is made of in a clone, and where orch is installed.
-func TestKit(t *testing.T) {
+// TestDevLayoutInCloneAndInstallation: what a cluster to try is made of in a clone, and where orch is installed.
+func TestDevLayoutInCloneAndInstallation(t *testing.T) {
 	state := t.TempDir()
 	t.Setenv("XDG_STATE_HOME", state)
 	t.Setenv("PATH", "")
-	clone, exe := laidOut(t, "bin/orchd", "bin/acts", "deploy/acts.yaml")
+	clone, exe := createLayout(t, "bin/orchd", "bin/acts", "deploy/acts.yaml")
 	t.Chdir(clone)
 	if k, err := findDevLayout(exe, ""); err != nil || k.dir != "run" || k.build != "" || k.ctl != "bin/orchctl" || k.downCommand != "make down" {
 		t.Errorf("in a clone: %+v, %v", k, err)
@@ -42,7 +42,7 @@ func TestKit(t *testing.T) {
 	if k, err := findDevLayout(exe, ""); err != nil || k.dir != filepath.Join(clone, "run") || k.upCommand != exe+" dev up" {
 		t.Errorf("of a clone, from elsewhere: %+v, %v", k, err)
 	}
-	top, exe := laidOut(t, "bin/orchd", "lib/orch/acts/bin/acts", "lib/orch/acts/acts.yaml")
+	top, exe := createLayout(t, "bin/orchd", "lib/orch/acts/bin/acts", "lib/orch/acts/acts.yaml")
 	t.Setenv("PATH", filepath.Dir(exe))
 	if k, err := findDevLayout(exe, ""); err != nil || k.dir != filepath.Join(state, "orch-dev") || k.build != filepath.Join(top, "lib/orch/acts") || k.upCommand != "orchctl dev up" {
 		t.Errorf("installed: %+v, %v", k, err)
@@ -50,13 +50,13 @@ func TestKit(t *testing.T) {
 	if k, err := findDevLayout(exe, "x"); err != nil || k.dir != "x" || k.downCommand != "orchctl dev down --dir x" {
 		t.Errorf("--dir x: %+v, %v", k, err)
 	}
-	_, alone := laidOut(t)
+	_, alone := createLayout(t)
 	if _, err := findDevLayout(alone, ""); err == nil || !strings.Contains(err.Error(), "make install") {
 		t.Errorf("an orchctl alone: %v", err)
 	}
 }
 
-func TestDevOrder(t *testing.T) {
+func TestDevOptionsAreValidated(t *testing.T) {
 	for want, o := range map[string]devOptions{
 		"":           {nodes: 9, engine: "process", network: "127.1.2"},
 		"--nodes":    {nodes: 10},
@@ -74,24 +74,24 @@ func TestDevOrder(t *testing.T) {
 	}
 }
 
-// TestForeignFolder: what is in a folder that no cluster has made stays there.
-func TestForeignFolder(t *testing.T) {
+// TestDevLeavesUnrelatedDirectoryAlone: what is in a folder that no cluster has made stays there.
+func TestDevLeavesUnrelatedDirectoryAlone(t *testing.T) {
 	dir := t.TempDir()
-	letter := filepath.Join(dir, "letter")
-	if err := os.WriteFile(letter, nil, 0o600); err != nil {
+	userFile := filepath.Join(dir, "letter")
+	if err := os.WriteFile(userFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	d := &devCluster{app: &app{stdout: t.Output(), output: "table"}, devLayout: devLayout{dir: dir}}
 	if err := d.down(t.Context()); err == nil || !strings.Contains(err.Error(), "--dir") {
 		t.Errorf("down: %v", err)
 	}
-	if held, err := d.lockDir(); held != nil || err == nil {
+	if lock, err := d.lockDir(); lock != nil || err == nil {
 		t.Errorf("up: %v", err)
 	}
-	if _, err := os.Stat(letter); err != nil {
+	if _, err := os.Stat(userFile); err != nil {
 		t.Error(err)
 	}
-	if err := os.Remove(letter); err != nil { // what a first up leaves that is killed at once
+	if err := os.Remove(userFile); err != nil { // what a first up leaves that is killed at once
 		t.Fatal(err)
 	}
 	if err := d.down(t.Context()); err != nil {
@@ -102,25 +102,25 @@ func TestForeignFolder(t *testing.T) {
 	}
 }
 
-// TestOneCommandAtATime works on a cluster.
-func TestOneCommandAtATime(t *testing.T) {
+// TestDevDirectoryIsLocked works on a cluster.
+func TestDevDirectoryIsLocked(t *testing.T) {
 	d := &devCluster{devLayout: devLayout{dir: t.TempDir()}}
-	held, err := d.lockDir()
+	lock, err := d.lockDir()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := d.lockDir(); err == nil || !strings.Contains(err.Error(), "another command") {
 		t.Errorf("a second one: %v", err)
 	}
-	held.Close()
-	if held, err = d.lockDir(); err != nil {
+	lock.Close()
+	if lock, err = d.lockDir(); err != nil {
 		t.Fatal(err)
 	}
-	held.Close()
+	lock.Close()
 }
 
-// TestRoom: a node of systemd has 127.0.0.1 for its metrics; others are left alone too.
-func TestRoom(t *testing.T) {
+// TestDevAvoidsAddressesInUse: a node of systemd has 127.0.0.1 for its metrics; others are left alone too.
+func TestDevAvoidsAddressesInUse(t *testing.T) {
 	if l, err := net.Listen("tcp", "127.0.0.1:7483"); err == nil { // else somebody has it already
 		defer l.Close()
 	}
@@ -139,8 +139,8 @@ func TestRoom(t *testing.T) {
 	}
 }
 
-// TestFindsNodeToTry from any folder.
-func TestFindsNodeToTry(t *testing.T) {
+// TestDevClusterIsFoundFromAnyDirectory from any folder.
+func TestDevClusterIsFoundFromAnyDirectory(t *testing.T) {
 	state, err := os.MkdirTemp("", "dev") // a socket's path is short
 	if err != nil {
 		t.Fatal(err)
@@ -149,8 +149,8 @@ func TestFindsNodeToTry(t *testing.T) {
 	t.Chdir(state)
 	t.Setenv("XDG_STATE_HOME", state)
 	t.Setenv("ORCH_ADDR", "")
-	answering(t, filepath.Join(state, "orch-dev/node2/orchd.sock"), map[string]string{"/-/healthy": "{}", "/v1/ps": row})
-	if out, err := ctl(t, "ps"); err != nil || !strings.Contains(out, "acts/3") {
+	serveFixedResponses(t, filepath.Join(state, "orch-dev/node2/orchd.sock"), map[string]string{"/-/healthy": "{}", "/v1/ps": psResponse})
+	if out, err := runCLI(t, "ps"); err != nil || !strings.Contains(out, "acts/3") {
 		t.Errorf("%v\n%s", err, out)
 	}
 	d := &devCluster{app: &app{timeout: time.Second}, devLayout: devLayout{dir: filepath.Join(state, "orch-dev")}}
@@ -163,9 +163,9 @@ func TestFindsNodeToTry(t *testing.T) {
 	}
 }
 
-// TestBegins: a process runs from its start on, also before the kernel shows its arguments, and
+// TestIsStartingCoversProcessStartup: a process runs from its start on, also before the kernel shows its arguments, and
 // not when it has ended and nobody has asked how.
-func TestBegins(t *testing.T) {
+func TestIsStartingCoversProcessStartup(t *testing.T) {
 	for range 50 {
 		cmd := exec.Command("/bin/sh", "-c", "read x", "--node-id=x")
 		in, err := cmd.StdinPipe()

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestContextHost: the engine is the one that the docker command would ask.
-func TestContextHost(t *testing.T) {
+// TestDockerContextHost: the engine is the one that the docker command would ask.
+func TestDockerContextHost(t *testing.T) {
 	dir := t.TempDir()
 	write := func(file, text string) {
 		t.Helper()

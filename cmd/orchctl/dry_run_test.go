@@ -8,17 +8,17 @@ import (
 	"orch/fsm"
 )
 
-func runningAtNewestLevel(t *testing.T) *leader {
+func serveActsAtNewestLevel(t *testing.T) *fakeLeader {
 	t.Helper()
-	l := running(t)
+	l := serveActs(t)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
 	return l
 }
 
-func TestDryRunRefusesWhatApplyRefuses(t *testing.T) {
-	l := runningAtNewestLevel(t)
+func TestDryRunRejectsWhatApplyRejects(t *testing.T) {
+	l := serveActsAtNewestLevel(t)
 	const two = "name: a\nimage: x\n%s\n---\nname: b\nimage: x\n%s\n"
 	const volume = "private: true\nvolumes: [{name: data, target: /data, scope: %s}]"
 	for want, file := range map[string]string{
@@ -27,9 +27,9 @@ func TestDryRunRefusesWhatApplyRefuses(t *testing.T) {
 		"5432":                   fmt.Sprintf(two, "protocol: tcp\npublic_port: 5432", "protocol: tcp\npublic_port: 5432"),
 		"scope":                  fmt.Sprintf(two, fmt.Sprintf(volume, "cluster"), fmt.Sprintf(volume, "node")),
 	} {
-		write(t, "refused.yaml", file)
+		writeTestFile(t, "refused.yaml", file)
 		for _, flag := range []string{"--dry-run", "--yes"} {
-			if _, err := ctl(t, "apply", "-f", "refused.yaml", flag); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := runCLI(t, "apply", "-f", "refused.yaml", flag); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("apply %s: error = %v, want one with %q", flag, err, want)
 			}
 		}
@@ -40,12 +40,12 @@ func TestDryRunRefusesWhatApplyRefuses(t *testing.T) {
 }
 
 func TestVariablesWithTheSameLongPrefixAreDistinct(t *testing.T) {
-	l := runningAtNewestLevel(t)
+	l := serveActsAtNewestLevel(t)
 	for _, prefix := range []string{"STORAGE_BACKEND_PRIMARY_CONNECTION_POOL_SIZE", strings.Repeat("X", 300)} {
 		env := fmt.Sprintf("{%s_MIN: '1', %[1]s_MAX: '9'}", prefix)
 		for _, file := range []string{"name: app\nimage: x\nprivate: true\nenv: " + env, "services: {app: {image: x, environment: " + env + "}}"} {
-			write(t, "long.yaml", file)
-			must(t, "apply", "-f", "long.yaml", "--yes", "--adopt")
+			writeTestFile(t, "long.yaml", file)
+			mustRun(t, "apply", "-f", "long.yaml", "--yes", "--adopt")
 			if sv, _ := l.View().Service("app"); sv.Spec.Env[prefix+"_MIN"] != "1" || sv.Spec.Env[prefix+"_MAX"] != "9" {
 				t.Errorf("env = %v, want both variables", sv.Spec.Env)
 			}
@@ -54,19 +54,19 @@ func TestVariablesWithTheSameLongPrefixAreDistinct(t *testing.T) {
 }
 
 func TestRestartAcceptsYes(t *testing.T) {
-	l := running(t)
-	must(t, "restart", "acts", "--yes")
+	l := serveActs(t)
+	mustRun(t, "restart", "acts", "--yes")
 	if sv, _ := l.View().Service("acts"); sv.Newest().Restart == "" {
 		t.Errorf("newest revision = %+v, want a restart", sv.Newest())
 	}
 }
 
-func TestPlanSaysWhatHappensToBefore(t *testing.T) {
-	l := runningAtNewestLevel(t)
+func TestPlanDescribesBeforeCommand(t *testing.T) {
+	l := serveActsAtNewestLevel(t)
 	plan := func(keys, flag string, want ...string) {
 		t.Helper()
-		write(t, "before.yaml", "name: acts\nimage: acts:1\n"+keys)
-		out := must(t, "apply", "-f", "before.yaml", flag)
+		writeTestFile(t, "before.yaml", "name: acts\nimage: acts:1\n"+keys)
+		out := mustRun(t, "apply", "-f", "before.yaml", flag)
 		for _, text := range want {
 			if !strings.Contains(out, text) {
 				t.Errorf("the plan for %q lacks %q:\n%s", keys, text, out)

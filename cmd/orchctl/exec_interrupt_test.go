@@ -7,7 +7,7 @@ import (
 )
 
 func TestInterruptedExecDoesNotBlameTheNode(t *testing.T) {
-	running(t)
+	serveActs(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	err := run(ctx, []string{"exec", "acts", "--", "psql"}, io.Discard, io.Discard)

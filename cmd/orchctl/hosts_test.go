@@ -13,52 +13,52 @@ import (
 // TestHostsAreShown where they change, in the table of services once there are some, and by
 // the refusal of a name that another service has.
 func TestHostsAreShown(t *testing.T) {
-	l := running(t)
+	l := serveActs(t)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: 6, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	if out := must(t, "status"); strings.Contains(out, "HOSTS") {
+	if out := mustRun(t, "status"); strings.Contains(out, "HOSTS") {
 		t.Errorf("a column that says nothing:\n%s", out)
 	}
-	shows := func(out string, words ...string) {
+	shows := func(out string, texts ...string) {
 		t.Helper()
-		for _, w := range words {
+		for _, w := range texts {
 			if !strings.Contains(strings.Join(strings.Fields(out), " "), w) {
 				t.Errorf("no %q in\n%s", w, out)
 			}
 		}
 	}
-	write(t, "sites.yaml", "name: acts\nimage: acts:1\nhosts: [Bücher.example., '*.bücher.example']\n")
-	write(t, "blog.yaml", "name: blog\nimage: blog:1\n")
-	out := must(t, "apply", "-f", "sites.yaml", "--yes")
+	writeTestFile(t, "sites.yaml", "name: acts\nimage: acts:1\nhosts: [Bücher.example., '*.bücher.example']\n")
+	writeTestFile(t, "blog.yaml", "name: blog\nimage: blog:1\n")
+	out := mustRun(t, "apply", "-f", "sites.yaml", "--yes")
 	shows(out, `hosts: (every name) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep nothing of its container changes")
-	must(t, "apply", "-f", "blog.yaml")
-	shows(must(t, "apply", "-f", "sites.yaml"), "service acts: nothing changes (revision 2)")
-	shows(must(t, "status"), "REQUESTS HOSTS WHY", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 every name")
-	shows(must(t, "events"), "revision 2: acts:1; answers to xn--bcher-kva.example, *.xn--bcher-kva.example")
+	mustRun(t, "apply", "-f", "blog.yaml")
+	shows(mustRun(t, "apply", "-f", "sites.yaml"), "service acts: nothing changes (revision 2)")
+	shows(mustRun(t, "status"), "REQUESTS HOSTS WHY", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 every name")
+	shows(mustRun(t, "events"), "revision 2: acts:1; answers to xn--bcher-kva.example, *.xn--bcher-kva.example")
 
-	write(t, "second.yaml", "name: shop\nimage: shop:1\nhosts: [shop.example, BÜCHER.example]\n")
-	if _, err := ctl(t, "apply", "-f", "second.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "xn--bcher-kva.example/ is acts's; give shop routes or hosts of its own") {
+	writeTestFile(t, "second.yaml", "name: shop\nimage: shop:1\nhosts: [shop.example, BÜCHER.example]\n")
+	if _, err := runCLI(t, "apply", "-f", "second.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "xn--bcher-kva.example/ is acts's; give shop routes or hosts of its own") {
 		t.Errorf("a second owner: %v", err)
 	}
-	write(t, "moved.yaml", "name: acts\nimage: acts:1\nhosts: [acts.example]\n---\nname: shop\nimage: shop:1\nhosts: [bücher.example]\n")
-	if _, err := ctl(t, "apply", "-f", "moved.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "apply that one alone first") {
+	writeTestFile(t, "moved.yaml", "name: acts\nimage: acts:1\nhosts: [acts.example]\n---\nname: shop\nimage: shop:1\nhosts: [bücher.example]\n")
+	if _, err := runCLI(t, "apply", "-f", "moved.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "apply that one alone first") {
 		t.Errorf("a name that moves within a file: %v", err)
 	}
-	write(t, "many.yaml", "name: acts\nimage: acts:1\nhosts: [a.example, b.example, c.example]\n")
-	must(t, "apply", "-f", "many.yaml", "--yes")
-	shows(must(t, "status"), "a.example and 2 more")
-	shows(must(t, "history", "acts", "-o", "json"), `"key": "hosts"`)
+	writeTestFile(t, "many.yaml", "name: acts\nimage: acts:1\nhosts: [a.example, b.example, c.example]\n")
+	mustRun(t, "apply", "-f", "many.yaml", "--yes")
+	shows(mustRun(t, "status"), "a.example and 2 more")
+	shows(mustRun(t, "history", "acts", "-o", "json"), `"key": "hosts"`)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	write(t, "cache.yaml", "name: cache\nimage: cache:1\nprivate: true\n")
-	must(t, "apply", "-f", "cache.yaml")
-	shows(must(t, "status"), "cache 0 0 1-10 0 0 - ")
+	writeTestFile(t, "cache.yaml", "name: cache\nimage: cache:1\nprivate: true\n")
+	mustRun(t, "apply", "-f", "cache.yaml")
+	shows(mustRun(t, "status"), "cache 0 0 1-10 0 0 - ")
 }
 
-// TestSlowNodeIsAsked, and not taken for one that does not run.
-func TestSlowNodeIsAsked(t *testing.T) {
+// TestSlowLocalNodeIsSelected, and not taken for one that does not run.
+func TestSlowLocalNodeIsSelected(t *testing.T) {
 	t.Chdir(t.TempDir())
 	path := filepath.Join("run", "node1", "orchd.sock")
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {

@@ -10,16 +10,16 @@ import (
 	"testing"
 )
 
-// ctl runs the command and returns what it printed and its error.
-func ctl(t *testing.T, args ...string) (string, error) {
+// runCLI runs the command and returns what it printed and its error.
+func runCLI(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
 	err := run(t.Context(), args, &out, &out)
 	return out.String(), err
 }
 
-// answering is a node's socket at path that answers each path with a body.
-func answering(t *testing.T, path string, bodies map[string]string) {
+// serveFixedResponses is a node's socket at path that answers each path with a body.
+func serveFixedResponses(t *testing.T, path string, bodies map[string]string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
@@ -40,13 +40,13 @@ func answering(t *testing.T, path string, bodies map[string]string) {
 	t.Cleanup(func() { s.Close() })
 }
 
-const row = `[{"service":"acts","number":3,"node":"n1","addr":"127.0.0.1:8002","port":8002,"status":false,"turn":1,"generation":2,"phase":"pending","image":"acts:1","reason":"exit code 1"}]`
+const psResponse = `[{"service":"acts","number":3,"node":"n1","addr":"127.0.0.1:8002","port":8002,"status":false,"turn":1,"generation":2,"phase":"pending","image":"acts:1","reason":"exit code 1"}]`
 
-// TestFindsItsNode below the current folder, past a socket that nobody answers.
-func TestFindsItsNode(t *testing.T) {
+// TestLocalNodeIsFoundPastStaleSocket below the current folder, past a socket that nobody answers.
+func TestLocalNodeIsFoundPastStaleSocket(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("ORCH_ADDR", "")
-	if _, err := ctl(t, "ps"); err == nil || !strings.Contains(err.Error(), "make up") {
+	if _, err := runCLI(t, "ps"); err == nil || !strings.Contains(err.Error(), "make up") {
 		t.Errorf("with no node at all: %v", err)
 	}
 	if err := os.MkdirAll("run/node1", 0o700); err != nil {
@@ -55,8 +55,8 @@ func TestFindsItsNode(t *testing.T) {
 	if err := os.WriteFile("run/node1/orchd.sock", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	answering(t, "run/node2/orchd.sock", map[string]string{"/-/healthy": "{}", "/v1/ps": row})
-	out, err := ctl(t, "ps")
+	serveFixedResponses(t, "run/node2/orchd.sock", map[string]string{"/-/healthy": "{}", "/v1/ps": psResponse})
+	out, err := runCLI(t, "ps")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,15 +66,15 @@ func TestFindsItsNode(t *testing.T) {
 		t.Errorf("ps printed\n%s", out)
 	}
 	t.Setenv("ORCH_ADDR", filepath.Join("run", "node2", "orchd.sock"))
-	if out, err := ctl(t, "ps", "-o", "json"); err != nil || !strings.Contains(out, `"addr": "127.0.0.1:8002"`) {
+	if out, err := runCLI(t, "ps", "-o", "json"); err != nil || !strings.Contains(out, `"addr": "127.0.0.1:8002"`) {
 		t.Errorf("ps -o json: %v\n%s", err, out)
 	}
-	if _, err := ctl(t, "scale", "acts", "3"); err == nil || err.Error() != "no leader was found" {
+	if _, err := runCLI(t, "scale", "acts", "3"); err == nil || err.Error() != "no leader was found" {
 		t.Errorf("an error of the node: %v", err)
 	}
 }
 
-func TestWrongWordsAreRefused(t *testing.T) {
+func TestInvalidArgumentsAreRejected(t *testing.T) {
 	for _, c := range []struct {
 		args []string
 		want string
@@ -89,7 +89,7 @@ func TestWrongWordsAreRefused(t *testing.T) {
 		{[]string{"--addr", "/nowhere/s", "ps"}, "is orchd running there?"},
 		{[]string{"--addr", "127.0.0.1:1", "ps"}, "orchctl login"},
 	} {
-		if _, err := ctl(t, c.args...); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := runCLI(t, c.args...); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v: %v, want %q", c.args, err, c.want)
 		}
 	}

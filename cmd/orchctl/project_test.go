@@ -24,22 +24,22 @@ const (
 
 // withBlog is a cluster at that level on which project blog runs webAndDB. shop.yaml has the same
 // services, and wiki.yaml the same volume.
-func withBlog(t *testing.T, level int) *leader {
+func withBlog(t *testing.T, level int) *fakeLeader {
 	t.Helper()
-	l := served(t)
+	l := serveFakeLeader(t)
 	l.key = make([]byte, 32)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: level, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	write(t, "blog.yaml", "name: blog\n"+webAndDB)
-	write(t, "shop.yaml", "name: shop\n"+webAndDB)
-	write(t, "wiki.yaml", "name: wiki\n"+wikiDB)
-	must(t, "apply", "-f", "blog.yaml")
+	writeTestFile(t, "blog.yaml", "name: blog\n"+webAndDB)
+	writeTestFile(t, "shop.yaml", "name: shop\n"+webAndDB)
+	writeTestFile(t, "wiki.yaml", "name: wiki\n"+wikiDB)
+	mustRun(t, "apply", "-f", "blog.yaml")
 	return l
 }
 
 // wantServices compares each service, as PROJECT/NAME:VOLUME, with want.
-func wantServices(t *testing.T, l *leader, want string) {
+func wantServices(t *testing.T, l *fakeLeader, want string) {
 	t.Helper()
 	var got []string
 	for _, sv := range l.View().Services {
@@ -54,19 +54,19 @@ func wantServices(t *testing.T, l *leader, want string) {
 	}
 }
 
-// wantRefused checks that a command fails with that text and changes nothing.
-func wantRefused(t *testing.T, l *leader, args, want string) {
+// wantRejectedWithoutChange checks that a command fails with that text and changes nothing.
+func wantRejectedWithoutChange(t *testing.T, l *fakeLeader, args, want string) {
 	t.Helper()
 	before := l.View().Applied
-	if _, err := ctl(t, strings.Fields(args)...); err == nil || !strings.Contains(err.Error(), want) || l.View().Applied != before {
+	if _, err := runCLI(t, strings.Fields(args)...); err == nil || !strings.Contains(err.Error(), want) || l.View().Applied != before {
 		t.Errorf("orchctl %s: error %v after %d writes, want %q and none", args, err, l.View().Applied-before, want)
 	}
 }
 
-func wantNoChange(t *testing.T, l *leader, file string) {
+func wantNoChange(t *testing.T, l *fakeLeader, file string) {
 	t.Helper()
 	before := l.View().Applied
-	if out := must(t, "apply", "-f", file); l.View().Applied != before {
+	if out := mustRun(t, "apply", "-f", file); l.View().Applied != before {
 		t.Errorf("applying %s changed the cluster:\n%s", file, out)
 	}
 }
@@ -76,60 +76,60 @@ const blogAndShop = "blog/db:db-data shop/shop-db:shop-db-data shop/shop-web blo
 func TestClashNeedsAChoice(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
 	for _, flags := range []string{"", "--yes", "--dry-run"} {
-		wantRefused(t, l, "apply -f shop.yaml "+flags, "service db belongs to project blog")
-		wantRefused(t, l, "apply -f wiki.yaml "+flags, "volume db-data belongs to project blog")
+		wantRejectedWithoutChange(t, l, "apply -f shop.yaml "+flags, "service db belongs to project blog")
+		wantRejectedWithoutChange(t, l, "apply -f wiki.yaml "+flags, "volume db-data belongs to project blog")
 	}
-	wantRefused(t, l, "apply -f shop.yaml --separate --adopt", "adopt separate")
-	if out := must(t, "apply", "-f", "shop.yaml", "--separate", "--dry-run"); !strings.Contains(out, "service shop-db is new") {
+	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --separate --adopt", "adopt separate")
+	if out := mustRun(t, "apply", "-f", "shop.yaml", "--separate", "--dry-run"); !strings.Contains(out, "service shop-db is new") {
 		t.Errorf("the plan does not name shop-db:\n%s", out)
 	}
 	wantServices(t, l, "blog/db:db-data blog/web")
 	wantNoChange(t, l, "blog.yaml")
 
-	must(t, "delete", "db", "--yes")
-	wantRefused(t, l, "apply -f wiki.yaml --yes", "volume db-data belongs to project blog")
-	must(t, "apply", "-f", "blog.yaml")
+	mustRun(t, "delete", "db", "--yes")
+	wantRejectedWithoutChange(t, l, "apply -f wiki.yaml --yes", "volume db-data belongs to project blog")
+	mustRun(t, "apply", "-f", "blog.yaml")
 	wantServices(t, l, "blog/db:db-data blog/web")
 }
 
 func TestSeparatedNamesStay(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
-	must(t, "apply", "-f", "shop.yaml", "--separate")
+	mustRun(t, "apply", "-f", "shop.yaml", "--separate")
 	wantServices(t, l, blogAndShop)
 	web, _ := l.View().Service("shop-web")
 	if want := map[string]string{"db": "shop-db", "web": "shop-web"}; !maps.Equal(web.Spec.Separated.Services, want) {
 		t.Errorf("names in shop-web = %v, want %v", web.Spec.Separated.Services, want)
 	}
-	write(t, "all.yaml", must(t, "get"))
+	writeTestFile(t, "all.yaml", mustRun(t, "get"))
 	for _, file := range []string{"shop.yaml", "blog.yaml", "all.yaml"} {
 		wantNoChange(t, l, file)
 	}
-	write(t, "twice.yaml", "name: shop\n"+strings.Replace(webAndDB, "  web:", "  shop-db:", 1))
-	wantRefused(t, l, "apply -f twice.yaml --yes", "service shop-db belongs to a separated service of this project")
-	wantRefused(t, l, "apply -f twice.yaml --yes --adopt", "would both be called shop-db")
-	write(t, "renamed.yaml", "name: store\n"+webAndDB)
-	wantRefused(t, l, "apply -f renamed.yaml", "if this is project shop")
+	writeTestFile(t, "twice.yaml", "name: shop\n"+strings.Replace(webAndDB, "  web:", "  shop-db:", 1))
+	wantRejectedWithoutChange(t, l, "apply -f twice.yaml --yes", "service shop-db belongs to a separated service of this project")
+	wantRejectedWithoutChange(t, l, "apply -f twice.yaml --yes --adopt", "would both be called shop-db")
+	writeTestFile(t, "renamed.yaml", "name: store\n"+webAndDB)
+	wantRejectedWithoutChange(t, l, "apply -f renamed.yaml", "if this is project shop")
 
 	for _, name := range []string{"db", "web", "shop-db", "shop-web"} {
-		must(t, "delete", name, "--yes")
+		mustRun(t, "delete", name, "--yes")
 	}
 	if _, err := l.ProposeHere(t.Context(), fsm.RemoveVolume{Key: "db-data"}); err != nil {
 		t.Fatal(err)
 	}
-	must(t, "apply", "-f", "shop.yaml")
+	mustRun(t, "apply", "-f", "shop.yaml")
 	wantServices(t, l, "shop/shop-db:shop-db-data shop/shop-web")
 }
 
 func TestSnapshotRestoresSeparatedNames(t *testing.T) {
 	withBlog(t, fsm.NewestLevel)
-	must(t, "apply", "-f", "shop.yaml", "--separate")
+	mustRun(t, "apply", "-f", "shop.yaml", "--separate")
 	snapshot := t.TempDir() + "/all.snap"
-	must(t, "snapshot", "save", snapshot)
+	mustRun(t, "snapshot", "save", snapshot)
 
 	l := withBlog(t, fsm.NewestLevel)
-	write(t, "store.yaml", "name: store\n"+webAndDB)
-	must(t, "apply", "-f", "store.yaml", "--adopt", "--yes")
-	if out := must(t, "snapshot", "restore", snapshot, "--yes"); !strings.Contains(out, "replaces service db of project store") {
+	writeTestFile(t, "store.yaml", "name: store\n"+webAndDB)
+	mustRun(t, "apply", "-f", "store.yaml", "--adopt", "--yes")
+	if out := mustRun(t, "snapshot", "restore", snapshot, "--yes"); !strings.Contains(out, "replaces service db of project store") {
 		t.Errorf("no warning about project store:\n%s", out)
 	}
 	wantServices(t, l, blogAndShop)
@@ -138,27 +138,27 @@ func TestSnapshotRestoresSeparatedNames(t *testing.T) {
 
 func TestAdoptKeepsNames(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
-	wantRefused(t, l, "apply -f shop.yaml --adopt", "--yes")
-	must(t, "apply", "-f", "shop.yaml", "--adopt", "--yes")
+	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --adopt", "--yes")
+	mustRun(t, "apply", "-f", "shop.yaml", "--adopt", "--yes")
 	wantServices(t, l, "shop/db:db-data shop/web")
 	wantNoChange(t, l, "shop.yaml")
-	wantRefused(t, l, "apply -f blog.yaml --yes", "volume db-data belongs to project shop")
+	wantRejectedWithoutChange(t, l, "apply -f blog.yaml --yes", "volume db-data belongs to project shop")
 
-	must(t, "apply", "-f", "wiki.yaml", "--adopt")
-	must(t, "apply", "-f", "wiki.yaml", "--separate") // it is shared already
+	mustRun(t, "apply", "-f", "wiki.yaml", "--adopt")
+	mustRun(t, "apply", "-f", "wiki.yaml", "--separate") // it is shared already
 	wantServices(t, l, "shop/db:db-data shop/web wiki/wikidb:db-data")
 }
 
 func TestClashAtAPrompt(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
-	user := pseudoTerminal(t)
+	user := openPseudoTerminal(t)
 	if _, err := user.WriteString("y\n\nseparate\n"); err != nil {
 		t.Fatal(err)
 	}
-	wantRefused(t, l, "apply -f shop.yaml --yes", "--separate or --adopt")
-	wantRefused(t, l, "apply -f shop.yaml", "nothing was done")
-	wantRefused(t, l, "apply -f shop.yaml", "nothing was done")
-	must(t, "apply", "-f", "shop.yaml")
+	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --yes", "--separate or --adopt")
+	wantRejectedWithoutChange(t, l, "apply -f shop.yaml", "nothing was done")
+	wantRejectedWithoutChange(t, l, "apply -f shop.yaml", "nothing was done")
+	mustRun(t, "apply", "-f", "shop.yaml")
 	wantServices(t, l, blogAndShop)
 }
 
@@ -170,53 +170,53 @@ func TestSharedVolumesAreNotRenamed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := withBlog(t, fsm.NewestLevel)
-			write(t, "wiki.yaml", file)
-			must(t, "apply", "-f", "wiki.yaml", "--separate")
+			writeTestFile(t, "wiki.yaml", file)
+			mustRun(t, "apply", "-f", "wiki.yaml", "--separate")
 			wantServices(t, l, "blog/db:db-data blog/web wiki/wikidb:db-data")
 		})
 	}
 }
 
-func TestClashesOfOwnFiles(t *testing.T) {
+func TestClashesInNativeSpecFiles(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
 	const rest = "image: x\nprivate: true\n"
-	write(t, "own.yaml", "name: db\n"+rest)
-	wantRefused(t, l, "apply -f own.yaml --yes", "service db belongs to project blog")
-	wantRefused(t, l, "apply -f own.yaml --separate", "add 'project: NAME'")
-	write(t, "own.yaml", "name: db\nproject: shop\nvolumes: [{name: db-data, target: /data}]\n"+rest)
-	wantRefused(t, l, "apply -f own.yaml --separate", "would both write to volume db-data")
+	writeTestFile(t, "own.yaml", "name: db\n"+rest)
+	wantRejectedWithoutChange(t, l, "apply -f own.yaml --yes", "service db belongs to project blog")
+	wantRejectedWithoutChange(t, l, "apply -f own.yaml --separate", "add 'project: NAME'")
+	writeTestFile(t, "own.yaml", "name: db\nproject: shop\nvolumes: [{name: db-data, target: /data}]\n"+rest)
+	wantRejectedWithoutChange(t, l, "apply -f own.yaml --separate", "would both write to volume db-data")
 
-	write(t, "own.yaml", "name: wikidb\n"+rest)
-	must(t, "apply", "-f", "own.yaml")
+	writeTestFile(t, "own.yaml", "name: wikidb\n"+rest)
+	mustRun(t, "apply", "-f", "own.yaml")
 	wantNoChange(t, l, "own.yaml")
-	wantRefused(t, l, "apply -f wiki.yaml --yes", "service wikidb belongs to an application without a project")
-	write(t, "own.yaml", "name: wikidb\nproject: tools\n"+rest)
-	must(t, "apply", "-f", "own.yaml", "--yes")
+	wantRejectedWithoutChange(t, l, "apply -f wiki.yaml --yes", "service wikidb belongs to an application without a project")
+	writeTestFile(t, "own.yaml", "name: wikidb\nproject: tools\n"+rest)
+	mustRun(t, "apply", "-f", "own.yaml", "--yes")
 	wantServices(t, l, "blog/db:db-data blog/web tools/wikidb")
 }
 
 func TestSeparateNeedsTheLevel(t *testing.T) {
 	l := withBlog(t, fsm.VolumeLevel-1)
-	wantRefused(t, l, "apply -f shop.yaml --yes", "service db belongs to project blog")
-	wantRefused(t, l, "apply -f shop.yaml --separate", "orchctl upgrade --finish")
-	must(t, "apply", "-f", "shop.yaml", "--adopt", "--yes")
+	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --yes", "service db belongs to project blog")
+	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --separate", "orchctl upgrade --finish")
+	mustRun(t, "apply", "-f", "shop.yaml", "--adopt", "--yes")
 	wantServices(t, l, "shop/db:db-data shop/web")
 }
 
 func TestRoutesAreNotSeparated(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
 	public := strings.Replace(webAndDB, "{image: web}", "{image: web, ports: ['80:80']}", 1)
-	write(t, "blog.yaml", "name: blog\n"+public)
-	write(t, "shop.yaml", "name: shop\n"+public)
-	must(t, "apply", "-f", "blog.yaml", "--yes")
-	wantRefused(t, l, "apply -f shop.yaml --separate --yes", "/ is web's")
+	writeTestFile(t, "blog.yaml", "name: blog\n"+public)
+	writeTestFile(t, "shop.yaml", "name: shop\n"+public)
+	mustRun(t, "apply", "-f", "blog.yaml", "--yes")
+	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --separate --yes", "/ is web's")
 }
 
 func TestPruneDeletesFirstAndOnlyItsOwn(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
-	must(t, "apply", "-f", "shop.yaml", "--separate")
-	write(t, "shop.yaml", "name: shop\n"+strings.Replace(webAndDB, "  db:", "  pg:", 1))
-	out := must(t, "apply", "-f", "shop.yaml", "--prune", "--yes")
+	mustRun(t, "apply", "-f", "shop.yaml", "--separate")
+	writeTestFile(t, "shop.yaml", "name: shop\n"+strings.Replace(webAndDB, "  db:", "  pg:", 1))
+	out := mustRun(t, "apply", "-f", "shop.yaml", "--prune", "--yes")
 	wantServices(t, l, "blog/db:db-data shop/pg:shop-db-data shop/shop-web blog/web")
 	if deleted := strings.Index(out, "shop-db is draining"); deleted < 0 || deleted > strings.Index(out, "pg applied") {
 		t.Errorf("shop-db was not deleted before pg was applied:\n%s", out)
@@ -227,10 +227,10 @@ func TestAnonymousVolumes(t *testing.T) {
 	const plain, anonymous = "name: a\nservices: {old: {image: x}}", "name: a\nservices: {old: {image: x, volumes: [/data]}, new: {image: x, volumes: [/data]}}"
 	for level, wantKept := range map[int]int{fsm.VolumeLevel: 1, fsm.VolumeLevel - 1: 0} {
 		l := withBlog(t, level)
-		write(t, "a.yaml", plain)
-		must(t, "apply", "-f", "a.yaml")
-		write(t, "a.yaml", anonymous)
-		if out := must(t, "apply", "-f", "a.yaml"); !strings.Contains(out, "a.yaml:2: services.old.volumes[0]: the volume has no name") {
+		writeTestFile(t, "a.yaml", plain)
+		mustRun(t, "apply", "-f", "a.yaml")
+		writeTestFile(t, "a.yaml", anonymous)
+		if out := mustRun(t, "apply", "-f", "a.yaml"); !strings.Contains(out, "a.yaml:2: services.old.volumes[0]: the volume has no name") {
 			t.Errorf("level %d: no note about old's volume:\n%s", level, out)
 		}
 		old, _ := l.View().Service("old")
@@ -257,17 +257,17 @@ func TestClashOnANodeOfAnEarlierRelease(t *testing.T) {
 	}
 	node.Start()
 	defer node.Close()
-	write(t, "wiki.yaml", "name: wiki\n"+wikiDB)
-	if _, err := ctl(t, "--addr", "./old.sock", "apply", "-f", "wiki.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "volume db-data belongs to project blog") {
+	writeTestFile(t, "wiki.yaml", "name: wiki\n"+wikiDB)
+	if _, err := runCLI(t, "--addr", "./old.sock", "apply", "-f", "wiki.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "volume db-data belongs to project blog") {
 		t.Errorf("error = %v, want the clash", err)
 	}
 }
 
-// TestServerRefusesTakeovers sends what an older orchctl sends, and what a current one sends when
+// TestServerRejectsTakeovers sends what an older orchctl sends, and what a current one sends when
 // another project was faster.
-func TestServerRefusesTakeovers(t *testing.T) {
+func TestServerRejectsTakeovers(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
-	must(t, "apply", "-f", "shop.yaml", "--separate")
+	mustRun(t, "apply", "-f", "shop.yaml", "--separate")
 	a := app{addr: "run/node1/orchd.sock"}
 	c, err := a.client(t.Context())
 	if err != nil {
@@ -296,7 +296,7 @@ func TestSeparatedProjectsNeverShare(t *testing.T) {
 	projects := rapid.SampledFrom([]string{"a", "a-b", "a_b", "1", long + "1", long + "2"})
 	names := rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"db", "a-db", "b-db", "a-b-db", long}), 1, 3, rapid.ID)
 	rapid.Check(t, func(rt *rapid.T) {
-		l := &leader{Store: fsm.NewStore(), leads: true}
+		l := &fakeLeader{Store: fsm.NewStore(), isLeader: true}
 		propose := func(c fsm.Command) {
 			if _, err := l.ProposeHere(t.Context(), c); err != nil {
 				rt.Fatalf("%+v: %v", c, err)

@@ -12,17 +12,17 @@ import (
 
 // terminal opens a pseudo-terminal and returns what a person holds, and has standard
 // input be the other end.
-func pseudoTerminal(t *testing.T) *os.File {
+func openPseudoTerminal(t *testing.T) *os.File {
 	t.Helper()
-	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	user, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { person.Close() })
-	if err := unix.IoctlSetPointerInt(int(person.Fd()), unix.TIOCSPTLCK, 0); err != nil {
+	t.Cleanup(func() { user.Close() })
+	if err := unix.IoctlSetPointerInt(int(user.Fd()), unix.TIOCSPTLCK, 0); err != nil {
 		t.Fatal(err)
 	}
-	n, err := unix.IoctlGetInt(int(person.Fd()), unix.TIOCGPTN)
+	n, err := unix.IoctlGetInt(int(user.Fd()), unix.TIOCGPTN)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,23 +34,23 @@ func pseudoTerminal(t *testing.T) *os.File {
 	was := os.Stdin
 	os.Stdin = program
 	t.Cleanup(func() { os.Stdin = was })
-	return person
+	return user
 }
 
-// TestDeleteAtAPrompt asks a person, and no script.
-func TestDeleteAtAPrompt(t *testing.T) {
-	l := running(t)
-	there := func() bool { _, ok := l.View().Service("acts"); return ok }
-	person := pseudoTerminal(t)
+// TestDeletePromptsOnTerminal asks a person, and no script.
+func TestDeletePromptsOnTerminal(t *testing.T) {
+	l := serveActs(t)
+	exists := func() bool { _, ok := l.View().Service("acts"); return ok }
+	user := openPseudoTerminal(t)
 	for _, answer := range []string{"n\n", "\n"} {
-		if _, err := person.WriteString(answer); err != nil {
+		if _, err := user.WriteString(answer); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := ctl(t, "delete", "acts"); err == nil || !there() {
+		if _, err := runCLI(t, "delete", "acts"); err == nil || !exists() {
 			t.Errorf("%q: %v", answer, err)
 		}
 	}
-	if _, err := ctl(t, "delete", "acts", "--yes"); err != nil {
+	if _, err := runCLI(t, "delete", "acts", "--yes"); err != nil {
 		t.Error(err)
 	}
 	if sv, ok := l.View().Service("acts"); ok && !sv.Removing {
@@ -58,20 +58,20 @@ func TestDeleteAtAPrompt(t *testing.T) {
 	}
 }
 
-// TestApplyAtAPrompt does what the person says.
-func TestApplyAtAPrompt(t *testing.T) {
-	l := running(t)
-	person := pseudoTerminal(t)
+// TestApplyFollowsPromptAnswer does what the person says.
+func TestApplyFollowsPromptAnswer(t *testing.T) {
+	l := serveActs(t)
+	user := openPseudoTerminal(t)
 	for _, c := range []struct {
 		answer, want string
 	}{{"n\n", "acts:1"}, {"\n", "acts:1"}, {"yes\n", "acts:2"}} {
-		if _, err := person.WriteString(c.answer); err != nil {
+		if _, err := user.WriteString(c.answer); err != nil {
 			t.Fatal(err)
 		}
 		var out bytes.Buffer
 		err := run(t.Context(), []string{"apply", "-f", "two.yaml"}, &out, &out)
-		if image(l) != c.want || (err == nil) != (c.want == "acts:2") || !strings.Contains(out.String(), "[y/N]") {
-			t.Errorf("%q: image %s, %v\n%s", c.answer, image(l), err, &out)
+		if actsImage(l) != c.want || (err == nil) != (c.want == "acts:2") || !strings.Contains(out.String(), "[y/N]") {
+			t.Errorf("%q: image %s, %v\n%s", c.answer, actsImage(l), err, &out)
 		}
 	}
 }

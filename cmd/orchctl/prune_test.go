@@ -7,23 +7,23 @@ import (
 	"orch/fsm"
 )
 
-// TestPrune removes what the file of a project has no longer, after a yes, and nothing of others.
-func TestPrune(t *testing.T) {
-	l := running(t)
+// TestPruneRemovesOnlyProjectsDroppedServices removes what the file of a project has no longer, after a yes, and nothing of others.
+func TestPruneRemovesOnlyProjectsDroppedServices(t *testing.T) {
+	l := serveActs(t)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
 	one := "name: web\nimage: x\nproject: shop\nroutes: [/shop]\n"
-	write(t, "both.yaml", one+"---\nname: old\nimage: x\nproject: shop\nprivate: true\n---\nname: other\nimage: x\nproject: blog\nprivate: true\n")
-	write(t, "one.yaml", one)
-	must(t, "apply", "-f", "both.yaml", "--yes")
-	if out := must(t, "apply", "-f", "one.yaml", "--prune", "--dry-run"); !strings.Contains(out, "service old is not in the file any more") || strings.Contains(out, "other") || strings.Contains(out, "service acts") {
+	writeTestFile(t, "both.yaml", one+"---\nname: old\nimage: x\nproject: shop\nprivate: true\n---\nname: other\nimage: x\nproject: blog\nprivate: true\n")
+	writeTestFile(t, "one.yaml", one)
+	mustRun(t, "apply", "-f", "both.yaml", "--yes")
+	if out := mustRun(t, "apply", "-f", "one.yaml", "--prune", "--dry-run"); !strings.Contains(out, "service old is not in the file any more") || strings.Contains(out, "other") || strings.Contains(out, "service acts") {
 		t.Errorf("it says\n%s", out)
 	}
-	if _, err := ctl(t, "apply", "-f", "both.yaml", "--prune", "--yes"); err == nil || !strings.Contains(err.Error(), "project: NAME") {
+	if _, err := runCLI(t, "apply", "-f", "both.yaml", "--prune", "--yes"); err == nil || !strings.Contains(err.Error(), "project: NAME") {
 		t.Errorf("of a file with two projects: %v", err)
 	}
-	must(t, "apply", "-f", "one.yaml", "--prune", "--yes")
+	mustRun(t, "apply", "-f", "one.yaml", "--prune", "--yes")
 	var left []string
 	for _, s := range l.View().Services {
 		if !s.Removing {

@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-func TestApplyRefusesRedirectOutsideRoutes(t *testing.T) {
-	node, _ := realNode(t)
+func TestApplyRejectsRedirectOutsideRoutes(t *testing.T) {
+	node, _ := startRealNode(t)
 	file := filepath.Join(t.TempDir(), "cart.yaml")
 	if err := os.WriteFile(file, []byte("name: cart\nimage: none\nroutes: [/cart]\nredirect: {/old: /cart}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out, err := ctl(t, "--addr", node.Socket, "apply", "-f", file, "--dry-run")
+	out, err := runCLI(t, "--addr", node.Socket, "apply", "-f", file, "--dry-run")
 	if want := "add /old to routes"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("apply printed %q, %v, want an error with %q", out, err, want)
 	}

@@ -9,26 +9,26 @@ import (
 	"orch/fsm"
 )
 
-// TestRestoreOfOneRouteForTwo: a cluster of the first release could have that. All of it is
+// TestRestoreGivesContestedRouteToOlderService: a cluster of the first release could have that. All of it is
 // restored, and the older service has the route here too.
-func TestRestoreOfOneRouteForTwo(t *testing.T) {
-	served(t)
+func TestRestoreGivesContestedRouteToOlderService(t *testing.T) {
+	serveFakeLeader(t)
 	for _, name := range []string{"shop", "acts"} {
 		if err := os.WriteFile("f.yaml", []byte("name: "+name+"\nimage: x\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		must(t, "apply", "-f", "f.yaml")
+		mustRun(t, "apply", "-f", "f.yaml")
 	}
 	file := t.TempDir() + "/old.snap"
-	must(t, "snapshot", "save", file)
+	mustRun(t, "snapshot", "save", file)
 
-	here := served(t)
+	here := serveFakeLeader(t)
 	here.Store = fsm.NewStore()
 	if _, err := here.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c2", Level: fsm.NewestLevel}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"2 services restored", "0 services restored"} {
-		if out := must(t, "snapshot", "restore", file, "--yes"); !strings.Contains(out, want) {
+		if out := mustRun(t, "snapshot", "restore", file, "--yes"); !strings.Contains(out, want) {
 			t.Errorf("%s", out)
 		}
 	}
@@ -38,30 +38,30 @@ func TestRestoreOfOneRouteForTwo(t *testing.T) {
 	if err := os.WriteFile("f.yaml", []byte("name: acts\nimage: x\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	must(t, "apply", "-f", "f.yaml", "--yes") // as it is: no reason to refuse it
+	mustRun(t, "apply", "-f", "f.yaml", "--yes") // as it is: no reason to refuse it
 }
 
-// TestRestoreOfSecrets: what one cluster has sealed another can not open. Without the key
+// TestRestoreReencryptsSecretsWithClusterKey: what one cluster has sealed another can not open. Without the key
 // of the first nothing is done, and what would be missing is named; with it the second
 // seals the values anew, and nothing shows them.
-func TestRestoreOfSecrets(t *testing.T) {
-	old := served(t)
+func TestRestoreReencryptsSecretsWithClusterKey(t *testing.T) {
+	old := serveFakeLeader(t)
 	old.key = pki.NewSealKey()
 	const text = "postgres://user:hunter2@db"
 	if err := os.WriteFile("acts.yaml", []byte("name: acts\nimage: acts:1\nsecret_env: {DSN: '"+text+"', B: x}\n---\nname: web\nimage: web:1\nroutes: [/web]\nport_base: 8100\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	must(t, "apply", "-f", "acts.yaml")
+	mustRun(t, "apply", "-f", "acts.yaml")
 	file := t.TempDir() + "/monday.snap"
-	must(t, "snapshot", "save", file)
-	must(t, "snapshot", "restore", file, "--yes") // into the cluster that it is of: needs no key
+	mustRun(t, "snapshot", "save", file)
+	mustRun(t, "snapshot", "restore", file, "--yes") // into the cluster that it is of: needs no key
 	for name, content := range map[string][]byte{"old.key": pki.EncodeSealKey(old.key), "other.key": pki.EncodeSealKey(pki.NewSealKey()), "no.key": []byte("hunter2")} {
 		if err := os.WriteFile(file+"."+name, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	here := served(t)
+	here := serveFakeLeader(t)
 	here.key = pki.NewSealKey()
 	here.Store = fsm.NewStore()
 	if _, err := here.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c2"}); err != nil {
@@ -76,7 +76,7 @@ func TestRestoreOfSecrets(t *testing.T) {
 		{[]string{"--cluster-key", file + ".no.key"}, "64 hex digits"},
 		{[]string{"--cluster-key", file + ".none"}, "no such file"},
 	} {
-		_, err := ctl(t, append([]string{"snapshot", "restore", file, "--yes"}, c.args...)...)
+		_, err := runCLI(t, append([]string{"snapshot", "restore", file, "--yes"}, c.args...)...)
 		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%v: %v", c.args, err)
 		}
@@ -84,7 +84,7 @@ func TestRestoreOfSecrets(t *testing.T) {
 	if err := os.Chmod(file+".old.key", 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ctl(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); err == nil || !strings.Contains(err.Error(), "chmod 0600") {
+	if _, err := runCLI(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); err == nil || !strings.Contains(err.Error(), "chmod 0600") {
 		t.Errorf("a key that others can read: %v", err)
 	}
 	if n := len(here.View().Services); n != 0 {
@@ -93,7 +93,7 @@ func TestRestoreOfSecrets(t *testing.T) {
 	if err := os.Chmod(file+".old.key", 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out := must(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key")
+	out := mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key")
 	if !strings.Contains(out, "2 services restored") || strings.Contains(out, "hunter2") {
 		t.Errorf("%s", out)
 	}
@@ -103,7 +103,7 @@ func TestRestoreOfSecrets(t *testing.T) {
 	} else if got, err := pki.OpenEnv(here.key, "acts", "DSN", sealed); err != nil || got != text {
 		t.Errorf("%q, %v", got, err)
 	}
-	if out := must(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); !strings.Contains(out, "0 services restored") {
+	if out := mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); !strings.Contains(out, "0 services restored") {
 		t.Errorf("twice is not once:\n%s", out)
 	}
 	s.Spec.SecretEnv = map[string]string{"DSN": "another", "B": "x"}
@@ -113,7 +113,7 @@ func TestRestoreOfSecrets(t *testing.T) {
 	if _, err := here.ProposeHere(t.Context(), fsm.PutService{Spec: s.Spec}); err != nil {
 		t.Fatal(err)
 	}
-	if out := must(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); !strings.Contains(out, "acts      change") || !strings.Contains(out, "1 services restored") {
+	if out := mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); !strings.Contains(out, "acts      change") || !strings.Contains(out, "1 services restored") {
 		t.Errorf("another value here:\n%s", out)
 	}
 }

@@ -15,7 +15,7 @@ func TestRestoreNeverStartsAVolumeEmpty(t *testing.T) {
 	old.start("etcd", 1, "n3")
 	old.deploy("new", fsm.ScopeCluster, "fresh")
 	file := filepath.Join(t.TempDir(), "old.snap")
-	must(t, "snapshot", "save", file)
+	mustRun(t, "snapshot", "save", file)
 
 	c := newVolumeCluster(t)
 	c.writeFile("n1", "log.1", "origin", "copied by hand")
@@ -46,13 +46,13 @@ func TestOlderSnapshotsHaveDataInVolumesOfSingleContainers(t *testing.T) {
 	}
 }
 
-func TestRestoredServiceIsStoppedFromItsFirstMoment(t *testing.T) {
+func TestRestoredStoppedServiceNeverRuns(t *testing.T) {
 	old := newVolumeCluster(t)
 	old.deploy("web", "")
 	running, stopped := filepath.Join(t.TempDir(), "running.snap"), filepath.Join(t.TempDir(), "stopped.snap")
-	must(t, "snapshot", "save", running)
-	must(t, "stop", "web")
-	must(t, "snapshot", "save", stopped)
+	mustRun(t, "snapshot", "save", running)
+	mustRun(t, "stop", "web")
+	mustRun(t, "snapshot", "save", stopped)
 
 	c := newVolumeCluster(t)
 	hook := func(command fsm.Command) error {

@@ -10,20 +10,20 @@ import (
 	"orch/fsm"
 )
 
-func write(t *testing.T, name, content string) {
+func writeTestFile(t *testing.T, name, content string) {
 	t.Helper()
 	if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// running has acts with a good revision and one container.
-func running(t *testing.T) *leader {
+// serveActs has acts with a good revision and one container.
+func serveActs(t *testing.T) *fakeLeader {
 	t.Helper()
-	l := served(t)
-	write(t, "one.yaml", "name: acts\nimage: acts:1\n")
-	write(t, "two.yaml", "name: acts\nimage: acts:2\nenv: {KEY: hunter2}\n")
-	must(t, "apply", "-f", "one.yaml")
+	l := serveFakeLeader(t)
+	writeTestFile(t, "one.yaml", "name: acts\nimage: acts:1\n")
+	writeTestFile(t, "two.yaml", "name: acts\nimage: acts:2\nenv: {KEY: hunter2}\n")
+	mustRun(t, "apply", "-f", "one.yaml")
 	for _, c := range []fsm.Command{
 		fsm.Place{Service: "acts", Number: 1, Node: "n1", Port: 8000},
 		fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Good, Reason: "1 containers"},
@@ -35,18 +35,18 @@ func running(t *testing.T) *leader {
 	return l
 }
 
-func image(l *leader) string {
+func actsImage(l *fakeLeader) string {
 	sv, _ := l.View().Service("acts")
 	return sv.Spec.Image
 }
 
-// TestApplyAsks before it changes what runs, and says how to go on where nobody can be
+// TestApplyNeedsConfirmationForChanges before it changes what runs, and says how to go on where nobody can be
 // asked.
-func TestApplyAsks(t *testing.T) {
-	l := running(t)
-	out, err := ctl(t, "apply", "-f", "two.yaml")
-	if err == nil || !strings.Contains(err.Error(), "--yes") || image(l) != "acts:1" {
-		t.Errorf("without a yes: %v, image %s", err, image(l))
+func TestApplyNeedsConfirmationForChanges(t *testing.T) {
+	l := serveActs(t)
+	out, err := runCLI(t, "apply", "-f", "two.yaml")
+	if err == nil || !strings.Contains(err.Error(), "--yes") || actsImage(l) != "acts:1" {
+		t.Errorf("without a yes: %v, image %s", err, actsImage(l))
 	}
 	for _, want := range []string{"revision 1 becomes 2", "image:", "acts:1", "acts:2", "env.KEY:", "acts/2", "stand-in", "acts/1", "8000", "renew"} {
 		if !strings.Contains(out, want) {
@@ -56,36 +56,36 @@ func TestApplyAsks(t *testing.T) {
 	if strings.Contains(out, "hunter2") {
 		t.Errorf("it shows a value of the environment:\n%s", out)
 	}
-	if out := must(t, "apply", "-f", "two.yaml", "--dry-run"); !strings.Contains(out, "renew") || image(l) != "acts:1" {
-		t.Errorf("dry run: image %s\n%s", image(l), out)
+	if out := mustRun(t, "apply", "-f", "two.yaml", "--dry-run"); !strings.Contains(out, "renew") || actsImage(l) != "acts:1" {
+		t.Errorf("dry run: image %s\n%s", actsImage(l), out)
 	}
-	if out := must(t, "apply", "-f", "two.yaml", "--yes", "--why", "release 2"); !strings.Contains(out, "service acts applied") || image(l) != "acts:2" {
-		t.Errorf("with a yes: image %s\n%s", image(l), out)
+	if out := mustRun(t, "apply", "-f", "two.yaml", "--yes", "--why", "release 2"); !strings.Contains(out, "service acts applied") || actsImage(l) != "acts:2" {
+		t.Errorf("with a yes: image %s\n%s", actsImage(l), out)
 	}
-	if out := must(t, "apply", "-f", "two.yaml"); !strings.Contains(out, "nothing changes") {
+	if out := mustRun(t, "apply", "-f", "two.yaml"); !strings.Contains(out, "nothing changes") {
 		t.Errorf("again:\n%s", out)
 	}
-	out = must(t, "apply", "-f", "two.yaml", "--force", "--yes", "-o", "json")
+	out = mustRun(t, "apply", "-f", "two.yaml", "--force", "--yes", "-o", "json")
 	var plans []applyResult
 	if err := json.Unmarshal([]byte(out), &plans); err != nil || len(plans) != 1 || !plans[0].Applied || plans[0].Revision != 3 {
 		t.Errorf("by force: %v\n%s", err, out)
 	}
-	if out, err := ctl(t, "apply", "-f", "one.yaml", "-o", "json"); err == nil || json.Unmarshal([]byte(out), &plans) != nil || plans[0].Applied {
+	if out, err := runCLI(t, "apply", "-f", "one.yaml", "-o", "json"); err == nil || json.Unmarshal([]byte(out), &plans) != nil || plans[0].Applied {
 		t.Errorf("as JSON without a yes: %v\n%s", err, out)
 	}
 }
 
-// TestApplyWaits for the end of the roll-out, and fails where that is not a good one.
-func TestApplyWaits(t *testing.T) {
-	l := running(t)
+// TestApplyWaitReportsRolloutOutcome for the end of the roll-out, and fails where that is not a good one.
+func TestApplyWaitReportsRolloutOutcome(t *testing.T) {
+	l := serveActs(t)
 	end := func(revision uint64, outcome fsm.Outcome) {
-		poke, stop := l.Subscribe()
+		changes, stop := l.Subscribe()
 		defer stop()
 		for {
 			if sv, _ := l.View().Service("acts"); sv.Newest().Number == revision {
 				break
 			}
-			<-poke
+			<-changes
 		}
 		if _, err := l.ProposeHere(t.Context(), fsm.EndRollout{Service: "acts", Revision: revision, Outcome: outcome, Reason: "exit code 1"}); err != nil {
 			t.Error(err)
@@ -93,22 +93,22 @@ func TestApplyWaits(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() { defer close(done); end(2, fsm.Good); end(3, fsm.Failed) }()
-	must(t, "apply", "-f", "two.yaml", "--yes", "--wait", "30s")
-	if _, err := ctl(t, "apply", "-f", "one.yaml", "--yes", "--wait", "30s"); err == nil || !strings.Contains(err.Error(), "revision 3 is failed: exit code 1") {
+	mustRun(t, "apply", "-f", "two.yaml", "--yes", "--wait", "30s")
+	if _, err := runCLI(t, "apply", "-f", "one.yaml", "--yes", "--wait", "30s"); err == nil || !strings.Contains(err.Error(), "revision 3 is failed: exit code 1") {
 		t.Errorf("a roll-out that failed: %v", err)
 	}
 	<-done
-	if _, err := ctl(t, "apply", "-f", "two.yaml", "--yes", "--wait", "20ms"); err == nil || !strings.Contains(err.Error(), "--wait") {
+	if _, err := runCLI(t, "apply", "-f", "two.yaml", "--yes", "--wait", "20ms"); err == nil || !strings.Contains(err.Error(), "--wait") {
 		t.Errorf("a roll-out that does not end: %v", err)
 	}
 }
 
-func TestHistoryAndBack(t *testing.T) {
-	l := running(t)
+func TestHistoryRollbackAndRelatedCommands(t *testing.T) {
+	l := serveActs(t)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	must(t, "apply", "-f", "two.yaml", "--yes", "--why", "release 2")
+	mustRun(t, "apply", "-f", "two.yaml", "--yes", "--why", "release 2")
 	for _, c := range []struct {
 		args string
 		want []string
@@ -122,24 +122,24 @@ func TestHistoryAndBack(t *testing.T) {
 		{"undrain n1 -o json", []string{`"undrained": "n1"`}},
 		{"label n1 disk=ssd zone=a old-", []string{"node n1 is labelled"}},
 	} {
-		out := must(t, strings.Fields(c.args)...)
+		out := mustRun(t, strings.Fields(c.args)...)
 		for _, want := range c.want {
 			if !strings.Contains(out, want) {
 				t.Errorf("orchctl %s: no %q in\n%s", c.args, want, out)
 			}
 		}
 	}
-	if image(l) != "acts:1" {
-		t.Errorf("image %s", image(l))
+	if actsImage(l) != "acts:1" {
+		t.Errorf("image %s", actsImage(l))
 	}
 	file := filepath.Join(t.TempDir(), "acts.yaml")
-	if err := os.WriteFile(file, []byte(must(t, "get", "acts", "-o", "yaml")), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(mustRun(t, "get", "acts", "-o", "yaml")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out := must(t, "apply", "-f", file); !strings.Contains(out, "nothing changes") {
+	if out := mustRun(t, "apply", "-f", file); !strings.Contains(out, "nothing changes") {
 		t.Errorf("the file that 'get' gives is a change:\n%s", out)
 	}
-	if out := must(t, "get", "--revision", "2"); !strings.HasPrefix(out, "name: acts\nimage: acts:2\n") || strings.Contains(out, "cooldown") {
+	if out := mustRun(t, "get", "--revision", "2"); !strings.HasPrefix(out, "name: acts\nimage: acts:2\n") || strings.Contains(out, "cooldown") {
 		t.Errorf("revision 2 was\n%s", out)
 	}
 	for args, want := range map[string]string{
@@ -153,7 +153,7 @@ func TestHistoryAndBack(t *testing.T) {
 		"label n1 disk=a,b":       "for example disk=ssd",
 		"label n9 disk=ssd":       "orchctl nodes",
 	} {
-		if _, err := ctl(t, strings.Fields(args)...); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := runCLI(t, strings.Fields(args)...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("orchctl %s: %v, want %q", args, err, want)
 		}
 	}

@@ -26,8 +26,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// leader is a node with a real table and no Raft.
-type leader struct {
+// fakeLeader is a node with a real table and no Raft.
+type fakeLeader struct {
 	api.Imager
 	api.Certifier
 	*fsm.Store
@@ -36,17 +36,17 @@ type leader struct {
 	api.Upgrader
 	api.Breaker
 	mu     sync.Mutex
-	leads  bool
+	isLeader  bool
 	name   string
 	token  string // that was joined with
 	key    []byte // that secrets are sealed with
 	status api.Status
 }
 
-func (l *leader) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
+func (l *fakeLeader) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.leads {
+	if !l.isLeader {
 		return nil, api.ErrNoLeader
 	}
 	index := l.View().Applied + 1
@@ -61,47 +61,47 @@ func (l *leader) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
 	return result, nil
 }
 
-func (l *leader) CatchUp(context.Context) {}
+func (l *fakeLeader) CatchUp(context.Context) {}
 
-func (l *leader) Propose(ctx context.Context, c fsm.Command) (any, error) {
+func (l *fakeLeader) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return l.ProposeHere(ctx, c)
 }
 
-func (l *leader) Understood(context.Context, fsm.Command) error { return nil }
+func (l *fakeLeader) Understood(context.Context, fsm.Command) error { return nil }
 
-func (l *leader) Init(context.Context, string) (api.Admission, error) {
+func (l *fakeLeader) Init(context.Context, string) (api.Admission, error) {
 	return api.Admission{ClusterID: "c1", Nodes: []fsm.Node{{ID: "n1", APIAddr: "127.0.0.1:7480"}},
 		Token: api.JoinToken{Token: "orch1-x", Addr: "127.0.0.1:7480", Uses: 16, Expires: time.Unix(2e9, 0)}}, nil
 }
 
-func (l *leader) Join(_ context.Context, _, token string) (api.Admission, error) {
+func (l *fakeLeader) Join(_ context.Context, _, token string) (api.Admission, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.token = token
 	return api.Admission{ClusterID: "c1", Nodes: make([]fsm.Node, 2)}, nil
 }
-func (l *leader) Leave(context.Context, string) error { return api.ErrNotMember }
+func (l *fakeLeader) Leave(context.Context, string) error { return api.ErrNotMember }
 
-func (l *leader) RemoveNode(ctx context.Context, id string, _ bool, _ string) error {
+func (l *fakeLeader) RemoveNode(ctx context.Context, id string, _ bool, _ string) error {
 	_, err := l.Propose(ctx, fsm.RemoveNode{ID: id})
 	return err
 }
 
-func (l *leader) Unconfirmed(context.Context) []string { return []string{"n7"} }
+func (l *fakeLeader) Unconfirmed(context.Context) []string { return []string{"n7"} }
 
-func (l *leader) Image(context.Context, fsm.Spec, string) (api.Meaning, error) {
+func (l *fakeLeader) Image(context.Context, fsm.Spec, string) (api.Meaning, error) {
 	return api.Meaning{}, nil
 }
 
-func (l *leader) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
+func (l *fakeLeader) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
 	_, err := l.Propose(ctx, fsm.DrainNode{ID: id, Deadline: l.View().Stamp + within.Milliseconds(), By: by})
 	return err
 }
 
-func (l *leader) Archive(_ context.Context, stale bool) ([]byte, error) {
+func (l *fakeLeader) Archive(_ context.Context, stale bool) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.leads && !stale {
+	if !l.isLeader && !stale {
 		return nil, api.ErrNoLeader
 	}
 	var b bytes.Buffer
@@ -109,29 +109,29 @@ func (l *leader) Archive(_ context.Context, stale bool) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-func (l *leader) Transfer(_ context.Context, to, _ string) error {
+func (l *fakeLeader) Transfer(_ context.Context, to, _ string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.name = to
 	return nil
 }
 
-func (l *leader) Status(context.Context) api.Status {
+func (l *fakeLeader) Status(context.Context) api.Status {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s, v := l.status, l.View()
 	s.ClusterID, s.Leader, s.CommitIndex, s.Services = v.ClusterID, l.name, v.Applied, api.Services(v, v.Stamp)
 	return s
 }
-func (l *leader) Report() api.Report { return api.Report{Node: "n1", Version: "v9"} }
-func (l *leader) Ready() error       { return nil }
+func (l *fakeLeader) Report() api.Report { return api.Report{Node: "n1", Version: "v9"} }
+func (l *fakeLeader) Ready() error       { return nil }
 
-func (l *leader) Logs(_ context.Context, q api.LogQuery, w io.Writer) error {
+func (l *fakeLeader) Logs(_ context.Context, q api.LogQuery, w io.Writer) error {
 	_, err := fmt.Fprintf(w, "%s/1 | tail %d\n", q.Service, q.Tail)
 	return err
 }
 
-func (l *leader) LastWords(_ context.Context, q api.LogQuery) ([]api.LastWords, error) {
+func (l *fakeLeader) LastWords(_ context.Context, q api.LogQuery) ([]api.LastWords, error) {
 	if q.Service != "acts" {
 		return []api.LastWords{}, nil
 	}
@@ -139,7 +139,7 @@ func (l *leader) LastWords(_ context.Context, q api.LogQuery) ([]api.LastWords, 
 }
 
 // Seal is what a node of the cluster with that key does.
-func (l *leader) Seal(s fsm.Spec) (fsm.Spec, error) {
+func (l *fakeLeader) Seal(s fsm.Spec) (fsm.Spec, error) {
 	return s.Secrets(func(_, name, v string) (string, error) {
 		if !pki.SealedEnv(v) {
 			return pki.SealEnv(l.key, s.Name, name, v)
@@ -149,34 +149,34 @@ func (l *leader) Seal(s fsm.Spec) (fsm.Spec, error) {
 	})
 }
 
-func (l *leader) TakeVote(context.Context, string) error { return api.ErrNoLeader }
-func (l *leader) JoinToken(context.Context) (api.JoinToken, error) {
+func (l *fakeLeader) TakeVote(context.Context, string) error { return api.ErrNoLeader }
+func (l *fakeLeader) JoinToken(context.Context) (api.JoinToken, error) {
 	return api.JoinToken{Token: "orch1-x", Addr: "127.0.0.1:7480", Uses: 16, Expires: time.Unix(2e9, 0)}, nil
 }
-func (l *leader) Probe(context.Context, api.RowRef) (v api.Verdict, err error) { return v, nil }
-func (l *leader) LeaderView(context.Context) (*fsm.State, error)               { return l.View(), nil }
+func (l *fakeLeader) Probe(context.Context, api.RowRef) (v api.Verdict, err error) { return v, nil }
+func (l *fakeLeader) LeaderView(context.Context) (*fsm.State, error)               { return l.View(), nil }
 
 // Exec is a shell that answers with what it was told, and ends with 7.
-func (l *leader) Exec(_ context.Context, o api.ExecOrder, talk api.ExecTalk) (int, error) {
+func (l *fakeLeader) Exec(_ context.Context, o api.ExecOrder, streams api.ExecTalk) (int, error) {
 	line := ""
-	if talk.In != nil {
-		line, _ = bufio.NewReader(talk.In).ReadString('\n')
+	if streams.In != nil {
+		line, _ = bufio.NewReader(streams.In).ReadString('\n')
 	}
 	if o.Own {
-		fmt.Fprint(talk.Out, "alone: ")
+		fmt.Fprint(streams.Out, "alone: ")
 	}
-	fmt.Fprintf(talk.Out, "%s/%d %q %t %dx%d", o.Service, o.Number, append(o.Command, line), o.Terminal, o.Size.Width, o.Size.Height)
+	fmt.Fprintf(streams.Out, "%s/%d %q %t %dx%d", o.Service, o.Number, append(o.Command, line), o.Terminal, o.Size.Width, o.Size.Height)
 	return 7, nil
 }
-func (l *leader) Suspect(api.RowRef) {}
+func (l *fakeLeader) Suspect(api.RowRef) {}
 
-// served runs the API of a leader on a socket below a new current folder, where
+// serveFakeLeader runs the API of a leader on a socket below a new current folder, where
 // orchctl finds it.
-func served(t *testing.T) *leader {
+func serveFakeLeader(t *testing.T) *fakeLeader {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	t.Setenv("ORCH_ADDR", "run/node1/orchd.sock")
-	l := &leader{Store: fsm.NewStore(), leads: true, name: "n1", status: api.Status{
+	l := &fakeLeader{Store: fsm.NewStore(), isLeader: true, name: "n1", status: api.Status{
 		Term: 3, Quorum: true, TurnMode: "leased",
 		Nodes:    []api.NodeInfo{{ID: "n1", Addr: "10.0.0.1", ProxyAddr: "10.0.0.1:80", Role: "leader", Status: fsm.NodeAlive, AppliedIndex: 4, Version: "v9"}},
 		Pending:  []api.Pending{{What: "relaunch acts/1", Reason: "exit code 1", DueInMS: 2500}},
@@ -200,7 +200,7 @@ func served(t *testing.T) *leader {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {
-		ended <- api.NewServer(l, slog.New(slog.DiscardHandler), api.WithIdentify(anybody)).Run(ctx, socket)
+		ended <- api.NewServer(l, slog.New(slog.DiscardHandler), api.WithIdentify(identifyAsAdmin)).Run(ctx, socket)
 	}()
 	t.Cleanup(func() {
 		stop()
@@ -211,21 +211,21 @@ func served(t *testing.T) *leader {
 	return l
 }
 
-// anybody who reaches the socket is an admin, as on a node.
-func anybody(*http.Request) api.Identity { return api.Identity{Name: "operator", Role: fsm.RoleAdmin} }
+// identifyAsAdmin who reaches the socket is an admin, as on a node.
+func identifyAsAdmin(*http.Request) api.Identity { return api.Identity{Name: "operator", Role: fsm.RoleAdmin} }
 
-func must(t *testing.T, args ...string) string {
+func mustRun(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := ctl(t, args...)
+	out, err := runCLI(t, args...)
 	if err != nil {
 		t.Fatalf("orchctl %s: %v", strings.Join(args, " "), err)
 	}
 	return out
 }
 
-// TestEveryCommand of a day, over a real socket.
-func TestEveryCommand(t *testing.T) {
-	l := served(t)
+// TestCommonCommands of a day, over a real socket.
+func TestCommonCommands(t *testing.T) {
+	l := serveFakeLeader(t)
 	if err := os.WriteFile("acts.yaml", []byte("name: acts\nimage: acts:1\n---\nname: web\nimage: web:1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +254,7 @@ func TestEveryCommand(t *testing.T) {
 		{"version -o json", []string{`"orchd": "v9"`}},
 		{"completion bash", []string{"__start_orchctl"}},
 	} {
-		out := must(t, strings.Fields(c.args)...)
+		out := mustRun(t, strings.Fields(c.args)...)
 		for _, want := range c.want {
 			if !strings.Contains(out, want) {
 				t.Errorf("orchctl %s: no %q in\n%s", c.args, want, out)
@@ -266,14 +266,14 @@ func TestEveryCommand(t *testing.T) {
 		t.Errorf("services %+v", v.Services)
 	}
 	var s api.Status
-	if err := json.Unmarshal([]byte(must(t, "status", "-o", "json")), &s); err != nil || s.Leader != "n2" || len(s.Pending) != 1 {
+	if err := json.Unmarshal([]byte(mustRun(t, "status", "-o", "json")), &s); err != nil || s.Leader != "n2" || len(s.Pending) != 1 {
 		t.Errorf("%+v, %v", s, err)
 	}
 }
 
-// TestRefusalsReachThePerson with what to do next.
-func TestRefusalsReachThePerson(t *testing.T) {
-	served(t)
+// TestErrorsIncludeAdvice with what to do next.
+func TestErrorsIncludeAdvice(t *testing.T) {
+	serveFakeLeader(t)
 	if err := os.WriteFile("wrong.yaml", []byte("name: acts\nimgae: x\nscale: {min: none}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -290,7 +290,7 @@ func TestRefusalsReachThePerson(t *testing.T) {
 		{"apply -f wrong.yaml", []string{`wrong.yaml:2: imgae: unknown key; did you mean "image"?`, `wrong.yaml:3: scale.min: "none" is wrong; a whole number`}},
 		{"--addr localhost ps", []string{"HOST:PORT", "127.0.0.1:7480"}},
 	} {
-		_, err := ctl(t, strings.Fields(c.args)...)
+		_, err := runCLI(t, strings.Fields(c.args)...)
 		if err == nil {
 			t.Errorf("orchctl %s passed", c.args)
 			continue
@@ -303,18 +303,18 @@ func TestRefusalsReachThePerson(t *testing.T) {
 	}
 }
 
-// TestWithoutALeader a command that needs one ends within 5 s, and says so.
-func TestWithoutALeader(t *testing.T) {
-	l := served(t)
+// TestWriteWithoutLeaderFailsBeforeTimeout a command that needs one ends within 5 s, and says so.
+func TestWriteWithoutLeaderFailsBeforeTimeout(t *testing.T) {
+	l := serveFakeLeader(t)
 	l.mu.Lock()
-	l.leads, l.name = false, ""
+	l.isLeader, l.name = false, ""
 	l.mu.Unlock()
 	start := time.Now()
-	_, err := ctl(t, "scale", "acts", "3")
+	_, err := runCLI(t, "scale", "acts", "3")
 	if took := time.Since(start); err == nil || !strings.HasPrefix(err.Error(), "no leader was found") || !strings.Contains(err.Error(), "nothing was changed") || took > 5*time.Second {
 		t.Errorf("after %s: %v", took, err)
 	}
-	if out := must(t, "status"); !strings.Contains(out, "Leader    none: requests are served") {
+	if out := mustRun(t, "status"); !strings.Contains(out, "Leader    none: requests are served") {
 		t.Errorf("status:\n%s", out)
 	}
 }
@@ -322,15 +322,15 @@ func TestWithoutALeader(t *testing.T) {
 // TestEveryCommandHasAnExample in its help.
 func TestEveryCommandHasAnExample(t *testing.T) {
 	for _, name := range []string{"init", "join", "ps", "nodes", "status", "apply", "history", "rollback", "restart", "drain", "undrain", "delete", "scale", "events", "logs", "transfer", "leave", "remove", "recover", "version"} {
-		if out := must(t, name, "--help"); !strings.Contains(out, "Examples:\n  orchctl "+name) {
+		if out := mustRun(t, name, "--help"); !strings.Contains(out, "Examples:\n  orchctl "+name) {
 			t.Errorf("%s --help:\n%s", name, out)
 		}
 	}
 }
 
-// TestFollowedEvents end with the person's ^C, without an error of theirs.
-func TestFollowedEvents(t *testing.T) {
-	l := served(t)
+// TestFollowingEventsEndsCleanlyOnInterrupt end with the person's ^C, without an error of theirs.
+func TestFollowingEventsEndsCleanlyOnInterrupt(t *testing.T) {
+	l := serveFakeLeader(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	r, w := io.Pipe()
 	ended := make(chan error, 1)

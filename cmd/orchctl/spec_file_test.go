@@ -14,18 +14,18 @@ import (
 	"orch/fsm"
 )
 
-// TestApplyOfAComposeFile, whose secrets are nobody's to read, also in another cluster that gets
+// TestApplyComposeFileWithSecrets, whose secrets are nobody's to read, also in another cluster that gets
 // them. What is said of the file stays out of the output that scripts read.
-func TestApplyOfAComposeFile(t *testing.T) {
-	old := served(t)
+func TestApplyComposeFileWithSecrets(t *testing.T) {
+	old := serveFakeLeader(t)
 	old.key = pki.NewSealKey()
 	if _, err := old.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	write(t, "tls.key", "hunter2")
-	write(t, "compose.yaml", "services:\n  web:\n    image: nginx\n    ports: ['80:80']\n    tty: true\n    volumes: ['./tls.key:/etc/tls.key:ro']\n  db:\n    image: postgres:16\n    environment: {POSTGRES_PASSWORD: hunter2}\n")
-	var out, said bytes.Buffer
-	if err := run(t.Context(), []string{"apply", "-f", "compose.yaml", "-o", "json"}, &out, &said); err != nil {
+	writeTestFile(t, "tls.key", "hunter2")
+	writeTestFile(t, "compose.yaml", "services:\n  web:\n    image: nginx\n    ports: ['80:80']\n    tty: true\n    volumes: ['./tls.key:/etc/tls.key:ro']\n  db:\n    image: postgres:16\n    environment: {POSTGRES_PASSWORD: hunter2}\n")
+	var out, stderr bytes.Buffer
+	if err := run(t.Context(), []string{"apply", "-f", "compose.yaml", "-o", "json"}, &out, &stderr); err != nil {
 		t.Fatal(err)
 	}
 	var plans []applyResult
@@ -33,35 +33,35 @@ func TestApplyOfAComposeFile(t *testing.T) {
 		t.Errorf("%s: %v", out.String(), err)
 	}
 	for _, want := range []string{"web: web, on port 80", "db: not public, inside as db:5432", "compose.yaml:5: services.web.tty: not kept"} {
-		if !strings.Contains(said.String(), want) {
-			t.Errorf("no %q in\n%s", want, said.String())
+		if !strings.Contains(stderr.String(), want) {
+			t.Errorf("no %q in\n%s", want, stderr.String())
 		}
 	}
-	if again := must(t, "apply", "-f", "compose.yaml"); strings.Count(again, "nothing changes") != 2 {
+	if again := mustRun(t, "apply", "-f", "compose.yaml"); strings.Count(again, "nothing changes") != 2 {
 		t.Errorf("the same file again:\n%s", again)
 	}
-	write(t, "back.yaml", must(t, "get", "web", "db"))
-	if again := must(t, "apply", "-f", "back.yaml"); strings.Count(again, "nothing changes") != 2 {
+	writeTestFile(t, "back.yaml", mustRun(t, "get", "web", "db"))
+	if again := mustRun(t, "apply", "-f", "back.yaml"); strings.Count(again, "nothing changes") != 2 {
 		t.Errorf("what 'get' gives back:\n%s", again)
 	}
-	write(t, "tls.key", "hunter3")
-	if shown := must(t, "apply", "-f", "compose.yaml", "--yes") + must(t, "history", "web", "-o", "json"); !strings.Contains(shown, "files./etc/tls.key") || strings.Contains(shown, "hunter") {
+	writeTestFile(t, "tls.key", "hunter3")
+	if shown := mustRun(t, "apply", "-f", "compose.yaml", "--yes") + mustRun(t, "history", "web", "-o", "json"); !strings.Contains(shown, "files./etc/tls.key") || strings.Contains(shown, "hunter") {
 		t.Errorf("another key:\n%s", shown)
 	}
 
 	file := t.TempDir() + "/monday.snap"
-	must(t, "snapshot", "save", file)
-	write(t, "old.key", string(pki.EncodeSealKey(old.key)))
-	here := served(t)
+	mustRun(t, "snapshot", "save", file)
+	writeTestFile(t, "old.key", string(pki.EncodeSealKey(old.key)))
+	here := serveFakeLeader(t)
 	here.Store, here.key = fsm.NewStore(), pki.NewSealKey()
 	if _, err := here.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c2", Level: fsm.NewestLevel}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ctl(t, "snapshot", "restore", file, "--yes"); err == nil || !strings.Contains(err.Error(), "web files /etc/tls.key") {
+	if _, err := runCLI(t, "snapshot", "restore", file, "--yes"); err == nil || !strings.Contains(err.Error(), "web files /etc/tls.key") {
 		t.Errorf("without the key: %v", err)
 	}
-	write(t, "old.key", string(pki.EncodeSealKey(old.key)))
-	must(t, "snapshot", "restore", file, "--yes", "--cluster-key", "old.key")
+	writeTestFile(t, "old.key", string(pki.EncodeSealKey(old.key)))
+	mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", "old.key")
 	sv, _ := here.View().Service("web")
 	if len(sv.Spec.Files) != 1 {
 		t.Fatalf("%+v", sv.Spec)
@@ -71,14 +71,14 @@ func TestApplyOfAComposeFile(t *testing.T) {
 	}
 }
 
-// TestManualOfServices: docs/services.md has every key of a spec in a table, and each service
+// TestServicesDocIsCompleteAndValid: docs/services.md has every key of a spec in a table, and each service
 // that it shows can be applied.
-func TestManualOfServices(t *testing.T) {
+func TestServicesDocIsCompleteAndValid(t *testing.T) {
 	page, err := os.ReadFile("../../docs/services.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, key := range slices.Concat([]string{"env_file"}, keysOf(reflect.TypeFor[fsm.Spec](), "")) {
+	for _, key := range slices.Concat([]string{"env_file"}, specKeys(reflect.TypeFor[fsm.Spec](), "")) {
 		if !bytes.Contains(page, []byte("\n| `"+key+"` |")) {
 			t.Errorf("docs/services.md has no row for %s", key)
 		}
@@ -99,17 +99,17 @@ func TestManualOfServices(t *testing.T) {
 	}
 }
 
-// keysOf are the keys of a spec as files have them, health.path for path below health.
-func keysOf(of reflect.Type, above string) (keys []string) {
-	for _, f := range reflect.VisibleFields(of) {
+// specKeys are the keys of a spec as files have them, health.path for path below health.
+func specKeys(typ reflect.Type, prefix string) (keys []string) {
+	for _, f := range reflect.VisibleFields(typ) {
 		key, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
 		if key == "-" {
 			continue
 		}
 		if f.Type.Kind() == reflect.Struct {
-			keys = append(keys, keysOf(f.Type, key+".")...)
+			keys = append(keys, specKeys(f.Type, key+".")...)
 		} else {
-			keys = append(keys, above+key)
+			keys = append(keys, prefix+key)
 		}
 	}
 	return keys

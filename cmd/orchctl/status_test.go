@@ -11,15 +11,15 @@ import (
 
 // TestStatusCheck: a line for each thing that is wrong, and an exit code for scripts.
 func TestStatusCheck(t *testing.T) {
-	l := served(t)
-	code := func(want int, words ...string) {
+	l := serveFakeLeader(t)
+	code := func(want int, texts ...string) {
 		t.Helper()
-		out, err := ctl(t, "status", "--check")
+		out, err := runCLI(t, "status", "--check")
 		got := exitError{}
 		if errors.As(err, &got); got.code != want {
 			t.Errorf("ended with %d (%v), want %d", got.code, err, want)
 		}
-		for _, w := range words {
+		for _, w := range texts {
 			if !strings.Contains(out, w) {
 				t.Errorf("no %q in\n%s", w, out)
 			}
@@ -41,8 +41,8 @@ func TestStatusCheck(t *testing.T) {
 	code(exitUnreachable)
 }
 
-// TestStatusSaysWhatIsAtStake: how many nodes may be lost, and what became of a new version.
-func TestStatusSaysWhatIsAtStake(t *testing.T) {
+// TestStatusShowsQuorumAndRollouts: how many nodes may be lost, and what became of a new version.
+func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 	for want, v := range map[string]api.Votes{
 		"3 of 3 nodes can acknowledge; 1 more may be lost, and decisions go on": {All: 3, Able: 3, MayLose: 1},
 		"2 of 3 nodes can acknowledge; if one more is lost nothing is moved":    {All: 3, Able: 2},
@@ -53,7 +53,7 @@ func TestStatusSaysWhatIsAtStake(t *testing.T) {
 			t.Errorf("%+v: %s", v, got)
 		}
 	}
-	l := served(t)
+	l := serveFakeLeader(t)
 	put := func(c fsm.Command) {
 		t.Helper()
 		if _, err := l.ProposeHere(t.Context(), c); err != nil {
@@ -62,7 +62,7 @@ func TestStatusSaysWhatIsAtStake(t *testing.T) {
 	}
 	shows := func(want string) {
 		t.Helper()
-		if out, err := ctl(t, "status"); err != nil || !strings.Contains(out, want) {
+		if out, err := runCLI(t, "status"); err != nil || !strings.Contains(out, want) {
 			t.Errorf("%v, no %q in\n%s", err, want, out)
 		}
 	}
@@ -71,7 +71,7 @@ func TestStatusSaysWhatIsAtStake(t *testing.T) {
 	put(fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Failed, Reason: "exit code 3"})
 	shows("acts: the roll-out of revision 1 has failed: exit code 3")
 	put(fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Good})
-	if out, _ := ctl(t, "status"); strings.Contains(out, "acts: ") {
+	if out, _ := runCLI(t, "status"); strings.Contains(out, "acts: ") {
 		t.Errorf("a good revision is mentioned:\n%s", out)
 	}
 	put(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "b"}.WithDefaults(), Base: 1})
@@ -81,7 +81,7 @@ func TestStatusSaysWhatIsAtStake(t *testing.T) {
 
 // TestPSOfOneService shows its containers alone, and knows which there are.
 func TestPSOfOneService(t *testing.T) {
-	l := served(t)
+	l := serveFakeLeader(t)
 	for i, name := range []string{"acts", "web"} {
 		for _, c := range []fsm.Command{
 			fsm.PutService{Spec: fsm.Spec{Name: name, Image: "a", Routes: []string{"/" + name}}.WithDefaults()},
@@ -92,10 +92,10 @@ func TestPSOfOneService(t *testing.T) {
 			}
 		}
 	}
-	if out := must(t, "ps", "web"); !strings.Contains(out, "web/1") || strings.Contains(out, "acts/1") {
+	if out := mustRun(t, "ps", "web"); !strings.Contains(out, "web/1") || strings.Contains(out, "acts/1") {
 		t.Errorf("%s", out)
 	}
-	if _, err := ctl(t, "ps", "wbe"); err == nil || !strings.Contains(err.Error(), `"wbe"; 'orchctl ps' shows`) {
+	if _, err := runCLI(t, "ps", "wbe"); err == nil || !strings.Contains(err.Error(), `"wbe"; 'orchctl ps' shows`) {
 		t.Errorf("%v", err)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"orch/fsm"
 )
 
-// TestUpgradeSaysWhatIsLeftToDo at each step of it.
-func TestUpgradeSaysWhatIsLeftToDo(t *testing.T) {
+// TestUpgradeListsRemainingSteps at each step of it.
+func TestUpgradeListsRemainingSteps(t *testing.T) {
 	nodes := []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}, {ID: "n2", Status: fsm.NodeAlive}, {ID: "n3", Status: fsm.NodeDead}}
 	report := func(id string, level int) api.Report { return api.Report{Node: id, Version: "v1", Level: level} }
 	for _, c := range []struct {

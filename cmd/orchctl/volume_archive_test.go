@@ -56,7 +56,7 @@ func TestExportAndImportThroughAnotherNode(t *testing.T) {
 	}
 
 	c.setStatus("n2", fsm.NodeDead)
-	wantRefusal(t, "volume export data", "is on n2: start that node")
+	wantRejected(t, "volume export data", "is on n2: start that node")
 	_, err = c.withInput(archive, "volume import data --yes")
 	wantError(t, err, "--node")
 	if _, err := c.withInput(archive, "volume import data --yes --node n1"); err != nil || c.readFile("n1", "data", "origin") != "n2" {
@@ -64,7 +64,7 @@ func TestExportAndImportThroughAnotherNode(t *testing.T) {
 	}
 }
 
-func TestExportAndImportRefusals(t *testing.T) {
+func TestExportAndImportErrors(t *testing.T) {
 	c := newVolumeCluster(t)
 	c.deploy("db", fsm.ScopeCluster, "data")
 	c.start("db", 1, "n2")
@@ -73,12 +73,12 @@ func TestExportAndImportRefusals(t *testing.T) {
 	c.writeFile("n3", "cache", "origin", "third")
 	c.syncNodes()
 
-	wantRefusal(t, "volume export data", "orchctl stop db", "--live")
+	wantRejected(t, "volume export data", "orchctl stop db", "--live")
 	wantOutput(t, "volume export data --live", "may be inconsistent", "origin")
-	wantRefusal(t, "volume export other", "no such volume")
-	wantRefusal(t, "volume export cache", "n1, n3", "--node")
-	wantRefusal(t, "volume export cache --node n1", "orchctl stop web")
-	wantRefusal(t, "volume export cache --node n2", "n2 has no directory")
+	wantRejected(t, "volume export other", "no such volume")
+	wantRejected(t, "volume export cache", "n1, n3", "--node")
+	wantRejected(t, "volume export cache --node n1", "orchctl stop web")
+	wantRejected(t, "volume export cache --node n2", "n2 has no directory")
 	archive := c.export("cache", "--node", "n3")
 	if !bytes.Contains(archive, []byte("third")) {
 		t.Error("the archive is not that of n3")
@@ -86,8 +86,8 @@ func TestExportAndImportRefusals(t *testing.T) {
 	_, err := c.withInput(archive, "volume import data --yes")
 	wantError(t, err, "orchctl stop db")
 
-	pseudoTerminal(t)
-	wantRefusal(t, "volume import data", "standard input is a terminal")
+	openPseudoTerminal(t)
+	wantRejected(t, "volume import data", "standard input is a terminal")
 	wantError(t, run(t.Context(), []string{"volume", "export", "data"}, os.Stdin, io.Discard), "standard output is a terminal")
 }
 

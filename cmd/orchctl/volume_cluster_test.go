@@ -23,7 +23,7 @@ import (
 // volumeCluster is the API servers of the nodes n1 to n3, each with a real volume directory, on
 // one real state. Tests play the leader's loops. orchctl talks to n1.
 type volumeCluster struct {
-	*leader
+	*fakeLeader
 	t       *testing.T
 	stores  map[string]volumes.Store
 	oneOffs atomic.Uint64
@@ -47,7 +47,7 @@ func newVolumeCluster(t *testing.T) *volumeCluster {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	t.Setenv("ORCH_ADDR", "./n1.sock")
-	c := &volumeCluster{leader: &leader{Store: fsm.NewStore(), leads: true, name: "n1"}, t: t, stores: map[string]volumes.Store{}}
+	c := &volumeCluster{fakeLeader: &fakeLeader{Store: fsm.NewStore(), isLeader: true, name: "n1"}, t: t, stores: map[string]volumes.Store{}}
 	c.commit(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -216,7 +216,7 @@ func (c *volumeCluster) background(line string) func() (string, error) {
 	var out string
 	var err error
 	var running sync.WaitGroup
-	running.Go(func() { out, err = ctl(c.t, strings.Fields(line)...) })
+	running.Go(func() { out, err = runCLI(c.t, strings.Fields(line)...) })
 	return func() (string, error) {
 		running.Wait()
 		return out, err
@@ -237,7 +237,7 @@ func (c *volumeCluster) withInput(input []byte, line string) (string, error) {
 	defer file.Close()
 	defer func(previous *os.File) { os.Stdin = previous }(os.Stdin)
 	os.Stdin = file
-	return ctl(c.t, strings.Fields(line)...)
+	return runCLI(c.t, strings.Fields(line)...)
 }
 
 func (c *volumeCluster) export(args ...string) []byte {
@@ -261,7 +261,7 @@ func wantText(t *testing.T, got string, want ...string) {
 
 func wantOutput(t *testing.T, line string, want ...string) {
 	t.Helper()
-	wantText(t, must(t, strings.Fields(line)...), want...)
+	wantText(t, mustRun(t, strings.Fields(line)...), want...)
 }
 
 func wantError(t *testing.T, err error, want ...string) {
@@ -272,8 +272,8 @@ func wantError(t *testing.T, err error, want ...string) {
 	wantText(t, err.Error(), want...)
 }
 
-func wantRefusal(t *testing.T, line string, want ...string) {
+func wantRejected(t *testing.T, line string, want ...string) {
 	t.Helper()
-	_, err := ctl(t, strings.Fields(line)...)
+	_, err := runCLI(t, strings.Fields(line)...)
 	wantError(t, err, want...)
 }

@@ -53,8 +53,8 @@ func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
 	move := c.awaitMove("data")
 	c.commit(fsm.ReportMove{ID: move.ID, Node: "n3", Bytes: 1 << 20, Total: 4 << 20})
 	wantOutput(t, "volume ls", "moving to n3: copying, 1MiB of 4MiB")
-	wantRefusal(t, "volume move data n3 --wait 200ms", "--wait 200ms is over")
-	wantRefusal(t, "volume move data n1", "already moving to n3")
+	wantRejected(t, "volume move data n3 --wait 200ms", "--wait 200ms is over")
+	wantRejected(t, "volume move data n1", "already moving to n3")
 
 	result = c.background("volume move data n3")
 	c.finishMove(move)
@@ -89,7 +89,7 @@ func TestMoveIsDoneOnlyWhenAllVolumesAreReady(t *testing.T) {
 	}
 }
 
-func TestVolumeMoveExplainsRefusals(t *testing.T) {
+func TestVolumeMoveExplainsRejections(t *testing.T) {
 	c := newVolumeCluster(t)
 	c.commit(fsm.LabelNode{ID: "n2", Set: map[string]string{"disk": "ssd"}})
 	c.deploy("db", fsm.ScopeCluster, "data", "wal")
@@ -103,26 +103,26 @@ func TestVolumeMoveExplainsRefusals(t *testing.T) {
 	c.start("etcd", 1, "n3")
 	c.setStatus("n3", fsm.NodeDead)
 
-	wantRefusal(t, "volume move data n1", "service archiver uses wal", "orchctl label n1 disk=ssd")
-	wantRefusal(t, "volume move data n3", "n3 is dead")
-	wantRefusal(t, "volume move data n9", "no such node")
-	wantRefusal(t, "volume move other n1", "no such volume")
-	wantRefusal(t, "volume move cache n1", "scope: node")
-	wantRefusal(t, "volume move files n1", "has no scope", "add scope: cluster to it in old")
-	wantRefusal(t, "volume move log n1", "name one replica, such as log.1")
-	wantRefusal(t, "volume move log.1 n1", "n3, which is down", "--abandon-data")
-	wantRefusal(t, "volume move data n2 --abandon-data --yes", "nothing to abandon")
+	wantRejected(t, "volume move data n1", "service archiver uses wal", "orchctl label n1 disk=ssd")
+	wantRejected(t, "volume move data n3", "n3 is dead")
+	wantRejected(t, "volume move data n9", "no such node")
+	wantRejected(t, "volume move other n1", "no such volume")
+	wantRejected(t, "volume move cache n1", "scope: node")
+	wantRejected(t, "volume move files n1", "has no scope", "add scope: cluster to it in old")
+	wantRejected(t, "volume move log n1", "name one replica, such as log.1")
+	wantRejected(t, "volume move log.1 n1", "n3, which is down", "--abandon-data")
+	wantRejected(t, "volume move data n2 --abandon-data --yes", "nothing to abandon")
 	wantOutput(t, "volume move data n2", "volume data is ready on n2")
 }
 
-func TestAbandonDataAsksAndSaysWhatIsUsed(t *testing.T) {
+func TestAbandonDataPromptsAndDescribesResult(t *testing.T) {
 	c := newVolumeCluster(t)
 	c.writeFile("n1", "twice", "origin", "n1")
 	c.writeFile("n2", "twice", "origin", "n2")
 	c.syncNodes()
 	c.commit(fsm.ExpectVolume{Key: "twice"}, fsm.ExpectVolume{Key: "lost"})
 
-	wantRefusal(t, "volume move twice n2", "waiting for a choice", "--abandon-data")
+	wantRejected(t, "volume move twice n2", "waiting for a choice", "--abandon-data")
 	_, err := c.withInput(nil, "volume move twice n2 --abandon-data")
 	wantError(t, err, "give --yes")
 	if r, _ := c.View().Volume("twice"); r.Node != "" {

@@ -38,7 +38,7 @@ func TestVolumeListShowsEveryKindOfLine(t *testing.T) {
 		"lost - cluster - - - missing", "waiting for a choice among n1, n2", "unused: it can be chosen")
 
 	var list []api.VolumeInfo
-	if err := json.Unmarshal([]byte(must(t, "volume", "ls", "-o", "json")), &list); err != nil {
+	if err := json.Unmarshal([]byte(mustRun(t, "volume", "ls", "-o", "json")), &list); err != nil {
 		t.Fatal(err)
 	}
 	if data, _ := findVolume(list, "data"); data.Size == nil || *data.Size < 1<<20 || data.Status != api.VolumeReady {
@@ -55,15 +55,15 @@ func TestVolumeListJoinsNodesThatShareADirectory(t *testing.T) {
 	c.writeFile("n1", "cache", "a", "x")
 	c.writeFile("n2", "cache", "a", "x")
 	c.syncNodes()
-	if out := must(t, "volume", "ls"); strings.Count(out, "cache") != 1 || !strings.Contains(out, "n1,n2") {
+	if out := mustRun(t, "volume", "ls"); strings.Count(out, "cache") != 1 || !strings.Contains(out, "n1,n2") {
 		t.Errorf("want one line for n1,n2:\n%s", out)
 	}
 }
 
 func TestVolumeCommandsExplainAnUnfinishedUpgrade(t *testing.T) {
-	served(t)
+	serveFakeLeader(t)
 	for _, line := range []string{"volume ls", "volume move data n1", "volume rm data --yes", "volume export data", "volume import data", "stop db", "start db"} {
-		wantRefusal(t, line, "need level 11", "orchctl upgrade --finish")
+		wantRejected(t, line, "need level 11", "orchctl upgrade --finish")
 	}
 }
 
@@ -77,22 +77,22 @@ func TestVolumeCommandsExplainAnOlderNode(t *testing.T) {
 	go withoutRoutes.Serve(socket)
 	defer withoutRoutes.Close()
 	for _, line := range []string{"volume ls", "volume export data", "stop db"} {
-		wantRefusal(t, "--addr ./old.sock "+line, "too old for volume commands")
+		wantRejected(t, "--addr ./old.sock "+line, "too old for volume commands")
 	}
 }
 
-func TestVolumeRemoveAsksAndWaits(t *testing.T) {
+func TestVolumeRemovePromptsAndWaits(t *testing.T) {
 	c := newVolumeCluster(t)
 	c.deploy("db", fsm.ScopeCluster, "data")
 	c.start("db", 1, "n2")
 	c.writeFile("n1", "data", "origin", "n1")
 	c.writeFile("n3", "data", "origin", "n3")
 	c.syncNodes()
-	person := pseudoTerminal(t)
-	wantRefusal(t, "volume rm data", "in use by db") // it would hang if it asked
-	wantRefusal(t, "volume rm data --node n2", "in use by db/1")
-	wantRefusal(t, "volume rm other", "no such volume")
-	wantRefusal(t, "volume rm ../data", "expected a name")
+	user := openPseudoTerminal(t)
+	wantRejected(t, "volume rm data", "in use by db") // it would hang if it asked
+	wantRejected(t, "volume rm data --node n2", "in use by db/1")
+	wantRejected(t, "volume rm other", "no such volume")
+	wantRejected(t, "volume rm ../data", "expected a name")
 
 	wantOutput(t, "volume rm data --node n1 --yes", "volume data is removed")
 	if c.readFile("n1", "data", "origin") != "" || c.readFile("n2", "data", "origin") != "n2" {
@@ -102,12 +102,12 @@ func TestVolumeRemoveAsksAndWaits(t *testing.T) {
 	c.commit(fsm.RemoveService{Name: "db"})
 	c.endContainers("db")
 	c.setStatus("n3", fsm.NodeDead)
-	person.WriteString("n\n")
-	wantRefusal(t, "volume rm data", "nothing was done")
+	user.WriteString("n\n")
+	wantRejected(t, "volume rm data", "nothing was done")
 	if c.readFile("n2", "data", "origin") != "n2" {
 		t.Fatal("the data were deleted after the answer no")
 	}
-	person.WriteString("y\n")
+	user.WriteString("y\n")
 	wantOutput(t, "volume rm data", "data on n2, size", "volume data is removed", "node n3 is down")
 	if _, err := os.Stat(c.stores["n2"].Path("data")); err == nil {
 		t.Error("rm returned before n2 had removed the directory")
@@ -119,9 +119,9 @@ func TestStopAndStartWaitForContainers(t *testing.T) {
 	c := newVolumeCluster(t)
 	c.deploy("db", fsm.ScopeCluster, "data")
 	c.start("db", 1, "n2")
-	wantRefusal(t, "stop other", "no such service")
-	wantRefusal(t, "stop db --wait -1s", "--wait -1s")
-	wantRefusal(t, "stop db --wait 200ms", "has not stopped")
+	wantRejected(t, "stop other", "no such service")
+	wantRejected(t, "stop db --wait -1s", "--wait -1s")
+	wantRejected(t, "stop db --wait 200ms", "has not stopped")
 	if sv, _ := c.View().Service("db"); !sv.Stopped {
 		t.Fatal("the service is not marked as stopped")
 	}
@@ -133,7 +133,7 @@ func TestStopAndStartWaitForContainers(t *testing.T) {
 
 	wantOutput(t, "start db --wait 0", "is starting")
 	c.start("db", 1, "n2")
-	wantRefusal(t, "start db --wait 200ms", "no healthy container")
+	wantRejected(t, "start db --wait 200ms", "no healthy container")
 	c.commit(fsm.SetStatus{Row: c.row("db", 1).Row(), Status: true, Reason: "healthy"})
 	wantOutput(t, "start db", "service db is running")
 }
@@ -145,7 +145,7 @@ func TestVolumeNamesAreCompleted(t *testing.T) {
 		"volume move d": "data\n:4", "volume rm w": "wal\n:4", "volume move data n": "n1\nn2\nn3\n:4",
 		"volume export data --node n2": "n2\n:4", "volume import data n": ":4", "stop d": "db\n:4",
 	} {
-		if out := must(t, append([]string{"__complete"}, strings.Fields(line)...)...); !strings.HasPrefix(out, want) {
+		if out := mustRun(t, append([]string{"__complete"}, strings.Fields(line)...)...); !strings.HasPrefix(out, want) {
 			t.Errorf("%s completes to %q, want %q", line, out, want)
 		}
 	}

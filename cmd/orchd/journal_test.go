@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestJournal(t *testing.T) {
+func TestJournalFormatUsesSyslogPriorities(t *testing.T) {
 	var out strings.Builder
 	log, err := newLogger(&out, "debug", "journal")
 	if err != nil {

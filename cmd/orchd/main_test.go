@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestWrongFlagsAreNamed(t *testing.T) {
+func TestInvalidFlagsAreNamed(t *testing.T) {
 	for _, c := range []struct {
 		args []string
 		want string
@@ -36,8 +36,8 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestPurgeFindsItsNode in the data folder, whatever this machine is called.
-func TestPurgeFindsItsNode(t *testing.T) {
+// TestPurgeReadsNodeIDFromDataDir in the data folder, whatever this machine is called.
+func TestPurgeReadsNodeIDFromDataDir(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	dir := filepath.Join(t.TempDir(), "data")
 	purge := func(args ...string) (string, error) {

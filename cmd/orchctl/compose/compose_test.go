@@ -15,8 +15,8 @@ import (
 	"orch/fsm"
 )
 
-// folder makes a folder of files, and returns the path that a compose file in it would have.
-func folder(t testing.TB, files map[string]string) string {
+// writeProject makes a folder of files, and returns the path that a compose file in it would have.
+func writeProject(t testing.TB, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range files {
@@ -27,7 +27,7 @@ func folder(t testing.TB, files map[string]string) string {
 	return filepath.Join(dir, "compose.yaml")
 }
 
-func read(t *testing.T, file string) Project {
+func readProject(t *testing.T, file string) Project {
 	t.Helper()
 	content, err := os.ReadFile(file)
 	if err != nil {
@@ -40,7 +40,7 @@ func read(t *testing.T, file string) Project {
 	return p
 }
 
-func service(t *testing.T, p Project, name string) fsm.Spec {
+func findSpec(t *testing.T, p Project, name string) fsm.Spec {
 	t.Helper()
 	i := slices.IndexFunc(p.Specs, func(s fsm.Spec) bool { return s.Name == name })
 	if i < 0 {
@@ -49,10 +49,10 @@ func service(t *testing.T, p Project, name string) fsm.Spec {
 	return p.Specs[i]
 }
 
-// TestAShop is a web server before an application with a worker, a database and a cache, as
+// TestTypicalWebApplication is a web server before an application with a worker, a database and a cache, as
 // people write it: variables, an anchor, an env_file, a configuration beside it.
-func TestAShop(t *testing.T) {
-	p := read(t, "testdata/shop/compose.yaml")
+func TestTypicalWebApplication(t *testing.T) {
+	p := readProject(t, "testdata/shop/compose.yaml")
 	want := []string{
 		"cache: not public, inside as cache:6379",
 		"db: not public, inside as db:5432",
@@ -63,7 +63,7 @@ func TestAShop(t *testing.T) {
 	if !slices.Equal(p.Chosen, want) {
 		t.Errorf("chosen: %q", p.Chosen)
 	}
-	proxy, app, db, worker := service(t, p, "proxy"), service(t, p, "app"), service(t, p, "db"), service(t, p, "worker")
+	proxy, app, db, worker := findSpec(t, p, "proxy"), findSpec(t, p, "app"), findSpec(t, p, "db"), findSpec(t, p, "worker")
 	if !proxy.Public() || proxy.ContainerPort != 80 || !proxy.Writable() || !slices.Equal(proxy.Capabilities, []string{fsm.AllCapabilities}) ||
 		len(proxy.Files) != 1 || proxy.Files[0].Target != "/etc/nginx/conf.d/default.conf" || !strings.Contains(proxy.Files[0].Content, "proxy_pass http://app:5000") {
 		t.Errorf("proxy: %+v", proxy)
@@ -86,20 +86,20 @@ func TestAShop(t *testing.T) {
 	}
 }
 
-// TestSavedInOtherWays: a file means the same whatever editor has saved it.
-func TestSavedInOtherWays(t *testing.T) {
+// TestEncodingAndStyleDoNotMatter: a file means the same whatever editor has saved it.
+func TestEncodingAndStyleDoNotMatter(t *testing.T) {
 	const text = "services:\n  web:\n    image: \"nginx\"\n    ports:\n      - \"8080:80\"\n"
 	wide := []byte{0xff, 0xfe}
 	for _, c := range text {
 		wide = append(wide, byte(c), 0)
 	}
-	want := read(t, folder(t, map[string]string{"compose.yaml": text}))
+	want := readProject(t, writeProject(t, map[string]string{"compose.yaml": text}))
 	for how, saved := range map[string]string{
 		"BOM and CRLF": "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"), "UTF-16": string(wide), "an old version": "version: '2'\n" + text,
 		"the long form": "services:\n  web:\n    image: nginx\n    ports:\n    - {target: 80, published: '8080', protocol: tcp, mode: host}\n",
 		"flow":          "{services: {web: {image: nginx, ports: [8080:80]}}}",
 	} {
-		got := read(t, folder(t, map[string]string{"compose.yaml": saved}))
+		got := readProject(t, writeProject(t, map[string]string{"compose.yaml": saved}))
 		if !reflect.DeepEqual(got.Specs, want.Specs) || !slices.Equal(got.Chosen, want.Chosen) {
 			t.Errorf("%s: %+v", how, got)
 		}
@@ -111,12 +111,12 @@ func TestSavedInOtherWays(t *testing.T) {
 	}
 }
 
-// TestFolderThatIsRead comes along file by file; one that is written to can not.
-func TestFolderThatIsRead(t *testing.T) {
-	f := folder(t, map[string]string{"compose.yaml": "services: {web: {image: nginx, ports: ['80:80'], volumes: ['./conf:/etc/nginx:ro']}}\n", "conf/nginx.conf": "a", "conf/conf.d/site.conf": "b"})
-	p := read(t, f)
+// TestReadOnlyDirectoryIsCopiedAsFiles comes along file by file; one that is written to can not.
+func TestReadOnlyDirectoryIsCopiedAsFiles(t *testing.T) {
+	f := writeProject(t, map[string]string{"compose.yaml": "services: {web: {image: nginx, ports: ['80:80'], volumes: ['./conf:/etc/nginx:ro']}}\n", "conf/nginx.conf": "a", "conf/conf.d/site.conf": "b"})
+	p := readProject(t, f)
 	var got []string
-	for _, file := range service(t, p, "web").Files {
+	for _, file := range findSpec(t, p, "web").Files {
 		got = append(got, file.Target+"="+file.Content)
 	}
 	if want := []string{"/etc/nginx/conf.d/site.conf=b", "/etc/nginx/nginx.conf=a"}; !slices.Equal(got, want) {
@@ -126,7 +126,7 @@ func TestFolderThatIsRead(t *testing.T) {
 
 // TestExtendsIncludesProfiles, configs, secrets and what x-orch says.
 func TestExtendsIncludesProfiles(t *testing.T) {
-	f := folder(t, map[string]string{
+	f := writeProject(t, map[string]string{
 		"compose.yaml": `
 name: demo
 include: [more.yaml]
@@ -164,8 +164,8 @@ services:
 		"more.yaml": "services: {mail: {image: mailpit, ports: ['8025:8025'], x-orch: {routes: [/mail]}}}\n",
 		".env":      "PASS=hunter2\n", "app.yml": "a: 1\n", "server.key": "k",
 	})
-	p := read(t, f)
-	if len(p.Specs) != 2 || !slices.Equal(service(t, p, "mail").Routes, []string{"/mail"}) {
+	p := readProject(t, f)
+	if len(p.Specs) != 2 || !slices.Equal(findSpec(t, p, "mail").Routes, []string{"/mail"}) {
 		t.Errorf("%v", p.Chosen)
 	}
 	yes := true
@@ -179,25 +179,25 @@ services:
 			{Target: "/run/secrets/pass", Content: "hunter2", Secret: true}, {Target: "/run/secrets/server.key", Content: "k", Secret: true},
 		},
 	}.WithDefaults()
-	got := service(t, p, "web")
+	got := findSpec(t, p, "web")
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("web is\n%+v, want\n%+v", got, want)
 	}
 	t.Setenv("NOT_READ", "1") // variables come in by the door
-	if all, err := Read(t.Context(), f, must(os.ReadFile(f)), map[string]string{"COMPOSE_PROFILES": "dev", "PASS": "other"}); err != nil || len(all.Specs) != 3 || service(t, all, "web").Files[2].Content != "other" {
+	if all, err := Read(t.Context(), f, mustRead(os.ReadFile(f)), map[string]string{"COMPOSE_PROFILES": "dev", "PASS": "other"}); err != nil || len(all.Specs) != 3 || findSpec(t, all, "web").Files[2].Content != "other" {
 		t.Errorf("with a profile: %v, %v", all.Chosen, err)
 	}
 }
 
-func must(b []byte, err error) []byte {
+func mustRead(b []byte, err error) []byte {
 	if err != nil {
 		panic(err)
 	}
 	return b
 }
 
-// TestEveryKeyIsKeptOrSaid, also those that a newer parser brings.
-func TestEveryKeyIsKeptOrSaid(t *testing.T) {
+// TestEveryKeyIsConvertedOrReported, also those that a newer parser brings.
+func TestEveryKeyIsConvertedOrReported(t *testing.T) {
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[types.ServiceConfig]()) {
 		key, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
 		if f.Anonymous || key == "-" || strings.HasPrefix(key, "#") {
@@ -215,9 +215,9 @@ func TestEveryKeyIsKeptOrSaid(t *testing.T) {
 	}
 }
 
-// TestFaults names file, line and key, all that there are at once.
-func TestFaults(t *testing.T) {
-	for typed, want := range map[string][]string{
+// TestErrorsNameLineAndKey names file, line and key, all that there are at once.
+func TestErrorsNameLineAndKey(t *testing.T) {
+	for definition, want := range map[string][]string{
 		"image: x\n    routes: [/a]": {"4: services.web.routes: a key of our own specs: write it below x-orch:"},
 		"imgae: x\n    prots: [80]":  {`3: services.web.imgae: unknown key; did you mean "image"?`, `4: services.web.prots: unknown key; did you mean "ports"?`},
 		"build: .":                   {"3: services.web.build: give what it makes a name, with image: web:1"},
@@ -235,24 +235,24 @@ func TestFaults(t *testing.T) {
 		"image: x\n    ports: [80]\n  api:\n    image: x\n    ports: ['8000:8000']":                       {"7: services.api.ports: web has port 80 of every node already", "x-orch: {routes: [/api], strip_prefix: true}", "x-orch: {protocol: tcp, public_port: 9000}"},
 		"image: x\n    depends_on: {job: {condition: service_completed_successfully}}\n  job: {image: x}": {"4: services.web.depends_on.job: web waits for the end of job"},
 	} {
-		f := folder(t, nil)
-		_, err := Read(t.Context(), f, []byte("services:\n  web:\n    "+typed+"\n"), nil)
-		var faults api.SpecFileError
-		if !errors.As(err, &faults) {
-			t.Errorf("%s: %v", typed, err)
+		f := writeProject(t, nil)
+		_, err := Read(t.Context(), f, []byte("services:\n  web:\n    "+definition+"\n"), nil)
+		var fileErr api.SpecFileError
+		if !errors.As(err, &fileErr) {
+			t.Errorf("%s: %v", definition, err)
 			continue
 		}
 		for _, w := range want {
 			if !strings.Contains(err.Error(), w) {
-				t.Errorf("%s:\n%v\nwant %s", typed, err, w)
+				t.Errorf("%s:\n%v\nwant %s", definition, err, w)
 			}
 		}
 	}
 }
 
-// TestPorts: how a service is reached, by what stands in the file.
-func TestPorts(t *testing.T) {
-	for typed, want := range map[string]string{
+// TestExposureFollowsFromPorts: how a service is reached, by what stands in the file.
+func TestExposureFollowsFromPorts(t *testing.T) {
+	for definition, want := range map[string]string{
 		"image: nginx\n    ports: [80]":                                        "web, on port 80 of every node, and inside as http://a",
 		"image: x\n    ports: ['80:1234']":                                     "web, on port 80 of every node, and inside as http://a and http://a:1234",
 		"image: x\n    ports: ['3000:3000']":                                   "web, on port 80 of every node, and inside as http://a and http://a:3000",
@@ -269,9 +269,9 @@ func TestPorts(t *testing.T) {
 		"image: x\n  b:\n    image: x\n    environment: {A: 'http://data:70'}": "not public, with no port; if others ask it for something, x-orch: {container_port: …} says where",
 		"image: x\n    ports: [80]\n    x-orch: {private: true}":               "private as its x-orch says, inside as http://a",
 	} {
-		p, err := Read(t.Context(), folder(t, nil), []byte("services:\n  a:\n    "+typed+"\n"), nil)
+		p, err := Read(t.Context(), writeProject(t, nil), []byte("services:\n  a:\n    "+definition+"\n"), nil)
 		if err != nil || !slices.Contains(p.Chosen, "a: "+want) {
-			t.Errorf("%s: %q, %v, want %s", typed, p.Chosen, err, want)
+			t.Errorf("%s: %q, %v, want %s", definition, p.Chosen, err, want)
 		}
 	}
 }

@@ -24,8 +24,8 @@ func (r *converter) convertContainerOptions(s types.ServiceConfig, d specDraft, 
 	// Docker accepts some values that a spec does not. A service works without them.
 	keep := func(probe fsm.Spec, value any, key ...string) {
 		probe.Name, probe.Image = "probe", "probe"
-		if faults, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
-			r.addNote("ignored: expected "+faults[0].Want, append([]string{"services", s.Name}, key...)...)
+		if fileErr, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
+			r.addNote("ignored: expected "+fileErr[0].Want, append([]string{"services", s.Name}, key...)...)
 			return
 		}
 		d.set(at(key...), value, key...)

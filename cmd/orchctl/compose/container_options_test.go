@@ -9,7 +9,7 @@ import (
 )
 
 func TestContainerOptionsAreKept(t *testing.T) {
-	p := read(t, folder(t, map[string]string{"key": "k", "compose.yaml": `services:
+	p := readProject(t, writeProject(t, map[string]string{"key": "k", "compose.yaml": `services:
   db:
     image: db:1
     user: nonroot:root
@@ -24,7 +24,7 @@ func TestContainerOptionsAreKept(t *testing.T) {
   plain: {image: db:1, init: false}
 secrets: {key: {file: ./key}}
 `}))
-	db := service(t, p, "db")
+	db := findSpec(t, p, "db")
 	if db.User != "nonroot:0" || db.Hostname != "broker" || !db.HasInit() || db.ShmSize != "1g" {
 		t.Errorf("user %q, hostname %q, init %t, shm_size %q; want those of the file", db.User, db.Hostname, db.HasInit(), db.ShmSize)
 	}
@@ -42,7 +42,7 @@ secrets: {key: {file: ./key}}
 			t.Errorf("no note %q in %q", note, p.Notes)
 		}
 	}
-	if level, key := fsm.Needs(fsm.PutService{Spec: service(t, p, "plain")}); level >= fsm.ContainerOptionsLevel {
+	if level, key := fsm.Needs(fsm.PutService{Spec: findSpec(t, p, "plain")}); level >= fsm.ContainerOptionsLevel {
 		t.Errorf("a service with init: false needs level %d for %s, want an earlier one", level, key)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // FuzzRead: whatever is converted is right, what is not says why, and nothing panics.
 func FuzzRead(f *testing.F) {
-	file := folder(f, map[string]string{"app.env": "A=1\n", "x.conf": "x"})
+	file := writeProject(f, map[string]string{"app.env": "A=1\n", "x.conf": "x"})
 	shop, err := os.ReadFile(filepath.Join("testdata", "shop", "compose.yaml"))
 	if err != nil {
 		f.Fatal(err)
@@ -23,8 +23,8 @@ func FuzzRead(f *testing.F) {
 	f.Add([]byte("services: {a: {image: x, volumes: [v:/v, /w]}}\nvolumes: {v: {x-orch: {scope: node, if_lost: begin}}, w: {name: V, x-orch: [1]}}"))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		p, err := Read(t.Context(), file, content, map[string]string{"A": "1"})
-		var faults api.SpecFileError
-		if err != nil && (!errors.As(err, &faults) || len(faults) == 0 || len(p.Specs) > 0) {
+		var fileErr api.SpecFileError
+		if err != nil && (!errors.As(err, &fileErr) || len(fileErr) == 0 || len(p.Specs) > 0) {
 			t.Fatalf("%q: %v names no fault", content, err)
 		}
 		for _, s := range p.Specs {

@@ -24,8 +24,8 @@ var unsetVariableRE = regexp.MustCompile(`The "([^"]+)" variable is not set`)
 
 // load parses the project as 'docker compose' does, including the .env file in its directory.
 func (r *converter) load(ctx context.Context, content []byte, env map[string]string) (err error) {
-	if faults := api.CheckEntries(r.file, r.lines.root); faults != nil {
-		return faults
+	if fileErr := api.CheckEntries(r.file, r.lines.root); fileErr != nil {
+		return fileErr
 	}
 	if line := findRecursiveAlias(r.lines.root, nil); line > 0 {
 		return api.SpecFileError{{File: r.file, Line: line, Text: "this alias refers to a value that contains it: write the value out"}}

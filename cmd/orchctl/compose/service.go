@@ -48,14 +48,14 @@ func (r *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, exposu
 	if len(r.errs) > before {
 		return spec, "", false
 	}
-	spec, faults := api.ParseSpec(r.file, d.root)
-	for _, f := range faults {
+	spec, fileErr := api.ParseSpec(r.file, d.root)
+	for _, f := range fileErr {
 		f.Text = "services." + s.Name + ": " + f.Text
 		r.errs = append(r.errs, f)
 	}
 	spec.Source.Compose = true
 	r.anonymousVolumes(s, spec, own)
-	return spec, s.Name + ": " + exposure, len(faults) == 0
+	return spec, s.Name + ": " + exposure, len(fileErr) == 0
 }
 
 // readExtension returns the service's x-orch mapping, with line numbers.

@@ -9,7 +9,7 @@ import (
 )
 
 func TestVolumeScopesAndOwners(t *testing.T) {
-	p := read(t, folder(t, map[string]string{"compose.yaml": `
+	p := readProject(t, writeProject(t, map[string]string{"compose.yaml": `
 services:
   web: {image: x, volumes: ["my_cache:/a", "data:/b", "named:/c", "outside:/d"]}
 volumes:
@@ -18,7 +18,7 @@ volumes:
   named: {name: uploads, x-orch: {if_lost: begin}}
   outside: {external: true}
 `}))
-	web := service(t, p, "web")
+	web := findSpec(t, p, "web")
 	want := []fsm.Volume{{Name: "my-cache", Target: "/a", Scope: fsm.ScopeNode}, {Name: "data", Target: "/b"}, {Name: "uploads", Target: "/c", IfLost: fsm.Begin}, {Name: "outside", Target: "/d"}}
 	if !slices.Equal(web.Volumes, want) || !web.Source.Compose {
 		t.Errorf("volumes = %v from %+v, want %v from a Compose file", web.Volumes, web.Source, want)
@@ -37,14 +37,14 @@ func TestVolumeErrorsNameTheLine(t *testing.T) {
 		head + "scope: cluster\n      if_lost: begin":                                                          `:9: volumes.data.x-orch.if_lost: "begin" contradicts scope: cluster`,
 		strings.Replace(head, "data:/a", "{type: volume, source: data, target: /a, x-orch: {scope: node}}", 1): ":4: services.web.volumes[0].x-orch: these keys belong to the volume",
 	} {
-		if _, err := Read(t.Context(), folder(t, nil), []byte(content), nil); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
+		if _, err := Read(t.Context(), writeProject(t, nil), []byte(content), nil); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s\nerror = %v, want only %q", content, err, want)
 		}
 	}
 }
 
 func TestAnonymousVolumesOfOneContainerGetNames(t *testing.T) {
-	p := read(t, folder(t, map[string]string{"compose.yaml": `
+	p := readProject(t, writeProject(t, map[string]string{"compose.yaml": `
 services:
   db: {image: x, volumes: [/a/Data_1, /b/Data_1]}
   web: {image: x, volumes: [/cache], deploy: {replicas: 2}}

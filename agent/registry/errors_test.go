@@ -13,7 +13,7 @@ import (
 
 const ecrHost = "123456789012.dkr.ecr.eu-west-1.amazonaws.com"
 
-func TestRefusalsAreClassified(t *testing.T) {
+func TestRejectionsAreClassified(t *testing.T) {
 	for text, want := range map[string]error{
 		"unauthorized: authentication required":                                                     ErrUnauthorized,
 		"Head \"https://a.example/v2/shop/manifests/7\": no basic auth credentials":                 ErrUnauthorized,

@@ -19,7 +19,7 @@ func manyVariables(n int, format string) []byte {
 	return []byte(b.String())
 }
 
-func TestTooManyVariablesAreRefused(t *testing.T) {
+func TestTooManyVariablesAreRejected(t *testing.T) {
 	envFile := filepath.Join(t.TempDir(), "many.env")
 	_, variables, _ := strings.Cut(string(manyVariables(api.MaxEntries+1, "V%d=x")), "environment:\n")
 	if err := os.WriteFile(envFile, []byte(variables), 0o600); err != nil {
