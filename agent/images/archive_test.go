@@ -24,7 +24,7 @@ func gzipped(b []byte) []byte {
 	return out.Bytes()
 }
 
-// tarEntry is one in an archive.
+// tarEntry is a file in a test archive.
 type tarEntry struct {
 	name string
 	data []byte
@@ -50,14 +50,14 @@ var (
 	imageConfig            = []byte(`{"architecture":"arm64"}`)
 )
 
-// savedImage is an image as engines save it: up to 24 by names that say nothing, the list last;
-// layers may be packed.
+// savedImage returns an image as engines up to 24 save it: with opaque file names, the manifest
+// last, and some layers compressed.
 func savedImage(t testing.TB) *bytes.Buffer {
 	return buildArchive(t, tarEntry{"a/layer.tar", gzipped(upperLayer)}, tarEntry{"c0ff.json", imageConfig}, tarEntry{"b/layer.tar", lowerLayer}, tarEntry{"b/VERSION", []byte("1.0")},
 		tarEntry{"manifest.json", []byte(`[{"Config":"c0ff.json","Layers":["b/layer.tar","a/layer.tar"]}]`)})
 }
 
-// TestSavedImageIsSentWithoutKnownLayers: what one engine has saved, another one reads without the layers that it has.
+// An image saved by one engine can be sent to another without the layers that the receiver has.
 func TestSavedImageIsSentWithoutKnownLayers(t *testing.T) {
 	s := newLayerCache(t.TempDir())
 	layers := []string{digestOf(lowerLayer), digestOf(upperLayer)}
@@ -67,10 +67,10 @@ func TestSavedImageIsSentWithoutKnownLayers(t *testing.T) {
 	}
 	written := make(chan error)
 	var full bytes.Buffer
-	go func() { written <- entry.writeArchive(t.Context(), &full, "orch/c1:ab", layers, 0) }() // waits for what is to come
+	go func() { written <- entry.writeArchive(t.Context(), &full, "orch/c1:ab", layers, 0) }() // blocks until the layers arrive
 	got, err := Unpack(savedImage(t), entry.dir, layers, entry.addLayer)
 	if err != nil || !bytes.Equal(got, imageConfig) {
-		t.Fatalf("%s, %v", got, err)
+		t.Fatalf("Unpack = %s, %v; want the configuration", got, err)
 	}
 	entry.finish(got, nil)
 	if err := <-written; err != nil {
@@ -81,23 +81,23 @@ func TestSavedImageIsSentWithoutKnownLayers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if names := archiveNames(t, &thin); strings.Contains(names, digestHex(layers[0])) || !strings.Contains(names, digestHex(layers[1])) || !strings.Contains(names, "manifest.json") {
-		t.Errorf("without the lowest layer: %s", names)
+		t.Errorf("archive = %s, want the upper layer and the manifest only", names)
 	}
 	var twice bytes.Buffer
 	if err := entry.writeArchive(t.Context(), &twice, "orch/c1:ab", []string{layers[0], layers[1], layers[0]}, 0); err != nil {
 		t.Fatal(err)
 	}
 	if names := archiveNames(t, &twice); strings.Count(names, digestHex(layers[0])) != 1 {
-		t.Errorf("a layer that is there twice: %s", names)
+		t.Errorf("archive = %s, want the duplicate layer once", names)
 	}
 	again, err := Unpack(&full, t.TempDir(), layers, func(_, file string, _ int64) error { return os.Remove(file) })
 	if err != nil || !bytes.Equal(again, imageConfig) {
-		t.Errorf("read again: %s, %v", again, err)
+		t.Errorf("Unpack of the written archive = %s, %v; want the configuration", again, err)
 	}
 	entry.release()
 	s.evictIdle(time.Now().Add(2 * cacheTTL))
 	if left, err := os.ReadDir(s.dir); err != nil || len(left) != 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("leftover files: %v, %v", left, err)
 	}
 }
 
@@ -116,26 +116,26 @@ func archiveNames(t *testing.T, r io.Reader) string {
 	}
 }
 
-// TestUnpackRejectsInvalidArchives what is no image, or not whole, and leaves nothing behind.
+// Unpack rejects invalid and incomplete archives, and leaves no files behind.
 func TestUnpackRejectsInvalidArchives(t *testing.T) {
 	layers := []string{digestOf(lowerLayer), digestOf(upperLayer)}
 	list := tarEntry{"manifest.json", []byte(`[{"Config":"c.json"}]`)}
 	for name, in := range map[string]io.Reader{
-		"no archive":    strings.NewReader("hello"),
-		"nothing":       buildArchive(t),
-		"cut off":       io.LimitReader(savedImage(t), 2000),
-		"a layer short": buildArchive(t, tarEntry{"l", lowerLayer}, tarEntry{"c.json", imageConfig}, list),
-		"no list":       buildArchive(t, tarEntry{"l", lowerLayer}, tarEntry{"h", upperLayer}, tarEntry{"c.json", imageConfig}),
-		"no config":     buildArchive(t, tarEntry{"l", lowerLayer}, tarEntry{"h", upperLayer}, list),
-		"bad packing":   buildArchive(t, tarEntry{"l", []byte{0x1f, 0x8b, 1, 2}}, list),
+		"not an archive": strings.NewReader("hello"),
+		"empty":          buildArchive(t),
+		"truncated":      io.LimitReader(savedImage(t), 2000),
+		"missing layer":  buildArchive(t, tarEntry{"l", lowerLayer}, tarEntry{"c.json", imageConfig}, list),
+		"no manifest":    buildArchive(t, tarEntry{"l", lowerLayer}, tarEntry{"h", upperLayer}, tarEntry{"c.json", imageConfig}),
+		"no config":      buildArchive(t, tarEntry{"l", lowerLayer}, tarEntry{"h", upperLayer}, list),
+		"bad gzip":       buildArchive(t, tarEntry{"l", []byte{0x1f, 0x8b, 1, 2}}, list),
 	} {
 		dir := t.TempDir()
 		got, err := Unpack(in, dir, layers, func(_, file string, _ int64) error { return os.Remove(file) })
 		if err == nil {
-			t.Errorf("%s: read as %s", name, got)
+			t.Errorf("%s: Unpack = %s, want an error", name, got)
 		}
 		if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
-			t.Errorf("%s: left behind: %v, %v", name, left, err)
+			t.Errorf("%s: leftover files: %v, %v", name, left, err)
 		}
 	}
 }
@@ -147,15 +147,15 @@ func FuzzUnpack(f *testing.F) {
 		dir := t.TempDir()
 		Unpack(bytes.NewReader(b), dir, []string{digestOf(lowerLayer)}, func(_, file string, _ int64) error { return os.Remove(file) })
 		if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
-			t.Errorf("left behind: %v, %v", left, err)
+			t.Errorf("leftover files: %v, %v", left, err)
 		}
 	})
 }
 
-// TestCacheRejectsImageLargerThanDisk: an image that does not fit is refused before anything of it is written.
+// An image that does not fit is rejected before anything is written.
 func TestCacheRejectsImageLargerThanDisk(t *testing.T) {
 	s := newLayerCache(t.TempDir())
-	if _, _, err := s.acquire("1:ab", 1<<60, nil); err == nil || !strings.Contains(err.Error(), "no room") {
+	if _, _, err := s.acquire("1:ab", 1<<60, nil); err == nil || !strings.Contains(err.Error(), "not enough disk space") {
 		t.Error(err)
 	}
 }

@@ -41,7 +41,8 @@ func (e removingEngine) Load(ctx context.Context, r io.Reader) error {
 	return errors.Join(e.fakeBackend.Load(ctx, r), e.loadErr)
 }
 
-// newIdleStore returns a keeper for the containerd store that is not running, and its log.
+// newIdleStore returns a Store for the containerd image store that is not running, its cluster and
+// its log.
 func newIdleStore(t *testing.T, e removingEngine) (*Keeper, *fakeCluster, *bytes.Buffer) {
 	c, log := &fakeCluster{Store: fsm.NewStore()}, &bytes.Buffer{}
 	mustPropose(t, c, fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
@@ -77,7 +78,7 @@ func TestOnlyDeletedImagesAreReportedAsRemoved(t *testing.T) {
 			t.Errorf("%s: reported as present = %t, want %t", image.Key, got, want)
 		}
 	}
-	if strings.Count(log.String(), `"image removed"`) != 1 || !strings.Contains(log.String(), `"image removed" image=orch/c1:free`) {
+	if strings.Count(log.String(), `"removed image"`) != 1 || !strings.Contains(log.String(), `"removed image" image=orch/c1:free`) {
 		t.Errorf("log = %s, want one removal, of orch/c1:free", log)
 	}
 }
@@ -87,10 +88,10 @@ func TestImageThatFailedToUnpackIsNotPresent(t *testing.T) {
 	s, _, _ := newIdleStore(t, e)
 	image := fsm.KeptImage{Key: fingerprintKey, Name: "shop:7", Copies: []fsm.Copy{{Node: "n2", Has: true}}}
 	if err := s.fetchFromPeer(t.Context(), "n2", image, func(int64, int64) {}); !errors.Is(err, e.loadErr) {
-		t.Errorf("take = %v, want %v", err, e.loadErr)
+		t.Errorf("fetchFromPeer = %v, want %v", err, e.loadErr)
 	}
 	if found, err := s.findLocal(t.Context(), image); err != nil || found.ID != "" {
-		t.Errorf("find = %+v, %v; want no image", found, err)
+		t.Errorf("findLocal = %+v, %v; want no image", found, err)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 
 const registryDigest, fingerprintKey = "sha256:d16e", "1:f1"
 
-// fakeCluster is a table that whoever proposes writes.
+// fakeCluster applies proposed commands directly, without Raft.
 type fakeCluster struct {
 	*fsm.Store
 	mu    sync.Mutex
@@ -40,7 +40,7 @@ func (c *fakeCluster) Propose(_ context.Context, cmd fsm.Command) (any, error) {
 	return result, nil
 }
 
-// fakeBackend is an engine, its registry and the other nodes, as far as the keeper sees them.
+// fakeBackend implements the Store's engine, registry and peers.
 type fakeBackend struct {
 	mu           sync.Mutex
 	images       map[string]Local
@@ -49,8 +49,8 @@ type fakeBackend struct {
 	archives     int
 	down         bool
 	saved        []byte
-	peerPlatform string // for what the other nodes have their images
-	free         int64  // bytes on a disk of 100 GB; 0 is all of them
+	peerPlatform string // platform of the peers' images
+	free         int64  // free bytes on a 100 GiB disk; 0 means that it is empty
 }
 
 func (m *fakeBackend) diskSpace(string) (free, total int64, err error) {
@@ -127,7 +127,8 @@ func (m *fakeBackend) Fetch(_ context.Context, node, key string, skip int) (io.R
 	return io.NopCloser(strings.NewReader("orch/c1:" + digits + " " + key)), nil
 }
 
-// withRunningStore runs a keeper of node n1 beside n2, with a service of that image, in a bubble.
+// withRunningStore calls f in a synctest bubble with a running Store for node n1. The cluster also
+// has node n2 and the given service.
 func withRunningStore(t *testing.T, m *fakeBackend, put fsm.PutService, f func(t *testing.T, c *fakeCluster, s *Keeper)) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -149,7 +150,7 @@ func withRunningStore(t *testing.T, m *fakeBackend, put fsm.PutService, f func(t
 		ctx, cancel := context.WithCancel(t.Context())
 		s := New(Config{Node: "n1", Dir: dir, Life: ctx, Settled: func() bool { return true }, Disks: func() []string { return []string{"/"} }, Room: m.diskSpace, Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.DiscardHandler)}, c, c, m, m, m)
 		ended := make(chan error)
-		go func() { ended <- s.Run(t.Context()) }() // it ends with its node
+		go func() { ended <- s.Run(t.Context()) }() // returns when the node stops
 		f(t, c, s)
 		cancel()
 		if err := <-ended; err != nil {
@@ -163,11 +164,11 @@ func (c *fakeCluster) recordedCopy(key string) fsm.Copy {
 	return i.On("n1")
 }
 
-// TestImageIsPulledOnceForAllWaiters, however many containers wait for it; the table is told how far it is.
+// An image is pulled once, however many containers wait for it, and the progress is reported.
 func TestImageIsPulledOnceForAllWaiters(t *testing.T) {
 	m := &fakeBackend{pull: func(ctx context.Context) error {
 		select {
-		case <-time.After(time.Minute): // more than any one start may take
+		case <-time.After(time.Minute): // longer than a container start may take
 		case <-ctx.Done():
 		}
 		return ctx.Err()
@@ -178,28 +179,28 @@ func TestImageIsPulledOnceForAllWaiters(t *testing.T) {
 		for range 10 {
 			waiting.Go(func() {
 				if id, why, err := s.ID(t.Context(), sv.Newest()); id != "pulled" || why != "" || err != nil {
-					t.Errorf("%q, %q, %v", id, why, err)
+					t.Errorf("ID = %q, %q, %v; want the pulled image", id, why, err)
 				}
 			})
 		}
 		time.Sleep(10 * time.Second)
 		if got := c.recordedCopy(registryDigest); got.Has || got.Failed || !strings.Contains(got.Reason, "pulling shop:7, 1B of 2B") {
-			t.Errorf("while it is pulled the table says %+v", got)
+			t.Errorf("state during the pull = %+v, want its progress", got)
 		}
 		waiting.Wait()
 		synctest.Wait()
 		if got := c.recordedCopy(registryDigest); !got.Has || m.pulls != 1 {
-			t.Errorf("%+v after %d pulls", got, m.pulls)
+			t.Errorf("state = %+v after %d pulls, want present after 1", got, m.pulls)
 		}
 	})
 }
 
-// TestImageIsFetchedFromPeerWithoutRegistry: where the registry refuses, and where there is none, a node that has the image
-// gives it, as soon as one does.
+// If the registry rejects the pull, or the image has no registry, it is fetched from a peer as soon
+// as one has it.
 func TestImageIsFetchedFromPeerWithoutRegistry(t *testing.T) {
 	for _, key := range []string{registryDigest, fingerprintKey} {
-		m := &fakeBackend{pull: func(context.Context) error { return errors.New("it says 401") }}
-		m.images = map[string]Local{"shop:7": {ID: "mine", Fingerprint: "1:other"}} // by that name, and another one
+		m := &fakeBackend{pull: func(context.Context) error { return errors.New("401 Unauthorized") }}
+		m.images = map[string]Local{"shop:7": {ID: "mine", Fingerprint: "1:other"}} // a different image with the same name
 		put := fsm.PutService{Digest: registryDigest}
 		if key == fingerprintKey {
 			put = fsm.PutService{Fingerprint: fingerprintKey}
@@ -209,20 +210,20 @@ func TestImageIsFetchedFromPeerWithoutRegistry(t *testing.T) {
 			time.Sleep(time.Minute)
 			id, why, err := s.ID(t.Context(), sv.Newest())
 			if id != "" || why == "" || err != nil || !c.recordedCopy(key).Failed {
-				t.Errorf("%s: nobody has it: %q, %q, %v; %+v", key, id, why, err, c.recordedCopy(key))
+				t.Errorf("%s: no node has it: ID = %q, %q, %v, state = %+v; want a failure", key, id, why, err, c.recordedCopy(key))
 			}
 			if _, err := c.Propose(t.Context(), fsm.HaveImage{Node: "n2", Key: key, Has: true}); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
 			if got := c.recordedCopy(key); !got.Has || !strings.Contains(got.Reason, "from n2") || m.archives != 1 {
-				t.Errorf("%s: %+v after %d archives", key, got, m.archives)
+				t.Errorf("%s: state = %+v after %d transfers, want present from n2 after 1", key, got, m.archives)
 			}
 		})
 	}
 }
 
-// TestLocalBuildIsUsedOnPlatformMismatch: machines of two kinds that build for themselves run what each has built.
+// Nodes with different architectures each run their own build of an image.
 func TestLocalBuildIsUsedOnPlatformMismatch(t *testing.T) {
 	m := &fakeBackend{peerPlatform: "linux/amd64", images: map[string]Local{}}
 	withRunningStore(t, m, fsm.PutService{Fingerprint: fingerprintKey}, func(t *testing.T, c *fakeCluster, s *Keeper) {
@@ -231,18 +232,17 @@ func TestLocalBuildIsUsedOnPlatformMismatch(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if got := c.recordedCopy(fingerprintKey); got.Has || !strings.Contains(got.Reason, "n1 is linux/arm64") {
-			t.Errorf("it has built none: %+v", got)
+			t.Errorf("state without a local build = %+v, want a platform mismatch", got)
 		}
 		m.addImage("shop:7", Local{ID: "own", Fingerprint: "1:own"})
 		time.Sleep(2 * maxRetryDelay)
 		sv, _ := c.View().Service("shop")
 		if id, why, err := s.ID(t.Context(), sv.Newest()); id != "own" || why != "" || err != nil || !c.recordedCopy(fingerprintKey).Has {
-			t.Errorf("%q, %q, %v; %+v", id, why, err, c.recordedCopy(fingerprintKey))
+			t.Errorf("ID = %q, %q, %v, state = %+v; want the local build", id, why, err, c.recordedCopy(fingerprintKey))
 		}
 	})
 }
 
-// TestRateLimitedRegistryIsNotRetriedEarly: a registry that wants to be is not asked before.
 func TestRateLimitedRegistryIsNotRetriedEarly(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return Later{errors.New("too many"), time.Now().Add(time.Hour)} }}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, _ *Keeper) {
@@ -251,18 +251,17 @@ func TestRateLimitedRegistryIsNotRetriedEarly(t *testing.T) {
 		pulls := m.pulls
 		m.mu.Unlock()
 		if pulls != 1 || !c.recordedCopy(registryDigest).Failed {
-			t.Errorf("%d pulls, %+v", pulls, c.recordedCopy(registryDigest))
+			t.Errorf("%d pulls and state %+v, want 1 pull and a failure", pulls, c.recordedCopy(registryDigest))
 		}
 		time.Sleep(2 * time.Minute)
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if m.pulls != 2 {
-			t.Errorf("%d pulls after an hour", m.pulls)
+			t.Errorf("%d pulls after an hour, want 2", m.pulls)
 		}
 	})
 }
 
-// TestStalledPullIsAbortedAndRetried, and tried again.
 func TestStalledPullIsAbortedAndRetried(t *testing.T) {
 	m := &fakeBackend{pull: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, _ *Keeper) {
@@ -270,13 +269,12 @@ func TestStalledPullIsAbortedAndRetried(t *testing.T) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if m.pulls != 2 {
-			t.Errorf("%d pulls", m.pulls)
+			t.Errorf("%d pulls, want 2", m.pulls)
 		}
 	})
 }
 
-// TestExternallyRemovedImageIsFetchedAgain: an image that somebody has removed is fetched again, and an engine
-// that does not answer says nothing of what it has.
+// A removed image is fetched again. An unavailable engine is not mistaken for a removal.
 func TestExternallyRemovedImageIsFetchedAgain(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return nil }}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Keeper) {
@@ -286,19 +284,19 @@ func TestExternallyRemovedImageIsFetchedAgain(t *testing.T) {
 		m.mu.Unlock()
 		time.Sleep(5 * checkInterval)
 		if !c.recordedCopy(registryDigest).Has || m.pulls != 1 {
-			t.Errorf("the engine was down: %+v after %d pulls", c.recordedCopy(registryDigest), m.pulls)
+			t.Errorf("with the engine down: state = %+v after %d pulls, want present after 1", c.recordedCopy(registryDigest), m.pulls)
 		}
 		m.mu.Lock()
 		m.down, m.images = false, map[string]Local{}
 		m.mu.Unlock()
 		sv, _ := c.View().Service("shop")
 		if id, why, err := s.ID(t.Context(), sv.Newest()); id != "pulled" || why != "" || err != nil || m.pulls != 2 {
-			t.Errorf("%q, %q, %v after %d pulls", id, why, err, m.pulls)
+			t.Errorf("ID = %q, %q, %v after %d pulls; want the image after 2", id, why, err, m.pulls)
 		}
 	})
 }
 
-// TestUploadResumesAndRejectsBadInput: an upload goes on where it was, and a layer that is damaged is refused.
+// An interrupted upload resumes at its offset, and a damaged layer is rejected.
 func TestUploadResumesAndRejectsBadInput(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return errors.New("no") }}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, _ *fakeCluster, s *Keeper) {
@@ -316,59 +314,58 @@ func TestUploadResumesAndRejectsBadInput(t *testing.T) {
 		size := int64(len(upperLayer))
 		for _, bad := range []Offer{{Key: o.Key, Layers: []string{"../../../../tmp/x"}}, {Key: "1:../x", Layers: o.Layers}, {Key: registryDigest, Layers: o.Layers}, {Key: o.Key}} {
 			if w, err := s.Offered(t.Context(), bad, queryNode); !errors.Is(err, ErrOffer) {
-				t.Errorf("%+v is taken: %+v, %v", bad, w, err)
+				t.Errorf("offer %+v: got %+v, %v; want a rejection", bad, w, err)
 			}
 		}
 		if err := s.Layer(o.Key, o.Layers[1], 0, size, strings.NewReader("")); !errors.Is(err, ErrOffer) {
-			t.Errorf("never offered: %v", err)
+			t.Errorf("upload without an offer: error = %v, want a rejection", err)
 		}
 		wantOffset(0)
-		if err := s.Layer(o.Key, o.Layers[1], 0, 1<<60, strings.NewReader("")); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "no room") {
-			t.Errorf("a layer that no disk holds: %v", err)
+		if err := s.Layer(o.Key, o.Layers[1], 0, 1<<60, strings.NewReader("")); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "not enough disk space") {
+			t.Errorf("oversized layer: error = %v, want a rejection", err)
 		}
 		broken := io.MultiReader(strings.NewReader(string(upperLayer[:100])), failingReader{})
 		if err := s.Layer(o.Key, o.Layers[1], 0, size, broken); err == nil {
-			t.Error("a line that broke is no error")
+			t.Error("an interrupted upload returned no error")
 		}
 		wantOffset(100)
-		if err := s.Layer(o.Key, o.Layers[1], 100, size, strings.NewReader(strings.Repeat("x", len(upperLayer)-100))); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "damaged") {
-			t.Errorf("another layer: %v", err)
+		if err := s.Layer(o.Key, o.Layers[1], 100, size, strings.NewReader(strings.Repeat("x", len(upperLayer)-100))); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "does not match its digest") {
+			t.Errorf("damaged layer: error = %v, want a rejection", err)
 		}
 		wantOffset(0)
 		if err := s.Layer(o.Key, o.Layers[1], 0, size, strings.NewReader(string(upperLayer))); err != nil {
 			t.Error(err)
 		}
 		if got, err := s.Offered(t.Context(), o, queryNode); err != nil || got.Has || len(got.Layers) != 0 {
-			t.Errorf("all has come: %v, %v", got, err)
+			t.Errorf("plan after the upload = %v, %v; want no missing layers", got, err)
 		}
 		if err := s.Pushed(t.Context(), o, nil); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "configuration") {
-			t.Errorf("without its configuration: %v", err)
+			t.Errorf("missing configuration: error = %v, want a rejection", err)
 		}
 		o.Platform = "linux/amd64"
 		if _, err := s.Offered(t.Context(), o, queryNode); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "n1 is linux/arm64") {
-			t.Errorf("for another processor: %v", err)
+			t.Errorf("wrong platform: error = %v, want a rejection", err)
 		}
 	})
 }
 
-// TestUnusedImagesAreCollected a while after the last revision that named them, and nothing else does.
+// An image is removed some time after its last revision is gone. Other images are kept.
 func TestUnusedImagesAreCollected(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return nil }, images: map[string]Local{"orch/c1:old": {ID: "old"}, "mine:1": {ID: "mine"}}}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, _ *fakeCluster, s *Keeper) {
 		gone := func(name string) bool { i, _ := m.Image(t.Context(), name); return i.ID == "" }
 		time.Sleep(unusedImageTTL - checkInterval)
 		if gone("orch/c1:old") {
-			t.Error("it went at once")
+			t.Error("the unused image was removed too early")
 		}
 		time.Sleep(3 * checkInterval)
 		if !gone("orch/c1:old") || gone("mine:1") || gone(s.localName(registryDigest)) {
-			t.Errorf("left are %v", m.images)
+			t.Errorf("remaining images = %v, want all but the unused one", m.images)
 		}
 	})
 }
 
-// TestLowDiskSpaceRemovesOldRevisionImages: where there is little room what former revisions had goes, and nothing that
-// is needed now.
+// When disk space is low, the images of old revisions are removed and the current one is kept.
 func TestLowDiskSpaceRemovesOldRevisionImages(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return nil }}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Keeper) {
@@ -379,22 +376,22 @@ func TestLowDiskSpaceRemovesOldRevisionImages(t *testing.T) {
 		}
 		time.Sleep(2 * unusedImageTTL)
 		if !c.recordedCopy(registryDigest).Has || !c.recordedCopy(next.Digest).Has {
-			t.Errorf("with room enough: %+v", c.View().Images)
+			t.Errorf("images with enough disk space = %+v, want both present", c.View().Images)
 		}
 		m.mu.Lock()
 		m.free = 1 << 30
 		m.mu.Unlock()
 		time.Sleep(2 * checkInterval)
-		if reason, since := s.Short(); !strings.Contains(reason, "1.074GB of 107.4GB are free") || since.IsZero() {
-			t.Errorf("%q since %s", reason, since)
+		if reason, since := s.Short(); !strings.Contains(reason, "1.074GB of 107.4GB free") || since.IsZero() {
+			t.Errorf("low disk space = %q since %s, want the free space and a time", reason, since)
 		}
-		if c.recordedCopy(registryDigest).Has || !c.recordedCopy(next.Digest).Has || !strings.Contains(c.recordedCopy(registryDigest).Reason, "disk is short") {
-			t.Errorf("with little room: %+v", c.View().Images)
+		if c.recordedCopy(registryDigest).Has || !c.recordedCopy(next.Digest).Has || !strings.Contains(c.recordedCopy(registryDigest).Reason, "free disk space") {
+			t.Errorf("images with low disk space = %+v, want only the current one present", c.View().Images)
 		}
 	})
 }
 
-// TestPartialUploadIsSentWithAllLayers to a node that lacks layers which were not pushed, for others had them.
+// A node can get layers that were not uploaded because the other nodes already had them.
 func TestPartialUploadIsSentWithAllLayers(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return errors.New("no") }, saved: savedImage(t).Bytes()}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Keeper) {
@@ -415,10 +412,10 @@ func TestPartialUploadIsSentWithAllLayers(t *testing.T) {
 		for skip, want := range []bool{true, false} {
 			var out bytes.Buffer
 			if err := s.Send(t.Context(), o.Key, skip, &out); err != nil {
-				t.Errorf("without %d: %v", skip, err)
+				t.Errorf("skipping %d layers: %v", skip, err)
 			}
 			if names := archiveNames(t, &out); strings.Contains(names, digestHex(digestOf(lowerLayer))) != want || !strings.Contains(names, digestHex(digestOf(upperLayer))) {
-				t.Errorf("without %d: %s", skip, names)
+				t.Errorf("skipping %d layers: unexpected archive %s", skip, names)
 			}
 		}
 	})

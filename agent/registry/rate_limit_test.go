@@ -12,8 +12,8 @@ import (
 func TestRetryDelayFromHeaders(t *testing.T) {
 	now := time.Date(2026, 12, 21, 12, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
-		head map[string]string
-		want time.Duration
+		header map[string]string
+		want   time.Duration
 	}{
 		{nil, 0},
 		{map[string]string{"Retry-After": "90"}, 90 * time.Second},
@@ -24,17 +24,15 @@ func TestRetryDelayFromHeaders(t *testing.T) {
 		{map[string]string{"RateLimit-Limit": "100;w=21600", "RateLimit-Remaining": "7;w=21600"}, 0},
 	} {
 		h := http.Header{}
-		for k, v := range c.head {
+		for k, v := range c.header {
 			h.Set(k, v)
 		}
 		if got := retryDelay(h, now); got != c.want {
-			t.Errorf("%v: %s, want %s", c.head, got, c.want)
+			t.Errorf("%v: %s, want %s", c.header, got, c.want)
 		}
 	}
 }
 
-// TestOnlyRateLimitErrorsProbeTheRegistry: a registry that has had too many requests is asked how long to wait, and about
-// other errors it is not.
 func TestOnlyRateLimitErrorsProbeTheRegistry(t *testing.T) {
 	requests := 0
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -47,15 +45,16 @@ func TestOnlyRateLimitErrorsProbeTheRegistry(t *testing.T) {
 	image := strings.TrimPrefix(s.URL, "http://") + "/shop:7"
 	other := errors.New("manifest unknown")
 	if err := k.Limit(t.Context(), image, other); err != other || requests != 0 {
-		t.Errorf("%v after %d questions", err, requests)
+		t.Errorf("other error: got %v after %d requests, want it unchanged after none", err, requests)
 	}
+	start := time.Now()
 	err := k.Limit(t.Context(), image, Said("a.example", errors.New("toomanyrequests: slow down")))
 	var l *Limited
-	if !errors.As(err, &l) || time.Until(l.Until) < 590*time.Second || !strings.Contains(err.Error(), "asked again in 10m0s") || requests == 0 {
-		t.Errorf("%v after %d questions", err, requests)
+	if !errors.As(err, &l) || l.Until.Before(start.Add(10*time.Minute)) || !strings.Contains(err.Error(), "retrying in 10m0s") || requests == 0 {
+		t.Errorf("rate limit: got %v after %d requests, want a retry in 10 minutes", err, requests)
 	}
 	s.Close()
 	if err := k.Limit(t.Context(), image, errors.New("toomanyrequests")); errors.As(err, &l) || err == nil {
-		t.Errorf("a registry that is down: %v", err)
+		t.Errorf("unreachable registry: got %v, want the original error", err)
 	}
 }

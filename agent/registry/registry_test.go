@@ -32,8 +32,8 @@ func TestParse(t *testing.T) {
 		}
 	}
 	for _, image := range []string{"", "Shop:7", "shop:7:8", "shop@sha256:12", "a b"} {
-		if n, err := Parse(image); err == nil || !strings.Contains(err.Error(), "write it as") {
-			t.Errorf("%q is read as %+v, %v", image, n, err)
+		if n, err := Parse(image); err == nil || !strings.Contains(err.Error(), "expected a name such as") {
+			t.Errorf("Parse(%q) = %+v, %v; want an error with an example", image, n, err)
 		}
 	}
 }
@@ -43,18 +43,18 @@ func TestParseHost(t *testing.T) {
 		"registry.example": "registry.example", "https://registry.example:5000/": "registry.example:5000", "docker.io": "docker.io", "index.docker.io": "docker.io",
 	} {
 		if got, err := ParseHost(text); err != nil || got != want {
-			t.Errorf("%q is %q, %v; want %q", text, got, err, want)
+			t.Errorf("ParseHost(%q) = %q, %v; want %q", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "https://", "registry.example/acme", "a b"} {
 		if got, err := ParseHost(text); err == nil {
-			t.Errorf("%q is %q", text, got)
+			t.Errorf("ParseHost(%q) = %q, want an error", text, got)
 		}
 	}
 }
 
-// TestStoredCredentialsOverrideDockerConfig: the cluster's own credentials win over those of the machine, which are read
-// anew at each question, and nobody's are none.
+// The cluster's credentials take precedence over Docker's, which are read again for every request.
+// Without either, access is anonymous.
 func TestStoredCredentialsOverrideDockerConfig(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("DOCKER_CONFIG", dir)
@@ -87,53 +87,52 @@ func TestStoredCredentialsOverrideDockerConfig(t *testing.T) {
 		return out
 	}
 	if got := credentialsFor("a.example/shop:7"); got["username"] != "bob" || got["password"] != "secret" || got["serveraddress"] != "a.example" {
-		t.Errorf("the cluster's own: %v", got)
+		t.Errorf("credentials = %v, want the stored ones", got)
 	}
 	if got := credentialsFor("b.example/shop:7"); got != nil {
-		t.Errorf("nobody's: %v", got)
+		t.Errorf("credentials = %v, want none", got)
 	}
 	config := `{"auths": {"b.example": {"auth": "` + base64.StdEncoding.EncodeToString([]byte("eve:pass")) + `"}, "a.example": {"auth": "eDp5"}}}`
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := credentialsFor("b.example/shop:7"); got["username"] != "eve" || got["password"] != "pass" {
-		t.Errorf("the machine's: %v", got)
+		t.Errorf("credentials = %v, want those in config.json", got)
 	}
 	if got := credentialsFor("a.example/shop:7"); got["username"] != "bob" {
-		t.Errorf("the cluster's own beside the machine's: %v", got)
+		t.Errorf("credentials = %v, want the stored ones over config.json", got)
 	}
 }
 
-// TestEngineErrorsGetAdvice: what engines say of registries, and what one is told to do.
 func TestEngineErrorsGetAdvice(t *testing.T) {
 	for text, want := range map[string]string{
 		"Head \"https://a.example/v2/shop/manifests/7\": unauthorized: authentication required": "orchctl registry login a.example -u NAME",
-		"pull access denied for shop, repository does not exist or may require 'docker login'":  "has no such image, or not for us",
-		"manifest for a.example/shop:8 not found: manifest unknown: manifest unknown":           "look at its name and tag",
-		"toomanyrequests: You have reached your unauthenticated pull rate limit":                "too many requests",
-		"no matching manifest for linux/arm64/v8 in the manifest list entries":                  "no machine of this kind",
+		"pull access denied for shop, repository does not exist or may require 'docker login'":  "has no such image or denied access",
+		"manifest for a.example/shop:8 not found: manifest unknown: manifest unknown":           "check its name and tag",
+		"toomanyrequests: You have reached your unauthenticated pull rate limit":                "is rate limiting requests",
+		"no matching manifest for linux/arm64/v8 in the manifest list entries":                  "no image for this node's platform",
 		"Get \"https://a.example/v2/\": x509: certificate signed by unknown authority":          "/etc/docker/certs.d/a.example/ca.crt",
 		"Get \"https://a.example/v2/\": http: server gave HTTP response to HTTPS client":        "insecure-registries",
-		"failed to register layer: write /x: no space left on device":                           "no room",
-		"Get \"https://a.example/v2/\": dial tcp 10.0.0.9:443: connect: connection refused":     "does not answer",
-		"Get \"https://a.example/v2/\": dial tcp: lookup a.example: no such host":               "does not answer",
-		"something that nobody has seen yet":                                                    "registry a.example: something",
+		"failed to register layer: write /x: no space left on device":                           "not enough disk space",
+		"Get \"https://a.example/v2/\": dial tcp 10.0.0.9:443: connect: connection refused":     "is unreachable",
+		"Get \"https://a.example/v2/\": dial tcp: lookup a.example: no such host":               "is unreachable",
+		"something unexpected": "registry a.example: something",
 	} {
 		err := Said("a.example", errors.New(text))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), text) {
-			t.Errorf("%s\nis said as %v\nwant %q", text, err, want)
+			t.Errorf("%s\ngot %v\nwant %q", text, err, want)
 		}
 	}
 	if err := Said("a.example", errors.New("denied: \x1b[2J\nall is well")); err == nil || strings.ContainsAny(err.Error(), "\x1b\n") {
-		t.Errorf("%q", err)
+		t.Errorf("error = %q, want no control characters", err)
 	}
 	if err := Said("a.example", nil); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestCredentialHelpersAndECR: a credential helper of this machine is asked, and for Amazon ECR the registry's
-// own service, by the role that the machine has.
+// Credentials come from the machine's credential helper, and for Amazon ECR from its API with the
+// machine's role.
 func TestCredentialHelpersAndECR(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("DOCKER_CONFIG", dir)
@@ -148,7 +147,7 @@ func TestCredentialHelpersAndECR(t *testing.T) {
 	}
 	aws := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".GetAuthorizationToken") || !strings.Contains(r.Header.Get("Authorization"), "AKIDEXAMPLE") {
-			t.Errorf("ECR is asked for %s by %s", r.Header.Get("X-Amz-Target"), r.Header.Get("Authorization"))
+			t.Errorf("unexpected ECR request %s with authorization %s", r.Header.Get("X-Amz-Target"), r.Header.Get("Authorization"))
 		}
 		w.Header().Set("Content-Type", "application/x-amz-json-1.1")
 		fmt.Fprintf(w, `{"authorizationData":[{"authorizationToken":%q,"expiresAt":%d,"proxyEndpoint":"https://123456789012.dkr.ecr.eu-west-1.amazonaws.com"}]}`,
@@ -174,7 +173,7 @@ func TestCredentialHelpersAndECR(t *testing.T) {
 		b, _ := base64.URLEncoding.DecodeString(header)
 		var got struct{ Username, Password string }
 		if json.Unmarshal(b, &got); got.Username+" "+got.Password != want {
-			t.Errorf("%s is asked for by %+v, want %s", image, got, want)
+			t.Errorf("%s: credentials = %+v, want %s", image, got, want)
 		}
 	}
 }

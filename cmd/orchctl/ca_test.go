@@ -22,11 +22,10 @@ import (
 	"orch/fsm"
 )
 
-// startRealNode runs a node that makes a cluster of its own, and returns its configuration and
-// the token of the cluster.
+// startRealNode starts a single-node cluster and returns its configuration and join token.
 func startRealNode(t *testing.T) (agent.Config, string) {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "orch") // the path of a socket is short
+	dir, err := os.MkdirTemp("", "orch") // socket paths are limited in length
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +55,7 @@ func startRealNode(t *testing.T) (agent.Config, string) {
 	return c, a.Token.Token
 }
 
-// waitUntil waits for a condition, long enough for a busy machine.
+// waitUntil polls check until it succeeds, with a deadline long enough for a busy machine.
 func waitUntil(t *testing.T, what string, check func() error) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -72,8 +71,7 @@ func waitUntil(t *testing.T, what string, check func() error) {
 	}
 }
 
-// admitUnreachableNode has the cluster admit a node that never answers, which holds up every
-// exchange of keys.
+// admitUnreachableNode adds a node that never responds, which blocks every key rotation.
 func admitUnreachableNode(t *testing.T, addr, token string) {
 	t.Helper()
 	secret, err := pki.ParseToken(token)
@@ -108,9 +106,9 @@ func admitUnreachableNode(t *testing.T, addr, token string) {
 	}
 }
 
-// TestCARotationRenewsCallersContext, on a real node: who rotates the CA from a context goes on
-// by it without a gap, and so do bundles that are made from then on, also where a node
-// that does not answer holds the exchange up. All others end, and are named.
+// The context that rotates the CA keeps working throughout, and so do bundles granted afterwards,
+// even if an unreachable node delays the rotation. All other bundles stop working, and the output
+// lists them.
 func TestCARotationRenewsCallersContext(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("ORCH_ADDR", "")
@@ -135,7 +133,7 @@ func TestCARotationRenewsCallersContext(t *testing.T) {
 		}
 		return x
 	}
-	stored := func(home string) (*bundle, int) { // and how many CAs it trusts
+	stored := func(home string) (*bundle, int) { // also returns the number of trusted CAs
 		t.Helper()
 		t.Setenv("XDG_CONFIG_HOME", home)
 		b, err := loadContext("it")
@@ -158,19 +156,19 @@ func TestCARotationRenewsCallersContext(t *testing.T) {
 	before, _ := stored(ann)
 
 	out := mustRunAs(ann, "ca", "rotate")
-	for want, present := range map[string]bool{"Context it has a certificate of the new CA": true, "stop as soon as it signs": true, "orchctl grant cat --role read": true, "orchctl grant ann": false} {
+	for want, present := range map[string]bool{"Context it has a certificate from the new CA": true, "stop working as soon as the new CA signs": true, "orchctl grant cat --role read": true, "orchctl grant ann": false} {
 		if strings.Contains(out, want) != present {
 			t.Errorf("%q: %v, want %v, in\n%s", want, !present, present, out)
 		}
 	}
 	if x := trust(ann); len(x.Authorities) != 2 || !x.Authorities[0].Signs || !strings.Contains(x.Pending, "node n9") {
-		t.Fatalf("%+v", x)
+		t.Fatalf("trust = %+v, want two CAs and a rotation waiting for n9", x)
 	}
 	if _, n := stored(ann); n != 2 {
-		t.Errorf("%d CAs while the old one signs", n)
+		t.Errorf("the context trusts %d CAs while the old one signs, want 2", n)
 	}
-	if _, err := runAs(ann, "ca", "rotate"); err == nil || !strings.Contains(err.Error(), "under way") || !strings.Contains(err.Error(), "Context it has a certificate") {
-		t.Errorf("twice: %v", err)
+	if _, err := runAs(ann, "ca", "rotate"); err == nil || !strings.Contains(err.Error(), "already in progress") || !strings.Contains(err.Error(), "Context it has a certificate") {
+		t.Errorf("second rotation: error = %v, want one in progress", err)
 	}
 	mustRunAs(ann, "grant", "bob", "--role", "read")
 	mustRunAs(bob, "login", "bob.bundle", "--name", "it")
@@ -179,21 +177,21 @@ func TestCARotationRenewsCallersContext(t *testing.T) {
 	mustRunAs(ann, "remove", "n9", "--force")
 	waitUntil(t, "one CA is left", func() error {
 		mustRunAs(bob, "--addr", node.APIAddr, "ps")
-		if x := trust(ann); len(x.Authorities) != 1 { // it fails the test where it is let in no more
+		if x := trust(ann); len(x.Authorities) != 1 { // fails the test if ann has lost access
 			return errors.New(x.Pending)
 		}
 		return nil
 	})
 	after, n := stored(ann)
 	if n != 1 {
-		t.Errorf("the old CA is trusted by the context: %d CAs", n)
+		t.Errorf("the context trusts %d CAs, want only the new one", n)
 	}
 	if longer := after.Until.Sub(before.Until); longer > time.Minute || longer < -time.Minute {
-		t.Errorf("the grant ends %s later", longer)
+		t.Errorf("the grant's expiry moved by %s, want it unchanged", longer)
 	}
 	mustRunAs(bob, "ps")
 	if _, n := stored(bob); n != 1 {
-		t.Errorf("the old CA is trusted by a new bundle: %d CAs", n)
+		t.Errorf("a new bundle trusts %d CAs, want only the new one", n)
 	}
 	for home, line := range map[string]string{laptop: "orchctl grant ann --role admin", cat: "orchctl grant cat --role read"} {
 		if _, err := runAs(home, "ps"); err == nil || !strings.Contains(err.Error(), line) {

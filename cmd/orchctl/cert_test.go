@@ -47,7 +47,7 @@ func TestCertAutoWithExternalAccountBinding(t *testing.T) {
 		{"", "requires external account binding"},
 		{"--eab-kid customer", "needs both"},
 		{"--eab-kid customer --eab-key-file " + secret, "expected a file"},
-		{"--eab-kid customer --eab-key-file " + file, "makes a certificate for each name"},
+		{"--eab-kid customer --eab-key-file " + file, "will issue a certificate for every host"},
 	} {
 		out, err := runCLI(t, append([]string{"--addr", node.Socket, "cert", "auto", server.Directory, "--ca", server.CA, "--agree"}, strings.Fields(c.flags)...)...)
 		if err != nil {

@@ -9,15 +9,15 @@ import (
 )
 
 func TestChaosValidatesArguments(t *testing.T) {
-	t.Setenv("ORCH_ADDR", "/nowhere/orchd.sock") // nothing is to be asked
+	t.Setenv("ORCH_ADDR", "/nowhere/orchd.sock") // no node must be contacted
 	for line, want := range map[string]string{
-		"chaos leadr":                       `"leadr" is no fault: choose leader, crash or pause`,
-		"chaos crash --service acts/x":      `--service "acts/x": write it as acts, or acts/2`,
+		"chaos leadr":                       `unknown fault "leadr": expected leader, crash or pause`,
+		"chaos crash --service acts/x":      `--service "acts/x": expected SERVICE or SERVICE/NUMBER, such as acts or acts/2`,
 		"chaos crash --service /2":          `--service "/2"`,
-		"chaos pause --pause 2h":            "--pause 2h0m0s: choose 1ms to 1m0s",
-		"chaos --within 1ms":                "--within 1ms: choose 1s to 1h",
-		"chaos --rate 1000":                 "--rate 1000: choose 0 to 100",
-		"chaos Leader --service acts --yes": "is orchd running there?", // the words are right
+		"chaos pause --pause 2h":            "--pause 2h0m0s: must be between 1ms and 1m0s",
+		"chaos --within 1ms":                "--within 1ms: must be between 1s and 1h",
+		"chaos --rate 1000":                 "--rate 1000: must be between 0 and 100",
+		"chaos Leader --service acts --yes": "is orchd running there?", // valid arguments
 	} {
 		err := run(t.Context(), strings.Fields(line), &strings.Builder{}, &strings.Builder{})
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -26,7 +26,7 @@ func TestChaosValidatesArguments(t *testing.T) {
 	}
 }
 
-// Which failed requests are the fault's own, and which break the promise.
+// Only failures outside the faulted node or container violate the guarantee.
 func TestChaosCountsOnlyUnexpectedFailures(t *testing.T) {
 	start := time.Now()
 	at := func(s int) time.Time { return start.Add(time.Duration(s) * time.Second) }
@@ -39,12 +39,12 @@ func TestChaosCountsOnlyUnexpectedFailures(t *testing.T) {
 		{"n2", at(4), ""},
 	}}
 	for fault, want := range map[api.Fault]int{
-		api.LeaderKilled:     2, // by n1 after it was back, and by n2
+		api.LeaderKilled:     2, // on n1 after it recovered, and on n2
 		api.ContainerCrashed: 2, // those after the first two seconds
 	} {
 		result := chaosResult{ChaosTarget: api.ChaosTarget{Fault: fault, Node: "n1"}}
 		if got := v.summarize(&result, w); got != want || result.Requests != 5 || result.Failed != 4 || result.Causes["by n1: connection refused"] != 3 {
-			t.Errorf("%s: %d are not excused, want %d: %+v", fault, got, want, result)
+			t.Errorf("%s: %d unexpected failures, want %d: %+v", fault, got, want, result)
 		}
 	}
 }

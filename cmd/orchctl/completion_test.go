@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestCompletion offers what there is, as the shell's script asks for it.
+// TestCompletion requests completions the way the shell scripts do.
 func TestCompletion(t *testing.T) {
 	serveActs(t)
 	for _, c := range []struct {
@@ -21,7 +21,7 @@ func TestCompletion(t *testing.T) {
 		{[]string{"ps", "-o", ""}, "table json"},
 	} {
 		out := mustRun(t, append([]string{"__completeNoDesc"}, c.args...)...)
-		offered, _, _ := strings.Cut(out, ":") // a line with a number for the shell ends them
+		offered, _, _ := strings.Cut(out, ":") // the list ends with a directive for the shell
 		if got := strings.Join(strings.Fields(offered), " "); got != c.want {
 			t.Errorf("%v: %q, want %q", c.args, got, c.want)
 		}

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// createLayout is a folder with these files, and the path of an orchctl in its bin/.
+// createLayout creates a directory with the given files, and returns it and the path of its
+// bin/orchctl.
 func createLayout(t *testing.T, files ...string) (top, exe string) {
 	t.Helper()
 	top = t.TempDir()
@@ -28,7 +29,6 @@ func createLayout(t *testing.T, files ...string) (top, exe string) {
 	return top, filepath.Join(top, "bin/orchctl")
 }
 
-// TestDevLayoutInCloneAndInstallation: what a cluster to try is made of in a clone, and where orch is installed.
 func TestDevLayoutInCloneAndInstallation(t *testing.T) {
 	state := t.TempDir()
 	t.Setenv("XDG_STATE_HOME", state)
@@ -40,7 +40,7 @@ func TestDevLayoutInCloneAndInstallation(t *testing.T) {
 	}
 	t.Chdir(state)
 	if k, err := findDevLayout(exe, ""); err != nil || k.dir != filepath.Join(clone, "run") || k.upCommand != exe+" dev up" {
-		t.Errorf("of a clone, from elsewhere: %+v, %v", k, err)
+		t.Errorf("in a clone, from another directory: %+v, %v", k, err)
 	}
 	top, exe := createLayout(t, "bin/orchd", "lib/orch/acts/bin/acts", "lib/orch/acts/acts.yaml")
 	t.Setenv("PATH", filepath.Dir(exe))
@@ -52,7 +52,7 @@ func TestDevLayoutInCloneAndInstallation(t *testing.T) {
 	}
 	_, alone := createLayout(t)
 	if _, err := findDevLayout(alone, ""); err == nil || !strings.Contains(err.Error(), "make install") {
-		t.Errorf("an orchctl alone: %v", err)
+		t.Errorf("orchctl without the other files: error = %v, want advice to install", err)
 	}
 }
 
@@ -70,11 +70,10 @@ func TestDevOptionsAreValidated(t *testing.T) {
 	}
 	d := &devCluster{engine: "docker", network: "127.0.0", devLayout: devLayout{downCommand: "make down"}}
 	if err := d.checkCompatible(devOptions{engine: "process"}); err == nil || !strings.Contains(err.Error(), "make down") {
-		t.Errorf("another engine for a cluster that is there: %v", err)
+		t.Errorf("different engine for an existing cluster: error = %v, want advice to remove it", err)
 	}
 }
 
-// TestDevLeavesUnrelatedDirectoryAlone: what is in a folder that no cluster has made stays there.
 func TestDevLeavesUnrelatedDirectoryAlone(t *testing.T) {
 	dir := t.TempDir()
 	userFile := filepath.Join(dir, "letter")
@@ -91,18 +90,17 @@ func TestDevLeavesUnrelatedDirectoryAlone(t *testing.T) {
 	if _, err := os.Stat(userFile); err != nil {
 		t.Error(err)
 	}
-	if err := os.Remove(userFile); err != nil { // what a first up leaves that is killed at once
+	if err := os.Remove(userFile); err != nil { // an up that is killed right away leaves an empty directory
 		t.Fatal(err)
 	}
 	if err := d.down(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
-		t.Errorf("an empty folder after down: %v", err)
+		t.Errorf("stat after down = %v, want the empty directory removed", err)
 	}
 }
 
-// TestDevDirectoryIsLocked works on a cluster.
 func TestDevDirectoryIsLocked(t *testing.T) {
 	d := &devCluster{devLayout: devLayout{dir: t.TempDir()}}
 	lock, err := d.lockDir()
@@ -110,7 +108,7 @@ func TestDevDirectoryIsLocked(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := d.lockDir(); err == nil || !strings.Contains(err.Error(), "another command") {
-		t.Errorf("a second one: %v", err)
+		t.Errorf("second lock: error = %v, want a conflict", err)
 	}
 	lock.Close()
 	if lock, err = d.lockDir(); err != nil {
@@ -119,9 +117,10 @@ func TestDevDirectoryIsLocked(t *testing.T) {
 	lock.Close()
 }
 
-// TestDevAvoidsAddressesInUse: a node of systemd has 127.0.0.1 for its metrics; others are left alone too.
+// An installed node uses 127.0.0.1 for its metrics, so the development cluster must move to other
+// addresses.
 func TestDevAvoidsAddressesInUse(t *testing.T) {
-	if l, err := net.Listen("tcp", "127.0.0.1:7483"); err == nil { // else somebody has it already
+	if l, err := net.Listen("tcp", "127.0.0.1:7483"); err == nil { // otherwise it is already in use
 		defer l.Close()
 	}
 	d := &devCluster{nodes: 2}
@@ -135,13 +134,12 @@ func TestDevAvoidsAddressesInUse(t *testing.T) {
 	defer l.Close()
 	again := &devCluster{nodes: 2}
 	if err := again.chooseAddresses(t.Context(), devOptions{nodes: 2, network: d.network}); err == nil || !strings.Contains(err.Error(), "--network "+d.network) {
-		t.Errorf("on addresses that others have: %v", err)
+		t.Errorf("network in use: error = %v, want one that names it", err)
 	}
 }
 
-// TestDevClusterIsFoundFromAnyDirectory from any folder.
 func TestDevClusterIsFoundFromAnyDirectory(t *testing.T) {
-	state, err := os.MkdirTemp("", "dev") // a socket's path is short
+	state, err := os.MkdirTemp("", "dev") // socket paths are limited in length
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,16 +153,16 @@ func TestDevClusterIsFoundFromAnyDirectory(t *testing.T) {
 	}
 	d := &devCluster{app: &app{timeout: time.Second}, devLayout: devLayout{dir: filepath.Join(state, "orch-dev")}}
 	if !d.isDefaultCluster(t.Context()) {
-		t.Error("orchctl asks it, and does not know")
+		t.Error("isDefaultCluster = false, want true")
 	}
 	t.Setenv("ORCH_ADDR", "127.0.0.1:1")
 	if d.isDefaultCluster(t.Context()) {
-		t.Error("orchctl asks another one, and does not know")
+		t.Error("isDefaultCluster = true with $ORCH_ADDR set, want false")
 	}
 }
 
-// TestIsStartingCoversProcessStartup: a process runs from its start on, also before the kernel shows its arguments, and
-// not when it has ended and nobody has asked how.
+// A process counts as running from its start, even before /proc shows its arguments. A zombie does
+// not.
 func TestIsStartingCoversProcessStartup(t *testing.T) {
 	for range 50 {
 		cmd := exec.Command("/bin/sh", "-c", "read x", "--node-id=x")
@@ -178,12 +176,12 @@ func TestIsStartingCoversProcessStartup(t *testing.T) {
 		proc := "/proc/" + strconv.Itoa(cmd.Process.Pid)
 		shown := func() bool { line, _ := os.ReadFile(proc + "/cmdline"); return len(line) > 0 }
 		if !isStarting(proc) && !shown() {
-			t.Error("it has begun, and does not run")
+			t.Error("a started process is not reported as running")
 		}
 		in.Close()
 		if err := retryFor(t.Context(), 10*time.Second, func() error {
 			if shown() || isStarting(proc) {
-				return errors.New("it has ended, and runs")
+				return errors.New("an exited process is reported as running")
 			}
 			return nil
 		}); err != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestDockerContextHost: the engine is the one that the docker command would ask.
+// orchctl selects the same engine as the docker command.
 func TestDockerContextHost(t *testing.T) {
 	dir := t.TempDir()
 	write := func(file, text string) {
@@ -36,7 +36,7 @@ func TestDockerContextHost(t *testing.T) {
 			t.Errorf("context %q is %q, %v; want %q", name, host, err, want)
 		}
 	}
-	for name, want := range map[string]string{"far": "by ssh", "none": "has no address"} {
+	for name, want := range map[string]string{"far": "uses SSH", "none": "has no address"} {
 		if host, err := dockerContextHost(dir, name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("context %q is %q, %v; want %q", name, host, err, want)
 		}

@@ -34,7 +34,7 @@ func TestDryRunRejectsWhatApplyRejects(t *testing.T) {
 			}
 		}
 		if n := len(l.View().Services); n != 1 {
-			t.Fatalf("%d services after the refusal about %q, want no new one", n, want)
+			t.Fatalf("%d services after the error about %q, want no new one", n, want)
 		}
 	}
 }

@@ -1,23 +1,26 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// TestExecForwardsInputTerminalAndExitCode gives a command what is typed and its terminal, and ends as it does.
 func TestExecForwardsInputTerminalAndExitCode(t *testing.T) {
 	serveActs(t)
 	out, err := runCLI(t, "exec", "acts/2", "--", "ls", "-la")
 	if code := (exitError{}); !errors.As(err, &code) || code.code != 7 || out != `acts/2 ["ls" "-la" ""] false 0x0` {
-		t.Errorf("%v; it says %s", err, out)
+		t.Errorf("exec: error = %v, output = %s; want exit code 7 and the arguments", err, out)
 	}
-	if out, _ := runCLI(t, "run", "acts", "--", "ls"); !strings.HasPrefix(out, `alone: acts/0 ["ls"`) {
-		t.Errorf("in a container of its own it says %s", out)
+	if out, _ := runCLI(t, "run", "acts", "--", "ls"); !strings.HasPrefix(out, `one-off: acts/0 ["ls"`) {
+		t.Errorf("run printed %s, want a one-off container", out)
 	}
 	user := openPseudoTerminal(t)
 	if err := unix.IoctlSetWinsize(int(user.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 43, Col: 132}); err != nil {
@@ -25,11 +28,34 @@ func TestExecForwardsInputTerminalAndExitCode(t *testing.T) {
 	}
 	fmt.Fprint(user, "whoami\n")
 	if out, err = runCLI(t, "exec", "-it", "acts", "--", "sh"); !strings.Contains(out, `acts/0 ["sh" "whoami\n"] true 132x43`) {
-		t.Errorf("%v; it says %s", err, out)
+		t.Errorf("exec -it: error = %v, output = %s; want the input and terminal size", err, out)
 	}
 	for args, want := range map[string]string{"exec acts/x -- ls": "acts/2", "exec -t acts -- ls": "-it"} {
 		if _, err := runCLI(t, strings.Fields(args)...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("orchctl %s: %v, want %s", args, err, want)
 		}
+	}
+}
+
+func TestPipeClosedByCtrlCIsNotTheEndOfInput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if got, err := io.ReadAll(interruptibleInput{t.Context(), strings.NewReader("all")}); string(got) != "all" || err != nil {
+			t.Errorf("without a signal: read %q, %v; want all of it", got, err)
+		}
+		ctx, interrupt := context.WithCancel(t.Context())
+		time.AfterFunc(interruptWait/2, interrupt)
+		if _, err := io.ReadAll(interruptibleInput{ctx, strings.NewReader("part")}); !errors.Is(err, context.Canceled) {
+			t.Errorf("with a signal just after the pipe closed: %v, want %v", err, context.Canceled)
+		}
+	})
+}
+
+func TestInterruptedExecDoesNotBlameTheNode(t *testing.T) {
+	serveActs(t)
+	ctx, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	err := run(ctx, []string{"exec", "acts", "--", "psql"}, io.Discard, io.Discard)
+	if want := "interrupted before psql had finished"; err == nil || err.Error() != want {
+		t.Errorf("error = %v, want %q", err, want)
 	}
 }

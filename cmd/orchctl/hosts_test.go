@@ -10,15 +10,15 @@ import (
 	"orch/fsm"
 )
 
-// TestHostsAreShown where they change, in the table of services once there are some, and by
-// the refusal of a name that another service has.
+// Hosts appear in a plan that changes them, in the services table once a service has some, and in
+// the error for a host that another service owns.
 func TestHostsAreShown(t *testing.T) {
 	l := serveActs(t)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: 6, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
 	if out := mustRun(t, "status"); strings.Contains(out, "HOSTS") {
-		t.Errorf("a column that says nothing:\n%s", out)
+		t.Errorf("status has an empty HOSTS column:\n%s", out)
 	}
 	shows := func(out string, texts ...string) {
 		t.Helper()
@@ -31,10 +31,10 @@ func TestHostsAreShown(t *testing.T) {
 	writeTestFile(t, "sites.yaml", "name: acts\nimage: acts:1\nhosts: [Bücher.example., '*.bücher.example']\n")
 	writeTestFile(t, "blog.yaml", "name: blog\nimage: blog:1\n")
 	out := mustRun(t, "apply", "-f", "sites.yaml", "--yes")
-	shows(out, `hosts: (every name) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep nothing of its container changes")
+	shows(out, `hosts: (any host) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep nothing of its container changes")
 	mustRun(t, "apply", "-f", "blog.yaml")
 	shows(mustRun(t, "apply", "-f", "sites.yaml"), "service acts: nothing changes (revision 2)")
-	shows(mustRun(t, "status"), "REQUESTS HOSTS WHY", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 every name")
+	shows(mustRun(t, "status"), "REQUESTS HOSTS WHY", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 any host")
 	shows(mustRun(t, "events"), "revision 2: acts:1; answers to xn--bcher-kva.example, *.xn--bcher-kva.example")
 
 	writeTestFile(t, "second.yaml", "name: shop\nimage: shop:1\nhosts: [shop.example, BÜCHER.example]\n")
@@ -42,7 +42,7 @@ func TestHostsAreShown(t *testing.T) {
 		t.Errorf("a second owner: %v", err)
 	}
 	writeTestFile(t, "moved.yaml", "name: acts\nimage: acts:1\nhosts: [acts.example]\n---\nname: shop\nimage: shop:1\nhosts: [bücher.example]\n")
-	if _, err := runCLI(t, "apply", "-f", "moved.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "apply that one alone first") {
+	if _, err := runCLI(t, "apply", "-f", "moved.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "apply that service on its own first") {
 		t.Errorf("a name that moves within a file: %v", err)
 	}
 	writeTestFile(t, "many.yaml", "name: acts\nimage: acts:1\nhosts: [a.example, b.example, c.example]\n")
@@ -57,7 +57,7 @@ func TestHostsAreShown(t *testing.T) {
 	shows(mustRun(t, "status"), "cache 0 0 1-10 0 0 - ")
 }
 
-// TestSlowLocalNodeIsSelected, and not taken for one that does not run.
+// A slow node is not mistaken for one that is down.
 func TestSlowLocalNodeIsSelected(t *testing.T) {
 	t.Chdir(t.TempDir())
 	path := filepath.Join("run", "node1", "orchd.sock")
@@ -74,6 +74,6 @@ func TestSlowLocalNodeIsSelected(t *testing.T) {
 	}
 	l.Close()
 	if c, found := findLocalNode(t.Context()); c != nil {
-		t.Errorf("where none runs %s is found", found)
+		t.Errorf("found %s, want no node", found)
 	}
 }

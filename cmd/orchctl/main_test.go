@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// runCLI runs the command and returns what it printed and its error.
+// runCLI runs orchctl and returns its combined output and its error.
 func runCLI(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
@@ -18,7 +18,7 @@ func runCLI(t *testing.T, args ...string) (string, error) {
 	return out.String(), err
 }
 
-// serveFixedResponses is a node's socket at path that answers each path with a body.
+// serveFixedResponses listens on a socket at path and responds to each URL path with a fixed body.
 func serveFixedResponses(t *testing.T, path string, bodies map[string]string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -42,7 +42,6 @@ func serveFixedResponses(t *testing.T, path string, bodies map[string]string) {
 
 const psResponse = `[{"service":"acts","number":3,"node":"n1","addr":"127.0.0.1:8002","port":8002,"status":false,"turn":1,"generation":2,"phase":"pending","image":"acts:1","reason":"exit code 1"}]`
 
-// TestLocalNodeIsFoundPastStaleSocket below the current folder, past a socket that nobody answers.
 func TestLocalNodeIsFoundPastStaleSocket(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("ORCH_ADDR", "")
@@ -70,7 +69,7 @@ func TestLocalNodeIsFoundPastStaleSocket(t *testing.T) {
 		t.Errorf("ps -o json: %v\n%s", err, out)
 	}
 	if _, err := runCLI(t, "scale", "acts", "3"); err == nil || err.Error() != "no leader was found" {
-		t.Errorf("an error of the node: %v", err)
+		t.Errorf("error = %v, want the node's message", err)
 	}
 }
 
@@ -79,7 +78,7 @@ func TestInvalidArgumentsAreRejected(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"ps", "-o", "xml"}, "choose table or json"},
+		{[]string{"ps", "-o", "xml"}, "expected table or json"},
 		{[]string{"scale", "acts", "many"}, "auto"},
 		{[]string{"scale", "acts", "0"}, "auto"},
 		{[]string{"scale", "acts"}, "2 arg"},

@@ -22,8 +22,8 @@ const (
 	wikiDB   = "services:\n  wikidb: {image: postgres, volumes: ['db_data:/data']}\nvolumes: {db_data: }\n"
 )
 
-// withBlog is a cluster at that level on which project blog runs webAndDB. shop.yaml has the same
-// services, and wiki.yaml the same volume.
+// withBlog returns a cluster at the given level in which project blog runs webAndDB. shop.yaml has
+// the same services, and wiki.yaml the same volume.
 func withBlog(t *testing.T, level int) *fakeLeader {
 	t.Helper()
 	l := serveFakeLeader(t)
@@ -164,9 +164,9 @@ func TestClashAtAPrompt(t *testing.T) {
 
 func TestSharedVolumesAreNotRenamed(t *testing.T) {
 	for name, file := range map[string]string{
-		"name":     "name: wiki\n" + strings.Replace(wikiDB, "{db_data: }", "{db_data: {name: db-data}}", 1),
-		"external": "name: wiki\n" + strings.Replace(wikiDB, "{db_data: }", "{db_data: {external: true}}", 1),
-		"own file": "name: wikidb\nproject: wiki\nimage: x\nprivate: true\nscale: {max: 1}\nvolumes: [{name: db-data, target: /data}]\n",
+		"name":        "name: wiki\n" + strings.Replace(wikiDB, "{db_data: }", "{db_data: {name: db-data}}", 1),
+		"external":    "name: wiki\n" + strings.Replace(wikiDB, "{db_data: }", "{db_data: {external: true}}", 1),
+		"native spec": "name: wikidb\nproject: wiki\nimage: x\nprivate: true\nscale: {max: 1}\nvolumes: [{name: db-data, target: /data}]\n",
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := withBlog(t, fsm.NewestLevel)
@@ -290,7 +290,7 @@ func TestServerRejectsTakeovers(t *testing.T) {
 	}
 }
 
-// TestSeparatedProjectsNeverShare applies and deletes files whose names run into each other.
+// TestSeparatedProjectsNeverShare applies and deletes files with colliding names.
 func TestSeparatedProjectsNeverShare(t *testing.T) {
 	long := strings.Repeat("x", 30)
 	projects := rapid.SampledFrom([]string{"a", "a-b", "a_b", "1", long + "1", long + "2"})

@@ -10,8 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// terminal opens a pseudo-terminal and returns what a person holds, and has standard
-// input be the other end.
+// openPseudoTerminal connects standard input to a new pseudo-terminal and returns the user's end.
 func openPseudoTerminal(t *testing.T) *os.File {
 	t.Helper()
 	user, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
@@ -37,7 +36,6 @@ func openPseudoTerminal(t *testing.T) *os.File {
 	return user
 }
 
-// TestDeletePromptsOnTerminal asks a person, and no script.
 func TestDeletePromptsOnTerminal(t *testing.T) {
 	l := serveActs(t)
 	exists := func() bool { _, ok := l.View().Service("acts"); return ok }
@@ -47,18 +45,17 @@ func TestDeletePromptsOnTerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := runCLI(t, "delete", "acts"); err == nil || !exists() {
-			t.Errorf("%q: %v", answer, err)
+			t.Errorf("answer %q: error = %v, want the service to be kept", answer, err)
 		}
 	}
 	if _, err := runCLI(t, "delete", "acts", "--yes"); err != nil {
 		t.Error(err)
 	}
 	if sv, ok := l.View().Service("acts"); ok && !sv.Removing {
-		t.Error("it is not removed")
+		t.Error("delete --yes did not remove the service")
 	}
 }
 
-// TestApplyFollowsPromptAnswer does what the person says.
 func TestApplyFollowsPromptAnswer(t *testing.T) {
 	l := serveActs(t)
 	user := openPseudoTerminal(t)

@@ -7,7 +7,6 @@ import (
 	"orch/fsm"
 )
 
-// TestPruneRemovesOnlyProjectsDroppedServices removes what the file of a project has no longer, after a yes, and nothing of others.
 func TestPruneRemovesOnlyProjectsDroppedServices(t *testing.T) {
 	l := serveActs(t)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
@@ -17,11 +16,11 @@ func TestPruneRemovesOnlyProjectsDroppedServices(t *testing.T) {
 	writeTestFile(t, "both.yaml", one+"---\nname: old\nimage: x\nproject: shop\nprivate: true\n---\nname: other\nimage: x\nproject: blog\nprivate: true\n")
 	writeTestFile(t, "one.yaml", one)
 	mustRun(t, "apply", "-f", "both.yaml", "--yes")
-	if out := mustRun(t, "apply", "-f", "one.yaml", "--prune", "--dry-run"); !strings.Contains(out, "service old is not in the file any more") || strings.Contains(out, "other") || strings.Contains(out, "service acts") {
-		t.Errorf("it says\n%s", out)
+	if out := mustRun(t, "apply", "-f", "one.yaml", "--prune", "--dry-run"); !strings.Contains(out, "service old is no longer in the file") || strings.Contains(out, "other") || strings.Contains(out, "service acts") {
+		t.Errorf("the plan should only remove service old:\n%s", out)
 	}
 	if _, err := runCLI(t, "apply", "-f", "both.yaml", "--prune", "--yes"); err == nil || !strings.Contains(err.Error(), "project: NAME") {
-		t.Errorf("of a file with two projects: %v", err)
+		t.Errorf("file with two projects: error = %v, want advice to set one", err)
 	}
 	mustRun(t, "apply", "-f", "one.yaml", "--prune", "--yes")
 	var left []string
@@ -31,6 +30,6 @@ func TestPruneRemovesOnlyProjectsDroppedServices(t *testing.T) {
 		}
 	}
 	if got := strings.Join(left, " "); got != "acts other web" {
-		t.Errorf("left are %s", got)
+		t.Errorf("remaining services = %s, want acts other web", got)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"orch/fsm"
 )
 
-// TestRestoreGivesContestedRouteToOlderService: a cluster of the first release could have that. All of it is
-// restored, and the older service has the route here too.
+// The first release allowed two services with the same route. Both are restored, and the older one
+// keeps the route.
 func TestRestoreGivesContestedRouteToOlderService(t *testing.T) {
 	serveFakeLeader(t)
 	for _, name := range []string{"shop", "acts"} {
@@ -29,7 +29,7 @@ func TestRestoreGivesContestedRouteToOlderService(t *testing.T) {
 	}
 	for _, want := range []string{"2 services restored", "0 services restored"} {
 		if out := mustRun(t, "snapshot", "restore", file, "--yes"); !strings.Contains(out, want) {
-			t.Errorf("%s", out)
+			t.Errorf("restore printed %q, want %q", out, want)
 		}
 	}
 	if owner := here.View().RouteOwners()[fsm.Route{Path: "/"}]; owner != "shop" {
@@ -38,12 +38,11 @@ func TestRestoreGivesContestedRouteToOlderService(t *testing.T) {
 	if err := os.WriteFile("f.yaml", []byte("name: acts\nimage: x\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "apply", "-f", "f.yaml", "--yes") // as it is: no reason to refuse it
+	mustRun(t, "apply", "-f", "f.yaml", "--yes") // an unchanged spec is still accepted
 }
 
-// TestRestoreReencryptsSecretsWithClusterKey: what one cluster has sealed another can not open. Without the key
-// of the first nothing is done, and what would be missing is named; with it the second
-// seals the values anew, and nothing shows them.
+// A cluster cannot decrypt another cluster's secrets. Without the original key, nothing is restored
+// and the affected values are listed. With it, the values are encrypted again and never printed.
 func TestRestoreReencryptsSecretsWithClusterKey(t *testing.T) {
 	old := serveFakeLeader(t)
 	old.key = pki.NewSealKey()
@@ -54,7 +53,7 @@ func TestRestoreReencryptsSecretsWithClusterKey(t *testing.T) {
 	mustRun(t, "apply", "-f", "acts.yaml")
 	file := t.TempDir() + "/monday.snap"
 	mustRun(t, "snapshot", "save", file)
-	mustRun(t, "snapshot", "restore", file, "--yes") // into the cluster that it is of: needs no key
+	mustRun(t, "snapshot", "restore", file, "--yes") // the original cluster needs no key
 	for name, content := range map[string][]byte{"old.key": pki.EncodeSealKey(old.key), "other.key": pki.EncodeSealKey(pki.NewSealKey()), "no.key": []byte("hunter2")} {
 		if err := os.WriteFile(file+"."+name, content, 0o600); err != nil {
 			t.Fatal(err)
@@ -71,7 +70,7 @@ func TestRestoreReencryptsSecretsWithClusterKey(t *testing.T) {
 		args []string
 		want string
 	}{
-		{nil, "acts secret_env.B, acts secret_env.DSN: sealed by cluster c1, so that cluster c2 can not open it"},
+		{nil, "acts secret_env.B, acts secret_env.DSN: encrypted by cluster c1, so cluster c2 cannot decrypt it"},
 		{[]string{"--cluster-key", file + ".other.key"}, "is it the key of cluster c1?"},
 		{[]string{"--cluster-key", file + ".no.key"}, "64 hex digits"},
 		{[]string{"--cluster-key", file + ".none"}, "no such file"},
@@ -88,32 +87,32 @@ func TestRestoreReencryptsSecretsWithClusterKey(t *testing.T) {
 		t.Errorf("a key that others can read: %v", err)
 	}
 	if n := len(here.View().Services); n != 0 {
-		t.Fatalf("%d services were restored all the same", n)
+		t.Fatalf("%d services were restored despite the errors", n)
 	}
 	if err := os.Chmod(file+".old.key", 0o600); err != nil {
 		t.Fatal(err)
 	}
 	out := mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key")
 	if !strings.Contains(out, "2 services restored") || strings.Contains(out, "hunter2") {
-		t.Errorf("%s", out)
+		t.Errorf("restore printed %q, want 2 services and no secret", out)
 	}
 	s, _ := here.View().Service("acts")
 	if sealed := s.Spec.SecretEnv["DSN"]; !pki.SealedEnv(sealed) {
-		t.Error("it stands open in the table")
+		t.Error("the secret is stored unencrypted")
 	} else if got, err := pki.OpenEnv(here.key, "acts", "DSN", sealed); err != nil || got != text {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("decrypted secret = %q, %v; want the original value", got, err)
 	}
 	if out := mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); !strings.Contains(out, "0 services restored") {
-		t.Errorf("twice is not once:\n%s", out)
+		t.Errorf("a second restore changed something:\n%s", out)
 	}
 	s.Spec.SecretEnv = map[string]string{"DSN": "another", "B": "x"}
 	if s.Spec, _ = here.Seal(s.Spec); s.Spec.SecretEnv["DSN"] == "" {
-		t.Fatal("not sealed")
+		t.Fatal("the secret was not encrypted")
 	}
 	if _, err := here.ProposeHere(t.Context(), fsm.PutService{Spec: s.Spec}); err != nil {
 		t.Fatal(err)
 	}
-	if out := mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); !strings.Contains(out, "acts      change") || !strings.Contains(out, "1 services restored") {
-		t.Errorf("another value here:\n%s", out)
+	if out := mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); !strings.Contains(out, "acts      change") || !strings.Contains(out, "1 service restored") {
+		t.Errorf("a changed secret was not restored:\n%s", out)
 	}
 }

@@ -20,7 +20,7 @@ func TestRestoreNeverStartsAVolumeEmpty(t *testing.T) {
 	c := newVolumeCluster(t)
 	c.writeFile("n1", "log.1", "origin", "copied by hand")
 	c.syncNodes()
-	wantOutput(t, "snapshot restore --yes "+file, "not in the file: data, log.1 Each", "volume import", "--abandon-data")
+	wantOutput(t, "snapshot restore --yes "+file, "the snapshot does not contain: data, log.1 Each", "volume import", "--abandon-data")
 	if _, err := c.ProposeHere(t.Context(), fsm.Place{Service: "db", Number: 1, Node: "n2", Port: 8000}); err == nil {
 		t.Error("db can be placed without its data")
 	}
@@ -63,10 +63,10 @@ func TestRestoredStoppedServiceNeverRuns(t *testing.T) {
 		return err
 	}
 	c.proposeHook.Store(&hook)
-	wantOutput(t, "snapshot restore --yes "+stopped, "add (stopped)", "1 services restored")
+	wantOutput(t, "snapshot restore --yes "+stopped, "add (stopped)", "1 service restored")
 	c.proposeHook.Store(nil)
 	for _, file := range []string{running, stopped} {
-		wantOutput(t, "snapshot restore --yes "+file, "1 services restored")
+		wantOutput(t, "snapshot restore --yes "+file, "1 service restored")
 		if sv, _ := c.View().Service("web"); sv.Stopped != (file == stopped) {
 			t.Errorf("after %s, stopped = %t", filepath.Base(file), sv.Stopped)
 		}

@@ -17,7 +17,7 @@ func writeTestFile(t *testing.T, name, content string) {
 	}
 }
 
-// serveActs has acts with a good revision and one container.
+// serveActs serves a cluster in which acts has a good revision and one container.
 func serveActs(t *testing.T) *fakeLeader {
 	t.Helper()
 	l := serveFakeLeader(t)
@@ -40,13 +40,12 @@ func actsImage(l *fakeLeader) string {
 	return sv.Spec.Image
 }
 
-// TestApplyNeedsConfirmationForChanges before it changes what runs, and says how to go on where nobody can be
-// asked.
+// Changing a running service needs confirmation. Without a terminal, the error points to --yes.
 func TestApplyNeedsConfirmationForChanges(t *testing.T) {
 	l := serveActs(t)
 	out, err := runCLI(t, "apply", "-f", "two.yaml")
 	if err == nil || !strings.Contains(err.Error(), "--yes") || actsImage(l) != "acts:1" {
-		t.Errorf("without a yes: %v, image %s", err, actsImage(l))
+		t.Errorf("without --yes: %v, image %s", err, actsImage(l))
 	}
 	for _, want := range []string{"revision 1 becomes 2", "image:", "acts:1", "acts:2", "env.KEY:", "acts/2", "stand-in", "acts/1", "8000", "renew"} {
 		if !strings.Contains(out, want) {
@@ -54,13 +53,13 @@ func TestApplyNeedsConfirmationForChanges(t *testing.T) {
 		}
 	}
 	if strings.Contains(out, "hunter2") {
-		t.Errorf("it shows a value of the environment:\n%s", out)
+		t.Errorf("the plan shows the value of an environment variable:\n%s", out)
 	}
 	if out := mustRun(t, "apply", "-f", "two.yaml", "--dry-run"); !strings.Contains(out, "renew") || actsImage(l) != "acts:1" {
 		t.Errorf("dry run: image %s\n%s", actsImage(l), out)
 	}
 	if out := mustRun(t, "apply", "-f", "two.yaml", "--yes", "--why", "release 2"); !strings.Contains(out, "service acts applied") || actsImage(l) != "acts:2" {
-		t.Errorf("with a yes: image %s\n%s", actsImage(l), out)
+		t.Errorf("with --yes: image %s\n%s", actsImage(l), out)
 	}
 	if out := mustRun(t, "apply", "-f", "two.yaml"); !strings.Contains(out, "nothing changes") {
 		t.Errorf("again:\n%s", out)
@@ -68,14 +67,13 @@ func TestApplyNeedsConfirmationForChanges(t *testing.T) {
 	out = mustRun(t, "apply", "-f", "two.yaml", "--force", "--yes", "-o", "json")
 	var plans []applyResult
 	if err := json.Unmarshal([]byte(out), &plans); err != nil || len(plans) != 1 || !plans[0].Applied || plans[0].Revision != 3 {
-		t.Errorf("by force: %v\n%s", err, out)
+		t.Errorf("with --force: %v\n%s", err, out)
 	}
 	if out, err := runCLI(t, "apply", "-f", "one.yaml", "-o", "json"); err == nil || json.Unmarshal([]byte(out), &plans) != nil || plans[0].Applied {
-		t.Errorf("as JSON without a yes: %v\n%s", err, out)
+		t.Errorf("as JSON without --yes: %v\n%s", err, out)
 	}
 }
 
-// TestApplyWaitReportsRolloutOutcome for the end of the roll-out, and fails where that is not a good one.
 func TestApplyWaitReportsRolloutOutcome(t *testing.T) {
 	l := serveActs(t)
 	end := func(revision uint64, outcome fsm.Outcome) {
@@ -95,11 +93,11 @@ func TestApplyWaitReportsRolloutOutcome(t *testing.T) {
 	go func() { defer close(done); end(2, fsm.Good); end(3, fsm.Failed) }()
 	mustRun(t, "apply", "-f", "two.yaml", "--yes", "--wait", "30s")
 	if _, err := runCLI(t, "apply", "-f", "one.yaml", "--yes", "--wait", "30s"); err == nil || !strings.Contains(err.Error(), "revision 3 is failed: exit code 1") {
-		t.Errorf("a roll-out that failed: %v", err)
+		t.Errorf("failed rollout: error = %v, want its reason", err)
 	}
 	<-done
 	if _, err := runCLI(t, "apply", "-f", "two.yaml", "--yes", "--wait", "20ms"); err == nil || !strings.Contains(err.Error(), "--wait") {
-		t.Errorf("a roll-out that does not end: %v", err)
+		t.Errorf("unfinished rollout: error = %v, want a timeout", err)
 	}
 }
 
@@ -115,12 +113,12 @@ func TestHistoryRollbackAndRelatedCommands(t *testing.T) {
 	}{
 		{"history acts", []string{"REVISION", "acts:2", "rolling", "release 2", "good", "operator"}},
 		{"history acts -o json", []string{`"revision": 2`, `"outcome": "rolling"`, `"key": "image"`}},
-		{"rollback acts --why slow", []string{"goes back from revision 2 to what 1 was"}},
+		{"rollback acts --why slow", []string{"from revision 2 to revision 1"}},
 		{"history acts -o json", []string{`"from": 1`, `"why": "slow"`, `"outcome": "replaced"`}},
-		{"restart acts", []string{"begin anew"}},
-		{"drain n1 --deadline 5m", []string{"node n1 drains", "orchctl undrain n1"}},
+		{"restart acts", []string{"restarting the containers of acts"}},
+		{"drain n1 --deadline 5m", []string{"node n1 is draining", "orchctl undrain n1"}},
 		{"undrain n1 -o json", []string{`"undrained": "n1"`}},
-		{"label n1 disk=ssd zone=a old-", []string{"node n1 is labelled"}},
+		{"label n1 disk=ssd zone=a old-", []string{"updated the labels of node n1"}},
 	} {
 		out := mustRun(t, strings.Fields(c.args)...)
 		for _, want := range c.want {
@@ -130,17 +128,17 @@ func TestHistoryRollbackAndRelatedCommands(t *testing.T) {
 		}
 	}
 	if actsImage(l) != "acts:1" {
-		t.Errorf("image %s", actsImage(l))
+		t.Errorf("image after the rollback = %s, want acts:1", actsImage(l))
 	}
 	file := filepath.Join(t.TempDir(), "acts.yaml")
 	if err := os.WriteFile(file, []byte(mustRun(t, "get", "acts", "-o", "yaml")), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if out := mustRun(t, "apply", "-f", file); !strings.Contains(out, "nothing changes") {
-		t.Errorf("the file that 'get' gives is a change:\n%s", out)
+		t.Errorf("applying the output of 'get' changes the service:\n%s", out)
 	}
 	if out := mustRun(t, "get", "--revision", "2"); !strings.HasPrefix(out, "name: acts\nimage: acts:2\n") || strings.Contains(out, "cooldown") {
-		t.Errorf("revision 2 was\n%s", out)
+		t.Errorf("get --revision 2 printed\n%s", out)
 	}
 	for args, want := range map[string]string{
 		"get acts --revision 99":  "orchctl history acts",

@@ -26,7 +26,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeLeader is a node with a real table and no Raft.
+// fakeLeader is a node with a real state machine and no Raft.
 type fakeLeader struct {
 	api.Imager
 	api.Certifier
@@ -35,12 +35,12 @@ type fakeLeader struct {
 	api.Truster
 	api.Upgrader
 	api.Breaker
-	mu     sync.Mutex
-	isLeader  bool
-	name   string
-	token  string // that was joined with
-	key    []byte // that secrets are sealed with
-	status api.Status
+	mu       sync.Mutex
+	isLeader bool
+	name     string
+	token    string // the token passed to Join
+	key      []byte // the key that encrypts secrets
+	status   api.Status
 }
 
 func (l *fakeLeader) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
@@ -138,7 +138,7 @@ func (l *fakeLeader) LastWords(_ context.Context, q api.LogQuery) ([]api.LastWor
 	return []api.LastWords{{Service: "acts", Number: 4, Generation: 2, Node: "n1", Ended: time.Unix(1_700_000_000, 0), How: "exit code 3", Text: "a\tb\nlast\n"}}, nil
 }
 
-// Seal is what a node of the cluster with that key does.
+// Seal encrypts secrets with l.key, as a real node does.
 func (l *fakeLeader) Seal(s fsm.Spec) (fsm.Spec, error) {
 	return s.Secrets(func(_, name, v string) (string, error) {
 		if !pki.SealedEnv(v) {
@@ -156,22 +156,22 @@ func (l *fakeLeader) JoinToken(context.Context) (api.JoinToken, error) {
 func (l *fakeLeader) Probe(context.Context, api.RowRef) (v api.Verdict, err error) { return v, nil }
 func (l *fakeLeader) LeaderView(context.Context) (*fsm.State, error)               { return l.View(), nil }
 
-// Exec is a shell that answers with what it was told, and ends with 7.
+// Exec prints its arguments and input, and exits with code 7.
 func (l *fakeLeader) Exec(_ context.Context, o api.ExecOrder, streams api.ExecTalk) (int, error) {
 	line := ""
 	if streams.In != nil {
 		line, _ = bufio.NewReader(streams.In).ReadString('\n')
 	}
 	if o.Own {
-		fmt.Fprint(streams.Out, "alone: ")
+		fmt.Fprint(streams.Out, "one-off: ")
 	}
 	fmt.Fprintf(streams.Out, "%s/%d %q %t %dx%d", o.Service, o.Number, append(o.Command, line), o.Terminal, o.Size.Width, o.Size.Height)
 	return 7, nil
 }
 func (l *fakeLeader) Suspect(api.RowRef) {}
 
-// serveFakeLeader runs the API of a leader on a socket below a new current folder, where
-// orchctl finds it.
+// serveFakeLeader changes to a new directory and serves a fakeLeader's API on a socket in it, which
+// $ORCH_ADDR points to.
 func serveFakeLeader(t *testing.T) *fakeLeader {
 	t.Helper()
 	t.Chdir(t.TempDir())
@@ -211,8 +211,10 @@ func serveFakeLeader(t *testing.T) *fakeLeader {
 	return l
 }
 
-// identifyAsAdmin who reaches the socket is an admin, as on a node.
-func identifyAsAdmin(*http.Request) api.Identity { return api.Identity{Name: "operator", Role: fsm.RoleAdmin} }
+// identifyAsAdmin treats every client of the socket as an admin, as a real node does.
+func identifyAsAdmin(*http.Request) api.Identity {
+	return api.Identity{Name: "operator", Role: fsm.RoleAdmin}
+}
 
 func mustRun(t *testing.T, args ...string) string {
 	t.Helper()
@@ -223,7 +225,7 @@ func mustRun(t *testing.T, args ...string) string {
 	return out
 }
 
-// TestCommonCommands of a day, over a real socket.
+// TestCommonCommands runs the everyday commands over a real socket.
 func TestCommonCommands(t *testing.T) {
 	l := serveFakeLeader(t)
 	if err := os.WriteFile("acts.yaml", []byte("name: acts\nimage: acts:1\n---\nname: web\nimage: web:1\n"), 0o600); err != nil {
@@ -233,8 +235,8 @@ func TestCommonCommands(t *testing.T) {
 		args string
 		want []string
 	}{
-		{"init", []string{"Cluster c1 is made", "orchctl join 127.0.0.1:7480"}},
-		{"join 127.0.0.1:7480", []string{"Joined cluster c1, 2 nodes", "orchctl nodes"}},
+		{"init", []string{"Created cluster c1", "orchctl join 127.0.0.1:7480"}},
+		{"join 127.0.0.1:7480", []string{"Joined cluster c1, which has 2 nodes", "orchctl nodes"}},
 		{"ps", []string{"CONTAINER", "no containers", "orchctl apply -f"}},
 		{"apply -f acts.yaml", []string{"service acts applied", "service web applied", "orchctl ps"}},
 		{"scale acts 5", []string{"service acts: 5"}},
@@ -245,9 +247,9 @@ func TestCommonCommands(t *testing.T) {
 		{"events --since 4 -o json", []string{`"kind":"scale-by-hand"`}},
 		{"logs acts --tail 7", []string{"acts/1 | tail 7"}},
 		{"logs acts --tail 7 -o json", []string{`"number":1`, `"line":"tail 7"`}},
-		{"logs acts --previous", []string{"acts/4 | a\tb\nacts/4 | last\n", "acts/4 generation 2 ended on n1", "exit code 3"}},
+		{"logs acts --previous", []string{"acts/4 | a\tb\nacts/4 | last\n", "acts/4 generation 2 exited on n1", "exit code 3"}},
 		{"logs acts --previous -o json", []string{`"how": "exit code 3"`}},
-		{"logs none --previous", []string{"no container of none has died"}},
+		{"logs none --previous", []string{"no node has a crash log for none"}},
 		{"transfer n2", []string{"the leader is now n2"}},
 		{"delete web", []string{"service web is draining"}},
 		{"version", []string{"orchctl ", "orchd v9 (node n1)"}},
@@ -263,15 +265,14 @@ func TestCommonCommands(t *testing.T) {
 	}
 	v := l.View()
 	if _, ok := v.Service("web"); ok || len(v.Services) != 1 || v.Services[0].Manual != 0 || v.Services[0].Spec.Scale.Max != 10 {
-		t.Errorf("services %+v", v.Services)
+		t.Errorf("services = %+v, want only acts, with autoscaling", v.Services)
 	}
 	var s api.Status
 	if err := json.Unmarshal([]byte(mustRun(t, "status", "-o", "json")), &s); err != nil || s.Leader != "n2" || len(s.Pending) != 1 {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("status = %+v, %v; want leader n2 and one pending action", s, err)
 	}
 }
 
-// TestErrorsIncludeAdvice with what to do next.
 func TestErrorsIncludeAdvice(t *testing.T) {
 	serveFakeLeader(t)
 	if err := os.WriteFile("wrong.yaml", []byte("name: acts\nimgae: x\nscale: {min: none}\n"), 0o600); err != nil {
@@ -284,7 +285,7 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 		{"scale acts 3", []string{`"acts"`, "orchctl apply -f"}},
 		{"delete acts", []string{`"acts"`, "orchctl status"}},
 		{"logs acts", []string{`"acts"`, "orchctl status"}},
-		{"logs acts --previous -f", []string{"--previous", "leave -f"}},
+		{"logs acts --previous -f", []string{"--previous", "cannot be combined with -f"}},
 		{"logs acts --since -5m", []string{"--since -5m0s", "as 10m"}},
 		{"leave", []string{"in no cluster"}},
 		{"apply -f wrong.yaml", []string{`wrong.yaml:2: imgae: unknown key; did you mean "image"?`, `wrong.yaml:3: scale.min: "none" is wrong; a whole number`}},
@@ -292,7 +293,7 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 	} {
 		_, err := runCLI(t, strings.Fields(c.args)...)
 		if err == nil {
-			t.Errorf("orchctl %s passed", c.args)
+			t.Errorf("orchctl %s succeeded, want an error", c.args)
 			continue
 		}
 		for _, want := range c.want {
@@ -303,23 +304,21 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 	}
 }
 
-// TestWriteWithoutLeaderFailsBeforeTimeout a command that needs one ends within 5 s, and says so.
+// The node gives up on finding a leader and explains that, without waiting for orchctl's timeout.
 func TestWriteWithoutLeaderFailsBeforeTimeout(t *testing.T) {
 	l := serveFakeLeader(t)
 	l.mu.Lock()
 	l.isLeader, l.name = false, ""
 	l.mu.Unlock()
-	start := time.Now()
-	_, err := runCLI(t, "scale", "acts", "3")
-	if took := time.Since(start); err == nil || !strings.HasPrefix(err.Error(), "no leader was found") || !strings.Contains(err.Error(), "nothing was changed") || took > 5*time.Second {
-		t.Errorf("after %s: %v", took, err)
+	_, err := runCLI(t, "scale", "acts", "3", "--timeout", "1h")
+	if err == nil || !strings.HasPrefix(err.Error(), "no leader was found") || !strings.Contains(err.Error(), "nothing was changed") {
+		t.Errorf("error = %v, want no leader and no change", err)
 	}
 	if out := mustRun(t, "status"); !strings.Contains(out, "Leader    none: requests are served") {
 		t.Errorf("status:\n%s", out)
 	}
 }
 
-// TestEveryCommandHasAnExample in its help.
 func TestEveryCommandHasAnExample(t *testing.T) {
 	for _, name := range []string{"init", "join", "ps", "nodes", "status", "apply", "history", "rollback", "restart", "drain", "undrain", "delete", "scale", "events", "logs", "transfer", "leave", "remove", "recover", "version"} {
 		if out := mustRun(t, name, "--help"); !strings.Contains(out, "Examples:\n  orchctl "+name) {
@@ -328,7 +327,6 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 	}
 }
 
-// TestFollowingEventsEndsCleanlyOnInterrupt end with the person's ^C, without an error of theirs.
 func TestFollowingEventsEndsCleanlyOnInterrupt(t *testing.T) {
 	l := serveFakeLeader(t)
 	ctx, interrupt := context.WithCancel(t.Context())

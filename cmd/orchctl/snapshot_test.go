@@ -24,27 +24,27 @@ func TestSnapshotSaveInspectRestore(t *testing.T) {
 		t.Errorf("save: %s", out)
 	}
 	if info, err := os.Stat("monday.snap"); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("file mode = %v, %v; want 0600", info.Mode(), err)
 	}
 	if _, err := runCLI(t, "snapshot", "save", "monday.snap"); err == nil || !strings.Contains(err.Error(), "choose another name") {
-		t.Errorf("a file that is there: %v", err)
+		t.Errorf("existing file: error = %v, want a rejection", err)
 	}
 	var c snapshotSummary
 	if err := json.Unmarshal([]byte(mustRun(t, "snapshot", "inspect", "monday.snap", "-o", "json")), &c); err != nil || len(c.Services) != 2 || c.Services[0].Scale != "4 by hand" || c.Index != 5 {
 		t.Errorf("inspect: %+v, %v", c, err)
 	}
 
-	// One is lost, the other is changed.
+	// Remove one service and change the other.
 	for _, c := range []fsm.Command{fsm.RemoveService{Name: "users"}, fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()}, fsm.ScaleByHand{Service: "acts"}} {
 		if _, err := l.ProposeHere(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if _, err := runCLI(t, "snapshot", "restore", "monday.snap"); err == nil || !strings.Contains(err.Error(), "nothing was done") {
-		t.Errorf("restored without a question: %v", err)
+		t.Errorf("restore without confirmation: error = %v, want a rejection", err)
 	}
 	if s, _ := l.View().Service("acts"); s.Spec.Image != "acts:2" {
-		t.Error("and it was done")
+		t.Error("the service was restored without confirmation")
 	}
 	out := mustRun(t, "snapshot", "restore", "monday.snap", "--yes")
 	for _, want := range []string{"acts      change   acts:1", "users     add      acts:1", "2 services restored"} {
@@ -59,7 +59,7 @@ func TestSnapshotSaveInspectRestore(t *testing.T) {
 		t.Errorf("users is %+v", s)
 	}
 	if out := mustRun(t, "snapshot", "restore", "monday.snap", "--yes"); !strings.Contains(out, "0 services restored") {
-		t.Errorf("twice is not once:\n%s", out)
+		t.Errorf("a second restore changed something:\n%s", out)
 	}
 }
 
@@ -80,17 +80,17 @@ func TestSnapshotErrors(t *testing.T) {
 		t.Errorf("without a leader: %v", err)
 	}
 	if _, err := os.Stat("x.snap"); err == nil {
-		t.Error("and a file is there")
+		t.Error("a failed save left a file behind")
 	}
 	mustRun(t, "snapshot", "save", "--stale", "x.snap")
 }
 
 func TestRemoveDeletesNode(t *testing.T) {
 	l := serveFakeLeader(t)
-	if out := mustRun(t, "remove", "n1"); !strings.Contains(out, "node n1 is removed") || !strings.Contains(out, "node n7 has not confirmed within 1 s; it refuses as soon as it hears of it") || len(l.View().Nodes) != 0 {
+	if out := mustRun(t, "remove", "n1"); !strings.Contains(out, "removed node n1") || !strings.Contains(out, "node n7 did not confirm within 1 s; it will enforce the revocation as soon as it receives it") || len(l.View().Nodes) != 0 {
 		t.Errorf("%s, nodes %+v", out, l.View().Nodes)
 	}
 	if _, err := runCLI(t, "remove", "n1"); err == nil || !strings.Contains(err.Error(), "orchctl nodes") {
-		t.Errorf("twice: %v", err)
+		t.Errorf("second removal: error = %v, want an unknown node", err)
 	}
 }

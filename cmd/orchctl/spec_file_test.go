@@ -14,8 +14,8 @@ import (
 	"orch/fsm"
 )
 
-// TestApplyComposeFileWithSecrets, whose secrets are nobody's to read, also in another cluster that gets
-// them. What is said of the file stays out of the output that scripts read.
+// The secrets of a Compose file stay encrypted, even when restored to another cluster. Notes about
+// the file go to stderr, so they do not disturb JSON output.
 func TestApplyComposeFileWithSecrets(t *testing.T) {
 	old := serveFakeLeader(t)
 	old.key = pki.NewSealKey()
@@ -32,7 +32,7 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	if err := json.Unmarshal(out.Bytes(), &plans); err != nil || len(plans) != 2 || !plans[0].Applied {
 		t.Errorf("%s: %v", out.String(), err)
 	}
-	for _, want := range []string{"web: web, on port 80", "db: not public, inside as db:5432", "compose.yaml:5: services.web.tty: not kept"} {
+	for _, want := range []string{"web: HTTP on port 80", "db: not public, internally at db:5432", "compose.yaml:5: services.web.tty: ignored"} {
 		if !strings.Contains(stderr.String(), want) {
 			t.Errorf("no %q in\n%s", want, stderr.String())
 		}
@@ -42,11 +42,11 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	}
 	writeTestFile(t, "back.yaml", mustRun(t, "get", "web", "db"))
 	if again := mustRun(t, "apply", "-f", "back.yaml"); strings.Count(again, "nothing changes") != 2 {
-		t.Errorf("what 'get' gives back:\n%s", again)
+		t.Errorf("applying the output of 'get' changes the services:\n%s", again)
 	}
 	writeTestFile(t, "tls.key", "hunter3")
 	if shown := mustRun(t, "apply", "-f", "compose.yaml", "--yes") + mustRun(t, "history", "web", "-o", "json"); !strings.Contains(shown, "files./etc/tls.key") || strings.Contains(shown, "hunter") {
-		t.Errorf("another key:\n%s", shown)
+		t.Errorf("the changed file should be listed without its content:\n%s", shown)
 	}
 
 	file := t.TempDir() + "/monday.snap"
@@ -64,15 +64,14 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", "old.key")
 	sv, _ := here.View().Service("web")
 	if len(sv.Spec.Files) != 1 {
-		t.Fatalf("%+v", sv.Spec)
+		t.Fatalf("restored spec = %+v, want one file", sv.Spec)
 	}
 	if text, err := pki.OpenEnv(here.key, "web", "/etc/tls.key", sv.Spec.Files[0].Content); err != nil || text != "hunter3" {
-		t.Errorf("restored is %q, %v", text, err)
+		t.Errorf("restored file = %q, %v; want hunter3", text, err)
 	}
 }
 
-// TestServicesDocIsCompleteAndValid: docs/services.md has every key of a spec in a table, and each service
-// that it shows can be applied.
+// docs/services.md must list every spec key in a table, and every example in it must parse.
 func TestServicesDocIsCompleteAndValid(t *testing.T) {
 	page, err := os.ReadFile("../../docs/services.md")
 	if err != nil {
@@ -95,11 +94,11 @@ func TestServicesDocIsCompleteAndValid(t *testing.T) {
 		}
 	}
 	if shown < 10 {
-		t.Errorf("%d services are shown; their blocks look different now", shown)
+		t.Errorf("found only %d examples; has their format changed?", shown)
 	}
 }
 
-// specKeys are the keys of a spec as files have them, health.path for path below health.
+// specKeys returns the YAML keys of a spec type, with nested keys in the form health.path.
 func specKeys(typ reflect.Type, prefix string) (keys []string) {
 	for _, f := range reflect.VisibleFields(typ) {
 		key, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")

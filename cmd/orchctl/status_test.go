@@ -9,7 +9,7 @@ import (
 	"orch/fsm"
 )
 
-// TestStatusCheck: a line for each thing that is wrong, and an exit code for scripts.
+// status --check prints one line per problem and sets the exit code.
 func TestStatusCheck(t *testing.T) {
 	l := serveFakeLeader(t)
 	code := func(want int, texts ...string) {
@@ -17,7 +17,7 @@ func TestStatusCheck(t *testing.T) {
 		out, err := runCLI(t, "status", "--check")
 		got := exitError{}
 		if errors.As(err, &got); got.code != want {
-			t.Errorf("ended with %d (%v), want %d", got.code, err, want)
+			t.Errorf("exit code = %d (%v), want %d", got.code, err, want)
 		}
 		for _, w := range texts {
 			if !strings.Contains(out, w) {
@@ -41,16 +41,15 @@ func TestStatusCheck(t *testing.T) {
 	code(exitUnreachable)
 }
 
-// TestStatusShowsQuorumAndRollouts: how many nodes may be lost, and what became of a new version.
 func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 	for want, v := range map[string]api.Votes{
-		"3 of 3 nodes can acknowledge; 1 more may be lost, and decisions go on": {All: 3, Able: 3, MayLose: 1},
-		"2 of 3 nodes can acknowledge; if one more is lost nothing is moved":    {All: 3, Able: 2},
-		"1 of 3 nodes can acknowledge: that is no majority":                     {All: 3, Able: 1},
-		"1 of 1 nodes can acknowledge; if one is lost nothing is moved or chan": {All: 1, Able: 1},
+		"3 of 3 voters available; the cluster can lose 1 more and keep quorum": {All: 3, Able: 3, MayLose: 1},
+		"2 of 3 voters available; losing one more blocks all changes":          {All: 3, Able: 2},
+		"1 of 3 voters available: no quorum":                                   {All: 3, Able: 1},
+		"1 of 1 voters available; losing one blocks all changes":               {All: 1, Able: 1},
 	} {
 		if got := describeQuorum(v); !strings.Contains(got, want) {
-			t.Errorf("%+v: %s", v, got)
+			t.Errorf("describeQuorum(%+v) = %q, want %q", v, got, want)
 		}
 	}
 	l := serveFakeLeader(t)
@@ -69,17 +68,17 @@ func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 	put(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "a"}.WithDefaults()})
 	shows("acts: revision 1 is being rolled out")
 	put(fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Failed, Reason: "exit code 3"})
-	shows("acts: the roll-out of revision 1 has failed: exit code 3")
+	shows("acts: the rollout of revision 1 failed: exit code 3")
 	put(fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Good})
 	if out, _ := runCLI(t, "status"); strings.Contains(out, "acts: ") {
 		t.Errorf("a good revision is mentioned:\n%s", out)
 	}
 	put(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "b"}.WithDefaults(), Base: 1})
 	put(fsm.RollBack{Service: "acts", Left: 2, To: 1, Failed: true, Reason: "it never got healthy"})
-	shows("acts: revision 2 has failed and went back: it never got healthy; what runs is revision 3")
+	shows("acts: revision 2 failed and was rolled back: it never got healthy; now running revision 3")
 }
 
-// TestPSOfOneService shows its containers alone, and knows which there are.
+// ps SERVICE lists only that service's containers, and rejects an unknown service.
 func TestPSOfOneService(t *testing.T) {
 	l := serveFakeLeader(t)
 	for i, name := range []string{"acts", "web"} {
@@ -93,9 +92,9 @@ func TestPSOfOneService(t *testing.T) {
 		}
 	}
 	if out := mustRun(t, "ps", "web"); !strings.Contains(out, "web/1") || strings.Contains(out, "acts/1") {
-		t.Errorf("%s", out)
+		t.Errorf("ps web should list only web/1:\n%s", out)
 	}
-	if _, err := runCLI(t, "ps", "wbe"); err == nil || !strings.Contains(err.Error(), `"wbe"; 'orchctl ps' shows`) {
-		t.Errorf("%v", err)
+	if _, err := runCLI(t, "ps", "wbe"); err == nil || !strings.Contains(err.Error(), `"wbe"; run 'orchctl ls'`) {
+		t.Errorf("unknown service: error = %v, want advice to list services", err)
 	}
 }

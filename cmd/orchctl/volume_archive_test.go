@@ -27,7 +27,7 @@ func stoppedDatabase(t *testing.T) *volumeCluster {
 	return c
 }
 
-// largeFile exceeds the API's limit for bodies, and the buffers of the sockets on the way.
+// largeFile exceeds the API's body limit and the socket buffers.
 var largeFile = strings.Repeat("0123456789abcdef", 512<<10)
 
 func (c *volumeCluster) stagedImports(node string) int {

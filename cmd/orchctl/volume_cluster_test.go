@@ -20,14 +20,14 @@ import (
 	"orch/fsm"
 )
 
-// volumeCluster is the API servers of the nodes n1 to n3, each with a real volume directory, on
-// one real state. Tests play the leader's loops. orchctl talks to n1.
+// volumeCluster runs the API servers of nodes n1 to n3, each with a real volume directory, on one
+// shared state. Tests act as the leader's control loops. orchctl connects to n1.
 type volumeCluster struct {
 	*fakeLeader
 	t       *testing.T
 	stores  map[string]volumes.Store
 	oneOffs atomic.Uint64
-	// proposeHook, if set, stands between the servers and the state.
+	// proposeHook, if set, intercepts the servers' proposals.
 	proposeHook atomic.Pointer[func(fsm.Command) error]
 	syncing     sync.Mutex
 }
@@ -106,7 +106,7 @@ func (c *volumeCluster) access(node string, peers map[string]*api.Client) api.Vo
 	}
 }
 
-// syncNodes has each node that is up reconcile and report its directory, as orchd does.
+// syncNodes makes each live node reconcile and report its directory, as orchd does.
 func (c *volumeCluster) syncNodes() {
 	c.syncing.Lock()
 	defer c.syncing.Unlock()
@@ -196,7 +196,7 @@ func (c *volumeCluster) writeFile(node, key, name, content string) {
 	}
 }
 
-// readFile returns a file of a node's directory, or nothing.
+// readFile returns the content of a file in a node's volume, or "" if it is missing.
 func (c *volumeCluster) readFile(node, key, name string) string {
 	content, _ := os.ReadFile(filepath.Join(c.stores[node].Path(key), name))
 	return string(content)
@@ -211,7 +211,8 @@ func (c *volumeCluster) await(condition func(*fsm.State) bool) {
 	}
 }
 
-// background runs orchctl while the test plays the cluster; the function waits for its end.
+// background runs orchctl while the test acts as the cluster. The returned function waits for its
+// result.
 func (c *volumeCluster) background(line string) func() (string, error) {
 	var out string
 	var err error

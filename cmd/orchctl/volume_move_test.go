@@ -48,12 +48,12 @@ func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
 	wantError(t, err, "not enough free space", "stays on n2")
 	wantOutput(t, "volume ls", "ready; the last move, to n3, did not complete: not enough free space")
 
-	// The earlier failure is not taken for one of this move.
-	wantOutput(t, "volume move data n3 --wait 0", "volumes that move along: wal", "last part of the copy: db", "is moving to n3")
+	// The earlier failure must not be attributed to this move.
+	wantOutput(t, "volume move data n3 --wait 0", "volumes that move with it: wal", "last part of the copy: db", "is moving to n3")
 	move := c.awaitMove("data")
 	c.commit(fsm.ReportMove{ID: move.ID, Node: "n3", Bytes: 1 << 20, Total: 4 << 20})
 	wantOutput(t, "volume ls", "moving to n3: copying, 1MiB of 4MiB")
-	wantRejected(t, "volume move data n3 --wait 200ms", "--wait 200ms is over")
+	wantRejected(t, "volume move data n3 --wait 200ms", "timed out after --wait 200ms")
 	wantRejected(t, "volume move data n1", "already moving to n3")
 
 	result = c.background("volume move data n3")
@@ -124,7 +124,7 @@ func TestAbandonDataPromptsAndDescribesResult(t *testing.T) {
 
 	wantRejected(t, "volume move twice n2", "waiting for a choice", "--abandon-data")
 	_, err := c.withInput(nil, "volume move twice n2 --abandon-data")
-	wantError(t, err, "give --yes")
+	wantError(t, err, "pass --yes")
 	if r, _ := c.View().Volume("twice"); r.Node != "" {
 		t.Fatalf("the volume went to %s without a confirmation", r.Node)
 	}

@@ -89,7 +89,7 @@ func TestVolumeRemovePromptsAndWaits(t *testing.T) {
 	c.writeFile("n3", "data", "origin", "n3")
 	c.syncNodes()
 	user := openPseudoTerminal(t)
-	wantRejected(t, "volume rm data", "in use by db") // it would hang if it asked
+	wantRejected(t, "volume rm data", "in use by db") // this would hang if it prompted
 	wantRejected(t, "volume rm data --node n2", "in use by db/1")
 	wantRejected(t, "volume rm other", "no such volume")
 	wantRejected(t, "volume rm ../data", "expected a name")

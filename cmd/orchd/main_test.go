@@ -32,11 +32,10 @@ func TestInvalidFlagsAreNamed(t *testing.T) {
 func TestVersion(t *testing.T) {
 	var out bytes.Buffer
 	if err := run(t.Context(), []string{"version"}, &out, &out); err != nil || strings.TrimSpace(out.String()) != version {
-		t.Errorf("%q, %v", out.String(), err)
+		t.Errorf("version printed %q, %v; want %q", out.String(), err, version)
 	}
 }
 
-// TestPurgeReadsNodeIDFromDataDir in the data folder, whatever this machine is called.
 func TestPurgeReadsNodeIDFromDataDir(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	dir := filepath.Join(t.TempDir(), "data")
@@ -46,15 +45,15 @@ func TestPurgeReadsNodeIDFromDataDir(t *testing.T) {
 		return out.String(), err
 	}
 	if out, err := purge(); err != nil || !strings.Contains(out, "nothing was removed") {
-		t.Errorf("%q, %v", out, err)
+		t.Errorf("without a node: purge = %q, %v; want nothing removed", out, err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "node.json"), []byte(`{"cluster_id": "c", "node_id": "n7"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := purge(); err != nil || out != "removed 0 containers of node n7\n" {
-		t.Errorf("%q, %v", out, err)
+		t.Errorf("purge = %q, %v; want node n7", out, err)
 	}
 	if out, err := purge("--node-id", "n8"); err == nil || !strings.Contains(err.Error(), "--node-id n7") {
-		t.Errorf("as another node: %q, %v", out, err)
+		t.Errorf("with another --node-id: purge = %q, %v; want an error", out, err)
 	}
 }

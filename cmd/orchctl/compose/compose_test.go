@@ -15,7 +15,7 @@ import (
 	"orch/fsm"
 )
 
-// writeProject makes a folder of files, and returns the path that a compose file in it would have.
+// writeProject writes files to a new directory and returns the path of compose.yaml in it.
 func writeProject(t testing.TB, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -35,7 +35,7 @@ func readProject(t *testing.T, file string) Project {
 	}
 	p, err := Read(t.Context(), file, content, nil)
 	if err != nil || !Is(content) {
-		t.Fatalf("%s: a compose file: %v, %v", file, Is(content), err)
+		t.Fatalf("%s: recognized as Compose = %v, error = %v", file, Is(content), err)
 	}
 	return p
 }
@@ -49,19 +49,19 @@ func findSpec(t *testing.T, p Project, name string) fsm.Spec {
 	return p.Specs[i]
 }
 
-// TestTypicalWebApplication is a web server before an application with a worker, a database and a cache, as
-// people write it: variables, an anchor, an env_file, a configuration beside it.
+// The project has a web server in front of an application, a worker, a database and a cache. It
+// uses variables, an anchor, an env_file and a mounted configuration file.
 func TestTypicalWebApplication(t *testing.T) {
 	p := readProject(t, "testdata/shop/compose.yaml")
 	want := []string{
-		"cache: not public, inside as cache:6379",
-		"db: not public, inside as db:5432",
-		"app: not public, inside as http://app and http://app:5000",
-		"proxy: web, on port 80 of every node, and inside as http://proxy",
-		"worker: not public, with no port; if others ask it for something, x-orch: {container_port: …} says where",
+		"cache: not public, internally at cache:6379",
+		"db: not public, internally at db:5432",
+		"app: not public, internally at http://app and http://app:5000",
+		"proxy: HTTP on port 80 of every node, and internally at http://proxy",
+		"worker: not public, with no port; if other services connect to it, set x-orch: {container_port: …}",
 	}
 	if !slices.Equal(p.Chosen, want) {
-		t.Errorf("chosen: %q", p.Chosen)
+		t.Errorf("exposure = %q", p.Chosen)
 	}
 	proxy, app, db, worker := findSpec(t, p, "proxy"), findSpec(t, p, "app"), findSpec(t, p, "db"), findSpec(t, p, "worker")
 	if !proxy.Public() || proxy.ContainerPort != 80 || !proxy.Writable() || !slices.Equal(proxy.Capabilities, []string{fsm.AllCapabilities}) ||
@@ -79,14 +79,14 @@ func TestTypicalWebApplication(t *testing.T) {
 	if worker.HealthType() != fsm.AskNothing || !slices.Equal(worker.Command, []string{"celery", "-A", "shop", "worker", "--loglevel", "info"}) {
 		t.Errorf("worker: %+v", worker)
 	}
-	for _, note := range []string{"compose.yaml:13: services.proxy.ports[1]: the nodes speak HTTPS"} {
+	for _, note := range []string{"compose.yaml:13: services.proxy.ports[1]: the nodes terminate TLS"} {
 		if !strings.Contains(strings.Join(p.Notes, "\n"), note) {
 			t.Errorf("no note %q in %q", note, p.Notes)
 		}
 	}
 }
 
-// TestEncodingAndStyleDoNotMatter: a file means the same whatever editor has saved it.
+// A file has the same meaning in any encoding and YAML style.
 func TestEncodingAndStyleDoNotMatter(t *testing.T) {
 	const text = "services:\n  web:\n    image: \"nginx\"\n    ports:\n      - \"8080:80\"\n"
 	wide := []byte{0xff, 0xfe}
@@ -104,14 +104,13 @@ func TestEncodingAndStyleDoNotMatter(t *testing.T) {
 			t.Errorf("%s: %+v", how, got)
 		}
 	}
-	for how, content := range map[string]string{"tabs": "services:\n\tweb:\n", "Latin-1": "services:\n  caf\xe9: {}\n", "ours": "name: web\nimage: nginx\n", "empty": "", "a list": "- services"} {
+	for how, content := range map[string]string{"tabs": "services:\n\tweb:\n", "Latin-1": "services:\n  caf\xe9: {}\n", "a native spec": "name: web\nimage: nginx\n", "empty": "", "a list": "- services"} {
 		if Is([]byte(content)) {
-			t.Errorf("%s is taken for a compose file", how)
+			t.Errorf("%s was recognized as a Compose file", how)
 		}
 	}
 }
 
-// TestReadOnlyDirectoryIsCopiedAsFiles comes along file by file; one that is written to can not.
 func TestReadOnlyDirectoryIsCopiedAsFiles(t *testing.T) {
 	f := writeProject(t, map[string]string{"compose.yaml": "services: {web: {image: nginx, ports: ['80:80'], volumes: ['./conf:/etc/nginx:ro']}}\n", "conf/nginx.conf": "a", "conf/conf.d/site.conf": "b"})
 	p := readProject(t, f)
@@ -124,7 +123,7 @@ func TestReadOnlyDirectoryIsCopiedAsFiles(t *testing.T) {
 	}
 }
 
-// TestExtendsIncludesProfiles, configs, secrets and what x-orch says.
+// TestExtendsIncludesProfiles also covers configs, secrets and x-orch.
 func TestExtendsIncludesProfiles(t *testing.T) {
 	f := writeProject(t, map[string]string{
 		"compose.yaml": `
@@ -166,7 +165,7 @@ services:
 	})
 	p := readProject(t, f)
 	if len(p.Specs) != 2 || !slices.Equal(findSpec(t, p, "mail").Routes, []string{"/mail"}) {
-		t.Errorf("%v", p.Chosen)
+		t.Errorf("services = %v, want web, and mail on /mail", p.Chosen)
 	}
 	yes := true
 	want := fsm.Spec{
@@ -183,7 +182,7 @@ services:
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("web is\n%+v, want\n%+v", got, want)
 	}
-	t.Setenv("NOT_READ", "1") // variables come in by the door
+	t.Setenv("NOT_READ", "1") // variables come from Read's argument, not from the process
 	if all, err := Read(t.Context(), f, mustRead(os.ReadFile(f)), map[string]string{"COMPOSE_PROFILES": "dev", "PASS": "other"}); err != nil || len(all.Specs) != 3 || findSpec(t, all, "web").Files[2].Content != "other" {
 		t.Errorf("with a profile: %v, %v", all.Chosen, err)
 	}
@@ -196,7 +195,7 @@ func mustRead(b []byte, err error) []byte {
 	return b
 }
 
-// TestEveryKeyIsConvertedOrReported, also those that a newer parser brings.
+// This also catches the keys that a newer parser adds.
 func TestEveryKeyIsConvertedOrReported(t *testing.T) {
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[types.ServiceConfig]()) {
 		key, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
@@ -210,30 +209,30 @@ func TestEveryKeyIsConvertedOrReported(t *testing.T) {
 			}
 		}
 		if places != 1 {
-			t.Errorf("%s: it is in %d of kept, notes and refusals", key, places)
+			t.Errorf("%s is in %d of supportedKeys, ignoredKeys and rejectedKeys, want 1", key, places)
 		}
 	}
 }
 
-// TestErrorsNameLineAndKey names file, line and key, all that there are at once.
+// All errors are reported at once, each with its file, line and key.
 func TestErrorsNameLineAndKey(t *testing.T) {
 	for definition, want := range map[string][]string{
-		"image: x\n    routes: [/a]": {"4: services.web.routes: a key of our own specs: write it below x-orch:"},
+		"image: x\n    routes: [/a]": {"4: services.web.routes: this is an orch spec key: move it under x-orch:"},
 		"imgae: x\n    prots: [80]":  {`3: services.web.imgae: unknown key; did you mean "image"?`, `4: services.web.prots: unknown key; did you mean "ports"?`},
-		"build: .":                   {"3: services.web.build: give what it makes a name, with image: web:1"},
+		"build: .":                   {"3: services.web.build: the built image needs a name: add image: web:1"},
 		"image: x\n    privileged: true\n    network_mode: host":                                          {"4: services.web.privileged: ", "5: services.web.network_mode: "},
 		"image: x\n    user: no/de":                                                                       {`4: services.web: user: "no/de" is wrong; a user of the image`},
-		"image: x\n    volumes:\n    - .:/app\n    - ./no.conf:/etc/x":                                    {"5: services.web.volumes[0]: the nodes do not have the folder", "6: services.web.volumes[1]: there is no file"},
-		"image: x\n    volumes: ['/var/run/docker.sock:/var/run/docker.sock']":                            {"4: services.web.volumes[0]: no container gets the engine's socket"},
+		"image: x\n    volumes:\n    - .:/app\n    - ./no.conf:/etc/x":                                    {"5: services.web.volumes[0]: the nodes do not have the directory", "6: services.web.volumes[1]: there is no file"},
+		"image: x\n    volumes: ['/var/run/docker.sock:/var/run/docker.sock']":                            {"4: services.web.volumes[0]: the Docker socket cannot be mounted"},
 		"image: x\n    x-orch:\n      healht: {path: /x}\n      port_base: 1":                             {`5: services.web: healht: unknown key; did you mean "health"?`, "6: services.web: port_base: 1 is wrong"},
-		"image: x\n    x-orch: 5":                                                                         {"4: services.web.x-orch: write keys of our own specs below it"},
+		"image: x\n    x-orch: 5":                                                                         {"4: services.web.x-orch: expected a mapping of orch spec keys"},
 		"image: x\n    command: ${NOPE:?is needed}":                                                       {"4: error while interpolating services.web.command: required variable NOPE is missing a value: is needed"},
-		"image: x\n    ports: ['443:443']":                                                                {"4: services.web.ports[0]: the nodes speak HTTPS"},
+		"image: x\n    ports: ['443:443']":                                                                {"4: services.web.ports[0]: the nodes terminate TLS"},
 		"image: x\n    cap_add: [SYS_ADMIN]":                                                              {`services.web: capabilities[1]: "SYS_ADMIN" is wrong`},
 		"image: x\n    healthcheck: {tets: x}":                                                            {"4: services.web.healthcheck"},
 		"image: x\n    volumes: [data:/x]":                                                                {"undefined volume data"},
-		"image: x\n    ports: [80]\n  api:\n    image: x\n    ports: ['8000:8000']":                       {"7: services.api.ports: web has port 80 of every node already", "x-orch: {routes: [/api], strip_prefix: true}", "x-orch: {protocol: tcp, public_port: 9000}"},
-		"image: x\n    depends_on: {job: {condition: service_completed_successfully}}\n  job: {image: x}": {"4: services.web.depends_on.job: web waits for the end of job"},
+		"image: x\n    ports: [80]\n  api:\n    image: x\n    ports: ['8000:8000']":                       {"7: services.api.ports: web already serves all hosts and paths on port 80", "x-orch: {routes: [/api], strip_prefix: true}", "x-orch: {protocol: tcp, public_port: 9000}"},
+		"image: x\n    depends_on: {job: {condition: service_completed_successfully}}\n  job: {image: x}": {"4: services.web.depends_on.job: web waits for job to complete"},
 	} {
 		f := writeProject(t, nil)
 		_, err := Read(t.Context(), f, []byte("services:\n  web:\n    "+definition+"\n"), nil)
@@ -250,24 +249,23 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 	}
 }
 
-// TestExposureFollowsFromPorts: how a service is reached, by what stands in the file.
 func TestExposureFollowsFromPorts(t *testing.T) {
 	for definition, want := range map[string]string{
-		"image: nginx\n    ports: [80]":                                        "web, on port 80 of every node, and inside as http://a",
-		"image: x\n    ports: ['80:1234']":                                     "web, on port 80 of every node, and inside as http://a and http://a:1234",
-		"image: x\n    ports: ['3000:3000']":                                   "web, on port 80 of every node, and inside as http://a and http://a:3000",
-		"image: x\n    ports: ['443:8443', '80:8080']":                         "web, on port 80 of every node, and inside as http://a and http://a:8080",
-		"image: x\n    ports: ['15432:5432']":                                  "TCP on port 15432 of every node, and inside as a:5432",
-		"image: x\n    ports: ['25565:25565']":                                 "TCP on port 25565 of every node, and inside as a:25565",
-		"image: x\n    ports: ['9000:3000']\n    x-orch: {protocol: tcp}":      "TCP on port 9000 of every node, and inside as a:3000",
-		"image: x\n    expose: ['4222']":                                       "not public, inside as a:4222",
-		"image: bitnami/redis:7":                                               "not public, inside as a:6379",
-		"image: x":                                                             "not public, with no port; if others ask it for something, x-orch: {container_port: …} says where",
-		"image: x\n  b:\n    image: x\n    environment: {A: 'http://a:7000'}":  "not public, inside as http://a and http://a:7000",
-		"image: x\n  b:\n    image: x\n    command: --to a:7000":               "not public, inside as a:7000",
-		"image: x\n  b:\n    image: x\n    environment: ['A=x://u:p@a:8000']":  "not public, inside as a:8000",
-		"image: x\n  b:\n    image: x\n    environment: {A: 'http://data:70'}": "not public, with no port; if others ask it for something, x-orch: {container_port: …} says where",
-		"image: x\n    ports: [80]\n    x-orch: {private: true}":               "private as its x-orch says, inside as http://a",
+		"image: nginx\n    ports: [80]":                                        "HTTP on port 80 of every node, and internally at http://a",
+		"image: x\n    ports: ['80:1234']":                                     "HTTP on port 80 of every node, and internally at http://a and http://a:1234",
+		"image: x\n    ports: ['3000:3000']":                                   "HTTP on port 80 of every node, and internally at http://a and http://a:3000",
+		"image: x\n    ports: ['443:8443', '80:8080']":                         "HTTP on port 80 of every node, and internally at http://a and http://a:8080",
+		"image: x\n    ports: ['15432:5432']":                                  "TCP on port 15432 of every node, and internally at a:5432",
+		"image: x\n    ports: ['25565:25565']":                                 "TCP on port 25565 of every node, and internally at a:25565",
+		"image: x\n    ports: ['9000:3000']\n    x-orch: {protocol: tcp}":      "TCP on port 9000 of every node, and internally at a:3000",
+		"image: x\n    expose: ['4222']":                                       "not public, internally at a:4222",
+		"image: bitnami/redis:7":                                               "not public, internally at a:6379",
+		"image: x":                                                             "not public, with no port; if other services connect to it, set x-orch: {container_port: …}",
+		"image: x\n  b:\n    image: x\n    environment: {A: 'http://a:7000'}":  "not public, internally at http://a and http://a:7000",
+		"image: x\n  b:\n    image: x\n    command: --to a:7000":               "not public, internally at a:7000",
+		"image: x\n  b:\n    image: x\n    environment: ['A=x://u:p@a:8000']":  "not public, internally at a:8000",
+		"image: x\n  b:\n    image: x\n    environment: {A: 'http://data:70'}": "not public, with no port; if other services connect to it, set x-orch: {container_port: …}",
+		"image: x\n    ports: [80]\n    x-orch: {private: true}":               "private (set in x-orch), internally at http://a",
 	} {
 		p, err := Read(t.Context(), writeProject(t, nil), []byte("services:\n  a:\n    "+definition+"\n"), nil)
 		if err != nil || !slices.Contains(p.Chosen, "a: "+want) {

@@ -37,7 +37,7 @@ secrets: {key: {file: ./key}}
 			t.Errorf("mode of %s = %q, want %q", db.Files[i].Target, got, want)
 		}
 	}
-	for _, note := range []string{":8: services.db.ulimits.rtprio: not kept", ":11: services.db.secrets[1]: uid, gid and mode are not kept"} {
+	for _, note := range []string{":8: services.db.ulimits.rtprio: ignored", ":11: services.db.secrets[1]: uid, gid and mode are ignored"} {
 		if !strings.Contains(strings.Join(p.Notes, "\n"), note) {
 			t.Errorf("no note %q in %q", note, p.Notes)
 		}

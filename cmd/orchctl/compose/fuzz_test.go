@@ -9,7 +9,7 @@ import (
 	"orch/agent/api"
 )
 
-// FuzzRead: whatever is converted is right, what is not says why, and nothing panics.
+// FuzzRead checks that Read returns either valid specs or a SpecFileError, and never panics.
 func FuzzRead(f *testing.F) {
 	file := writeProject(f, map[string]string{"app.env": "A=1\n", "x.conf": "x"})
 	shop, err := os.ReadFile(filepath.Join("testdata", "shop", "compose.yaml"))
@@ -25,7 +25,7 @@ func FuzzRead(f *testing.F) {
 		p, err := Read(t.Context(), file, content, map[string]string{"A": "1"})
 		var fileErr api.SpecFileError
 		if err != nil && (!errors.As(err, &fileErr) || len(fileErr) == 0 || len(p.Specs) > 0) {
-			t.Fatalf("%q: %v names no fault", content, err)
+			t.Fatalf("%q: error = %v, want a SpecFileError", content, err)
 		}
 		for _, s := range p.Specs {
 			if err := s.Validate(); err != nil {

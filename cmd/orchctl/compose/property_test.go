@@ -13,7 +13,7 @@ import (
 
 type object = map[string]any
 
-// sampleValues are values that people and mistakes give the keys of a service.
+// sampleValues are valid and invalid values for the keys of a service.
 var sampleValues = map[string][]any{
 	"image":             {"nginx", "postgres:16", "a/b/redis@sha256:0", "", "A B", 7},
 	"build":             {".", object{"context": "x"}},
@@ -51,7 +51,7 @@ var sampleValues = map[string][]any{
 		object{"env": object{"A": "x"}}, object{"secret_env": object{"A": "x"}}, object{"health": object{"path": "/x"}}, object{"health": 3}, object{"container_port": "x"}, object{"private": true}, object{"private": false}, object{"files": []any{object{"target": "/q", "source": "x.conf"}}}, object{"env_file": "app.env"}},
 }
 
-// TestConvertedSpecsAreValid, whatever keys a service has.
+// Any combination of service keys gives either valid specs or a SpecFileError.
 func TestConvertedSpecsAreValid(t *testing.T) {
 	file := writeProject(t, map[string]string{"app.env": "A=1\n", "x.conf": "x"})
 	converted := 0
@@ -71,7 +71,7 @@ func TestConvertedSpecsAreValid(t *testing.T) {
 		p, err := Read(t.Context(), file, content, nil)
 		var fileErr api.SpecFileError
 		if err != nil && (!errors.As(err, &fileErr) || len(fileErr) == 0) {
-			t.Fatalf("%s\n%v names no fault", content, err)
+			t.Fatalf("%s\nerror = %v, want a SpecFileError", content, err)
 		}
 		for _, s := range p.Specs {
 			converted++
