@@ -9,56 +9,56 @@ import (
 	"time"
 )
 
-// Timed are the cases that the bounds are measured on. Their faults outlast the repair.
-func Timed(profile string) []Case {
-	lasts := 15 * time.Second
+// TimedCases are the cases that the bounds are measured on. Their faults outlast the repair.
+func TimedCases(profile string) []Case {
+	duration := 15 * time.Second
 	if profile == "lan" {
-		lasts = 8 * time.Second
+		duration = 8 * time.Second
 	}
 	return []Case{
-		{"timed-kill", processKilled.Name, short, script(Step{0, Follower, processKilled, 0}, Step{time.Second, Follower, plainRun, time.Second}), nil},
-		{"timed-leader", daemonKilled.Name, short, once(Leader, daemonKilled, 0), nil},
-		{"timed-hang", containerPaused.Name, short, once(Other, containerPaused, 8*time.Second), nil},
-		{"timed-machine", machineKilled.Name, long, once(Leader, machineKilled, lasts), nil},
-		{"timed-partition", cutFromAll.Name, long, once(Leader, cutFromAll, lasts), nil},
+		{"timed-kill", processKilled.Name, shortRecovery, sequence(Step{0, Follower, processKilled, 0}, Step{time.Second, Follower, plainDockerRun, time.Second}), nil},
+		{"timed-leader", daemonKilled.Name, shortRecovery, singleFault(Leader, daemonKilled, 0), nil},
+		{"timed-hang", containerPaused.Name, shortRecovery, singleFault(OtherFollower, containerPaused, 8*time.Second), nil},
+		{"timed-machine", machineKilled.Name, longRecovery, singleFault(Leader, machineKilled, duration), nil},
+		{"timed-partition", partitioned.Name, longRecovery, singleFault(Leader, partitioned, duration), nil},
 	}
 }
 
-// bound is how long a repair may take with --profile lan.
-type bound struct {
-	of, what      string // the case, and from what to what
-	unit          string
-	median, worst float64 // 0 where it is only told
-	read          func(Result) *float64
+// repairBound is how long a repair may take with --profile lan.
+type repairBound struct {
+	caseName, description string // the case, and from what to what
+	unit                  string
+	median, worst         float64 // 0 where it is only told
+	read                  func(Result) *float64
 }
 
-var bounds = []bound{
-	{"timed-kill", "container killed → healthy again", "s", 0, 0, func(r Result) *float64 { return r.Again }},
-	{"timed-kill", "the same, over a plain docker run", "×", 1.3, 2, overPlainRun},
-	{"timed-hang", "container hangs → out of rotation", "s", 0, 0, func(r Result) *float64 { return r.Out }},
-	{"timed-hang", "container hangs → all healthy", "s", 4, 6, func(r Result) *float64 { return r.Again }},
-	{"timed-leader", "leader killed → new leader", "s", 0.7, 1.5, func(r Result) *float64 { return r.Leader }},
+var repairBounds = []repairBound{
+	{"timed-kill", "container killed → healthy again", "s", 0, 0, func(r Result) *float64 { return r.HealthyAgain }},
+	{"timed-kill", "the same, over a plain docker run", "×", 1.3, 2, ratioToDockerRun},
+	{"timed-hang", "container hangs → out of rotation", "s", 0, 0, func(r Result) *float64 { return r.OutOfRotation }},
+	{"timed-hang", "container hangs → all healthy", "s", 4, 6, func(r Result) *float64 { return r.HealthyAgain }},
+	{"timed-leader", "leader killed → new leader", "s", 0.7, 1.5, func(r Result) *float64 { return r.NewLeader }},
 	{"timed-leader", "leader killed → polling again", "s", 1, 2, func(r Result) *float64 { return r.Polled }},
-	{"timed-machine", "leader's machine lost → all healthy", "s", 3, 5, func(r Result) *float64 { return r.Again }},
-	{"timed-partition", "partition healed → equal state", "s", 2, 5, func(r Result) *float64 { return r.Equal }},
+	{"timed-machine", "leader's machine lost → all healthy", "s", 3, 5, func(r Result) *float64 { return r.HealthyAgain }},
+	{"timed-partition", "partition healed → equal state", "s", 2, 5, func(r Result) *float64 { return r.CaughtUp }},
 }
 
-func overPlainRun(r Result) *float64 {
-	if r.Again == nil {
+func ratioToDockerRun(r Result) *float64 {
+	if r.HealthyAgain == nil {
 		return nil
 	}
-	plain := r.Strikes[len(r.Strikes)-1]
-	return new(*r.Again * 1e6 / float64(plain.Done-plain.From))
+	plain := r.Injections[len(r.Injections)-1]
+	return new(*r.HealthyAgain * 1e6 / float64(plain.Done-plain.From))
 }
 
-// Bounds prints the median and the worst of each repair. A repair that was not seen takes for ever.
-func Bounds(w io.Writer, profile string, results []Result) error {
+// PrintBounds prints the median and the worst of each repair. A repair that was not seen takes for ever.
+func PrintBounds(w io.Writer, profile string, results []Result) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "FROM → TO\tRUNS\tMEDIAN\tWORST\tBOUND")
-	for _, b := range bounds {
+	for _, b := range repairBounds {
 		var all []float64
 		for _, r := range results {
-			if r.Case != b.of {
+			if r.Case != b.caseName {
 				continue
 			}
 			took := math.Inf(1)
@@ -79,7 +79,7 @@ func Bounds(w io.Writer, profile string, results []Result) error {
 				verdict += ", MISSED"
 			}
 		}
-		fmt.Fprintf(t, "%s\t%d\t%.2f %s\t%.2f %s\t%s\n", b.what, n, median, b.unit, worst, b.unit, verdict)
+		fmt.Fprintf(t, "%s\t%d\t%.2f %s\t%.2f %s\t%s\n", b.description, n, median, b.unit, worst, b.unit, verdict)
 	}
 	return t.Flush()
 }

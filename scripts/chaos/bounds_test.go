@@ -11,18 +11,18 @@ func TestBounds(t *testing.T) {
 		r := sound(t)
 		r.Case, r.Elections[1].At = "timed-leader", 105*second+took
 		if took < second { // in the last run nobody polls
-			r.Nodes[1].Looks[40].Polled = r.Elections[1].At + 100_000
+			r.Nodes[1].Samples[40].Polled = r.Elections[1].At + 100_000
 		}
-		results = append(results, Judge(Case{}, r))
+		results = append(results, Evaluate(Case{}, r))
 	}
 	killed, cut := sound(t), sound(t)
-	killed.Case, killed.Strikes = "timed-kill", append(killed.Strikes, Blow{From: 110 * second, Done: 111 * second})
-	cut.Case, cut.Strikes[0].Mended = "timed-partition", 110*second
+	killed.Case, killed.Injections = "timed-kill", append(killed.Injections, Injection{From: 110 * second, Done: 111 * second})
+	cut.Case, cut.Injections[0].Reverted = "timed-partition", 110*second
 	for i := 25; i < 55; i++ {
-		cut.Nodes[0].Looks[i].Applied = 105_000
+		cut.Nodes[0].Samples[i].Applied = 105_000
 	}
 	var table strings.Builder
-	if err := Bounds(&table, "lan", append(results, Judge(Case{}, killed), Judge(Case{}, cut))); err != nil {
+	if err := PrintBounds(&table, "lan", append(results, Evaluate(Case{}, killed), Evaluate(Case{}, cut))); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{

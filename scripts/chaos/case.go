@@ -18,19 +18,19 @@ import (
 
 // Case is one way in which things go wrong.
 type Case struct {
-	Name    string
-	Injects string
-	// Within is how long it may take from the last mend until all is as it should be, beside other
+	Name        string
+	Description string
+	// RecoveryLimit is how long it may take from the last mend until all is as it should be, beside other
 	// work on two cores.
-	Within time.Duration
-	steps  func(*rand.Rand) []Step
-	also   []promise
+	RecoveryLimit   time.Duration
+	steps           func(*rand.Rand) []Step
+	extraProperties []property
 }
 
-// Besides is what must hold in this case and not in all.
-func (c Case) Besides() string {
+// ExtraProperties is what must hold in this case and not in all.
+func (c Case) ExtraProperties() string {
 	var names []string
-	for _, p := range c.also {
+	for _, p := range c.extraProperties {
 		names = append(names, p.name)
 	}
 	return strings.Join(names, "; ")
@@ -51,9 +51,9 @@ type Target int
 const (
 	Leader Target = iota
 	Follower
-	Other // the other follower
-	Everyone
-	First // the machine that led when the case began
+	OtherFollower // the other follower
+	AllMachines
+	InitialLeader // the machine that led when the case began
 )
 
 func (t Target) String() string {
@@ -67,9 +67,9 @@ func (c Case) Steps(seed uint64) []Step {
 	return steps
 }
 
-// Named finds a case; an error names all there are.
-func Named(name string) (Case, error) {
-	all := append(Cases(), starvedFor("starved-for-an-hour", "an hour", time.Hour))
+// CaseByName finds a case; an error names all there are.
+func CaseByName(name string) (Case, error) {
+	all := append(Cases(), starvationCase("starved-for-an-hour", "an hour", time.Hour))
 	if i := slices.IndexFunc(all, func(c Case) bool { return strings.EqualFold(c.Name, strings.TrimSpace(name)) }); i >= 0 {
 		return all[i], nil
 	}
@@ -80,32 +80,32 @@ func Named(name string) (Case, error) {
 	return Case{}, fmt.Errorf("no case is called %q; there are %s", name, strings.Join(names, ", "))
 }
 
-// soon is when the first fault comes: not always at the same point of a poll, a lease or a heartbeat.
-func soon(r *rand.Rand) time.Duration {
+// firstFaultDelay is when the first fault comes: not always at the same point of a poll, a lease or a heartbeat.
+func firstFaultDelay(r *rand.Rand) time.Duration {
 	return 3*time.Second + time.Duration(r.Int64N(int64(2*time.Second)))
 }
 
-// once is the schedule of one fault.
-func once(on Target, f Fault, lasts time.Duration) func(*rand.Rand) []Step {
-	return func(r *rand.Rand) []Step { return []Step{{At: soon(r), On: on, Fault: f, For: lasts}} }
+// singleFault is the schedule of one fault.
+func singleFault(on Target, f Fault, duration time.Duration) func(*rand.Rand) []Step {
+	return func(r *rand.Rand) []Step { return []Step{{At: firstFaultDelay(r), On: on, Fault: f, For: duration}} }
 }
 
-// again is the schedule of a fault that comes n times.
-func again(n int, every time.Duration, on Target, f Fault, lasts time.Duration) func(*rand.Rand) []Step {
+// repeatedFault is the schedule of a fault that comes n times.
+func repeatedFault(n int, every time.Duration, on Target, f Fault, duration time.Duration) func(*rand.Rand) []Step {
 	return func(r *rand.Rand) (steps []Step) {
-		first := soon(r)
+		first := firstFaultDelay(r)
 		for i := range n {
-			steps = append(steps, Step{At: first + time.Duration(i)*every, On: on, Fault: f, For: lasts})
+			steps = append(steps, Step{At: first + time.Duration(i)*every, On: on, Fault: f, For: duration})
 		}
 		return steps
 	}
 }
 
-// during is a schedule of a change that an operator makes, and a fault a moment later.
-func during(change Fault, then ...Step) func(*rand.Rand) []Step {
+// duringChange is a schedule of a change that an operator makes, and a fault a moment later.
+func duringChange(change Fault, then ...Step) func(*rand.Rand) []Step {
 	return func(r *rand.Rand) []Step {
-		first := soon(r)
-		steps := []Step{{At: first, On: Other, Fault: change}}
+		first := firstFaultDelay(r)
+		steps := []Step{{At: first, On: OtherFollower, Fault: change}}
 		for _, s := range then {
 			s.At += first + time.Duration(r.Int64N(int64(time.Second)))
 			steps = append(steps, s)
@@ -114,10 +114,10 @@ func during(change Fault, then ...Step) func(*rand.Rand) []Step {
 	}
 }
 
-// script is a schedule of steps whose times count from the first.
-func script(steps ...Step) func(*rand.Rand) []Step {
+// sequence is a schedule of steps whose times count from the first.
+func sequence(steps ...Step) func(*rand.Rand) []Step {
 	return func(r *rand.Rand) []Step {
-		first, all := soon(r), slices.Clone(steps)
+		first, all := firstFaultDelay(r), slices.Clone(steps)
 		for i := range all {
 			all[i].At += first
 		}
@@ -125,19 +125,19 @@ func script(steps ...Step) func(*rand.Rand) []Step {
 	}
 }
 
-// inTurn is a schedule in which each machine has each fault, with as long a rest after it.
-func inTurn(lasts time.Duration, faults ...Fault) func(*rand.Rand) []Step {
+// onEachMachine is a schedule in which each machine has each fault, with as long a rest after it.
+func onEachMachine(duration time.Duration, faults ...Fault) func(*rand.Rand) []Step {
 	var steps []Step
-	for _, on := range []Target{Follower, Other, First} {
+	for _, on := range []Target{Follower, OtherFollower, InitialLeader} {
 		for _, f := range faults {
-			steps = append(steps, Step{2 * lasts * time.Duration(len(steps)), on, f, lasts})
+			steps = append(steps, Step{2 * duration * time.Duration(len(steps)), on, f, duration})
 		}
 	}
-	return script(steps...)
+	return sequence(steps...)
 }
 
-// inWindow is a schedule of faults while the requests decide the number of containers. It lasts
+// duringAutoscaling is a schedule of faults while the requests decide the number of containers. It lasts
 // until the window has passed over them.
-func inWindow(steps ...Step) func(*rand.Rand) []Step {
-	return script(append(steps, Step{At: 50 * time.Second, On: Other, Fault: scaledByLoad})...)
+func duringAutoscaling(steps ...Step) func(*rand.Rand) []Step {
+	return sequence(append(steps, Step{At: 50 * time.Second, On: OtherFollower, Fault: scaledByLoad})...)
 }

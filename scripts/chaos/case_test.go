@@ -24,7 +24,7 @@ func TestSchedules(t *testing.T) {
 			t.Errorf("%q is no name of its own for a case, and a file", c.Name)
 		}
 		names[c.Name] = true
-		if c.Injects == "" || c.Within == 0 {
+		if c.Description == "" || c.RecoveryLimit == 0 {
 			t.Errorf("%s does not say what it does, and how long healing may take", c.Name)
 		}
 		steps := c.Steps(7)
@@ -38,18 +38,18 @@ func TestSchedules(t *testing.T) {
 			if s.At < 3*time.Second || i > 0 && s.At < steps[i-1].At {
 				t.Errorf("%s: step %d comes at %s", c.Name, i, s.At)
 			}
-			if (s.For > 0) != (s.Fault.mend != nil) {
-				t.Errorf("%s: %q lasts %s, and has a mend: %v", c.Name, s.Fault.Name, s.For, s.Fault.mend != nil)
+			if (s.For > 0) != (s.Fault.revert != nil) {
+				t.Errorf("%s: %q lasts %s, and has a mend: %v", c.Name, s.Fault.Name, s.For, s.Fault.revert != nil)
 			}
 		}
 	}
 }
 
 func TestNamed(t *testing.T) {
-	if c, err := Named(" Leader-Killed\r"); err != nil || c.Name != "leader-killed" {
+	if c, err := CaseByName(" Leader-Killed\r"); err != nil || c.Name != "leader-killed" {
 		t.Errorf("%s, %v", c.Name, err)
 	}
-	if _, err := Named("leader"); err == nil || !strings.Contains(err.Error(), `"leader"`) || !strings.Contains(err.Error(), "leader-killed, ") {
+	if _, err := CaseByName("leader"); err == nil || !strings.Contains(err.Error(), `"leader"`) || !strings.Contains(err.Error(), "leader-killed, ") {
 		t.Errorf("%v: want the name, and all that there are", err)
 	}
 }
@@ -62,7 +62,7 @@ func TestManualHasAllCases(t *testing.T) {
 	}
 	want := "| case | what is done | what must hold besides |\n|---|---|---|\n"
 	for _, c := range Cases() {
-		want += fmt.Sprintf("| %s | %s | %s |\n", c.Name, c.Injects, c.Besides())
+		want += fmt.Sprintf("| %s | %s | %s |\n", c.Name, c.Description, c.ExtraProperties())
 	}
 	if !strings.Contains(string(text), want) {
 		t.Errorf("docs/chaos.md has another table of the cases than this:\n%s", want)

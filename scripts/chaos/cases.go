@@ -8,177 +8,177 @@ import (
 
 // Bounds of healing, beside other work on two cores. What a run has taken is in its table.
 const (
-	short = 2 * time.Minute // a container, or a daemon
-	long  = 4 * time.Minute // a machine that boots, or a roll-out
+	shortRecovery = 2 * time.Minute // a container, or a daemon
+	longRecovery  = 4 * time.Minute // a machine that boots, or a roll-out
 )
 
 // Cases are all there are, those of the leader first.
 func Cases() []Case {
-	return slices.Concat(ofLeaders(), ofFollowers(), ofNetworks(), ofDisks(), ofClocks(), ofContainers(), ofLoads(), ofOperators())
+	return slices.Concat(leaderCases(), followerCases(), networkCases(), diskCases(), clockCases(), containerCases(), loadCases(), operatorCases())
 }
 
-func ofLeaders() []Case {
+func leaderCases() []Case {
 	return []Case{
-		{"leader-killed", daemonKilled.Name, short, once(Leader, daemonKilled, 0), []promise{anotherLeads, answers, samePorts}},
-		{"leader-lost", machineKilled.Name, long, once(Leader, machineKilled, 20*time.Second), []promise{anotherLeads, meanwhile}},
-		{"leader-frozen", machineFrozen.Name + " for 10 s", long, once(Leader, machineFrozen, 10*time.Second), []promise{anotherLeads}},
-		{"leader-cut-off", cutOff.Name + ", also from clients", long, once(Leader, cutOff, 15*time.Second), []promise{anotherLeads}},
-		{"leader-alone", cutFromAll.Name + ", but not from clients", long, once(Leader, cutFromAll, 15*time.Second), []promise{anotherLeads, answers}},
-		{"leader-deaf", deaf.Name, long, once(Leader, deaf, 15*time.Second), []promise{answers}},
-		{"leader-mute", mute.Name, long, once(Leader, mute, 15*time.Second), []promise{answers}},
-		{"leader-without-raft", withoutRaft.Name, long, once(Leader, withoutRaft, 15*time.Second), []promise{anotherLeads, answers}},
-		{"leader-without-gossip", withoutTalk.Name, long, once(Leader, withoutTalk, 15*time.Second), []promise{answers, untouched}},
-		{"leader-without-containers", withoutContainers.Name, long, once(Leader, withoutContainers, 20*time.Second), []promise{answers, untouched}},
-		{"leadership-moves", moved.Name + " each second for a minute", short, again(60, time.Second, Leader, moved, 0), []promise{answers, untouched}},
-		{"leaders-killed", daemonKilled.Name + " five times, each time on the new leader", long, again(5, 3*time.Second, Leader, daemonKilled, 0), []promise{anotherLeads, answers}},
-		{"leader-replaced", daemonReplaced.Name, short, once(Leader, daemonReplaced, 0), []promise{answers, untouched}},
-		{"leader-killed-in-roll-out", daemonKilled.Name + " in the middle of a roll-out", long, during(rolledOut, Step{At: time.Second, On: Leader, Fault: daemonKilled}), nil},
-		{"leader-killed-in-scale-up", "three containers become nine, and " + daemonKilled.Name, long, during(scaledUp, Step{At: 200 * time.Millisecond, On: Leader, Fault: daemonKilled}, Step{At: 15 * time.Second, On: Leader, Fault: scaledOwn}), []promise{samePorts}},
-		{"leader-killed-in-window", scaledByLoad.Name + ", and " + daemonKilled.Name, short, inWindow(Step{15 * time.Second, Leader, daemonKilled, 0}), []promise{anotherLeads, answers}},
-		{"leader-killed-in-drain", "a node is drained, and " + daemonKilled.Name, long, func(r *rand.Rand) []Step {
-			at := soon(r)
-			return []Step{{at, Follower, drained, 15 * time.Second}, {at + time.Duration(r.Int64N(int64(time.Second))), Leader, daemonKilled, 0}}
+		{"leader-killed", daemonKilled.Name, shortRecovery, singleFault(Leader, daemonKilled, 0), []property{leaderChanges, keepsServing, samePorts}},
+		{"leader-lost", machineKilled.Name, longRecovery, singleFault(Leader, machineKilled, 20*time.Second), []property{leaderChanges, healthyDuringFault}},
+		{"leader-frozen", machineFrozen.Name + " for 10 s", longRecovery, singleFault(Leader, machineFrozen, 10*time.Second), []property{leaderChanges}},
+		{"leader-cut-off", disconnected.Name + ", also from clients", longRecovery, singleFault(Leader, disconnected, 15*time.Second), []property{leaderChanges}},
+		{"leader-alone", partitioned.Name + ", but not from clients", longRecovery, singleFault(Leader, partitioned, 15*time.Second), []property{leaderChanges, keepsServing}},
+		{"leader-deaf", inboundDropped.Name, longRecovery, singleFault(Leader, inboundDropped, 15*time.Second), []property{keepsServing}},
+		{"leader-mute", outboundDropped.Name, longRecovery, singleFault(Leader, outboundDropped, 15*time.Second), []property{keepsServing}},
+		{"leader-without-raft", raftBlocked.Name, longRecovery, singleFault(Leader, raftBlocked, 15*time.Second), []property{leaderChanges, keepsServing}},
+		{"leader-without-gossip", gossipBlocked.Name, longRecovery, singleFault(Leader, gossipBlocked, 15*time.Second), []property{keepsServing, noReplacements}},
+		{"leader-without-containers", containersBlocked.Name, longRecovery, singleFault(Leader, containersBlocked, 20*time.Second), []property{keepsServing, noReplacements}},
+		{"leadership-moves", leadershipTransferred.Name + " each second for a minute", shortRecovery, repeatedFault(60, time.Second, Leader, leadershipTransferred, 0), []property{keepsServing, noReplacements}},
+		{"leaders-killed", daemonKilled.Name + " five times, each time on the new leader", longRecovery, repeatedFault(5, 3*time.Second, Leader, daemonKilled, 0), []property{leaderChanges, keepsServing}},
+		{"leader-replaced", daemonReplaced.Name, shortRecovery, singleFault(Leader, daemonReplaced, 0), []property{keepsServing, noReplacements}},
+		{"leader-killed-in-roll-out", daemonKilled.Name + " in the middle of a roll-out", longRecovery, duringChange(rolledOut, Step{At: time.Second, On: Leader, Fault: daemonKilled}), nil},
+		{"leader-killed-in-scale-up", "three containers become nine, and " + daemonKilled.Name, longRecovery, duringChange(scaledUp, Step{At: 200 * time.Millisecond, On: Leader, Fault: daemonKilled}, Step{At: 15 * time.Second, On: Leader, Fault: autoscalingResumed}), []property{samePorts}},
+		{"leader-killed-in-window", scaledByLoad.Name + ", and " + daemonKilled.Name, shortRecovery, duringAutoscaling(Step{15 * time.Second, Leader, daemonKilled, 0}), []property{leaderChanges, keepsServing}},
+		{"leader-killed-in-drain", "a node is drained, and " + daemonKilled.Name, longRecovery, func(r *rand.Rand) []Step {
+			at := firstFaultDelay(r)
+			return []Step{{at, Follower, nodeDrained, 15 * time.Second}, {at + time.Duration(r.Int64N(int64(time.Second))), Leader, daemonKilled, 0}}
 		}, nil},
-		{"leader-killed-in-join", "a node leaves and joins again, and " + daemonKilled.Name, long, func(r *rand.Rand) []Step {
-			at := soon(r)
-			return []Step{{at, Follower, departed, 15 * time.Second}, {at + 6*time.Second + time.Duration(r.Int64N(int64(6*time.Second))), Leader, daemonKilled, 0}}
+		{"leader-killed-in-join", "a node leaves and joins again, and " + daemonKilled.Name, longRecovery, func(r *rand.Rand) []Step {
+			at := firstFaultDelay(r)
+			return []Step{{at, Follower, nodeLeft, 15 * time.Second}, {at + 6*time.Second + time.Duration(r.Int64N(int64(6*time.Second))), Leader, daemonKilled, 0}}
 		}, nil},
-		{"leader-killed-in-push", pushed.Name + " to all nodes, and " + daemonKilled.Name, long, during(pushed, Step{On: Leader, Fault: daemonKilled}, Step{At: 5 * time.Second, On: Other, Fault: wellTyped}), []promise{answers}},
-		{"leader-killed-in-renewal", renewed.Name + ", and " + daemonKilled.Name, long, during(renewed, Step{On: Leader, Fault: daemonKilled}, Step{At: 5 * time.Second, On: Other, Fault: wellTyped}), []promise{answers}},
+		{"leader-killed-in-push", imagePushed.Name + " to all nodes, and " + daemonKilled.Name, longRecovery, duringChange(imagePushed, Step{On: Leader, Fault: daemonKilled}, Step{At: 5 * time.Second, On: OtherFollower, Fault: commandFinished}), []property{keepsServing}},
+		{"leader-killed-in-renewal", caRotated.Name + ", and " + daemonKilled.Name, longRecovery, duringChange(caRotated, Step{On: Leader, Fault: daemonKilled}, Step{At: 5 * time.Second, On: OtherFollower, Fault: commandFinished}), []property{keepsServing}},
 	}
 }
 
-func ofFollowers() []Case {
+func followerCases() []Case {
 	return []Case{
-		{"follower-killed", daemonKilled.Name, short, once(Follower, daemonKilled, 0), []promise{answers, samePorts}},
-		{"follower-lost", machineKilled.Name, long, once(Follower, machineKilled, 20*time.Second), []promise{meanwhile}},
-		{"follower-stopped", daemonStopped.Name + " for 20 s", long, once(Follower, daemonStopped, 20*time.Second), nil},
-		{"follower-never-up", daemonKilled.Name + " each time that it is back", short, again(8, 2500*time.Millisecond, Follower, daemonKilled, 0), []promise{answers}},
-		{"follower-wiped", diskWiped.Name + "; the node is removed and joins again", long, once(Follower, diskWiped, 10*time.Second), nil},
-		{"follower-far-behind", leftBehind.Name, long, once(Follower, leftBehind, 20*time.Second), nil},
-		{"quorum-lost", "both followers are without power for 15 s", long, func(r *rand.Rand) []Step {
-			at := soon(r)
-			return []Step{{at, Follower, machineKilled, 15 * time.Second}, {at, Other, machineKilled, 15 * time.Second}}
+		{"follower-killed", daemonKilled.Name, shortRecovery, singleFault(Follower, daemonKilled, 0), []property{keepsServing, samePorts}},
+		{"follower-lost", machineKilled.Name, longRecovery, singleFault(Follower, machineKilled, 20*time.Second), []property{healthyDuringFault}},
+		{"follower-stopped", daemonStopped.Name + " for 20 s", longRecovery, singleFault(Follower, daemonStopped, 20*time.Second), nil},
+		{"follower-never-up", daemonKilled.Name + " each time that it is back", shortRecovery, repeatedFault(8, 2500*time.Millisecond, Follower, daemonKilled, 0), []property{keepsServing}},
+		{"follower-wiped", diskWiped.Name + "; the node is removed and joins again", longRecovery, singleFault(Follower, diskWiped, 10*time.Second), nil},
+		{"follower-far-behind", logCompactedAway.Name, longRecovery, singleFault(Follower, logCompactedAway, 20*time.Second), nil},
+		{"quorum-lost", "both followers are without power for 15 s", longRecovery, func(r *rand.Rand) []Step {
+			at := firstFaultDelay(r)
+			return []Step{{at, Follower, machineKilled, 15 * time.Second}, {at, OtherFollower, machineKilled, 15 * time.Second}}
 		}, nil},
 	}
 }
 
-func ofNetworks() []Case {
+func networkCases() []Case {
 	return []Case{
-		{"link-cut", linkCut.Name, long, once(Follower, linkCut, 15*time.Second), []promise{answers}},
-		{"link-flaps", linkCut.Name + ", every other second", long, again(10, 2*time.Second, Follower, linkCut, time.Second), []promise{answers}},
-		{"every-link", "each of the three links is cut in turn", long, inTurn(8*time.Second, linkCut), []promise{answers}},
-		{"every-direction", "each direction of each link is cut in turn", long, inTurn(6*time.Second, deafToNext, deafToLast), []promise{answers}},
-		{"follower-alone", cutFromAll.Name + ", but not from clients", long, once(Follower, cutFromAll, 15*time.Second), []promise{answers}},
-		{"all-alone", "every machine is cut off from the others", long, once(Everyone, cutFromAll, 10*time.Second), []promise{answers}},
-		{"all-alone-in-window", scaledByLoad.Name + ", and every machine is cut off for 20 s", long, inWindow(Step{5 * time.Second, Everyone, cutFromAll, 20 * time.Second}), []promise{answers}},
-		{"packets-lost", lossy.Name + " on every link", short, once(Everyone, lossy, 20*time.Second), []promise{answers, untouched}},
-		{"packets-late", delayed.Name + " on every link", short, once(Everyone, delayed, 30*time.Second), []promise{answers, untouched}},
-		{"registry-dead", registryDead.Name + "; a container is killed, and three become nine", long, script(
-			Step{0, Everyone, registryDead, 20 * time.Second}, Step{time.Second, Follower, containerKilled, 0},
-			Step{2 * time.Second, Other, scaledTo("9"), 0}, Step{15 * time.Second, Other, scaledOwn, 0}), []promise{answers, samePorts}},
-		{"names-dead", noNames.Name, short, once(Everyone, noNames, 15*time.Second), []promise{answers, untouched}},
+		{"link-cut", linkCut.Name, longRecovery, singleFault(Follower, linkCut, 15*time.Second), []property{keepsServing}},
+		{"link-flaps", linkCut.Name + ", every other second", longRecovery, repeatedFault(10, 2*time.Second, Follower, linkCut, time.Second), []property{keepsServing}},
+		{"every-link", "each of the three links is cut in turn", longRecovery, onEachMachine(8*time.Second, linkCut), []property{keepsServing}},
+		{"every-direction", "each direction of each link is cut in turn", longRecovery, onEachMachine(6*time.Second, nextPeerDropped, previousPeerDropped), []property{keepsServing}},
+		{"follower-alone", partitioned.Name + ", but not from clients", longRecovery, singleFault(Follower, partitioned, 15*time.Second), []property{keepsServing}},
+		{"all-alone", "every machine is cut off from the others", longRecovery, singleFault(AllMachines, partitioned, 10*time.Second), []property{keepsServing}},
+		{"all-alone-in-window", scaledByLoad.Name + ", and every machine is cut off for 20 s", longRecovery, duringAutoscaling(Step{5 * time.Second, AllMachines, partitioned, 20 * time.Second}), []property{keepsServing}},
+		{"packets-lost", heavyPacketLoss.Name + " on every link", shortRecovery, singleFault(AllMachines, heavyPacketLoss, 20*time.Second), []property{keepsServing, noReplacements}},
+		{"packets-late", packetDelay.Name + " on every link", shortRecovery, singleFault(AllMachines, packetDelay, 30*time.Second), []property{keepsServing, noReplacements}},
+		{"registry-dead", registryDead.Name + "; a container is killed, and three become nine", longRecovery, sequence(
+			Step{0, AllMachines, registryDead, 20 * time.Second}, Step{time.Second, Follower, containerKilled, 0},
+			Step{2 * time.Second, OtherFollower, scaledTo("9"), 0}, Step{15 * time.Second, OtherFollower, autoscalingResumed, 0}), []property{keepsServing, samePorts}},
+		{"names-dead", dnsBlocked.Name, shortRecovery, singleFault(AllMachines, dnsBlocked, 15*time.Second), []property{keepsServing, noReplacements}},
 	}
 }
 
-func ofDisks() []Case {
-	mended := func(name string, f Fault) Case {
-		return Case{name, f.Name + "; then somebody types orchd anew", long, once(Follower, f, 15*time.Second), nil}
+func diskCases() []Case {
+	corruptionCase := func(name string, f Fault) Case {
+		return Case{name, f.Name + "; then somebody types orchd anew", longRecovery, singleFault(Follower, f, 15*time.Second), nil}
 	}
 	return []Case{
-		{"disk-full", diskFull.Name + " on the leader", short, once(Leader, diskFull, 20*time.Second), []promise{anotherLeads, answers, untouched}},
-		{"disk-read-only", diskReadOnly.Name + " on the leader", short, once(Leader, diskReadOnly, 20*time.Second), []promise{anotherLeads, answers, untouched}},
-		{"disk-slow", diskSlow.Name + " on the leader", short, once(Leader, diskSlow, 20*time.Second), []promise{answers, untouched}},
-		{"disks-slow", diskSlow.Name + " on every machine", short, once(Everyone, diskSlow, 20*time.Second), []promise{answers, untouched}},
-		{"disk-put-back", "a node gets an older copy of its data folder", long, script(Step{0, Follower, diskCopied, time.Second}, Step{15 * time.Second, Follower, diskPutBack, time.Second}), nil},
-		mended("log-damaged", logDamaged),
-		mended("log-torn", logTorn),
-		mended("snapshot-cut", snapshotCut),
-		mended("snapshot-damaged", snapshotDamaged),
+		{"disk-full", diskFull.Name + " on the leader", shortRecovery, singleFault(Leader, diskFull, 20*time.Second), []property{leaderChanges, keepsServing, noReplacements}},
+		{"disk-read-only", diskReadOnly.Name + " on the leader", shortRecovery, singleFault(Leader, diskReadOnly, 20*time.Second), []property{leaderChanges, keepsServing, noReplacements}},
+		{"disk-slow", diskSlow.Name + " on the leader", shortRecovery, singleFault(Leader, diskSlow, 20*time.Second), []property{keepsServing, noReplacements}},
+		{"disks-slow", diskSlow.Name + " on every machine", shortRecovery, singleFault(AllMachines, diskSlow, 20*time.Second), []property{keepsServing, noReplacements}},
+		{"disk-put-back", "a node gets an older copy of its data folder", longRecovery, sequence(Step{0, Follower, diskCopied, time.Second}, Step{15 * time.Second, Follower, diskRolledBack, time.Second}), nil},
+		corruptionCase("log-damaged", logDamaged),
+		corruptionCase("log-torn", logTorn),
+		corruptionCase("snapshot-cut", snapshotTruncated),
+		corruptionCase("snapshot-damaged", snapshotDamaged),
 	}
 }
 
-func ofClocks() []Case {
-	off := func(name string, f Fault) Case {
-		return Case{name, f.Name + ", and leads", short, inWindow(Step{5 * time.Second, Follower, f, 40 * time.Second}, Step{35 * time.Second, Follower, leads, 0}), []promise{answers, untouched}}
+func clockCases() []Case {
+	skewCase := func(name string, f Fault) Case {
+		return Case{name, f.Name + ", and leads", shortRecovery, duringAutoscaling(Step{5 * time.Second, Follower, f, 40 * time.Second}, Step{35 * time.Second, Follower, madeLeader, 0}), []property{keepsServing, noReplacements}}
 	}
 	return []Case{
-		off("clock-ahead", clockAhead),
-		off("clock-behind", clockBehind),
-		{"clock-jumps", "the leader's clock jumps by 5 minutes, both ways, while requests are counted", short,
-			inWindow(Step{15 * time.Second, Leader, clockJumps, 10 * time.Second}, Step{30 * time.Second, Leader, clockFalls, 10 * time.Second}), []promise{answers, untouched}},
-	}
-}
-
-func ofContainers() []Case {
-	return []Case{
-		{"container-killed", containerKilled.Name, short, once(Follower, containerKilled, 0), []promise{answers, samePorts}},
-		{"container-crashed", crashFlag.Name, short, once(Other, crashFlag, 0), []promise{answers, samePorts}},
-		{"container-hangs", containerPaused.Name + " for 20 s", long, once(Follower, containerPaused, 20*time.Second), []promise{answers, meanwhile, samePorts}},
-		{"container-slow", slowToStart.Name, short, once(Follower, slowToStart, 15*time.Second), []promise{answers, samePorts}},
-		{"container-ends-at-once", endsAtOnce.Name + ", for 15 s", short, once(Follower, endsAtOnce, 15*time.Second), []promise{answers, samePorts}},
-		{"container-out-of-memory", outOfMemory.Name, short, once(Follower, outOfMemory, 0), []promise{answers, samePorts}},
-		{"port-stolen", portStolen.Name, short, once(Follower, portStolen, 15*time.Second), []promise{answers, meanwhile}},
-		{"image-removed", imageRemoved.Name, long, once(Follower, imageRemoved, 0), []promise{answers, samePorts}},
-		{"containers-removed", allRemoved.Name + ", on every machine", long, once(Everyone, allRemoved, 0), nil},
-		{"engine-stopped", engineStopped.Name + " for 30 s", long, once(Follower, engineStopped, 30*time.Second), []promise{answers, meanwhile}},
-		{"engine-restarted", engineRestarted.Name, long, once(Follower, engineRestarted, 0), []promise{answers}},
-		{"engine-upgraded", engineUpgraded.Name, long, once(Follower, engineUpgraded, 0), []promise{answers}},
-		{"log-flood", talkative.Name, short, once(Other, talkative, 0), []promise{answers, untouched}},
+		skewCase("clock-ahead", clockAhead),
+		skewCase("clock-behind", clockBehind),
+		{"clock-jumps", "the leader's clock jumps by 5 minutes, both ways, while requests are counted", shortRecovery,
+			duringAutoscaling(Step{15 * time.Second, Leader, clockJumpsForward, 10 * time.Second}, Step{30 * time.Second, Leader, clockJumpsBack, 10 * time.Second}), []property{keepsServing, noReplacements}},
 	}
 }
 
-func ofLoads() []Case {
+func containerCases() []Case {
 	return []Case{
-		{"no-fault", scaledByLoad.Name + ", and nothing is broken", short, inWindow(), []promise{untouched, oneElection}},
-		starvedFor("starved", "a minute", time.Minute),
-		{"clients-flood", flooded.Name + ", for a minute", long, once(Follower, flooded, 0), []promise{answers, untouched, oneElection}},
-		{"one-to-twenty", "one container becomes twenty, and one again, three times", long, script(slices.Concat(
-			[]Step{{0, Other, atLeast("1"), 0}, {0, Follower, scaledTo("1"), 0}},
-			slices.Repeat([]Step{{0, Other, scaledTo("20"), 0}, {0, Follower, scaledTo("1"), 0}}, 3),
-			[]Step{{0, Other, scaledOwn, 0}, {0, Other, atLeast("3"), 0}})...), []promise{answers}},
-		{"clients-hurry", hurried.Name + ", for 20 s", short, once(Follower, hurried, 0), []promise{answers, untouched}},
-		{"clients-stay", idled.Name + ", for 20 s", short, once(Leader, idled, 0), []promise{answers, untouched}},
-		{"clients-dawdle", slowed.Name + ", for 20 s", short, once(Follower, slowed, 0), []promise{answers, untouched}},
+		{"container-killed", containerKilled.Name, shortRecovery, singleFault(Follower, containerKilled, 0), []property{keepsServing, samePorts}},
+		{"container-crashed", crashFlag.Name, shortRecovery, singleFault(OtherFollower, crashFlag, 0), []property{keepsServing, samePorts}},
+		{"container-hangs", containerPaused.Name + " for 20 s", longRecovery, singleFault(Follower, containerPaused, 20*time.Second), []property{keepsServing, healthyDuringFault, samePorts}},
+		{"container-slow", slowToStart.Name, shortRecovery, singleFault(Follower, slowToStart, 15*time.Second), []property{keepsServing, samePorts}},
+		{"container-ends-at-once", exitsAtStart.Name + ", for 15 s", shortRecovery, singleFault(Follower, exitsAtStart, 15*time.Second), []property{keepsServing, samePorts}},
+		{"container-out-of-memory", outOfMemory.Name, shortRecovery, singleFault(Follower, outOfMemory, 0), []property{keepsServing, samePorts}},
+		{"port-stolen", portStolen.Name, shortRecovery, singleFault(Follower, portStolen, 15*time.Second), []property{keepsServing, healthyDuringFault}},
+		{"image-removed", imageRemoved.Name, longRecovery, singleFault(Follower, imageRemoved, 0), []property{keepsServing, samePorts}},
+		{"containers-removed", allRemoved.Name + ", on every machine", longRecovery, singleFault(AllMachines, allRemoved, 0), nil},
+		{"engine-stopped", engineStopped.Name + " for 30 s", longRecovery, singleFault(Follower, engineStopped, 30*time.Second), []property{keepsServing, healthyDuringFault}},
+		{"engine-restarted", engineRestarted.Name, longRecovery, singleFault(Follower, engineRestarted, 0), []property{keepsServing}},
+		{"engine-upgraded", engineUpgraded.Name, longRecovery, singleFault(Follower, engineUpgraded, 0), []property{keepsServing}},
+		{"log-flood", logFlood.Name, shortRecovery, singleFault(OtherFollower, logFlood, 0), []property{keepsServing, noReplacements}},
 	}
 }
 
-func ofOperators() []Case {
+func loadCases() []Case {
 	return []Case{
-		{"init-again", madeAgain.Name, short, once(Follower, madeAgain, 0), []promise{answers, untouched}},
-		{"up-and-down", "three containers become nine, and three again, twice", long, func(r *rand.Rand) (steps []Step) {
-			at := soon(r)
+		{"no-fault", scaledByLoad.Name + ", and nothing is broken", shortRecovery, duringAutoscaling(), []property{noReplacements, oneElection}},
+		starvationCase("starved", "a minute", time.Minute),
+		{"clients-flood", requestFlood.Name + ", for a minute", longRecovery, singleFault(Follower, requestFlood, 0), []property{keepsServing, noReplacements, oneElection}},
+		{"one-to-twenty", "one container becomes twenty, and one again, three times", longRecovery, sequence(slices.Concat(
+			[]Step{{0, OtherFollower, minReplicas("1"), 0}, {0, Follower, scaledTo("1"), 0}},
+			slices.Repeat([]Step{{0, OtherFollower, scaledTo("20"), 0}, {0, Follower, scaledTo("1"), 0}}, 3),
+			[]Step{{0, OtherFollower, autoscalingResumed, 0}, {0, OtherFollower, minReplicas("3"), 0}})...), []property{keepsServing}},
+		{"clients-hurry", busyClients.Name + ", for 20 s", shortRecovery, singleFault(Follower, busyClients, 0), []property{keepsServing, noReplacements}},
+		{"clients-stay", idleClients.Name + ", for 20 s", shortRecovery, singleFault(Leader, idleClients, 0), []property{keepsServing, noReplacements}},
+		{"clients-dawdle", slowClients.Name + ", for 20 s", shortRecovery, singleFault(Follower, slowClients, 0), []property{keepsServing, noReplacements}},
+	}
+}
+
+func operatorCases() []Case {
+	return []Case{
+		{"init-again", initRepeated.Name, shortRecovery, singleFault(Follower, initRepeated, 0), []property{keepsServing, noReplacements}},
+		{"up-and-down", "three containers become nine, and three again, twice", longRecovery, func(r *rand.Rand) (steps []Step) {
+			at := firstFaultDelay(r)
 			for i := range time.Duration(2) {
-				steps = append(steps, Step{At: at + i*20*time.Second, On: Follower, Fault: scaledUp}, Step{At: at + (i*20+10)*time.Second, On: Other, Fault: scaledOwn})
+				steps = append(steps, Step{At: at + i*20*time.Second, On: Follower, Fault: scaledUp}, Step{At: at + (i*20+10)*time.Second, On: OtherFollower, Fault: autoscalingResumed})
 			}
 			return steps
-		}, []promise{answers, samePorts}},
-		{"two-drained", "two of three nodes are drained", long, func(r *rand.Rand) []Step {
-			at := soon(r)
-			return []Step{{at, Follower, drained, 20 * time.Second}, {at + time.Second, Other, drained, 20 * time.Second}}
-		}, []promise{answers}},
-		{"node-left", "a node is drained, and leaves a moment later", long, func(r *rand.Rand) []Step {
-			at := soon(r)
-			return []Step{{at, Follower, drainedOnly, 0}, {at + time.Duration(r.Int64N(int64(time.Second))), Follower, departed, 15 * time.Second}}
+		}, []property{keepsServing, samePorts}},
+		{"two-drained", "two of three nodes are drained", longRecovery, func(r *rand.Rand) []Step {
+			at := firstFaultDelay(r)
+			return []Step{{at, Follower, nodeDrained, 20 * time.Second}, {at + time.Second, OtherFollower, nodeDrained, 20 * time.Second}}
+		}, []property{keepsServing}},
+		{"node-left", "a node is drained, and leaves a moment later", longRecovery, func(r *rand.Rand) []Step {
+			at := firstFaultDelay(r)
+			return []Step{{at, Follower, nodeDrainedForGood, 0}, {at + time.Duration(r.Int64N(int64(time.Second))), Follower, nodeLeft, 15 * time.Second}}
 		}, nil},
-		{"node-removed", removed.Name, long, once(Follower, removed, 15*time.Second), nil},
-		{"ten-joins", crowded.Name + ", and leave again", long, once(Follower, crowded, 20*time.Second), []promise{answers}},
-		{"recovered", "both followers are lost with their data, and " + recovered.Name, long, script(
-			Step{0, Follower, lostForGood, 25 * time.Second}, Step{0, Other, lostForGood, 25 * time.Second}, Step{8 * time.Second, First, recovered, 0}), []promise{answers}},
-		{"snapshot-restored", "a snapshot from before a roll-out is restored", long, script(
-			Step{0, Follower, saved, 0}, Step{time.Second, Other, rolledOut, 0}, Step{15 * time.Second, Follower, restored, 0}), []promise{answers, samePorts}},
-		{"upgrade-while-alone", daemonUpgraded.Name + " on every machine while the leader is cut off", long, script(
-			Step{0, Leader, cutFromAll, 25 * time.Second}, Step{5 * time.Second, Everyone, daemonUpgraded, 0}), []promise{answers}},
-		{"roll-out", rolledOut.Name, long, during(rolledOut), []promise{answers, samePorts}},
-		{"roll-out-while-alone", "the leader is cut off from the others during a roll-out", long, during(rolledOut, Step{At: 500 * time.Millisecond, On: Leader, Fault: cutFromAll, For: 10 * time.Second}), []promise{answers}},
-		{"all-at-once", "three containers become nine, all are replaced, and a machine loses its power", long, during(scaledUp, Step{At: 100 * time.Millisecond, On: Other, Fault: restarted}, Step{At: 500 * time.Millisecond, On: Follower, Fault: machineKilled, For: 20 * time.Second}, Step{At: 35 * time.Second, On: Other, Fault: scaledOwn}), nil},
+		{"node-removed", nodeRemoved.Name, longRecovery, singleFault(Follower, nodeRemoved, 15*time.Second), nil},
+		{"ten-joins", tenNodesJoined.Name + ", and leave again", longRecovery, singleFault(Follower, tenNodesJoined, 20*time.Second), []property{keepsServing}},
+		{"recovered", "both followers are lost with their data, and " + clusterRecovered.Name, longRecovery, sequence(
+			Step{0, Follower, machineDestroyed, 25 * time.Second}, Step{0, OtherFollower, machineDestroyed, 25 * time.Second}, Step{8 * time.Second, InitialLeader, clusterRecovered, 0}), []property{keepsServing}},
+		{"snapshot-restored", "a snapshot from before a roll-out is restored", longRecovery, sequence(
+			Step{0, Follower, snapshotSaved, 0}, Step{time.Second, OtherFollower, rolledOut, 0}, Step{15 * time.Second, Follower, snapshotRestored, 0}), []property{keepsServing, samePorts}},
+		{"upgrade-while-alone", daemonUpgraded.Name + " on every machine while the leader is cut off", longRecovery, sequence(
+			Step{0, Leader, partitioned, 25 * time.Second}, Step{5 * time.Second, AllMachines, daemonUpgraded, 0}), []property{keepsServing}},
+		{"roll-out", rolledOut.Name, longRecovery, duringChange(rolledOut), []property{keepsServing, samePorts}},
+		{"roll-out-while-alone", "the leader is cut off from the others during a roll-out", longRecovery, duringChange(rolledOut, Step{At: 500 * time.Millisecond, On: Leader, Fault: partitioned, For: 10 * time.Second}), []property{keepsServing}},
+		{"all-at-once", "three containers become nine, all are replaced, and a machine loses its power", longRecovery, duringChange(scaledUp, Step{At: 100 * time.Millisecond, On: OtherFollower, Fault: serviceRestarted}, Step{At: 500 * time.Millisecond, On: Follower, Fault: machineKilled, For: 20 * time.Second}, Step{At: 35 * time.Second, On: OtherFollower, Fault: autoscalingResumed}), nil},
 	}
 }
 
-// starvedFor is a case in which nothing has died, so that every repair is a false alarm.
-func starvedFor(name, words string, lasts time.Duration) Case {
-	return Case{name, starved.Name + " and " + leaky.Name + ", for " + words, short, func(r *rand.Rand) []Step {
-		at := soon(r)
-		return []Step{{at, Everyone, leaky, lasts}, {at, Everyone, starved, lasts}}
-	}, []promise{answers, untouched, oneElection}}
+// starvationCase is a case in which nothing has died, so that every repair is a false alarm.
+func starvationCase(name, durationText string, duration time.Duration) Case {
+	return Case{name, cpuStarved.Name + " and " + lightPacketLoss.Name + ", for " + durationText, shortRecovery, func(r *rand.Rand) []Step {
+		at := firstFaultDelay(r)
+		return []Step{{at, AllMachines, lightPacketLoss, duration}, {at, AllMachines, cpuStarved, duration}}
+	}, []property{keepsServing, noReplacements, oneElection}}
 }

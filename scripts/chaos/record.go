@@ -12,52 +12,52 @@ import (
 // Record is what was done to the machines, and what was seen of it. Times are microseconds since
 // 1970, on the one clock that all machines of a lab have.
 type Record struct {
-	Case     string             `json:"case"`
-	Seed     uint64             `json:"seed"`
-	Began    int64              `json:"began"`
-	Ended    int64              `json:"ended"`
-	Nodes    []Node             `json:"nodes"`
-	Strikes  []Blow             `json:"strikes"`
-	Wanted   int                `json:"wanted"`  // containers, at the end
-	Counted  []fsm.Bucket       `json:"counted"` // requests, by the cluster
-	Within   int64              `json:"within"`  // µs that healing may take
-	Healed   int64              `json:"healed"`  // when all nodes said that all is as it should be; 0 is never
-	Unhealed string             `json:"unhealed,omitempty"`
-	Requests []observed.Request `json:"-"`      // the timeline and the numbers have what matters of them
-	Ledger   Version            `json:"ledger"` // before the first write
-	Writes   []observed.Write   `json:"writes"`
+	Case          string             `json:"case"`
+	Seed          uint64             `json:"seed"`
+	Began         int64              `json:"began"`
+	Ended         int64              `json:"ended"`
+	Nodes         []Node             `json:"nodes"`
+	Injections    []Injection        `json:"strikes"`
+	Wanted        int                `json:"wanted"`  // containers, at the end
+	Counted       []fsm.Bucket       `json:"counted"` // requests, by the cluster
+	RecoveryLimit int64              `json:"within"`  // µs that healing may take
+	Recovered     int64              `json:"healed"`  // when all nodes said that all is as it should be; 0 is never
+	RecoveryError string             `json:"unhealed,omitempty"`
+	Requests      []observed.Request `json:"-"`      // the timeline and the numbers have what matters of them
+	Ledger        LedgerVersion      `json:"ledger"` // before the first write
+	Writes        []observed.Write   `json:"writes"`
 
-	Elections []Election `json:"elections"`
-	Left      []Left     `json:"-"`
+	Elections   []Election   `json:"elections"`
+	FinalStates []FinalState `json:"-"`
 }
 
 // Node is one of the three, from the first look to the last.
 type Node struct {
-	ID    string          `json:"id"`
-	IP    string          `json:"ip"`
-	Looks []observed.Look `json:"-"`
-	Rest  observed.Look   `json:"rest"`  // before anything was done
-	Again observed.Look   `json:"again"` // after all of it
+	ID      string            `json:"id"`
+	IP      string            `json:"ip"`
+	Samples []observed.Sample `json:"-"`
+	Before  observed.Sample   `json:"rest"`  // before anything was done
+	After   observed.Sample   `json:"again"` // after all of it
 }
 
-// Blow is a fault that was made.
-type Blow struct {
-	Fault     string `json:"fault"`
-	Node      string `json:"node"`
-	IP        string `json:"ip"`
-	Lost      bool   `json:"lost"`
-	Ends      bool   `json:"ends"`
-	Hangs     bool   `json:"hangs,omitempty"`
-	Presses   bool   `json:"presses,omitempty"`
-	Overloads bool   `json:"overloads,omitempty"`
+// Injection is a fault that was made.
+type Injection struct {
+	Fault           string `json:"fault"`
+	Node            string `json:"node"`
+	IP              string `json:"ip"`
+	MachineLost     bool   `json:"lost"`
+	KillsContainers bool   `json:"ends"`
+	Hangs           bool   `json:"hangs,omitempty"`
+	AddsLoad        bool   `json:"presses,omitempty"`
+	Overloads       bool   `json:"overloads,omitempty"`
 	// The command that made it ran from From to Struck; that which mended it from Mending to Mended,
 	// 0 where none was needed; clients came back at Back.
-	From    int64 `json:"from"`
-	Struck  int64 `json:"struck"`
-	Mending int64 `json:"mending,omitempty"`
-	Mended  int64 `json:"mended,omitempty"`
-	Back    int64 `json:"back,omitempty"`
-	Done    int64 `json:"done,omitempty"` // of a timed one: Struck, without the way out of the machine
+	From        int64 `json:"from"`
+	Injected    int64 `json:"struck"`
+	Reverting   int64 `json:"mending,omitempty"`
+	Reverted    int64 `json:"mended,omitempty"`
+	ClientsBack int64 `json:"back,omitempty"`
+	Done        int64 `json:"done,omitempty"` // of a timed one: Struck, without the way out of the machine
 }
 
 // Election is one that a node says it has won.
@@ -67,8 +67,8 @@ type Election struct {
 	At   int64  `json:"at"`
 }
 
-// Left is what a node holds at the end.
-type Left struct {
+// FinalState is what a node holds at the end.
+type FinalState struct {
 	Node       string
 	State      *fsm.State
 	Bytes      []byte // of the state, as snapshots have it
@@ -90,37 +90,37 @@ func (r *Record) electionsSince(at int64) []Election {
 	return all
 }
 
-func now() int64 { return time.Now().UnixMicro() }
+func nowMicros() int64 { return time.Now().UnixMicro() }
 
-// glimpse is a look that knows more than all before it, and who made it.
-type glimpse struct {
-	observed.Look
+// nodeSample is a look that knows more than all before it, and who made it.
+type nodeSample struct {
+	observed.Sample
 	node string
 }
 
-// glimpses are the looks of all nodes in the order of time, without those of nodes that lag behind.
-func (r *Record) glimpses() []glimpse {
-	var every []glimpse
+// freshSamples are the looks of all nodes in the order of time, without those of nodes that lag behind.
+func (r *Record) freshSamples() []nodeSample {
+	var every []nodeSample
 	for _, n := range r.Nodes {
-		for _, l := range n.Looks {
+		for _, l := range n.Samples {
 			if l.Fault == "" {
-				every = append(every, glimpse{l, n.ID})
+				every = append(every, nodeSample{l, n.ID})
 			}
 		}
 	}
-	slices.SortStableFunc(every, func(a, b glimpse) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(every, func(a, b nodeSample) int { return cmp.Compare(a.At, b.At) })
 	newest := uint64(0)
-	return slices.DeleteFunc(every, func(g glimpse) bool {
+	return slices.DeleteFunc(every, func(g nodeSample) bool {
 		late := g.Applied < newest
 		newest = max(newest, g.Applied)
 		return late
 	})
 }
 
-// healthy counts the containers of the service that answer.
-func (g glimpse) healthy() (n int) {
+// healthyCount counts the containers of the service that answer.
+func (g nodeSample) healthyCount() (n int) {
 	for _, row := range g.Rows {
-		if row.Service == service && row.Status {
+		if row.Service == serviceName && row.Status {
 			n++
 		}
 	}

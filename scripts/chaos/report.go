@@ -16,12 +16,12 @@ import (
 // Result is what a run has come to.
 type Result struct {
 	*Record
-	Numbers
+	Measurements
 	Findings []Finding `json:"findings"`
 }
 
-// Judge measures the record of a case and holds it against every promise.
-func Judge(c Case, r *Record) Result { return Result{r, Measure(r), Verify(r, c.also...)} }
+// Evaluate measures the record of a case and holds it against every promise.
+func Evaluate(c Case, r *Record) Result { return Result{r, Measure(r), Verify(r, c.extraProperties...)} }
 
 // Verdict is one word.
 func (r Result) Verdict() string {
@@ -31,8 +31,8 @@ func (r Result) Verdict() string {
 	return "held"
 }
 
-// Keep writes a result and its timeline into a folder, and returns the path of the latter.
-func (r Result) Keep(dir string) (string, error) {
+// Save writes a result and its timeline into a folder, and returns the path of the latter.
+func (r Result) Save(dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
@@ -45,11 +45,11 @@ func (r Result) Keep(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return f.Name(), errors.Join(os.WriteFile(name+".json", append(text, '\n'), 0o644), Draw(f, r.Record), f.Close())
+	return f.Name(), errors.Join(os.WriteFile(name+".json", append(text, '\n'), 0o644), DrawTimeline(f, r.Record), f.Close())
 }
 
-// Table prints a line for each result, then why requests have failed and what was broken.
-func Table(w io.Writer, results []Result) error {
+// PrintTable prints a line for each result, then why requests have failed and what was broken.
+func PrintTable(w io.Writer, results []Result) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "CASE\tSEED\tREQUESTS\tFAILED\tNOTICED\tNEW LEADER\tOUT OF ROTATION\tHEALTHY AGAIN\tVERDICT")
 	for _, r := range results {
@@ -57,7 +57,7 @@ func Table(w io.Writer, results []Result) error {
 		for _, n := range r.Failed {
 			failed += n
 		}
-		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Case, r.Seed, r.Made, failed, seconds(r.Noticed), seconds(r.Leader), seconds(r.Out), seconds(r.Again), r.Verdict())
+		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Case, r.Seed, r.RequestCount, failed, formatSeconds(r.Noticed), formatSeconds(r.NewLeader), formatSeconds(r.OutOfRotation), formatSeconds(r.HealthyAgain), r.Verdict())
 	}
 	err := t.Flush()
 	for _, r := range results {
@@ -66,13 +66,13 @@ func Table(w io.Writer, results []Result) error {
 			fmt.Fprintf(w, "%s: %d failed: %s\n", r.Case, r.Failed[cause], cause)
 		}
 		for _, f := range r.Findings {
-			fmt.Fprintf(w, "%s: BROKEN: %s: %s\n", r.Case, f.Promise, f.What)
+			fmt.Fprintf(w, "%s: BROKEN: %s: %s\n", r.Case, f.Property, f.What)
 		}
 	}
 	return err
 }
 
-func seconds(s *float64) string {
+func formatSeconds(s *float64) string {
 	if s == nil {
 		return "-"
 	}

@@ -18,102 +18,102 @@ import (
 
 // Times of a run that no case chooses.
 const (
-	settled = 2 * time.Minute // until all is well before a case
-	calm    = 2 * time.Second // of load after all is well again
-	// slack is how much longer than its bound a case may take to heal until it is given up.
-	slack = time.Minute
-	// search is how long a step waits for its leader.
-	search = 30 * time.Second
+	readyTimeout = 2 * time.Minute // until all is well before a case
+	trailingLoad = 2 * time.Second // of load after all is well again
+	// recoveryGrace is how much longer than its bound a case may take to heal until it is given up.
+	recoveryGrace = time.Minute
+	// leaderTimeout is how long a step waits for its leader.
+	leaderTimeout = 30 * time.Second
 )
 
-// run is a case on its way.
-type run struct {
-	*Ground
-	ctx     context.Context // of the case; mends outlive it
-	say     func(format string, args ...any)
-	targets map[Target]*machines.Machine
-	eyes    map[*machines.Machine]*stream[observed.Look]
-	client  *stream[observed.Request]
+// caseRun is a case on its way.
+type caseRun struct {
+	*Harness
+	ctx      context.Context // of the case; mends outlive it
+	logf     func(format string, args ...any)
+	targets  map[Target]*machines.Machine
+	watchers map[*machines.Machine]*toolStream[observed.Sample]
+	client   *toolStream[observed.Request]
 
-	mu     sync.Mutex
-	record *Record
-	lost   map[string]bool // addresses that clients leave alone
-	coming sync.WaitGroup  // machines that clients are to come back to
+	mu        sync.Mutex
+	record    *Record
+	lost      map[string]bool // addresses that clients leave alone
+	returning sync.WaitGroup  // machines that clients are to come back to
 }
 
 // Run carries out a case with the schedule of a seed, and gathers what there was to see. An error
 // means that there was nothing to judge. say is told of each step.
-func (g *Ground) Run(ctx context.Context, c Case, seed uint64, say func(format string, args ...any)) (record *Record, err error) {
-	err = g.within(ctx, settings(c.Steps(seed)), func() (err error) {
-		record, err = g.run(ctx, c, seed, say)
+func (g *Harness) Run(ctx context.Context, c Case, seed uint64, logf func(format string, args ...any)) (record *Record, err error) {
+	err = g.withFixtures(ctx, requiredFixtures(c.Steps(seed)), func() (err error) {
+		record, err = g.runCase(ctx, c, seed, logf)
 		return err
 	})
 	if err != nil { // its schedule has not come to the steps that give the next case its three containers
-		err = errors.Join(err, anew()(g.Machines[0], context.WithoutCancel(ctx)))
+		err = errors.Join(err, recreateService()(g.Machines[0], context.WithoutCancel(ctx)))
 	}
 	return record, err
 }
 
-func (g *Ground) run(ctx context.Context, c Case, seed uint64, say func(format string, args ...any)) (*Record, error) {
-	r := &run{Ground: g, ctx: ctx, say: say, eyes: map[*machines.Machine]*stream[observed.Look]{}, lost: map[string]bool{},
-		record: &Record{Case: c.Name, Seed: seed, Within: c.Within.Microseconds()}}
+func (g *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(format string, args ...any)) (*Record, error) {
+	r := &caseRun{Harness: g, ctx: ctx, logf: logf, watchers: map[*machines.Machine]*toolStream[observed.Sample]{}, lost: map[string]bool{},
+		record: &Record{Case: c.Name, Seed: seed, RecoveryLimit: c.RecoveryLimit.Microseconds()}}
 	var err error
-	if r.record.Ledger, err = newestLine(ctx, g.Machines[0]); err != nil {
+	if r.record.Ledger, err = latestLedgerVersion(ctx, g.Machines[0]); err != nil {
 		return nil, err
 	}
 	watching, endWatch := context.WithCancel(ctx)
 	defer endWatch()
 	for _, m := range g.Machines {
-		r.eyes[m] = listen[observed.Look](watching, m.Name, "watch")
+		r.watchers[m] = startTool[observed.Sample](watching, m.Name, "watch")
 	}
-	if err := r.choose(seed); err != nil {
+	if err := r.chooseTargets(seed); err != nil {
 		return nil, err
 	}
-	rest, err := r.rest()
+	baseline, err := r.baselineSamples()
 	if err != nil {
 		return nil, err
 	}
 
 	working, endWork := context.WithCancel(ctx)
 	defer endWork()
-	r.record.Began = now()
-	r.client = listen[observed.Request](working, g.Client, "visit", host)
-	r.visit()
-	var operators []*stream[observed.Write]
+	r.record.Began = nowMicros()
+	r.client = startTool[observed.Request](working, g.Client, "visit", serviceHost)
+	r.updateClients()
+	var operators []*toolStream[observed.Write]
 	for i, m := range g.Machines {
-		operators = append(operators, listen[observed.Write](working, m.Name, "write", fmt.Sprintf("%s-%d", c.Name, i)))
+		operators = append(operators, startTool[observed.Write](working, m.Name, "write", fmt.Sprintf("%s-%d", c.Name, i)))
 	}
 
-	broken := r.carryOut(c.Steps(seed))
-	if broken == nil {
-		r.heal(c)
-		r.pause(calm)
+	scheduleErr := r.runSchedule(c.Steps(seed))
+	if scheduleErr == nil {
+		r.waitForRecovery(c)
+		r.pause(trailingLoad)
 	}
 	endWork()
-	r.record.Requests = r.client.all()
-	r.record.Ended = now()
+	r.record.Requests = r.client.waitAll()
+	r.record.Ended = nowMicros()
 	for _, o := range operators {
-		r.record.Writes = append(r.record.Writes, known(o.all())...)
+		r.record.Writes = append(r.record.Writes, mergeWrites(o.waitAll())...)
 	}
-	r.record.Ended = max(r.record.Ended, now())
-	if err := cmp.Or(broken, ctx.Err()); err != nil {
+	r.record.Ended = max(r.record.Ended, nowMicros())
+	if err := cmp.Or(scheduleErr, ctx.Err()); err != nil {
 		return nil, err
 	}
-	r.gather(rest)
+	r.collectFinalState(baseline)
 	endWatch()
 	for i, m := range g.Machines {
-		r.record.Nodes[i].Looks = r.eyes[m].all()
+		r.record.Nodes[i].Samples = r.watchers[m].waitAll()
 	}
 	return r.record, ctx.Err()
 }
 
-// choose waits until every node has been seen, and finds out who leads and which follower is which.
-func (r *run) choose(seed uint64) error {
-	ctx, cancel := context.WithTimeout(r.ctx, search)
+// chooseTargets waits until every node has been seen, and finds out who leads and which follower is which.
+func (r *caseRun) chooseTargets(seed uint64) error {
+	ctx, cancel := context.WithTimeout(r.ctx, leaderTimeout)
 	defer cancel()
-	err := testcluster.Until(ctx, 50*time.Millisecond, func() error {
-		for m, eye := range r.eyes {
-			if l := eye.last(); l.At == 0 || l.Fault != "" {
+	err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
+		for m, watcher := range r.watchers {
+			if l := watcher.last(); l.At == 0 || l.Fault != "" {
 				return fmt.Errorf("%s shows nothing of itself: %s", m.Instance, l.Fault)
 			}
 		}
@@ -122,7 +122,7 @@ func (r *run) choose(seed uint64) error {
 	if err != nil {
 		return err
 	}
-	leader, err := r.leader()
+	leader, err := r.waitForLeader()
 	if err != nil {
 		return err
 	}
@@ -131,18 +131,18 @@ func (r *run) choose(seed uint64) error {
 		return fmt.Errorf("%d machines; a case takes three", len(r.Machines))
 	}
 	rand.New(rand.NewPCG(seed, 1)).Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	r.targets = map[Target]*machines.Machine{First: leader, Follower: others[0], Other: others[1]}
+	r.targets = map[Target]*machines.Machine{InitialLeader: leader, Follower: others[0], OtherFollower: others[1]}
 	return nil
 }
 
-// leader waits for one that is alive and sees itself as that, and is not lost to clients.
-func (r *run) leader() (leader *machines.Machine, err error) {
-	ctx, cancel := context.WithTimeout(r.ctx, search)
+// waitForLeader waits for one that is alive and sees itself as that, and is not lost to clients.
+func (r *caseRun) waitForLeader() (leader *machines.Machine, err error) {
+	ctx, cancel := context.WithTimeout(r.ctx, leaderTimeout)
 	defer cancel()
-	err = testcluster.Until(ctx, 50*time.Millisecond, func() error {
+	err = testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 		newest := uint64(0)
-		for m, eye := range r.eyes {
-			if l := eye.last(); l.Leads && l.Applied >= newest && l.At > r.lastBlow(m) && now()-l.At < time.Second.Microseconds() && !r.isLost(m.IP) {
+		for m, watcher := range r.watchers {
+			if l := watcher.last(); l.IsLeader && l.Applied >= newest && l.At > r.lastInjection(m) && nowMicros()-l.At < time.Second.Microseconds() && !r.isLost(m.IP) {
 				leader, newest = m, l.Applied
 			}
 		}
@@ -154,51 +154,51 @@ func (r *run) leader() (leader *machines.Machine, err error) {
 	return leader, err
 }
 
-// lastBlow is when a machine was struck last: what it said before that is out of date.
-func (r *run) lastBlow(m *machines.Machine) (at int64) {
+// lastInjection is when a machine was struck last: what it said before that is out of date.
+func (r *caseRun) lastInjection(m *machines.Machine) (at int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, b := range r.record.Strikes {
+	for _, b := range r.record.Injections {
 		if b.Node == m.Instance {
-			at = b.Struck
+			at = b.Injected
 		}
 	}
 	return at
 }
 
-// comeBack has clients use a machine again, as soon as that takes requests.
-func (r *run) comeBack(m *machines.Machine, blow int) {
-	ctx, cancel := context.WithTimeout(r.ctx, settled)
+// resumeClients has clients use a machine again, as soon as that takes requests.
+func (r *caseRun) resumeClients(m *machines.Machine, injection int) {
+	ctx, cancel := context.WithTimeout(r.ctx, readyTimeout)
 	defer cancel()
-	if err := testcluster.Until(ctx, 200*time.Millisecond, func() error {
+	if err := testcluster.Poll(ctx, 200*time.Millisecond, func() error {
 		_, err := testcluster.Docker(ctx, "exec", r.Client, "curl", "-fsS", "-m", "1", "-o", "/dev/null", "http://"+m.IP+"/-/alive")
 		return err
 	}); err != nil {
-		r.say("%5.1f s  %s takes no requests: %v", r.since(), m.Instance, err)
+		r.logf("%5.1f s  %s takes no requests: %v", r.elapsedSeconds(), m.Instance, err)
 		return
 	}
 	r.mu.Lock()
-	r.record.Strikes[blow].Back = now()
+	r.record.Injections[injection].ClientsBack = nowMicros()
 	r.mu.Unlock()
-	r.leave(m.IP, false)
+	r.setLost(m.IP, false)
 }
 
-func (r *run) isLost(ip string) bool {
+func (r *caseRun) isLost(ip string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.lost[ip]
 }
 
-// leave tells clients to leave an address alone, or not any more.
-func (r *run) leave(ip string, alone bool) {
+// setLost tells clients to leave an address alone, or not any more.
+func (r *caseRun) setLost(ip string, alone bool) {
 	r.mu.Lock()
 	r.lost[ip] = alone
 	r.mu.Unlock()
-	r.visit()
+	r.updateClients()
 }
 
-// visit tells clients which addresses there are.
-func (r *run) visit() {
+// updateClients tells clients which addresses there are.
+func (r *caseRun) updateClients() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var there []string
@@ -207,23 +207,23 @@ func (r *run) visit() {
 			there = append(there, m.IP)
 		}
 	}
-	r.client.tell(strings.Join(there, " "))
+	r.client.send(strings.Join(there, " "))
 }
 
-// heal waits until all is well, and notes when that was.
-func (r *run) heal(c Case) {
-	if err := r.well(r.ctx, c.Within+slack); err != nil {
-		r.record.Unhealed = err.Error()
-		r.say("%5.1f s  not healed: %v", r.since(), err)
+// waitForRecovery waits until all is well, and notes when that was.
+func (r *caseRun) waitForRecovery(c Case) {
+	if err := r.waitHealthy(r.ctx, c.RecoveryLimit+recoveryGrace); err != nil {
+		r.record.RecoveryError = err.Error()
+		r.logf("%5.1f s  not healed: %v", r.elapsedSeconds(), err)
 		return
 	}
-	r.record.Healed = now()
-	r.say("%5.1f s  all is well", r.since())
+	r.record.Recovered = nowMicros()
+	r.logf("%5.1f s  all is well", r.elapsedSeconds())
 }
 
-func (r *run) since() float64 { return float64(now()-r.record.Began) / 1e6 }
+func (r *caseRun) elapsedSeconds() float64 { return float64(nowMicros()-r.record.Began) / 1e6 }
 
-func (r *run) pause(d time.Duration) {
+func (r *caseRun) pause(d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-r.ctx.Done():

@@ -39,8 +39,8 @@ func init() {
 }
 `
 
-// overlay writes the changed files into dir, and returns the file that names them to go build.
-func overlay(ctx context.Context, root, dir string) (string, error) {
+// writeOverlay writes the changed files into dir, and returns the file that names them to go build.
+func writeOverlay(ctx context.Context, root, dir string) (string, error) {
 	goroot, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
 		return "", fmt.Errorf("go env GOROOT: %w", err)
@@ -59,7 +59,7 @@ func overlay(ctx context.Context, root, dir string) (string, error) {
 		},
 	} {
 		files[path] = filepath.Join(dir, filepath.Base(path))
-		if err := rewrite(files[path], path, changes); err != nil {
+		if err := patchFile(files[path], path, changes); err != nil {
 			return "", err
 		}
 	}
@@ -71,7 +71,7 @@ func overlay(ctx context.Context, root, dir string) (string, error) {
 	return list, os.WriteFile(list, text, 0o644)
 }
 
-func rewrite(to, from string, changes map[string]string) error {
+func patchFile(to, from string, changes map[string]string) error {
 	content, err := os.ReadFile(from)
 	if err != nil {
 		return err
@@ -86,9 +86,9 @@ func rewrite(to, from string, changes map[string]string) error {
 	return os.WriteFile(to, []byte(text), 0o644)
 }
 
-// bringTestBuild puts it on each machine. The first time it compiles for a minute or two.
-func (g *Ground) bringTestBuild(ctx context.Context) error {
-	list, err := overlay(ctx, g.root, g.dir)
+// copyTestBuild puts it on each machine. The first time it compiles for a minute or two.
+func (g *Harness) copyTestBuild(ctx context.Context) error {
+	list, err := writeOverlay(ctx, g.root, g.dir)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (g *Ground) bringTestBuild(ctx context.Context) error {
 		return err
 	}
 	for _, m := range g.Machines {
-		if err := g.bring(ctx, "orchd", m.Name, testBuildFile); err != nil {
+		if err := g.copyBinary(ctx, "orchd", m.Name, testBuildFile); err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,7 @@ import "testing"
 
 // The text that it replaces is still there, in our source and in Go's.
 func TestTestBuildFits(t *testing.T) {
-	if _, err := overlay(t.Context(), "../..", t.TempDir()); err != nil {
+	if _, err := writeOverlay(t.Context(), "../..", t.TempDir()); err != nil {
 		t.Error(err)
 	}
 }

@@ -22,25 +22,25 @@ const second = int64(1e6)
 // and one container was out of rotation for a second.
 func sound(t *testing.T) *Record {
 	t.Helper()
-	r := &Record{Case: "leader-killed", Seed: 7, Began: 100 * second, Ended: 120 * second, Wanted: 3, Within: 30 * second, Healed: 110 * second,
-		Strikes:   []Blow{{Fault: "orchd is killed", Node: "n1", IP: "10.0.0.1", Ends: true, From: 105 * second, Struck: 105*second + 200_000}},
-		Ledger:    Version{4, "x"},
-		Elections: []Election{{2, "n1", second}, {3, "n2", 106*second + 1}},
+	r := &Record{Case: "leader-killed", Seed: 7, Began: 100 * second, Ended: 120 * second, Wanted: 3, RecoveryLimit: 30 * second, Recovered: 110 * second,
+		Injections: []Injection{{Fault: "orchd is killed", Node: "n1", IP: "10.0.0.1", KillsContainers: true, From: 105 * second, Injected: 105*second + 200_000}},
+		Ledger:     LedgerVersion{4, "x"},
+		Elections:  []Election{{2, "n1", second}, {3, "n2", 106*second + 1}},
 	}
 	for i := range 3 {
 		id := fmt.Sprintf("n%d", i+1)
-		n := Node{ID: id, IP: "10.0.0." + id[1:], Rest: observed.Look{At: 1, Goroutines: 200, Descriptors: 50, Memory: 60 << 20, Disk: 20}}
-		n.Again = n.Rest
+		n := Node{ID: id, IP: "10.0.0." + id[1:], Before: observed.Sample{At: 1, Goroutines: 200, Descriptors: 50, Memory: 60 << 20, Disk: 20}}
+		n.After = n.Before
 		for at := r.Began; at < r.Ended; at += 200_000 {
-			l := observed.Look{At: at + int64(i), Applied: uint64(at / 1000), Leads: id == "n1" && at < 105*second || id == "n2" && at >= 106*second}
+			l := observed.Sample{At: at + int64(i), Applied: uint64(at / 1000), IsLeader: id == "n1" && at < 105*second || id == "n2" && at >= 106*second}
 			for c := 1; c <= 3; c++ {
 				out := c == 1 && at >= 106*second && at < 107*second
-				l.Rows = append(l.Rows, observed.Row{Service: service, Number: c, Node: fmt.Sprintf("n%d", c), Port: 8200 + c, Status: !out, Generation: 1})
+				l.Rows = append(l.Rows, observed.Row{Service: serviceName, Number: c, Node: fmt.Sprintf("n%d", c), Port: 8200 + c, Status: !out, Generation: 1})
 			}
-			n.Looks = append(n.Looks, l)
+			n.Samples = append(n.Samples, l)
 		}
 		r.Nodes = append(r.Nodes, n)
-		r.Left = append(r.Left, held(t, id))
+		r.FinalStates = append(r.FinalStates, held(t, id))
 	}
 	for i := range 2000 {
 		r.Requests = append(r.Requests, observed.Request{At: r.Began + int64(i)*10_000, Took: 5000, To: "10.0.0.2", Code: 200, Container: "chaos/1", Turn: fmt.Sprintf("%d leased", i)})
@@ -58,17 +58,17 @@ func sound(t *testing.T) *Record {
 }
 
 // held is what a node has at the end: one container of chaos, and the ledger at revision 7.
-func held(t *testing.T, id string) Left {
+func held(t *testing.T, id string) FinalState {
 	t.Helper()
 	s := &fsm.State{Level: fsm.NewestLevel, ClusterID: "c", Applied: 900, Term: 3}
 	for i := range 3 {
 		n := fmt.Sprintf("n%d", i+1)
 		s.Nodes = append(s.Nodes, fsm.Node{ID: n, Status: fsm.NodeAlive})
-		s.Containers = append(s.Containers, fsm.Container{Service: service, Number: i + 1, Generation: 1, Node: n, Port: 8201 + i, Status: true, Desired: fsm.Running, Observed: fsm.Running, Build: 1, Created: 1, Index: 1})
+		s.Containers = append(s.Containers, fsm.Container{Service: serviceName, Number: i + 1, Generation: 1, Node: n, Port: 8201 + i, Status: true, Desired: fsm.Running, Observed: fsm.Running, Build: 1, Created: 1, Index: 1})
 	}
 	s.Services = []fsm.Service{
-		{Name: service, Inside: 1, Revisions: []fsm.Revision{{Number: 1, Build: 1, Outcome: fsm.Good}}},
-		{Name: ledger, Inside: 2, Revisions: []fsm.Revision{{Number: 6, Build: 1, Why: "b-1"}, {Number: 7, Build: 1, Why: "a-2"}}},
+		{Name: serviceName, Inside: 1, Revisions: []fsm.Revision{{Number: 1, Build: 1, Outcome: fsm.Good}}},
+		{Name: ledgerName, Inside: 2, Revisions: []fsm.Revision{{Number: 6, Build: 1, Why: "b-1"}, {Number: 7, Build: 1, Why: "a-2"}}},
 	}
 	sv := &s.Services[0]
 	sv.Spec.Scale, sv.Decision.Desired = fsm.Scale{Min: 1, Max: 9, RequestsPerContainer: 800, Window: fsm.Duration(time.Minute)}, 3
@@ -78,12 +78,12 @@ func held(t *testing.T, id string) Left {
 	}
 	s.Inside = 2
 	number := int(id[1] - '0')
-	return Left{Node: id, State: s, Bytes: []byte("state"), Containers: []Container{{Name: "orch-" + id, Service: service, Number: number, Port: 8200 + number}}}
+	return FinalState{Node: id, State: s, Bytes: []byte("state"), Containers: []Container{{Name: "orch-" + id, Service: serviceName, Number: number, Port: 8200 + number}}}
 }
 
 // Each promise can be broken, by this alone.
 func TestPromisesCanBreak(t *testing.T) {
-	besides := []promise{anotherLeads, untouched, samePorts, answers, oneElection, meanwhile}
+	besides := []property{leaderChanges, noReplacements, samePorts, keepsServing, oneElection, healthyDuringFault}
 	if found := Verify(sound(t), besides...); len(found) > 0 {
 		t.Fatalf("a sound record: %v", found)
 	}
@@ -93,16 +93,16 @@ func TestPromisesCanBreak(t *testing.T) {
 		breaks        func(*Record)
 	}{
 		{"what was acknowledged is on every node", "n2 knows of revision 6 at most", func(r *Record) {
-			all := r.Left[1].State.Services[1].Revisions
-			r.Left[1].State.Services[1].Revisions = all[:1]
+			all := r.FinalStates[1].State.Services[1].Revisions
+			r.FinalStates[1].State.Services[1].Revisions = all[:1]
 		}},
 		{"what was acknowledged is on every node", `n1 has "b-1" as revision 6`, func(r *Record) {
 			r.Writes = append(r.Writes, observed.Write{At: 101 * second, Ended: 104 * second, Why: "c-1", Revision: 6})
 		}},
-		{"equal state at equal index", "n3 and n1 differ at index 900", func(r *Record) { r.Left[2].Bytes = []byte("stale") }},
-		{"equal state at equal index", "n2 stands at index 899, n1 at 900", func(r *Record) { r.Left[1].State.Applied = 899 }},
-		{"equal state at equal index", "2 of 3 nodes", func(r *Record) { r.Left = r.Left[:2] }},
-		{"the invariants of the state", "share port 8201", func(r *Record) { r.Left[0].State.Containers[1].Port = 8201 }},
+		{"equal state at equal index", "n3 and n1 differ at index 900", func(r *Record) { r.FinalStates[2].Bytes = []byte("stale") }},
+		{"equal state at equal index", "n2 stands at index 899, n1 at 900", func(r *Record) { r.FinalStates[1].State.Applied = 899 }},
+		{"equal state at equal index", "2 of 3 nodes", func(r *Record) { r.FinalStates = r.FinalStates[:2] }},
+		{"the invariants of the state", "share port 8201", func(r *Record) { r.FinalStates[0].State.Containers[1].Port = 8201 }},
 		{"each turn is issued once", "turn 5 went to chaos/1 through 10.0.0.2 and to chaos/2 through 10.0.0.3", func(r *Record) {
 			r.Requests = append(r.Requests, observed.Request{At: r.Began, To: "10.0.0.3", Code: 200, Container: "chaos/2", Turn: "5 exact"})
 		}},
@@ -112,45 +112,45 @@ func TestPromisesCanBreak(t *testing.T) {
 		{"one leader a term", "n1 and n3 were both elected in term 2", func(r *Record) { r.Elections = append(r.Elections, Election{2, "n3", second}) }},
 		{"one leader a term", "no node tells", func(r *Record) { r.Elections = nil }},
 		{"no two containers on one port, none without a row", "n1: orch-n1 and orch-old are both on port 8201", func(r *Record) {
-			r.Left[0].Containers = append(r.Left[0].Containers, Container{"orch-old", service, 1, 8201})
+			r.FinalStates[0].Containers = append(r.FinalStates[0].Containers, Container{"orch-old", serviceName, 1, 8201})
 		}},
 		{"no two containers on one port, none without a row", "n1: orch-old runs on port 8204 without a row", func(r *Record) {
-			r.Left[0].Containers = append(r.Left[0].Containers, Container{"orch-old", service, 4, 8204})
+			r.FinalStates[0].Containers = append(r.FinalStates[0].Containers, Container{"orch-old", serviceName, 4, 8204})
 		}},
-		{"no two containers on one port, none without a row", "n3: chaos/3 is called healthy and does not run", func(r *Record) { r.Left[2].Containers = nil }},
-		{"scaling as without the fault", "2500 requests were counted in the last 19s", func(r *Record) { r.Left[0].State.Services[0].Buckets[9].Count = 700 }},
-		{"scaling as without the fault", "100 requests were counted", func(r *Record) { r.Left[0].State.Services[0].Buckets[19].Second += 300 }},
-		{"scaling as without the fault", "4 containers were decided on, and the requests call for 3 to 3", func(r *Record) { r.Left[0].State.Services[0].Decision.Desired = 4 }},
-		{"scaling as without the fault", "2 containers were decided on", func(r *Record) { r.Left[0].State.Services[0].Decision.Desired = 2 }},
-		{meanwhile.name, "2 of 3 containers were", func(r *Record) { r.Strikes[0].Mending = 106*second + 500_000 }},
+		{"no two containers on one port, none without a row", "n3: chaos/3 is called healthy and does not run", func(r *Record) { r.FinalStates[2].Containers = nil }},
+		{"scaling as without the fault", "2500 requests were counted in the last 19s", func(r *Record) { r.FinalStates[0].State.Services[0].Buckets[9].Count = 700 }},
+		{"scaling as without the fault", "100 requests were counted", func(r *Record) { r.FinalStates[0].State.Services[0].Buckets[19].Second += 300 }},
+		{"scaling as without the fault", "4 containers were decided on, and the requests call for 3 to 3", func(r *Record) { r.FinalStates[0].State.Services[0].Decision.Desired = 4 }},
+		{"scaling as without the fault", "2 containers were decided on", func(r *Record) { r.FinalStates[0].State.Services[0].Decision.Desired = 2 }},
+		{healthyDuringFault.name, "2 of 3 containers were", func(r *Record) { r.Injections[0].Reverting = 106*second + 500_000 }},
 		{oneElection.name, "there were 2", func(r *Record) { r.Elections = append(r.Elections, Election{4, "n3", 110 * second}) }},
-		{"healed in time", "it took 54.8 s, 30 s are the bound", func(r *Record) { r.Healed = 160 * second }},
-		{"healed in time", "2 of 3 containers", func(r *Record) { r.Healed, r.Unhealed = 0, "2 of 3 containers" }},
-		{"memory, disk, goroutines and descriptors as before", "n2 had 200 goroutines and has 400", func(r *Record) { r.Nodes[1].Again.Goroutines = 400 }},
-		{"memory, disk, goroutines and descriptors as before", "n2 had 50 descriptors and has 100", func(r *Record) { r.Nodes[1].Again.Descriptors = 100 }},
-		{"memory, disk, goroutines and descriptors as before", "n2 had 60 MiB and has 160", func(r *Record) { r.Nodes[1].Again.Memory = 160 << 20 }},
-		{"memory, disk, goroutines and descriptors as before", "n2 had 20 MiB on its disk and has 120", func(r *Record) { r.Nodes[1].Again.Disk = 120 }},
-		{"memory, disk, goroutines and descriptors as before", "n2 had 0 dead containers and has 9", func(r *Record) { r.Nodes[1].Again.Dead = 9 }},
+		{"healed in time", "it took 54.8 s, 30 s are the bound", func(r *Record) { r.Recovered = 160 * second }},
+		{"healed in time", "2 of 3 containers", func(r *Record) { r.Recovered, r.RecoveryError = 0, "2 of 3 containers" }},
+		{"memory, disk, goroutines and descriptors as before", "n2 had 200 goroutines and has 400", func(r *Record) { r.Nodes[1].After.Goroutines = 400 }},
+		{"memory, disk, goroutines and descriptors as before", "n2 had 50 descriptors and has 100", func(r *Record) { r.Nodes[1].After.Descriptors = 100 }},
+		{"memory, disk, goroutines and descriptors as before", "n2 had 60 MiB and has 160", func(r *Record) { r.Nodes[1].After.Memory = 160 << 20 }},
+		{"memory, disk, goroutines and descriptors as before", "n2 had 20 MiB on its disk and has 120", func(r *Record) { r.Nodes[1].After.Disk = 120 }},
+		{"memory, disk, goroutines and descriptors as before", "n2 had 0 dead containers and has 9", func(r *Record) { r.Nodes[1].After.Dead = 9 }},
 		{"only what was in flight on what died has failed", "9.00 s after the beginning, through 10.0.0.1, after 0.09 s: EOF", func(r *Record) {
 			r.Requests = append(r.Requests, observed.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "EOF"})
 		}},
 		{"only what was in flight on what died has failed", "6.50 s after the beginning", func(r *Record) { // it was out of rotation by then
-			r.Strikes[0].Hangs = true
+			r.Injections[0].Hangs = true
 			r.Requests = append(r.Requests, observed.Request{At: 106*second + 500_000, Took: 15 * second, To: "10.0.0.1", Fault: "timeout"})
 		}},
 		{"only what was in flight on what died has failed", "502", func(r *Record) { // too much load excuses a refusal only
-			r.Strikes = append(r.Strikes, Blow{Overloads: true, From: 110 * second, Struck: 115 * second})
+			r.Injections = append(r.Injections, Injection{Overloads: true, From: 110 * second, Injected: 115 * second})
 			r.Requests = append(r.Requests, observed.Request{At: 112 * second, To: "10.0.0.1", Code: 502, Fault: "502"})
 		}},
 		{"only what was in flight on what died has failed", "no request", func(r *Record) { r.Requests = nil }},
-		{anotherLeads.name, "none was seen to", func(r *Record) {
-			for i := range r.Nodes[1].Looks {
-				r.Nodes[1].Looks[i].Leads = false
+		{leaderChanges.name, "none was seen to", func(r *Record) {
+			for i := range r.Nodes[1].Samples {
+				r.Nodes[1].Samples[i].IsLeader = false
 			}
 		}},
-		{untouched.name, "chaos/2 was on n2, port 8202, generation 1, and is on n2, port 8202, generation 2", func(r *Record) { atLast(r, observed.Row{Generation: 2, Port: 8202}) }},
+		{noReplacements.name, "chaos/2 was on n2, port 8202, generation 1, and is on n2, port 8202, generation 2", func(r *Record) { atLast(r, observed.Row{Generation: 2, Port: 8202}) }},
 		{samePorts.name, "and is on n2, port 8209, generation 1", func(r *Record) { atLast(r, observed.Row{Generation: 1, Port: 8209}) }},
-		{answers.name, `n1 has answered nothing for 15 s after "orchd is killed"`, func(r *Record) { r.Requests = r.Requests[:len(r.Requests)-1] }},
+		{keepsServing.name, `n1 has answered nothing for 15 s after "orchd is killed"`, func(r *Record) { r.Requests = r.Requests[:len(r.Requests)-1] }},
 	} {
 		r := sound(t)
 		c.breaks(r)
@@ -158,16 +158,16 @@ func TestPromisesCanBreak(t *testing.T) {
 		if len(found) == 0 {
 			t.Errorf("%s: not noticed: %s", c.promise, c.want)
 		}
-		told := false
+		reported := false
 		for _, f := range found {
-			told = told || f.Promise == c.promise && strings.Contains(f.What, c.want)
+			reported = reported || f.Property == c.promise && strings.Contains(f.What, c.want)
 		}
-		if !told {
+		if !reported {
 			t.Errorf("%s: found %v, want %q", c.promise, found, c.want)
 		}
 		shown[c.promise] = true
 	}
-	for _, p := range append(besides, promises...) {
+	for _, p := range append(besides, commonProperties...) {
 		if !shown[p.name] {
 			t.Errorf("nothing shows that %q can break", p.name)
 		}
@@ -176,29 +176,29 @@ func TestPromisesCanBreak(t *testing.T) {
 
 // atLast has the last look of all show the second container with another generation and port.
 func atLast(r *Record, as observed.Row) {
-	looks := r.Nodes[2].Looks
-	row := &looks[len(looks)-1].Rows[1]
+	samples := r.Nodes[2].Samples
+	row := &samples[len(samples)-1].Rows[1]
 	row.Generation, row.Port = as.Generation, as.Port
 }
 
 func TestMeasure(t *testing.T) {
 	r := sound(t)
-	r.Strikes[0].Lost, r.Strikes[0].Back = true, 108*second
+	r.Injections[0].MachineLost, r.Injections[0].ClientsBack = true, 108*second
 	r.Requests = append(r.Requests, observed.Request{At: 106 * second, To: "10.0.0.1", Fault: "connection refused"}, observed.Request{At: 106 * second, To: "10.0.0.3", Fault: "502"})
 	n := Measure(r)
-	if n.Made != 2004 || n.Failed[toTheLost] != 2 || n.Failed["502"] != 1 {
-		t.Errorf("%d requests, failed %v", n.Made, n.Failed)
+	if n.RequestCount != 2004 || n.Failed[causeMachineLost] != 2 || n.Failed["502"] != 1 {
+		t.Errorf("%d requests, failed %v", n.RequestCount, n.Failed)
 	}
 	for what, f := range map[string]struct {
 		got  *float64
 		want float64
-	}{"noticed": {n.Noticed, 1}, "new leader": {n.Leader, 1}, "out": {n.Out, 1}, "healthy again": {n.Again, 2}} {
+	}{"noticed": {n.Noticed, 1}, "new leader": {n.NewLeader, 1}, "out": {n.OutOfRotation, 1}, "healthy again": {n.HealthyAgain, 2}} {
 		if f.got == nil || *f.got < f.want || *f.got > f.want+0.1 {
-			t.Errorf("%s: %v, want %v", what, seconds(f.got), f.want)
+			t.Errorf("%s: %v, want %v", what, formatSeconds(f.got), f.want)
 		}
 	}
-	r.Strikes = nil
-	if n := Measure(r); n.Noticed != nil || n.Again != nil {
+	r.Injections = nil
+	if n := Measure(r); n.Noticed != nil || n.HealthyAgain != nil {
 		t.Errorf("nothing was done, and it was noticed: %+v", n)
 	}
 }
@@ -206,8 +206,8 @@ func TestMeasure(t *testing.T) {
 func TestResultIsKept(t *testing.T) {
 	r, dir := sound(t), t.TempDir()
 	r.Requests = append(r.Requests, observed.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "<502>"})
-	result := Judge(Case{}, r)
-	path, err := result.Keep(dir)
+	result := Evaluate(Case{}, r)
+	path, err := result.Save(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,10 +237,10 @@ func TestResultIsKept(t *testing.T) {
 		t.Errorf("%+v, %v", back, err)
 	}
 	var b strings.Builder
-	if err := Table(&b, []Result{result}); err != nil {
+	if err := PrintTable(&b, []Result{result}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"leader-killed  7     2003      2       1.0 s    1.0 s       1.0 s            2.0 s          BROKEN", "1 failed: " + inFlight, "1 failed: <502>", "BROKEN: only what was in flight"} {
+	for _, want := range []string{"leader-killed  7     2003      2       1.0 s    1.0 s       1.0 s            2.0 s          BROKEN", "1 failed: " + causeInFlight, "1 failed: <502>", "BROKEN: only what was in flight"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, b.String())
 		}

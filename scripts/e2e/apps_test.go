@@ -137,7 +137,7 @@ func TestApplications(t *testing.T) {
 	for _, yaml := range []string{shop, manual, greeter, ledger, mill, code} {
 		apply(t, c, c.Nodes[0], "compose", strings.NewReplacer("IMAGE", image, "PICTURES", pictures).Replace(yaml))
 	}
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 2*time.Minute), 7); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 2*time.Minute), 7); err != nil {
 		t.Fatal(err)
 	}
 	pem, key := local.Certificate(t, t.TempDir(), "shop.example")
@@ -182,7 +182,7 @@ func TestApplications(t *testing.T) {
 		},
 	} {
 		for _, n := range c.Nodes {
-			if err := testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error { return check(n) }); err != nil {
+			if err := testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error { return check(n) }); err != nil {
 				t.Errorf("%s, through %s: %v", name, n.ID, err)
 			}
 		}
@@ -224,7 +224,7 @@ func reachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.C
 	if _, err := n.Ctl(ctx, "delete", "ledger", "--yes"); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Until(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
 		status, err := n.Status(ctx)
 		for _, s := range status.Services {
 			if s.Name == "ledger" {
@@ -237,7 +237,7 @@ func reachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.C
 		t.Fatal(err)
 	}
 	apply(t, c, n, "again", spec)
-	err = testcluster.Until(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
 		_, err := n.Ctl(ctx, "exec", "greeter", "--", "etcdctl", "--endpoints", "http://ledger:2379", "put", "deed", "again")
 		return err
 	})
@@ -258,7 +258,7 @@ func busy(t *testing.T, ctx context.Context, c *testcluster.Cluster, n int, path
 			}
 		})
 	}
-	if err := testcluster.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	if err := testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := c.Nodes[1].Ctl(ctx, "events")
 		if err == nil && !strings.Contains(out, reason) {
 			err = errors.New("no container more")

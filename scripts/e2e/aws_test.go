@@ -66,16 +66,16 @@ func newAccount(t *testing.T) *account {
 // that are replaced.
 func (a *account) launch(ip string) *instance {
 	a.last++
-	n := testcluster.Add(a.cluster, fmt.Sprintf("i-%017x", a.last), ip)
+	n := testcluster.AddNode(a.cluster, fmt.Sprintf("i-%017x", a.last), ip)
 	n.Dir = filepath.Join(a.cluster.Dir, fmt.Sprint(a.last)) // the path of a socket is short
 	n.Socket = filepath.Join(n.Dir, "s")
-	n.Extra = []string{"--profile=cloud", "--snapshot-every=10s", "--snapshot-to=" + a.bucket + "&prefix=snapshots/"}
+	n.ExtraArgs = []string{"--profile=cloud", "--snapshot-every=10s", "--snapshot-to=" + a.bucket + "&prefix=snapshots/"}
 	return &instance{Node: n, account: a, stop: func() {}}
 }
 
 // command is orchaws on that machine, with systemctl as the tests have it.
 func (i *instance) command(args ...string) *exec.Cmd {
-	words := slices.Concat(i.Under, []string{filepath.Join(programs.Dir, "orchaws")}, args, []string{
+	words := slices.Concat(i.Wrapper, []string{filepath.Join(programs.Dir, "orchaws")}, args, []string{
 		"--notices=" + i.account.bucket + "&prefix=notices/", "--snapshots=" + i.account.bucket + "&prefix=snapshots/",
 		"--socket=" + i.Socket, "--data-dir=" + filepath.Join(i.Dir, "data"), "--patience=40s", "--acts=" + filepath.Join(programs.Dir, "context"),
 	})
@@ -125,7 +125,7 @@ func (i *instance) gather() {
 
 func (i *instance) manage(ctx context.Context) {
 	asked := filepath.Join(i.Dir, "asked")
-	testcluster.Until(ctx, 50*time.Millisecond, func() error {
+	testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 		b, err := os.ReadFile(asked)
 		if err != nil {
 			return err
@@ -206,7 +206,7 @@ func (a *account) gathered(limit time.Duration, machines ...*instance) string {
 		want = append(want, i.ID)
 	}
 	slices.Sort(want)
-	err := testcluster.Until(within(a.t, a.ctx, limit), 200*time.Millisecond, func() error {
+	err := testcluster.Poll(within(a.t, a.ctx, limit), 200*time.Millisecond, func() error {
 		for _, i := range machines {
 			s, err := i.Status(a.ctx)
 			if err != nil {
@@ -252,7 +252,7 @@ func TestMachinesOnAWS(t *testing.T) {
 	id := a.gathered(60*time.Second, one, two, three)
 
 	// It is up to stay once all have been in it for --patience; then acts comes by itself.
-	if _, err := one.Healthy(within(t, a.ctx, 120*time.Second), 1); err != nil {
+	if _, err := one.WaitHealthy(within(t, a.ctx, 120*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	for _, i := range []*instance{one, two, three} {
@@ -290,7 +290,7 @@ func TestMachinesOnAWS(t *testing.T) {
 		t.Errorf("cluster %s was lost with its disks, and is back", id)
 	}
 	// The volume was lost with the disks, and does not start empty by itself.
-	if err := testcluster.Until(within(t, a.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	if err := testcluster.Poll(within(t, a.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := five.Ctl(a.ctx, "status")
 		if err == nil && !strings.Contains(out, "no node has the data of volume acts") {
 			err = fmt.Errorf("status does not say what acts waits for:\n%s", out)
@@ -302,7 +302,7 @@ func TestMachinesOnAWS(t *testing.T) {
 	if _, err := five.Ctl(a.ctx, "volume", "move", "acts", five.ID, "--abandon-data", "--yes"); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := five.Healthy(within(t, a.ctx, 60*time.Second), 1)
+	rows, err := five.WaitHealthy(within(t, a.ctx, 60*time.Second), 1)
 	if err != nil {
 		t.Fatal(err)
 	}

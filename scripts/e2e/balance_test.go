@@ -14,7 +14,7 @@ import (
 func TestEqualShares(t *testing.T) {
 	c, ctx := cluster(t, 3, spec(5, 5)+"turn: exact\n")
 	for _, n := range c.Nodes {
-		if _, err := n.Healthy(within(t, ctx, 60*time.Second), 5); err != nil {
+		if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 5); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -68,13 +68,13 @@ func TestScalesByTheCount(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(1, 10)+"uncounted: [/api/v1/_health]\n")
 	n := c.Nodes[0]
-	if _, err := n.Healthy(within(t, ctx, 60*time.Second), 1); err != nil {
+	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
 	var load testcluster.Load
 	load.Burst(ctx, c.Nodes, "/api/v1/categories", 20)
-	rows, err := n.Healthy(within(t, ctx, 20*time.Second), 2)
+	rows, err := n.WaitHealthy(within(t, ctx, 20*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestScalesByTheCount(t *testing.T) {
 		}
 	}
 	load.Burst(ctx, alive, "/api/v1/categories", 45)
-	err = testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		s, err := alive[0].Status(ctx)
 		if err != nil {
 			return err
@@ -115,7 +115,7 @@ func TestScalesByTheCount(t *testing.T) {
 func TestScaleByHandLosesNothing(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(1, 10)+"uncounted: [/]\n")
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 1); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
@@ -129,7 +129,7 @@ func TestScaleByHandLosesNothing(t *testing.T) {
 		if want != "auto" {
 			fmt.Sscan(want, &n)
 		}
-		if _, err := c.Nodes[1].Healthy(within(t, ctx, 40*time.Second), n); err != nil {
+		if _, err := c.Nodes[1].WaitHealthy(within(t, ctx, 40*time.Second), n); err != nil {
 			t.Fatalf("scale %s: %v", want, err)
 		}
 	}
@@ -146,7 +146,7 @@ func TestScaleByHandLosesNothing(t *testing.T) {
 func serving(t *testing.T, c *testcluster.Cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		err := testcluster.Until(within(t, t.Context(), 30*time.Second), 20*time.Millisecond, func() error {
+		err := testcluster.Poll(within(t, t.Context(), 30*time.Second), 20*time.Millisecond, func() error {
 			resp, err := c.HTTP.Get(n.URL("/"))
 			if err != nil {
 				return err

@@ -18,7 +18,7 @@ func TestBeforeIsStoppedGracefully(t *testing.T) {
 	logsShow := func(want string) {
 		t.Helper()
 		for _, n := range c.Nodes {
-			if err := testcluster.Until(within(t, ctx, 2*time.Minute), 200*time.Millisecond, func() error {
+			if err := testcluster.Poll(within(t, ctx, 2*time.Minute), 200*time.Millisecond, func() error {
 				out, err := n.Ctl(ctx, "logs", "shop")
 				if err == nil && strings.Count(out, "shop/before | "+want) != 1 {
 					err = fmt.Errorf("logs = %q, want %q once", out, want)
@@ -37,7 +37,7 @@ func TestBeforeIsStoppedGracefully(t *testing.T) {
 	if _, err := c.Nodes[0].Ctl(ctx, "scale", "shop", "2"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 2*time.Minute), 2); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 2*time.Minute), 2); err != nil {
 		t.Fatalf("scaling while the command runs: %v", err)
 	}
 

@@ -44,7 +44,7 @@ func TestBreakOnPurpose(t *testing.T) {
 		Healthy                      float64 `json:"healthy_s"`
 	}
 	var out string
-	if err := testcluster.Until(ctx, 200*time.Millisecond, func() error { // the first version is being rolled out
+	if err := testcluster.Poll(ctx, 200*time.Millisecond, func() error { // the first version is being rolled out
 		out, err = chaos("--pause", "1s", "-o", "json")
 		if err != nil && !strings.Contains(out, "nothing was done") {
 			t.Fatalf("%v\n%s", err, out)
@@ -63,12 +63,12 @@ func TestBreakOnPurpose(t *testing.T) {
 	}
 	t.Logf("%s", out)
 
-	before, err := node.Healthy(ctx, 3)
+	before, err := node.WaitHealthy(ctx, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	x.killedInAPause(ctx, node)
-	if after, err := node.Healthy(ctx, 3); err != nil || after[1].Generation != before[1].Generation {
+	if after, err := node.WaitHealthy(ctx, 3); err != nil || after[1].Generation != before[1].Generation {
 		t.Errorf("the paused container did not go on: %+v, then %+v, %v", before, after, err)
 	}
 
@@ -93,7 +93,7 @@ func (x *tryout) killedInAPause(ctx context.Context, n *testcluster.Node) {
 	if err := cmd.Start(); err != nil {
 		x.t.Fatal(err)
 	}
-	err := testcluster.Until(ctx, 20*time.Millisecond, func() error {
+	err := testcluster.Poll(ctx, 20*time.Millisecond, func() error {
 		rows, err := n.PS(ctx)
 		if err != nil {
 			return err

@@ -73,7 +73,7 @@ func (b *browser) everywhere(t *testing.T, ctx context.Context, url string, fits
 	t.Helper()
 	for _, n := range b.nodes {
 		one := newBrowser([]*testcluster.Node{n}, b.http.Transport.(*http.Transport).TLSClientConfig.RootCAs)
-		if err := testcluster.Until(ctx, 50*time.Millisecond, func() error {
+		if err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 			_, c, err := one.visit(ctx, url)
 			if err == nil && !fits(c) {
 				err = fmt.Errorf("%s shows a certificate by %s until %s", n.ID, c.Issuer.CommonName, c.NotAfter)
@@ -96,7 +96,7 @@ func TestHTTPSByItself(t *testing.T) {
 	var hold sync.Mutex // while it is held no name has an address
 	c, ctx := clusterOf(t, 3, site("shop", "hosts: [shop.example]"), func(n *testcluster.Node) {
 		if tlsPort() != "443" {
-			n.Extra = []string{"--tls-addr=" + net.JoinHostPort(n.IP, tlsPort())}
+			n.ExtraArgs = []string{"--tls-addr=" + net.JoinHostPort(n.IP, tlsPort())}
 		}
 	})
 	port, err := strconv.Atoi(testcluster.ProxyPort())
@@ -134,7 +134,7 @@ func TestHTTPSByItself(t *testing.T) {
 	}
 	hold.Lock()
 	apply(t, c, c.Nodes[0], "blog", site("blog", "hosts: [blog.example]"))
-	err = testcluster.Until(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error { return tried(ctx, leader, "blog.example") })
+	err = testcluster.Poll(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error { return tried(ctx, leader, "blog.example") })
 	left := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == leader })
 	end() // who is connected to a node that is killed fails by it
 	if what := failed(); what != "" {

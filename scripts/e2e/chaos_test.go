@@ -19,7 +19,7 @@ import (
 func TestThreeNodesUnderLoad(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(6, 6))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 6); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
 	load := start(ctx, c)
@@ -55,7 +55,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 		t.Fatalf("%s leads although it was killed", leader.ID)
 	}
 	served := load.OK.Load()
-	if err := testcluster.Until(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error {
+	if err := testcluster.Poll(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error {
 		if got := load.OK.Load(); got < served+200 {
 			return fmt.Errorf("%d requests served since the leader was lost, want 200", got-served)
 		}
@@ -74,7 +74,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 	if err := leader.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := leader.Healthy(within(t, ctx, 60*time.Second), 6); err != nil {
+	if _, err := leader.WaitHealthy(within(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
 	if got := containerIDs(t, ctx, adopted); strings.Join(got, " ") != strings.Join(ids, " ") {
@@ -170,7 +170,7 @@ func replaced(t *testing.T, ctx context.Context, n *testcluster.Node, old testcl
 	t.Helper()
 	var now testcluster.Row
 	began := time.Now()
-	err := testcluster.Until(within(t, ctx, 20*time.Second), 10*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 20*time.Second), 10*time.Millisecond, func() error {
 		rows, err := n.PS(ctx)
 		if err != nil {
 			return err

@@ -20,7 +20,7 @@ import (
 func TestContractThroughPort80(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, strings.Replace(spec(5, 5), "target: /data", "target: /data, scope: cluster", 1))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 5); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 5); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
@@ -32,7 +32,7 @@ func TestContractThroughPort80(t *testing.T) {
 func TestUsersApart(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 0, "")
-	n := testcluster.Add(c, "n1", "127.0.77.1")
+	n := testcluster.AddNode(c, "n1", "127.0.77.1")
 	if err := c.Up(ctx, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -50,11 +50,11 @@ func TestUsersApart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := n.Healthy(within(t, ctx, 60*time.Second), 4); err != nil {
+	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 4); err != nil {
 		t.Fatal(err)
 	}
 	base := "http://" + n.IP + ":" + testcluster.ProxyPort()
-	err = testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		resp, err := c.HTTP.Get(base + "/api/v1/users")
 		if err == nil {
 			resp.Body.Close()

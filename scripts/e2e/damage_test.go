@@ -18,7 +18,7 @@ import (
 func TestDamagedLog(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, movable(3, 3))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	leader, err := c.Leader(within(t, ctx, 10*time.Second))
@@ -43,10 +43,10 @@ func TestDamagedLog(t *testing.T) {
 	if err := os.WriteFile(log, bytes.ReplaceAll(b, []byte("ACTS_DATA"), []byte("ACTS_DATE")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := hit.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrEnded) {
+	if err := hit.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrExited) {
 		t.Fatal(err)
 	}
-	err = testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		if hit.Running() {
 			return errors.New("it runs with a damaged log")
 		}
@@ -70,7 +70,7 @@ func TestDamagedLog(t *testing.T) {
 	if out, err := hit.Join(ctx, leader); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if _, err := hit.Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := hit.WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Error(err)
 	}
 	if out, err := anew(); err == nil || !strings.Contains(out, "in use by another orchd") {

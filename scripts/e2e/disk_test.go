@@ -21,7 +21,7 @@ import (
 func TestFullDisk(t *testing.T) {
 	works(t)
 	c, ctx, leader, small := withSmallDisk(t, 3)
-	err := testcluster.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		_, err := leader.Ctl(ctx, "transfer", small.ID)
 		return err
 	})
@@ -31,7 +31,7 @@ func TestFullDisk(t *testing.T) {
 	free := fillDisk(t, small)
 	impaired := func(want bool) { impairment(t, ctx, c, small, want) }
 	impaired(true)
-	err = testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		if now, err := c.Leader(ctx); err != nil || now == small {
 			return fmt.Errorf("leader is %+v (%v)", now, err)
 		}
@@ -60,7 +60,7 @@ func TestDrainOfANodeWithAFullDisk(t *testing.T) {
 	works(t)
 	c, ctx, leader, small := withSmallDisk(t, 6)
 	var before []testcluster.Row
-	err := testcluster.Until(within(t, ctx, 90*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 90*time.Second), 50*time.Millisecond, func() error {
 		rows, err := leader.PS(ctx)
 		if before = rowsOn(rows, small.ID); err == nil && len(before) != 2 {
 			err = fmt.Errorf("%d rows on %s", len(before), small.ID)
@@ -77,7 +77,7 @@ func TestDrainOfANodeWithAFullDisk(t *testing.T) {
 	if out, err := leader.Ctl(ctx, "drain", small.ID, "--deadline", "5m"); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
-	err = testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := leader.PS(ctx)
 		if err == nil && len(rowsOn(rows, small.ID)) > 0 {
 			err = fmt.Errorf("still there: %+v", rowsOn(rows, small.ID))
@@ -113,7 +113,7 @@ func withSmallDisk(t *testing.T, containers int) (c *testcluster.Cluster, ctx co
 		t.Skip("a small disk can only be mounted by root")
 	}
 	c, ctx = cluster(t, 3, spec(containers, containers))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), containers); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), containers); err != nil {
 		t.Fatal(err)
 	}
 	leader, err := c.Leader(ctx)
@@ -166,7 +166,7 @@ var fenced = regexp.MustCompile(`IMPAIRED\s+fenced`)
 // impairment waits until a node says that it is fenced, or that it is not.
 func impairment(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node, want bool) {
 	t.Helper()
-	err := testcluster.Until(within(t, ctx, 40*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 40*time.Second), 50*time.Millisecond, func() error {
 		// Something to write: the log of a cluster at rest needs no room.
 		resp, err := c.HTTP.Get(c.Nodes[2].URL("/api/v1/categories"))
 		if err != nil {

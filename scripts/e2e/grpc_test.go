@@ -51,7 +51,7 @@ func TestGRPCService(t *testing.T) {
 	image := imageOf(t, "echo")
 	c, ctx := cluster(t, 3, "")
 	apply(t, c, c.Nodes[0], "echo", fmt.Sprintf("name: echo\nimage: %s\nprotocol: http2\ncontainer_port: 50051\nscale: {min: 2}\n%s\n", image, soon))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 30*time.Second), 2); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 30*time.Second), 2); err != nil {
 		t.Fatal(err)
 	}
 	calling, stop := context.WithCancel(ctx)
@@ -65,7 +65,7 @@ func TestGRPCService(t *testing.T) {
 		}
 		defer conn.Close()
 		client := grpc_testing.NewTestServiceClient(conn)
-		err = testcluster.Until(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { return call(ctx, client) }) // a node hears of the table in a moment
+		err = testcluster.Poll(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { return call(ctx, client) }) // a node hears of the table in a moment
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +82,7 @@ func TestGRPCService(t *testing.T) {
 	if _, err := c.Nodes[1].Ctl(ctx, "restart", "echo"); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		rows, err := c.Nodes[1].PS(ctx)
 		if err != nil || len(rows) != 2 || rows[0].Generation != 2 || rows[1].Generation != 2 || !rows[0].Status || !rows[1].Status {
 			return fmt.Errorf("%+v, %w", rows, err)

@@ -16,7 +16,7 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 1, spec(2, 10)+"health: {silence: 2s}\n")
 	n := c.Nodes[0]
-	rows, err := n.Healthy(within(t, ctx, 30*time.Second), 2)
+	rows, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 				return
 			}
 			// They are kept when the old one is gone, which may be after the new one serves.
-			if err := testcluster.Until(within(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
+			if err := testcluster.Poll(within(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
 				out, err := n.Ctl(ctx, "logs", "acts", "--previous")
 				ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": refused)") // a slow engine says the first later
 				if err != nil || !strings.Contains(out, "acts/2 | ") || !ended {
@@ -46,7 +46,7 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 			}
 		})
 	}
-	if now, err := n.Healthy(within(t, ctx, 10*time.Second), 2); err != nil || now[0].Generation != rows[0].Generation {
+	if now, err := n.WaitHealthy(within(t, ctx, 10*time.Second), 2); err != nil || now[0].Generation != rows[0].Generation {
 		t.Errorf("the other row was touched: %+v, %v", now, err)
 	}
 }
@@ -57,7 +57,7 @@ func TestDyingContainerBacksOff(t *testing.T) {
 	mostlyWaits(t)
 	c, ctx := cluster(t, 1, spec(1, 10))
 	n := c.Nodes[0]
-	if _, err := n.Healthy(within(t, ctx, 30*time.Second), 1); err != nil {
+	if _, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	apply(t, c, n, "dying", `name: dying
@@ -117,7 +117,7 @@ func TestTakenPort(t *testing.T) {
 	}
 	defer l.Close()
 	apply(t, c, n, "acts", spec(1, 10))
-	rows, err := n.Healthy(within(t, ctx, 30*time.Second), 1)
+	rows, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 1)
 	if err != nil {
 		t.Fatal(err)
 	}

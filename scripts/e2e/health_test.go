@@ -32,7 +32,7 @@ func TestWaysOfHealth(t *testing.T) {
 			return nil
 		})
 		for _, n := range c.Nodes {
-			err := testcluster.Until(within(t, ctx, 5*time.Second), 20*time.Millisecond, func() error {
+			err := testcluster.Poll(within(t, ctx, 5*time.Second), 20*time.Millisecond, func() error {
 				resp, err := c.HTTP.Get(n.URL("/" + name + "/api/v1/_health"))
 				if err == nil {
 					resp.Body.Close()

@@ -11,7 +11,7 @@ import (
 
 func apply(t *testing.T, c *testcluster.Cluster, n *testcluster.Node, name, yaml string) {
 	t.Helper()
-	path, err := c.Spec(name, yaml)
+	path, err := c.WriteSpec(name, yaml)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func apply(t *testing.T, c *testcluster.Cluster, n *testcluster.Node, name, yaml
 func rowWith(t *testing.T, n *testcluster.Node, ctx context.Context, service string, fits func(testcluster.Row) error) testcluster.Row {
 	t.Helper()
 	var row testcluster.Row
-	err := testcluster.Until(ctx, 50*time.Millisecond, func() error {
+	err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 		rows, err := n.PS(t.Context()) // not ctx: the last look shall show a row
 		if err != nil {
 			return err

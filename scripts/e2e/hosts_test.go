@@ -44,13 +44,13 @@ func TestTwoSites(t *testing.T) {
 	c, ctx := cluster(t, 3, site("shop", `hosts: [Shop.Example., "*.shop.example"]`))
 	apply(t, c, c.Nodes[1], "blog", site("blog", "hosts: [bücher.example]"))
 	apply(t, c, c.Nodes[2], "cart", site("cart", "hosts: [shop.example]", "routes: [/api/v1/categories]"))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	type visit struct{ host, path, want string }
 	seen := func(through []*testcluster.Node, visits ...visit) {
 		t.Helper()
-		err := testcluster.Until(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { // a node hears of the table in a moment
+		err := testcluster.Poll(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { // a node hears of the table in a moment
 			for _, n := range through {
 				for _, v := range visits {
 					if got, err := askFor(c, ctx, n, v.host, v.path); err != nil || !strings.HasPrefix(got, v.want) {
@@ -72,14 +72,14 @@ func TestTwoSites(t *testing.T) {
 	}
 	seen(c.Nodes, sites...)
 
-	second, err := c.Spec("second", site("second", "hosts: [new.example, shop.example]"))
+	second, err := c.WriteSpec("second", site("second", "hosts: [new.example, shop.example]"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	refused(t, ctx, c.Nodes[1], "shop.example/ is shop's; give second routes or hosts of its own", "apply", "--yes", "-f", second)
 	apply(t, c, c.Nodes[1], "shop", site("shop", "hosts: [www.shop.example]"))
 	apply(t, c, c.Nodes[2], "second", site("second", "hosts: [new.example, shop.example]"))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 4); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 4); err != nil {
 		t.Fatal(err)
 	}
 	moved := []visit{{"shop.example", "/", "second/1"}, {"shop.example", "/api/v1/categories", "cart/1"}, {"www.shop.example", "/", "shop/1"}, {"a.shop.example", "/", nobody}}
@@ -102,7 +102,7 @@ func TestTwoSites(t *testing.T) {
 	if err := again.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error { return again.Ready(ctx) }); err != nil {
+	if err := testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error { return again.Ready(ctx) }); err != nil {
 		t.Fatal(err)
 	}
 	seen([]*testcluster.Node{again}, moved...)

@@ -35,19 +35,19 @@ func TestRebuildUnderSameTag(t *testing.T) {
 	}
 	waitForRelease := func(release, except string) (id string) {
 		t.Helper()
-		err := testcluster.Until(within(t, ctx, 2*time.Minute), 100*time.Millisecond, func() (err error) {
+		err := testcluster.Poll(within(t, ctx, 2*time.Minute), 100*time.Millisecond, func() (err error) {
 			id, err = n.Engine.Docker(ctx, "ps", "-q", "--filter", "label=release="+release)
 			if err == nil && (id == "" || id == except) {
 				err = errors.New("no new container of release " + release)
 			}
 			if err == nil {
-				_, err = n.Healthy(ctx, 1)
+				_, err = n.WaitHealthy(ctx, 1)
 			}
 			return err
 		})
 		return must(id, err)
 	}
-	path := must(c.Spec("acts", strings.Replace(movable(1, 1), "IMAGE", tag, 1)))
+	path := must(c.WriteSpec("acts", strings.Replace(movable(1, 1), "IMAGE", tag, 1)))
 
 	build("1")
 	must(n.Ctl(ctx, "apply", "--yes", "--wait", "3m", "-f", path))

@@ -38,7 +38,7 @@ func machines(t *testing.T, n int, flags ...string) (*testcluster.Cluster, conte
 	c := testcluster.New(programs, dir, n)
 	takeDown(t, c)
 	for _, n := range c.Nodes {
-		n.Extra = flags
+		n.ExtraArgs = flags
 		ownEngine(t, ctx, n)
 	}
 	if err := c.Up(ctx, ""); err != nil {
@@ -82,7 +82,7 @@ func TestPush(t *testing.T) {
 	second := grown(t, "pushed", 1<<20)
 	c, ctx := machines(t, 3)
 	n1 := c.Nodes[0]
-	path, err := c.Spec("acts", movable(3, 3))
+	path, err := c.WriteSpec("acts", movable(3, 3))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,8 +91,8 @@ func TestPush(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Log(out)
-	if err := testcluster.Until(within(t, ctx, 3*time.Minute), 100*time.Millisecond, func() error { // a node that got it late has its share later
-		rows, err := n1.Healthy(ctx, 3)
+	if err := testcluster.Poll(within(t, ctx, 3*time.Minute), 100*time.Millisecond, func() error { // a node that got it late has its share later
+		rows, err := n1.WaitHealthy(ctx, 3)
 		at := map[string]bool{}
 		for _, r := range rows {
 			at[r.Node] = true
@@ -152,7 +152,7 @@ auth: {htpasswd: {realm: test, path: %s}}
 		wait()
 	})
 	t.Cleanup(stop)
-	err = testcluster.Until(within(t, t.Context(), 10*time.Second), 20*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, t.Context(), 10*time.Second), 20*time.Millisecond, func() error {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			c.Close()
@@ -191,7 +191,7 @@ func TestFromRegistry(t *testing.T) {
 	publish(t, programs.Image, name)
 	c, ctx := machines(t, 3, "--registries=auto")
 	n1 := c.Nodes[0]
-	path, err := c.Spec("acts", strings.Replace(movable(2, 2), "IMAGE", name, 1))
+	path, err := c.WriteSpec("acts", strings.Replace(movable(2, 2), "IMAGE", name, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,8 +223,8 @@ func TestFromRegistry(t *testing.T) {
 
 	stop()
 	apply("goes on meaning what it did")
-	late := testcluster.Add(c, "n4", strings.TrimSuffix(n1.IP, "1")+"4")
-	late.Extra = n1.Extra
+	late := testcluster.AddNode(c, "n4", strings.TrimSuffix(n1.IP, "1")+"4")
+	late.ExtraArgs = n1.ExtraArgs
 	ownEngine(t, ctx, late)
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
@@ -232,7 +232,7 @@ func TestFromRegistry(t *testing.T) {
 	if _, err := late.Join(ctx, n1); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		events, err := late.Events(ctx)
 		if err != nil {
 			return err

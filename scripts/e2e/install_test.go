@@ -149,7 +149,7 @@ func TestInstalled(t *testing.T) {
 	if out, err := ctl.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if _, err := n.Healthy(within(t, ctx, 60*time.Second), 1); err != nil {
+	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)

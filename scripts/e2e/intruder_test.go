@@ -139,7 +139,7 @@ func TestNothingAnswersStrangers(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 2, spec(1, 1))
 	n := c.Nodes[0]
-	if _, err := n.Healthy(within(t, ctx, 60*time.Second), 1); err != nil {
+	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	s, err := n.Status(ctx)
@@ -237,7 +237,7 @@ func TestSiege(t *testing.T) {
 	// network may be silent.
 	c, ctx := cluster(t, 3, spec(2, 2), "--profile=cloud")
 	n := c.Nodes[0]
-	if _, err := n.Healthy(within(t, ctx, 60*time.Second), 2); err != nil {
+	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 2); err != nil {
 		t.Fatal(err)
 	}
 	leader, err := c.Leader(ctx)
@@ -290,11 +290,11 @@ func TestSiege(t *testing.T) {
 	}
 	read := hoard(t, leader, from, s.ClusterID)
 	fails := flood(t, ctx, leader, from, 10_000)
-	late := testcluster.Add(c, "n4", leader.IP[:strings.LastIndex(leader.IP, ".")]+".44")
+	late := testcluster.AddNode(c, "n4", leader.IP[:strings.LastIndex(leader.IP, ".")]+".44")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := late.JoinBy(ctx, leader, token); err != nil {
+	if out, err := late.JoinWithToken(ctx, leader, token); err != nil {
 		t.Errorf("an honest join: %s", out)
 	}
 	waits(t, ctx, leader, from, token)
@@ -318,7 +318,7 @@ func TestSiege(t *testing.T) {
 	if lines := strings.Count(leader.Log(100_000), "connections refused"); lines < 1 || lines > 5 {
 		t.Errorf("%d lines of refusals", lines)
 	}
-	err = testcluster.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		out, err := leader.Ctl(ctx, "nodes")
 		if err != nil || strings.Count(out, "alive") != 4 || strings.Contains(out, "intruder") {
 			return fmt.Errorf("%v\n%s", err, out)
@@ -328,7 +328,7 @@ func TestSiege(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	err = testcluster.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		if now := metric(t, leader, "go_goroutines"); now > goroutines+60 {
 			return fmt.Errorf("%v goroutines, %v before", now, goroutines)
 		}

@@ -41,7 +41,7 @@ func TestWriteWhileTheLeaderIsLost(t *testing.T) {
 func TestWipedVoterBeginsWithoutAVote(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(1, 10))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 30*time.Second), 1); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 30*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	leader, err := c.Leader(within(t, ctx, 10*time.Second))
@@ -64,7 +64,7 @@ func TestWipedVoterBeginsWithoutAVote(t *testing.T) {
 	if out, err := wiped.Join(ctx, via); err == nil || !strings.Contains(out, "orchctl remove "+wiped.ID) {
 		t.Fatalf("joined with another key: %v, %s", err, out)
 	}
-	err = testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		_, err := via.Ctl(ctx, "remove", wiped.ID)
 		return err
 	})
@@ -133,7 +133,7 @@ func TestJoinWhileTheLeaderIsLost(t *testing.T) {
 	if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	late := testcluster.Add(c, "n4", via.IP[:strings.LastIndex(via.IP, ".")]+".4")
+	late := testcluster.AddNode(c, "n4", via.IP[:strings.LastIndex(via.IP, ".")]+".4")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

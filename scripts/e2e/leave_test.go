@@ -17,7 +17,7 @@ func TestLeaveThatWouldCostTheMajority(t *testing.T) {
 	lost := c.Nodes[2]
 	lost.Kill()
 	var leaver *testcluster.Node
-	err := testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		leader, err := c.Leader(ctx)
 		if err != nil {
 			return err
@@ -46,14 +46,14 @@ func TestLeaveThatWouldCostTheMajority(t *testing.T) {
 	if out, err := leaver.Ctl(ctx, "remove", lost.ID); err != nil {
 		t.Fatal(out)
 	}
-	err = testcluster.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		_, err := leaver.Ctl(ctx, "leave")
 		return err
 	})
 	if err != nil {
 		t.Error(err)
 	}
-	err = testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		if leaver.Running() {
 			return errors.New(leaver.Log(2))
 		}

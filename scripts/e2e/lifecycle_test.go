@@ -21,7 +21,7 @@ import (
 func TestSIGTERM(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(3, 10))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
@@ -69,7 +69,7 @@ func slowRequest(t *testing.T, n *testcluster.Node) func() error {
 	body := `["slow"]`
 	fmt.Fprintf(conn, "POST /api/v1/categories HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", n.IP, len(body), body[:4])
 	// A connection that the node has not taken yet would be refused with its listener.
-	err = testcluster.Until(within(t, t.Context(), 20*time.Second), 5*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, t.Context(), 20*time.Second), 5*time.Millisecond, func() error {
 		text, err := metrics(n)
 		if err == nil && !strings.Contains(text, "\norch_proxy_in_flight{") {
 			err = errors.New("the request is not in flight")
@@ -114,7 +114,7 @@ func startsAgain(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	if _, err := testcluster.Docker(ctx, "kill", id); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		now, err := testcluster.ContainerID(ctx, rows[i])
 		if err == nil && now == id {
 			err = errors.New("it is still the one that was killed")
@@ -131,7 +131,7 @@ func startsAgain(t *testing.T, ctx context.Context, n *testcluster.Node) {
 func TestServesWithoutQuorum(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3))
-	rows, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3)
+	rows, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +143,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 			last = n
 		}
 	}
-	if _, err := last.Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := last.WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
@@ -151,7 +151,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 			n.Kill()
 		}
 	}
-	err = testcluster.Until(within(t, ctx, 15*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 15*time.Second), 50*time.Millisecond, func() error {
 		s, err := last.Status(ctx)
 		if err != nil {
 			return err
@@ -189,7 +189,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 	if err := last.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		resp, err := c.HTTP.Get(last.URL("/api/v1/categories"))
 		if err != nil {
 			return err
@@ -283,7 +283,7 @@ func TestForeignOrBrokenFolder(t *testing.T) {
 func TestInternalsAreClosed(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 1, strings.Replace(spec(1, 1), "expose_internal: true\n", "", 1))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 1); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)

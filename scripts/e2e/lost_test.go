@@ -170,8 +170,8 @@ func TestAddressesMove(t *testing.T) {
 	var machines []*instance
 	for i, s := range r.machines {
 		m := a.launch(private(i))
-		m.Under = []string{"ip", "netns", "exec", s.ns}
-		m.Extra = append(m.Extra, "--metrics-addr=127.0.0.1:7483", "--engine=process")
+		m.Wrapper = []string{"ip", "netns", "exec", s.ns}
+		m.ExtraArgs = append(m.ExtraArgs, "--metrics-addr=127.0.0.1:7483", "--engine=process")
 		s.forward(a.api, a.api)
 		store := strings.TrimPrefix(bucket.Query().Get("endpoint"), "http://")
 		s.forward(store, store)
@@ -190,7 +190,7 @@ func TestAddressesMove(t *testing.T) {
 	held := func(what string, not *instance) {
 		t.Helper()
 		began := time.Now()
-		err := testcluster.Until(within(t, a.ctx, 30*time.Second), 20*time.Millisecond, func() error {
+		err := testcluster.Poll(within(t, a.ctx, 30*time.Second), 20*time.Millisecond, func() error {
 			one, two := a.ec2.At(public1), a.ec2.At(public2)
 			if one == "" || two == "" || one == two || not != nil && (one == not.ID || two == not.ID) {
 				return fmt.Errorf("%s is at %q, %s at %q", public1, one, public2, two)

@@ -17,7 +17,7 @@ import (
 )
 
 // programs are built once for all tests; TestMain is their owner.
-var programs *testcluster.Programs
+var programs *testcluster.Binaries
 
 func TestMain(m *testing.M) {
 	os.Exit(run(m))
@@ -82,7 +82,7 @@ func movable(minimum, maximum int) string {
 // each node.
 func cluster(t *testing.T, n int, yaml string, flags ...string) (*testcluster.Cluster, context.Context) {
 	t.Helper()
-	return clusterOf(t, n, yaml, func(n *testcluster.Node) { n.Extra = flags })
+	return clusterOf(t, n, yaml, func(n *testcluster.Node) { n.ExtraArgs = flags })
 }
 
 // clusterOf is cluster of nodes to which something is done before they start.
@@ -98,7 +98,7 @@ func clusterOf(t *testing.T, n int, yaml string, before func(*testcluster.Node))
 	path := ""
 	if yaml != "" {
 		var err error
-		if path, err = c.Spec("acts", yaml); err != nil {
+		if path, err = c.WriteSpec("acts", yaml); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func TestNodeComesBackElsewhere(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	n, old := c.Nodes[2], c.Nodes[2].IP
@@ -25,7 +25,7 @@ func TestNodeComesBackElsewhere(t *testing.T) {
 	if err := n.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Until(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
 		out, err := c.Nodes[0].Ctl(ctx, "nodes", "-o", "json")
 		if err != nil {
 			return err
@@ -44,7 +44,7 @@ func TestNodeComesBackElsewhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3)
+	rows, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestNodeComesBackElsewhere(t *testing.T) {
 			t.Errorf("a row is still at the old address: %+v", r)
 		}
 	}
-	fresh := testcluster.Add(c, "n9", old)
+	fresh := testcluster.AddNode(c, "n9", old)
 	if err := fresh.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

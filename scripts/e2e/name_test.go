@@ -23,7 +23,7 @@ func means(t *testing.T, ctx context.Context, d *local.DNS, what string, nodes .
 		want = append(want, n.IP)
 	}
 	began := time.Now()
-	err := testcluster.Until(within(t, ctx, 30*time.Second), 20*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 30*time.Second), 20*time.Millisecond, func() error {
 		now, err := d.Resolver().LookupHost(ctx, actsName)
 		slices.Sort(now)
 		if err != nil || !slices.Equal(now, want) {
@@ -89,7 +89,7 @@ func TestName(t *testing.T) {
 func told(t *testing.T, ctx context.Context, nodes []*testcluster.Node, want string) {
 	t.Helper()
 	for _, n := range nodes {
-		err := testcluster.Until(within(t, ctx, 60*time.Second), 200*time.Millisecond, func() error {
+		err := testcluster.Poll(within(t, ctx, 60*time.Second), 200*time.Millisecond, func() error {
 			if out, _ := n.Ctl(ctx, "status"); !strings.Contains(out, actsName+": ") || !strings.Contains(out, want) {
 				return fmt.Errorf("%s does not say %q:\n%s", n.ID, want, out)
 			}

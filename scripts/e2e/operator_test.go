@@ -18,7 +18,7 @@ import (
 func TestOperatorsDay(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
@@ -69,7 +69,7 @@ func TestOperatorsDay(t *testing.T) {
 	if to == leader {
 		to = c.Nodes[2]
 	}
-	err = testcluster.Until(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error { // on a slow disk one may not be done in time
+	err = testcluster.Poll(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error { // on a slow disk one may not be done in time
 		if out, err := n.Ctl(ctx, "transfer", to.ID); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -90,7 +90,7 @@ func TestOperatorsDay(t *testing.T) {
 	if _, err := leaver.Ctl(ctx, "leave"); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		if leaver.Running() {
 			rows, _ := n.PS(ctx)
 			return fmt.Errorf("%s has not left yet: %+v", leaver.ID, rows)
@@ -100,7 +100,7 @@ func TestOperatorsDay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := n.Healthy(within(t, ctx, 30*time.Second), 3)
+	rows, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -197,11 +197,11 @@ func (s *street) serves(from string, row testcluster.Row, within time.Duration) 
 
 // settle lays out a node on this side and its peer on the other.
 func (s *street) settle(c *testcluster.Cluster) *testcluster.Node {
-	n, peer := testcluster.Add(c, "n1", s.here), testcluster.Add(c, "n2", s.node)
+	n, peer := testcluster.AddNode(c, "n1", s.here), testcluster.AddNode(c, "n2", s.node)
 	metrics := testcluster.ReserveNetwork() + ".1:7483"
-	n.Extra = []string{"--metrics-addr=" + metrics}
-	peer.Extra = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes on this side only
-	peer.Under = []string{"ip", "netns", "exec", s.ns}
+	n.ExtraArgs = []string{"--metrics-addr=" + metrics}
+	peer.ExtraArgs = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes on this side only
+	peer.Wrapper = []string{"ip", "netns", "exec", s.ns}
 	return n
 }
 
@@ -220,14 +220,14 @@ func TestAllPortsFromAnotherMachine(t *testing.T) {
 	takeDown(t, c)
 	foreign := s.scan(s.stranger) // what this machine has besides
 	n := s.settle(c)
-	path, err := c.Spec("acts", spec(2, 2))
+	path, err := c.WriteSpec("acts", spec(2, 2))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Up(ctx, path); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := n.Healthy(within(t, ctx, 60*time.Second), 2)
+	rows, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestAllPortsFromAnotherMachine(t *testing.T) {
 	}
 	own := rows[i]
 	guarded := func() error {
-		return testcluster.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+		return testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 			if err := s.serves(s.stranger, own, silence); err == nil {
 				return fmt.Errorf("%s answers a stranger", own.Addr)
 			}

@@ -35,7 +35,7 @@ func TestTwoProjectsWithTheSameNames(t *testing.T) {
 	c, ctx := cluster(t, 2, "")
 	files := map[string]string{}
 	for _, project := range []string{"blog", "shop"} {
-		path, err := c.Spec(project, strings.NewReplacer("IMAGE", image, "PROJECT", project).Replace(projectFile))
+		path, err := c.WriteSpec(project, strings.NewReplacer("IMAGE", image, "PROJECT", project).Replace(projectFile))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func TestTwoProjectsWithTheSameNames(t *testing.T) {
 
 	ctl(0, "delete", "db", "--yes")
 	ctl(0, "delete", "shop-db", "--yes")
-	if err := testcluster.Until(within(t, ctx, time.Minute), 100*time.Millisecond, func() error {
+	if err := testcluster.Poll(within(t, ctx, time.Minute), 100*time.Millisecond, func() error {
 		rows, err := c.Nodes[1].PS(ctx)
 		if err == nil && len(rows) != 2 {
 			err = fmt.Errorf("containers = %+v, want only the two clients", rows)

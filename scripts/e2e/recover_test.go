@@ -22,7 +22,7 @@ func TestRecover(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 5, spec(2, 6))
 	first := c.Nodes[0]
-	if _, err := first.Healthy(within(t, ctx, 60*time.Second), 2); err != nil {
+	if _, err := first.WaitHealthy(within(t, ctx, 60*time.Second), 2); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
@@ -60,7 +60,7 @@ func TestRecover(t *testing.T) {
 		}
 	}
 	for _, x := range []*testcluster.Node{n, other} {
-		if _, err := x.Healthy(within(t, ctx, 60*time.Second), 4); err != nil {
+		if _, err := x.WaitHealthy(within(t, ctx, 60*time.Second), 4); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -79,7 +79,7 @@ func comesBack(t *testing.T, ctx context.Context, old, leader, other *testcluste
 	if err := old.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		out, err := old.Ctl(ctx, "status")
 		if err == nil && (!strings.Contains(out, "excluded") || !strings.Contains(out, "join anew")) {
 			err = fmt.Errorf("it does not stand aside:\n%s", out)
@@ -121,7 +121,7 @@ func holder(t *testing.T, ctx context.Context, survivors []*testcluster.Node) *t
 
 func leaderless(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
-	err := testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		s, err := n.Status(ctx)
 		if err == nil && s.Leader != "" {
 			err = fmt.Errorf("%s still knows the leader %s", n.ID, s.Leader)
@@ -158,7 +158,7 @@ func loading(t *testing.T, ctx context.Context, nodes []*testcluster.Node) (stop
 // change at any time.
 func roles(t *testing.T, ctx context.Context, n *testcluster.Node, want map[string]string) {
 	t.Helper()
-	err := testcluster.Until(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
 		out, err := n.Ctl(ctx, "nodes", "-o", "json")
 		if err != nil {
 			return err

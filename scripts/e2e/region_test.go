@@ -161,8 +161,8 @@ func (r *region) resolves(d *local.DNS) {
 
 // node lays out the orchd of a machine.
 func (r *region) node(c *testcluster.Cluster, machine int, id string, flags ...string) *testcluster.Node {
-	n := testcluster.Add(c, id, private(machine))
-	n.Under = []string{"ip", "netns", "exec", r.machines[machine].ns}
-	n.Extra = append([]string{"--metrics-addr=127.0.0.1:7483", "--engine=process"}, flags...)
+	n := testcluster.AddNode(c, id, private(machine))
+	n.Wrapper = []string{"ip", "netns", "exec", r.machines[machine].ns}
+	n.ExtraArgs = append([]string{"--metrics-addr=127.0.0.1:7483", "--engine=process"}, flags...)
 	return n
 }

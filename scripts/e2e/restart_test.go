@@ -21,16 +21,16 @@ func underLoad(t *testing.T, flags []string) (c *testcluster.Cluster, ctx contex
 			t.Fatal(err)
 		}
 		t.Cleanup(m.Close)
-		n.Manager, n.Extra = m, flags
+		n.Manager, n.ExtraArgs = m, flags
 	})
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
 	clients := steadily(t, ctx, c)
 	stop, load := loading(t, ctx, c.Nodes)
 	stopPosts := posting(t, ctx, c, c.Nodes)
-	fresh := &testcluster.Load{Fresh: true}
+	fresh := &testcluster.Load{NewConnections: true}
 	arriving, leave := context.WithCancel(ctx)
 	var arrivals sync.WaitGroup
 	for _, n := range c.Nodes {
@@ -64,7 +64,7 @@ func TestRestartFailsNothing(t *testing.T) {
 		if err := n.Start(within(t, ctx, 20*time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		if err := testcluster.Until(within(t, ctx, 20*time.Second), 10*time.Millisecond, func() error { return n.Ready(ctx) }); err != nil {
+		if err := testcluster.Poll(within(t, ctx, 20*time.Second), 10*time.Millisecond, func() error { return n.Ready(ctx) }); err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("%s ended after %s and took requests after %s", n.ID, ended.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
@@ -81,7 +81,7 @@ func TestUpgradeIsNotFelt(t *testing.T) {
 	flags, talk := talking(t, 3, drain)
 	c, ctx, end := underLoad(t, flags)
 	apply(t, c, c.Nodes[0], "talk", talk)
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 6); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
 	relieve := func(n *testcluster.Node) {
@@ -105,7 +105,7 @@ func TestUpgradeIsNotFelt(t *testing.T) {
 			talks.conn.CloseNow()
 		}
 		for _, n := range c.Nodes {
-			if err := n.Relieved(within(t, ctx, 10*time.Second)); err != nil {
+			if err := n.WaitForPredecessors(within(t, ctx, 10*time.Second)); err != nil {
 				t.Error(err)
 			}
 		}

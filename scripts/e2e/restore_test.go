@@ -54,7 +54,7 @@ func TestSnapshotIntoANewCluster(t *testing.T) {
 			t.Fatalf("want %q: %v\n%s", want, err, out)
 		}
 	}
-	rows, err := n.Healthy(within(t, ctx, 60*time.Second), 2)
+	rows, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func savesWithSecret(t *testing.T, file, key string) string {
 	if _, err := n.Ctl(ctx, "scale", "acts", "2"); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := n.Healthy(within(t, ctx, 60*time.Second), 2)
+	rows, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,12 +90,12 @@ func savesWithSecret(t *testing.T, file, key string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Extra = []string{"--snapshot-to=" + kept, "--snapshot-every=10s", "--snapshot-keep=2"}
+	n.ExtraArgs = []string{"--snapshot-to=" + kept, "--snapshot-every=10s", "--snapshot-keep=2"}
 	if err := n.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	var scheduled []string
-	err = testcluster.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() (err error) {
+	err = testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() (err error) {
 		scheduled, err = filepath.Glob(filepath.Join(kept, "orch-*.snap"))
 		if err == nil && len(scheduled) == 0 {
 			err = fmt.Errorf("nothing in %s", kept)

@@ -102,7 +102,7 @@ func ends(t *testing.T, ctx context.Context, n *testcluster.Node, number uint64,
 func endsOf(t *testing.T, ctx context.Context, n *testcluster.Node, service string, number uint64, outcome string) []revision {
 	t.Helper()
 	var list []revision
-	err := testcluster.Until(ctx, 200*time.Millisecond, func() (err error) {
+	err := testcluster.Poll(ctx, 200*time.Millisecond, func() (err error) {
 		if list, err = history(t, n, service); err != nil {
 			return err
 		}
@@ -143,7 +143,7 @@ func TestRollOutLosesNothing(t *testing.T) {
 	second := derived(t, "second", "LABEL release=2", "ENV RELEASE=2")
 	base := spec(3, 3)
 	c, ctx := cluster(t, 3, base)
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
@@ -164,7 +164,7 @@ func TestRollOutLosesNothing(t *testing.T) {
 	began := time.Now()
 	apply(t, c, leader, "second", changed(base, second))
 	ends(t, within(t, ctx, 60*time.Second), others[0], 2, "good")
-	rows, err := others[0].Healthy(within(t, ctx, 10*time.Second), 3)
+	rows, err := others[0].WaitHealthy(within(t, ctx, 10*time.Second), 3)
 	if err == nil {
 		err = allOf(rows, 3, second)
 	}
@@ -188,7 +188,7 @@ func TestRollOutLosesNothing(t *testing.T) {
 		t.Errorf("what concerns no container replaced one: %+v, %v", rows, err)
 	}
 	apply(t, c, others[0], "fourth", strings.Replace(changed(base, second), "env: {", "env: {NEW: yes, ", 1))
-	err = testcluster.Until(within(t, ctx, 60*time.Second), 10*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 60*time.Second), 10*time.Millisecond, func() error {
 		rows, err := others[0].PS(ctx)
 		if err != nil {
 			return err
@@ -205,7 +205,7 @@ func TestRollOutLosesNothing(t *testing.T) {
 	}
 	leader.Kill()
 	ends(t, within(t, ctx, 90*time.Second), others[0], 4, "good")
-	rows, err = others[0].Healthy(within(t, ctx, 20*time.Second), 3)
+	rows, err = others[0].WaitHealthy(within(t, ctx, 20*time.Second), 3)
 	if err == nil {
 		err = allOf(rows, 3, second)
 	}
@@ -228,7 +228,7 @@ func TestBadVersionGoesBack(t *testing.T) {
 	second := derived(t, "good", "ENV RELEASE=2")
 	base := spec(3, 3)
 	c, ctx := cluster(t, 3, base)
-	first, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 3)
+	first, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -242,7 +242,7 @@ func TestBadVersionGoesBack(t *testing.T) {
 		t.Errorf("history %+v", list)
 	}
 	t.Logf("went back: %s", list[1].Reason)
-	rows, err := c.Nodes[0].Healthy(within(t, ctx, 20*time.Second), 3)
+	rows, err := c.Nodes[0].WaitHealthy(within(t, ctx, 20*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -270,7 +270,7 @@ func TestBadVersionGoesBack(t *testing.T) {
 		t.Fatalf("%v %s", err, out)
 	}
 	ends(t, within(t, ctx, 60*time.Second), c.Nodes[0], 6, "good")
-	rows, err = c.Nodes[0].Healthy(within(t, ctx, 20*time.Second), 3)
+	rows, err = c.Nodes[0].WaitHealthy(within(t, ctx, 20*time.Second), 3)
 	if err == nil {
 		err = allOf(rows, 3, programs.Image)
 	}
@@ -289,7 +289,7 @@ func TestBadVersionGoesBack(t *testing.T) {
 func TestDrainNodeLosesNothing(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, movable(6, 6))
-	if _, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 6); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
 	serving(t, c)
@@ -306,7 +306,7 @@ func TestDrainNodeLosesNothing(t *testing.T) {
 	await := func(what string, n int, limit time.Duration) {
 		t.Helper()
 		began := time.Now()
-		err := testcluster.Until(within(t, ctx, limit), 50*time.Millisecond, func() error {
+		err := testcluster.Poll(within(t, ctx, limit), 50*time.Millisecond, func() error {
 			rows, err := c.Nodes[0].PS(ctx)
 			if err == nil && on(rows, "n2") == n {
 				err = allOf(rows, 6, programs.Image)
@@ -344,7 +344,7 @@ func TestDrainNodeLosesNothing(t *testing.T) {
 func TestRowsComeBack(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, movable(6, 6))
-	rows, err := c.Nodes[0].Healthy(within(t, ctx, 60*time.Second), 6)
+	rows, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 6)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -369,7 +369,7 @@ func TestRowsComeBack(t *testing.T) {
 			return err
 		}
 	}
-	if err := testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, on(0)); err != nil {
+	if err := testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, on(0)); err != nil {
 		t.Fatalf("made elsewhere: %v", err)
 	}
 	stop, load := loading(t, ctx, c.Nodes[:2])
@@ -377,7 +377,7 @@ func TestRowsComeBack(t *testing.T) {
 	if err := lost.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := testcluster.Until(within(t, ctx, 90*time.Second), 50*time.Millisecond, on(2)); err != nil {
+	if err := testcluster.Poll(within(t, ctx, 90*time.Second), 50*time.Millisecond, on(2)); err != nil {
 		t.Fatalf("back: %v", err)
 	}
 	stop()
@@ -403,7 +403,7 @@ func TestImageBuiltAgain(t *testing.T) {
 	n := c.Nodes[0]
 	runs := func() string {
 		t.Helper()
-		rows, err := n.Healthy(within(t, ctx, 60*time.Second), 1)
+		rows, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -419,7 +419,7 @@ func TestImageBuiltAgain(t *testing.T) {
 	first = runs()
 	ends(t, within(t, ctx, 20*time.Second), n, 1, "good")
 	derived(t, "moving", "ENV RELEASE=2")
-	path, err := c.Spec("again", yaml)
+	path, err := c.WriteSpec("again", yaml)
 	if err != nil {
 		t.Fatal(err)
 	}

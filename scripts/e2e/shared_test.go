@@ -27,14 +27,14 @@ func TestPhotosOfAllNodes(t *testing.T) {
 		t.Skip("a container that is lost with its node is Docker's")
 	}
 	db := local.NewPostgres(t)
-	c, ctx := clusterOf(t, 3, "", func(n *testcluster.Node) { n.Extra = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })
+	c, ctx := clusterOf(t, 3, "", func(n *testcluster.Node) { n.ExtraArgs = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })
 	// The one volume has the server's socket: nodes on loopback have no address for containers.
 	socket := filepath.Join(db.Dir, "volumes", "database")
 	if err := errors.Join(os.Chmod(db.Dir, 0o711), os.MkdirAll(socket, 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	const name = ".s.PGSQL.5432"
-	if err := testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error { return os.Link(filepath.Join(db.Dir, name), filepath.Join(socket, name)) }); err != nil {
+	if err := testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error { return os.Link(filepath.Join(db.Dir, name), filepath.Join(socket, name)) }); err != nil {
 		t.Fatal(err)
 	}
 	yaml := strings.Replace(movable(3, 3), "env: {ACTS_DATA: /tmp}", "env: {ACTS_DATA: /tmp, ACTS_PHOTOS: database}\nsecret_env: {ACTS_DATABASE: '"+db.DSN("/database")+"'}\nvolumes: [{name: database, target: /database, if_lost: begin}]", 1)
@@ -60,7 +60,7 @@ func TestPhotosOfAllNodes(t *testing.T) {
 	if _, err := testcluster.Docker(ctx, append([]string{"rm", "-f"}, ids...)...); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := left[0].PS(ctx)
 		if on := rowsOn(rows, lost); len(on) > 0 {
 			return fmt.Errorf("%+v is on a node that is gone", on)
@@ -93,12 +93,12 @@ func send(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, body 
 // it out, and returns their rows.
 func seenBy(t *testing.T, ctx context.Context, c *testcluster.Cluster, through []*testcluster.Node, photo []byte) []testcluster.Row {
 	t.Helper()
-	rows, err := through[0].Healthy(within(t, ctx, 60*time.Second), 3)
+	rows, err := through[0].WaitHealthy(within(t, ctx, 60*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	by := map[string]bool{}
-	err = testcluster.Until(within(t, ctx, 30*time.Second), 10*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 30*time.Second), 10*time.Millisecond, func() error {
 		for _, n := range through {
 			resp, err := c.HTTP.Get(n.URL("/api/v1/acts/1/image"))
 			if err != nil {

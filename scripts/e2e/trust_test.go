@@ -53,7 +53,7 @@ func TestRoles(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(1, 10))
 	n1, n2 := c.Nodes[0], c.Nodes[1]
-	if _, err := n1.Healthy(within(t, ctx, 30*time.Second), 1); err != nil {
+	if _, err := n1.WaitHealthy(within(t, ctx, 30*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	people := map[string]person{}
@@ -91,7 +91,7 @@ func TestRoles(t *testing.T) {
 	if out, err := people["admin"].ctl(ctx, "revoke", "p-deploy"); err != nil {
 		t.Fatal(out)
 	}
-	err := testcluster.Until(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error {
 		for _, n := range c.Nodes {
 			if out, err := people["deploy"].ctl(ctx, "--addr", n.IP+":7480", "ps"); err == nil || !strings.Contains(out, "no grant") {
 				return fmt.Errorf("revoked, and let in by %s: %s", n.ID, out)
@@ -142,13 +142,13 @@ func TestTokens(t *testing.T) {
 	}
 	void := rotate()
 	expired := rotate("--ttl", "1s")
-	joiner := testcluster.Add(c, "n2", strings.TrimSuffix(n1.IP, ".1")+".2")
+	joiner := testcluster.AddNode(c, "n2", strings.TrimSuffix(n1.IP, ".1")+".2")
 	if err := joiner.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	refused := func(name, token, want string) {
 		t.Helper()
-		out, err := joiner.JoinBy(ctx, n1, token)
+		out, err := joiner.JoinWithToken(ctx, n1, token)
 		if err == nil || !strings.Contains(out, want) {
 			t.Errorf("%s: %v, %s; want %q", name, err, out, want)
 		}
@@ -156,7 +156,7 @@ func TestTokens(t *testing.T) {
 			t.Errorf("%s: the token is shown: %s", name, out)
 		}
 	}
-	err = testcluster.Until(within(t, ctx, 20*time.Second), 200*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 20*time.Second), 200*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "token", "show")
 		if err == nil && !strings.Contains(out, "void") {
 			err = fmt.Errorf("it is still valid: %s", out)
@@ -178,20 +178,20 @@ func TestTokens(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(block, "x"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := joiner.JoinBy(ctx, n1, good); err == nil {
+	if out, err := joiner.JoinWithToken(ctx, n1, good); err == nil {
 		t.Fatalf("joined without an identity on disk: %s", out)
 	}
 	if err := os.RemoveAll(block); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := joiner.JoinBy(ctx, n1, good); err != nil {
+	if out, err := joiner.JoinWithToken(ctx, n1, good); err != nil {
 		t.Errorf("the join was not finished: %s", out)
 	}
-	late := testcluster.Add(c, "n3", strings.TrimSuffix(n1.IP, ".1")+".3")
+	late := testcluster.AddNode(c, "n3", strings.TrimSuffix(n1.IP, ".1")+".3")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := late.JoinBy(ctx, n1, good); err == nil || !strings.Contains(out, "used up") {
+	if out, err := late.JoinWithToken(ctx, n1, good); err == nil || !strings.Contains(out, "used up") {
 		t.Errorf("used up: %v, %s", err, out)
 	}
 	// Through a follower, with a token that another node has made.
@@ -199,7 +199,7 @@ func TestTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(fresh)
 	}
-	if out, err := late.JoinBy(ctx, joiner, fresh); err != nil {
+	if out, err := late.JoinWithToken(ctx, joiner, fresh); err != nil {
 		t.Error(out)
 	}
 }
@@ -217,7 +217,7 @@ func TestRemovedNode(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3))
 	n1, gone := c.Nodes[0], c.Nodes[2]
-	if _, err := n1.Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := n1.WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := n1.Ctl(ctx, "transfer", n1.ID); err != nil && !strings.Contains(out, "knows no new leader") {
@@ -229,7 +229,7 @@ func TestRemovedNode(t *testing.T) {
 	if out, err := n1.Ctl(ctx, "remove", gone.ID, "--force"); err != nil {
 		t.Fatal(out)
 	}
-	err := testcluster.Until(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		if gone.Running() {
 			return fmt.Errorf("the removed node goes on: %s", gone.Log(3))
 		}
@@ -241,8 +241,8 @@ func TestRemovedNode(t *testing.T) {
 	if log := gone.Log(20); !strings.Contains(log, "set aside") {
 		t.Errorf("it does not say what it did:\n%s", log)
 	}
-	err = testcluster.Until(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
-		rows, err := n1.Healthy(ctx, 3)
+	err = testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+		rows, err := n1.WaitHealthy(ctx, 3)
 		for _, r := range rows {
 			if r.Node == gone.ID {
 				return fmt.Errorf("a row is still on it: %+v", r)
@@ -254,7 +254,7 @@ func TestRemovedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The gossip key that it knew is exchanged, without anybody asking.
-	err = testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "events")
 		if err == nil && !strings.Contains(out, "the old gossip key is gone") {
 			err = fmt.Errorf("%s", out)
@@ -279,7 +279,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, spec(3, 3), "--profile=cloud") // as in TestSiege
 	n1 := c.Nodes[0]
-	if _, err := n1.Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := n1.WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	p := granted(t, ctx, n1, "bob", "read")
@@ -295,7 +295,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 		t.Fatal(out)
 	}
 	issuers := map[string]bool{}
-	err := testcluster.Until(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		clear(issuers)
 		for _, n := range c.Nodes {
 			out, err := n.Ctl(ctx, "trust", "-o", "json")
@@ -338,7 +338,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	if out, err := p.ctl(ctx, "ps"); err != nil {
 		t.Error(out)
 	}
-	late := testcluster.Add(c, "n4", strings.TrimSuffix(n1.IP, ".1")+".4")
+	late := testcluster.AddNode(c, "n4", strings.TrimSuffix(n1.IP, ".1")+".4")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -362,7 +362,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	works(t)
 	c, ctx := cluster(t, 3, withSecret(spec(2, 2), secret))
 	n1 := c.Nodes[0]
-	rows, err := n1.Healthy(within(t, ctx, 60*time.Second), 2)
+	rows, err := n1.WaitHealthy(within(t, ctx, 60*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -434,7 +434,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	if err != nil || !strings.Contains(same, "othing") {
 		t.Errorf("the same again: %v, %s", err, same)
 	}
-	path, err := c.Spec("other", withSecret(spec(2, 2), secret+"-2"))
+	path, err := c.WriteSpec("other", withSecret(spec(2, 2), secret+"-2"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -188,7 +188,7 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 	for _, number := range []string{"1", "2", "3"} {
 		nodes["n"+number] = &testcluster.Node{Socket: filepath.Join(x.folder, "node"+number, "orchd.sock")}
 	}
-	rows, err := nodes["n1"].Healthy(ctx, 1)
+	rows, err := nodes["n1"].WaitHealthy(ctx, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 	if err := ctl("scale", "acts", "3"); err != nil {
 		t.Fatal(err)
 	}
-	if rows, err = nodes[survivor].Healthy(ctx, 3); err != nil || len(nodesOfRows(rows)) != 3 {
+	if rows, err = nodes[survivor].WaitHealthy(ctx, 3); err != nil || len(nodesOfRows(rows)) != 3 {
 		t.Fatalf("containers = %+v, %v; want one on each node", rows, err)
 	}
 
@@ -222,7 +222,7 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
-	err = testcluster.Until(ctx, 100*time.Millisecond, func() error {
+	err = testcluster.Poll(ctx, 100*time.Millisecond, func() error {
 		rows, err := nodes[survivor].PS(ctx)
 		healthy := slices.DeleteFunc(slices.Clone(rows), func(r testcluster.Row) bool { return !r.Status || r.Node == owner })
 		if err == nil && len(healthy) != 3 {
@@ -296,7 +296,7 @@ func TestHalfUp(t *testing.T) {
 	if err := up.Start(); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Until(within(t, t.Context(), 20*time.Second), time.Millisecond, func() error {
+	err := testcluster.Poll(within(t, t.Context(), 20*time.Second), time.Millisecond, func() error {
 		_, err := os.Stat(filepath.Join(x.folder, "node2/pid"))
 		return err
 	})

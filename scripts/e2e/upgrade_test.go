@@ -63,7 +63,7 @@ func TestUpgrade(t *testing.T) {
 	c := testcluster.New(programs, dir, 3)
 	takeDown(t, c)
 	old, first, late := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	old.Program, late.Program = before, before
+	old.Binary, late.Binary = before, before
 	for _, n := range c.Nodes {
 		if err := n.Start(ctx); err != nil {
 			t.Fatal(err)
@@ -78,7 +78,7 @@ func TestUpgrade(t *testing.T) {
 	known := strings.Replace(spec(2, 4), soon, "", 1) // to the first release
 	apply(t, c, first, "acts", known)
 	for _, n := range c.Nodes[:2] {
-		if _, err := n.Healthy(within(t, ctx, 30*time.Second), 2); err != nil {
+		if _, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 2); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -89,13 +89,13 @@ func TestUpgrade(t *testing.T) {
 		if _, err := n.Ctl(ctx, "scale", "acts", "3"); err != nil {
 			t.Error(err)
 		}
-		if _, err := n.Healthy(within(t, ctx, 60*time.Second), 3); err != nil {
+		if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
 			t.Fatal(err)
 		}
 	}
 
 	newer := known + "health: {host: acts.example}\n"
-	path, err := c.Spec("newer", newer)
+	path, err := c.WriteSpec("newer", newer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,11 +109,11 @@ func TestUpgrade(t *testing.T) {
 	if err := old.Stop(20 * time.Second); err != nil {
 		t.Fatal(err)
 	}
-	old.Program = ""
+	old.Binary = ""
 	if err := old.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Until(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		_, err := old.Ctl(ctx, "upgrade", "--finish")
 		return err
 	})
@@ -126,11 +126,11 @@ func TestUpgrade(t *testing.T) {
 	if err := old.Stop(20 * time.Second); err != nil {
 		t.Fatal(err)
 	}
-	old.Program = before
-	if err := old.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrEnded) {
+	old.Binary = before
+	if err := old.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrExited) {
 		t.Fatal(err)
 	}
-	err = testcluster.Until(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		if old.Running() {
 			return fmt.Errorf("%s runs on", old.ID)
 		}
@@ -142,7 +142,7 @@ func TestUpgrade(t *testing.T) {
 	if out, err := late.Join(ctx, first); err == nil || !strings.Contains(out, "install the release there that the other nodes run") {
 		t.Errorf("a node of the first release joins: %v, %s", err, out)
 	}
-	old.Program = ""
+	old.Binary = ""
 	if err := old.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

@@ -38,13 +38,13 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 		t.Run(release, func(t *testing.T) {
 			mostlyWaits(t)
 			program := ofRelease(t, within(t, t.Context(), 5*time.Minute), release)
-			c, ctx := clusterOf(t, 2, "", func(n *testcluster.Node) { n.Program, n.Extra = program, flags })
+			c, ctx := clusterOf(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = program, flags })
 			s := &upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0], files: map[string]string{}, dataOn: map[string][]string{}}
 			s.deployOnRelease()
 			before := s.containers(4)
 
 			s.upgradeNode(c.Nodes[0])
-			cache, err := c.Spec("cache", "name: cache\nimage: IMAGE\nroutes: [/cache]\nport_base: 8500\nvolumes: [{name: cache, target: /data, scope: node}]\n")
+			cache, err := c.WriteSpec("cache", "name: cache\nimage: IMAGE\nroutes: [/cache]\nport_base: 8500\nvolumes: [{name: cache, target: /data, scope: node}]\n")
 			s.must(err)
 			for _, n := range c.Nodes { // a new one and an old one
 				s.expect(n, "scope is left out", "apply", "--dry-run", "-f", cache)
@@ -105,11 +105,11 @@ rollout: {healthy_within: 5m}
 `, service.name, 8100+100*i, service.scale)
 	}
 	for _, name := range slices.Sorted(maps.Keys(specs)) {
-		s.files[name], err = s.cluster.Spec(name, specs[name])
+		s.files[name], err = s.cluster.WriteSpec(name, specs[name])
 		s.must(err)
 		s.expect(s.first, "service "+name+" applied", "apply", "--yes", "-f", s.files[name])
 	}
-	rows, err := s.first.Healthy(within(s.t, s.ctx, time.Minute), 5)
+	rows, err := s.first.WaitHealthy(within(s.t, s.ctx, time.Minute), 5)
 	s.must(err)
 	for _, row := range rows {
 		s.dataOn[row.Service] = append(s.dataOn[row.Service], row.Node)
@@ -141,11 +141,11 @@ func (s *upgradeScenario) checkDataUntouched() {
 func (s *upgradeScenario) upgradeNode(n *testcluster.Node) {
 	s.t.Helper()
 	s.must(n.Stop(time.Minute))
-	n.Program, n.Extra = "", nil
+	n.Binary, n.ExtraArgs = "", nil
 	s.must(n.Start(s.ctx))
 	for _, n := range s.cluster.Nodes {
 		ctx := within(s.t, s.ctx, 30*time.Second)
-		s.must(testcluster.Until(ctx, 50*time.Millisecond, func() error {
+		s.must(testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 			status, err := n.Status(ctx)
 			if err == nil && !status.Quorum {
 				err = fmt.Errorf("%s has no quorum", n.ID)
@@ -158,7 +158,7 @@ func (s *upgradeScenario) upgradeNode(n *testcluster.Node) {
 // containers waits for that many healthy containers, and describes each so that a restart shows.
 func (s *upgradeScenario) containers(count int) map[string]string {
 	s.t.Helper()
-	rows, err := s.first.Healthy(within(s.t, s.ctx, time.Minute), count)
+	rows, err := s.first.WaitHealthy(within(s.t, s.ctx, time.Minute), count)
 	s.must(err)
 	described := map[string]string{}
 	for _, row := range rows {
@@ -178,7 +178,7 @@ func (s *upgradeScenario) containers(count int) map[string]string {
 // awaitService waits until the containers of a service are healthy and on exactly these nodes.
 func (s *upgradeScenario) awaitService(service string, nodes ...string) {
 	s.t.Helper()
-	s.must(testcluster.Until(within(s.t, s.ctx, time.Minute), 100*time.Millisecond, func() error {
+	s.must(testcluster.Poll(within(s.t, s.ctx, time.Minute), 100*time.Millisecond, func() error {
 		rows, err := s.first.PS(s.ctx)
 		var got []string
 		for _, row := range rows {
@@ -198,7 +198,7 @@ func (s *upgradeScenario) awaitService(service string, nodes ...string) {
 // checkAdopted waits until a volume is a cluster volume that its node has confirmed.
 func (s *upgradeScenario) checkAdopted(volume string) {
 	s.t.Helper()
-	s.must(testcluster.Until(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	s.must(testcluster.Poll(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := s.first.Ctl(s.ctx, "volume", "ls", "-o", "json")
 		if err != nil {
 			return err
@@ -228,7 +228,7 @@ func (s *upgradeScenario) expect(n *testcluster.Node, want string, command ...st
 // eventually repeats a command until it succeeds and prints want.
 func (s *upgradeScenario) eventually(want string, command ...string) {
 	s.t.Helper()
-	s.must(testcluster.Until(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	s.must(testcluster.Poll(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := s.first.Ctl(s.ctx, command...)
 		if err == nil && !strings.Contains(out, want) {
 			err = fmt.Errorf("%v: want %q in:\n%s", command, want, out)

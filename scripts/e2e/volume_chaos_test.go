@@ -87,7 +87,7 @@ func newMoveTrial(t *testing.T, image string) *moveTrial {
 	m := &moveTrial{files: map[string][]byte{}, groups: map[*testcluster.Node]int{}}
 	m.volumeCluster = newVolumeCluster(t, 3, image, func(n *testcluster.Node) {
 		m.groups[n] = 1<<20 + rand.IntN(1<<30)
-		n.Under = []string{"setpriv", "--regid", strconv.Itoa(m.groups[n]), "--clear-groups", "--pdeathsig", "keep"}
+		n.Wrapper = []string{"setpriv", "--regid", strconv.Itoa(m.groups[n]), "--clear-groups", "--pdeathsig", "keep"}
 	})
 	m.checkOneContainer = m.watchOneContainer("store")
 	m.apply(notesSpec("store", "volumes: [{name: store, target: /data}]", "grace: 5m"))

@@ -40,7 +40,7 @@ type volumeCluster struct {
 func newVolumeCluster(t *testing.T, nodes int, image string, prepare ...func(*testcluster.Node)) *volumeCluster {
 	t.Helper()
 	c, ctx := clusterOf(t, nodes, "", func(n *testcluster.Node) {
-		n.Extra = []string{"--profile=cloud"}
+		n.ExtraArgs = []string{"--profile=cloud"}
 		for _, f := range prepare {
 			f(n)
 		}
@@ -77,7 +77,7 @@ func (c *volumeCluster) must(err error) {
 
 func (c *volumeCluster) await(what string, condition func() error) {
 	c.t.Helper()
-	if err := testcluster.Until(within(c.t, c.ctx, volumeWait), 50*time.Millisecond, condition); err != nil {
+	if err := testcluster.Poll(within(c.t, c.ctx, volumeWait), 50*time.Millisecond, condition); err != nil {
 		c.t.Fatalf("%s: %v", what, err)
 	}
 }
@@ -109,7 +109,7 @@ func (c *volumeCluster) awaitOutput(want string, args ...string) {
 // apply returns the plan that was printed.
 func (c *volumeCluster) apply(yaml string) string {
 	c.t.Helper()
-	path, err := c.Spec("compose", strings.ReplaceAll(yaml, "IMAGE", c.image))
+	path, err := c.WriteSpec("compose", strings.ReplaceAll(yaml, "IMAGE", c.image))
 	c.must(err)
 	return c.ctl("apply", "--yes", "-f", path)
 }

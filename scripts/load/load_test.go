@@ -123,7 +123,7 @@ func TestSettlingEndsInTime(t *testing.T) {
 		c := Default()
 		c.For, c.Users, c.Categories, c.Requests = 10*time.Second, 1000, 1000, 3000
 		start := time.Now()
-		town, err := newTown(c, start)
+		town, err := newDataset(c, start)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -141,7 +141,7 @@ func TestSettlingEndsInTime(t *testing.T) {
 				return nil, r.Context().Err()
 			}
 		})
-		if err := through(t.Context(), c, town, v, io.Discard); err == nil || !strings.Contains(err.Error(), "-for 10s was over") {
+		if err := generateLoad(t.Context(), c, town, v, io.Discard); err == nil || !strings.Contains(err.Error(), "-for 10s was over") {
 			t.Errorf("error %v", err)
 		}
 		if took, n := time.Since(start), asked.Load(); took > c.For || n < 90 || n > 101 {
@@ -149,10 +149,10 @@ func TestSettlingEndsInTime(t *testing.T) {
 		}
 		town.users, town.categories = town.users[:3], town.categories[:3]
 		start = time.Now()
-		if err := cleared(t.Context(), c, town, v); err == nil || strings.Count(err.Error(), "\n") > 0 {
+		if err := cleanUp(t.Context(), c, town, v); err == nil || strings.Count(err.Error(), "\n") > 0 {
 			t.Errorf("nothing was removed; it says, not in one line: %v", err)
 		}
-		if took := time.Since(start); took > clearing {
+		if took := time.Since(start); took > cleanupTimeout {
 			t.Errorf("clearing took %s", took)
 		}
 	})
@@ -207,7 +207,7 @@ func TestFaultyFlagsAreAllNamed(t *testing.T) {
 
 func TestPaceHasItsMeanAndItsBursts(t *testing.T) {
 	c := Default()
-	p := newPace(c)
+	p := newArrivalProcess(c)
 	const end = 10_000 * time.Second
 	perSecond := map[int]int{}
 	visits := 0
@@ -215,7 +215,7 @@ func TestPaceHasItsMeanAndItsBursts(t *testing.T) {
 		visits++
 		perSecond[int(at/time.Second)]++
 	}
-	share := c.Lasting.Seconds() / (c.Lasting + c.Every).Seconds()
+	share := c.BurstLength.Seconds() / (c.BurstLength + c.BurstInterval).Seconds()
 	want := end.Seconds() * c.Rate * (1 - share + share*c.Burst)
 	if ratio := float64(visits) / want; ratio < 0.85 || ratio > 1.15 {
 		t.Errorf("%d visits, want about %.0f", visits, want)
@@ -245,7 +245,7 @@ func TestCategoriesAreZipf(t *testing.T) {
 
 func TestPhotoIsAJPEGOfItsSize(t *testing.T) {
 	for _, size := range []int{2 << 10, 40 << 10, 300 << 10} {
-		b, err := photo(size, 1)
+		b, err := generatePhoto(size, 1)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// clearing is how long taking everything away may last, also after an interrupt.
-const clearing = 30 * time.Second
+// cleanupTimeout is how long taking everything away may last, also after an interrupt.
+const cleanupTimeout = 30 * time.Second
 
 // Run makes the town, sends visits until time or requests are over or ctx ends, and
 // takes the town away. The tally is nil only when there was nothing to count.
-func Run(ctx context.Context, c Config, out io.Writer) (*tally, error) {
+func Run(ctx context.Context, c Config, out io.Writer) (*requestStats, error) {
 	now := time.Now()
-	t, err := newTown(c, now)
+	t, err := newDataset(c, now)
 	if err != nil {
 		return nil, err
 	}
@@ -27,60 +27,60 @@ func Run(ctx context.Context, c Config, out io.Writer) (*tally, error) {
 		defer func() {
 			w := newVisitor(c, now) // what it counts is not part of the load
 			defer w.http.CloseIdleConnections()
-			if err := cleared(ctx, c, t, w); err != nil {
+			if err := cleanUp(ctx, c, t, w); err != nil {
 				fmt.Fprintf(out, "not all that begins with %s could be removed: %v\n", t.prefix, err)
 			}
 		}()
 	}
-	return v.tally, through(ctx, c, t, v, out)
+	return v.stats, generateLoad(ctx, c, t, v, out)
 }
 
-// through makes the town and sends the visits, both within c.For and c.Requests.
-func through(ctx context.Context, c Config, t *town, v *visitor, out io.Writer) error {
-	during, cancel := context.WithTimeoutCause(ctx, c.For, errSpent)
+// generateLoad makes the town and sends the visits, both within c.For and c.Requests.
+func generateLoad(ctx context.Context, c Config, t *dataset, v *visitor, out io.Writer) error {
+	during, cancel := context.WithTimeoutCause(ctx, c.For, errBudgetSpent)
 	defer cancel()
-	if err := t.settle(during, v); err != nil {
+	if err := t.create(during, v); err != nil {
 		if ctx.Err() == nil && during.Err() != nil {
 			return fmt.Errorf("-for %s was over before all users and categories were made; allow more time, or fewer of them: %w", c.For, err)
 		}
 		return err
 	}
 	fmt.Fprintf(out, "visiting %d categories for %s, at most %d requests; what is made begins with %s\n", c.Categories, c.For, c.Requests, t.prefix)
-	return visits(during, c, t, v)
+	return runVisits(during, c, t, v)
 }
 
-// cleared takes the town away, one request for each who and what of it, within clearing.
-func cleared(ctx context.Context, c Config, t *town, v *visitor) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clearing)
+// cleanUp takes the town away, one request for each who and what of it, within clearing.
+func cleanUp(ctx context.Context, c Config, t *dataset, v *visitor) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	v.left.Store(int64(c.Users + c.Categories))
-	return t.clear(ctx, v)
+	v.remaining.Store(int64(c.Users + c.Categories))
+	return t.remove(ctx, v)
 }
 
-// visits begins each at its time whether or not earlier ones are answered, as people
+// runVisits begins each at its time whether or not earlier ones are answered, as people
 // do, but no more than c.People at once.
-func visits(ctx context.Context, c Config, t *town, v *visitor) error {
+func runVisits(ctx context.Context, c Config, t *dataset, v *visitor) error {
 	r := rand.New(rand.NewPCG(c.Seed, 3))
-	favourites := rand.NewZipf(r, c.Skew, 1, uint64(c.Categories-1))
-	p := newPace(c)
-	seats := make(chan struct{}, c.People)
+	favorites := rand.NewZipf(r, c.Skew, 1, uint64(c.Categories-1))
+	p := newArrivalProcess(c)
+	slots := make(chan struct{}, c.Concurrency)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	start := time.Now()
-	for wait(ctx, start, p.next()) && v.left.Load() > 0 {
-		person, favourite := rand.New(rand.NewPCG(c.Seed, r.Uint64())), favourites.Uint64()
+	for sleepUntil(ctx, start, p.next()) && v.remaining.Load() > 0 {
+		visitRand, favorite := rand.New(rand.NewPCG(c.Seed, r.Uint64())), favorites.Uint64()
 		select {
-		case seats <- struct{}{}:
+		case slots <- struct{}{}:
 		default:
-			v.tally.skip()
+			v.stats.skip()
 			continue
 		}
 		wg.Go(func() {
-			defer func() { <-seats }()
-			_ = v.visit(ctx, t, person, favourite) // spent, or over: the loop sees it too
+			defer func() { <-slots }()
+			_ = v.visit(ctx, t, visitRand, favorite) // spent, or over: the loop sees it too
 		})
 	}
-	if err := context.Cause(ctx); err != nil && !errors.Is(err, errSpent) && !errors.Is(err, context.Canceled) {
+	if err := context.Cause(ctx); err != nil && !errors.Is(err, errBudgetSpent) && !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil

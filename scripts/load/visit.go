@@ -18,39 +18,39 @@ import (
 // How many of a hundred visits do what beside reading: a guess, that most people only
 // look.
 const (
-	votesOf100 = 20
-	postsOf100 = 5
-	pageSize   = 20 // acts that a feed asks for at once
+	votePercent = 20
+	postPercent = 5
+	pageSize    = 20 // acts that a feed asks for at once
 )
 
-// errSpent says that the run's requests are used up.
-var errSpent = errors.New("all requests are spent")
+// errBudgetSpent says that the run's requests are used up.
+var errBudgetSpent = errors.New("all requests are spent")
 
 // visitor sends requests and counts what comes back.
 type visitor struct {
-	c      Config
-	http   *http.Client
-	tally  *tally
-	left   atomic.Int64 // requests
-	turn   atomic.Uint64
-	actIDs atomic.Int64
+	c         Config
+	http      *http.Client
+	stats     *requestStats
+	remaining atomic.Int64 // requests
+	turn      atomic.Uint64
+	actIDs    atomic.Int64
 }
 
 func newVisitor(c Config, now time.Time) *visitor {
-	v := &visitor{c: c, tally: &tally{}, http: &http.Client{
+	v := &visitor{c: c, stats: &requestStats{}, http: &http.Client{
 		Timeout:   30 * time.Second,
-		Transport: &http.Transport{MaxIdleConns: maxPeople, MaxIdleConnsPerHost: maxPeople, IdleConnTimeout: 30 * time.Second, DisableCompression: true},
+		Transport: &http.Transport{MaxIdleConns: maxConcurrency, MaxIdleConnsPerHost: maxConcurrency, IdleConnTimeout: 30 * time.Second, DisableCompression: true},
 	}}
-	v.left.Store(c.Requests)
+	v.remaining.Store(c.Requests)
 	v.actIDs.Store(now.UnixMilli() * 1000) // beyond what the page uses
 	return v
 }
 
 // do sends one request and returns its body. An answer of 400 or more, or none, is
 // counted as failed; the error is then nil unless the run should end.
-func (v *visitor) do(ctx context.Context, method, path string, body any) (status int, answer []byte, err error) {
-	if v.left.Add(-1) < 0 {
-		return 0, nil, errSpent
+func (v *visitor) do(ctx context.Context, method, path string, body any) (status int, response []byte, err error) {
+	if v.remaining.Add(-1) < 0 {
+		return 0, nil, errBudgetSpent
 	}
 	var in io.Reader
 	if body != nil {
@@ -74,25 +74,25 @@ func (v *visitor) do(ctx context.Context, method, path string, body any) (status
 		if ctx.Err() != nil {
 			return 0, nil, ctx.Err() // the end of the run, not a fault of the service
 		}
-		v.tally.add(method, 0, err.Error(), time.Since(start))
+		v.stats.add(method, 0, err.Error(), time.Since(start))
 		return 0, nil, nil
 	}
 	defer resp.Body.Close()
-	answer, err = io.ReadAll(io.LimitReader(resp.Body, 64<<20))
+	response, err = io.ReadAll(io.LimitReader(resp.Body, 64<<20))
 	if err != nil {
 		if ctx.Err() != nil {
 			return 0, nil, ctx.Err()
 		}
-		v.tally.add(method, 0, "answer cut: "+err.Error(), time.Since(start))
+		v.stats.add(method, 0, "answer cut: "+err.Error(), time.Since(start))
 		return 0, nil, nil
 	}
-	v.tally.add(method, resp.StatusCode, string(answer), time.Since(start))
-	return resp.StatusCode, answer, nil
+	v.stats.add(method, resp.StatusCode, string(response), time.Since(start))
+	return resp.StatusCode, response, nil
 }
 
-// must is do for what a run cannot go on without.
-func (v *visitor) must(ctx context.Context, method, path string, body any) error {
-	status, answer, err := v.do(ctx, method, path, body)
+// mustSucceed is do for what a run cannot go on without.
+func (v *visitor) mustSucceed(ctx context.Context, method, path string, body any) error {
+	status, response, err := v.do(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
@@ -100,49 +100,49 @@ func (v *visitor) must(ctx context.Context, method, path string, body any) error
 		return fmt.Errorf("%s %s: no answer; does the service run there?", method, path)
 	}
 	if status >= 300 {
-		return fmt.Errorf("%s %s: %d %.200s", method, path, status, answer)
+		return fmt.Errorf("%s %s: %d %.200s", method, path, status, response)
 	}
 	return nil
 }
 
 // visit is what one person does: looks at the categories and at the feed of a
 // favourite one; sometimes votes for one of its acts, sometimes posts one.
-func (v *visitor) visit(ctx context.Context, t *town, r *rand.Rand, favourite uint64) error {
-	category := t.categories[favourite]
+func (v *visitor) visit(ctx context.Context, t *dataset, r *rand.Rand, favorite uint64) error {
+	category := t.categories[favorite]
 	feed := "/api/v1/categories/" + url.PathEscape(category) + "/acts"
 	if _, _, err := v.do(ctx, http.MethodGet, "/api/v1/categories", nil); err != nil {
 		return err
 	}
 	what := r.IntN(100)
-	if what < postsOf100 {
+	if what < postPercent {
 		return v.post(ctx, t, r, category)
 	}
-	status, answer, err := v.do(ctx, http.MethodGet, feed+"/size", nil)
+	status, response, err := v.do(ctx, http.MethodGet, feed+"/size", nil)
 	if err != nil || status != http.StatusOK {
 		return err
 	}
 	var size []int64
-	if json.Unmarshal(answer, &size) != nil || len(size) != 1 || size[0] == 0 {
+	if json.Unmarshal(response, &size) != nil || len(size) != 1 || size[0] == 0 {
 		return nil
 	}
-	status, answer, err = v.do(ctx, http.MethodGet, fmt.Sprintf("%s?start=1&end=%d", feed, min(size[0], pageSize)), nil)
+	status, response, err = v.do(ctx, http.MethodGet, fmt.Sprintf("%s?start=1&end=%d", feed, min(size[0], pageSize)), nil)
 	if err != nil || status != http.StatusOK {
 		return err
 	}
 	var acts []struct {
 		ID int64 `json:"actId"`
 	}
-	if err := json.Unmarshal(answer, &acts); err != nil {
-		v.tally.add(http.MethodGet, 0, "feed: "+err.Error(), 0)
+	if err := json.Unmarshal(response, &acts); err != nil {
+		v.stats.add(http.MethodGet, 0, "feed: "+err.Error(), 0)
 		return nil
 	}
-	if len(acts) > 0 && what < postsOf100+votesOf100 {
+	if len(acts) > 0 && what < postPercent+votePercent {
 		_, _, err = v.do(ctx, http.MethodPost, "/api/v1/acts/upvote", []int64{acts[r.IntN(len(acts))].ID})
 	}
 	return err
 }
 
-func (v *visitor) post(ctx context.Context, t *town, r *rand.Rand, category string) error {
+func (v *visitor) post(ctx context.Context, t *dataset, r *rand.Rand, category string) error {
 	_, _, err := v.do(ctx, http.MethodPost, "/api/v1/acts", map[string]any{
 		"actId": v.actIDs.Add(1), "username": t.users[r.IntN(len(t.users))], "timestamp": time.Now().Format("02-01-2006:05-04-15"),
 		"caption": fmt.Sprintf("good deed %d", r.IntN(1000)), "categoryName": category, "imgB64": t.photo,

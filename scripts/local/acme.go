@@ -26,8 +26,8 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// pebble is the ACME server that Let's Encrypt tests clients with, from the Go module proxy.
-const pebble = "github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3"
+// pebblePackage is the ACME server that Let's Encrypt tests clients with, from the Go module proxy.
+const pebblePackage = "github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3"
 
 // ACMEServer is a real one, on this machine alone.
 type ACMEServer struct {
@@ -39,17 +39,17 @@ type ACMEServer struct {
 // ACME builds and starts a server that takes a name for the client's if it answers at port, on
 // the addresses that the name has at that moment, and whose certificates live so long. Where it
 // cannot be built the test is skipped, but not in CI.
-func ACME(t *testing.T, port int, life time.Duration, addresses func(name string) []net.IP) ACMEServer {
+func ACME(t *testing.T, port int, lifetime time.Duration, addresses func(name string) []net.IP) ACMEServer {
 	t.Helper()
-	return ACMEWithBinding(t, port, life, addresses, nil)
+	return ACMEWithBinding(t, port, lifetime, addresses, nil)
 }
 
 // ACMEWithBinding is ACME for a server that requires external account binding with one of
 // hmacKeys (base64url, by key ID), unless there are none.
-func ACMEWithBinding(t *testing.T, port int, life time.Duration, addresses func(name string) []net.IP, hmacKeys map[string]string) ACMEServer {
+func ACMEWithBinding(t *testing.T, port int, lifetime time.Duration, addresses func(name string) []net.IP, hmacKeys map[string]string) ACMEServer {
 	t.Helper()
 	dir := t.TempDir()
-	if err := buildTool(t.Context(), pebble, dir); err != nil {
+	if err := buildTool(t.Context(), pebblePackage, dir); err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func ACMEWithBinding(t *testing.T, port int, life time.Duration, addresses func(
 		"listenAddress": public, "managementListenAddress": private, "certificate": cert, "privateKey": key, "httpPort": port, "tlsPort": 1, "keyAlgorithm": "ecdsa",
 		"externalAccountBindingRequired": len(hmacKeys) > 0, "externalAccountMACKeys": hmacKeys,
 		"retryAfter": map[string]int{"authz": 1, "order": 1},
-		"profiles":   map[string]any{"default": map[string]any{"description": "", "validityPeriod": int(life.Seconds())}},
+		"profiles":   map[string]any{"default": map[string]any{"description": "", "validityPeriod": int(lifetime.Seconds())}},
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -69,10 +69,10 @@ func ACMEWithBinding(t *testing.T, port int, life time.Duration, addresses func(
 	if err := os.WriteFile(filepath.Join(dir, "config"), config, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "config"), "-dnsserver", names(t, addresses))
+	cmd := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "config"), "-dnsserver", serveDNS(t, addresses))
 	cmd.Env = append(os.Environ(), "PEBBLE_VA_NOSLEEP=1")
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
 	wait, err := Start(cmd)
 	if err != nil {
 		t.Fatal(err)
@@ -81,10 +81,10 @@ func ACMEWithBinding(t *testing.T, port int, life time.Duration, addresses func(
 		cmd.Process.Signal(syscall.SIGTERM)
 		wait()
 		if t.Failed() {
-			t.Logf("%.20000s", said.Bytes())
+			t.Logf("%.20000s", output.Bytes())
 		}
 	})
-	return ACMEServer{"https://" + public + "/dir", cert, roots(t, cert, "https://"+private+"/roots/0")}
+	return ACMEServer{"https://" + public + "/dir", cert, fetchRoots(t, cert, "https://"+private+"/roots/0")}
 }
 
 // Certificate writes a certificate for hosts that is its own CA, and its key, and returns the
@@ -120,8 +120,8 @@ func Certificate(t testing.TB, dir string, hosts ...string) (cert, key string) {
 	return cert, key
 }
 
-// roots waits for the server, and asks it what its certificates are signed by.
-func roots(t *testing.T, ca, url string) *x509.CertPool {
+// fetchRoots waits for the server, and asks it what its certificates are signed by.
+func fetchRoots(t *testing.T, ca, url string) *x509.CertPool {
 	t.Helper()
 	b, err := os.ReadFile(ca)
 	if err != nil {
@@ -135,11 +135,11 @@ func roots(t *testing.T, ca, url string) *x509.CertPool {
 		if err == nil {
 			defer resp.Body.Close()
 			b, err := io.ReadAll(resp.Body)
-			made := x509.NewCertPool()
-			if !made.AppendCertsFromPEM(b) {
+			issuers := x509.NewCertPool()
+			if !issuers.AppendCertsFromPEM(b) {
 				t.Fatalf("roots of the ACME server: %q, %v", b, err)
 			}
-			return made
+			return issuers
 		}
 		if time.Now().After(deadline) {
 			t.Fatal(err)
@@ -147,9 +147,9 @@ func roots(t *testing.T, ca, url string) *x509.CertPool {
 	}
 }
 
-// names answers questions of DNS for every name by those addresses, over TCP as pebble asks; it
+// serveDNS answers questions of DNS for every name by those addresses, over TCP as pebble asks; it
 // returns where.
-func names(t *testing.T, addresses func(name string) []net.IP) string {
+func serveDNS(t *testing.T, addresses func(name string) []net.IP) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -170,10 +170,10 @@ func names(t *testing.T, addresses func(name string) []net.IP) string {
 				if _, err := io.ReadFull(c, size[:]); err != nil {
 					return
 				}
-				question := make([]byte, binary.BigEndian.Uint16(size[:]))
-				if _, err := io.ReadFull(c, question); err == nil {
-					answer := resolve(question, addresses)
-					c.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(answer))), answer...))
+				query := make([]byte, binary.BigEndian.Uint16(size[:]))
+				if _, err := io.ReadFull(c, query); err == nil {
+					response := answerQuery(query, addresses)
+					c.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(response))), response...))
 				}
 			})
 		}
@@ -181,9 +181,9 @@ func names(t *testing.T, addresses func(name string) []net.IP) string {
 	return l.Addr().String()
 }
 
-func resolve(question []byte, addresses func(name string) []net.IP) []byte {
+func answerQuery(query []byte, addresses func(name string) []net.IP) []byte {
 	var m dnsmessage.Message
-	if err := m.Unpack(question); err != nil || len(m.Questions) != 1 {
+	if err := m.Unpack(query); err != nil || len(m.Questions) != 1 {
 		return nil
 	}
 	q := m.Questions[0]
@@ -193,9 +193,9 @@ func resolve(question []byte, addresses func(name string) []net.IP) []byte {
 			m.Answers = append(m.Answers, dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Type: q.Type, Class: q.Class}, Body: &dnsmessage.AResource{A: [4]byte(ip.To4())}})
 		}
 	}
-	answer, err := m.Pack()
+	response, err := m.Pack()
 	if err != nil {
 		return nil
 	}
-	return answer
+	return response
 }

@@ -20,9 +20,9 @@ type DNS struct {
 	Addr string // host:port, tcp and udp
 	Key  string // the file of the key
 
-	t   testing.TB
-	dir string
-	end func() // of the process
+	t    testing.TB
+	dir  string
+	stop func() // of the process
 }
 
 const knotConfig = `server:
@@ -52,7 +52,7 @@ zone:
     acl: orch
 `
 
-const zone = `$ORIGIN example.com.
+const zoneFile = `$ORIGIN example.com.
 @ 60 SOA ns hostmaster 1 60 60 3600 5
 @ 60 NS ns
 ns 60 A 127.0.0.1
@@ -74,7 +74,7 @@ func NewDNS(t testing.TB, records ...string) *DNS {
 	secret := base64.StdEncoding.EncodeToString([]byte("a secret of the test, 32 le\xff\xff\xffrs")) // its base64 contains //
 	host, port, _ := net.SplitHostPort(d.Addr)
 	for name, text := range map[string]string{
-		"zone": zone + strings.Join(records, "\n") + "\n", "config": fmt.Sprintf(knotConfig, d.dir, host, port, secret),
+		"zone": zoneFile + strings.Join(records, "\n") + "\n", "config": fmt.Sprintf(knotConfig, d.dir, host, port, secret),
 		"key": fmt.Sprintf("key \"orch\" {\n\talgorithm hmac-sha256;\n\tsecret \"%s\";\n};\n", secret),
 	} {
 		if err := os.WriteFile(filepath.Join(d.dir, name), []byte(text), 0o600); err != nil {
@@ -95,7 +95,7 @@ func (d *DNS) Start() {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	d.end = func() {
+	d.stop = func() {
 		cmd.Process.Signal(syscall.SIGTERM)
 		wait()
 	}
@@ -113,7 +113,7 @@ func (d *DNS) Start() {
 }
 
 // Stop ends it.
-func (d *DNS) Stop() { d.end() }
+func (d *DNS) Stop() { d.stop() }
 
 // Resolver asks this server and keeps nothing.
 func (d *DNS) Resolver() *net.Resolver {

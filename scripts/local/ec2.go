@@ -15,26 +15,26 @@ type EC2 struct {
 	Moved func(public, private string)
 
 	mu         sync.Mutex
-	gone       map[string]bool
+	terminated map[string]bool
 	refused    map[string]bool
 	interfaces []Interface
-	addresses  []elastic
+	addresses  []elasticIP
 }
 
 // Interface is the network interface of an instance. It outlives the instance.
 type Interface struct{ ID, Instance, Primary, Second string }
 
-// elastic is an Elastic IP; private is empty while it is nowhere.
-type elastic struct{ id, public, tag, private string }
+// elasticIP is an Elastic IP; private is empty while it is nowhere.
+type elasticIP struct{ id, public, tag, private string }
 
 // Terminate has an instance be gone from now on.
 func (e *EC2) Terminate(instance string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.gone == nil {
-		e.gone = map[string]bool{}
+	if e.terminated == nil {
+		e.terminated = map[string]bool{}
 	}
-	e.gone[instance] = true
+	e.terminated[instance] = true
 }
 
 // Refuse has an action be one that the caller may not do.
@@ -59,7 +59,7 @@ func (e *EC2) Attach(i Interface) {
 func (e *EC2) Allocate(public, tag string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.addresses = append(e.addresses, elastic{id: fmt.Sprintf("eipalloc-%017x", len(e.addresses)+1), public: public, tag: tag})
+	e.addresses = append(e.addresses, elasticIP{id: fmt.Sprintf("eipalloc-%017x", len(e.addresses)+1), public: public, tag: tag})
 }
 
 // At is the instance that an Elastic IP leads to, or empty.
@@ -68,17 +68,17 @@ func (e *EC2) At(public string) string {
 	defer e.mu.Unlock()
 	for _, a := range e.addresses {
 		if a.public == public {
-			return e.holder(a.private).Instance
+			return e.interfaceWithIP(a.private).Instance
 		}
 	}
 	return ""
 }
 
-// holder is the interface that has a private address, with no instance if that is terminated.
-func (e *EC2) holder(private string) Interface {
+// interfaceWithIP is the interface that has a private address, with no instance if that is terminated.
+func (e *EC2) interfaceWithIP(private string) Interface {
 	for _, i := range e.interfaces {
 		if private != "" && (i.Primary == private || i.Second == private) {
-			if e.gone[i.Instance] {
+			if e.terminated[i.Instance] {
 				i.Instance = ""
 			}
 			return i
@@ -94,34 +94,34 @@ func (e *EC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	action := r.Form.Get("Action")
 	switch {
 	case e.refused[action]:
-		refuse(w, http.StatusForbidden, "UnauthorizedOperation", "You are not authorized to perform this operation.")
+		writeEC2Error(w, http.StatusForbidden, "UnauthorizedOperation", "You are not authorized to perform this operation.")
 	case action == "DescribeInstances":
-		e.describe(w, r)
+		e.describeInstances(w, r)
 	case action == "DescribeAddresses":
-		e.list(w, r)
+		e.describeAddresses(w, r)
 	case action == "AssociateAddress":
-		e.associate(w, r)
+		e.associateAddress(w, r)
 	default:
-		refuse(w, http.StatusBadRequest, "InvalidAction", "The action "+action+" is not valid for this web service.")
+		writeEC2Error(w, http.StatusBadRequest, "InvalidAction", "The action "+action+" is not valid for this web service.")
 	}
 }
 
-// refuse is an error as the API's reference has it.
-func refuse(w http.ResponseWriter, status int, code, message string) {
+// writeEC2Error is an error as the API's reference has it.
+func writeEC2Error(w http.ResponseWriter, status int, code, message string) {
 	w.WriteHeader(status)
 	fmt.Fprintf(w, "<Response><Errors><Error><Code>%s</Code><Message>%s</Message></Error></Errors><RequestID>0</RequestID></Response>", code, message)
 }
 
-func (e *EC2) describe(w http.ResponseWriter, r *http.Request) {
+func (e *EC2) describeInstances(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, "<DescribeInstancesResponse><reservationSet>")
 	for i := 1; r.Form.Has(fmt.Sprintf("Filter.1.Value.%d", i)); i++ {
 		id, state := r.Form.Get(fmt.Sprintf("Filter.1.Value.%d", i)), "running"
-		if e.gone[id] {
+		if e.terminated[id] {
 			state = "terminated"
 		}
 		fmt.Fprintf(w, "<item><instancesSet><item><instanceId>%s</instanceId><instanceState><name>%s</name></instanceState><networkInterfaceSet>", id, state)
 		for _, x := range e.interfaces {
-			if x.Instance != id || e.gone[id] {
+			if x.Instance != id || e.terminated[id] {
 				continue
 			}
 			fmt.Fprintf(w, "<item><networkInterfaceId>%s</networkInterfaceId><privateIpAddressesSet><item><privateIpAddress>%s</privateIpAddress><primary>true</primary></item>", x.ID, x.Primary)
@@ -135,14 +135,14 @@ func (e *EC2) describe(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, "</reservationSet></DescribeInstancesResponse>")
 }
 
-func (e *EC2) list(w http.ResponseWriter, r *http.Request) {
+func (e *EC2) describeAddresses(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, "<DescribeAddressesResponse><addressesSet>")
 	for _, a := range e.addresses {
 		if "tag:"+a.tag != r.Form.Get("Filter.1.Name")+"="+r.Form.Get("Filter.1.Value.1") {
 			continue
 		}
 		fmt.Fprintf(w, "<item><publicIp>%s</publicIp><allocationId>%s</allocationId><domain>vpc</domain>", a.public, a.id)
-		if at := e.holder(a.private); at.ID != "" {
+		if at := e.interfaceWithIP(a.private); at.ID != "" {
 			if at.Instance != "" {
 				fmt.Fprintf(w, "<instanceId>%s</instanceId>", at.Instance)
 			}
@@ -153,26 +153,26 @@ func (e *EC2) list(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, "</addressesSet></DescribeAddressesResponse>")
 }
 
-func (e *EC2) associate(w http.ResponseWriter, r *http.Request) {
+func (e *EC2) associateAddress(w http.ResponseWriter, r *http.Request) {
 	id, to := r.Form.Get("AllocationId"), r.Form.Get("NetworkInterfaceId")
-	which := slices.IndexFunc(e.addresses, func(a elastic) bool { return a.id == id })
+	which := slices.IndexFunc(e.addresses, func(a elasticIP) bool { return a.id == id })
 	at := slices.IndexFunc(e.interfaces, func(i Interface) bool { return i.ID == to })
 	if which < 0 {
-		refuse(w, http.StatusBadRequest, "InvalidAllocationID.NotFound", "The allocation ID '"+id+"' does not exist")
+		writeEC2Error(w, http.StatusBadRequest, "InvalidAllocationID.NotFound", "The allocation ID '"+id+"' does not exist")
 		return
 	}
 	if at < 0 {
-		refuse(w, http.StatusBadRequest, "InvalidNetworkInterfaceID.NotFound", "The networkInterface ID '"+to+"' does not exist")
+		writeEC2Error(w, http.StatusBadRequest, "InvalidNetworkInterfaceID.NotFound", "The networkInterface ID '"+to+"' does not exist")
 		return
 	}
 	private := cmp.Or(r.Form.Get("PrivateIpAddress"), e.interfaces[at].Primary)
 	switch {
 	case private != e.interfaces[at].Primary && private != e.interfaces[at].Second:
-		refuse(w, http.StatusBadRequest, "InvalidParameterValue", "Address "+private+" is not assigned to interface "+to)
+		writeEC2Error(w, http.StatusBadRequest, "InvalidParameterValue", "Address "+private+" is not assigned to interface "+to)
 		return
 	case e.addresses[which].private != "" && e.addresses[which].private != private && r.Form.Get("AllowReassociation") == "false",
-		slices.ContainsFunc(e.addresses, func(a elastic) bool { return a.id != id && a.private == private }):
-		refuse(w, http.StatusBadRequest, "Resource.AlreadyAssociated", "resource "+id+" is already associated with associate-id eipassoc-"+id)
+		slices.ContainsFunc(e.addresses, func(a elasticIP) bool { return a.id != id && a.private == private }):
+		writeEC2Error(w, http.StatusBadRequest, "Resource.AlreadyAssociated", "resource "+id+" is already associated with associate-id eipassoc-"+id)
 		return
 	}
 	e.addresses[which].private = private

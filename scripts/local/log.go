@@ -13,23 +13,23 @@ func Logger(t testing.TB, level slog.Level) *slog.Logger {
 	if testing.Verbose() {
 		level = min(level, slog.LevelInfo)
 	}
-	w := &output{w: t.Output()}
-	t.Cleanup(w.end)
+	w := &testWriter{w: t.Output()}
+	t.Cleanup(w.detach)
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
 }
 
-type output struct {
+type testWriter struct {
 	mu sync.Mutex
 	w  io.Writer
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *testWriter) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.w.Write(p)
 }
 
-func (o *output) end() {
+func (o *testWriter) detach() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.w = io.Discard

@@ -37,7 +37,7 @@ func NewPostgres(t testing.TB) *Postgres {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	as := &syscall.SysProcAttr{}
+	procAttr := &syscall.SysProcAttr{}
 	if os.Getuid() == 0 { // the server refuses to run as root
 		u, err := user.Lookup("postgres")
 		if err != nil {
@@ -45,14 +45,14 @@ func NewPostgres(t testing.TB) *Postgres {
 		}
 		uid, _ := strconv.Atoi(u.Uid)
 		gid, _ := strconv.Atoi(u.Gid)
-		as.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+		procAttr.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 		if err := os.Chown(dir, uid, gid); err != nil {
 			t.Fatal(err)
 		}
 	}
-	p := &Postgres{Bin: filepath.Dir(found[len(found)-1]), Dir: dir, As: as}
+	p := &Postgres{Bin: filepath.Dir(found[len(found)-1]), Dir: dir, As: procAttr}
 	initdb := exec.Command(filepath.Join(p.Bin, "initdb"), "-D", filepath.Join(dir, "data"), "-U", "acts", "-A", "trust", "-E", "UTF8", "--no-sync")
-	initdb.Dir, initdb.SysProcAttr = dir, as
+	initdb.Dir, initdb.SysProcAttr = dir, procAttr
 	if out, err := initdb.CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}
@@ -77,6 +77,6 @@ func (p *Postgres) Start(t testing.TB) {
 }
 
 // DSN by the socket in a folder.
-func (p *Postgres) DSN(folder string) string {
-	return fmt.Sprintf("postgres://acts@/postgres?host=%s", folder)
+func (p *Postgres) DSN(dir string) string {
+	return fmt.Sprintf("postgres://acts@/postgres?host=%s", dir)
 }

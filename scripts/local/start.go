@@ -16,7 +16,7 @@ func Start(cmd *exec.Cmd) (wait func() error, err error) {
 	attr.Pdeathsig = syscall.SIGKILL
 	cmd.SysProcAttr = &attr
 	started, done := make(chan error, 1), make(chan struct{})
-	var end error
+	var waitErr error
 	go func() {
 		// The kernel takes the end of the thread that starts it for that of the parent.
 		runtime.LockOSThread()
@@ -25,8 +25,8 @@ func Start(cmd *exec.Cmd) (wait func() error, err error) {
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			end = cmd.Wait()
+			waitErr = cmd.Wait()
 		}
 	}()
-	return func() error { <-done; return end }, <-started
+	return func() error { <-done; return waitErr }, <-started
 }

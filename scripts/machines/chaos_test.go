@@ -20,13 +20,13 @@ func (s *story) breaks(names ...string) {
 	ground, err := chaos.Prepare(s.ctx, found, "../..", s.t.TempDir())
 	s.must(err)
 	for _, name := range names {
-		c, err := chaos.Named(name)
+		c, err := chaos.CaseByName(name)
 		s.must(err)
 		record, err := ground.Run(s.ctx, c, 1, s.t.Logf)
 		s.must(err)
-		result := chaos.Judge(c, record)
+		result := chaos.Evaluate(c, record)
 		var table strings.Builder
-		s.must(chaos.Table(&table, []chaos.Result{result}))
+		s.must(chaos.PrintTable(&table, []chaos.Result{result}))
 		s.t.Logf("\n%s", table.String())
 		if len(result.Findings) > 0 {
 			s.t.Errorf("%s has broken a promise", name)

@@ -28,18 +28,18 @@ const Domain = "acts.example.com"
 
 // Buckets, as state.tf makes them.
 const (
-	notices   = "lab-notices"
-	snapshots = "lab-snapshots"
+	joinBucket     = "lab-notices"
+	snapshotBucket = "lab-snapshots"
 )
 
 // packageObject is where package.tf uploads the package.
-const packageObject = notices + "/orch.deb"
+const packageObject = joinBucket + "/orch.deb"
 
-// cloud starts the machine that is AWS to the others (scripts/machines/cloud), which fetch the
+// startCloud starts the machine that is AWS to the others (scripts/machines/cloud), which fetch the
 // package from its bucket as with package_file, and writes their user data. The domain means
 // their places.
-func (l *Lab) cloud(ctx context.Context, root, deb string, machines int) error {
-	at := "http://" + l.addr(cloudPlace)
+func (l *Lab) startCloud(ctx context.Context, root, deb string, machines int) error {
+	at := "http://" + l.addr(cloudHost)
 	l.env = map[string]string{
 		"PACKAGES":                          at + ":80",
 		"AWS_ENDPOINT_URL_EC2":              at + ":8001",
@@ -60,48 +60,48 @@ func (l *Lab) cloud(ctx context.Context, root, deb string, machines int) error {
 	if err := local.BuildS3(ctx, dir); err != nil {
 		return err
 	}
-	var with []file
+	var files []containerFile
 	for path, to := range map[string]string{filepath.Join(dir, "cloud"): "usr/local/bin/cloud", filepath.Join(dir, "versitygw"): "usr/local/bin/versitygw", deb: "srv/files/" + filepath.Base(deb), filepath.Join(root, "deploy/aws/dns.tf"): "srv/dns.tf"} {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
-		with = append(with, file{to, text})
+		files = append(files, containerFile{to, text})
 	}
-	service, err := acts(root)
+	service, err := actsSpec(root)
 	if err != nil {
 		return err
 	}
-	with = append(with, file{"srv/buckets/" + notices + "/acts.yaml", service})
+	files = append(files, containerFile{"srv/buckets/" + joinBucket + "/acts.yaml", service})
 	content, err := os.ReadFile(deb)
 	if err != nil {
 		return err
 	}
-	with = append(with, file{"srv/buckets/" + packageObject, content})
-	if l.userData, err = userData(root, content); err != nil {
+	files = append(files, containerFile{"srv/buckets/" + packageObject, content})
+	if l.userData, err = renderUserData(root, content); err != nil {
 		return err
 	}
 	var public []string
 	for i := range machines {
-		public = append(public, l.addr(nodePlace+i))
+		public = append(public, l.addr(firstNodeHost+i))
 	}
 	name := l.Name + "-cloud"
-	if err := l.run(ctx, name, cloudPlace, with, nil, "cloud", Domain, strings.Join(public, ","), notices, snapshots); err != nil {
+	if err := l.startContainer(ctx, name, cloudHost, files, nil, "cloud", Domain, strings.Join(public, ","), joinBucket, snapshotBucket); err != nil {
 		return err
 	}
-	return testcluster.Until(ctx, 100*time.Millisecond, func() error {
+	return testcluster.Poll(ctx, 100*time.Millisecond, func() error {
 		err := get(ctx, l.env["PACKAGES"])
 		if running, _ := testcluster.Docker(ctx, "inspect", "-f", "{{.State.Running}}", name); err != nil && running == "false" {
-			said, _ := testcluster.Docker(ctx, "logs", name)
-			return fmt.Errorf("%s %w: %s", name, testcluster.ErrEnded, said)
+			output, _ := testcluster.Docker(ctx, "logs", name)
+			return fmt.Errorf("%s %w: %s", name, testcluster.ErrExited, output)
 		}
 		return err
 	})
 }
 
-// acts is the file of the photo service as acts.tf makes it where there is no database: one
+// actsSpec is the file of the photo service as acts.tf makes it where there is no database: one
 // container, with its data on the disk of one machine.
-func acts(root string) ([]byte, error) {
+func actsSpec(root string) ([]byte, error) {
 	text, err := os.ReadFile(filepath.Join(root, "deploy/acts.yaml"))
 	if err != nil {
 		return nil, err
@@ -116,8 +116,8 @@ func acts(root string) ([]byte, error) {
 	return yaml.Marshal(spec)
 }
 
-// userData is first-boot.sh as main.tf gives it to each machine.
-func userData(root string, deb []byte) (string, error) {
+// renderUserData is first-boot.sh as main.tf gives it to each machine.
+func renderUserData(root string, deb []byte) (string, error) {
 	source, err := os.ReadFile(filepath.Join(root, "deploy/aws/first-boot.sh"))
 	if err != nil {
 		return "", err
@@ -131,8 +131,8 @@ func userData(root string, deb []byte) (string, error) {
 		"package_url":    cty.StringVal("s3://" + packageObject),
 		"region":         cty.StringVal("us-east-1"),
 		"package_sha256": cty.StringVal(hex.EncodeToString(sum[:])),
-		"notices":        cty.StringVal("s3://" + notices + "?region=us-east-1"),
-		"snapshots":      cty.StringVal("s3://" + snapshots + "?region=us-east-1"),
+		"notices":        cty.StringVal("s3://" + joinBucket + "?region=us-east-1"),
+		"snapshots":      cty.StringVal("s3://" + snapshotBucket + "?region=us-east-1"),
 	}})
 	if diags.HasErrors() {
 		return "", diags
@@ -140,30 +140,30 @@ func userData(root string, deb []byte) (string, error) {
 	return text.AsString(), nil
 }
 
-// image is the name of the machines' image, which is built where there is none of its sources.
-func image(ctx context.Context, root string) (string, error) {
+// ensureImage is the name of the machines' image, which is built where there is none of its sources.
+func ensureImage(ctx context.Context, root string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(root, "scripts/machines/image"))
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var output bytes.Buffer
+	cmd.Stderr = &output
 	name, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("the image of the machines: %w\n%s", err, said.Bytes())
+		return "", fmt.Errorf("the image of the machines: %w\n%s", err, output.Bytes())
 	}
 	return strings.TrimSpace(string(name)), nil
 }
 
-// file is put into a container before it starts; all may read and run it.
-type file struct {
-	path string
-	text []byte
+// containerFile is put into a container before it starts; all may read and run it.
+type containerFile struct {
+	path    string
+	content []byte
 }
 
-func put(ctx context.Context, container string, files []file) error {
+func copyFiles(ctx context.Context, container string, files []containerFile) error {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for _, f := range files {
-		err := w.WriteHeader(&tar.Header{Name: f.path, Mode: 0o755, Size: int64(len(f.text))})
-		if _, err2 := w.Write(f.text); err != nil || err2 != nil {
+		err := w.WriteHeader(&tar.Header{Name: f.path, Mode: 0o755, Size: int64(len(f.content))})
+		if _, err2 := w.Write(f.content); err != nil || err2 != nil {
 			return errors.Join(err, err2)
 		}
 	}

@@ -13,18 +13,18 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// ErrNone says that there is no lab of a name.
-var ErrNone = errors.New("there is no such lab")
+// ErrNotFound says that there is no lab of a name.
+var ErrNotFound = errors.New("there is no such lab")
 
 // Find returns a lab that is up, whoever made it. Machines can be broken and mended in it, and not
 // launched: what they are made of is known to its maker alone.
 func Find(ctx context.Context, name string) (*Lab, error) {
-	ids, err := testcluster.Docker(ctx, "ps", "-q", "--filter", "label="+label+"="+name)
+	ids, err := testcluster.Docker(ctx, "ps", "-q", "--filter", "label="+labLabel+"="+name)
 	if err != nil {
 		return nil, err
 	}
 	if ids == "" {
-		return nil, ErrNone
+		return nil, ErrNotFound
 	}
 	text, err := testcluster.Docker(ctx, append([]string{"inspect"}, strings.Fields(ids)...)...)
 	if err != nil {
@@ -49,7 +49,7 @@ func Find(ctx context.Context, name string) (*Lab, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s has no address: %w", c.Name, err)
 		}
-		l.Machines = append(l.Machines, l.machine(n, int(ip.As4()[3]), ip.String()))
+		l.Machines = append(l.Machines, l.newMachine(n, int(ip.As4()[3]), ip.String()))
 	}
 	slices.SortFunc(l.Machines, func(a, b *Machine) int { return cmp.Compare(a.Instance, b.Instance) }) // as they were launched
 	return l, nil

@@ -18,13 +18,13 @@ type Machine struct {
 	Instance string // and so of its node
 	IP       string
 
-	place int
-	lab   *Lab
+	hostNumber int
+	lab        *Lab
 }
 
-// options are what a container needs to be a machine. It gets no more: some engines refuse
+// dockerOptions are what a container needs to be a machine. It gets no more: some engines refuse
 // --privileged.
-var options = []string{
+var dockerOptions = []string{
 	"--cap-add", "SYS_ADMIN", "--cap-add", "NET_ADMIN", "--device", "/dev/fuse", "--cgroupns", "private",
 	"--security-opt", "seccomp=unconfined", "--security-opt", "apparmor=unconfined", "--security-opt", "systempaths=unconfined",
 	"--tmpfs", "/run:exec,mode=755", "--tmpfs", "/run/lock", "--tmpfs", "/tmp:exec", "--volume", "/var/lib/docker",
@@ -32,23 +32,23 @@ var options = []string{
 }
 
 // Launch boots a new machine at a place in the network, which nobody has now.
-func (l *Lab) Launch(ctx context.Context, place int) (*Machine, error) {
-	l.made++
-	m := l.machine(l.made, place, l.addr(place))
+func (l *Lab) Launch(ctx context.Context, hostNumber int) (*Machine, error) {
+	l.launched++
+	m := l.newMachine(l.launched, hostNumber, l.addr(hostNumber))
 	host := "ip-" + strings.ReplaceAll(m.IP, ".", "-")
 	seed := "var/lib/cloud/seed/nocloud/"
-	with := slices.Concat(options, []string{"--hostname", host, "--env", "GATEWAY=" + l.addr(cloudPlace)})
-	err := l.run(ctx, m.Name, place, []file{
+	args := slices.Concat(dockerOptions, []string{"--hostname", host, "--env", "GATEWAY=" + l.addr(cloudHost)})
+	err := l.startContainer(ctx, m.Name, hostNumber, []containerFile{
 		{seed + "meta-data", fmt.Appendf(nil, "instance-id: %s\nlocal-hostname: %s\n", m.Instance, host)},
 		{seed + "user-data", []byte(l.userData)},
-	}, with)
+	}, args)
 	l.Machines = append(l.Machines, m)
 	return m, err
 }
 
-// machine is the n-th that the lab has made.
-func (l *Lab) machine(n, place int, ip string) *Machine {
-	return &Machine{Name: fmt.Sprintf("%s-n%d", l.Name, n), Instance: fmt.Sprintf("i-%017x", n), IP: ip, place: place, lab: l}
+// newMachine is the n-th that the lab has made.
+func (l *Lab) newMachine(n, hostNumber int, ip string) *Machine {
+	return &Machine{Name: fmt.Sprintf("%s-n%d", l.Name, n), Instance: fmt.Sprintf("i-%017x", n), IP: ip, hostNumber: hostNumber, lab: l}
 }
 
 // Replace terminates a machine, with its disk, and launches another one at its address, as the
@@ -57,14 +57,14 @@ func (l *Lab) Replace(ctx context.Context, m *Machine) (*Machine, error) {
 	if err := m.Terminate(ctx); err != nil {
 		return nil, err
 	}
-	return l.Launch(ctx, m.place)
+	return l.Launch(ctx, m.hostNumber)
 }
 
 // Terminate has a machine be gone for good, and EC2 know it.
 func (m *Machine) Terminate(ctx context.Context) error {
 	m.lab.Machines = slices.DeleteFunc(m.lab.Machines, func(x *Machine) bool { return x == m })
 	_, err := testcluster.Docker(ctx, "rm", "-fv", m.Name)
-	return errors.Join(err, m.lab.terminated(ctx, m.Instance))
+	return errors.Join(err, m.lab.reportTerminated(ctx, m.Instance))
 }
 
 // Kill is a power cut: the disk stays.
@@ -97,15 +97,15 @@ func (m *Machine) Thaw(ctx context.Context) error {
 	return err
 }
 
-// Cut keeps everything from the machine and on it, but for what is within. Mend ends that.
-func (m *Machine) Cut(ctx context.Context) error {
-	_, err := m.Do(ctx, "iptables -t raw -I PREROUTING -i eth0 -j DROP && iptables -t mangle -I POSTROUTING -o eth0 -j DROP")
+// Disconnect keeps everything from the machine and on it, but for what is within. Mend ends that.
+func (m *Machine) Disconnect(ctx context.Context) error {
+	_, err := m.Exec(ctx, "iptables -t raw -I PREROUTING -i eth0 -j DROP && iptables -t mangle -I POSTROUTING -o eth0 -j DROP")
 	return err
 }
 
-// Mend ends one Cut.
-func (m *Machine) Mend(ctx context.Context) error {
-	_, err := m.Do(ctx, "iptables -t raw -D PREROUTING -i eth0 -j DROP && iptables -t mangle -D POSTROUTING -o eth0 -j DROP")
+// Reconnect ends one Cut.
+func (m *Machine) Reconnect(ctx context.Context) error {
+	_, err := m.Exec(ctx, "iptables -t raw -D PREROUTING -i eth0 -j DROP && iptables -t mangle -D POSTROUTING -o eth0 -j DROP")
 	return err
 }
 
@@ -125,30 +125,30 @@ func (m *Machine) Peers() (all []string) {
 	return all
 }
 
-// Do runs a line of shell on the machine, as root, and returns what it says.
-func (m *Machine) Do(ctx context.Context, line string) (string, error) {
-	return testcluster.Docker(ctx, "exec", m.Name, "bash", "-c", line)
+// Exec runs a line of shell on the machine, as root, and returns what it says.
+func (m *Machine) Exec(ctx context.Context, command string) (string, error) {
+	return testcluster.Docker(ctx, "exec", m.Name, "bash", "-c", command)
 }
 
 // Log is what somebody looks at who wonders about the machine.
 func (m *Machine) Log(ctx context.Context) string {
-	out, err := m.Do(ctx, "tail -n 30 /var/log/cloud-init-output.log; systemctl --no-pager --failed; journalctl --no-pager -n 40 -u orchd -u orchaws -u 'orchd-volumes*'")
+	out, err := m.Exec(ctx, "tail -n 30 /var/log/cloud-init-output.log; systemctl --no-pager --failed; journalctl --no-pager -n 40 -u orchd -u orchaws -u 'orchd-volumes*'")
 	if err != nil {
 		return err.Error()
 	}
 	return out
 }
 
-// Gathered waits until the machines are the voters of one cluster and no other node is in it.
-func (l *Lab) Gathered(ctx context.Context) error {
+// WaitForCluster waits until the machines are the voters of one cluster and no other node is in it.
+func (l *Lab) WaitForCluster(ctx context.Context) error {
 	var want []string
 	for _, m := range l.Machines {
 		want = append(want, m.Instance)
 	}
 	slices.Sort(want)
-	return testcluster.Until(ctx, time.Second, func() error {
+	return testcluster.Poll(ctx, time.Second, func() error {
 		for _, m := range l.Machines {
-			out, err := m.Do(ctx, "orchctl nodes -o json")
+			out, err := m.Exec(ctx, "orchctl nodes -o json")
 			if err != nil {
 				return err
 			}
@@ -171,15 +171,15 @@ func (l *Lab) Gathered(ctx context.Context) error {
 	})
 }
 
-// Serves waits until the photo service answers the client: through every machine, and by its
+// WaitForService waits until the photo service answers the client: through every machine, and by its
 // name alone.
-func (l *Lab) Serves(ctx context.Context) error {
-	ways := []string{""}
+func (l *Lab) WaitForService(ctx context.Context) error {
+	targets := []string{""}
 	for _, m := range l.Machines {
-		ways = append(ways, m.IP)
+		targets = append(targets, m.IP)
 	}
-	for _, ip := range ways {
-		if err := testcluster.Until(ctx, 500*time.Millisecond, func() error {
+	for _, ip := range targets {
+		if err := testcluster.Poll(ctx, 500*time.Millisecond, func() error {
 			_, err := testcluster.Docker(ctx, "exec", l.Client, "curl", "-fsS", "-m", "5", "-o", "/dev/null", "--connect-to", "::"+ip+":", "http://"+Domain+"/")
 			return err
 		}); err != nil {

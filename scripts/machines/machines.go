@@ -30,26 +30,26 @@ type Lab struct {
 	image, userData string
 	net             netip.Prefix
 	env             map[string]string
-	made            int // machines, ever
+	launched        int // machines, ever
 }
 
-// ErrThere says that a lab of this name, or a part of one, has not been removed.
-var ErrThere = errors.New("it is there already")
+// ErrExists says that a lab of this name, or a part of one, has not been removed.
+var ErrExists = errors.New("it is there already")
 
-// label is what everything of a lab has, with its name.
-const label = "orch.lab"
+// labLabel is what everything of a lab has, with its name.
+const labLabel = "orch.lab"
 
 // Places in the network of what is no node. The first one is the host's.
 const (
-	cloudPlace  = 2
-	clientPlace = 3
-	nodePlace   = 11
+	cloudHost     = 2
+	clientHost    = 3
+	firstNodeHost = 11
 )
 
 // addr is the address of a place in the network.
-func (l *Lab) addr(place int) string {
+func (l *Lab) addr(hostNumber int) string {
 	a := l.net.Addr().As4()
-	a[3] = byte(place)
+	a[3] = byte(hostNumber)
 	return netip.AddrFrom4(a).String()
 }
 
@@ -57,10 +57,10 @@ func (l *Lab) addr(place int) string {
 // waits for none of them to have booted. What it made is gone again if it fails.
 func Up(ctx context.Context, name, root, deb string, n int) (l *Lab, err error) {
 	l = &Lab{Name: name, Client: name + "-client"}
-	if there, err := testcluster.Docker(ctx, "ps", "-aq", "--filter", "label="+label+"="+name); err != nil || there != "" {
-		return nil, errors.Join(err, ErrThere)
+	if existing, err := testcluster.Docker(ctx, "ps", "-aq", "--filter", "label="+labLabel+"="+name); err != nil || existing != "" {
+		return nil, errors.Join(err, ErrExists)
 	}
-	if l.image, err = image(ctx, root); err != nil {
+	if l.image, err = ensureImage(ctx, root); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -68,25 +68,25 @@ func Up(ctx context.Context, name, root, deb string, n int) (l *Lab, err error) 
 			err = errors.Join(err, Down(context.WithoutCancel(ctx), name))
 		}
 	}()
-	if err := l.network(ctx); err != nil {
+	if err := l.createNetwork(ctx); err != nil {
 		return nil, err
 	}
-	if err := l.cloud(ctx, root, deb, n); err != nil {
+	if err := l.startCloud(ctx, root, deb, n); err != nil {
 		return nil, err
 	}
-	if err := l.run(ctx, l.Client, clientPlace, nil, []string{"--init"}, "sleep", "infinity"); err != nil {
+	if err := l.startContainer(ctx, l.Client, clientHost, nil, []string{"--init"}, "sleep", "infinity"); err != nil {
 		return nil, err
 	}
 	for range n {
-		if _, err := l.Launch(ctx, nodePlace+len(l.Machines)); err != nil {
+		if _, err := l.Launch(ctx, firstNodeHost+len(l.Machines)); err != nil {
 			return nil, err
 		}
 	}
 	return l, nil
 }
 
-// network makes one that nothing else here has.
-func (l *Lab) network(ctx context.Context) error {
+// createNetwork makes one that nothing else here has.
+func (l *Lab) createNetwork(ctx context.Context) error {
 	taken, err := net.InterfaceAddrs()
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ next:
 			}
 		}
 		// Another one may take it at this moment; Docker does not tell that from other faults.
-		_, err = testcluster.Docker(ctx, "network", "create", "--internal", "--subnet", l.net.String(), "--label", label+"="+l.Name, l.Name)
+		_, err = testcluster.Docker(ctx, "network", "create", "--internal", "--subnet", l.net.String(), "--label", labLabel+"="+l.Name, l.Name)
 		if err == nil || !strings.Contains(err.Error(), "overlap") {
 			return err
 		}
@@ -108,10 +108,10 @@ next:
 	return errors.Join(errors.New("no network of 10.77.0.0/16 is free"), err)
 }
 
-// run starts a container of the machines' image in the network, with files put into it before.
-func (l *Lab) run(ctx context.Context, name string, place int, files []file, options []string, command ...string) error {
-	args := []string{"create", "--name", name, "--label", label + "=" + l.Name, "--network", l.Name, "--ip", l.addr(place),
-		"--dns", l.addr(cloudPlace)} // else Docker asks the name servers of the host
+// startContainer starts a container of the machines' image in the network, with files put into it before.
+func (l *Lab) startContainer(ctx context.Context, name string, hostNumber int, files []containerFile, options []string, command ...string) error {
+	args := []string{"create", "--name", name, "--label", labLabel + "=" + l.Name, "--network", l.Name, "--ip", l.addr(hostNumber),
+		"--dns", l.addr(cloudHost)} // else Docker asks the name servers of the host
 	for name, value := range l.env {
 		args = append(args, "--env", name+"="+value)
 	}
@@ -119,7 +119,7 @@ func (l *Lab) run(ctx context.Context, name string, place int, files []file, opt
 	if _, err := testcluster.Docker(ctx, args...); err != nil {
 		return err
 	}
-	if err := put(ctx, name, files); err != nil {
+	if err := copyFiles(ctx, name, files); err != nil {
 		return err
 	}
 	_, err := testcluster.Docker(ctx, "start", name)
@@ -128,24 +128,24 @@ func (l *Lab) run(ctx context.Context, name string, place int, files []file, opt
 
 // Down removes all of a lab, whoever made it.
 func Down(ctx context.Context, name string) error {
-	var faults []error
+	var errs []error
 	for _, kind := range []struct{ list, remove []string }{
 		{[]string{"ps", "-aq"}, []string{"rm", "-fv"}},
 		{[]string{"network", "ls", "-q"}, []string{"network", "rm"}},
 	} {
-		ids, err := testcluster.Docker(ctx, append(kind.list, "--filter", "label="+label+"="+name)...)
+		ids, err := testcluster.Docker(ctx, append(kind.list, "--filter", "label="+labLabel+"="+name)...)
 		if err == nil && ids != "" {
 			_, err = testcluster.Docker(ctx, append(kind.remove, strings.Fields(ids)...)...)
 		}
-		faults = append(faults, err)
+		errs = append(errs, err)
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// terminated tells EC2 of a machine that is gone for good.
-func (l *Lab) terminated(ctx context.Context, instance string) error {
-	ask := l.env["AWS_ENDPOINT_URL_EC2"] + "/?" + url.Values{"Action": {"TerminateInstances"}, "InstanceId.1": {instance}}.Encode()
-	return get(ctx, ask)
+// reportTerminated tells EC2 of a machine that is gone for good.
+func (l *Lab) reportTerminated(ctx context.Context, instance string) error {
+	requestURL := l.env["AWS_ENDPOINT_URL_EC2"] + "/?" + url.Values{"Action": {"TerminateInstances"}, "InstanceId.1": {instance}}.Encode()
+	return get(ctx, requestURL)
 }
 
 var client = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}} // no proxy of the environment: it is next door

@@ -73,13 +73,13 @@ func (s *story) done(what string) {
 // other work take their time.
 func (s *story) until(f func() error) {
 	s.t.Helper()
-	s.must(testcluster.Until(s.ctx, 500*time.Millisecond, f))
+	s.must(testcluster.Poll(s.ctx, 500*time.Millisecond, f))
 }
 
 // on has a person type lines on a machine.
 func (s *story) on(m *machines.Machine, lines string) {
 	s.t.Helper()
-	out, err := m.Do(s.ctx, "set -e\n"+lines)
+	out, err := m.Exec(s.ctx, "set -e\n"+lines)
 	s.must(err)
 	s.t.Logf("%s:\n%s\n%s", m.Name, lines, out)
 }
@@ -87,13 +87,13 @@ func (s *story) on(m *machines.Machine, lines string) {
 // gathered waits until the machines are one cluster, and nothing else is in it.
 func (s *story) gathered() {
 	s.t.Helper()
-	s.must(s.Gathered(s.ctx))
+	s.must(s.WaitForCluster(s.ctx))
 }
 
 // serves waits until the photo service answers the client.
 func (s *story) serves() {
 	s.t.Helper()
-	s.must(s.Serves(s.ctx))
+	s.must(s.WaitForService(s.ctx))
 }
 
 // other is a machine that is not the one of that instance.
@@ -103,7 +103,7 @@ func (s *story) other(instance string) *machines.Machine {
 
 // rows of a service, as a machine knows them.
 func rows(ctx context.Context, by *machines.Machine, service string) (all []testcluster.Row, err error) {
-	out, err := by.Do(ctx, "orchctl ps -o json "+service)
+	out, err := by.Exec(ctx, "orchctl ps -o json "+service)
 	return all, errors.Join(err, json.Unmarshal([]byte(out), &all))
 }
 
@@ -198,10 +198,10 @@ func TestMachines(t *testing.T) {
 
 	away := s.Machines[2]
 	look := s.opened(away)
-	s.must(away.Cut(s.ctx))
+	s.must(away.Disconnect(s.ctx))
 	look()
 	s.healed(away)
-	s.must(away.Mend(s.ctx))
+	s.must(away.Reconnect(s.ctx))
 	s.gathered()
 	s.serves()
 	s.done("one is back that was cut off")

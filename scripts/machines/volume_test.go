@@ -57,7 +57,7 @@ func (s *story) moveVolume() {
 
 func (s *story) expectOutput(m *machines.Machine, command, want string) {
 	s.t.Helper()
-	got, err := m.Do(s.ctx, command)
+	got, err := m.Exec(s.ctx, command)
 	if err != nil || strings.TrimSpace(got) != want {
 		s.t.Fatalf("%s: %s printed %q, %v; want %q", m.Name, command, got, err, want)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 func main() {
-	p, err := load(os.Getenv("PROVIDER_SCHEMA"))
+	p, err := loadProvider(os.Getenv("PROVIDER_SCHEMA"))
 	if err == nil {
 		err = tf5server.Serve("registry.opentofu.org/hashicorp/aws", func() tfprotov5.ProviderServer { return p })
 	}
@@ -33,7 +33,7 @@ type provider struct {
 	tfprotov5.ProviderServer
 	resources, data map[string]*tfprotov5.Schema
 	replaces        map[string][]string // by resource, the arguments whose change replaces it
-	made            atomic.Int64
+	counter         atomic.Int64
 }
 
 func (p *provider) GetMetadata(context.Context, *tfprotov5.GetMetadataRequest) (*tfprotov5.GetMetadataResponse, error) {
@@ -48,14 +48,14 @@ func (p *provider) GetMetadata(context.Context, *tfprotov5.GetMetadataRequest) (
 }
 
 func (p *provider) GetProviderSchema(context.Context, *tfprotov5.GetProviderSchemaRequest) (*tfprotov5.GetProviderSchemaResponse, error) {
-	own := &tfprotov5.SchemaBlock{
+	config := &tfprotov5.SchemaBlock{
 		Attributes: []*tfprotov5.SchemaAttribute{{Name: "region", Type: tftypes.String, Optional: true}},
 		BlockTypes: []*tfprotov5.SchemaNestedBlock{{TypeName: "default_tags", Nesting: tfprotov5.SchemaNestedBlockNestingModeList, Block: &tfprotov5.SchemaBlock{
 			Attributes: []*tfprotov5.SchemaAttribute{{Name: "tags", Type: tftypes.Map{ElementType: tftypes.String}, Optional: true}},
 		}}},
 	}
 	return &tfprotov5.GetProviderSchemaResponse{
-		ServerCapabilities: &tfprotov5.ServerCapabilities{}, Provider: &tfprotov5.Schema{Block: own}, ResourceSchemas: p.resources, DataSourceSchemas: p.data,
+		ServerCapabilities: &tfprotov5.ServerCapabilities{}, Provider: &tfprotov5.Schema{Block: config}, ResourceSchemas: p.resources, DataSourceSchemas: p.data,
 	}, nil
 }
 
@@ -112,12 +112,12 @@ func (p *provider) PlanResourceChange(_ context.Context, r *tfprotov5.PlanResour
 }
 
 func (p *provider) ApplyResourceChange(_ context.Context, r *tfprotov5.ApplyResourceChangeRequest) (*tfprotov5.ApplyResourceChangeResponse, error) {
-	state, err := p.fill(p.resources[r.TypeName], r.PlannedState, p.answer)
+	state, err := p.fill(p.resources[r.TypeName], r.PlannedState, p.fakeValue)
 	return &tfprotov5.ApplyResourceChangeResponse{NewState: state}, err
 }
 
 func (p *provider) ReadDataSource(_ context.Context, r *tfprotov5.ReadDataSourceRequest) (*tfprotov5.ReadDataSourceResponse, error) {
-	state, err := p.fill(p.data[r.TypeName], r.Config, p.answer)
+	state, err := p.fill(p.data[r.TypeName], r.Config, p.fakeValue)
 	return &tfprotov5.ReadDataSourceResponse{State: state}, err
 }
 
@@ -141,9 +141,9 @@ func (p *provider) fill(s *tfprotov5.Schema, from *tfprotov5.DynamicValue, value
 }
 
 // answer makes up what AWS would say.
-func (p *provider) answer(name string, kind tftypes.Type) any {
-	n := p.made.Add(1)
-	several := func(words ...string) (list []tftypes.Value) {
+func (p *provider) fakeValue(name string, kind tftypes.Type) any {
+	n := p.counter.Add(1)
+	stringList := func(words ...string) (list []tftypes.Value) {
 		for _, w := range words {
 			list = append(list, tftypes.NewValue(tftypes.String, w))
 		}
@@ -151,7 +151,7 @@ func (p *provider) answer(name string, kind tftypes.Type) any {
 	}
 	switch {
 	case name == "supported_architectures":
-		return several("arm64")
+		return stringList("arm64")
 	case name == "default_vcpus":
 		return 2
 	case name == "value": // of a quota
@@ -159,7 +159,7 @@ func (p *provider) answer(name string, kind tftypes.Type) any {
 	case name == "id" || name == "key_name": // OpenTofu starts a new process for each plan and apply
 		return name + "-" + rand.Text()
 	case !kind.Is(tftypes.String): // zones
-		return several("zone-d", "zone-b", "zone-a", "zone-c")
+		return stringList("zone-d", "zone-b", "zone-a", "zone-c")
 	case strings.HasSuffix(name, "_ip"):
 		return fmt.Sprintf("192.0.2.%d", n%250+1)
 	}

@@ -10,7 +10,7 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-func load(path string) (*provider, error) {
+func loadProvider(path string) (*provider, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("$PROVIDER_SCHEMA: %w", err)
@@ -24,29 +24,29 @@ func load(path string) (*provider, error) {
 	}
 	p := &provider{replaces: file.Replaces, resources: map[string]*tfprotov5.Schema{}, data: map[string]*tfprotov5.Schema{}}
 	for name, parts := range file.Resources {
-		p.resources[name] = &tfprotov5.Schema{Block: block(parts)}
+		p.resources[name] = &tfprotov5.Schema{Block: schemaBlock(parts)}
 	}
 	for name, parts := range file.Data {
-		p.data[name] = &tfprotov5.Schema{Block: block(parts)}
+		p.data[name] = &tfprotov5.Schema{Block: schemaBlock(parts)}
 	}
 	return p, nil
 }
 
-var kinds = map[string]tftypes.Type{
+var attributeTypes = map[string]tftypes.Type{
 	"string": tftypes.String, "number": tftypes.Number, "bool": tftypes.Bool,
 	"list": tftypes.List{ElementType: tftypes.String}, "set": tftypes.Set{ElementType: tftypes.String}, "map": tftypes.Map{ElementType: tftypes.String},
 }
 
-func block(parts map[string]any) *tfprotov5.SchemaBlock {
+func schemaBlock(parts map[string]any) *tfprotov5.SchemaBlock {
 	b := &tfprotov5.SchemaBlock{}
 	for name, part := range parts {
 		switch part := part.(type) {
 		case string: // as in "string!"
 			kind, required := strings.CutSuffix(part, "!")
 			kind, read := strings.CutSuffix(kind, "=")
-			b.Attributes = append(b.Attributes, &tfprotov5.SchemaAttribute{Name: name, Type: kinds[kind], Required: required, Optional: !required && !read, Computed: read})
+			b.Attributes = append(b.Attributes, &tfprotov5.SchemaAttribute{Name: name, Type: attributeTypes[kind], Required: required, Optional: !required && !read, Computed: read})
 		case map[string]any:
-			b.BlockTypes = append(b.BlockTypes, &tfprotov5.SchemaNestedBlock{TypeName: name, Nesting: tfprotov5.SchemaNestedBlockNestingModeList, Block: block(part)})
+			b.BlockTypes = append(b.BlockTypes, &tfprotov5.SchemaNestedBlock{TypeName: name, Nesting: tfprotov5.SchemaNestedBlockNestingModeList, Block: schemaBlock(part)})
 		}
 	}
 	return b

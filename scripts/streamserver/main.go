@@ -15,9 +15,9 @@ import (
 
 // A download is so many pieces, and so long from one to the next.
 const (
-	pieces    = 60
-	pieceSize = 1 << 10
-	pause     = 50 * time.Millisecond
+	chunks        = 60
+	chunkSize     = 1 << 10
+	chunkInterval = 50 * time.Millisecond
 )
 
 func main() {
@@ -44,11 +44,11 @@ func echo(w http.ResponseWriter, r *http.Request) {
 }
 
 func download(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Content-Length", fmt.Sprint(pieces*pieceSize))
-	tick := time.NewTicker(pause)
+	w.Header().Set("Content-Length", fmt.Sprint(chunks*chunkSize))
+	tick := time.NewTicker(chunkInterval)
 	defer tick.Stop()
-	for range pieces {
-		fmt.Fprint(w, strings.Repeat("x", pieceSize))
+	for range chunks {
+		fmt.Fprint(w, strings.Repeat("x", chunkSize))
 		http.NewResponseController(w).Flush()
 		select {
 		case <-r.Context().Done():

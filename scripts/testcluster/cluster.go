@@ -26,8 +26,8 @@ import (
 	"orch/scripts/local"
 )
 
-// Programs are the built binaries and the image that a cluster runs.
-type Programs struct {
+// Binaries are the built binaries and the image that a cluster runs.
+type Binaries struct {
 	Dir    string // holds orchd, orchctl, acts
 	Image  string // of acts; empty for the process engine
 	Engine string // docker or process
@@ -35,7 +35,7 @@ type Programs struct {
 
 // Build builds the programs of the checkout at root into dir, orchd with the race
 // detector where race is set, and an image of acts where Docker answers.
-func Build(ctx context.Context, root, dir string, race bool) (*Programs, error) {
+func Build(ctx context.Context, root, dir string, race bool) (*Binaries, error) {
 	for _, name := range []string{"orchd", "orchctl", "acts"} {
 		// As the Makefile does, whose results Go has kept; or as its tests are compiled.
 		args, env := []string{"build", "-o", filepath.Join(dir, name)}, local.Static()
@@ -48,7 +48,7 @@ func Build(ctx context.Context, root, dir string, race bool) (*Programs, error) 
 			return nil, fmt.Errorf("build %s: %w\n%s", name, err, out)
 		}
 	}
-	p := &Programs{Dir: dir, Engine: "process", Image: "acts:lab"}
+	p := &Binaries{Dir: dir, Engine: "process", Image: "acts:lab"}
 	if exec.CommandContext(ctx, "docker", "version").Run() != nil {
 		if os.Getenv("CI") == "true" {
 			return nil, errors.New("no Docker Engine answers: the end-to-end tests need one (start dockerd)")
@@ -57,10 +57,10 @@ func Build(ctx context.Context, root, dir string, race bool) (*Programs, error) 
 	}
 	p.Engine = "docker"
 	p.Image = fmt.Sprintf("acts:lab-%08x", rand.Uint32())
-	return p, p.image(ctx, root)
+	return p, p.buildImage(ctx, root)
 }
 
-func (p *Programs) image(ctx context.Context, root string) error {
+func (p *Binaries) buildImage(ctx context.Context, root string) error {
 	build := filepath.Join(p.Dir, "context")
 	if err := os.MkdirAll(filepath.Join(build, "bin"), 0o755); err != nil {
 		return err
@@ -79,9 +79,9 @@ func (p *Programs) image(ctx context.Context, root string) error {
 	return nil
 }
 
-// BuildHere builds the programs of the checkout in this folder, without the race detector, into a
+// BuildTemporary builds the programs of the checkout in this folder, without the race detector, into a
 // folder that remove takes away, with the image.
-func BuildHere(ctx context.Context) (p *Programs, remove func(), err error) {
+func BuildTemporary(ctx context.Context) (p *Binaries, remove func(), err error) {
 	root, err := filepath.Abs(".")
 	if err != nil {
 		return nil, nil, err
@@ -97,7 +97,7 @@ func BuildHere(ctx context.Context) (p *Programs, remove func(), err error) {
 }
 
 // Close removes the image.
-func (p *Programs) Close() error {
+func (p *Binaries) Close() error {
 	if p.Engine != "docker" {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (p *Programs) Close() error {
 
 // Cluster is a set of nodes on loopback.
 type Cluster struct {
-	Programs *Programs
+	Binaries *Binaries
 	Dir      string
 	Nodes    []*Node
 	// Load of this cluster may use it; it keeps connections alive.
@@ -115,17 +115,17 @@ type Cluster struct {
 
 // New lays out n nodes on addresses that no other cluster of this machine has
 // (127.R.R.1 to n, R chosen by chance); it starts nothing.
-func New(p *Programs, dir string, n int) *Cluster {
-	c := &Cluster{Programs: p, Dir: dir, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 256}}}
+func New(p *Binaries, dir string, n int) *Cluster {
+	c := &Cluster{Binaries: p, Dir: dir, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 256}}}
 	net := ReserveNetwork()
 	for i := 1; i <= n; i++ {
-		Add(c, fmt.Sprintf("n%d", i), fmt.Sprintf("%s.%d", net, i))
+		AddNode(c, fmt.Sprintf("n%d", i), fmt.Sprintf("%s.%d", net, i))
 	}
 	return c
 }
 
-// Add lays out one more node of a cluster, on an address of its range.
-func Add(c *Cluster, id, ip string) *Node {
+// AddNode lays out one more node of a cluster, on an address of its range.
+func AddNode(c *Cluster, id, ip string) *Node {
 	n := &Node{ID: id, IP: ip, cluster: c, Dir: filepath.Join(c.Dir, id)}
 	n.Socket = filepath.Join(n.Dir, "s")
 	c.Nodes = append(c.Nodes, n)
@@ -162,17 +162,17 @@ func (c *Cluster) Up(ctx context.Context, spec string) error {
 	return err
 }
 
-// Spec writes a spec for acts from YAML lines and returns its path; IMAGE stands
+// WriteSpec writes a spec for acts from YAML lines and returns its path; IMAGE stands
 // for the image built.
-func (c *Cluster) Spec(name, yaml string) (string, error) {
+func (c *Cluster) WriteSpec(name, yaml string) (string, error) {
 	path := filepath.Join(c.Dir, name+".yaml")
-	return path, os.WriteFile(path, []byte(strings.ReplaceAll(yaml, "IMAGE", c.Programs.Image)), 0o600)
+	return path, os.WriteFile(path, []byte(strings.ReplaceAll(yaml, "IMAGE", c.Binaries.Image)), 0o600)
 }
 
 // Leader asks the living nodes who leads, until one is known and alive.
 func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	var leader *Node
-	err := Until(ctx, 20*time.Millisecond, func() error {
+	err := Poll(ctx, 20*time.Millisecond, func() error {
 		for _, n := range c.Nodes {
 			s, err := n.Status(ctx)
 			if err != nil {
@@ -208,13 +208,13 @@ func (c *Cluster) Down() error {
 // purge removes what a node has left, also of clusters that it was in before.
 func (n *Node) purge() error {
 	data := filepath.Join(n.Dir, "data")
-	aside, err := filepath.Glob(filepath.Join(data, "left-*"))
-	for _, dir := range append(aside, data) {
+	oldDirs, err := filepath.Glob(filepath.Join(data, "left-*"))
+	for _, dir := range append(oldDirs, data) {
 		if _, err := os.Stat(filepath.Join(dir, "node.json")); err != nil {
 			continue
 		}
 		args := append([]string{"purge"}, n.args()...)
-		cmd := exec.Command(filepath.Join(n.cluster.Programs.Dir, "orchd"), append(args, "--data-dir="+dir)...)
+		cmd := exec.Command(filepath.Join(n.cluster.Binaries.Dir, "orchd"), append(args, "--data-dir="+dir)...)
 		cmd.Env = n.env()
 		out, failed := cmd.CombinedOutput()
 		if failed != nil {
@@ -224,17 +224,17 @@ func (n *Node) purge() error {
 	return err
 }
 
-// ErrEnded is wrapped by errors that no waiting mends.
-var ErrEnded = errors.New("ended")
+// ErrExited is wrapped by errors that no waiting mends.
+var ErrExited = errors.New("ended")
 
-// Until calls f each interval until it returns nil or ErrEnded; when ctx ends first,
+// Poll calls f each interval until it returns nil or ErrExited; when ctx ends first,
 // its last error is returned.
-func Until(ctx context.Context, interval time.Duration, f func() error) error {
+func Poll(ctx context.Context, interval time.Duration, f func() error) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		err := f()
-		if err == nil || errors.Is(err, ErrEnded) {
+		if err == nil || errors.Is(err, ErrExited) {
 			return err
 		}
 		select {
@@ -269,7 +269,7 @@ func ContainerID(ctx context.Context, r Row) (string, error) {
 	return "", fmt.Errorf("no container is published on %s; docker ps says:\n%s", r.Addr, out)
 }
 
-func drain(r io.ReadCloser) {
+func discardBody(r io.ReadCloser) {
 	io.Copy(io.Discard, io.LimitReader(r, 1<<20))
 	r.Close()
 }

@@ -12,13 +12,13 @@ import (
 
 // Load sends GETs through nodes and counts what comes back.
 type Load struct {
-	Fresh  bool // each request has a connection of its own
-	OK     atomic.Int64
-	Local  atomic.Int64 // of them by a turn that was not the cluster's
-	long   atomic.Int64 // the longest of them, in ns
-	mu     sync.Mutex
-	failed []Failure
-	shares map[string]int
+	NewConnections bool // each request has a connection of its own
+	OK             atomic.Int64
+	Local          atomic.Int64 // of them by a turn that was not the cluster's
+	longest        atomic.Int64 // the longest of them, in ns
+	mu             sync.Mutex
+	failed         []Failure
+	shares         map[string]int
 }
 
 // Failure is one request that was not answered 200.
@@ -42,7 +42,7 @@ func (l *Load) Run(ctx context.Context, n *Node, path string, pause time.Duratio
 	for range Workers {
 		wg.Go(func() {
 			for ctx.Err() == nil && l.OK.Load() < MaxRequests {
-				if what := l.one(ctx, n, path); what != "" && ctx.Err() == nil {
+				if what := l.sendRequest(ctx, n, path); what != "" && ctx.Err() == nil {
 					l.mu.Lock()
 					l.failed = append(l.failed, Failure{At: time.Now(), Node: n.ID, What: what})
 					l.mu.Unlock()
@@ -57,20 +57,20 @@ func (l *Load) Run(ctx context.Context, n *Node, path string, pause time.Duratio
 	wg.Wait()
 }
 
-func (l *Load) one(ctx context.Context, n *Node, path string) string {
+func (l *Load) sendRequest(ctx context.Context, n *Node, path string) string {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL(path), nil)
 	if err != nil {
 		return err.Error()
 	}
-	req.Close = l.Fresh
-	began := time.Now()
+	req.Close = l.NewConnections
+	start := time.Now()
 	resp, err := n.cluster.HTTP.Do(req)
 	if err != nil {
 		return err.Error()
 	}
-	drain(resp.Body)
-	for took := int64(time.Since(began)); ; {
-		if was := l.long.Load(); was >= took || l.long.CompareAndSwap(was, took) {
+	discardBody(resp.Body)
+	for took := int64(time.Since(start)); ; {
+		if was := l.longest.Load(); was >= took || l.longest.CompareAndSwap(was, took) {
 			break
 		}
 	}
@@ -91,7 +91,7 @@ func (l *Load) one(ctx context.Context, n *Node, path string) string {
 }
 
 // Longest is how long the slowest request has taken so far.
-func (l *Load) Longest() time.Duration { return time.Duration(l.long.Load()) }
+func (l *Load) Longest() time.Duration { return time.Duration(l.longest.Load()) }
 
 // Failures returns what failed so far.
 func (l *Load) Failures() []Failure {
@@ -121,7 +121,7 @@ func (l *Load) Burst(ctx context.Context, nodes []*Node, path string, total int)
 		for range Workers {
 			wg.Go(func() {
 				for left.Add(-1) >= 0 && ctx.Err() == nil {
-					if what := l.one(ctx, n, path); what != "" {
+					if what := l.sendRequest(ctx, n, path); what != "" {
 						l.mu.Lock()
 						l.failed = append(l.failed, Failure{At: time.Now(), Node: n.ID, What: what})
 						l.mu.Unlock()

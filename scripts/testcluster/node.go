@@ -24,30 +24,30 @@ import (
 // Node is one orchd process.
 type Node struct {
 	ID, IP, Dir, Socket string
-	// Program is the orchd of another release; empty for the one that was built.
-	Program string
-	// Extra are further flags of orchd.
-	Extra []string
+	// Binary is the orchd of another release; empty for the one that was built.
+	Binary string
+	// ExtraArgs are further flags of orchd.
+	ExtraArgs []string
 	// Engine is the node's own; nil is the machine's.
 	Engine *Engine
 	// Manager keeps the node's public port open over restarts; nil for none.
-	Manager Manager
-	// Under is a command that orchd is run by, with its arguments; empty for none.
-	Under []string
+	Manager ServiceManager
+	// Wrapper is a command that orchd is run by, with its arguments; empty for none.
+	Wrapper []string
 	// SharedVolumes gives the node the one volume directory of all nodes that set it, as under
 	// `orchctl dev up`. By default it has its own, as a machine does.
 	SharedVolumes bool
 
 	cluster *Cluster
-	life
-	before []life // processes that were relieved, and may still end connections
+	nodeProcess
+	predecessors []nodeProcess // processes that were relieved, and may still end connections
 }
 
-// life is one process of a node.
-type life struct {
+// nodeProcess is one process of a node.
+type nodeProcess struct {
 	process *os.Process
 	done    chan struct{} // closed when it has ended
-	exit    *error        // of it
+	exitErr *error        // of it
 }
 
 // Row is one line of `orchctl ps -o json`.
@@ -120,13 +120,13 @@ func (n *Node) args() []string {
 		"--node-id=" + n.ID, "--addr=" + n.IP, "--data-dir=" + filepath.Join(n.Dir, "data"),
 		"--volume-dir=" + n.VolumeDir(), "--socket=" + n.Socket,
 		"--proxy-addr=" + net.JoinHostPort(n.IP, ProxyPort()), "--metrics-addr=" + net.JoinHostPort(n.IP, "7483"),
-		"--engine=" + n.cluster.Programs.Engine,
-		"--process-image=" + n.cluster.Programs.Image + "=" + filepath.Join(n.cluster.Programs.Dir, "acts"),
+		"--engine=" + n.cluster.Binaries.Engine,
+		"--process-image=" + n.cluster.Binaries.Image + "=" + filepath.Join(n.cluster.Binaries.Dir, "acts"),
 	}
-	if n.Program == "" { // tests ask nobody outside
+	if n.Binary == "" { // tests ask nobody outside
 		args = append(args, "--registries=off")
 	}
-	return append(args, n.Extra...)
+	return append(args, n.ExtraArgs...)
 }
 
 func (n *Node) env() []string {
@@ -149,15 +149,15 @@ func (n *Node) Start(ctx context.Context) error {
 	defer log.Close()
 	cmd := n.command(log)
 	if n.Manager != nil {
-		kept, err := managed(cmd, n.Manager)
+		closeSockets, err := passStoredSockets(cmd, n.Manager)
 		if err != nil {
 			return err
 		}
-		defer kept()
+		defer closeSockets()
 	}
 	// A test binary that is killed takes its nodes with it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	started, l := make(chan error, 1), life{done: make(chan struct{}), exit: new(error)}
+	started, l := make(chan error, 1), nodeProcess{done: make(chan struct{}), exitErr: new(error)}
 	go func() {
 		// The kernel takes the end of the thread that starts it for that of the parent.
 		runtime.LockOSThread()
@@ -168,7 +168,7 @@ func (n *Node) Start(ctx context.Context) error {
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			*l.exit = cmd.Wait()
+			*l.exitErr = cmd.Wait()
 			close(l.done)
 		}
 	}()
@@ -176,10 +176,10 @@ func (n *Node) Start(ctx context.Context) error {
 		return err
 	}
 	l.process = cmd.Process
-	n.life = l
-	return Until(ctx, 10*time.Millisecond, func() error {
+	n.nodeProcess = l
+	return Poll(ctx, 10*time.Millisecond, func() error {
 		if !n.Running() {
-			return fmt.Errorf("%s %w: %v\n%s", n.ID, ErrEnded, *n.exit, n.Log(20))
+			return fmt.Errorf("%s %w: %v\n%s", n.ID, ErrExited, *n.exitErr, n.Log(20))
 		}
 		return n.get(ctx, "/-/healthy", nil)
 	})
@@ -187,14 +187,14 @@ func (n *Node) Start(ctx context.Context) error {
 
 // command is orchd with its flags.
 func (n *Node) command(log *os.File, more ...string) *exec.Cmd {
-	words := append(append(slices.Clone(n.Under), cmp.Or(n.Program, filepath.Join(n.cluster.Programs.Dir, "orchd"))), n.args()...)
-	cmd := exec.Command(words[0], append(words[1:], more...)...)
+	argv := append(append(slices.Clone(n.Wrapper), cmp.Or(n.Binary, filepath.Join(n.cluster.Binaries.Dir, "orchd"))), n.args()...)
+	cmd := exec.Command(argv[0], append(argv[1:], more...)...)
 	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, n.env()
 	return cmd
 }
 
 // Running says whether the process lives.
-func (l life) Running() bool {
+func (l nodeProcess) Running() bool {
 	if l.done == nil {
 		return false
 	}
@@ -207,11 +207,11 @@ func (l life) Running() bool {
 }
 
 // Pid of the process.
-func (l life) Pid() int { return l.process.Pid }
+func (l nodeProcess) Pid() int { return l.process.Pid }
 
 // Kill sends SIGKILL and waits.
 func (n *Node) Kill() {
-	for _, l := range append(n.before, n.life) {
+	for _, l := range append(n.predecessors, n.nodeProcess) {
 		if l.Running() {
 			l.process.Kill()
 			<-l.done
@@ -226,7 +226,7 @@ func (n *Node) Stop(limit time.Duration) error {
 	}
 	select {
 	case <-n.done:
-		return *n.exit
+		return *n.exitErr
 	case <-time.After(limit):
 		return fmt.Errorf("%s still runs %s after SIGTERM", n.ID, limit)
 	}
@@ -247,7 +247,7 @@ func (n *Node) Log(lines int) string {
 
 // Ctl runs orchctl against this node and returns what it printed.
 func (n *Node) Ctl(ctx context.Context, args ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, filepath.Join(n.cluster.Programs.Dir, "orchctl"), append([]string{"--addr", n.Socket}, args...)...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, filepath.Join(n.cluster.Binaries.Dir, "orchctl"), append([]string{"--addr", n.Socket}, args...)...).CombinedOutput()
 	if err != nil {
 		return string(out), fmt.Errorf("orchctl %s on %s: %w: %s", strings.Join(args, " "), n.ID, err, out)
 	}
@@ -261,12 +261,12 @@ func (n *Node) Join(ctx context.Context, via *Node) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return n.JoinBy(ctx, via, token)
+	return n.JoinWithToken(ctx, via, token)
 }
 
-// JoinBy is Join with a token of the caller's.
-func (n *Node) JoinBy(ctx context.Context, via *Node, token string) (string, error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(n.cluster.Programs.Dir, "orchctl"), "--addr", n.Socket, "join", via.IP+":7480")
+// JoinWithToken is Join with a token of the caller's.
+func (n *Node) JoinWithToken(ctx context.Context, via *Node, token string) (string, error) {
+	cmd := exec.CommandContext(ctx, filepath.Join(n.cluster.Binaries.Dir, "orchctl"), "--addr", n.Socket, "join", via.IP+":7480")
 	cmd.Stdin = strings.NewReader(token)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -291,7 +291,7 @@ func (n *Node) get(ctx context.Context, path string, into any) error {
 	if err != nil {
 		return err
 	}
-	defer drain(resp.Body)
+	defer discardBody(resp.Body)
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s%s: %s", n.ID, path, resp.Status)
 	}
@@ -331,10 +331,10 @@ func (n *Node) Events(ctx context.Context) ([]Event, error) {
 	return events, nil
 }
 
-// Healthy waits until exactly want rows are healthy and no others are there.
-func (n *Node) Healthy(ctx context.Context, want int) ([]Row, error) {
+// WaitHealthy waits until exactly want rows are healthy and no others are there.
+func (n *Node) WaitHealthy(ctx context.Context, want int) ([]Row, error) {
 	var rows []Row
-	return rows, Until(ctx, 100*time.Millisecond, func() (err error) {
+	return rows, Poll(ctx, 100*time.Millisecond, func() (err error) {
 		if rows, err = n.PS(ctx); err != nil {
 			return err
 		}

@@ -19,10 +19,10 @@ import (
 )
 
 type options struct {
-	program string
-	span    time.Duration
-	big     int
-	flood   int
+	binary            string
+	duration          time.Duration
+	largeCategorySize int
+	floodUploads      int
 }
 
 func main() {
@@ -37,14 +37,14 @@ func main() {
 func run(ctx context.Context, args []string, out io.Writer) error {
 	var o options
 	f := flag.NewFlagSet("bench-acts", flag.ContinueOnError)
-	f.StringVar(&o.program, "program", "bin/acts", "the program to measure")
-	f.DurationVar(&o.span, "span", 5*time.Second, "how long each load lasts, 1s to 1m")
-	f.IntVar(&o.big, "big", 100_000, "acts in the large category, 100 to 1000000")
-	f.IntVar(&o.flood, "flood", 1000, "uploads of 10 MiB at once, 0 to 1000; 0 leaves them out")
+	f.StringVar(&o.binary, "program", "bin/acts", "the program to measure")
+	f.DurationVar(&o.duration, "span", 5*time.Second, "how long each load lasts, 1s to 1m")
+	f.IntVar(&o.largeCategorySize, "big", 100_000, "acts in the large category, 100 to 1000000")
+	f.IntVar(&o.floodUploads, "flood", 1000, "uploads of 10 MiB at once, 0 to 1000; 0 leaves them out")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if o.span < time.Second || o.span > time.Minute || o.big < 100 || o.big > 1_000_000 || o.flood < 0 || o.flood > 1000 {
+	if o.duration < time.Second || o.duration > time.Minute || o.largeCategorySize < 100 || o.largeCategorySize > 1_000_000 || o.floodUploads < 0 || o.floodUploads > 1000 {
 		return errors.New("-span, -big or -flood is out of its range; -help lists them")
 	}
 	dir, err := os.MkdirTemp("", "bench-acts-")
@@ -55,11 +55,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := os.Chmod(dir, 0o711); err != nil { // PostgreSQL's user must get in
 		return err
 	}
-	if err := measure(ctx, o, out, "SQLite", filepath.Join(dir, "sqlite"), nil); err != nil {
+	if err := measureDatabase(ctx, o, out, "SQLite", filepath.Join(dir, "sqlite"), nil); err != nil {
 		return fmt.Errorf("SQLite: %w", err)
 	}
 	p, err := startPostgres(ctx, filepath.Join(dir, "pg"))
-	if errors.Is(err, errNone) {
+	if errors.Is(err, errNoPostgres) {
 		fmt.Fprintln(out, "PostgreSQL is left out:", err)
 		return nil
 	}
@@ -67,7 +67,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	defer p.stop()
-	if err := measure(ctx, o, out, "PostgreSQL", filepath.Join(dir, "acts"), p); err != nil {
+	if err := measureDatabase(ctx, o, out, "PostgreSQL", filepath.Join(dir, "acts"), p); err != nil {
 		return fmt.Errorf("PostgreSQL: %w", err)
 	}
 	if err := comparePhotos(ctx, o, out, dir, p); err != nil {
@@ -76,14 +76,14 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return nil
 }
 
-// measure runs everything on one database.
-func measure(ctx context.Context, o options, out io.Writer, name, dir string, p *postgres) error {
-	s, err := startActs(ctx, o.program, dir, p)
+// measureDatabase runs everything on one database.
+func measureDatabase(ctx context.Context, o options, out io.Writer, name, dir string, p *postgresServer) error {
+	s, err := startActs(ctx, o.binary, dir, p)
 	if err != nil {
 		return err
 	}
 	defer s.stop()
-	if err := s.settle(ctx, o, p); err != nil {
+	if err := s.seedData(ctx, o, p); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "\n%s\n", name)
@@ -91,31 +91,31 @@ func measure(ctx context.Context, o options, out io.Writer, name, dir string, p 
 	for _, page := range []struct{ what, path string }{
 		{"page of 20 acts, photos of 2 KiB in it", "/api/v1/categories/page/acts"},
 		{"the same without photos (images=0)", "/api/v1/categories/page/acts?images=0"},
-		{fmt.Sprintf("first 20 of %d acts (images=0)", o.big), "/api/v1/categories/big/acts?start=1&end=20&images=0"},
+		{fmt.Sprintf("first 20 of %d acts (images=0)", o.largeCategorySize), "/api/v1/categories/big/acts?start=1&end=20&images=0"},
 		{"thumbnail of 320 pixels", "/api/v1/acts/1/image?w=320"},
 	} {
-		before := s.cpu()
-		rate, p99, err := wrk(ctx, s.url+page.path, o.span)
+		before := s.cpuTime()
+		rate, p99, err := runWrk(ctx, s.url+page.path, o.duration)
 		if err != nil {
 			return err
 		}
-		used := s.cpu() - before
-		fmt.Fprintf(out, "  %-44s %10.0f %16.0f %14s\n", page.what, rate, rate*o.span.Seconds()/used.Seconds(), p99)
+		used := s.cpuTime() - before
+		fmt.Fprintf(out, "  %-44s %10.0f %16.0f %14s\n", page.what, rate, rate*o.duration.Seconds()/used.Seconds(), p99)
 	}
-	before := s.cpu()
-	done, took, err := s.upload(ctx, o.span, 1000)
+	before := s.cpuTime()
+	done, took, err := s.measureUploads(ctx, o.duration, 1000)
 	if err != nil {
 		return err
 	}
-	used := s.cpu() - before
+	used := s.cpuTime() - before
 	fmt.Fprintf(out, "  %-44s %10.0f %16.0f\n", "upload of a photo of 300 KiB, 16 at once", float64(done)/took.Seconds(), float64(done)/used.Seconds())
-	if o.flood == 0 {
+	if o.floodUploads == 0 {
 		return nil
 	}
-	stored, took, err := s.flood(ctx, o.flood)
+	stored, took, err := s.floodUploads(ctx, o.floodUploads)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "  %d uploads of 10 MiB at once: %d stored in %s, RSS at most %s\n", o.flood, stored, took.Round(time.Second), s.peak())
+	fmt.Fprintf(out, "  %d uploads of 10 MiB at once: %d stored in %s, RSS at most %s\n", o.floodUploads, stored, took.Round(time.Second), s.peakRSS())
 	return nil
 }

@@ -9,45 +9,45 @@ import (
 	"slices"
 )
 
-// rounds of comparePhotos: both places have their turn in each.
-const rounds = 5
+// compareRounds of comparePhotos: both places have their turn in each.
+const compareRounds = 5
 
 // comparePhotos of 300 KiB in the database with those in a folder: two processes over one
 // PostgreSQL, in turns, and the median of the ratios within a round.
-func comparePhotos(ctx context.Context, o options, out io.Writer, dir string, p *postgres) error {
-	var at [2]*acts
+func comparePhotos(ctx context.Context, o options, out io.Writer, dir string, p *postgresServer) error {
+	var servers [2]*actsServer
 	for i, args := range [][]string{nil, {"--photos", "database"}} {
-		s, err := startActs(ctx, o.program, filepath.Join(dir, fmt.Sprintf("photos%d", i)), p, args...)
+		s, err := startActs(ctx, o.binary, filepath.Join(dir, fmt.Sprintf("photos%d", i)), p, args...)
 		if err != nil {
 			return err
 		}
 		defer s.stop()
-		at[i] = s
-		if err := s.act(ctx, http.DefaultClient, int64(2_000_000+i), "posts", noise(300<<10)); err != nil {
+		servers[i] = s
+		if err := s.postAct(ctx, http.DefaultClient, int64(2_000_000+i), "posts", randomBase64(300<<10)); err != nil {
 			return err
 		}
 	}
 	var uploads, reads [2][]float64
-	for round := range rounds {
-		for i, s := range at {
-			done, took, err := s.upload(ctx, o.span, int64(3_000_000+(2*round+i)*1_000_000))
+	for round := range compareRounds {
+		for i, s := range servers {
+			done, took, err := s.measureUploads(ctx, o.duration, int64(3_000_000+(2*round+i)*1_000_000))
 			if err != nil {
 				return err
 			}
-			rate, _, err := wrk(ctx, fmt.Sprintf("%s/api/v1/acts/%d/image", s.url, 2_000_000+i), o.span)
+			rate, _, err := runWrk(ctx, fmt.Sprintf("%s/api/v1/acts/%d/image", s.url, 2_000_000+i), o.duration)
 			if err != nil {
 				return err
 			}
 			uploads[i], reads[i] = append(uploads[i], float64(done)/took.Seconds()), append(reads[i], rate)
 		}
 	}
-	fmt.Fprintf(out, "\nPhotos of 300 KiB over PostgreSQL, %d rounds\n", rounds)
+	fmt.Fprintf(out, "\nPhotos of 300 KiB over PostgreSQL, %d rounds\n", compareRounds)
 	fmt.Fprintf(out, "  %-44s %10s %16s %14s\n", "", "a folder", "in the database", "ratio")
 	for _, x := range []struct {
 		what  string
 		rates [2][]float64
 	}{{"uploads a second, 16 at once", uploads}, {"reads a second, 32 at once", reads}} {
-		ratios := make([]float64, rounds)
+		ratios := make([]float64, compareRounds)
 		for i := range ratios {
 			ratios[i] = x.rates[1][i] / x.rates[0][i]
 		}

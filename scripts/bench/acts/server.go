@@ -20,30 +20,30 @@ import (
 	_ "modernc.org/sqlite"             // the driver "sqlite"
 )
 
-// acts is the service, running.
-type acts struct {
+// actsServer is the service, running.
+type actsServer struct {
 	cmd *exec.Cmd
 	dir string
 	url string
 }
 
-func startActs(ctx context.Context, program, dir string, p *postgres, args ...string) (*acts, error) {
+func startActs(ctx context.Context, binary, dir string, p *postgresServer, args ...string) (*actsServer, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	s := &acts{dir: dir, cmd: exec.CommandContext(ctx, program, append([]string{"--listen", "127.0.0.1:0", "--data", dir}, args...)...)}
+	s := &actsServer{dir: dir, cmd: exec.CommandContext(ctx, binary, append([]string{"--listen", "127.0.0.1:0", "--data", dir}, args...)...)}
 	s.cmd.Env = os.Environ()
 	if p != nil {
 		s.cmd.Env = append(s.cmd.Env, "ACTS_DATABASE="+p.dsn())
 	}
-	said, err := s.cmd.StderrPipe()
+	output, err := s.cmd.StderrPipe()
 	if err != nil {
 		return nil, err
 	}
 	if err := s.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("%w: run make build first", err)
 	}
-	lines := bufio.NewScanner(said)
+	lines := bufio.NewScanner(output)
 	for lines.Scan() {
 		var line struct{ Addr string }
 		if json.Unmarshal(lines.Bytes(), &line) == nil && line.Addr != "" {
@@ -62,16 +62,16 @@ func startActs(ctx context.Context, program, dir string, p *postgres, args ...st
 	return s, nil
 }
 
-func (s *acts) stop() {
+func (s *actsServer) stop() {
 	s.cmd.Process.Signal(syscall.SIGTERM)
 	s.cmd.Wait()
 }
 
-// tick is the unit of /proc's processor times (USER_HZ, 100 on Linux).
-const tick = 10 * time.Millisecond
+// clockTick is the unit of /proc's processor times (USER_HZ, 100 on Linux).
+const clockTick = 10 * time.Millisecond
 
-// cpu is the processor time of the service so far.
-func (s *acts) cpu() time.Duration {
+// cpuTime is the processor time of the service so far.
+func (s *actsServer) cpuTime() time.Duration {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.cmd.Process.Pid))
 	_, rest, ok := strings.Cut(string(b), ") ")
 	f := strings.Fields(rest)
@@ -80,11 +80,11 @@ func (s *acts) cpu() time.Duration {
 	}
 	own, _ := strconv.Atoi(f[11])
 	kernel, _ := strconv.Atoi(f[12])
-	return time.Duration(own+kernel) * tick
+	return time.Duration(own+kernel) * clockTick
 }
 
-// peak is the most memory that it had.
-func (s *acts) peak() string {
+// peakRSS is the most memory that it had.
+func (s *actsServer) peakRSS() string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid))
 	for line := range strings.Lines(string(b)) {
 		if v, ok := strings.CutPrefix(line, "VmHWM:"); ok {
@@ -95,9 +95,9 @@ func (s *acts) peak() string {
 	return "unknown"
 }
 
-// fill puts the large category into the database itself: through the API it would take
+// insertLargeCategory puts the large category into the database itself: through the API it would take
 // minutes.
-func (s *acts) fill(ctx context.Context, n int, p *postgres) error {
+func (s *actsServer) insertLargeCategory(ctx context.Context, n int, p *postgresServer) error {
 	driver, dsn, numbers := "sqlite", "file:"+filepath.Join(s.dir, "acts.db"), "WITH RECURSIVE x(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM x WHERE n < $1) "
 	from := "x"
 	if p != nil {
@@ -119,24 +119,24 @@ func (s *acts) fill(ctx context.Context, n int, p *postgres) error {
 	return err
 }
 
-// postgres is a server of our own, on a unix socket.
-type postgres struct {
+// postgresServer is a server of our own, on a unix socket.
+type postgresServer struct {
 	dir string
 	cmd *exec.Cmd
 }
 
-var errNone = errors.New("no server is installed (apt-get install postgresql)")
+var errNoPostgres = errors.New("no server is installed (apt-get install postgresql)")
 
-func startPostgres(ctx context.Context, dir string) (*postgres, error) {
+func startPostgres(ctx context.Context, dir string) (*postgresServer, error) {
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if len(found) == 0 {
-		return nil, errNone
+		return nil, errNoPostgres
 	}
 	bin := filepath.Dir(found[len(found)-1])
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	as := &syscall.SysProcAttr{}
+	procAttr := &syscall.SysProcAttr{}
 	if os.Getuid() == 0 { // the server refuses to run as root
 		u, err := user.Lookup("postgres")
 		if err != nil {
@@ -144,18 +144,18 @@ func startPostgres(ctx context.Context, dir string) (*postgres, error) {
 		}
 		uid, _ := strconv.Atoi(u.Uid)
 		gid, _ := strconv.Atoi(u.Gid)
-		as.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+		procAttr.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 		if err := os.Chown(dir, uid, gid); err != nil {
 			return nil, err
 		}
 	}
 	initdb := exec.CommandContext(ctx, filepath.Join(bin, "initdb"), "-D", filepath.Join(dir, "data"), "-U", "acts", "-A", "trust", "-E", "UTF8")
-	initdb.Dir, initdb.SysProcAttr = dir, as
-	if said, err := initdb.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("initdb: %w\n%s", err, said)
+	initdb.Dir, initdb.SysProcAttr = dir, procAttr
+	if output, err := initdb.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("initdb: %w\n%s", err, output)
 	}
-	p := &postgres{dir: dir, cmd: exec.Command(filepath.Join(bin, "postgres"), "-D", filepath.Join(dir, "data"), "-k", dir, "-c", "listen_addresses=")}
-	p.cmd.Dir, p.cmd.SysProcAttr = dir, as
+	p := &postgresServer{dir: dir, cmd: exec.Command(filepath.Join(bin, "postgres"), "-D", filepath.Join(dir, "data"), "-k", dir, "-c", "listen_addresses=")}
+	p.cmd.Dir, p.cmd.SysProcAttr = dir, procAttr
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}
@@ -177,9 +177,9 @@ func startPostgres(ctx context.Context, dir string) (*postgres, error) {
 	}
 }
 
-func (p *postgres) dsn() string { return "postgres://acts@/postgres?host=" + p.dir }
+func (p *postgresServer) dsn() string { return "postgres://acts@/postgres?host=" + p.dir }
 
-func (p *postgres) stop() {
+func (p *postgresServer) stop() {
 	p.cmd.Process.Signal(syscall.SIGINT) // fast shutdown
 	p.cmd.Wait()
 }

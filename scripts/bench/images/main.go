@@ -26,7 +26,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-const spec = `name: acts
+const actsSpec = `name: acts
 image: IMAGE
 env: {ACTS_DATA: /tmp}
 scale: {min: 3, max: 3}
@@ -46,7 +46,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	if os.Getuid() != 0 {
 		return errors.New("engines of one's own take root")
 	}
-	p, remove, err := testcluster.BuildHere(ctx)
+	p, remove, err := testcluster.BuildTemporary(ctx)
 	if err != nil {
 		return err
 	}
@@ -68,98 +68,98 @@ func run(ctx context.Context, out io.Writer) (err error) {
 			return err
 		}
 	}
-	b := &bench{ctx: ctx, c: c, out: out, base: p.Image}
-	defer testcluster.Docker(context.Background(), "rmi", "-f", b.name(1), b.name(2))
-	path, err := c.Spec("acts", spec)
+	b := &benchmark{ctx: ctx, c: c, out: out, baseImage: p.Image}
+	defer testcluster.Docker(context.Background(), "rmi", "-f", b.imageName(1), b.imageName(2))
+	path, err := c.WriteSpec("acts", actsSpec)
 	if err != nil {
 		return err
 	}
 	if err := c.Up(ctx, path); err != nil {
 		return err
 	}
-	if _, err := c.Nodes[0].Healthy(ctx, 3); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(ctx, 3); err != nil {
 		return err
 	}
 	return b.measure(p.Dir)
 }
 
-// bench is one run.
-type bench struct {
+// benchmark is one run.
+type benchmark struct {
 	ctx  context.Context
 	c    *testcluster.Cluster
 	out  io.Writer
-	base string
+	baseImage string
 }
 
-func (b *bench) name(version int) string { return b.base + "-bench-" + strconv.Itoa(version) }
+func (b *benchmark) imageName(version int) string { return b.baseImage + "-bench-" + strconv.Itoa(version) }
 
-func (b *bench) say(format string, args ...any) { fmt.Fprintf(b.out, format+"\n", args...) }
+func (b *benchmark) printLine(format string, args ...any) { fmt.Fprintf(b.out, format+"\n", args...) }
 
-func (b *bench) measure(dir string) error {
-	if err := b.build(dir, b.name(1), b.base, 120, 60, 20); err != nil {
+func (b *benchmark) measure(dir string) error {
+	if err := b.buildImage(dir, b.imageName(1), b.baseImage, 120, 60, 20); err != nil {
 		return err
 	}
-	if err := b.build(dir, b.name(2), b.name(1), 1); err != nil {
+	if err := b.buildImage(dir, b.imageName(2), b.imageName(1), 1); err != nil {
 		return err
 	}
-	one, others := b.c.Nodes[0], b.c.Nodes[1:]
-	if err := b.copy("", one.Engine.Host, b.name(1)); err != nil {
+	source, others := b.c.Nodes[0], b.c.Nodes[1:]
+	if err := b.copyImage("", source.Engine.Host, b.imageName(1)); err != nil {
 		return err
 	}
-	quiet := b.latency(5 * time.Second)
+	idleLatency := b.sampleLatency(5 * time.Second)
 
-	stop, beside := b.loaded()
-	plain, err := took(func() error {
+	stop, dockerLatency := b.startSampling()
+	dockerSeconds, err := timeSeconds(func() error {
 		var g errgroup.Group
 		for _, n := range others {
-			g.Go(func() error { return b.copy(one.Engine.Host, n.Engine.Host, b.name(1)) })
+			g.Go(func() error { return b.copyImage(source.Engine.Host, n.Engine.Host, b.imageName(1)) })
 		}
 		return g.Wait()
 	})
 	stop()
 	for _, n := range others {
-		_, rerr := n.Engine.Docker(b.ctx, "rmi", b.name(1))
+		_, rerr := n.Engine.Docker(b.ctx, "rmi", b.imageName(1))
 		err = errors.Join(err, rerr)
 	}
 	if err != nil {
 		return err
 	}
-	stop, busy := b.loaded()
-	spread, err := took(func() error { return b.push(one.Engine.Host, b.name(1)) })
+	stop, pushLatency := b.startSampling()
+	pushSeconds, err := timeSeconds(func() error { return b.pushImage(source.Engine.Host, b.imageName(1)) })
 	if err != nil {
 		return err
 	}
-	b.say("200 MB that one node has, to both others: %.1f s; two 'docker save | docker load' side by side: %.1f s; ratio %.2f", spread, plain, spread/plain)
+	b.printLine("200 MB that one node has, to both others: %.1f s; two 'docker save | docker load' side by side: %.1f s; ratio %.2f", pushSeconds, dockerSeconds, pushSeconds/dockerSeconds)
 
-	save, err := took(func() error {
-		return exec.CommandContext(b.ctx, "docker", "save", "-o", filepath.Join(dir, "saved"), b.name(2)).Run()
+	save, err := timeSeconds(func() error {
+		return exec.CommandContext(b.ctx, "docker", "save", "-o", filepath.Join(dir, "saved"), b.imageName(2)).Run()
 	})
 	if err != nil {
 		return err
 	}
-	change, err := took(func() error { return b.push("", b.name(2)) })
+	change, err := timeSeconds(func() error { return b.pushImage("", b.imageName(2)) })
 	if err != nil {
 		return err
 	}
-	b.say("1 MB of it changed, pushed to every node: %.1f s; one 'docker save': %.1f s; difference %.1f s", change, save, change-save)
+	b.printLine("1 MB of it changed, pushed to every node: %.1f s; one 'docker save': %.1f s; difference %.1f s", change, save, change-save)
 	stop()
-	slices.Sort(*busy)
-	slices.Sort(*beside)
-	b.say("requests on port 80 meanwhile: p99 %.1f ms; beside 'docker save | docker load' %.1f ms; quiet %.1f ms", at99(*busy), at99(*beside), at99(quiet))
+	slices.Sort(*pushLatency)
+	slices.Sort(*dockerLatency)
+	b.printLine("requests on port 80 meanwhile: p99 %.1f ms; beside 'docker save | docker load' %.1f ms; quiet %.1f ms", p99(*pushLatency), p99(*dockerLatency), p99(idleLatency))
 	for _, n := range b.c.Nodes {
-		b.say("orchd on %s: %s of memory at most", n.ID, peak(n.Pid()))
+		b.printLine("orchd on %s: %s of memory at most", n.ID, peakRSS(n.Pid()))
 	}
 	return nil
 }
 
-func took(f func() error) (seconds float64, err error) {
-	began := time.Now()
+func timeSeconds(f func() error) (seconds float64, err error) {
+	start := time.Now()
 	err = f()
-	return time.Since(began).Seconds(), err
+	return time.Since(start).Seconds(), err
 }
 
-// build makes an image with layers of so many MB, which do not compress.
-func (b *bench) build(dir, name, from string, sizes ...int) error {
+// buildImage makes an image with layers of so many MB, which do not compress.
+func (b *benchmark) buildImage(dir, name, from string, sizes ...int) error {
 	context, err := os.MkdirTemp(dir, "build")
 	if err != nil {
 		return err
@@ -182,10 +182,10 @@ func (b *bench) build(dir, name, from string, sizes ...int) error {
 	return err
 }
 
-// copy brings an image from one engine to another, whole; empty is the machine's own.
-func (b *bench) copy(from, to, name string) error {
+// copyImage brings an image from one engine to another, whole; empty is the machine's own.
+func (b *benchmark) copyImage(from, to, name string) error {
 	save, load := exec.CommandContext(b.ctx, "docker", "save", name), exec.CommandContext(b.ctx, "docker", "load", "-q")
-	save.Env, load.Env = engine(from), engine(to)
+	save.Env, load.Env = dockerEnv(from), dockerEnv(to)
 	r, w := io.Pipe()
 	save.Stdout, load.Stdin = w, r
 	var g errgroup.Group
@@ -194,41 +194,41 @@ func (b *bench) copy(from, to, name string) error {
 	return g.Wait()
 }
 
-func engine(host string) []string {
+func dockerEnv(host string) []string {
 	if host == "" {
 		return nil
 	}
 	return append(os.Environ(), "DOCKER_HOST="+host)
 }
 
-// push brings an image of an engine to every node, and returns when all have it.
-func (b *bench) push(host, name string) error {
-	cmd := exec.CommandContext(b.ctx, filepath.Join(b.c.Programs.Dir, "orchctl"), "--addr", b.c.Nodes[0].Socket, "push", name)
-	cmd.Env = engine(host)
-	said, err := cmd.CombinedOutput()
+// pushImage brings an image of an engine to every node, and returns when all have it.
+func (b *benchmark) pushImage(host, name string) error {
+	cmd := exec.CommandContext(b.ctx, filepath.Join(b.c.Binaries.Dir, "orchctl"), "--addr", b.c.Nodes[0].Socket, "push", name)
+	cmd.Env = dockerEnv(host)
+	output, err := cmd.CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("push %s: %w: %s", name, err, said)
+		return fmt.Errorf("push %s: %w: %s", name, err, output)
 	}
-	b.say("  %s", strings.TrimSpace(string(said)))
+	b.printLine("  %s", strings.TrimSpace(string(output)))
 	return nil
 }
 
-// get times one request, in ms.
-func (b *bench) get() (float64, bool) {
-	began := time.Now()
+// timeRequest times one request, in ms.
+func (b *benchmark) timeRequest() (float64, bool) {
+	start := time.Now()
 	resp, err := b.c.HTTP.Get(b.c.Nodes[1].URL("/api/v1/categories"))
 	if err != nil {
 		return 0, false
 	}
 	defer resp.Body.Close()
 	io.Copy(io.Discard, resp.Body)
-	return float64(time.Since(began).Microseconds()) / 1000, resp.StatusCode < http.StatusInternalServerError
+	return float64(time.Since(start).Microseconds()) / 1000, resp.StatusCode < http.StatusInternalServerError
 }
 
-// latency asks 200 times a second for a while.
-func (b *bench) latency(d time.Duration) (ms []float64) {
+// sampleLatency asks 200 times a second for a while.
+func (b *benchmark) sampleLatency(d time.Duration) (ms []float64) {
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(5 * time.Millisecond) {
-		if took, ok := b.get(); ok {
+		if took, ok := b.timeRequest(); ok {
 			ms = append(ms, took)
 		}
 	}
@@ -236,8 +236,8 @@ func (b *bench) latency(d time.Duration) (ms []float64) {
 	return ms
 }
 
-// loaded does so until it is stopped.
-func (b *bench) loaded() (stop func(), ms *[]float64) {
+// startSampling does so until it is stopped.
+func (b *benchmark) startSampling() (stop func(), ms *[]float64) {
 	ms = new([]float64)
 	end := make(chan struct{})
 	var running sync.WaitGroup
@@ -248,7 +248,7 @@ func (b *bench) loaded() (stop func(), ms *[]float64) {
 				return
 			case <-time.After(5 * time.Millisecond):
 			}
-			if took, ok := b.get(); ok {
+			if took, ok := b.timeRequest(); ok {
 				*ms = append(*ms, took)
 			}
 		}
@@ -256,15 +256,15 @@ func (b *bench) loaded() (stop func(), ms *[]float64) {
 	return func() { close(end); running.Wait() }, ms
 }
 
-func at99(sorted []float64) float64 {
+func p99(sorted []float64) float64 {
 	if len(sorted) == 0 {
 		return 0
 	}
 	return sorted[len(sorted)*99/100]
 }
 
-// peak is the most memory that a process has had.
-func peak(pid int) string {
+// peakRSS is the most memory that a process has had.
+func peakRSS(pid int) string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	for line := range strings.Lines(string(b)) {
 		if text, ok := strings.CutPrefix(line, "VmHWM:"); ok {

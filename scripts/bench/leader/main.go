@@ -28,7 +28,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f := flag.NewFlagSet("simulate", flag.ContinueOnError)
 	nodes := f.Int("nodes", 100, "nodes of the cluster, 2 to 1000")
 	rows := f.Int("rows", maxRows, fmt.Sprintf("most rows, 100 to %d", maxRows))
-	span := f.Duration("span", 5*time.Second, "how long containers are polled, 1s to 10m")
+	duration := f.Duration("span", 5*time.Second, "how long containers are polled, 1s to 10m")
 	steps := f.String("steps", "", "write what each pass has gone through to this folder instead, where simulate was built by 'go build -cover -covermode=atomic'")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -40,13 +40,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return fmt.Errorf("-nodes %d: choose 2 to 1000", *nodes)
 	case *rows < 100 || *rows > maxRows:
 		return fmt.Errorf("-rows %d: choose 100 to %d", *rows, maxRows)
-	case *span < time.Second || *span > 10*time.Minute:
-		return fmt.Errorf("-span %s: choose 1s to 10m", *span)
+	case *duration < time.Second || *duration > 10*time.Minute:
+		return fmt.Errorf("-span %s: choose 1s to 10m", *duration)
 	case *steps != "":
-		return writeSteps(*steps, *nodes, *rows)
+		return writeCoverage(*steps, *nodes, *rows)
 	}
 	if err := printPasses(out, *nodes, *rows); err != nil {
 		return err
 	}
-	return printPolls(ctx, out, *nodes, *rows, *span)
+	return printPolls(ctx, out, *nodes, *rows, *duration)
 }

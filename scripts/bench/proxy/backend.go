@@ -17,16 +17,16 @@ import (
 // The backends answer as cheaply as a Go program can, so that the proxies are what is
 // measured: they look for the end of a head, its path and its length, and nothing else.
 
-// sizes of the answers by path; every other path has a small one.
-var sizes = map[string]int{"/64k": 64 << 10, "/8m": 8 << 20}
+// bodySizes of the answers by path; every other path has a small one.
+var bodySizes = map[string]int{"/64k": 64 << 10, "/8m": 8 << 20}
 
-const small = "the answer of a container, in forty-four B.\n"
+const smallBody = "the answer of a container, in forty-four B.\n"
 
-// backend serves on each of addrs until ctx ends.
-func backend(ctx context.Context, addrs []string) error {
-	answers := map[string][]byte{"": answerOf([]byte(small))}
-	for path, n := range sizes {
-		answers[path] = answerOf(bytes.Repeat([]byte("x"), n))
+// runBackend serves on each of addrs until ctx ends.
+func runBackend(ctx context.Context, addrs []string) error {
+	responses := map[string][]byte{"": buildResponse([]byte(smallBody))}
+	for path, n := range bodySizes {
+		responses[path] = buildResponse(bytes.Repeat([]byte("x"), n))
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	for _, addr := range addrs {
@@ -41,20 +41,20 @@ func backend(ctx context.Context, addrs []string) error {
 				if err != nil {
 					return nil
 				}
-				go answer(ctx, c, answers)
+				go serveConn(ctx, c, responses)
 			}
 		})
 	}
 	return g.Wait()
 }
 
-func answerOf(body []byte) []byte {
-	head := fmt.Sprintf("HTTP/1.1 200 OK\r\nServer: bench\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n", len(body))
-	return append([]byte(head), body...)
+func buildResponse(body []byte) []byte {
+	header := fmt.Sprintf("HTTP/1.1 200 OK\r\nServer: bench\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n", len(body))
+	return append([]byte(header), body...)
 }
 
-// answer serves one connection.
-func answer(ctx context.Context, c net.Conn, answers map[string][]byte) {
+// serveConn serves one connection.
+func serveConn(ctx context.Context, c net.Conn, responses map[string][]byte) {
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	defer c.Close()
 	in := make([]byte, 64<<10)
@@ -69,16 +69,16 @@ func answer(ctx context.Context, c net.Conn, answers map[string][]byte) {
 		if end < 0 {
 			continue
 		}
-		path, length := head(in[:end+2])
+		path, length := parseHeader(in[:end+2])
 		if rest := length - (have - end - 4); rest > 0 {
 			if _, err := io.CopyN(io.Discard, c, int64(rest)); err != nil {
 				return
 			}
 		}
 		have = 0
-		a, ok := answers[path]
+		a, ok := responses[path]
 		if !ok {
-			a = answers[""]
+			a = responses[""]
 		}
 		if _, err := c.Write(a); err != nil {
 			return
@@ -86,8 +86,8 @@ func answer(ctx context.Context, c net.Conn, answers map[string][]byte) {
 	}
 }
 
-// head is the path of a request and the length of its body.
-func head(b []byte) (path string, length int) {
+// parseHeader is the path of a request and the length of its body.
+func parseHeader(b []byte) (path string, length int) {
 	_, line, _ := bytes.Cut(b, []byte(" "))
 	target, rest, _ := bytes.Cut(line, []byte(" "))
 	const field = "\r\ncontent-length: "
@@ -100,11 +100,11 @@ func head(b []byte) (path string, length int) {
 	return string(target), length
 }
 
-// idlers is how many connections park opens.
-const idlers = 10_000
+// idleConns is how many connections park opens.
+const idleConns = 10_000
 
-// park opens idle connections and holds them until ctx ends.
-func park(ctx context.Context, addr string) error {
+// holdIdleConns opens idle connections and holds them until ctx ends.
+func holdIdleConns(ctx context.Context, addr string) error {
 	var conns []net.Conn
 	defer func() {
 		for _, c := range conns {
@@ -112,7 +112,7 @@ func park(ctx context.Context, addr string) error {
 		}
 	}()
 	var buf [4 << 10]byte
-	for range idlers {
+	for range idleConns {
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
 			return fmt.Errorf("%d connections are open: %w", len(conns), err)
@@ -131,17 +131,17 @@ func park(ctx context.Context, addr string) error {
 	return nil
 }
 
-// tricklers is how many connections trickle opens, tricklePause the time between two
+// slowConns is how many connections trickle opens, slowByteInterval the time between two
 // bytes of each: slow enough to cost an attacker nothing.
 const (
-	tricklers    = 1000
-	tricklePause = 500 * time.Millisecond
+	slowConns        = 1000
+	slowByteInterval = 500 * time.Millisecond
 )
 
-// trickle sends heads that never end, a byte at a time, until ctx ends. One that is cut
+// holdSlowConns sends heads that never end, a byte at a time, until ctx ends. One that is cut
 // off is opened anew.
-func trickle(ctx context.Context, addr string) error {
-	conns := make([]net.Conn, tricklers)
+func holdSlowConns(ctx context.Context, addr string) error {
+	conns := make([]net.Conn, slowConns)
 	defer func() {
 		for _, c := range conns {
 			if c != nil {
@@ -161,7 +161,7 @@ func trickle(ctx context.Context, addr string) error {
 		}
 	}
 	fmt.Println("slow")
-	tick := time.NewTicker(tricklePause / 100)
+	tick := time.NewTicker(slowByteInterval / 100)
 	defer tick.Stop()
 	for i := 0; ; {
 		select {
@@ -169,8 +169,8 @@ func trickle(ctx context.Context, addr string) error {
 			return nil
 		case <-tick.C:
 		}
-		for range tricklers / 100 {
-			i = (i + 1) % tricklers
+		for range slowConns / 100 {
+			i = (i + 1) % slowConns
 			if _, err := conns[i].Write([]byte("x")); err != nil {
 				conns[i].Close()
 				if err := open(i); err != nil {

@@ -24,14 +24,14 @@ type options struct {
 	nethttp    bool
 	profile    string
 
-	rounds  int
-	span    time.Duration
-	loads   string
-	peers   string
-	procs   string
-	against string
-	exact   bool
-	threads int
+	rounds   int
+	duration time.Duration
+	loads    string
+	peers    string
+	procs    string
+	against  string
+	exact    bool
+	threads  int
 }
 
 func main() {
@@ -51,8 +51,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.BoolVar(&o.nethttp, "nethttp", false, "of a child process; leave it out")
 	f.StringVar(&o.profile, "profile", "", "folder for a processor profile of each of our paths, taken over the whole run")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each peer gets each load, 1 to 100")
-	f.DurationVar(&o.span, "span", 2*time.Second, "how long each load lasts, 200ms to 1m")
-	f.StringVar(&o.loads, "loads", "all", "loads, separated by commas: "+strings.Join(loadNames(), ","))
+	f.DurationVar(&o.duration, "span", 2*time.Second, "how long each load lasts, 200ms to 1m")
+	f.StringVar(&o.loads, "loads", "all", "loads, separated by commas: "+strings.Join(workloadNames(), ","))
 	f.StringVar(&o.peers, "peers", "all", "peers, separated by commas: "+strings.Join(peerNames(), ","))
 	f.StringVar(&o.procs, "procs", "0", "GOMAXPROCS of our path, or several to compare, separated by commas; 0 is one for each core, as in orchd")
 	f.StringVar(&o.against, "against", "", "another build of this program, whose path becomes the peer \"before\"")
@@ -63,13 +63,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	switch o.role {
 	case "backend":
-		return backend(ctx, strings.Split(o.addr, ","))
+		return runBackend(ctx, strings.Split(o.addr, ","))
 	case "proxy":
-		return serve(ctx, o)
+		return runProxy(ctx, o)
 	case "parked":
-		return park(ctx, o.addr)
+		return holdIdleConns(ctx, o.addr)
 	case "slow":
-		return trickle(ctx, o.addr)
+		return holdSlowConns(ctx, o.addr)
 	case "":
 	default:
 		return fmt.Errorf("-role %q: leave it out", o.role)
@@ -77,25 +77,25 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	switch {
 	case o.rounds < 1 || o.rounds > 100:
 		return fmt.Errorf("-rounds %d: choose 1 to 100", o.rounds)
-	case o.span < 200*time.Millisecond || o.span > time.Minute:
-		return fmt.Errorf("-span %v: choose 200ms to 1m", o.span)
+	case o.duration < 200*time.Millisecond || o.duration > time.Minute:
+		return fmt.Errorf("-span %v: choose 200ms to 1m", o.duration)
 	}
 	if _, err := exec.LookPath("wrk"); err != nil {
 		return errors.New("wrk makes the load and is not installed: apt-get install wrk")
 	}
 	if o.exact {
-		return exact(ctx, o, out)
+		return measureTurns(ctx, o, out)
 	}
-	return measure(ctx, o, out)
+	return measurePeers(ctx, o, out)
 }
 
-// measure runs every load against every peer, in turn.
-func measure(ctx context.Context, o options, out io.Writer) (err error) {
-	loads, err := chosen(o.loads, allLoads, func(l load) string { return l.name })
+// measurePeers runs every load against every peer, in turn.
+func measurePeers(ctx context.Context, o options, out io.Writer) (err error) {
+	loads, err := selectByName(o.loads, workloads, func(l workload) string { return l.name })
 	if err != nil {
 		return fmt.Errorf("-loads: %w", err)
 	}
-	kinds, err := chosen(o.peers, allPeers, func(p peer) string { return p.name })
+	kinds, err := selectByName(o.peers, allPeers, func(p peerProxy) string { return p.name })
 	if err != nil {
 		return fmt.Errorf("-peers: %w", err)
 	}
@@ -104,45 +104,45 @@ func measure(ctx context.Context, o options, out io.Writer) (err error) {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	b, err := newBench(ctx, o, dir)
+	b, err := newBenchmark(ctx, o, dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.stop()) }()
 	if o.against != "" {
-		kinds = append([]peer{before(o.against)}, kinds...)
+		kinds = append([]peerProxy{baselinePeer(o.against)}, kinds...)
 	}
 	for _, kind := range kinds {
 		if procs := strings.Split(o.procs, ","); kind.name == "own" && len(procs) > 1 {
 			for _, n := range procs {
-				if err := b.launch(ctx, ownWith(n)); err != nil {
+				if err := b.startPeer(ctx, orchWithProcs(n)); err != nil {
 					return err
 				}
 			}
 			continue
 		}
-		if err := b.launch(ctx, kind); err != nil {
+		if err := b.startPeer(ctx, kind); err != nil {
 			return err
 		}
 	}
 	for _, l := range loads {
-		results := map[string][]result{}
+		results := map[string][]measurement{}
 		for range o.rounds {
 			for _, p := range b.running {
-				r, err := b.one(ctx, l, p)
+				r, err := b.runWorkload(ctx, l, p)
 				if err != nil {
 					return fmt.Errorf("%s, load %s: %w", p.name, l.name, err)
 				}
 				results[p.name] = append(results[p.name], r)
 			}
 		}
-		report(out, l, b.running, results)
+		printReport(out, l, b.running, results)
 	}
 	return nil
 }
 
-// chosen picks the members of all that a list names.
-func chosen[T any](list string, all []T, name func(T) string) ([]T, error) {
+// selectByName picks the members of all that a list names.
+func selectByName[T any](list string, all []T, name func(T) string) ([]T, error) {
 	if list == "all" {
 		return all, nil
 	}

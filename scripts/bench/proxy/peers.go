@@ -13,40 +13,40 @@ import (
 	"time"
 )
 
-// peer is a proxy that can be measured.
-type peer struct {
-	name    string
-	program string // that has to be installed; "" is this one
-	args    func(b *bench, addr, dir string) []string
-	file    string // its configuration
-	config  func(b *bench, addr, dir string) string
+// peerProxy is a proxy that can be measured.
+type peerProxy struct {
+	name       string
+	binary     string // that has to be installed; "" is this one
+	args       func(b *benchmark, addr, dir string) []string
+	configFile string // its configuration
+	config     func(b *benchmark, addr, dir string) string
 }
 
-var allPeers = []peer{
-	{name: "own", args: func(b *bench, addr, _ string) []string { return b.own(addr, b.options.procs, false) }},
-	{name: "nethttp", args: func(b *bench, addr, _ string) []string { return b.own(addr, "0", true) }},
-	{name: "haproxy", program: "haproxy", file: "haproxy.cfg", config: haproxy,
-		args: func(_ *bench, _, dir string) []string {
+var allPeers = []peerProxy{
+	{name: "own", args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, b.options.procs, false) }},
+	{name: "nethttp", args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, "0", true) }},
+	{name: "haproxy", binary: "haproxy", configFile: "haproxy.cfg", config: haproxyConfig,
+		args: func(_ *benchmark, _, dir string) []string {
 			return []string{"-db", "-f", filepath.Join(dir, "haproxy.cfg")}
 		}},
-	{name: "nginx", program: "nginx", file: "nginx.conf", config: nginx,
-		args: func(_ *bench, _, dir string) []string {
+	{name: "nginx", binary: "nginx", configFile: "nginx.conf", config: nginxConfig,
+		args: func(_ *benchmark, _, dir string) []string {
 			return []string{"-p", dir, "-e", filepath.Join(dir, "error.log"), "-c", filepath.Join(dir, "nginx.conf")}
 		}},
-	{name: "caddy", program: "caddy", file: "Caddyfile", config: caddy,
-		args: func(_ *bench, _, dir string) []string {
+	{name: "caddy", binary: "caddy", configFile: "Caddyfile", config: caddyConfig,
+		args: func(_ *benchmark, _, dir string) []string {
 			return []string{"run", "--adapter", "caddyfile", "--config", filepath.Join(dir, "Caddyfile")}
 		}},
 }
 
-// ownWith is our path with another GOMAXPROCS.
-func ownWith(procs string) peer {
-	return peer{name: "own@" + procs, args: func(b *bench, addr, _ string) []string { return b.own(addr, procs, false) }}
+// orchWithProcs is our path with another GOMAXPROCS.
+func orchWithProcs(procs string) peerProxy {
+	return peerProxy{name: "own@" + procs, args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, procs, false) }}
 }
 
-// before is the path of another build.
-func before(program string) peer {
-	return peer{name: "before", program: program, args: func(b *bench, addr, _ string) []string { return b.own(addr, "0", false) }}
+// baselinePeer is the path of another build.
+func baselinePeer(binary string) peerProxy {
+	return peerProxy{name: "before", binary: binary, args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, "0", false) }}
 }
 
 func peerNames() (out []string) {
@@ -56,7 +56,7 @@ func peerNames() (out []string) {
 	return out
 }
 
-func haproxy(b *bench, addr, _ string) string {
+func haproxyConfig(b *benchmark, addr, _ string) string {
 	s := fmt.Sprintf(`global
   maxconn 10200
   no strict-limits
@@ -82,7 +82,7 @@ backend rows
 	return s
 }
 
-func nginx(b *bench, addr, dir string) string {
+func nginxConfig(b *benchmark, addr, dir string) string {
 	rows := ""
 	for _, a := range b.backends {
 		rows += "    server " + a + ";\n"
@@ -120,7 +120,7 @@ http {
 `, b.options.threads, dir, dir, dir, dir, dir, dir, dir, rows, addr)
 }
 
-func caddy(b *bench, addr, _ string) string {
+func caddyConfig(b *benchmark, addr, _ string) string {
 	return fmt.Sprintf(`{
   admin off
   auto_https off
@@ -136,30 +136,30 @@ http://%s {
 `, addr, strings.Join(b.backends, " "))
 }
 
-// process is a program that runs.
-type process struct {
+// childProcess is a program that runs.
+type childProcess struct {
 	name string
 	addr string
 	cmd  *exec.Cmd
 }
 
-// bench is what runs while it is measured.
-type bench struct {
+// benchmark is what runs while it is measured.
+type benchmark struct {
 	options  options
 	dir      string
 	self     string
 	backends []string
-	running  []*process // peers
-	others   []*process
+	running  []*childProcess // peers
+	helpers  []*childProcess
 }
 
-// newBench starts the backends.
-func newBench(ctx context.Context, o options, dir string) (*bench, error) {
+// newBenchmark starts the backends.
+func newBenchmark(ctx context.Context, o options, dir string) (*benchmark, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	b := &bench{options: o, dir: dir, self: self}
+	b := &benchmark{options: o, dir: dir, self: self}
 	for range 3 {
 		addr, err := freeAddr()
 		if err != nil {
@@ -167,32 +167,32 @@ func newBench(ctx context.Context, o options, dir string) (*bench, error) {
 		}
 		b.backends = append(b.backends, addr)
 	}
-	p, err := b.spawn(ctx, "backend", b.backends[0], self, "-role=backend", "-addr="+strings.Join(b.backends, ","))
+	p, err := b.startProcess(ctx, "backend", b.backends[0], self, "-role=backend", "-addr="+strings.Join(b.backends, ","))
 	if err != nil {
 		return nil, err
 	}
-	b.others = append(b.others, p)
+	b.helpers = append(b.helpers, p)
 	return b, nil
 }
 
-// own are the arguments of this program as a proxy.
-func (b *bench) own(addr, procs string, nethttp bool) []string {
+// proxyArgs are the arguments of this program as a proxy.
+func (b *benchmark) proxyArgs(addr, procs string, nethttp bool) []string {
 	return []string{
 		"-role=proxy", fmt.Sprintf("-nethttp=%t", nethttp), "-procs=" + procs, "-profile=" + b.options.profile,
 		"-addr=" + addr + "," + strings.Join(b.backends, ","),
 	}
 }
 
-// launch starts a peer; one that is not installed is left out.
-func (b *bench) launch(ctx context.Context, p peer) error {
-	program := b.self
-	if p.program != "" {
-		path, err := exec.LookPath(p.program)
+// startPeer starts a peer; one that is not installed is left out.
+func (b *benchmark) startPeer(ctx context.Context, p peerProxy) error {
+	binary := b.self
+	if p.binary != "" {
+		path, err := exec.LookPath(p.binary)
 		if err != nil {
-			fmt.Fprintf(os.Stderr, "%s is not installed and left out\n", p.program)
+			fmt.Fprintf(os.Stderr, "%s is not installed and left out\n", p.binary)
 			return nil
 		}
-		program = path
+		binary = path
 	}
 	addr, err := freeAddr()
 	if err != nil {
@@ -203,11 +203,11 @@ func (b *bench) launch(ctx context.Context, p peer) error {
 		return err
 	}
 	if p.config != nil {
-		if err := os.WriteFile(filepath.Join(dir, p.file), []byte(p.config(b, addr, dir)), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, p.configFile), []byte(p.config(b, addr, dir)), 0o644); err != nil {
 			return err
 		}
 	}
-	x, err := b.spawn(ctx, p.name, addr, program, p.args(b, addr, dir)...)
+	x, err := b.startProcess(ctx, p.name, addr, binary, p.args(b, addr, dir)...)
 	if err != nil {
 		return err
 	}
@@ -215,17 +215,17 @@ func (b *bench) launch(ctx context.Context, p peer) error {
 	return nil
 }
 
-// spawn starts a program and waits until it listens.
-func (b *bench) spawn(ctx context.Context, name, addr, program string, args ...string) (*process, error) {
-	cmd := exec.Command(program, args...)
-	said := &strings.Builder{}
-	cmd.Stderr = said // they greet there too: it is shown when they do not start
+// startProcess starts a program and waits until it listens.
+func (b *benchmark) startProcess(ctx context.Context, name, addr, binary string, args ...string) (*childProcess, error) {
+	cmd := exec.Command(binary, args...)
+	stderr := &strings.Builder{}
+	cmd.Stderr = stderr // they greet there too: it is shown when they do not start
 	cmd.Env = append(os.Environ(), "HOME="+b.dir, "XDG_DATA_HOME="+b.dir, "XDG_CONFIG_HOME="+b.dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	p := &process{name, addr, cmd}
+	p := &childProcess{name, addr, cmd}
 	deadline := time.Now().Add(10 * time.Second)
 	for {
 		c, err := net.DialTimeout("tcp", addr, time.Second)
@@ -234,12 +234,12 @@ func (b *bench) spawn(ctx context.Context, name, addr, program string, args ...s
 			return p, nil
 		}
 		if time.Now().After(deadline) || ctx.Err() != nil {
-			return nil, errors.Join(fmt.Errorf("%s does not listen on %s", name, addr), p.end(), errors.New(said.String()))
+			return nil, errors.Join(fmt.Errorf("%s does not listen on %s", name, addr), p.stop(), errors.New(stderr.String()))
 		}
 	}
 }
 
-func (p *process) end() error {
+func (p *childProcess) stop() error {
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		return err
 	}
@@ -249,10 +249,10 @@ func (p *process) end() error {
 	return nil
 }
 
-func (b *bench) stop() error {
+func (b *benchmark) stop() error {
 	var errs []error
-	for _, p := range append(b.running, b.others...) {
-		if err := p.end(); err != nil {
+	for _, p := range append(b.running, b.helpers...) {
+		if err := p.stop(); err != nil {
 			errs = append(errs, fmt.Errorf("end %s: %w", p.name, err))
 		}
 	}

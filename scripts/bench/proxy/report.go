@@ -8,37 +8,37 @@ import (
 	"time"
 )
 
-// report prints the medians of a load, and what they are of HAProxy's.
-func report(out io.Writer, l load, peers []*process, results map[string][]result) {
+// printReport prints the medians of a load, and what they are of HAProxy's.
+func printReport(out io.Writer, l workload, peers []*childProcess, results map[string][]measurement) {
 	memory := "RSS MiB"
-	if l.beside != "" {
+	if l.backgroundRole != "" {
 		memory = "RSS more"
 	}
-	fmt.Fprintf(out, "\n%s: %s, medians of %d\n", l.name, l.about, len(results[peers[0].name]))
+	fmt.Fprintf(out, "\n%s: %s, medians of %d\n", l.name, l.description, len(results[peers[0].name]))
 	fmt.Fprintf(out, "  %-8s %9s %6s  %9s %9s %6s  %8s %6s  %8s %7s\n", "", "req/s", "ratio", "p50", "p99", "ratio", "CPU µs", "ratio", memory, "failed")
 	base, compare := results["haproxy"]
 	for _, p := range peers {
 		rs := results[p.name]
-		rate, tail, cpu := ratio(base, rs, result.rate, compare), ratio(base, rs, result.tail, compare), ratio(base, rs, result.work, compare)
+		rate, tail, cpu := medianRatio(base, rs, measurement.rate, compare), medianRatio(base, rs, measurement.tailLatency, compare), medianRatio(base, rs, measurement.cpuPerRequest, compare)
 		failed := 0
 		for _, r := range rs {
 			failed += r.failed
 		}
 		fmt.Fprintf(out, "  %-8s %9.0f %6s  %9v %9v %6s  %8.1f %6s  %8.1f %7d\n", p.name,
-			median(rs, result.rate), rate, time.Duration(median(rs, result.middle)).Round(time.Microsecond), time.Duration(median(rs, result.tail)).Round(time.Microsecond), tail,
-			median(rs, result.work), cpu, median(rs, result.memory), failed)
+			medianOf(rs, measurement.rate), rate, time.Duration(medianOf(rs, measurement.medianLatency)).Round(time.Microsecond), time.Duration(medianOf(rs, measurement.tailLatency)).Round(time.Microsecond), tail,
+			medianOf(rs, measurement.cpuPerRequest), cpu, medianOf(rs, measurement.memory), failed)
 	}
 }
 
-func (r result) rate() float64   { return r.perSecond }
-func (r result) middle() float64 { return float64(r.p50) }
-func (r result) tail() float64   { return float64(r.p99) }
-func (r result) work() float64   { return r.cpu }
-func (r result) memory() float64 { return r.rss }
+func (r measurement) rate() float64          { return r.perSecond }
+func (r measurement) medianLatency() float64 { return float64(r.p50) }
+func (r measurement) tailLatency() float64   { return float64(r.p99) }
+func (r measurement) cpuPerRequest() float64 { return r.cpu }
+func (r measurement) memory() float64        { return r.rss }
 
-// ratio is the median of the ratios of each round: what else the machine did in a round
+// medianRatio is the median of the ratios of each round: what else the machine did in a round
 // falls on both.
-func ratio(base, rs []result, of func(result) float64, compare bool) string {
+func medianRatio(base, rs []measurement, of func(measurement) float64, compare bool) string {
 	if !compare {
 		return ""
 	}
@@ -46,18 +46,18 @@ func ratio(base, rs []result, of func(result) float64, compare bool) string {
 	for i, r := range rs {
 		all = append(all, of(r)/max(of(base[i]), 1e-9))
 	}
-	return fmt.Sprintf("%.2f", middle(all))
+	return fmt.Sprintf("%.2f", medianValue(all))
 }
 
-func median(rs []result, of func(result) float64) float64 {
+func medianOf(rs []measurement, of func(measurement) float64) float64 {
 	var all []float64
 	for _, r := range rs {
 		all = append(all, of(r))
 	}
-	return middle(all)
+	return medianValue(all)
 }
 
-func middle(x []float64) float64 {
+func medianValue(x []float64) float64 {
 	slices.SortFunc(x, cmp.Compare[float64])
 	if n := len(x); n%2 == 0 {
 		return (x[n/2-1] + x[n/2]) / 2

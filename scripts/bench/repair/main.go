@@ -22,7 +22,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-const spec = `name: acts
+const actsSpec = `name: acts
 image: IMAGE
 user: "10001:10001"
 env: {ACTS_DATA: /data}
@@ -54,7 +54,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if _, err := consensus.Profile(*profile); err != nil {
 		return fmt.Errorf("-%w", err)
 	}
-	p, remove, err := testcluster.BuildHere(ctx)
+	p, remove, err := testcluster.BuildTemporary(ctx)
 	if err != nil {
 		return err
 	}
@@ -65,37 +65,37 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	c := testcluster.New(p, p.Dir, 3)
 	defer func() { err = errors.Join(err, c.Down()) }()
 	for _, n := range c.Nodes {
-		n.Extra = []string{"--profile=" + *profile}
+		n.ExtraArgs = []string{"--profile=" + *profile}
 	}
-	path, err := c.Spec("acts", spec)
+	path, err := c.WriteSpec("acts", actsSpec)
 	if err != nil {
 		return err
 	}
 	if err := c.Up(ctx, path); err != nil {
 		return err
 	}
-	if err := settled(ctx, c, 6); err != nil {
+	if err := waitUntilStable(ctx, c, 6); err != nil {
 		return err
 	}
 	if *runs > 0 {
-		if err := repairs(ctx, out, c, *runs); err != nil {
+		if err := measureRepairs(ctx, out, c, *runs); err != nil {
 			return err
 		}
 	}
-	return atRest(ctx, out, c)
+	return measureIdleCost(ctx, out, c)
 }
 
-// repairs makes each fault so often, and prints how long the cluster took.
-func repairs(ctx context.Context, out io.Writer, c *testcluster.Cluster, runs int) error {
+// measureRepairs makes each fault so often, and prints how long the cluster took.
+func measureRepairs(ctx context.Context, out io.Writer, c *testcluster.Cluster, runs int) error {
 	fmt.Fprintf(out, "%-52s %5s %9s %9s\n", "", "runs", "median", "worst")
 	for _, m := range []struct {
 		name  string
 		fault func(context.Context, *testcluster.Cluster, int) ([]time.Duration, error)
 		parts []string
 	}{
-		{"", killed, []string{"container killed -> Status True again"}},
-		{"", crashed, []string{"crash flag -> out of rotation", "crash flag -> Status True again"}},
-		{"", leaderLost, []string{"leader killed -> new leader has polled every container"}},
+		{"", killContainer, []string{"container killed -> Status True again"}},
+		{"", crashContainer, []string{"crash flag -> out of rotation", "crash flag -> Status True again"}},
+		{"", killLeader, []string{"leader killed -> new leader has polled every container"}},
 	} {
 		times := make([][]time.Duration, len(m.parts))
 		for i := range runs {
@@ -106,29 +106,29 @@ func repairs(ctx context.Context, out io.Writer, c *testcluster.Cluster, runs in
 			for k, t := range ts {
 				times[k] = append(times[k], t)
 			}
-			if err := settled(ctx, c, 6); err != nil {
+			if err := waitUntilStable(ctx, c, 6); err != nil {
 				return err
 			}
 		}
 		for k, name := range m.parts {
-			print(out, name, times[k])
+			printTimes(out, name, times[k])
 		}
 	}
 	return nil
 }
 
-func print(out io.Writer, name string, times []time.Duration) {
+func printTimes(out io.Writer, name string, times []time.Duration) {
 	slices.Sort(times)
 	fmt.Fprintf(out, "%-52s %5d %8.2fs %8.2fs\n", name, len(times), times[len(times)/2].Seconds(), times[len(times)-1].Seconds())
 }
 
-// settled waits until all rows are healthy on every node, and have been for long
+// waitUntilStable waits until all rows are healthy on every node, and have been for long
 // enough that no back-off is left over from the fault before.
-func settled(ctx context.Context, c *testcluster.Cluster, rows int) error {
+func waitUntilStable(ctx context.Context, c *testcluster.Cluster, rows int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for _, n := range c.Nodes {
-		if _, err := n.Healthy(ctx, rows); err != nil {
+		if _, err := n.WaitHealthy(ctx, rows); err != nil {
 			return err
 		}
 	}
@@ -140,17 +140,17 @@ func settled(ctx context.Context, c *testcluster.Cluster, rows int) error {
 	}
 }
 
-// watch waits until a row of the table, as n knows it, fits.
-func watch(ctx context.Context, n *testcluster.Node, number int, fits func(testcluster.Row) bool) error {
+// waitForRow waits until a row of the table, as n knows it, fits.
+func waitForRow(ctx context.Context, n *testcluster.Node, number int, matches func(testcluster.Row) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	return testcluster.Until(ctx, 5*time.Millisecond, func() error {
+	return testcluster.Poll(ctx, 5*time.Millisecond, func() error {
 		rows, err := n.PS(ctx)
 		if err != nil {
 			return err
 		}
 		for _, r := range rows {
-			if r.Number == number && fits(r) {
+			if r.Number == number && matches(r) {
 				return nil
 			}
 		}
@@ -158,7 +158,7 @@ func watch(ctx context.Context, n *testcluster.Node, number int, fits func(testc
 	})
 }
 
-func killed(ctx context.Context, c *testcluster.Cluster, i int) ([]time.Duration, error) {
+func killContainer(ctx context.Context, c *testcluster.Cluster, i int) ([]time.Duration, error) {
 	n := c.Nodes[0]
 	rows, err := n.PS(ctx)
 	if err != nil {
@@ -169,38 +169,38 @@ func killed(ctx context.Context, c *testcluster.Cluster, i int) ([]time.Duration
 	if err != nil {
 		return nil, err
 	}
-	began := time.Now()
+	start := time.Now()
 	if _, err := testcluster.Docker(ctx, "kill", id); err != nil {
 		return nil, err
 	}
-	err = watch(ctx, n, r.Number, func(now testcluster.Row) bool { return now.Generation > r.Generation && now.Status })
-	return []time.Duration{time.Since(began)}, err
+	err = waitForRow(ctx, n, r.Number, func(now testcluster.Row) bool { return now.Generation > r.Generation && now.Status })
+	return []time.Duration{time.Since(start)}, err
 }
 
-func crashed(ctx context.Context, c *testcluster.Cluster, i int) ([]time.Duration, error) {
+func crashContainer(ctx context.Context, c *testcluster.Cluster, i int) ([]time.Duration, error) {
 	n := c.Nodes[0]
 	rows, err := n.PS(ctx)
 	if err != nil {
 		return nil, err
 	}
 	r := rows[i%len(rows)]
-	began := time.Now()
+	start := time.Now()
 	resp, err := c.HTTP.Post("http://"+r.Addr+"/api/v1/_crash", "application/json", http.NoBody)
 	if err != nil {
 		return nil, err
 	}
 	resp.Body.Close()
-	if err := watch(ctx, n, r.Number, func(now testcluster.Row) bool { return now.Generation > r.Generation || !now.Status }); err != nil {
+	if err := waitForRow(ctx, n, r.Number, func(now testcluster.Row) bool { return now.Generation > r.Generation || !now.Status }); err != nil {
 		return nil, err
 	}
-	outOf := time.Since(began)
-	err = watch(ctx, n, r.Number, func(now testcluster.Row) bool { return now.Generation > r.Generation && now.Status })
-	return []time.Duration{outOf, time.Since(began)}, err
+	outOfRotation := time.Since(start)
+	err = waitForRow(ctx, n, r.Number, func(now testcluster.Row) bool { return now.Generation > r.Generation && now.Status })
+	return []time.Duration{outOfRotation, time.Since(start)}, err
 }
 
-// leaderLost kills the leader and waits for the event by which its successor says
+// killLeader kills the leader and waits for the event by which its successor says
 // that it has polled every container.
-func leaderLost(ctx context.Context, c *testcluster.Cluster, _ int) ([]time.Duration, error) {
+func killLeader(ctx context.Context, c *testcluster.Cluster, _ int) ([]time.Duration, error) {
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		return nil, err
@@ -217,11 +217,11 @@ func leaderLost(ctx context.Context, c *testcluster.Cluster, _ int) ([]time.Dura
 	for _, e := range before {
 		last = max(last, e.Index)
 	}
-	began := time.Now()
+	start := time.Now()
 	leader.Kill()
 	wait, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	err = testcluster.Until(wait, 5*time.Millisecond, func() error {
+	err = testcluster.Poll(wait, 5*time.Millisecond, func() error {
 		events, err := other.Events(wait)
 		if err != nil {
 			return err
@@ -233,20 +233,20 @@ func leaderLost(ctx context.Context, c *testcluster.Cluster, _ int) ([]time.Dura
 		}
 		return errors.New("the new leader has not polled yet")
 	})
-	took := time.Since(began)
+	took := time.Since(start)
 	if err != nil {
 		return nil, err
 	}
 	return []time.Duration{took}, leader.Start(ctx)
 }
 
-// atRest prints memory and processor time of each node with ten containers in the
+// measureIdleCost prints memory and processor time of each node with ten containers in the
 // cluster and no requests.
-func atRest(ctx context.Context, out io.Writer, c *testcluster.Cluster) error {
+func measureIdleCost(ctx context.Context, out io.Writer, c *testcluster.Cluster) error {
 	if _, err := c.Nodes[0].Ctl(ctx, "scale", "acts", "10"); err != nil {
 		return err
 	}
-	if err := settled(ctx, c, 10); err != nil {
+	if err := waitUntilStable(ctx, c, 10); err != nil {
 		return err
 	}
 	const window = time.Minute // the kernel counts in hundredths of a second

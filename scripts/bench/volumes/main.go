@@ -28,9 +28,9 @@ const (
 )
 
 type benchmark struct {
-	dir, helper        string
-	mebibytes          int64
-	files, runs, small int
+	dir, helper             string
+	mebibytes               int64
+	files, runs, emptyFiles int
 }
 
 func main() {
@@ -49,7 +49,7 @@ func run(ctx context.Context) (err error) {
 	flag.Int64Var(&b.mebibytes, "mib", 1024, "size of the volume in MiB")
 	flag.IntVar(&b.files, "files", 1000, "number of files in the volume")
 	flag.IntVar(&b.runs, "runs", 3, "number of runs, of which the median is given; 0 for none")
-	flag.IntVar(&b.small, "memory-files", 0, "also measure peak memory with this many empty files in one directory, for example 1000000")
+	flag.IntVar(&b.emptyFiles, "memory-files", 0, "also measure peak memory with this many empty files in one directory, for example 1000000")
 	if len(os.Args) == 2 && os.Args[1] == sideArgument {
 		return runSide(ctx)
 	}
@@ -64,7 +64,7 @@ func run(ctx context.Context) (err error) {
 	if b.runs > 0 {
 		err = b.measureTime(ctx)
 	}
-	if err == nil && b.small > 0 {
+	if err == nil && b.emptyFiles > 0 {
 		err = b.measureMemory(ctx)
 	}
 	return err
@@ -100,7 +100,7 @@ func (b *benchmark) writeFiles(ctx context.Context, count int, size int64) error
 	return ctx.Err()
 }
 
-func settle(ctx context.Context) {
+func waitForSettle(ctx context.Context) {
 	syscall.Sync()
 	select {
 	case <-ctx.Done():
@@ -110,27 +110,27 @@ func settle(ctx context.Context) {
 
 // rsync returns the time of `rsync -a`, and that time with the sync that a round includes.
 func (b *benchmark) rsync(ctx context.Context) (plain, synced time.Duration, err error) {
-	began := time.Now()
+	start := time.Now()
 	if output, err := exec.CommandContext(ctx, "rsync", "-a", b.path("source")+"/", b.path("rsync")).CombinedOutput(); err != nil {
 		return 0, 0, fmt.Errorf("rsync: %w: %s", err, output)
 	}
-	plain = time.Since(began)
+	plain = time.Since(start)
 	syscall.Sync()
-	return plain, time.Since(began), nil
+	return plain, time.Since(start), nil
 }
 
-// timings are the times of one step, one for each run.
-type timings struct {
+// stepTimings are the times of one step, one for each run.
+type stepTimings struct {
 	ours, rsync, rsyncSynced []time.Duration
 	last                     roundResult
 }
 
-func (b *benchmark) measureStep(ctx context.Context, t *timings, final bool) error {
+func (b *benchmark) measureStep(ctx context.Context, t *stepTimings, final bool) error {
 	plain, synced, err := b.rsync(ctx)
 	if err != nil {
 		return err
 	}
-	t.last, err = b.round(ctx, final)
+	t.last, err = b.runRound(ctx, final)
 	t.ours, t.rsync, t.rsyncSynced = append(t.ours, t.last.took), append(t.rsync, plain), append(t.rsyncSynced, synced)
 	return err
 }
@@ -143,12 +143,12 @@ func (b *benchmark) measureTime(ctx context.Context) error {
 	if err := b.writeFiles(ctx, b.files, fileSize); err != nil {
 		return err
 	}
-	var first, final timings
+	var first, final stepTimings
 	for range b.runs {
 		if err := b.reset("copy", "state", "rsync"); err != nil {
 			return err
 		}
-		settle(ctx)
+		waitForSettle(ctx)
 		if err := b.measureStep(ctx, &first, false); err != nil {
 			return err
 		}
@@ -168,7 +168,7 @@ func (b *benchmark) measureTime(ctx context.Context) error {
 	return nil
 }
 
-func (t *timings) print(step string) {
+func (t *stepTimings) print(step string) {
 	median := func(all []time.Duration) float64 { return slices.Sorted(slices.Values(all))[len(all)/2].Seconds() }
 	ours, plain, synced := median(t.ours), median(t.rsync), median(t.rsyncSynced)
 	fmt.Printf("  %-30s %.3f s, %s sent; rsync -a %.3f s (ratio %.2f); rsync -a and sync %.3f s (ratio %.2f)\n",
@@ -179,13 +179,13 @@ func (b *benchmark) measureMemory(ctx context.Context) error {
 	if err := b.reset("source", "copy", "state", "rsync"); err != nil {
 		return err
 	}
-	if err := b.writeFiles(ctx, b.small, 0); err != nil {
+	if err := b.writeFiles(ctx, b.emptyFiles, 0); err != nil {
 		return err
 	}
-	settle(ctx)
-	fmt.Printf("%d empty files in one directory\n", b.small)
+	waitForSettle(ctx)
+	fmt.Printf("%d empty files in one directory\n", b.emptyFiles)
 	for _, step := range []string{"first round", "final round"} {
-		r, err := b.round(ctx, step == "final round")
+		r, err := b.runRound(ctx, step == "final round")
 		if err != nil {
 			return err
 		}

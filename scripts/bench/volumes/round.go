@@ -41,7 +41,7 @@ type roundResult struct {
 	source, target sideResult
 }
 
-func (b *benchmark) round(ctx context.Context, final bool) (r roundResult, err error) {
+func (b *benchmark) runRound(ctx context.Context, final bool) (r roundResult, err error) {
 	public, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return r, err
@@ -56,7 +56,7 @@ func (b *benchmark) round(ctx context.Context, final bool) (r roundResult, err e
 		return r, err
 	}
 	defer listener.Close()
-	began := time.Now()
+	start := time.Now()
 	targetEnd, err := net.Dial("tcp", listener.Addr().String())
 	if err != nil {
 		return r, err
@@ -74,7 +74,7 @@ func (b *benchmark) round(ctx context.Context, final bool) (r roundResult, err e
 		return startSide(ctx, targetEnd, sideRequest{b.path("copy"), b.helper, b.path("state"), final, certificate, key}, &r.target)
 	})
 	err = sides.Wait()
-	r.took = time.Since(began)
+	r.took = time.Since(start)
 	return r, err
 }
 

@@ -8,9 +8,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// compact replaces a raft.db by a copy without free pages. Once its log has been cut, it has enough of
+// compactRaftDB replaces a raft.db by a copy without free pages. Once its log has been cut, it has enough of
 // them to go on for minutes on a full disk.
-func compact(path string) error {
+func compactRaftDB(path string) error {
 	from, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: 10 * time.Second})
 	if err != nil {
 		return err

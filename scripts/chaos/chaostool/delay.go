@@ -11,9 +11,9 @@ import (
 	"github.com/florianl/go-nfqueue/v2"
 )
 
-// delay holds each packet that iptables sends to queue 0 for a time of its own, so that packets
+// delayPackets holds each packet that iptables sends to queue 0 for a time of its own, so that packets
 // also overtake each other. None may come before it has said that it is ready.
-func delay(ctx context.Context, meanText, jitterText string, stdout io.Writer) error {
+func delayPackets(ctx context.Context, meanText, jitterText string, stdout io.Writer) error {
 	mean, err := time.ParseDuration(meanText)
 	jitter, err2 := time.ParseDuration(jitterText)
 	if err := errors.Join(err, err2); err != nil {
@@ -28,8 +28,8 @@ func delay(ctx context.Context, meanText, jitterText string, stdout io.Writer) e
 		time.AfterFunc(mean-jitter+rand.N(2*jitter.Abs()+1), func() { queue.SetVerdict(*a.PacketID, nfqueue.NfAccept) })
 		return 0
 	}
-	lost := func(error) int { return 0 } // a packet, which its sender repeats
-	if err := queue.RegisterWithErrorFunc(ctx, hold, lost); err != nil {
+	ignoreError := func(error) int { return 0 } // a packet, which its sender repeats
+	if err := queue.RegisterWithErrorFunc(ctx, hold, ignoreError); err != nil {
 		return fmt.Errorf("read the queue of packets: %w", err)
 	}
 	fmt.Fprintln(stdout, "ready")

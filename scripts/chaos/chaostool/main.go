@@ -27,54 +27,54 @@ func main() {
 func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) error {
 	switch {
 	case len(args) == 3 && args[0] == "delay":
-		return delay(ctx, args[1], args[2], stdout)
+		return delayPackets(ctx, args[1], args[2], stdout)
 	case len(args) == 2 && args[0] == "squat":
-		return squat(ctx, args[1])
+		return occupyPort(ctx, args[1])
 	case len(args) == 2 && args[0] == "compact":
-		return compact(args[1])
+		return compactRaftDB(args[1])
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	orders := make(chan string)
+	commands := make(chan string)
 	go func() {
 		defer cancel()
 		for in := bufio.NewScanner(stdin); in.Scan(); {
 			select {
-			case orders <- in.Text():
+			case commands <- in.Text():
 			case <-ctx.Done():
 			}
 		}
 	}()
-	tell := teller(stdout)
+	emit := newEmitter(stdout)
 	switch {
 	case len(args) == 2 && args[0] == "visit":
-		return visit(ctx, args[1], orders, tell)
+		return runClients(ctx, args[1], commands, emit)
 	case len(args) == 1 && args[0] == "watch":
-		return watch(ctx, tell)
+		return watchNode(ctx, emit)
 	case len(args) == 2 && args[0] == "write":
-		return write(ctx, args[1], tell)
+		return runWriter(ctx, args[1], emit)
 	case len(args) == 4 && args[0] == "flood":
-		lasts, err := time.ParseDuration(args[3])
+		duration, err := time.ParseDuration(args[3])
 		if err != nil {
 			return err
 		}
-		return flood(ctx, strings.Split(args[1], ","), args[2], lasts)
+		return runFlood(ctx, strings.Split(args[1], ","), args[2], duration)
 	case len(args) == 5 && args[0] == "press":
-		l, ok := loads[args[1]]
+		l, ok := stressLoads[args[1]]
 		if !ok {
 			return fmt.Errorf("load %q: choose requests, idle or slow", args[1])
 		}
-		lasts, err := time.ParseDuration(args[4])
+		duration, err := time.ParseDuration(args[4])
 		if err != nil {
 			return err
 		}
-		return l.press(ctx, args[2], args[3], lasts)
+		return l.run(ctx, args[2], args[3], duration)
 	}
 	return errors.New("usage: chaostool visit HOST | watch | write NAME | press LOAD ADDR HOST DURATION | flood ADDRS HOST DURATION | delay MEAN JITTER | squat ADDR | compact FILE")
 }
 
-// teller prints values from several goroutines, a line each.
-func teller(w io.Writer) func(any) {
+// newEmitter prints values from several goroutines, a line each.
+func newEmitter(w io.Writer) func(any) {
 	var mu sync.Mutex
 	out := json.NewEncoder(w)
 	return func(v any) {

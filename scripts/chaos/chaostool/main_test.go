@@ -30,17 +30,17 @@ func TestVisit(t *testing.T) {
 	defer hangs.Close()
 	defer close(held)
 
-	visits := func(host string, enough func(observed.Request) bool, orders ...string) {
+	visits := func(host string, enough func(observed.Request) bool, commands ...string) {
 		t.Helper()
-		in, order := io.Pipe()
+		in, command := io.Pipe()
 		out, told := io.Pipe()
 		done := make(chan error, 1)
 		go func() {
 			done <- run(t.Context(), []string{"visit", host}, in, told)
 			told.Close()
 		}()
-		for _, o := range orders {
-			io.WriteString(order, o+"\n")
+		for _, o := range commands {
+			io.WriteString(command, o+"\n")
 		}
 		lines := json.NewDecoder(out)
 		for {
@@ -52,7 +52,7 @@ func TestVisit(t *testing.T) {
 				break
 			}
 		}
-		order.Close()
+		command.Close()
 		io.Copy(io.Discard, out)
 		if err := <-done; err != nil {
 			t.Error(err)
@@ -63,7 +63,7 @@ func TestVisit(t *testing.T) {
 		return r.To == a && r.Code == 200 && !r.Failed() && r.Container == "chaos/1" && r.Turn == "5 leased" && r.Took > 0
 	}, a)
 	visits("other.example.com", func(r observed.Request) bool { return strings.Contains(r.Fault, "404 Not Found: no such host") }, a)
-	visits("chaos.example.com", func(r observed.Request) bool { return r.To == b && r.Fault == observed.Gone }, a+" "+b, a)
+	visits("chaos.example.com", func(r observed.Request) bool { return r.To == b && r.Fault == observed.FaultMachineLost }, a+" "+b, a)
 }
 
 // TestPress: a load is one only where the proxy bears it.
@@ -76,17 +76,17 @@ func TestPress(t *testing.T) {
 	defer serve.Close()
 	refuse := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Connection", "close") }))
 	defer refuse.Close()
-	for kind, l := range loads {
+	for kind, l := range stressLoads {
 		l.connections = 10
 		before := asked.Load()
-		if err := l.press(t.Context(), serve.Listener.Addr().String(), "chaos.example.com", 3*time.Second); err != nil {
+		if err := l.run(t.Context(), serve.Listener.Addr().String(), "chaos.example.com", 3*time.Second); err != nil {
 			t.Errorf("%s: %v", kind, err)
 		}
 		if n := asked.Load() - before; n < 10 {
 			t.Errorf("%s: %d requests by 10 clients", kind, n)
 		}
 	}
-	if err := (load{10, hurry}).press(t.Context(), refuse.Listener.Addr().String(), "chaos.example.com", time.Second); err == nil {
+	if err := (stressLoad{10, requestInLoop}).run(t.Context(), refuse.Listener.Addr().String(), "chaos.example.com", time.Second); err == nil {
 		t.Error("a server that closes every connection bore it")
 	}
 }

@@ -18,60 +18,60 @@ import (
 
 // Where the package has a node answer its own machine.
 const (
-	socket  = "/run/orchd/orchd.sock"
-	metrics = "http://127.0.0.1:7483/metrics"
-	// glance is the time between two looks; an event brings one at once.
-	glance = 200 * time.Millisecond
+	apiSocket  = "/run/orchd/orchd.sock"
+	metricsURL = "http://127.0.0.1:7483/metrics"
+	// sampleInterval is the time between two looks; an event brings one at once.
+	sampleInterval = 200 * time.Millisecond
 )
 
-// watch looks at the node of this machine until ctx ends.
-func watch(ctx context.Context, tell func(any)) error {
+// watchNode looks at the node of this machine until ctx ends.
+func watchNode(ctx context.Context, emit func(any)) error {
 	api := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", socket)
+		return new(net.Dialer).DialContext(ctx, "unix", apiSocket)
 	}}}
-	page := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableCompression: true}}
-	tick := time.NewTicker(glance)
+	metricsClient := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableCompression: true}}
+	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()
-	e := &ear{client: &http.Client{Transport: api.Transport}, news: make(chan struct{}, 1)}
+	e := &eventWatcher{client: &http.Client{Transport: api.Transport}, notify: make(chan struct{}, 1)}
 	defer e.done.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-		case <-e.news:
-			tick.Reset(glance)
+		case <-e.notify:
+			tick.Reset(sampleInterval)
 		}
-		l := observed.Look{Polled: e.polled.Load()}
-		err := figures(ctx, page, &l) // first: so the rows are no older than the index says
+		l := observed.Sample{Polled: e.polled.Load()}
+		err := readMetrics(ctx, metricsClient, &l) // first: so the rows are no older than the index says
 		if err == nil {
-			e.listen(ctx, l.Applied)
-			err = rows(ctx, api, &l)
+			e.start(ctx, l.Applied)
+			err = readRows(ctx, api, &l)
 		}
 		if err != nil {
-			l = observed.Look{Fault: err.Error()}
+			l = observed.Sample{Fault: err.Error()}
 		}
 		l.At = time.Now().UnixMicro()
-		tell(l)
+		emit(l)
 	}
 }
 
-// ear follows the events of a node.
-type ear struct {
-	client *http.Client
-	news   chan struct{}
-	polled atomic.Int64
-	open   atomic.Bool
-	done   sync.WaitGroup
+// eventWatcher follows the events of a node.
+type eventWatcher struct {
+	client  *http.Client
+	notify  chan struct{}
+	polled  atomic.Int64
+	running atomic.Bool
+	done    sync.WaitGroup
 }
 
-// listen begins after an index, unless it listens already, and goes on until the node or ctx ends.
-func (e *ear) listen(ctx context.Context, since uint64) {
-	if e.open.Swap(true) {
+// start begins after an index, unless it listens already, and goes on until the node or ctx ends.
+func (e *eventWatcher) start(ctx context.Context, since uint64) {
+	if e.running.Swap(true) {
 		return
 	}
 	e.done.Go(func() {
-		defer e.open.Store(false)
+		defer e.running.Store(false)
 		resp, err := get(ctx, e.client, fmt.Sprint("http://orchd/v1/events?follow=1&since=", since))
 		if err != nil {
 			return
@@ -83,7 +83,7 @@ func (e *ear) listen(ctx context.Context, since uint64) {
 				e.polled.Store(time.Now().UnixMicro())
 			}
 			select {
-			case e.news <- struct{}{}:
+			case e.notify <- struct{}{}:
 			default:
 			}
 		}
@@ -103,7 +103,7 @@ func get(ctx context.Context, client *http.Client, url string) (*http.Response, 
 	return resp, err
 }
 
-func rows(ctx context.Context, client *http.Client, l *observed.Look) error {
+func readRows(ctx context.Context, client *http.Client, l *observed.Sample) error {
 	resp, err := get(ctx, client, "http://orchd/v1/ps")
 	if err != nil {
 		return err
@@ -112,9 +112,9 @@ func rows(ctx context.Context, client *http.Client, l *observed.Look) error {
 	return json.NewDecoder(resp.Body).Decode(&l.Rows)
 }
 
-// figures reads the few metrics that a look has.
-func figures(ctx context.Context, client *http.Client, l *observed.Look) error {
-	resp, err := get(ctx, client, metrics)
+// readMetrics reads the few metrics that a look has.
+func readMetrics(ctx context.Context, client *http.Client, l *observed.Sample) error {
+	resp, err := get(ctx, client, metricsURL)
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func figures(ctx context.Context, client *http.Client, l *observed.Look) error {
 		}
 		switch name {
 		case "orch_raft_leader":
-			l.Leads = value == 1
+			l.IsLeader = value == 1
 		case "orch_raft_applied_index":
 			l.Applied = uint64(value)
 		case "go_goroutines":

@@ -14,25 +14,25 @@ import (
 )
 
 const (
-	// between is the time between two changes of one operator.
-	between = 3 * time.Second
-	// enough for an orchctl: what has not ended then may have come to pass or not.
-	enough = 10 * time.Second
+	// writeInterval is the time between two changes of one operator.
+	writeInterval = 3 * time.Second
+	// writeTimeout for an orchctl: what has not ended then may have come to pass or not.
+	writeTimeout = 10 * time.Second
 )
 
-// write has orchctl change the ledger until ctx ends. name tells operators apart.
-func write(ctx context.Context, name string, tell func(any)) error {
-	tick := time.NewTicker(between)
+// runWriter has orchctl change the ledger until ctx ends. name tells operators apart.
+func runWriter(ctx context.Context, name string, emit func(any)) error {
+	tick := time.NewTicker(writeInterval)
 	defer tick.Stop()
 	for {
 		at := time.Now().UnixMicro()
 		w := observed.Write{At: at, Why: fmt.Sprintf("%s-%d", name, at)} // also after a machine has booted
-		tell(w)
-		apply(&w)
+		emit(w)
+		applyWrite(&w)
 		if w.Fault == "" || w.Refused {
 			w.Ended = time.Now().UnixMicro()
 		}
-		tell(w)
+		emit(w)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -41,12 +41,12 @@ func write(ctx context.Context, name string, tell func(any)) error {
 	}
 }
 
-// apply gives one order, to its end also where nobody asks for more.
-func apply(w *observed.Write) {
-	ctx, cancel := context.WithTimeout(context.Background(), enough)
+// applyWrite gives one order, to its end also where nobody asks for more.
+func applyWrite(w *observed.Write) {
+	ctx, cancel := context.WithTimeout(context.Background(), writeTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "orchctl", "apply", "--yes", "-o", "json", "--why", w.Why, "-f", "-")
-	cmd.Stdin = strings.NewReader(observed.Ledger(w.Why))
+	cmd.Stdin = strings.NewReader(observed.LedgerSpec(w.Why))
 	out, err := cmd.Output()
 	var plans []struct {
 		Revision uint64

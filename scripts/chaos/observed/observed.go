@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Clients ask each machine, one request after the other.
-const Clients = 4
+// ClientsPerMachine ask each machine, one request after the other.
+const ClientsPerMachine = 4
 
-// Patience is how long a client waits for one answer.
-const Patience = 15 * time.Second
+// RequestTimeout is how long a client waits for one answer.
+const RequestTimeout = 15 * time.Second
 
 // Request is one that a client made.
 type Request struct {
@@ -24,8 +24,8 @@ type Request struct {
 	Fault     string `json:"fault,omitempty"`     // why it failed
 }
 
-// Gone is the fault of a request whose client stopped waiting: its machine had been lost.
-const Gone = "in flight to a machine that was lost"
+// FaultMachineLost is the fault of a request whose client stopped waiting: its machine had been lost.
+const FaultMachineLost = "in flight to a machine that was lost"
 
 // End is when a request ended.
 func (r Request) End() int64 { return r.At + r.Took }
@@ -44,12 +44,12 @@ type Row struct {
 	Phase      string `json:"phase"`
 }
 
-// Look is what a node said of itself at one moment; only At and Fault where it did not answer.
-type Look struct {
+// Sample is what a node said of itself at one moment; only At and Fault where it did not answer.
+type Sample struct {
 	At          int64   `json:"at"`
 	Fault       string  `json:"fault,omitempty"`
 	Rows        []Row   `json:"rows,omitempty"`
-	Leads       bool    `json:"leads,omitempty"`
+	IsLeader    bool    `json:"leads,omitempty"`
 	Polled      int64   `json:"polled,omitempty"` // when it was told last that a new leader has asked every container
 	Applied     uint64  `json:"applied,omitempty"`
 	Goroutines  int     `json:"goroutines,omitempty"`
@@ -69,9 +69,9 @@ type Write struct {
 	Fault    string `json:"fault,omitempty"`
 }
 
-// Ledger is the spec of a service whose revisions several operators write at once. Only a header
+// LedgerSpec is the spec of a service whose revisions several operators write at once. Only a header
 // differs, so that no container is replaced for it.
-func Ledger(line string) string {
+func LedgerSpec(line string) string {
 	return fmt.Sprintf(`name: ledger
 image: acts:latest
 user: "10001:10001"

@@ -15,41 +15,41 @@ import (
 )
 
 const (
-	own = "chaos" // name of the lab that is made for a run
+	labName = "chaos" // name of the lab that is made for a run
 	// bootTimeout is for three machines, and for their image the first time.
 	bootTimeout = 25 * time.Minute
 )
 
-// machinesOf returns the machines of a lab that is up, which are left there; else it boots three,
+// findOrBootLab returns the machines of a lab that is up, which are left there; else it boots three,
 // and down removes them.
-func machinesOf(ctx context.Context, name string, stdout io.Writer) (l *machines.Lab, down func() error, err error) {
+func findOrBootLab(ctx context.Context, name string, stdout io.Writer) (l *machines.Lab, down func() error, err error) {
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
 	l, err = machines.Find(ctx, name)
 	if err == nil {
 		fmt.Fprintln(stdout, "The machines of 'make lab' are up, and are the ones to be broken.")
-		return l, func() error { return nil }, l.Serves(ctx) // they may be building acts still
+		return l, func() error { return nil }, l.WaitForService(ctx) // they may be building acts still
 	}
-	if !errors.Is(err, machines.ErrNone) {
+	if !errors.Is(err, machines.ErrNotFound) {
 		return nil, nil, err
 	}
 	fmt.Fprintln(stdout, "Three machines boot. With 'make lab' before they stay, for one case after the other.")
-	deb, err := pack(ctx)
+	deb, err := buildPackage(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	if l, err = machines.Up(ctx, own, ".", deb, 3); err != nil {
+	if l, err = machines.Up(ctx, labName, ".", deb, 3); err != nil {
 		return nil, nil, err
 	}
-	down = func() error { return machines.Down(context.WithoutCancel(ctx), own) }
-	if err := errors.Join(l.Gathered(ctx), l.Serves(ctx)); err != nil {
+	down = func() error { return machines.Down(context.WithoutCancel(ctx), labName) }
+	if err := errors.Join(l.WaitForCluster(ctx), l.WaitForService(ctx)); err != nil {
 		return nil, nil, errors.Join(err, down())
 	}
 	return l, down, nil
 }
 
-// pack makes the package for this machine.
-func pack(ctx context.Context) (string, error) {
+// buildPackage makes the package for this machine.
+func buildPackage(ctx context.Context) (string, error) {
 	cmd := exec.CommandContext(ctx, "make", "-s", "package", "ARCHS="+runtime.GOARCH)
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	if err := cmd.Run(); err != nil {

@@ -21,8 +21,8 @@ import (
 	"orch/scripts/chaos"
 )
 
-// kept is where results go, which git ignores.
-const kept = "artifacts/chaos"
+// artifactDir is where results go, which git ignores.
+const artifactDir = "artifacts/chaos"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
@@ -33,17 +33,17 @@ func main() {
 	}
 }
 
-// orders are what somebody asks for.
-type orders struct {
-	cases   []chaos.Case
-	seed    uint64
-	ends    time.Duration // of a soak; 0 is none
-	runs    int           // of each timed case, for the bounds; 0 is none
-	profile string        // of the nodes; empty is that of deploy/aws
-	lab     string        // whose machines are taken where they are up
+// options are what somebody asks for.
+type options struct {
+	cases        []chaos.Case
+	seed         uint64
+	soakDuration time.Duration // of a soak; 0 is none
+	runs         int           // of each timed case, for the bounds; 0 is none
+	profile      string        // of the nodes; empty is that of deploy/aws
+	lab          string        // whose machines are taken where they are up
 }
 
-func parse(args []string) (o orders, err error) {
+func parseArgs(args []string) (o options, err error) {
 	f := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	name := f.String("case", "", "")
@@ -66,7 +66,7 @@ func parse(args []string) (o orders, err error) {
 		if err != nil || !(h > 0 && h <= 1000) {
 			return o, fmt.Errorf("HOURS=%s: want a number above 0 and up to 1000, as 0.5", text)
 		}
-		o.ends = time.Duration(h * float64(time.Hour))
+		o.soakDuration = time.Duration(h * float64(time.Hour))
 	}
 	if o.profile = strings.ToLower(strings.TrimSpace(*profile)); !slices.Contains([]string{"", "lan", "cloud"}, o.profile) {
 		return o, fmt.Errorf("PROFILE=%s: want lan or cloud", *profile)
@@ -76,14 +76,14 @@ func parse(args []string) (o orders, err error) {
 			return o, fmt.Errorf("RUNS=%s: want a whole number from 1 to 1000, as 10", text)
 		}
 	}
-	words := strings.FieldsFunc(*name, func(r rune) bool { return unicode.IsSpace(r) || r == ',' })
+	caseNames := strings.FieldsFunc(*name, func(r rune) bool { return unicode.IsSpace(r) || r == ',' })
 	if o.runs > 0 {
-		o.cases, err = timed(words, o.profile)
+		o.cases, err = selectTimedCases(caseNames, o.profile)
 		o.cases = slices.Repeat(o.cases, o.runs)
 		return o, err
 	}
-	for _, word := range words {
-		c, err := chaos.Named(word)
+	for _, caseName := range caseNames {
+		c, err := chaos.CaseByName(caseName)
 		if err != nil {
 			return o, err
 		}
@@ -95,23 +95,23 @@ func parse(args []string) (o orders, err error) {
 	return o, nil
 }
 
-// timed are the cases of the bounds that are named, or all of them.
-func timed(words []string, profile string) ([]chaos.Case, error) {
-	all := chaos.Timed(profile)
+// selectTimedCases are the cases of the bounds that are named, or all of them.
+func selectTimedCases(caseNames []string, profile string) ([]chaos.Case, error) {
+	all := chaos.TimedCases(profile)
 	var names []string
 	for _, c := range all {
 		names = append(names, c.Name)
 	}
-	for _, word := range words {
-		if !slices.Contains(names, word) {
-			return nil, fmt.Errorf("CASE=%s: want one of %s", word, strings.Join(names, ", "))
+	for _, caseName := range caseNames {
+		if !slices.Contains(names, caseName) {
+			return nil, fmt.Errorf("CASE=%s: want one of %s", caseName, strings.Join(names, ", "))
 		}
 	}
-	return slices.DeleteFunc(all, func(c chaos.Case) bool { return len(words) > 0 && !slices.Contains(words, c.Name) }), nil
+	return slices.DeleteFunc(all, func(c chaos.Case) bool { return len(caseNames) > 0 && !slices.Contains(caseNames, c.Name) }), nil
 }
 
 func run(ctx context.Context, args []string, stdout io.Writer) (err error) {
-	o, err := parse(args)
+	o, err := parseArgs(args)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func run(ctx context.Context, args []string, stdout io.Writer) (err error) {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	l, down, err := machinesOf(ctx, o.lab, stdout)
+	l, down, err := findOrBootLab(ctx, o.lab, stdout)
 	if err != nil {
 		return err
 	}
@@ -131,54 +131,54 @@ func run(ctx context.Context, args []string, stdout io.Writer) (err error) {
 	}
 	var results []chaos.Result
 	err = g.WithProfile(ctx, o.profile, func() (err error) {
-		results, err = breakAll(ctx, g, o, stdout)
+		results, err = runCases(ctx, g, o, stdout)
 		return err
 	})
 	fmt.Fprintln(stdout)
-	err = errors.Join(err, chaos.Table(stdout, results))
+	err = errors.Join(err, chaos.PrintTable(stdout, results))
 	if o.runs > 0 {
 		fmt.Fprintln(stdout)
-		err = errors.Join(err, chaos.Bounds(stdout, o.profile, results))
+		err = errors.Join(err, chaos.PrintBounds(stdout, o.profile, results))
 	}
 	if err != nil {
 		return err
 	}
-	broken := 0
+	failed := 0
 	for _, r := range results {
 		if len(r.Findings) > 0 {
-			broken++
+			failed++
 		}
 	}
-	if broken > 0 {
-		return fmt.Errorf("%d of %d cases have broken a promise", broken, len(results))
+	if failed > 0 {
+		return fmt.Errorf("%d of %d cases have broken a promise", failed, len(results))
 	}
 	return nil
 }
 
-// breakAll runs the cases one after the other; in a soak, any of them until its time is over. The
+// runCases runs the cases one after the other; in a soak, any of them until its time is over. The
 // error is of those that could not be judged.
-func breakAll(ctx context.Context, g *chaos.Ground, o orders, stdout io.Writer) (results []chaos.Result, faults error) {
-	began, chance := time.Now(), rand.New(rand.NewPCG(o.seed, 0))
+func runCases(ctx context.Context, g *chaos.Harness, o options, stdout io.Writer) (results []chaos.Result, errs error) {
+	start, random := time.Now(), rand.New(rand.NewPCG(o.seed, 0))
 	fmt.Fprintf(stdout, "SEED=%d\n", o.seed)
-	for i := 0; o.ends != 0 || i < len(o.cases); i++ {
+	for i := 0; o.soakDuration != 0 || i < len(o.cases); i++ {
 		c, seed := o.cases[i%len(o.cases)], o.seed
 		if o.runs > 0 {
 			seed += uint64(i)
 		}
-		if o.ends != 0 {
-			if time.Since(began) > o.ends {
+		if o.soakDuration != 0 {
+			if time.Since(start) > o.soakDuration {
 				break
 			}
-			c, seed = o.cases[chance.IntN(len(o.cases))], chance.Uint64N(1_000_000)
+			c, seed = o.cases[random.IntN(len(o.cases))], random.Uint64N(1_000_000)
 		}
-		r, err := one(ctx, g, c, seed, stdout)
+		r, err := runCase(ctx, g, c, seed, stdout)
 		if ctx.Err() != nil {
-			return results, errors.Join(faults, ctx.Err())
+			return results, errors.Join(errs, ctx.Err())
 		}
 		if err != nil {
 			fmt.Fprintf(stdout, "  not judged: %v\n", err)
-			faults = errors.Join(faults, fmt.Errorf("%s, seed %d: %w", c.Name, seed, err))
-			if errors.Is(err, chaos.ErrUnwell) {
+			errs = errors.Join(errs, fmt.Errorf("%s, seed %d: %w", c.Name, seed, err))
+			if errors.Is(err, chaos.ErrNotReady) {
 				fmt.Fprintln(stdout, "The machines have not healed, so no further case is run.")
 				break
 			}
@@ -186,20 +186,20 @@ func breakAll(ctx context.Context, g *chaos.Ground, o orders, stdout io.Writer) 
 		}
 		results = append(results, r)
 	}
-	return results, faults
+	return results, errs
 }
 
-func one(ctx context.Context, g *chaos.Ground, c chaos.Case, seed uint64, stdout io.Writer) (chaos.Result, error) {
-	fmt.Fprintf(stdout, "\n%s, seed %d: %s\n", c.Name, seed, c.Injects)
+func runCase(ctx context.Context, g *chaos.Harness, c chaos.Case, seed uint64, stdout io.Writer) (chaos.Result, error) {
+	fmt.Fprintf(stdout, "\n%s, seed %d: %s\n", c.Name, seed, c.Description)
 	record, err := g.Run(ctx, c, seed, func(format string, args ...any) { fmt.Fprintf(stdout, "  "+format+"\n", args...) })
 	if err != nil {
 		return chaos.Result{}, err
 	}
-	r := chaos.Judge(c, record)
-	path, err := r.Keep(kept)
+	r := chaos.Evaluate(c, record)
+	path, err := r.Save(artifactDir)
 	fmt.Fprintf(stdout, "  %s: %s\n", r.Verdict(), path)
 	for _, f := range r.Findings {
-		fmt.Fprintf(stdout, "    %s: %s\n", f.Promise, f.What)
+		fmt.Fprintf(stdout, "    %s: %s\n", f.Property, f.What)
 	}
 	return r, err
 }

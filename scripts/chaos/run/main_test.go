@@ -32,15 +32,15 @@ func TestOrders(t *testing.T) {
 		{args: []string{"-hours", "NaN"}, fault: "HOURS=NaN"},
 		{args: []string{"leader-killed"}, fault: "usage: make chaos"},
 	} {
-		o, err := parse(c.args)
+		o, err := parseArgs(c.args)
 		if c.fault != "" {
 			if err == nil || !strings.Contains(err.Error(), c.fault) {
 				t.Errorf("%q: %v, want %q", c.args, err, c.fault)
 			}
 			continue
 		}
-		if err != nil || len(o.cases) != c.cases || c.seed != 0 && o.seed != c.seed || o.ends != c.ends {
-			t.Errorf("%q: %d cases, seed %d, %s, %v", c.args, len(o.cases), o.seed, o.ends, err)
+		if err != nil || len(o.cases) != c.cases || c.seed != 0 && o.seed != c.seed || o.soakDuration != c.ends {
+			t.Errorf("%q: %d cases, seed %d, %s, %v", c.args, len(o.cases), o.seed, o.soakDuration, err)
 		}
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"orch/scripts/local"
 )
 
-// ec2 is the stand-in of the tests. The lab tells it what becomes of a machine as anybody would.
-type ec2 struct{ local.EC2 }
+// fakeEC2 is the stand-in of the tests. The lab tells it what becomes of a machine as anybody would.
+type fakeEC2 struct{ local.EC2 }
 
-func (e *ec2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (e *fakeEC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.FormValue("Action") != "TerminateInstances" {
 		e.EC2.ServeHTTP(w, r)
 		return

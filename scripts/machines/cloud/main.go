@@ -24,10 +24,10 @@ import (
 
 // Folders of this machine. Each one in buckets is a bucket.
 const (
-	files   = "/srv/files"
-	buckets = "/srv/buckets"
-	aside   = "/srv/meta" // what S3 knows of an object and a file system does not
-	records = "/srv/dns.tf"
+	filesDir      = "/srv/files"
+	bucketsDir    = "/srv/buckets"
+	metadataDir   = "/srv/meta" // what S3 knows of an object and a file system does not
+	dnsConfigFile = "/srv/dns.tf"
 )
 
 func main() {
@@ -45,29 +45,29 @@ func run(ctx context.Context, args []string) error {
 	if len(args) < 2 {
 		return errors.New("usage: cloud DOMAIN ADDRESS,… BUCKET…")
 	}
-	source, err := os.ReadFile(records)
+	source, err := os.ReadFile(dnsConfigFile)
 	if err != nil {
 		return err
 	}
-	names, err := newNames(source, args[0], strings.Split(args[1], ","))
+	names, err := newFakeRoute53(source, args[0], strings.Split(args[1], ","))
 	if err != nil {
 		return err
 	}
 	servers := map[string]http.Handler{
-		"PACKAGES":                          http.FileServer(http.Dir(files)),
-		"AWS_ENDPOINT_URL_EC2":              &ec2{},
-		"AWS_EC2_METADATA_SERVICE_ENDPOINT": metadata{},
+		"PACKAGES":                          http.FileServer(http.Dir(filesDir)),
+		"AWS_ENDPOINT_URL_EC2":              &fakeEC2{},
+		"AWS_EC2_METADATA_SERVICE_ENDPOINT": metadataService{},
 	}
 	for _, bucket := range args[2:] {
-		if err := os.MkdirAll(filepath.Join(buckets, bucket), 0o700); err != nil {
+		if err := os.MkdirAll(filepath.Join(bucketsDir, bucket), 0o700); err != nil {
 			return err
 		}
 	}
 	all, ctx := errgroup.WithContext(ctx)
-	all.Go(func() error { return s3(ctx) })
+	all.Go(func() error { return runS3(ctx) })
 	all.Go(func() error { return names.run(ctx) })
 	for name, handler := range servers {
-		at, err := listensAt(name)
+		at, err := listenAddr(name)
 		if err != nil {
 			return err
 		}
@@ -81,8 +81,8 @@ func run(ctx context.Context, args []string) error {
 	return nil
 }
 
-// listensAt is host and port of the URL that a variable has.
-func listensAt(variable string) (string, error) {
+// listenAddr is host and port of the URL that a variable has.
+func listenAddr(variable string) (string, error) {
 	u, err := url.Parse(os.Getenv(variable))
 	if err != nil || u.Port() == "" {
 		return "", fmt.Errorf("%s: want http://HOST:PORT, have %q", variable, os.Getenv(variable))
@@ -90,16 +90,16 @@ func listensAt(variable string) (string, error) {
 	return u.Host, nil
 }
 
-// s3 is the server that the tests have too (scripts/local), beside this program.
-func s3(ctx context.Context) error {
-	at, err := listensAt("AWS_ENDPOINT_URL_S3")
+// runS3 is the server that the tests have too (scripts/local), beside this program.
+func runS3(ctx context.Context) error {
+	at, err := listenAddr("AWS_ENDPOINT_URL_S3")
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(aside, 0o700); err != nil {
+	if err := os.MkdirAll(metadataDir, 0o700); err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "versitygw", "--quiet", "--port", at, "--region", region, "posix", "--sidecar", aside, buckets)
+	cmd := exec.CommandContext(ctx, "versitygw", "--quiet", "--port", at, "--region", region, "posix", "--sidecar", metadataDir, bucketsDir)
 	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY="+accessKey, "ROOT_SECRET_KEY="+secretKey)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	return fmt.Errorf("S3 has ended: %w", cmd.Run())

@@ -14,24 +14,24 @@ const (
 )
 
 const (
-	role  = "/latest/meta-data/iam/security-credentials/"
-	token = "a-token-of-the-lab"
+	rolePath = "/latest/meta-data/iam/security-credentials/"
+	token    = "a-token-of-the-lab"
 )
 
-// metadata answers as that service does where http_tokens is "required": nothing without a
+// metadataService answers as that service does where http_tokens is "required": nothing without a
 // token, and with one the credentials of the machine's role.
-type metadata struct{}
+type metadataService struct{}
 
-func (metadata) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (metadataService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.Method == http.MethodPut && r.URL.Path == "/latest/api/token":
 		w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", r.Header.Get("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"))
 		w.Write([]byte(token))
 	case r.Header.Get("X-Aws-Ec2-Metadata-Token") != token:
 		http.Error(w, "a token is required", http.StatusUnauthorized)
-	case r.URL.Path == role:
+	case r.URL.Path == rolePath:
 		w.Write([]byte("node"))
-	case r.URL.Path == role+"node":
+	case r.URL.Path == rolePath+"node":
 		now := time.Now().UTC()
 		// AWS gives them a Token too; the server of S3 here refuses any that has one.
 		json.NewEncoder(w).Encode(map[string]string{

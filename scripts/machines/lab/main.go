@@ -15,8 +15,8 @@ import (
 	"orch/scripts/machines"
 )
 
-// name of the lab that people make. Tests have others beside it.
-const name = "lab"
+// labName of the lab that people make. Tests have others beside it.
+const labName = "lab"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
@@ -32,7 +32,7 @@ func run(ctx context.Context, args []string, stdout io.Writer) error {
 	case len(args) == 2 && args[0] == "up":
 		return up(ctx, args[1], stdout)
 	case len(args) == 1 && args[0] == "down":
-		return machines.Down(ctx, name)
+		return machines.Down(ctx, labName)
 	}
 	return errors.New("usage: lab up PACKAGE.deb | lab down")
 }
@@ -44,21 +44,21 @@ func up(ctx context.Context, deb string, stdout io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
 	fmt.Fprintln(stdout, "The first time this makes the machines' image, which takes some minutes.")
-	l, err := machines.Up(ctx, name, ".", deb, 3)
-	if errors.Is(err, machines.ErrThere) {
+	l, err := machines.Up(ctx, labName, ".", deb, 3)
+	if errors.Is(err, machines.ErrExists) {
 		return fmt.Errorf("%w: 'make lab-down' removes it", err)
 	}
 	if err != nil {
 		return err
 	}
 	fmt.Fprintln(stdout, "Three machines boot, and make one cluster …")
-	err = l.Gathered(ctx)
+	err = l.WaitForCluster(ctx)
 	if err == nil {
 		for _, m := range l.Machines {
 			fmt.Fprintf(stdout, "  %s  %s  %s\n", m.Name, m.IP, m.Instance)
 		}
 		fmt.Fprintln(stdout, "The leader builds acts, the photo service, and runs it …")
-		err = l.Serves(ctx)
+		err = l.WaitForService(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("%w\n%s\nThe machines are left as they are; 'make lab-down' removes them", err, l.Machines[0].Log(context.WithoutCancel(ctx)))

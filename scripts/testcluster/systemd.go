@@ -7,16 +7,16 @@ import (
 	"os/exec"
 )
 
-// Manager is to a node what systemd is to a service.
-type Manager interface {
+// ServiceManager is to a node what systemd is to a service.
+type ServiceManager interface {
 	Address() string           // for NOTIFY_SOCKET
 	Kept() ([]*os.File, error) // sockets of the node's last life
 	Main() int                 // the process that has been named to it last (MAINPID), or 0
 }
 
-// managed has a command started as systemd starts a service: with the sockets that its last
+// passStoredSockets has a command started as systemd starts a service: with the sockets that its last
 // life has given to the manager (sd_listen_fds(3)). done lets go of them here.
-func managed(cmd *exec.Cmd, m Manager) (done func(), err error) {
+func passStoredSockets(cmd *exec.Cmd, m ServiceManager) (done func(), err error) {
 	files, err := m.Kept()
 	if err != nil {
 		return nil, err
@@ -54,31 +54,31 @@ func (n *Node) Reload() error {
 	if err != nil {
 		return err
 	}
-	l := life{process: next, done: make(chan struct{}), exit: new(error)}
+	l := nodeProcess{process: next, done: make(chan struct{}), exitErr: new(error)}
 	go func() {
 		defer close(l.done)
 		state, err := next.Wait()
 		if err == nil && !state.Success() {
 			err = &exec.ExitError{ProcessState: state}
 		}
-		*l.exit = err
+		*l.exitErr = err
 	}()
-	n.before, n.life = append(n.before, n.life), l
+	n.predecessors, n.nodeProcess = append(n.predecessors, n.nodeProcess), l
 	return nil
 }
 
-// Relieved waits until the processes that were relieved have ended, and says how.
-func (n *Node) Relieved(ctx context.Context) error {
-	for _, l := range n.before {
+// WaitForPredecessors waits until the processes that were relieved have ended, and says how.
+func (n *Node) WaitForPredecessors(ctx context.Context) error {
+	for _, l := range n.predecessors {
 		select {
 		case <-l.done:
-			if *l.exit != nil {
-				return fmt.Errorf("%s, process %d: %w", n.ID, l.Pid(), *l.exit)
+			if *l.exitErr != nil {
+				return fmt.Errorf("%s, process %d: %w", n.ID, l.Pid(), *l.exitErr)
 			}
 		case <-ctx.Done():
 			return fmt.Errorf("%s, process %d: it still runs", n.ID, l.Pid())
 		}
 	}
-	n.before = nil
+	n.predecessors = nil
 	return nil
 }

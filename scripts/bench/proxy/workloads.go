@@ -15,38 +15,38 @@ import (
 	"time"
 )
 
-// load is what a peer is put under.
-type load struct {
-	name, about string
-	conns       int
-	readers     int // threads of wrk where one would be the limit; 0 is 1
-	path        string
-	args        []string // of wrk
-	script      string   // of wrk, in Lua
-	beside      string   // role of a process that holds other connections meanwhile
+// workload is what a peer is put under.
+type workload struct {
+	name, description string
+	conns             int
+	threads           int // threads of wrk where one would be the limit; 0 is 1
+	path              string
+	args              []string // of wrk
+	script            string   // of wrk, in Lua
+	backgroundRole    string   // role of a process that holds other connections meanwhile
 }
 
-var allLoads = []load{
-	{name: "small", about: "64 keep-alive connections, answers of 44 bytes", conns: 64, path: "/"},
-	{name: "conns", about: "1,000 keep-alive connections, answers of 44 bytes", conns: 1000, path: "/"},
-	{name: "newconn", about: "64 at a time, a new connection for each request", conns: 64, path: "/", args: []string{"-H", "Connection: close"}},
-	{name: "64k", about: "64 connections, answers of 64 KiB", conns: 64, path: "/64k"},
-	{name: "8m", about: "8 connections, answers of 8 MiB", conns: 8, readers: 2, path: "/8m"},
-	{name: "upload", about: "16 connections, bodies of 1 MiB", conns: 16, path: "/upload",
+var workloads = []workload{
+	{name: "small", description: "64 keep-alive connections, answers of 44 bytes", conns: 64, path: "/"},
+	{name: "conns", description: "1,000 keep-alive connections, answers of 44 bytes", conns: 1000, path: "/"},
+	{name: "newconn", description: "64 at a time, a new connection for each request", conns: 64, path: "/", args: []string{"-H", "Connection: close"}},
+	{name: "64k", description: "64 connections, answers of 64 KiB", conns: 64, path: "/64k"},
+	{name: "8m", description: "8 connections, answers of 8 MiB", conns: 8, threads: 2, path: "/8m"},
+	{name: "upload", description: "16 connections, bodies of 1 MiB", conns: 16, path: "/upload",
 		script: "wrk.method = \"POST\"\nwrk.body = string.rep(\"x\", 1048576)\n"},
-	{name: "idle", about: "64 busy connections beside 10,000 idle ones", conns: 64, path: "/", beside: "parked"},
-	{name: "slow", about: "64 busy connections beside 1,000 that send a byte of a head each half a second", conns: 64, path: "/", beside: "slow"},
+	{name: "idle", description: "64 busy connections beside 10,000 idle ones", conns: 64, path: "/", backgroundRole: "parked"},
+	{name: "slow", description: "64 busy connections beside 1,000 that send a byte of a head each half a second", conns: 64, path: "/", backgroundRole: "slow"},
 }
 
-func loadNames() (out []string) {
-	for _, l := range allLoads {
+func workloadNames() (out []string) {
+	for _, l := range workloads {
 		out = append(out, l.name)
 	}
 	return out
 }
 
-// result of one load on one peer.
-type result struct {
+// measurement of one load on one peer.
+type measurement struct {
 	perSecond float64
 	p50, p99  time.Duration
 	cpu       float64 // µs a request
@@ -57,49 +57,49 @@ type result struct {
 // warmUp is the part of a load that is not measured.
 const warmUp = 300 * time.Millisecond
 
-// one puts a peer under a load.
-func (b *bench) one(ctx context.Context, l load, p *process) (result, error) {
+// runWorkload puts a peer under a load.
+func (b *benchmark) runWorkload(ctx context.Context, l workload, p *childProcess) (measurement, error) {
 	before := 0.0
-	if l.beside != "" {
+	if l.backgroundRole != "" {
 		var err error
-		if before, err = b.rss(p); err != nil {
-			return result{}, err
+		if before, err = b.rssMiB(p); err != nil {
+			return measurement{}, err
 		}
-		parked, err := b.parked(ctx, l.beside, p)
+		parked, err := b.startBackgroundConns(ctx, l.backgroundRole, p)
 		if err != nil {
-			return result{}, err
+			return measurement{}, err
 		}
-		defer parked.end()
+		defer parked.stop()
 	}
-	if _, err := b.wrk(ctx, l, p, warmUp); err != nil {
-		return result{}, err
+	if _, err := b.runWrk(ctx, l, p, warmUp); err != nil {
+		return measurement{}, err
 	}
-	busy, err := b.busy(p)
+	busy, err := b.cpuTime(p)
 	if err != nil {
-		return result{}, err
+		return measurement{}, err
 	}
-	out, err := b.wrk(ctx, l, p, b.options.span)
+	out, err := b.runWrk(ctx, l, p, b.options.duration)
 	if err != nil {
-		return result{}, err
+		return measurement{}, err
 	}
-	after, err := b.busy(p)
+	after, err := b.cpuTime(p)
 	if err != nil {
-		return result{}, err
+		return measurement{}, err
 	}
-	r, requests, err := parse(out)
+	r, requests, err := parseWrkOutput(out)
 	if err != nil {
-		return result{}, err
+		return measurement{}, err
 	}
 	r.cpu = float64((after - busy).Microseconds()) / float64(requests)
-	r.rss, err = b.rss(p)
+	r.rss, err = b.rssMiB(p)
 	r.rss -= before
 	return r, err
 }
 
-func (b *bench) wrk(ctx context.Context, l load, p *process, span time.Duration) (string, error) {
-	args := []string{"-t" + strconv.Itoa(max(l.readers, 1)), "-c" + strconv.Itoa(l.conns), "-d" + strconv.Itoa(int(span.Milliseconds())) + "ms", "--latency", "--timeout", "10s"}
-	if span.Milliseconds()%1000 == 0 || span >= time.Second {
-		args[2] = "-d" + strconv.Itoa(int(span.Seconds())) + "s"
+func (b *benchmark) runWrk(ctx context.Context, l workload, p *childProcess, duration time.Duration) (string, error) {
+	args := []string{"-t" + strconv.Itoa(max(l.threads, 1)), "-c" + strconv.Itoa(l.conns), "-d" + strconv.Itoa(int(duration.Milliseconds())) + "ms", "--latency", "--timeout", "10s"}
+	if duration.Milliseconds()%1000 == 0 || duration >= time.Second {
+		args[2] = "-d" + strconv.Itoa(int(duration.Seconds())) + "s"
 	} else {
 		args[2] = "-d1s" // wrk counts in seconds
 	}
@@ -126,8 +126,8 @@ var (
 	errorsRE    = regexp.MustCompile(`Socket errors: connect (\d+), read (\d+), write (\d+), timeout (\d+)`)
 )
 
-// parse reads what wrk prints.
-func parse(out string) (r result, requests int, err error) {
+// parseWrkOutput reads what wrk prints.
+func parseWrkOutput(out string) (r measurement, requests int, err error) {
 	m, n := perSecondRE.FindStringSubmatch(out), requestsRE.FindStringSubmatch(out)
 	if m == nil || n == nil {
 		return r, 0, fmt.Errorf("wrk says: %s", out)
@@ -161,8 +161,8 @@ func parse(out string) (r result, requests int, err error) {
 	return r, requests, err
 }
 
-// parked starts the process that holds connections beside those that are measured.
-func (b *bench) parked(ctx context.Context, role string, p *process) (*process, error) {
+// startBackgroundConns starts the process that holds connections beside those that are measured.
+func (b *benchmark) startBackgroundConns(ctx context.Context, role string, p *childProcess) (*childProcess, error) {
 	cmd := exec.Command(b.self, "-role="+role, "-addr="+p.addr)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
@@ -173,15 +173,15 @@ func (b *bench) parked(ctx context.Context, role string, p *process) (*process, 
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	x := &process{role, p.addr, cmd}
+	x := &childProcess{role, p.addr, cmd}
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		return nil, errors.Join(fmt.Errorf("park connections: %q: %w", line, err), x.end())
+		return nil, errors.Join(fmt.Errorf("park connections: %q: %w", line, err), x.stop())
 	}
 	return x, ctx.Err()
 }
 
-// family is a process and its children.
-func family(p *process) ([]int, error) {
+// processTree is a process and its children.
+func processTree(p *childProcess) ([]int, error) {
 	pids := []int{p.cmd.Process.Pid}
 	for i := 0; i < len(pids); i++ {
 		files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pids[i]))
@@ -205,9 +205,9 @@ func family(p *process) ([]int, error) {
 	return pids, nil
 }
 
-// busy is the processor time that a peer has used.
-func (b *bench) busy(p *process) (time.Duration, error) {
-	pids, err := family(p)
+// cpuTime is the processor time that a peer has used.
+func (b *benchmark) cpuTime(p *childProcess) (time.Duration, error) {
+	pids, err := processTree(p)
 	if err != nil {
 		return 0, err
 	}
@@ -233,9 +233,9 @@ func (b *bench) busy(p *process) (time.Duration, error) {
 	return sum, nil
 }
 
-// rss is what a peer holds of memory, in MiB.
-func (b *bench) rss(p *process) (float64, error) {
-	pids, err := family(p)
+// rssMiB is what a peer holds of memory, in MiB.
+func (b *benchmark) rssMiB(p *childProcess) (float64, error) {
+	pids, err := processTree(p)
 	if err != nil {
 		return 0, err
 	}

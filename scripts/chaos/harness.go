@@ -19,12 +19,12 @@ import (
 
 // The services of a lab that is broken: one that clients visit, and one that operators write.
 const (
-	service = "chaos"
-	ledger  = "ledger"
-	host    = "chaos.example.com"
+	serviceName = "chaos"
+	ledgerName  = "ledger"
+	serviceHost = "chaos.example.com"
 )
 
-const spec = `name: chaos
+const serviceSpec = `name: chaos
 image: acts:latest
 user: "10001:10001"
 hosts: [chaos.example.com]
@@ -36,8 +36,8 @@ debug_headers: true
 expose_internal: true
 `
 
-// Ground is a lab with what cases need on it.
-type Ground struct {
+// Harness is a lab with what cases need on it.
+type Harness struct {
 	*machines.Lab
 	root string // of the source
 	dir  string // for the programs that are built of it
@@ -45,28 +45,28 @@ type Ground struct {
 
 // Prepare has a lab serve the services that cases look at. Its machines are one cluster, and have
 // the image of acts. dir keeps programs until the last case has run.
-func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Ground, error) {
-	g := &Ground{Lab: l, root: root, dir: dir}
+func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Harness, error) {
+	g := &Harness{Lab: l, root: root, dir: dir}
 	if err := g.build(ctx, "./scripts/chaos/chaostool"); err != nil {
 		return nil, err
 	}
-	if err := g.equip(ctx, l.Client); err != nil {
+	if err := g.installTool(ctx, l.Client); err != nil {
 		return nil, err
 	}
 	for _, m := range l.Machines {
-		if err := g.equip(ctx, m.Name); err != nil {
+		if err := g.installTool(ctx, m.Name); err != nil {
 			return nil, err
 		}
 	}
-	for _, text := range []string{spec, observed.Ledger("the first")} {
-		if _, err := l.Machines[0].Do(ctx, "orchctl apply --yes --wait 5m -f - <<'END'\n"+text+"END"); err != nil {
+	for _, text := range []string{serviceSpec, observed.LedgerSpec("the first")} {
+		if _, err := l.Machines[0].Exec(ctx, "orchctl apply --yes --wait 5m -f - <<'END'\n"+text+"END"); err != nil {
 			return nil, err
 		}
 	}
 	return g, nil
 }
 
-func (g *Ground) build(ctx context.Context, args ...string) error {
+func (g *Harness) build(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-ldflags", "-s -w", "-o", g.dir}, args...)...)
 	cmd.Dir, cmd.Env = g.root, local.Static()
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -75,21 +75,21 @@ func (g *Ground) build(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// bring gives a container a program that was built.
-func (g *Ground) bring(ctx context.Context, program, container, path string) error {
+// copyBinary gives a container a program that was built.
+func (g *Harness) copyBinary(ctx context.Context, program, container, path string) error {
 	_, err := testcluster.Docker(ctx, "cp", filepath.Join(g.dir, program), container+":"+path)
 	return err
 }
 
-// equip gives a container what runs inside.
-func (g *Ground) equip(ctx context.Context, container string) error {
-	return g.bring(ctx, "chaostool", container, "/usr/local/bin/chaostool")
+// installTool gives a container what runs inside.
+func (g *Harness) installTool(ctx context.Context, container string) error {
+	return g.copyBinary(ctx, "chaostool", container, "/usr/local/bin/chaostool")
 }
 
-// status is what a machine says of the cluster.
-type status struct {
+// clusterStatus is what a machine says of the cluster.
+type clusterStatus struct {
 	Quorum   bool
-	Nodes    []member
+	Nodes    []nodeStatus
 	Services []struct {
 		Name             string
 		Desired, Healthy int
@@ -97,19 +97,19 @@ type status struct {
 	}
 }
 
-type member struct{ ID, Role, Status string }
+type nodeStatus struct{ ID, Role, Status string }
 
-func statusOf(ctx context.Context, m *machines.Machine) (s status, err error) {
-	out, err := m.Do(ctx, "orchctl status -o json")
+func readStatus(ctx context.Context, m *machines.Machine) (s clusterStatus, err error) {
+	out, err := m.Exec(ctx, "orchctl status -o json")
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &s)
 	}
-	s.Nodes = slices.DeleteFunc(s.Nodes, func(n member) bool { return n.Status == "left" })
+	s.Nodes = slices.DeleteFunc(s.Nodes, func(n nodeStatus) bool { return n.Status == "left" })
 	return s, err
 }
 
-// trouble is what is not as it should be.
-func (s status) trouble(nodes int) error {
+// checkHealthy is what is not as it should be.
+func (s clusterStatus) checkHealthy(nodes int) error {
 	var found []string
 	if !s.Quorum {
 		found = append(found, "no quorum")
@@ -136,15 +136,15 @@ func (s status) trouble(nodes int) error {
 	return nil
 }
 
-// well waits until every machine says that all is as it should be.
-func (g *Ground) well(ctx context.Context, limit time.Duration) error {
+// waitHealthy waits until every machine says that all is as it should be.
+func (g *Harness) waitHealthy(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return testcluster.Until(ctx, time.Second, func() error {
+	return testcluster.Poll(ctx, time.Second, func() error {
 		for _, m := range g.Machines {
-			s, err := statusOf(ctx, m)
+			s, err := readStatus(ctx, m)
 			if err == nil {
-				err = s.trouble(len(g.Machines))
+				err = s.checkHealthy(len(g.Machines))
 			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", m.Instance, err)
@@ -154,13 +154,13 @@ func (g *Ground) well(ctx context.Context, limit time.Duration) error {
 	})
 }
 
-// ready waits until all is well, and each machine has its one container again: after a lost
+// waitReady waits until all is well, and each machine has its one container again: after a lost
 // machine they move back slowly.
-func (g *Ground) ready(ctx context.Context) error {
+func (g *Harness) waitReady(ctx context.Context) error {
 	for _, m := range g.Machines {
-		if err := typed(until("[ $(orchctl ps | grep -c '^"+service+"/') = 3 -a -n \""+some+"\" ]"))(m, ctx); err != nil {
+		if err := shellAction(retryCommand("[ $(orchctl ps | grep -c '^"+serviceName+"/') = 3 -a -n \""+oneContainer+"\" ]"))(m, ctx); err != nil {
 			return fmt.Errorf("the containers are not one on each machine: %w", err)
 		}
 	}
-	return g.well(ctx, settled)
+	return g.waitHealthy(ctx, readyTimeout)
 }

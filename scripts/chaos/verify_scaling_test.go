@@ -10,9 +10,9 @@ import (
 func TestRequestsThatArriveLate(t *testing.T) {
 	for late, findings := range map[uint64]int{1: 0, 2: 1} {
 		r := sound(t) // one request has no answer
-		sv := &r.Left[0].State.Services[0]
+		sv := &r.FinalStates[0].State.Services[0]
 		sv.Buckets = append(sv.Buckets, fsm.Bucket{Second: sv.Buckets[len(sv.Buckets)-1].Second + 7, Count: late})
-		if got := scaled(r); len(got) != findings {
+		if got := checkScaling(r); len(got) != findings {
 			t.Errorf("%d late: %q", late, got)
 		}
 	}

@@ -32,9 +32,9 @@ scale: {min: 3, max: 3}
 `, mode)
 }
 
-// exact measures leased and exact turns on three real nodes, whose logs are on disk.
-func exact(ctx context.Context, o options, out io.Writer) (err error) {
-	programs, remove, err := testcluster.BuildHere(ctx)
+// measureTurns measures leased and exact turns on three real nodes, whose logs are on disk.
+func measureTurns(ctx context.Context, o options, out io.Writer) (err error) {
+	programs, remove, err := testcluster.BuildTemporary(ctx)
 	if err != nil {
 		return err
 	}
@@ -42,20 +42,20 @@ func exact(ctx context.Context, o options, out io.Writer) (err error) {
 	fmt.Fprintf(out, "\nturns: %d connections over three nodes and three containers of acts (%s)\n", exactConns, programs.Engine)
 	fmt.Fprintf(out, "  %-8s %9s %9s %9s %7s  %s\n", "", "req/s", "p50", "p99", "failed", "turns spent")
 	for _, mode := range []string{"leased", "exact"} {
-		if err := turnsOf(ctx, o, programs, filepath.Join(programs.Dir, mode), mode, out); err != nil {
+		if err := measureTurnMode(ctx, o, programs, filepath.Join(programs.Dir, mode), mode, out); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func turnsOf(ctx context.Context, o options, programs *testcluster.Programs, dir, mode string, out io.Writer) (err error) {
+func measureTurnMode(ctx context.Context, o options, programs *testcluster.Binaries, dir, mode string, out io.Writer) (err error) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
 	c := testcluster.New(programs, dir, 3)
 	defer func() { err = errors.Join(err, c.Down()) }()
-	spec, err := c.Spec("acts", turnSpec(mode))
+	spec, err := c.WriteSpec("acts", turnSpec(mode))
 	if err != nil {
 		return err
 	}
@@ -65,17 +65,17 @@ func turnsOf(ctx context.Context, o options, programs *testcluster.Programs, dir
 	ready, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for _, n := range c.Nodes {
-		if _, err := n.Healthy(ready, 3); err != nil {
+		if _, err := n.WaitHealthy(ready, 3); err != nil {
 			return err
 		}
 	}
-	b := &bench{options: o, dir: dir}
+	b := &benchmark{options: o, dir: dir}
 	for range o.rounds {
 		before, err := spentTurns(ctx, c)
 		if err != nil {
 			return err
 		}
-		sum, err := b.everywhere(ctx, c)
+		sum, err := b.loadAllNodes(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -89,16 +89,16 @@ func turnsOf(ctx context.Context, o options, programs *testcluster.Programs, dir
 	return nil
 }
 
-// everywhere puts all nodes under load at once: the sum of what they answer, and the
+// loadAllNodes puts all nodes under load at once: the sum of what they answer, and the
 // slowest of their quantiles.
-func (b *bench) everywhere(ctx context.Context, c *testcluster.Cluster) (sum result, err error) {
+func (b *benchmark) loadAllNodes(ctx context.Context, c *testcluster.Cluster) (sum measurement, err error) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for i, n := range c.Nodes {
-		l := load{name: "turns", conns: exactConns/len(c.Nodes) + min(1, max(0, exactConns%len(c.Nodes)-i)), path: "/api/v1/_count"}
+		l := workload{name: "turns", conns: exactConns/len(c.Nodes) + min(1, max(0, exactConns%len(c.Nodes)-i)), path: "/api/v1/_count"}
 		wg.Go(func() {
-			out, werr := b.wrk(ctx, l, &process{name: n.ID, addr: n.IP + ":" + testcluster.ProxyPort()}, b.options.span)
-			r, _, perr := parse(out)
+			out, werr := b.runWrk(ctx, l, &childProcess{name: n.ID, addr: n.IP + ":" + testcluster.ProxyPort()}, b.options.duration)
+			r, _, perr := parseWrkOutput(out)
 			mu.Lock()
 			defer mu.Unlock()
 			if werr != nil {

@@ -15,11 +15,11 @@ import (
 // Manager is to a node what systemd is: it hears how the node is, and keeps the sockets that
 // the node gives it for its next life (sd_notify(3), FDSTORE=1).
 type Manager struct {
-	conn  *net.UnixConn
-	done  chan struct{}
-	mu    sync.Mutex
-	heard []string
-	kept  []int
+	conn          *net.UnixConn
+	done          chan struct{}
+	mu            sync.Mutex
+	notifications []string
+	storedFDs     []int
 }
 
 // NewManager listens in a folder until Close.
@@ -41,34 +41,34 @@ func (m *Manager) Address() string { return m.conn.LocalAddr().String() }
 func (m *Manager) Close() {
 	m.conn.Close()
 	<-m.done
-	m.drop()
+	m.closeStoredFDs()
 }
 
-func (m *Manager) drop() {
-	for _, fd := range m.kept {
+func (m *Manager) closeStoredFDs() {
+	for _, fd := range m.storedFDs {
 		syscall.Close(fd)
 	}
-	m.kept = nil
+	m.storedFDs = nil
 }
 
 func (m *Manager) listen() {
 	defer close(m.done)
-	said, rights := make([]byte, 4096), make([]byte, 4096)
+	message, rights := make([]byte, 4096), make([]byte, 4096)
 	for {
-		n, with, _, _, err := m.conn.ReadMsgUnix(said, rights)
+		n, with, _, _, err := m.conn.ReadMsgUnix(message, rights)
 		if err != nil {
 			return
 		}
-		m.hear(string(said[:n]), rights[:with])
+		m.handleNotification(string(message[:n]), rights[:with])
 	}
 }
 
-func (m *Manager) hear(said string, rights []byte) {
+func (m *Manager) handleNotification(message string, rights []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.heard = append(m.heard, strings.Split(said, "\n")...)
-	if strings.HasPrefix(said, "FDSTOREREMOVE=1") {
-		m.drop()
+	m.notifications = append(m.notifications, strings.Split(message, "\n")...)
+	if strings.HasPrefix(message, "FDSTOREREMOVE=1") {
+		m.closeStoredFDs()
 	}
 	list, err := syscall.ParseSocketControlMessage(rights)
 	if err != nil {
@@ -76,7 +76,7 @@ func (m *Manager) hear(said string, rights []byte) {
 	}
 	for _, x := range list {
 		fds, _ := syscall.ParseUnixRights(&x)
-		m.kept = append(m.kept, fds...)
+		m.storedFDs = append(m.storedFDs, fds...)
 	}
 }
 
@@ -84,8 +84,8 @@ func (m *Manager) hear(said string, rights []byte) {
 func (m *Manager) Heard(line string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !slices.Contains(m.heard, line) {
-		return fmt.Errorf("heard %q", m.heard)
+	if !slices.Contains(m.notifications, line) {
+		return fmt.Errorf("heard %q", m.notifications)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (m *Manager) Heard(line string) error {
 func (m *Manager) Main() (pid int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, line := range m.heard {
+	for _, line := range m.notifications {
 		if s, ok := strings.CutPrefix(line, "MAINPID="); ok {
 			pid, _ = strconv.Atoi(s)
 		}
@@ -107,7 +107,7 @@ func (m *Manager) Main() (pid int) {
 func (m *Manager) Kept() (files []*os.File, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, fd := range m.kept {
+	for _, fd := range m.storedFDs {
 		fd, err := syscall.Dup(fd)
 		if err != nil {
 			return files, err

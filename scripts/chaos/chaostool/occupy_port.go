@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// squat takes a port as soon as it is free, and hangs up on everybody.
-func squat(ctx context.Context, addr string) error {
+// occupyPort takes a port as soon as it is free, and hangs up on everybody.
+func occupyPort(ctx context.Context, addr string) error {
 	l, err := net.Listen("tcp", addr)
 	for pace := time.Tick(2 * time.Millisecond); errors.Is(err, syscall.EADDRINUSE) && ctx.Err() == nil; <-pace {
 		l, err = net.Listen("tcp", addr)

@@ -19,7 +19,7 @@ import (
 
 // printPolls has a leader poll real HTTP servers: once a second, as it does, and then as often as
 // it can.
-func printPolls(ctx context.Context, out io.Writer, nodes, rows int, span time.Duration) error {
+func printPolls(ctx context.Context, out io.Writer, nodes, rows int, duration time.Duration) error {
 	c, err := startContainers(rows)
 	if err != nil {
 		return err
@@ -30,26 +30,26 @@ func printPolls(ctx context.Context, out io.Writer, nodes, rows int, span time.D
 		what     string
 		interval time.Duration
 	}{{"each once a second", time.Second}, {"as often as it can", time.Millisecond}} {
-		polls, cpu, err := c.poll(ctx, nodes, rows, p.interval, span)
+		polls, cpu, err := c.measurePolling(ctx, nodes, rows, p.interval, duration)
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(out, "%d containers polled %s: %.0f polls a second by %.0f%% of a core, their servers included: %.0f for a whole one\n",
-			rows, p.what, polls/span.Seconds(), 100*cpu.Seconds()/span.Seconds(), polls/cpu.Seconds())
+			rows, p.what, polls/duration.Seconds(), 100*cpu.Seconds()/duration.Seconds(), polls/cpu.Seconds())
 	}
 	return nil
 }
 
-// containers are HTTP servers on loopback, which are well.
-type containers struct {
-	addrs  []string
-	server *http.Server
-	all    errgroup.Group
-	polls  atomic.Int64
+// fakeContainers are HTTP servers on loopback, which are well.
+type fakeContainers struct {
+	addrs   []string
+	server  *http.Server
+	serving errgroup.Group
+	polls   atomic.Int64
 }
 
-func startContainers(n int) (*containers, error) {
-	c := &containers{}
+func startContainers(n int) (*fakeContainers, error) {
+	c := &fakeContainers{}
 	c.server = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { c.polls.Add(1) })}
 	for range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -58,41 +58,41 @@ func startContainers(n int) (*containers, error) {
 			return nil, err
 		}
 		c.addrs = append(c.addrs, l.Addr().String())
-		c.all.Go(func() error { return c.server.Serve(l) })
+		c.serving.Go(func() error { return c.server.Serve(l) })
 	}
 	return c, nil
 }
 
-func (c *containers) stop() {
+func (c *fakeContainers) stop() {
 	c.server.Close()
-	c.all.Wait() // says that they were closed
+	c.serving.Wait() // says that they were closed
 }
 
-// poll has a new leader poll them for a while, once it has seen all of them.
-func (c *containers) poll(ctx context.Context, nodes, rows int, interval, span time.Duration) (polls float64, cpu time.Duration, err error) {
-	l := newLog(table(nodes, rows, maxEach))
+// measurePolling has a new leader poll them for a while, once it has seen all of them.
+func (c *fakeContainers) measurePolling(ctx context.Context, nodes, rows int, interval, duration time.Duration) (polls float64, cpu time.Duration, err error) {
+	l := newMemoryLog(newState(nodes, rows, maxRowsPerService))
 	ctl := control.New(control.Config{
 		Node: l.View().Nodes[0].ID, Interval: interval, Now: func() int64 { return time.Now().UnixMilli() }, Jitter: func() float64 { return 0 },
 		DialAddr: func(_ *fsm.State, row fsm.Container) string { return c.addrs[row.Port-firstPort] },
 	}, l, l, l, l, l)
 	ctx, cancel := context.WithCancel(ctx)
-	leads, ended := make(chan bool, 1), make(chan error, 1)
-	leads <- true
-	go func() { ended <- ctl.Run(ctx, leads) }()
+	leadership, ended := make(chan bool, 1), make(chan error, 1)
+	leadership <- true
+	go func() { ended <- ctl.Run(ctx, leadership) }()
 	defer func() {
 		cancel()
 		err = errors.Join(err, <-ended)
 	}()
-	if err := l.polled(ctx); err != nil {
+	if err := l.waitForFirstPoll(ctx); err != nil {
 		return 0, 0, err
 	}
-	before, used := c.polls.Load(), processor()
+	before, used := c.polls.Load(), cpuTime()
 	select {
-	case <-time.After(span):
+	case <-time.After(duration):
 	case <-ctx.Done():
 		return 0, 0, context.Cause(ctx)
 	}
-	polls, cpu = float64(c.polls.Load()-before), processor()-used
+	polls, cpu = float64(c.polls.Load()-before), cpuTime()-used
 	for _, row := range l.View().Containers {
 		if !row.Status || row.Generation != 1 {
 			return 0, 0, fmt.Errorf("%s/%d is not well any more: %s: the machine is too busy to measure this", row.Service, row.Number, row.Reason)
@@ -101,8 +101,8 @@ func (c *containers) poll(ctx context.Context, nodes, rows int, interval, span t
 	return polls, cpu, nil
 }
 
-// processor is the time that this process has had of it.
-func processor() time.Duration {
+// cpuTime is the time that this process has had of it.
+func cpuTime() time.Duration {
 	var t unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t) != nil {
 		return 0

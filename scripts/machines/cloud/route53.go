@@ -17,23 +17,23 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// names is Route 53 with what deploy/aws/dns.tf makes there, and the server that the machines
+// fakeRoute53 is Route 53 with what deploy/aws/dns.tf makes there, and the server that the machines
 // ask. There are no other names: the network has no way out.
-type names struct{ records []record }
+type fakeRoute53 struct{ records []dnsRecord }
 
-// record is an aws_route53_record, for one machine.
-type record struct {
+// dnsRecord is an aws_route53_record, for one machine.
+type dnsRecord struct {
 	Name   string   `hcl:"name"`
 	Type   string   `hcl:"type"`
 	TTL    uint32   `hcl:"ttl"`
 	Values []string `hcl:"records"`
 	Rest   hcl.Body `hcl:",remain"`
 
-	check *check
+	check *healthCheck
 }
 
-// newNames takes dns.tf as it is where domain means these addresses, one of each machine.
-func newNames(source []byte, domain string, public []string) (*names, error) {
+// newFakeRoute53 takes dns.tf as it is where domain means these addresses, one of each machine.
+func newFakeRoute53(source []byte, domain string, public []string) (*fakeRoute53, error) {
 	file, diags := hclsyntax.ParseConfig(source, "dns.tf", hcl.InitialPos)
 	if diags.HasErrors() {
 		return nil, diags
@@ -42,15 +42,15 @@ func newNames(source []byte, domain string, public []string) (*names, error) {
 	for i, ip := range public {
 		addresses[fmt.Sprint("n", i+1)] = cty.StringVal(ip)
 	}
-	n := &names{}
+	n := &fakeRoute53{}
 	for key, ip := range addresses {
-		with := &hcl.EvalContext{Variables: map[string]cty.Value{
+		evalCtx := &hcl.EvalContext{Variables: map[string]cty.Value{
 			"var":   cty.ObjectVal(map[string]cty.Value{"domain": cty.StringVal(domain)}),
 			"local": cty.ObjectVal(map[string]cty.Value{"public": cty.MapVal(addresses)}),
 			"each":  cty.ObjectVal(map[string]cty.Value{"key": cty.StringVal(key), "value": ip}),
 		}}
-		r := record{check: &check{}}
-		if err := errors.Join(resource(file, "aws_route53_health_check", with, r.check), resource(file, "aws_route53_record", with, &r)); err != nil {
+		r := dnsRecord{check: &healthCheck{}}
+		if err := errors.Join(decodeResource(file, "aws_route53_health_check", evalCtx, r.check), decodeResource(file, "aws_route53_record", evalCtx, &r)); err != nil {
 			return nil, err
 		}
 		n.records = append(n.records, r)
@@ -58,11 +58,11 @@ func newNames(source []byte, domain string, public []string) (*names, error) {
 	return n, nil
 }
 
-// resource reads the one of its kind.
-func resource(file *hcl.File, kind string, with *hcl.EvalContext, into any) error {
+// decodeResource reads the one of its kind.
+func decodeResource(file *hcl.File, kind string, evalCtx *hcl.EvalContext, into any) error {
 	for _, b := range file.Body.(*hclsyntax.Body).Blocks {
 		if slices.Contains(b.Labels, kind) {
-			if diags := gohcl.DecodeBody(b.Body, with, into); diags.HasErrors() {
+			if diags := gohcl.DecodeBody(b.Body, evalCtx, into); diags.HasErrors() {
 				return diags
 			}
 			return nil
@@ -72,7 +72,7 @@ func resource(file *hcl.File, kind string, with *hcl.EvalContext, into any) erro
 }
 
 // run answers at port 53, and looks after the addresses, until ctx ends.
-func (n *names) run(ctx context.Context) error {
+func (n *fakeRoute53) run(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for _, r := range n.records {
 		all.Go(func() error { r.check.run(ctx, get); return nil })
@@ -86,16 +86,16 @@ func (n *names) run(ctx context.Context) error {
 }
 
 // ServeDNS gives the addresses that are healthy, in any order, and all where none is.
-func (n *names) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
+func (n *fakeRoute53) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	m := new(dns.Msg).SetReply(q)
 	m.RecursionAvailable = true
 	if len(q.Question) == 1 {
-		m.Answer, m.Rcode = n.answer(q.Question[0])
+		m.Answer, m.Rcode = n.lookup(q.Question[0])
 	}
 	w.WriteMsg(m)
 }
 
-func (n *names) answer(q dns.Question) (answer []dns.RR, code int) {
+func (n *fakeRoute53) lookup(q dns.Question) (answer []dns.RR, code int) {
 	var all, healthy []dns.RR
 	code = dns.RcodeNameError
 	for _, r := range n.records {

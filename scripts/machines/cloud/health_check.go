@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// check is an aws_route53_health_check. An address is healthy until Threshold answers in a row
+// healthCheck is an aws_route53_health_check. An address is healthy until Threshold answers in a row
 // say otherwise, and the other way round.
-type check struct {
+type healthCheck struct {
 	IP        string   `hcl:"ip_address"`
 	Port      int      `hcl:"port"`
 	Path      string   `hcl:"resource_path"`
@@ -22,13 +22,13 @@ type check struct {
 	Threshold int      `hcl:"failure_threshold"`
 	Rest      hcl.Body `hcl:",remain"`
 
-	mu      sync.Mutex
-	sick    bool
-	against int // answers in a row that say otherwise
+	mu        sync.Mutex
+	unhealthy bool
+	streak    int // answers in a row that say otherwise
 }
 
 // run asks until ctx ends.
-func (c *check) run(ctx context.Context, ask func(ctx context.Context, url string) error) {
+func (c *healthCheck) run(ctx context.Context, probe func(ctx context.Context, url string) error) {
 	tick := time.NewTicker(time.Duration(c.Interval) * time.Second)
 	defer tick.Stop()
 	for {
@@ -36,27 +36,27 @@ func (c *check) run(ctx context.Context, ask func(ctx context.Context, url strin
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			c.hears(ask(ctx, "http://"+net.JoinHostPort(c.IP, strconv.Itoa(c.Port))+c.Path))
+			c.record(probe(ctx, "http://"+net.JoinHostPort(c.IP, strconv.Itoa(c.Port))+c.Path))
 		}
 	}
 }
 
-func (c *check) hears(err error) {
+func (c *healthCheck) record(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.sick == (err != nil) {
-		c.against = 0
+	if c.unhealthy == (err != nil) {
+		c.streak = 0
 		return
 	}
-	if c.against++; c.against >= c.Threshold {
-		c.sick, c.against = !c.sick, 0
+	if c.streak++; c.streak >= c.Threshold {
+		c.unhealthy, c.streak = !c.unhealthy, 0
 	}
 }
 
-func (c *check) healthy() bool {
+func (c *healthCheck) healthy() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.sick
+	return !c.unhealthy
 }
 
 // client waits as long as Route 53 does: 4 s for a connection, and 2 s for the answer.

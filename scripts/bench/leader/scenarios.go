@@ -8,36 +8,36 @@ import (
 	"orch/fsm"
 )
 
-// scene is a state of the cluster in which the leader has much to look at.
-type scene struct {
-	name string
-	mute bool // no container answers
-	make func(*fsm.State)
+// scenario is a state of the cluster in which the leader has much to look at.
+type scenario struct {
+	name         string
+	unresponsive bool // no container answers
+	setUp        func(*fsm.State)
 }
 
-// scenes are the worst that each pass meets: what is quick at rest may not be in trouble.
-func scenes() []scene {
-	return []scene{
+// scenarios are the worst that each pass meets: what is quick at rest may not be in trouble.
+func scenarios() []scenario {
+	return []scenario{
 		{name: "at rest"},
-		{name: "no container answers", mute: true},
-		{name: "all keep dying", make: dying},
-		{name: "half of the nodes lost", mute: true, make: lost},
-		{name: "new versions on their way", make: arriving},
-		{name: "new versions beside the old", make: renewing},
-		{name: "from none to all", make: empty},
-		{name: "from all to one each", make: shrinking},
+		{name: "no container answers", unresponsive: true},
+		{name: "all keep dying", setUp: crashLoopContainers},
+		{name: "half of the nodes lost", unresponsive: true, setUp: loseHalfOfNodes},
+		{name: "new versions on their way", setUp: startImageTransfers},
+		{name: "new versions beside the old", setUp: startRollouts},
+		{name: "from none to all", setUp: removeContainers},
+		{name: "from all to one each", setUp: scaleDownToOne},
 	}
 }
 
 const (
 	firstPort = 8000
 	maxRows   = fsm.MaxPort - firstPort + 1
-	// maxEach is how many rows one service may have.
-	maxEach = 500
+	// maxRowsPerService is how many rows one service may have.
+	maxRowsPerService = 500
 )
 
-// table is a cluster of so many nodes and healthy rows, each rows of one service.
-func table(nodes, rows, each int) *fsm.State {
+// newState is a cluster of so many nodes and healthy rows, each rows of one service.
+func newState(nodes, rows, perService int) *fsm.State {
 	now := time.Now().UnixMilli()
 	hour := time.Hour.Milliseconds()
 	s := &fsm.State{Level: fsm.NewestLevel, ClusterID: "simulated", Applied: 10, Term: 1, Changed: 10, Stamp: now}
@@ -48,12 +48,12 @@ func table(nodes, rows, each int) *fsm.State {
 			Status: fsm.NodeAlive, Since: now - hour, Index: 1, Labels: fmt.Sprintf("zone=%c", 'a'+i%3),
 		})
 	}
-	for from := 0; from < rows; from += each {
-		n := min(each, rows-from)
-		name := fmt.Sprintf("s%04d", from/each)
+	for from := 0; from < rows; from += perService {
+		n := min(perService, rows-from)
+		name := fmt.Sprintf("s%04d", from/perService)
 		spec := fsm.Spec{Name: name, Image: name + ":1", Hosts: []string{name + ".example.com"}, Scale: fsm.Scale{Min: n, Max: n}}.WithDefaults()
 		sv := fsm.Service{
-			Name: name, Spec: spec, Index: 1, Added: now - hour, Inside: from/each + 1,
+			Name: name, Spec: spec, Index: 1, Added: now - hour, Inside: from/perService + 1,
 			Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec, At: now - hour, Outcome: fsm.Good, Ended: now - hour}},
 			Decision:  fsm.Decision{Desired: n, At: now - hour},
 		}
@@ -77,17 +77,17 @@ func table(nodes, rows, each int) *fsm.State {
 	return s
 }
 
-// in is the table as a scene has it.
-func (sc scene) in(nodes, rows, each int) (*fsm.State, error) {
-	s := table(nodes, rows, each)
-	if sc.make != nil {
-		sc.make(s)
+// buildState is the table as a scene has it.
+func (sc scenario) buildState(nodes, rows, perService int) (*fsm.State, error) {
+	s := newState(nodes, rows, perService)
+	if sc.setUp != nil {
+		sc.setUp(s)
 	}
 	return s, fsm.Check(s)
 }
 
-// dying: all but one row of each service die again and again.
-func dying(s *fsm.State) {
+// crashLoopContainers: all but one row of each service die again and again.
+func crashLoopContainers(s *fsm.State) {
 	for i := range s.Containers {
 		if c := &s.Containers[i]; c.Number > 1 {
 			c.Status, c.Observed, c.Failures, c.Reason = false, fsm.Stopped, 9, "exit code 1"
@@ -95,8 +95,8 @@ func dying(s *fsm.State) {
 	}
 }
 
-// lost: a node in two is dead, with what ran there.
-func lost(s *fsm.State) {
+// loseHalfOfNodes: a node in two is dead, with what ran there.
+func loseHalfOfNodes(s *fsm.State) {
 	for i := range s.Nodes {
 		if i%2 == 1 {
 			s.Nodes[i].Status, s.Nodes[i].Since = fsm.NodeDead, s.Stamp-1000
@@ -104,8 +104,8 @@ func lost(s *fsm.State) {
 	}
 }
 
-// newer gives each service a second version.
-func newer(s *fsm.State, digest bool) {
+// addRevision gives each service a second version.
+func addRevision(s *fsm.State, digest bool) {
 	for i := range s.Services {
 		sv := &s.Services[i]
 		sv.Spec.Image = sv.Name + ":2"
@@ -117,9 +117,9 @@ func newer(s *fsm.State, digest bool) {
 	}
 }
 
-// arriving: a node in two has the image of the newest versions, and the rows are on others.
-func arriving(s *fsm.State) {
-	newer(s, true)
+// startImageTransfers: a node in two has the image of the newest versions, and the rows are on others.
+func startImageTransfers(s *fsm.State) {
+	addRevision(s, true)
 	for _, sv := range s.Services {
 		image := fsm.KeptImage{Key: sv.Newest().ImageKey(), Name: sv.Spec.Image}
 		for i, n := range s.Nodes {
@@ -132,9 +132,9 @@ func arriving(s *fsm.State) {
 	}
 }
 
-// renewing: one row of each service runs the newest version, and all others are to.
-func renewing(s *fsm.State) {
-	newer(s, false)
+// startRollouts: one row of each service runs the newest version, and all others are to.
+func startRollouts(s *fsm.State) {
+	addRevision(s, false)
 	for i := range s.Containers {
 		if c := &s.Containers[i]; c.Number == 1 {
 			c.Build, c.Image = 2, c.Service+":2"
@@ -142,11 +142,11 @@ func renewing(s *fsm.State) {
 	}
 }
 
-// empty: nothing runs yet.
-func empty(s *fsm.State) { s.Containers = nil }
+// removeContainers: nothing runs yet.
+func removeContainers(s *fsm.State) { s.Containers = nil }
 
-// shrinking: of each service one row stays, and of the others every second drains already.
-func shrinking(s *fsm.State) {
+// scaleDownToOne: of each service one row stays, and of the others every second drains already.
+func scaleDownToOne(s *fsm.State) {
 	for i := range s.Services {
 		sv := &s.Services[i]
 		sv.Decision.Desired, sv.Spec.Scale.Min = 1, 1

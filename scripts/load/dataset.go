@@ -15,30 +15,30 @@ import (
 	"time"
 )
 
-// town is who and what there is: users, categories, and one photo to post.
-type town struct {
+// dataset is who and what there is: users, categories, and one photo to post.
+type dataset struct {
 	prefix     string
 	users      []string
 	categories []string
 	photo      string // base64
 }
 
-func newTown(c Config, now time.Time) (*town, error) {
-	t := &town{prefix: fmt.Sprintf("load-%x", now.UnixMilli())}
+func newDataset(c Config, now time.Time) (*dataset, error) {
+	t := &dataset{prefix: fmt.Sprintf("load-%x", now.UnixMilli())}
 	for i := range c.Users {
 		t.users = append(t.users, fmt.Sprintf("%s-user-%d", t.prefix, i+1))
 	}
 	for i := range c.Categories {
 		t.categories = append(t.categories, fmt.Sprintf("%s-category-%d", t.prefix, i+1))
 	}
-	b, err := photo(c.Photo, c.Seed)
+	b, err := generatePhoto(c.PhotoSize, c.Seed)
 	t.photo = base64.StdEncoding.EncodeToString(b)
 	return t, err
 }
 
-// photo makes a JPEG of about size bytes: noise compresses badly, so its side
+// generatePhoto makes a JPEG of about size bytes: noise compresses badly, so its side
 // decides its size, at close to 1.5 bytes a pixel.
-func photo(size int, seed uint64) ([]byte, error) {
+func generatePhoto(size int, seed uint64) ([]byte, error) {
 	r := rand.New(rand.NewPCG(seed, 2))
 	side := 8
 	for side*side*3/2 < size {
@@ -56,28 +56,28 @@ func photo(size int, seed uint64) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// settle makes the users and categories. A request that fails ends it: nothing that
+// create makes the users and categories. A request that fails ends it: nothing that
 // follows would mean much.
-func (t *town) settle(ctx context.Context, v *visitor) error {
+func (t *dataset) create(ctx context.Context, v *visitor) error {
 	for _, u := range t.users {
-		if err := v.must(ctx, http.MethodPost, "/api/v1/users", map[string]string{"username": u, "password": "3d725109c7e7c0bfb9d709836735b56d943d263f"}); err != nil {
+		if err := v.mustSucceed(ctx, http.MethodPost, "/api/v1/users", map[string]string{"username": u, "password": "3d725109c7e7c0bfb9d709836735b56d943d263f"}); err != nil {
 			return fmt.Errorf("make user: %w", err)
 		}
 	}
 	for _, c := range t.categories {
-		if err := v.must(ctx, http.MethodPost, "/api/v1/categories", []string{c}); err != nil {
+		if err := v.mustSucceed(ctx, http.MethodPost, "/api/v1/categories", []string{c}); err != nil {
 			return fmt.Errorf("make category: %w", err)
 		}
 	}
 	return nil
 }
 
-// clear takes everything away again, as far as it comes; a category takes its acts along.
-func (t *town) clear(ctx context.Context, v *visitor) error {
+// remove takes everything away again, as far as it comes; a category takes its acts along.
+func (t *dataset) remove(ctx context.Context, v *visitor) error {
 	var errs []error
 	remove := func(path string) {
 		if ctx.Err() == nil {
-			errs = append(errs, v.must(ctx, http.MethodDelete, path, nil))
+			errs = append(errs, v.mustSucceed(ctx, http.MethodDelete, path, nil))
 		}
 	}
 	for _, c := range t.categories {

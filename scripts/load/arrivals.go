@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// pace yields the times of visits: a Poisson process whose rate is multiplied while
+// arrivalProcess yields the times of visits: a Poisson process whose rate is multiplied while
 // a burst lasts. Bursts begin and end at random times with the configured means.
-type pace struct {
+type arrivalProcess struct {
 	c        Config
 	rand     *rand.Rand
 	at       time.Duration // of the last visit
@@ -16,19 +16,19 @@ type pace struct {
 	until    time.Duration // the present state lasts
 }
 
-func newPace(c Config) *pace {
-	p := &pace{c: c, rand: rand.New(rand.NewPCG(c.Seed, 1))}
-	p.until = p.exp(c.Every)
+func newArrivalProcess(c Config) *arrivalProcess {
+	p := &arrivalProcess{c: c, rand: rand.New(rand.NewPCG(c.Seed, 1))}
+	p.until = p.exp(c.BurstInterval)
 	return p
 }
 
-func (p *pace) exp(mean time.Duration) time.Duration {
+func (p *arrivalProcess) exp(mean time.Duration) time.Duration {
 	return time.Duration(p.rand.ExpFloat64() * float64(mean))
 }
 
 // next is the time of the next visit since the start. Because exponential times
 // have no memory, one that crosses into another state is drawn anew from there.
-func (p *pace) next() time.Duration {
+func (p *arrivalProcess) next() time.Duration {
 	for {
 		rate := p.c.Rate
 		if p.bursting {
@@ -41,16 +41,16 @@ func (p *pace) next() time.Duration {
 		}
 		p.at = p.until
 		p.bursting = !p.bursting
-		mean := p.c.Every
+		mean := p.c.BurstInterval
 		if p.bursting {
-			mean = p.c.Lasting
+			mean = p.c.BurstLength
 		}
 		p.until += p.exp(mean)
 	}
 }
 
-// wait returns false when ctx ended before the time came.
-func wait(ctx context.Context, start time.Time, at time.Duration) bool {
+// sleepUntil returns false when ctx ended before the time came.
+func sleepUntil(ctx context.Context, start time.Time, at time.Duration) bool {
 	d := time.Until(start.Add(at))
 	if d <= 0 {
 		return ctx.Err() == nil

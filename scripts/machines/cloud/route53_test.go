@@ -21,12 +21,12 @@ func TestNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
-	n, err := newNames(source, "acts.example.com", all)
+	n, err := newFakeRoute53(source, "acts.example.com", all)
 	if err != nil {
 		t.Fatal(err)
 	}
 	means := func(name string, kind uint16) (ips []string, code int) {
-		answer, code := n.answer(dns.Question{Name: name, Qtype: kind, Qclass: dns.ClassINET})
+		answer, code := n.lookup(dns.Question{Name: name, Qtype: kind, Qclass: dns.ClassINET})
 		for _, a := range answer {
 			ips = append(ips, a.(*dns.A).A.String())
 		}

@@ -15,16 +15,16 @@ import (
 	"orch/proxy"
 )
 
-// ours is a turn counter that takes as long as a commit on three nodes.
-type ours struct{ turn atomic.Uint64 }
+// fakeLeader is a turn counter that takes as long as a commit on three nodes.
+type fakeLeader struct{ turn atomic.Uint64 }
 
-// commit is one Apply on three voters with fsync.
-const commit = 1100 * time.Microsecond
+// commitLatency is one Apply on three voters with fsync.
+const commitLatency = 1100 * time.Microsecond
 
 // Take implements proxy.Turns.
-func (o *ours) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
+func (o *fakeLeader) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
 	select {
-	case <-time.After(commit):
+	case <-time.After(commitLatency):
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
@@ -32,11 +32,11 @@ func (o *ours) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
 }
 
 // Suspect implements proxy.Suspects.
-func (o *ours) Suspect(string, int, uint64, string) {}
+func (o *fakeLeader) Suspect(string, int, uint64, string) {}
 
-// serve is a node's proxy alone, in front of the backends that -addr names after its own
+// runProxy is a node's proxy alone, in front of the backends that -addr names after its own
 // address.
-func serve(ctx context.Context, o options) error {
+func runProxy(ctx context.Context, o options) error {
 	procs, err := strconv.Atoi(o.procs)
 	if err != nil || procs < 0 {
 		return fmt.Errorf("-procs %q: choose a number", o.procs)
@@ -67,7 +67,7 @@ func serve(ctx context.Context, o options) error {
 	for i, a := range addrs[1:] {
 		s.Rows = append(s.Rows, proxy.Row{Number: i + 1, Generation: 1, Node: "n1", Addr: a, Direct: true})
 	}
-	c := &ours{}
+	c := &fakeLeader{}
 	p := proxy.New(proxy.Config{Node: "n1", NetHTTP: o.nethttp}, c, c)
 	p.SetTable(proxy.Table{Index: 1, Services: []proxy.Service{s}})
 	return p.Run(ctx, l)

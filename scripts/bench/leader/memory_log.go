@@ -12,14 +12,14 @@ import (
 	"orch/fsm"
 )
 
-// log is the table behind a log in memory, and nodes that answer at once.
-type log struct {
+// memoryLog is the table behind a log in memory, and nodes that answer at once.
+type memoryLog struct {
 	*fsm.Store
 	mu sync.Mutex // one command after the other
 }
 
-func newLog(s *fsm.State) *log {
-	l := &log{Store: fsm.NewStore()}
+func newMemoryLog(s *fsm.State) *memoryLog {
+	l := &memoryLog{Store: fsm.NewStore()}
 	var b bytes.Buffer
 	if err := errors.Join(fsm.WriteSnapshot(&b, s), l.Restore(&b)); err != nil {
 		panic(err) // the table is ours
@@ -28,7 +28,7 @@ func newLog(s *fsm.State) *log {
 }
 
 // Propose implements control.Proposer.
-func (l *log) Propose(_ context.Context, c fsm.Command) (any, error) {
+func (l *memoryLog) Propose(_ context.Context, c fsm.Command) (any, error) {
 	data, err := fsm.Encode(time.Now().UnixMilli(), c)
 	if err != nil {
 		return nil, err
@@ -41,15 +41,15 @@ func (l *log) Propose(_ context.Context, c fsm.Command) (any, error) {
 }
 
 // Barrier implements control.Proposer.
-func (l *log) Barrier(ctx context.Context) error { return ctx.Err() }
+func (l *memoryLog) Barrier(ctx context.Context) error { return ctx.Err() }
 
-// polled returns once the leader has noted that it has polled every container.
-func (l *log) polled(ctx context.Context) error {
-	poke, end := l.Subscribe()
-	defer end()
+// waitForFirstPoll returns once the leader has noted that it has polled every container.
+func (l *memoryLog) waitForFirstPoll(ctx context.Context) error {
+	changed, unsubscribe := l.Subscribe()
+	defer unsubscribe()
 	for !slices.ContainsFunc(l.View().Events, func(e fsm.Event) bool { return e.Kind == "polled" }) {
 		select {
-		case <-poke:
+		case <-changed:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -58,7 +58,7 @@ func (l *log) polled(ctx context.Context) error {
 }
 
 // Members implements control.Members.
-func (l *log) Members() (all []control.Member) {
+func (l *memoryLog) Members() (all []control.Member) {
 	for _, n := range l.View().Nodes {
 		all = append(all, control.Member{ID: n.ID, Status: "alive", Since: time.Now()})
 	}
@@ -66,21 +66,21 @@ func (l *log) Members() (all []control.Member) {
 }
 
 // Kick implements control.Members.
-func (l *log) Kick() <-chan struct{} { return nil }
+func (l *memoryLog) Kick() <-chan struct{} { return nil }
 
 // Report implements control.Peers.
-func (l *log) Report(context.Context, string) (control.Report, error) {
+func (l *memoryLog) Report(context.Context, string) (control.Report, error) {
 	at := l.View().Applied
 	return control.Report{Applied: at, Serving: at}, nil
 }
 
 // ProbeFrom implements control.Peers: the leader's word is enough.
-func (l *log) ProbeFrom(context.Context, string, fsm.Container) error {
+func (l *memoryLog) ProbeFrom(context.Context, string, fsm.Container) error {
 	return errors.New("it is not asked")
 }
 
 // Voters implements control.Voters.
-func (l *log) Voters() (all []control.Voter, err error) {
+func (l *memoryLog) Voters() (all []control.Voter, err error) {
 	for _, n := range l.View().Nodes {
 		all = append(all, control.Voter{ID: n.ID, Addr: n.RaftAddr, Voter: true})
 	}
@@ -88,18 +88,18 @@ func (l *log) Voters() (all []control.Voter, err error) {
 }
 
 // Silent implements control.Voters.
-func (l *log) Silent() map[string]time.Time { return nil }
+func (l *memoryLog) Silent() map[string]time.Time { return nil }
 
-var errFixed = errors.New("the members do not change here")
+var errFixedMembership = errors.New("the members do not change here")
 
 // AddNonvoter implements control.Voters, as do the methods below.
-func (l *log) AddNonvoter(context.Context, string, string) error { return errFixed }
+func (l *memoryLog) AddNonvoter(context.Context, string, string) error { return errFixedMembership }
 
 // AddVoter changes nothing.
-func (l *log) AddVoter(context.Context, string, string) error { return errFixed }
+func (l *memoryLog) AddVoter(context.Context, string, string) error { return errFixedMembership }
 
 // Remove changes nothing.
-func (l *log) Remove(context.Context, string) error { return errFixed }
+func (l *memoryLog) Remove(context.Context, string) error { return errFixedMembership }
 
 // Transfer changes nothing.
-func (l *log) Transfer(context.Context, string) error { return errFixed }
+func (l *memoryLog) Transfer(context.Context, string) error { return errFixedMembership }

@@ -9,7 +9,7 @@ func TestOnlyASpareOfWhatRunsIsNotDead(t *testing.T) {
 		"12\na exited\nb-spare created":                     2,
 		"12\na running\nb-spare created\nc-spare created\n": 1,
 	} {
-		if got := dead(listing); got != want {
+		if got := countDeadContainers(listing); got != want {
 			t.Errorf("%q: %d, want %d", listing, got, want)
 		}
 	}

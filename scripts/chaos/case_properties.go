@@ -1,0 +1,97 @@
+package chaos
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"orch/scripts/chaos/observed"
+)
+
+// property is what must hold: a function of the record alone, which says what has broken it.
+type property struct {
+	name  string
+	check func(*Record) []string
+}
+
+// What must hold in some cases, besides the promises of all.
+var (
+	leaderChanges = property{"another node leads", func(r *Record) []string {
+		targets := r.Injections[0]
+		if !slices.ContainsFunc(r.freshSamples(), func(g nodeSample) bool { return g.At > targets.From && g.IsLeader && g.node != targets.Node }) {
+			return []string{"none was seen to"}
+		}
+		return nil
+	}}
+	noReplacements = property{"no container is replaced", func(r *Record) (violations []string) {
+		return compareRows(r, func(a, b observed.Row) bool {
+			return a.Node == b.Node && a.Port == b.Port && a.Generation == b.Generation
+		})
+	}}
+	samePorts = property{"numbers and ports stay", func(r *Record) (violations []string) {
+		return compareRows(r, func(a, b observed.Row) bool { return a.Port == b.Port })
+	}}
+	keepsServing       = property{"hit machines still answer", checkKeepsServing}
+	healthyDuringFault = property{"all are healthy before the fault ends", func(r *Record) []string {
+		healthy, b := 0, r.Injections[0]
+		for _, g := range r.freshSamples() {
+			if b.Reverting == 0 || g.At < b.Reverting {
+				healthy = g.healthyCount()
+			}
+		}
+		if healthy < r.Wanted {
+			return []string{fmt.Sprintf("%d of %d containers were", healthy, r.Wanted)}
+		}
+		return nil
+	}}
+	oneElection = property{"at most one election", func(r *Record) []string {
+		if n := len(r.electionsSince(r.Began)); n > 1 {
+			return []string{fmt.Sprintf("there were %d", n)}
+		}
+		return nil
+	}}
+)
+
+// compareRows holds the service's rows of the end against those of the beginning.
+func compareRows(r *Record, same func(a, b observed.Row) bool) (violations []string) {
+	all := r.freshSamples()
+	if len(all) == 0 {
+		return []string{"no node was seen"}
+	}
+	after := map[int]observed.Row{}
+	for _, row := range all[len(all)-1].Rows {
+		if row.Service == serviceName {
+			after[row.Number] = row
+		}
+	}
+	for _, row := range all[0].Rows {
+		if row.Service != serviceName {
+			continue
+		}
+		if now, there := after[row.Number]; !there || !same(row, now) {
+			violations = append(violations, fmt.Sprintf("%s/%d was on %s, port %d, generation %d, and is on %s, port %d, generation %d",
+				serviceName, row.Number, row.Node, row.Port, row.Generation, now.Node, now.Port, now.Generation))
+		}
+	}
+	return violations
+}
+
+// checkKeepsServing: each machine that clients reach has answered while its fault lasted, or after one that
+// heals by itself.
+func checkKeepsServing(r *Record) (violations []string) {
+	for _, b := range r.Injections {
+		if b.MachineLost {
+			continue
+		}
+		answered, until := 0, cmp.Or(b.Reverted, r.Ended)
+		for _, q := range r.Requests {
+			if q.To == b.IP && q.At >= b.Injected && q.End() <= until && !q.Failed() {
+				answered++
+			}
+		}
+		if answered == 0 {
+			violations = append(violations, fmt.Sprintf("%s has answered nothing for %.0f s after %q", b.Node, float64(until-b.Injected)/1e6, b.Fault))
+		}
+	}
+	return violations
+}

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"orch/scripts/chaos/observed"
+)
+
+const requestInterval = 100 * time.Millisecond
+
+// errMachineLost ends requests to a machine that the client is told to leave alone.
+var errMachineLost = errors.New(observed.FaultMachineLost)
+
+// runClients makes requests under a name through each address of the newest order.
+func runClients(ctx context.Context, host string, commands <-chan string, emit func(any)) error {
+	var all sync.WaitGroup
+	defer all.Wait()
+	cancels := map[string]context.CancelCauseFunc{}
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case command := <-commands:
+			now := map[string]bool{}
+			for _, addr := range strings.Fields(command) {
+				now[addr] = true
+				if cancels[addr] == nil {
+					ctx, end := context.WithCancelCause(ctx)
+					cancels[addr] = end
+					for range observed.ClientsPerMachine {
+						all.Go(func() { runClient(ctx, host, addr, emit) })
+					}
+				}
+			}
+			for addr, end := range cancels {
+				if !now[addr] {
+					end(errMachineLost)
+					delete(cancels, addr)
+				}
+			}
+		}
+	}
+}
+
+// runClient makes one request after the other on a connection of its own.
+func runClient(ctx context.Context, host, addr string, emit func(any)) {
+	client := &http.Client{Timeout: observed.RequestTimeout, Transport: &http.Transport{}}
+	defer client.CloseIdleConnections()
+	tick := time.NewTicker(requestInterval)
+	defer tick.Stop()
+	for {
+		r := sendRequest(ctx, client, host, addr)
+		if ctx.Err() != nil {
+			if !r.Failed() || !errors.Is(context.Cause(ctx), errMachineLost) {
+				return
+			}
+			r.Fault = observed.FaultMachineLost
+		}
+		emit(r)
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+func sendRequest(ctx context.Context, client *http.Client, host, addr string) (r observed.Request) {
+	start := time.Now()
+	r = observed.Request{At: start.UnixMicro(), To: addr}
+	defer func() { r.Took = time.Since(start).Microseconds() }()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/api/v1/categories", nil)
+	if err != nil {
+		r.Fault = err.Error()
+		return r
+	}
+	req.Host = host
+	resp, err := client.Do(req)
+	if err != nil {
+		r.Fault = errorSuffix(err)
+		return r
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	r.Code, r.Container, r.Turn = resp.StatusCode, resp.Header.Get("X-Orch-Container"), resp.Header.Get("X-Orch-Turn")
+	switch {
+	case err != nil:
+		r.Fault = errorSuffix(err)
+	case resp.StatusCode >= 300:
+		r.Fault = fmt.Sprintf("%s: %.200s", resp.Status, text)
+	}
+	return r
+}
+
+// errorSuffix is the end of an error, which says the same for every connection.
+func errorSuffix(err error) string {
+	text := err.Error()
+	return text[strings.LastIndex(text, ": ")+1:]
+}

@@ -1,0 +1,157 @@
+package chaos
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"orch/fsm"
+	"orch/scripts/chaos/observed"
+	"orch/scripts/machines"
+	"orch/scripts/testcluster"
+)
+
+// cleanupTimeout is how long what was left behind may take to go: containers without a row 30 s, and
+// some for the rest of the state to stand still.
+const cleanupTimeout = 45 * time.Second
+
+// latestSamples are the newest of each machine.
+func (r *caseRun) latestSamples() map[*machines.Machine]observed.Sample {
+	all := map[*machines.Machine]observed.Sample{}
+	for m, watcher := range r.watchers {
+		all[m] = watcher.last()
+	}
+	return all
+}
+
+// baselineSamples is what the machines take while nothing is done to them.
+func (r *caseRun) baselineSamples() (map[*machines.Machine]observed.Sample, error) {
+	all := r.latestSamples()
+	for m, l := range all {
+		if err := addDiskUsage(r.ctx, m, &l); err != nil {
+			return nil, err
+		}
+		all[m] = l
+	}
+	return all, nil
+}
+
+// addDiskUsage notes what a machine's disk holds of its node.
+func addDiskUsage(ctx context.Context, m *machines.Machine, l *observed.Sample) error {
+	text, err := m.Exec(ctx, "du -sm --exclude=volumes /var/lib/orchd | cut -f 1; docker ps -a --filter label=orch.service --format '{{.Names}} {{.State}}'")
+	if err == nil {
+		l.Dead = countDeadContainers(text)
+		_, err = fmt.Sscan(text, &l.Disk)
+	}
+	return err
+}
+
+// countDeadContainers counts the containers of a listing that do not run, but for a spare for each that does.
+func countDeadContainers(listing string) int {
+	count := func(end string) int { return strings.Count(listing+"\n", end+"\n") }
+	return count(" created") + count(" exited") + count(" dead") - min(count("-spare created"), count(" running"))
+}
+
+// collectFinalState looks at what the nodes hold, until nothing is wrong with that or its time is over.
+func (r *caseRun) collectFinalState(baseline map[*machines.Machine]observed.Sample) {
+	ctx, cancel := context.WithTimeout(r.ctx, cleanupTimeout)
+	defer cancel()
+	testcluster.Poll(ctx, time.Second, func() error {
+		r.record.FinalStates, r.record.Nodes, r.record.Elections = nil, nil, nil
+		samples := r.latestSamples()
+		for _, m := range r.Machines {
+			after := samples[m]
+			if err := addDiskUsage(r.ctx, m, &after); err != nil {
+				after.Fault = err.Error()
+			}
+			r.record.Nodes = append(r.record.Nodes, Node{ID: m.Instance, IP: m.IP, Before: baseline[m], After: after})
+			held, err := readFinalState(r.ctx, m)
+			if err != nil {
+				r.logf("%5.1f s  %s: %v", r.elapsedSeconds(), m.Instance, err)
+				continue
+			}
+			r.record.FinalStates = append(r.record.FinalStates, held)
+			r.record.Elections = append(r.record.Elections, readElections(r.ctx, m)...)
+			if sv, ok := held.State.Service(serviceName); ok {
+				r.record.Wanted = cmp.Or(sv.Manual, sv.Decision.Desired)
+				r.record.Counted = sv.Buckets
+			}
+		}
+		if wrong := slices.Concat(checkEqualState(r.record), checkContainers(r.record), checkNoLeaks(r.record)); len(wrong) > 0 {
+			return errors.New(wrong[0])
+		}
+		return nil
+	}) // what is still wrong then is for the verifiers
+}
+
+// readFinalState asks a node for its state, and its engine for the containers that run.
+func readFinalState(ctx context.Context, m *machines.Machine) (l FinalState, err error) {
+	l.Node = m.Instance
+	text, err := m.Exec(ctx, "set -o pipefail; curl -fsS -m 5 --unix-socket /run/orchd/orchd.sock 'http://orchd/v1/snapshot?stale=1' | tar -xO state.bin | base64 -w0")
+	if err != nil {
+		return l, err
+	}
+	if l.Bytes, err = base64.StdEncoding.DecodeString(text); err != nil {
+		return l, err
+	}
+	if l.State, err = fsm.ReadSnapshot(bytes.NewReader(l.Bytes)); err != nil {
+		return l, err
+	}
+	text, err = m.Exec(ctx, `docker ps --filter label=orch.service --format '{{.Names}}|{{.Label "orch.service"}}|{{.Label "orch.number"}}|{{.Ports}}'`)
+	for command := range strings.Lines(text) {
+		l.Containers = append(l.Containers, parseContainer(strings.TrimSpace(command)))
+	}
+	return l, err
+}
+
+// publishedPortRE finds the port of the machine in what the engine says of ports.
+var publishedPortRE = regexp.MustCompile(`:(\d+)->`)
+
+func parseContainer(command string) (c Container) {
+	fields := strings.SplitN(command+"|||", "|", 4)
+	c.Name, c.Service = fields[0], fields[1]
+	c.Number, _ = strconv.Atoi(fields[2])
+	if found := publishedPortRE.FindStringSubmatch(fields[3]); found != nil {
+		c.Port, _ = strconv.Atoi(found[1])
+	}
+	return c
+}
+
+// electionWonRE is the line that Raft logs.
+var electionWonRE = regexp.MustCompile(`(?m)^(\d+)\.(\d{6}) .*election won.*term=(\d+)`)
+
+// readElections that a node has won, as its journal has them.
+func readElections(ctx context.Context, m *machines.Machine) (all []Election) {
+	text, err := m.Exec(ctx, "journalctl --no-pager -o short-unix -u orchd | grep 'election won'")
+	if err != nil {
+		return nil // it has won none
+	}
+	for _, found := range electionWonRE.FindAllStringSubmatch(text, -1) {
+		term, _ := strconv.ParseUint(found[3], 10, 64)
+		at, _ := strconv.ParseInt(found[1]+found[2], 10, 64)
+		all = append(all, Election{term, m.Instance, at})
+	}
+	return all
+}
+
+// latestLedgerVersion is the ledger as a machine has it.
+func latestLedgerVersion(ctx context.Context, m *machines.Machine) (v LedgerVersion, err error) {
+	out, err := m.Exec(ctx, "orchctl history "+ledgerName+" -o json")
+	if err != nil {
+		return v, err
+	}
+	var all []LedgerVersion
+	if err := json.Unmarshal([]byte(out), &all); err != nil || len(all) == 0 {
+		return v, errors.Join(err, fmt.Errorf("the history of %s: %.200s", ledgerName, out))
+	}
+	return all[0], nil
+}

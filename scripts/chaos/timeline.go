@@ -1,0 +1,211 @@
+package chaos
+
+import (
+	"cmp"
+	"fmt"
+	"html"
+	"io"
+	"math"
+	"slices"
+	"strings"
+)
+
+// Sizes of the picture, in its units.
+const (
+	width       = 960.0
+	margin      = 110.0 // of the names of what is drawn
+	rightMargin = 40.0
+	laneHeight  = 22.0  // of a leader, or of a fault
+	graphHeight = 110.0 // of requests, and half of it of containers
+	gap         = 26.0
+	maxBins     = 120 // the most that time is cut into for requests
+)
+
+// Colours: of nodes in their order, and of what is good and bad.
+var nodeColors = []string{"#4477aa", "#ccbb44", "#66ccee", "#228833", "#aa3377"}
+
+const (
+	successColor = "#88b8d8"
+	failureColor = "#cc3311"
+	textColor    = "#333333"
+	gridColor    = "#dddddd"
+)
+
+// timeline is an SVG that grows downwards.
+type timeline struct {
+	strings.Builder
+	from, to int64
+	y        float64
+}
+
+func (p *timeline) x(at int64) float64 {
+	at = min(max(at, p.from), p.to)
+	return margin + (width-margin-rightMargin)*float64(at-p.from)/float64(p.to-p.from)
+}
+
+func (p *timeline) drawBox(x, y, w, h float64, color, title string) {
+	fmt.Fprintf(p, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"><title>%s</title></rect>`+"\n", x, y, w, h, color, html.EscapeString(title))
+}
+
+func (p *timeline) drawText(x, y float64, anchor, text string) {
+	fmt.Fprintf(p, `<text x="%.1f" y="%.1f" text-anchor="%s">%s</text>`+"\n", x, y, anchor, html.EscapeString(text))
+}
+
+// DrawTimeline writes the timeline of a record as SVG: faults, who led, healthy containers, and requests.
+func DrawTimeline(w io.Writer, r *Record) error {
+	p := &timeline{from: r.Began, to: max(r.Ended, r.Began+1), y: 44}
+	p.drawFaults(r)
+	p.drawLeaders(r)
+	p.drawContainers(r)
+	p.drawRequests(r)
+	p.drawTimeAxis()
+	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %.0f" font-family="sans-serif" font-size="12" fill="%s">
+<rect width="100%%" height="100%%" fill="white"/>
+<text x="%.0f" y="24" font-size="15" font-weight="bold">%s, seed %d</text>
+%s</svg>
+`, width, p.y+14, textColor, margin, html.EscapeString(r.Case), r.Seed, p.String())
+	return err
+}
+
+// drawFaults have a lane each; those of one kind that follow each other share one.
+func (p *timeline) drawFaults(r *Record) {
+	lanes := map[string]float64{}
+	for _, b := range r.Injections {
+		name := b.Fault
+		y, ok := lanes[name]
+		if !ok {
+			y = p.y
+			lanes[name] = y
+			p.y += laneHeight
+			x, anchor := p.x(max(b.Reverted, b.Injected))+6, "start"
+			if x > width*0.6 {
+				x, anchor = p.x(b.From)-6, "end"
+			}
+			p.drawText(x, y+14, anchor, name+" ("+nodeLabel(r, b.Node)+")")
+		}
+		p.drawBox(p.x(b.From), y+3, max(3, p.x(max(b.Reverted, b.Injected))-p.x(b.From)), laneHeight-6, failureColor, name)
+	}
+	p.drawText(margin-8, 58, "end", "faults")
+	p.y += gap / 2
+}
+
+// nodeLabel is what a node is called in a picture: names of machines are long.
+func nodeLabel(r *Record, node string) string {
+	return fmt.Sprintf("node %d", 1+slices.IndexFunc(r.Nodes, func(n Node) bool { return n.ID == node }))
+}
+
+func (p *timeline) drawLeaders(r *Record) {
+	p.drawText(margin-8, p.y+14, "end", "leader")
+	type span struct {
+		node     string
+		from, to int64
+	}
+	var spans []span
+	for _, n := range r.Nodes {
+		leads := false
+		for _, l := range n.Samples {
+			if leads {
+				spans[len(spans)-1].to = l.At
+			}
+			if l.IsLeader && !leads {
+				spans = append(spans, span{n.ID, l.At, l.At})
+			}
+			leads = l.IsLeader
+		}
+	}
+	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.from, b.from) }) // where two think so the newer one is on top
+	for _, s := range spans {
+		name := nodeLabel(r, s.node)
+		i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.ID == s.node })
+		x, w := p.x(s.from), max(2, p.x(s.to)-p.x(s.from))
+		p.drawBox(x, p.y+2, w, laneHeight-4, nodeColors[max(0, i)%len(nodeColors)], name)
+		if w > 50 {
+			p.drawText(x+w/2, p.y+15, "middle", name)
+		}
+	}
+	p.y += laneHeight + gap/2
+}
+
+// drawContainers that are healthy, as a line of steps.
+func (p *timeline) drawContainers(r *Record) {
+	seen := r.freshSamples()
+	most := r.Wanted
+	for _, g := range seen {
+		most = max(most, g.healthyCount())
+	}
+	high := graphHeight / 2
+	level := func(n int) float64 { return p.y + high - high*float64(n)/float64(max(1, most)) }
+	p.drawText(margin-8, p.y+high/2+4, "end", "healthy")
+	for _, n := range slices.Compact([]int{0, most}) {
+		p.drawGridLine(level(n), fmt.Sprint(n))
+	}
+	path, was := "", -1
+	for _, g := range seen {
+		n := g.healthyCount()
+		switch {
+		case g.At < p.from || g.At > p.to || n == was:
+			continue
+		case path == "":
+			path = fmt.Sprintf("M%.1f %.1f", margin, level(n))
+		default:
+			path += fmt.Sprintf("H%.1fV%.1f", p.x(g.At), level(n))
+		}
+		was = n
+	}
+	if path != "" {
+		fmt.Fprintf(p, `<path d="%sH%.1f" fill="none" stroke="%s" stroke-width="2"/>`+"\n", path, width-rightMargin, nodeColors[3])
+	}
+	p.y += high + gap
+}
+
+// drawRequests of each moment, by when they were made; those that failed stand below.
+func (p *timeline) drawRequests(r *Record) {
+	step := max((p.to-p.from)/maxBins, 250_000)
+	type count struct{ answered, failed int }
+	all := make([]count, (p.to-p.from)/step+1)
+	most := 1
+	for _, q := range r.Requests {
+		i := (q.At - p.from) / step
+		if i < 0 || int(i) >= len(all) {
+			continue
+		}
+		if q.Failed() {
+			all[i].failed++
+		} else {
+			all[i].answered++
+		}
+		most = max(most, all[i].answered+all[i].failed)
+	}
+	perSecond := 1e6 / float64(step)
+	p.drawText(margin-8, p.y+graphHeight/2-4, "end", "requests")
+	p.drawText(margin-8, p.y+graphHeight/2+12, "end", "each second")
+	p.drawGridLine(p.y, fmt.Sprintf("%.0f", float64(most)*perSecond))
+	p.drawGridLine(p.y+graphHeight, "0")
+	for i, c := range all {
+		from := p.from + int64(i)*step
+		x, w := p.x(from), p.x(from+step)-p.x(from)
+		red, blue := graphHeight*float64(c.failed)/float64(most), graphHeight*float64(c.answered)/float64(most)
+		if c.failed > 0 {
+			red = max(red, 3)
+			p.drawBox(x, p.y+graphHeight-red, w, red, failureColor, fmt.Sprintf("%d failed", c.failed))
+		}
+		if c.answered > 0 {
+			p.drawBox(x, p.y+graphHeight-red-blue, max(0.5, w-1), blue, successColor, fmt.Sprintf("%d answered", c.answered))
+		}
+	}
+	p.y += graphHeight
+}
+
+// drawGridLine is a line at a value.
+func (p *timeline) drawGridLine(y float64, value string) {
+	fmt.Fprintf(p, `<path d="M%.1f %.1fH%.1f" stroke="%s"/>`+"\n", margin, y, width-rightMargin, gridColor)
+	p.drawText(width-rightMargin+4, y+4, "start", value)
+}
+
+func (p *timeline) drawTimeAxis() {
+	p.y += 16
+	every := 5 * math.Ceil(float64(p.to-p.from)/1e6/60)
+	for s := 0.0; p.from+int64(s*1e6) <= p.to; s += every {
+		p.drawText(p.x(p.from+int64(s*1e6)), p.y, "middle", fmt.Sprintf("%.0f s", s))
+	}
+}
