@@ -10,23 +10,24 @@ import (
 	"syscall"
 )
 
-// Static is the environment of a command of Go that compiles as the Makefile does, whose results
-// Go has kept: else the libraries would be compiled once more.
+// StaticBuildEnv returns the environment for a go command that compiles with the same flags as the
+// Makefile, so that it reuses the build cache.
 func Static() []string {
-	return append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -gcflags=all=-dwarf=false '-gcflags=github.com/aws/...=-dwarf=false -l'")
+	return append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath")
 }
 
-// buildTool puts a program of others into a folder outside of this module.
+// buildTool builds a third-party command into a directory, which must be outside this module.
 func buildTool(ctx context.Context, program, into string) error {
-	// The tests of several packages want it at once: without the lock each of them compiles it.
+	// The tests of several packages need the tool at the same time. Without the lock, each would
+	// compile it.
 	if cache, err := os.UserCacheDir(); err == nil {
 		if lock, err := os.Create(filepath.Join(cache, "orch-"+path.Base(program)+".lock")); err == nil {
 			defer lock.Close()
 			syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)
 		}
 	}
-	// Unlike 'go install', 'go run' keeps the linked program in Go's build cache: the next
-	// test to want it waits for no linker. What it runs is a copy of the program to there.
+	// Unlike 'go install', 'go run' keeps the linked binary in the build cache, so later tests skip
+	// the linker. With -exec cp, it copies the binary instead of running it.
 	build := exec.CommandContext(ctx, "go", "run", "-exec", "cp", program, into)
 	build.Env, build.Dir = Static(), into
 	if out, err := build.CombinedOutput(); err != nil {

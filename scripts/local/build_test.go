@@ -2,19 +2,27 @@ package local
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
 
-func TestStaticIsTheMakefiles(t *testing.T) {
-	text, err := os.ReadFile("../../Makefile")
+func TestStaticBuildEnvMatchesMakefile(t *testing.T) {
+	makefile, err := os.ReadFile("../../Makefile")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv("GOFLAGS", "$$(go env GOFLAGS)")
+	for _, want := range []string{"\nexport GOFLAGS += -trimpath\n", " := CGO_ENABLED=0 go\n"} {
+		if !strings.Contains(string(makefile), want) {
+			t.Errorf("the Makefile does not contain %q", want)
+		}
+	}
+	if strings.Contains(string(makefile), "-gcflags") {
+		t.Error("the Makefile sets -gcflags, but StaticBuildEnv does not")
+	}
+	t.Setenv("GOFLAGS", "-mod=mod")
 	env := Static()
-	name, flags, _ := strings.Cut(env[len(env)-1], "=")
-	if want := "\nSTATIC  := " + env[len(env)-2] + " " + name + `="` + flags + "\"\n"; !strings.Contains(string(text), want) {
-		t.Errorf("the Makefile has no line %q", want)
+	if got, want := env[len(env)-2:], []string{"CGO_ENABLED=0", "GOFLAGS=-mod=mod -trimpath"}; !slices.Equal(got, want) {
+		t.Errorf("environment ends with %q, want %q", got, want)
 	}
 }
