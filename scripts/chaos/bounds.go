@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TimedCases are the cases that the bounds are measured on. Their faults outlast the repair.
+// TimedCases returns the cases that measure repair times. Their faults last longer than the repair.
 func TimedCases(profile string) []Case {
 	duration := 15 * time.Second
 	if profile == "lan" {
@@ -24,17 +24,17 @@ func TimedCases(profile string) []Case {
 	}
 }
 
-// repairBound is how long a repair may take with --profile lan.
+// repairBound is the limit for one repair time with --profile lan.
 type repairBound struct {
-	caseName, description string // the case, and from what to what
+	caseName, description string // the case, and the interval that is measured
 	unit                  string
-	median, worst         float64 // 0 where it is only told
+	median, worst         float64 // 0 if the time is only reported
 	read                  func(Result) *float64
 }
 
 var repairBounds = []repairBound{
 	{"timed-kill", "container killed → healthy again", "s", 0, 0, func(r Result) *float64 { return r.HealthyAgain }},
-	{"timed-kill", "the same, over a plain docker run", "×", 1.3, 2, ratioToDockerRun},
+	{"timed-kill", "the same, relative to a plain docker run", "×", 1.3, 2, ratioToDockerRun},
 	{"timed-hang", "container hangs → out of rotation", "s", 0, 0, func(r Result) *float64 { return r.OutOfRotation }},
 	{"timed-hang", "container hangs → all healthy", "s", 4, 6, func(r Result) *float64 { return r.HealthyAgain }},
 	{"timed-leader", "leader killed → new leader", "s", 0.7, 1.5, func(r Result) *float64 { return r.NewLeader }},
@@ -51,7 +51,8 @@ func ratioToDockerRun(r Result) *float64 {
 	return new(*r.HealthyAgain * 1e6 / float64(plain.Done-plain.From))
 }
 
-// PrintBounds prints the median and the worst of each repair. A repair that was not seen takes for ever.
+// PrintBounds prints the median and worst time of each repair. A repair that was not observed
+// counts as infinite.
 func PrintBounds(w io.Writer, profile string, results []Result) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "FROM → TO\tRUNS\tMEDIAN\tWORST\tBOUND")

@@ -1,10 +1,11 @@
-// Package chaos breaks the three machines of a lab in the ways that production does, under load,
-// and proves that what the product promises has held.
+// Package chaos injects production-like faults into the three machines of a lab under load and
+// verifies that orch's guarantees hold.
 //
-// A Case says what is broken and what must hold; a seed makes its schedule, the same one each
-// time. Run carries it out while clients make requests, operators change a service and eyes watch
-// every node, and gathers that as a Record. Verify and Measure are functions of the record alone.
-// It touches nothing but the machines of its lab, and mends what it has broken, also when ctx ends.
+// A Case describes the faults and the properties to check, and a seed determines its schedule. Run
+// executes the schedule while clients send requests, operators update a service and watchers sample
+// every node, and returns all observations as a Record. Verify and Measure depend only on the
+// record. The package touches only the machines of its lab and reverts its faults even if ctx is
+// canceled.
 package chaos
 
 import (
@@ -16,18 +17,18 @@ import (
 	"time"
 )
 
-// Case is one way in which things go wrong.
+// Case is one failure scenario.
 type Case struct {
 	Name        string
 	Description string
-	// RecoveryLimit is how long it may take from the last mend until all is as it should be, beside other
-	// work on two cores.
+	// RecoveryLimit is how long the cluster may take to become healthy after the last fault is
+	// reverted, on two cores that are also doing other work.
 	RecoveryLimit   time.Duration
 	steps           func(*rand.Rand) []Step
 	extraProperties []property
 }
 
-// ExtraProperties is what must hold in this case and not in all.
+// ExtraProperties lists the properties that this case checks in addition to the common ones.
 func (c Case) ExtraProperties() string {
 	var names []string
 	for _, p := range c.extraProperties {
@@ -36,38 +37,38 @@ func (c Case) ExtraProperties() string {
 	return strings.Join(names, "; ")
 }
 
-// Step is a fault at a time.
+// Step schedules one fault.
 type Step struct {
-	At    time.Duration // from the beginning of the load
+	At    time.Duration // since the load started
 	On    Target
 	Fault Fault
-	For   time.Duration // until it is mended; where it heals by itself nothing is done then
+	For   time.Duration // time until the fault is reverted; ignored for faults that need no revert
 }
 
-// Target says whom a step hits. It is looked up when the step comes.
+// Target selects the machines that a step affects. It is resolved when the step runs.
 type Target int
 
-// The targets. A follower is the same one for all steps of a case.
+// The targets. Follower and OtherFollower are the same machines in all steps of a case.
 const (
 	Leader Target = iota
 	Follower
-	OtherFollower // the other follower
+	OtherFollower
 	AllMachines
-	InitialLeader // the machine that led when the case began
+	InitialLeader // the leader at the start of the case
 )
 
 func (t Target) String() string {
-	return [...]string{"the leader", "a follower", "the other follower", "every machine", "the first leader"}[t]
+	return [...]string{"the leader", "a follower", "the other follower", "every machine", "the initial leader"}[t]
 }
 
-// Steps are the schedule of a seed, in order.
+// Steps returns the schedule for a seed, sorted by time.
 func (c Case) Steps(seed uint64) []Step {
 	steps := c.steps(rand.New(rand.NewPCG(seed, 0)))
 	slices.SortStableFunc(steps, func(a, b Step) int { return cmp.Compare(a.At, b.At) })
 	return steps
 }
 
-// CaseByName finds a case; an error names all there are.
+// CaseByName returns the named case. The error lists all valid names.
 func CaseByName(name string) (Case, error) {
 	all := append(Cases(), starvationCase("starved-for-an-hour", "an hour", time.Hour))
 	if i := slices.IndexFunc(all, func(c Case) bool { return strings.EqualFold(c.Name, strings.TrimSpace(name)) }); i >= 0 {
@@ -77,20 +78,21 @@ func CaseByName(name string) (Case, error) {
 	for _, c := range all {
 		names = append(names, c.Name)
 	}
-	return Case{}, fmt.Errorf("no case is called %q; there are %s", name, strings.Join(names, ", "))
+	return Case{}, fmt.Errorf("unknown case %q; expected one of %s", name, strings.Join(names, ", "))
 }
 
-// firstFaultDelay is when the first fault comes: not always at the same point of a poll, a lease or a heartbeat.
+// firstFaultDelay returns a random time for the first fault, so that it does not always hit the
+// same phase of a health check, lease or heartbeat.
 func firstFaultDelay(r *rand.Rand) time.Duration {
 	return 3*time.Second + time.Duration(r.Int64N(int64(2*time.Second)))
 }
 
-// singleFault is the schedule of one fault.
+// singleFault returns a schedule with one fault.
 func singleFault(on Target, f Fault, duration time.Duration) func(*rand.Rand) []Step {
 	return func(r *rand.Rand) []Step { return []Step{{At: firstFaultDelay(r), On: on, Fault: f, For: duration}} }
 }
 
-// repeatedFault is the schedule of a fault that comes n times.
+// repeatedFault returns a schedule that injects a fault n times.
 func repeatedFault(n int, every time.Duration, on Target, f Fault, duration time.Duration) func(*rand.Rand) []Step {
 	return func(r *rand.Rand) (steps []Step) {
 		first := firstFaultDelay(r)
@@ -101,7 +103,8 @@ func repeatedFault(n int, every time.Duration, on Target, f Fault, duration time
 	}
 }
 
-// duringChange is a schedule of a change that an operator makes, and a fault a moment later.
+// duringChange returns a schedule in which an operator makes a change and faults follow shortly
+// after.
 func duringChange(change Fault, then ...Step) func(*rand.Rand) []Step {
 	return func(r *rand.Rand) []Step {
 		first := firstFaultDelay(r)
@@ -114,7 +117,7 @@ func duringChange(change Fault, then ...Step) func(*rand.Rand) []Step {
 	}
 }
 
-// sequence is a schedule of steps whose times count from the first.
+// sequence returns a schedule whose step times are relative to the first fault.
 func sequence(steps ...Step) func(*rand.Rand) []Step {
 	return func(r *rand.Rand) []Step {
 		first, all := firstFaultDelay(r), slices.Clone(steps)
@@ -125,7 +128,8 @@ func sequence(steps ...Step) func(*rand.Rand) []Step {
 	}
 }
 
-// onEachMachine is a schedule in which each machine has each fault, with as long a rest after it.
+// onEachMachine returns a schedule that injects each fault into each machine in turn, with an
+// equally long pause after each.
 func onEachMachine(duration time.Duration, faults ...Fault) func(*rand.Rand) []Step {
 	var steps []Step
 	for _, on := range []Target{Follower, OtherFollower, InitialLeader} {
@@ -136,8 +140,8 @@ func onEachMachine(duration time.Duration, faults ...Fault) func(*rand.Rand) []S
 	return sequence(steps...)
 }
 
-// duringAutoscaling is a schedule of faults while the requests decide the number of containers. It lasts
-// until the window has passed over them.
+// duringAutoscaling returns a schedule that injects faults while the service is autoscaled. It
+// lasts until the autoscaling window has moved past them.
 func duringAutoscaling(steps ...Step) func(*rand.Rand) []Step {
 	return sequence(append(steps, Step{At: 50 * time.Second, On: OtherFollower, Fault: scaledByLoad})...)
 }

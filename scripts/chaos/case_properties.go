@@ -8,18 +8,19 @@ import (
 	"orch/scripts/chaos/observed"
 )
 
-// property is what must hold: a function of the record alone, which says what has broken it.
+// property is a condition that must hold. check depends only on the record and returns the
+// violations.
 type property struct {
 	name  string
 	check func(*Record) []string
 }
 
-// What must hold in some cases, besides the promises of all.
+// Properties that only some cases check, in addition to commonProperties.
 var (
-	leaderChanges = property{"another node leads", func(r *Record) []string {
+	leaderChanges = property{"another node becomes leader", func(r *Record) []string {
 		targets := r.Injections[0]
 		if !slices.ContainsFunc(r.freshSamples(), func(g nodeSample) bool { return g.At > targets.From && g.IsLeader && g.node != targets.Node }) {
-			return []string{"none was seen to"}
+			return []string{"no other leader was observed"}
 		}
 		return nil
 	}}
@@ -31,7 +32,7 @@ var (
 	samePorts = property{"numbers and ports stay", func(r *Record) (violations []string) {
 		return compareRows(r, func(a, b observed.Row) bool { return a.Port == b.Port })
 	}}
-	keepsServing       = property{"hit machines still answer", checkKeepsServing}
+	keepsServing       = property{"affected machines keep serving", checkKeepsServing}
 	healthyDuringFault = property{"all are healthy before the fault ends", func(r *Record) []string {
 		healthy, b := 0, r.Injections[0]
 		for _, g := range r.freshSamples() {
@@ -40,23 +41,23 @@ var (
 			}
 		}
 		if healthy < r.Wanted {
-			return []string{fmt.Sprintf("%d of %d containers were", healthy, r.Wanted)}
+			return []string{fmt.Sprintf("only %d of %d containers were healthy", healthy, r.Wanted)}
 		}
 		return nil
 	}}
 	oneElection = property{"at most one election", func(r *Record) []string {
 		if n := len(r.electionsSince(r.Began)); n > 1 {
-			return []string{fmt.Sprintf("there were %d", n)}
+			return []string{fmt.Sprintf("there were %d elections", n)}
 		}
 		return nil
 	}}
 )
 
-// compareRows holds the service's rows of the end against those of the beginning.
+// compareRows compares the service's rows at the end of a run with those at the start.
 func compareRows(r *Record, same func(a, b observed.Row) bool) (violations []string) {
 	all := r.freshSamples()
 	if len(all) == 0 {
-		return []string{"no node was seen"}
+		return []string{"no node was sampled"}
 	}
 	after := map[int]observed.Row{}
 	for _, row := range all[len(all)-1].Rows {
@@ -69,15 +70,15 @@ func compareRows(r *Record, same func(a, b observed.Row) bool) (violations []str
 			continue
 		}
 		if now, there := after[row.Number]; !there || !same(row, now) {
-			violations = append(violations, fmt.Sprintf("%s/%d was on %s, port %d, generation %d, and is on %s, port %d, generation %d",
+			violations = append(violations, fmt.Sprintf("%s/%d changed from %s, port %d, generation %d to %s, port %d, generation %d",
 				serviceName, row.Number, row.Node, row.Port, row.Generation, now.Node, now.Port, now.Generation))
 		}
 	}
 	return violations
 }
 
-// checkKeepsServing: each machine that clients reach has answered while its fault lasted, or after one that
-// heals by itself.
+// checkKeepsServing checks that each affected machine that clients can reach served a request while
+// its fault lasted, or afterwards if the fault needs no revert.
 func checkKeepsServing(r *Record) (violations []string) {
 	for _, b := range r.Injections {
 		if b.MachineLost {
@@ -90,7 +91,7 @@ func checkKeepsServing(r *Record) (violations []string) {
 			}
 		}
 		if answered == 0 {
-			violations = append(violations, fmt.Sprintf("%s has answered nothing for %.0f s after %q", b.Node, float64(until-b.Injected)/1e6, b.Fault))
+			violations = append(violations, fmt.Sprintf("%s served no request for %.0f s after %q", b.Node, float64(until-b.Injected)/1e6, b.Fault))
 		}
 	}
 	return violations

@@ -10,28 +10,31 @@ import (
 	"orch/scripts/machines"
 )
 
-// Fault is what is done to a machine, and how that is undone.
+// Fault describes how to inject a failure into a machine and how to revert it.
 type Fault struct {
 	Name string
-	// MachineLost: clients leave the machine alone until it is mended and serves again.
+	// MachineLost makes clients avoid the machine until the fault is reverted and it serves again.
 	MachineLost bool
-	// KillsContainers: it ends a container or more, with what is in flight there.
+	// KillsContainers means that one or more containers are lost, with their in-flight requests.
 	KillsContainers bool
-	// Hangs: a container takes requests and answers none, until it is out of rotation.
+	// Hangs means that a container accepts requests without responding until it is taken out of
+	// rotation.
 	Hangs bool
-	// AddsLoad: it makes requests beside those of the clients. Overloads: more than can be answered.
+	// AddsLoad means that the fault sends extra requests. Overloads means that it sends more than
+	// the service can handle.
 	AddsLoad, Overloads bool
 
 	inject, revert action
-	fixture        *fixture // of the machines, from before the case until after it
-	timed          bool     // its line notes when it begins and ends
-	writesLedger   bool     // to the ledger, once
+	fixture        *fixture // set up before the case and torn down after it
+	timed          bool     // the command records its own start and end times
+	writesLedger   bool     // writes to the ledger once
 }
 
-// action is something done to a machine.
+// action is an operation on a machine.
 type action func(*machines.Machine, context.Context) error
 
-// shellFault is a fault of lines that root types; without a mend it heals by itself.
+// shellFault returns a fault that runs shell commands as root. An empty revert means that the
+// system recovers on its own.
 func shellFault(name, inject, revert string) Fault {
 	f := Fault{Name: name, inject: shellAction(inject)}
 	if revert != "" {
@@ -40,8 +43,9 @@ func shellFault(name, inject, revert string) Fault {
 	return f
 }
 
-// shellAction has root type lines, in which $SELF is the machine's node, $IP its address, $PEERS are the
-// addresses of the other machines, with commas, and $NEXT and $LAST these in a circle.
+// shellAction runs a shell command as root. In the command, $SELF is the machine's node ID, $IP its
+// address, $PEERS the comma-separated addresses of the other machines, and $NEXT and $LAST the next
+// and previous machine in a ring.
 func shellAction(command string) action {
 	return func(m *machines.Machine, ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, longRecovery)
@@ -54,14 +58,15 @@ func shellAction(command string) action {
 	}
 }
 
-// onOtherMachine has root type a line on another machine, in which $NODE is this one's node.
+// onOtherMachine runs a shell command as root on another machine, with $NODE set to this machine's
+// node ID.
 func onOtherMachine(command string) action {
 	return func(m *machines.Machine, ctx context.Context) error {
 		return shellAction("NODE="+m.Instance+"; "+command)(m.Others()[0], ctx)
 	}
 }
 
-// then is one deed after another.
+// then returns an action that runs first and, if that succeeds, next.
 func (first action) then(next action) action {
 	return func(m *machines.Machine, ctx context.Context) error {
 		if err := first(m, ctx); err != nil {
@@ -71,35 +76,38 @@ func (first action) then(next action) action {
 	}
 }
 
-// retryCommand is a line that repeats another until that goes well, and fails after a minute.
+// retryCommand returns a shell command that retries command until it succeeds and fails after a
+// minute.
 func retryCommand(command string) string {
 	return "SECONDS=0; until " + command + "; do [ $SECONDS -lt 60 ]; sleep 0.5; done"
 }
 
-// backgroundCommand begins a line whose command runs until `systemctl stop UNIT`, and ends by itself
-// where nobody is left to say so.
+// backgroundCommand returns a prefix that runs a command until `systemctl stop UNIT`. The unit has
+// a time limit in case it is never stopped.
 func backgroundCommand(unit string) string {
 	return "systemd-run --quiet --collect --property RuntimeMaxSec=2h --unit " + unit + " "
 }
 
-// stopwatchFile is where a timed fault notes its beginning and its end.
+// stopwatchFile is where a timed fault records its start and end times.
 const stopwatchFile = "/run/stopwatch"
 
-// effectDelay is how long after its end a timed fault has surely taken hold.
+// effectDelay is how long after its command has finished a timed fault is sure to be in effect.
 const effectDelay = 50 * time.Millisecond
 
-// timedFault is a fault that repairs are measured from: neither the way into the machine counts, nor
-// the line that takes aim. The way out waits, for it would take the processor from the repair.
+// timedFault returns a fault that repair times are measured from. Its timestamps exclude entering
+// the machine and running prepare. The command sleeps before it exits, because leaving the machine
+// would take CPU time from the repair.
 func timedFault(name, prepare, inject, revert string) Fault {
 	f := shellFault(name, prepare+"\nfrom=$EPOCHREALTIME; "+inject+"; echo $from $EPOCHREALTIME | tr -d . >"+stopwatchFile+"; sleep 1.5", revert)
 	f.timed = true
 	return f
 }
 
-// withFixture has a fault need a setting.
+// withFixture returns f with a required fixture.
 func (f Fault) withFixture(s *fixture) Fault { f.fixture = s; return f }
 
-// losesMachine marks a fault that clients feel, ending one that containers do not survive.
+// losesMachine marks a fault that makes the machine unreachable for clients. killsContainers and
+// hangsContainer mark faults that containers do not survive.
 func losesMachine(f Fault) Fault    { f.MachineLost, f.KillsContainers = true, true; return f }
 func killsContainers(f Fault) Fault { f.KillsContainers = true; return f }
 func hangsContainer(f Fault) Fault  { f.Hangs = true; return killsContainers(f) }

@@ -2,40 +2,41 @@ package chaos
 
 import "orch/scripts/machines"
 
-// What operators do.
+// Operator actions.
 var (
-	leadershipTransferred = shellFault("leadership is moved", "orchctl transfer || true", "")
-	scaledUp              = shellFault("nine containers are asked for", "orchctl scale "+serviceName+" 9", "")
-	autoscalingResumed    = shellFault("the number is left to the cluster", "orchctl scale "+serviceName+" auto", "")
+	leadershipTransferred = shellFault("leadership is transferred", "orchctl transfer || true", "")
+	scaledUp              = shellFault("the service is scaled to nine", "orchctl scale "+serviceName+" 9", "")
+	autoscalingResumed    = shellFault("the service returns to autoscaling", "orchctl scale "+serviceName+" auto", "")
 	rolledOut             = shellFault("a new version is rolled out", applyCommand("", `RELEASE: "1"`, `RELEASE: "$EPOCHSECONDS"`), "")
-	initRepeated          = shellFault("orchctl init is typed on a node of the cluster", "! orchctl init", "") // which it refuses
+	initRepeated          = shellFault("orchctl init is run on a cluster member", "! orchctl init", "") // must be rejected
 	serviceRestarted      = shellFault("every container is replaced", "orchctl restart "+serviceName, "")
 	nodeDrained           = shellFault("the node is drained", "orchctl drain $SELF", "orchctl undrain $SELF")
 	nodeDrainedForGood    = shellFault("the node is drained", "orchctl drain $SELF", "")
-	// The machines of deploy/aws join again by themselves.
+	// Machines from deploy/aws rejoin automatically.
 	nodeLeft         = losesMachine(shellFault("the node leaves", "orchctl leave", "true"))
-	nodeRemoved      = losesMachine(Fault{Name: "a node that is well is removed", inject: onOtherMachine("orchctl remove $NODE --force"), revert: shellAction("true")})
+	nodeRemoved      = losesMachine(Fault{Name: "a healthy node is removed", inject: onOtherMachine("orchctl remove $NODE --force"), revert: shellAction("true")})
 	machineDestroyed = losesMachine(Fault{Name: "the machine is lost with its data", inject: (*machines.Machine).Kill,
 		revert: action((*machines.Machine).Start).then(shellAction(retryCommand("systemctl -q is-active docker") + "; " + wipeCommand + "; systemctl start orchd"))})
-	clusterRecovered = shellFault("orchctl recover is typed", retryCommand("orchctl recover --yes"), "")
+	clusterRecovered = shellFault("orchctl recover is run", retryCommand("orchctl recover --yes"), "")
 	snapshotSaved    = shellFault("a snapshot is saved", "rm -f /run/old.snap; orchctl snapshot save /run/old.snap; orchctl get "+serviceName+" -o yaml >/run/old.yaml", "")
 	madeLeader       = shellFault("the node is made the leader", retryCommand("orchctl transfer $SELF"), "")
-	scaledByLoad     = shellFault("the requests call for five containers", "true", "").withFixture(autoscaling)
+	scaledByLoad     = shellFault("the load scales the service to five containers", "true", "").withFixture(autoscaling)
 	imagePushed      = retriedCommand("an image is pushed", "head -c 30M /dev/urandom >/tmp/random; tar -C /tmp -c random | docker import - pushed:1 >/dev/null", "orchctl push pushed:1")
-	caRotated        = retriedCommand("the CA is replaced", "", "orchctl ca rotate")
-	commandFinished  = shellFault("the command has ended well", "timeout 90 tail --pid=$(cat /run/typing) -f /dev/null", "")
+	caRotated        = retriedCommand("the CA is rotated", "", "orchctl ca rotate")
+	commandFinished  = shellFault("the command has succeeded", "timeout 90 tail --pid=$(cat /run/typing) -f /dev/null", "")
 )
 
-// retriedCommand has an operator type a command until it goes well, while the schedule goes on.
+// retriedCommand retries an operator's command in the background until it succeeds, while the
+// schedule continues.
 func retriedCommand(name, before, command string) Fault {
 	return shellFault(name, before+"\n(until "+command+"; do sleep 1; done) >/run/typed 2>&1 & echo $! >/run/typing", "")
 }
 
-// snapshotRestored puts back the services that were saved, the ledger among them.
+// snapshotRestored restores the saved services, including the ledger.
 var snapshotRestored = Fault{Name: "the snapshot is restored", writesLedger: true, inject: shellAction(
 	"orchctl snapshot restore --yes /run/old.snap; orchctl get " + serviceName + " -o yaml | diff - /run/old.yaml")}
 
-// tenNodesJoined has ten more nodes, which are processes on addresses that the machine takes for them.
+// tenNodesJoined adds ten nodes, which run as processes on extra addresses of the machine.
 var tenNodesJoined = shellFault("ten nodes join at once", `orchctl token rotate -q | install -m 600 /dev/stdin /run/token
 for n in $(seq 101 110); do
 	ip address add ${IP%.*}.$n/24 dev eth0
@@ -51,13 +52,13 @@ systemctl stop 'more1*'
 for n in $(seq 101 110); do ip address del ${IP%.*}.$n/24 dev eth0; done
 [ -z "$failed" ]`)
 
-// scaledTo asks for a number of containers, and waits until there are so many and all are healthy.
+// scaledTo scales the service to n containers and waits until exactly n exist and are healthy.
 func scaledTo(n string) Fault {
 	const rows = "$(orchctl ps | grep -c '^" + serviceName + "/"
-	return shellFault("the number of containers becomes "+n, "orchctl scale "+serviceName+" "+n+"; "+retryCommand("[ "+rows+"') = "+n+" -a "+rows+".* True ') = "+n+" ]"), "")
+	return shellFault("the service is scaled to "+n, "orchctl scale "+serviceName+" "+n+"; "+retryCommand("[ "+rows+"') = "+n+" -a "+rows+".* True ') = "+n+" ]"), "")
 }
 
 // minReplicas changes scale.min, and nothing that would replace a container.
 func minReplicas(n string) Fault {
-	return shellFault("scale.min becomes "+n, "orchctl get "+serviceName+" -o yaml | sed -E '/ min:/d; s/^( +)max:/\\1min: "+n+"\\n&/' | orchctl apply --yes -f -", "")
+	return shellFault("scale.min is set to "+n, "orchctl get "+serviceName+" -o yaml | sed -E '/ min:/d; s/^( +)max:/\\1min: "+n+"\\n&/' | orchctl apply --yes -f -", "")
 }

@@ -20,11 +20,11 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// cleanupTimeout is how long what was left behind may take to go: containers without a row 30 s, and
-// some for the rest of the state to stand still.
+// cleanupTimeout is how long leftovers may remain: 30 s for containers without a row, plus time for
+// the state to settle.
 const cleanupTimeout = 45 * time.Second
 
-// latestSamples are the newest of each machine.
+// latestSamples returns the latest sample of each machine.
 func (r *caseRun) latestSamples() map[*machines.Machine]observed.Sample {
 	all := map[*machines.Machine]observed.Sample{}
 	for m, watcher := range r.watchers {
@@ -33,7 +33,7 @@ func (r *caseRun) latestSamples() map[*machines.Machine]observed.Sample {
 	return all
 }
 
-// baselineSamples is what the machines take while nothing is done to them.
+// baselineSamples returns the resource use of the machines before any fault.
 func (r *caseRun) baselineSamples() (map[*machines.Machine]observed.Sample, error) {
 	all := r.latestSamples()
 	for m, l := range all {
@@ -45,7 +45,7 @@ func (r *caseRun) baselineSamples() (map[*machines.Machine]observed.Sample, erro
 	return all, nil
 }
 
-// addDiskUsage notes what a machine's disk holds of its node.
+// addDiskUsage adds the size of the data directory and the number of dead containers to a sample.
 func addDiskUsage(ctx context.Context, m *machines.Machine, l *observed.Sample) error {
 	text, err := m.Exec(ctx, "du -sm --exclude=volumes /var/lib/orchd | cut -f 1; docker ps -a --filter label=orch.service --format '{{.Names}} {{.State}}'")
 	if err == nil {
@@ -55,13 +55,15 @@ func addDiskUsage(ctx context.Context, m *machines.Machine, l *observed.Sample) 
 	return err
 }
 
-// countDeadContainers counts the containers of a listing that do not run, but for a spare for each that does.
+// countDeadContainers counts the containers in a listing that are not running, allowing one spare
+// for each running container.
 func countDeadContainers(listing string) int {
 	count := func(end string) int { return strings.Count(listing+"\n", end+"\n") }
 	return count(" created") + count(" exited") + count(" dead") - min(count("-spare created"), count(" running"))
 }
 
-// collectFinalState looks at what the nodes hold, until nothing is wrong with that or its time is over.
+// collectFinalState reads the final state of the nodes until it passes the checks or cleanupTimeout
+// expires.
 func (r *caseRun) collectFinalState(baseline map[*machines.Machine]observed.Sample) {
 	ctx, cancel := context.WithTimeout(r.ctx, cleanupTimeout)
 	defer cancel()
@@ -90,10 +92,10 @@ func (r *caseRun) collectFinalState(baseline map[*machines.Machine]observed.Samp
 			return errors.New(wrong[0])
 		}
 		return nil
-	}) // what is still wrong then is for the verifiers
+	}) // Verify reports any remaining problem
 }
 
-// readFinalState asks a node for its state, and its engine for the containers that run.
+// readFinalState fetches a node's state and the containers that run in its engine.
 func readFinalState(ctx context.Context, m *machines.Machine) (l FinalState, err error) {
 	l.Node = m.Instance
 	text, err := m.Exec(ctx, "set -o pipefail; curl -fsS -m 5 --unix-socket /run/orchd/orchd.sock 'http://orchd/v1/snapshot?stale=1' | tar -xO state.bin | base64 -w0")
@@ -113,7 +115,7 @@ func readFinalState(ctx context.Context, m *machines.Machine) (l FinalState, err
 	return l, err
 }
 
-// publishedPortRE finds the port of the machine in what the engine says of ports.
+// publishedPortRE matches the host port in the Ports column of docker ps.
 var publishedPortRE = regexp.MustCompile(`:(\d+)->`)
 
 func parseContainer(command string) (c Container) {
@@ -126,14 +128,14 @@ func parseContainer(command string) (c Container) {
 	return c
 }
 
-// electionWonRE is the line that Raft logs.
+// electionWonRE matches the line that Raft logs after winning an election.
 var electionWonRE = regexp.MustCompile(`(?m)^(\d+)\.(\d{6}) .*election won.*term=(\d+)`)
 
-// readElections that a node has won, as its journal has them.
+// readElections returns the elections that a node has won, according to its journal.
 func readElections(ctx context.Context, m *machines.Machine) (all []Election) {
 	text, err := m.Exec(ctx, "journalctl --no-pager -o short-unix -u orchd | grep 'election won'")
 	if err != nil {
-		return nil // it has won none
+		return nil // grep found no election
 	}
 	for _, found := range electionWonRE.FindAllStringSubmatch(text, -1) {
 		term, _ := strconv.ParseUint(found[3], 10, 64)
@@ -143,7 +145,7 @@ func readElections(ctx context.Context, m *machines.Machine) (all []Election) {
 	return all
 }
 
-// latestLedgerVersion is the ledger as a machine has it.
+// latestLedgerVersion returns the ledger's latest version on a machine.
 func latestLedgerVersion(ctx context.Context, m *machines.Machine) (v LedgerVersion, err error) {
 	out, err := m.Exec(ctx, "orchctl history "+ledgerName+" -o json")
 	if err != nil {
@@ -151,7 +153,7 @@ func latestLedgerVersion(ctx context.Context, m *machines.Machine) (v LedgerVers
 	}
 	var all []LedgerVersion
 	if err := json.Unmarshal([]byte(out), &all); err != nil || len(all) == 0 {
-		return v, errors.Join(err, fmt.Errorf("the history of %s: %.200s", ledgerName, out))
+		return v, errors.Join(err, fmt.Errorf("unexpected history of %s: %.200s", ledgerName, out))
 	}
 	return all[0], nil
 }

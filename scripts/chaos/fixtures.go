@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// fixture is how the machines must be for a fault to be made. It is no fault itself: it is there
-// before the load begins, and goes when all has been looked at.
+// fixture is a machine configuration that a fault requires. It is set up before the load starts and
+// torn down after the final state has been collected.
 type fixture struct {
-	testBuild        bool     // is brought to each machine first
-	setUp, tearDown  string   // lines for each machine
-	specReplacements []string // what is replaced in the service's file, in pairs; the service begins anew
+	testBuild        bool     // copy the test build to each machine first
+	setUp, tearDown  string   // commands to run on each machine
+	specReplacements []string // old and new pairs to replace in the service's spec; the service is recreated
 }
 
 const (
@@ -31,7 +31,8 @@ mkdir -p -m 700 orchd.large/volumes orchd/volumes; mount --bind orchd.large/volu
 ` + moveData("orchd", "orchd.large") + "; systemctl start orchd",
 		tearDown: "systemctl stop orchd; cd /var/lib; " + moveData("orchd.large", "orchd") + "; umount -lR orchd; rmdir orchd; mv orchd.large orchd; systemctl start orchd",
 	}
-	// Each machine has the registry on its loopback address, where an engine asks for no TLS.
+	// Each machine runs the registry on its loopback address, for which Docker does not require
+	// TLS.
 	fromRegistry = &fixture{
 		setUp: `echo '{version: 0.1, storage: {inmemory: {}}, http: {addr: "127.0.0.1:5000"}}' >/run/registry.yaml
 ` + backgroundCommand("registry") + "docker-registry serve /run/registry.yaml; docker tag " + containerImage + " 127.0.0.1:5000/acts:1; " +
@@ -39,28 +40,29 @@ mkdir -p -m 700 orchd.large/volumes orchd/volumes; mount --bind orchd.large/volu
 		tearDown:         "systemctl stop registry",
 		specReplacements: []string{"acts:latest", "127.0.0.1:5000/acts:1"},
 	}
-	// The clients make 3,600 requests in such a window: the middle of what calls for five containers.
+	// The clients send 3,600 requests per window, in the middle of the range for five containers.
 	autoscaling = &fixture{specReplacements: []string{"requests_per_container: 1000000", "requests_per_container: 800, window: 30s"}}
-	// Two cores can make ten times the requests that such containers answer.
+	// With this limit, two cores can send ten times as many requests as the containers can handle.
 	cpuLimited = &fixture{specReplacements: []string{"debug_headers:", "resources: {cpus: 0.01}\nhealth: {start_timeout: 1m}\ndebug_headers:"}}
 )
 
-// moveData is a line that moves what a node needs, but for its volumes.
+// moveData returns a command that moves a node's data, except for its volumes.
 func moveData(to, from string) string {
 	return "find " + from + " -mindepth 1 -maxdepth 1 ! -name volumes ! -name 'left-*' ! -name 'set-aside-*' -exec mv -t " + to + " {} +"
 }
 
-// applyCommand is a line that applies the service's file, with pairs of words replaced in it.
+// applyCommand returns a command that applies the service's spec with the given replacements.
 func applyCommand(flags string, pairs ...string) string {
 	return "orchctl apply --yes " + flags + " -f - <<END\n" + strings.NewReplacer(pairs...).Replace(serviceSpec) + "END"
 }
 
-// recreateService has the service begin without counts and containers.
+// recreateService deletes and recreates the service, which clears its request counts and
+// containers.
 func recreateService(pairs ...string) action {
 	return shellAction("orchctl delete --yes " + serviceName + "; " + retryCommand("! orchctl history "+serviceName+" &>/dev/null") + "\n" + applyCommand("--wait 3m", pairs...))
 }
 
-// requiredFixtures are those that a schedule needs, each once.
+// requiredFixtures returns the distinct fixtures that a schedule needs.
 func requiredFixtures(steps []Step) (all []*fixture) {
 	for _, s := range steps {
 		if need := s.Fault.fixture; need != nil && !slices.Contains(all, need) {
@@ -70,10 +72,11 @@ func requiredFixtures(steps []Step) (all []*fixture) {
 	return all
 }
 
-// ErrNotReady is of machines that a case before has left broken.
-var ErrNotReady = errors.New("before the first fault")
+// ErrNotReady means that the cluster was unhealthy before a case, usually because of the previous
+// one.
+var ErrNotReady = errors.New("cluster is not ready before the first fault")
 
-// withFixtures has the machines be as the settings say while f runs, and as before after it.
+// withFixtures sets up the fixtures, calls f, and tears them down.
 func (g *Harness) withFixtures(ctx context.Context, all []*fixture, f func() error) (err error) {
 	if err := g.waitReady(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, err)
@@ -102,7 +105,8 @@ func (g *Harness) withFixtures(ctx context.Context, all []*fixture, f func() err
 	return g.withFixtures(ctx, all[1:], f)
 }
 
-// WithProfile has the nodes go by a profile while f runs. Without one they keep that of deploy/aws.
+// WithProfile switches the nodes to a timing profile while f runs. An empty profile keeps that of
+// deploy/aws.
 func (g *Harness) WithProfile(ctx context.Context, profile string, f func() error) error {
 	if profile == "" {
 		return f()

@@ -17,7 +17,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// The services of a lab that is broken: one that clients visit, and one that operators write.
+// The services under test. Clients send requests to the first, and operators update the ledger.
 const (
 	serviceName = "chaos"
 	ledgerName  = "ledger"
@@ -36,15 +36,15 @@ debug_headers: true
 expose_internal: true
 `
 
-// Harness is a lab with what cases need on it.
+// Harness is a lab that has been prepared for running cases.
 type Harness struct {
 	*machines.Lab
-	root string // of the source
-	dir  string // for the programs that are built of it
+	root string // source tree
+	dir  string // directory for built binaries
 }
 
-// Prepare has a lab serve the services that cases look at. Its machines are one cluster, and have
-// the image of acts. dir keeps programs until the last case has run.
+// Prepare deploys the services under test. The lab's machines must already form a cluster and have
+// the acts image. dir holds binaries and must exist until the last case has run.
 func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Harness, error) {
 	g := &Harness{Lab: l, root: root, dir: dir}
 	if err := g.build(ctx, "./scripts/chaos/chaostool"); err != nil {
@@ -75,18 +75,18 @@ func (g *Harness) build(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// copyBinary gives a container a program that was built.
+// copyBinary copies a built binary into a container.
 func (g *Harness) copyBinary(ctx context.Context, program, container, path string) error {
 	_, err := testcluster.Docker(ctx, "cp", filepath.Join(g.dir, program), container+":"+path)
 	return err
 }
 
-// installTool gives a container what runs inside.
+// installTool installs chaostool in a container.
 func (g *Harness) installTool(ctx context.Context, container string) error {
 	return g.copyBinary(ctx, "chaostool", container, "/usr/local/bin/chaostool")
 }
 
-// clusterStatus is what a machine says of the cluster.
+// clusterStatus is the part of `orchctl status -o json` that the harness reads.
 type clusterStatus struct {
 	Quorum   bool
 	Nodes    []nodeStatus
@@ -108,7 +108,7 @@ func readStatus(ctx context.Context, m *machines.Machine) (s clusterStatus, err 
 	return s, err
 }
 
-// checkHealthy is what is not as it should be.
+// checkHealthy returns an error that lists everything that is wrong with the cluster.
 func (s clusterStatus) checkHealthy(nodes int) error {
 	var found []string
 	if !s.Quorum {
@@ -136,7 +136,7 @@ func (s clusterStatus) checkHealthy(nodes int) error {
 	return nil
 }
 
-// waitHealthy waits until every machine says that all is as it should be.
+// waitHealthy waits until every machine reports a healthy cluster.
 func (g *Harness) waitHealthy(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -154,12 +154,12 @@ func (g *Harness) waitHealthy(ctx context.Context, limit time.Duration) error {
 	})
 }
 
-// waitReady waits until all is well, and each machine has its one container again: after a lost
-// machine they move back slowly.
+// waitReady waits until the cluster is healthy and each machine runs one container of the service.
+// Rebalancing after a lost machine is slow.
 func (g *Harness) waitReady(ctx context.Context) error {
 	for _, m := range g.Machines {
 		if err := shellAction(retryCommand("[ $(orchctl ps | grep -c '^"+serviceName+"/') = 3 -a -n \""+oneContainer+"\" ]"))(m, ctx); err != nil {
-			return fmt.Errorf("the containers are not one on each machine: %w", err)
+			return fmt.Errorf("expected one container on each machine: %w", err)
 		}
 	}
 	return g.waitHealthy(ctx, readyTimeout)

@@ -12,14 +12,14 @@ import (
 	"orch/scripts/machines"
 )
 
-// scheduledAction is the beginning of a step, or its end.
+// scheduledAction is the injection or the revert of a step.
 type scheduledAction struct {
 	at time.Duration
 	do func() error
 }
 
-// runSchedule makes the faults of a schedule and mends them, each at its time. What was struck is
-// mended whatever happens.
+// runSchedule injects and reverts the faults of a schedule at their times. It always reverts what
+// it has injected, even after an error.
 func (r *caseRun) runSchedule(steps []Step) (err error) {
 	var all []scheduledAction
 	reverts := make([][]func() error, len(steps))
@@ -74,7 +74,7 @@ func (r *caseRun) resolveTarget(t Target) ([]*machines.Machine, error) {
 	return []*machines.Machine{r.targets[t]}, nil
 }
 
-// injectFault makes a fault, and returns what mends it.
+// injectFault injects a fault and returns a function that reverts it.
 func (r *caseRun) injectFault(f Fault, m *machines.Machine) (revert func() error, err error) {
 	r.logf("%5.1f s  %s: %s", r.elapsedSeconds(), m.Instance, f.Name)
 	b := Injection{Fault: f.Name, Node: m.Instance, IP: m.IP, MachineLost: f.MachineLost, KillsContainers: f.KillsContainers, Hangs: f.Hangs, AddsLoad: f.AddsLoad, Overloads: f.Overloads, From: nowMicros()}
@@ -108,7 +108,7 @@ func (r *caseRun) injectFault(f Fault, m *machines.Machine) (revert func() error
 		r.mu.Lock()
 		r.record.Injections[i].Reverting, r.record.Injections[i].Reverted = began, nowMicros()
 		r.mu.Unlock()
-		r.logf("%5.1f s  %s: mended%s", r.elapsedSeconds(), m.Instance, errorSuffix(failed))
+		r.logf("%5.1f s %s: reverted%s", r.elapsedSeconds(), m.Instance, errorSuffix(failed))
 		if f.MachineLost {
 			r.returning.Go(func() { r.resumeClients(m, i) })
 		}
@@ -120,5 +120,5 @@ func errorSuffix(err error) string {
 	if err == nil {
 		return ""
 	}
-	return ", or not: " + err.Error()
+	return " with error: " + err.Error()
 }

@@ -14,8 +14,8 @@ import (
 	"orch/scripts/chaos/observed"
 )
 
-// checkAcknowledged: every revision that orchctl was told of is there, as it was written. Only the
-// newest are kept; the older ones are held by the numbers, which linearizable looks at.
+// checkAcknowledged checks that every revision acknowledged to orchctl is stored as it was written.
+// Only the newest revisions are kept; checkLinearizable covers older ones through their numbers.
 func checkAcknowledged(r *Record) (violations []string) {
 	for _, l := range r.FinalStates {
 		kept := map[uint64]string{}
@@ -28,7 +28,7 @@ func checkAcknowledged(r *Record) (violations []string) {
 			switch {
 			case w.Revision == 0:
 			case w.Revision > newest:
-				violations = append(violations, fmt.Sprintf("%s knows of revision %d at most, %d was acknowledged to %s", l.Node, newest, w.Revision, w.Why))
+				violations = append(violations, fmt.Sprintf("the newest revision on %s is %d, but %d was acknowledged to %s", l.Node, newest, w.Revision, w.Why))
 			case there && why != w.Why:
 				violations = append(violations, fmt.Sprintf("%s has %q as revision %d, which was acknowledged to %s", l.Node, why, w.Revision, w.Why))
 			}
@@ -45,22 +45,22 @@ func ledgerRevisions(s *fsm.State) []fsm.Revision {
 	return sv.Revisions
 }
 
-// linearizabilityTimeout is how long the search for an order may take: a second is usual.
+// linearizabilityTimeout limits the search for a valid order, which usually takes a second.
 const linearizabilityTimeout = 30 * time.Second
 
-// LedgerVersion is what the ledger is at a time.
+// LedgerVersion is one revision of the ledger.
 type LedgerVersion struct {
 	Revision uint64 `json:"revision"`
 	Why      string `json:"why"`
 }
 
-// ledgerModel: each write makes the next revision, and is told its number.
+// ledgerModel models the ledger: each write creates the next revision and returns its number.
 func ledgerModel(first LedgerVersion) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return first },
 		Step: func(state, input, output any) (bool, any) {
 			was := state.(LedgerVersion)
-			if input == nil { // a look at the newest
+			if input == nil { // a read of the newest revision
 				return output.(LedgerVersion) == was, was
 			}
 			next := LedgerVersion{was.Revision + 1, input.(string)}
@@ -69,11 +69,11 @@ func ledgerModel(first LedgerVersion) porcupine.Model {
 	}
 }
 
-// checkLinearizable: there is an order of all writes, in which each comes between its beginning and its end,
-// that explains every number that was told, and what is there at last.
+// checkLinearizable checks that the writes can be ordered, each between its start and end, in a way
+// that explains every returned revision number and the final state.
 func checkLinearizable(r *Record) []string {
 	if len(r.FinalStates) == 0 {
-		return []string{"no node gave its state"}
+		return []string{"no node returned its state"}
 	}
 	var ops []porcupine.Operation
 	for i, w := range committedWrites(r) {
@@ -89,14 +89,15 @@ func checkLinearizable(r *Record) []string {
 	case porcupine.Ok:
 		return nil
 	case porcupine.Unknown:
-		return []string{fmt.Sprintf("no order of %d writes was found in %s", len(ops), linearizabilityTimeout)}
+		return []string{fmt.Sprintf("no valid order of %d writes was found in %s", len(ops), linearizabilityTimeout)}
 	}
 	return []string{fmt.Sprintf("no order explains the %d writes", len(ops))}
 }
 
-// committedWrites are the writes that have come to pass. Of some nobody was told: they are the ones that a
-// node still names, and those that the numbers between the others ask for, first come first served:
-// any later one would explain less. The rest may never have happened, which is always possible.
+// committedWrites returns the writes that took effect. A write with an unknown outcome is included
+// if a node still stores it, or if it is needed to fill a gap in the revision numbers. Gaps go to
+// the earliest such writes, because later ones would allow fewer orders. The remaining writes may
+// never have happened, which is always valid.
 func committedWrites(r *Record) (all []observed.Write) {
 	missing, newest := map[uint64]bool{}, r.Ledger.Revision
 	named := map[string]uint64{}
@@ -132,7 +133,7 @@ func committedWrites(r *Record) (all []observed.Write) {
 	return all
 }
 
-// mergeWrites merges what an operator told at the beginning and at the end of each write.
+// mergeWrites merges the start and end reports of each write.
 func mergeWrites(reported []observed.Write) []observed.Write {
 	var all []observed.Write
 	at := map[string]int{}

@@ -8,21 +8,22 @@ import (
 	"orch/scripts/chaos/observed"
 )
 
-// Measurements are what a run has cost, in the columns of its table.
+// Measurements are the columns of a run in the results table.
 type Measurements struct {
 	RequestCount int            `json:"requests"`
 	Failed       map[string]int `json:"failed"` // by cause
-	// Seconds from the first blow; missing where it never came to that.
-	Noticed       *float64 `json:"noticed,omitempty"`    // a node shows another table, or another leads
-	NewLeader     *float64 `json:"new_leader,omitempty"` // where that was hit
+	// Seconds since the first fault, or nil if the event did not occur.
+	Noticed       *float64 `json:"noticed,omitempty"`    // a node shows a different table or leader
+	NewLeader     *float64 `json:"new_leader,omitempty"` // only if the fault hit the leader
 	OutOfRotation *float64 `json:"out,omitempty"`        // fewer containers are in rotation
-	HealthyAgain  *float64 `json:"again,omitempty"`      // the wanted number is healthy, and stays so
-	Polled        *float64 `json:"polled,omitempty"`     // a new leader has asked every container
-	// CaughtUp counts from the first mend: that node has what the others had then.
+	HealthyAgain  *float64 `json:"again,omitempty"`      // the desired number is healthy and stays healthy
+	Polled        *float64 `json:"polled,omitempty"`     // a new leader has checked every container
+	// CaughtUp is the time from reverting the first fault until the affected node has reached the
+	// index that the others had at that moment.
 	CaughtUp *float64 `json:"equal,omitempty"`
 }
 
-// Measure reads the numbers out of a record.
+// Measure computes the measurements of a record.
 func Measure(r *Record) Measurements {
 	n := Measurements{RequestCount: len(r.Requests), Failed: map[string]int{}}
 	for _, q := range r.Requests {
@@ -57,7 +58,7 @@ func Measure(r *Record) Measurements {
 		if n.Polled == nil && g.Polled > first.From {
 			n.Polled = after(g.Polled)
 		}
-		if !g.IsLeader { // one that reads its log again has the index of now before it has the rows
+		if !g.IsLeader { // a node that replays its log reports the current index before it has the rows
 			continue
 		}
 		if g.healthyCount() < min(r.Wanted, before.healthyCount()) {
@@ -70,7 +71,7 @@ func Measure(r *Record) Measurements {
 		}
 	}
 	if won := r.electionsSince(first.From); len(won) > 0 && oldLeader == first.Node {
-		n.NewLeader = after(won[0].At) // a journal is more exact than a look
+		n.NewLeader = after(won[0].At) // the journal is more precise than a sample
 	}
 	n.CaughtUp = catchUpTime(r, first)
 	return n
@@ -93,7 +94,7 @@ func catchUpTime(r *Record, b Injection) *float64 {
 	return nil
 }
 
-// formatRows is what a node shows of the service, to be compared.
+// formatRows formats the service's rows in a sample for comparison.
 func formatRows(g nodeSample) string {
 	var b strings.Builder
 	for _, row := range g.Rows {
@@ -104,14 +105,15 @@ func formatRows(g nodeSample) string {
 	return b.String()
 }
 
-// The causes of failed requests.
+// The acceptable causes of failed requests.
 const (
-	causeMachineLost = "to a machine that was lost"
-	causeInFlight    = "in flight on what died"
-	causeOverload    = "refused or too late under too much load"
+	causeMachineLost = "sent to a lost machine"
+	causeInFlight    = "in flight on a failed container or node"
+	causeOverload    = "rejected or timed out under overload"
 )
 
-// failureCause says why a request failed: what died under it, or else what the client was told.
+// failureCause returns the injected fault that explains a failed request, or else the client's
+// error.
 func failureCause(r *Record, q observed.Request) string {
 	if q.Fault == observed.FaultMachineLost {
 		return causeMachineLost
@@ -133,7 +135,8 @@ func failureCause(r *Record, q observed.Request) string {
 	return q.Fault
 }
 
-// outOfRotationAfter is when a container was first seen out of rotation after a moment; 0 is never.
+// outOfRotationAfter returns the first time after at when a container was seen out of rotation, or
+// 0 if none was.
 func (r *Record) outOfRotationAfter(at int64) int64 {
 	for _, g := range r.freshSamples() {
 		if g.At > at && g.healthyCount() < r.Wanted {

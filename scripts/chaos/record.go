@@ -9,8 +9,8 @@ import (
 	"orch/scripts/chaos/observed"
 )
 
-// Record is what was done to the machines, and what was seen of it. Times are microseconds since
-// 1970, on the one clock that all machines of a lab have.
+// Record holds the injected faults and all observations of a run. Times are Unix microseconds on
+// the clock that all machines of a lab share.
 type Record struct {
 	Case          string             `json:"case"`
 	Seed          uint64             `json:"seed"`
@@ -18,12 +18,12 @@ type Record struct {
 	Ended         int64              `json:"ended"`
 	Nodes         []Node             `json:"nodes"`
 	Injections    []Injection        `json:"strikes"`
-	Wanted        int                `json:"wanted"`  // containers, at the end
-	Counted       []fsm.Bucket       `json:"counted"` // requests, by the cluster
-	RecoveryLimit int64              `json:"within"`  // µs that healing may take
-	Recovered     int64              `json:"healed"`  // when all nodes said that all is as it should be; 0 is never
+	Wanted        int                `json:"wanted"`  // desired number of containers at the end
+	Counted       []fsm.Bucket       `json:"counted"` // requests counted by the cluster
+	RecoveryLimit int64              `json:"within"`  // µs
+	Recovered     int64              `json:"healed"`  // when all nodes reported a healthy cluster, or 0
 	RecoveryError string             `json:"unhealed,omitempty"`
-	Requests      []observed.Request `json:"-"`      // the timeline and the numbers have what matters of them
+	Requests      []observed.Request `json:"-"`      // summarized by the timeline and the measurements
 	Ledger        LedgerVersion      `json:"ledger"` // before the first write
 	Writes        []observed.Write   `json:"writes"`
 
@@ -31,16 +31,16 @@ type Record struct {
 	FinalStates []FinalState `json:"-"`
 }
 
-// Node is one of the three, from the first look to the last.
+// Node holds the samples of one node.
 type Node struct {
 	ID      string            `json:"id"`
 	IP      string            `json:"ip"`
 	Samples []observed.Sample `json:"-"`
-	Before  observed.Sample   `json:"rest"`  // before anything was done
-	After   observed.Sample   `json:"again"` // after all of it
+	Before  observed.Sample   `json:"rest"`  // before the first fault
+	After   observed.Sample   `json:"again"` // after recovery
 }
 
-// Injection is a fault that was made.
+// Injection records one injected fault.
 type Injection struct {
 	Fault           string `json:"fault"`
 	Node            string `json:"node"`
@@ -50,32 +50,32 @@ type Injection struct {
 	Hangs           bool   `json:"hangs,omitempty"`
 	AddsLoad        bool   `json:"presses,omitempty"`
 	Overloads       bool   `json:"overloads,omitempty"`
-	// The command that made it ran from From to Struck; that which mended it from Mending to Mended,
-	// 0 where none was needed; clients came back at Back.
+	// The inject command ran from From to Injected, and the revert command from Reverting to
+	// Reverted (0 if there was none). Clients resumed at ClientsBack.
 	From        int64 `json:"from"`
 	Injected    int64 `json:"struck"`
 	Reverting   int64 `json:"mending,omitempty"`
 	Reverted    int64 `json:"mended,omitempty"`
 	ClientsBack int64 `json:"back,omitempty"`
-	Done        int64 `json:"done,omitempty"` // of a timed one: Struck, without the way out of the machine
+	Done        int64 `json:"done,omitempty"` // timed faults only: Injected without the time to leave the machine
 }
 
-// Election is one that a node says it has won.
+// Election is an election that a node logged as won.
 type Election struct {
 	Term uint64 `json:"term"`
 	Node string `json:"node"`
 	At   int64  `json:"at"`
 }
 
-// FinalState is what a node holds at the end.
+// FinalState is a node's state at the end of a run.
 type FinalState struct {
 	Node       string
 	State      *fsm.State
-	Bytes      []byte // of the state, as snapshots have it
+	Bytes      []byte // State in the snapshot encoding
 	Containers []Container
 }
 
-// Container is one that runs, as an engine shows it.
+// Container is a running container as the engine reports it.
 type Container struct {
 	Name    string
 	Service string
@@ -83,7 +83,7 @@ type Container struct {
 	Port    int
 }
 
-// electionsSince are those that were won after a moment, the first one first.
+// electionsSince returns the elections won at or after a time, oldest first.
 func (r *Record) electionsSince(at int64) []Election {
 	all := slices.DeleteFunc(slices.Clone(r.Elections), func(e Election) bool { return e.At < at })
 	slices.SortFunc(all, func(a, b Election) int { return cmp.Compare(a.At, b.At) })
@@ -92,13 +92,14 @@ func (r *Record) electionsSince(at int64) []Election {
 
 func nowMicros() int64 { return time.Now().UnixMicro() }
 
-// nodeSample is a look that knows more than all before it, and who made it.
+// nodeSample is a sample and the node that it came from.
 type nodeSample struct {
 	observed.Sample
 	node string
 }
 
-// freshSamples are the looks of all nodes in the order of time, without those of nodes that lag behind.
+// freshSamples returns the samples of all nodes in time order, without those that lag behind an
+// earlier sample.
 func (r *Record) freshSamples() []nodeSample {
 	var every []nodeSample
 	for _, n := range r.Nodes {
@@ -117,7 +118,7 @@ func (r *Record) freshSamples() []nodeSample {
 	})
 }
 
-// healthyCount counts the containers of the service that answer.
+// healthyCount returns the number of healthy containers of the service.
 func (g nodeSample) healthyCount() (n int) {
 	for _, row := range g.Rows {
 		if row.Service == serviceName && row.Status {

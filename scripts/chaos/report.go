@@ -13,25 +13,27 @@ import (
 	"text/tabwriter"
 )
 
-// Result is what a run has come to.
+// Result is the outcome of a run.
 type Result struct {
 	*Record
 	Measurements
 	Findings []Finding `json:"findings"`
 }
 
-// Evaluate measures the record of a case and holds it against every promise.
-func Evaluate(c Case, r *Record) Result { return Result{r, Measure(r), Verify(r, c.extraProperties...)} }
-
-// Verdict is one word.
-func (r Result) Verdict() string {
-	if len(r.Findings) > 0 {
-		return "BROKEN"
-	}
-	return "held"
+// Evaluate measures the record of a case and checks all its properties.
+func Evaluate(c Case, r *Record) Result {
+	return Result{r, Measure(r), Verify(r, c.extraProperties...)}
 }
 
-// Save writes a result and its timeline into a folder, and returns the path of the latter.
+// Verdict summarizes the result in one word.
+func (r Result) Verdict() string {
+	if len(r.Findings) > 0 {
+		return "FAIL"
+	}
+	return "PASS"
+}
+
+// Save writes the result and its timeline to dir and returns the path of the timeline.
 func (r Result) Save(dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
@@ -48,7 +50,8 @@ func (r Result) Save(dir string) (string, error) {
 	return f.Name(), errors.Join(os.WriteFile(name+".json", append(text, '\n'), 0o644), DrawTimeline(f, r.Record), f.Close())
 }
 
-// PrintTable prints a line for each result, then why requests have failed and what was broken.
+// PrintTable prints one line per result, followed by the causes of failed requests and the violated
+// properties.
 func PrintTable(w io.Writer, results []Result) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "CASE\tSEED\tREQUESTS\tFAILED\tNOTICED\tNEW LEADER\tOUT OF ROTATION\tHEALTHY AGAIN\tVERDICT")
@@ -66,7 +69,7 @@ func PrintTable(w io.Writer, results []Result) error {
 			fmt.Fprintf(w, "%s: %d failed: %s\n", r.Case, r.Failed[cause], cause)
 		}
 		for _, f := range r.Findings {
-			fmt.Fprintf(w, "%s: BROKEN: %s: %s\n", r.Case, f.Property, f.What)
+			fmt.Fprintf(w, "%s: FAIL: %s: %s\n", r.Case, f.Property, f.What)
 		}
 	}
 	return err

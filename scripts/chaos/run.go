@@ -16,20 +16,20 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// Times of a run that no case chooses.
+// Durations that are the same for all cases.
 const (
-	readyTimeout = 2 * time.Minute // until all is well before a case
-	trailingLoad = 2 * time.Second // of load after all is well again
-	// recoveryGrace is how much longer than its bound a case may take to heal until it is given up.
+	readyTimeout = 2 * time.Minute // for the cluster to become healthy before a case
+	trailingLoad = 2 * time.Second // load that continues after recovery
+	// recoveryGrace is how long a run keeps waiting for recovery after the case's limit.
 	recoveryGrace = time.Minute
-	// leaderTimeout is how long a step waits for its leader.
+	// leaderTimeout is how long a step waits for a leader.
 	leaderTimeout = 30 * time.Second
 )
 
-// caseRun is a case on its way.
+// caseRun is a case in progress.
 type caseRun struct {
 	*Harness
-	ctx      context.Context // of the case; mends outlive it
+	ctx      context.Context // of the case; reverts outlive it
 	logf     func(format string, args ...any)
 	targets  map[Target]*machines.Machine
 	watchers map[*machines.Machine]*toolStream[observed.Sample]
@@ -37,18 +37,18 @@ type caseRun struct {
 
 	mu        sync.Mutex
 	record    *Record
-	lost      map[string]bool // addresses that clients leave alone
-	returning sync.WaitGroup  // machines that clients are to come back to
+	lost      map[string]bool // addresses that clients avoid
+	returning sync.WaitGroup  // machines that clients are waiting to use again
 }
 
-// Run carries out a case with the schedule of a seed, and gathers what there was to see. An error
-// means that there was nothing to judge. say is told of each step.
+// Run executes a case with the schedule for a seed and returns the observations. An error means
+// that the run cannot be evaluated. logf is called for each step.
 func (g *Harness) Run(ctx context.Context, c Case, seed uint64, logf func(format string, args ...any)) (record *Record, err error) {
 	err = g.withFixtures(ctx, requiredFixtures(c.Steps(seed)), func() (err error) {
 		record, err = g.runCase(ctx, c, seed, logf)
 		return err
 	})
-	if err != nil { // its schedule has not come to the steps that give the next case its three containers
+	if err != nil { // the schedule may have stopped before the steps that restore three containers for the next case
 		err = errors.Join(err, recreateService()(g.Machines[0], context.WithoutCancel(ctx)))
 	}
 	return record, err
@@ -107,14 +107,15 @@ func (g *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	return r.record, ctx.Err()
 }
 
-// chooseTargets waits until every node has been seen, and finds out who leads and which follower is which.
+// chooseTargets waits for a sample of every node, then identifies the leader and assigns the
+// follower roles.
 func (r *caseRun) chooseTargets(seed uint64) error {
 	ctx, cancel := context.WithTimeout(r.ctx, leaderTimeout)
 	defer cancel()
 	err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 		for m, watcher := range r.watchers {
 			if l := watcher.last(); l.At == 0 || l.Fault != "" {
-				return fmt.Errorf("%s shows nothing of itself: %s", m.Instance, l.Fault)
+				return fmt.Errorf("no sample from %s: %s", m.Instance, l.Fault)
 			}
 		}
 		return nil
@@ -128,14 +129,14 @@ func (r *caseRun) chooseTargets(seed uint64) error {
 	}
 	others := slices.DeleteFunc(slices.Clone(r.Machines), func(m *machines.Machine) bool { return m == leader })
 	if len(others) < 2 {
-		return fmt.Errorf("%d machines; a case takes three", len(r.Machines))
+		return fmt.Errorf("a case needs three machines, got %d", len(r.Machines))
 	}
 	rand.New(rand.NewPCG(seed, 1)).Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	r.targets = map[Target]*machines.Machine{InitialLeader: leader, Follower: others[0], OtherFollower: others[1]}
 	return nil
 }
 
-// waitForLeader waits for one that is alive and sees itself as that, and is not lost to clients.
+// waitForLeader waits for a live node that reports itself as leader and that clients can reach.
 func (r *caseRun) waitForLeader() (leader *machines.Machine, err error) {
 	ctx, cancel := context.WithTimeout(r.ctx, leaderTimeout)
 	defer cancel()
@@ -147,14 +148,14 @@ func (r *caseRun) waitForLeader() (leader *machines.Machine, err error) {
 			}
 		}
 		if leader == nil {
-			return errors.New("no node leads")
+			return errors.New("no leader")
 		}
 		return nil
 	})
 	return leader, err
 }
 
-// lastInjection is when a machine was struck last: what it said before that is out of date.
+// lastInjection returns the time of the last fault on a machine. Earlier samples are stale.
 func (r *caseRun) lastInjection(m *machines.Machine) (at int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -166,7 +167,7 @@ func (r *caseRun) lastInjection(m *machines.Machine) (at int64) {
 	return at
 }
 
-// resumeClients has clients use a machine again, as soon as that takes requests.
+// resumeClients sends clients back to a machine as soon as it accepts requests.
 func (r *caseRun) resumeClients(m *machines.Machine, injection int) {
 	ctx, cancel := context.WithTimeout(r.ctx, readyTimeout)
 	defer cancel()
@@ -174,7 +175,7 @@ func (r *caseRun) resumeClients(m *machines.Machine, injection int) {
 		_, err := testcluster.Docker(ctx, "exec", r.Client, "curl", "-fsS", "-m", "1", "-o", "/dev/null", "http://"+m.IP+"/-/alive")
 		return err
 	}); err != nil {
-		r.logf("%5.1f s  %s takes no requests: %v", r.elapsedSeconds(), m.Instance, err)
+		r.logf("%5.1f s %s does not accept requests: %v", r.elapsedSeconds(), m.Instance, err)
 		return
 	}
 	r.mu.Lock()
@@ -189,7 +190,7 @@ func (r *caseRun) isLost(ip string) bool {
 	return r.lost[ip]
 }
 
-// setLost tells clients to leave an address alone, or not any more.
+// setLost tells the clients whether to avoid an address.
 func (r *caseRun) setLost(ip string, alone bool) {
 	r.mu.Lock()
 	r.lost[ip] = alone
@@ -197,7 +198,7 @@ func (r *caseRun) setLost(ip string, alone bool) {
 	r.updateClients()
 }
 
-// updateClients tells clients which addresses there are.
+// updateClients sends the list of reachable addresses to the clients.
 func (r *caseRun) updateClients() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -210,15 +211,15 @@ func (r *caseRun) updateClients() {
 	r.client.send(strings.Join(there, " "))
 }
 
-// waitForRecovery waits until all is well, and notes when that was.
+// waitForRecovery waits until the cluster is healthy and records the time.
 func (r *caseRun) waitForRecovery(c Case) {
 	if err := r.waitHealthy(r.ctx, c.RecoveryLimit+recoveryGrace); err != nil {
 		r.record.RecoveryError = err.Error()
-		r.logf("%5.1f s  not healed: %v", r.elapsedSeconds(), err)
+		r.logf("%5.1f s cluster did not recover: %v", r.elapsedSeconds(), err)
 		return
 	}
 	r.record.Recovered = nowMicros()
-	r.logf("%5.1f s  all is well", r.elapsedSeconds())
+	r.logf("%5.1f s cluster is healthy", r.elapsedSeconds())
 }
 
 func (r *caseRun) elapsedSeconds() float64 { return float64(nowMicros()-r.record.Began) / 1e6 }

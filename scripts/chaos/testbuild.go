@@ -10,12 +10,12 @@ import (
 	"strings"
 )
 
-// The test build is an orchd whose clock can be set, and whose log is compacted after seconds. The
-// compiler is given other text for two files, so that what ships has no switch for either, and TLS
-// and the libraries see the wrong time too.
+// The test build is an orchd with an adjustable clock and a log that is compacted after seconds. It
+// is built with an overlay of two source files, so that the released binary has no switch for
+// either, and TLS and the libraries also see the adjusted time.
 const (
 	testBuildFile = "/usr/lib/orchd.test"
-	clockFile     = "/run/clock" // seconds that are added to the time of day; the monotonic clock stays
+	clockFile     = "/run/clock" // seconds to add to the wall clock; the monotonic clock is unaffected
 )
 
 // settableClock is added to package time.
@@ -39,7 +39,8 @@ func init() {
 }
 `
 
-// writeOverlay writes the changed files into dir, and returns the file that names them to go build.
+// writeOverlay writes the patched files to dir and returns the path of the file for go build
+// -overlay.
 func writeOverlay(ctx context.Context, root, dir string) (string, error) {
 	goroot, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
@@ -79,14 +80,15 @@ func patchFile(to, from string, changes map[string]string) error {
 	text := string(content)
 	for old, changed := range changes {
 		if n := strings.Count(text, old); n != 1 {
-			return fmt.Errorf("the test build: %s has %q %d times, want once", from, old, n)
+			return fmt.Errorf("test build: %s contains %q %d times, want once", from, old, n)
 		}
 		text = strings.Replace(text, old, changed, 1)
 	}
 	return os.WriteFile(to, []byte(text), 0o644)
 }
 
-// copyTestBuild puts it on each machine. The first time it compiles for a minute or two.
+// copyTestBuild builds the test build and copies it to each machine. The first build takes a minute
+// or two.
 func (g *Harness) copyTestBuild(ctx context.Context) error {
 	list, err := writeOverlay(ctx, g.root, g.dir)
 	if err != nil {

@@ -10,18 +10,18 @@ import (
 	"strings"
 )
 
-// Sizes of the picture, in its units.
+// Dimensions of the timeline, in SVG units.
 const (
 	width       = 960.0
-	margin      = 110.0 // of the names of what is drawn
+	margin      = 110.0 // for the labels on the left
 	rightMargin = 40.0
-	laneHeight  = 22.0  // of a leader, or of a fault
-	graphHeight = 110.0 // of requests, and half of it of containers
+	laneHeight  = 22.0  // of the leader lane and each fault lane
+	graphHeight = 110.0 // of the request graph; the container graph is half as high
 	gap         = 26.0
-	maxBins     = 120 // the most that time is cut into for requests
+	maxBins     = 120 // maximum number of bars in the request graph
 )
 
-// Colours: of nodes in their order, and of what is good and bad.
+// nodeColors are the colors of the nodes, in order.
 var nodeColors = []string{"#4477aa", "#ccbb44", "#66ccee", "#228833", "#aa3377"}
 
 const (
@@ -31,7 +31,7 @@ const (
 	gridColor    = "#dddddd"
 )
 
-// timeline is an SVG that grows downwards.
+// timeline builds an SVG image from top to bottom.
 type timeline struct {
 	strings.Builder
 	from, to int64
@@ -51,7 +51,8 @@ func (p *timeline) drawText(x, y float64, anchor, text string) {
 	fmt.Fprintf(p, `<text x="%.1f" y="%.1f" text-anchor="%s">%s</text>`+"\n", x, y, anchor, html.EscapeString(text))
 }
 
-// DrawTimeline writes the timeline of a record as SVG: faults, who led, healthy containers, and requests.
+// DrawTimeline writes a record as an SVG timeline of faults, leaders, healthy containers and
+// requests.
 func DrawTimeline(w io.Writer, r *Record) error {
 	p := &timeline{from: r.Began, to: max(r.Ended, r.Began+1), y: 44}
 	p.drawFaults(r)
@@ -67,7 +68,7 @@ func DrawTimeline(w io.Writer, r *Record) error {
 	return err
 }
 
-// drawFaults have a lane each; those of one kind that follow each other share one.
+// drawFaults draws one lane for each kind of fault.
 func (p *timeline) drawFaults(r *Record) {
 	lanes := map[string]float64{}
 	for _, b := range r.Injections {
@@ -89,7 +90,7 @@ func (p *timeline) drawFaults(r *Record) {
 	p.y += gap / 2
 }
 
-// nodeLabel is what a node is called in a picture: names of machines are long.
+// nodeLabel returns a short label for a node, because machine names are long.
 func nodeLabel(r *Record, node string) string {
 	return fmt.Sprintf("node %d", 1+slices.IndexFunc(r.Nodes, func(n Node) bool { return n.ID == node }))
 }
@@ -113,7 +114,7 @@ func (p *timeline) drawLeaders(r *Record) {
 			leads = l.IsLeader
 		}
 	}
-	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.from, b.from) }) // where two think so the newer one is on top
+	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.from, b.from) }) // if two nodes claim leadership, the newer one is drawn on top
 	for _, s := range spans {
 		name := nodeLabel(r, s.node)
 		i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.ID == s.node })
@@ -126,7 +127,7 @@ func (p *timeline) drawLeaders(r *Record) {
 	p.y += laneHeight + gap/2
 }
 
-// drawContainers that are healthy, as a line of steps.
+// drawContainers draws the number of healthy containers as a step line.
 func (p *timeline) drawContainers(r *Record) {
 	seen := r.freshSamples()
 	most := r.Wanted
@@ -158,7 +159,7 @@ func (p *timeline) drawContainers(r *Record) {
 	p.y += high + gap
 }
 
-// drawRequests of each moment, by when they were made; those that failed stand below.
+// drawRequests draws a histogram of requests by start time, with failures at the bottom.
 func (p *timeline) drawRequests(r *Record) {
 	step := max((p.to-p.from)/maxBins, 250_000)
 	type count struct{ answered, failed int }
@@ -178,7 +179,7 @@ func (p *timeline) drawRequests(r *Record) {
 	}
 	perSecond := 1e6 / float64(step)
 	p.drawText(margin-8, p.y+graphHeight/2-4, "end", "requests")
-	p.drawText(margin-8, p.y+graphHeight/2+12, "end", "each second")
+	p.drawText(margin-8, p.y+graphHeight/2+12, "end", "per second")
 	p.drawGridLine(p.y, fmt.Sprintf("%.0f", float64(most)*perSecond))
 	p.drawGridLine(p.y+graphHeight, "0")
 	for i, c := range all {
@@ -190,13 +191,13 @@ func (p *timeline) drawRequests(r *Record) {
 			p.drawBox(x, p.y+graphHeight-red, w, red, failureColor, fmt.Sprintf("%d failed", c.failed))
 		}
 		if c.answered > 0 {
-			p.drawBox(x, p.y+graphHeight-red-blue, max(0.5, w-1), blue, successColor, fmt.Sprintf("%d answered", c.answered))
+			p.drawBox(x, p.y+graphHeight-red-blue, max(0.5, w-1), blue, successColor, fmt.Sprintf("%d succeeded", c.answered))
 		}
 	}
 	p.y += graphHeight
 }
 
-// drawGridLine is a line at a value.
+// drawGridLine draws a labeled horizontal line.
 func (p *timeline) drawGridLine(y float64, value string) {
 	fmt.Fprintf(p, `<path d="M%.1f %.1fH%.1f" stroke="%s"/>`+"\n", margin, y, width-rightMargin, gridColor)
 	p.drawText(width-rightMargin+4, y+4, "start", value)

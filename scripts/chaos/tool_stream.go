@@ -9,24 +9,24 @@ import (
 	"time"
 )
 
-// toolStream is a program inside a container, and what it tells. It is started again as long as it ends
-// before it is told to, as on a machine that has lost its power.
+// toolStream runs chaostool in a container and collects its output. The tool is restarted whenever
+// it exits early, for example when the machine loses power.
 type toolStream[T any] struct {
 	mu      sync.Mutex
 	values  []T
-	input   io.WriteCloser // of the one that runs
-	command string         // the newest, which the next one gets too
+	input   io.WriteCloser // of the current process
+	command string         // the latest command, which is resent after a restart
 	ended   chan struct{}
 }
 
 const (
 	restartDelay = 500 * time.Millisecond
-	// exitTimeout is how long a program may take to end with its input: its last request, or its last
-	// orchctl.
+	// exitTimeout is how long the tool may take to finish its last request or orchctl run after its
+	// input is closed.
 	exitTimeout = 20 * time.Second
 )
 
-// startTool runs the program inside a container until ctx ends.
+// startTool runs chaostool in a container until ctx is done.
 func startTool[T any](ctx context.Context, container string, args ...string) *toolStream[T] {
 	s := &toolStream[T]{ended: make(chan struct{})}
 	go func() {
@@ -44,7 +44,7 @@ func startTool[T any](ctx context.Context, container string, args ...string) *to
 	return s
 }
 
-// run is one life of the program. That it fails says nothing: its machine may be gone.
+// run runs the tool once. Errors are ignored, because the machine may be down.
 func (s *toolStream[T]) run(ctx context.Context, args []string) {
 	processCtx, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
@@ -84,23 +84,23 @@ func (s *toolStream[T]) run(ctx context.Context, args []string) {
 	cmd.Wait()
 }
 
-// send gives the program an order.
+// send sends a command to the tool.
 func (s *toolStream[T]) send(command string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.command = command + "\n"
 	if s.input != nil {
-		io.WriteString(s.input, s.command) // one that has ended gets it when it is there again
+		io.WriteString(s.input, s.command) // if the tool has exited, it gets the command after the restart
 	}
 }
 
-// waitAll waits for the end of the program, and returns what it has told.
+// waitAll waits for the tool to exit and returns all its output.
 func (s *toolStream[T]) waitAll() []T {
 	<-s.ended
 	return s.values
 }
 
-// last is the newest that was told.
+// last returns the most recent value.
 func (s *toolStream[T]) last() (v T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

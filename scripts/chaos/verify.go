@@ -11,31 +11,31 @@ import (
 	"orch/scripts/chaos/observed"
 )
 
-// Finding is one way in which a promise was broken.
+// Finding is one violation of a property.
 type Finding struct {
 	Property string `json:"promise"`
 	What     string `json:"what"`
 }
 
-// commonProperties are what must hold after every case.
+// commonProperties must hold after every case.
 var commonProperties = []property{
-	{"what was acknowledged is on every node", checkAcknowledged},
+	{"acknowledged writes are on every node", checkAcknowledged},
 	{"equal state at equal index", checkEqualState},
-	{"the invariants of the state", checkInvariants},
+	{"state invariants hold", checkInvariants},
 	{"each turn is issued once", checkUniqueTurns},
 	{"writes are linearizable", checkLinearizable},
-	{"one leader a term", checkOneLeaderPerTerm},
-	{"no two containers on one port, none without a row", checkContainers},
-	{"scaling as without the fault", checkScaling},
-	{"healed in time", checkRecoveryTime},
-	{"memory, disk, goroutines and descriptors as before", checkNoLeaks},
-	{"only what was in flight on what died has failed", checkFailedRequests},
+	{"one leader per term", checkOneLeaderPerTerm},
+	{"no port conflicts and no orphaned containers", checkContainers},
+	{"autoscaling is unaffected by the fault", checkScaling},
+	{"the cluster recovers in time", checkRecoveryTime},
+	{"no memory, disk, goroutine or descriptor leaks", checkNoLeaks},
+	{"only requests in flight on failed components fail", checkFailedRequests},
 }
 
-// maxFindings of one promise are told; the rest is counted.
+// maxFindings is the number of violations reported per property. The rest are only counted.
 const maxFindings = 5
 
-// Verify holds a record against every promise, and those of its case.
+// Verify checks a record against the common properties and any extra ones.
 func Verify(r *Record, extra ...property) (found []Finding) {
 	for _, p := range slices.Concat(commonProperties, extra) {
 		violations := p.check(r)
@@ -54,13 +54,13 @@ func checkEqualState(r *Record) (violations []string) {
 	for _, l := range r.FinalStates[min(1, len(r.FinalStates)):] {
 		first := r.FinalStates[0]
 		if l.State.Applied != first.State.Applied {
-			violations = append(violations, fmt.Sprintf("%s stands at index %d, %s at %d", l.Node, l.State.Applied, first.Node, first.State.Applied))
+			violations = append(violations, fmt.Sprintf("%s is at index %d, but %s is at %d", l.Node, l.State.Applied, first.Node, first.State.Applied))
 		} else if !bytes.Equal(l.Bytes, first.Bytes) {
 			violations = append(violations, fmt.Sprintf("%s and %s differ at index %d", l.Node, first.Node, l.State.Applied))
 		}
 	}
 	if len(r.FinalStates) != len(r.Nodes) {
-		violations = append(violations, fmt.Sprintf("%d of %d nodes gave their state", len(r.FinalStates), len(r.Nodes)))
+		violations = append(violations, fmt.Sprintf("only %d of %d nodes returned their state", len(r.FinalStates), len(r.Nodes)))
 	}
 	return violations
 }
@@ -74,7 +74,8 @@ func checkInvariants(r *Record) (violations []string) {
 	return violations
 }
 
-// checkUniqueTurns of the cluster; local ones are each node's own, and may be equal.
+// checkUniqueTurns checks that no cluster-wide turn was issued twice. Local turns are per node and
+// may repeat.
 func checkUniqueTurns(r *Record) (violations []string) {
 	byTurn := map[string]observed.Request{}
 	for _, q := range r.Requests {
@@ -99,7 +100,7 @@ func checkOneLeaderPerTerm(r *Record) (violations []string) {
 		won[e.Term] = e.Node
 	}
 	if len(won) == 0 {
-		violations = append(violations, "no node tells of an election, not even of the first")
+		violations = append(violations, "no node logged an election, not even the first")
 	}
 	return violations
 }
@@ -120,7 +121,7 @@ func checkContainers(r *Record) (violations []string) {
 		}
 		for _, row := range l.State.Containers {
 			if row.Node == l.Node && row.Status && ports[row.Port] == "" {
-				violations = append(violations, fmt.Sprintf("%s: %s/%d is called healthy and does not run", l.Node, row.Service, row.Number))
+				violations = append(violations, fmt.Sprintf("%s: %s/%d is reported healthy but is not running", l.Node, row.Service, row.Number))
 			}
 		}
 	}
@@ -135,26 +136,26 @@ func checkRecoveryTime(r *Record) []string {
 	took := float64(r.Recovered-reverted) / 1e6
 	switch {
 	case r.Recovered == 0:
-		return []string{cmp.Or(r.RecoveryError, "nobody knows why not")}
+		return []string{cmp.Or(r.RecoveryError, "reason unknown")}
 	case r.Recovered-reverted > r.RecoveryLimit:
-		return []string{fmt.Sprintf("it took %.1f s, %.0f s are the bound", took, float64(r.RecoveryLimit)/1e6)}
+		return []string{fmt.Sprintf("recovery took %.1f s, the limit is %.0f s", took, float64(r.RecoveryLimit)/1e6)}
 	}
 	return nil
 }
 
-// What a node may have more than before without having lost it: collectors, pools and caches breathe.
+// The growth that does not count as a leak, because garbage collection, pools and caches fluctuate.
 const (
 	extraGoroutines     = 60
 	extraDescriptors    = 40
 	extraMemory         = 48 << 20
-	extraDisk           = 64 // MiB: the log grows until a snapshot, and its file never shrinks
-	extraDeadContainers = 3  // containers: the engine removes them one by one
+	extraDisk           = 64 // MiB; the log grows until a snapshot, and its file does not shrink while orchd runs
+	extraDeadContainers = 3  // the engine removes them one at a time
 )
 
 func checkNoLeaks(r *Record) (violations []string) {
 	for _, n := range r.Nodes {
 		if n.After.At == 0 || n.After.Fault != "" {
-			violations = append(violations, fmt.Sprintf("%s does not answer: %s", n.ID, n.After.Fault))
+			violations = append(violations, fmt.Sprintf("%s does not respond: %s", n.ID, n.After.Fault))
 			continue
 		}
 		for _, f := range []struct {
@@ -164,11 +165,11 @@ func checkNoLeaks(r *Record) (violations []string) {
 			{"goroutines", float64(n.Before.Goroutines), float64(n.After.Goroutines), extraGoroutines},
 			{"descriptors", float64(n.Before.Descriptors), float64(n.After.Descriptors), extraDescriptors},
 			{"MiB", n.Before.Memory / (1 << 20), n.After.Memory / (1 << 20), extraMemory >> 20},
-			{"MiB on its disk", float64(n.Before.Disk), float64(n.After.Disk), extraDisk},
+			{"MiB of disk", float64(n.Before.Disk), float64(n.After.Disk), extraDisk},
 			{"dead containers", float64(n.Before.Dead), float64(n.After.Dead), extraDeadContainers},
 		} {
 			if f.is > f.was+f.more {
-				violations = append(violations, fmt.Sprintf("%s had %.0f %s and has %.0f", n.ID, f.was, f.what, f.is))
+				violations = append(violations, fmt.Sprintf("%s had %.0f %s before and has %.0f now", n.ID, f.was, f.what, f.is))
 			}
 		}
 	}
@@ -181,11 +182,11 @@ func checkFailedRequests(r *Record) (violations []string) {
 			continue
 		}
 		if why := failureCause(r, q); why != causeMachineLost && why != causeInFlight && why != causeOverload {
-			violations = append(violations, fmt.Sprintf("%.2f s after the beginning, through %s, after %.2f s: %s", float64(q.At-r.Began)/1e6, q.To, float64(q.Took)/1e6, why))
+			violations = append(violations, fmt.Sprintf("request at %.2f s through %s failed after %.2f s: %s", float64(q.At-r.Began)/1e6, q.To, float64(q.Took)/1e6, why))
 		}
 	}
 	if len(r.Requests) == 0 {
-		violations = append(violations, "no request was made")
+		violations = append(violations, "no request was sent")
 	}
 	return violations
 }

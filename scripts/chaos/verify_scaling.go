@@ -9,12 +9,12 @@ import (
 	"orch/scripts/chaos/observed"
 )
 
-// windowTolerance is by how much the cluster's window may differ from the clients': it has whole seconds,
-// and nodes tell their counts once a second.
+// windowTolerance is how much the cluster's window may differ from the clients'. The cluster counts
+// in whole seconds, and nodes report their counts once per second.
 const windowTolerance = 2 * time.Second
 
-// checkScaling: the cluster has counted the requests that the clients have made, and has decided what
-// these call for. A fault plays no part in either.
+// checkScaling checks that, regardless of faults, the cluster counted the clients' requests and
+// chose the matching number of containers.
 func checkScaling(r *Record) []string {
 	if len(r.FinalStates) == 0 || len(r.Requests) == 0 || slices.ContainsFunc(r.Injections, func(b Injection) bool { return b.AddsLoad }) {
 		return nil
@@ -27,26 +27,27 @@ func checkScaling(r *Record) []string {
 	for _, q := range r.Requests {
 		last = max(last, q.At)
 	}
-	// What lies before the beginning is of the case before.
+	// Requests before the start belong to the previous case.
 	window := min(time.Duration(sv.Spec.Scale.Window), time.Duration(last-r.Began)*time.Microsecond).Truncate(time.Second)
 	least, most := r.countAnswered(last-(window-windowTolerance).Microseconds(), last), r.countAnswered(last-(window+windowTolerance).Microseconds(), last)
 	most += r.countUnanswered()
-	// The cluster's time is its own, so the last request is where both windows end.
+	// The cluster has its own clock, so both windows are aligned on the last request.
 	if counted := int(sv.Requests(r.lastSecond(sv.Buckets)*1000, window.Milliseconds())); counted < least-r.countUnreported() || counted > most {
-		return []string{fmt.Sprintf("%d requests were counted in the last %s, and %d to %d were made", counted, window, least, most)}
+		return []string{fmt.Sprintf("%d requests were counted in the last %s, but %d to %d were sent", counted, window, least, most)}
 	}
-	// The cooldown keeps the number of the busiest window.
+	// The cooldown keeps the replica count of the busiest window.
 	for at := last; at > max(r.Began, last-time.Duration(sv.Spec.Scale.Cooldown).Microseconds()); at -= time.Second.Microseconds() {
 		most = max(most, r.countAnswered(at-(window+windowTolerance).Microseconds(), at))
 	}
 	if from, to := expectedReplicas(sv, least), expectedReplicas(sv, most); sv.Decision.Desired < from || sv.Decision.Desired > to {
-		return []string{fmt.Sprintf("%d containers were decided on, and the requests call for %d to %d: %s", sv.Decision.Desired, from, to, sv.Decision.Reason)}
+		return []string{fmt.Sprintf("the cluster chose %d containers, but the load requires %d to %d: %s", sv.Decision.Desired, from, to, sv.Decision.Reason)}
 	}
 	return nil
 }
 
-// lastSecond is the cluster's second of the clients' last requests. One that was sent into a cut may
-// arrive long after its client has given up: the kernel goes on sending it.
+// lastSecond returns the second, on the cluster's clock, of the clients' last requests. A request
+// sent during a partition may arrive long after its client gave up, because the kernel keeps
+// retransmitting it.
 func (r *Record) lastSecond(buckets []fsm.Bucket) int64 {
 	last, late := len(buckets)-1, len(r.Requests)-r.countAnswered(0, r.Ended)
 	for i := last; i > 0; i-- {
@@ -60,13 +61,13 @@ func (r *Record) lastSecond(buckets []fsm.Bucket) int64 {
 	return buckets[last].Second
 }
 
-// expectedReplicas is the rule of docs/services.md, written down apart from the product's.
+// expectedReplicas is an independent implementation of the autoscaling formula in docs/services.md.
 func expectedReplicas(sv fsm.Service, requests int) int {
 	s := sv.Spec.Scale
 	return min(max(requests/s.RequestsPerContainer+1, s.Min), s.Max)
 }
 
-// countAnswered counts the requests of a time that a node has answered.
+// countAnswered counts the requests in an interval that got a response.
 func (r *Record) countAnswered(from, to int64) (n int) {
 	for _, q := range r.Requests {
 		if q.Code != 0 && q.At > from && q.At <= to {
@@ -76,12 +77,14 @@ func (r *Record) countAnswered(from, to int64) (n int) {
 	return n
 }
 
-// countUnanswered requests may have been counted or not. Each client has one of them at its end.
+// countUnanswered counts the requests that the cluster may or may not have counted. Each client has
+// one such request when it stops.
 func (r *Record) countUnanswered() int {
 	return len(r.Requests) - r.countAnswered(0, r.Ended) + observed.ClientsPerMachine*len(r.Nodes)
 }
 
-// countUnreported are the requests of the last second of what has died, whose count may have died with it.
+// countUnreported counts the requests in the last second before a crash, whose count may have been
+// lost.
 func (r *Record) countUnreported() (n int) {
 	for _, b := range r.Injections {
 		if b.KillsContainers {

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// arrivalProcess yields the times of visits: a Poisson process whose rate is multiplied while
-// a burst lasts. Bursts begin and end at random times with the configured means.
+// arrivalProcess generates visit times: a Poisson process whose rate is multiplied during a burst.
+// Bursts start and end at random times with the configured means.
 type arrivalProcess struct {
 	c        Config
 	rand     *rand.Rand
-	at       time.Duration // of the last visit
+	at       time.Duration // time of the last visit
 	bursting bool
-	until    time.Duration // the present state lasts
+	until    time.Duration // end of the current burst or pause
 }
 
 func newArrivalProcess(c Config) *arrivalProcess {
@@ -26,8 +26,8 @@ func (p *arrivalProcess) exp(mean time.Duration) time.Duration {
 	return time.Duration(p.rand.ExpFloat64() * float64(mean))
 }
 
-// next is the time of the next visit since the start. Because exponential times
-// have no memory, one that crosses into another state is drawn anew from there.
+// next returns the time of the next visit, relative to the start. The exponential distribution is
+// memoryless, so a time that crosses the start or end of a burst is redrawn from that point.
 func (p *arrivalProcess) next() time.Duration {
 	for {
 		rate := p.c.Rate
@@ -49,7 +49,7 @@ func (p *arrivalProcess) next() time.Duration {
 	}
 }
 
-// sleepUntil returns false when ctx ended before the time came.
+// sleepUntil waits until start+at. It returns false if ctx is done first.
 func sleepUntil(ctx context.Context, start time.Time, at time.Duration) bool {
 	d := time.Until(start.Add(at))
 	if d <= 0 {

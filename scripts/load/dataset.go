@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// dataset is who and what there is: users, categories, and one photo to post.
+// dataset holds the users and categories of a run, and the photo to post.
 type dataset struct {
 	prefix     string
 	users      []string
@@ -36,8 +36,8 @@ func newDataset(c Config, now time.Time) (*dataset, error) {
 	return t, err
 }
 
-// generatePhoto makes a JPEG of about size bytes: noise compresses badly, so its side
-// decides its size, at close to 1.5 bytes a pixel.
+// generatePhoto returns a JPEG of about size bytes. Noise compresses poorly, so the size is close
+// to 1.5 bytes per pixel.
 func generatePhoto(size int, seed uint64) ([]byte, error) {
 	r := rand.New(rand.NewPCG(seed, 2))
 	side := 8
@@ -56,23 +56,23 @@ func generatePhoto(size int, seed uint64) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// create makes the users and categories. A request that fails ends it: nothing that
-// follows would mean much.
+// create creates the users and categories. It stops at the first failure, because the run would be
+// meaningless without them.
 func (t *dataset) create(ctx context.Context, v *visitor) error {
 	for _, u := range t.users {
 		if err := v.mustSucceed(ctx, http.MethodPost, "/api/v1/users", map[string]string{"username": u, "password": "3d725109c7e7c0bfb9d709836735b56d943d263f"}); err != nil {
-			return fmt.Errorf("make user: %w", err)
+			return fmt.Errorf("create user: %w", err)
 		}
 	}
 	for _, c := range t.categories {
 		if err := v.mustSucceed(ctx, http.MethodPost, "/api/v1/categories", []string{c}); err != nil {
-			return fmt.Errorf("make category: %w", err)
+			return fmt.Errorf("create category: %w", err)
 		}
 	}
 	return nil
 }
 
-// remove takes everything away again, as far as it comes; a category takes its acts along.
+// remove deletes as much of the dataset as it can. Deleting a category deletes its acts.
 func (t *dataset) remove(ctx context.Context, v *visitor) error {
 	var errs []error
 	remove := func(path string) {

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// cleanupTimeout is how long taking everything away may last, also after an interrupt.
+// cleanupTimeout limits the deletion of the dataset, even after an interrupt.
 const cleanupTimeout = 30 * time.Second
 
-// Run makes the town, sends visits until time or requests are over or ctx ends, and
-// takes the town away. The tally is nil only when there was nothing to count.
+// Run creates the dataset, sends visits until the time or request limit is reached or ctx is done,
+// and deletes the dataset. The stats are nil only if no request was sent.
 func Run(ctx context.Context, c Config, out io.Writer) (*requestStats, error) {
 	now := time.Now()
 	t, err := newDataset(c, now)
@@ -25,31 +25,31 @@ func Run(ctx context.Context, c Config, out io.Writer) (*requestStats, error) {
 	defer v.http.CloseIdleConnections()
 	if !c.Keep {
 		defer func() {
-			w := newVisitor(c, now) // what it counts is not part of the load
+			w := newVisitor(c, now) // cleanup requests are not counted as load
 			defer w.http.CloseIdleConnections()
 			if err := cleanUp(ctx, c, t, w); err != nil {
-				fmt.Fprintf(out, "not all that begins with %s could be removed: %v\n", t.prefix, err)
+				fmt.Fprintf(out, "failed to delete some data with the prefix %s: %v\n", t.prefix, err)
 			}
 		}()
 	}
 	return v.stats, generateLoad(ctx, c, t, v, out)
 }
 
-// generateLoad makes the town and sends the visits, both within c.For and c.Requests.
+// generateLoad creates the dataset and sends the visits, both within c.For and c.Requests.
 func generateLoad(ctx context.Context, c Config, t *dataset, v *visitor, out io.Writer) error {
 	during, cancel := context.WithTimeoutCause(ctx, c.For, errBudgetSpent)
 	defer cancel()
 	if err := t.create(during, v); err != nil {
 		if ctx.Err() == nil && during.Err() != nil {
-			return fmt.Errorf("-for %s was over before all users and categories were made; allow more time, or fewer of them: %w", c.For, err)
+			return fmt.Errorf("-for %s expired before all users and categories were created; allow more time or create fewer: %w", c.For, err)
 		}
 		return err
 	}
-	fmt.Fprintf(out, "visiting %d categories for %s, at most %d requests; what is made begins with %s\n", c.Categories, c.For, c.Requests, t.prefix)
+	fmt.Fprintf(out, "visiting %d categories for %s, at most %d requests; created names have the prefix %s\n", c.Categories, c.For, c.Requests, t.prefix)
 	return runVisits(during, c, t, v)
 }
 
-// cleanUp takes the town away, one request for each who and what of it, within clearing.
+// cleanUp deletes the dataset within cleanupTimeout, with one request per user and category.
 func cleanUp(ctx context.Context, c Config, t *dataset, v *visitor) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
@@ -57,8 +57,8 @@ func cleanUp(ctx context.Context, c Config, t *dataset, v *visitor) error {
 	return t.remove(ctx, v)
 }
 
-// runVisits begins each at its time whether or not earlier ones are answered, as people
-// do, but no more than c.People at once.
+// runVisits starts each visit on schedule, whether or not earlier ones have finished, up to
+// c.Concurrency at a time.
 func runVisits(ctx context.Context, c Config, t *dataset, v *visitor) error {
 	r := rand.New(rand.NewPCG(c.Seed, 3))
 	favorites := rand.NewZipf(r, c.Skew, 1, uint64(c.Categories-1))
@@ -77,7 +77,7 @@ func runVisits(ctx context.Context, c Config, t *dataset, v *visitor) error {
 		}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			_ = v.visit(ctx, t, visitRand, favorite) // spent, or over: the loop sees it too
+			_ = v.visit(ctx, t, visitRand, favorite) // the loop also notices when the budget or the time runs out
 		})
 	}
 	if err := context.Cause(ctx); err != nil && !errors.Is(err, errBudgetSpent) && !errors.Is(err, context.Canceled) {

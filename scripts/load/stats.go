@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// requestStats counts answers by method and status, and how long they took.
+// requestStats counts responses by method and status and records their latency.
 type requestStats struct {
 	mu        sync.Mutex
 	responses map[string]int64
 	failures  int64
 	total     int64
-	samples   []string // of failures, the first few
+	samples   []string // the first few failures
 	latency   histogram
-	skipped   int64 // visits not begun, for everybody was busy
+	skipped   int64 // visits skipped because of the concurrency limit
 }
 
 const maxSamples = 5
@@ -31,7 +31,7 @@ func (t *requestStats) add(method string, status int, body string, took time.Dur
 	}
 	key := fmt.Sprintf("%s %d", method, status)
 	if status == 0 {
-		key = method + " no answer"
+		key = method + " no response"
 	}
 	t.responses[key]++
 	t.total++
@@ -64,11 +64,11 @@ func (t *requestStats) print(out io.Writer) {
 		fmt.Fprintf(out, "  failed: %s\n", s)
 	}
 	if t.skipped > 0 {
-		fmt.Fprintf(out, "%d visits were left out, for everybody was busy: raise -people, or the service is too slow for this rate\n", t.skipped)
+		fmt.Fprintf(out, "%d visits were skipped at the concurrency limit: raise -people, or the service is too slow for this rate\n", t.skipped)
 	}
 }
 
-// histogram keeps times in buckets an eighth of a power of two wide: 12% off at most.
+// histogram records durations in eight buckets per power of two, so the error is at most 12%.
 type histogram struct {
 	counts  [64 * 8]int64
 	total   int64
@@ -87,7 +87,7 @@ func bucketIndex(d time.Duration) int {
 	return top*8 + int(n>>(top-3)&7)
 }
 
-// quantile is the upper edge of the bucket that holds the q-th part.
+// quantile returns the upper edge of the bucket that contains the q-quantile.
 func (h *histogram) quantile(q float64) time.Duration {
 	want := int64(q * float64(h.total))
 	var seen int64

@@ -15,23 +15,22 @@ import (
 	"time"
 )
 
-// How many of a hundred visits do what beside reading: a guess, that most people only
-// look.
+// The shares of visits that do more than read. They are a guess based on most users only browsing.
 const (
 	votePercent = 20
 	postPercent = 5
-	pageSize    = 20 // acts that a feed asks for at once
+	pageSize    = 20 // acts per feed request
 )
 
-// errBudgetSpent says that the run's requests are used up.
-var errBudgetSpent = errors.New("all requests are spent")
+// errBudgetSpent means that the run has reached its request limit.
+var errBudgetSpent = errors.New("request limit reached")
 
-// visitor sends requests and counts what comes back.
+// visitor sends requests and records the results.
 type visitor struct {
 	c         Config
 	http      *http.Client
 	stats     *requestStats
-	remaining atomic.Int64 // requests
+	remaining atomic.Int64 // requests left in the budget
 	turn      atomic.Uint64
 	actIDs    atomic.Int64
 }
@@ -42,12 +41,12 @@ func newVisitor(c Config, now time.Time) *visitor {
 		Transport: &http.Transport{MaxIdleConns: maxConcurrency, MaxIdleConnsPerHost: maxConcurrency, IdleConnTimeout: 30 * time.Second, DisableCompression: true},
 	}}
 	v.remaining.Store(c.Requests)
-	v.actIDs.Store(now.UnixMilli() * 1000) // beyond what the page uses
+	v.actIDs.Store(now.UnixMilli() * 1000) // above the IDs that the web page uses
 	return v
 }
 
-// do sends one request and returns its body. An answer of 400 or more, or none, is
-// counted as failed; the error is then nil unless the run should end.
+// do sends one request and returns the response body. A status of 400 or more, or no response,
+// counts as a failure. The error is non-nil only if the run should stop.
 func (v *visitor) do(ctx context.Context, method, path string, body any) (status int, response []byte, err error) {
 	if v.remaining.Add(-1) < 0 {
 		return 0, nil, errBudgetSpent
@@ -72,7 +71,7 @@ func (v *visitor) do(ctx context.Context, method, path string, body any) (status
 	resp, err := v.http.Do(req)
 	if err != nil {
 		if ctx.Err() != nil {
-			return 0, nil, ctx.Err() // the end of the run, not a fault of the service
+			return 0, nil, ctx.Err() // the run is over; the service did not fail
 		}
 		v.stats.add(method, 0, err.Error(), time.Since(start))
 		return 0, nil, nil
@@ -83,21 +82,21 @@ func (v *visitor) do(ctx context.Context, method, path string, body any) (status
 		if ctx.Err() != nil {
 			return 0, nil, ctx.Err()
 		}
-		v.stats.add(method, 0, "answer cut: "+err.Error(), time.Since(start))
+		v.stats.add(method, 0, "truncated response: "+err.Error(), time.Since(start))
 		return 0, nil, nil
 	}
 	v.stats.add(method, resp.StatusCode, string(response), time.Since(start))
 	return resp.StatusCode, response, nil
 }
 
-// mustSucceed is do for what a run cannot go on without.
+// mustSucceed is like do, but returns an error unless the request succeeds.
 func (v *visitor) mustSucceed(ctx context.Context, method, path string, body any) error {
 	status, response, err := v.do(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
 	if status == 0 {
-		return fmt.Errorf("%s %s: no answer; does the service run there?", method, path)
+		return fmt.Errorf("%s %s: no response; is the service running at this address?", method, path)
 	}
 	if status >= 300 {
 		return fmt.Errorf("%s %s: %d %.200s", method, path, status, response)
@@ -105,8 +104,8 @@ func (v *visitor) mustSucceed(ctx context.Context, method, path string, body any
 	return nil
 }
 
-// visit is what one person does: looks at the categories and at the feed of a
-// favourite one; sometimes votes for one of its acts, sometimes posts one.
+// visit simulates one user, who lists the categories, reads the feed of a favorite, and sometimes
+// votes for an act or posts one.
 func (v *visitor) visit(ctx context.Context, t *dataset, r *rand.Rand, favorite uint64) error {
 	category := t.categories[favorite]
 	feed := "/api/v1/categories/" + url.PathEscape(category) + "/acts"

@@ -26,26 +26,26 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// pebblePackage is the ACME server that Let's Encrypt tests clients with, from the Go module proxy.
+// pebblePackage is Let's Encrypt's ACME test server, which is fetched from the Go module proxy.
 const pebblePackage = "github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3"
 
-// ACMEServer is a real one, on this machine alone.
+// ACMEServer is a real ACME server that listens on loopback.
 type ACMEServer struct {
 	Directory string
-	CA        string         // file with the certificate that the server shows
-	Roots     *x509.CertPool // of the certificates that it makes
+	CA        string         // file with the server's TLS certificate
+	Roots     *x509.CertPool // roots of the certificates that it issues
 }
 
-// ACME builds and starts a server that takes a name for the client's if it answers at port, on
-// the addresses that the name has at that moment, and whose certificates live so long. Where it
-// cannot be built the test is skipped, but not in CI.
+// ACME builds and starts an ACME server. It validates a name by connecting to port on the addresses
+// that the name currently has, and issues certificates with the given lifetime. If the server
+// cannot be built, the test is skipped, or fails in CI.
 func ACME(t *testing.T, port int, lifetime time.Duration, addresses func(name string) []net.IP) ACMEServer {
 	t.Helper()
 	return ACMEWithBinding(t, port, lifetime, addresses, nil)
 }
 
-// ACMEWithBinding is ACME for a server that requires external account binding with one of
-// hmacKeys (base64url, by key ID), unless there are none.
+// ACMEWithBinding is like ACME, but if hmacKeys (base64url, by key ID) is not empty, the server
+// requires external account binding with one of them.
 func ACMEWithBinding(t *testing.T, port int, lifetime time.Duration, addresses func(name string) []net.IP, hmacKeys map[string]string) ACMEServer {
 	t.Helper()
 	dir := t.TempDir()
@@ -56,7 +56,7 @@ func ACMEWithBinding(t *testing.T, port int, lifetime time.Duration, addresses f
 		t.Skip(err)
 	}
 	public, private := FreeAddr(t), FreeAddr(t)
-	cert, key := Certificate(t, dir, "127.0.0.2") // of FreeAddr
+	cert, key := Certificate(t, dir, "127.0.0.2") // the address that FreeAddr uses
 	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
 		"listenAddress": public, "managementListenAddress": private, "certificate": cert, "privateKey": key, "httpPort": port, "tlsPort": 1, "keyAlgorithm": "ecdsa",
 		"externalAccountBindingRequired": len(hmacKeys) > 0, "externalAccountMACKeys": hmacKeys,
@@ -87,15 +87,15 @@ func ACMEWithBinding(t *testing.T, port int, lifetime time.Duration, addresses f
 	return ACMEServer{"https://" + public + "/dir", cert, fetchRoots(t, cert, "https://"+private+"/roots/0")}
 }
 
-// Certificate writes a certificate for hosts that is its own CA, and its key, and returns the
-// files.
+// Certificate writes a self-signed certificate for hosts and its key to dir and returns their
+// paths.
 func Certificate(t testing.TB, dir string, hosts ...string) (cert, key string) {
 	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "its own"}, NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true, BasicConstraintsValid: true}
+	c := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "self-signed"}, NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true, BasicConstraintsValid: true}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {
 			c.IPAddresses = append(c.IPAddresses, ip)
@@ -120,7 +120,7 @@ func Certificate(t testing.TB, dir string, hosts ...string) (cert, key string) {
 	return cert, key
 }
 
-// fetchRoots waits for the server, and asks it what its certificates are signed by.
+// fetchRoots waits for the server to start and fetches its root certificates.
 func fetchRoots(t *testing.T, ca, url string) *x509.CertPool {
 	t.Helper()
 	b, err := os.ReadFile(ca)
@@ -147,8 +147,8 @@ func fetchRoots(t *testing.T, ca, url string) *x509.CertPool {
 	}
 }
 
-// serveDNS answers questions of DNS for every name by those addresses, over TCP as pebble asks; it
-// returns where.
+// serveDNS starts a DNS server that resolves every name with addresses, and returns its address. It
+// uses TCP, as pebble does.
 func serveDNS(t *testing.T, addresses func(name string) []net.IP) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -166,7 +166,7 @@ func serveDNS(t *testing.T, addresses func(name string) []net.IP) string {
 			serving.Go(func() {
 				defer c.Close()
 				c.SetDeadline(time.Now().Add(5 * time.Second))
-				var size [2]byte // goes before each message
+				var size [2]byte // length prefix of each message
 				if _, err := io.ReadFull(c, size[:]); err != nil {
 					return
 				}

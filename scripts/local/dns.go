@@ -14,15 +14,15 @@ import (
 	"time"
 )
 
-// DNS is a server of names, the real Knot, that keeps example.com and takes updates of the
-// addresses of acts.example.com, signed with a key.
+// DNS is a real Knot DNS server for example.com. It accepts signed updates of the addresses of
+// acts.example.com.
 type DNS struct {
 	Addr string // host:port, tcp and udp
-	Key  string // the file of the key
+	Key  string // path of the TSIG key file
 
 	t    testing.TB
 	dir  string
-	stop func() // of the process
+	stop func() // stops the process
 }
 
 const knotConfig = `server:
@@ -59,15 +59,15 @@ ns 60 A 127.0.0.1
 other 60 CNAME ns
 `
 
-// NewDNS starts one, with records as more lines of its zone file. Where it is not installed the
-// test is skipped, but not in CI.
+// NewDNS starts a server with records appended to its zone file. If Knot is not installed, the test
+// is skipped, or fails in CI.
 func NewDNS(t testing.TB, records ...string) *DNS {
 	t.Helper()
 	if _, err := exec.LookPath("knotd"); err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatal(err)
 		}
-		t.Skip("no DNS server here: install knot")
+		t.Skip("knotd is missing: apt install knot")
 	}
 	d := &DNS{Addr: FreeAddr(t), t: t, dir: t.TempDir()}
 	d.Key = filepath.Join(d.dir, "key")
@@ -86,7 +86,7 @@ func NewDNS(t testing.TB, records ...string) *DNS {
 	return d
 }
 
-// Start has it serve again what it served when it was stopped.
+// Start starts the server with the records that it had when it was stopped.
 func (d *DNS) Start() {
 	d.t.Helper()
 	cmd := exec.Command("knotd", "-c", filepath.Join(d.dir, "config"))
@@ -112,10 +112,10 @@ func (d *DNS) Start() {
 	}
 }
 
-// Stop ends it.
+// Stop stops the server.
 func (d *DNS) Stop() { d.stop() }
 
-// Resolver asks this server and keeps nothing.
+// Resolver returns a resolver that queries this server without caching.
 func (d *DNS) Resolver() *net.Resolver {
 	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, network, d.Addr)

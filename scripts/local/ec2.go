@@ -8,10 +8,10 @@ import (
 	"sync"
 )
 
-// EC2 answers as that service does, as far as orchaws asks it. Instances that nobody has
-// terminated run. The zero value is ready.
+// EC2 is a fake of the parts of the EC2 API that orchaws uses. Every instance is running until it
+// is terminated. The zero value is ready to use.
 type EC2 struct {
-	// Moved is told when an Elastic IP gets to another private address; it may be nil.
+	// Moved, if not nil, is called when an Elastic IP is associated with a private address.
 	Moved func(public, private string)
 
 	mu         sync.Mutex
@@ -24,10 +24,10 @@ type EC2 struct {
 // Interface is the network interface of an instance. It outlives the instance.
 type Interface struct{ ID, Instance, Primary, Second string }
 
-// elasticIP is an Elastic IP; private is empty while it is nowhere.
+// elasticIP is an Elastic IP. private is empty while it is not associated.
 type elasticIP struct{ id, public, tag, private string }
 
-// Terminate has an instance be gone from now on.
+// Terminate marks an instance as terminated.
 func (e *EC2) Terminate(instance string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -37,7 +37,7 @@ func (e *EC2) Terminate(instance string) {
 	e.terminated[instance] = true
 }
 
-// Refuse has an action be one that the caller may not do.
+// Refuse sets whether an action fails with UnauthorizedOperation.
 func (e *EC2) Refuse(action string, refused bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -47,7 +47,7 @@ func (e *EC2) Refuse(action string, refused bool) {
 	e.refused[action] = refused
 }
 
-// Attach gives an instance an interface, in the place of that of the same ID.
+// Attach attaches an interface to an instance, replacing any interface with the same ID.
 func (e *EC2) Attach(i Interface) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -55,14 +55,14 @@ func (e *EC2) Attach(i Interface) {
 	e.interfaces = append(e.interfaces, i)
 }
 
-// Allocate makes an Elastic IP that has a tag, as NAME=VALUE, and is nowhere.
+// Allocate creates an unassociated Elastic IP with a tag in the form NAME=VALUE.
 func (e *EC2) Allocate(public, tag string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.addresses = append(e.addresses, elasticIP{id: fmt.Sprintf("eipalloc-%017x", len(e.addresses)+1), public: public, tag: tag})
 }
 
-// At is the instance that an Elastic IP leads to, or empty.
+// InstanceFor returns the instance that an Elastic IP is associated with, or "".
 func (e *EC2) At(public string) string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -74,7 +74,8 @@ func (e *EC2) At(public string) string {
 	return ""
 }
 
-// interfaceWithIP is the interface that has a private address, with no instance if that is terminated.
+// interfaceWithIP returns the interface that has a private address. Its Instance is empty if the
+// instance is terminated.
 func (e *EC2) interfaceWithIP(private string) Interface {
 	for _, i := range e.interfaces {
 		if private != "" && (i.Primary == private || i.Second == private) {
@@ -106,7 +107,7 @@ func (e *EC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// writeEC2Error is an error as the API's reference has it.
+// writeEC2Error writes an error in the format of the EC2 API reference.
 func writeEC2Error(w http.ResponseWriter, status int, code, message string) {
 	w.WriteHeader(status)
 	fmt.Fprintf(w, "<Response><Errors><Error><Code>%s</Code><Message>%s</Message></Error></Errors><RequestID>0</RequestID></Response>", code, message)

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Engine is a Docker Engine of its own, as another machine has one. It has no images.
+// Engine is a separate Docker Engine, like that of another machine. It starts without images.
 type Engine struct {
 	Dir  string
 	Host string // for DOCKER_HOST
@@ -22,8 +22,8 @@ type Engine struct {
 	dockerd, containerd *daemon
 }
 
-// StartEngine starts an engine in a directory. Its containers have the addresses of 10.net.n.0/24
-// on a bridge of their own. It takes root. Stop ends it.
+// StartEngine starts an engine in dir. Its containers get addresses in 10.net.n.0/24 on a separate
+// bridge. It needs root. Call Stop to shut it down.
 func StartEngine(ctx context.Context, kind EngineKind, dir string, net, n int) (*Engine, error) {
 	e := &Engine{Dir: dir, Host: "unix://" + filepath.Join(dir, "s")}
 	bridge := bridgeName(net, n)
@@ -61,8 +61,8 @@ disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"
 address = "%[1]s/c"
 `
 
-// start starts the daemons and waits until dockerd responds. The engine has a containerd of its
-// own, because in that of the machine all engines would share their images.
+// start starts the daemons and waits until dockerd responds. Each engine has its own containerd,
+// because engines that share one would also share their images.
 func (e *Engine) start(ctx context.Context, kind EngineKind) error {
 	programs, err := kind.Programs(ctx)
 	if err != nil {
@@ -71,7 +71,7 @@ func (e *Engine) start(ctx context.Context, kind EngineKind) error {
 	in := func(name string) string { return filepath.Join(e.Dir, name) }
 	if err := errors.Join(
 		os.WriteFile(in("containerd.toml"), fmt.Appendf(nil, containerdConfig, e.Dir), 0o600),
-		os.WriteFile(in("config.json"), []byte(kind.daemonConfig()), 0o600), // not the machine's, which may say otherwise
+		os.WriteFile(in("config.json"), []byte(kind.daemonConfig()), 0o600), // the machine's configuration may differ
 	); err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (e *Engine) Docker(ctx context.Context, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// Stop ends the engine and removes all that it had; its containers are to be gone.
+// Stop stops the engine and removes its data. Its containers must already have been removed.
 func (e *Engine) Stop() error {
 	if e.bridge == "" {
 		return nil
@@ -127,7 +127,7 @@ type daemon struct {
 	done chan struct{}
 }
 
-// startDaemon starts a program of the directory programs, or of PATH if that is empty.
+// startDaemon starts a binary from the directory programs, or from PATH if that is empty.
 func startDaemon(programs, logPath, name string, args ...string) (*daemon, error) {
 	log, err := os.OpenFile(logPath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// EngineKind says which Docker an Engine runs, and with which image store.
+// EngineKind selects the Docker release and the image store of an Engine.
 type EngineKind string
 
 const (

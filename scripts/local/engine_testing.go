@@ -11,8 +11,8 @@ import (
 // engineStartLimit includes the download of Debian 13's packages.
 const engineStartLimit = 10 * time.Minute
 
-// EngineForTest starts an engine of that kind, which ends with the test. Without root, Docker or
-// mmdebstrap the test is skipped, or fails if CI=true.
+// EngineForTest starts an engine of that kind and stops it when the test ends. Without root, Docker
+// or mmdebstrap the test is skipped, or fails if CI=true.
 func EngineForTest(t testing.TB, kind EngineKind) *Engine {
 	t.Helper()
 	unavailable := t.Skipf

@@ -8,9 +8,9 @@ import (
 	"go.uber.org/goleak"
 )
 
-// Ended runs the tests of a package that uses memberlist, and fails where goroutines are left. A
-// probe of memberlist outlives its Shutdown by up to the probe interval times its health score,
-// 2.4 s: longer than goleak waits by itself.
+// RunWithLeakCheck runs the tests of a package that uses memberlist and fails if goroutines leak. A
+// memberlist probe can outlive Shutdown by the probe interval times the health score, 2.4 s, which
+// is longer than goleak waits.
 func Ended(m *testing.M) (code int) {
 	if code = m.Run(); code == 0 {
 		err := goleak.Find()
@@ -18,7 +18,7 @@ func Ended(m *testing.M) (code int) {
 			err = goleak.Find()
 		}
 		if err != nil {
-			fmt.Fprintln(os.Stderr, "goroutines are left:", err)
+			fmt.Fprintln(os.Stderr, "leaked goroutines:", err)
 			code = 1
 		}
 	}

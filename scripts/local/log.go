@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Logger logs to a test from a level on, and with -v from Info on. It drops what others, who
-// do not end with the test, have to say after it.
+// Logger returns a logger that writes to the test's output at the given level, or at Info with -v.
+// It discards messages from goroutines that outlive the test.
 func Logger(t testing.TB, level slog.Level) *slog.Logger {
 	if testing.Verbose() {
 		level = min(level, slog.LevelInfo)

@@ -12,16 +12,16 @@ import (
 	"testing"
 )
 
-// Postgres is a PostgreSQL of the test's own, on a unix socket.
+// Postgres is a PostgreSQL server for one test, on a Unix socket.
 type Postgres struct {
-	Bin, Dir string               // its programs; its folder, with the socket
-	As       *syscall.SysProcAttr // whom it runs as
+	Bin, Dir string               // directories of the binaries, and of the data and socket
+	As       *syscall.SysProcAttr // sets the user that it runs as
 	Cmd      *exec.Cmd
-	Wait     func() error // returns when Cmd has ended
+	Wait     func() error // waits for Cmd to exit
 }
 
-// NewPostgres starts Debian's server in a new folder; it ends with the test. Where there is
-// none the test is skipped, but not in CI.
+// NewPostgres starts Debian's PostgreSQL in a new directory and stops it when the test ends. If it
+// is not installed, the test is skipped, or fails in CI.
 func NewPostgres(t testing.TB) *Postgres {
 	t.Helper()
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
@@ -32,7 +32,7 @@ func NewPostgres(t testing.TB) *Postgres {
 		t.Skip("no PostgreSQL server is installed (apt-get install postgresql)")
 	}
 	slices.Sort(found)
-	dir, err := os.MkdirTemp("", "pg") // not t.TempDir(): the server's user must get in, and a socket's path is short
+	dir, err := os.MkdirTemp("", "pg") // not t.TempDir(): the server's user needs access, and socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func NewPostgres(t testing.TB) *Postgres {
 	return p
 }
 
-// Start starts it over what is in its folder.
+// Start starts the server on its existing data.
 func (p *Postgres) Start(t testing.TB) {
 	t.Helper()
 	p.Cmd = exec.Command(filepath.Join(p.Bin, "postgres"), "-D", filepath.Join(p.Dir, "data"), "-k", p.Dir, "-c", "listen_addresses=", "-c", "max_connections=150")
@@ -76,7 +76,7 @@ func (p *Postgres) Start(t testing.TB) {
 	}
 }
 
-// DSN by the socket in a folder.
+// DSN returns the connection string for the socket in dir.
 func (p *Postgres) DSN(dir string) string {
 	return fmt.Sprintf("postgres://acts@/postgres?host=%s", dir)
 }

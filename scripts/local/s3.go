@@ -1,8 +1,8 @@
-// Package local is what the tests of any room may need of this machine: folders in memory,
-// and servers of others, which are the real programs.
+// Package local provides helpers for the tests of all packages: in-memory directories, and real
+// third-party servers on this machine.
 //
-// It promises that they end with the test. It knows nothing of ours, so that any test may
-// import it.
+// Everything that it starts is stopped when the test ends. It imports no other package of this
+// project, so any test may import it.
 package local
 
 import (
@@ -18,20 +18,20 @@ import (
 	"time"
 )
 
-// gatewayPackage of S3: a real server over a folder, from the Go module proxy.
+// gatewayPackage is a real S3 server that stores objects in a directory. It is fetched from the Go
+// module proxy.
 const gatewayPackage = "github.com/versity/versitygw/cmd/versitygw@v1.8.0"
 
-// Credentials are those of S3, by the names that the environment has them by. Tests that run
-// side by side set them before, for all.
+// Credentials holds the S3 credentials by environment variable. Parallel tests must set them once,
+// before any of them starts.
 var Credentials = map[string]string{"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "a-secret-of-the-test"}
 
-// BuildS3 puts the server's program, versitygw, into a folder outside of this module.
+// BuildS3 builds the server, versitygw, into a directory outside this module.
 func BuildS3(ctx context.Context, into string) error { return buildTool(ctx, gatewayPackage, into) }
 
-// S3 builds and starts a server with an empty bucket, and has the environment hold the
-// credentials for it. It returns the bucket's URL, as --photos and --snapshot-to want it,
-// and the folder that the server keeps it in. Where it cannot be built the test is
-// skipped, but not in CI.
+// S3 builds and starts a server with an empty bucket and sets the credentials in the environment.
+// It returns the bucket's URL, in the form that --photos and --snapshot-to take, and the directory
+// that holds the bucket. If the server cannot be built, the test is skipped, or fails in CI.
 func S3(t *testing.T) (url, dir string) {
 	t.Helper()
 	bin := t.TempDir()
@@ -83,10 +83,10 @@ func S3(t *testing.T) (url, dir string) {
 	return "s3://bucket?region=us-east-1&use_path_style=true&endpoint=http://" + addr, dir
 }
 
-// FreeAddr is an address that nobody listens on now.
+// FreeAddr returns an address that is currently unused.
 func FreeAddr(t testing.TB) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.2:0") // not where tests listen, and may be given the port
+	l, err := net.Listen("tcp", "127.0.0.2:0") // not 127.0.0.1, where another test could be given the same port
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// Serve has f speak with whoever connects to the address, until the test ends. It closes each
-// connection when f returns.
+// Serve listens until the test ends and calls f for each connection. It closes the connection when
+// f returns.
 func Serve(t testing.TB, f func(*net.TCPConn)) (addr string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

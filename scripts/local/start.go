@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// Start starts a program that ends with this process at the latest, however that ends. wait
-// returns when it has ended.
+// Start starts a command that is killed when this process exits for any reason. wait waits for the
+// command to exit.
 func Start(cmd *exec.Cmd) (wait func() error, err error) {
 	var attr syscall.SysProcAttr
 	if cmd.SysProcAttr != nil {
@@ -18,7 +18,7 @@ func Start(cmd *exec.Cmd) (wait func() error, err error) {
 	started, done := make(chan error, 1), make(chan struct{})
 	var waitErr error
 	go func() {
-		// The kernel takes the end of the thread that starts it for that of the parent.
+		// The kernel sends Pdeathsig when the thread that started the child exits.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		defer close(done)

@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// Manager is to a node what systemd is: it hears how the node is, and keeps the sockets that
-// the node gives it for its next life (sd_notify(3), FDSTORE=1).
+// FakeSystemd plays the part of systemd for a node. It receives the node's notifications and stores
+// its sockets across restarts (sd_notify(3), FDSTORE=1).
 type Manager struct {
 	conn          *net.UnixConn
 	done          chan struct{}
@@ -22,7 +22,7 @@ type Manager struct {
 	storedFDs     []int
 }
 
-// NewManager listens in a folder until Close.
+// NewFakeSystemd listens on a socket in dir until Close is called.
 func NewManager(dir string) (*Manager, error) {
 	m := &Manager{done: make(chan struct{})}
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
@@ -34,10 +34,10 @@ func NewManager(dir string) (*Manager, error) {
 	return m, nil
 }
 
-// Address is where it listens, for NOTIFY_SOCKET.
+// Address returns the value for NOTIFY_SOCKET.
 func (m *Manager) Address() string { return m.conn.LocalAddr().String() }
 
-// Close ends it, and lets go of the sockets.
+// Close stops listening and closes the stored sockets.
 func (m *Manager) Close() {
 	m.conn.Close()
 	<-m.done
@@ -80,17 +80,17 @@ func (m *Manager) handleNotification(message string, rights []byte) {
 	}
 }
 
-// Heard is an error until a node has said line.
+// CheckNotified returns an error unless the node has sent the given notification.
 func (m *Manager) Heard(line string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !slices.Contains(m.notifications, line) {
-		return fmt.Errorf("heard %q", m.notifications)
+		return fmt.Errorf("received only %q", m.notifications)
 	}
 	return nil
 }
 
-// Main is the number of the process that a node has named as its own last, or 0.
+// Main returns the last MAINPID that the node has sent, or 0.
 func (m *Manager) Main() (pid int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -102,8 +102,8 @@ func (m *Manager) Main() (pid int) {
 	return pid
 }
 
-// Kept are copies of the sockets, under the name that a node gives them. Who gets them closes
-// them.
+// Kept returns duplicates of the stored sockets, with the name that a node gives them. The caller
+// must close them.
 func (m *Manager) Kept() (files []*os.File, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -6,15 +6,15 @@ import (
 	"testing"
 )
 
-// memoryDir is where Linux keeps files in memory.
+// memoryDir is the in-memory file system of Linux.
 const memoryDir = "/dev/shm"
 
-// minFreeBytes is how many free bytes the logs of a test's nodes may need.
+// minFreeBytes is the space that the Raft logs of a test's nodes may need.
 const minFreeBytes = 1 << 30
 
-// Folder makes a folder that ends with the test, in memory where there is room: a disk that
-// is busy with the work of others holds an fsync up for longer than an election takes. The
-// end-to-end tests whose nodes have engines of their own keep their logs on the real disk.
+// TempDir creates a directory that is removed when the test ends. It is in memory if there is
+// enough space, because an fsync on a busy disk can take longer than an election timeout.
+// End-to-end tests whose nodes have their own engines keep their logs on the real disk.
 func Folder(t testing.TB) string {
 	t.Helper()
 	in := ""
@@ -22,7 +22,7 @@ func Folder(t testing.TB) string {
 	if syscall.Statfs(memoryDir, &x) == nil && x.Bavail*uint64(x.Bsize) > minFreeBytes {
 		in = memoryDir
 	}
-	dir, err := os.MkdirTemp(in, "orch") // the path of a socket is short
+	dir, err := os.MkdirTemp(in, "orch") // short, because socket paths are limited in length
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// waitTimeout is how long a condition may take on a machine with much else to do.
+// waitTimeout is generous, so that tests pass on a heavily loaded machine.
 const waitTimeout = time.Minute
 
-// Until waits for a condition; the test ends when it does not come true.
+// WaitFor polls until condition returns true, and fails the test after waitTimeout.
 func Until(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 	deadline := time.After(waitTimeout)
@@ -17,7 +17,7 @@ func Until(t testing.TB, what string, condition func() bool) {
 	for !condition() {
 		select {
 		case <-deadline:
-			t.Fatalf("not within %v: %s", waitTimeout, what)
+			t.Fatalf("timed out after %v waiting for: %s", waitTimeout, what)
 		case <-tick.C:
 		}
 	}

@@ -23,10 +23,10 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// Domain is the name of the machines, as the module's variable has it.
+// Domain is the value of the module's domain variable.
 const Domain = "acts.example.com"
 
-// Buckets, as state.tf makes them.
+// The buckets that state.tf creates.
 const (
 	joinBucket     = "lab-notices"
 	snapshotBucket = "lab-snapshots"
@@ -35,9 +35,9 @@ const (
 // packageObject is where package.tf uploads the package.
 const packageObject = joinBucket + "/orch.deb"
 
-// startCloud starts the machine that is AWS to the others (scripts/machines/cloud), which fetch the
-// package from its bucket as with package_file, and writes their user data. The domain means
-// their places.
+// startCloud starts the container that simulates AWS (scripts/machines/cloud) and renders the
+// machines' user data. The machines fetch the package from its bucket, as they do with
+// package_file. Domain resolves to their addresses.
 func (l *Lab) startCloud(ctx context.Context, root, deb string, machines int) error {
 	at := "http://" + l.addr(cloudHost)
 	l.env = map[string]string{
@@ -45,7 +45,7 @@ func (l *Lab) startCloud(ctx context.Context, root, deb string, machines int) er
 		"AWS_ENDPOINT_URL_EC2":              at + ":8001",
 		"AWS_EC2_METADATA_SERVICE_ENDPOINT": at + ":8002/", // awscli appends a path without a slash
 		"AWS_ENDPOINT_URL_S3":               at + ":8003",
-		"AWS_ENDPOINT_URL":                  at + ":1", // nobody listens there
+		"AWS_ENDPOINT_URL":                  at + ":1", // a closed port
 	}
 	dir, err := os.MkdirTemp("", "cloud")
 	if err != nil {
@@ -55,7 +55,7 @@ func (l *Lab) startCloud(ctx context.Context, root, deb string, machines int) er
 	build := exec.CommandContext(ctx, "go", "build", "-o", dir, "./scripts/machines/cloud")
 	build.Dir, build.Env = root, local.Static()
 	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("build the cloud: %w\n%s", err, out)
+		return fmt.Errorf("build the cloud simulator: %w\n%s", err, out)
 	}
 	if err := local.BuildS3(ctx, dir); err != nil {
 		return err
@@ -99,8 +99,8 @@ func (l *Lab) startCloud(ctx context.Context, root, deb string, machines int) er
 	})
 }
 
-// actsSpec is the file of the photo service as acts.tf makes it where there is no database: one
-// container, with its data on the disk of one machine.
+// actsSpec returns the spec of the photo service as acts.tf renders it without a database: one
+// container, with its data on one machine's disk.
 func actsSpec(root string) ([]byte, error) {
 	text, err := os.ReadFile(filepath.Join(root, "deploy/acts.yaml"))
 	if err != nil {
@@ -116,7 +116,7 @@ func actsSpec(root string) ([]byte, error) {
 	return yaml.Marshal(spec)
 }
 
-// renderUserData is first-boot.sh as main.tf gives it to each machine.
+// renderUserData renders first-boot.sh as main.tf does.
 func renderUserData(root string, deb []byte) (string, error) {
 	source, err := os.ReadFile(filepath.Join(root, "deploy/aws/first-boot.sh"))
 	if err != nil {
@@ -140,19 +140,19 @@ func renderUserData(root string, deb []byte) (string, error) {
 	return text.AsString(), nil
 }
 
-// ensureImage is the name of the machines' image, which is built where there is none of its sources.
+// ensureImage returns the name of the machine image and builds it if its sources have changed.
 func ensureImage(ctx context.Context, root string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(root, "scripts/machines/image"))
 	var output bytes.Buffer
 	cmd.Stderr = &output
 	name, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("the image of the machines: %w\n%s", err, output.Bytes())
+		return "", fmt.Errorf("build the machine image: %w\n%s", err, output.Bytes())
 	}
 	return strings.TrimSpace(string(name)), nil
 }
 
-// containerFile is put into a container before it starts; all may read and run it.
+// containerFile is a file that is copied into a container before it starts, with mode 0755.
 type containerFile struct {
 	path    string
 	content []byte

@@ -13,11 +13,11 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// ErrNotFound says that there is no lab of a name.
-var ErrNotFound = errors.New("there is no such lab")
+// ErrNotFound means that no lab with the given name is running.
+var ErrNotFound = errors.New("lab not found")
 
-// Find returns a lab that is up, whoever made it. Machines can be broken and mended in it, and not
-// launched: what they are made of is known to its maker alone.
+// Find returns a running lab, which another process may have created. The result supports injecting
+// and reverting faults but not Launch, because only the lab's creator has the image and user data.
 func Find(ctx context.Context, name string) (*Lab, error) {
 	ids, err := testcluster.Docker(ctx, "ps", "-q", "--filter", "label="+labLabel+"="+name)
 	if err != nil {
@@ -43,7 +43,7 @@ func Find(ctx context.Context, name string) (*Lab, error) {
 	for _, c := range all {
 		n := 0
 		if _, err := fmt.Sscanf(c.Name, "/"+name+"-n%d", &n); err != nil {
-			continue // the client's, or the cloud's
+			continue // the client or the cloud container
 		}
 		ip, err := netip.ParseAddr(c.NetworkSettings.Networks[name].IPAddress)
 		if err != nil {
@@ -51,6 +51,6 @@ func Find(ctx context.Context, name string) (*Lab, error) {
 		}
 		l.Machines = append(l.Machines, l.newMachine(n, int(ip.As4()[3]), ip.String()))
 	}
-	slices.SortFunc(l.Machines, func(a, b *Machine) int { return cmp.Compare(a.Instance, b.Instance) }) // as they were launched
+	slices.SortFunc(l.Machines, func(a, b *Machine) int { return cmp.Compare(a.Instance, b.Instance) }) // in launch order
 	return l, nil
 }

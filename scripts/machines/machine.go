@@ -12,17 +12,17 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// Machine is one that user data has made a node.
+// Machine is a simulated EC2 instance whose user data makes it a node.
 type Machine struct {
-	Name     string // of its container
-	Instance string // and so of its node
+	Name     string // container name
+	Instance string // instance ID, which is also the node ID
 	IP       string
 
 	hostNumber int
 	lab        *Lab
 }
 
-// dockerOptions are what a container needs to be a machine. It gets no more: some engines refuse
+// dockerOptions are the minimum that a container needs to act as a machine. Some engines reject
 // --privileged.
 var dockerOptions = []string{
 	"--cap-add", "SYS_ADMIN", "--cap-add", "NET_ADMIN", "--device", "/dev/fuse", "--cgroupns", "private",
@@ -31,7 +31,7 @@ var dockerOptions = []string{
 	"--memory", "1g", "--pids-limit", "4000", "--stop-signal", "SIGRTMIN+3", "--env", "container=docker",
 }
 
-// Launch boots a new machine at a place in the network, which nobody has now.
+// Launch boots a new machine with the given host number, which must be unused in the lab's network.
 func (l *Lab) Launch(ctx context.Context, hostNumber int) (*Machine, error) {
 	l.launched++
 	m := l.newMachine(l.launched, hostNumber, l.addr(hostNumber))
@@ -46,13 +46,13 @@ func (l *Lab) Launch(ctx context.Context, hostNumber int) (*Machine, error) {
 	return m, err
 }
 
-// newMachine is the n-th that the lab has made.
+// newMachine describes the n-th machine that the lab has launched.
 func (l *Lab) newMachine(n, hostNumber int, ip string) *Machine {
 	return &Machine{Name: fmt.Sprintf("%s-n%d", l.Name, n), Instance: fmt.Sprintf("i-%017x", n), IP: ip, hostNumber: hostNumber, lab: l}
 }
 
-// Replace terminates a machine, with its disk, and launches another one at its address, as the
-// module does.
+// Replace terminates a machine, including its disk, and launches a new one at the same address, as
+// the module does.
 func (l *Lab) Replace(ctx context.Context, m *Machine) (*Machine, error) {
 	if err := m.Terminate(ctx); err != nil {
 		return nil, err
@@ -60,64 +60,65 @@ func (l *Lab) Replace(ctx context.Context, m *Machine) (*Machine, error) {
 	return l.Launch(ctx, m.hostNumber)
 }
 
-// Terminate has a machine be gone for good, and EC2 know it.
+// Terminate removes a machine permanently and reports that to EC2.
 func (m *Machine) Terminate(ctx context.Context) error {
 	m.lab.Machines = slices.DeleteFunc(m.lab.Machines, func(x *Machine) bool { return x == m })
 	_, err := testcluster.Docker(ctx, "rm", "-fv", m.Name)
 	return errors.Join(err, m.lab.reportTerminated(ctx, m.Instance))
 }
 
-// Kill is a power cut: the disk stays.
+// Kill simulates a power cut. The disk is kept.
 func (m *Machine) Kill(ctx context.Context) error {
 	_, err := testcluster.Docker(ctx, "kill", m.Name)
 	return err
 }
 
-// Start boots one that was killed or has ended.
+// Start boots a machine that was killed or has shut down.
 func (m *Machine) Start(ctx context.Context) error {
 	_, err := testcluster.Docker(ctx, "start", m.Name)
 	return err
 }
 
-// Reboot ends what runs on it in good order, and boots it.
+// Reboot shuts the machine down gracefully and boots it again.
 func (m *Machine) Reboot(ctx context.Context) error {
 	_, err := testcluster.Docker(ctx, "restart", "--time", "60", m.Name)
 	return err
 }
 
-// Freeze has everything on the machine stand still until Thaw, which it does not notice.
+// Freeze suspends all processes on the machine until Thaw. They are not notified.
 func (m *Machine) Freeze(ctx context.Context) error {
 	_, err := testcluster.Docker(ctx, "pause", m.Name)
 	return err
 }
 
-// Thaw ends a Freeze.
+// Thaw resumes a frozen machine.
 func (m *Machine) Thaw(ctx context.Context) error {
 	_, err := testcluster.Docker(ctx, "unpause", m.Name)
 	return err
 }
 
-// Disconnect keeps everything from the machine and on it, but for what is within. Mend ends that.
+// Disconnect drops all traffic to and from the machine until Reconnect. Traffic within the machine
+// is unaffected.
 func (m *Machine) Disconnect(ctx context.Context) error {
 	_, err := m.Exec(ctx, "iptables -t raw -I PREROUTING -i eth0 -j DROP && iptables -t mangle -I POSTROUTING -o eth0 -j DROP")
 	return err
 }
 
-// Reconnect ends one Cut.
+// Reconnect undoes one call of Disconnect.
 func (m *Machine) Reconnect(ctx context.Context) error {
 	_, err := m.Exec(ctx, "iptables -t raw -D PREROUTING -i eth0 -j DROP && iptables -t mangle -D POSTROUTING -o eth0 -j DROP")
 	return err
 }
 
-// Others are the other machines.
+// Others returns the other machines of the lab.
 func (m *Machine) Others() []*Machine {
 	return slices.DeleteFunc(slices.Clone(m.lab.Machines), func(o *Machine) bool { return o == m })
 }
 
-// Client is the container of the machine's client.
+// Client returns the name of the lab's client container.
 func (m *Machine) Client() string { return m.lab.Client }
 
-// Peers are the addresses of the other machines.
+// Peers returns the addresses of the other machines.
 func (m *Machine) Peers() (all []string) {
 	for _, o := range m.Others() {
 		all = append(all, o.IP)
@@ -125,12 +126,12 @@ func (m *Machine) Peers() (all []string) {
 	return all
 }
 
-// Exec runs a line of shell on the machine, as root, and returns what it says.
+// Exec runs a shell command on the machine as root and returns its output.
 func (m *Machine) Exec(ctx context.Context, command string) (string, error) {
 	return testcluster.Docker(ctx, "exec", m.Name, "bash", "-c", command)
 }
 
-// Log is what somebody looks at who wonders about the machine.
+// Log returns the machine's recent logs and failed units, for debugging.
 func (m *Machine) Log(ctx context.Context) string {
 	out, err := m.Exec(ctx, "tail -n 30 /var/log/cloud-init-output.log; systemctl --no-pager --failed; journalctl --no-pager -n 40 -u orchd -u orchaws -u 'orchd-volumes*'")
 	if err != nil {
@@ -139,7 +140,7 @@ func (m *Machine) Log(ctx context.Context) string {
 	return out
 }
 
-// WaitForCluster waits until the machines are the voters of one cluster and no other node is in it.
+// WaitForCluster waits until the machines are the voters of one cluster that has no other nodes.
 func (l *Lab) WaitForCluster(ctx context.Context) error {
 	var want []string
 	for _, m := range l.Machines {
@@ -164,15 +165,15 @@ func (l *Lab) WaitForCluster(ctx context.Context) error {
 			}
 			slices.Sort(voters)
 			if len(nodes) != len(want) || !slices.Equal(voters, want) {
-				return fmt.Errorf("%s knows of %v", m.Name, nodes)
+				return fmt.Errorf("%s lists the nodes %v", m.Name, nodes)
 			}
 		}
 		return nil
 	})
 }
 
-// WaitForService waits until the photo service answers the client: through every machine, and by its
-// name alone.
+// WaitForService waits until the client can reach the photo service by its domain name and through
+// every machine.
 func (l *Lab) WaitForService(ctx context.Context) error {
 	targets := []string{""}
 	for _, m := range l.Machines {

@@ -1,10 +1,10 @@
-// Package machines makes machines as deploy/aws does, as containers: each with systemd,
-// cloud-init and a Docker Engine of its own, booted with the module's user data, which installs
-// the package. Beside them are a machine that is AWS to them, and one of a client.
+// Package machines runs containers that simulate the machines of deploy/aws. Each has systemd,
+// cloud-init and its own Docker Engine, and boots with the module's user data, which installs the
+// package. Two more containers simulate AWS and a client.
 //
-// All of it is in one network of its own without a way out, and has the lab's name as a label:
-// Down finds it by that, also after whoever made it has died. Methods block until what they
-// name is done, or ctx ends. Nodes that are plain processes, for most tests, are in scripts/testcluster.
+// A lab has its own network without internet access. All its resources are labeled with its name,
+// so Down can remove them even after their creator has died. Methods block until they are done or
+// ctx is canceled. Most tests use scripts/testcluster instead, which runs nodes as plain processes.
 package machines
 
 import (
@@ -21,7 +21,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// Lab is a network with machines in it.
+// Lab is a network of machines.
 type Lab struct {
 	Name     string
 	Machines []*Machine
@@ -30,31 +30,31 @@ type Lab struct {
 	image, userData string
 	net             netip.Prefix
 	env             map[string]string
-	launched        int // machines, ever
+	launched        int // number of machines launched so far
 }
 
-// ErrExists says that a lab of this name, or a part of one, has not been removed.
-var ErrExists = errors.New("it is there already")
+// ErrExists means that a lab with this name, or part of one, still exists.
+var ErrExists = errors.New("lab already exists")
 
-// labLabel is what everything of a lab has, with its name.
+// labLabel is the Docker label on all resources of a lab. Its value is the lab's name.
 const labLabel = "orch.lab"
 
-// Places in the network of what is no node. The first one is the host's.
+// Host numbers in the lab's network. Number 1 is the Docker host.
 const (
 	cloudHost     = 2
 	clientHost    = 3
 	firstNodeHost = 11
 )
 
-// addr is the address of a place in the network.
+// addr returns the address for a host number in the lab's network.
 func (l *Lab) addr(hostNumber int) string {
 	a := l.net.Addr().As4()
 	a[3] = byte(hostNumber)
 	return netip.AddrFrom4(a).String()
 }
 
-// Up makes a lab with n machines, of the source at root and the package in the file deb, and
-// waits for none of them to have booted. What it made is gone again if it fails.
+// Up creates a lab with n machines from the source tree at root and the package file deb. It does
+// not wait for them to boot. On failure it removes what it has created.
 func Up(ctx context.Context, name, root, deb string, n int) (l *Lab, err error) {
 	l = &Lab{Name: name, Client: name + "-client"}
 	if existing, err := testcluster.Docker(ctx, "ps", "-aq", "--filter", "label="+labLabel+"="+name); err != nil || existing != "" {
@@ -85,7 +85,7 @@ func Up(ctx context.Context, name, root, deb string, n int) (l *Lab, err error) 
 	return l, nil
 }
 
-// createNetwork makes one that nothing else here has.
+// createNetwork creates a Docker network on a subnet that is unused on this machine.
 func (l *Lab) createNetwork(ctx context.Context) error {
 	taken, err := net.InterfaceAddrs()
 	if err != nil {
@@ -99,7 +99,8 @@ next:
 				continue next
 			}
 		}
-		// Another one may take it at this moment; Docker does not tell that from other faults.
+		// Another process may take the subnet concurrently. Docker has no error type for that, so
+		// match the text.
 		_, err = testcluster.Docker(ctx, "network", "create", "--internal", "--subnet", l.net.String(), "--label", labLabel+"="+l.Name, l.Name)
 		if err == nil || !strings.Contains(err.Error(), "overlap") {
 			return err
@@ -108,10 +109,11 @@ next:
 	return errors.Join(errors.New("no network of 10.77.0.0/16 is free"), err)
 }
 
-// startContainer starts a container of the machines' image in the network, with files put into it before.
+// startContainer creates a container from the machine image in the lab's network, copies files into
+// it, and starts it.
 func (l *Lab) startContainer(ctx context.Context, name string, hostNumber int, files []containerFile, options []string, command ...string) error {
 	args := []string{"create", "--name", name, "--label", labLabel + "=" + l.Name, "--network", l.Name, "--ip", l.addr(hostNumber),
-		"--dns", l.addr(cloudHost)} // else Docker asks the name servers of the host
+		"--dns", l.addr(cloudHost)} // otherwise Docker queries the host's DNS servers
 	for name, value := range l.env {
 		args = append(args, "--env", name+"="+value)
 	}
@@ -126,7 +128,7 @@ func (l *Lab) startContainer(ctx context.Context, name string, hostNumber int, f
 	return err
 }
 
-// Down removes all of a lab, whoever made it.
+// Down removes all resources of a lab, which another process may have created.
 func Down(ctx context.Context, name string) error {
 	var errs []error
 	for _, kind := range []struct{ list, remove []string }{
@@ -142,13 +144,13 @@ func Down(ctx context.Context, name string) error {
 	return errors.Join(errs...)
 }
 
-// reportTerminated tells EC2 of a machine that is gone for good.
+// reportTerminated tells the fake EC2 that an instance was terminated.
 func (l *Lab) reportTerminated(ctx context.Context, instance string) error {
 	requestURL := l.env["AWS_ENDPOINT_URL_EC2"] + "/?" + url.Values{"Action": {"TerminateInstances"}, "InstanceId.1": {instance}}.Encode()
 	return get(ctx, requestURL)
 }
 
-var client = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}} // no proxy of the environment: it is next door
+var client = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}} // ignores proxy variables, because the lab is local
 
 func get(ctx context.Context, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

@@ -1,7 +1,7 @@
-// Command provider stands in for the AWS provider of OpenTofu, which can not be had offline:
-// it knows the names and types that deploy/aws/testdata/provider.yaml lists, asks nobody, and
-// makes up what AWS would answer. It is a module of its own, so that nothing else waits for
-// what it is built from; `make check-aws` runs it.
+// Command provider is a fake of OpenTofu's AWS provider, which is not available offline. It
+// supports the names and types listed in deploy/aws/testdata/provider.yaml, makes no network
+// requests, and invents the values that AWS would return. It is a separate module, so that its
+// dependencies do not slow down other builds. `make check-aws` runs it.
 package main
 
 import (
@@ -28,11 +28,11 @@ func main() {
 	}
 }
 
-// provider implements of the protocol what plan, apply and test need.
+// provider implements the parts of the protocol that plan, apply and test need.
 type provider struct {
 	tfprotov5.ProviderServer
 	resources, data map[string]*tfprotov5.Schema
-	replaces        map[string][]string // by resource, the arguments whose change replaces it
+	replaces        map[string][]string // by resource, the arguments that force replacement when they change
 	counter         atomic.Int64
 }
 
@@ -100,7 +100,7 @@ func (p *provider) ReadResource(_ context.Context, r *tfprotov5.ReadResourceRequ
 func (p *provider) PlanResourceChange(_ context.Context, r *tfprotov5.PlanResourceChangeRequest) (*tfprotov5.PlanResourceChangeResponse, error) {
 	s := p.resources[r.TypeName]
 	before, err := r.PriorState.Unmarshal(s.ValueType())
-	if err != nil || !before.IsNull() { // what was made up stays
+	if err != nil || !before.IsNull() { // keep the values that were invented earlier
 		response := &tfprotov5.PlanResourceChangeResponse{PlannedState: r.ProposedNewState}
 		for _, name := range p.replaces[r.TypeName] { // OpenTofu drops those that have not changed
 			response.RequiresReplace = append(response.RequiresReplace, tftypes.NewAttributePath().WithAttributeName(name))
@@ -121,10 +121,10 @@ func (p *provider) ReadDataSource(_ context.Context, r *tfprotov5.ReadDataSource
 	return &tfprotov5.ReadDataSourceResponse{State: state}, err
 }
 
-// fill gives a value to each attribute that is only read and has none.
+// fill sets each computed attribute that has no value yet.
 func (p *provider) fill(s *tfprotov5.Schema, from *tfprotov5.DynamicValue, value func(name string, kind tftypes.Type) any) (*tfprotov5.DynamicValue, error) {
 	v, err := from.Unmarshal(s.ValueType())
-	if err != nil || v.IsNull() { // it is destroyed
+	if err != nil || v.IsNull() { // the resource is being destroyed
 		return from, err
 	}
 	parts := map[string]tftypes.Value{}
@@ -140,7 +140,7 @@ func (p *provider) fill(s *tfprotov5.Schema, from *tfprotov5.DynamicValue, value
 	return &filled, err
 }
 
-// answer makes up what AWS would say.
+// fakeValue invents the value that AWS would return for an attribute.
 func (p *provider) fakeValue(name string, kind tftypes.Type) any {
 	n := p.counter.Add(1)
 	stringList := func(words ...string) (list []tftypes.Value) {

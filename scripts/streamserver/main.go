@@ -1,5 +1,5 @@
-// Command streamserver is a service whose requests last, for tests of what happens to them. It
-// listens at $LISTEN, else on port 8080.
+// Command streamserver serves long-lived requests (a WebSocket and a slow download) for end-to-end
+// tests. It listens on $LISTEN, or on port 8080 by default.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/coder/websocket"
 )
 
-// A download is so many pieces, and so long from one to the next.
+// A download consists of chunks that are sent at a fixed interval.
 const (
 	chunks        = 60
 	chunkSize     = 1 << 10
@@ -28,11 +28,11 @@ func main() {
 	os.Exit(1)
 }
 
-// echo says again what it is told.
+// echo sends each WebSocket message back.
 func echo(w http.ResponseWriter, r *http.Request) {
 	c, err := websocket.Accept(w, r, nil)
 	if err != nil {
-		return // it has answered
+		return // Accept has written the error response
 	}
 	defer c.CloseNow()
 	for {

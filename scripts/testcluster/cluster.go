@@ -1,9 +1,8 @@
-// Package testcluster runs clusters of the real programs on loopback, for the end-to-end
-// tests and the benchmarks: each node is an orchd process on an address of its
-// own, each container a real one.
+// Package testcluster runs clusters of the real binaries on loopback, for end-to-end tests and
+// benchmarks. Each node is an orchd process with its own address, and containers are real.
 //
-// It promises to stop what it started, by process and by cluster ID, and to leave
-// nothing behind. It never touches a process or a container of anybody else.
+// It removes everything that it started, identified by process and by cluster ID, and never touches
+// other processes or containers.
 package testcluster
 
 import (
@@ -33,11 +32,11 @@ type Binaries struct {
 	Engine string // docker or process
 }
 
-// Build builds the programs of the checkout at root into dir, orchd with the race
-// detector where race is set, and an image of acts where Docker answers.
+// Build builds the binaries of the checkout at root into dir, and an acts image if Docker is
+// available. If race is set, orchd is built with the race detector.
 func Build(ctx context.Context, root, dir string, race bool) (*Binaries, error) {
 	for _, name := range []string{"orchd", "orchctl", "acts"} {
-		// As the Makefile does, whose results Go has kept; or as its tests are compiled.
+		// Use the flags of the Makefile's builds or race tests, to reuse the build cache.
 		args, env := []string{"build", "-o", filepath.Join(dir, name)}, local.Static()
 		if race && name == "orchd" {
 			args, env = append(args, "-race"), append(os.Environ(), "CGO_ENABLED=1")
@@ -51,7 +50,7 @@ func Build(ctx context.Context, root, dir string, race bool) (*Binaries, error) 
 	p := &Binaries{Dir: dir, Engine: "process", Image: "acts:lab"}
 	if exec.CommandContext(ctx, "docker", "version").Run() != nil {
 		if os.Getenv("CI") == "true" {
-			return nil, errors.New("no Docker Engine answers: the end-to-end tests need one (start dockerd)")
+			return nil, errors.New("cannot reach a Docker Engine, which the end-to-end tests need: start dockerd")
 		}
 		return p, nil
 	}
@@ -79,8 +78,8 @@ func (p *Binaries) buildImage(ctx context.Context, root string) error {
 	return nil
 }
 
-// BuildTemporary builds the programs of the checkout in this folder, without the race detector, into a
-// folder that remove takes away, with the image.
+// BuildTemporary builds the checkout in the working directory, without the race detector, into a
+// temporary directory. remove deletes that directory and the image.
 func BuildTemporary(ctx context.Context) (p *Binaries, remove func(), err error) {
 	root, err := filepath.Abs(".")
 	if err != nil {
@@ -109,12 +108,12 @@ type Cluster struct {
 	Binaries *Binaries
 	Dir      string
 	Nodes    []*Node
-	// Load of this cluster may use it; it keeps connections alive.
+	// HTTP is a client with keep-alive connections for requests to this cluster.
 	HTTP *http.Client
 }
 
-// New lays out n nodes on addresses that no other cluster of this machine has
-// (127.R.R.1 to n, R chosen by chance); it starts nothing.
+// New configures n nodes on a loopback network that no other cluster on this machine uses
+// (127.X.Y.1 to 127.X.Y.n, with random X and Y). It starts nothing.
 func New(p *Binaries, dir string, n int) *Cluster {
 	c := &Cluster{Binaries: p, Dir: dir, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 256}}}
 	net := ReserveNetwork()
@@ -124,7 +123,7 @@ func New(p *Binaries, dir string, n int) *Cluster {
 	return c
 }
 
-// AddNode lays out one more node of a cluster, on an address of its range.
+// AddNode configures another node. ip must be in the cluster's network.
 func AddNode(c *Cluster, id, ip string) *Node {
 	n := &Node{ID: id, IP: ip, cluster: c, Dir: filepath.Join(c.Dir, id)}
 	n.Socket = filepath.Join(n.Dir, "s")
@@ -132,8 +131,8 @@ func AddNode(c *Cluster, id, ip string) *Node {
 	return n
 }
 
-// Up starts every node, makes the cluster, which they join at once, and applies a spec
-// file.
+// Up starts every node, initializes the cluster on the first, joins the others concurrently, and
+// applies a spec file.
 func (c *Cluster) Up(ctx context.Context, spec string) error {
 	var starting errgroup.Group
 	for _, n := range c.Nodes {
@@ -162,14 +161,13 @@ func (c *Cluster) Up(ctx context.Context, spec string) error {
 	return err
 }
 
-// WriteSpec writes a spec for acts from YAML lines and returns its path; IMAGE stands
-// for the image built.
+// WriteSpec writes a spec file, with IMAGE replaced by the built image, and returns its path.
 func (c *Cluster) WriteSpec(name, yaml string) (string, error) {
 	path := filepath.Join(c.Dir, name+".yaml")
 	return path, os.WriteFile(path, []byte(strings.ReplaceAll(yaml, "IMAGE", c.Binaries.Image)), 0o600)
 }
 
-// Leader asks the living nodes who leads, until one is known and alive.
+// Leader polls the nodes until one of them reports a leader that is running.
 func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	var leader *Node
 	err := Poll(ctx, 20*time.Millisecond, func() error {
@@ -185,7 +183,7 @@ func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 				}
 			}
 		}
-		return errors.New("no living node names a living leader")
+		return errors.New("no running node reports a running leader")
 	})
 	return leader, err
 }
@@ -205,7 +203,7 @@ func (c *Cluster) Down() error {
 	return errors.Join(errs...)
 }
 
-// purge removes what a node has left, also of clusters that it was in before.
+// purge removes a node's resources, including those from clusters that it has left.
 func (n *Node) purge() error {
 	data := filepath.Join(n.Dir, "data")
 	oldDirs, err := filepath.Glob(filepath.Join(data, "left-*"))
@@ -224,11 +222,11 @@ func (n *Node) purge() error {
 	return err
 }
 
-// ErrExited is wrapped by errors that no waiting mends.
-var ErrExited = errors.New("ended")
+// ErrExited is wrapped by errors that waiting cannot fix.
+var ErrExited = errors.New("exited")
 
-// Poll calls f each interval until it returns nil or ErrExited; when ctx ends first,
-// its last error is returned.
+// Poll calls f at each interval until it returns nil or ErrExited. If ctx is done first, Poll
+// returns the last error.
 func Poll(ctx context.Context, interval time.Duration, f func() error) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
@@ -245,7 +243,7 @@ func Poll(ctx context.Context, interval time.Duration, f func() error) error {
 	}
 }
 
-// Docker runs the docker command, for faults from outside.
+// Docker runs the docker command, for example to inject a fault.
 func Docker(ctx context.Context, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, "docker", args...).CombinedOutput()
 	if err != nil {
@@ -254,8 +252,7 @@ func Docker(ctx context.Context, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// ContainerID asks Docker for the container behind a row, by the address that it is
-// published on.
+// ContainerID returns the ID of a row's container, which it finds by the published address.
 func ContainerID(ctx context.Context, r Row) (string, error) {
 	out, err := Docker(ctx, "ps", "--no-trunc", "--filter", "label=orch.service="+r.Service, "--format", "{{.ID}} {{.Ports}}")
 	if err != nil {
@@ -266,7 +263,7 @@ func ContainerID(ctx context.Context, r Row) (string, error) {
 			return id, nil
 		}
 	}
-	return "", fmt.Errorf("no container is published on %s; docker ps says:\n%s", r.Addr, out)
+	return "", fmt.Errorf("no container is published on %s; docker ps printed:\n%s", r.Addr, out)
 }
 
 func discardBody(r io.ReadCloser) {

@@ -6,7 +6,7 @@ import (
 	"orch/scripts/local"
 )
 
-// Engine is a Docker Engine of a node's own.
+// Engine is a Docker Engine for a single node.
 type Engine = local.Engine
 
 // StartEngine is local.StartEngine for the kind of engine that the environment selects.

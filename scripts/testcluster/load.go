@@ -10,33 +10,33 @@ import (
 	"time"
 )
 
-// Load sends GETs through nodes and counts what comes back.
+// Load sends GET requests through nodes and records the results.
 type Load struct {
-	NewConnections bool // each request has a connection of its own
+	NewConnections bool // open a new connection for each request
 	OK             atomic.Int64
-	Local          atomic.Int64 // of them by a turn that was not the cluster's
-	longest        atomic.Int64 // the longest of them, in ns
+	Local          atomic.Int64 // successful requests that used a node-local turn
+	longest        atomic.Int64 // highest latency in ns
 	mu             sync.Mutex
 	failed         []Failure
 	shares         map[string]int
 }
 
-// Failure is one request that was not answered 200.
+// Failure is a request that did not succeed.
 type Failure struct {
 	At   time.Time
 	Node string
 	What string
 }
 
-// Workers is how many requests a node has in flight, MaxRequests where the load
-// ends by itself.
+// Workers is the number of concurrent requests per node. Run stops after MaxRequests successful
+// requests.
 const (
 	Workers     = 4
 	MaxRequests = 2_000_000
 )
 
-// Run sends GETs for path through node until ctx ends, a few at a time, with
-// pause between the requests of one worker.
+// Run sends GET requests for path through a node until ctx is done. Each worker waits for pause
+// between requests.
 func (l *Load) Run(ctx context.Context, n *Node, path string, pause time.Duration) {
 	var wg sync.WaitGroup
 	for range Workers {
@@ -90,17 +90,17 @@ func (l *Load) sendRequest(ctx context.Context, n *Node, path string) string {
 	return ""
 }
 
-// Longest is how long the slowest request has taken so far.
+// Longest returns the highest latency so far.
 func (l *Load) Longest() time.Duration { return time.Duration(l.longest.Load()) }
 
-// Failures returns what failed so far.
+// Failures returns the requests that have failed so far.
 func (l *Load) Failures() []Failure {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return append([]Failure(nil), l.failed...)
 }
 
-// Shares returns how many answers each container gave (by X-Orch-Container).
+// Shares returns the number of responses from each container, by X-Orch-Container.
 func (l *Load) Shares() map[string]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,8 +111,8 @@ func (l *Load) Shares() map[string]int {
 	return out
 }
 
-// Burst sends exactly total GETs for path, spread evenly over the nodes, workers
-// at a time through each, and waits for all answers.
+// Burst sends exactly total GET requests for path, spread evenly over the nodes with Workers
+// concurrent requests each, and waits for all responses.
 func (l *Load) Burst(ctx context.Context, nodes []*Node, path string, total int) {
 	var wg sync.WaitGroup
 	for i, n := range nodes {

@@ -24,15 +24,15 @@ import (
 // Node is one orchd process.
 type Node struct {
 	ID, IP, Dir, Socket string
-	// Binary is the orchd of another release; empty for the one that was built.
+	// Binary is the path of another release's orchd, or empty for the one that was built.
 	Binary string
-	// ExtraArgs are further flags of orchd.
+	// ExtraArgs are additional orchd flags.
 	ExtraArgs []string
-	// Engine is the node's own; nil is the machine's.
+	// Engine is the node's own engine, or nil for the machine's.
 	Engine *Engine
-	// Manager keeps the node's public port open over restarts; nil for none.
+	// Manager, if not nil, keeps the node's public port open across restarts.
 	Manager ServiceManager
-	// Wrapper is a command that orchd is run by, with its arguments; empty for none.
+	// Wrapper, if not empty, is a command with arguments that runs orchd.
 	Wrapper []string
 	// SharedVolumes gives the node the one volume directory of all nodes that set it, as under
 	// `orchctl dev up`. By default it has its own, as a machine does.
@@ -40,14 +40,14 @@ type Node struct {
 
 	cluster *Cluster
 	nodeProcess
-	predecessors []nodeProcess // processes that were relieved, and may still end connections
+	predecessors []nodeProcess // replaced processes that may still be draining connections
 }
 
-// nodeProcess is one process of a node.
+// nodeProcess is one orchd process of a node.
 type nodeProcess struct {
 	process *os.Process
-	done    chan struct{} // closed when it has ended
-	exitErr *error        // of it
+	done    chan struct{} // closed when the process has exited
+	exitErr *error        // valid once done is closed
 }
 
 // Row is one line of `orchctl ps -o json`.
@@ -66,7 +66,7 @@ type Row struct {
 	Reason     string `json:"reason"`
 }
 
-// Status is what the lab reads of `orchctl status -o json`.
+// Status is the part of `orchctl status -o json` that tests read.
 type Status struct {
 	ClusterID string `json:"cluster_id"`
 	Leader    string `json:"leader"`
@@ -95,7 +95,7 @@ type Event struct {
 	Reason  string `json:"reason"`
 }
 
-// ProxyPort is the public port: 80 for root, else 8080.
+// ProxyPort returns the public port: 80 for root, otherwise 8080.
 func ProxyPort() string {
 	if os.Getuid() == 0 {
 		return "80"
@@ -103,7 +103,7 @@ func ProxyPort() string {
 	return "8080"
 }
 
-// URL of a path on the node's public port.
+// URL returns the URL of a path on the node's public port.
 func (n *Node) URL(path string) string { return "http://" + net.JoinHostPort(n.IP, ProxyPort()) + path }
 
 // VolumeDir is the node's volume directory. It is outside the data directory, so that a test can
@@ -123,7 +123,7 @@ func (n *Node) args() []string {
 		"--engine=" + n.cluster.Binaries.Engine,
 		"--process-image=" + n.cluster.Binaries.Image + "=" + filepath.Join(n.cluster.Binaries.Dir, "acts"),
 	}
-	if n.Binary == "" { // tests ask nobody outside
+	if n.Binary == "" { // tests must not contact external registries
 		args = append(args, "--registries=off")
 	}
 	return append(args, n.ExtraArgs...)
@@ -136,8 +136,8 @@ func (n *Node) env() []string {
 	return append(os.Environ(), "DOCKER_HOST="+n.Engine.Host)
 }
 
-// Start runs orchd and waits until its API answers; if it ends instead, the
-// error holds the end of its log.
+// Start runs orchd and waits until its API responds. If orchd exits instead, the error includes the
+// end of its log.
 func (n *Node) Start(ctx context.Context) error {
 	if err := os.MkdirAll(filepath.Join(n.Dir, "data"), 0o700); err != nil {
 		return err
@@ -155,16 +155,16 @@ func (n *Node) Start(ctx context.Context) error {
 		}
 		defer closeSockets()
 	}
-	// A test binary that is killed takes its nodes with it.
+	// Kill the nodes if the test binary is killed.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	started, l := make(chan error, 1), nodeProcess{done: make(chan struct{}), exitErr: new(error)}
 	go func() {
-		// The kernel takes the end of the thread that starts it for that of the parent.
+		// The kernel sends Pdeathsig when the thread that started the child exits.
 		runtime.LockOSThread()
-		defer runtime.UnlockOSThread() // the thread must not end: it may have started others too
-		// proxy.Tune does nothing in a program with the race detector, so the node inherits the slack.
+		defer runtime.UnlockOSThread() // the thread must not exit, because it may have started other nodes
+		// proxy.Tune does nothing under the race detector, so let the node inherit the timer slack.
 		unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(proxy.TimerSlack), 0, 0, 0)
-		defer unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0) // as it was
+		defer unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0) // restores the default
 		err := cmd.Start()
 		started <- err
 		if err == nil {
@@ -185,7 +185,7 @@ func (n *Node) Start(ctx context.Context) error {
 	})
 }
 
-// command is orchd with its flags.
+// command returns the orchd command with the node's flags.
 func (n *Node) command(log *os.File, more ...string) *exec.Cmd {
 	argv := append(append(slices.Clone(n.Wrapper), cmp.Or(n.Binary, filepath.Join(n.cluster.Binaries.Dir, "orchd"))), n.args()...)
 	cmd := exec.Command(argv[0], append(argv[1:], more...)...)
@@ -193,7 +193,7 @@ func (n *Node) command(log *os.File, more ...string) *exec.Cmd {
 	return cmd
 }
 
-// Running says whether the process lives.
+// Running reports whether the process is running.
 func (l nodeProcess) Running() bool {
 	if l.done == nil {
 		return false
@@ -206,7 +206,7 @@ func (l nodeProcess) Running() bool {
 	}
 }
 
-// Pid of the process.
+// Pid returns the process ID.
 func (l nodeProcess) Pid() int { return l.process.Pid }
 
 // Kill sends SIGKILL and waits.
@@ -219,7 +219,8 @@ func (n *Node) Kill() {
 	}
 }
 
-// Stop sends SIGTERM and returns how the process ended, or an error after limit.
+// Stop sends SIGTERM and returns the exit error, or an error if the process is still running after
+// limit.
 func (n *Node) Stop(limit time.Duration) error {
 	if err := n.process.Signal(syscall.SIGTERM); err != nil {
 		return err
@@ -228,11 +229,11 @@ func (n *Node) Stop(limit time.Duration) error {
 	case <-n.done:
 		return *n.exitErr
 	case <-time.After(limit):
-		return fmt.Errorf("%s still runs %s after SIGTERM", n.ID, limit)
+		return fmt.Errorf("%s is still running %s after SIGTERM", n.ID, limit)
 	}
 }
 
-// LogFile is where the node logs.
+// LogFile returns the path of the node's log.
 func (n *Node) LogFile() string { return filepath.Join(n.Dir, "orchd.log") }
 
 // Log returns the last lines of the node's log.
@@ -254,8 +255,7 @@ func (n *Node) Ctl(ctx context.Context, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// Join has this node join the cluster of via, by the token that via shows, and returns
-// what orchctl printed.
+// Join joins this node to the cluster of via, using via's token, and returns orchctl's output.
 func (n *Node) Join(ctx context.Context, via *Node) (string, error) {
 	token, err := via.Ctl(ctx, "token", "show", "-q")
 	if err != nil {
@@ -264,18 +264,18 @@ func (n *Node) Join(ctx context.Context, via *Node) (string, error) {
 	return n.JoinWithToken(ctx, via, token)
 }
 
-// JoinWithToken is Join with a token of the caller's.
+// JoinWithToken is like Join, but uses the given token.
 func (n *Node) JoinWithToken(ctx context.Context, via *Node, token string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(n.cluster.Binaries.Dir, "orchctl"), "--addr", n.Socket, "join", via.IP+":7480")
 	cmd.Stdin = strings.NewReader(token)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		err = fmt.Errorf("%s joins %s: %w: %s", n.ID, via.ID, err, out)
+		err = fmt.Errorf("join %s through %s: %w: %s", n.ID, via.ID, err, out)
 	}
 	return string(out), err
 }
 
-// get asks the node's API over its socket, without the cost of a process.
+// get queries the node's API over its socket, which is cheaper than running orchctl.
 func (n *Node) get(ctx context.Context, path string, into any) error {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", n.Socket)
@@ -301,7 +301,7 @@ func (n *Node) get(ctx context.Context, path string, into any) error {
 	return json.NewDecoder(resp.Body).Decode(into)
 }
 
-// Ready is nil once the node has caught up and takes requests.
+// Ready returns nil once the node has caught up and accepts requests.
 func (n *Node) Ready(ctx context.Context) error { return n.get(ctx, "/-/ready", nil) }
 
 // PS returns the container table as this node knows it.
@@ -314,7 +314,7 @@ func (n *Node) Status(ctx context.Context) (s Status, err error) {
 	return s, n.get(ctx, "/v1/status", &s)
 }
 
-// Events returns the ring of events through orchctl.
+// Events returns the recent events, using orchctl.
 func (n *Node) Events(ctx context.Context) ([]Event, error) {
 	out, err := n.Ctl(ctx, "events", "-o", "json")
 	if err != nil {
@@ -331,7 +331,7 @@ func (n *Node) Events(ctx context.Context) ([]Event, error) {
 	return events, nil
 }
 
-// WaitHealthy waits until exactly want rows are healthy and no others are there.
+// WaitHealthy waits until there are exactly want rows and all are healthy.
 func (n *Node) WaitHealthy(ctx context.Context, want int) ([]Row, error) {
 	var rows []Row
 	return rows, Poll(ctx, 100*time.Millisecond, func() (err error) {

@@ -7,15 +7,15 @@ import (
 	"os/exec"
 )
 
-// ServiceManager is to a node what systemd is to a service.
+// ServiceManager plays the part of systemd for a node.
 type ServiceManager interface {
 	Address() string           // for NOTIFY_SOCKET
-	Kept() ([]*os.File, error) // sockets of the node's last life
-	Main() int                 // the process that has been named to it last (MAINPID), or 0
+	Kept() ([]*os.File, error) // sockets stored by the node's previous process
+	Main() int                 // the last MAINPID that it received, or 0
 }
 
-// passStoredSockets has a command started as systemd starts a service: with the sockets that its last
-// life has given to the manager (sd_listen_fds(3)). done lets go of them here.
+// passStoredSockets sets up cmd to receive the sockets that the previous process stored, as systemd
+// does (sd_listen_fds(3)). done closes this process's copies.
 func passStoredSockets(cmd *exec.Cmd, m ServiceManager) (done func(), err error) {
 	files, err := m.Kept()
 	if err != nil {
@@ -26,7 +26,7 @@ func passStoredSockets(cmd *exec.Cmd, m ServiceManager) (done func(), err error)
 	}
 	cmd.Env = append(cmd.Env, "NOTIFY_SOCKET="+m.Address(), fmt.Sprintf("LISTEN_FDS=%d", len(files)), "LISTEN_FDNAMES=public:public")
 	cmd.ExtraFiles = files
-	shell, err := exec.LookPath("sh") // only the process itself knows its number
+	shell, err := exec.LookPath("sh") // only the process itself knows its PID
 	if err != nil {
 		return nil, err
 	}
@@ -38,17 +38,17 @@ func passStoredSockets(cmd *exec.Cmd, m ServiceManager) (done func(), err error)
 	}, nil
 }
 
-// Reload has a new orchd take over from the one that runs, as the unit's reload does, and
-// returns when that takes requests. The old one ends by itself, which Relieved waits for. The
-// new one does not end with a test binary that is killed.
+// Reload starts a new orchd that takes over from the running one, as the unit's reload does, and
+// returns when it accepts requests. The old process exits on its own; see WaitForPredecessors. The
+// new process is not killed if the test binary is.
 func (n *Node) Reload() error {
 	log, err := os.OpenFile(n.LogFile(), os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
-	if err := n.command(log, "--relieve").Run(); err != nil { // its child is ours then
-		return fmt.Errorf("%s is not relieved: %w\n%s", n.ID, err, n.Log(20))
+	if err := n.command(log, "--relieve").Run(); err != nil { // its child is reparented to this process
+		return fmt.Errorf("handover on %s failed: %w\n%s", n.ID, err, n.Log(20))
 	}
 	next, err := os.FindProcess(n.Manager.Main())
 	if err != nil {
@@ -67,7 +67,8 @@ func (n *Node) Reload() error {
 	return nil
 }
 
-// WaitForPredecessors waits until the processes that were relieved have ended, and says how.
+// WaitForPredecessors waits until the processes that Reload replaced have exited, and returns an
+// error if one failed.
 func (n *Node) WaitForPredecessors(ctx context.Context) error {
 	for _, l := range n.predecessors {
 		select {
@@ -76,7 +77,7 @@ func (n *Node) WaitForPredecessors(ctx context.Context) error {
 				return fmt.Errorf("%s, process %d: %w", n.ID, l.Pid(), *l.exitErr)
 			}
 		case <-ctx.Done():
-			return fmt.Errorf("%s, process %d: it still runs", n.ID, l.Pid())
+			return fmt.Errorf("%s, process %d: still running", n.ID, l.Pid())
 		}
 	}
 	n.predecessors = nil

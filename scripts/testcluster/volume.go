@@ -2,7 +2,7 @@ package testcluster
 
 import "context"
 
-// Volume is what the lab reads of a line of `orchctl volume ls -o json`.
+// Volume is the part of an entry of `orchctl volume ls -o json` that tests read.
 type Volume struct {
 	Name     string   `json:"name"`
 	Scope    string   `json:"scope"`

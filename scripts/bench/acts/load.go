@@ -21,7 +21,7 @@ import (
 	"time"
 )
 
-// seedData makes a user and the categories, with their acts.
+// seedData creates a user and the categories with their acts.
 func (s *actsServer) seedData(ctx context.Context, o options, p *postgresServer) error {
 	for path, bodies := range map[string][]string{
 		"/api/v1/users":      {`{"username":"ann","password":"0123456789abcdef0123456789abcdef01234567"}`},
@@ -64,7 +64,7 @@ func jpegBase64(w, h int) string {
 	return base64.StdEncoding.EncodeToString(b.Bytes())
 }
 
-// postAct posts one; the photo is shared by all who post it.
+// postAct posts one act. The photo is streamed rather than copied, so callers can share it.
 func (s *actsServer) postAct(ctx context.Context, c *http.Client, id int64, category, photo string) error {
 	prefix := fmt.Sprintf(`{"actId":%d,"username":"ann","timestamp":"01-01-2020:00-00-00","caption":"a good deed","categoryName":%q,"imgB64":"`, id, category)
 	return s.post(ctx, c, "/api/v1/acts", int64(len(prefix)+len(photo)+2), io.MultiReader(strings.NewReader(prefix), strings.NewReader(photo), strings.NewReader(`"}`)))
@@ -89,7 +89,7 @@ func (s *actsServer) post(ctx context.Context, c *http.Client, path string, n in
 	return err
 }
 
-// runParallel runs f on n goroutines, each with its numbers, and joins what failed.
+// runParallel calls f on n goroutines, passing each its index, and joins the errors.
 func runParallel(n int, f func(worker int) error) error {
 	errs := make([]error, n)
 	var wg sync.WaitGroup
@@ -100,7 +100,7 @@ func runParallel(n int, f func(worker int) error) error {
 	return errors.Join(errs...)
 }
 
-// measureUploads posts photos of 300 KiB for a time, as acts from a number on.
+// measureUploads posts 300 KiB photos for the given duration, with act IDs starting after from.
 func (s *actsServer) measureUploads(ctx context.Context, duration time.Duration, from int64) (done int64, took time.Duration, err error) {
 	const workers = 16
 	c := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: workers}}
@@ -118,7 +118,7 @@ func (s *actsServer) measureUploads(ctx context.Context, duration time.Duration,
 	return id.Load(), time.Since(begin), err
 }
 
-// floodUploads posts n photos of 10 MiB, all at once.
+// floodUploads posts n photos of 10 MiB concurrently.
 func (s *actsServer) floodUploads(ctx context.Context, n int) (stored int64, took time.Duration, err error) {
 	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	photo, begin := randomBase64(10<<20), time.Now()
@@ -139,18 +139,18 @@ var (
 	wrkErrorsRE = regexp.MustCompile(`Non-2xx or 3xx responses: \d+|Socket errors: .*`)
 )
 
-// runWrk reads one address with 32 connections.
+// runWrk benchmarks one URL with 32 connections.
 func runWrk(ctx context.Context, url string, duration time.Duration) (rate float64, p99 string, err error) {
 	out, err := exec.CommandContext(ctx, "wrk", "-t1", "-c32", "--latency", fmt.Sprintf("-d%ds", int(duration.Seconds())), url).CombinedOutput()
 	if err != nil {
 		return 0, "", fmt.Errorf("wrk: %w (apt-get install wrk)\n%s", err, out)
 	}
 	if bad := wrkErrorsRE.Find(out); bad != nil {
-		return 0, "", fmt.Errorf("wrk of %s: %s", url, bad)
+		return 0, "", fmt.Errorf("wrk reported errors for %s: %s", url, bad)
 	}
 	m, t := rateRE.FindSubmatch(out), p99RE.FindSubmatch(out)
 	if m == nil || t == nil {
-		return 0, "", fmt.Errorf("wrk said %s", out)
+		return 0, "", fmt.Errorf("unexpected wrk output: %s", out)
 	}
 	rate, err = strconv.ParseFloat(string(m[1]), 64)
 	return rate, string(t[1]), err

@@ -1,8 +1,7 @@
-// Command acts measures the photo service alone, on SQLite and, where Debian's
-// server is installed, on PostgreSQL: pages of a feed, uploads, a category of a hundred
-// thousand acts, the memory of a thousand uploads at once, and photos in the database
-// against those in a folder. It prints what it saw
-// and judges nothing. Reading needs wrk.
+// Command acts benchmarks the photo service on its own, on SQLite and, if Debian's server is
+// installed, on PostgreSQL. It measures feed pages, uploads, a category with 100,000 acts, memory
+// use during 1,000 concurrent uploads, and photos stored in the database versus in a directory. It
+// only prints measurements and has no pass or fail. The read benchmarks need wrk.
 package main
 
 import (
@@ -37,22 +36,22 @@ func main() {
 func run(ctx context.Context, args []string, out io.Writer) error {
 	var o options
 	f := flag.NewFlagSet("bench-acts", flag.ContinueOnError)
-	f.StringVar(&o.binary, "program", "bin/acts", "the program to measure")
-	f.DurationVar(&o.duration, "span", 5*time.Second, "how long each load lasts, 1s to 1m")
-	f.IntVar(&o.largeCategorySize, "big", 100_000, "acts in the large category, 100 to 1000000")
-	f.IntVar(&o.floodUploads, "flood", 1000, "uploads of 10 MiB at once, 0 to 1000; 0 leaves them out")
+	f.StringVar(&o.binary, "program", "bin/acts", "path of the acts binary")
+	f.DurationVar(&o.duration, "span", 5*time.Second, "duration of each workload, 1s to 1m")
+	f.IntVar(&o.largeCategorySize, "big", 100_000, "number of acts in the large category, 100 to 1000000")
+	f.IntVar(&o.floodUploads, "flood", 1000, "number of concurrent 10 MiB uploads, 0 to 1000; 0 skips them")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
 	if o.duration < time.Second || o.duration > time.Minute || o.largeCategorySize < 100 || o.largeCategorySize > 1_000_000 || o.floodUploads < 0 || o.floodUploads > 1000 {
-		return errors.New("-span, -big or -flood is out of its range; -help lists them")
+		return errors.New("-span, -big or -flood is out of range; see -help")
 	}
 	dir, err := os.MkdirTemp("", "bench-acts-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if err := os.Chmod(dir, 0o711); err != nil { // PostgreSQL's user must get in
+	if err := os.Chmod(dir, 0o711); err != nil { // the PostgreSQL user needs access
 		return err
 	}
 	if err := measureDatabase(ctx, o, out, "SQLite", filepath.Join(dir, "sqlite"), nil); err != nil {
@@ -60,7 +59,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	p, err := startPostgres(ctx, filepath.Join(dir, "pg"))
 	if errors.Is(err, errNoPostgres) {
-		fmt.Fprintln(out, "PostgreSQL is left out:", err)
+		fmt.Fprintln(out, "Skipping PostgreSQL:", err)
 		return nil
 	}
 	if err != nil {
@@ -76,7 +75,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return nil
 }
 
-// measureDatabase runs everything on one database.
+// measureDatabase runs all workloads against one database.
 func measureDatabase(ctx context.Context, o options, out io.Writer, name, dir string, p *postgresServer) error {
 	s, err := startActs(ctx, o.binary, dir, p)
 	if err != nil {
@@ -87,12 +86,12 @@ func measureDatabase(ctx context.Context, o options, out io.Writer, name, dir st
 		return err
 	}
 	fmt.Fprintf(out, "\n%s\n", name)
-	fmt.Fprintf(out, "  %-44s %10s %16s %14s\n", "", "req/s", "req/s a core", "p99")
+	fmt.Fprintf(out, "  %-44s %10s %16s %14s\n", "", "req/s", "req/s per core", "p99")
 	for _, page := range []struct{ what, path string }{
-		{"page of 20 acts, photos of 2 KiB in it", "/api/v1/categories/page/acts"},
-		{"the same without photos (images=0)", "/api/v1/categories/page/acts?images=0"},
+		{"page of 20 acts with inline 2 KiB photos", "/api/v1/categories/page/acts"},
+		{"same page without photos (images=0)", "/api/v1/categories/page/acts?images=0"},
 		{fmt.Sprintf("first 20 of %d acts (images=0)", o.largeCategorySize), "/api/v1/categories/big/acts?start=1&end=20&images=0"},
-		{"thumbnail of 320 pixels", "/api/v1/acts/1/image?w=320"},
+		{"320-pixel thumbnail", "/api/v1/acts/1/image?w=320"},
 	} {
 		before := s.cpuTime()
 		rate, p99, err := runWrk(ctx, s.url+page.path, o.duration)
@@ -108,7 +107,7 @@ func measureDatabase(ctx context.Context, o options, out io.Writer, name, dir st
 		return err
 	}
 	used := s.cpuTime() - before
-	fmt.Fprintf(out, "  %-44s %10.0f %16.0f\n", "upload of a photo of 300 KiB, 16 at once", float64(done)/took.Seconds(), float64(done)/used.Seconds())
+	fmt.Fprintf(out, "  %-44s %10.0f %16.0f\n", "300 KiB photo upload, 16 concurrent", float64(done)/took.Seconds(), float64(done)/used.Seconds())
 	if o.floodUploads == 0 {
 		return nil
 	}
@@ -116,6 +115,6 @@ func measureDatabase(ctx context.Context, o options, out io.Writer, name, dir st
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "  %d uploads of 10 MiB at once: %d stored in %s, RSS at most %s\n", o.floodUploads, stored, took.Round(time.Second), s.peakRSS())
+	fmt.Fprintf(out, "  %d concurrent 10 MiB uploads: %d stored in %s, peak RSS %s\n", o.floodUploads, stored, took.Round(time.Second), s.peakRSS())
 	return nil
 }

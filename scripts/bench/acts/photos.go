@@ -9,11 +9,12 @@ import (
 	"slices"
 )
 
-// compareRounds of comparePhotos: both places have their turn in each.
+// compareRounds is the number of rounds of comparePhotos. Each round measures both stores.
 const compareRounds = 5
 
-// comparePhotos of 300 KiB in the database with those in a folder: two processes over one
-// PostgreSQL, in turns, and the median of the ratios within a round.
+// comparePhotos compares storing 300 KiB photos in the database with storing them in a directory.
+// It alternates between two processes that share one PostgreSQL server and reports the median of
+// the per-round ratios.
 func comparePhotos(ctx context.Context, o options, out io.Writer, dir string, p *postgresServer) error {
 	var servers [2]*actsServer
 	for i, args := range [][]string{nil, {"--photos", "database"}} {
@@ -41,12 +42,12 @@ func comparePhotos(ctx context.Context, o options, out io.Writer, dir string, p 
 			uploads[i], reads[i] = append(uploads[i], float64(done)/took.Seconds()), append(reads[i], rate)
 		}
 	}
-	fmt.Fprintf(out, "\nPhotos of 300 KiB over PostgreSQL, %d rounds\n", compareRounds)
-	fmt.Fprintf(out, "  %-44s %10s %16s %14s\n", "", "a folder", "in the database", "ratio")
+	fmt.Fprintf(out, "\n300 KiB photos with PostgreSQL, %d rounds\n", compareRounds)
+	fmt.Fprintf(out, "  %-44s %10s %16s %14s\n", "", "directory", "database", "ratio")
 	for _, x := range []struct {
 		what  string
 		rates [2][]float64
-	}{{"uploads a second, 16 at once", uploads}, {"reads a second, 32 at once", reads}} {
+	}{{"uploads per second, 16 concurrent", uploads}, {"reads per second, 32 concurrent", reads}} {
 		ratios := make([]float64, compareRounds)
 		for i := range ratios {
 			ratios[i] = x.rates[1][i] / x.rates[0][i]

@@ -20,7 +20,7 @@ import (
 	_ "modernc.org/sqlite"             // the driver "sqlite"
 )
 
-// actsServer is the service, running.
+// actsServer is a running acts process.
 type actsServer struct {
 	cmd *exec.Cmd
 	dir string
@@ -52,9 +52,9 @@ func startActs(ctx context.Context, binary, dir string, p *postgresServer, args 
 		}
 	}
 	if s.url == "" {
-		return nil, errors.Join(errors.New("acts ended before it served"), s.cmd.Wait())
+		return nil, errors.Join(errors.New("acts exited before it started listening"), s.cmd.Wait())
 	}
-	go func() { // its log; it ends with the program
+	go func() { // forwards the log until the process exits
 		for lines.Scan() {
 			fmt.Fprintln(os.Stderr, lines.Text())
 		}
@@ -67,10 +67,10 @@ func (s *actsServer) stop() {
 	s.cmd.Wait()
 }
 
-// clockTick is the unit of /proc's processor times (USER_HZ, 100 on Linux).
+// clockTick is the unit of CPU times in /proc (USER_HZ, 100 on Linux).
 const clockTick = 10 * time.Millisecond
 
-// cpuTime is the processor time of the service so far.
+// cpuTime returns the CPU time that the server has used so far.
 func (s *actsServer) cpuTime() time.Duration {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.cmd.Process.Pid))
 	_, rest, ok := strings.Cut(string(b), ") ")
@@ -83,7 +83,7 @@ func (s *actsServer) cpuTime() time.Duration {
 	return time.Duration(own+kernel) * clockTick
 }
 
-// peakRSS is the most memory that it had.
+// peakRSS returns the server's peak memory use.
 func (s *actsServer) peakRSS() string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid))
 	for line := range strings.Lines(string(b)) {
@@ -95,8 +95,8 @@ func (s *actsServer) peakRSS() string {
 	return "unknown"
 }
 
-// insertLargeCategory puts the large category into the database itself: through the API it would take
-// minutes.
+// insertLargeCategory writes the large category directly to the database, because the API would
+// take minutes.
 func (s *actsServer) insertLargeCategory(ctx context.Context, n int, p *postgresServer) error {
 	driver, dsn, numbers := "sqlite", "file:"+filepath.Join(s.dir, "acts.db"), "WITH RECURSIVE x(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM x WHERE n < $1) "
 	from := "x"
@@ -119,7 +119,7 @@ func (s *actsServer) insertLargeCategory(ctx context.Context, n int, p *postgres
 	return err
 }
 
-// postgresServer is a server of our own, on a unix socket.
+// postgresServer is a private PostgreSQL server on a Unix socket.
 type postgresServer struct {
 	dir string
 	cmd *exec.Cmd

@@ -1,6 +1,6 @@
-// Command images measures how long images take to get to every node, beside what
-// `docker save` and `docker load` take for the same: three nodes, each with a Docker Engine
-// of its own. It prints ratios; it judges nothing.
+// Command images measures how long it takes to distribute an image to three nodes, each with its
+// own Docker Engine, and compares that with `docker save` and `docker load`. It only prints
+// measurements and has no pass or fail.
 package main
 
 import (
@@ -44,7 +44,7 @@ func main() {
 
 func run(ctx context.Context, out io.Writer) (err error) {
 	if os.Getuid() != 0 {
-		return errors.New("engines of one's own take root")
+		return errors.New("starting a Docker Engine per node needs root")
 	}
 	p, remove, err := testcluster.BuildTemporary(ctx)
 	if err != nil {
@@ -52,7 +52,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	}
 	defer remove()
 	if p.Engine != "docker" {
-		return errors.New("no Docker Engine answers")
+		return errors.New("cannot reach a Docker Engine")
 	}
 	c := testcluster.New(p, p.Dir, 3)
 	defer func() {
@@ -83,15 +83,17 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	return b.measure(p.Dir)
 }
 
-// benchmark is one run.
+// benchmark holds the state of one run.
 type benchmark struct {
-	ctx  context.Context
-	c    *testcluster.Cluster
-	out  io.Writer
+	ctx       context.Context
+	c         *testcluster.Cluster
+	out       io.Writer
 	baseImage string
 }
 
-func (b *benchmark) imageName(version int) string { return b.baseImage + "-bench-" + strconv.Itoa(version) }
+func (b *benchmark) imageName(version int) string {
+	return b.baseImage + "-bench-" + strconv.Itoa(version)
+}
 
 func (b *benchmark) printLine(format string, args ...any) { fmt.Fprintf(b.out, format+"\n", args...) }
 
@@ -129,7 +131,7 @@ func (b *benchmark) measure(dir string) error {
 	if err != nil {
 		return err
 	}
-	b.printLine("200 MB that one node has, to both others: %.1f s; two 'docker save | docker load' side by side: %.1f s; ratio %.2f", pushSeconds, dockerSeconds, pushSeconds/dockerSeconds)
+	b.printLine("200 MB from one node to the other two: %.1f s; two concurrent 'docker save | docker load': %.1f s; ratio %.2f", pushSeconds, dockerSeconds, pushSeconds/dockerSeconds)
 
 	save, err := timeSeconds(func() error {
 		return exec.CommandContext(b.ctx, "docker", "save", "-o", filepath.Join(dir, "saved"), b.imageName(2)).Run()
@@ -141,13 +143,13 @@ func (b *benchmark) measure(dir string) error {
 	if err != nil {
 		return err
 	}
-	b.printLine("1 MB of it changed, pushed to every node: %.1f s; one 'docker save': %.1f s; difference %.1f s", change, save, change-save)
+	b.printLine("1 MB change pushed to all nodes: %.1f s; one 'docker save': %.1f s; difference %.1f s", change, save, change-save)
 	stop()
 	slices.Sort(*pushLatency)
 	slices.Sort(*dockerLatency)
-	b.printLine("requests on port 80 meanwhile: p99 %.1f ms; beside 'docker save | docker load' %.1f ms; quiet %.1f ms", p99(*pushLatency), p99(*dockerLatency), p99(idleLatency))
+	b.printLine("p99 latency on port 80: %.1f ms during the pushes; %.1f ms during 'docker save | docker load'; %.1f ms when idle", p99(*pushLatency), p99(*dockerLatency), p99(idleLatency))
 	for _, n := range b.c.Nodes {
-		b.printLine("orchd on %s: %s of memory at most", n.ID, peakRSS(n.Pid()))
+		b.printLine("peak memory of orchd on %s: %s", n.ID, peakRSS(n.Pid()))
 	}
 	return nil
 }
@@ -158,7 +160,7 @@ func timeSeconds(f func() error) (seconds float64, err error) {
 	return time.Since(start).Seconds(), err
 }
 
-// buildImage makes an image with layers of so many MB, which do not compress.
+// buildImage builds an image with incompressible layers of the given sizes in MB.
 func (b *benchmark) buildImage(dir, name, from string, sizes ...int) error {
 	context, err := os.MkdirTemp(dir, "build")
 	if err != nil {
@@ -182,7 +184,8 @@ func (b *benchmark) buildImage(dir, name, from string, sizes ...int) error {
 	return err
 }
 
-// copyImage brings an image from one engine to another, whole; empty is the machine's own.
+// copyImage copies a complete image from one engine to another. An empty host means the machine's
+// default engine.
 func (b *benchmark) copyImage(from, to, name string) error {
 	save, load := exec.CommandContext(b.ctx, "docker", "save", name), exec.CommandContext(b.ctx, "docker", "load", "-q")
 	save.Env, load.Env = dockerEnv(from), dockerEnv(to)
@@ -201,7 +204,7 @@ func dockerEnv(host string) []string {
 	return append(os.Environ(), "DOCKER_HOST="+host)
 }
 
-// pushImage brings an image of an engine to every node, and returns when all have it.
+// pushImage pushes an image from an engine to the cluster and returns when every node has it.
 func (b *benchmark) pushImage(host, name string) error {
 	cmd := exec.CommandContext(b.ctx, filepath.Join(b.c.Binaries.Dir, "orchctl"), "--addr", b.c.Nodes[0].Socket, "push", name)
 	cmd.Env = dockerEnv(host)
@@ -213,7 +216,7 @@ func (b *benchmark) pushImage(host, name string) error {
 	return nil
 }
 
-// timeRequest times one request, in ms.
+// timeRequest returns the latency of one request in milliseconds.
 func (b *benchmark) timeRequest() (float64, bool) {
 	start := time.Now()
 	resp, err := b.c.HTTP.Get(b.c.Nodes[1].URL("/api/v1/categories"))
@@ -225,7 +228,7 @@ func (b *benchmark) timeRequest() (float64, bool) {
 	return float64(time.Since(start).Microseconds()) / 1000, resp.StatusCode < http.StatusInternalServerError
 }
 
-// sampleLatency asks 200 times a second for a while.
+// sampleLatency sends 200 requests per second for d and returns their sorted latencies.
 func (b *benchmark) sampleLatency(d time.Duration) (ms []float64) {
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(5 * time.Millisecond) {
 		if took, ok := b.timeRequest(); ok {
@@ -236,7 +239,7 @@ func (b *benchmark) sampleLatency(d time.Duration) (ms []float64) {
 	return ms
 }
 
-// startSampling does so until it is stopped.
+// startSampling samples latency in the background until stop is called.
 func (b *benchmark) startSampling() (stop func(), ms *[]float64) {
 	ms = new([]float64)
 	end := make(chan struct{})
@@ -263,7 +266,7 @@ func p99(sorted []float64) float64 {
 	return sorted[len(sorted)*99/100]
 }
 
-// peakRSS is the most memory that a process has had.
+// peakRSS returns the peak memory use of a process.
 func peakRSS(pid int) string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	for line := range strings.Lines(string(b)) {
@@ -271,5 +274,5 @@ func peakRSS(pid int) string {
 			return strings.TrimSpace(text)
 		}
 	}
-	return "an unknown amount"
+	return "unknown"
 }

@@ -17,8 +17,8 @@ import (
 	"orch/fsm"
 )
 
-// printPolls has a leader poll real HTTP servers: once a second, as it does, and then as often as
-// it can.
+// printPolls measures a leader that health-checks real HTTP servers, first at the normal rate of
+// once per second and then as fast as it can.
 func printPolls(ctx context.Context, out io.Writer, nodes, rows int, duration time.Duration) error {
 	c, err := startContainers(rows)
 	if err != nil {
@@ -29,18 +29,18 @@ func printPolls(ctx context.Context, out io.Writer, nodes, rows int, duration ti
 	for _, p := range []struct {
 		what     string
 		interval time.Duration
-	}{{"each once a second", time.Second}, {"as often as it can", time.Millisecond}} {
+	}{{"once per second", time.Second}, {"as fast as possible", time.Millisecond}} {
 		polls, cpu, err := c.measurePolling(ctx, nodes, rows, p.interval, duration)
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "%d containers polled %s: %.0f polls a second by %.0f%% of a core, their servers included: %.0f for a whole one\n",
+		fmt.Fprintf(out, "%d containers checked %s: %.0f checks per second using %.0f%% of a core (including the servers), or %.0f per full core\n",
 			rows, p.what, polls/duration.Seconds(), 100*cpu.Seconds()/duration.Seconds(), polls/cpu.Seconds())
 	}
 	return nil
 }
 
-// fakeContainers are HTTP servers on loopback, which are well.
+// fakeContainers is a set of healthy HTTP servers on loopback.
 type fakeContainers struct {
 	addrs   []string
 	server  *http.Server
@@ -65,10 +65,11 @@ func startContainers(n int) (*fakeContainers, error) {
 
 func (c *fakeContainers) stop() {
 	c.server.Close()
-	c.serving.Wait() // says that they were closed
+	c.serving.Wait() // returns http.ErrServerClosed
 }
 
-// measurePolling has a new leader poll them for a while, once it has seen all of them.
+// measurePolling starts a new leader, waits until it has checked every container once, and then
+// counts health checks for the given duration.
 func (c *fakeContainers) measurePolling(ctx context.Context, nodes, rows int, interval, duration time.Duration) (polls float64, cpu time.Duration, err error) {
 	l := newMemoryLog(newState(nodes, rows, maxRowsPerService))
 	ctl := control.New(control.Config{
@@ -95,13 +96,13 @@ func (c *fakeContainers) measurePolling(ctx context.Context, nodes, rows int, in
 	polls, cpu = float64(c.polls.Load()-before), cpuTime()-used
 	for _, row := range l.View().Containers {
 		if !row.Status || row.Generation != 1 {
-			return 0, 0, fmt.Errorf("%s/%d is not well any more: %s: the machine is too busy to measure this", row.Service, row.Number, row.Reason)
+			return 0, 0, fmt.Errorf("%s/%d became unhealthy: %s: the machine is too busy for this benchmark", row.Service, row.Number, row.Reason)
 		}
 	}
 	return polls, cpu, nil
 }
 
-// cpuTime is the time that this process has had of it.
+// cpuTime returns the CPU time that this process has used.
 func cpuTime() time.Duration {
 	var t unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t) != nil {

@@ -12,17 +12,18 @@ import (
 	"orch/fsm"
 )
 
-// memoryLog is the table behind a log in memory, and nodes that answer at once.
+// memoryLog is the state machine behind an in-memory log. It also simulates nodes that respond
+// immediately.
 type memoryLog struct {
 	*fsm.Store
-	mu sync.Mutex // one command after the other
+	mu sync.Mutex // serializes commands
 }
 
 func newMemoryLog(s *fsm.State) *memoryLog {
 	l := &memoryLog{Store: fsm.NewStore()}
 	var b bytes.Buffer
 	if err := errors.Join(fsm.WriteSnapshot(&b, s), l.Restore(&b)); err != nil {
-		panic(err) // the table is ours
+		panic(err) // the state is built by this program
 	}
 	return l
 }
@@ -43,7 +44,7 @@ func (l *memoryLog) Propose(_ context.Context, c fsm.Command) (any, error) {
 // Barrier implements control.Proposer.
 func (l *memoryLog) Barrier(ctx context.Context) error { return ctx.Err() }
 
-// waitForFirstPoll returns once the leader has noted that it has polled every container.
+// waitForFirstPoll returns once the leader has recorded that it has checked every container.
 func (l *memoryLog) waitForFirstPoll(ctx context.Context) error {
 	changed, unsubscribe := l.Subscribe()
 	defer unsubscribe()
@@ -74,9 +75,9 @@ func (l *memoryLog) Report(context.Context, string) (control.Report, error) {
 	return control.Report{Applied: at, Serving: at}, nil
 }
 
-// ProbeFrom implements control.Peers: the leader's word is enough.
+// ProbeFrom implements control.Peers. Other nodes are never asked for a second opinion.
 func (l *memoryLog) ProbeFrom(context.Context, string, fsm.Container) error {
-	return errors.New("it is not asked")
+	return errors.New("remote probes are not simulated")
 }
 
 // Voters implements control.Voters.
@@ -90,16 +91,16 @@ func (l *memoryLog) Voters() (all []control.Voter, err error) {
 // Silent implements control.Voters.
 func (l *memoryLog) Silent() map[string]time.Time { return nil }
 
-var errFixedMembership = errors.New("the members do not change here")
+var errFixedMembership = errors.New("membership changes are not simulated")
 
-// AddNonvoter implements control.Voters, as do the methods below.
+// AddNonvoter implements control.Voters. It always fails.
 func (l *memoryLog) AddNonvoter(context.Context, string, string) error { return errFixedMembership }
 
-// AddVoter changes nothing.
+// AddVoter implements control.Voters. It always fails.
 func (l *memoryLog) AddVoter(context.Context, string, string) error { return errFixedMembership }
 
-// Remove changes nothing.
+// Remove implements control.Voters. It always fails.
 func (l *memoryLog) Remove(context.Context, string) error { return errFixedMembership }
 
-// Transfer changes nothing.
+// Transfer implements control.Voters. It always fails.
 func (l *memoryLog) Transfer(context.Context, string) error { return errFixedMembership }

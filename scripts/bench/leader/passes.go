@@ -14,22 +14,23 @@ import (
 	"orch/fsm"
 )
 
-// passCost of one pass.
+// passCost is the cost of one pass.
 type passCost struct {
-	time  time.Duration // of a processor
+	time  time.Duration // CPU time
 	bytes uint64        // allocated
 }
 
-// worstCost is the highest cost of a pass in any scene, and which that was.
+// worstCost is the highest cost of a pass and the scenario that caused it.
 type worstCost struct {
 	passCost
 	scenario string
 }
 
-// serviceSizes are how many rows a service has: many services do not cost the same as large ones.
+// serviceSizes are the numbers of rows per service to try, because many small services and a few
+// large ones have different costs.
 var serviceSizes = []int{1, maxRowsPerService}
 
-// printPasses prints what each pass costs in the scene that is worst for it.
+// printPasses prints the cost of each pass in its worst scenario.
 func printPasses(out io.Writer, nodes, maxSize int) error {
 	var sizes []int
 	for n := 10; n < maxSize; n *= 10 {
@@ -70,7 +71,7 @@ func printPasses(out io.Writer, nodes, maxSize int) error {
 	return w.Flush()
 }
 
-// forEachPass calls f with every pass in every scene.
+// forEachPass calls f for every pass in every scenario.
 func forEachPass(nodes, rows int, f func(sc scenario, perService int, p control.Pass) error) error {
 	for _, sc := range scenarios() {
 		for _, perService := range serviceSizes {
@@ -88,10 +89,10 @@ func forEachPass(nodes, rows int, f func(sc scenario, perService int, p control.
 	return nil
 }
 
-// commandPass is the applying of one that changes a row: not a pass, but what each action of one costs
-// on every node.
+// commandPass applies a command that changes one row. It is not a real pass: it shows what each
+// action of a pass costs on every node.
 func commandPass(s *fsm.State) control.Pass {
-	return control.Pass{Loop: "(a command)", Plan: func() []control.Action {
+	return control.Pass{Loop: "(one command)", Plan: func() []control.Action {
 		if len(s.Containers) > 0 {
 			row := s.Containers[len(s.Containers)/2]
 			fsm.Apply(s, s.Applied+1, 1, s.Stamp, fsm.SetStatus{Row: row.Row(), Status: !row.Status && row.Observed == fsm.Running, Reason: "simulated"})
@@ -100,23 +101,23 @@ func commandPass(s *fsm.State) control.Pass {
 	}}
 }
 
-// statusPass is what `orchctl status` shows of what will happen next, which any node works out.
+// statusPass computes the upcoming actions that `orchctl status` shows. Any node may do this.
 func statusPass(s *fsm.State) control.Pass {
-	return control.Pass{Loop: "(what is next)", Plan: func() []control.Action {
+	return control.Pass{Loop: "(upcoming actions)", Plan: func() []control.Action {
 		control.Upcoming(s, s.Stamp, nil)
 		return nil
 	}}
 }
 
-// maxRounds of a pass are measured, at most as long as measured says; the quickest counts, for a
-// busy machine only adds.
+// A pass is measured up to maxRounds times or for maxMeasureTime. The fastest round counts, because
+// other load on the machine can only add time.
 const (
 	maxRounds      = 20
 	maxMeasureTime = 50 * time.Millisecond
 )
 
 func measurePass(p control.Pass) passCost {
-	p.Plan() // fills what lasts from one pass to the next
+	p.Plan() // warms the caches that are kept between passes
 	var c passCost
 	start := time.Now()
 	for i := 0; i < maxRounds && time.Since(start) < maxMeasureTime; i++ {
@@ -133,7 +134,7 @@ func measurePass(p control.Pass) passCost {
 	return c
 }
 
-// writeCoverage writes for each pass how often each statement of the leader was run, in all scenes.
+// writeCoverage writes, for each pass, how often each statement ran across all scenarios.
 func writeCoverage(dir string, nodes, rows int) error {
 	return forEachPass(nodes, rows, func(_ scenario, perService int, p control.Pass) error {
 		p.Plan()

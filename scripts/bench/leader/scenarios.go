@@ -8,35 +8,37 @@ import (
 	"orch/fsm"
 )
 
-// scenario is a state of the cluster in which the leader has much to look at.
+// scenario is a cluster state that gives the leader a lot of work.
 type scenario struct {
 	name         string
-	unresponsive bool // no container answers
+	unresponsive bool // no container responds to health checks
 	setUp        func(*fsm.State)
 }
 
-// scenarios are the worst that each pass meets: what is quick at rest may not be in trouble.
+// scenarios returns the worst cases for the passes. A pass that is fast in a steady state may be
+// slow during an outage.
 func scenarios() []scenario {
 	return []scenario{
-		{name: "at rest"},
-		{name: "no container answers", unresponsive: true},
-		{name: "all keep dying", setUp: crashLoopContainers},
+		{name: "steady state"},
+		{name: "no container responds", unresponsive: true},
+		{name: "containers crash in a loop", setUp: crashLoopContainers},
 		{name: "half of the nodes lost", unresponsive: true, setUp: loseHalfOfNodes},
-		{name: "new versions on their way", setUp: startImageTransfers},
-		{name: "new versions beside the old", setUp: startRollouts},
-		{name: "from none to all", setUp: removeContainers},
-		{name: "from all to one each", setUp: scaleDownToOne},
+		{name: "images in transfer", setUp: startImageTransfers},
+		{name: "rolling updates", setUp: startRollouts},
+		{name: "scaling up from zero", setUp: removeContainers},
+		{name: "scaling down to one", setUp: scaleDownToOne},
 	}
 }
 
 const (
 	firstPort = 8000
 	maxRows   = fsm.MaxPort - firstPort + 1
-	// maxRowsPerService is how many rows one service may have.
+	// maxRowsPerService is the maximum number of rows of one service.
 	maxRowsPerService = 500
 )
 
-// newState is a cluster of so many nodes and healthy rows, each rows of one service.
+// newState returns a cluster with the given numbers of nodes and healthy rows, in services of
+// perService rows.
 func newState(nodes, rows, perService int) *fsm.State {
 	now := time.Now().UnixMilli()
 	hour := time.Hour.Milliseconds()
@@ -77,7 +79,7 @@ func newState(nodes, rows, perService int) *fsm.State {
 	return s
 }
 
-// buildState is the table as a scene has it.
+// buildState returns the cluster state for the scenario.
 func (sc scenario) buildState(nodes, rows, perService int) (*fsm.State, error) {
 	s := newState(nodes, rows, perService)
 	if sc.setUp != nil {
@@ -86,7 +88,7 @@ func (sc scenario) buildState(nodes, rows, perService int) (*fsm.State, error) {
 	return s, fsm.Check(s)
 }
 
-// crashLoopContainers: all but one row of each service die again and again.
+// crashLoopContainers makes all but one row of each service crash repeatedly.
 func crashLoopContainers(s *fsm.State) {
 	for i := range s.Containers {
 		if c := &s.Containers[i]; c.Number > 1 {
@@ -95,7 +97,7 @@ func crashLoopContainers(s *fsm.State) {
 	}
 }
 
-// loseHalfOfNodes: a node in two is dead, with what ran there.
+// loseHalfOfNodes marks every second node as dead.
 func loseHalfOfNodes(s *fsm.State) {
 	for i := range s.Nodes {
 		if i%2 == 1 {
@@ -104,7 +106,7 @@ func loseHalfOfNodes(s *fsm.State) {
 	}
 }
 
-// addRevision gives each service a second version.
+// addRevision gives each service a second revision.
 func addRevision(s *fsm.State, digest bool) {
 	for i := range s.Services {
 		sv := &s.Services[i]
@@ -117,7 +119,8 @@ func addRevision(s *fsm.State, digest bool) {
 	}
 }
 
-// startImageTransfers: a node in two has the image of the newest versions, and the rows are on others.
+// startImageTransfers gives every second node the images of the newest revisions and moves the rows
+// to the other nodes.
 func startImageTransfers(s *fsm.State) {
 	addRevision(s, true)
 	for _, sv := range s.Services {
@@ -132,7 +135,8 @@ func startImageTransfers(s *fsm.State) {
 	}
 }
 
-// startRollouts: one row of each service runs the newest version, and all others are to.
+// startRollouts puts one row of each service on the newest revision. The others have yet to be
+// updated.
 func startRollouts(s *fsm.State) {
 	addRevision(s, false)
 	for i := range s.Containers {
@@ -142,10 +146,10 @@ func startRollouts(s *fsm.State) {
 	}
 }
 
-// removeContainers: nothing runs yet.
+// removeContainers removes all rows, as if nothing had started yet.
 func removeContainers(s *fsm.State) { s.Containers = nil }
 
-// scaleDownToOne: of each service one row stays, and of the others every second drains already.
+// scaleDownToOne scales each service to one row. Every second row is already draining.
 func scaleDownToOne(s *fsm.State) {
 	for i := range s.Services {
 		sv := &s.Services[i]

@@ -14,15 +14,15 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// The backends answer as cheaply as a Go program can, so that the proxies are what is
-// measured: they look for the end of a head, its path and its length, and nothing else.
+// The backends do as little as possible, so that the benchmark measures the proxies. They only look
+// for the end of the header, the path and the body length.
 
-// bodySizes of the answers by path; every other path has a small one.
+// bodySizes maps paths to response sizes. All other paths get smallBody.
 var bodySizes = map[string]int{"/64k": 64 << 10, "/8m": 8 << 20}
 
-const smallBody = "the answer of a container, in forty-four B.\n"
+const smallBody = "a container's response, 44 bytes in length.\n"
 
-// runBackend serves on each of addrs until ctx ends.
+// runBackend serves on each of addrs until ctx is done.
 func runBackend(ctx context.Context, addrs []string) error {
 	responses := map[string][]byte{"": buildResponse([]byte(smallBody))}
 	for path, n := range bodySizes {
@@ -86,7 +86,7 @@ func serveConn(ctx context.Context, c net.Conn, responses map[string][]byte) {
 	}
 }
 
-// parseHeader is the path of a request and the length of its body.
+// parseHeader returns the path and body length of a request.
 func parseHeader(b []byte) (path string, length int) {
 	_, line, _ := bytes.Cut(b, []byte(" "))
 	target, rest, _ := bytes.Cut(line, []byte(" "))
@@ -94,16 +94,16 @@ func parseHeader(b []byte) (path string, length int) {
 	if target[0] == '/' && len(target) > 1 && target[1] == 'u' {
 		if i := strings.Index(strings.ToLower(string(rest)), field); i >= 0 {
 			value, _, _ := strings.Cut(string(rest[i+len(field):]), "\r\n")
-			length, _ = strconv.Atoi(value) // a proxy has checked it
+			length, _ = strconv.Atoi(value) // the proxy has validated it
 		}
 	}
 	return string(target), length
 }
 
-// idleConns is how many connections park opens.
+// idleConns is the number of connections that holdIdleConns opens.
 const idleConns = 10_000
 
-// holdIdleConns opens idle connections and holds them until ctx ends.
+// holdIdleConns opens idle connections and holds them until ctx is done.
 func holdIdleConns(ctx context.Context, addr string) error {
 	var conns []net.Conn
 	defer func() {
@@ -115,10 +115,11 @@ func holdIdleConns(ctx context.Context, addr string) error {
 	for range idleConns {
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
-			return fmt.Errorf("%d connections are open: %w", len(conns), err)
+			return fmt.Errorf("dial failed after %d connections: %w", len(conns), err)
 		}
 		conns = append(conns, c)
-		// Each has been served once: a connection that never spoke costs less.
+		// Send one request on each, because a connection that was never used is cheaper for the
+		// proxy.
 		if _, err := io.WriteString(c, "GET /idle HTTP/1.1\r\nHost: bench\r\n\r\n"); err != nil {
 			return err
 		}
@@ -131,15 +132,15 @@ func holdIdleConns(ctx context.Context, addr string) error {
 	return nil
 }
 
-// slowConns is how many connections trickle opens, slowByteInterval the time between two
-// bytes of each: slow enough to cost an attacker nothing.
+// holdSlowConns opens slowConns connections and sends one byte on each per slowByteInterval, which
+// is slow enough to cost an attacker nothing.
 const (
 	slowConns        = 1000
 	slowByteInterval = 500 * time.Millisecond
 )
 
-// holdSlowConns sends heads that never end, a byte at a time, until ctx ends. One that is cut
-// off is opened anew.
+// holdSlowConns sends endless request headers one byte at a time until ctx is done. It reopens
+// connections that the proxy closes.
 func holdSlowConns(ctx context.Context, addr string) error {
 	conns := make([]net.Conn, slowConns)
 	defer func() {

@@ -1,7 +1,7 @@
-// Command proxy holds the proxy against HAProxy, nginx and Caddy, as far as they
-// are installed, and against its own net/http path: the same backends, the same loads,
-// one after the other and around again, so that whatever else the machine does falls on
-// all of them. It prints medians and their ratios to HAProxy; it judges nothing.
+// Command proxy compares orch's proxy with its own net/http code path and with HAProxy, nginx and
+// Caddy, if they are installed. All of them get the same backends and workloads, in interleaved
+// rounds, so that other load on the machine affects them equally. It prints medians and their
+// ratios to HAProxy, and has no pass or fail.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// options of a run.
+// options holds the command-line flags.
 type options struct {
 	role, addr string
 	nethttp    bool
@@ -46,18 +46,18 @@ func main() {
 func run(ctx context.Context, args []string, out io.Writer) error {
 	var o options
 	f := flag.NewFlagSet("bench-proxy", flag.ContinueOnError)
-	f.StringVar(&o.role, "role", "", "what a child process is; leave it out")
-	f.StringVar(&o.addr, "addr", "", "where a child process listens; leave it out")
-	f.BoolVar(&o.nethttp, "nethttp", false, "of a child process; leave it out")
-	f.StringVar(&o.profile, "profile", "", "folder for a processor profile of each of our paths, taken over the whole run")
-	f.IntVar(&o.rounds, "rounds", 3, "how often each peer gets each load, 1 to 100")
-	f.DurationVar(&o.duration, "span", 2*time.Second, "how long each load lasts, 200ms to 1m")
-	f.StringVar(&o.loads, "loads", "all", "loads, separated by commas: "+strings.Join(workloadNames(), ","))
-	f.StringVar(&o.peers, "peers", "all", "peers, separated by commas: "+strings.Join(peerNames(), ","))
-	f.StringVar(&o.procs, "procs", "0", "GOMAXPROCS of our path, or several to compare, separated by commas; 0 is one for each core, as in orchd")
-	f.StringVar(&o.against, "against", "", "another build of this program, whose path becomes the peer \"before\"")
+	f.StringVar(&o.role, "role", "", "internal: role of a child process")
+	f.StringVar(&o.addr, "addr", "", "internal: listen address of a child process")
+	f.BoolVar(&o.nethttp, "nethttp", false, "internal: make a child process use net/http")
+	f.StringVar(&o.profile, "profile", "", "directory for CPU profiles of orch's two code paths, covering the whole run")
+	f.IntVar(&o.rounds, "rounds", 3, "number of times each proxy runs each workload, 1 to 100")
+	f.DurationVar(&o.duration, "span", 2*time.Second, "duration of each workload, 200ms to 1m")
+	f.StringVar(&o.loads, "loads", "all", "comma-separated workloads: "+strings.Join(workloadNames(), ","))
+	f.StringVar(&o.peers, "peers", "all", "comma-separated proxies: "+strings.Join(peerNames(), ","))
+	f.StringVar(&o.procs, "procs", "0", "GOMAXPROCS of orch's proxy, or a comma-separated list to compare; 0 means one per core, as in orchd")
+	f.StringVar(&o.against, "against", "", "path of another build of this benchmark, whose proxy is measured as \"before\"")
 	f.BoolVar(&o.exact, "exact", false, "measure leased and exact turns on three real nodes instead")
-	f.IntVar(&o.threads, "threads", 2, "threads of HAProxy and nginx")
+	f.IntVar(&o.threads, "threads", 2, "number of HAProxy and nginx threads")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -72,16 +72,16 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return holdSlowConns(ctx, o.addr)
 	case "":
 	default:
-		return fmt.Errorf("-role %q: leave it out", o.role)
+		return fmt.Errorf("-role %q: this flag is for internal use", o.role)
 	}
 	switch {
 	case o.rounds < 1 || o.rounds > 100:
-		return fmt.Errorf("-rounds %d: choose 1 to 100", o.rounds)
+		return fmt.Errorf("-rounds %d: expected 1 to 100", o.rounds)
 	case o.duration < 200*time.Millisecond || o.duration > time.Minute:
-		return fmt.Errorf("-span %v: choose 200ms to 1m", o.duration)
+		return fmt.Errorf("-span %v: expected 200ms to 1m", o.duration)
 	}
 	if _, err := exec.LookPath("wrk"); err != nil {
-		return errors.New("wrk makes the load and is not installed: apt-get install wrk")
+		return errors.New("wrk is needed to generate load: apt-get install wrk")
 	}
 	if o.exact {
 		return measureTurns(ctx, o, out)
@@ -89,7 +89,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return measurePeers(ctx, o, out)
 }
 
-// measurePeers runs every load against every peer, in turn.
+// measurePeers runs every workload against every proxy in turn.
 func measurePeers(ctx context.Context, o options, out io.Writer) (err error) {
 	loads, err := selectByName(o.loads, workloads, func(l workload) string { return l.name })
 	if err != nil {
@@ -141,7 +141,7 @@ func measurePeers(ctx context.Context, o options, out io.Writer) (err error) {
 	return nil
 }
 
-// selectByName picks the members of all that a list names.
+// selectByName returns the elements of all that are named in a comma-separated list.
 func selectByName[T any](list string, all []T, name func(T) string) ([]T, error) {
 	if list == "all" {
 		return all, nil
@@ -155,7 +155,7 @@ func selectByName[T any](list string, all []T, name func(T) string) ([]T, error)
 			}
 		}
 		if !found {
-			return nil, fmt.Errorf("there is no %q", want)
+			return nil, fmt.Errorf("unknown name %q", want)
 		}
 	}
 	return out, nil

@@ -15,10 +15,10 @@ import (
 	"orch/proxy"
 )
 
-// fakeLeader is a turn counter that takes as long as a commit on three nodes.
+// fakeLeader hands out turns with the latency of a Raft commit on three nodes.
 type fakeLeader struct{ turn atomic.Uint64 }
 
-// commitLatency is one Apply on three voters with fsync.
+// commitLatency is the duration of one Apply on three voters with fsync.
 const commitLatency = 1100 * time.Microsecond
 
 // Take implements proxy.Turns.
@@ -34,14 +34,14 @@ func (o *fakeLeader) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 // Suspect implements proxy.Suspects.
 func (o *fakeLeader) Suspect(string, int, uint64, string) {}
 
-// runProxy is a node's proxy alone, in front of the backends that -addr names after its own
-// address.
+// runProxy runs orch's proxy on its own. The first address in -addr is the listen address and the
+// rest are backends.
 func runProxy(ctx context.Context, o options) error {
 	procs, err := strconv.Atoi(o.procs)
 	if err != nil || procs < 0 {
-		return fmt.Errorf("-procs %q: choose a number", o.procs)
+		return fmt.Errorf("-procs %q: expected a number", o.procs)
 	}
-	runtime.GOMAXPROCS(procs) // 0 changes nothing
+	runtime.GOMAXPROCS(procs) // 0 keeps the default
 	proxy.Tune()
 	if o.profile != "" {
 		name := "own.pprof"

@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// peerProxy is a proxy that can be measured.
+// peerProxy is a proxy that the benchmark can measure.
 type peerProxy struct {
 	name       string
-	binary     string // that has to be installed; "" is this one
+	binary     string // must be installed; "" means this benchmark itself
 	args       func(b *benchmark, addr, dir string) []string
-	configFile string // its configuration
+	configFile string // name of the configuration file
 	config     func(b *benchmark, addr, dir string) string
 }
 
@@ -39,12 +39,12 @@ var allPeers = []peerProxy{
 		}},
 }
 
-// orchWithProcs is our path with another GOMAXPROCS.
+// orchWithProcs returns orch's proxy with a different GOMAXPROCS.
 func orchWithProcs(procs string) peerProxy {
 	return peerProxy{name: "own@" + procs, args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, procs, false) }}
 }
 
-// baselinePeer is the path of another build.
+// baselinePeer returns the proxy of another build of this benchmark.
 func baselinePeer(binary string) peerProxy {
 	return peerProxy{name: "before", binary: binary, args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, "0", false) }}
 }
@@ -136,20 +136,20 @@ http://%s {
 `, addr, strings.Join(b.backends, " "))
 }
 
-// childProcess is a program that runs.
+// childProcess is a running proxy or helper.
 type childProcess struct {
 	name string
 	addr string
 	cmd  *exec.Cmd
 }
 
-// benchmark is what runs while it is measured.
+// benchmark holds the processes of one run.
 type benchmark struct {
 	options  options
 	dir      string
 	self     string
 	backends []string
-	running  []*childProcess // peers
+	running  []*childProcess // the proxies
 	helpers  []*childProcess
 }
 
@@ -175,7 +175,7 @@ func newBenchmark(ctx context.Context, o options, dir string) (*benchmark, error
 	return b, nil
 }
 
-// proxyArgs are the arguments of this program as a proxy.
+// proxyArgs returns the arguments that run this binary as a proxy.
 func (b *benchmark) proxyArgs(addr, procs string, nethttp bool) []string {
 	return []string{
 		"-role=proxy", fmt.Sprintf("-nethttp=%t", nethttp), "-procs=" + procs, "-profile=" + b.options.profile,
@@ -183,13 +183,13 @@ func (b *benchmark) proxyArgs(addr, procs string, nethttp bool) []string {
 	}
 }
 
-// startPeer starts a peer; one that is not installed is left out.
+// startPeer starts a proxy, or skips it if it is not installed.
 func (b *benchmark) startPeer(ctx context.Context, p peerProxy) error {
 	binary := b.self
 	if p.binary != "" {
 		path, err := exec.LookPath(p.binary)
 		if err != nil {
-			fmt.Fprintf(os.Stderr, "%s is not installed and left out\n", p.binary)
+			fmt.Fprintf(os.Stderr, "skipping %s: not installed\n", p.binary)
 			return nil
 		}
 		binary = path
@@ -215,11 +215,11 @@ func (b *benchmark) startPeer(ctx context.Context, p peerProxy) error {
 	return nil
 }
 
-// startProcess starts a program and waits until it listens.
+// startProcess starts a binary and waits until it listens.
 func (b *benchmark) startProcess(ctx context.Context, name, addr, binary string, args ...string) (*childProcess, error) {
 	cmd := exec.Command(binary, args...)
 	stderr := &strings.Builder{}
-	cmd.Stderr = stderr // they greet there too: it is shown when they do not start
+	cmd.Stderr = stderr // includes startup banners, so it is shown only if the start fails
 	cmd.Env = append(os.Environ(), "HOME="+b.dir, "XDG_DATA_HOME="+b.dir, "XDG_CONFIG_HOME="+b.dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := cmd.Start(); err != nil {
@@ -234,7 +234,7 @@ func (b *benchmark) startProcess(ctx context.Context, name, addr, binary string,
 			return p, nil
 		}
 		if time.Now().After(deadline) || ctx.Err() != nil {
-			return nil, errors.Join(fmt.Errorf("%s does not listen on %s", name, addr), p.stop(), errors.New(stderr.String()))
+			return nil, errors.Join(fmt.Errorf("%s is not listening on %s", name, addr), p.stop(), errors.New(stderr.String()))
 		}
 	}
 }
@@ -245,7 +245,7 @@ func (p *childProcess) stop() error {
 	}
 	timer := time.AfterFunc(10*time.Second, func() { p.cmd.Process.Kill() })
 	defer timer.Stop()
-	p.cmd.Wait() // a program that was told to end may say anything
+	p.cmd.Wait() // the exit status after SIGTERM is irrelevant
 	return nil
 }
 
@@ -253,13 +253,13 @@ func (b *benchmark) stop() error {
 	var errs []error
 	for _, p := range append(b.running, b.helpers...) {
 		if err := p.stop(); err != nil {
-			errs = append(errs, fmt.Errorf("end %s: %w", p.name, err))
+			errs = append(errs, fmt.Errorf("stop %s: %w", p.name, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// freeAddr is an address of this machine that nobody listens on.
+// freeAddr returns an unused loopback address.
 func freeAddr() (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// printReport prints the medians of a load, and what they are of HAProxy's.
+// printReport prints the medians of a workload and their ratios to HAProxy's.
 func printReport(out io.Writer, l workload, peers []*childProcess, results map[string][]measurement) {
 	memory := "RSS MiB"
 	if l.backgroundRole != "" {
-		memory = "RSS more"
+		memory = "RSS added"
 	}
 	fmt.Fprintf(out, "\n%s: %s, medians of %d\n", l.name, l.description, len(results[peers[0].name]))
 	fmt.Fprintf(out, "  %-8s %9s %6s  %9s %9s %6s  %8s %6s  %8s %7s\n", "", "req/s", "ratio", "p50", "p99", "ratio", "CPU µs", "ratio", memory, "failed")
@@ -36,8 +36,8 @@ func (r measurement) tailLatency() float64   { return float64(r.p99) }
 func (r measurement) cpuPerRequest() float64 { return r.cpu }
 func (r measurement) memory() float64        { return r.rss }
 
-// medianRatio is the median of the ratios of each round: what else the machine did in a round
-// falls on both.
+// medianRatio returns the median of the per-round ratios, so that other load on the machine during
+// a round affects both sides.
 func medianRatio(base, rs []measurement, of func(measurement) float64, compare bool) string {
 	if !compare {
 		return ""

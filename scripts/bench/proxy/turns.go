@@ -16,10 +16,10 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// exactConns is how many clients wait for turns, over all nodes.
+// exactConns is the number of client connections across all nodes.
 const exactConns = 256
 
-// turnSpec is acts with three containers and a mode of turns.
+// turnSpec returns the spec of acts with three containers and the given turn mode.
 func turnSpec(mode string) string {
 	return fmt.Sprintf(`name: acts
 image: IMAGE
@@ -32,7 +32,7 @@ scale: {min: 3, max: 3}
 `, mode)
 }
 
-// measureTurns measures leased and exact turns on three real nodes, whose logs are on disk.
+// measureTurns compares leased and exact turns on three real nodes with their Raft logs on disk.
 func measureTurns(ctx context.Context, o options, out io.Writer) (err error) {
 	programs, remove, err := testcluster.BuildTemporary(ctx)
 	if err != nil {
@@ -89,8 +89,8 @@ func measureTurnMode(ctx context.Context, o options, programs *testcluster.Binar
 	return nil
 }
 
-// loadAllNodes puts all nodes under load at once: the sum of what they answer, and the
-// slowest of their quantiles.
+// loadAllNodes sends load to all nodes concurrently. It returns their total throughput and the
+// worst of their latency quantiles.
 func (b *benchmark) loadAllNodes(ctx context.Context, c *testcluster.Cluster) (sum measurement, err error) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -116,7 +116,7 @@ func (b *benchmark) loadAllNodes(ctx context.Context, c *testcluster.Cluster) (s
 
 var turnsRE = regexp.MustCompile(`orch_proxy_turns_total\{service="acts",source="(\w+)"\} ([0-9.e+]+)`)
 
-// spentTurns is what the nodes count, by source.
+// spentTurns returns the turns that the nodes have used, by source.
 func spentTurns(ctx context.Context, c *testcluster.Cluster) (map[string]int, error) {
 	out := map[string]int{}
 	for _, n := range c.Nodes {

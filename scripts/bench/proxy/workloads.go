@@ -15,27 +15,27 @@ import (
 	"time"
 )
 
-// workload is what a peer is put under.
+// workload describes the load that is sent to a proxy.
 type workload struct {
 	name, description string
 	conns             int
-	threads           int // threads of wrk where one would be the limit; 0 is 1
+	threads           int // wrk threads, for workloads where one would be the bottleneck; 0 means 1
 	path              string
-	args              []string // of wrk
-	script            string   // of wrk, in Lua
-	backgroundRole    string   // role of a process that holds other connections meanwhile
+	args              []string // extra wrk arguments
+	script            string   // wrk Lua script
+	backgroundRole    string   // role of a child process that holds other connections open during the run
 }
 
 var workloads = []workload{
-	{name: "small", description: "64 keep-alive connections, answers of 44 bytes", conns: 64, path: "/"},
-	{name: "conns", description: "1,000 keep-alive connections, answers of 44 bytes", conns: 1000, path: "/"},
-	{name: "newconn", description: "64 at a time, a new connection for each request", conns: 64, path: "/", args: []string{"-H", "Connection: close"}},
-	{name: "64k", description: "64 connections, answers of 64 KiB", conns: 64, path: "/64k"},
-	{name: "8m", description: "8 connections, answers of 8 MiB", conns: 8, threads: 2, path: "/8m"},
-	{name: "upload", description: "16 connections, bodies of 1 MiB", conns: 16, path: "/upload",
+	{name: "small", description: "64 keep-alive connections, 44-byte responses", conns: 64, path: "/"},
+	{name: "conns", description: "1,000 keep-alive connections, 44-byte responses", conns: 1000, path: "/"},
+	{name: "newconn", description: "64 concurrent requests, each on a new connection", conns: 64, path: "/", args: []string{"-H", "Connection: close"}},
+	{name: "64k", description: "64 connections, 64 KiB responses", conns: 64, path: "/64k"},
+	{name: "8m", description: "8 connections, 8 MiB responses", conns: 8, threads: 2, path: "/8m"},
+	{name: "upload", description: "16 connections, 1 MiB request bodies", conns: 16, path: "/upload",
 		script: "wrk.method = \"POST\"\nwrk.body = string.rep(\"x\", 1048576)\n"},
-	{name: "idle", description: "64 busy connections beside 10,000 idle ones", conns: 64, path: "/", backgroundRole: "parked"},
-	{name: "slow", description: "64 busy connections beside 1,000 that send a byte of a head each half a second", conns: 64, path: "/", backgroundRole: "slow"},
+	{name: "idle", description: "64 busy connections plus 10,000 idle ones", conns: 64, path: "/", backgroundRole: "parked"},
+	{name: "slow", description: "64 busy connections plus 1,000 that send one header byte every 500 ms", conns: 64, path: "/", backgroundRole: "slow"},
 }
 
 func workloadNames() (out []string) {
@@ -45,19 +45,19 @@ func workloadNames() (out []string) {
 	return out
 }
 
-// measurement of one load on one peer.
+// measurement is the result of one workload on one proxy.
 type measurement struct {
 	perSecond float64
 	p50, p99  time.Duration
-	cpu       float64 // µs a request
+	cpu       float64 // µs per request
 	rss       float64 // MiB
 	failed    int
 }
 
-// warmUp is the part of a load that is not measured.
+// warmUp is the duration of the unmeasured run before each workload.
 const warmUp = 300 * time.Millisecond
 
-// runWorkload puts a peer under a load.
+// runWorkload measures one workload on one proxy.
 func (b *benchmark) runWorkload(ctx context.Context, l workload, p *childProcess) (measurement, error) {
 	before := 0.0
 	if l.backgroundRole != "" {
@@ -101,7 +101,7 @@ func (b *benchmark) runWrk(ctx context.Context, l workload, p *childProcess, dur
 	if duration.Milliseconds()%1000 == 0 || duration >= time.Second {
 		args[2] = "-d" + strconv.Itoa(int(duration.Seconds())) + "s"
 	} else {
-		args[2] = "-d1s" // wrk counts in seconds
+		args[2] = "-d1s" // wrk only accepts whole seconds
 	}
 	if l.script != "" {
 		file := filepath.Join(b.dir, l.name+".lua")
@@ -126,18 +126,18 @@ var (
 	errorsRE    = regexp.MustCompile(`Socket errors: connect (\d+), read (\d+), write (\d+), timeout (\d+)`)
 )
 
-// parseWrkOutput reads what wrk prints.
+// parseWrkOutput parses the output of wrk.
 func parseWrkOutput(out string) (r measurement, requests int, err error) {
 	m, n := perSecondRE.FindStringSubmatch(out), requestsRE.FindStringSubmatch(out)
 	if m == nil || n == nil {
-		return r, 0, fmt.Errorf("wrk says: %s", out)
+		return r, 0, fmt.Errorf("unexpected wrk output: %s", out)
 	}
 	r.perSecond, err = strconv.ParseFloat(m[1], 64)
 	if err != nil {
 		return r, 0, err
 	}
 	if requests, err = strconv.Atoi(n[1]); err != nil || requests == 0 {
-		return r, 0, fmt.Errorf("wrk says: %s", out)
+		return r, 0, fmt.Errorf("unexpected wrk output: %s", out)
 	}
 	for _, q := range quantileRE.FindAllStringSubmatch(out, -1) {
 		d, err := time.ParseDuration(q[2] + q[3])
@@ -161,7 +161,8 @@ func parseWrkOutput(out string) (r measurement, requests int, err error) {
 	return r, requests, err
 }
 
-// startBackgroundConns starts the process that holds connections beside those that are measured.
+// startBackgroundConns starts the child process that holds extra connections open during a
+// measurement.
 func (b *benchmark) startBackgroundConns(ctx context.Context, role string, p *childProcess) (*childProcess, error) {
 	cmd := exec.Command(b.self, "-role="+role, "-addr="+p.addr)
 	cmd.Stderr = os.Stderr
@@ -175,12 +176,12 @@ func (b *benchmark) startBackgroundConns(ctx context.Context, role string, p *ch
 	}
 	x := &childProcess{role, p.addr, cmd}
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		return nil, errors.Join(fmt.Errorf("park connections: %q: %w", line, err), x.stop())
+		return nil, errors.Join(fmt.Errorf("open background connections: %q: %w", line, err), x.stop())
 	}
 	return x, ctx.Err()
 }
 
-// processTree is a process and its children.
+// processTree returns the IDs of a process and its descendants.
 func processTree(p *childProcess) ([]int, error) {
 	pids := []int{p.cmd.Process.Pid}
 	for i := 0; i < len(pids); i++ {
@@ -191,7 +192,7 @@ func processTree(p *childProcess) ([]int, error) {
 		for _, f := range files {
 			b, err := os.ReadFile(f)
 			if err != nil {
-				continue // the thread has ended
+				continue // the thread has exited
 			}
 			for s := range strings.FieldsSeq(string(b)) {
 				pid, err := strconv.Atoi(s)
@@ -205,7 +206,7 @@ func processTree(p *childProcess) ([]int, error) {
 	return pids, nil
 }
 
-// cpuTime is the processor time that a peer has used.
+// cpuTime returns the CPU time that a proxy has used.
 func (b *benchmark) cpuTime(p *childProcess) (time.Duration, error) {
 	pids, err := processTree(p)
 	if err != nil {
@@ -233,7 +234,7 @@ func (b *benchmark) cpuTime(p *childProcess) (time.Duration, error) {
 	return sum, nil
 }
 
-// rssMiB is what a peer holds of memory, in MiB.
+// rssMiB returns the resident memory of a proxy in MiB.
 func (b *benchmark) rssMiB(p *childProcess) (float64, error) {
 	pids, err := processTree(p)
 	if err != nil {

@@ -1,6 +1,6 @@
-// Command repair measures how long a cluster of three real nodes takes to mend
-// itself: containers killed and crashed, leaders lost, and what a node costs at
-// rest. It prints median and worst of each; it judges nothing.
+// Command repair measures how long a cluster of three real nodes takes to recover from killed
+// containers, crashed containers and a lost leader, and how much CPU and memory an idle node uses.
+// It prints the median and worst times and has no pass or fail.
 package main
 
 import (
@@ -43,13 +43,13 @@ func main() {
 
 func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	f := flag.NewFlagSet("repair", flag.ContinueOnError)
-	runs := f.Int("runs", 20, "how often each fault is made, up to 100; with 0 only the cost at rest is measured")
-	profile := f.String("profile", "lan", "of the nodes: lan, cloud or wan")
+	runs := f.Int("runs", 20, "number of times to inject each fault, up to 100; 0 measures only the idle cost")
+	profile := f.String("profile", "lan", "timing profile of the nodes: lan, cloud or wan")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
 	if *runs < 0 || *runs > 100 {
-		return fmt.Errorf("-runs %d: choose 0 to 100", *runs)
+		return fmt.Errorf("-runs %d: expected 0 to 100", *runs)
 	}
 	if _, err := consensus.Profile(*profile); err != nil {
 		return fmt.Errorf("-%w", err)
@@ -60,7 +60,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	defer remove()
 	if p.Engine != "docker" {
-		return errors.New("no Docker Engine answers: repair times of anything else would mean little")
+		return errors.New("cannot reach a Docker Engine: repair times are only meaningful with real containers")
 	}
 	c := testcluster.New(p, p.Dir, 3)
 	defer func() { err = errors.Join(err, c.Down()) }()
@@ -85,7 +85,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	return measureIdleCost(ctx, out, c)
 }
 
-// measureRepairs makes each fault so often, and prints how long the cluster took.
+// measureRepairs injects each fault runs times and prints the recovery times.
 func measureRepairs(ctx context.Context, out io.Writer, c *testcluster.Cluster, runs int) error {
 	fmt.Fprintf(out, "%-52s %5s %9s %9s\n", "", "runs", "median", "worst")
 	for _, m := range []struct {
@@ -122,8 +122,8 @@ func printTimes(out io.Writer, name string, times []time.Duration) {
 	fmt.Fprintf(out, "%-52s %5d %8.2fs %8.2fs\n", name, len(times), times[len(times)/2].Seconds(), times[len(times)-1].Seconds())
 }
 
-// waitUntilStable waits until all rows are healthy on every node, and have been for long
-// enough that no back-off is left over from the fault before.
+// waitUntilStable waits until all rows are healthy on every node, and then until any backoff from
+// the previous fault has expired.
 func waitUntilStable(ctx context.Context, c *testcluster.Cluster, rows int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -140,7 +140,7 @@ func waitUntilStable(ctx context.Context, c *testcluster.Cluster, rows int) erro
 	}
 }
 
-// waitForRow waits until a row of the table, as n knows it, fits.
+// waitForRow waits until the row with the given number, as seen by n, matches.
 func waitForRow(ctx context.Context, n *testcluster.Node, number int, matches func(testcluster.Row) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -154,7 +154,7 @@ func waitForRow(ctx context.Context, n *testcluster.Node, number int, matches fu
 				return nil
 			}
 		}
-		return fmt.Errorf("row %d does not fit yet: %+v", number, rows)
+		return fmt.Errorf("row %d does not match yet: %+v", number, rows)
 	})
 }
 
@@ -198,8 +198,8 @@ func crashContainer(ctx context.Context, c *testcluster.Cluster, i int) ([]time.
 	return []time.Duration{outOfRotation, time.Since(start)}, err
 }
 
-// killLeader kills the leader and waits for the event by which its successor says
-// that it has polled every container.
+// killLeader kills the leader and waits for the event in which the new leader reports that it has
+// checked every container.
 func killLeader(ctx context.Context, c *testcluster.Cluster, _ int) ([]time.Duration, error) {
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -240,8 +240,8 @@ func killLeader(ctx context.Context, c *testcluster.Cluster, _ int) ([]time.Dura
 	return []time.Duration{took}, leader.Start(ctx)
 }
 
-// measureIdleCost prints memory and processor time of each node with ten containers in the
-// cluster and no requests.
+// measureIdleCost prints the memory and CPU use of each node with ten containers in the cluster and
+// no requests.
 func measureIdleCost(ctx context.Context, out io.Writer, c *testcluster.Cluster) error {
 	if _, err := c.Nodes[0].Ctl(ctx, "scale", "acts", "10"); err != nil {
 		return err
@@ -270,14 +270,14 @@ func measureIdleCost(ctx context.Context, out io.Writer, c *testcluster.Cluster)
 		if n == leader {
 			role = "leader"
 		}
-		fmt.Fprintf(out, "at rest, 10 containers: %s (%s): %.1f MiB RSS, %.2f%% of a core\n",
+		fmt.Fprintf(out, "idle, 10 containers: %s (%s): %.1f MiB RSS, %.2f%% of a core\n",
 			n.ID, role, rssMiB(n.Pid()), (cpuSeconds(n.Pid())-before[n.ID])/window.Seconds()*100)
 	}
 	return nil
 }
 
-// cpuSeconds is user and system time of a process (proc(5): fields 14 and 15 of
-// stat, in ticks of 1/100 s).
+// cpuSeconds returns the user and system time of a process (proc(5): fields 14 and 15 of stat, in
+// ticks of 1/100 s).
 func cpuSeconds(pid int) float64 {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

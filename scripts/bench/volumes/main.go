@@ -1,6 +1,7 @@
-// Command volumes measures how long it takes to copy a volume over loopback with mutual TLS,
-// beside a local `rsync -a` of the same files. Each side of a round is a process of its own, so
-// that its peak memory can be given. It prints figures and judges nothing.
+// Command volumes measures how long it takes to copy a volume over loopback with mutual TLS, and
+// compares that with a local `rsync -a` of the same files. Each side of a copy round runs in its
+// own process, so that its peak memory can be reported. It only prints measurements and has no pass
+// or fail.
 package main
 
 import (
@@ -48,14 +49,14 @@ func run(ctx context.Context) (err error) {
 	flag.StringVar(&b.helper, "helper", "", "socket of a volume helper to write through; its memory is not counted")
 	flag.Int64Var(&b.mebibytes, "mib", 1024, "size of the volume in MiB")
 	flag.IntVar(&b.files, "files", 1000, "number of files in the volume")
-	flag.IntVar(&b.runs, "runs", 3, "number of runs, of which the median is given; 0 for none")
+	flag.IntVar(&b.runs, "runs", 3, "number of runs to take the median of; 0 skips the timing")
 	flag.IntVar(&b.emptyFiles, "memory-files", 0, "also measure peak memory with this many empty files in one directory, for example 1000000")
 	if len(os.Args) == 2 && os.Args[1] == sideArgument {
 		return runSide(ctx)
 	}
 	flag.Parse()
 	if b.files < changedFiles {
-		return fmt.Errorf("-files is %d; give at least %d", b.files, changedFiles)
+		return fmt.Errorf("-files %d: expected at least %d", b.files, changedFiles)
 	}
 	if b.dir, err = os.MkdirTemp(b.dir, "bench-volumes"); err != nil {
 		return err
@@ -119,7 +120,7 @@ func (b *benchmark) rsync(ctx context.Context) (plain, synced time.Duration, err
 	return plain, time.Since(start), nil
 }
 
-// stepTimings are the times of one step, one for each run.
+// stepTimings holds the durations of one step, one per run.
 type stepTimings struct {
 	ours, rsync, rsyncSynced []time.Duration
 	last                     roundResult

@@ -37,7 +37,7 @@ type sideRequest struct {
 type sideResult struct{ SentBytes, PeakKiB int64 }
 
 type roundResult struct {
-	took           time.Duration // with the start of the processes and the TLS handshake
+	took           time.Duration // includes starting the processes and the TLS handshake
 	source, target sideResult
 }
 

@@ -15,10 +15,10 @@ import (
 
 const requestInterval = 100 * time.Millisecond
 
-// errMachineLost ends requests to a machine that the client is told to leave alone.
+// errMachineLost cancels the requests to a machine that was removed from the address list.
 var errMachineLost = errors.New(observed.FaultMachineLost)
 
-// runClients makes requests under a name through each address of the newest order.
+// runClients sends requests for host to each address in the latest command.
 func runClients(ctx context.Context, host string, commands <-chan string, emit func(any)) error {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -49,7 +49,7 @@ func runClients(ctx context.Context, host string, commands <-chan string, emit f
 	}
 }
 
-// runClient makes one request after the other on a connection of its own.
+// runClient sends requests one after another on its own connection.
 func runClient(ctx context.Context, host, addr string, emit func(any)) {
 	client := &http.Client{Timeout: observed.RequestTimeout, Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
@@ -99,7 +99,7 @@ func sendRequest(ctx context.Context, client *http.Client, host, addr string) (r
 	return r
 }
 
-// errorSuffix is the end of an error, which says the same for every connection.
+// errorSuffix returns the last part of an error message, which is the same for all connections.
 func errorSuffix(err error) string {
 	text := err.Error()
 	return text[strings.LastIndex(text, ": ")+1:]

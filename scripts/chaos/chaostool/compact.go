@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// compactRaftDB replaces a raft.db by a copy without free pages. Once its log has been cut, it has enough of
-// them to go on for minutes on a full disk.
+// compactRaftDB replaces a raft.db with a copy that has no free pages. After log truncation the
+// file has enough free pages to keep working for minutes on a full disk.
 func compactRaftDB(path string) error {
 	from, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: 10 * time.Second})
 	if err != nil {

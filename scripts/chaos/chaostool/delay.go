@@ -11,8 +11,8 @@ import (
 	"github.com/florianl/go-nfqueue/v2"
 )
 
-// delayPackets holds each packet that iptables sends to queue 0 for a time of its own, so that packets
-// also overtake each other. None may come before it has said that it is ready.
+// delayPackets delays each packet that iptables sends to queue 0 by a random time, which also
+// reorders packets. No packet may be queued before it prints "ready".
 func delayPackets(ctx context.Context, meanText, jitterText string, stdout io.Writer) error {
 	mean, err := time.ParseDuration(meanText)
 	jitter, err2 := time.ParseDuration(jitterText)
@@ -21,16 +21,16 @@ func delayPackets(ctx context.Context, meanText, jitterText string, stdout io.Wr
 	}
 	queue, err := nfqueue.Open(&nfqueue.Config{MaxQueueLen: 1 << 14, Copymode: nfqueue.NfQnlCopyMeta, Flags: nfqueue.NfQaCfgFlagGSO})
 	if err != nil {
-		return fmt.Errorf("open the queue of packets: %w", err)
+		return fmt.Errorf("open packet queue: %w", err)
 	}
 	defer queue.Close()
 	hold := func(a nfqueue.Attribute) int {
 		time.AfterFunc(mean-jitter+rand.N(2*jitter.Abs()+1), func() { queue.SetVerdict(*a.PacketID, nfqueue.NfAccept) })
 		return 0
 	}
-	ignoreError := func(error) int { return 0 } // a packet, which its sender repeats
+	ignoreError := func(error) int { return 0 } // the sender retransmits a lost packet
 	if err := queue.RegisterWithErrorFunc(ctx, hold, ignoreError); err != nil {
-		return fmt.Errorf("read the queue of packets: %w", err)
+		return fmt.Errorf("read packet queue: %w", err)
 	}
 	fmt.Fprintln(stdout, "ready")
 	<-ctx.Done()

@@ -12,20 +12,21 @@ import (
 
 const (
 	overloadFactor = 10
-	// maxInFlight requests of a flood, with some 40 KB each. Its clients give up before there are more.
+	// maxInFlight limits the concurrent requests of a flood, which use about 40 KB each. Requests
+	// time out before the limit is reached.
 	maxInFlight  = 6000
 	floodTimeout = 2 * time.Second
 )
 
-// runFlood finds out how many requests are answered in a second, and then makes ten times as many,
-// whether they are answered or not. It fails where it could not make nine of ten, or where
-// less than a quarter of the usual number is answered.
+// runFlood measures the service's capacity and then sends ten times that rate without waiting for
+// responses. It fails if it could not send 90% of the requests, or if throughput fell below a
+// quarter of the capacity.
 func runFlood(ctx context.Context, addrs []string, host string, duration time.Duration) error {
 	client := &http.Client{Timeout: floodTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: maxInFlight}}
 	defer client.CloseIdleConnections()
 	rate := overloadFactor * measureCapacity(ctx, client, addrs[0], host, duration/20)
 	if rate == 0 {
-		return errors.New("nothing was answered before the flood")
+		return errors.New("no request succeeded before the flood")
 	}
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -44,15 +45,16 @@ func runFlood(ctx context.Context, addrs []string, host string, duration time.Du
 		}
 	}
 	if want := int(rate * duration.Seconds()); sent < want*9/10 {
-		return fmt.Errorf("%d of %d requests were made: this machine is too slow for the flood", sent, want)
+		return fmt.Errorf("only %d of %d requests were sent: this machine is too slow for the flood", sent, want)
 	}
 	if usual := rate / overloadFactor * duration.Seconds(); float64(succeeded.Load()) < usual/4 {
-		return fmt.Errorf("%d requests were answered in time, and %.0f would be without the flood", succeeded.Load(), usual)
+		return fmt.Errorf("only %d requests succeeded in time, compared with %.0f without the flood", succeeded.Load(), usual)
 	}
 	return nil
 }
 
-// measureCapacity is how many requests a second are answered to clients that wait for their answers.
+// measureCapacity returns the throughput, in requests per second, of clients that wait for each
+// response.
 func measureCapacity(ctx context.Context, client *http.Client, addr, host string, duration time.Duration) float64 {
 	ctx, cancel := context.WithTimeout(ctx, duration)
 	defer cancel()

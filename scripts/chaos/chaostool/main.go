@@ -1,7 +1,9 @@
-// Command chaostool is what chaos runs on the machines of a lab: a client that makes requests, an eye on a
-// node, an operator that changes a service again and again, and more load than is good. The first
-// three print a line of JSON for what they saw (package observed). Each ends with its standard input.
-// A slow network and a program that takes a port run as services, until they are stopped.
+// Command chaostool is the helper that package chaos runs on the machines of a lab.
+//
+// visit sends requests, watch samples a node, and write updates a service repeatedly. These three
+// print their observations as JSON lines (see package observed). press and flood generate heavy
+// load. All five exit when standard input is closed. delay slows the network and squat occupies a
+// port; they run as services until they are stopped. compact shrinks a raft.db.
 package main
 
 import (
@@ -62,7 +64,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) 
 	case len(args) == 5 && args[0] == "press":
 		l, ok := stressLoads[args[1]]
 		if !ok {
-			return fmt.Errorf("load %q: choose requests, idle or slow", args[1])
+			return fmt.Errorf("unknown load %q: expected requests, idle or slow", args[1])
 		}
 		duration, err := time.ParseDuration(args[4])
 		if err != nil {
@@ -73,13 +75,13 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) 
 	return errors.New("usage: chaostool visit HOST | watch | write NAME | press LOAD ADDR HOST DURATION | flood ADDRS HOST DURATION | delay MEAN JITTER | squat ADDR | compact FILE")
 }
 
-// newEmitter prints values from several goroutines, a line each.
+// newEmitter returns a function that prints a value as a JSON line. It is safe for concurrent use.
 func newEmitter(w io.Writer) func(any) {
 	var mu sync.Mutex
 	out := json.NewEncoder(w)
 	return func(v any) {
 		mu.Lock()
 		defer mu.Unlock()
-		out.Encode(v) // who does not listen any more has closed standard input too
+		out.Encode(v) // a reader that has gone away has also closed standard input
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// occupyPort takes a port as soon as it is free, and hangs up on everybody.
+// occupyPort listens on a port as soon as it is free and closes every connection.
 func occupyPort(ctx context.Context, addr string) error {
 	l, err := net.Listen("tcp", addr)
 	for pace := time.Tick(2 * time.Millisecond); errors.Is(err, syscall.EADDRINUSE) && ctx.Err() == nil; <-pace {

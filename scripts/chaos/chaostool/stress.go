@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// stressLoad is what a proxy has to bear beside its clients.
+// stressLoad is extra load on a proxy, in addition to the regular clients.
 type stressLoad struct {
 	connections int
-	drive       func(c net.Conn, host string) error // one connection, until it is cut
+	drive       func(c net.Conn, host string) error // drives one connection until it is closed
 }
 
 var stressLoads = map[string]stressLoad{
@@ -26,14 +26,14 @@ var stressLoads = map[string]stressLoad{
 	"slow":     {1_000, sendSlowBody},
 }
 
-// run loads the proxy at addr for some time. It fails where fewer than nine of ten connections
-// have lasted: then there was no such load.
+// run applies the load to the proxy at addr for the given duration. It fails if fewer than 90% of
+// the connections stayed open, because the intended load was then not reached.
 func (l stressLoad) run(ctx context.Context, addr, host string, duration time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, duration)
 	defer cancel()
 	var all sync.WaitGroup
 	var survived atomic.Int64
-	pace := time.NewTicker(100 * time.Microsecond) // a queue of connections is short
+	pace := time.NewTicker(100 * time.Microsecond) // avoids overflowing the listen backlog
 	defer pace.Stop()
 	for range l.connections {
 		<-pace.C
@@ -51,14 +51,14 @@ func (l stressLoad) run(ctx context.Context, addr, host string, duration time.Du
 	}
 	all.Wait()
 	if n := survived.Load(); n < int64(l.connections)*9/10 {
-		return fmt.Errorf("%d of %d connections lasted", n, l.connections)
+		return fmt.Errorf("only %d of %d connections stayed open", n, l.connections)
 	}
 	return nil
 }
 
 const getRequest = "GET /api/v1/categories HTTP/1.1\r\nHost: %s\r\n\r\n"
 
-// requestInLoop asks again as soon as it has an answer.
+// requestInLoop sends the next request as soon as a response arrives.
 func requestInLoop(c net.Conn, host string) error {
 	for in := bufio.NewReader(c); ; {
 		if err := roundTrip(c, in, host); err != nil {
@@ -67,7 +67,7 @@ func requestInLoop(c net.Conn, host string) error {
 	}
 }
 
-// holdIdle asks once, and keeps the connection.
+// holdIdle sends one request and keeps the connection open.
 func holdIdle(c net.Conn, host string) error {
 	in := bufio.NewReader(c)
 	if err := roundTrip(c, in, host); err != nil {
@@ -90,7 +90,7 @@ func roundTrip(c net.Conn, in *bufio.Reader, host string) error {
 	return err
 }
 
-// sendSlowBody sends a body that never ends, well above the least rate that a node demands.
+// sendSlowBody sends an endless body, well above the minimum rate that a node requires.
 func sendSlowBody(c net.Conn, host string) error {
 	_, err := fmt.Fprintf(c, "POST /api/v1/categories HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: 900000\r\n\r\n", host)
 	for pace := time.Tick(time.Second); err == nil; <-pace {

@@ -16,15 +16,15 @@ import (
 	"orch/scripts/chaos/observed"
 )
 
-// Where the package has a node answer its own machine.
+// The local endpoints of a node that was installed from the package.
 const (
 	apiSocket  = "/run/orchd/orchd.sock"
 	metricsURL = "http://127.0.0.1:7483/metrics"
-	// sampleInterval is the time between two looks; an event brings one at once.
+	// sampleInterval is the time between samples. An event triggers a sample immediately.
 	sampleInterval = 200 * time.Millisecond
 )
 
-// watchNode looks at the node of this machine until ctx ends.
+// watchNode samples this machine's node until ctx is done.
 func watchNode(ctx context.Context, emit func(any)) error {
 	api := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", apiSocket)
@@ -43,7 +43,7 @@ func watchNode(ctx context.Context, emit func(any)) error {
 			tick.Reset(sampleInterval)
 		}
 		l := observed.Sample{Polled: e.polled.Load()}
-		err := readMetrics(ctx, metricsClient, &l) // first: so the rows are no older than the index says
+		err := readMetrics(ctx, metricsClient, &l) // first, so that the rows are at least as new as the index
 		if err == nil {
 			e.start(ctx, l.Applied)
 			err = readRows(ctx, api, &l)
@@ -56,7 +56,7 @@ func watchNode(ctx context.Context, emit func(any)) error {
 	}
 }
 
-// eventWatcher follows the events of a node.
+// eventWatcher follows a node's events.
 type eventWatcher struct {
 	client  *http.Client
 	notify  chan struct{}
@@ -65,7 +65,8 @@ type eventWatcher struct {
 	done    sync.WaitGroup
 }
 
-// start begins after an index, unless it listens already, and goes on until the node or ctx ends.
+// start follows the events after index since, until the node exits or ctx is done. It does nothing
+// if the watcher is already running.
 func (e *eventWatcher) start(ctx context.Context, since uint64) {
 	if e.running.Swap(true) {
 		return
@@ -112,7 +113,7 @@ func readRows(ctx context.Context, client *http.Client, l *observed.Sample) erro
 	return json.NewDecoder(resp.Body).Decode(&l.Rows)
 }
 
-// readMetrics reads the few metrics that a look has.
+// readMetrics fills in the fields of a sample that come from metrics.
 func readMetrics(ctx context.Context, client *http.Client, l *observed.Sample) error {
 	resp, err := get(ctx, client, metricsURL)
 	if err != nil {
@@ -124,7 +125,7 @@ func readMetrics(ctx context.Context, client *http.Client, l *observed.Sample) e
 		name, text, _ := strings.Cut(in.Text(), " ")
 		value, err := strconv.ParseFloat(text, 64)
 		if err != nil {
-			continue // a comment, or a histogram's line with labels that have a space
+			continue // a comment, or a histogram line with a space in its labels
 		}
 		switch name {
 		case "orch_raft_leader":

@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	// writeInterval is the time between two changes of one operator.
+	// writeInterval is the time between two writes of one operator.
 	writeInterval = 3 * time.Second
-	// writeTimeout for an orchctl: what has not ended then may have come to pass or not.
+	// writeTimeout limits one orchctl run. The outcome of a write that times out is unknown.
 	writeTimeout = 10 * time.Second
 )
 
-// runWriter has orchctl change the ledger until ctx ends. name tells operators apart.
+// runWriter updates the ledger with orchctl until ctx is done. name identifies the operator.
 func runWriter(ctx context.Context, name string, emit func(any)) error {
 	tick := time.NewTicker(writeInterval)
 	defer tick.Stop()
 	for {
 		at := time.Now().UnixMicro()
-		w := observed.Write{At: at, Why: fmt.Sprintf("%s-%d", name, at)} // also after a machine has booted
+		w := observed.Write{At: at, Why: fmt.Sprintf("%s-%d", name, at)} // unique even across reboots
 		emit(w)
 		applyWrite(&w)
 		if w.Fault == "" || w.Refused {
@@ -41,7 +41,7 @@ func runWriter(ctx context.Context, name string, emit func(any)) error {
 	}
 }
 
-// applyWrite gives one order, to its end also where nobody asks for more.
+// applyWrite runs one write to completion, even if the writer is being stopped.
 func applyWrite(w *observed.Write) {
 	ctx, cancel := context.WithTimeout(context.Background(), writeTimeout)
 	defer cancel()
@@ -55,13 +55,13 @@ func applyWrite(w *observed.Write) {
 	var failed *exec.ExitError
 	switch {
 	case errors.As(err, &failed):
-		w.Fault = fmt.Sprintf("%v: %s", err, bytes.TrimSpace(failed.Stderr))                                                    // one that was killed says nothing
-		w.Refused = strings.Contains(w.Fault, "the change was made from") || strings.Contains(w.Fault, "no orchd answers here") // another was first; or nobody was asked
+		w.Fault = fmt.Sprintf("%v: %s", err, bytes.TrimSpace(failed.Stderr))                                                    // a killed process prints nothing
+		w.Refused = strings.Contains(w.Fault, "the change was made from") || strings.Contains(w.Fault, "no orchd answers here") // a conflict, or orchd was unreachable
 	case err != nil:
 		w.Fault = err.Error()
 	default:
 		if err := json.Unmarshal(out, &plans); err != nil || len(plans) != 1 || !plans[0].Applied {
-			w.Fault = fmt.Sprintf("orchctl said %.200s", out)
+			w.Fault = fmt.Sprintf("unexpected orchctl output: %.200s", out)
 			return
 		}
 		w.Revision = plans[0].Revision

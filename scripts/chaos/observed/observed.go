@@ -1,5 +1,5 @@
-// Package observed has what the programs inside a lab tell the runner of chaos: a line of JSON each,
-// with times in microseconds since 1970. All machines of a lab share a clock.
+// Package observed defines the JSON lines that chaostool reports to the chaos runner. Times are
+// Unix microseconds. All machines of a lab share one clock.
 package observed
 
 import (
@@ -7,33 +7,33 @@ import (
 	"time"
 )
 
-// ClientsPerMachine ask each machine, one request after the other.
+// ClientsPerMachine is the number of clients that send sequential requests to each machine.
 const ClientsPerMachine = 4
 
-// RequestTimeout is how long a client waits for one answer.
+// RequestTimeout is how long a client waits for a response.
 const RequestTimeout = 15 * time.Second
 
-// Request is one that a client made.
+// Request is the outcome of one client request.
 type Request struct {
 	At        int64  `json:"at"`
 	Took      int64  `json:"took"`
 	To        string `json:"to"`                  // address of the machine
-	Code      int    `json:"code,omitempty"`      // 0 where there was no answer
-	Container string `json:"container,omitempty"` // that answered
-	Turn      string `json:"turn,omitempty"`      // with its source
+	Code      int    `json:"code,omitempty"`      // 0 if there was no response
+	Container string `json:"container,omitempty"` // the container that responded
+	Turn      string `json:"turn,omitempty"`      // the turn and its source
 	Fault     string `json:"fault,omitempty"`     // why it failed
 }
 
-// FaultMachineLost is the fault of a request whose client stopped waiting: its machine had been lost.
+// FaultMachineLost is the Fault of a request that was canceled because its machine was lost.
 const FaultMachineLost = "in flight to a machine that was lost"
 
-// End is when a request ended.
+// End returns the time at which the request ended.
 func (r Request) End() int64 { return r.At + r.Took }
 
-// Failed says whether it was not answered as it should be.
+// Failed reports whether the request failed.
 func (r Request) Failed() bool { return r.Fault != "" }
 
-// Row is a container as a node shows it.
+// Row is a container as a node reports it.
 type Row struct {
 	Service    string `json:"service"`
 	Number     int    `json:"number"`
@@ -44,33 +44,33 @@ type Row struct {
 	Phase      string `json:"phase"`
 }
 
-// Sample is what a node said of itself at one moment; only At and Fault where it did not answer.
+// Sample is a node's state at one moment. If the node did not respond, only At and Fault are set.
 type Sample struct {
 	At          int64   `json:"at"`
 	Fault       string  `json:"fault,omitempty"`
 	Rows        []Row   `json:"rows,omitempty"`
 	IsLeader    bool    `json:"leads,omitempty"`
-	Polled      int64   `json:"polled,omitempty"` // when it was told last that a new leader has asked every container
+	Polled      int64   `json:"polled,omitempty"` // when the node last saw a new leader finish checking every container
 	Applied     uint64  `json:"applied,omitempty"`
 	Goroutines  int     `json:"goroutines,omitempty"`
 	Descriptors int     `json:"descriptors,omitempty"`
 	Memory      float64 `json:"memory,omitempty"` // bytes
-	Disk        int     `json:"disk,omitempty"`   // MiB of the data folder, without volumes; before a case and after it only
-	Dead        int     `json:"dead,omitempty"`   // containers that have ended and are still there; then too
+	Disk        int     `json:"disk,omitempty"`   // size of the data directory in MiB, without volumes; only before and after a case
+	Dead        int     `json:"dead,omitempty"`   // exited containers that have not been removed; only before and after a case
 }
 
-// Write is one change by orchctl. It is told when it begins, and again with its end.
+// Write is one update by orchctl. It is reported twice, at its start and at its end.
 type Write struct {
 	At       int64  `json:"at"`
-	Ended    int64  `json:"ended,omitempty"` // 0: nobody knows what became of it
-	Why      string `json:"why"`             // no two are the same
+	Ended    int64  `json:"ended,omitempty"` // 0 if the outcome is unknown
+	Why      string `json:"why"`             // unique
 	Revision uint64 `json:"revision,omitempty"`
-	Refused  bool   `json:"refused,omitempty"` // for sure: nothing was changed
+	Refused  bool   `json:"refused,omitempty"` // the write definitely had no effect
 	Fault    string `json:"fault,omitempty"`
 }
 
-// LedgerSpec is the spec of a service whose revisions several operators write at once. Only a header
-// differs, so that no container is replaced for it.
+// LedgerSpec returns the spec of a service that several operators update concurrently. Revisions
+// differ only in a header, so that no container is replaced.
 func LedgerSpec(line string) string {
 	return fmt.Sprintf(`name: ledger
 image: acts:latest

@@ -15,25 +15,25 @@ import (
 )
 
 const (
-	labName = "chaos" // name of the lab that is made for a run
-	// bootTimeout is for three machines, and for their image the first time.
+	labName = "chaos" // of the temporary lab for a run
+	// bootTimeout covers booting three machines and, the first time, building their image.
 	bootTimeout = 25 * time.Minute
 )
 
-// findOrBootLab returns the machines of a lab that is up, which are left there; else it boots three,
-// and down removes them.
+// findOrBootLab returns the named lab if it is running, and down then does nothing. Otherwise it
+// boots three machines, and down removes them.
 func findOrBootLab(ctx context.Context, name string, stdout io.Writer) (l *machines.Lab, down func() error, err error) {
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
 	l, err = machines.Find(ctx, name)
 	if err == nil {
-		fmt.Fprintln(stdout, "The machines of 'make lab' are up, and are the ones to be broken.")
-		return l, func() error { return nil }, l.WaitForService(ctx) // they may be building acts still
+		fmt.Fprintln(stdout, "Using the running machines of 'make lab'.")
+		return l, func() error { return nil }, l.WaitForService(ctx) // they may still be building acts
 	}
 	if !errors.Is(err, machines.ErrNotFound) {
 		return nil, nil, err
 	}
-	fmt.Fprintln(stdout, "Three machines boot. With 'make lab' before they stay, for one case after the other.")
+	fmt.Fprintln(stdout, "Booting three machines. Run 'make lab' first to keep them between runs.")
 	deb, err := buildPackage(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -48,7 +48,7 @@ func findOrBootLab(ctx context.Context, name string, stdout io.Writer) (l *machi
 	return l, down, nil
 }
 
-// buildPackage makes the package for this machine.
+// buildPackage builds the package for this machine's architecture.
 func buildPackage(ctx context.Context) (string, error) {
 	cmd := exec.CommandContext(ctx, "make", "-s", "package", "ARCHS="+runtime.GOARCH)
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr

@@ -1,5 +1,6 @@
-// Command run breaks three machines in the ways of package chaos, prints what each has cost, and
-// keeps a timeline and the numbers in artifacts/chaos: `make chaos`, `make soak` and `make bench-chaos`.
+// Command run runs the cases of package chaos on three machines, prints the results, and saves a
+// timeline and the measurements in artifacts/chaos. It implements `make chaos`, `make soak` and
+// `make bench-chaos`.
 package main
 
 import (
@@ -21,7 +22,7 @@ import (
 	"orch/scripts/chaos"
 )
 
-// artifactDir is where results go, which git ignores.
+// artifactDir is where results are saved. Git ignores it.
 const artifactDir = "artifacts/chaos"
 
 func main() {
@@ -33,14 +34,14 @@ func main() {
 	}
 }
 
-// options are what somebody asks for.
+// options holds the command-line flags.
 type options struct {
 	cases        []chaos.Case
 	seed         uint64
-	soakDuration time.Duration // of a soak; 0 is none
-	runs         int           // of each timed case, for the bounds; 0 is none
-	profile      string        // of the nodes; empty is that of deploy/aws
-	lab          string        // whose machines are taken where they are up
+	soakDuration time.Duration // 0 unless this is a soak test
+	runs         int           // runs of each timed case; 0 unless this is a benchmark
+	profile      string        // timing profile of the nodes; empty means that of deploy/aws
+	lab          string        // name of the lab to use if it is running
 }
 
 func parseArgs(args []string) (o options, err error) {
@@ -51,29 +52,29 @@ func parseArgs(args []string) (o options, err error) {
 	hours := f.String("hours", "", "")
 	runs := f.String("runs", "", "")
 	profile := f.String("profile", "", "")
-	f.StringVar(&o.lab, "lab", "lab", "") // as 'make lab' names it
+	f.StringVar(&o.lab, "lab", "lab", "") // the name that 'make lab' uses
 	if err := f.Parse(args); err != nil || f.NArg() > 0 {
 		return o, errors.Join(err, errors.New("usage: make chaos [CASE='NAME …'] [SEED=NUMBER] [PROFILE=lan], make soak HOURS=NUMBER, make bench-chaos [RUNS=NUMBER]"))
 	}
 	o.seed = rand.Uint64N(1_000_000)
 	if text := strings.TrimSpace(*seed); text != "" {
 		if o.seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			return o, fmt.Errorf("SEED=%s: want a whole number from 0, as 7", text)
+			return o, fmt.Errorf("SEED=%s: expected a non-negative integer, such as 7", text)
 		}
 	}
 	if text := strings.TrimSpace(*hours); text != "" {
 		h, err := strconv.ParseFloat(text, 64)
 		if err != nil || !(h > 0 && h <= 1000) {
-			return o, fmt.Errorf("HOURS=%s: want a number above 0 and up to 1000, as 0.5", text)
+			return o, fmt.Errorf("HOURS=%s: expected a number above 0 and at most 1000, such as 0.5", text)
 		}
 		o.soakDuration = time.Duration(h * float64(time.Hour))
 	}
 	if o.profile = strings.ToLower(strings.TrimSpace(*profile)); !slices.Contains([]string{"", "lan", "cloud"}, o.profile) {
-		return o, fmt.Errorf("PROFILE=%s: want lan or cloud", *profile)
+		return o, fmt.Errorf("PROFILE=%s: expected lan or cloud", *profile)
 	}
 	if text := strings.TrimSpace(*runs); text != "" {
 		if o.runs, err = strconv.Atoi(text); err != nil || o.runs < 1 || o.runs > 1000 {
-			return o, fmt.Errorf("RUNS=%s: want a whole number from 1 to 1000, as 10", text)
+			return o, fmt.Errorf("RUNS=%s: expected an integer from 1 to 1000, such as 10", text)
 		}
 	}
 	caseNames := strings.FieldsFunc(*name, func(r rune) bool { return unicode.IsSpace(r) || r == ',' })
@@ -95,7 +96,7 @@ func parseArgs(args []string) (o options, err error) {
 	return o, nil
 }
 
-// selectTimedCases are the cases of the bounds that are named, or all of them.
+// selectTimedCases returns the named timed cases, or all of them if none is named.
 func selectTimedCases(caseNames []string, profile string) ([]chaos.Case, error) {
 	all := chaos.TimedCases(profile)
 	var names []string
@@ -104,7 +105,7 @@ func selectTimedCases(caseNames []string, profile string) ([]chaos.Case, error) 
 	}
 	for _, caseName := range caseNames {
 		if !slices.Contains(names, caseName) {
-			return nil, fmt.Errorf("CASE=%s: want one of %s", caseName, strings.Join(names, ", "))
+			return nil, fmt.Errorf("CASE=%s: expected one of %s", caseName, strings.Join(names, ", "))
 		}
 	}
 	return slices.DeleteFunc(all, func(c chaos.Case) bool { return len(caseNames) > 0 && !slices.Contains(caseNames, c.Name) }), nil
@@ -150,13 +151,13 @@ func run(ctx context.Context, args []string, stdout io.Writer) (err error) {
 		}
 	}
 	if failed > 0 {
-		return fmt.Errorf("%d of %d cases have broken a promise", failed, len(results))
+		return fmt.Errorf("%d of %d cases failed", failed, len(results))
 	}
 	return nil
 }
 
-// runCases runs the cases one after the other; in a soak, any of them until its time is over. The
-// error is of those that could not be judged.
+// runCases runs the cases in order, or in a soak test random cases until the time is up. The error
+// covers the cases that could not be evaluated.
 func runCases(ctx context.Context, g *chaos.Harness, o options, stdout io.Writer) (results []chaos.Result, errs error) {
 	start, random := time.Now(), rand.New(rand.NewPCG(o.seed, 0))
 	fmt.Fprintf(stdout, "SEED=%d\n", o.seed)
@@ -176,10 +177,10 @@ func runCases(ctx context.Context, g *chaos.Harness, o options, stdout io.Writer
 			return results, errors.Join(errs, ctx.Err())
 		}
 		if err != nil {
-			fmt.Fprintf(stdout, "  not judged: %v\n", err)
+			fmt.Fprintf(stdout, "  not evaluated: %v\n", err)
 			errs = errors.Join(errs, fmt.Errorf("%s, seed %d: %w", c.Name, seed, err))
 			if errors.Is(err, chaos.ErrNotReady) {
-				fmt.Fprintln(stdout, "The machines have not healed, so no further case is run.")
+				fmt.Fprintln(stdout, "The cluster has not recovered; skipping the remaining cases.")
 				break
 			}
 			continue

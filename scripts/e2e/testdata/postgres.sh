@@ -1,5 +1,5 @@
 # Usage: postgres.sh BIN EMPTY_DIRECTORY IMAGE
-# Builds IMAGE from the PostgreSQL whose programs are in BIN, with the libraries that they need.
+# Builds IMAGE from the PostgreSQL binaries in BIN and the libraries that they need.
 set -eu
 bin=$1
 cd "$2"

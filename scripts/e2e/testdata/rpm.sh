@@ -1,5 +1,5 @@
-# Run by TestInstalledByRPM, in namespaces of its own: installs the package $2 on a copy of this
-# machine, once more as for an upgrade, and removes it. $1 is an empty folder.
+# TestInstalledByRPM runs this in separate namespaces. It installs the package $2 on an overlay of
+# this machine, reinstalls it to simulate an upgrade, and removes it. $1 is an empty directory.
 set -eu
 top=$1
 fail() { echo "FAIL: $*" >&2; exit 1; }
@@ -9,25 +9,25 @@ mount -t tmpfs tmpfs "$top"
 mkdir "$top/changed" "$top/work" "$top/root"
 mount -t overlay -o "lowerdir=/,upperdir=$top/changed,workdir=$top/work" machine "$top/root"
 cd "$top/root"
-for dir in run tmp; do mount -t tmpfs tmpfs $dir; done # no systemd runs there, and no engine
+for dir in run tmp; do mount -t tmpfs tmpfs $dir; done # hides the host's systemd and Docker
 mount -t proc proc proc
 mount --bind /dev dev
 cp "$2" tmp/orch.rpm
-on() { chroot . "$@"; }
-rpm() { on rpm --dbpath /run/rpm "$@"; }
-works() {
-	[ "$(on systemctl is-enabled orchd)" = enabled ] || fail "$1: orchd does not start with the machine"
-	on orchctl version && on orchd version || fail "$1: a program does not run"
+in_root() { chroot . "$@"; }
+rpm() { in_root rpm --dbpath /run/rpm "$@"; }
+check_install() {
+	[ "$(in_root systemctl is-enabled orchd)" = enabled ] || fail "$1: orchd is not enabled at boot"
+	in_root orchctl version && in_root orchd version || fail "$1: a binary does not run"
 }
 
 [ "$(rpm -qp --recommends /tmp/orch.rpm)" = '(moby-engine or docker-ce or docker)' ] ||
-	fail "it recommends $(rpm -qp --recommends /tmp/orch.rpm), want one of the Docker Engines"
+	fail "the package recommends $(rpm -qp --recommends /tmp/orch.rpm), want one of the Docker Engines"
 rpm -i --nodeps /tmp/orch.rpm
-works installed
-on getent group orch || fail "there is no group orch"
+check_install installed
+in_root getent group orch || fail "the group orch is missing"
 install -d -m 700 var/lib/orchd var/lib/orchd/volumes
 rpm -U --replacepkgs --nodeps /tmp/orch.rpm
-works upgraded
+check_install upgraded
 rpm -e orch
 left=$(cd "$top/changed" && find . \( -name '*orch*' -o -lname '*orch*' \) -prune)
-[ "$left" = ./var/lib/orchd ] && [ -d var/lib/orchd/volumes ] || fail "it leaves: $left"
+[ "$left" = ./var/lib/orchd ] && [ -d var/lib/orchd/volumes ] || fail "files left after removal: $left"

@@ -7,7 +7,8 @@ import (
 	"orch/scripts/local"
 )
 
-// fakeEC2 is the stand-in of the tests. The lab tells it what becomes of a machine as anybody would.
+// fakeEC2 adds TerminateInstances to the tests' fake EC2, so that the lab can report terminated
+// machines through the API.
 type fakeEC2 struct{ local.EC2 }
 
 func (e *fakeEC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {

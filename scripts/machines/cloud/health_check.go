@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// healthCheck is an aws_route53_health_check. An address is healthy until Threshold answers in a row
-// say otherwise, and the other way round.
+// healthCheck simulates an aws_route53_health_check. An address starts healthy and changes state
+// after Threshold consecutive results to the contrary.
 type healthCheck struct {
 	IP        string   `hcl:"ip_address"`
 	Port      int      `hcl:"port"`
@@ -24,10 +24,10 @@ type healthCheck struct {
 
 	mu        sync.Mutex
 	unhealthy bool
-	streak    int // answers in a row that say otherwise
+	streak    int // consecutive results that contradict the current state
 }
 
-// run asks until ctx ends.
+// run probes the address until ctx is done.
 func (c *healthCheck) run(ctx context.Context, probe func(ctx context.Context, url string) error) {
 	tick := time.NewTicker(time.Duration(c.Interval) * time.Second)
 	defer tick.Stop()
@@ -59,7 +59,7 @@ func (c *healthCheck) healthy() bool {
 	return !c.unhealthy
 }
 
-// client waits as long as Route 53 does: 4 s for a connection, and 2 s for the answer.
+// client has the timeouts of Route 53: 4 s to connect and 2 s for the response.
 var client = &http.Client{Timeout: 6 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 
 func get(ctx context.Context, url string) error {

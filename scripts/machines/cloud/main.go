@@ -1,9 +1,9 @@
-// Command cloud is what the machines of a lab have of AWS: metadata with the credentials of
-// their role, a real server of S3, stand-ins for EC2 and for Route 53, which is their server of
-// names too, and a place on the web for the package.
+// Command cloud simulates AWS for the machines of a lab. It provides instance metadata with role
+// credentials, a real S3 server, a fake EC2, a fake Route 53 that is also the machines' DNS server,
+// and a web server for the package.
 //
-// It listens where the environment says that these are, which the machines have too, and at port
-// 53 for names.
+// It takes its listen addresses from the same environment variables that the machines use, and
+// serves DNS on port 53.
 package main
 
 import (
@@ -22,11 +22,11 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Folders of this machine. Each one in buckets is a bucket.
+// Paths in the container. Each subdirectory of bucketsDir is a bucket.
 const (
 	filesDir      = "/srv/files"
 	bucketsDir    = "/srv/buckets"
-	metadataDir   = "/srv/meta" // what S3 knows of an object and a file system does not
+	metadataDir   = "/srv/meta" // S3 object metadata
 	dnsConfigFile = "/srv/dns.tf"
 )
 
@@ -39,8 +39,8 @@ func main() {
 	}
 }
 
-// run serves until ctx ends; args are a domain, the addresses that it means, with commas between,
-// and the names of the buckets.
+// run serves until ctx is done. args are a domain, its comma-separated addresses, and the bucket
+// names.
 func run(ctx context.Context, args []string) error {
 	if len(args) < 2 {
 		return errors.New("usage: cloud DOMAIN ADDRESS,… BUCKET…")
@@ -81,16 +81,16 @@ func run(ctx context.Context, args []string) error {
 	return nil
 }
 
-// listenAddr is host and port of the URL that a variable has.
+// listenAddr returns the host and port of the URL in an environment variable.
 func listenAddr(variable string) (string, error) {
 	u, err := url.Parse(os.Getenv(variable))
 	if err != nil || u.Port() == "" {
-		return "", fmt.Errorf("%s: want http://HOST:PORT, have %q", variable, os.Getenv(variable))
+		return "", fmt.Errorf("%s: expected http://HOST:PORT, got %q", variable, os.Getenv(variable))
 	}
 	return u.Host, nil
 }
 
-// runS3 is the server that the tests have too (scripts/local), beside this program.
+// runS3 runs the same S3 server that the tests use. It is installed next to this binary.
 func runS3(ctx context.Context) error {
 	at, err := listenAddr("AWS_ENDPOINT_URL_S3")
 	if err != nil {
@@ -102,5 +102,5 @@ func runS3(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, "versitygw", "--quiet", "--port", at, "--region", region, "posix", "--sidecar", metadataDir, bucketsDir)
 	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY="+accessKey, "ROOT_SECRET_KEY="+secretKey)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	return fmt.Errorf("S3 has ended: %w", cmd.Run())
+	return fmt.Errorf("S3 server exited: %w", cmd.Run())
 }

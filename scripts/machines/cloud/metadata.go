@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// What the role of the machines may use, and where S3 is said to be.
+// The credentials of the machines' role, and the S3 region.
 const (
 	accessKey = "ASIALAB"
 	secretKey = "a-secret-of-the-lab"
@@ -18,8 +18,8 @@ const (
 	token    = "a-token-of-the-lab"
 )
 
-// metadataService answers as that service does where http_tokens is "required": nothing without a
-// token, and with one the credentials of the machine's role.
+// metadataService simulates the instance metadata service with http_tokens set to "required". It
+// returns the role's credentials only to requests with a token.
 type metadataService struct{}
 
 func (metadataService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -33,7 +33,7 @@ func (metadataService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Write([]byte("node"))
 	case r.URL.Path == rolePath+"node":
 		now := time.Now().UTC()
-		// AWS gives them a Token too; the server of S3 here refuses any that has one.
+		// AWS also returns a session token, but this S3 server rejects requests that have one.
 		json.NewEncoder(w).Encode(map[string]string{
 			"Code": "Success", "Type": "AWS-HMAC", "AccessKeyId": accessKey, "SecretAccessKey": secretKey, "Token": "",
 			"LastUpdated": now.Format(time.RFC3339), "Expiration": now.Add(6 * time.Hour).Format(time.RFC3339),

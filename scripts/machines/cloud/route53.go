@@ -17,11 +17,11 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// fakeRoute53 is Route 53 with what deploy/aws/dns.tf makes there, and the server that the machines
-// ask. There are no other names: the network has no way out.
+// fakeRoute53 serves the records that deploy/aws/dns.tf creates and is the machines' DNS server. It
+// resolves no other names, because the network has no internet access.
 type fakeRoute53 struct{ records []dnsRecord }
 
-// dnsRecord is an aws_route53_record, for one machine.
+// dnsRecord is the aws_route53_record of one machine.
 type dnsRecord struct {
 	Name   string   `hcl:"name"`
 	Type   string   `hcl:"type"`
@@ -32,7 +32,7 @@ type dnsRecord struct {
 	check *healthCheck
 }
 
-// newFakeRoute53 takes dns.tf as it is where domain means these addresses, one of each machine.
+// newFakeRoute53 evaluates dns.tf for a domain and the public addresses of the machines.
 func newFakeRoute53(source []byte, domain string, public []string) (*fakeRoute53, error) {
 	file, diags := hclsyntax.ParseConfig(source, "dns.tf", hcl.InitialPos)
 	if diags.HasErrors() {
@@ -58,7 +58,7 @@ func newFakeRoute53(source []byte, domain string, public []string) (*fakeRoute53
 	return n, nil
 }
 
-// decodeResource reads the one of its kind.
+// decodeResource decodes the only resource of the given type.
 func decodeResource(file *hcl.File, kind string, evalCtx *hcl.EvalContext, into any) error {
 	for _, b := range file.Body.(*hclsyntax.Body).Blocks {
 		if slices.Contains(b.Labels, kind) {
@@ -71,7 +71,7 @@ func decodeResource(file *hcl.File, kind string, evalCtx *hcl.EvalContext, into 
 	return fmt.Errorf("dns.tf has no %s", kind)
 }
 
-// run answers at port 53, and looks after the addresses, until ctx ends.
+// run serves DNS on port 53 and runs the health checks until ctx is done.
 func (n *fakeRoute53) run(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for _, r := range n.records {
@@ -85,7 +85,8 @@ func (n *fakeRoute53) run(ctx context.Context) error {
 	return all.Wait()
 }
 
-// ServeDNS gives the addresses that are healthy, in any order, and all where none is.
+// ServeDNS responds with the healthy addresses in random order, or with all addresses if none is
+// healthy.
 func (n *fakeRoute53) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	m := new(dns.Msg).SetReply(q)
 	m.RecursionAvailable = true

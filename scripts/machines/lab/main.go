@@ -1,5 +1,5 @@
-// Command lab makes three machines as deploy/aws does, without AWS, and removes them:
-// `make lab` and `make lab-down`.
+// Command lab creates and removes three local machines that are set up as in deploy/aws, without
+// using AWS. It implements `make lab` and `make lab-down`.
 package main
 
 import (
@@ -15,7 +15,7 @@ import (
 	"orch/scripts/machines"
 )
 
-// labName of the lab that people make. Tests have others beside it.
+// labName is the name of the interactive lab. Tests use other names.
 const labName = "lab"
 
 func main() {
@@ -37,47 +37,48 @@ func run(ctx context.Context, args []string, stdout io.Writer) error {
 	return errors.New("usage: lab up PACKAGE.deb | lab down")
 }
 
-// bootTimeout is twice what the first lab takes, with its image, on two busy cores.
+// bootTimeout is twice the time of the first boot, including the image build, on two busy cores.
 const bootTimeout = 25 * time.Minute
 
 func up(ctx context.Context, deb string, stdout io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
-	fmt.Fprintln(stdout, "The first time this makes the machines' image, which takes some minutes.")
+	fmt.Fprintln(stdout, "The first run builds the machine image, which takes a few minutes.")
 	l, err := machines.Up(ctx, labName, ".", deb, 3)
 	if errors.Is(err, machines.ErrExists) {
-		return fmt.Errorf("%w: 'make lab-down' removes it", err)
+		return fmt.Errorf("%w: run 'make lab-down' to remove it", err)
 	}
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(stdout, "Three machines boot, and make one cluster …")
+	fmt.Fprintln(stdout, "Booting three machines and forming a cluster …")
 	err = l.WaitForCluster(ctx)
 	if err == nil {
 		for _, m := range l.Machines {
 			fmt.Fprintf(stdout, "  %s  %s  %s\n", m.Name, m.IP, m.Instance)
 		}
-		fmt.Fprintln(stdout, "The leader builds acts, the photo service, and runs it …")
+		fmt.Fprintln(stdout, "Building and starting acts, the photo service …")
 		err = l.WaitForService(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("%w\n%s\nThe machines are left as they are; 'make lab-down' removes them", err, l.Machines[0].Log(context.WithoutCancel(ctx)))
+		return fmt.Errorf("%w\n%s\nThe machines are still running; run 'make lab-down' to remove them", err, l.Machines[0].Log(context.WithoutCancel(ctx)))
 	}
 	first, last := l.Machines[0], l.Machines[len(l.Machines)-1]
 	fmt.Fprintf(stdout, `
-As a client, as an admin, and in a browser of this machine:
+Try the cluster as a client, as an admin, and in a browser on this machine:
 
   docker exec %[1]s curl -s http://%[2]s/
   docker exec %[3]s orchctl ps
   chromium --host-resolver-rules='MAP %[2]s %[4]s' http://%[2]s/
 
-A power cut; better where 'ps' has no acts, whose data are on one machine. Half a minute later the name has left it out:
+Simulate a power cut. Choose a machine that does not run acts (see 'ps'), whose data is on one disk.
+After half a minute, DNS no longer returns that machine:
 
   docker kill %[5]s      # 'docker start %[5]s' boots it
   docker exec %[3]s orchctl nodes
   docker exec %[1]s getent ahostsv4 %[2]s
 
-And 'make lab-down'.
+Run 'make lab-down' to remove the machines.
 `, l.Client, machines.Domain, first.Name, first.IP, last.Name)
 	return nil
 }
