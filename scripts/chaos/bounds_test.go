@@ -5,17 +5,17 @@ import (
 	"testing"
 )
 
-func TestBounds(t *testing.T) {
+func TestPrintBounds(t *testing.T) {
 	var results []Result
 	for _, took := range []int64{400_000, 500_000, 700_000, 1_200_000} {
-		r := sound(t)
+		r := passingRecord(t)
 		r.Case, r.Elections[1].At = "timed-leader", 105*second+took
 		if took < second { // in the last run nobody polls
 			r.Nodes[1].Samples[40].Polled = r.Elections[1].At + 100_000
 		}
 		results = append(results, Evaluate(Case{}, r))
 	}
-	killed, cut := sound(t), sound(t)
+	killed, cut := passingRecord(t), passingRecord(t)
 	killed.Case, killed.Injections = "timed-kill", append(killed.Injections, Injection{From: 110 * second, Done: 111 * second})
 	cut.Case, cut.Injections[0].Reverted = "timed-partition", 110*second
 	for i := 25; i < 55; i++ {

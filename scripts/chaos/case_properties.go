@@ -84,13 +84,13 @@ func checkKeepsServing(r *Record) (violations []string) {
 		if b.MachineLost {
 			continue
 		}
-		answered, until := 0, cmp.Or(b.Reverted, r.Ended)
+		served, until := 0, cmp.Or(b.Reverted, r.Ended)
 		for _, q := range r.Requests {
 			if q.To == b.IP && q.At >= b.Injected && q.End() <= until && !q.Failed() {
-				answered++
+				served++
 			}
 		}
-		if answered == 0 {
+		if served == 0 {
 			violations = append(violations, fmt.Sprintf("%s served no request for %.0f s after %q", b.Node, float64(until-b.Injected)/1e6, b.Fault))
 		}
 	}

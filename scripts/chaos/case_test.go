@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// told is what of a schedule can be compared.
-func told(steps []Step) (all []any) {
+// scheduleKey is what of a schedule can be compared.
+func scheduleKey(steps []Step) (all []any) {
 	for _, s := range steps {
 		all = append(all, s.At, s.On, s.Fault.Name, s.For)
 	}
 	return all
 }
 
-func TestSchedules(t *testing.T) {
+func TestSchedulesAreValidAndDeterministic(t *testing.T) {
 	names := map[string]bool{}
 	for _, c := range Cases() {
 		if names[c.Name] || c.Name != strings.ToLower(c.Name) || strings.ContainsAny(c.Name, " /") {
@@ -28,10 +28,10 @@ func TestSchedules(t *testing.T) {
 			t.Errorf("%s does not say what it does, and how long healing may take", c.Name)
 		}
 		steps := c.Steps(7)
-		if !reflect.DeepEqual(told(steps), told(c.Steps(7))) {
+		if !reflect.DeepEqual(scheduleKey(steps), scheduleKey(c.Steps(7))) {
 			t.Errorf("%s: one seed, two schedules", c.Name)
 		}
-		if reflect.DeepEqual(told(steps), told(c.Steps(8))) {
+		if reflect.DeepEqual(scheduleKey(steps), scheduleKey(c.Steps(8))) {
 			t.Errorf("%s: two seeds, one schedule", c.Name)
 		}
 		for i, s := range steps {
@@ -45,7 +45,7 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
-func TestNamed(t *testing.T) {
+func TestCaseByName(t *testing.T) {
 	if c, err := CaseByName(" Leader-Killed\r"); err != nil || c.Name != "leader-killed" {
 		t.Errorf("%s, %v", c.Name, err)
 	}
@@ -54,8 +54,8 @@ func TestNamed(t *testing.T) {
 	}
 }
 
-// TestManualHasAllCases: docs/chaos.md tells of each case what the program does.
-func TestManualHasAllCases(t *testing.T) {
+// TestDocsListAllCases: docs/chaos.md tells of each case what the program does.
+func TestDocsListAllCases(t *testing.T) {
 	text, err := os.ReadFile("../../docs/chaos.md")
 	if err != nil {
 		t.Fatal(err)

@@ -2,7 +2,7 @@ package chaos
 
 import "testing"
 
-func TestOnlyASpareOfWhatRunsIsNotDead(t *testing.T) {
+func TestCountDeadContainersAllowsOneSparePerRunning(t *testing.T) {
 	for listing, want := range map[string]int{
 		"12\na running\nb-spare created":                    0,
 		"12\na running\nb created":                          1,

@@ -103,15 +103,15 @@ func (p *timeline) drawLeaders(r *Record) {
 	}
 	var spans []span
 	for _, n := range r.Nodes {
-		leads := false
+		isLeader := false
 		for _, l := range n.Samples {
-			if leads {
+			if isLeader {
 				spans[len(spans)-1].to = l.At
 			}
-			if l.IsLeader && !leads {
+			if l.IsLeader && !isLeader {
 				spans = append(spans, span{n.ID, l.At, l.At})
 			}
-			leads = l.IsLeader
+			isLeader = l.IsLeader
 		}
 	}
 	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.from, b.from) }) // if two nodes claim leadership, the newer one is drawn on top

@@ -18,9 +18,9 @@ import (
 
 const second = int64(1e6)
 
-// sound is a record of a leader that was killed after 5 s, in which everything has held: n2 led on,
+// passingRecord is a record of a leader that was killed after 5 s, in which everything has held: n2 led on,
 // and one container was out of rotation for a second.
-func sound(t *testing.T) *Record {
+func passingRecord(t *testing.T) *Record {
 	t.Helper()
 	r := &Record{Case: "leader-killed", Seed: 7, Began: 100 * second, Ended: 120 * second, Wanted: 3, RecoveryLimit: 30 * second, Recovered: 110 * second,
 		Injections: []Injection{{Fault: "orchd is killed", Node: "n1", IP: "10.0.0.1", KillsContainers: true, From: 105 * second, Injected: 105*second + 200_000}},
@@ -40,7 +40,7 @@ func sound(t *testing.T) *Record {
 			n.Samples = append(n.Samples, l)
 		}
 		r.Nodes = append(r.Nodes, n)
-		r.FinalStates = append(r.FinalStates, held(t, id))
+		r.FinalStates = append(r.FinalStates, passingFinalState(t, id))
 	}
 	for i := range 2000 {
 		r.Requests = append(r.Requests, observed.Request{At: r.Began + int64(i)*10_000, Took: 5000, To: "10.0.0.2", Code: 200, Container: "chaos/1", Turn: fmt.Sprintf("%d leased", i)})
@@ -57,8 +57,8 @@ func sound(t *testing.T) *Record {
 	return r
 }
 
-// held is what a node has at the end: one container of chaos, and the ledger at revision 7.
-func held(t *testing.T, id string) FinalState {
+// passingFinalState is what a node has at the end: one container of chaos, and the ledger at revision 7.
+func passingFinalState(t *testing.T, id string) FinalState {
 	t.Helper()
 	s := &fsm.State{Level: fsm.NewestLevel, ClusterID: "c", Applied: 900, Term: 3}
 	for i := range 3 {
@@ -82,12 +82,12 @@ func held(t *testing.T, id string) FinalState {
 }
 
 // Each promise can be broken, by this alone.
-func TestPromisesCanBreak(t *testing.T) {
-	besides := []property{leaderChanges, noReplacements, samePorts, keepsServing, oneElection, healthyDuringFault}
-	if found := Verify(sound(t), besides...); len(found) > 0 {
+func TestEveryPropertyCanFail(t *testing.T) {
+	extra := []property{leaderChanges, noReplacements, samePorts, keepsServing, oneElection, healthyDuringFault}
+	if found := Verify(passingRecord(t), extra...); len(found) > 0 {
 		t.Fatalf("a sound record: %v", found)
 	}
-	shown := map[string]bool{}
+	covered := map[string]bool{}
 	for _, c := range []struct {
 		promise, want string
 		breaks        func(*Record)
@@ -148,13 +148,13 @@ func TestPromisesCanBreak(t *testing.T) {
 				r.Nodes[1].Samples[i].IsLeader = false
 			}
 		}},
-		{noReplacements.name, "chaos/2 was on n2, port 8202, generation 1, and is on n2, port 8202, generation 2", func(r *Record) { atLast(r, observed.Row{Generation: 2, Port: 8202}) }},
-		{samePorts.name, "and is on n2, port 8209, generation 1", func(r *Record) { atLast(r, observed.Row{Generation: 1, Port: 8209}) }},
+		{noReplacements.name, "chaos/2 was on n2, port 8202, generation 1, and is on n2, port 8202, generation 2", func(r *Record) { changeLastSample(r, observed.Row{Generation: 2, Port: 8202}) }},
+		{samePorts.name, "and is on n2, port 8209, generation 1", func(r *Record) { changeLastSample(r, observed.Row{Generation: 1, Port: 8209}) }},
 		{keepsServing.name, `n1 has answered nothing for 15 s after "orchd is killed"`, func(r *Record) { r.Requests = r.Requests[:len(r.Requests)-1] }},
 	} {
-		r := sound(t)
+		r := passingRecord(t)
 		c.breaks(r)
-		found := Verify(r, besides...)
+		found := Verify(r, extra...)
 		if len(found) == 0 {
 			t.Errorf("%s: not noticed: %s", c.promise, c.want)
 		}
@@ -165,24 +165,24 @@ func TestPromisesCanBreak(t *testing.T) {
 		if !reported {
 			t.Errorf("%s: found %v, want %q", c.promise, found, c.want)
 		}
-		shown[c.promise] = true
+		covered[c.promise] = true
 	}
-	for _, p := range append(besides, commonProperties...) {
-		if !shown[p.name] {
+	for _, p := range append(extra, commonProperties...) {
+		if !covered[p.name] {
 			t.Errorf("nothing shows that %q can break", p.name)
 		}
 	}
 }
 
-// atLast has the last look of all show the second container with another generation and port.
-func atLast(r *Record, as observed.Row) {
+// changeLastSample has the last look of all show the second container with another generation and port.
+func changeLastSample(r *Record, as observed.Row) {
 	samples := r.Nodes[2].Samples
 	row := &samples[len(samples)-1].Rows[1]
 	row.Generation, row.Port = as.Generation, as.Port
 }
 
 func TestMeasure(t *testing.T) {
-	r := sound(t)
+	r := passingRecord(t)
 	r.Injections[0].MachineLost, r.Injections[0].ClientsBack = true, 108*second
 	r.Requests = append(r.Requests, observed.Request{At: 106 * second, To: "10.0.0.1", Fault: "connection refused"}, observed.Request{At: 106 * second, To: "10.0.0.3", Fault: "502"})
 	n := Measure(r)
@@ -203,8 +203,8 @@ func TestMeasure(t *testing.T) {
 	}
 }
 
-func TestResultIsKept(t *testing.T) {
-	r, dir := sound(t), t.TempDir()
+func TestResultIsSavedAndPrinted(t *testing.T) {
+	r, dir := passingRecord(t), t.TempDir()
 	r.Requests = append(r.Requests, observed.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "<502>"})
 	result := Evaluate(Case{}, r)
 	path, err := result.Save(dir)

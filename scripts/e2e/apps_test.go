@@ -19,21 +19,21 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// applications makes an image of programs that others have written, as Debian has them, and
+// applicationsImage makes an image of programs that others have written, as Debian has them, and
 // returns its name. That takes minutes, so the image stays for the next run. How many, the mirror and
 // the load decide: it has no limit but that of the whole run.
-func applications(t *testing.T, packages ...string) string {
+func applicationsImage(t *testing.T, packages ...string) string {
 	t.Helper()
-	if programs.Engine != "docker" {
+	if binaries.Engine != "docker" {
 		t.Skip("no Docker Engine")
 	}
 	if _, err := exec.LookPath("mmdebstrap"); err != nil {
 		t.Skip("no mmdebstrap: apt-get install mmdebstrap")
 	}
 	ctx := t.Context()
-	recipe := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"", "--dpkgopt=force-unsafe-io",
+	buildInput := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"", "--dpkgopt=force-unsafe-io",
 		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm"}
-	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(recipe, " "))))
+	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(buildInput, " "))))
 	if _, err := testcluster.Docker(ctx, "image", "inspect", image); err == nil {
 		return image
 	}
@@ -43,7 +43,7 @@ func applications(t *testing.T, packages ...string) string {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
 	}
-	do("mmdebstrap", append(recipe, file)...)
+	do("mmdebstrap", append(buildInput, file)...)
 	do("docker", "import", file, image)
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
@@ -53,8 +53,8 @@ func applications(t *testing.T, packages ...string) string {
 
 // What a user would write for each, next to what he has. IMAGE has them all.
 const (
-	// shop is a file for Docker Compose: a page that counts in a database.
-	shop = `services:
+	// shopCompose is a file for Docker Compose: a page that counts in a database.
+	shopCompose = `services:
   web:
     image: IMAGE
     command: python3 /srv/hits.py
@@ -68,13 +68,13 @@ const (
     healthcheck: {test: [CMD, redis-cli, ping]}
 volumes: {hits: }
 `
-	hits = `import flask, redis
+	hitsScript = `import flask, redis
 app, cache = flask.Flask("hits"), redis.Redis(host="cache")
 app.add_url_rule("/", view_func=lambda: str(cache.incr("hits")))
 app.run("0.0.0.0", 5000)
 `
-	// manual is nginx, which begins as root and writes where it likes.
-	manual = `name: manual
+	// nginxSpec is nginx, which begins as root and writes where it likes.
+	nginxSpec = `name: manual
 image: IMAGE
 command: [nginx, -g, daemon off;]
 container_port: 80
@@ -87,24 +87,24 @@ files:
     content: "server { listen 80; location / { return 200 'the manual at $uri'; } location /pictures/ { root /srv; } }"
 mounts: [{source: PICTURES, target: /srv/pictures}]
 `
-	// greeter is Caddy, under a name of its own.
-	greeter = `name: greeter
+	// caddySpec is Caddy, under a name of its own.
+	caddySpec = `name: greeter
 image: IMAGE
 command: [caddy, respond, --listen, ":2015", good deeds]
 env: {XDG_CONFIG_HOME: /tmp, XDG_DATA_HOME: /tmp}
 container_port: 2015
 hosts: [shop.example]
 `
-	// mill works for a while, or only waits.
-	mill = `name: mill
+	// busySpec works for a while, or only waits.
+	busySpec = `name: mill
 image: IMAGE
 command: [python3, -c, "import http.server, time\nclass Mill(http.server.BaseHTTPRequestHandler):\n  def do_GET(self):\n    end = time.monotonic() + (self.path == '/work')\n    while time.monotonic() < end: pass\n    time.sleep(self.path == '/wait')\n    self.send_response(204)\n    self.end_headers()\nhttp.server.ThreadingHTTPServer(('', 8000), Mill).serve_forever()"]
 routes: [/mill]
 strip_prefix: true
 scale: {max: 3, in_flight: 2, cpu: 1, window: 2s, cooldown: 1s}
 `
-	// code is a git server.
-	code = `name: code
+	// gitSpec is a git server.
+	gitSpec = `name: code
 image: IMAGE
 command: [git, daemon, --export-all, --enable=receive-pack, --base-path=/srv]
 container_port: 9418
@@ -112,8 +112,8 @@ protocol: tcp
 public_port: 9418
 volumes: [{name: code, target: /srv}]
 `
-	// ledger is etcd, which speaks gRPC to others of the cluster.
-	ledger = `name: ledger
+	// etcdSpec is etcd, which speaks gRPC to others of the cluster.
+	etcdSpec = `name: ledger
 image: IMAGE
 command: [etcd, --data-dir, /tmp/etcd, --listen-client-urls, "http://0.0.0.0:2379", --advertise-client-urls, "http://ledger:2379"]
 container_port: 2379
@@ -122,38 +122,38 @@ private: true
 `
 )
 
-// TestApplications of others run at the first try by the file that a user has, and find each other by
+// TestThirdPartyApplications of others run at the first try by the file that a user has, and find each other by
 // name wherever they run.
-func TestApplications(t *testing.T) {
-	works(t)
-	image := applications(t, "redis-server", "python3-flask", "python3-redis", "nginx-light", "caddy", "etcd-server", "etcd-client", "git")
+func TestThirdPartyApplications(t *testing.T) {
+	runParallel(t)
+	image := applicationsImage(t, "redis-server", "python3-flask", "python3-redis", "nginx-light", "caddy", "etcd-server", "etcd-client", "git")
 	pictures := t.TempDir()
-	c, ctx := cluster(t, 3, "", "--allow-mount="+pictures)
-	for path, text := range map[string]string{filepath.Join(c.Dir, "hits.py"): hits, filepath.Join(pictures, "one"): "a picture"} {
+	c, ctx := startCluster(t, 3, "", "--allow-mount="+pictures)
+	for path, text := range map[string]string{filepath.Join(c.Dir, "hits.py"): hitsScript, filepath.Join(pictures, "one"): "a picture"} {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, yaml := range []string{shop, manual, greeter, ledger, mill, code} {
-		apply(t, c, c.Nodes[0], "compose", strings.NewReplacer("IMAGE", image, "PICTURES", pictures).Replace(yaml))
+	for _, yaml := range []string{shopCompose, nginxSpec, caddySpec, etcdSpec, busySpec, gitSpec} {
+		applySpec(t, c, c.Nodes[0], "compose", strings.NewReplacer("IMAGE", image, "PICTURES", pictures).Replace(yaml))
 	}
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 2*time.Minute), 7); err != nil {
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 2*time.Minute), 7); err != nil {
 		t.Fatal(err)
 	}
 	pem, key := local.Certificate(t, t.TempDir(), "shop.example")
 	if _, err := c.Nodes[1].Ctl(ctx, "cert", "put", pem, key); err != nil {
 		t.Fatal(err)
 	}
-	shown, err := os.ReadFile(pem)
+	served, err := os.ReadFile(pem)
 	if err != nil {
 		t.Fatal(err)
 	}
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(shown)
+	roots.AppendCertsFromPEM(served)
 
 	last := 0
 	counts := func(n *testcluster.Node) error {
-		text, err := askFor(c, ctx, n, "", "/")
+		text, err := getWithHost(c, ctx, n, "", "/")
 		count, nerr := strconv.Atoi(strings.TrimPrefix(text, "200 "))
 		if err = errors.Join(err, nerr); err == nil && count <= last {
 			err = fmt.Errorf("%d after %d", count, last)
@@ -161,9 +161,9 @@ func TestApplications(t *testing.T) {
 		last = max(last, count)
 		return err
 	}
-	answers := func(host, path, want string) func(*testcluster.Node) error {
+	expectResponse := func(host, path, want string) func(*testcluster.Node) error {
 		return func(n *testcluster.Node) error {
-			got, err := askFor(c, ctx, n, host, path)
+			got, err := getWithHost(c, ctx, n, host, path)
 			if err == nil && !strings.HasPrefix(got, want) {
 				err = fmt.Errorf("%s%s is answered by %s, want %s", host, path, got, want)
 			}
@@ -172,33 +172,33 @@ func TestApplications(t *testing.T) {
 	}
 	for name, check := range map[string]func(*testcluster.Node) error{
 		"flask counts in redis":   counts,
-		"nginx has its file":      answers("", "/manual/page", "200 the manual at /page"),
-		"and what is mounted":     answers("", "/manual/pictures/one", "200 a picture"),
-		"nobody asks etcd by web": answers("ledger.orch", "/etcdserverpb.KV/Range", "404 "),
+		"nginx has its file":      expectResponse("", "/manual/page", "200 the manual at /page"),
+		"and what is mounted":     expectResponse("", "/manual/pictures/one", "200 a picture"),
+		"nobody asks etcd by web": expectResponse("ledger.orch", "/etcdserverpb.KV/Range", "404 "),
 		"caddy by its name, over TLS": func(n *testcluster.Node) error {
-			b := newBrowser([]*testcluster.Node{n}, roots)
+			b := newTLSClient([]*testcluster.Node{n}, roots)
 			_, _, err := b.visit(ctx, "https://shop.example/")
 			return err
 		},
 	} {
 		for _, n := range c.Nodes {
-			if err := testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error { return check(n) }); err != nil {
+			if err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error { return check(n) }); err != nil {
 				t.Errorf("%s, through %s: %v", name, n.ID, err)
 			}
 		}
 	}
-	gitServes(t, ctx, c)
-	busy(t, ctx, c, 5, "/mill/wait", "requests at a time")
-	busy(t, ctx, c, 1, "/mill/work", "processors at work")
+	checkGitPushAndClone(t, ctx, c)
+	loadUntilScaledUp(t, ctx, c, 5, "/mill/wait", "requests at a time")
+	loadUntilScaledUp(t, ctx, c, 1, "/mill/work", "processors at work")
 	etcdctl := []string{"exec", "web", "--", "etcdctl", "--endpoints", "http://ledger:2379"}
-	next := strings.ReplaceAll(greeter, "IMAGE", image) + soon + "\n"
-	apply(t, c, c.Nodes[0], "next", strings.Replace(next, "good deeds", "better deeds", 1)+`before: [etcdctl, --endpoints, "http://ledger:2379", put, prepared, "yes"]`)
-	endsOf(t, within(t, ctx, time.Minute), c.Nodes[0], "greeter", 2, "good")
+	next := strings.ReplaceAll(caddySpec, "IMAGE", image) + fastRollout + "\n"
+	applySpec(t, c, c.Nodes[0], "next", strings.Replace(next, "good deeds", "better deeds", 1)+`before: [etcdctl, --endpoints, "http://ledger:2379", put, prepared, "yes"]`)
+	waitForRevision(t, stepContext(t, ctx, time.Minute), c.Nodes[0], "greeter", 2, "good")
 	if out, err := c.Nodes[1].Ctl(ctx, append(etcdctl, "get", "prepared")...); err != nil || out != "prepared\nyes\n" {
 		t.Errorf("what runs before a roll-out has left %q, %v", out, err)
 	}
-	apply(t, c, c.Nodes[0], "bad", strings.Replace(next, "good deeds", "bad deeds", 1)+`before: [cat, /no/such/file]`)
-	if back := endsOf(t, within(t, ctx, time.Minute), c.Nodes[0], "greeter", 4, "good"); back[1].Outcome != "failed" || !strings.Contains(back[1].Reason, "No such file") {
+	applySpec(t, c, c.Nodes[0], "bad", strings.Replace(next, "good deeds", "bad deeds", 1)+`before: [cat, /no/such/file]`)
+	if back := waitForRevision(t, stepContext(t, ctx, time.Minute), c.Nodes[0], "greeter", 4, "good"); back[1].Outcome != "failed" || !strings.Contains(back[1].Reason, "No such file") {
 		t.Errorf("what failed before its roll-out: %+v", back[1])
 	}
 	if out, err := c.Nodes[0].Ctl(ctx, append(etcdctl, "put", "deed", "good")...); err != nil {
@@ -211,12 +211,12 @@ func TestApplications(t *testing.T) {
 	if out, err := c.Nodes[2].Ctl(ctx, append(etcdctl, "get", "deed")...); err != nil || out != "deed\ngood\n" {
 		t.Errorf("in a container of its own: %v\n%s", err, out)
 	}
-	reachesRecreatedService(t, ctx, c, strings.ReplaceAll(ledger, "IMAGE", image))
+	checkReachesRecreatedService(t, ctx, c, strings.ReplaceAll(etcdSpec, "IMAGE", image))
 }
 
-// reachesRecreatedService deletes ledger and applies it again. The container of greeter is older
+// checkReachesRecreatedService deletes ledger and applies it again. The container of greeter is older
 // than the new service, and has the name in /etc/hosts.
-func reachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.Cluster, spec string) {
+func checkReachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.Cluster, spec string) {
 	n := c.Nodes[0]
 	if _, err := n.Ctl(ctx, "exec", "greeter", "--", "grep", "ledger", "/etc/hosts"); err != nil {
 		t.Fatalf("greeter has no entry for ledger: %v", err)
@@ -224,7 +224,7 @@ func reachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.C
 	if _, err := n.Ctl(ctx, "delete", "ledger", "--yes"); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Poll(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, time.Minute), 50*time.Millisecond, func() error {
 		status, err := n.Status(ctx)
 		for _, s := range status.Services {
 			if s.Name == "ledger" {
@@ -236,8 +236,8 @@ func reachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.C
 	if err != nil {
 		t.Fatal(err)
 	}
-	apply(t, c, n, "again", spec)
-	err = testcluster.Poll(within(t, ctx, time.Minute), 50*time.Millisecond, func() error {
+	applySpec(t, c, n, "again", spec)
+	err = testcluster.Poll(stepContext(t, ctx, time.Minute), 50*time.Millisecond, func() error {
 		_, err := n.Ctl(ctx, "exec", "greeter", "--", "etcdctl", "--endpoints", "http://ledger:2379", "put", "deed", "again")
 		return err
 	})
@@ -246,19 +246,19 @@ func reachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.C
 	}
 }
 
-// busy has some people ask for a path until there is one container more for that reason.
-func busy(t *testing.T, ctx context.Context, c *testcluster.Cluster, n int, path, reason string) {
+// loadUntilScaledUp has some people ask for a path until there is one container more for that reason.
+func loadUntilScaledUp(t *testing.T, ctx context.Context, c *testcluster.Cluster, n int, path, reason string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
-	var people sync.WaitGroup
+	var clients sync.WaitGroup
 	for i := range n {
-		people.Go(func() {
+		clients.Go(func() {
 			for ctx.Err() == nil {
-				askFor(c, ctx, c.Nodes[i%len(c.Nodes)], "", path) // what it answers does not matter here
+				getWithHost(c, ctx, c.Nodes[i%len(c.Nodes)], "", path) // what it answers does not matter here
 			}
 		})
 	}
-	if err := testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := c.Nodes[1].Ctl(ctx, "events")
 		if err == nil && !strings.Contains(out, reason) {
 			err = errors.New("no container more")
@@ -268,11 +268,11 @@ func busy(t *testing.T, ctx context.Context, c *testcluster.Cluster, n int, path
 		t.Errorf("for %s, while %s is asked for: %v", reason, path, err)
 	}
 	cancel()
-	people.Wait()
+	clients.Wait()
 }
 
-// gitServes: what is pushed through one node is cloned through another.
-func gitServes(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
+// checkGitPushAndClone: what is pushed through one node is cloned through another.
+func checkGitPushAndClone(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	t.Helper()
 	if out, err := c.Nodes[0].Ctl(ctx, "run", "code", "--", "git", "init", "-q", "--bare", "-b", "main", "/srv/deeds.git"); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -20,41 +20,41 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// account is what the machines of a test have of AWS: a real server of S3, and a stand-in that
+// fakeAWS is what the machines of a test have of AWS: a real server of S3, and a stand-in that
 // says which instances are terminated. Nothing in their environment leads out of here.
-type account struct {
-	t       *testing.T
-	ctx     context.Context
-	cluster *testcluster.Cluster
-	bucket  string
-	folder  string // of the bucket, on this machine
-	env     []string
-	ec2     local.EC2
-	api     string // where EC2 is asked
-	last    int    // number of the newest machine
+type fakeAWS struct {
+	t            *testing.T
+	ctx          context.Context
+	cluster      *testcluster.Cluster
+	bucket       string
+	bucketDir    string // of the bucket, on this machine
+	env          []string
+	ec2          local.EC2
+	ec2Addr      string // where EC2 is asked
+	lastInstance int    // number of the newest machine
 }
 
-// instance is a machine: orchd, and orchaws beside it.
-type instance struct {
+// awsInstance is a machine: orchd, and orchaws beside it.
+type awsInstance struct {
 	*testcluster.Node
-	account *account
-	stop    func()
+	aws  *fakeAWS
+	stop func()
 }
 
-func newAccount(t *testing.T) *account {
+func newFakeAWS(t *testing.T) *fakeAWS {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
-	a := &account{t: t, ctx: ctx}
-	a.bucket, a.folder = local.S3(t)
+	a := &fakeAWS{t: t, ctx: ctx}
+	a.bucket, a.bucketDir = local.S3(t)
 	ec2 := httptest.NewServer(&a.ec2)
 	t.Cleanup(ec2.Close)
-	a.api = ec2.Listener.Addr().String()
+	a.ec2Addr = ec2.Listener.Addr().String()
 	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://127.0.0.1:1") // nobody listens there
-	a.cluster = testcluster.New(programs, local.Folder(t), 0)
-	takeDown(t, a.cluster)
+	a.cluster = testcluster.New(binaries, local.Folder(t), 0)
+	cleanUpCluster(t, a.cluster)
 	// As orchd is built for the tests, whose packages Go has kept.
-	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(programs.Dir, "orchaws"), "-race", "./cmd/orchaws")
+	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(binaries.Dir, "orchaws"), "-race", "./cmd/orchaws")
 	build.Dir, build.Env = "../..", append(os.Environ(), "CGO_ENABLED=1")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -64,38 +64,38 @@ func newAccount(t *testing.T) *account {
 
 // launch lays out a new machine; it starts nothing. The module keeps the addresses of machines
 // that are replaced.
-func (a *account) launch(ip string) *instance {
-	a.last++
-	n := testcluster.AddNode(a.cluster, fmt.Sprintf("i-%017x", a.last), ip)
-	n.Dir = filepath.Join(a.cluster.Dir, fmt.Sprint(a.last)) // the path of a socket is short
+func (a *fakeAWS) launch(ip string) *awsInstance {
+	a.lastInstance++
+	n := testcluster.AddNode(a.cluster, fmt.Sprintf("i-%017x", a.lastInstance), ip)
+	n.Dir = filepath.Join(a.cluster.Dir, fmt.Sprint(a.lastInstance)) // the path of a socket is short
 	n.Socket = filepath.Join(n.Dir, "s")
 	n.ExtraArgs = []string{"--profile=cloud", "--snapshot-every=10s", "--snapshot-to=" + a.bucket + "&prefix=snapshots/"}
-	return &instance{Node: n, account: a, stop: func() {}}
+	return &awsInstance{Node: n, aws: a, stop: func() {}}
 }
 
 // command is orchaws on that machine, with systemctl as the tests have it.
-func (i *instance) command(args ...string) *exec.Cmd {
-	words := slices.Concat(i.Wrapper, []string{filepath.Join(programs.Dir, "orchaws")}, args, []string{
-		"--notices=" + i.account.bucket + "&prefix=notices/", "--snapshots=" + i.account.bucket + "&prefix=snapshots/",
-		"--socket=" + i.Socket, "--data-dir=" + filepath.Join(i.Dir, "data"), "--patience=40s", "--acts=" + filepath.Join(programs.Dir, "context"),
+func (i *awsInstance) command(args ...string) *exec.Cmd {
+	words := slices.Concat(i.Wrapper, []string{filepath.Join(binaries.Dir, "orchaws")}, args, []string{
+		"--notices=" + i.aws.bucket + "&prefix=notices/", "--snapshots=" + i.aws.bucket + "&prefix=snapshots/",
+		"--socket=" + i.Socket, "--data-dir=" + filepath.Join(i.Dir, "data"), "--patience=40s", "--acts=" + filepath.Join(binaries.Dir, "context"),
 	})
-	cmd := exec.CommandContext(i.account.ctx, words[0], words[1:]...)
-	cmd.Env = append(slices.Clone(i.account.env), "MACHINE="+i.Dir, "PATH="+i.Dir+":"+programs.Dir+":"+os.Getenv("PATH"))
+	cmd := exec.CommandContext(i.aws.ctx, words[0], words[1:]...)
+	cmd.Env = append(slices.Clone(i.aws.env), "MACHINE="+i.Dir, "PATH="+i.Dir+":"+binaries.Dir+":"+os.Getenv("PATH"))
 	return cmd
 }
 
-// systemctl has the test do what is asked of the service manager.
-const systemctl = `#!/bin/sh
+// fakeSystemctl has the test do what is asked of the service manager.
+const fakeSystemctl = `#!/bin/sh
 echo "$1" >"$MACHINE/asked.new" && mv "$MACHINE/asked.new" "$MACHINE/asked"
 while [ -e "$MACHINE/asked" ]; do sleep 0.05; done
 `
 
-// gather starts orchaws, and sees to what it asks of systemctl.
-func (i *instance) gather() {
-	t := i.account.t
+// startOrchaws starts orchaws, and sees to what it asks of systemctl.
+func (i *awsInstance) startOrchaws() {
+	t := i.aws.t
 	t.Helper()
 	log, err := os.OpenFile(filepath.Join(i.Dir, "orchaws.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	err = errors.Join(err, os.WriteFile(filepath.Join(i.Dir, "systemctl"), []byte(systemctl), 0o700))
+	err = errors.Join(err, os.WriteFile(filepath.Join(i.Dir, "systemctl"), []byte(fakeSystemctl), 0o700))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,9 +105,9 @@ func (i *instance) gather() {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(i.account.ctx)
+	ctx, cancel := context.WithCancel(i.aws.ctx)
 	var ends sync.WaitGroup
-	ends.Go(func() { i.manage(ctx) })
+	ends.Go(func() { i.handleSystemctl(ctx) })
 	i.stop = sync.OnceFunc(func() {
 		cancel()
 		cmd.Process.Signal(syscall.SIGTERM)
@@ -123,10 +123,10 @@ func (i *instance) gather() {
 	})
 }
 
-func (i *instance) manage(ctx context.Context) {
-	asked := filepath.Join(i.Dir, "asked")
+func (i *awsInstance) handleSystemctl(ctx context.Context) {
+	requestFile := filepath.Join(i.Dir, "asked")
 	testcluster.Poll(ctx, 50*time.Millisecond, func() error {
-		b, err := os.ReadFile(asked)
+		b, err := os.ReadFile(requestFile)
 		if err != nil {
 			return err
 		}
@@ -136,28 +136,28 @@ func (i *instance) manage(ctx context.Context) {
 			err = i.Start(ctx)
 		}
 		if err != nil {
-			i.account.t.Errorf("systemctl %s: %v", b, err)
+			i.aws.t.Errorf("systemctl %s: %v", b, err)
 		}
-		os.Remove(asked)
+		os.Remove(requestFile)
 		return errors.New("there may be more")
 	})
 }
 
-// serves puts up the file of a service as deploy/aws does, and what its image is made of.
-func (a *account) serves(yaml string) {
+// uploadService puts up the file of a service as deploy/aws does, and what its image is made of.
+func (a *fakeAWS) uploadService(yaml string) {
 	a.t.Helper()
-	recipe, err := os.ReadFile("../../deploy/Dockerfile.acts")
-	context, notices := filepath.Join(programs.Dir, "context"), filepath.Join(a.folder, "notices")
+	buildInput, err := os.ReadFile("../../deploy/Dockerfile.acts")
+	context, notices := filepath.Join(binaries.Dir, "context"), filepath.Join(a.bucketDir, "notices")
 	err = errors.Join(err, os.MkdirAll(context, 0o755), os.MkdirAll(notices, 0o755),
-		os.WriteFile(filepath.Join(context, "Dockerfile"), recipe, 0o600),
-		os.WriteFile(filepath.Join(notices, "acts.yaml"), []byte(strings.ReplaceAll(yaml, "IMAGE", programs.Image)), 0o600))
+		os.WriteFile(filepath.Join(context, "Dockerfile"), buildInput, 0o600),
+		os.WriteFile(filepath.Join(notices, "acts.yaml"), []byte(strings.ReplaceAll(yaml, "IMAGE", binaries.Image)), 0o600))
 	if err != nil {
 		a.t.Fatal(err)
 	}
 }
 
 // boot starts machines at once, and says so where one does not.
-func (a *account) boot(machines ...*instance) {
+func (a *fakeAWS) boot(machines ...*awsInstance) {
 	a.t.Helper()
 	var all sync.WaitGroup
 	for _, i := range machines {
@@ -172,18 +172,18 @@ func (a *account) boot(machines ...*instance) {
 		a.t.FailNow()
 	}
 	for _, i := range machines {
-		i.gather()
+		i.startOrchaws()
 	}
 }
 
 // terminate ends machines for good, with what runs on them.
-func (a *account) terminate(machines ...*instance) {
+func (a *fakeAWS) terminate(machines ...*awsInstance) {
 	a.t.Helper()
 	for _, i := range machines {
 		i.stop()
 		i.Kill()
 		a.ec2.Terminate(i.ID)
-		if programs.Engine != "docker" {
+		if binaries.Engine != "docker" {
 			continue
 		}
 		ids, err := testcluster.Docker(a.ctx, "ps", "-aq", "--filter", "label=orch.node="+i.ID)
@@ -196,9 +196,9 @@ func (a *account) terminate(machines ...*instance) {
 	}
 }
 
-// gathered waits until the machines are the voters of one cluster, and no other is in it; it
+// waitForCluster waits until the machines are the voters of one cluster, and no other is in it; it
 // returns the cluster's ID.
-func (a *account) gathered(limit time.Duration, machines ...*instance) string {
+func (a *fakeAWS) waitForCluster(limit time.Duration, machines ...*awsInstance) string {
 	a.t.Helper()
 	began, id := time.Now(), ""
 	var want []string
@@ -206,7 +206,7 @@ func (a *account) gathered(limit time.Duration, machines ...*instance) string {
 		want = append(want, i.ID)
 	}
 	slices.Sort(want)
-	err := testcluster.Poll(within(a.t, a.ctx, limit), 200*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(a.t, a.ctx, limit), 200*time.Millisecond, func() error {
 		for _, i := range machines {
 			s, err := i.Status(a.ctx)
 			if err != nil {
@@ -240,29 +240,29 @@ func (a *account) gathered(limit time.Duration, machines ...*instance) string {
 	return id
 }
 
-// TestMachinesOnAWS make one cluster without a hand: when all start at once, when all were
+// TestAutoJoinAndRestoreOnAWS make one cluster without a hand: when all start at once, when all were
 // stopped, and when one is replaced; and they run what the module has put up for them. When all disks are lost, one command brings back what ran.
-func TestMachinesOnAWS(t *testing.T) {
-	mostlyWaits(t)
-	a := newAccount(t)
-	at := testcluster.New(programs, "", 3).Nodes // for their addresses
+func TestAutoJoinAndRestoreOnAWS(t *testing.T) {
+	runParallelIdle(t)
+	a := newFakeAWS(t)
+	at := testcluster.New(binaries, "", 3).Nodes // for their addresses
 	one, two, three := a.launch(at[0].IP), a.launch(at[1].IP), a.launch(at[2].IP)
-	a.serves(withSecret(spec(1, 1), secret))
+	a.uploadService(withSecret(actsSpec(1, 1), secretValue))
 	a.boot(one, two, three)
-	id := a.gathered(60*time.Second, one, two, three)
+	id := a.waitForCluster(60*time.Second, one, two, three)
 
 	// It is up to stay once all have been in it for --patience; then acts comes by itself.
-	if _, err := one.WaitHealthy(within(t, a.ctx, 120*time.Second), 1); err != nil {
+	if _, err := one.WaitHealthy(stepContext(t, a.ctx, 120*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	for _, i := range []*instance{one, two, three} {
+	for _, i := range []*awsInstance{one, two, three} {
 		i.stop()
 		if err := i.Stop(20 * time.Second); err != nil {
 			t.Error(err)
 		}
 	}
 	a.boot(three, one, two)
-	if again := a.gathered(60*time.Second, one, two, three); again != id {
+	if again := a.waitForCluster(60*time.Second, one, two, three); again != id {
 		t.Errorf("cluster %s was stopped, and %s came back", id, again)
 	}
 
@@ -274,8 +274,8 @@ func TestMachinesOnAWS(t *testing.T) {
 	if out, err := four.Ctl(a.ctx, "init"); err != nil { // somebody has read the wrong page
 		t.Fatal(out)
 	}
-	four.gather()
-	if again := a.gathered(120*time.Second, one, two, four); again != id {
+	four.startOrchaws()
+	if again := a.waitForCluster(120*time.Second, one, two, four); again != id {
 		t.Errorf("cluster %s is %s since a machine was replaced", id, again)
 	}
 
@@ -283,14 +283,14 @@ func TestMachinesOnAWS(t *testing.T) {
 	five, six, seven := a.launch(one.IP), a.launch(two.IP), a.launch(three.IP)
 	a.boot(five, six, seven)
 	out, err := six.command("restore", "--yes").CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "1 services restored") || strings.Contains(string(out), secret) {
+	if err != nil || !strings.Contains(string(out), "1 services restored") || strings.Contains(string(out), secretValue) {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if again := a.gathered(60*time.Second, five, six, seven); again == id {
+	if again := a.waitForCluster(60*time.Second, five, six, seven); again == id {
 		t.Errorf("cluster %s was lost with its disks, and is back", id)
 	}
 	// The volume was lost with the disks, and does not start empty by itself.
-	if err := testcluster.Poll(within(t, a.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	if err := testcluster.Poll(stepContext(t, a.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := five.Ctl(a.ctx, "status")
 		if err == nil && !strings.Contains(out, "no node has the data of volume acts") {
 			err = fmt.Errorf("status does not say what acts waits for:\n%s", out)
@@ -302,11 +302,11 @@ func TestMachinesOnAWS(t *testing.T) {
 	if _, err := five.Ctl(a.ctx, "volume", "move", "acts", five.ID, "--abandon-data", "--yes"); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := five.WaitHealthy(within(t, a.ctx, 60*time.Second), 1)
+	rows, err := five.WaitHealthy(stepContext(t, a.ctx, 60*time.Second), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	given(t, a.ctx, rows[0], "ACTS_X="+secret)
+	checkEnv(t, a.ctx, rows[0], "ACTS_X="+secretValue)
 	if out, err = six.command("restore", "--yes").CombinedOutput(); err != nil || !strings.Contains(string(out), "0 services restored") {
 		t.Errorf("again: %v\n%s", err, out)
 	}

@@ -22,16 +22,16 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// browser visits a name through one node after the other, as one that trusts some roots. It keeps no
+// tlsClient visits a name through one node after the other, as one that trusts some roots. It keeps no
 // connection, so that each visit sees the certificate of its moment.
-type browser struct {
+type tlsClient struct {
 	nodes []*testcluster.Node
 	next  atomic.Int64
 	http  http.Client
 }
 
-func newBrowser(nodes []*testcluster.Node, roots *x509.CertPool) *browser {
-	b := &browser{nodes: nodes}
+func newTLSClient(nodes []*testcluster.Node, roots *x509.CertPool) *tlsClient {
+	b := &tlsClient{nodes: nodes}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		_, port, err := net.SplitHostPort(addr)
 		if err != nil {
@@ -51,7 +51,7 @@ func newBrowser(nodes []*testcluster.Node, roots *x509.CertPool) *browser {
 }
 
 // visit returns the container that answered, and the certificate that was shown.
-func (b *browser) visit(ctx context.Context, url string) (container string, shown *x509.Certificate, err error) {
+func (b *tlsClient) visit(ctx context.Context, url string) (container string, served *x509.Certificate, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", nil, err
@@ -68,14 +68,14 @@ func (b *browser) visit(ctx context.Context, url string) (container string, show
 	return resp.Header.Get("X-Orch-Container"), resp.TLS.PeerCertificates[0], nil
 }
 
-// everywhere waits until every node shows a certificate for a name that fits.
-func (b *browser) everywhere(t *testing.T, ctx context.Context, url string, fits func(*x509.Certificate) bool) {
+// waitForCertificate waits until every node shows a certificate for a name that fits.
+func (b *tlsClient) waitForCertificate(t *testing.T, ctx context.Context, url string, matches func(*x509.Certificate) bool) {
 	t.Helper()
 	for _, n := range b.nodes {
-		one := newBrowser([]*testcluster.Node{n}, b.http.Transport.(*http.Transport).TLSClientConfig.RootCAs)
+		one := newTLSClient([]*testcluster.Node{n}, b.http.Transport.(*http.Transport).TLSClientConfig.RootCAs)
 		if err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 			_, c, err := one.visit(ctx, url)
-			if err == nil && !fits(c) {
+			if err == nil && !matches(c) {
 				err = fmt.Errorf("%s shows a certificate by %s until %s", n.ID, c.Issuer.CommonName, c.NotAfter)
 			}
 			return err
@@ -85,16 +85,16 @@ func (b *browser) everywhere(t *testing.T, ctx context.Context, url string, fits
 	}
 }
 
-func whichever(*x509.Certificate) bool { return true }
+func anyCertificate(*x509.Certificate) bool { return true }
 
-// TestHTTPSByItself: a server is named, and every node shows certificates for the names of the
+// TestAutomaticHTTPS: a server is named, and every node shows certificates for the names of the
 // services, also where the leader dies in the middle of an order, and where they are renewed under
 // load; one's own goes before, and all of it outlives a restart.
-func TestHTTPSByItself(t *testing.T) {
-	mostlyWaits(t)
-	var asked atomic.Int64
+func TestAutomaticHTTPS(t *testing.T) {
+	runParallelIdle(t)
+	var lookups atomic.Int64
 	var hold sync.Mutex // while it is held no name has an address
-	c, ctx := clusterOf(t, 3, site("shop", "hosts: [shop.example]"), func(n *testcluster.Node) {
+	c, ctx := startClusterWith(t, 3, siteSpec("shop", "hosts: [shop.example]"), func(n *testcluster.Node) {
 		if tlsPort() != "443" {
 			n.ExtraArgs = []string{"--tls-addr=" + net.JoinHostPort(n.IP, tlsPort())}
 		}
@@ -110,13 +110,13 @@ func TestHTTPSByItself(t *testing.T) {
 		hold.Lock()
 		defer hold.Unlock()
 		nodes := *up.Load()
-		return []net.IP{net.ParseIP(nodes[int(asked.Add(1))%len(nodes)].IP)} // whichever node is asked answers
+		return []net.IP{net.ParseIP(nodes[int(lookups.Add(1))%len(nodes)].IP)} // whichever node is asked answers
 	})
 	if _, err := c.Nodes[1].Ctl(ctx, "cert", "auto", server.Directory, "--ca", server.CA, "--agree", "--mail", "ops@shop.example"); err != nil {
 		t.Fatal(err)
 	}
-	b := newBrowser(c.Nodes, server.Roots)
-	b.everywhere(t, within(t, ctx, 30*time.Second), "https://shop.example/", whichever)
+	b := newTLSClient(c.Nodes, server.Roots)
+	b.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", anyCertificate)
 	if container, _, err := b.visit(ctx, "http://shop.example/"); err != nil || !strings.HasPrefix(container, "shop/") {
 		t.Errorf("http is not sent to https: %q, %v", container, err)
 	}
@@ -133,8 +133,8 @@ func TestHTTPSByItself(t *testing.T) {
 		t.Fatal(err)
 	}
 	hold.Lock()
-	apply(t, c, c.Nodes[0], "blog", site("blog", "hosts: [blog.example]"))
-	err = testcluster.Poll(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error { return tried(ctx, leader, "blog.example") })
+	applySpec(t, c, c.Nodes[0], "blog", siteSpec("blog", "hosts: [blog.example]"))
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 20*time.Millisecond, func() error { return checkOrderStarted(ctx, leader, "blog.example") })
 	left := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == leader })
 	end() // who is connected to a node that is killed fails by it
 	if what := failed(); what != "" {
@@ -146,11 +146,11 @@ func TestHTTPSByItself(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newBrowser(left, server.Roots).everywhere(t, within(t, ctx, 40*time.Second), "https://blog.example/", whichever)
+	newTLSClient(left, server.Roots).waitForCertificate(t, stepContext(t, ctx, 40*time.Second), "https://blog.example/", anyCertificate)
 	if err := leader.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	b.everywhere(t, within(t, ctx, 40*time.Second), "https://blog.example/", whichever)
+	b.waitForCertificate(t, stepContext(t, ctx, 40*time.Second), "https://blog.example/", anyCertificate)
 	up.Store(&c.Nodes)
 
 	// Renewed, and no request fails by it. Visits take a whole core, so they begin shortly before
@@ -161,17 +161,17 @@ func TestHTTPSByItself(t *testing.T) {
 	}
 	load, end = context.WithCancel(ctx)
 	failed = b.keepVisiting(load, "https://shop.example/")
-	b.everywhere(t, within(t, ctx, 90*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return c.NotAfter.After(first.NotAfter) })
+	b.waitForCertificate(t, stepContext(t, ctx, 90*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return c.NotAfter.After(first.NotAfter) })
 	end()
 	if what := failed(); what != "" {
 		t.Error(what)
 	}
-	ownGoesBefore(t, ctx, c, server)
+	checkUploadedCertificateWins(t, ctx, c, server)
 }
 
 // keepVisiting visits a name until ctx ends; the function it returns waits for that and says what
 // has failed first.
-func (b *browser) keepVisiting(ctx context.Context, url string) (failed func() string) {
+func (b *tlsClient) keepVisiting(ctx context.Context, url string) (failed func() string) {
 	first := make(chan string, 1)
 	go func() {
 		what, n := "", 0
@@ -188,8 +188,8 @@ func (b *browser) keepVisiting(ctx context.Context, url string) (failed func() s
 	return func() string { return <-first }
 }
 
-// tried says whether an order for a name has begun, as a node knows it.
-func tried(ctx context.Context, n *testcluster.Node, name string) error {
+// checkOrderStarted says whether an order for a name has begun, as a node knows it.
+func checkOrderStarted(ctx context.Context, n *testcluster.Node, name string) error {
 	out, err := n.Ctl(ctx, "cert", "list", "-o", "json")
 	if err != nil {
 		return err
@@ -211,9 +211,9 @@ func tried(ctx context.Context, n *testcluster.Node, name string) error {
 	return fmt.Errorf("%s is not ordered: %s", name, out)
 }
 
-// ownGoesBefore: a certificate that somebody puts is shown in place of the one that was made, also
+// checkUploadedCertificateWins: a certificate that somebody puts is shown in place of the one that was made, also
 // by a node that has started again, until it is removed.
-func ownGoesBefore(t *testing.T, ctx context.Context, c *testcluster.Cluster, server local.ACMEServer) {
+func checkUploadedCertificateWins(t *testing.T, ctx context.Context, c *testcluster.Cluster, server local.ACMEServer) {
 	t.Helper()
 	cert, key := local.Certificate(t, t.TempDir(), "shop.example")
 	own, err := os.ReadFile(cert)
@@ -222,12 +222,12 @@ func ownGoesBefore(t *testing.T, ctx context.Context, c *testcluster.Cluster, se
 	}
 	roots := server.Roots.Clone() // others may still read those
 	roots.AppendCertsFromPEM(own)
-	b := newBrowser(c.Nodes, roots)
+	b := newTLSClient(c.Nodes, roots)
 	if _, err := c.Nodes[2].Ctl(ctx, "cert", "put", cert, key); err != nil {
 		t.Fatal(err)
 	}
 	mine := func(c *x509.Certificate) bool { return c.Issuer.CommonName == "its own" }
-	b.everywhere(t, within(t, ctx, 10*time.Second), "https://shop.example/", mine)
+	b.waitForCertificate(t, stepContext(t, ctx, 10*time.Second), "https://shop.example/", mine)
 	again := c.Nodes[0]
 	if err := again.Stop(20 * time.Second); err != nil {
 		t.Fatal(err)
@@ -235,11 +235,11 @@ func ownGoesBefore(t *testing.T, ctx context.Context, c *testcluster.Cluster, se
 	if err := again.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	b.everywhere(t, within(t, ctx, 30*time.Second), "https://shop.example/", mine)
+	b.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", mine)
 	if _, err := c.Nodes[1].Ctl(ctx, "cert", "rm", "shop.example"); err != nil {
 		t.Fatal(err)
 	}
-	b.everywhere(t, within(t, ctx, 30*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return !mine(c) })
+	b.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return !mine(c) })
 }
 
 // tlsPort is 443 for root.

@@ -13,23 +13,23 @@ import (
 // TestContainerOptionsAndInterruptedCommands runs PostgreSQL as process 1, as a service from before
 // level 12 does, and then with the default init process.
 func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
-	works(t)
+	runParallel(t)
 	c := newVolumeCluster(t, 2, postgresImage(t))
 	c.apply(postgresSpec + "init: false\n")
-	endsOf(t, within(t, c.ctx, volumeWait), c.via, "db", 1, "good")
+	waitForRevision(t, stepContext(t, c.ctx, volumeWait), c.via, "db", 1, "good")
 	c.via = c.others(c.owner("pg"))[0]
 	client := connectPostgres(c)
 
 	// The image has no program but a shell, so subshells that read the input stand for a pipeline.
 	c.interrupt("exec", `(echo started >&2; read line) | (read line); : > /data/went-on`)
 	c.await("the command has ended", func() error {
-		if names := c.inside("exec", `for f in /proc/[0-9]*/comm; do read name < $f; echo $name; done 2>/dev/null`); strings.Count(names, "sh") > 1 {
+		if names := c.runScript("exec", `for f in /proc/[0-9]*/comm; do read name < $f; echo $name; done 2>/dev/null`); strings.Count(names, "sh") > 1 {
 			return errors.New(names)
 		}
 		return nil
 	})
 	c.interrupt("run", `echo started; while read line; do :; done; : > /data/went-on`)
-	if got := c.inside("run", `echo /data/went*`); got != "/data/went*" {
+	if got := c.runScript("run", `echo /data/went*`); got != "/data/went*" {
 		t.Errorf("an interrupted command went on, and wrote %s", got)
 	}
 	if err := client.Ping(c.ctx); err != nil {
@@ -40,8 +40,8 @@ func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
 	options := postgresSpec + "ulimits: {cpu: 9000}\nfiles: [{target: /key, content: k, secret: true}]\n" +
 		"before: [/bin/sh, -c, '" + probe + " > /data/before']\n"
 	c.apply(options)
-	endsOf(t, within(t, c.ctx, 2*volumeWait), c.via, "db", 2, "good")
-	for where, got := range map[string]string{"exec": c.inside("exec", probe), "run": c.inside("run", probe), "before": c.inside("exec", "read line < /data/before; echo $line")} {
+	waitForRevision(t, stepContext(t, c.ctx, 2*volumeWait), c.via, "db", 2, "good")
+	for where, got := range map[string]string{"exec": c.runScript("exec", probe), "run": c.runScript("run", probe), "before": c.runScript("exec", "read line < /data/before; echo $line")} {
 		want := "db-0 docker-init 9000"
 		if where == "exec" {
 			want = "db-1 docker-init 9000"
@@ -57,8 +57,8 @@ func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
 	}
 }
 
-// inside runs a script in db with exec or run, and returns its output.
-func (c *volumeCluster) inside(verb, script string) string {
+// runScript runs a script in db with exec or run, and returns its output.
+func (c *volumeCluster) runScript(verb, script string) string {
 	c.t.Helper()
 	return strings.TrimSpace(c.ctl(verb, "db", "--", "/bin/sh", "-c", script))
 }
@@ -66,7 +66,7 @@ func (c *volumeCluster) inside(verb, script string) string {
 // interrupt starts a script in db with an input that stays open, and types Ctrl-C when it has printed.
 func (c *volumeCluster) interrupt(verb, script string) {
 	c.t.Helper()
-	cmd := exec.CommandContext(within(c.t, c.ctx, 2*volumeWait), filepath.Join(programs.Dir, "orchctl"), "--addr", c.via.Socket, verb, "-i", "db", "--", "/bin/sh", "-c", script)
+	cmd := exec.CommandContext(stepContext(c.t, c.ctx, 2*volumeWait), filepath.Join(binaries.Dir, "orchctl"), "--addr", c.via.Socket, verb, "-i", "db", "--", "/bin/sh", "-c", script)
 	_, err := cmd.StdinPipe()
 	c.must(err)
 	out, err := cmd.StdoutPipe()

@@ -15,23 +15,23 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestContractThroughPort80: five containers in rotation keep the whole contract on three nodes with
+// TestAPIContractThroughProxy: five containers in rotation keep the whole contract on three nodes with
 // separate volume directories: each request goes to the next one, and reads what the one before wrote.
-func TestContractThroughPort80(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, strings.Replace(spec(5, 5), "target: /data", "target: /data, scope: cluster", 1))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 5); err != nil {
+func TestAPIContractThroughProxy(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, strings.Replace(actsSpec(5, 5), "target: /data", "target: /data, scope: cluster", 1))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 5); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 	contract.Run(t, strings.TrimSuffix(c.Nodes[1].URL("/"), "/"), contract.Options{Internals: true})
 }
 
-// TestUsersApart: the same contract where the users are a service of their own, which
+// TestAPIContractWithSeparateUsersService: the same contract where the users are a service of their own, which
 // acts finds by its name.
-func TestUsersApart(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 0, "")
+func TestAPIContractWithSeparateUsersService(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 0, "")
 	n := testcluster.AddNode(c, "n1", "127.0.77.1")
 	if err := c.Up(ctx, ""); err != nil {
 		t.Fatal(err)
@@ -41,20 +41,20 @@ func TestUsersApart(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := strings.ReplaceAll(string(both), "acts:latest", "IMAGE")
-	if programs.Engine != "docker" { // processes know no names
+	if binaries.Engine != "docker" { // processes know no names
 		text = strings.ReplaceAll(text, "http://users", "http://${ORCH_PROXY}")
 	}
-	apply(t, c, n, "users", text)
+	applySpec(t, c, n, "users", text)
 	for _, service := range []string{"acts", "users"} {
 		if _, err := n.Ctl(ctx, "scale", service, "2"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 4); err != nil {
+	if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 4); err != nil {
 		t.Fatal(err)
 	}
 	base := "http://" + n.IP + ":" + testcluster.ProxyPort()
-	err = testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		resp, err := c.HTTP.Get(base + "/api/v1/users")
 		if err == nil {
 			resp.Body.Close()
@@ -67,11 +67,11 @@ func TestUsersApart(t *testing.T) {
 	contract.Run(t, base, contract.Options{})
 }
 
-// TestImageHasActsAlone: as it is built for these tests by deploy/Dockerfile.acts, one
+// TestImageContainsOnlyActs: as it is built for these tests by deploy/Dockerfile.acts, one
 // layer on nothing, for a user who is nobody, and it starts with nothing to write to.
-func TestImageHasActsAlone(t *testing.T) {
-	works(t)
-	if programs.Engine != "docker" {
+func TestImageContainsOnlyActs(t *testing.T) {
+	runParallel(t)
+	if binaries.Engine != "docker" {
 		t.Skip("no Docker Engine")
 	}
 	for field, want := range map[string]string{
@@ -80,14 +80,14 @@ func TestImageHasActsAlone(t *testing.T) {
 		"{{json .Config.Entrypoint}}": `["/acts"]`,
 		"{{json .Config.Volumes}}":    "null",
 	} {
-		if got, err := testcluster.Docker(t.Context(), "image", "inspect", "-f", field, programs.Image); err != nil || got != want {
+		if got, err := testcluster.Docker(t.Context(), "image", "inspect", "-f", field, binaries.Image); err != nil || got != want {
 			t.Errorf("%s of the image is %s, %v; want %s", field, got, err, want)
 		}
 	}
-	if out, err := testcluster.Docker(t.Context(), "run", "--rm", "--read-only", "--cap-drop", "ALL", "--network", "none", programs.Image, "--version"); err != nil || !strings.Contains(out, "acts version") {
+	if out, err := testcluster.Docker(t.Context(), "run", "--rm", "--read-only", "--cap-drop", "ALL", "--network", "none", binaries.Image, "--version"); err != nil || !strings.Contains(out, "acts version") {
 		t.Errorf("it says %s, %v", out, err)
 	}
-	id, err := testcluster.Docker(t.Context(), "create", programs.Image)
+	id, err := testcluster.Docker(t.Context(), "create", binaries.Image)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,18 +13,18 @@ import (
 // TestRequestsAvoidADeadDaemon checks that a container whose orchd is dead gets no requests and is
 // shown as degraded, and that the same container serves again when orchd is back.
 func TestRequestsAvoidADeadDaemon(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, strings.Replace(movable(3, 3), "max: 3}", "max: 3, per_node: 1}", 1))
+	runParallel(t)
+	c, ctx := startCluster(t, 3, strings.Replace(statelessSpec(3, 3), "max: 3}", "max: 3, per_node: 1}", 1))
 	via, victim := c.Nodes[0], c.Nodes[2]
-	before, err := via.WaitHealthy(within(t, ctx, time.Minute), 3)
+	before, err := via.WaitHealthy(stepContext(t, ctx, time.Minute), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 	// await waits until status says something and requests are spread over so many containers.
 	await := func(status string, containers int) {
 		t.Helper()
-		err := testcluster.Poll(within(t, ctx, time.Minute), 100*time.Millisecond, func() error {
+		err := testcluster.Poll(stepContext(t, ctx, time.Minute), 100*time.Millisecond, func() error {
 			if out, _ := via.Ctl(ctx, "status"); !strings.Contains(out, status) {
 				return errors.New(out)
 			}
@@ -54,7 +54,7 @@ func TestRequestsAvoidADeadDaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	await("3 of 3 nodes", 3)
-	after, err := via.WaitHealthy(within(t, ctx, time.Minute), 3)
+	after, err := via.WaitHealthy(stepContext(t, ctx, time.Minute), 3)
 	if err != nil || !slices.EqualFunc(before, after, func(a, b testcluster.Row) bool { return a.Node == b.Node && a.Generation == b.Generation }) {
 		t.Errorf("containers = %+v, %v; want %+v", after, err, before)
 	}
@@ -66,7 +66,7 @@ func TestRequestsAvoidADeadDaemon(t *testing.T) {
 	await("is at scale.per_node (1)", 3)
 
 	// The nodes have reported their memory, and none has a tebibyte.
-	huge, err := c.WriteSpec("huge", "name: huge\nimage: "+programs.Image+"\nhosts: [huge.test]\nresources: {memory_mib: 1048576}\n")
+	huge, err := c.WriteSpec("huge", "name: huge\nimage: "+binaries.Image+"\nhosts: [huge.test]\nresources: {memory_mib: 1048576}\n")
 	if err != nil {
 		t.Fatal(err)
 	}

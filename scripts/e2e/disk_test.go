@@ -16,12 +16,12 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestFullDisk: the leader's disk is full. It steps down, goes on serving, says so, and
+// TestLeaderWithFullDiskStepsDownAndRecovers: the leader's disk is full. It steps down, goes on serving, says so, and
 // takes part again by itself when there is room.
-func TestFullDisk(t *testing.T) {
-	works(t)
-	c, ctx, leader, small := withSmallDisk(t, 3)
-	err := testcluster.Poll(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
+func TestLeaderWithFullDiskStepsDownAndRecovers(t *testing.T) {
+	runParallel(t)
+	c, ctx, leader, small := clusterWithSmallDisk(t, 3)
+	err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		_, err := leader.Ctl(ctx, "transfer", small.ID)
 		return err
 	})
@@ -29,9 +29,9 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	free := fillDisk(t, small)
-	impaired := func(want bool) { impairment(t, ctx, c, small, want) }
+	impaired := func(want bool) { waitForFenced(t, ctx, c, small, want) }
 	impaired(true)
-	err = testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		if now, err := c.Leader(ctx); err != nil || now == small {
 			return fmt.Errorf("leader is %+v (%v)", now, err)
 		}
@@ -54,13 +54,13 @@ func TestFullDisk(t *testing.T) {
 	impaired(false)
 }
 
-// TestDrainOfANodeWithAFullDisk, which hears of nothing by its log: its containers move
+// TestDrainNodeWithFullDisk, which hears of nothing by its log: its containers move
 // one after the other, end there, and no request fails, on that node neither.
-func TestDrainOfANodeWithAFullDisk(t *testing.T) {
-	works(t)
-	c, ctx, leader, small := withSmallDisk(t, 6)
+func TestDrainNodeWithFullDisk(t *testing.T) {
+	runParallel(t)
+	c, ctx, leader, small := clusterWithSmallDisk(t, 6)
 	var before []testcluster.Row
-	err := testcluster.Poll(within(t, ctx, 90*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 90*time.Second), 50*time.Millisecond, func() error {
 		rows, err := leader.PS(ctx)
 		if before = rowsOn(rows, small.ID); err == nil && len(before) != 2 {
 			err = fmt.Errorf("%d rows on %s", len(before), small.ID)
@@ -71,19 +71,19 @@ func TestDrainOfANodeWithAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	free := fillDisk(t, small)
-	impairment(t, ctx, c, small, true)
-	stop, load := loading(t, ctx, c.Nodes)
+	waitForFenced(t, ctx, c, small, true)
+	stop, load := startGETs(t, ctx, c.Nodes)
 	began := time.Now()
 	if out, err := leader.Ctl(ctx, "drain", small.ID, "--deadline", "5m"); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
-	err = testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := leader.PS(ctx)
 		if err == nil && len(rowsOn(rows, small.ID)) > 0 {
 			err = fmt.Errorf("still there: %+v", rowsOn(rows, small.ID))
 		}
 		if err == nil {
-			err = allOf(rows, 6, programs.Image)
+			err = checkRows(rows, 6, binaries.Image)
 		}
 		return err
 	})
@@ -99,12 +99,12 @@ func TestDrainOfANodeWithAFullDisk(t *testing.T) {
 		t.Errorf("failed through %s: %s", f.Node, f.What)
 	}
 	free()
-	impairment(t, ctx, c, small, false)
+	waitForFenced(t, ctx, c, small, false)
 }
 
-// withSmallDisk is a cluster of three with so many containers, its leader, and a node that
+// clusterWithSmallDisk is a cluster of three with so many containers, its leader, and a node that
 // does not lead and has its data on a small disk.
-func withSmallDisk(t *testing.T, containers int) (c *testcluster.Cluster, ctx context.Context, leader, small *testcluster.Node) {
+func clusterWithSmallDisk(t *testing.T, containers int) (c *testcluster.Cluster, ctx context.Context, leader, small *testcluster.Node) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		if os.Getenv("CI") == "true" {
@@ -112,8 +112,8 @@ func withSmallDisk(t *testing.T, containers int) (c *testcluster.Cluster, ctx co
 		}
 		t.Skip("a small disk can only be mounted by root")
 	}
-	c, ctx = cluster(t, 3, spec(containers, containers))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), containers); err != nil {
+	c, ctx = startCluster(t, 3, actsSpec(containers, containers))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), containers); err != nil {
 		t.Fatal(err)
 	}
 	leader, err := c.Leader(ctx)
@@ -134,11 +134,11 @@ func restartOnSmallDisk(t *testing.T, ctx context.Context, c *testcluster.Cluste
 	if err := small.Stop(10 * time.Second); err != nil {
 		t.Fatal(err)
 	}
-	ontoSmallDisk(t, small, filepath.Join(small.Dir, "data"))
+	mountSmallDisk(t, small, filepath.Join(small.Dir, "data"))
 	if err := small.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 }
 
 // fillDisk leaves no room beside a node's data until the function it returns is called.
@@ -149,7 +149,7 @@ func fillDisk(t *testing.T, small *testcluster.Node) (free func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = io.Copy(f, zeros{})
+	_, err = io.Copy(f, zeroReader{})
 	f.Close() // open, it would hold its room after its removal
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("filling the disk: %v", err)
@@ -161,12 +161,12 @@ func fillDisk(t *testing.T, small *testcluster.Node) (free func()) {
 	}
 }
 
-var fenced = regexp.MustCompile(`IMPAIRED\s+fenced`)
+var fencedRE = regexp.MustCompile(`IMPAIRED\s+fenced`)
 
-// impairment waits until a node says that it is fenced, or that it is not.
-func impairment(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node, want bool) {
+// waitForFenced waits until a node says that it is fenced, or that it is not.
+func waitForFenced(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node, want bool) {
 	t.Helper()
-	err := testcluster.Poll(within(t, ctx, 40*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 40*time.Second), 50*time.Millisecond, func() error {
 		// Something to write: the log of a cluster at rest needs no room.
 		resp, err := c.HTTP.Get(c.Nodes[2].URL("/api/v1/categories"))
 		if err != nil {
@@ -174,7 +174,7 @@ func impairment(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *te
 		}
 		resp.Body.Close()
 		out, err := n.Ctl(ctx, "status")
-		if err == nil && fenced.MatchString(out) != want {
+		if err == nil && fencedRE.MatchString(out) != want {
 			err = fmt.Errorf("impaired by a fence is not %v:\n%s", want, out)
 		}
 		return err
@@ -184,9 +184,9 @@ func impairment(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *te
 	}
 }
 
-// ontoSmallDisk copies a node's data to a file system of 32 MiB mounted over it; at the
+// mountSmallDisk copies a node's data to a file system of 32 MiB mounted over it; at the
 // end the old data is put back, by which the node's containers are found and removed.
-func ontoSmallDisk(t *testing.T, n *testcluster.Node, dir string) {
+func mountSmallDisk(t *testing.T, n *testcluster.Node, dir string) {
 	t.Helper()
 	aside := dir + ".aside"
 	if err := os.Rename(dir, aside); err != nil {
@@ -223,7 +223,7 @@ func ontoSmallDisk(t *testing.T, n *testcluster.Node, dir string) {
 	}
 }
 
-// zeros never ends.
-type zeros struct{}
+// zeroReader never ends.
+type zeroReader struct{}
 
-func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
+func (zeroReader) Read(p []byte) (int, error) { clear(p); return len(p), nil }

@@ -21,14 +21,14 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// imageOf builds an image of nothing but a program of this folder's testdata.
-func imageOf(t *testing.T, name string) string {
+// testdataImage builds an image of nothing but a program of this folder's testdata.
+func testdataImage(t *testing.T, name string) string {
 	t.Helper()
-	if programs.Engine != "docker" {
+	if binaries.Engine != "docker" {
 		t.Skip("it runs as an image")
 	}
 	// Tests that run side by side may build the same program. The label gives each its own image.
-	dir, image := t.TempDir(), fmt.Sprintf("%s-%s-%08x", programs.Image, name, rand.Uint32())
+	dir, image := t.TempDir(), fmt.Sprintf("%s-%s-%08x", binaries.Image, name, rand.Uint32())
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, name), "./testdata/"+name)
 	build.Env = local.Static()
 	if out, err := build.CombinedOutput(); err != nil {
@@ -47,11 +47,11 @@ func imageOf(t *testing.T, name string) string {
 // TestGRPCService: a server of gRPC runs with the shortest file, every node takes calls for it,
 // and none fails while its containers are replaced.
 func TestGRPCService(t *testing.T) {
-	works(t)
-	image := imageOf(t, "echo")
-	c, ctx := cluster(t, 3, "")
-	apply(t, c, c.Nodes[0], "echo", fmt.Sprintf("name: echo\nimage: %s\nprotocol: http2\ncontainer_port: 50051\nscale: {min: 2}\n%s\n", image, soon))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 30*time.Second), 2); err != nil {
+	runParallel(t)
+	image := testdataImage(t, "echo")
+	c, ctx := startCluster(t, 3, "")
+	applySpec(t, c, c.Nodes[0], "echo", fmt.Sprintf("name: echo\nimage: %s\nprotocol: http2\ncontainer_port: 50051\nscale: {min: 2}\n%s\n", image, fastRollout))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 30*time.Second), 2); err != nil {
 		t.Fatal(err)
 	}
 	calling, stop := context.WithCancel(ctx)
@@ -65,13 +65,13 @@ func TestGRPCService(t *testing.T) {
 		}
 		defer conn.Close()
 		client := grpc_testing.NewTestServiceClient(conn)
-		err = testcluster.Poll(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { return call(ctx, client) }) // a node hears of the table in a moment
+		err = testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { return callEcho(ctx, client) }) // a node hears of the table in a moment
 		if err != nil {
 			t.Fatal(err)
 		}
 		callers.Go(func() {
 			for calling.Err() == nil {
-				if err := call(ctx, client); err != nil {
+				if err := callEcho(ctx, client); err != nil {
 					t.Errorf("through %s: %v", n.ID, err)
 					return
 				}
@@ -82,7 +82,7 @@ func TestGRPCService(t *testing.T) {
 	if _, err := c.Nodes[1].Ctl(ctx, "restart", "echo"); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		rows, err := c.Nodes[1].PS(ctx)
 		if err != nil || len(rows) != 2 || rows[0].Generation != 2 || rows[1].Generation != 2 || !rows[0].Status || !rows[1].Status {
 			return fmt.Errorf("%+v, %w", rows, err)
@@ -97,21 +97,21 @@ func TestGRPCService(t *testing.T) {
 	t.Logf("%d calls", calls.Load())
 }
 
-// call makes a call, and holds a short conversation.
-func call(ctx context.Context, c grpc_testing.TestServiceClient) error {
-	word := &grpc_testing.Payload{Body: []byte("word")}
-	if got, err := c.UnaryCall(ctx, &grpc_testing.SimpleRequest{Payload: word}); err != nil || string(got.Payload.Body) != "word" {
+// callEcho makes a call, and holds a short conversation.
+func callEcho(ctx context.Context, c grpc_testing.TestServiceClient) error {
+	payload := &grpc_testing.Payload{Body: []byte("word")}
+	if got, err := c.UnaryCall(ctx, &grpc_testing.SimpleRequest{Payload: payload}); err != nil || string(got.Payload.Body) != "word" {
 		return fmt.Errorf("call: %v, %w", got, err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	both, err := c.FullDuplexCall(ctx)
+	stream, err := c.FullDuplexCall(ctx)
 	for range 3 {
 		if err == nil {
-			err = both.Send(&grpc_testing.StreamingOutputCallRequest{Payload: word})
+			err = stream.Send(&grpc_testing.StreamingOutputCallRequest{Payload: payload})
 		}
 		if err == nil {
-			_, err = both.Recv()
+			_, err = stream.Recv()
 		}
 	}
 	if err != nil {

@@ -10,29 +10,29 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestWaysOfHealth: containers are asked by a connection, by a command that their own node runs,
+// TestHealthCheckTypes: containers are asked by a connection, by a command that their own node runs,
 // or not at all; a leader has them on other nodes too.
-func TestWaysOfHealth(t *testing.T) {
-	works(t)
-	if programs.Engine != "docker" {
+func TestHealthCheckTypes(t *testing.T) {
+	runParallel(t)
+	if binaries.Engine != "docker" {
 		t.Skip("plain processes have no programs of an image")
 	}
-	c, ctx := cluster(t, 2, "")
+	c, ctx := startCluster(t, 2, "")
 	for name, health := range map[string]string{
 		"by-tcp": "{type: tcp}", "by-command": "{command: [/acts, --version]}", "unasked": "{type: none}", "ill": `{command: [/acts, --help-me], start_timeout: 2s}`,
 		"deaf": "{type: tcp, start_timeout: 2s}\ncontainer_port: 81", // Docker's proxy takes connections for it all the same
 	} {
-		apply(t, c, c.Nodes[0], name, site(name, "routes: [/"+name+"]", "strip_prefix: true", "health: "+health))
+		applySpec(t, c, c.Nodes[0], name, siteSpec(name, "routes: [/"+name+"]", "strip_prefix: true", "health: "+health))
 	}
 	for _, name := range []string{"by-tcp", "by-command", "unasked"} {
-		rowWith(t, c.Nodes[1], within(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
+		waitForRow(t, c.Nodes[1], stepContext(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
 			if !r.Status || r.Generation != 1 {
 				return fmt.Errorf("%+v", r)
 			}
 			return nil
 		})
 		for _, n := range c.Nodes {
-			err := testcluster.Poll(within(t, ctx, 5*time.Second), 20*time.Millisecond, func() error {
+			err := testcluster.Poll(stepContext(t, ctx, 5*time.Second), 20*time.Millisecond, func() error {
 				resp, err := c.HTTP.Get(n.URL("/" + name + "/api/v1/_health"))
 				if err == nil {
 					resp.Body.Close()
@@ -48,7 +48,7 @@ func TestWaysOfHealth(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{"ill": "health.command ended with 1: acts: unknown flag: --help-me", "deaf": "does it listen on container_port 81?"} {
-		rowWith(t, c.Nodes[1], within(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
+		waitForRow(t, c.Nodes[1], stepContext(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
 			if r.Status || !strings.Contains(r.Reason, want) {
 				return fmt.Errorf("%+v, want %s", r, want)
 			}

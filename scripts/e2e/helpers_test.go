@@ -9,7 +9,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-func apply(t *testing.T, c *testcluster.Cluster, n *testcluster.Node, name, yaml string) {
+func applySpec(t *testing.T, c *testcluster.Cluster, n *testcluster.Node, name, yaml string) {
 	t.Helper()
 	path, err := c.WriteSpec(name, yaml)
 	if err != nil {
@@ -20,8 +20,8 @@ func apply(t *testing.T, c *testcluster.Cluster, n *testcluster.Node, name, yaml
 	}
 }
 
-// rowWith waits for the first row of a service to fit.
-func rowWith(t *testing.T, n *testcluster.Node, ctx context.Context, service string, fits func(testcluster.Row) error) testcluster.Row {
+// waitForRow waits for the first row of a service to fit.
+func waitForRow(t *testing.T, n *testcluster.Node, ctx context.Context, service string, matches func(testcluster.Row) error) testcluster.Row {
 	t.Helper()
 	var row testcluster.Row
 	err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
@@ -32,7 +32,7 @@ func rowWith(t *testing.T, n *testcluster.Node, ctx context.Context, service str
 		for _, r := range rows {
 			if r.Service == service {
 				row = r
-				return fits(r)
+				return matches(r)
 			}
 		}
 		return fmt.Errorf("no row of %s in %+v", service, rows)

@@ -12,14 +12,14 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// site is a spec of acts under another name.
-func site(name string, lines ...string) string {
-	return strings.Replace(movable(1, 1), "name: acts", "name: "+name, 1) + strings.Join(lines, "\n") + "\n"
+// siteSpec is a spec of acts under another name.
+func siteSpec(name string, lines ...string) string {
+	return strings.Replace(statelessSpec(1, 1), "name: acts", "name: "+name, 1) + strings.Join(lines, "\n") + "\n"
 }
 
-// askFor is a GET of a path through a node, as a client that knows it by host; it returns who
+// getWithHost is a GET of a path through a node, as a client that knows it by host; it returns who
 // answered, or the status and what it says.
-func askFor(c *testcluster.Cluster, ctx context.Context, n *testcluster.Node, host, path string) (string, error) {
+func getWithHost(c *testcluster.Cluster, ctx context.Context, n *testcluster.Node, host, path string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL(path), nil)
 	if err != nil {
 		return "", err
@@ -37,23 +37,23 @@ func askFor(c *testcluster.Cluster, ctx context.Context, n *testcluster.Node, ho
 	return fmt.Sprintf("%d %s", resp.StatusCode, body), err
 }
 
-// TestTwoSites share a cluster: every node sends each name to its own service, also one
+// TestHostBasedRouting share a cluster: every node sends each name to its own service, also one
 // that has started again; a name belongs to one service until that lets go of it.
-func TestTwoSites(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, site("shop", `hosts: [Shop.Example., "*.shop.example"]`))
-	apply(t, c, c.Nodes[1], "blog", site("blog", "hosts: [bücher.example]"))
-	apply(t, c, c.Nodes[2], "cart", site("cart", "hosts: [shop.example]", "routes: [/api/v1/categories]"))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
+func TestHostBasedRouting(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, siteSpec("shop", `hosts: [Shop.Example., "*.shop.example"]`))
+	applySpec(t, c, c.Nodes[1], "blog", siteSpec("blog", "hosts: [bücher.example]"))
+	applySpec(t, c, c.Nodes[2], "cart", siteSpec("cart", "hosts: [shop.example]", "routes: [/api/v1/categories]"))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	type visit struct{ host, path, want string }
-	seen := func(through []*testcluster.Node, visits ...visit) {
+	expectRoutes := func(through []*testcluster.Node, visits ...visit) {
 		t.Helper()
-		err := testcluster.Poll(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { // a node hears of the table in a moment
+		err := testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { // a node hears of the table in a moment
 			for _, n := range through {
 				for _, v := range visits {
-					if got, err := askFor(c, ctx, n, v.host, v.path); err != nil || !strings.HasPrefix(got, v.want) {
+					if got, err := getWithHost(c, ctx, n, v.host, v.path); err != nil || !strings.HasPrefix(got, v.want) {
 						return fmt.Errorf("%s at %s through %s: %q, %v; want %s", v.path, v.host, n.ID, got, err, v.want)
 					}
 				}
@@ -64,33 +64,33 @@ func TestTwoSites(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const nobody = `404 {"error":{"code":404,"message":"no service answers to this host name`
+	const noService = `404 {"error":{"code":404,"message":"no service answers to this host name`
 	sites := []visit{
 		{"shop.example", "/", "shop/1"}, {"SHOP.example.:80", "/", "shop/1"}, {"www.shop.example", "/api/v1/categories", "shop/1"},
 		{"shop.example", "/api/v1/categories", "cart/1"}, {"xn--bcher-kva.example", "/", "blog/1"},
-		{"other.example", "/", nobody}, {"other.example", "/-/alive", "200"}, {"shop.example", "/-/alive", "200"},
+		{"other.example", "/", noService}, {"other.example", "/-/alive", "200"}, {"shop.example", "/-/alive", "200"},
 	}
-	seen(c.Nodes, sites...)
+	expectRoutes(c.Nodes, sites...)
 
-	second, err := c.WriteSpec("second", site("second", "hosts: [new.example, shop.example]"))
+	second, err := c.WriteSpec("second", siteSpec("second", "hosts: [new.example, shop.example]"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused(t, ctx, c.Nodes[1], "shop.example/ is shop's; give second routes or hosts of its own", "apply", "--yes", "-f", second)
-	apply(t, c, c.Nodes[1], "shop", site("shop", "hosts: [www.shop.example]"))
-	apply(t, c, c.Nodes[2], "second", site("second", "hosts: [new.example, shop.example]"))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 4); err != nil {
+	expectRejected(t, ctx, c.Nodes[1], "shop.example/ is shop's; give second routes or hosts of its own", "apply", "--yes", "-f", second)
+	applySpec(t, c, c.Nodes[1], "shop", siteSpec("shop", "hosts: [www.shop.example]"))
+	applySpec(t, c, c.Nodes[2], "second", siteSpec("second", "hosts: [new.example, shop.example]"))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 4); err != nil {
 		t.Fatal(err)
 	}
-	moved := []visit{{"shop.example", "/", "second/1"}, {"shop.example", "/api/v1/categories", "cart/1"}, {"www.shop.example", "/", "shop/1"}, {"a.shop.example", "/", nobody}}
-	seen(c.Nodes, moved...)
+	moved := []visit{{"shop.example", "/", "second/1"}, {"shop.example", "/api/v1/categories", "cart/1"}, {"www.shop.example", "/", "shop/1"}, {"a.shop.example", "/", noService}}
+	expectRoutes(c.Nodes, moved...)
 
 	// What it was before, but for the name that has gone to another.
 	if _, err := c.Nodes[0].Ctl(ctx, "rollback", "shop", "--to", "1"); err != nil {
 		t.Fatal(err)
 	}
 	moved[3].want = "shop/1"
-	seen(c.Nodes, moved...)
+	expectRoutes(c.Nodes, moved...)
 	if out, err := c.Nodes[1].Ctl(ctx, "events"); err != nil || !strings.Contains(out, "; answers to *.shop.example") {
 		t.Errorf("%v, no event says which names shop has:\n%s", err, out)
 	}
@@ -102,8 +102,8 @@ func TestTwoSites(t *testing.T) {
 	if err := again.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error { return again.Ready(ctx) }); err != nil {
+	if err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error { return again.Ready(ctx) }); err != nil {
 		t.Fatal(err)
 	}
-	seen([]*testcluster.Node{again}, moved...)
+	expectRoutes([]*testcluster.Node{again}, moved...)
 }

@@ -14,8 +14,8 @@ import (
 // TestRebuildUnderSameTag: on a single node, which has no peer to fetch a lost image from, a crash
 // and a rollback still work after a new image has taken the tag.
 func TestRebuildUnderSameTag(t *testing.T) {
-	works(t)
-	c, ctx := machines(t, 1)
+	runParallel(t)
+	c, ctx := clusterWithOwnEngines(t, 1)
 	n := c.Nodes[0]
 	must := func(out string, err error) string {
 		t.Helper()
@@ -24,18 +24,18 @@ func TestRebuildUnderSameTag(t *testing.T) {
 		}
 		return out
 	}
-	tag := programs.Image + "-rebuilt"
+	tag := binaries.Image + "-rebuilt"
 	// On Docker 26 a load drops the tag's previous image, as BuildKit does.
 	build := func(release string) {
 		archive := filepath.Join(t.TempDir(), "image.tar")
-		must(testcluster.Docker(ctx, "tag", derived(t, "release"+release, "LABEL release="+release), tag))
+		must(testcluster.Docker(ctx, "tag", derivedImage(t, "release"+release, "LABEL release="+release), tag))
 		defer testcluster.Docker(context.Background(), "rmi", tag)
 		must(testcluster.Docker(ctx, "save", "-o", archive, tag))
 		must(n.Engine.Docker(ctx, "load", "-i", archive))
 	}
 	waitForRelease := func(release, except string) (id string) {
 		t.Helper()
-		err := testcluster.Poll(within(t, ctx, 2*time.Minute), 100*time.Millisecond, func() (err error) {
+		err := testcluster.Poll(stepContext(t, ctx, 2*time.Minute), 100*time.Millisecond, func() (err error) {
 			id, err = n.Engine.Docker(ctx, "ps", "-q", "--filter", "label=release="+release)
 			if err == nil && (id == "" || id == except) {
 				err = errors.New("no new container of release " + release)
@@ -47,7 +47,7 @@ func TestRebuildUnderSameTag(t *testing.T) {
 		})
 		return must(id, err)
 	}
-	path := must(c.WriteSpec("acts", strings.Replace(movable(1, 1), "IMAGE", tag, 1)))
+	path := must(c.WriteSpec("acts", strings.Replace(statelessSpec(1, 1), "IMAGE", tag, 1)))
 
 	build("1")
 	must(n.Ctl(ctx, "apply", "--yes", "--wait", "3m", "-f", path))

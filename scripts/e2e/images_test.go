@@ -22,11 +22,11 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// machines starts n nodes, each with a Docker Engine of its own, which has no images; further
+// clusterWithOwnEngines starts n nodes, each with a Docker Engine of its own, which has no images; further
 // ones are started by another call.
-func machines(t *testing.T, n int, flags ...string) (*testcluster.Cluster, context.Context) {
+func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*testcluster.Cluster, context.Context) {
 	t.Helper()
-	if programs.Engine != "docker" || os.Getuid() != 0 {
+	if binaries.Engine != "docker" || os.Getuid() != 0 {
 		t.Skip("engines of one's own take Docker and root")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
@@ -35,11 +35,11 @@ func machines(t *testing.T, n int, flags ...string) (*testcluster.Cluster, conte
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.New(programs, dir, n)
-	takeDown(t, c)
+	c := testcluster.New(binaries, dir, n)
+	cleanUpCluster(t, c)
 	for _, n := range c.Nodes {
 		n.ExtraArgs = flags
-		ownEngine(t, ctx, n)
+		startOwnEngine(t, ctx, n)
 	}
 	if err := c.Up(ctx, ""); err != nil {
 		t.Fatal(err)
@@ -47,23 +47,23 @@ func machines(t *testing.T, n int, flags ...string) (*testcluster.Cluster, conte
 	return c, ctx
 }
 
-// ownEngine gives a node an engine, which ends with the cluster.
-func ownEngine(t *testing.T, ctx context.Context, n *testcluster.Node) {
+// startOwnEngine gives a node an engine, which ends with the cluster.
+func startOwnEngine(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
 	net, i := 100+rand.IntN(100), rand.IntN(250)
-	e, err := testcluster.StartEngine(within(t, ctx, 30*time.Second), filepath.Join(os.TempDir(), fmt.Sprintf("engine-%d-%d", net, i)), net, i)
+	e, err := testcluster.StartEngine(stepContext(t, ctx, 30*time.Second), filepath.Join(os.TempDir(), fmt.Sprintf("engine-%d-%d", net, i)), net, i)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.Engine = e
 }
 
-// grown is the image of acts with one more layer of so many bytes.
-func grown(t *testing.T, name string, size int) string {
+// imageWithExtraLayer is the image of acts with one more layer of so many bytes.
+func imageWithExtraLayer(t *testing.T, name string, size int) string {
 	t.Helper()
-	dir, data, tag := t.TempDir(), make([]byte, size), programs.Image+"-"+name
+	dir, data, tag := t.TempDir(), make([]byte, size), binaries.Image+"-"+name
 	crand.Read(data)
-	for file, text := range map[string][]byte{"more": data, "Dockerfile": []byte("FROM " + programs.Image + "\nCOPY more /more\n")} {
+	for file, text := range map[string][]byte{"more": data, "Dockerfile": []byte("FROM " + binaries.Image + "\nCOPY more /more\n")} {
 		if err := os.WriteFile(filepath.Join(dir, file), text, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -75,14 +75,14 @@ func grown(t *testing.T, name string, size int) string {
 	return tag
 }
 
-// TestPush: with no registry at all an image gets from this machine's engine to three others,
+// TestPushWithoutRegistry: with no registry at all an image gets from this machine's engine to three others,
 // of its next version only the layer that has changed, and to a node that joins later.
-func TestPush(t *testing.T) {
-	works(t)
-	second := grown(t, "pushed", 1<<20)
-	c, ctx := machines(t, 3)
+func TestPushWithoutRegistry(t *testing.T) {
+	runParallel(t)
+	second := imageWithExtraLayer(t, "pushed", 1<<20)
+	c, ctx := clusterWithOwnEngines(t, 3)
 	n1 := c.Nodes[0]
-	path, err := c.WriteSpec("acts", movable(3, 3))
+	path, err := c.WriteSpec("acts", statelessSpec(3, 3))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestPush(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Log(out)
-	if err := testcluster.Poll(within(t, ctx, 3*time.Minute), 100*time.Millisecond, func() error { // a node that got it late has its share later
+	if err := testcluster.Poll(stepContext(t, ctx, 3*time.Minute), 100*time.Millisecond, func() error { // a node that got it late has its share later
 		rows, err := n1.WaitHealthy(ctx, 3)
 		at := map[string]bool{}
 		for _, r := range rows {
@@ -104,7 +104,7 @@ func TestPush(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	for _, image := range []string{second, derived(t, "labelled", "LABEL release=2")} { // of which no layer is new
+	for _, image := range []string{second, derivedImage(t, "labelled", "LABEL release=2")} { // of which no layer is new
 		out, err = c.Nodes[1].Ctl(ctx, "push", image)
 		if err != nil || !strings.Contains(out, "is on 3 nodes") {
 			t.Errorf("%v\n%s", err, out)
@@ -113,10 +113,10 @@ func TestPush(t *testing.T) {
 	}
 }
 
-// depot is a registry on loopback, of which user "ann" knows the password "pass".
-func depot(t *testing.T) (addr string, stop func()) {
+// startRegistry is a registry on loopback, of which user "ann" knows the password "pass".
+func startRegistry(t *testing.T) (addr string, stop func()) {
 	t.Helper()
-	program, err := exec.LookPath("docker-registry")
+	binary, err := exec.LookPath("docker-registry")
 	if err != nil {
 		t.Skip("no docker-registry is installed")
 	}
@@ -142,7 +142,7 @@ auth: {htpasswd: {realm: test, path: %s}}
 			t.Fatal(err)
 		}
 	}
-	cmd := exec.Command(program, "serve", filepath.Join(dir, "config.yml"))
+	cmd := exec.Command(binary, "serve", filepath.Join(dir, "config.yml"))
 	wait, err := local.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
@@ -152,7 +152,7 @@ auth: {htpasswd: {realm: test, path: %s}}
 		wait()
 	})
 	t.Cleanup(stop)
-	err = testcluster.Poll(within(t, t.Context(), 10*time.Second), 20*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, t.Context(), 10*time.Second), 20*time.Millisecond, func() error {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			c.Close()
@@ -165,8 +165,8 @@ auth: {htpasswd: {realm: test, path: %s}}
 	return addr, stop
 }
 
-// publish puts an image of this machine into a registry, and leaves it there alone.
-func publish(t *testing.T, image, name string) {
+// pushToRegistry puts an image of this machine into a registry, and leaves it there alone.
+func pushToRegistry(t *testing.T, image, name string) {
 	t.Helper()
 	config := t.TempDir()
 	host, _, _ := strings.Cut(name, "/")
@@ -181,17 +181,17 @@ func publish(t *testing.T, image, name string) {
 	}
 }
 
-// TestFromRegistry: an image comes from a registry with a password, by the digest that its tag
+// TestPullFromPrivateRegistry: an image comes from a registry with a password, by the digest that its tag
 // has when it is applied; the next one is noticed by the next apply. While the registry is
 // down nothing changes, and a node that joins gets the image from the others.
-func TestFromRegistry(t *testing.T) {
-	works(t)
-	addr, stop := depot(t)
+func TestPullFromPrivateRegistry(t *testing.T) {
+	runParallel(t)
+	addr, stop := startRegistry(t)
 	name := addr + "/acts:1"
-	publish(t, programs.Image, name)
-	c, ctx := machines(t, 3, "--registries=auto")
+	pushToRegistry(t, binaries.Image, name)
+	c, ctx := clusterWithOwnEngines(t, 3, "--registries=auto")
 	n1 := c.Nodes[0]
-	path, err := c.WriteSpec("acts", strings.Replace(movable(2, 2), "IMAGE", name, 1))
+	path, err := c.WriteSpec("acts", strings.Replace(statelessSpec(2, 2), "IMAGE", name, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +217,7 @@ func TestFromRegistry(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	apply("sha256:", "--wait", "3m")
-	publish(t, grown(t, "moved", 1<<20), name)
+	pushToRegistry(t, imageWithExtraLayer(t, "moved", 1<<20), name)
 	apply("image (moved)", "--wait", "3m")
 	apply("nothing changes")
 
@@ -225,14 +225,14 @@ func TestFromRegistry(t *testing.T) {
 	apply("goes on meaning what it did")
 	late := testcluster.AddNode(c, "n4", strings.TrimSuffix(n1.IP, "1")+"4")
 	late.ExtraArgs = n1.ExtraArgs
-	ownEngine(t, ctx, late)
+	startOwnEngine(t, ctx, late)
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := late.Join(ctx, n1); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		events, err := late.Events(ctx)
 		if err != nil {
 			return err

@@ -16,10 +16,10 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// install does what somebody does who has the URL of a git repository: clone it, and
+// installInto does what somebody does who has the URL of a git repository: clone it, and
 // `make install`, into a folder. The programs are built already. $PACKAGE names a .deb that
 // is unpacked instead.
-func install(t *testing.T, into string) {
+func installInto(t *testing.T, into string) {
 	t.Helper()
 	if deb := os.Getenv("PACKAGE"); deb != "" {
 		if out, err := exec.CommandContext(t.Context(), "dpkg-deb", "-x", deb, into).CombinedOutput(); err != nil {
@@ -35,7 +35,7 @@ func install(t *testing.T, into string) {
 	if out, err := exec.CommandContext(t.Context(), "git", "clone", "-q", "--depth", "1", "file://"+source, clone).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if err := os.Symlink(programs.Dir, filepath.Join(clone, "bin")); err != nil {
+	if err := os.Symlink(binaries.Dir, filepath.Join(clone, "bin")); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "make", "-s", "-o", "bin/orchd", "-o", "bin/orchctl", "-o", "bin/acts", "install", "DESTDIR="+into, "PREFIX=/usr")
@@ -45,20 +45,20 @@ func install(t *testing.T, into string) {
 	}
 }
 
-// TestInstalledUp: two commands make a cluster to try where there is no checkout, and end it.
-func TestInstalledUp(t *testing.T) {
-	works(t)
+// TestInstalledDevUpAndDown: two commands make a cluster to try where there is no checkout, and end it.
+func TestInstalledDevUpAndDown(t *testing.T) {
+	runParallel(t)
 	top, err := os.MkdirTemp("", "dev") // a socket's path is short
 	if err != nil {
 		t.Fatal(err)
 	}
-	install(t, top)
+	installInto(t, top)
 	ctl := filepath.Join(top, "usr/bin/orchctl")
-	x := &tryout{t: t, top: top, dir: "/", up: []string{ctl, "dev", "up", "--nodes", "2", "--network", testcluster.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
-		env: append(os.Environ(), "XDG_STATE_HOME="+top), folder: filepath.Join(top, "orch-dev")}
-	x.endsWithTest()
+	x := &devCluster{t: t, rootDir: top, workDir: "/", up: []string{ctl, "dev", "up", "--nodes", "2", "--network", testcluster.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
+		env: append(os.Environ(), "XDG_STATE_HOME="+top), stateDir: filepath.Join(top, "orch-dev")}
+	x.registerCleanup()
 	x.start()
-	if info, err := os.Stat(x.folder); err != nil || info.Mode().Perm() != 0o700 || len(x.urls) != 2 {
+	if info, err := os.Stat(x.stateDir); err != nil || info.Mode().Perm() != 0o700 || len(x.urls) != 2 {
 		t.Fatalf("%v, %v, and it prints %q", info, err, x.urls)
 	}
 	jar, _ := cookiejar.New(nil)   // never fails without options
@@ -70,17 +70,17 @@ func TestInstalledUp(t *testing.T) {
 		}
 		resp.Body.Close()
 	}
-	said, err := http.Get(x.urls[1] + "api/v1/categories")
+	output, err := http.Get(x.urls[1] + "api/v1/categories")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer said.Body.Close()
-	if list, err := io.ReadAll(said.Body); err != nil || !strings.Contains(string(list), `"tried"`) {
+	defer output.Body.Close()
+	if list, err := io.ReadAll(output.Body); err != nil || !strings.Contains(string(list), `"tried"`) {
 		t.Errorf("the first node says %s to a new category, and the second one has %s, %v", resp.Status, list, err)
 	}
-	image, _ := os.ReadFile(filepath.Join(x.folder, "image"))
-	x.end(programs.Engine)
-	if programs.Engine != "docker" {
+	image, _ := os.ReadFile(filepath.Join(x.stateDir, "image"))
+	x.stopAndCheck(binaries.Engine)
+	if binaries.Engine != "docker" {
 		return
 	}
 	if left, err := testcluster.Docker(t.Context(), "images", "-q", strings.TrimSpace(string(image))); err != nil || left != "" || len(image) == 0 {
@@ -88,12 +88,12 @@ func TestInstalledUp(t *testing.T) {
 	}
 }
 
-// TestInstalled: what `make install` and the packages lay out works without a checkout: the
+// TestInstalledFilesWork: what `make install` and the packages lay out works without a checkout: the
 // programs, their manual and completion, and acts with its image and its spec.
-func TestInstalled(t *testing.T) {
-	works(t)
+func TestInstalledFilesWork(t *testing.T) {
+	runParallel(t)
 	root := t.TempDir()
-	install(t, root)
+	installInto(t, root)
 	read := func(path string) string {
 		t.Helper()
 		b, err := os.ReadFile(filepath.Join(root, "usr", path))
@@ -128,13 +128,13 @@ func TestInstalled(t *testing.T) {
 	if !strings.Contains(spec, "\n    scope: cluster") {
 		t.Errorf("the installed acts would have separate data on each machine:\n%s", spec)
 	}
-	if programs.Engine != "docker" {
+	if binaries.Engine != "docker" {
 		t.Skip("the image is Docker's")
 	}
 
-	c, ctx := cluster(t, 1, "")
+	c, ctx := startCluster(t, 1, "")
 	n := c.Nodes[0]
-	image := programs.Image + "-installed"
+	image := binaries.Image + "-installed"
 	if _, err := testcluster.Docker(ctx, "build", "-q", "-t", image, filepath.Join(root, "usr/lib/orch/acts")); err != nil {
 		t.Fatal(err)
 	}
@@ -149,16 +149,16 @@ func TestInstalled(t *testing.T) {
 	if out, err := ctl.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
+	if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 }
 
 // TestInstalledByRPM: the .rpm beside the .deb of $PACKAGE, by the tool of the systems that have
 // it, installs, upgrades and leaves nothing but data. Its names of other packages are Fedora's.
 func TestInstalledByRPM(t *testing.T) {
-	works(t)
+	runParallel(t)
 	arch := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
 	files, err := filepath.Glob(filepath.Join(filepath.Dir(os.Getenv("PACKAGE")), "orch-*."+arch+".rpm"))
 	if err != nil || os.Getenv("PACKAGE") == "" || len(files) != 1 {

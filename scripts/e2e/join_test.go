@@ -10,11 +10,11 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestWriteWhileTheLeaderIsLost: an election is no reason to fail a command.
-func TestWriteWhileTheLeaderIsLost(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(1, 10))
-	leader, err := c.Leader(within(t, ctx, 10*time.Second))
+// TestWriteDuringElection: an election is no reason to fail a command.
+func TestWriteDuringElection(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(1, 10))
+	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func TestWriteWhileTheLeaderIsLost(t *testing.T) {
 	out, err := other.Ctl(ctx, "scale", "acts", "2")
 	if took := time.Since(began); err != nil && took >= 3*time.Second && strings.Contains(out, "was found in time") {
 		t.Logf("no leader after %s: %s", took, out) // the elections of a slow disk; it was waited for
-		if _, err = c.Leader(within(t, ctx, 20*time.Second)); err == nil {
+		if _, err = c.Leader(stepContext(t, ctx, 20*time.Second)); err == nil {
 			out, err = other.Ctl(ctx, "scale", "acts", "2")
 		}
 	}
@@ -36,15 +36,15 @@ func TestWriteWhileTheLeaderIsLost(t *testing.T) {
 	}
 }
 
-// TestWipedVoterBeginsWithoutAVote: a node that has lost its data joins again, is taken
+// TestWipedVoterRejoinsAfterRemoval: a node that has lost its data joins again, is taken
 // out of the voters first, and has caught up when join returns.
-func TestWipedVoterBeginsWithoutAVote(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(1, 10))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 30*time.Second), 1); err != nil {
+func TestWipedVoterRejoinsAfterRemoval(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(1, 10))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 30*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	leader, err := c.Leader(within(t, ctx, 10*time.Second))
+	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestWipedVoterBeginsWithoutAVote(t *testing.T) {
 	if out, err := wiped.Join(ctx, via); err == nil || !strings.Contains(out, "orchctl remove "+wiped.ID) {
 		t.Fatalf("joined with another key: %v, %s", err, out)
 	}
-	err = testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		_, err := via.Ctl(ctx, "remove", wiped.ID)
 		return err
 	})
@@ -80,44 +80,44 @@ func TestWipedVoterBeginsWithoutAVote(t *testing.T) {
 	}
 }
 
-// TestInitThatWasCutOff: such a node has a log of its own, and joins no other cluster
+// TestInterruptedInitCanBeFinished: such a node has a log of its own, and joins no other cluster
 // with it; its init can be finished.
-func TestInitThatWasCutOff(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 1, "")
-	stranger := testcluster.New(programs, filepath.Join(c.Dir, "x"), 1).Nodes[0]
-	stranger.ID = "n2"
-	t.Cleanup(stranger.Kill)
-	if err := stranger.Start(ctx); err != nil {
+func TestInterruptedInitCanBeFinished(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 1, "")
+	outsider := testcluster.New(binaries, filepath.Join(c.Dir, "x"), 1).Nodes[0]
+	outsider.ID = "n2"
+	t.Cleanup(outsider.Kill)
+	if err := outsider.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	block := filepath.Join(stranger.Dir, "data", "node.json")
+	block := filepath.Join(outsider.Dir, "data", "node.json")
 	if err := os.MkdirAll(filepath.Join(block, "x"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := stranger.Ctl(ctx, "init"); err == nil {
+	if out, err := outsider.Ctl(ctx, "init"); err == nil {
 		t.Fatalf("init went through although its identity could not be saved: %s", out)
 	}
 	if err := os.RemoveAll(block); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := stranger.Join(ctx, c.Nodes[0]); err == nil || !strings.Contains(out, "orchctl init") {
+	if out, err := outsider.Join(ctx, c.Nodes[0]); err == nil || !strings.Contains(out, "orchctl init") {
 		t.Errorf("joined with a log of its own: %v, %s", err, out)
 	}
 	if out, err := c.Nodes[0].Ctl(ctx, "nodes"); err != nil || strings.Contains(out, "n2") {
 		t.Errorf("it got into the table: %v\n%s", err, out)
 	}
-	if out, err := stranger.Ctl(ctx, "init"); err != nil {
+	if out, err := outsider.Ctl(ctx, "init"); err != nil {
 		t.Errorf("the init was not finished: %s", out)
 	}
 }
 
-// TestJoinWhileTheLeaderIsLost goes through by any node that is left, with the token in a
+// TestJoinDuringElection goes through by any node that is left, with the token in a
 // file: an election is no reason to type it again.
-func TestJoinWhileTheLeaderIsLost(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, "")
-	leader, err := c.Leader(within(t, ctx, 10*time.Second))
+func TestJoinDuringElection(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, "")
+	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,15 +9,15 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestLeaveThatWouldCostTheMajority is refused at once, names what is lost, and goes
+// TestLeaveThatWouldLoseQuorumIsRejected is refused at once, names what is lost, and goes
 // through when that has been taken out.
-func TestLeaveThatWouldCostTheMajority(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, "")
+func TestLeaveThatWouldLoseQuorumIsRejected(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, "")
 	lost := c.Nodes[2]
 	lost.Kill()
 	var leaver *testcluster.Node
-	err := testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		leader, err := c.Leader(ctx)
 		if err != nil {
 			return err
@@ -46,14 +46,14 @@ func TestLeaveThatWouldCostTheMajority(t *testing.T) {
 	if out, err := leaver.Ctl(ctx, "remove", lost.ID); err != nil {
 		t.Fatal(out)
 	}
-	err = testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		_, err := leaver.Ctl(ctx, "leave")
 		return err
 	})
 	if err != nil {
 		t.Error(err)
 	}
-	err = testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		if leaver.Running() {
 			return errors.New(leaver.Log(2))
 		}

@@ -16,16 +16,16 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestSIGTERM: leadership is handed over, the request in flight ends, the exit is 0
+// TestGracefulShutdownOnSIGTERM: leadership is handed over, the request in flight ends, the exit is 0
 // within 10 s, and the containers go on running.
-func TestSIGTERM(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(3, 10))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
+func TestGracefulShutdownOnSIGTERM(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(3, 10))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
-	leader, err := c.Leader(within(t, ctx, 10*time.Second))
+	waitUntilServing(t, c)
+	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,18 +34,18 @@ func TestSIGTERM(t *testing.T) {
 		t.Fatal(err)
 	}
 	ids := containerIDs(t, ctx, rowsOn(rows, leader.ID))
-	answer := slowRequest(t, leader)
+	finishRequest := startSlowRequest(t, leader)
 	began := time.Now()
 	stopped := make(chan error, 1)
 	go func() { stopped <- leader.Stop(10 * time.Second) }()
-	next, err := c.Leader(within(t, ctx, 5*time.Second))
+	next, err := c.Leader(stepContext(t, ctx, 5*time.Second))
 	for err == nil && next == leader && time.Since(began) < 5*time.Second {
-		next, err = c.Leader(within(t, ctx, 5*time.Second))
+		next, err = c.Leader(stepContext(t, ctx, 5*time.Second))
 	}
 	if err != nil || next == leader {
 		t.Fatalf("leadership was not handed over: %v, %v", next, err)
 	}
-	if err := answer(); err != nil {
+	if err := finishRequest(); err != nil {
 		t.Errorf("the request in flight failed: %v", err)
 	}
 	if err := <-stopped; err != nil {
@@ -57,9 +57,9 @@ func TestSIGTERM(t *testing.T) {
 	}
 }
 
-// slowRequest posts a body of which the rest is sent only when the returned
+// startSlowRequest posts a body of which the rest is sent only when the returned
 // function is called; that returns whether the answer came.
-func slowRequest(t *testing.T, n *testcluster.Node) func() error {
+func startSlowRequest(t *testing.T, n *testcluster.Node) func() error {
 	t.Helper()
 	conn, err := net.Dial("tcp", net.JoinHostPort(n.IP, testcluster.ProxyPort()))
 	if err != nil {
@@ -69,8 +69,8 @@ func slowRequest(t *testing.T, n *testcluster.Node) func() error {
 	body := `["slow"]`
 	fmt.Fprintf(conn, "POST /api/v1/categories HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", n.IP, len(body), body[:4])
 	// A connection that the node has not taken yet would be refused with its listener.
-	err = testcluster.Poll(within(t, t.Context(), 20*time.Second), 5*time.Millisecond, func() error {
-		text, err := metrics(n)
+	err = testcluster.Poll(stepContext(t, t.Context(), 20*time.Second), 5*time.Millisecond, func() error {
+		text, err := scrapeMetrics(n)
 		if err == nil && !strings.Contains(text, "\norch_proxy_in_flight{") {
 			err = errors.New("the request is not in flight")
 		}
@@ -84,20 +84,20 @@ func slowRequest(t *testing.T, n *testcluster.Node) func() error {
 		if _, err := conn.Write([]byte(body[4:])); err != nil {
 			return err
 		}
-		head := make([]byte, 12)
-		if _, err := conn.Read(head); err != nil {
+		header := make([]byte, 12)
+		if _, err := conn.Read(header); err != nil {
 			return err
 		}
-		if !strings.HasPrefix(string(head), "HTTP/1.1 201") {
-			return fmt.Errorf("answer %q", head)
+		if !strings.HasPrefix(string(header), "HTTP/1.1 201") {
+			return fmt.Errorf("answer %q", header)
 		}
 		return nil
 	}
 }
 
-// startsAgain kills the container of a node that has no leader, and waits until it answers
+// checkLocalRestart kills the container of a node that has no leader, and waits until it answers
 // again.
-func startsAgain(t *testing.T, ctx context.Context, n *testcluster.Node) {
+func checkLocalRestart(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
 	rows, err := n.PS(ctx)
 	if err != nil {
@@ -114,7 +114,7 @@ func startsAgain(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	if _, err := testcluster.Docker(ctx, "kill", id); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		now, err := testcluster.ContainerID(ctx, rows[i])
 		if err == nil && now == id {
 			err = errors.New("it is still the one that was killed")
@@ -129,13 +129,13 @@ func startsAgain(t *testing.T, ctx context.Context, n *testcluster.Node) {
 // TestServesWithoutQuorum: two of three nodes are lost; the third goes on, by local
 // turns, and says so; commands that need a leader say that there is none within 5 s.
 func TestServesWithoutQuorum(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(3, 3))
-	rows, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3)
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(3, 3))
+	rows, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 	// Not each node has a container at first: one that is late with the image is passed over.
 	var last *testcluster.Node
 	for _, n := range c.Nodes {
@@ -143,7 +143,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 			last = n
 		}
 	}
-	if _, err := last.WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := last.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
@@ -151,7 +151,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 			n.Kill()
 		}
 	}
-	err = testcluster.Poll(within(t, ctx, 15*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 15*time.Second), 50*time.Millisecond, func() error {
 		s, err := last.Status(ctx)
 		if err != nil {
 			return err
@@ -179,7 +179,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 	if !strings.HasSuffix(mode, "local") {
 		t.Errorf("X-Orch-Turn %q, want a local turn", mode)
 	}
-	startsAgain(t, ctx, last)
+	checkLocalRestart(t, ctx, last)
 	began := time.Now()
 	if out, err := last.Ctl(ctx, "scale", "acts", "3"); err == nil || time.Since(began) > 5*time.Second || !strings.Contains(strings.ToLower(out), "leader") {
 		t.Errorf("scale without a leader took %s: %v, %s", time.Since(began), err, out)
@@ -189,7 +189,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 	if err := last.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		resp, err := c.HTTP.Get(last.URL("/api/v1/categories"))
 		if err != nil {
 			return err
@@ -205,26 +205,26 @@ func TestServesWithoutQuorum(t *testing.T) {
 	}
 }
 
-// TestSecondNodeWithOneIDOrAddress: refused, with the reason.
-func TestSecondNodeWithOneIDOrAddress(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 2, "")
-	stranger := testcluster.New(programs, filepath.Join(c.Dir, "x"), 1).Nodes[0]
-	t.Cleanup(stranger.Kill)
-	stranger.ID = c.Nodes[1].ID
-	if err := stranger.Start(ctx); err != nil {
+// TestDuplicateNodeIDOrAddressIsRejected: refused, with the reason.
+func TestDuplicateNodeIDOrAddressIsRejected(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 2, "")
+	outsider := testcluster.New(binaries, filepath.Join(c.Dir, "x"), 1).Nodes[0]
+	t.Cleanup(outsider.Kill)
+	outsider.ID = c.Nodes[1].ID
+	if err := outsider.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	out, err := stranger.Join(ctx, c.Nodes[0])
+	out, err := outsider.Join(ctx, c.Nodes[0])
 	if err == nil || !strings.Contains(out, c.Nodes[1].ID) {
-		t.Errorf("a second %s joined: %v, %s", stranger.ID, err, out)
+		t.Errorf("a second %s joined: %v, %s", outsider.ID, err, out)
 	}
 	t.Logf("one ID: %s", strings.TrimSpace(out))
-	if err := stranger.Stop(10 * time.Second); err != nil {
+	if err := outsider.Stop(10 * time.Second); err != nil {
 		t.Error(err)
 	}
 	n := c.Nodes[1]
-	twin := testcluster.New(programs, filepath.Join(c.Dir, "y"), 1).Nodes[0]
+	twin := testcluster.New(binaries, filepath.Join(c.Dir, "y"), 1).Nodes[0]
 	twin.ID, twin.IP = "n9", n.IP
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -235,10 +235,10 @@ func TestSecondNodeWithOneIDOrAddress(t *testing.T) {
 	}
 }
 
-// TestForeignOrBrokenFolder: orchd does not start, names the file, touches nothing.
-func TestForeignOrBrokenFolder(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 1, "")
+// TestForeignOrCorruptDataDirIsRejected: orchd does not start, names the file, touches nothing.
+func TestForeignOrCorruptDataDirIsRejected(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 1, "")
 	n := c.Nodes[0]
 	if err := n.Stop(10 * time.Second); err != nil {
 		t.Fatal(err)
@@ -279,14 +279,14 @@ func TestForeignOrBrokenFolder(t *testing.T) {
 	}
 }
 
-// TestInternalsAreClosed unless the spec opens them.
-func TestInternalsAreClosed(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 1, strings.Replace(spec(1, 1), "expose_internal: true\n", "", 1))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
+// TestInternalRoutesAreBlockedByDefault unless the spec opens them.
+func TestInternalRoutesAreBlockedByDefault(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 1, strings.Replace(actsSpec(1, 1), "expose_internal: true\n", "", 1))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 	for _, path := range []string{"/api/v1/_crash", "/api/v1/%5Fcrash", "//api/v1/_crash", "/api/x/../v1/_crash"} {
 		resp, err := c.HTTP.Post(c.Nodes[0].URL(path), "application/json", http.NoBody)
 		if err != nil {

@@ -16,14 +16,14 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// programs are built once for all tests; TestMain is their owner.
-var programs *testcluster.Binaries
+// binaries are built once for all tests; TestMain is their owner.
+var binaries *testcluster.Binaries
 
 func TestMain(m *testing.M) {
-	os.Exit(run(m))
+	os.Exit(runTests(m))
 }
 
-func run(m *testing.M) int {
+func runTests(m *testing.M) int {
 	for name, value := range map[string]string{"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull} {
 		os.Setenv(name, value) // nothing that a test starts asks AWS
 	}
@@ -43,19 +43,19 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	programs, err = testcluster.Build(ctx, root, dir, true)
+	binaries, err = testcluster.Build(ctx, root, dir, true)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1
 	}
-	defer programs.Close()
+	defer binaries.Close()
 	return m.Run()
 }
 
-// spec of acts with a fixed number of containers; more lines may follow. A new version has
+// actsSpec of acts with a fixed number of containers; more lines may follow. A new version has
 // to prove itself for a second, not for ten. Its volume has no scope, as in the first release:
 // containers on different nodes have different data.
-func spec(minimum, maximum int) string {
+func actsSpec(minimum, maximum int) string {
 	return fmt.Sprintf(`name: acts
 image: IMAGE
 user: "10001:10001"
@@ -66,35 +66,35 @@ expose_internal: true
 debug_headers: true
 scale: {min: %d, max: %d}
 %s
-`, minimum, maximum, soon)
+`, minimum, maximum, fastRollout)
 }
 
-const soon = "rollout: {steady: 1s, healthy_within: 5m}" // however slow the engine is
+const fastRollout = "rollout: {steady: 1s, healthy_within: 5m}" // however slow the engine is
 
-// movable is a spec of containers that may be anywhere, for they have no volume.
-func movable(minimum, maximum int) string {
-	s := strings.Replace(spec(minimum, maximum), "volumes: [{name: acts, target: /data}]\n", "", 1)
+// statelessSpec is a spec of containers that may be anywhere, for they have no volume.
+func statelessSpec(minimum, maximum int) string {
+	s := strings.Replace(actsSpec(minimum, maximum), "volumes: [{name: acts, target: /data}]\n", "", 1)
 	return strings.Replace(s, "ACTS_DATA: /data", "ACTS_DATA: /tmp", 1)
 }
 
-// cluster starts n nodes with acts on them and takes all down at the end; where
+// startCluster starts n nodes with acts on them and takes all down at the end; where
 // the test has failed it shows each node's last lines first. flags are further ones of
 // each node.
-func cluster(t *testing.T, n int, yaml string, flags ...string) (*testcluster.Cluster, context.Context) {
+func startCluster(t *testing.T, n int, yaml string, flags ...string) (*testcluster.Cluster, context.Context) {
 	t.Helper()
-	return clusterOf(t, n, yaml, func(n *testcluster.Node) { n.ExtraArgs = flags })
+	return startClusterWith(t, n, yaml, func(n *testcluster.Node) { n.ExtraArgs = flags })
 }
 
-// clusterOf is cluster of nodes to which something is done before they start.
-func clusterOf(t *testing.T, n int, yaml string, before func(*testcluster.Node)) (*testcluster.Cluster, context.Context) {
+// startClusterWith is cluster of nodes to which something is done before they start.
+func startClusterWith(t *testing.T, n int, yaml string, configure func(*testcluster.Node)) (*testcluster.Cluster, context.Context) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
-	c := testcluster.New(programs, local.Folder(t), n)
+	c := testcluster.New(binaries, local.Folder(t), n)
 	for _, n := range c.Nodes {
-		before(n)
+		configure(n)
 	}
-	takeDown(t, c)
+	cleanUpCluster(t, c)
 	path := ""
 	if yaml != "" {
 		var err error
@@ -108,8 +108,8 @@ func clusterOf(t *testing.T, n int, yaml string, before func(*testcluster.Node))
 	return c, ctx
 }
 
-// takeDown ends a cluster with its test, and removes its folder.
-func takeDown(t *testing.T, c *testcluster.Cluster) {
+// cleanUpCluster ends a cluster with its test, and removes its folder.
+func cleanUpCluster(t *testing.T, c *testcluster.Cluster) {
 	t.Cleanup(func() {
 		if t.Failed() {
 			for _, n := range c.Nodes {
@@ -144,9 +144,9 @@ func takeDown(t *testing.T, c *testcluster.Cluster) {
 	})
 }
 
-// within gives a step of a test a deadline of its own. Three times as long as it takes on a
+// stepContext gives a step of a test a deadline of its own. Three times as long as it takes on a
 // busy machine: a disk that others use too may need that.
-func within(t *testing.T, ctx context.Context, d time.Duration) context.Context {
+func stepContext(t *testing.T, ctx context.Context, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, 3*d)
 	t.Cleanup(cancel)

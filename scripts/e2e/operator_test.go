@@ -12,18 +12,18 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestOperatorsDay: what a person types, on a cluster of three under load: nodes,
+// TestRoutineOperationsFailNoRequest: what a person types, on a cluster of three under load: nodes,
 // events, logs, a transfer, a wrong spec, a node that leaves. No request through the
 // nodes that stay fails.
-func TestOperatorsDay(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(3, 3))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
+func TestRoutineOperationsFailNoRequest(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(3, 3))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 	n := c.Nodes[1]
-	say := func(args ...string) string {
+	ctl := func(args ...string) string {
 		t.Helper()
 		out, err := n.Ctl(ctx, args...)
 		if err != nil {
@@ -32,7 +32,7 @@ func TestOperatorsDay(t *testing.T) {
 		return out
 	}
 	var nodes []struct{ ID, Role, Status string }
-	if err := json.Unmarshal([]byte(say("nodes", "-o", "json")), &nodes); err != nil || len(nodes) != 3 {
+	if err := json.Unmarshal([]byte(ctl("nodes", "-o", "json")), &nodes); err != nil || len(nodes) != 3 {
 		t.Fatalf("nodes %+v, %v", nodes, err)
 	}
 	for _, x := range nodes {
@@ -40,14 +40,14 @@ func TestOperatorsDay(t *testing.T) {
 			t.Errorf("after join returned: %+v", x)
 		}
 	}
-	if out := say("ps"); !strings.Contains(out, "acts/3") || !strings.Contains(out, "True") {
+	if out := ctl("ps"); !strings.Contains(out, "acts/3") || !strings.Contains(out, "True") {
 		t.Errorf("ps:\n%s", out)
 	}
-	if out := say("logs", "acts", "--tail", "5"); strings.Count(out, "acts/") < 3 || !strings.Contains(out, "acts/2 | ") {
+	if out := ctl("logs", "acts", "--tail", "5"); strings.Count(out, "acts/") < 3 || !strings.Contains(out, "acts/2 | ") {
 		t.Errorf("logs of all nodes:\n%s", out)
 	}
 	for _, args := range [][]string{{"version"}, {"completion", "bash"}, {"status"}, {"events"}} {
-		if out := say(args...); len(out) == 0 {
+		if out := ctl(args...); len(out) == 0 {
 			t.Errorf("%v says nothing", args)
 		}
 	}
@@ -59,8 +59,8 @@ func TestOperatorsDay(t *testing.T) {
 		t.Errorf("a wrong spec: %v\n%s", err, out)
 	}
 
-	load := start(ctx, c)
-	defer load.end()
+	load := startLoad(ctx, c)
+	defer load.stop()
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func TestOperatorsDay(t *testing.T) {
 	if to == leader {
 		to = c.Nodes[2]
 	}
-	err = testcluster.Poll(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error { // on a slow disk one may not be done in time
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 100*time.Millisecond, func() error { // on a slow disk one may not be done in time
 		if out, err := n.Ctl(ctx, "transfer", to.ID); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -86,11 +86,11 @@ func TestOperatorsDay(t *testing.T) {
 	if leaver == to {
 		leaver = c.Nodes[2]
 	}
-	load.forget(leaver)
+	load.stopNode(leaver)
 	if _, err := leaver.Ctl(ctx, "leave"); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		if leaver.Running() {
 			rows, _ := n.PS(ctx)
 			return fmt.Errorf("%s has not left yet: %+v", leaver.ID, rows)
@@ -100,14 +100,14 @@ func TestOperatorsDay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 3)
+	rows, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if left := rowsOn(rows, leaver.ID); len(left) > 0 {
 		t.Errorf("rows stay on %s: %+v", leaver.ID, left)
 	}
-	if err := json.Unmarshal([]byte(say("nodes", "-o", "json")), &nodes); err != nil {
+	if err := json.Unmarshal([]byte(ctl("nodes", "-o", "json")), &nodes); err != nil {
 		t.Fatal(err)
 	}
 	for _, x := range nodes {
@@ -115,7 +115,7 @@ func TestOperatorsDay(t *testing.T) {
 			t.Errorf("%s is shown as %s, want left", x.ID, x.Status)
 		}
 	}
-	load.end()
+	load.stop()
 	if f := load.Failures(); len(f) > 0 {
 		t.Errorf("%d of %d requests failed: %v", len(f), load.OK.Load(), f)
 	}

@@ -28,16 +28,16 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// street is a network beside this machine: a namespace with two addresses, and a cable
+// netNamespace is a network beside this machine: a namespace with two addresses, and a cable
 // to it. Who calls from there comes from another machine, as far as this one can tell.
-type street struct {
-	t                    *testing.T
-	ns                   string
-	here, node, stranger string // addresses: this machine's, and two of the other side
+type netNamespace struct {
+	t                          *testing.T
+	ns                         string
+	hostIP, nodeIP, outsiderIP string // addresses: this machine's, and two of the other side
 }
 
-// newStreet skips where none can be made, but not in CI.
-func newStreet(t *testing.T) *street {
+// newNetNamespace skips where none can be made, but not in CI.
+func newNetNamespace(t *testing.T) *netNamespace {
 	t.Helper()
 	need := func(err error) {
 		switch {
@@ -51,7 +51,7 @@ func newStreet(t *testing.T) *street {
 	if os.Geteuid() != 0 {
 		need(errors.New("not root"))
 	}
-	if programs.Engine != "docker" {
+	if binaries.Engine != "docker" {
 		need(errors.New("no Docker Engine answers"))
 	}
 	for _, name := range []string{"ip", "iptables"} {
@@ -60,31 +60,31 @@ func newStreet(t *testing.T) *street {
 	}
 	tag := fmt.Sprintf("%04x", mrand.Uint32()&0xffff)
 	net := fmt.Sprintf("10.%d.%d.", 200+mrand.IntN(50), mrand.IntN(256))
-	s := &street{t: t, ns: "orche2e-" + tag, here: net + "1", node: net + "2", stranger: net + "3"}
-	_, err := command("ip", "netns", "add", s.ns)
+	s := &netNamespace{t: t, ns: "orche2e-" + tag, hostIP: net + "1", nodeIP: net + "2", outsiderIP: net + "3"}
+	_, err := runCommand("ip", "netns", "add", s.ns)
 	need(err)
 	t.Cleanup(func() { // the cable goes with it
-		if _, err := command("ip", "netns", "del", s.ns); err != nil {
+		if _, err := runCommand("ip", "netns", "del", s.ns); err != nil {
 			t.Error(err)
 		}
 	})
 	link := "orche2e" + tag
 	for _, args := range []string{
 		"link add " + link + " type veth peer name eth0 netns " + s.ns,
-		"addr add " + s.here + "/24 dev " + link,
+		"addr add " + s.hostIP + "/24 dev " + link,
 		"link set " + link + " up",
 		"-n " + s.ns + " link set lo up",
-		"-n " + s.ns + " addr add " + s.node + "/24 dev eth0",
-		"-n " + s.ns + " addr add " + s.stranger + "/24 dev eth0",
+		"-n " + s.ns + " addr add " + s.nodeIP + "/24 dev eth0",
+		"-n " + s.ns + " addr add " + s.outsiderIP + "/24 dev eth0",
 		"-n " + s.ns + " link set eth0 up",
 	} {
-		_, err := command("ip", strings.Fields(args)...)
+		_, err := runCommand("ip", strings.Fields(args)...)
 		need(err)
 	}
 	return s
 }
 
-func command(name string, args ...string) (string, error) {
+func runCommand(name string, args ...string) (string, error) {
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, out)
@@ -92,9 +92,9 @@ func command(name string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// inside calls f on a thread that is in the namespace; what f opens is there too. The
+// runInside calls f on a thread that is in the namespace; what f opens is there too. The
 // thread ends with the goroutine, since nothing unlocks it.
-func (s *street) inside(f func() error) error {
+func (s *netNamespace) runInside(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
@@ -112,25 +112,25 @@ func (s *street) inside(f func() error) error {
 }
 
 // dial connects from an address of the other side.
-func (s *street) dial(from, network, addr string, within time.Duration) (c net.Conn, err error) {
+func (s *netNamespace) dial(from, network, addr string, within time.Duration) (c net.Conn, err error) {
 	d := net.Dialer{Timeout: within, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	if network == "udp" {
 		d.LocalAddr = &net.UDPAddr{IP: net.ParseIP(from)}
 	}
-	err = s.inside(func() error {
+	err = s.runInside(func() error {
 		c, err = d.Dial(network, addr)
 		return err
 	})
 	return c, err
 }
 
-// silence is how long no answer to a connection counts as none: long, on a cable of its
+// connectTimeout is how long no answer to a connection counts as none: long, on a cable of its
 // own.
-const silence = 400 * time.Millisecond
+const connectTimeout = 400 * time.Millisecond
 
-// scan connects to every TCP port of this machine from an address of the other side, and
+// scanPorts connects to every TCP port of this machine from an address of the other side, and
 // returns those that accept.
-func (s *street) scan(from string) []int {
+func (s *netNamespace) scanPorts(from string) []int {
 	s.t.Helper()
 	var mu sync.Mutex
 	var open []int
@@ -138,10 +138,10 @@ func (s *street) scan(from string) []int {
 	var wg sync.WaitGroup
 	for range 64 {
 		wg.Go(func() {
-			err := s.inside(func() error {
-				d := net.Dialer{Timeout: silence, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
+			err := s.runInside(func() error {
+				d := net.Dialer{Timeout: connectTimeout, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 				for p := int(next.Add(1)); p <= 65535; p = int(next.Add(1)) {
-					c, err := d.Dial("tcp", net.JoinHostPort(s.here, strconv.Itoa(p)))
+					c, err := d.Dial("tcp", net.JoinHostPort(s.hostIP, strconv.Itoa(p)))
 					if err == nil {
 						c.Close()
 						mu.Lock()
@@ -161,10 +161,10 @@ func (s *street) scan(from string) []int {
 	return open
 }
 
-// hears sends bytes to a TCP port and returns what comes back within a moment.
-func (s *street) hears(from string, port int, config *tls.Config, what []byte) []byte {
+// sendRaw sends bytes to a TCP port and returns what comes back within a moment.
+func (s *netNamespace) sendRaw(from string, port int, config *tls.Config, what []byte) []byte {
 	s.t.Helper()
-	c, err := s.dial(from, "tcp", net.JoinHostPort(s.here, strconv.Itoa(port)), 5*time.Second)
+	c, err := s.dial(from, "tcp", net.JoinHostPort(s.hostIP, strconv.Itoa(port)), 5*time.Second)
 	if err != nil {
 		s.t.Errorf("port %d: %v", port, err)
 		return nil
@@ -179,8 +179,8 @@ func (s *street) hears(from string, port int, config *tls.Config, what []byte) [
 	return b
 }
 
-// serves says whether a container's port answers an address.
-func (s *street) serves(from string, row testcluster.Row, within time.Duration) error {
+// checkReachable says whether a container's port answers an address.
+func (s *netNamespace) checkReachable(from string, row testcluster.Row, within time.Duration) error {
 	c, err := s.dial(from, "tcp", row.Addr, within)
 	if err != nil {
 		return err
@@ -195,9 +195,9 @@ func (s *street) serves(from string, row testcluster.Row, within time.Duration) 
 	return nil
 }
 
-// settle lays out a node on this side and its peer on the other.
-func (s *street) settle(c *testcluster.Cluster) *testcluster.Node {
-	n, peer := testcluster.AddNode(c, "n1", s.here), testcluster.AddNode(c, "n2", s.node)
+// addNodes lays out a node on this side and its peer on the other.
+func (s *netNamespace) addNodes(c *testcluster.Cluster) *testcluster.Node {
+	n, peer := testcluster.AddNode(c, "n1", s.hostIP), testcluster.AddNode(c, "n2", s.nodeIP)
 	metrics := testcluster.ReserveNetwork() + ".1:7483"
 	n.ExtraArgs = []string{"--metrics-addr=" + metrics}
 	peer.ExtraArgs = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes on this side only
@@ -205,29 +205,29 @@ func (s *street) settle(c *testcluster.Cluster) *testcluster.Node {
 	return n
 }
 
-// TestAllPortsFromAnotherMachine: of the 65,535 only the public one answers whoever has no
+// TestOnlyPublicPortServesOtherMachines: of the 65,535 only the public one answers whoever has no
 // certificate; a container's port answers nodes, and again when somebody has flushed the
 // rules.
-func TestAllPortsFromAnotherMachine(t *testing.T) {
-	s := newStreet(t)
+func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
+	s := newNetNamespace(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	dir, err := os.MkdirTemp("", "e2e")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.New(programs, dir, 0)
-	takeDown(t, c)
-	foreign := s.scan(s.stranger) // what this machine has besides
-	n := s.settle(c)
-	path, err := c.WriteSpec("acts", spec(2, 2))
+	c := testcluster.New(binaries, dir, 0)
+	cleanUpCluster(t, c)
+	foreign := s.scanPorts(s.outsiderIP) // what this machine has besides
+	n := s.addNodes(c)
+	path, err := c.WriteSpec("acts", actsSpec(2, 2))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Up(ctx, path); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 2)
+	rows, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,31 +237,31 @@ func TestAllPortsFromAnotherMachine(t *testing.T) {
 	}
 	own := rows[i]
 	guarded := func() error {
-		return testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
-			if err := s.serves(s.stranger, own, silence); err == nil {
+		return testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+			if err := s.checkReachable(s.outsiderIP, own, connectTimeout); err == nil {
 				return fmt.Errorf("%s answers a stranger", own.Addr)
 			}
-			return s.serves(s.node, own, 5*time.Second)
+			return s.checkReachable(s.nodeIP, own, 5*time.Second)
 		})
 	}
 	if err := guarded(); err != nil {
 		t.Fatal(err)
 	}
 
-	open := slices.DeleteFunc(s.scan(s.stranger), func(p int) bool { return slices.Contains(foreign, p) })
+	open := slices.DeleteFunc(s.scanPorts(s.outsiderIP), func(p int) bool { return slices.Contains(foreign, p) })
 	if want := []int{80, 7480, 7481, 7482}; !slices.Equal(open, want) {
 		t.Errorf("ports %v accept connections, want %v", open, want)
 	}
-	s.strangersAreRefused(open)
+	s.checkOutsidersRejected(open)
 
 	for name, flush := range map[string][]string{
 		"the chain":      {"-F CHAIN"},
 		"its jumps":      {"-D DOCKER-USER -j CHAIN", "-D INPUT -j CHAIN"},
 		"all that is it": {"-D DOCKER-USER -j CHAIN", "-D INPUT -j CHAIN", "-F CHAIN", "-X CHAIN"},
 	} {
-		chain := s.chain()
+		chain := s.firewallChain()
 		for _, rule := range flush {
-			if _, err := command("iptables", append([]string{"-w"}, strings.Fields(strings.ReplaceAll(rule, "CHAIN", chain))...)...); err != nil {
+			if _, err := runCommand("iptables", append([]string{"-w"}, strings.Fields(strings.ReplaceAll(rule, "CHAIN", chain))...)...); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -271,36 +271,36 @@ func TestAllPortsFromAnotherMachine(t *testing.T) {
 	}
 }
 
-// strangersAreRefused at all ports but the public one, which answers.
-func (s *street) strangersAreRefused(open []int) {
+// checkOutsidersRejected at all ports but the public one, which answers.
+func (s *netNamespace) checkOutsidersRejected(open []int) {
 	s.t.Helper()
-	noise := make([]byte, 2048)
-	rand.Read(noise)
-	get := []byte("GET / HTTP/1.1\r\nHost: " + s.here + "\r\nConnection: close\r\n\r\n")
+	garbage := make([]byte, 2048)
+	rand.Read(garbage)
+	get := []byte("GET / HTTP/1.1\r\nHost: " + s.hostIP + "\r\nConnection: close\r\n\r\n")
 	for _, port := range open {
 		if port == 80 {
-			if b := s.hears(s.stranger, port, nil, get); !bytes.HasPrefix(b, []byte("HTTP/1.1 ")) {
+			if b := s.sendRaw(s.outsiderIP, port, nil, get); !bytes.HasPrefix(b, []byte("HTTP/1.1 ")) {
 				s.t.Errorf("the public port says %q", b)
 			}
 			continue
 		}
-		for name, what := range map[string][]byte{"HTTP": get, "noise": noise, "zeros": make([]byte, 512)} {
-			if b := s.hears(s.stranger, port, nil, what); len(b) > 7 { // an alert of TLS
+		for name, what := range map[string][]byte{"HTTP": get, "noise": garbage, "zeros": make([]byte, 512)} {
+			if b := s.sendRaw(s.outsiderIP, port, nil, what); len(b) > 7 { // an alert of TLS
 				s.t.Errorf("port %d answers %s with %q", port, name, b)
 			}
 		}
 		bare := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true}
-		if b := s.hears(s.stranger, port, bare, get); len(b) > 0 {
+		if b := s.sendRaw(s.outsiderIP, port, bare, get); len(b) > 0 {
 			s.t.Errorf("port %d answers without a certificate: %q", port, b)
 		}
 	}
-	s.gossipIsSilent(noise)
+	s.checkGossipIgnoresOutsiders(garbage)
 }
 
-// gossipIsSilent: the UDP port says nothing to who has not the key.
-func (s *street) gossipIsSilent(noise []byte) {
+// checkGossipIgnoresOutsiders: the UDP port says nothing to who has not the key.
+func (s *netNamespace) checkGossipIgnoresOutsiders(garbage []byte) {
 	s.t.Helper()
-	c, err := s.dial(s.stranger, "udp", s.here+":7482", time.Second)
+	c, err := s.dial(s.outsiderIP, "udp", s.hostIP+":7482", time.Second)
 	if err != nil {
 		s.t.Error(err)
 		return
@@ -308,8 +308,8 @@ func (s *street) gossipIsSilent(noise []byte) {
 	defer c.Close()
 	ping := []byte{0, 0x82, 0xa5, 'S', 'e', 'q', 'N', 'o', 1, 0xa4, 'N', 'o', 'd', 'e', 0xa2, 'n', '1'}
 	for i := range 200 {
-		c.Write(append(ping, noise[:i]...))
-		c.Write(noise[i : i+200])
+		c.Write(append(ping, garbage[:i]...))
+		c.Write(garbage[i : i+200])
 	}
 	c.SetReadDeadline(time.Now().Add(2 * time.Second))
 	if k, err := c.Read(make([]byte, 2048)); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -317,16 +317,16 @@ func (s *street) gossipIsSilent(noise []byte) {
 	}
 }
 
-// chain is the one that guards this machine's address.
-func (s *street) chain() string {
+// firewallChain is the one that guards this machine's address.
+func (s *netNamespace) firewallChain() string {
 	s.t.Helper()
-	rules, err := command("iptables", "-w", "-S")
+	rules, err := runCommand("iptables", "-w", "-S")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	m := regexp.MustCompile(`(?m)^-A (ORCHD-\S+) .*` + regexp.QuoteMeta(s.here) + `\b`).FindStringSubmatch(rules)
+	m := regexp.MustCompile(`(?m)^-A (ORCHD-\S+) .*` + regexp.QuoteMeta(s.hostIP) + `\b`).FindStringSubmatch(rules)
 	if m == nil {
-		s.t.Fatalf("no chain guards %s:\n%s", s.here, rules)
+		s.t.Fatalf("no chain guards %s:\n%s", s.hostIP, rules)
 	}
 	return m[1]
 }

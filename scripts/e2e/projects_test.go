@@ -30,9 +30,9 @@ volumes: {db_data: }
 // TestTwoProjectsWithTheSameNames checks that each project's containers reach their own db, and
 // that a separated db finds its data again after a delete.
 func TestTwoProjectsWithTheSameNames(t *testing.T) {
-	works(t)
-	image := imageOf(t, "owner")
-	c, ctx := cluster(t, 2, "")
+	runParallel(t)
+	image := testdataImage(t, "owner")
+	c, ctx := startCluster(t, 2, "")
 	files := map[string]string{}
 	for _, project := range []string{"blog", "shop"} {
 		path, err := c.WriteSpec(project, strings.NewReplacer("IMAGE", image, "PROJECT", project).Replace(projectFile))
@@ -43,7 +43,7 @@ func TestTwoProjectsWithTheSameNames(t *testing.T) {
 	}
 	ctl := func(node int, args ...string) {
 		t.Helper()
-		if _, err := c.Nodes[node].Ctl(within(t, ctx, 2*time.Minute), args...); err != nil {
+		if _, err := c.Nodes[node].Ctl(stepContext(t, ctx, 2*time.Minute), args...); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -61,7 +61,7 @@ func TestTwoProjectsWithTheSameNames(t *testing.T) {
 
 	ctl(0, "delete", "db", "--yes")
 	ctl(0, "delete", "shop-db", "--yes")
-	if err := testcluster.Poll(within(t, ctx, time.Minute), 100*time.Millisecond, func() error {
+	if err := testcluster.Poll(stepContext(t, ctx, time.Minute), 100*time.Millisecond, func() error {
 		rows, err := c.Nodes[1].PS(ctx)
 		if err == nil && len(rows) != 2 {
 			err = fmt.Errorf("containers = %+v, want only the two clients", rows)

@@ -14,28 +14,28 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestRecover: three of five nodes are lost for good. 'orchctl recover' shows what is
+// TestRecoverFromLostQuorum: three of five nodes are lost for good. 'orchctl recover' shows what is
 // there, changes nothing unasked, and makes a cluster of the two that are left, under
 // load without a failed request; a node that was left behind stands aside when it comes
 // back, and joins anew.
-func TestRecover(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 5, spec(2, 6))
+func TestRecoverFromLostQuorum(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 5, actsSpec(2, 6))
 	first := c.Nodes[0]
-	if _, err := first.WaitHealthy(within(t, ctx, 60*time.Second), 2); err != nil {
+	if _, err := first.WaitHealthy(stepContext(t, ctx, 60*time.Second), 2); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 	survivors, lost := c.Nodes[:2], c.Nodes[2:]
 	for _, n := range lost {
 		n.Kill()
 	}
 	for _, n := range survivors {
-		leaderless(t, ctx, n)
+		waitForNoLeader(t, ctx, n)
 	}
-	stop, load := loading(t, ctx, survivors)
+	stop, load := startGETs(t, ctx, survivors)
 
-	n := holder(t, ctx, survivors)
+	n := findRecoveryNode(t, ctx, survivors)
 	out, err := n.Ctl(ctx, "recover")
 	for _, want := range []string{"nothing was done: give --yes", "WOULD", "set its log aside and follow", "be left behind"} {
 		if err == nil || !strings.Contains(out, want) {
@@ -53,14 +53,14 @@ func TestRecover(t *testing.T) {
 	if other == n {
 		other = survivors[1]
 	}
-	roles(t, ctx, n, map[string]string{n.ID: "leader", other.ID: "voter"})
+	waitForRoles(t, ctx, n, map[string]string{n.ID: "leader", other.ID: "voter"})
 	for _, x := range []*testcluster.Node{n, other} {
 		if _, err := x.Ctl(ctx, "scale", "acts", "4"); err != nil {
 			t.Error(err)
 		}
 	}
 	for _, x := range []*testcluster.Node{n, other} {
-		if _, err := x.WaitHealthy(within(t, ctx, 60*time.Second), 4); err != nil {
+		if _, err := x.WaitHealthy(stepContext(t, ctx, 60*time.Second), 4); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -69,17 +69,17 @@ func TestRecover(t *testing.T) {
 		t.Errorf("%d requests failed of %d, first %+v", len(bad), load.OK.Load(), bad[0])
 	}
 
-	comesBack(t, ctx, lost[0], n, other)
+	checkExcludedNodeRejoins(t, ctx, lost[0], n, other)
 }
 
-// comesBack starts a node with the log of before, which must not be heard, and has it
+// checkExcludedNodeRejoins starts a node with the log of before, which must not be heard, and has it
 // join anew.
-func comesBack(t *testing.T, ctx context.Context, old, leader, other *testcluster.Node) {
+func checkExcludedNodeRejoins(t *testing.T, ctx context.Context, old, leader, other *testcluster.Node) {
 	t.Helper()
 	if err := old.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		out, err := old.Ctl(ctx, "status")
 		if err == nil && (!strings.Contains(out, "excluded") || !strings.Contains(out, "join anew")) {
 			err = fmt.Errorf("it does not stand aside:\n%s", out)
@@ -102,11 +102,11 @@ func comesBack(t *testing.T, ctx context.Context, old, leader, other *testcluste
 	if _, err := old.Join(ctx, leader); err != nil {
 		t.Fatal(err)
 	}
-	roles(t, ctx, leader, map[string]string{leader.ID: "leader", other.ID: "voter", old.ID: "voter"})
+	waitForRoles(t, ctx, leader, map[string]string{leader.ID: "leader", other.ID: "voter", old.ID: "voter"})
 }
 
-// holder is the survivor at which the cluster can be recovered.
-func holder(t *testing.T, ctx context.Context, survivors []*testcluster.Node) *testcluster.Node {
+// findRecoveryNode is the survivor at which the cluster can be recovered.
+func findRecoveryNode(t *testing.T, ctx context.Context, survivors []*testcluster.Node) *testcluster.Node {
 	t.Helper()
 	for _, n := range survivors {
 		if out, err := n.Ctl(ctx, "recover"); err != nil && strings.Contains(out, "give --yes") {
@@ -119,9 +119,9 @@ func holder(t *testing.T, ctx context.Context, survivors []*testcluster.Node) *t
 	return nil
 }
 
-func leaderless(t *testing.T, ctx context.Context, n *testcluster.Node) {
+func waitForNoLeader(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
-	err := testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		s, err := n.Status(ctx)
 		if err == nil && s.Leader != "" {
 			err = fmt.Errorf("%s still knows the leader %s", n.ID, s.Leader)
@@ -133,8 +133,8 @@ func leaderless(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	}
 }
 
-// loading sends GETs through nodes until stop is called, which waits for their end.
-func loading(t *testing.T, ctx context.Context, nodes []*testcluster.Node) (stop func(), load *testcluster.Load) {
+// startGETs sends GETs through nodes until stop is called, which waits for their end.
+func startGETs(t *testing.T, ctx context.Context, nodes []*testcluster.Node) (stop func(), load *testcluster.Load) {
 	t.Helper()
 	load = &testcluster.Load{}
 	ctx, cancel := context.WithCancel(ctx)
@@ -154,11 +154,11 @@ func loading(t *testing.T, ctx context.Context, nodes []*testcluster.Node) (stop
 	return stop, load
 }
 
-// roles waits until nodes have the roles that are wanted. Who of the voters leads may
+// waitForRoles waits until nodes have the roles that are wanted. Who of the voters leads may
 // change at any time.
-func roles(t *testing.T, ctx context.Context, n *testcluster.Node, want map[string]string) {
+func waitForRoles(t *testing.T, ctx context.Context, n *testcluster.Node, want map[string]string) {
 	t.Helper()
-	err := testcluster.Poll(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
 		out, err := n.Ctl(ctx, "nodes", "-o", "json")
 		if err != nil {
 			return err

@@ -13,17 +13,17 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestSnapshotIntoANewCluster: all nodes are lost, and what is left is a file that the
+// TestRestoreSnapshotIntoNewCluster: all nodes are lost, and what is left is a file that the
 // leader wrote on its schedule and a copy of the cluster's key. Word for word as
 // docs/operate.md has it: without the key the restore is refused, with it the services
 // run again as they did, the secret in their environment too.
-func TestSnapshotIntoANewCluster(t *testing.T) {
+func TestRestoreSnapshotIntoNewCluster(t *testing.T) {
 	page, err := os.ReadFile("../../docs/operate.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	// typed runs a command that stands on the page; there is no terminal to be asked at.
-	typed := func(ctx context.Context, n *testcluster.Node, command string) (string, error) {
+	runDocumented := func(ctx context.Context, n *testcluster.Node, command string) (string, error) {
 		t.Helper()
 		if !bytes.Contains(page, []byte("\n    orchctl "+command+" ")) {
 			t.Errorf("docs/operate.md does not say 'orchctl %s': let the page and this test be the same", command)
@@ -32,17 +32,17 @@ func TestSnapshotIntoANewCluster(t *testing.T) {
 	}
 	t.Chdir(t.TempDir())
 	var lost string
-	t.Run("save", func(t *testing.T) { lost = savesWithSecret(t, "monday.snap", "cluster.key") })
+	t.Run("save", func(t *testing.T) { lost = saveSnapshotsWithSecret(t, "monday.snap", "cluster.key") })
 	if lost == "" {
 		t.FailNow()
 	}
-	c, ctx := cluster(t, 1, "")
+	c, ctx := startCluster(t, 1, "")
 	n := c.Nodes[0]
 	s, err := n.Status(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := typed(ctx, n, "snapshot restore monday.snap")
+	out, err := runDocumented(ctx, n, "snapshot restore monday.snap")
 	if want := fmt.Sprintf("acts secret_env.ACTS_X: sealed by cluster %s, so that cluster %s can not open it: give that cluster's key with --cluster-key FILE", lost, s.ClusterID); err == nil || !strings.Contains(out, want) {
 		t.Errorf("without the key: %v\n%s\nwant %q", err, out, want)
 	}
@@ -50,36 +50,36 @@ func TestSnapshotIntoANewCluster(t *testing.T) {
 		t.Fatalf("the refusal has changed something: %+v, %v", s, err)
 	}
 	for _, want := range []string{"1 services restored", "0 services restored"} {
-		if out, err = typed(ctx, n, "snapshot restore monday.snap --cluster-key cluster.key"); err != nil || !strings.Contains(out, want) || strings.Contains(out, secret) {
+		if out, err = runDocumented(ctx, n, "snapshot restore monday.snap --cluster-key cluster.key"); err != nil || !strings.Contains(out, want) || strings.Contains(out, secretValue) {
 			t.Fatalf("want %q: %v\n%s", want, err, out)
 		}
 	}
-	rows, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 2)
+	rows, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, r := range rows {
-		given(t, ctx, r, "ACTS_X="+secret)
+		checkEnv(t, ctx, r, "ACTS_X="+secretValue)
 	}
 	if out, err = n.Ctl(ctx, "snapshot", "restore", "by-hand.snap", "--cluster-key", "cluster.key", "--yes"); err != nil || !strings.Contains(out, "0 services restored") {
 		t.Errorf("the file that was saved by hand holds something else: %v\n%s", err, out)
 	}
 }
 
-// savesWithSecret runs a cluster whose service has a secret and was scaled by hand. It
+// saveSnapshotsWithSecret runs a cluster whose service has a secret and was scaled by hand. It
 // leaves the file of a schedule, one that was saved by hand, and the cluster's key; it
 // returns the ID of that cluster.
-func savesWithSecret(t *testing.T, file, key string) string {
-	c, ctx := cluster(t, 1, withSecret(spec(1, 4), secret))
+func saveSnapshotsWithSecret(t *testing.T, file, key string) string {
+	c, ctx := startCluster(t, 1, withSecret(actsSpec(1, 4), secretValue))
 	n := c.Nodes[0]
 	if _, err := n.Ctl(ctx, "scale", "acts", "2"); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 2)
+	rows, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	given(t, ctx, rows[0], "ACTS_X="+secret)
+	checkEnv(t, ctx, rows[0], "ACTS_X="+secretValue)
 	if _, err := n.Ctl(ctx, "snapshot", "save", "by-hand.snap"); err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func savesWithSecret(t *testing.T, file, key string) string {
 		t.Fatal(err)
 	}
 	var scheduled []string
-	err = testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() (err error) {
+	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() (err error) {
 		scheduled, err = filepath.Glob(filepath.Join(kept, "orch-*.snap"))
 		if err == nil && len(scheduled) == 0 {
 			err = fmt.Errorf("nothing in %s", kept)
@@ -112,7 +112,7 @@ func savesWithSecret(t *testing.T, file, key string) string {
 		if out, err := n.Ctl(ctx, "snapshot", "inspect", f); err != nil || !strings.Contains(out, "2 by hand") {
 			t.Errorf("%s: %v\n%s", f, err, out)
 		}
-		if b, err := os.ReadFile(f); err != nil || bytes.Contains(b, []byte(secret)) {
+		if b, err := os.ReadFile(f); err != nil || bytes.Contains(b, []byte(secretValue)) {
 			t.Errorf("the secret is in %s, %v", f, err)
 		}
 	}
@@ -130,18 +130,18 @@ func savesWithSecret(t *testing.T, file, key string) string {
 	return s.ClusterID
 }
 
-// secret is a value of secret_env.
-const secret = "s3cr3t-c0ffee-value"
+// secretValue is a value of secret_env.
+const secretValue = "s3cr3t-c0ffee-value"
 
 // withSecret is a spec with a value of ACTS_X that is secret.
 func withSecret(spec, value string) string {
 	return strings.Replace(spec, "env:", "secret_env: {ACTS_X: "+value+"}\nenv:", 1)
 }
 
-// given looks whether the container of a row was given an environment variable.
-func given(t *testing.T, ctx context.Context, r testcluster.Row, variable string) {
+// checkEnv looks whether the container of a row was given an environment variable.
+func checkEnv(t *testing.T, ctx context.Context, r testcluster.Row, variable string) {
 	t.Helper()
-	if programs.Engine != "docker" {
+	if binaries.Engine != "docker" {
 		return
 	}
 	id, err := testcluster.ContainerID(ctx, r)

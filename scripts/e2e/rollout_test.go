@@ -15,15 +15,15 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// derived builds an image of acts that is another one by the lines of a Dockerfile.
-func derived(t *testing.T, name string, lines ...string) string {
+// derivedImage builds an image of acts that is another one by the lines of a Dockerfile.
+func derivedImage(t *testing.T, name string, lines ...string) string {
 	t.Helper()
-	if programs.Engine != "docker" {
+	if binaries.Engine != "docker" {
 		t.Skip("images are Docker's")
 	}
-	tag := programs.Image + "-" + name
+	tag := binaries.Image + "-" + name
 	cmd := exec.CommandContext(t.Context(), "docker", "build", "-q", "-t", tag, "-")
-	cmd.Stdin = strings.NewReader("FROM " + programs.Image + "\n" + strings.Join(lines, "\n") + "\n")
+	cmd.Stdin = strings.NewReader("FROM " + binaries.Image + "\n" + strings.Join(lines, "\n") + "\n")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v\n%s", tag, err, out)
 	}
@@ -31,10 +31,10 @@ func derived(t *testing.T, name string, lines ...string) string {
 	return tag
 }
 
-// posting sends POSTs of new categories through nodes, one at a time through each, until
+// startPOSTs sends POSTs of new categories through nodes, one at a time through each, until
 // it is stopped; what is not answered 201 is an error of the test. No POST is sent twice
 // by a proxy that cannot know what became of the first.
-func posting(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes []*testcluster.Node) (stop func() int64) {
+func startPOSTs(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes []*testcluster.Node) (stop func() int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	var done atomic.Int64
@@ -45,10 +45,10 @@ func posting(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes []
 				body := strings.NewReader(fmt.Sprintf(`["%s-%d"]`, n.ID, i))
 				resp, err := c.HTTP.Post(n.URL("/api/v1/categories"), "application/json", body)
 				if err == nil {
-					answer, _ := io.ReadAll(io.LimitReader(resp.Body, 1000))
+					response, _ := io.ReadAll(io.LimitReader(resp.Body, 1000))
 					resp.Body.Close()
 					if resp.StatusCode != http.StatusCreated {
-						err = fmt.Errorf("POST through %s: %s from %q: %s", n.ID, resp.Status, resp.Header.Get("X-Orch-Container"), answer)
+						err = fmt.Errorf("POST through %s: %s from %q: %s", n.ID, resp.Status, resp.Header.Get("X-Orch-Container"), response)
 					}
 				}
 				if err != nil {
@@ -83,7 +83,7 @@ type revision struct {
 	Reason   string `json:"reason"`
 }
 
-func history(t *testing.T, n *testcluster.Node, service string) ([]revision, error) {
+func revisionHistory(t *testing.T, n *testcluster.Node, service string) ([]revision, error) {
 	t.Helper()
 	out, err := n.Ctl(t.Context(), "history", service, "-o", "json")
 	if err != nil {
@@ -93,17 +93,17 @@ func history(t *testing.T, n *testcluster.Node, service string) ([]revision, err
 	return list, json.Unmarshal([]byte(out), &list)
 }
 
-// ends waits until the newest revision of acts is number, with that outcome.
-func ends(t *testing.T, ctx context.Context, n *testcluster.Node, number uint64, outcome string) []revision {
+// waitForActsRevision waits until the newest revision of acts is number, with that outcome.
+func waitForActsRevision(t *testing.T, ctx context.Context, n *testcluster.Node, number uint64, outcome string) []revision {
 	t.Helper()
-	return endsOf(t, ctx, n, "acts", number, outcome)
+	return waitForRevision(t, ctx, n, "acts", number, outcome)
 }
 
-func endsOf(t *testing.T, ctx context.Context, n *testcluster.Node, service string, number uint64, outcome string) []revision {
+func waitForRevision(t *testing.T, ctx context.Context, n *testcluster.Node, service string, number uint64, outcome string) []revision {
 	t.Helper()
 	var list []revision
 	err := testcluster.Poll(ctx, 200*time.Millisecond, func() (err error) {
-		if list, err = history(t, n, service); err != nil {
+		if list, err = revisionHistory(t, n, service); err != nil {
 			return err
 		}
 		if list[0].Revision != number || list[0].Outcome != outcome {
@@ -118,8 +118,8 @@ func endsOf(t *testing.T, ctx context.Context, n *testcluster.Node, service stri
 	return list
 }
 
-// allOf checks that rows 1 to want stand in their ports and run image.
-func allOf(rows []testcluster.Row, want int, image string) error {
+// checkRows checks that rows 1 to want stand in their ports and run image.
+func checkRows(rows []testcluster.Row, want int, image string) error {
 	for i, r := range rows {
 		if r.Number != i+1 || r.Port != 8000+i || r.Image != image || !r.Status {
 			return fmt.Errorf("row %+v", r)
@@ -131,24 +131,24 @@ func allOf(rows []testcluster.Row, want int, image string) error {
 	return nil
 }
 
-func changed(yaml, image string, more ...string) string {
+func specWithImage(yaml, image string, more ...string) string {
 	return strings.ReplaceAll(yaml, "IMAGE", image) + strings.Join(more, "\n") + "\n"
 }
 
-// TestRollOutLosesNothing: a new image and then a new environment under load through
+// TestRollingUpdateFailsNoRequest: a new image and then a new environment under load through
 // every node, the second with the death of the leader in its middle. No GET and no POST
 // fails, and the rows have the numbers and ports that they had.
-func TestRollOutLosesNothing(t *testing.T) {
-	works(t)
-	second := derived(t, "second", "LABEL release=2", "ENV RELEASE=2")
-	base := spec(3, 3)
-	c, ctx := cluster(t, 3, base)
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
+func TestRollingUpdateFailsNoRequest(t *testing.T) {
+	runParallel(t)
+	second := derivedImage(t, "second", "LABEL release=2", "ENV RELEASE=2")
+	base := actsSpec(3, 3)
+	c, ctx := startCluster(t, 3, base)
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
-	ends(t, within(t, ctx, 10*time.Second), c.Nodes[0], 1, "good")
-	leader, err := c.Leader(within(t, ctx, 10*time.Second))
+	waitUntilServing(t, c)
+	waitForActsRevision(t, stepContext(t, ctx, 10*time.Second), c.Nodes[0], 1, "good")
+	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,15 +158,15 @@ func TestRollOutLosesNothing(t *testing.T) {
 			others = append(others, n)
 		}
 	}
-	stopAll, all := loading(t, ctx, c.Nodes)
-	stopPosts := posting(t, ctx, c, others)
+	stopAll, all := startGETs(t, ctx, c.Nodes)
+	stopPosts := startPOSTs(t, ctx, c, others)
 
 	began := time.Now()
-	apply(t, c, leader, "second", changed(base, second))
-	ends(t, within(t, ctx, 60*time.Second), others[0], 2, "good")
-	rows, err := others[0].WaitHealthy(within(t, ctx, 10*time.Second), 3)
+	applySpec(t, c, leader, "second", specWithImage(base, second))
+	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), others[0], 2, "good")
+	rows, err := others[0].WaitHealthy(stepContext(t, ctx, 10*time.Second), 3)
 	if err == nil {
-		err = allOf(rows, 3, second)
+		err = checkRows(rows, 3, second)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -177,18 +177,18 @@ func TestRollOutLosesNothing(t *testing.T) {
 		t.Errorf("failed through %s: %s", f.Node, f.What)
 	}
 
-	stopSome, some := loading(t, ctx, others)
+	stopSome, some := startGETs(t, ctx, others)
 	began = time.Now()
-	apply(t, c, others[0], "third", changed(base, second, `uncounted: ["/x"]`))
-	if list := ends(t, within(t, ctx, 20*time.Second), others[0], 3, "good"); len(list) != 3 {
+	applySpec(t, c, others[0], "third", specWithImage(base, second, `uncounted: ["/x"]`))
+	if list := waitForActsRevision(t, stepContext(t, ctx, 20*time.Second), others[0], 3, "good"); len(list) != 3 {
 		t.Errorf("history %+v", list)
 	}
 	rows, err = others[0].PS(ctx)
 	if err != nil || rows[0].Generation != 2 {
 		t.Errorf("what concerns no container replaced one: %+v, %v", rows, err)
 	}
-	apply(t, c, others[0], "fourth", strings.Replace(changed(base, second), "env: {", "env: {NEW: yes, ", 1))
-	err = testcluster.Poll(within(t, ctx, 60*time.Second), 10*time.Millisecond, func() error {
+	applySpec(t, c, others[0], "fourth", strings.Replace(specWithImage(base, second), "env: {", "env: {NEW: yes, ", 1))
+	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 10*time.Millisecond, func() error {
 		rows, err := others[0].PS(ctx)
 		if err != nil {
 			return err
@@ -204,10 +204,10 @@ func TestRollOutLosesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	leader.Kill()
-	ends(t, within(t, ctx, 90*time.Second), others[0], 4, "good")
-	rows, err = others[0].WaitHealthy(within(t, ctx, 20*time.Second), 3)
+	waitForActsRevision(t, stepContext(t, ctx, 90*time.Second), others[0], 4, "good")
+	rows, err = others[0].WaitHealthy(stepContext(t, ctx, 20*time.Second), 3)
 	if err == nil {
-		err = allOf(rows, 3, second)
+		err = checkRows(rows, 3, second)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -220,59 +220,59 @@ func TestRollOutLosesNothing(t *testing.T) {
 	}
 }
 
-// TestBadVersionGoesBack by itself, with the reason, under load, and no container that
+// TestFailedUpdateRollsBack by itself, with the reason, under load, and no container that
 // serves is touched. Then `orchctl rollback` and `restart` by hand.
-func TestBadVersionGoesBack(t *testing.T) {
-	works(t)
-	bad := derived(t, "bad", `ENTRYPOINT ["/acts", "--no-such-flag"]`)
-	second := derived(t, "good", "ENV RELEASE=2")
-	base := spec(3, 3)
-	c, ctx := cluster(t, 3, base)
-	first, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3)
+func TestFailedUpdateRollsBack(t *testing.T) {
+	runParallel(t)
+	bad := derivedImage(t, "bad", `ENTRYPOINT ["/acts", "--no-such-flag"]`)
+	second := derivedImage(t, "good", "ENV RELEASE=2")
+	base := actsSpec(3, 3)
+	c, ctx := startCluster(t, 3, base)
+	first, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
-	ends(t, within(t, ctx, 10*time.Second), c.Nodes[0], 1, "good")
-	stop, load := loading(t, ctx, c.Nodes)
+	waitUntilServing(t, c)
+	waitForActsRevision(t, stepContext(t, ctx, 10*time.Second), c.Nodes[0], 1, "good")
+	stop, load := startGETs(t, ctx, c.Nodes)
 
-	apply(t, c, c.Nodes[1], "bad", changed(strings.Replace(base, soon, "rollout: {steady: 1s, healthy_within: 5s}", 1), bad, "health: {start_timeout: 3s}"))
-	list := ends(t, within(t, ctx, 60*time.Second), c.Nodes[2], 3, "good")
-	if list[1].Outcome != "failed" || !strings.Contains(list[1].Reason, "acts/4") || list[0].From != 1 || list[0].Image != programs.Image {
+	applySpec(t, c, c.Nodes[1], "bad", specWithImage(strings.Replace(base, fastRollout, "rollout: {steady: 1s, healthy_within: 5s}", 1), bad, "health: {start_timeout: 3s}"))
+	list := waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), c.Nodes[2], 3, "good")
+	if list[1].Outcome != "failed" || !strings.Contains(list[1].Reason, "acts/4") || list[0].From != 1 || list[0].Image != binaries.Image {
 		t.Errorf("history %+v", list)
 	}
 	t.Logf("went back: %s", list[1].Reason)
-	rows, err := c.Nodes[0].WaitHealthy(within(t, ctx, 20*time.Second), 3)
+	rows, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 20*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, r := range rows {
-		if r.Generation != first[i].Generation || r.Node != first[i].Node || r.Image != programs.Image {
+		if r.Generation != first[i].Generation || r.Node != first[i].Node || r.Image != binaries.Image {
 			t.Errorf("row %+v was touched; it was %+v", r, first[i])
 		}
 	}
 	events, err := c.Nodes[0].Events(ctx)
-	told := false
+	found := false
 	for _, e := range events {
-		told = told || e.Kind == "rolled-back" && strings.Contains(e.Reason, "from revision 2 to 1") && strings.Contains(e.Reason, "acts/4")
+		found = found || e.Kind == "rolled-back" && strings.Contains(e.Reason, "from revision 2 to 1") && strings.Contains(e.Reason, "acts/4")
 	}
-	if err != nil || !told {
+	if err != nil || !found {
 		t.Errorf("no event tells of it: %v", err)
 	}
 
-	apply(t, c, c.Nodes[0], "second", changed(base, second))
-	ends(t, within(t, ctx, 60*time.Second), c.Nodes[0], 4, "good")
+	applySpec(t, c, c.Nodes[0], "second", specWithImage(base, second))
+	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), c.Nodes[0], 4, "good")
 	if out, err := c.Nodes[1].Ctl(ctx, "rollback", "acts", "--why", "too slow"); err != nil || !strings.Contains(out, "from revision 4") {
 		t.Fatalf("%v %s", err, out)
 	}
-	ends(t, within(t, ctx, 60*time.Second), c.Nodes[0], 5, "good")
+	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), c.Nodes[0], 5, "good")
 	if out, err := c.Nodes[1].Ctl(ctx, "restart", "acts"); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
-	ends(t, within(t, ctx, 60*time.Second), c.Nodes[0], 6, "good")
-	rows, err = c.Nodes[0].WaitHealthy(within(t, ctx, 20*time.Second), 3)
+	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), c.Nodes[0], 6, "good")
+	rows, err = c.Nodes[0].WaitHealthy(stepContext(t, ctx, 20*time.Second), 3)
 	if err == nil {
-		err = allOf(rows, 3, programs.Image)
+		err = checkRows(rows, 3, binaries.Image)
 	}
 	if err != nil || rows[0].Generation != 4 {
 		t.Errorf("%v, %+v", err, rows)
@@ -284,15 +284,15 @@ func TestBadVersionGoesBack(t *testing.T) {
 	}
 }
 
-// TestDrainNodeLosesNothing: a node's containers move before they are taken, and come
+// TestDrainFailsNoRequest: a node's containers move before they are taken, and come
 // back when it is undrained; it proxies all the while, and stays a member.
-func TestDrainNodeLosesNothing(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, movable(6, 6))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 6); err != nil {
+func TestDrainFailsNoRequest(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, statelessSpec(6, 6))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 	on := func(rows []testcluster.Row, id string) (n int) {
 		for _, r := range rows {
 			if r.Node == id {
@@ -301,15 +301,15 @@ func TestDrainNodeLosesNothing(t *testing.T) {
 		}
 		return n
 	}
-	stop, load := loading(t, ctx, c.Nodes)
-	stopPosts := posting(t, ctx, c, c.Nodes)
+	stop, load := startGETs(t, ctx, c.Nodes)
+	stopPosts := startPOSTs(t, ctx, c, c.Nodes)
 	await := func(what string, n int, limit time.Duration) {
 		t.Helper()
 		began := time.Now()
-		err := testcluster.Poll(within(t, ctx, limit), 50*time.Millisecond, func() error {
+		err := testcluster.Poll(stepContext(t, ctx, limit), 50*time.Millisecond, func() error {
 			rows, err := c.Nodes[0].PS(ctx)
 			if err == nil && on(rows, "n2") == n {
-				err = allOf(rows, 6, programs.Image)
+				err = checkRows(rows, 6, binaries.Image)
 			} else if err == nil {
 				err = fmt.Errorf("%d on n2", on(rows, "n2"))
 			}
@@ -339,16 +339,16 @@ func TestDrainNodeLosesNothing(t *testing.T) {
 	}
 }
 
-// TestRowsComeBack: a machine is lost and returns; its rows come back one by one, and no
+// TestRowsRebalanceToReturnedNode: a machine is lost and returns; its rows come back one by one, and no
 // request fails by that.
-func TestRowsComeBack(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, movable(6, 6))
-	rows, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 6)
+func TestRowsRebalanceToReturnedNode(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, statelessSpec(6, 6))
+	rows, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 6)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if programs.Engine != "docker" {
+	if binaries.Engine != "docker" {
 		t.Skip("the machine's containers are ended through Docker")
 	}
 	lost := c.Nodes[2]
@@ -361,7 +361,7 @@ func TestRowsComeBack(t *testing.T) {
 		return func() error {
 			rows, err := c.Nodes[0].PS(ctx)
 			if err == nil {
-				err = allOf(rows, 6, programs.Image)
+				err = checkRows(rows, 6, binaries.Image)
 			}
 			if n := len(rowsOn(rows, lost.ID)); err == nil && n != want {
 				err = fmt.Errorf("%d rows on %s, want %d", n, lost.ID, want)
@@ -369,15 +369,15 @@ func TestRowsComeBack(t *testing.T) {
 			return err
 		}
 	}
-	if err := testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, on(0)); err != nil {
+	if err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, on(0)); err != nil {
 		t.Fatalf("made elsewhere: %v", err)
 	}
-	stop, load := loading(t, ctx, c.Nodes[:2])
+	stop, load := startGETs(t, ctx, c.Nodes[:2])
 	began := time.Now()
 	if err := lost.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := testcluster.Poll(within(t, ctx, 90*time.Second), 50*time.Millisecond, on(2)); err != nil {
+	if err := testcluster.Poll(stepContext(t, ctx, 90*time.Second), 50*time.Millisecond, on(2)); err != nil {
 		t.Fatalf("back: %v", err)
 	}
 	stop()
@@ -387,23 +387,23 @@ func TestRowsComeBack(t *testing.T) {
 	}
 }
 
-// TestImageBuiltAgain under its tag is a new version, and the one before is what
+// TestRebuiltImageIsNewRevision under its tag is a new version, and the one before is what
 // `orchctl rollback` goes back to, though nothing bears its name any more.
-func TestImageBuiltAgain(t *testing.T) {
-	works(t)
-	tag := derived(t, "moving", "ENV RELEASE=1")
-	yaml := changed(spec(1, 1), tag)
+func TestRebuiltImageIsNewRevision(t *testing.T) {
+	runParallel(t)
+	tag := derivedImage(t, "moving", "ENV RELEASE=1")
+	yaml := specWithImage(actsSpec(1, 1), tag)
 	first := ""
 	t.Cleanup(func() { // after the cluster, whose container runs it at the end; it has no name by then
 		if out, err := exec.Command("docker", "rmi", "-f", first).CombinedOutput(); err != nil {
 			t.Errorf("remove image %s: %v: %s", first, err, out)
 		}
 	})
-	c, ctx := cluster(t, 1, yaml)
+	c, ctx := startCluster(t, 1, yaml)
 	n := c.Nodes[0]
 	runs := func() string {
 		t.Helper()
-		rows, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 1)
+		rows, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -417,8 +417,8 @@ func TestImageBuiltAgain(t *testing.T) {
 		return id
 	}
 	first = runs()
-	ends(t, within(t, ctx, 20*time.Second), n, 1, "good")
-	derived(t, "moving", "ENV RELEASE=2")
+	waitForActsRevision(t, stepContext(t, ctx, 20*time.Second), n, 1, "good")
+	derivedImage(t, "moving", "ENV RELEASE=2")
 	path, err := c.WriteSpec("again", yaml)
 	if err != nil {
 		t.Fatal(err)
@@ -427,7 +427,7 @@ func TestImageBuiltAgain(t *testing.T) {
 	if err != nil || !strings.Contains(out, "built again") {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	ends(t, within(t, ctx, 60*time.Second), n, 2, "good")
+	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), n, 2, "good")
 	if second := runs(); second == first {
 		t.Errorf("it still runs %s", first)
 	}
@@ -437,7 +437,7 @@ func TestImageBuiltAgain(t *testing.T) {
 	if out, err := n.Ctl(ctx, "rollback", "acts"); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
-	ends(t, within(t, ctx, 60*time.Second), n, 3, "good")
+	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), n, 3, "good")
 	if third := runs(); third != first {
 		t.Errorf("back to %s, want %s", third, first)
 	}

@@ -22,46 +22,46 @@ const (
 	secondRelease = "d53ce8a"
 )
 
-// buildingRelease makes the tests build each release once.
-var buildingRelease sync.Mutex
+// buildReleaseMu makes the tests build each release once.
+var buildReleaseMu sync.Mutex
 
-// ofRelease builds the orchd of an earlier release.
-func ofRelease(t *testing.T, ctx context.Context, commit string) string {
+// buildRelease builds the orchd of an earlier release.
+func buildRelease(t *testing.T, ctx context.Context, commit string) string {
 	t.Helper()
-	buildingRelease.Lock()
-	defer buildingRelease.Unlock()
-	program := filepath.Join(programs.Dir, commit, "orchd")
-	if _, err := os.Stat(program); err == nil {
-		return program
+	buildReleaseMu.Lock()
+	defer buildReleaseMu.Unlock()
+	binary := filepath.Join(binaries.Dir, commit, "orchd")
+	if _, err := os.Stat(binary); err == nil {
+		return binary
 	}
 	dir := t.TempDir()
 	sources := filepath.Join(dir, "sources.tar")
 	if out, err := exec.CommandContext(ctx, "git", "-C", "../..", "archive", "-o", sources, commit).CombinedOutput(); err != nil {
 		t.Skipf("this checkout does not have the release %s (git fetch --unshallow): %v: %s", commit, err, out)
 	}
-	for _, words := range [][]string{{"tar", "-xf", sources}, {"go", "build", "-o", program, "./cmd/orchd"}} {
-		cmd := exec.CommandContext(ctx, words[0], words[1:]...)
+	for _, args := range [][]string{{"tar", "-xf", sources}, {"go", "build", "-o", binary, "./cmd/orchd"}} {
+		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Dir, cmd.Env = dir, local.Static()
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", words, err, out)
+			t.Fatalf("%v: %v\n%s", args, err, out)
 		}
 	}
-	return program
+	return binary
 }
 
-// TestUpgrade: nodes of the first release and of this one share a log and send each other
+// TestUpgradeFromFirstRelease: nodes of the first release and of this one share a log and send each other
 // snapshots. What is new waits for the word that finishes the upgrade, which waits for every
 // node; then a node of the first release is told what to do.
-func TestUpgrade(t *testing.T) {
-	mostlyWaits(t)
-	ctx := within(t, t.Context(), 5*time.Minute)
-	before := ofRelease(t, ctx, firstRelease)
+func TestUpgradeFromFirstRelease(t *testing.T) {
+	runParallelIdle(t)
+	ctx := stepContext(t, t.Context(), 5*time.Minute)
+	before := buildRelease(t, ctx, firstRelease)
 	dir, err := os.MkdirTemp("", "e2e")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.New(programs, dir, 3)
-	takeDown(t, c)
+	c := testcluster.New(binaries, dir, 3)
+	cleanUpCluster(t, c)
 	old, first, late := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	old.Binary, late.Binary = before, before
 	for _, n := range c.Nodes {
@@ -75,21 +75,21 @@ func TestUpgrade(t *testing.T) {
 	if _, err := first.Join(ctx, old); err != nil {
 		t.Fatal(err)
 	}
-	known := strings.Replace(spec(2, 4), soon, "", 1) // to the first release
-	apply(t, c, first, "acts", known)
+	known := strings.Replace(actsSpec(2, 4), fastRollout, "", 1) // to the first release
+	applySpec(t, c, first, "acts", known)
 	for _, n := range c.Nodes[:2] {
-		if _, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 2); err != nil {
+		if _, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 2); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	getsSnapshot(t, ctx, first, old)
-	getsSnapshot(t, ctx, old, first)
+	rejoinFromSnapshot(t, ctx, first, old)
+	rejoinFromSnapshot(t, ctx, old, first)
 	for _, n := range c.Nodes[:2] {
 		if _, err := n.Ctl(ctx, "scale", "acts", "3"); err != nil {
 			t.Error(err)
 		}
-		if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
+		if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -99,9 +99,9 @@ func TestUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused(t, ctx, first, "health.host came with level 2", "apply", "--yes", "-f", path)
-	refused(t, ctx, first, "node "+old.ID+" still runs orchd", "upgrade", "--finish")
-	refused(t, ctx, old, "this node runs an older release", "upgrade", "--finish")
+	expectRejected(t, ctx, first, "health.host came with level 2", "apply", "--yes", "-f", path)
+	expectRejected(t, ctx, first, "node "+old.ID+" still runs orchd", "upgrade", "--finish")
+	expectRejected(t, ctx, old, "this node runs an older release", "upgrade", "--finish")
 	if out, err := first.Ctl(ctx, "status"); err != nil || !strings.Contains(out, "The upgrade waits: node "+old.ID+" still runs orchd") {
 		t.Errorf("status does not say what the upgrade waits for: %v\n%s", err, out)
 	}
@@ -113,14 +113,14 @@ func TestUpgrade(t *testing.T) {
 	if err := old.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err = testcluster.Poll(within(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		_, err := old.Ctl(ctx, "upgrade", "--finish")
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	apply(t, c, old, "newer", newer)
+	applySpec(t, c, old, "newer", newer)
 
 	// The first release again, where the cluster is past it.
 	if err := old.Stop(20 * time.Second); err != nil {
@@ -130,7 +130,7 @@ func TestUpgrade(t *testing.T) {
 	if err := old.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrExited) {
 		t.Fatal(err)
 	}
-	err = testcluster.Poll(within(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		if old.Running() {
 			return fmt.Errorf("%s runs on", old.ID)
 		}
@@ -146,22 +146,22 @@ func TestUpgrade(t *testing.T) {
 	if err := old.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	roles(t, ctx, old, map[string]string{old.ID: "leader", first.ID: "leader"})
+	waitForRoles(t, ctx, old, map[string]string{old.ID: "leader", first.ID: "leader"})
 }
 
-func refused(t *testing.T, ctx context.Context, n *testcluster.Node, want string, command ...string) {
+func expectRejected(t *testing.T, ctx context.Context, n *testcluster.Node, want string, command ...string) {
 	t.Helper()
 	if out, err := n.Ctl(ctx, command...); err == nil || !strings.Contains(out, want) {
 		t.Errorf("%v: %v, want %q", command, err, want)
 	}
 }
 
-// getsSnapshot has a node lose its data and join the other one anew, which has nothing but
+// rejoinFromSnapshot has a node lose its data and join the other one anew, which has nothing but
 // a snapshot to send: its log began anew when it was recovered.
-func getsSnapshot(t *testing.T, ctx context.Context, n, from *testcluster.Node) {
+func rejoinFromSnapshot(t *testing.T, ctx context.Context, n, from *testcluster.Node) {
 	t.Helper()
 	n.Kill()
-	leaderless(t, ctx, from)
+	waitForNoLeader(t, ctx, from)
 	if _, err := from.Ctl(ctx, "recover", "--yes"); err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func getsSnapshot(t *testing.T, ctx context.Context, n, from *testcluster.Node) 
 	if _, err := n.Join(ctx, from); err != nil {
 		t.Fatal(err)
 	}
-	roles(t, ctx, from, map[string]string{from.ID: "leader", n.ID: "voter"})
+	waitForRoles(t, ctx, from, map[string]string{from.ID: "leader", n.ID: "voter"})
 	if log := n.Log(1000); !strings.Contains(log, "Installed remote snapshot") {
 		t.Errorf("%s got no snapshot of %s:\n%s", n.ID, from.ID, log)
 	}

@@ -36,9 +36,9 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 	// The first release asks no registry, and has no flag for that.
 	for release, flags := range map[string][]string{firstRelease: nil, secondRelease: {"--registries=off"}} {
 		t.Run(release, func(t *testing.T) {
-			mostlyWaits(t)
-			program := ofRelease(t, within(t, t.Context(), 5*time.Minute), release)
-			c, ctx := clusterOf(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = program, flags })
+			runParallelIdle(t)
+			binary := buildRelease(t, stepContext(t, t.Context(), 5*time.Minute), release)
+			c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = binary, flags })
 			s := &upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0], files: map[string]string{}, dataOn: map[string][]string{}}
 			s.deployOnRelease()
 			before := s.containers(4)
@@ -60,7 +60,7 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 			if out := s.expect(s.first, "service acts: volume acts: it has no scope", "status"); strings.Contains(out, "service plain: volume") || strings.Contains(out, "service single: volume") {
 				t.Errorf("status has a note on a cluster volume:\n%s", out)
 			}
-			refused(t, ctx, s.first, "--data-from", "apply", "--yes", "-f", s.files["acts"])
+			expectRejected(t, ctx, s.first, "--data-from", "apply", "--yes", "-f", s.files["acts"])
 			if after := s.containers(4); !maps.Equal(after, before) {
 				t.Errorf("containers after the upgrade = %v, want %v as before", after, before)
 			}
@@ -109,7 +109,7 @@ rollout: {healthy_within: 5m}
 		s.must(err)
 		s.expect(s.first, "service "+name+" applied", "apply", "--yes", "-f", s.files[name])
 	}
-	rows, err := s.first.WaitHealthy(within(s.t, s.ctx, time.Minute), 5)
+	rows, err := s.first.WaitHealthy(stepContext(s.t, s.ctx, time.Minute), 5)
 	s.must(err)
 	for _, row := range rows {
 		s.dataOn[row.Service] = append(s.dataOn[row.Service], row.Node)
@@ -144,7 +144,7 @@ func (s *upgradeScenario) upgradeNode(n *testcluster.Node) {
 	n.Binary, n.ExtraArgs = "", nil
 	s.must(n.Start(s.ctx))
 	for _, n := range s.cluster.Nodes {
-		ctx := within(s.t, s.ctx, 30*time.Second)
+		ctx := stepContext(s.t, s.ctx, 30*time.Second)
 		s.must(testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 			status, err := n.Status(ctx)
 			if err == nil && !status.Quorum {
@@ -158,12 +158,12 @@ func (s *upgradeScenario) upgradeNode(n *testcluster.Node) {
 // containers waits for that many healthy containers, and describes each so that a restart shows.
 func (s *upgradeScenario) containers(count int) map[string]string {
 	s.t.Helper()
-	rows, err := s.first.WaitHealthy(within(s.t, s.ctx, time.Minute), count)
+	rows, err := s.first.WaitHealthy(stepContext(s.t, s.ctx, time.Minute), count)
 	s.must(err)
 	described := map[string]string{}
 	for _, row := range rows {
 		text := fmt.Sprintf("%s generation %d", row.Node, row.Generation)
-		if programs.Engine == "docker" {
+		if binaries.Engine == "docker" {
 			id, err := testcluster.ContainerID(s.ctx, row)
 			s.must(err)
 			started, err := testcluster.Docker(s.ctx, "inspect", "-f", "{{.State.StartedAt}}", id)
@@ -178,7 +178,7 @@ func (s *upgradeScenario) containers(count int) map[string]string {
 // awaitService waits until the containers of a service are healthy and on exactly these nodes.
 func (s *upgradeScenario) awaitService(service string, nodes ...string) {
 	s.t.Helper()
-	s.must(testcluster.Poll(within(s.t, s.ctx, time.Minute), 100*time.Millisecond, func() error {
+	s.must(testcluster.Poll(stepContext(s.t, s.ctx, time.Minute), 100*time.Millisecond, func() error {
 		rows, err := s.first.PS(s.ctx)
 		var got []string
 		for _, row := range rows {
@@ -198,7 +198,7 @@ func (s *upgradeScenario) awaitService(service string, nodes ...string) {
 // checkAdopted waits until a volume is a cluster volume that its node has confirmed.
 func (s *upgradeScenario) checkAdopted(volume string) {
 	s.t.Helper()
-	s.must(testcluster.Poll(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	s.must(testcluster.Poll(stepContext(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := s.first.Ctl(s.ctx, "volume", "ls", "-o", "json")
 		if err != nil {
 			return err
@@ -228,7 +228,7 @@ func (s *upgradeScenario) expect(n *testcluster.Node, want string, command ...st
 // eventually repeats a command until it succeeds and prints want.
 func (s *upgradeScenario) eventually(want string, command ...string) {
 	s.t.Helper()
-	s.must(testcluster.Poll(within(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+	s.must(testcluster.Poll(stepContext(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := s.first.Ctl(s.ctx, command...)
 		if err == nil && !strings.Contains(out, want) {
 			err = fmt.Errorf("%v: want %q in:\n%s", command, want, out)

@@ -16,9 +16,9 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// moveTrial is a move of the volume of a service that takes writes. Source, target and leader are
+// moveScenario is a move of the volume of a service that takes writes. Source, target and leader are
 // three different nodes.
-type moveTrial struct {
+type moveScenario struct {
 	*volumeCluster
 	source, target, leader *testcluster.Node
 	writer                 *numberedWriter
@@ -30,22 +30,22 @@ type moveTrial struct {
 // movePhase holds a move in one phase until release is called. reach fails if the move is elsewhere.
 type movePhase struct {
 	name     string
-	reach    func(*moveTrial) (release func())
+	reach    func(*moveScenario) (release func())
 	switched bool // the target owns the volume already
 }
 
 var (
-	whileCopying  = movePhase{name: "copying", reach: (*moveTrial).holdFirstRound}
-	whileStopping = movePhase{name: "stopping", reach: (*moveTrial).holdStop}
-	inLastRound   = movePhase{name: "last-round", reach: (*moveTrial).holdLastRound}
-	afterSwitch   = movePhase{name: "switched", reach: (*moveTrial).holdInstall, switched: true}
+	whileCopying  = movePhase{name: "copying", reach: (*moveScenario).holdFirstRound}
+	whileStopping = movePhase{name: "stopping", reach: (*moveScenario).holdStop}
+	inLastRound   = movePhase{name: "last-round", reach: (*moveScenario).holdLastRound}
+	afterSwitch   = movePhase{name: "switched", reach: (*moveScenario).holdInstall, switched: true}
 )
 
 // TestMoveSurvivesKilledTarget is the one case of TestVolumeChaos that always runs: the service is
 // stopped for the move, and has to come back without the target.
 func TestMoveSurvivesKilledTarget(t *testing.T) {
-	works(t)
-	m := newMoveTrial(t, imageOf(t, "notes"))
+	runParallel(t)
+	m := newMoveScenario(t, testdataImage(t, "notes"))
 	m.outage(inLastRound, m.target, m.kill)
 }
 
@@ -54,29 +54,29 @@ func TestVolumeChaos(t *testing.T) {
 	if os.Getenv("CHAOS_VOLUMES") == "" {
 		t.Skip("run it with 'make chaos-volumes'")
 	}
-	image := imageOf(t, "notes")
-	add := func(name string, run func(*moveTrial)) {
+	image := testdataImage(t, "notes")
+	add := func(name string, run func(*moveScenario)) {
 		t.Run(name, func(t *testing.T) {
-			works(t)
-			run(newMoveTrial(t, image))
+			runParallel(t)
+			run(newMoveScenario(t, image))
 		})
 	}
 	for _, phase := range []movePhase{whileCopying, whileStopping, inLastRound, afterSwitch} {
-		add("source-killed-"+phase.name, func(m *moveTrial) { m.outage(phase, m.source, m.kill) })
-		add("target-killed-"+phase.name, func(m *moveTrial) { m.outage(phase, m.target, m.kill) })
-		add("leader-killed-"+phase.name, func(m *moveTrial) { m.outage(phase, m.leader, m.kill) })
-		add("source-restarted-"+phase.name, func(m *moveTrial) { m.restart(phase, m.source) })
-		add("target-restarted-"+phase.name, func(m *moveTrial) { m.restart(phase, m.target) })
+		add("source-killed-"+phase.name, func(m *moveScenario) { m.outage(phase, m.source, m.kill) })
+		add("target-killed-"+phase.name, func(m *moveScenario) { m.outage(phase, m.target, m.kill) })
+		add("leader-killed-"+phase.name, func(m *moveScenario) { m.outage(phase, m.leader, m.kill) })
+		add("source-restarted-"+phase.name, func(m *moveScenario) { m.restart(phase, m.source) })
+		add("target-restarted-"+phase.name, func(m *moveScenario) { m.restart(phase, m.target) })
 	}
 	for _, phase := range []movePhase{whileCopying, inLastRound} {
-		add("source-cut-off-"+phase.name, func(m *moveTrial) { m.outage(phase, m.source, m.cutOff) })
-		add("target-cut-off-"+phase.name, func(m *moveTrial) { m.outage(phase, m.target, m.cutOff) })
+		add("source-cut-off-"+phase.name, func(m *moveScenario) { m.outage(phase, m.source, m.partition) })
+		add("target-cut-off-"+phase.name, func(m *moveScenario) { m.outage(phase, m.target, m.partition) })
 	}
-	add("target-disk-full-copying", (*moveTrial).fullDiskAtStart)
-	add("target-disk-full-last-round", (*moveTrial).fullDiskInLastRound)
+	add("target-disk-full-copying", (*moveScenario).fullDiskAtStart)
+	add("target-disk-full-last-round", (*moveScenario).fullDiskInLastRound)
 }
 
-func newMoveTrial(t *testing.T, image string) *moveTrial {
+func newMoveScenario(t *testing.T, image string) *moveScenario {
 	t.Helper()
 	if os.Getuid() != 0 {
 		if os.Getenv("CI") == "true" {
@@ -84,14 +84,14 @@ func newMoveTrial(t *testing.T, image string) *moveTrial {
 		}
 		t.Skip("only root can hold a move in a phase")
 	}
-	m := &moveTrial{files: map[string][]byte{}, groups: map[*testcluster.Node]int{}}
+	m := &moveScenario{files: map[string][]byte{}, groups: map[*testcluster.Node]int{}}
 	m.volumeCluster = newVolumeCluster(t, 3, image, func(n *testcluster.Node) {
 		m.groups[n] = 1<<20 + rand.IntN(1<<30)
 		n.Wrapper = []string{"setpriv", "--regid", strconv.Itoa(m.groups[n]), "--clear-groups", "--pdeathsig", "keep"}
 	})
 	m.checkOneContainer = m.watchOneContainer("store")
 	m.apply(notesSpec("store", "volumes: [{name: store, target: /data}]", "grace: 5m"))
-	endsOf(t, within(t, m.ctx, volumeWait), m.via, "store", 1, "good")
+	waitForRevision(t, stepContext(t, m.ctx, volumeWait), m.via, "store", 1, "good")
 	m.source = m.owner("store")
 	m.target, m.leader = m.others(m.source)[0], m.others(m.source)[1]
 	m.via = m.leader
@@ -111,7 +111,7 @@ func newMoveTrial(t *testing.T, image string) *moveTrial {
 }
 
 // outage takes a node away in a phase, until the cluster has dealt with that.
-func (m *moveTrial) outage(phase movePhase, victim *testcluster.Node, fault func(*testcluster.Node) (repair func())) {
+func (m *moveScenario) outage(phase movePhase, victim *testcluster.Node, fault func(*testcluster.Node) (repair func())) {
 	release := phase.reach(m)
 	if leader, err := m.Leader(m.ctx); err != nil || leader != m.leader {
 		m.t.Fatalf("leader = %v, %v; want %s", leader, err, m.leader.ID)
@@ -136,7 +136,7 @@ func (m *moveTrial) outage(phase movePhase, victim *testcluster.Node, fault func
 }
 
 // restart kills a node in a phase and starts it at once. The move may go on or fail.
-func (m *moveTrial) restart(phase movePhase, victim *testcluster.Node) {
+func (m *moveScenario) restart(phase movePhase, victim *testcluster.Node) {
 	release := phase.reach(m)
 	start := m.kill(victim)
 	release()
@@ -151,7 +151,7 @@ func (m *moveTrial) restart(phase movePhase, victim *testcluster.Node) {
 }
 
 // kill ends a node's orchd. Its containers keep running, and may still write.
-func (m *moveTrial) kill(n *testcluster.Node) (start func()) {
+func (m *moveScenario) kill(n *testcluster.Node) (start func()) {
 	n.Kill()
 	return func() { m.must(n.Start(m.ctx)) }
 }
@@ -159,11 +159,11 @@ func (m *moveTrial) kill(n *testcluster.Node) (start func()) {
 // smallDisk is the size of the target's volume directory, of which a copy leaves 64 MiB free.
 const smallDisk, tooLarge = 80 << 20, 24 << 20
 
-func (m *moveTrial) fullDiskAtStart() {
+func (m *moveScenario) fullDiskAtStart() {
 	grow := m.shrinkTargetDisk()
 	before := m.containers("store")
 	m.addFile("large", tooLarge)
-	m.refuses("not enough free space", "volume", "move", "store", m.target.ID)
+	m.expectRejected("not enough free space", "volume", "move", "store", m.target.ID)
 	m.verify(m.source)
 	if now := m.containers("store"); !slices.Equal(now, before) {
 		m.t.Errorf("containers = %v, want %v: space is checked before the service stops", now, before)
@@ -172,7 +172,7 @@ func (m *moveTrial) fullDiskAtStart() {
 	m.moveAgain()
 }
 
-func (m *moveTrial) fullDiskInLastRound() {
+func (m *moveScenario) fullDiskInLastRound() {
 	grow := m.shrinkTargetDisk()
 	release := m.holdStop()
 	m.addFile("large", tooLarge)
@@ -183,7 +183,7 @@ func (m *moveTrial) fullDiskInLastRound() {
 	m.moveAgain()
 }
 
-func (m *moveTrial) shrinkTargetDisk() (grow func()) {
+func (m *moveScenario) shrinkTargetDisk() (grow func()) {
 	dir := m.target.VolumeDir()
 	m.must(os.MkdirAll(dir, 0o700))
 	m.must(syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d,mode=0700", smallDisk)))
@@ -196,7 +196,7 @@ func (m *moveTrial) shrinkTargetDisk() (grow func()) {
 }
 
 // verify checks that all nodes name one owner, which alone has the directory, with all data in it.
-func (m *moveTrial) verify(owner *testcluster.Node) {
+func (m *moveScenario) verify(owner *testcluster.Node) {
 	m.t.Helper()
 	for _, m.via = range m.Nodes {
 		m.awaitVolume("store", "is ready on "+owner.ID, func(v testcluster.Volume) bool { return v.Status == "ready" && v.Node == owner.ID })
@@ -217,14 +217,14 @@ func (m *moveTrial) verify(owner *testcluster.Node) {
 	})
 }
 
-func (m *moveTrial) verifyWrites(when string) {
+func (m *moveScenario) verifyWrites(when string) {
 	m.t.Helper()
 	m.writer.verify(when, func() []string { return m.notes("store") })
 	m.checkOneContainer()
 }
 
 // moveAgain checks that the fault has left nothing behind that hinders the next move.
-func (m *moveTrial) moveAgain() {
+func (m *moveScenario) moveAgain() {
 	m.t.Helper()
 	to := m.target
 	if m.owner("store") == to {

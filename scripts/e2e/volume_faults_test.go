@@ -15,22 +15,22 @@ import (
 	"orch/scripts/testcluster"
 )
 
-func (m *moveTrial) sourceFile(name string) string {
+func (m *moveScenario) sourceFile(name string) string {
 	return filepath.Join(m.source.VolumeDir(), "store", name)
 }
 
 // addFile puts random bytes into the volume on the source.
-func (m *moveTrial) addFile(name string, size int) {
+func (m *moveScenario) addFile(name string, size int) {
 	m.t.Helper()
 	m.files[name] = make([]byte, size)
 	rand.Read(m.files[name])
 	m.must(os.WriteFile(m.sourceFile(name), m.files[name], 0o600))
 }
 
-func (m *moveTrial) beginMove() { m.ctl("volume", "move", "store", m.target.ID, "--wait", "0") }
+func (m *moveScenario) beginMove() { m.ctl("volume", "move", "store", m.target.ID, "--wait", "0") }
 
 // wantPhase checks the phase of the move, and how many containers run in it.
-func (m *moveTrial) wantPhase(phase string, containers int) {
+func (m *moveScenario) wantPhase(phase string, containers int) {
 	m.t.Helper()
 	m.awaitVolume("store", "is in phase "+phase, func(v testcluster.Volume) bool { return v.Node == m.source.ID && v.Move.Phase == phase })
 	if running := m.containers("store"); len(running) != containers {
@@ -39,7 +39,7 @@ func (m *moveTrial) wantPhase(phase string, containers int) {
 }
 
 // holdFirstRound blocks the source in the middle of a file while the container runs.
-func (m *moveTrial) holdFirstRound() (release func()) {
+func (m *moveScenario) holdFirstRound() (release func()) {
 	awaitReader, release := m.addBlockingFile()
 	m.beginMove()
 	awaitReader()
@@ -49,7 +49,7 @@ func (m *moveTrial) holdFirstRound() (release func()) {
 }
 
 // holdStop keeps the container from ending after it has got SIGTERM.
-func (m *moveTrial) holdStop() (release func()) {
+func (m *moveScenario) holdStop() (release func()) {
 	m.must(os.WriteFile(m.sourceFile("hold"), nil, 0o600))
 	m.beginMove()
 	m.await("the container has got SIGTERM", func() error {
@@ -61,7 +61,7 @@ func (m *moveTrial) holdStop() (release func()) {
 }
 
 // holdLastRound blocks the source in the middle of a file that was written during the stop.
-func (m *moveTrial) holdLastRound() (release func()) {
+func (m *moveScenario) holdLastRound() (release func()) {
 	endStop := m.holdStop()
 	awaitReader, release := m.addBlockingFile()
 	endStop()
@@ -71,7 +71,7 @@ func (m *moveTrial) holdLastRound() (release func()) {
 }
 
 // holdInstall takes the lock that the target needs to put its copy in place, after the switch.
-func (m *moveTrial) holdInstall() (release func()) {
+func (m *moveScenario) holdInstall() (release func()) {
 	markers := filepath.Join(m.target.VolumeDir(), ".markers")
 	m.must(os.MkdirAll(markers, 0o700))
 	lock, err := os.Open(markers)
@@ -88,7 +88,7 @@ func (m *moveTrial) holdInstall() (release func()) {
 
 // addBlockingFile adds a file to the volume whose second read blocks until release is called. The
 // kernel asks this process for permission before each read of that one file (fanotify(7)).
-func (m *moveTrial) addBlockingFile() (awaitReader, release func()) {
+func (m *moveScenario) addBlockingFile() (awaitReader, release func()) {
 	m.t.Helper()
 	m.addFile("blocking", 16<<20)
 	fd, err := unix.FanotifyInit(unix.FAN_CLASS_CONTENT|unix.FAN_CLOEXEC|unix.FAN_NONBLOCK, unix.O_RDONLY|unix.O_CLOEXEC)
@@ -117,14 +117,14 @@ func (m *moveTrial) addBlockingFile() (awaitReader, release func()) {
 	}, release
 }
 
-// cutOff drops the packets between a node and the other nodes. Each rule names an address of this
+// partition drops the packets between a node and the other nodes. Each rule names an address of this
 // cluster and the group of one of its processes, because all connections start from 127.0.0.1.
-func (m *moveTrial) cutOff(victim *testcluster.Node) (repair func()) {
+func (m *moveScenario) partition(victim *testcluster.Node) (repair func()) {
 	m.t.Helper()
 	var rules [][]string
 	repair = sync.OnceFunc(func() {
 		for _, rule := range rules {
-			if _, err := command("iptables", append([]string{"-w", "-D"}, rule...)...); err != nil {
+			if _, err := runCommand("iptables", append([]string{"-w", "-D"}, rule...)...); err != nil {
 				m.t.Error(err)
 			}
 		}
@@ -133,7 +133,7 @@ func (m *moveTrial) cutOff(victim *testcluster.Node) (repair func()) {
 	for _, other := range m.others(victim) {
 		for from, to := range map[*testcluster.Node]*testcluster.Node{victim: other, other: victim} {
 			rule := strings.Fields(fmt.Sprintf("OUTPUT -o lo -d %s -m owner --gid-owner %d -j DROP", to.IP, m.groups[from]))
-			_, err := command("iptables", append([]string{"-w", "-I"}, rule...)...)
+			_, err := runCommand("iptables", append([]string{"-w", "-I"}, rule...)...)
 			m.must(err)
 			rules = append(rules, rule)
 		}

@@ -39,7 +39,7 @@ type volumeCluster struct {
 // from looking like a dead node, which would abort a move.
 func newVolumeCluster(t *testing.T, nodes int, image string, prepare ...func(*testcluster.Node)) *volumeCluster {
 	t.Helper()
-	c, ctx := clusterOf(t, nodes, "", func(n *testcluster.Node) {
+	c, ctx := startClusterWith(t, nodes, "", func(n *testcluster.Node) {
 		n.ExtraArgs = []string{"--profile=cloud"}
 		for _, f := range prepare {
 			f(n)
@@ -65,7 +65,7 @@ func (c *volumeCluster) logState() {
 
 // notesSpec is a service of testdata/notes under the host name NAME.test, with further lines.
 func notesSpec(name string, lines ...string) string {
-	return fmt.Sprintf("name: %s\nimage: IMAGE\ncontainer_port: 8000\nhosts: [%[1]s.test]\n%s\n%s\n", name, soon, strings.Join(lines, "\n"))
+	return fmt.Sprintf("name: %s\nimage: IMAGE\ncontainer_port: 8000\nhosts: [%[1]s.test]\n%s\n%s\n", name, fastRollout, strings.Join(lines, "\n"))
 }
 
 func (c *volumeCluster) must(err error) {
@@ -77,22 +77,22 @@ func (c *volumeCluster) must(err error) {
 
 func (c *volumeCluster) await(what string, condition func() error) {
 	c.t.Helper()
-	if err := testcluster.Poll(within(c.t, c.ctx, volumeWait), 50*time.Millisecond, condition); err != nil {
+	if err := testcluster.Poll(stepContext(c.t, c.ctx, volumeWait), 50*time.Millisecond, condition); err != nil {
 		c.t.Fatalf("%s: %v", what, err)
 	}
 }
 
 func (c *volumeCluster) ctl(args ...string) string {
 	c.t.Helper()
-	out, err := c.via.Ctl(within(c.t, c.ctx, time.Minute), args...)
+	out, err := c.via.Ctl(stepContext(c.t, c.ctx, time.Minute), args...)
 	c.must(err)
 	return out
 }
 
-// refuses runs a command that has to fail with a message.
-func (c *volumeCluster) refuses(want string, args ...string) {
+// expectRejected runs a command that has to fail with a message.
+func (c *volumeCluster) expectRejected(want string, args ...string) {
 	c.t.Helper()
-	refused(c.t, c.ctx, c.via, want, args...)
+	expectRejected(c.t, c.ctx, c.via, want, args...)
 }
 
 // awaitOutput repeats a command until it prints a text.
@@ -164,12 +164,12 @@ func (c *volumeCluster) awaitHealthy(service string, count int, on ...*testclust
 }
 
 // awaitVolume waits until the record of a volume, as the node via knows it, fits.
-func (c *volumeCluster) awaitVolume(name, what string, fits func(testcluster.Volume) bool) (found testcluster.Volume) {
+func (c *volumeCluster) awaitVolume(name, what string, matches func(testcluster.Volume) bool) (found testcluster.Volume) {
 	c.t.Helper()
 	c.await(fmt.Sprintf("volume %s %s, as %s sees it", name, what, c.via.ID), func() error {
 		all, err := c.via.Volumes(c.ctx)
 		records := slices.DeleteFunc(slices.Clone(all), func(v testcluster.Volume) bool { return v.Name != name || !v.Recorded })
-		if len(records) != 1 || !fits(records[0]) {
+		if len(records) != 1 || !matches(records[0]) {
 			return errors.Join(err, fmt.Errorf("volumes = %+v", all))
 		}
 		found = records[0]

@@ -14,8 +14,8 @@ import (
 // TestLostVolumeNeverStartsEmpty loses the data of a service in four ways. Each time it waits,
 // status says why, and only --abandon-data ends that.
 func TestLostVolumeNeverStartsEmpty(t *testing.T) {
-	works(t)
-	c := newVolumeCluster(t, 3, imageOf(t, "notes"))
+	runParallel(t)
+	c := newVolumeCluster(t, 3, testdataImage(t, "notes"))
 	checkOneContainer := c.watchOneContainer("store")
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))
 	c.addNote("store", "first")
@@ -38,8 +38,8 @@ func TestLostVolumeNeverStartsEmpty(t *testing.T) {
 
 // TestVolumeWaitsForANodeLeftBehindByRecover, and is found again when that node joins with its disk.
 func TestVolumeWaitsForANodeLeftBehindByRecover(t *testing.T) {
-	works(t)
-	c := newVolumeCluster(t, 2, imageOf(t, "notes"))
+	runParallel(t)
+	c := newVolumeCluster(t, 2, testdataImage(t, "notes"))
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))
 	c.addNote("store", "first")
 	owner := c.owner("store")
@@ -78,8 +78,8 @@ func wipeVolumeDirectory(c *volumeCluster) {
 	c.must(owner.Start(c.ctx))
 	c.wantWaiting("store", "the data of store are missing on "+owner.ID)
 	c.awaitDirectories("store")
-	c.refuses("--abandon-data", "volume", "move", "store", c.via.ID)
-	c.refuses("--yes", "volume", "move", "store", owner.ID, "--abandon-data")
+	c.expectRejected("--abandon-data", "volume", "move", "store", c.via.ID)
+	c.expectRejected("--yes", "volume", "move", "store", owner.ID, "--abandon-data")
 	c.ctl("volume", "move", "store", owner.ID, "--abandon-data", "--yes")
 	c.wantNotes("store")
 }
@@ -132,7 +132,7 @@ func removeDeadOwner(c *volumeCluster) {
 		if got, err := requestNotes(c.ctx, c.HTTP, publicAddr(old), "store", ""); err == nil && !slices.Equal(got, []string{"third"}) {
 			c.t.Fatalf("the old owner serves the abandoned data %q", got)
 		}
-		return standsAside(c, old)
+		return checkExcluded(c, old)
 	})
 	if now := c.containers("store"); !slices.Equal(now, current) {
 		c.t.Fatalf("containers after the old owner's return = %v, want %v", now, current)
@@ -150,8 +150,8 @@ func (c *volumeCluster) wantNotesOnDisk(n *testcluster.Node, volume, want string
 	}
 }
 
-// standsAside is nil once a removed node has ended, or says that it is excluded.
-func standsAside(c *volumeCluster, n *testcluster.Node) error {
+// checkExcluded is nil once a removed node has ended, or says that it is excluded.
+func checkExcluded(c *volumeCluster, n *testcluster.Node) error {
 	if out, _ := n.Ctl(c.ctx, "status"); n.Running() && !strings.Contains(out, "excluded") {
 		return fmt.Errorf("status on %s:\n%s", n.ID, out)
 	}
@@ -163,7 +163,7 @@ func (c *volumeCluster) wantWaiting(service, reason string) {
 	c.t.Helper()
 	c.awaitOutput(reason, "status")
 	c.awaitOutput("--abandon-data", "status")
-	c.refuses(reason, "status", "--check")
+	c.expectRejected(reason, "status", "--check")
 	// By the time another service runs, the leader and the nodes have had their chance.
 	c.apply(notesSpec("other", fmt.Sprintf("scale: {min: %d, max: %[1]d}", len(c.others()))))
 	c.awaitHealthy("other", len(c.others()))

@@ -24,21 +24,21 @@ public_port: 15432
 drain: 1h
 health: {start_timeout: 5m}
 volumes: [{name: pg, target: /data}]
-` + soon + "\n"
+` + fastRollout + "\n"
 
 // TestPostgresKeepsAcknowledgedRows inserts numbered rows through an update, a drain, a delete with
 // a new apply, and a leave.
 func TestPostgresKeepsAcknowledgedRows(t *testing.T) {
-	works(t)
+	runParallel(t)
 	c := newVolumeCluster(t, 3, postgresImage(t))
 	checkOneServer := c.watchOneContainer("db")
 	if plan := c.apply(postgresSpec); !strings.Contains(plan, "pg") || !strings.Contains(plan, "cluster") {
 		t.Errorf("the plan does not name volume pg with scope cluster:\n%s", plan)
 	}
-	endsOf(t, within(t, c.ctx, volumeWait), c.via, "db", 1, "good")
+	waitForRevision(t, stepContext(t, c.ctx, volumeWait), c.via, "db", 1, "good")
 	_, err := connectPostgres(c).Exec(c.ctx, "create table numbers (n int primary key)")
 	c.must(err)
-	c.refuses("scope: replica", "scale", "db", "2")
+	c.expectRejected("scope: replica", "scale", "db", "2")
 	writer := c.startWriter(postgresInserter(c))
 	// step runs a change that replaces the server while a connection is idle, and returns its node.
 	step := func(name string, change func(owner *testcluster.Node)) *testcluster.Node {
@@ -61,7 +61,7 @@ func TestPostgresKeepsAcknowledgedRows(t *testing.T) {
 	first := c.owner("pg")
 	if now := step("update", func(*testcluster.Node) {
 		c.apply(postgresSpec + "env: {RELEASE: two}\n")
-		endsOf(t, within(t, c.ctx, volumeWait), c.via, "db", 2, "good")
+		waitForRevision(t, stepContext(t, c.ctx, volumeWait), c.via, "db", 2, "good")
 	}); now != first {
 		t.Errorf("the update moved the volume from %s to %s", first.ID, now.ID)
 	}
@@ -135,13 +135,13 @@ func postgresNumbers(c *volumeCluster) []string {
 func postgresImage(t *testing.T) string {
 	t.Helper()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // the pattern is valid
-	if len(found) == 0 || programs.Engine != "docker" {
+	if len(found) == 0 || binaries.Engine != "docker" {
 		if os.Getenv("CI") == "true" {
 			t.Fatal("no PostgreSQL server is installed (apt-get install postgresql)")
 		}
 		t.Skip("needs a Docker Engine and a PostgreSQL server (apt-get install postgresql)")
 	}
-	image := programs.Image + "-postgres"
+	image := binaries.Image + "-postgres"
 	build := exec.CommandContext(t.Context(), "sh", "testdata/postgres.sh", filepath.Dir(found[len(found)-1]), t.TempDir(), image)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v\n%s", image, err, out)

@@ -28,18 +28,18 @@ volumes: {uploads: }
 
 // TestVolumeScopes runs its cases on one cluster. Each deletes its services and undrains its nodes.
 func TestVolumeScopes(t *testing.T) {
-	works(t)
-	shared := newVolumeCluster(t, 3, imageOf(t, "notes"))
+	runParallel(t)
+	shared := newVolumeCluster(t, 3, testdataImage(t, "notes"))
 	for _, test := range []struct {
 		name string
 		run  func(*volumeCluster)
 	}{
-		{"before and run use the volume of their service", beforeAndRunUseVolume},
-		{"two services share a volume and move together", servicesShareVolume},
-		{"each replica keeps its data", replicasKeepData},
-		{"scope node spreads again", nodeScopeSpreadsAgain},
-		{"unscoped data stay until they are abandoned", unscopedDataStay},
-		{"export, import and rm", exportImportRemove},
+		{"before and run use the volume of their service", checkBeforeAndRunUseVolume},
+		{"two services share a volume and move together", checkServicesShareVolume},
+		{"each replica keeps its data", checkReplicasKeepData},
+		{"scope node spreads again", checkNodeScopeRebalances},
+		{"unscoped data stay until they are abandoned", checkUnscopedDataStays},
+		{"export, import and rm", checkExportImportRemove},
 	} {
 		passed := t.Run(test.name, func(t *testing.T) {
 			c := *shared
@@ -52,7 +52,7 @@ func TestVolumeScopes(t *testing.T) {
 	}
 }
 
-func beforeAndRunUseVolume(c *volumeCluster) {
+func checkBeforeAndRunUseVolume(c *volumeCluster) {
 	// The second service changes which node has the fewest containers while before runs.
 	c.apply(notesSpec("shop", "volumes: [{name: shop, target: /data}]", "before: [/notes, add, schema]") + "---\n" + notesSpec("other"))
 	c.wantNotes("shop", "schema")
@@ -68,7 +68,7 @@ func beforeAndRunUseVolume(c *volumeCluster) {
 	c.delete("other")
 }
 
-func servicesShareVolume(c *volumeCluster) {
+func checkServicesShareVolume(c *volumeCluster) {
 	c.apply(sharedUploads)
 	c.addNote("web", "photo")
 	c.wantNotes("worker", "photo")
@@ -88,7 +88,7 @@ func servicesShareVolume(c *volumeCluster) {
 	c.delete("worker")
 }
 
-func replicasKeepData(c *volumeCluster) {
+func checkReplicasKeepData(c *volumeCluster) {
 	c.apply(notesSpec("member", "volumes: [{name: member, target: /data, scope: replica}]", "scale: {min: 1, max: 3}"))
 	c.ctl("scale", "member", "3")
 	for _, row := range c.awaitHealthy("member", 3) {
@@ -116,7 +116,7 @@ func replicasKeepData(c *volumeCluster) {
 	c.delete("member")
 }
 
-func nodeScopeSpreadsAgain(c *volumeCluster) {
+func checkNodeScopeRebalances(c *volumeCluster) {
 	c.apply(notesSpec("cache", "volumes: [{name: cache, target: /data, scope: node}]", "scale: {min: 3, max: 3}"))
 	drained := c.node(c.awaitHealthy("cache", 3)[0].Node)
 	c.ctl("drain", drained.ID)
@@ -130,11 +130,11 @@ func nodeScopeSpreadsAgain(c *volumeCluster) {
 		return nil
 	})
 	c.awaitDirectories("cache", c.Nodes...)
-	c.refuses("scope: node", "volume", "move", "cache", drained.ID)
+	c.expectRejected("scope: node", "volume", "move", "cache", drained.ID)
 	c.delete("cache")
 }
 
-func unscopedDataStay(c *volumeCluster) {
+func checkUnscopedDataStays(c *volumeCluster) {
 	if plan := c.apply(notesSpec("blog", "volumes: [{name: blog, target: /data}]", "scale: {max: 2}")); !strings.Contains(plan, "each node has its own data") {
 		c.t.Errorf("the plan does not warn of the missing scope:\n%s", plan)
 	}
@@ -146,7 +146,7 @@ func unscopedDataStay(c *volumeCluster) {
 	c.awaitOutput("kept in place with data that cannot move: blog/1", "status")
 	// A whole update takes longer than the deadline, and many passes of the leader.
 	c.apply(notesSpec("other", "env: {RELEASE: two}"))
-	endsOf(c.t, within(c.t, c.ctx, volumeWait), c.via, "other", 2, "good")
+	waitForRevision(c.t, stepContext(c.t, c.ctx, volumeWait), c.via, "other", 2, "good")
 	if now := c.containers("blog"); !slices.Equal(now, before) {
 		c.t.Fatalf("containers of blog after the drain = %v, want %v", now, before)
 	}
@@ -160,14 +160,14 @@ func unscopedDataStay(c *volumeCluster) {
 	c.delete("other")
 }
 
-func exportImportRemove(c *volumeCluster) {
+func checkExportImportRemove(c *volumeCluster) {
 	store := notesSpec("store", "volumes: [{name: store, target: /data}]")
 	c.apply(store)
 	c.addNote("store", "exported")
 	source := c.owner("store")
 	target := c.others(source)[0]
 	c.via = c.others(source, target)[0] // the archive passes through a third node
-	c.refuses("orchctl stop", "volume", "export", "store")
+	c.expectRejected("orchctl stop", "volume", "export", "store")
 	c.ctl("stop", "store")
 	if left := c.containers("store"); len(left) > 0 {
 		c.t.Fatalf("containers after stop = %v, want none", left)
@@ -182,9 +182,9 @@ func exportImportRemove(c *volumeCluster) {
 	c.awaitHealthy("store", 1, target)
 	c.awaitDirectories("store", target)
 
-	c.refuses("in use by store", "volume", "rm", "store", "--yes")
+	c.expectRejected("in use by store", "volume", "rm", "store", "--yes")
 	c.delete("store")
-	c.refuses("--yes", "volume", "rm", "store")
+	c.expectRejected("--yes", "volume", "rm", "store")
 	c.awaitDirectories("store", target)
 	c.ctl("volume", "rm", "store", "--yes")
 	c.awaitDirectories("store")
@@ -195,8 +195,8 @@ func exportImportRemove(c *volumeCluster) {
 
 // TestSharedDirectoryIsNotCopied drains the owner among nodes that have one volume directory.
 func TestSharedDirectoryIsNotCopied(t *testing.T) {
-	works(t)
-	c := newVolumeCluster(t, 2, imageOf(t, "notes"), func(n *testcluster.Node) { n.SharedVolumes = true })
+	runParallel(t)
+	c := newVolumeCluster(t, 2, testdataImage(t, "notes"), func(n *testcluster.Node) { n.SharedVolumes = true })
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))
 	c.addNote("store", "kept")
 	c.awaitOutput("shared_with", "volume", "ls", "-o", "json")
@@ -214,7 +214,7 @@ func TestSharedDirectoryIsNotCopied(t *testing.T) {
 // pipe runs orchctl with a standard input, and returns its standard output.
 func (c *volumeCluster) pipe(input []byte, args ...string) []byte {
 	c.t.Helper()
-	cmd := exec.CommandContext(c.ctx, filepath.Join(programs.Dir, "orchctl"), append([]string{"--addr", c.via.Socket}, args...)...)
+	cmd := exec.CommandContext(c.ctx, filepath.Join(binaries.Dir, "orchctl"), append([]string{"--addr", c.via.Socket}, args...)...)
 	var stderr bytes.Buffer
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &stderr
 	out, err := cmd.Output()

@@ -24,8 +24,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// service runs a real acts in a folder of its own and returns its base URL.
-func service(t *testing.T) string {
+// startActs runs a real acts in a folder of its own and returns its base URL.
+func startActs(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -75,8 +75,8 @@ func get[T any](t *testing.T, url string) (status int, value T) {
 	return resp.StatusCode, value
 }
 
-func TestPeopleReadVoteAndPost(t *testing.T) {
-	base := service(t)
+func TestVisitsReadVoteAndPost(t *testing.T) {
+	base := startActs(t)
 	var out bytes.Buffer
 	err := run(t.Context(), []string{"-addr", base, "-rate", "200", "-requests", "600", "-for", "60s", "-keep", "-photo", "2000"}, &out)
 	if err != nil {
@@ -92,8 +92,8 @@ func TestPeopleReadVoteAndPost(t *testing.T) {
 	}
 }
 
-func TestTakesAwayWhatItMade(t *testing.T) {
-	base := service(t)
+func TestRunDeletesItsData(t *testing.T) {
+	base := startActs(t)
 	if err := run(t.Context(), []string{"-addr", base, "-rate", "200", "-requests", "150"}, io.Discard); err != nil {
 		t.Fatal(err)
 	}
@@ -105,8 +105,8 @@ func TestTakesAwayWhatItMade(t *testing.T) {
 	}
 }
 
-func TestEndsInTime(t *testing.T) {
-	base := service(t)
+func TestRunStopsAfterDuration(t *testing.T) {
+	base := startActs(t)
 	start := time.Now()
 	if err := run(t.Context(), []string{"-addr", base, "-rate", "50", "-for", "1s"}, io.Discard); err != nil {
 		t.Fatal(err)
@@ -116,21 +116,21 @@ func TestEndsInTime(t *testing.T) {
 	}
 }
 
-// TestSettlingEndsInTime: a service that does not answer holds a run up no longer than -for,
+// TestSetupAndCleanupAreTimeLimited: a service that does not answer holds a run up no longer than -for,
 // and clearing up no longer than its own limit.
-func TestSettlingEndsInTime(t *testing.T) {
+func TestSetupAndCleanupAreTimeLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Default()
 		c.For, c.Users, c.Categories, c.Requests = 10*time.Second, 1000, 1000, 3000
 		start := time.Now()
-		town, err := newDataset(c, start)
+		data, err := newDataset(c, start)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var asked atomic.Int64
+		var requests atomic.Int64
 		v := newVisitor(c, start)
-		v.http.Transport = answer(func(r *http.Request) (*http.Response, error) {
-			if asked.Add(1); r.Method == http.MethodDelete {
+		v.http.Transport = roundTripFunc(func(r *http.Request) (*http.Response, error) {
+			if requests.Add(1); r.Method == http.MethodDelete {
 				<-r.Context().Done()
 				return nil, r.Context().Err()
 			}
@@ -141,15 +141,15 @@ func TestSettlingEndsInTime(t *testing.T) {
 				return nil, r.Context().Err()
 			}
 		})
-		if err := generateLoad(t.Context(), c, town, v, io.Discard); err == nil || !strings.Contains(err.Error(), "-for 10s was over") {
+		if err := generateLoad(t.Context(), c, data, v, io.Discard); err == nil || !strings.Contains(err.Error(), "-for 10s was over") {
 			t.Errorf("error %v", err)
 		}
-		if took, n := time.Since(start), asked.Load(); took > c.For || n < 90 || n > 101 {
+		if took, n := time.Since(start), requests.Load(); took > c.For || n < 90 || n > 101 {
 			t.Errorf("took %s and %d requests", took, n)
 		}
-		town.users, town.categories = town.users[:3], town.categories[:3]
+		data.users, data.categories = data.users[:3], data.categories[:3]
 		start = time.Now()
-		if err := cleanUp(t.Context(), c, town, v); err == nil || strings.Count(err.Error(), "\n") > 0 {
+		if err := cleanUp(t.Context(), c, data, v); err == nil || strings.Count(err.Error(), "\n") > 0 {
 			t.Errorf("nothing was removed; it says, not in one line: %v", err)
 		}
 		if took := time.Since(start); took > cleanupTimeout {
@@ -158,11 +158,11 @@ func TestSettlingEndsInTime(t *testing.T) {
 	})
 }
 
-type answer func(*http.Request) (*http.Response, error)
+type roundTripFunc func(*http.Request) (*http.Response, error)
 
-func (f answer) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-func TestFailuresAreToldAndCounted(t *testing.T) {
+func TestFailuresAreReportedAndCounted(t *testing.T) {
 	var n atomic.Int64
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && n.Add(1)%2 == 0 {
@@ -180,7 +180,7 @@ func TestFailuresAreToldAndCounted(t *testing.T) {
 	}
 }
 
-func TestNobodyThere(t *testing.T) {
+func TestUnreachableServiceIsReported(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -193,7 +193,7 @@ func TestNobodyThere(t *testing.T) {
 	}
 }
 
-func TestFaultyFlagsAreAllNamed(t *testing.T) {
+func TestAllInvalidFlagsAreReported(t *testing.T) {
 	err := run(t.Context(), []string{"-addr", "127.0.0.1:80", "-rate", "0", "-burst", "0.5", "-for", "48h", "-requests", "0", "-people", "0", "-skew", "1", "-photo", "1", "-users", "1000"}, io.Discard)
 	if err == nil {
 		t.Fatal("accepted")
@@ -205,7 +205,7 @@ func TestFaultyFlagsAreAllNamed(t *testing.T) {
 	}
 }
 
-func TestPaceHasItsMeanAndItsBursts(t *testing.T) {
+func TestArrivalsMatchMeanRateAndBurstShare(t *testing.T) {
 	c := Default()
 	p := newArrivalProcess(c)
 	const end = 10_000 * time.Second
@@ -243,7 +243,7 @@ func TestCategoriesAreZipf(t *testing.T) {
 	}
 }
 
-func TestPhotoIsAJPEGOfItsSize(t *testing.T) {
+func TestPhotoIsJPEGOfRequestedSize(t *testing.T) {
 	for _, size := range []int{2 << 10, 40 << 10, 300 << 10} {
 		b, err := generatePhoto(size, 1)
 		if err != nil {
@@ -258,7 +258,7 @@ func TestPhotoIsAJPEGOfItsSize(t *testing.T) {
 	}
 }
 
-func TestHistogram(t *testing.T) {
+func TestHistogramQuantiles(t *testing.T) {
 	var h histogram
 	for i := range 1000 {
 		h.add(time.Duration(i+1) * time.Millisecond)

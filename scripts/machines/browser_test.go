@@ -15,14 +15,14 @@ import (
 	"orch/scripts/machines"
 )
 
-// patience is when somebody in front of a page that does not come loads it again.
-const patience = 5 * time.Second
+// pageTimeout is when somebody in front of a page that does not come loads it again.
+const pageTimeout = 5 * time.Second
 
-// opened has a browser open a page through a machine. What it returns is for when that is lost: it
+// openBrowser has a browser open a page through a machine. What it returns is for when that is lost: it
 // tells how long people wait then. Without -v, or without Chromium here, nobody looks.
-func (s *story) opened(through *machines.Machine) (look func()) {
+func (s *scenario) openBrowser(through *machines.Machine) (measure func()) {
 	s.t.Helper()
-	program, err := exec.LookPath("chromium-headless-shell")
+	binary, err := exec.LookPath("chromium-headless-shell")
 	if err != nil || !testing.Verbose() {
 		return func() {}
 	}
@@ -33,13 +33,13 @@ func (s *story) opened(through *machines.Machine) (look func()) {
 		}
 	}
 	dir := s.t.TempDir()
-	under := filepath.Join(dir, "chromium")
+	wrapper := filepath.Join(dir, "chromium")
 	s.must(errors.Join(
 		os.WriteFile(filepath.Join(dir, "hosts"), []byte(hosts), 0o644),
-		os.WriteFile(under, fmt.Appendf(nil, "#!/bin/sh\nexec unshare --mount sh -c 'mount --bind %s/hosts /etc/hosts && exec \"$0\" \"$@\"' %s \"$@\"\n", dir, program), 0o755),
+		os.WriteFile(wrapper, fmt.Appendf(nil, "#!/bin/sh\nexec unshare --mount sh -c 'mount --bind %s/hosts /etc/hosts && exec \"$0\" \"$@\"' %s \"$@\"\n", dir, binary), 0o755),
 	))
 	browser := func() context.Context {
-		ctx, end := chromedp.NewExecAllocator(s.ctx, append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(under), chromedp.NoSandbox, chromedp.UserDataDir(s.t.TempDir()))...)
+		ctx, end := chromedp.NewExecAllocator(s.ctx, append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(wrapper), chromedp.NoSandbox, chromedp.UserDataDir(s.t.TempDir()))...)
 		s.t.Cleanup(end)
 		ctx, end = chromedp.NewContext(ctx)
 		s.t.Cleanup(func() {
@@ -50,19 +50,19 @@ func (s *story) opened(through *machines.Machine) (look func()) {
 		return ctx
 	}
 	open := browser()
-	s.page(open, "a browser")
+	s.loadPage(open, "a browser")
 	return func() {
-		s.page(browser(), "a new browser after the loss")
-		s.page(open, "the one that was open")
+		s.loadPage(browser(), "a new browser after the loss")
+		s.loadPage(open, "the one that was open")
 	}
 }
 
-// page has somebody load one until it is there.
-func (s *story) page(browser context.Context, who string) {
+// loadPage has somebody load one until it is there.
+func (s *scenario) loadPage(browser context.Context, who string) {
 	s.t.Helper()
-	loads, began := 0, time.Now()
-	s.until(func() error {
-		ctx, end := context.WithTimeout(browser, patience)
+	loads, start := 0, time.Now()
+	s.waitFor(func() error {
+		ctx, end := context.WithTimeout(browser, pageTimeout)
 		defer end()
 		loads++
 		r, err := chromedp.Run(ctx, chromedp.NavigateResponse("http://roams.example.com/"))
@@ -70,7 +70,7 @@ func (s *story) page(browser context.Context, who string) {
 			err = errors.New("the browser got no response")
 		}
 		if err == nil {
-			s.t.Logf("%s: the page is there after %.1f s, by %s, loaded %d times", who, time.Since(began).Seconds(), r.RemoteIPAddress, loads)
+			s.t.Logf("%s: the page is there after %.1f s, by %s, loaded %d times", who, time.Since(start).Seconds(), r.RemoteIPAddress, loads)
 		}
 		return err
 	})

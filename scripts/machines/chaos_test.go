@@ -8,21 +8,21 @@ import (
 	"orch/scripts/machines"
 )
 
-// breaks runs cases of chaos on the machines, which it finds as `make chaos` does, with the same
+// runChaosCases runs cases of chaos on the machines, which it finds as `make chaos` does, with the same
 // schedules each time.
-func (s *story) breaks(names ...string) {
+func (s *scenario) runChaosCases(names ...string) {
 	s.t.Helper()
 	found, err := machines.Find(s.ctx, s.Name)
 	s.must(err)
 	if !slices.EqualFunc(found.Machines, s.Machines, func(a, b *machines.Machine) bool { return a.Name == b.Name && a.Instance == b.Instance && a.IP == b.IP }) {
 		s.t.Fatalf("found %v, want %v", found.Machines, s.Machines)
 	}
-	ground, err := chaos.Prepare(s.ctx, found, "../..", s.t.TempDir())
+	harness, err := chaos.Prepare(s.ctx, found, "../..", s.t.TempDir())
 	s.must(err)
 	for _, name := range names {
 		c, err := chaos.CaseByName(name)
 		s.must(err)
-		record, err := ground.Run(s.ctx, c, 1, s.t.Logf)
+		record, err := harness.Run(s.ctx, c, 1, s.t.Logf)
 		s.must(err)
 		result := chaos.Evaluate(c, record)
 		var table strings.Builder
@@ -31,6 +31,6 @@ func (s *story) breaks(names ...string) {
 		if len(result.Findings) > 0 {
 			s.t.Errorf("%s has broken a promise", name)
 		}
-		s.done(name)
+		s.logProgress(name)
 	}
 }

@@ -37,9 +37,9 @@ if journalctl -u orchd | grep 'unset environment variable'; then exit 1; fi`
 
 // pullAfterDockerLogin checks that orchd, under its packaged unit, uses what a plain `docker login`
 // has stored, and sees nothing else of root's home.
-func (s *story) pullAfterDockerLogin() {
+func (s *scenario) pullAfterDockerLogin() {
 	s.t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
 	s.must(err)
-	s.on(s.Machines[0], fmt.Sprintf(dockerLogin, hash))
+	s.runOn(s.Machines[0], fmt.Sprintf(dockerLogin, hash))
 }

@@ -32,30 +32,30 @@ setcap cap_net_bind_service=ep team/tool`
 )
 
 // moveVolume moves the volume of a running service between two machines, under the packaged units.
-func (s *story) moveVolume() {
+func (s *scenario) moveVolume() {
 	s.t.Helper()
-	s.on(s.Machines[0], applyStore)
-	before, err := rows(s.ctx, s.Machines[0], "store")
+	s.runOn(s.Machines[0], applyStore)
+	before, err := listRows(s.ctx, s.Machines[0], "store")
 	s.must(err)
 	source := s.Machines[slices.IndexFunc(s.Machines, func(m *machines.Machine) bool { return m.Instance == before[0].Node })]
-	target := s.other(source.Instance)
-	s.on(source, writeSpecialFiles)
+	target := s.otherMachine(source.Instance)
+	s.runOn(source, writeSpecialFiles)
 	s.expectOutput(source, listSpecialFiles, specialFiles)
 
-	s.on(source, "orchctl volume move store "+target.Instance+" --wait 3m")
+	s.runOn(source, "orchctl volume move store "+target.Instance+" --wait 3m")
 	s.expectOutput(target, listSpecialFiles, specialFiles)
-	s.until(func() error {
-		after, err := rows(s.ctx, target, "store")
+	s.waitFor(func() error {
+		after, err := listRows(s.ctx, target, "store")
 		if err == nil && (len(after) != 1 || after[0].Node != target.Instance || !after[0].Status) {
 			err = fmt.Errorf("containers of store = %+v, want a healthy one on %s", after, target.Instance)
 		}
 		return err
 	})
 
-	s.on(source, "orchctl delete --yes store")
+	s.runOn(source, "orchctl delete --yes store")
 }
 
-func (s *story) expectOutput(m *machines.Machine, command, want string) {
+func (s *scenario) expectOutput(m *machines.Machine, command, want string) {
 	s.t.Helper()
 	got, err := m.Exec(s.ctx, command)
 	if err != nil || strings.TrimSpace(got) != want {

@@ -13,37 +13,37 @@ import (
 	"orch/scripts/local"
 )
 
-// few is large enough that what does not grow with the rows counts for little.
-const few = 100
+// fewRows is large enough that what does not grow with the rows counts for little.
+const fewRows = 100
 
 // No pass of the leader goes through more than n log n statements as the rows grow. They are
 // counted, so that the speed of the machine is no matter.
-func TestNoPassGrowsFaster(t *testing.T) {
-	program := filepath.Join(t.TempDir(), "simulate")
-	build := exec.Command("go", "build", "-cover", "-covermode=atomic", "-coverpkg=orch/fsm,orch/agent/control,orch/scripts/bench/leader", "-o", program, ".")
+func TestPassesGrowAtMostNLogN(t *testing.T) {
+	binary := filepath.Join(t.TempDir(), "simulate")
+	build := exec.Command("go", "build", "-cover", "-covermode=atomic", "-coverpkg=orch/fsm,orch/agent/control,orch/scripts/bench/leader", "-o", binary, ".")
 	build.Env = local.Static()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
-	before, after := steps(t, program, few), steps(t, program, maxRows)
+	before, after := countStatements(t, binary, fewRows), countStatements(t, binary, maxRows)
 	if len(before) == 0 || len(before) != len(after) {
-		t.Fatalf("%d passes with %d rows, %d with %d", len(before), few, len(after), maxRows)
+		t.Fatalf("%d passes with %d rows, %d with %d", len(before), fewRows, len(after), maxRows)
 	}
-	limit := maxRows * math.Log(maxRows) / (few * math.Log(few))
+	limit := maxRows * math.Log(maxRows) / (fewRows * math.Log(fewRows))
 	for pass, n := range after {
 		if before[pass] == 0 {
 			t.Errorf("%s: nothing was counted", pass)
 		} else if grown := float64(n) / float64(before[pass]); grown > limit {
-			t.Errorf("%s: %d statements with %d rows, %d with %d: %.1f times as many; n log n is %.1f", pass, before[pass], few, n, maxRows, grown, limit)
+			t.Errorf("%s: %d statements with %d rows, %d with %d: %.1f times as many; n log n is %.1f", pass, before[pass], fewRows, n, maxRows, grown, limit)
 		}
 	}
 }
 
-// steps returns how many statements each pass has gone through.
-func steps(t *testing.T, program string, rows int) map[string]uint64 {
+// countStatements returns how many statements each pass has gone through.
+func countStatements(t *testing.T, binary string, rows int) map[string]uint64 {
 	t.Helper()
 	dir := t.TempDir()
-	run := exec.Command(program, "-steps", dir, "-rows", fmt.Sprint(rows))
+	run := exec.Command(binary, "-steps", dir, "-rows", fmt.Sprint(rows))
 	run.Env = append(os.Environ(), "GOCOVERDIR="+t.TempDir())
 	if out, err := run.CombinedOutput(); err != nil {
 		t.Fatalf("count with %d rows: %v\n%s", rows, err, out)
@@ -59,16 +59,16 @@ func steps(t *testing.T, program string, rows int) map[string]uint64 {
 	out := map[string]uint64{}
 	for _, p := range passes {
 		text := filepath.Join(t.TempDir(), "counts")
-		if said, err := exec.Command(strings.TrimSpace(string(reader)), "textfmt", "-i", filepath.Join(dir, p.Name()), "-o", text).CombinedOutput(); err != nil {
-			t.Fatalf("read the counts: %v\n%s", err, said)
+		if output, err := exec.Command(strings.TrimSpace(string(reader)), "textfmt", "-i", filepath.Join(dir, p.Name()), "-o", text).CombinedOutput(); err != nil {
+			t.Fatalf("read the counts: %v\n%s", err, output)
 		}
-		out[p.Name()] = sum(t, text)
+		out[p.Name()] = sumStatementCounts(t, text)
 	}
 	return out
 }
 
-// sum reads lines of "FILE:FROM,TO STATEMENTS COUNT".
-func sum(t *testing.T, path string) (total uint64) {
+// sumStatementCounts reads lines of "FILE:FROM,TO STATEMENTS COUNT".
+func sumStatementCounts(t *testing.T, path string) (total uint64) {
 	t.Helper()
 	f, err := os.Open(path)
 	if err != nil {

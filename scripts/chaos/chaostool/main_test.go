@@ -13,9 +13,9 @@ import (
 	"orch/scripts/chaos/observed"
 )
 
-// TestVisit: a client tells of each request, of those that fail too, and lets go of a machine that
+// TestClientsReportEveryRequest: a client tells of each request, of those that fail too, and lets go of a machine that
 // is lost, with what is in flight there.
-func TestVisit(t *testing.T) {
+func TestClientsReportEveryRequest(t *testing.T) {
 	held := make(chan struct{})
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Orch-Container", "chaos/1")
@@ -24,20 +24,20 @@ func TestVisit(t *testing.T) {
 			http.Error(w, "no such host", http.StatusNotFound)
 		}
 	}
-	well := httptest.NewServer(http.HandlerFunc(serve))
-	defer well.Close()
+	healthy := httptest.NewServer(http.HandlerFunc(serve))
+	defer healthy.Close()
 	hangs := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-held }))
 	defer hangs.Close()
 	defer close(held)
 
-	visits := func(host string, enough func(observed.Request) bool, commands ...string) {
+	expectReport := func(host string, matches func(observed.Request) bool, commands ...string) {
 		t.Helper()
 		in, command := io.Pipe()
-		out, told := io.Pipe()
+		out, stdout := io.Pipe()
 		done := make(chan error, 1)
 		go func() {
-			done <- run(t.Context(), []string{"visit", host}, in, told)
-			told.Close()
+			done <- run(t.Context(), []string{"visit", host}, in, stdout)
+			stdout.Close()
 		}()
 		for _, o := range commands {
 			io.WriteString(command, o+"\n")
@@ -48,7 +48,7 @@ func TestVisit(t *testing.T) {
 			if err := lines.Decode(&r); err != nil {
 				t.Fatalf("it ended, and has not told what was to come: %v", err)
 			}
-			if enough(r) {
+			if matches(r) {
 				break
 			}
 		}
@@ -58,42 +58,42 @@ func TestVisit(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	a, b := strings.TrimPrefix(well.URL, "http://"), strings.TrimPrefix(hangs.URL, "http://")
-	visits("chaos.example.com", func(r observed.Request) bool {
+	a, b := strings.TrimPrefix(healthy.URL, "http://"), strings.TrimPrefix(hangs.URL, "http://")
+	expectReport("chaos.example.com", func(r observed.Request) bool {
 		return r.To == a && r.Code == 200 && !r.Failed() && r.Container == "chaos/1" && r.Turn == "5 leased" && r.Took > 0
 	}, a)
-	visits("other.example.com", func(r observed.Request) bool { return strings.Contains(r.Fault, "404 Not Found: no such host") }, a)
-	visits("chaos.example.com", func(r observed.Request) bool { return r.To == b && r.Fault == observed.FaultMachineLost }, a+" "+b, a)
+	expectReport("other.example.com", func(r observed.Request) bool { return strings.Contains(r.Fault, "404 Not Found: no such host") }, a)
+	expectReport("chaos.example.com", func(r observed.Request) bool { return r.To == b && r.Fault == observed.FaultMachineLost }, a+" "+b, a)
 }
 
-// TestPress: a load is one only where the proxy bears it.
-func TestPress(t *testing.T) {
-	var asked atomic.Int64
+// TestStressLoadNeedsLastingConnections: a load is one only where the proxy bears it.
+func TestStressLoadNeedsLastingConnections(t *testing.T) {
+	var requests atomic.Int64
 	serve := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked.Add(1)
+		requests.Add(1)
 		io.Copy(io.Discard, r.Body)
 	}))
 	defer serve.Close()
-	refuse := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Connection", "close") }))
-	defer refuse.Close()
+	closing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Connection", "close") }))
+	defer closing.Close()
 	for kind, l := range stressLoads {
 		l.connections = 10
-		before := asked.Load()
+		before := requests.Load()
 		if err := l.run(t.Context(), serve.Listener.Addr().String(), "chaos.example.com", 3*time.Second); err != nil {
 			t.Errorf("%s: %v", kind, err)
 		}
-		if n := asked.Load() - before; n < 10 {
+		if n := requests.Load() - before; n < 10 {
 			t.Errorf("%s: %d requests by 10 clients", kind, n)
 		}
 	}
-	if err := (stressLoad{10, requestInLoop}).run(t.Context(), refuse.Listener.Addr().String(), "chaos.example.com", time.Second); err == nil {
+	if err := (stressLoad{10, requestInLoop}).run(t.Context(), closing.Listener.Addr().String(), "chaos.example.com", time.Second); err == nil {
 		t.Error("a server that closes every connection bore it")
 	}
 }
 
-func TestUsage(t *testing.T) {
-	for says, args := range map[string][]string{"usage": {"visit"}, `"much"`: {"press", "much", "127.0.0.1:1", "h", "1s"}} {
-		if err := run(t.Context(), args, strings.NewReader(""), io.Discard); err == nil || !strings.Contains(err.Error(), says) {
+func TestInvalidArgumentsAreRejected(t *testing.T) {
+	for want, args := range map[string][]string{"usage": {"visit"}, `"much"`: {"press", "much", "127.0.0.1:1", "h", "1s"}} {
+		if err := run(t.Context(), args, strings.NewReader(""), io.Discard); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v", args, err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"orch/scripts/chaos"
 )
 
-func TestOrders(t *testing.T) {
+func TestParseArgs(t *testing.T) {
 	all := len(chaos.Cases())
 	for _, c := range []struct {
 		args  []string

@@ -96,7 +96,7 @@ func (n *fakeRoute53) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	w.WriteMsg(m)
 }
 
-func (n *fakeRoute53) lookup(q dns.Question) (answer []dns.RR, code int) {
+func (n *fakeRoute53) lookup(q dns.Question) (records []dns.RR, code int) {
 	var all, healthy []dns.RR
 	code = dns.RcodeNameError
 	for _, r := range n.records {

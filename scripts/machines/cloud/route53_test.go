@@ -13,9 +13,9 @@ import (
 	"github.com/miekg/dns"
 )
 
-// TestNames: the records of the module mean the machines that answer, as docs/install.md says: one
+// TestDNSReturnsOnlyHealthyMachines: the records of the module mean the machines that answer, as docs/install.md says: one
 // that does not leaves the name after half a minute.
-func TestNames(t *testing.T) {
+func TestDNSReturnsOnlyHealthyMachines(t *testing.T) {
 	source, err := os.ReadFile("../../../deploy/aws/dns.tf")
 	if err != nil {
 		t.Fatal(err)
@@ -25,9 +25,9 @@ func TestNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	means := func(name string, kind uint16) (ips []string, code int) {
-		answer, code := n.lookup(dns.Question{Name: name, Qtype: kind, Qclass: dns.ClassINET})
-		for _, a := range answer {
+	resolve := func(name string, kind uint16) (ips []string, code int) {
+		records, code := n.lookup(dns.Question{Name: name, Qtype: kind, Qclass: dns.ClassINET})
+		for _, a := range records {
 			ips = append(ips, a.(*dns.A).A.String())
 		}
 		slices.Sort(ips)
@@ -49,7 +49,7 @@ func TestNames(t *testing.T) {
 			t.Helper()
 			time.Sleep(wait)
 			synctest.Wait()
-			if got, code := means("Acts.example.com.", dns.TypeA); code != dns.RcodeSuccess || !slices.Equal(got, want) {
+			if got, code := resolve("Acts.example.com.", dns.TypeA); code != dns.RcodeSuccess || !slices.Equal(got, want) {
 				t.Errorf("%s: it means %v, %s; want %v", what, got, dns.RcodeToString[code], want)
 			}
 		}
@@ -69,7 +69,7 @@ func TestNames(t *testing.T) {
 		kind uint16
 		code int
 	}{{"acts.example.com.", dns.TypeAAAA, dns.RcodeSuccess}, {"example.org.", dns.TypeA, dns.RcodeNameError}} {
-		if ips, code := means(q.name, q.kind); len(ips) > 0 || code != q.code {
+		if ips, code := resolve(q.name, q.kind); len(ips) > 0 || code != q.code {
 			t.Errorf("%s %s: %v, %s", dns.TypeToString[q.kind], q.name, ips, dns.RcodeToString[code])
 		}
 	}

@@ -10,13 +10,13 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestHealsWhateverEndsAContainer: killed, removed, paused or stopped by somebody
+// TestExternallyStoppedContainerIsReplaced: killed, removed, paused or stopped by somebody
 // else, a container is replaced on its port by a new one.
-func TestHealsWhateverEndsAContainer(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 1, spec(2, 10)+"health: {silence: 2s}\n")
+func TestExternallyStoppedContainerIsReplaced(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 1, actsSpec(2, 10)+"health: {silence: 2s}\n")
 	n := c.Nodes[0]
-	rows, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 2)
+	rows, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 			if _, err := testcluster.Docker(ctx, append(fault, old)...); err != nil {
 				t.Fatal(err)
 			}
-			rows[1] = replaced(t, ctx, n, rows[1])
+			rows[1] = waitForReplacement(t, ctx, n, rows[1])
 			if id := containerIDs(t, ctx, rows[1:])[0]; id == old {
 				t.Errorf("container %s was started again, want a new one", id)
 			}
@@ -34,7 +34,7 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 				return
 			}
 			// They are kept when the old one is gone, which may be after the new one serves.
-			if err := testcluster.Poll(within(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
+			if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
 				out, err := n.Ctl(ctx, "logs", "acts", "--previous")
 				ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": refused)") // a slow engine says the first later
 				if err != nil || !strings.Contains(out, "acts/2 | ") || !ended {
@@ -46,26 +46,26 @@ func TestHealsWhateverEndsAContainer(t *testing.T) {
 			}
 		})
 	}
-	if now, err := n.WaitHealthy(within(t, ctx, 10*time.Second), 2); err != nil || now[0].Generation != rows[0].Generation {
+	if now, err := n.WaitHealthy(stepContext(t, ctx, 10*time.Second), 2); err != nil || now[0].Generation != rows[0].Generation {
 		t.Errorf("the other row was touched: %+v, %v", now, err)
 	}
 }
 
-// TestDyingContainerBacksOff: a container that ends at each start waits longer
+// TestCrashLoopBacksOff: a container that ends at each start waits longer
 // and longer, says why in ps, and harms nothing else.
-func TestDyingContainerBacksOff(t *testing.T) {
-	mostlyWaits(t)
-	c, ctx := cluster(t, 1, spec(1, 10))
+func TestCrashLoopBacksOff(t *testing.T) {
+	runParallelIdle(t)
+	c, ctx := startCluster(t, 1, actsSpec(1, 10))
 	n := c.Nodes[0]
-	if _, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 1); err != nil {
+	if _, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	apply(t, c, n, "dying", `name: dying
+	applySpec(t, c, n, "dying", `name: dying
 image: IMAGE
 command: ["--no-such-flag"]
 routes: ["/dying"]
 `)
-	row := rowWith(t, n, within(t, ctx, 40*time.Second), "dying", func(r testcluster.Row) error {
+	row := waitForRow(t, n, stepContext(t, ctx, 40*time.Second), "dying", func(r testcluster.Row) error {
 		if r.Generation < 3 || !strings.Contains(r.Reason, "exit") {
 			return fmt.Errorf("%+v", r)
 		}
@@ -90,11 +90,11 @@ routes: ["/dying"]
 	}
 }
 
-// TestMissingImageSaysWhy: the row names the image and waits.
-func TestMissingImageSaysWhy(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 1, "name: ghost\nimage: ghost:never-built\n")
-	row := rowWith(t, c.Nodes[0], within(t, ctx, 30*time.Second), "ghost", func(r testcluster.Row) error {
+// TestMissingImageIsReported: the row names the image and waits.
+func TestMissingImageIsReported(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 1, "name: ghost\nimage: ghost:never-built\n")
+	row := waitForRow(t, c.Nodes[0], stepContext(t, ctx, 30*time.Second), "ghost", func(r testcluster.Row) error {
 		if !strings.Contains(r.Reason, "ghost:never-built") {
 			return fmt.Errorf("%+v", r)
 		}
@@ -105,19 +105,19 @@ func TestMissingImageSaysWhy(t *testing.T) {
 	}
 }
 
-// TestTakenPort: somebody else listens on the port; the next one is used and the
+// TestOccupiedPortIsSkipped: somebody else listens on the port; the next one is used and the
 // event says so.
-func TestTakenPort(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 1, "")
+func TestOccupiedPortIsSkipped(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 1, "")
 	n := c.Nodes[0]
 	l, err := net.Listen("tcp", net.JoinHostPort(n.IP, "8000"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	apply(t, c, n, "acts", spec(1, 10))
-	rows, err := n.WaitHealthy(within(t, ctx, 30*time.Second), 1)
+	applySpec(t, c, n, "acts", actsSpec(1, 10))
+	rows, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 1)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,22 +18,22 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// person runs orchctl as somebody on another machine: with a home of their own and no
+// remoteUser runs orchctl as somebody on another machine: with a home of their own and no
 // socket.
-type person struct{ home string }
+type remoteUser struct{ home string }
 
-func (p person) ctl(ctx context.Context, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(programs.Dir, "orchctl"), args...)
+func (p remoteUser) ctl(ctx context.Context, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, filepath.Join(binaries.Dir, "orchctl"), args...)
 	cmd.Env = []string{"HOME=" + p.home, "XDG_CONFIG_HOME=" + p.home}
 	cmd.Dir = p.home
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-// granted is a person with a role, who has logged in.
-func granted(t *testing.T, ctx context.Context, by *testcluster.Node, name, role string) person {
+// grantAndLogIn is a person with a role, who has logged in.
+func grantAndLogIn(t *testing.T, ctx context.Context, by *testcluster.Node, name, role string) remoteUser {
 	t.Helper()
-	p := person{t.TempDir()}
+	p := remoteUser{t.TempDir()}
 	bundle := filepath.Join(p.home, name+".bundle")
 	if out, err := by.Ctl(ctx, "grant", name, "--role", role, "--out", bundle); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -47,18 +47,18 @@ func granted(t *testing.T, ctx context.Context, by *testcluster.Node, name, role
 	return p
 }
 
-// TestRoles over the network: each may do what its role says, at every node, and is shut
+// TestRolesAreEnforced over the network: each may do what its role says, at every node, and is shut
 // out at once when it is revoked. Every change says who asked for it.
-func TestRoles(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(1, 10))
+func TestRolesAreEnforced(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(1, 10))
 	n1, n2 := c.Nodes[0], c.Nodes[1]
-	if _, err := n1.WaitHealthy(within(t, ctx, 30*time.Second), 1); err != nil {
+	if _, err := n1.WaitHealthy(stepContext(t, ctx, 30*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	people := map[string]person{}
+	users := map[string]remoteUser{}
 	for _, role := range []string{"read", "deploy", "admin"} {
-		people[role] = granted(t, ctx, n1, "p-"+role, role)
+		users[role] = grantAndLogIn(t, ctx, n1, "p-"+role, role)
 	}
 	for _, x := range []struct {
 		args []string
@@ -72,28 +72,28 @@ func TestRoles(t *testing.T) {
 		{[]string{"drain", "n3", "--deadline", "10s"}, "admin"},
 		{[]string{"undrain", "n3"}, "admin"},
 	} {
-		for role, p := range people {
+		for role, p := range users {
 			out, err := p.ctl(ctx, append([]string{"--addr", n2.IP + ":7480"}, x.args...)...)
 			if may := slices.Contains(strings.Fields(x.may), role); (err == nil) != may || !may && !strings.Contains(out, "orchctl grant p-"+role) {
 				t.Errorf("%s: %v: %v, %s", role, x.args, err, out)
 			}
 		}
 	}
-	for ttl, says := range map[string]string{"8784h": time.Now().Add(8784 * time.Hour).Local().Format(time.DateOnly), "8785h": "give between 1m and 8784h"} {
-		if out, _ := n1.Ctl(ctx, "grant", "longest", "--role", "read", "--ttl", ttl, "--out", filepath.Join(t.TempDir(), "b")); !strings.Contains(out, says) {
-			t.Errorf("--ttl %s is answered by %q, want %q", ttl, out, says)
+	for ttl, want := range map[string]string{"8784h": time.Now().Add(8784 * time.Hour).Local().Format(time.DateOnly), "8785h": "give between 1m and 8784h"} {
+		if out, _ := n1.Ctl(ctx, "grant", "longest", "--role", "read", "--ttl", ttl, "--out", filepath.Join(t.TempDir(), "b")); !strings.Contains(out, want) {
+			t.Errorf("--ttl %s is answered by %q, want %q", ttl, out, want)
 		}
 	}
-	stranger := person{t.TempDir()}
-	if out, err := stranger.ctl(ctx, "--addr", n1.IP+":7480", "ps"); err == nil || !strings.Contains(out, "orchctl login") {
+	outsider := remoteUser{t.TempDir()}
+	if out, err := outsider.ctl(ctx, "--addr", n1.IP+":7480", "ps"); err == nil || !strings.Contains(out, "orchctl login") {
 		t.Errorf("a stranger: %v, %s", err, out)
 	}
-	if out, err := people["admin"].ctl(ctx, "revoke", "p-deploy"); err != nil {
+	if out, err := users["admin"].ctl(ctx, "revoke", "p-deploy"); err != nil {
 		t.Fatal(out)
 	}
-	err := testcluster.Poll(within(t, ctx, 10*time.Second), 20*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error {
 		for _, n := range c.Nodes {
-			if out, err := people["deploy"].ctl(ctx, "--addr", n.IP+":7480", "ps"); err == nil || !strings.Contains(out, "no grant") {
+			if out, err := users["deploy"].ctl(ctx, "--addr", n.IP+":7480", "ps"); err == nil || !strings.Contains(out, "no grant") {
 				return fmt.Errorf("revoked, and let in by %s: %s", n.ID, out)
 			}
 		}
@@ -102,7 +102,7 @@ func TestRoles(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	out, err := people["read"].ctl(ctx, "events")
+	out, err := users["read"].ctl(ctx, "events")
 	if err != nil {
 		t.Fatal(out)
 	}
@@ -113,13 +113,13 @@ func TestRoles(t *testing.T) {
 	}
 }
 
-// TestTokens: what is wrong with one is said, and a join that was cut off costs no
+// TestJoinTokenErrors: what is wrong with one is said, and a join that was cut off costs no
 // second use.
-func TestTokens(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 1, "")
+func TestJoinTokenErrors(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 1, "")
 	n1 := c.Nodes[0]
-	other := testcluster.New(programs, filepath.Join(c.Dir, "o"), 1).Nodes[0]
+	other := testcluster.New(binaries, filepath.Join(c.Dir, "o"), 1).Nodes[0]
 	other.ID = "n1"
 	t.Cleanup(other.Kill)
 	if err := other.Start(ctx); err != nil {
@@ -140,13 +140,13 @@ func TestTokens(t *testing.T) {
 		}
 		return strings.TrimSpace(out)
 	}
-	void := rotate()
+	superseded := rotate()
 	expired := rotate("--ttl", "1s")
 	joiner := testcluster.AddNode(c, "n2", strings.TrimSuffix(n1.IP, ".1")+".2")
 	if err := joiner.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	refused := func(name, token, want string) {
+	expectRejected := func(name, token, want string) {
 		t.Helper()
 		out, err := joiner.JoinWithToken(ctx, n1, token)
 		if err == nil || !strings.Contains(out, want) {
@@ -156,7 +156,7 @@ func TestTokens(t *testing.T) {
 			t.Errorf("%s: the token is shown: %s", name, out)
 		}
 	}
-	err = testcluster.Poll(within(t, ctx, 20*time.Second), 200*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 200*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "token", "show")
 		if err == nil && !strings.Contains(out, "void") {
 			err = fmt.Errorf("it is still valid: %s", out)
@@ -166,13 +166,13 @@ func TestTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused("expired", expired, "expired")
+	expectRejected("expired", expired, "expired")
 	good := rotate("--uses", "1")
-	refused("none", "", "orchctl token show")
-	refused("cut short", good[:70], "copy all of the line")
-	refused("a wrong letter", good[:40]+flip(good[40])+good[41:], "copy it again")
-	refused("void", void, "not the one that is valid")
-	refused("of another cluster", foreign, "not of the cluster that made the token")
+	expectRejected("none", "", "orchctl token show")
+	expectRejected("cut short", good[:70], "copy all of the line")
+	expectRejected("a wrong letter", good[:40]+differentLetter(good[40])+good[41:], "copy it again")
+	expectRejected("void", superseded, "not the one that is valid")
+	expectRejected("of another cluster", foreign, "not of the cluster that made the token")
 	// It is let in, and can not keep what it is given.
 	block := filepath.Join(joiner.Dir, "data", "node.json")
 	if err := os.MkdirAll(filepath.Join(block, "x"), 0o700); err != nil {
@@ -204,20 +204,20 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-func flip(c byte) string {
+func differentLetter(c byte) string {
 	if c == 'a' {
 		return "b"
 	}
 	return "a"
 }
 
-// TestRemovedNode is shut out at once though it is alive, says so and ends; the others go
+// TestRemovedNodeIsExcluded is shut out at once though it is alive, says so and ends; the others go
 // on without a failed request, and it may join anew.
-func TestRemovedNode(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(3, 3))
+func TestRemovedNodeIsExcluded(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(3, 3))
 	n1, gone := c.Nodes[0], c.Nodes[2]
-	if _, err := n1.WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := n1.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := n1.Ctl(ctx, "transfer", n1.ID); err != nil && !strings.Contains(out, "knows no new leader") {
@@ -229,7 +229,7 @@ func TestRemovedNode(t *testing.T) {
 	if out, err := n1.Ctl(ctx, "remove", gone.ID, "--force"); err != nil {
 		t.Fatal(out)
 	}
-	err := testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		if gone.Running() {
 			return fmt.Errorf("the removed node goes on: %s", gone.Log(3))
 		}
@@ -241,7 +241,7 @@ func TestRemovedNode(t *testing.T) {
 	if log := gone.Log(20); !strings.Contains(log, "set aside") {
 		t.Errorf("it does not say what it did:\n%s", log)
 	}
-	err = testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := n1.WaitHealthy(ctx, 3)
 		for _, r := range rows {
 			if r.Node == gone.ID {
@@ -254,7 +254,7 @@ func TestRemovedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The gossip key that it knew is exchanged, without anybody asking.
-	err = testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "events")
 		if err == nil && !strings.Contains(out, "the old gossip key is gone") {
 			err = fmt.Errorf("%s", out)
@@ -276,14 +276,14 @@ func TestRemovedNode(t *testing.T) {
 // certificate of the new CA, a bundle of the old one is refused and says why, and nodes
 // still join.
 func TestCARotatesUnderLoad(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(3, 3), "--profile=cloud") // as in TestSiege
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(3, 3), "--profile=cloud") // as in TestClusterSurvivesHostileTraffic
 	n1 := c.Nodes[0]
-	if _, err := n1.WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
+	if _, err := n1.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
-	p := granted(t, ctx, n1, "bob", "read")
-	before := term(t, ctx, n1)
+	p := grantAndLogIn(t, ctx, n1, "bob", "read")
+	before := raftTerm(t, ctx, n1)
 	load, stop := context.WithCancel(ctx)
 	var l testcluster.Load
 	ended := make(chan struct{})
@@ -295,7 +295,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 		t.Fatal(out)
 	}
 	issuers := map[string]bool{}
-	err := testcluster.Poll(within(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		clear(issuers)
 		for _, n := range c.Nodes {
 			out, err := n.Ctl(ctx, "trust", "-o", "json")
@@ -328,13 +328,13 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	if failed := l.Failures(); len(failed) > 0 || l.OK.Load() < 100 {
 		t.Errorf("%d requests, %d failed: %+v", l.OK.Load(), len(failed), failed)
 	}
-	if after := term(t, ctx, n1); after != before {
+	if after := raftTerm(t, ctx, n1); after != before {
 		t.Errorf("the leader was lost: term %d, then %d", before, after)
 	}
 	if out, err := p.ctl(ctx, "ps"); err == nil || !strings.Contains(out, "orchctl grant bob --role read") {
 		t.Errorf("a bundle of the old CA: %v, %s", err, out)
 	}
-	p = granted(t, ctx, n1, "bob", "read")
+	p = grantAndLogIn(t, ctx, n1, "bob", "read")
 	if out, err := p.ctl(ctx, "ps"); err != nil {
 		t.Error(out)
 	}
@@ -347,7 +347,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	}
 }
 
-func term(t *testing.T, ctx context.Context, n *testcluster.Node) uint64 {
+func raftTerm(t *testing.T, ctx context.Context, n *testcluster.Node) uint64 {
 	t.Helper()
 	s, err := n.Status(ctx)
 	if err != nil {
@@ -356,17 +356,17 @@ func term(t *testing.T, ctx context.Context, n *testcluster.Node) uint64 {
 	return s.Term
 }
 
-// TestSecretsStaySecret: a secret value reaches its container and nothing else: no file of
+// TestSecretsDoNotLeak: a secret value reaches its container and nothing else: no file of
 // a node, no log, no answer, no snapshot, no process's arguments.
-func TestSecretsStaySecret(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, withSecret(spec(2, 2), secret))
+func TestSecretsDoNotLeak(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, withSecret(actsSpec(2, 2), secretValue))
 	n1 := c.Nodes[0]
-	rows, err := n1.WaitHealthy(within(t, ctx, 60*time.Second), 2)
+	rows, err := n1.WaitHealthy(stepContext(t, ctx, 60*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	given(t, ctx, rows[0], "ACTS_X="+secret)
+	checkEnv(t, ctx, rows[0], "ACTS_X="+secretValue)
 	file := filepath.Join(c.Dir, "kept.snap")
 	if out, err := n1.Ctl(ctx, "snapshot", "save", file); err != nil {
 		t.Fatal(out)
@@ -375,7 +375,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secrets := map[string][]byte{"the value": []byte(secret), "the token": []byte(strings.TrimSpace(token))}
+	secrets := map[string][]byte{"the value": []byte(secretValue), "the token": []byte(strings.TrimSpace(token))}
 	for _, name := range []string{"cluster.key", "gossip.keys"} {
 		b, err := os.ReadFile(filepath.Join(n1.Dir, "data", name))
 		if err != nil {
@@ -434,11 +434,11 @@ func TestSecretsStaySecret(t *testing.T) {
 	if err != nil || !strings.Contains(same, "othing") {
 		t.Errorf("the same again: %v, %s", err, same)
 	}
-	path, err := c.WriteSpec("other", withSecret(spec(2, 2), secret+"-2"))
+	path, err := c.WriteSpec("other", withSecret(actsSpec(2, 2), secretValue+"-2"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := n1.Ctl(ctx, "apply", "--dry-run", "-f", path); err != nil || !strings.Contains(out, "secret_env.ACTS_X") || strings.Contains(out, secret) || strings.Contains(out, "sealed:") {
+	if out, err := n1.Ctl(ctx, "apply", "--dry-run", "-f", path); err != nil || !strings.Contains(out, "secret_env.ACTS_X") || strings.Contains(out, secretValue) || strings.Contains(out, "sealed:") {
 		t.Errorf("another value: %v, %s", err, out)
 	}
 }

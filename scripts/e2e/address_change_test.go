@@ -10,13 +10,13 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestNodeComesBackElsewhere: a machine reboots with another IP. Its node is found
+// TestNodeRestartsWithNewAddress: a machine reboots with another IP. Its node is found
 // again, votes again, and its containers answer at the new address, with nothing typed.
 // Then a new node takes the address that was left.
-func TestNodeComesBackElsewhere(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(3, 3))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3); err != nil {
+func TestNodeRestartsWithNewAddress(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(3, 3))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	n, old := c.Nodes[2], c.Nodes[2].IP
@@ -25,7 +25,7 @@ func TestNodeComesBackElsewhere(t *testing.T) {
 	if err := n.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Poll(within(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {
 		out, err := c.Nodes[0].Ctl(ctx, "nodes", "-o", "json")
 		if err != nil {
 			return err
@@ -44,7 +44,7 @@ func TestNodeComesBackElsewhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 3)
+	rows, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}

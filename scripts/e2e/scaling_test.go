@@ -9,12 +9,12 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestEqualShares: 30,000 GETs over three nodes give each container its share,
+// TestRoundRobinSpreadsRequestsEvenly: 30,000 GETs over three nodes give each container its share,
 // ± 7 by leased turns and ± 1 by exact ones.
-func TestEqualShares(t *testing.T) {
-	c, ctx := cluster(t, 3, spec(5, 5)+"turn: exact\n")
+func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
+	c, ctx := startCluster(t, 3, actsSpec(5, 5)+"turn: exact\n")
 	for _, n := range c.Nodes {
-		if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 5); err != nil {
+		if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 5); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -24,9 +24,9 @@ func TestEqualShares(t *testing.T) {
 		slack int
 	}{{"exact", 3_000, 1}, {"leased", 30_000, 7}} { // the stricter one first: no turn of another kind comes between
 		t.Run(mode.turn, func(t *testing.T) {
-			apply(t, c, c.Nodes[0], "acts", spec(5, 5)+"turn: "+mode.turn+"\n")
-			serving(t, c)
-			load := burst(t, ctx, c, mode.total)
+			applySpec(t, c, c.Nodes[0], "acts", actsSpec(5, 5)+"turn: "+mode.turn+"\n")
+			waitUntilServing(t, c)
+			load := burstWithClusterTurns(t, ctx, c, mode.total)
 			// A turn that a slow disk keeps for over a second is taken here instead, and its own
 			// is a gap: both may be of one container.
 			slack := mode.slack + 2*int(load.Local.Load())
@@ -43,9 +43,9 @@ func TestEqualShares(t *testing.T) {
 	}
 }
 
-// burst is a load whose turns are the cluster's but for a few. Where other work starves the
+// burstWithClusterTurns is a load whose turns are the cluster's but for a few. Where other work starves the
 // leader, nodes take more turns of their own, which say nothing of the shares: then another one.
-func burst(t *testing.T, ctx context.Context, c *testcluster.Cluster, total int) *testcluster.Load {
+func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Cluster, total int) *testcluster.Load {
 	t.Helper()
 	for range 5 {
 		load := new(testcluster.Load)
@@ -62,26 +62,26 @@ func burst(t *testing.T, ctx context.Context, c *testcluster.Cluster, total int)
 	return nil
 }
 
-// TestScalesByTheCount follows the original's rule: 20 requests in a burst make two
+// TestAutoscalingFollowsRequestCount follows the original's rule: 20 requests in a burst make two
 // containers, 65 make four, and the count outlives the leader.
-func TestScalesByTheCount(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(1, 10)+"uncounted: [/api/v1/_health]\n")
+func TestAutoscalingFollowsRequestCount(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(1, 10)+"uncounted: [/api/v1/_health]\n")
 	n := c.Nodes[0]
-	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
+	if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
+	waitUntilServing(t, c)
 	var load testcluster.Load
 	load.Burst(ctx, c.Nodes, "/api/v1/categories", 20)
-	rows, err := n.WaitHealthy(within(t, ctx, 20*time.Second), 2)
+	rows, err := n.WaitHealthy(stepContext(t, ctx, 20*time.Second), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if rows[0].Port != 8000 || rows[1].Port != 8001 {
 		t.Errorf("ports %d and %d, want 8000 and 8001", rows[0].Port, rows[1].Port)
 	}
-	leader, err := c.Leader(within(t, ctx, 10*time.Second))
+	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestScalesByTheCount(t *testing.T) {
 		}
 	}
 	load.Burst(ctx, alive, "/api/v1/categories", 45)
-	err = testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		s, err := alive[0].Status(ctx)
 		if err != nil {
 			return err
@@ -111,16 +111,16 @@ func TestScalesByTheCount(t *testing.T) {
 	}
 }
 
-// TestScaleByHandLosesNothing: five, then one, then automatic, under load.
-func TestScaleByHandLosesNothing(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(1, 10)+"uncounted: [/]\n")
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
+// TestManualScalingFailsNoRequest: five, then one, then automatic, under load.
+func TestManualScalingFailsNoRequest(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(1, 10)+"uncounted: [/]\n")
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	serving(t, c)
-	load := start(ctx, c)
-	defer load.end()
+	waitUntilServing(t, c)
+	load := startLoad(ctx, c)
+	defer load.stop()
 	for _, want := range []string{"5", "1", "3", "auto"} {
 		if _, err := c.Nodes[2].Ctl(ctx, "scale", "acts", want); err != nil {
 			t.Fatal(err)
@@ -129,11 +129,11 @@ func TestScaleByHandLosesNothing(t *testing.T) {
 		if want != "auto" {
 			fmt.Sscan(want, &n)
 		}
-		if _, err := c.Nodes[1].WaitHealthy(within(t, ctx, 40*time.Second), n); err != nil {
+		if _, err := c.Nodes[1].WaitHealthy(stepContext(t, ctx, 40*time.Second), n); err != nil {
 			t.Fatalf("scale %s: %v", want, err)
 		}
 	}
-	load.end()
+	load.stop()
 	if f := load.Failures(); len(f) > 0 {
 		t.Errorf("%d of %d requests failed: %v", len(f), load.OK.Load(), f)
 	}
@@ -142,11 +142,11 @@ func TestScaleByHandLosesNothing(t *testing.T) {
 	}
 }
 
-// serving waits until every node answers on its public port.
-func serving(t *testing.T, c *testcluster.Cluster) {
+// waitUntilServing waits until every node answers on its public port.
+func waitUntilServing(t *testing.T, c *testcluster.Cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		err := testcluster.Poll(within(t, t.Context(), 30*time.Second), 20*time.Millisecond, func() error {
+		err := testcluster.Poll(stepContext(t, t.Context(), 30*time.Second), 20*time.Millisecond, func() error {
 			resp, err := c.HTTP.Get(n.URL("/"))
 			if err != nil {
 				return err

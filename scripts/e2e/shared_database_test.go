@@ -18,35 +18,35 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestPhotosOfAllNodes: containers on three nodes share nothing but a PostgreSQL. A photo that
+// TestPhotosAreSharedThroughPostgres: containers on three nodes share nothing but a PostgreSQL. A photo that
 // was shared through one node is read through each and from every container, also when the
 // node of the first container is gone.
-func TestPhotosOfAllNodes(t *testing.T) {
-	works(t)
-	if programs.Engine != "docker" {
+func TestPhotosAreSharedThroughPostgres(t *testing.T) {
+	runParallel(t)
+	if binaries.Engine != "docker" {
 		t.Skip("a container that is lost with its node is Docker's")
 	}
 	db := local.NewPostgres(t)
-	c, ctx := clusterOf(t, 3, "", func(n *testcluster.Node) { n.ExtraArgs = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })
+	c, ctx := startClusterWith(t, 3, "", func(n *testcluster.Node) { n.ExtraArgs = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })
 	// The one volume has the server's socket: nodes on loopback have no address for containers.
 	socket := filepath.Join(db.Dir, "volumes", "database")
 	if err := errors.Join(os.Chmod(db.Dir, 0o711), os.MkdirAll(socket, 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	const name = ".s.PGSQL.5432"
-	if err := testcluster.Poll(within(t, ctx, 30*time.Second), 50*time.Millisecond, func() error { return os.Link(filepath.Join(db.Dir, name), filepath.Join(socket, name)) }); err != nil {
+	if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error { return os.Link(filepath.Join(db.Dir, name), filepath.Join(socket, name)) }); err != nil {
 		t.Fatal(err)
 	}
-	yaml := strings.Replace(movable(3, 3), "env: {ACTS_DATA: /tmp}", "env: {ACTS_DATA: /tmp, ACTS_PHOTOS: database}\nsecret_env: {ACTS_DATABASE: '"+db.DSN("/database")+"'}\nvolumes: [{name: database, target: /database, if_lost: begin}]", 1)
-	apply(t, c, c.Nodes[0], "acts", yaml)
+	yaml := strings.Replace(statelessSpec(3, 3), "env: {ACTS_DATA: /tmp}", "env: {ACTS_DATA: /tmp, ACTS_PHOTOS: database}\nsecret_env: {ACTS_DATABASE: '"+db.DSN("/database")+"'}\nvolumes: [{name: database, target: /database, if_lost: begin}]", 1)
+	applySpec(t, c, c.Nodes[0], "acts", yaml)
 
 	photo := bytes.Repeat([]byte("a good deed "), 100_000)
-	serving(t, c)
-	send(t, ctx, c, "/api/v1/users", `{"username":"ann","password":"0123456789abcdef0123456789abcdef01234567"}`)
-	send(t, ctx, c, "/api/v1/categories", `["green"]`)
-	send(t, ctx, c, "/api/v1/acts", `{"actId":1,"username":"ann","timestamp":"28-02-2019:05-04-03","caption":"","categoryName":"green","imgB64":"`+base64.StdEncoding.EncodeToString(photo)+`"}`)
+	waitUntilServing(t, c)
+	mustPost(t, ctx, c, "/api/v1/users", `{"username":"ann","password":"0123456789abcdef0123456789abcdef01234567"}`)
+	mustPost(t, ctx, c, "/api/v1/categories", `["green"]`)
+	mustPost(t, ctx, c, "/api/v1/acts", `{"actId":1,"username":"ann","timestamp":"28-02-2019:05-04-03","caption":"","categoryName":"green","imgB64":"`+base64.StdEncoding.EncodeToString(photo)+`"}`)
 
-	rows := seenBy(t, ctx, c, c.Nodes, photo)
+	rows := readPhotoFromAll(t, ctx, c, c.Nodes, photo)
 	lost := rows[0].Node
 	ids := containerIDs(t, ctx, rowsOn(rows, lost))
 	var left []*testcluster.Node
@@ -60,7 +60,7 @@ func TestPhotosOfAllNodes(t *testing.T) {
 	if _, err := testcluster.Docker(ctx, append([]string{"rm", "-f"}, ids...)...); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Poll(within(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := left[0].PS(ctx)
 		if on := rowsOn(rows, lost); len(on) > 0 {
 			return fmt.Errorf("%+v is on a node that is gone", on)
@@ -70,10 +70,10 @@ func TestPhotosOfAllNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	seenBy(t, ctx, c, left, photo)
+	readPhotoFromAll(t, ctx, c, left, photo)
 }
 
-func send(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, body string) {
+func mustPost(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.Nodes[0].URL(path), strings.NewReader(body))
 	if err != nil {
@@ -84,21 +84,21 @@ func send(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, body 
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if said, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusCreated {
-		t.Fatalf("POST %s: %s %s", path, resp.Status, said)
+	if output, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusCreated {
+		t.Fatalf("POST %s: %s %s", path, resp.Status, output)
 	}
 }
 
-// seenBy reads the photo through each of the nodes until each of three containers has given
+// readPhotoFromAll reads the photo through each of the nodes until each of three containers has given
 // it out, and returns their rows.
-func seenBy(t *testing.T, ctx context.Context, c *testcluster.Cluster, through []*testcluster.Node, photo []byte) []testcluster.Row {
+func readPhotoFromAll(t *testing.T, ctx context.Context, c *testcluster.Cluster, through []*testcluster.Node, photo []byte) []testcluster.Row {
 	t.Helper()
-	rows, err := through[0].WaitHealthy(within(t, ctx, 60*time.Second), 3)
+	rows, err := through[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	by := map[string]bool{}
-	err = testcluster.Poll(within(t, ctx, 30*time.Second), 10*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 10*time.Millisecond, func() error {
 		for _, n := range through {
 			resp, err := c.HTTP.Get(n.URL("/api/v1/acts/1/image"))
 			if err != nil {

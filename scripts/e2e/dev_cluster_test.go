@@ -21,19 +21,19 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// tryout is a cluster to try as people have one: by two commands, in a clone or installed.
-type tryout struct {
+// devCluster is a cluster to try as people have one: by two commands, in a clone or installed.
+type devCluster struct {
 	t        *testing.T
-	top      string // folder that all of it is in
-	dir      string // where they type
+	rootDir  string // folder that all of it is in
+	workDir  string // where they type
 	up, down []string
 	env      []string
-	folder   string // of the cluster
+	stateDir string // of the cluster
 	urls     []string
 }
 
 // newClone is a checkout as `make up` sees it, with the programs built.
-func newClone(t *testing.T, engine string, nodes int) *tryout {
+func newClone(t *testing.T, engine string, nodes int) *devCluster {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "up") // a socket's path is short
 	if err != nil {
@@ -43,51 +43,51 @@ func newClone(t *testing.T, engine string, nodes int) *tryout {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec = regexp.MustCompile(`(?m)^image: .*`).ReplaceAll(spec, []byte("image: "+programs.Image))
+	spec = regexp.MustCompile(`(?m)^image: .*`).ReplaceAll(spec, []byte("image: "+binaries.Image))
 	makefile, err := os.ReadFile("../../Makefile")
 	err = errors.Join(err, os.Mkdir(filepath.Join(dir, "bin"), 0o755), os.Mkdir(filepath.Join(dir, "deploy"), 0o755),
 		os.WriteFile(filepath.Join(dir, "deploy/acts.yaml"), spec, 0o644), os.WriteFile(filepath.Join(dir, "Makefile"), makefile, 0o644))
 	do := []string{"make", "-s", "-o", "image"}
 	for _, name := range []string{"orchd", "orchctl", "acts"} {
-		err = errors.Join(err, os.Link(filepath.Join(programs.Dir, name), filepath.Join(dir, "bin", name)))
+		err = errors.Join(err, os.Link(filepath.Join(binaries.Dir, name), filepath.Join(dir, "bin", name)))
 		do = append(do, "-o", "bin/"+name)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	x := &tryout{t: t, top: dir, dir: dir, up: append(do, "up"), down: append(slices.Clone(do), "down"), folder: filepath.Join(dir, "run"),
+	x := &devCluster{t: t, rootDir: dir, workDir: dir, up: append(do, "up"), down: append(slices.Clone(do), "down"), stateDir: filepath.Join(dir, "run"),
 		env: append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+testcluster.ReserveNetwork())}
-	x.endsWithTest()
+	x.registerCleanup()
 	return x
 }
 
-// endsWithTest takes down what is left, and removes all of it.
-func (x *tryout) endsWithTest() {
+// registerCleanup takes down what is left, and removes all of it.
+func (x *devCluster) registerCleanup() {
 	x.t.Cleanup(func() {
 		if out, err := x.run(x.down); err != nil {
 			x.t.Errorf("%v\n%s", err, out)
 			return // what is left is needed to take it down by hand
 		}
-		os.RemoveAll(x.top)
+		os.RemoveAll(x.rootDir)
 	})
 }
 
-func (x *tryout) run(command []string) (string, error) {
+func (x *devCluster) run(command []string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Dir, cmd.Env = x.dir, x.env
+	cmd.Dir, cmd.Env = x.workDir, x.env
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
 // start types the first command, and returns what it says; each address that it prints has to
 // answer, at once.
-func (x *tryout) start() string {
+func (x *devCluster) start() string {
 	x.t.Helper()
 	out, err := x.run(x.up)
 	if err != nil {
-		logs, _ := filepath.Glob(filepath.Join(x.folder, "node*/orchd.log"))
+		logs, _ := filepath.Glob(filepath.Join(x.stateDir, "node*/orchd.log"))
 		for _, path := range logs {
 			log, _ := os.ReadFile(path)
 			out += fmt.Sprintf("\n%s:\n%s", path, log[max(0, len(log)-6000):])
@@ -118,9 +118,9 @@ func (x *tryout) start() string {
 	return out
 }
 
-func (x *tryout) pid(node int) int {
+func (x *devCluster) pid(node int) int {
 	x.t.Helper()
-	b, err := os.ReadFile(filepath.Join(x.folder, fmt.Sprintf("node%d/pid", node)))
+	b, err := os.ReadFile(filepath.Join(x.stateDir, fmt.Sprintf("node%d/pid", node)))
 	if err != nil {
 		x.t.Fatal(err)
 	}
@@ -134,9 +134,9 @@ func (x *tryout) pid(node int) int {
 // TestUpAndDown: the two commands of the README, on the Docker Engine and where there is
 // none; what up has made, up again leaves alone or mends, and down ends.
 func TestUpAndDown(t *testing.T) {
-	works(t)
+	runParallel(t)
 	engines := map[string]int{"process": 2}
-	if programs.Engine == "docker" {
+	if binaries.Engine == "docker" {
 		engines["docker"] = 3
 	}
 	for engine, nodes := range engines {
@@ -155,13 +155,13 @@ func TestUpAndDown(t *testing.T) {
 			if x.pid(1) != first || x.pid(nodes) == last {
 				t.Errorf("after the loss of the last node: n1 was %d, is %d; the last was %d, is %d", first, x.pid(1), last, x.pid(nodes))
 			}
-			x.end(engine)
+			x.stopAndCheck(engine)
 		})
 	}
 }
 
 // checkOneLocation fails unless the nodes know that they share their volume directory.
-func (x *tryout) checkOneLocation(nodes int) {
+func (x *devCluster) checkOneLocation(nodes int) {
 	x.t.Helper()
 	out, err := x.run([]string{"bin/orchctl", "--addr", "run/node1/orchd.sock", "nodes", "-o", "json"})
 	var listed []struct {
@@ -180,13 +180,13 @@ func (x *tryout) checkOneLocation(nodes int) {
 // TestActsSurvivesLossOfVolumeOwner: under `make up`, acts spreads over the nodes although its
 // volume has scope cluster, and needs none of them in particular.
 func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
-	works(t)
+	runParallel(t)
 	x := newClone(t, "process", 3)
 	x.start()
-	ctx := within(t, t.Context(), time.Minute)
+	ctx := stepContext(t, t.Context(), time.Minute)
 	nodes := map[string]*testcluster.Node{}
 	for _, number := range []string{"1", "2", "3"} {
-		nodes["n"+number] = &testcluster.Node{Socket: filepath.Join(x.folder, "node"+number, "orchd.sock")}
+		nodes["n"+number] = &testcluster.Node{Socket: filepath.Join(x.stateDir, "node"+number, "orchd.sock")}
 	}
 	rows, err := nodes["n1"].WaitHealthy(ctx, 1)
 	if err != nil {
@@ -196,8 +196,8 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 	if owner == survivor {
 		survivor = "n1"
 	}
-	ctl := func(words ...string) error {
-		if out, err := x.run(append([]string{"bin/orchctl", "--addr", nodes[survivor].Socket}, words...)); err != nil {
+	ctl := func(args ...string) error {
+		if out, err := x.run(append([]string{"bin/orchctl", "--addr", nodes[survivor].Socket}, args...)); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
@@ -245,10 +245,10 @@ func nodesOfRows(rows []testcluster.Row) []string {
 	return slices.Compact(nodes)
 }
 
-// end types the second command, after which nothing is left.
-func (x *tryout) end(engine string) {
+// stopAndCheck types the second command, after which nothing is left.
+func (x *devCluster) stopAndCheck(engine string) {
 	x.t.Helper()
-	identity, err := os.ReadFile(filepath.Join(x.folder, "node1/data/node.json"))
+	identity, err := os.ReadFile(filepath.Join(x.stateDir, "node1/data/node.json"))
 	if err != nil {
 		x.t.Fatal(err)
 	}
@@ -256,7 +256,7 @@ func (x *tryout) end(engine string) {
 	if m == nil {
 		x.t.Fatalf("no cluster in node.json: %s", identity)
 	}
-	x.nothingAfterDown()
+	x.checkDownLeavesNothing()
 	if engine != "docker" {
 		return
 	}
@@ -266,38 +266,38 @@ func (x *tryout) end(engine string) {
 	}
 }
 
-// nothingAfterDown: neither the folder nor a process of a program that lies in it or beside
+// checkDownLeavesNothing: neither the folder nor a process of a program that lies in it or beside
 // it, which containers are too where there is no Docker Engine.
-func (x *tryout) nothingAfterDown() {
+func (x *devCluster) checkDownLeavesNothing() {
 	x.t.Helper()
 	if out, err := x.run(x.down); err != nil {
 		x.t.Fatalf("%v\n%s", err, out)
 	}
-	if _, err := os.Stat(x.folder); !errors.Is(err, fs.ErrNotExist) {
-		x.t.Errorf("%s is there after down: %v", x.folder, err)
+	if _, err := os.Stat(x.stateDir); !errors.Is(err, fs.ErrNotExist) {
+		x.t.Errorf("%s is there after down: %v", x.stateDir, err)
 	}
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil || len(all) == 0 {
 		x.t.Fatalf("%v: no process in /proc", err)
 	}
 	for _, path := range all {
-		if line, err := os.ReadFile(path); err == nil && strings.Contains(string(line), x.top) {
+		if line, err := os.ReadFile(path); err == nil && strings.Contains(string(line), x.rootDir) {
 			x.t.Errorf("after down %s is %q", path, line)
 		}
 	}
 }
 
-// TestHalfUp: what up has begun when it is killed, down ends.
-func TestHalfUp(t *testing.T) {
-	works(t)
+// TestDownCleansUpInterruptedUp: what up has begun when it is killed, down ends.
+func TestDownCleansUpInterruptedUp(t *testing.T) {
+	runParallel(t)
 	x := newClone(t, "process", 3)
 	up := exec.CommandContext(t.Context(), "bin/orchctl", "dev", "up", "--engine", "process", "--network", testcluster.ReserveNetwork())
-	up.Dir = x.dir
+	up.Dir = x.workDir
 	if err := up.Start(); err != nil {
 		t.Fatal(err)
 	}
-	err := testcluster.Poll(within(t, t.Context(), 20*time.Second), time.Millisecond, func() error {
-		_, err := os.Stat(filepath.Join(x.folder, "node2/pid"))
+	err := testcluster.Poll(stepContext(t, t.Context(), 20*time.Second), time.Millisecond, func() error {
+		_, err := os.Stat(filepath.Join(x.stateDir, "node2/pid"))
 		return err
 	})
 	up.Process.Kill()
@@ -305,18 +305,18 @@ func TestHalfUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x.nothingAfterDown()
+	x.checkDownLeavesNothing()
 }
 
-// TestUpAfterARecovery: a node that the cluster went on without joins it anew, and who has a
+// TestUpAfterRecover: a node that the cluster went on without joins it anew, and who has a
 // service of his own where acts was keeps it.
-func TestUpAfterARecovery(t *testing.T) {
-	works(t)
+func TestUpAfterRecover(t *testing.T) {
+	runParallel(t)
 	x := newClone(t, "process", 2)
 	x.start()
-	types := func(words ...string) string {
+	ctl := func(args ...string) string {
 		t.Helper()
-		out, err := x.run(append([]string{"bin/orchctl", "--addr", "run/node2/orchd.sock"}, words...))
+		out, err := x.run(append([]string{"bin/orchctl", "--addr", "run/node2/orchd.sock"}, args...))
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
@@ -334,26 +334,26 @@ func TestUpAfterARecovery(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	types("delete", "acts", "--yes")
-	own, err := os.ReadFile(filepath.Join(x.dir, "deploy/acts.yaml"))
+	ctl("delete", "acts", "--yes")
+	own, err := os.ReadFile(filepath.Join(x.workDir, "deploy/acts.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := strings.NewReplacer("name: acts\nimage", "name: own\nimage", "rollout:\n", "rollout:\n  steady: 1s\n").Replace(string(own))
-	if err := os.WriteFile(filepath.Join(x.dir, "own.yaml"), []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(x.workDir, "own.yaml"), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	types("apply", "--yes", "--wait", "1m", "-f", "own.yaml")
+	ctl("apply", "--yes", "--wait", "1m", "-f", "own.yaml")
 	out := x.start()
 	for _, want := range []string{"went on without node n1", "acts is not applied: "} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)
 		}
 	}
-	if out := types("nodes"); strings.Count(out, "alive") != 2 {
+	if out := ctl("nodes"); strings.Count(out, "alive") != 2 {
 		t.Errorf("%s", out)
 	}
-	if out := types("ps"); strings.Contains(out, "acts/") {
+	if out := ctl("ps"); strings.Contains(out, "acts/") {
 		t.Errorf("%s", out)
 	}
 }

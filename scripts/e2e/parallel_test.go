@@ -9,29 +9,29 @@ import (
 // place of their own: with -parallel alone, which knows no order, they idle in the others' places
 // or are left for last.
 var (
-	working = make(chan struct{}, 3)
-	waiting = make(chan struct{}, 1)
+	busySlots = make(chan struct{}, 3)
+	idleSlots = make(chan struct{}, 1)
 )
 
-// works has a test run beside others.
-func works(t *testing.T) {
+// runParallel has a test run beside others.
+func runParallel(t *testing.T) {
 	t.Helper()
-	takePlace(t, working)
+	acquireSlot(t, busySlots)
 }
 
-// mostlyWaits is works for a test that spends its time waiting for a timer of the product.
-func mostlyWaits(t *testing.T) {
+// runParallelIdle is works for a test that spends its time waiting for a timer of the product.
+func runParallelIdle(t *testing.T) {
 	t.Helper()
-	takePlace(t, waiting)
+	acquireSlot(t, idleSlots)
 }
 
-func takePlace(t *testing.T, places chan struct{}) {
+func acquireSlot(t *testing.T, slots chan struct{}) {
 	t.Helper()
 	t.Parallel()
-	places <- struct{}{}
+	slots <- struct{}{}
 	began := time.Now()
 	t.Cleanup(func() {
 		t.Logf("took %.1f s once it had its place", time.Since(began).Seconds())
-		<-places
+		<-slots
 	})
 }

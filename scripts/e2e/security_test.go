@@ -27,8 +27,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// listening are the TCP addresses at which a process listens, by the kernel's own tables.
-func listening(t *testing.T, pid int) []string {
+// listenAddrs are the TCP addresses at which a process listens, by the kernel's own tables.
+func listenAddrs(t *testing.T, pid int) []string {
 	t.Helper()
 	fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	if err != nil {
@@ -64,9 +64,9 @@ func listening(t *testing.T, pid int) []string {
 	return out
 }
 
-// probe sends bytes to an address from another one, and returns what comes back until the
+// sendRaw sends bytes to an address from another one, and returns what comes back until the
 // other side is silent for a moment or has closed.
-func probe(t *testing.T, from net.IP, addr string, what []byte) []byte {
+func sendRaw(t *testing.T, from net.IP, addr string, what []byte) []byte {
 	t.Helper()
 	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}, Timeout: 5 * time.Second}).Dial("tcp", addr)
 	if err != nil {
@@ -79,8 +79,8 @@ func probe(t *testing.T, from net.IP, addr string, what []byte) []byte {
 	return b
 }
 
-// answered speaks HTTP over TLS with a certificate, and returns the status; 0 is none.
-func answered(from net.IP, addr string, config *tls.Config, method, path string) int {
+// statusOverTLS speaks HTTP over TLS with a certificate, and returns the status; 0 is none.
+func statusOverTLS(from net.IP, addr string, config *tls.Config, method, path string) int {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
 		d := tls.Dialer{NetDialer: &net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}, Config: config}
 		return d.DialContext(ctx, "tcp", addr)
@@ -98,9 +98,9 @@ func answered(from net.IP, addr string, config *tls.Config, method, path string)
 	return resp.StatusCode
 }
 
-// stranger is TLS with a certificate that somebody has made for themselves, which trusts
+// selfSignedTLS is TLS with a certificate that somebody has made for themselves, which trusts
 // whatever answers.
-func stranger(t *testing.T) *tls.Config {
+func selfSignedTLS(t *testing.T) *tls.Config {
 	t.Helper()
 	key, err := pki.NewKey()
 	if err != nil {
@@ -114,8 +114,8 @@ func stranger(t *testing.T) *tls.Config {
 	return c
 }
 
-// foreign is TLS with a certificate of a cluster of that name, whose CA is another's.
-func foreign(t *testing.T, cluster, node string) *tls.Config {
+// foreignCATLS is TLS with a certificate of a cluster of that name, whose CA is another's.
+func foreignCATLS(t *testing.T, cluster, node string) *tls.Config {
 	t.Helper()
 	ca, err := pki.NewCA(cluster, time.Now())
 	if err != nil {
@@ -133,13 +133,13 @@ func foreign(t *testing.T, cluster, node string) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}}
 }
 
-// TestNothingAnswersStrangers but the proxy: every port on which a node listens, asked
+// TestOnlyProxyServesUnauthenticatedClients but the proxy: every port on which a node listens, asked
 // from another address in every way that needs no certificate of the cluster.
-func TestNothingAnswersStrangers(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 2, spec(1, 1))
+func TestOnlyProxyServesUnauthenticatedClients(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 2, actsSpec(1, 1))
 	n := c.Nodes[0]
-	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 1); err != nil {
+	if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
 	s, err := n.Status(ctx)
@@ -147,9 +147,9 @@ func TestNothingAnswersStrangers(t *testing.T) {
 		t.Fatal(err)
 	}
 	from := net.ParseIP("127.99.99.99")
-	noise := make([]byte, 2048)
-	rand.Read(noise)
-	ports := listening(t, n.Pid())
+	garbage := make([]byte, 2048)
+	rand.Read(garbage)
+	ports := listenAddrs(t, n.Pid())
 	if len(ports) < 5 {
 		t.Fatalf("only %v are listened on", ports)
 	}
@@ -161,7 +161,7 @@ func TestNothingAnswersStrangers(t *testing.T) {
 		case strings.HasPrefix(host, "169.254."): // this machine and its containers are no strangers there; others do not come in (agent/firewall)
 			continue
 		case addr == public:
-			if b := probe(t, from, addr, get); !bytes.HasPrefix(b, []byte("HTTP/1.1 ")) {
+			if b := sendRaw(t, from, addr, get); !bytes.HasPrefix(b, []byte("HTTP/1.1 ")) {
 				t.Errorf("the proxy says %q", b)
 			}
 			continue
@@ -171,37 +171,37 @@ func TestNothingAnswersStrangers(t *testing.T) {
 			}
 			continue
 		}
-		for name, what := range map[string][]byte{"HTTP": get, "noise": noise, "a head of HTTP/2": []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "zeros": make([]byte, 512)} {
+		for name, what := range map[string][]byte{"HTTP": get, "noise": garbage, "a head of HTTP/2": []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "zeros": make([]byte, 512)} {
 			// TLS may say that this is none of its kind: an alert is 7 bytes.
-			if b := probe(t, from, addr, what); len(b) > 7 {
+			if b := sendRaw(t, from, addr, what); len(b) > 7 {
 				t.Errorf("%s answers %s with %q", addr, name, b)
 			}
 		}
 		for _, path := range []string{"/v1/ps", "/v1/status", "/v1/trust", "/v1/token", "/v1/snapshot", "/v1/logs?service=acts", "/v1/node/report", "/metrics", "/"} {
 			for name, config := range map[string]*tls.Config{
 				"no certificate":                       {MinVersion: tls.VersionTLS13, InsecureSkipVerify: true},
-				"one of another cluster":               foreign(t, strings.Repeat("ab", 16), "n2"),
-				"one of another CA, with our own name": foreign(t, s.ClusterID, "n2"),
+				"one of another cluster":               foreignCATLS(t, strings.Repeat("ab", 16), "n2"),
+				"one of another CA, with our own name": foreignCATLS(t, s.ClusterID, "n2"),
 			} {
-				if code := answered(from, addr, config, "GET", path); code != 0 {
+				if code := statusOverTLS(from, addr, config, "GET", path); code != 0 {
 					t.Errorf("%s%s with %s: %d", addr, path, name, code)
 				}
 			}
 			// Who has made one alone is told why it is not enough; Raft does not even do that.
-			if code := answered(from, addr, stranger(t), "GET", path); code != 0 && (code != 403 && code != 404 || port != "7480") {
+			if code := statusOverTLS(from, addr, selfSignedTLS(t), "GET", path); code != 0 && (code != 403 && code != 404 || port != "7480") {
 				t.Errorf("%s%s with a certificate of one's own: %d", addr, path, code)
 			}
 		}
 		for _, path := range []string{"/v1/propose", "/v1/services", "/v1/init", "/v1/people", "/v1/suspect"} {
-			if code := answered(from, addr, stranger(t), "POST", path); code != 0 && code != 403 {
+			if code := statusOverTLS(from, addr, selfSignedTLS(t), "POST", path); code != 0 && code != 403 {
 				t.Errorf("POST %s%s with a certificate of one's own: %d", addr, path, code)
 			}
 		}
 	}
 }
 
-// metrics are a node's, as text.
-func metrics(n *testcluster.Node) (string, error) {
+// scrapeMetrics are a node's, as text.
+func scrapeMetrics(n *testcluster.Node) (string, error) {
 	resp, err := http.Get("http://" + net.JoinHostPort(n.IP, "7483") + "/metrics")
 	if err != nil {
 		return "", err
@@ -211,10 +211,10 @@ func metrics(n *testcluster.Node) (string, error) {
 	return string(b), err
 }
 
-// metric reads one number of a node's metrics.
-func metric(t *testing.T, n *testcluster.Node, name string) float64 {
+// metricValue reads one number of a node's metrics.
+func metricValue(t *testing.T, n *testcluster.Node, name string) float64 {
 	t.Helper()
-	text, err := metrics(n)
+	text, err := scrapeMetrics(n)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,23 +229,23 @@ func metric(t *testing.T, n *testcluster.Node, name string) float64 {
 	return v
 }
 
-// TestSiege: connections that say nothing, noise on every port, forged gossip, endless
+// TestClusterSurvivesHostileTraffic: connections that say nothing, noise on every port, forged gossip, endless
 // gossip under the cluster's own ID and ten thousand joins with a forged token. The leader stays, requests are served, an honest
 // node joins in the middle of it, the log stays short, and nothing is left behind.
-func TestSiege(t *testing.T) {
+func TestClusterSurvivesHostileTraffic(t *testing.T) {
 	// The disk that three nodes share here may stall for longer than a leader on one
 	// network may be silent.
-	c, ctx := cluster(t, 3, spec(2, 2), "--profile=cloud")
+	c, ctx := startCluster(t, 3, actsSpec(2, 2), "--profile=cloud")
 	n := c.Nodes[0]
-	if _, err := n.WaitHealthy(within(t, ctx, 60*time.Second), 2); err != nil {
+	if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 2); err != nil {
 		t.Fatal(err)
 	}
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	before := term(t, ctx, leader)
-	goroutines, memory := metric(t, leader, "go_goroutines"), metric(t, leader, "process_resident_memory_bytes")
+	before := raftTerm(t, ctx, leader)
+	goroutines, memory := metricValue(t, leader, "go_goroutines"), metricValue(t, leader, "process_resident_memory_bytes")
 	token, err := n.Ctl(ctx, "token", "show", "-q")
 	if err != nil {
 		t.Fatal(err)
@@ -265,9 +265,9 @@ func TestSiege(t *testing.T) {
 			}
 			silent = append(silent, conn)
 			if i%2 == 0 {
-				noise := make([]byte, 64)
-				rand.Read(noise)
-				conn.Write(noise)
+				garbage := make([]byte, 64)
+				rand.Read(garbage)
+				conn.Write(garbage)
 			}
 		}
 	}
@@ -288,8 +288,8 @@ func TestSiege(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	read := hoard(t, leader, from, s.ClusterID)
-	fails := flood(t, ctx, leader, from, 10_000)
+	read := sendOversizedGossip(t, leader, from, s.ClusterID)
+	fails := floodJoins(t, ctx, leader, from, 10_000)
 	late := testcluster.AddNode(c, "n4", leader.IP[:strings.LastIndex(leader.IP, ".")]+".44")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
@@ -297,7 +297,7 @@ func TestSiege(t *testing.T) {
 	if out, err := late.JoinWithToken(ctx, leader, token); err != nil {
 		t.Errorf("an honest join: %s", out)
 	}
-	waits(t, ctx, leader, from, token)
+	checkValidTokenIsRateLimited(t, ctx, leader, from, token)
 	began := time.Now()
 	got := fails()
 	t.Logf("%d forged joins were refused in %s after the honest one", got, time.Since(began).Round(time.Millisecond))
@@ -312,13 +312,13 @@ func TestSiege(t *testing.T) {
 	if failed := l.Failures(); len(failed) > 0 || l.OK.Load() < 50 {
 		t.Errorf("%d requests, %d failed: %+v", l.OK.Load(), len(failed), failed[:min(3, len(failed))])
 	}
-	if after := term(t, ctx, leader); after != before {
+	if after := raftTerm(t, ctx, leader); after != before {
 		t.Errorf("the leader was lost: term %d, then %d", before, after)
 	}
 	if lines := strings.Count(leader.Log(100_000), "connections refused"); lines < 1 || lines > 5 {
 		t.Errorf("%d lines of refusals", lines)
 	}
-	err = testcluster.Poll(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		out, err := leader.Ctl(ctx, "nodes")
 		if err != nil || strings.Count(out, "alive") != 4 || strings.Contains(out, "intruder") {
 			return fmt.Errorf("%v\n%s", err, out)
@@ -328,8 +328,8 @@ func TestSiege(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	err = testcluster.Poll(within(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
-		if now := metric(t, leader, "go_goroutines"); now > goroutines+60 {
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
+		if now := metricValue(t, leader, "go_goroutines"); now > goroutines+60 {
 			return fmt.Errorf("%v goroutines, %v before", now, goroutines)
 		}
 		return nil
@@ -337,21 +337,21 @@ func TestSiege(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	if now := metric(t, leader, "process_resident_memory_bytes"); now > memory+256<<20 {
+	if now := metricValue(t, leader, "process_resident_memory_bytes"); now > memory+256<<20 {
 		t.Errorf("%.0f MiB, %.0f before", now/(1<<20), memory/(1<<20))
 	}
 }
 
-// hoard begins to send 4 MiB of gossip on each of 100 connections from an address, by one
+// sendOversizedGossip begins to send 4 MiB of gossip on each of 100 connections from an address, by one
 // who has no key but knows the cluster's ID, which a node's certificate tells everybody. It
 // returns a function that waits until all have been sent or refused, and says how many
 // were sent to their end.
-func hoard(t *testing.T, n *testcluster.Node, from net.IP, cluster string) func() int64 {
+func sendOversizedGossip(t *testing.T, n *testcluster.Node, from net.IP, cluster string) func() int64 {
 	t.Helper()
 	const size = 4 << 20
 	// The label, the kind of what is encrypted, and its length.
-	head := append([]byte{244, byte(len(cluster))}, cluster...)
-	what := append(binary.BigEndian.AppendUint32(append(head, 10), size), make([]byte, size)...)
+	header := append([]byte{244, byte(len(cluster))}, cluster...)
+	what := append(binary.BigEndian.AppendUint32(append(header, 10), size), make([]byte, size)...)
 	var sent atomic.Int64
 	var wg sync.WaitGroup
 	for range 100 {
@@ -371,14 +371,14 @@ func hoard(t *testing.T, n *testcluster.Node, from net.IP, cluster string) func(
 	return func() int64 { wg.Wait(); return sent.Load() }
 }
 
-// waits: from the address that a flood came from the right token is refused unseen too.
-func waits(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, token string) {
+// checkValidTokenIsRateLimited: from the address that a flood came from the right token is refused unseen too.
+func checkValidTokenIsRateLimited(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, token string) {
 	t.Helper()
 	good, err := pki.ParseToken(strings.TrimSpace(token))
 	if err != nil {
 		t.Fatal(err)
 	}
-	flooder := api.NewClient(n.IP+":7480", dialsFrom(t, from))
+	flooder := api.NewClient(n.IP+":7480", transportFrom(t, from))
 	defer flooder.Close()
 	_, err = flooder.Admit(ctx, api.AdmitRequest{Node: fsm.Node{ID: "n5"}, Secret: good.Secret[:], Now: time.Now().UnixMilli(), Protocol: 1})
 	if !errors.Is(err, api.ErrTooMany) || !strings.Contains(err.Error(), "wait ") {
@@ -386,25 +386,25 @@ func waits(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, 
 	}
 }
 
-// dialsFrom makes connections from an address, with a certificate of one's own.
-func dialsFrom(t *testing.T, from net.IP) *http.Transport {
-	config := stranger(t)
+// transportFrom makes connections from an address, with a certificate of one's own.
+func transportFrom(t *testing.T, from net.IP) *http.Transport {
+	config := selfSignedTLS(t)
 	return &http.Transport{MaxIdleConnsPerHost: 1, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return (&tls.Dialer{NetDialer: &net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}, Config: config}).DialContext(ctx, "tcp", addr)
 	}}
 }
 
-// flood begins to send joins with forged tokens from an address, and returns a function
+// floodJoins begins to send joins with forged tokens from an address, and returns a function
 // that waits until all have been refused, or a minute is over, and says how many were.
 // All but those of two windows are refused unseen.
-func flood(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, total int64) func() int64 {
+func floodJoins(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, total int64) func() int64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	var left, refused, seen atomic.Int64
 	left.Store(total)
 	var wg sync.WaitGroup
 	for range 16 {
-		transport := dialsFrom(t, from)
+		transport := transportFrom(t, from)
 		wg.Go(func() {
 			defer transport.CloseIdleConnections()
 			c := api.NewClient(n.IP+":7480", transport)

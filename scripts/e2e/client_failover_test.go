@@ -43,8 +43,8 @@ finally:
 `
 )
 
-// clients are programs, with the time that each gives a server.
-func clients(t *testing.T) map[string][]string {
+// clientCommands are programs, with the time that each gives a server.
+func clientCommands(t *testing.T) map[string][]string {
 	t.Helper()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "get.go")
@@ -63,27 +63,27 @@ func clients(t *testing.T) map[string][]string {
 	return all
 }
 
-// visit has a new client ask for the cluster by its name, and returns when it did and how long
+// runClient has a new client ask for the cluster by its name, and returns when it did and how long
 // that took.
-func (r *region) visit(words []string) (began time.Time, took time.Duration, err error) {
-	words = append(slices.Concat([]string{"netns", "exec", r.client.ns}, words), "http://"+actsName+"/-/alive")
-	out, err := exec.Command("ip", words...).Output()
+func (r *cloudNetwork) runClient(args []string) (began time.Time, took time.Duration, err error) {
+	args = append(slices.Concat([]string{"netns", "exec", r.client.ns}, args), "http://"+actsDomain+"/-/alive")
+	out, err := exec.Command("ip", args...).Output()
 	end := time.Now()
 	seconds, perr := strconv.ParseFloat(strings.TrimSpace(string(out)), 64)
 	took = time.Duration(seconds * float64(time.Second))
 	return end.Add(-took), took, errors.Join(err, perr)
 }
 
-// visits has new clients come each second after a loss, and tells what they met with.
-func (r *region) visits(all map[string][]string, what string) {
+// logClientWaits has new clients come each second after a loss, and tells what they met with.
+func (r *cloudNetwork) logClientWaits(all map[string][]string, what string) {
 	lost := time.Now()
-	var come sync.WaitGroup
+	var wg sync.WaitGroup
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for range 12 {
-		for name, words := range all {
-			come.Go(func() {
-				began, took, err := r.visit(words)
+		for name, args := range all {
+			wg.Go(func() {
+				began, took, err := r.runClient(args)
 				end := "answered"
 				if err != nil {
 					end = "given up"
@@ -93,73 +93,73 @@ func (r *region) visits(all map[string][]string, what string) {
 		}
 		<-tick.C
 	}
-	come.Wait()
+	wg.Wait()
 }
 
 // prompt is how long a client may wait that does not come to a lost machine, however busy this
 // one is.
 const prompt = 5 * time.Second
 
-// served fails where a new client has to wait.
-func (r *region) served(all map[string][]string) {
+// checkServed fails where a new client has to wait.
+func (r *cloudNetwork) checkServed(all map[string][]string) {
 	r.t.Helper()
-	for name, words := range all {
-		if _, took, err := r.visit(words); err != nil || took > prompt {
+	for name, args := range all {
+		if _, took, err := r.runClient(args); err != nil || took > prompt {
 			r.t.Errorf("%s waits for %s: %v", name, took, err)
 		}
 	}
 }
 
-// TestClientsOfALostMachine, the one that a name has first, which led the cluster too. With -v
+// TestDNSFailoverServesNewClients, the one that a name has first, which led the cluster too. With -v
 // it tells what clients meet that come in the seconds after the loss, also where nobody keeps
 // the name.
-func TestClientsOfALostMachine(t *testing.T) {
-	mostlyWaits(t)
-	all := clients(t)
-	for _, kept := range []bool{true, false} {
-		if !kept && !testing.Verbose() {
+func TestDNSFailoverServesNewClients(t *testing.T) {
+	runParallelIdle(t)
+	all := clientCommands(t)
+	for _, failover := range []bool{true, false} {
+		if !failover && !testing.Verbose() {
 			continue
 		}
-		t.Run(fmt.Sprintf("kept=%t", kept), func(t *testing.T) {
-			r, d := newRegion(t), local.NewDNS(t)
-			r.resolves(d)
+		t.Run(fmt.Sprintf("kept=%t", failover), func(t *testing.T) {
+			r, d := newCloudNetwork(t), local.NewDNS(t)
+			r.useDNS(d)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			t.Cleanup(cancel)
-			c := testcluster.New(programs, local.Folder(t), 0)
-			takeDown(t, c)
+			c := testcluster.New(binaries, local.Folder(t), 0)
+			cleanUpCluster(t, c)
 			for i, s := range r.machines {
 				s.forward(d.Addr, d.Addr)
-				r.node(c, i, fmt.Sprint("n", i+1), "--dns-name="+actsName, "--dns-server="+d.Addr, "--dns-key="+d.Key)
+				r.addNode(c, i, fmt.Sprint("n", i+1), "--dns-name="+actsDomain, "--dns-server="+d.Addr, "--dns-key="+d.Key)
 			}
 			if err := c.Up(ctx, ""); err != nil {
 				t.Fatal(err)
 			}
-			means(t, ctx, d, "a new cluster", c.Nodes...)
-			if !kept { // without the key nobody can change it
+			waitForDNS(t, ctx, d, "a new cluster", c.Nodes...)
+			if !failover { // without the key nobody can change it
 				if err := os.Remove(d.Key); err != nil {
 					t.Fatal(err)
 				}
 			}
-			r.lose(0, c.Nodes[0])
+			r.loseMachine(0, c.Nodes[0])
 			if testing.Verbose() {
-				r.visits(all, map[bool]string{true: "--dns-name", false: "three addresses"}[kept])
+				r.logClientWaits(all, map[bool]string{true: "--dns-name", false: "three addresses"}[failover])
 			}
-			if kept {
-				means(t, ctx, d, "a machine is lost", c.Nodes[1:]...)
-				r.served(all)
+			if failover {
+				waitForDNS(t, ctx, d, "a machine is lost", c.Nodes[1:]...)
+				r.checkServed(all)
 			}
 		})
 	}
 }
 
-// TestAddressesMove: the Elastic IP of a machine that is lost, the leader here, goes to the one
+// TestElasticIPMovesOffLostMachine: the Elastic IP of a machine that is lost, the leader here, goes to the one
 // that has none, and clients are served there.
-func TestAddressesMove(t *testing.T) {
-	mostlyWaits(t)
-	r, d, a := newRegion(t), local.NewDNS(t), newAccount(t)
-	r.resolves(d)
-	all := clients(t)
-	a.ec2.Moved = r.lead
+func TestElasticIPMovesOffLostMachine(t *testing.T) {
+	runParallelIdle(t)
+	r, d, a := newCloudNetwork(t), local.NewDNS(t), newFakeAWS(t)
+	r.useDNS(d)
+	all := clientCommands(t)
+	a.ec2.Moved = r.mapPublicIP
 	bucket, err := url.Parse(a.bucket)
 	if err != nil {
 		t.Fatal(err)
@@ -167,30 +167,30 @@ func TestAddressesMove(t *testing.T) {
 	for _, public := range []string{public1, public2} {
 		a.ec2.Allocate(public, "orch-moves="+bucket.Host)
 	}
-	var machines []*instance
+	var machines []*awsInstance
 	for i, s := range r.machines {
-		m := a.launch(private(i))
+		m := a.launch(privateIP(i))
 		m.Wrapper = []string{"ip", "netns", "exec", s.ns}
 		m.ExtraArgs = append(m.ExtraArgs, "--metrics-addr=127.0.0.1:7483", "--engine=process")
-		s.forward(a.api, a.api)
+		s.forward(a.ec2Addr, a.ec2Addr)
 		store := strings.TrimPrefix(bucket.Query().Get("endpoint"), "http://")
 		s.forward(store, store)
-		a.ec2.Attach(local.Interface{ID: fmt.Sprint("eni-", i), Instance: m.ID, Primary: private(i), Second: second(i)})
+		a.ec2.Attach(local.Interface{ID: fmt.Sprint("eni-", i), Instance: m.ID, Primary: privateIP(i), Second: secondaryIP(i)})
 		machines = append(machines, m)
 	}
 	a.boot(machines...)
-	a.gathered(60*time.Second, machines...)
-	name, err := dns.New(actsName, d.Addr, d.Key)
+	a.waitForCluster(60*time.Second, machines...)
+	name, err := dns.New(actsDomain, d.Addr, d.Key)
 	if err == nil {
 		_, err = name.Point(a.ctx, []string{public1, public2})
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	held := func(what string, not *instance) {
+	waitForAddresses := func(what string, not *awsInstance) {
 		t.Helper()
 		began := time.Now()
-		err := testcluster.Poll(within(t, a.ctx, 30*time.Second), 20*time.Millisecond, func() error {
+		err := testcluster.Poll(stepContext(t, a.ctx, 30*time.Second), 20*time.Millisecond, func() error {
 			one, two := a.ec2.At(public1), a.ec2.At(public2)
 			if one == "" || two == "" || one == two || not != nil && (one == not.ID || two == not.ID) {
 				return fmt.Errorf("%s is at %q, %s at %q", public1, one, public2, two)
@@ -202,15 +202,15 @@ func TestAddressesMove(t *testing.T) {
 		}
 		t.Logf("%s: the addresses are where they shall be after %s", what, time.Since(began).Round(10*time.Millisecond))
 	}
-	held("a new cluster", nil)
+	waitForAddresses("a new cluster", nil)
 
-	at := slices.IndexFunc(machines, func(m *instance) bool { return m.ID == a.ec2.At(public1) })
+	at := slices.IndexFunc(machines, func(m *awsInstance) bool { return m.ID == a.ec2.At(public1) })
 	lost := machines[at]
-	r.lose(at, lost.Node)
+	r.loseMachine(at, lost.Node)
 	go lost.stop()
 	if testing.Verbose() {
-		r.visits(all, "addresses that move")
+		r.logClientWaits(all, "addresses that move")
 	}
-	held("a machine is lost", lost)
-	r.served(all)
+	waitForAddresses("a machine is lost", lost)
+	r.checkServed(all)
 }

@@ -18,18 +18,18 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// talking is the flags of nodes that run a service whose requests last, and its spec. It gives
+// streamService is the flags of nodes that run a service whose requests last, and its spec. It gives
 // connections drain.
-func talking(t *testing.T, rows int, drain time.Duration) (flags []string, yaml string) {
+func streamService(t *testing.T, rows int, drain time.Duration) (flags []string, yaml string) {
 	t.Helper()
 	dir := t.TempDir()
-	program, image := filepath.Join(dir, "talk"), programs.Image+"-talk"
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../streamserver")
+	binary, image := filepath.Join(dir, "talk"), binaries.Image+"-talk"
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "../streamserver")
 	build.Env = local.Static()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if programs.Engine == "docker" {
+	if binaries.Engine == "docker" {
 		if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM scratch\nCOPY talk /\nENTRYPOINT [\"/talk\"]\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +38,7 @@ func talking(t *testing.T, rows int, drain time.Duration) (flags []string, yaml 
 		}
 		t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", image) })
 	}
-	return []string{"--process-image=" + image + "=" + program}, fmt.Sprintf(`name: talk
+	return []string{"--process-image=" + image + "=" + binary}, fmt.Sprintf(`name: talk
 image: %s
 container_port: 8080
 port_base: 8500
@@ -47,31 +47,31 @@ health: {path: /talk/health}
 scale: {min: %d, max: %d}
 drain: %s
 %s
-`, image, rows, rows, drain, soon)
+`, image, rows, rows, drain, fastRollout)
 }
 
-// conversation is a WebSocket that somebody talks over all the time.
-type conversation struct {
+// echoSession is a WebSocket that somebody talks over all the time.
+type echoSession struct {
 	conn  *websocket.Conn
 	ended chan time.Time // when the other side was silent
 }
 
-func converse(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node) *conversation {
+func startEchoSession(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node) *echoSession {
 	t.Helper()
 	conn, _, err := websocket.Dial(ctx, n.URL("/talk/socket"), &websocket.DialOptions{HTTPClient: &http.Client{Transport: c.HTTP.Transport}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.CloseNow() })
-	x := &conversation{conn, make(chan time.Time, 1)}
+	x := &echoSession{conn, make(chan time.Time, 1)}
 	go func() {
 		for i := 0; ; i++ {
-			said := fmt.Sprint(i)
-			err := conn.Write(ctx, websocket.MessageText, []byte(said))
+			message := fmt.Sprint(i)
+			err := conn.Write(ctx, websocket.MessageText, []byte(message))
 			if err == nil {
 				var b []byte
-				if _, b, err = conn.Read(ctx); err == nil && string(b) != said {
-					err = fmt.Errorf("%q for %q", b, said)
+				if _, b, err = conn.Read(ctx); err == nil && string(b) != message {
+					err = fmt.Errorf("%q for %q", b, message)
 				}
 			}
 			if err != nil {
@@ -84,8 +84,8 @@ func converse(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *test
 	return x
 }
 
-// still is nil while it goes on.
-func (x *conversation) still() error {
+// checkOpen is nil while it goes on.
+func (x *echoSession) checkOpen() error {
 	select {
 	case at := <-x.ended:
 		x.ended <- at
@@ -95,8 +95,8 @@ func (x *conversation) still() error {
 	}
 }
 
-// download begins a slow one, and says how it has ended.
-func download(c *testcluster.Cluster, n *testcluster.Node) <-chan error {
+// startDownload begins a slow one, and says how it has ended.
+func startDownload(c *testcluster.Cluster, n *testcluster.Node) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
 		resp, err := c.HTTP.Get(n.URL("/talk/download"))

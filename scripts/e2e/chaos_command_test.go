@@ -15,20 +15,20 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestBreakOnPurpose: `orchctl chaos` kills the leader's daemon, crashes and pauses a container,
+// TestChaosCommandInjectsAndRevertsFaults: `orchctl chaos` kills the leader's daemon, crashes and pauses a container,
 // says what that has cost, and leaves all as it was, also when it is killed itself.
-func TestBreakOnPurpose(t *testing.T) {
-	works(t)
+func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
+	runParallel(t)
 	x := newClone(t, "process", 3)
-	file := filepath.Join(x.dir, "deploy/acts.yaml")
+	file := filepath.Join(x.workDir, "deploy/acts.yaml")
 	spec, err := os.ReadFile(file)
 	changed := strings.NewReplacer("min: 1\n", "min: 3\n", "healthy_within: 30s", "healthy_within: 30s\n  steady: 1s").Replace(string(spec))
 	if err = errors.Join(err, os.WriteFile(file, []byte(changed), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	x.start()
-	node := x.chaosNode()
-	ctx := within(t, t.Context(), time.Minute)
+	node := x.firstNode()
+	ctx := stepContext(t, t.Context(), time.Minute)
 	chaos := func(args ...string) (string, error) {
 		return x.run(append([]string{"bin/orchctl", "chaos", "--yes"}, args...))
 	}
@@ -67,7 +67,7 @@ func TestBreakOnPurpose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x.killedInAPause(ctx, node)
+	x.killDuringPause(ctx, node)
 	if after, err := node.WaitHealthy(ctx, 3); err != nil || after[1].Generation != before[1].Generation {
 		t.Errorf("the paused container did not go on: %+v, then %+v, %v", before, after, err)
 	}
@@ -80,16 +80,16 @@ func TestBreakOnPurpose(t *testing.T) {
 	}
 }
 
-// chaosNode asks the first node.
-func (x *tryout) chaosNode() *testcluster.Node {
-	return &testcluster.Node{ID: "n1", Socket: filepath.Join(x.folder, "node1/orchd.sock")}
+// firstNode asks the first node.
+func (x *devCluster) firstNode() *testcluster.Node {
+	return &testcluster.Node{ID: "n1", Socket: filepath.Join(x.stateDir, "node1/orchd.sock")}
 }
 
-// killedInAPause kills orchctl as soon as the cluster misses the container that it has paused.
-func (x *tryout) killedInAPause(ctx context.Context, n *testcluster.Node) {
+// killDuringPause kills orchctl as soon as the cluster misses the container that it has paused.
+func (x *devCluster) killDuringPause(ctx context.Context, n *testcluster.Node) {
 	x.t.Helper()
 	cmd := exec.CommandContext(ctx, "bin/orchctl", "chaos", "pause", "--service", "acts/2", "--pause", "1m", "--rate", "0", "--yes")
-	cmd.Dir, cmd.Env = x.dir, x.env
+	cmd.Dir, cmd.Env = x.workDir, x.env
 	if err := cmd.Start(); err != nil {
 		x.t.Fatal(err)
 	}

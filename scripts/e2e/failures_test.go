@@ -17,21 +17,21 @@ import (
 // lost without warning. No GET through a living node fails, but for those that
 // were in flight in the container that died.
 func TestThreeNodesUnderLoad(t *testing.T) {
-	works(t)
-	c, ctx := cluster(t, 3, spec(6, 6))
-	if _, err := c.Nodes[0].WaitHealthy(within(t, ctx, 60*time.Second), 6); err != nil {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, actsSpec(6, 6))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
-	load := start(ctx, c)
-	defer load.end()
+	load := startLoad(ctx, c)
+	defer load.stop()
 
-	crash(t, ctx, c)
-	docker := programs.Engine == "docker" // only Docker can kill and list containers from outside
+	crashContainer(t, ctx, c)
+	docker := binaries.Engine == "docker" // only Docker can kill and list containers from outside
 	if docker {
-		kill(t, ctx, c)
+		killContainer(t, ctx, c)
 	}
 
-	leader, err := c.Leader(within(t, ctx, 10*time.Second))
+	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	load.forget(leader) // requests to a dead node fail, and are not ours to count
+	load.stopNode(leader) // requests to a dead node fail, and are not ours to count
 	leader.Kill()
 	var others []*testcluster.Node
 	for _, n := range c.Nodes {
@@ -47,7 +47,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 			others = append(others, n)
 		}
 	}
-	next, err := c.Leader(within(t, ctx, 10*time.Second))
+	next, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 		t.Fatalf("%s leads although it was killed", leader.ID)
 	}
 	served := load.OK.Load()
-	if err := testcluster.Poll(within(t, ctx, 20*time.Second), 20*time.Millisecond, func() error {
+	if err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 20*time.Millisecond, func() error {
 		if got := load.OK.Load(); got < served+200 {
 			return fmt.Errorf("%d requests served since the leader was lost, want 200", got-served)
 		}
@@ -64,7 +64,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The new leader polls and relaunches: a crash now is healed by it.
-	crashOn(t, ctx, c, others[0], func(r testcluster.Row) bool { return r.Node != leader.ID })
+	crashMatchingContainer(t, ctx, c, others[0], func(r testcluster.Row) bool { return r.Node != leader.ID })
 
 	var adopted []testcluster.Row
 	if docker {
@@ -74,25 +74,25 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 	if err := leader.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := leader.WaitHealthy(within(t, ctx, 60*time.Second), 6); err != nil {
+	if _, err := leader.WaitHealthy(stepContext(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
 	if got := containerIDs(t, ctx, adopted); strings.Join(got, " ") != strings.Join(ids, " ") {
 		t.Errorf("%s came back and runs containers %v, want the adopted %v", leader.ID, got, ids)
 	}
-	load.end()
-	report(t, load)
+	load.stop()
+	checkOnlyInFlightFailed(t, load)
 }
 
-// running is a load in the background, one canceller a node.
-type running struct {
+// backgroundLoad is a load in the background, one canceller a node.
+type backgroundLoad struct {
 	testcluster.Load
 	cancel map[*testcluster.Node]context.CancelFunc
 	wg     sync.WaitGroup
 }
 
-func start(ctx context.Context, c *testcluster.Cluster) *running {
-	l := &running{cancel: map[*testcluster.Node]context.CancelFunc{}}
+func startLoad(ctx context.Context, c *testcluster.Cluster) *backgroundLoad {
+	l := &backgroundLoad{cancel: map[*testcluster.Node]context.CancelFunc{}}
 	for _, n := range c.Nodes {
 		ctx, cancel := context.WithCancel(ctx)
 		l.cancel[n] = cancel
@@ -101,17 +101,17 @@ func start(ctx context.Context, c *testcluster.Cluster) *running {
 	return l
 }
 
-func (l *running) forget(n *testcluster.Node) { l.cancel[n]() }
+func (l *backgroundLoad) stopNode(n *testcluster.Node) { l.cancel[n]() }
 
-func (l *running) end() {
+func (l *backgroundLoad) stop() {
 	for _, cancel := range l.cancel {
 		cancel()
 	}
 	l.wg.Wait()
 }
 
-// report allows, for the one container that was killed, what it had in flight.
-func report(t *testing.T, l *running) {
+// checkOnlyInFlightFailed allows, for the one container that was killed, what it had in flight.
+func checkOnlyInFlightFailed(t *testing.T, l *backgroundLoad) {
 	t.Helper()
 	failures := l.Failures()
 	t.Logf("%d requests answered, %d failed", l.OK.Load(), len(failures))
@@ -123,21 +123,21 @@ func report(t *testing.T, l *running) {
 	}
 }
 
-// crash posts to _crash through the first node and waits until that container is
+// crashContainer posts to _crash through the first node and waits until that container is
 // replaced on its port.
-func crash(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
+func crashContainer(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	t.Helper()
-	crashOn(t, ctx, c, c.Nodes[0], func(testcluster.Row) bool { return true })
+	crashMatchingContainer(t, ctx, c, c.Nodes[0], func(testcluster.Row) bool { return true })
 }
 
-func crashOn(t *testing.T, ctx context.Context, c *testcluster.Cluster, via *testcluster.Node, fits func(testcluster.Row) bool) {
+func crashMatchingContainer(t *testing.T, ctx context.Context, c *testcluster.Cluster, via *testcluster.Node, matches func(testcluster.Row) bool) {
 	t.Helper()
 	before, err := via.PS(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, r := range before {
-		if !r.Status || !fits(r) {
+		if !r.Status || !matches(r) {
 			continue
 		}
 		resp, err := c.HTTP.Post("http://"+r.Addr+"/api/v1/_crash", "application/json", http.NoBody)
@@ -145,14 +145,14 @@ func crashOn(t *testing.T, ctx context.Context, c *testcluster.Cluster, via *tes
 			t.Fatal(err)
 		}
 		resp.Body.Close()
-		replaced(t, ctx, via, r)
+		waitForReplacement(t, ctx, via, r)
 		return
 	}
 	t.Fatalf("no healthy row fits: %+v", before)
 }
 
-// kill kills one container from outside, as the kernel would.
-func kill(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
+// killContainer kills one container from outside, as the kernel would.
+func killContainer(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	t.Helper()
 	rows, err := c.Nodes[1].PS(ctx)
 	if err != nil {
@@ -162,15 +162,15 @@ func kill(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	if _, err := testcluster.Docker(ctx, "kill", containerIDs(t, ctx, []testcluster.Row{r})[0]); err != nil {
 		t.Fatal(err)
 	}
-	replaced(t, ctx, c.Nodes[1], r)
+	waitForReplacement(t, ctx, c.Nodes[1], r)
 }
 
-// replaced waits until a row is healthy again, on its port, one generation on.
-func replaced(t *testing.T, ctx context.Context, n *testcluster.Node, old testcluster.Row) testcluster.Row {
+// waitForReplacement waits until a row is healthy again, on its port, one generation on.
+func waitForReplacement(t *testing.T, ctx context.Context, n *testcluster.Node, old testcluster.Row) testcluster.Row {
 	t.Helper()
 	var now testcluster.Row
 	began := time.Now()
-	err := testcluster.Poll(within(t, ctx, 20*time.Second), 10*time.Millisecond, func() error {
+	err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 10*time.Millisecond, func() error {
 		rows, err := n.PS(ctx)
 		if err != nil {
 			return err

@@ -1,0 +1,168 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	mrand "math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"orch/scripts/local"
+	"orch/scripts/testcluster"
+)
+
+// cloudNetwork is a network of a cloud in namespaces of its own: machines with two private addresses
+// each, a client far away, and between them a router that leads public addresses to private
+// ones. What is sent to a lost machine vanishes.
+type cloudNetwork struct {
+	t              *testing.T
+	router, client *netNamespace
+	machines       [3]*netNamespace
+	mu             sync.Mutex
+	natRules       map[string]string // private address by public one
+}
+
+// Addresses of a region; no other network sees them.
+const (
+	clientIP = "192.0.2.10"
+	public1  = "198.51.100.1"
+	public2  = "198.51.100.2"
+)
+
+func privateIP(machine int) string   { return fmt.Sprintf("10.77.0.%d", 11+machine) }
+func secondaryIP(machine int) string { return fmt.Sprintf("10.77.0.%d", 111+machine) }
+
+func newCloudNetwork(t *testing.T) *cloudNetwork {
+	t.Helper()
+	newNetNamespace(t) // skips where there can be none
+	tag := fmt.Sprintf("%04x", mrand.Uint32()&0xffff)
+	r := &cloudNetwork{t: t, natRules: map[string]string{}}
+	newNamespace := func(name string) *netNamespace {
+		s := &netNamespace{t: t, ns: "orche2e-" + tag + name}
+		r.mustRun("ip", "netns add "+s.ns)
+		t.Cleanup(func() { r.mustRun("ip", "netns del "+s.ns) })
+		r.mustRun("ip", "-n "+s.ns+" link set lo up")
+		return s
+	}
+	r.router, r.client = newNamespace("hub"), newNamespace("far")
+	connect := func(at *netNamespace, name, addr, gateway string) {
+		r.mustRun("ip", "-n "+r.router.ns+" link add "+name+" type veth peer name eth0 netns "+at.ns)
+		r.mustRun("ip", "-n "+r.router.ns+" link set "+name+" up")
+		r.mustRun("ip", "-n "+at.ns+" addr add "+addr+"/24 dev eth0")
+		r.mustRun("ip", "-n "+at.ns+" link set eth0 up")
+		r.mustRun("ip", "-n "+at.ns+" route add default via "+gateway)
+	}
+	r.mustRun("ip", "-n "+r.router.ns+" link add net type bridge")
+	r.mustRun("ip", "-n "+r.router.ns+" addr add 10.77.0.1/24 dev net")
+	r.mustRun("ip", "-n "+r.router.ns+" link set net up")
+	for i := range r.machines {
+		r.machines[i] = newNamespace(fmt.Sprint("m", i+1))
+		port := fmt.Sprint("m", i+1)
+		connect(r.machines[i], port, privateIP(i), "10.77.0.1")
+		r.mustRun("ip", "-n "+r.router.ns+" link set "+port+" master net")
+		r.mustRun("ip", "-n "+r.router.ns+" route add "+secondaryIP(i)+"/32 via "+privateIP(i))
+	}
+	connect(r.client, "far", clientIP, "192.0.2.1")
+	r.mustRun("ip", "-n "+r.router.ns+" addr add 192.0.2.1/24 dev far")
+	// The second: a packet that is sent again after a move goes where the address is then.
+	r.mustRun("ip", "netns exec "+r.router.ns+" sysctl -qw net.ipv4.ip_forward=1 net.netfilter.nf_conntrack_tcp_timeout_syn_sent=1")
+	return r
+}
+
+// mustRun runs a command that has to succeed.
+func (r *cloudNetwork) mustRun(name, args string) {
+	if _, err := runCommand(name, strings.Fields(args)...); err != nil {
+		r.t.Error(err)
+	}
+}
+
+// mapPublicIP has a public address lead to a private one.
+func (r *cloudNetwork) mapPublicIP(public, private string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	rule := func(do, to string) {
+		r.mustRun("ip", "netns exec "+r.router.ns+" iptables -w -t nat "+do+" PREROUTING -d "+public+" -j DNAT --to-destination "+to)
+	}
+	if was := r.natRules[public]; was != "" {
+		rule("-D", was)
+	}
+	rule("-A", private)
+	r.natRules[public] = private
+}
+
+// loseMachine has a machine answer nothing any more, and ends what runs there.
+func (r *cloudNetwork) loseMachine(machine int, n *testcluster.Node) {
+	r.mustRun("ip", "netns exec "+r.machines[machine].ns+" iptables -w -I INPUT ! -i lo -j DROP")
+	n.Kill()
+}
+
+// forward has an address inside a namespace lead to one of this machine: a server of the test.
+func (s *netNamespace) forward(listen, to string) {
+	s.t.Helper()
+	var l net.Listener
+	err := s.runInside(func() (err error) {
+		l, err = net.Listen("tcp", listen)
+		return err
+	})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	var open sync.WaitGroup
+	s.t.Cleanup(func() { l.Close() })
+	go func() {
+		for {
+			in, err := l.Accept()
+			if err != nil {
+				return
+			}
+			open.Go(func() {
+				defer in.Close()
+				out, err := net.Dial("tcp", to)
+				if err != nil {
+					return
+				}
+				defer out.Close()
+				go func() {
+					io.Copy(out, in)
+					out.(*net.TCPConn).CloseWrite()
+				}()
+				io.Copy(in, out)
+			})
+		}
+	}()
+}
+
+// etcNetnsMu guards the folder of what namespaces have instead of /etc, which is there while one needs it.
+var etcNetnsMu sync.Mutex
+
+// useDNS has programs of the client ask a server of names, by TCP.
+func (r *cloudNetwork) useDNS(d *local.DNS) {
+	r.t.Helper()
+	r.client.forward("127.0.0.1:53", d.Addr)
+	dir := filepath.Join("/etc/netns", r.client.ns) // `ip netns exec` shows it as /etc
+	etcNetnsMu.Lock()
+	defer etcNetnsMu.Unlock()
+	err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "resolv.conf"), []byte("nameserver 127.0.0.1\noptions use-vc\n"), 0o644))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.t.Cleanup(func() {
+		etcNetnsMu.Lock()
+		defer etcNetnsMu.Unlock()
+		os.RemoveAll(dir)
+		os.Remove("/etc/netns") // where it is empty
+	})
+}
+
+// addNode lays out the orchd of a machine.
+func (r *cloudNetwork) addNode(c *testcluster.Cluster, machine int, id string, flags ...string) *testcluster.Node {
+	n := testcluster.AddNode(c, id, privateIP(machine))
+	n.Wrapper = []string{"ip", "netns", "exec", r.machines[machine].ns}
+	n.ExtraArgs = append([]string{"--metrics-addr=127.0.0.1:7483", "--engine=process"}, flags...)
+	return n
+}

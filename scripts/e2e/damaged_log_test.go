@@ -1,0 +1,79 @@
+package e2e
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/scripts/testcluster"
+)
+
+// TestDamagedLogIsReportedAndReset: a byte of a command changes on a disk. The node says so, names the folder and
+// what to type, and has all from the others after that; its container stays.
+func TestDamagedLogIsReportedAndReset(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 3, statelessSpec(3, 3))
+	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
+		t.Fatal(err)
+	}
+	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
+	if err != nil {
+		t.Fatal(err)
+	}
+	victim := c.Nodes[2]
+	if victim == leader {
+		victim = c.Nodes[1]
+	}
+	data := filepath.Join(victim.Dir, "data")
+	reset := func() (string, error) {
+		out, err := exec.CommandContext(ctx, filepath.Join(binaries.Dir, "orchd"), "anew", "--data-dir", data).CombinedOutput()
+		return string(out), err
+	}
+	victim.Kill()
+	log := filepath.Join(data, "raft.db")
+	b, err := os.ReadFile(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(log, bytes.ReplaceAll(b, []byte("ACTS_DATA"), []byte("ACTS_DATE")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := victim.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrExited) {
+		t.Fatal(err)
+	}
+	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
+		if victim.Running() {
+			return errors.New("it runs with a damaged log")
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if output := victim.Log(3); !strings.Contains(output, data) || !strings.Contains(output, "orchd anew") {
+		t.Errorf("it does not say what is damaged, and what to type:\n%s", output)
+	}
+	if out, err := reset(); err != nil || !strings.Contains(out, "orchctl join "+leader.IP+":7480") {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if out, err := reset(); err == nil || !strings.Contains(out, "orchctl join") {
+		t.Errorf("a second time: %v: %s", err, out)
+	}
+	if err := victim.Start(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := victim.Join(ctx, leader); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if _, err := victim.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
+		t.Error(err)
+	}
+	if out, err := reset(); err == nil || !strings.Contains(out, "in use by another orchd") {
+		t.Errorf("while orchd runs: %v: %s", err, out)
+	}
+}
