@@ -10,7 +10,7 @@ func TestPrintBounds(t *testing.T) {
 	for _, took := range []int64{400_000, 500_000, 700_000, 1_200_000} {
 		r := passingRecord(t)
 		r.Case, r.Elections[1].At = "timed-leader", 105*second+took
-		if took < second { // in the last run nobody polls
+		if took < second { // the last run has no health check
 			r.Nodes[1].Samples[40].Polled = r.Elections[1].At + 100_000
 		}
 		results = append(results, Evaluate(Case{}, r))

@@ -10,7 +10,7 @@ func TestCountDeadContainersAllowsOneSparePerRunning(t *testing.T) {
 		"12\na running\nb-spare created\nc-spare created\n": 1,
 	} {
 		if got := countDeadContainers(listing); got != want {
-			t.Errorf("%q: %d, want %d", listing, got, want)
+			t.Errorf("countDeadContainers(%q) = %d, want %d", listing, got, want)
 		}
 	}
 }

@@ -162,7 +162,7 @@ func (p *timeline) drawContainers(r *Record) {
 // drawRequests draws a histogram of requests by start time, with failures at the bottom.
 func (p *timeline) drawRequests(r *Record) {
 	step := max((p.to-p.from)/maxBins, 250_000)
-	type count struct{ answered, failed int }
+	type count struct{ succeeded, failed int }
 	all := make([]count, (p.to-p.from)/step+1)
 	most := 1
 	for _, q := range r.Requests {
@@ -173,9 +173,9 @@ func (p *timeline) drawRequests(r *Record) {
 		if q.Failed() {
 			all[i].failed++
 		} else {
-			all[i].answered++
+			all[i].succeeded++
 		}
-		most = max(most, all[i].answered+all[i].failed)
+		most = max(most, all[i].succeeded+all[i].failed)
 	}
 	perSecond := 1e6 / float64(step)
 	p.drawText(margin-8, p.y+graphHeight/2-4, "end", "requests")
@@ -185,13 +185,13 @@ func (p *timeline) drawRequests(r *Record) {
 	for i, c := range all {
 		from := p.from + int64(i)*step
 		x, w := p.x(from), p.x(from+step)-p.x(from)
-		red, blue := graphHeight*float64(c.failed)/float64(most), graphHeight*float64(c.answered)/float64(most)
+		red, blue := graphHeight*float64(c.failed)/float64(most), graphHeight*float64(c.succeeded)/float64(most)
 		if c.failed > 0 {
 			red = max(red, 3)
 			p.drawBox(x, p.y+graphHeight-red, w, red, failureColor, fmt.Sprintf("%d failed", c.failed))
 		}
-		if c.answered > 0 {
-			p.drawBox(x, p.y+graphHeight-red-blue, max(0.5, w-1), blue, successColor, fmt.Sprintf("%d succeeded", c.answered))
+		if c.succeeded > 0 {
+			p.drawBox(x, p.y+graphHeight-red-blue, max(0.5, w-1), blue, successColor, fmt.Sprintf("%d succeeded", c.succeeded))
 		}
 	}
 	p.y += graphHeight

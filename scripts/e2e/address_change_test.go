@@ -10,9 +10,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestNodeRestartsWithNewAddress: a machine reboots with another IP. Its node is found
-// again, votes again, and its containers answer at the new address, with nothing typed.
-// Then a new node takes the address that was left.
+// A machine reboots with a different IP address. Its node rejoins as a voter and its containers
+// serve at the new address, without operator action. Then a new node takes the old address.
 func TestNodeRestartsWithNewAddress(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(3, 3))

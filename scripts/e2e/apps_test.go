@@ -19,9 +19,9 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// applicationsImage makes an image of programs that others have written, as Debian has them, and
-// returns its name. That takes minutes, so the image stays for the next run. How many, the mirror and
-// the load decide: it has no limit but that of the whole run.
+// applicationsImage builds an image with third-party Debian packages and returns its name. The
+// build takes minutes, so the image is kept for the next run. Its duration depends on the mirror
+// and the load, so only the test's own deadline limits it.
 func applicationsImage(t *testing.T, packages ...string) string {
 	t.Helper()
 	if binaries.Engine != "docker" {
@@ -51,9 +51,9 @@ func applicationsImage(t *testing.T, packages ...string) string {
 	return image
 }
 
-// What a user would write for each, next to what he has. IMAGE has them all.
+// The files that a user would write for each application. IMAGE contains all of them.
 const (
-	// shopCompose is a file for Docker Compose: a page that counts in a database.
+	// shopCompose is a Docker Compose file for a page with a hit counter in Redis.
 	shopCompose = `services:
   web:
     image: IMAGE
@@ -73,7 +73,7 @@ app, cache = flask.Flask("hits"), redis.Redis(host="cache")
 app.add_url_rule("/", view_func=lambda: str(cache.incr("hits")))
 app.run("0.0.0.0", 5000)
 `
-	// nginxSpec is nginx, which begins as root and writes where it likes.
+	// nginxSpec runs nginx, which starts as root and writes to its root file system.
 	nginxSpec = `name: manual
 image: IMAGE
 command: [nginx, -g, daemon off;]
@@ -87,7 +87,7 @@ files:
     content: "server { listen 80; location / { return 200 'the manual at $uri'; } location /pictures/ { root /srv; } }"
 mounts: [{source: PICTURES, target: /srv/pictures}]
 `
-	// caddySpec is Caddy, under a name of its own.
+	// caddySpec runs Caddy under its own host name.
 	caddySpec = `name: greeter
 image: IMAGE
 command: [caddy, respond, --listen, ":2015", good deeds]
@@ -95,7 +95,7 @@ env: {XDG_CONFIG_HOME: /tmp, XDG_DATA_HOME: /tmp}
 container_port: 2015
 hosts: [shop.example]
 `
-	// busySpec works for a while, or only waits.
+	// busySpec runs a server that either burns CPU or sleeps for a second.
 	busySpec = `name: mill
 image: IMAGE
 command: [python3, -c, "import http.server, time\nclass Mill(http.server.BaseHTTPRequestHandler):\n  def do_GET(self):\n    end = time.monotonic() + (self.path == '/work')\n    while time.monotonic() < end: pass\n    time.sleep(self.path == '/wait')\n    self.send_response(204)\n    self.end_headers()\nhttp.server.ThreadingHTTPServer(('', 8000), Mill).serve_forever()"]
@@ -103,7 +103,7 @@ routes: [/mill]
 strip_prefix: true
 scale: {max: 3, in_flight: 2, cpu: 1, window: 2s, cooldown: 1s}
 `
-	// gitSpec is a git server.
+	// gitSpec runs a git server.
 	gitSpec = `name: code
 image: IMAGE
 command: [git, daemon, --export-all, --enable=receive-pack, --base-path=/srv]
@@ -112,7 +112,7 @@ protocol: tcp
 public_port: 9418
 volumes: [{name: code, target: /srv}]
 `
-	// etcdSpec is etcd, which speaks gRPC to others of the cluster.
+	// etcdSpec runs etcd, which serves gRPC to other services in the cluster.
 	etcdSpec = `name: ledger
 image: IMAGE
 command: [etcd, --data-dir, /tmp/etcd, --listen-client-urls, "http://0.0.0.0:2379", --advertise-client-urls, "http://ledger:2379"]
@@ -122,8 +122,7 @@ private: true
 `
 )
 
-// TestThirdPartyApplications of others run at the first try by the file that a user has, and find each other by
-// name wherever they run.
+// Unmodified applications run from ordinary spec files and find each other by name on any node.
 func TestThirdPartyApplications(t *testing.T) {
 	runParallel(t)
 	image := applicationsImage(t, "redis-server", "python3-flask", "python3-redis", "nginx-light", "caddy", "etcd-server", "etcd-client", "git")
@@ -156,7 +155,7 @@ func TestThirdPartyApplications(t *testing.T) {
 		text, err := getWithHost(c, ctx, n, "", "/")
 		count, nerr := strconv.Atoi(strings.TrimPrefix(text, "200 "))
 		if err = errors.Join(err, nerr); err == nil && count <= last {
-			err = fmt.Errorf("%d after %d", count, last)
+			err = fmt.Errorf("counter = %d after %d, want it to increase", count, last)
 		}
 		last = max(last, count)
 		return err
@@ -165,17 +164,17 @@ func TestThirdPartyApplications(t *testing.T) {
 		return func(n *testcluster.Node) error {
 			got, err := getWithHost(c, ctx, n, host, path)
 			if err == nil && !strings.HasPrefix(got, want) {
-				err = fmt.Errorf("%s%s is answered by %s, want %s", host, path, got, want)
+				err = fmt.Errorf("response for %s%s = %s, want %s", host, path, got, want)
 			}
 			return err
 		}
 	}
 	for name, check := range map[string]func(*testcluster.Node) error{
-		"flask counts in redis":   counts,
-		"nginx has its file":      expectResponse("", "/manual/page", "200 the manual at /page"),
-		"and what is mounted":     expectResponse("", "/manual/pictures/one", "200 a picture"),
-		"nobody asks etcd by web": expectResponse("ledger.orch", "/etcdserverpb.KV/Range", "404 "),
-		"caddy by its name, over TLS": func(n *testcluster.Node) error {
+		"flask counts in redis":      counts,
+		"nginx uses its config file": expectResponse("", "/manual/page", "200 the manual at /page"),
+		"nginx serves its mount":     expectResponse("", "/manual/pictures/one", "200 a picture"),
+		"etcd is not public":         expectResponse("ledger.orch", "/etcdserverpb.KV/Range", "404 "),
+		"caddy by host name, over TLS": func(n *testcluster.Node) error {
 			b := newTLSClient([]*testcluster.Node{n}, roots)
 			_, _, err := b.visit(ctx, "https://shop.example/")
 			return err
@@ -195,27 +194,27 @@ func TestThirdPartyApplications(t *testing.T) {
 	applySpec(t, c, c.Nodes[0], "next", strings.Replace(next, "good deeds", "better deeds", 1)+`before: [etcdctl, --endpoints, "http://ledger:2379", put, prepared, "yes"]`)
 	waitForRevision(t, stepContext(t, ctx, time.Minute), c.Nodes[0], "greeter", 2, "good")
 	if out, err := c.Nodes[1].Ctl(ctx, append(etcdctl, "get", "prepared")...); err != nil || out != "prepared\nyes\n" {
-		t.Errorf("what runs before a roll-out has left %q, %v", out, err)
+		t.Errorf("value written by the before command = %q, %v; want yes", out, err)
 	}
 	applySpec(t, c, c.Nodes[0], "bad", strings.Replace(next, "good deeds", "bad deeds", 1)+`before: [cat, /no/such/file]`)
 	if back := waitForRevision(t, stepContext(t, ctx, time.Minute), c.Nodes[0], "greeter", 4, "good"); back[1].Outcome != "failed" || !strings.Contains(back[1].Reason, "No such file") {
-		t.Errorf("what failed before its roll-out: %+v", back[1])
+		t.Errorf("revision with a failing before command = %+v, want it failed", back[1])
 	}
 	if out, err := c.Nodes[0].Ctl(ctx, append(etcdctl, "put", "deed", "good")...); err != nil {
 		t.Errorf("gRPC from another container: %v\n%s", err, out)
 	}
 	if out, err := c.Nodes[1].Ctl(ctx, "run", "web", "--", "printenv", "ORCH_NUMBER"); err != nil || out != "0\n" {
-		t.Errorf("a container of its own has number %q, %v", out, err)
+		t.Errorf("ORCH_NUMBER of a one-off container = %q, %v; want 0", out, err)
 	}
 	etcdctl[0] = "run"
 	if out, err := c.Nodes[2].Ctl(ctx, append(etcdctl, "get", "deed")...); err != nil || out != "deed\ngood\n" {
-		t.Errorf("in a container of its own: %v\n%s", err, out)
+		t.Errorf("gRPC from a one-off container: %v\n%s", err, out)
 	}
 	checkReachesRecreatedService(t, ctx, c, strings.ReplaceAll(etcdSpec, "IMAGE", image))
 }
 
-// checkReachesRecreatedService deletes ledger and applies it again. The container of greeter is older
-// than the new service, and has the name in /etc/hosts.
+// checkReachesRecreatedService deletes ledger and applies it again. The container of greeter
+// predates the new service and has its name in /etc/hosts.
 func checkReachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.Cluster, spec string) {
 	n := c.Nodes[0]
 	if _, err := n.Ctl(ctx, "exec", "greeter", "--", "grep", "ledger", "/etc/hosts"); err != nil {
@@ -242,11 +241,12 @@ func checkReachesRecreatedService(t *testing.T, ctx context.Context, c *testclus
 		return err
 	})
 	if err != nil {
-		t.Errorf("a running container does not reach the new ledger: %v", err)
+		t.Errorf("a running container cannot reach the new ledger: %v", err)
 	}
 }
 
-// loadUntilScaledUp has some people ask for a path until there is one container more for that reason.
+// loadUntilScaledUp requests a path with n clients until the service scales up for the given
+// reason.
 func loadUntilScaledUp(t *testing.T, ctx context.Context, c *testcluster.Cluster, n int, path, reason string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
@@ -254,24 +254,24 @@ func loadUntilScaledUp(t *testing.T, ctx context.Context, c *testcluster.Cluster
 	for i := range n {
 		clients.Go(func() {
 			for ctx.Err() == nil {
-				getWithHost(c, ctx, c.Nodes[i%len(c.Nodes)], "", path) // what it answers does not matter here
+				getWithHost(c, ctx, c.Nodes[i%len(c.Nodes)], "", path) // the response is irrelevant
 			}
 		})
 	}
 	if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := c.Nodes[1].Ctl(ctx, "events")
 		if err == nil && !strings.Contains(out, reason) {
-			err = errors.New("no container more")
+			err = errors.New("no scale-up event yet")
 		}
 		return err
 	}); err != nil {
-		t.Errorf("for %s, while %s is asked for: %v", reason, path, err)
+		t.Errorf("scaling for %s while requesting %s: %v", reason, path, err)
 	}
 	cancel()
 	clients.Wait()
 }
 
-// checkGitPushAndClone: what is pushed through one node is cloned through another.
+// checkGitPushAndClone pushes through one node and clones through another.
 func checkGitPushAndClone(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	t.Helper()
 	if out, err := c.Nodes[0].Ctl(ctx, "run", "code", "--", "git", "init", "-q", "--bare", "-b", "main", "/srv/deeds.git"); err != nil {

@@ -18,7 +18,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// remoteUser runs orchctl as somebody on another machine: with a home of their own and no
+// remoteUser runs orchctl as if on another machine, with a separate home directory and no local
 // socket.
 type remoteUser struct{ home string }
 
@@ -30,7 +30,7 @@ func (p remoteUser) ctl(ctx context.Context, args ...string) (string, error) {
 	return string(out), err
 }
 
-// grantAndLogIn is a person with a role, who has logged in.
+// grantAndLogIn returns a logged-in user with the given role.
 func grantAndLogIn(t *testing.T, ctx context.Context, by *testcluster.Node, name, role string) remoteUser {
 	t.Helper()
 	p := remoteUser{t.TempDir()}
@@ -47,8 +47,8 @@ func grantAndLogIn(t *testing.T, ctx context.Context, by *testcluster.Node, name
 	return p
 }
 
-// TestRolesAreEnforced over the network: each may do what its role says, at every node, and is shut
-// out at once when it is revoked. Every change says who asked for it.
+// Remote users can do exactly what their role allows, on every node, and lose access as soon as
+// they are revoked. Every change records who made it.
 func TestRolesAreEnforced(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(1, 10))
@@ -81,12 +81,12 @@ func TestRolesAreEnforced(t *testing.T) {
 	}
 	for ttl, want := range map[string]string{"8784h": time.Now().Add(8784 * time.Hour).Local().Format(time.DateOnly), "8785h": "give between 1m and 8784h"} {
 		if out, _ := n1.Ctl(ctx, "grant", "longest", "--role", "read", "--ttl", ttl, "--out", filepath.Join(t.TempDir(), "b")); !strings.Contains(out, want) {
-			t.Errorf("--ttl %s is answered by %q, want %q", ttl, out, want)
+			t.Errorf("output for --ttl %s = %q, want %q", ttl, out, want)
 		}
 	}
 	outsider := remoteUser{t.TempDir()}
 	if out, err := outsider.ctl(ctx, "--addr", n1.IP+":7480", "ps"); err == nil || !strings.Contains(out, "orchctl login") {
-		t.Errorf("a stranger: %v, %s", err, out)
+		t.Errorf("user without credentials: %v, %s", err, out)
 	}
 	if out, err := users["admin"].ctl(ctx, "revoke", "p-deploy"); err != nil {
 		t.Fatal(out)
@@ -94,7 +94,7 @@ func TestRolesAreEnforced(t *testing.T) {
 	err := testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error {
 		for _, n := range c.Nodes {
 			if out, err := users["deploy"].ctl(ctx, "--addr", n.IP+":7480", "ps"); err == nil || !strings.Contains(out, "no grant") {
-				return fmt.Errorf("revoked, and let in by %s: %s", n.ID, out)
+				return fmt.Errorf("%s accepted a revoked user: %s", n.ID, out)
 			}
 		}
 		return nil
@@ -113,8 +113,8 @@ func TestRolesAreEnforced(t *testing.T) {
 	}
 }
 
-// TestJoinTokenErrors: what is wrong with one is said, and a join that was cut off costs no
-// second use.
+// Each kind of invalid token gets its own error, and retrying an interrupted join does not use the
+// token twice.
 func TestJoinTokenErrors(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 1, "")
@@ -159,7 +159,7 @@ func TestJoinTokenErrors(t *testing.T) {
 	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 200*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "token", "show")
 		if err == nil && !strings.Contains(out, "void") {
-			err = fmt.Errorf("it is still valid: %s", out)
+			err = fmt.Errorf("the token is still valid: %s", out)
 		}
 		return err
 	})
@@ -169,11 +169,11 @@ func TestJoinTokenErrors(t *testing.T) {
 	expectRejected("expired", expired, "expired")
 	good := rotate("--uses", "1")
 	expectRejected("none", "", "orchctl token show")
-	expectRejected("cut short", good[:70], "copy all of the line")
+	expectRejected("truncated", good[:70], "copy all of the line")
 	expectRejected("a wrong letter", good[:40]+differentLetter(good[40])+good[41:], "copy it again")
-	expectRejected("void", superseded, "not the one that is valid")
-	expectRejected("of another cluster", foreign, "not of the cluster that made the token")
-	// It is let in, and can not keep what it is given.
+	expectRejected("superseded", superseded, "not the one that is valid")
+	expectRejected("from another cluster", foreign, "not of the cluster that made the token")
+	// The node is admitted but cannot save its identity.
 	block := filepath.Join(joiner.Dir, "data", "node.json")
 	if err := os.MkdirAll(filepath.Join(block, "x"), 0o700); err != nil {
 		t.Fatal(err)
@@ -185,7 +185,7 @@ func TestJoinTokenErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out, err := joiner.JoinWithToken(ctx, n1, good); err != nil {
-		t.Errorf("the join was not finished: %s", out)
+		t.Errorf("retrying the join failed: %s", out)
 	}
 	late := testcluster.AddNode(c, "n3", strings.TrimSuffix(n1.IP, ".1")+".3")
 	if err := late.Start(ctx); err != nil {
@@ -194,7 +194,7 @@ func TestJoinTokenErrors(t *testing.T) {
 	if out, err := late.JoinWithToken(ctx, n1, good); err == nil || !strings.Contains(out, "used up") {
 		t.Errorf("used up: %v, %s", err, out)
 	}
-	// Through a follower, with a token that another node has made.
+	// Join through a follower, with a token that another node created.
 	fresh, err := joiner.Ctl(ctx, "token", "rotate", "-q")
 	if err != nil {
 		t.Fatal(fresh)
@@ -211,8 +211,8 @@ func differentLetter(c byte) string {
 	return "a"
 }
 
-// TestRemovedNodeIsExcluded is shut out at once though it is alive, says so and ends; the others go
-// on without a failed request, and it may join anew.
+// A live node that is removed is excluded immediately, logs that and exits. The other nodes
+// continue, and it can rejoin.
 func TestRemovedNodeIsExcluded(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(3, 3))
@@ -224,14 +224,14 @@ func TestRemovedNodeIsExcluded(t *testing.T) {
 		t.Log(out)
 	}
 	if out, err := n1.Ctl(ctx, "remove", gone.ID); err == nil || !strings.Contains(out, "--force") {
-		t.Errorf("a living node was removed: %v, %s", err, out)
+		t.Errorf("a live node was removed without --force: %v, %s", err, out)
 	}
 	if out, err := n1.Ctl(ctx, "remove", gone.ID, "--force"); err != nil {
 		t.Fatal(out)
 	}
 	err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		if gone.Running() {
-			return fmt.Errorf("the removed node goes on: %s", gone.Log(3))
+			return fmt.Errorf("the removed node is still running: %s", gone.Log(3))
 		}
 		return nil
 	})
@@ -239,13 +239,13 @@ func TestRemovedNodeIsExcluded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if log := gone.Log(20); !strings.Contains(log, "set aside") {
-		t.Errorf("it does not say what it did:\n%s", log)
+		t.Errorf("the log does not mention the moved data:\n%s", log)
 	}
 	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := n1.WaitHealthy(ctx, 3)
 		for _, r := range rows {
 			if r.Node == gone.ID {
-				return fmt.Errorf("a row is still on it: %+v", r)
+				return fmt.Errorf("a row is still on the removed node: %+v", r)
 			}
 		}
 		return err
@@ -253,7 +253,7 @@ func TestRemovedNodeIsExcluded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The gossip key that it knew is exchanged, without anybody asking.
+	// The gossip key that it knew is rotated automatically.
 	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "events")
 		if err == nil && !strings.Contains(out, "the old gossip key is gone") {
@@ -268,13 +268,13 @@ func TestRemovedNodeIsExcluded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out, err := gone.Join(ctx, n1); err != nil {
-		t.Errorf("it does not join anew: %s", out)
+		t.Errorf("rejoin failed: %s", out)
 	}
 }
 
-// TestCARotatesUnderLoad: no request fails, no vote is lost, every node shows a
-// certificate of the new CA, a bundle of the old one is refused and says why, and nodes
-// still join.
+// During the rotation no request fails and the leader stays. Afterwards every node has a
+// certificate from the new CA, a bundle from the old CA is rejected with an explanation, and nodes
+// can still join.
 func TestCARotatesUnderLoad(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(3, 3), "--profile=cloud") // as in TestClusterSurvivesHostileTraffic
@@ -311,7 +311,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 				return err
 			}
 			if len(x.Authorities) != 1 || len(x.Gossip) != 1 || x.Node.CA != x.Authorities[0].Digest {
-				return fmt.Errorf("%s is not there yet: %s", n.ID, out)
+				return fmt.Errorf("%s has not finished the rotation: %s", n.ID, out)
 			}
 			issuers[x.Node.CA] = true
 		}
@@ -323,7 +323,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(issuers) != 1 {
-		t.Errorf("%d CAs", len(issuers))
+		t.Errorf("the nodes use %d CAs, want 1", len(issuers))
 	}
 	if failed := l.Failures(); len(failed) > 0 || l.OK.Load() < 100 {
 		t.Errorf("%d requests, %d failed: %+v", l.OK.Load(), len(failed), failed)
@@ -356,8 +356,8 @@ func raftTerm(t *testing.T, ctx context.Context, n *testcluster.Node) uint64 {
 	return s.Term
 }
 
-// TestSecretsDoNotLeak: a secret value reaches its container and nothing else: no file of
-// a node, no log, no answer, no snapshot, no process's arguments.
+// A secret value reaches its container and nothing else: no node file, log, response, snapshot or
+// command line.
 func TestSecretsDoNotLeak(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, withSecret(actsSpec(2, 2), secretValue))
@@ -401,7 +401,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		}
 		b, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // its node has renamed it since, as it does with what is written as a whole
+			return nil // renamed in the meantime by an atomic write
 		}
 		if err == nil {
 			read++
@@ -429,16 +429,16 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		}
 		search("the arguments of "+n.ID, b)
 	}
-	// The same value again is no change, another one is; neither is shown.
+	// The same value is not a change and a different one is. Neither is printed.
 	same, err := n1.Ctl(ctx, "apply", "--yes", "-f", filepath.Join(c.Dir, "acts.yaml"))
 	if err != nil || !strings.Contains(same, "othing") {
-		t.Errorf("the same again: %v, %s", err, same)
+		t.Errorf("same value: %v, %s", err, same)
 	}
 	path, err := c.WriteSpec("other", withSecret(actsSpec(2, 2), secretValue+"-2"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if out, err := n1.Ctl(ctx, "apply", "--dry-run", "-f", path); err != nil || !strings.Contains(out, "secret_env.ACTS_X") || strings.Contains(out, secretValue) || strings.Contains(out, "sealed:") {
-		t.Errorf("another value: %v, %s", err, out)
+		t.Errorf("different value: %v, %s", err, out)
 	}
 }

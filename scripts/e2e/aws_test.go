@@ -20,21 +20,21 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// fakeAWS is what the machines of a test have of AWS: a real server of S3, and a stand-in that
-// says which instances are terminated. Nothing in their environment leads out of here.
+// fakeAWS provides a real S3 server and a fake EC2 that reports terminated instances. The machines'
+// environment points at nothing outside the test.
 type fakeAWS struct {
 	t            *testing.T
 	ctx          context.Context
 	cluster      *testcluster.Cluster
 	bucket       string
-	bucketDir    string // of the bucket, on this machine
+	bucketDir    string // local directory of the bucket
 	env          []string
 	ec2          local.EC2
-	ec2Addr      string // where EC2 is asked
-	lastInstance int    // number of the newest machine
+	ec2Addr      string
+	lastInstance int // number of the most recent instance
 }
 
-// awsInstance is a machine: orchd, and orchaws beside it.
+// awsInstance is a machine that runs orchd and orchaws.
 type awsInstance struct {
 	*testcluster.Node
 	aws  *fakeAWS
@@ -50,10 +50,10 @@ func newFakeAWS(t *testing.T) *fakeAWS {
 	ec2 := httptest.NewServer(&a.ec2)
 	t.Cleanup(ec2.Close)
 	a.ec2Addr = ec2.Listener.Addr().String()
-	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://127.0.0.1:1") // nobody listens there
+	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://127.0.0.1:1") // a closed port
 	a.cluster = testcluster.New(binaries, local.Folder(t), 0)
 	cleanUpCluster(t, a.cluster)
-	// As orchd is built for the tests, whose packages Go has kept.
+	// Build with the same flags as orchd, to reuse the build cache.
 	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(binaries.Dir, "orchaws"), "-race", "./cmd/orchaws")
 	build.Dir, build.Env = "../..", append(os.Environ(), "CGO_ENABLED=1")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -62,18 +62,18 @@ func newFakeAWS(t *testing.T) *fakeAWS {
 	return a
 }
 
-// launch lays out a new machine; it starts nothing. The module keeps the addresses of machines
-// that are replaced.
+// launch configures a new machine without starting it. It takes an address because the module
+// reuses the addresses of replaced machines.
 func (a *fakeAWS) launch(ip string) *awsInstance {
 	a.lastInstance++
 	n := testcluster.AddNode(a.cluster, fmt.Sprintf("i-%017x", a.lastInstance), ip)
-	n.Dir = filepath.Join(a.cluster.Dir, fmt.Sprint(a.lastInstance)) // the path of a socket is short
+	n.Dir = filepath.Join(a.cluster.Dir, fmt.Sprint(a.lastInstance)) // keeps the socket path short
 	n.Socket = filepath.Join(n.Dir, "s")
 	n.ExtraArgs = []string{"--profile=cloud", "--snapshot-every=10s", "--snapshot-to=" + a.bucket + "&prefix=snapshots/"}
 	return &awsInstance{Node: n, aws: a, stop: func() {}}
 }
 
-// command is orchaws on that machine, with systemctl as the tests have it.
+// command returns an orchaws command for this machine, with the fake systemctl in PATH.
 func (i *awsInstance) command(args ...string) *exec.Cmd {
 	words := slices.Concat(i.Wrapper, []string{filepath.Join(binaries.Dir, "orchaws")}, args, []string{
 		"--notices=" + i.aws.bucket + "&prefix=notices/", "--snapshots=" + i.aws.bucket + "&prefix=snapshots/",
@@ -84,13 +84,13 @@ func (i *awsInstance) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// fakeSystemctl has the test do what is asked of the service manager.
+// fakeSystemctl passes its verb to the test and waits until the test has handled it.
 const fakeSystemctl = `#!/bin/sh
-echo "$1" >"$MACHINE/asked.new" && mv "$MACHINE/asked.new" "$MACHINE/asked"
-while [ -e "$MACHINE/asked" ]; do sleep 0.05; done
+echo "$1" >"$MACHINE/request.new" && mv "$MACHINE/request.new" "$MACHINE/request"
+while [ -e "$MACHINE/request" ]; do sleep 0.05; done
 `
 
-// startOrchaws starts orchaws, and sees to what it asks of systemctl.
+// startOrchaws starts orchaws and handles its systemctl calls.
 func (i *awsInstance) startOrchaws() {
 	t := i.aws.t
 	t.Helper()
@@ -124,7 +124,7 @@ func (i *awsInstance) startOrchaws() {
 }
 
 func (i *awsInstance) handleSystemctl(ctx context.Context) {
-	requestFile := filepath.Join(i.Dir, "asked")
+	requestFile := filepath.Join(i.Dir, "request")
 	testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 		b, err := os.ReadFile(requestFile)
 		if err != nil {
@@ -139,11 +139,11 @@ func (i *awsInstance) handleSystemctl(ctx context.Context) {
 			i.aws.t.Errorf("systemctl %s: %v", b, err)
 		}
 		os.Remove(requestFile)
-		return errors.New("there may be more")
+		return errors.New("keep polling")
 	})
 }
 
-// uploadService puts up the file of a service as deploy/aws does, and what its image is made of.
+// uploadService provides a service's spec and its image's build context, as deploy/aws does.
 func (a *fakeAWS) uploadService(yaml string) {
 	a.t.Helper()
 	buildInput, err := os.ReadFile("../../deploy/Dockerfile.acts")
@@ -156,7 +156,7 @@ func (a *fakeAWS) uploadService(yaml string) {
 	}
 }
 
-// boot starts machines at once, and says so where one does not.
+// boot starts machines concurrently and fails the test if one does not start.
 func (a *fakeAWS) boot(machines ...*awsInstance) {
 	a.t.Helper()
 	var all sync.WaitGroup
@@ -176,7 +176,7 @@ func (a *fakeAWS) boot(machines ...*awsInstance) {
 	}
 }
 
-// terminate ends machines for good, with what runs on them.
+// terminate permanently stops machines and their containers.
 func (a *fakeAWS) terminate(machines ...*awsInstance) {
 	a.t.Helper()
 	for _, i := range machines {
@@ -196,8 +196,8 @@ func (a *fakeAWS) terminate(machines ...*awsInstance) {
 	}
 }
 
-// waitForCluster waits until the machines are the voters of one cluster, and no other is in it; it
-// returns the cluster's ID.
+// waitForCluster waits until the machines are the voters of one cluster with no other nodes, and
+// returns the cluster ID.
 func (a *fakeAWS) waitForCluster(limit time.Duration, machines ...*awsInstance) string {
 	a.t.Helper()
 	began, id := time.Now(), ""
@@ -228,7 +228,7 @@ func (a *fakeAWS) waitForCluster(limit time.Duration, machines ...*awsInstance) 
 				id = s.ClusterID
 			}
 			if s.ClusterID == "" || s.ClusterID != id || s.Leader == "" || len(nodes) != len(want) || !slices.Equal(voters, want) {
-				return fmt.Errorf("%s is in cluster %q led by %q, of %v", i.ID, s.ClusterID, s.Leader, nodes)
+				return fmt.Errorf("%s is in cluster %q with leader %q and nodes %v", i.ID, s.ClusterID, s.Leader, nodes)
 			}
 		}
 		return nil
@@ -240,18 +240,20 @@ func (a *fakeAWS) waitForCluster(limit time.Duration, machines ...*awsInstance) 
 	return id
 }
 
-// TestAutoJoinAndRestoreOnAWS make one cluster without a hand: when all start at once, when all were
-// stopped, and when one is replaced; and they run what the module has put up for them. When all disks are lost, one command brings back what ran.
+// The machines form one cluster automatically when all start at once, after all were stopped, and
+// when one is replaced, and they run the service that the module uploaded. After all disks are
+// lost, one command restores the services.
 func TestAutoJoinAndRestoreOnAWS(t *testing.T) {
 	runParallelIdle(t)
 	a := newFakeAWS(t)
-	at := testcluster.New(binaries, "", 3).Nodes // for their addresses
+	at := testcluster.New(binaries, "", 3).Nodes // only for their addresses
 	one, two, three := a.launch(at[0].IP), a.launch(at[1].IP), a.launch(at[2].IP)
 	a.uploadService(withSecret(actsSpec(1, 1), secretValue))
 	a.boot(one, two, three)
 	id := a.waitForCluster(60*time.Second, one, two, three)
 
-	// It is up to stay once all have been in it for --patience; then acts comes by itself.
+	// The cluster is final once all nodes have been members for --patience. Then acts is deployed
+	// automatically.
 	if _, err := one.WaitHealthy(stepContext(t, a.ctx, 120*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -263,7 +265,7 @@ func TestAutoJoinAndRestoreOnAWS(t *testing.T) {
 	}
 	a.boot(three, one, two)
 	if again := a.waitForCluster(60*time.Second, one, two, three); again != id {
-		t.Errorf("cluster %s was stopped, and %s came back", id, again)
+		t.Errorf("cluster ID changed from %s to %s after a restart", id, again)
 	}
 
 	a.terminate(three)
@@ -271,12 +273,12 @@ func TestAutoJoinAndRestoreOnAWS(t *testing.T) {
 	if err := four.Start(a.ctx); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := four.Ctl(a.ctx, "init"); err != nil { // somebody has read the wrong page
+	if out, err := four.Ctl(a.ctx, "init"); err != nil { // an operator's mistake
 		t.Fatal(out)
 	}
 	four.startOrchaws()
 	if again := a.waitForCluster(120*time.Second, one, two, four); again != id {
-		t.Errorf("cluster %s is %s since a machine was replaced", id, again)
+		t.Errorf("cluster ID changed from %s to %s after a machine was replaced", id, again)
 	}
 
 	a.terminate(one, two, four)
@@ -287,13 +289,13 @@ func TestAutoJoinAndRestoreOnAWS(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if again := a.waitForCluster(60*time.Second, five, six, seven); again == id {
-		t.Errorf("cluster %s was lost with its disks, and is back", id)
+		t.Errorf("cluster ID is still %s after all disks were lost", id)
 	}
-	// The volume was lost with the disks, and does not start empty by itself.
+	// The volume was lost with the disks and must not be recreated empty automatically.
 	if err := testcluster.Poll(stepContext(t, a.ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := five.Ctl(a.ctx, "status")
 		if err == nil && !strings.Contains(out, "no node has the data of volume acts") {
-			err = fmt.Errorf("status does not say what acts waits for:\n%s", out)
+			err = fmt.Errorf("status does not report the missing volume:\n%s", out)
 		}
 		return err
 	}); err != nil {
@@ -308,6 +310,6 @@ func TestAutoJoinAndRestoreOnAWS(t *testing.T) {
 	}
 	checkEnv(t, a.ctx, rows[0], "ACTS_X="+secretValue)
 	if out, err = six.command("restore", "--yes").CombinedOutput(); err != nil || !strings.Contains(string(out), "0 services restored") {
-		t.Errorf("again: %v\n%s", err, out)
+		t.Errorf("second restore: %v\n%s", err, out)
 	}
 }

@@ -47,7 +47,7 @@ func TestBeforeIsStoppedGracefully(t *testing.T) {
 	applySpec(t, c, c.Nodes[0], "shop", spec+"before_timeout: 1s\n")
 	revisions := waitForRevision(t, stepContext(t, ctx, 3*time.Minute), c.Nodes[0], "shop", 5, "good")
 	if r := revisions[1]; r.Outcome != "failed" || !strings.Contains(r.Reason, "before_timeout (1s)") {
-		t.Errorf("revision 4 = %+v, want it failed by its time limit", r)
+		t.Errorf("revision 4 = %+v, want it to have failed with a timeout", r)
 	}
 	logsShow("second cleaned up")
 }

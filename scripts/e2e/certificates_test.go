@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -22,8 +23,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// tlsClient visits a name through one node after the other, as one that trusts some roots. It keeps no
-// connection, so that each visit sees the certificate of its moment.
+// tlsClient sends requests through each node in turn and trusts the given roots. It does not reuse
+// connections, so each request sees the current certificate.
 type tlsClient struct {
 	nodes []*testcluster.Node
 	next  atomic.Int64
@@ -50,7 +51,7 @@ func newTLSClient(nodes []*testcluster.Node, roots *x509.CertPool) *tlsClient {
 	return b
 }
 
-// visit returns the container that answered, and the certificate that was shown.
+// visit returns the container that responded and the certificate that was served.
 func (b *tlsClient) visit(ctx context.Context, url string) (container string, served *x509.Certificate, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -68,7 +69,7 @@ func (b *tlsClient) visit(ctx context.Context, url string) (container string, se
 	return resp.Header.Get("X-Orch-Container"), resp.TLS.PeerCertificates[0], nil
 }
 
-// waitForCertificate waits until every node shows a certificate for a name that fits.
+// waitForCertificate waits until every node serves a matching certificate for a URL.
 func (b *tlsClient) waitForCertificate(t *testing.T, ctx context.Context, url string, matches func(*x509.Certificate) bool) {
 	t.Helper()
 	for _, n := range b.nodes {
@@ -76,7 +77,7 @@ func (b *tlsClient) waitForCertificate(t *testing.T, ctx context.Context, url st
 		if err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 			_, c, err := one.visit(ctx, url)
 			if err == nil && !matches(c) {
-				err = fmt.Errorf("%s shows a certificate by %s until %s", n.ID, c.Issuer.CommonName, c.NotAfter)
+				err = fmt.Errorf("%s serves a certificate issued by %s, valid until %s", n.ID, c.Issuer.CommonName, c.NotAfter)
 			}
 			return err
 		}); err != nil {
@@ -87,13 +88,13 @@ func (b *tlsClient) waitForCertificate(t *testing.T, ctx context.Context, url st
 
 func anyCertificate(*x509.Certificate) bool { return true }
 
-// TestAutomaticHTTPS: a server is named, and every node shows certificates for the names of the
-// services, also where the leader dies in the middle of an order, and where they are renewed under
-// load; one's own goes before, and all of it outlives a restart.
+// Once an ACME server is configured, every node serves certificates for the services' hosts, even
+// if the leader dies during an order. Renewal under load fails no request. An uploaded certificate
+// takes precedence and survives a restart.
 func TestAutomaticHTTPS(t *testing.T) {
 	runParallelIdle(t)
 	var lookups atomic.Int64
-	var hold sync.Mutex // while it is held no name has an address
+	var hold sync.Mutex // blocks DNS lookups while it is held
 	c, ctx := startClusterWith(t, 3, siteSpec("shop", "hosts: [shop.example]"), func(n *testcluster.Node) {
 		if tlsPort() != "443" {
 			n.ExtraArgs = []string{"--tls-addr=" + net.JoinHostPort(n.IP, tlsPort())}
@@ -103,14 +104,14 @@ func TestAutomaticHTTPS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var up atomic.Pointer[[]*testcluster.Node] // that the names lead to
+	var up atomic.Pointer[[]*testcluster.Node] // the nodes that the names resolve to
 	up.Store(&c.Nodes)
 	const life = 90 * time.Second
 	server := local.ACME(t, port, life, func(string) []net.IP {
 		hold.Lock()
 		defer hold.Unlock()
 		nodes := *up.Load()
-		return []net.IP{net.ParseIP(nodes[int(lookups.Add(1))%len(nodes)].IP)} // whichever node is asked answers
+		return []net.IP{net.ParseIP(nodes[int(lookups.Add(1))%len(nodes)].IP)} // any node can answer a challenge
 	})
 	if _, err := c.Nodes[1].Ctl(ctx, "cert", "auto", server.Directory, "--ca", server.CA, "--agree", "--mail", "ops@shop.example"); err != nil {
 		t.Fatal(err)
@@ -118,7 +119,7 @@ func TestAutomaticHTTPS(t *testing.T) {
 	b := newTLSClient(c.Nodes, server.Roots)
 	b.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", anyCertificate)
 	if container, _, err := b.visit(ctx, "http://shop.example/"); err != nil || !strings.HasPrefix(container, "shop/") {
-		t.Errorf("http is not sent to https: %q, %v", container, err)
+		t.Errorf("HTTP is not redirected to HTTPS: %q, %v", container, err)
 	}
 	_, first, err := b.visit(ctx, "https://shop.example/")
 	if err != nil {
@@ -136,7 +137,7 @@ func TestAutomaticHTTPS(t *testing.T) {
 	applySpec(t, c, c.Nodes[0], "blog", siteSpec("blog", "hosts: [blog.example]"))
 	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 20*time.Millisecond, func() error { return checkOrderStarted(ctx, leader, "blog.example") })
 	left := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == leader })
-	end() // who is connected to a node that is killed fails by it
+	end() // requests through a killed node would fail
 	if what := failed(); what != "" {
 		t.Error(what)
 	}
@@ -153,11 +154,15 @@ func TestAutomaticHTTPS(t *testing.T) {
 	b.waitForCertificate(t, stepContext(t, ctx, 40*time.Second), "https://blog.example/", anyCertificate)
 	up.Store(&c.Nodes)
 
-	// Renewed, and no request fails by it. Visits take a whole core, so they begin shortly before
-	// that is due: when a third of the certificate's life is left.
-	select {
-	case <-time.After(time.Until(first.NotAfter) - life/3 - 5*time.Second):
-	case <-ctx.Done():
+	// Renewal must not fail a request. The client uses a whole core, so it starts shortly before
+	// renewal is due, which is when a third of the certificate's lifetime is left.
+	if err := testcluster.Poll(ctx, 200*time.Millisecond, func() error {
+		if time.Now().Before(first.NotAfter.Add(-life/3 - 5*time.Second)) {
+			return errors.New("renewal is not due yet")
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
 	}
 	load, end = context.WithCancel(ctx)
 	failed = b.keepVisiting(load, "https://shop.example/")
@@ -169,8 +174,8 @@ func TestAutomaticHTTPS(t *testing.T) {
 	checkUploadedCertificateWins(t, ctx, c, server)
 }
 
-// keepVisiting visits a name until ctx ends; the function it returns waits for that and says what
-// has failed first.
+// keepVisiting requests a URL until ctx is done. The returned function waits for that and returns
+// the first failure.
 func (b *tlsClient) keepVisiting(ctx context.Context, url string) (failed func() string) {
 	first := make(chan string, 1)
 	go func() {
@@ -181,14 +186,14 @@ func (b *tlsClient) keepVisiting(ctx context.Context, url string) (failed func()
 			}
 		}
 		if n == 0 {
-			what = "nobody has visited"
+			what = "no request was sent"
 		}
 		first <- what
 	}()
 	return func() string { return <-first }
 }
 
-// checkOrderStarted says whether an order for a name has begun, as a node knows it.
+// checkOrderStarted returns nil once a node sees that an order for a name has started.
 func checkOrderStarted(ctx context.Context, n *testcluster.Node, name string) error {
 	out, err := n.Ctl(ctx, "cert", "list", "-o", "json")
 	if err != nil {
@@ -208,11 +213,11 @@ func checkOrderStarted(ctx context.Context, n *testcluster.Node, name string) er
 			return nil
 		}
 	}
-	return fmt.Errorf("%s is not ordered: %s", name, out)
+	return fmt.Errorf("no order for %s yet: %s", name, out)
 }
 
-// checkUploadedCertificateWins: a certificate that somebody puts is shown in place of the one that was made, also
-// by a node that has started again, until it is removed.
+// checkUploadedCertificateWins checks that an uploaded certificate is served instead of the ACME
+// one, also by a restarted node, until it is removed.
 func checkUploadedCertificateWins(t *testing.T, ctx context.Context, c *testcluster.Cluster, server local.ACMEServer) {
 	t.Helper()
 	cert, key := local.Certificate(t, t.TempDir(), "shop.example")
@@ -220,13 +225,13 @@ func checkUploadedCertificateWins(t *testing.T, ctx context.Context, c *testclus
 	if err != nil {
 		t.Fatal(err)
 	}
-	roots := server.Roots.Clone() // others may still read those
+	roots := server.Roots.Clone() // other goroutines may still read the original
 	roots.AppendCertsFromPEM(own)
 	b := newTLSClient(c.Nodes, roots)
 	if _, err := c.Nodes[2].Ctl(ctx, "cert", "put", cert, key); err != nil {
 		t.Fatal(err)
 	}
-	mine := func(c *x509.Certificate) bool { return c.Issuer.CommonName == "its own" }
+	mine := func(c *x509.Certificate) bool { return c.Issuer.CommonName == "self-signed" }
 	b.waitForCertificate(t, stepContext(t, ctx, 10*time.Second), "https://shop.example/", mine)
 	again := c.Nodes[0]
 	if err := again.Stop(20 * time.Second); err != nil {

@@ -15,8 +15,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestChaosCommandInjectsAndRevertsFaults: `orchctl chaos` kills the leader's daemon, crashes and pauses a container,
-// says what that has cost, and leaves all as it was, also when it is killed itself.
+// `orchctl chaos` kills the leader's daemon, crashes and pauses a container, and reports the
+// impact. It reverts its faults even if it is killed.
 func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 	runParallel(t)
 	x := newClone(t, "process", 3)
@@ -44,7 +44,7 @@ func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 		Healthy                      float64 `json:"healthy_s"`
 	}
 	var out string
-	if err := testcluster.Poll(ctx, 200*time.Millisecond, func() error { // the first version is being rolled out
+	if err := testcluster.Poll(ctx, 200*time.Millisecond, func() error { // the first rollout may still be in progress
 		out, err = chaos("--pause", "1s", "-o", "json")
 		if err != nil && !strings.Contains(out, "nothing was done") {
 			t.Fatalf("%v\n%s", err, out)
@@ -58,7 +58,7 @@ func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 	}
 	for _, c := range costs {
 		if c.Broken != "" || c.Requests == 0 || c.Healthy == 0 || c.Fault == "leader" && (c.Noticed == 0 || c.NewLeader < c.Noticed) || c.Fault != "leader" && c.Service != "acts" {
-			t.Errorf("%+v", c)
+			t.Errorf("result = %+v, want a complete and successful one", c)
 		}
 	}
 	t.Logf("%s", out)
@@ -69,23 +69,23 @@ func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 	}
 	x.killDuringPause(ctx, node)
 	if after, err := node.WaitHealthy(ctx, 3); err != nil || after[1].Generation != before[1].Generation {
-		t.Errorf("the paused container did not go on: %+v, then %+v, %v", before, after, err)
+		t.Errorf("the paused container did not resume: before %+v, after %+v, %v", before, after, err)
 	}
 
 	if out, err := x.run([]string{"bin/orchctl", "drain", "n3"}); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if out, err := chaos("crash"); err == nil || !strings.Contains(out, "orchctl undrain n3") {
-		t.Errorf("with a node that is drained: %v, %s", err, out)
+		t.Errorf("with a drained node: %v, %s", err, out)
 	}
 }
 
-// firstNode asks the first node.
+// firstNode returns a handle for querying the first node.
 func (x *devCluster) firstNode() *testcluster.Node {
 	return &testcluster.Node{ID: "n1", Socket: filepath.Join(x.stateDir, "node1/orchd.sock")}
 }
 
-// killDuringPause kills orchctl as soon as the cluster misses the container that it has paused.
+// killDuringPause kills orchctl as soon as the container that it paused is marked unhealthy.
 func (x *devCluster) killDuringPause(ctx context.Context, n *testcluster.Node) {
 	x.t.Helper()
 	cmd := exec.CommandContext(ctx, "bin/orchctl", "chaos", "pause", "--service", "acts/2", "--pause", "1m", "--rate", "0", "--yes")
@@ -99,7 +99,7 @@ func (x *devCluster) killDuringPause(ctx context.Context, n *testcluster.Node) {
 			return err
 		}
 		if len(rows) < 2 || rows[1].Status {
-			return fmt.Errorf("nobody misses acts/2: %+v", rows)
+			return fmt.Errorf("acts/2 is still healthy: %+v", rows)
 		}
 		return nil
 	})

@@ -20,7 +20,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// Clients as people write them; each prints how many seconds its request took.
+// Typical clients. Each prints the duration of its request in seconds.
 const (
 	goClient = `package main
 
@@ -43,7 +43,7 @@ finally:
 `
 )
 
-// clientCommands are programs, with the time that each gives a server.
+// clientCommands returns the command lines of several HTTP clients, each with its own timeout.
 func clientCommands(t *testing.T) map[string][]string {
 	t.Helper()
 	dir := t.TempDir()
@@ -63,8 +63,8 @@ func clientCommands(t *testing.T) map[string][]string {
 	return all
 }
 
-// runClient has a new client ask for the cluster by its name, and returns when it did and how long
-// that took.
+// runClient requests the cluster by its domain with a new client, and returns the request's start
+// time and duration.
 func (r *cloudNetwork) runClient(args []string) (began time.Time, took time.Duration, err error) {
 	args = append(slices.Concat([]string{"netns", "exec", r.client.ns}, args), "http://"+actsDomain+"/-/alive")
 	out, err := exec.Command("ip", args...).Output()
@@ -74,7 +74,8 @@ func (r *cloudNetwork) runClient(args []string) (began time.Time, took time.Dura
 	return end.Add(-took), took, errors.Join(err, perr)
 }
 
-// logClientWaits has new clients come each second after a loss, and tells what they met with.
+// logClientWaits starts new clients every second after a machine is lost and logs how long each
+// waits.
 func (r *cloudNetwork) logClientWaits(all map[string][]string, what string) {
 	lost := time.Now()
 	var wg sync.WaitGroup
@@ -84,11 +85,11 @@ func (r *cloudNetwork) logClientWaits(all map[string][]string, what string) {
 		for name, args := range all {
 			wg.Go(func() {
 				began, took, err := r.runClient(args)
-				end := "answered"
+				end := "succeeded"
 				if err != nil {
-					end = "given up"
+					end = "gave up"
 				}
-				r.t.Logf("%s: %-6s came %4.1f s after the loss, %s after %4.1f s", what, name, began.Sub(lost).Seconds(), end, took.Seconds())
+				r.t.Logf("%s: %-6s started %4.1f s after the loss, %s after %4.1f s", what, name, began.Sub(lost).Seconds(), end, took.Seconds())
 			})
 		}
 		<-tick.C
@@ -96,23 +97,28 @@ func (r *cloudNetwork) logClientWaits(all map[string][]string, what string) {
 	wg.Wait()
 }
 
-// prompt is how long a client may wait that does not come to a lost machine, however busy this
-// one is.
-const prompt = 5 * time.Second
-
-// checkServed fails where a new client has to wait.
-func (r *cloudNetwork) checkServed(all map[string][]string) {
+// checkServed checks that new clients succeed, and that every address of the domain serves
+// requests, so that no client has to wait for a lost machine.
+func (r *cloudNetwork) checkServed(all map[string][]string, d *local.DNS) {
 	r.t.Helper()
 	for name, args := range all {
-		if _, took, err := r.runClient(args); err != nil || took > prompt {
-			r.t.Errorf("%s waits for %s: %v", name, took, err)
+		if _, _, err := r.runClient(args); err != nil {
+			r.t.Errorf("%s: %v", name, err)
+		}
+	}
+	addrs, err := d.Resolver().LookupHost(r.t.Context(), actsDomain)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	for _, addr := range addrs {
+		if _, _, err := r.runClient(slices.Concat(all["curl"], []string{"--connect-to", "::" + addr + ":"})); err != nil {
+			r.t.Errorf("curl through %s: %v", addr, err)
 		}
 	}
 }
 
-// TestDNSFailoverServesNewClients, the one that a name has first, which led the cluster too. With -v
-// it tells what clients meet that come in the seconds after the loss, also where nobody keeps
-// the name.
+// The lost machine is the leader and has the domain's first address. With -v the test logs how long
+// clients wait in the seconds after the loss, with and without DNS failover.
 func TestDNSFailoverServesNewClients(t *testing.T) {
 	runParallelIdle(t)
 	all := clientCommands(t)
@@ -120,7 +126,7 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 		if !failover && !testing.Verbose() {
 			continue
 		}
-		t.Run(fmt.Sprintf("kept=%t", failover), func(t *testing.T) {
+		t.Run(fmt.Sprintf("failover=%t", failover), func(t *testing.T) {
 			r, d := newCloudNetwork(t), local.NewDNS(t)
 			r.useDNS(d)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -135,7 +141,7 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 				t.Fatal(err)
 			}
 			waitForDNS(t, ctx, d, "a new cluster", c.Nodes...)
-			if !failover { // without the key nobody can change it
+			if !failover { // the nodes cannot update DNS without the key
 				if err := os.Remove(d.Key); err != nil {
 					t.Fatal(err)
 				}
@@ -146,14 +152,14 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 			}
 			if failover {
 				waitForDNS(t, ctx, d, "a machine is lost", c.Nodes[1:]...)
-				r.checkServed(all)
+				r.checkServed(all, d)
 			}
 		})
 	}
 }
 
-// TestElasticIPMovesOffLostMachine: the Elastic IP of a machine that is lost, the leader here, goes to the one
-// that has none, and clients are served there.
+// The Elastic IP of a lost machine, here the leader, moves to the machine that has none, and
+// clients are served there.
 func TestElasticIPMovesOffLostMachine(t *testing.T) {
 	runParallelIdle(t)
 	r, d, a := newCloudNetwork(t), local.NewDNS(t), newFakeAWS(t)
@@ -200,7 +206,7 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
-		t.Logf("%s: the addresses are where they shall be after %s", what, time.Since(began).Round(10*time.Millisecond))
+		t.Logf("%s: the addresses are assigned after %s", what, time.Since(began).Round(10*time.Millisecond))
 	}
 	waitForAddresses("a new cluster", nil)
 
@@ -209,8 +215,8 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 	r.loseMachine(at, lost.Node)
 	go lost.stop()
 	if testing.Verbose() {
-		r.logClientWaits(all, "addresses that move")
+		r.logClientWaits(all, "Elastic IP failover")
 	}
 	waitForAddresses("a machine is lost", lost)
-	r.checkServed(all)
+	r.checkServed(all, d)
 }

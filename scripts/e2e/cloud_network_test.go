@@ -16,18 +16,18 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// cloudNetwork is a network of a cloud in namespaces of its own: machines with two private addresses
-// each, a client far away, and between them a router that leads public addresses to private
-// ones. What is sent to a lost machine vanishes.
+// cloudNetwork simulates a cloud network with namespaces: machines with two private addresses each,
+// a remote client, and a router that maps public addresses to private ones. Packets to a lost
+// machine are dropped.
 type cloudNetwork struct {
 	t              *testing.T
 	router, client *netNamespace
 	machines       [3]*netNamespace
 	mu             sync.Mutex
-	natRules       map[string]string // private address by public one
+	natRules       map[string]string // private address by public address
 }
 
-// Addresses of a region; no other network sees them.
+// Addresses in a cloudNetwork. They are invisible outside its namespaces.
 const (
 	clientIP = "192.0.2.10"
 	public1  = "198.51.100.1"
@@ -39,7 +39,7 @@ func secondaryIP(machine int) string { return fmt.Sprintf("10.77.0.%d", 111+mach
 
 func newCloudNetwork(t *testing.T) *cloudNetwork {
 	t.Helper()
-	newNetNamespace(t) // skips where there can be none
+	newNetNamespace(t) // skips the test if namespaces are unavailable
 	tag := fmt.Sprintf("%04x", mrand.Uint32()&0xffff)
 	r := &cloudNetwork{t: t, natRules: map[string]string{}}
 	newNamespace := func(name string) *netNamespace {
@@ -69,19 +69,19 @@ func newCloudNetwork(t *testing.T) *cloudNetwork {
 	}
 	connect(r.client, "far", clientIP, "192.0.2.1")
 	r.mustRun("ip", "-n "+r.router.ns+" addr add 192.0.2.1/24 dev far")
-	// The second: a packet that is sent again after a move goes where the address is then.
+	// The short conntrack timeout lets a retransmitted SYN follow an address that has moved.
 	r.mustRun("ip", "netns exec "+r.router.ns+" sysctl -qw net.ipv4.ip_forward=1 net.netfilter.nf_conntrack_tcp_timeout_syn_sent=1")
 	return r
 }
 
-// mustRun runs a command that has to succeed.
+// mustRun runs a command and fails the test on error.
 func (r *cloudNetwork) mustRun(name, args string) {
 	if _, err := runCommand(name, strings.Fields(args)...); err != nil {
 		r.t.Error(err)
 	}
 }
 
-// mapPublicIP has a public address lead to a private one.
+// mapPublicIP maps a public address to a private one.
 func (r *cloudNetwork) mapPublicIP(public, private string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -95,13 +95,13 @@ func (r *cloudNetwork) mapPublicIP(public, private string) {
 	r.natRules[public] = private
 }
 
-// loseMachine has a machine answer nothing any more, and ends what runs there.
+// loseMachine drops all packets to a machine and kills its node.
 func (r *cloudNetwork) loseMachine(machine int, n *testcluster.Node) {
 	r.mustRun("ip", "netns exec "+r.machines[machine].ns+" iptables -w -I INPUT ! -i lo -j DROP")
 	n.Kill()
 }
 
-// forward has an address inside a namespace lead to one of this machine: a server of the test.
+// forward forwards an address in the namespace to a test server on this machine.
 func (s *netNamespace) forward(listen, to string) {
 	s.t.Helper()
 	var l net.Listener
@@ -137,14 +137,14 @@ func (s *netNamespace) forward(listen, to string) {
 	}()
 }
 
-// etcNetnsMu guards the folder of what namespaces have instead of /etc, which is there while one needs it.
+// etcNetnsMu guards /etc/netns, which exists only while a namespace needs it.
 var etcNetnsMu sync.Mutex
 
-// useDNS has programs of the client ask a server of names, by TCP.
+// useDNS makes the client's processes use a DNS server, over TCP.
 func (r *cloudNetwork) useDNS(d *local.DNS) {
 	r.t.Helper()
 	r.client.forward("127.0.0.1:53", d.Addr)
-	dir := filepath.Join("/etc/netns", r.client.ns) // `ip netns exec` shows it as /etc
+	dir := filepath.Join("/etc/netns", r.client.ns) // `ip netns exec` mounts its files in /etc
 	etcNetnsMu.Lock()
 	defer etcNetnsMu.Unlock()
 	err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "resolv.conf"), []byte("nameserver 127.0.0.1\noptions use-vc\n"), 0o644))
@@ -155,11 +155,11 @@ func (r *cloudNetwork) useDNS(d *local.DNS) {
 		etcNetnsMu.Lock()
 		defer etcNetnsMu.Unlock()
 		os.RemoveAll(dir)
-		os.Remove("/etc/netns") // where it is empty
+		os.Remove("/etc/netns") // succeeds only if it is empty
 	})
 }
 
-// addNode lays out the orchd of a machine.
+// addNode configures the orchd of a machine.
 func (r *cloudNetwork) addNode(c *testcluster.Cluster, machine int, id string, flags ...string) *testcluster.Node {
 	n := testcluster.AddNode(c, id, privateIP(machine))
 	n.Wrapper = []string{"ip", "netns", "exec", r.machines[machine].ns}

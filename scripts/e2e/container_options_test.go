@@ -20,7 +20,7 @@ func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
 	c.via = c.others(c.owner("pg"))[0]
 	client := connectPostgres(c)
 
-	// The image has no program but a shell, so subshells that read the input stand for a pipeline.
+	// The image has only a shell, so subshells that read the input simulate a pipeline.
 	c.interrupt("exec", `(echo started >&2; read line) | (read line); : > /data/went-on`)
 	c.await("the command has ended", func() error {
 		if names := c.runScript("exec", `for f in /proc/[0-9]*/comm; do read name < $f; echo $name; done 2>/dev/null`); strings.Count(names, "sh") > 1 {
@@ -30,7 +30,7 @@ func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
 	})
 	c.interrupt("run", `echo started; while read line; do :; done; : > /data/went-on`)
 	if got := c.runScript("run", `echo /data/went*`); got != "/data/went*" {
-		t.Errorf("an interrupted command went on, and wrote %s", got)
+		t.Errorf("an interrupted command kept running and wrote %s", got)
 	}
 	if err := client.Ping(c.ctx); err != nil {
 		t.Errorf("another client lost its connection: %v\n%s", err, c.ctl("logs", "db"))
@@ -52,18 +52,18 @@ func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
 	}
 	for _, file := range []string{options, c.ctl("get", "db")} {
 		if plan := c.apply(file); !strings.Contains(plan, "nothing changes") {
-			t.Errorf("applying again is a change:\n%s\n%s", file, plan)
+			t.Errorf("applying the same spec again changed something:\n%s\n%s", file, plan)
 		}
 	}
 }
 
-// runScript runs a script in db with exec or run, and returns its output.
+// runScript runs a script in db with exec or run and returns its output.
 func (c *volumeCluster) runScript(verb, script string) string {
 	c.t.Helper()
 	return strings.TrimSpace(c.ctl(verb, "db", "--", "/bin/sh", "-c", script))
 }
 
-// interrupt starts a script in db with an input that stays open, and types Ctrl-C when it has printed.
+// interrupt starts a script in db with standard input open, and sends SIGINT once it has printed.
 func (c *volumeCluster) interrupt(verb, script string) {
 	c.t.Helper()
 	cmd := exec.CommandContext(stepContext(c.t, c.ctx, 2*volumeWait), filepath.Join(binaries.Dir, "orchctl"), "--addr", c.via.Socket, verb, "-i", "db", "--", "/bin/sh", "-c", script)

@@ -15,8 +15,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestAPIContractThroughProxy: five containers in rotation keep the whole contract on three nodes with
-// separate volume directories: each request goes to the next one, and reads what the one before wrote.
+// Five containers on three nodes with separate volume directories satisfy the API contract. Each
+// request goes to the next container, which must see what the previous one wrote.
 func TestAPIContractThroughProxy(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, strings.Replace(actsSpec(5, 5), "target: /data", "target: /data, scope: cluster", 1))
@@ -27,8 +27,7 @@ func TestAPIContractThroughProxy(t *testing.T) {
 	contract.Run(t, strings.TrimSuffix(c.Nodes[1].URL("/"), "/"), contract.Options{Internals: true})
 }
 
-// TestAPIContractWithSeparateUsersService: the same contract where the users are a service of their own, which
-// acts finds by its name.
+// The contract also holds when users are a separate service that acts finds by name.
 func TestAPIContractWithSeparateUsersService(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 0, "")
@@ -41,7 +40,7 @@ func TestAPIContractWithSeparateUsersService(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := strings.ReplaceAll(string(both), "acts:latest", "IMAGE")
-	if binaries.Engine != "docker" { // processes know no names
+	if binaries.Engine != "docker" { // the process engine has no service discovery
 		text = strings.ReplaceAll(text, "http://users", "http://${ORCH_PROXY}")
 	}
 	applySpec(t, c, n, "users", text)
@@ -67,8 +66,8 @@ func TestAPIContractWithSeparateUsersService(t *testing.T) {
 	contract.Run(t, base, contract.Options{})
 }
 
-// TestImageContainsOnlyActs: as it is built for these tests by deploy/Dockerfile.acts, one
-// layer on nothing, for a user who is nobody, and it starts with nothing to write to.
+// The image from deploy/Dockerfile.acts has a single layer, runs as an unprivileged user, and
+// starts with a read-only file system.
 func TestImageContainsOnlyActs(t *testing.T) {
 	runParallel(t)
 	if binaries.Engine != "docker" {
@@ -76,7 +75,7 @@ func TestImageContainsOnlyActs(t *testing.T) {
 	}
 	for field, want := range map[string]string{
 		"{{.Config.User}}":            "10001:10001",
-		"{{len .RootFS.Layers}}":      "1", // COPY; anything but FROM scratch has its own before it
+		"{{len .RootFS.Layers}}":      "1", // the COPY; any base image but scratch would add layers
 		"{{json .Config.Entrypoint}}": `["/acts"]`,
 		"{{json .Config.Volumes}}":    "null",
 	} {
@@ -85,7 +84,7 @@ func TestImageContainsOnlyActs(t *testing.T) {
 		}
 	}
 	if out, err := testcluster.Docker(t.Context(), "run", "--rm", "--read-only", "--cap-drop", "ALL", "--network", "none", binaries.Image, "--version"); err != nil || !strings.Contains(out, "acts version") {
-		t.Errorf("it says %s, %v", out, err)
+		t.Errorf("acts --version = %s, %v", out, err)
 	}
 	id, err := testcluster.Docker(t.Context(), "create", binaries.Image)
 	if err != nil {
@@ -104,8 +103,8 @@ func TestImageContainsOnlyActs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if h.Size > 0 && h.Name != "acts" { // what the engine mounts over is empty
-			t.Errorf("the image has %s too", h.Name)
+		if h.Size > 0 && h.Name != "acts" { // the engine's mount points are empty files
+			t.Errorf("the image also contains %s", h.Name)
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestDamagedLogIsReportedAndReset: a byte of a command changes on a disk. The node says so, names the folder and
-// what to type, and has all from the others after that; its container stays.
+// A byte of the Raft log is corrupted on disk. The node exits and names the data directory and the
+// command to run. After the reset it resyncs from the other nodes and keeps its container.
 func TestDamagedLogIsReportedAndReset(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, statelessSpec(3, 3))
@@ -48,7 +48,7 @@ func TestDamagedLogIsReportedAndReset(t *testing.T) {
 	}
 	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
 		if victim.Running() {
-			return errors.New("it runs with a damaged log")
+			return errors.New("orchd is still running with a damaged log")
 		}
 		return nil
 	})
@@ -56,13 +56,13 @@ func TestDamagedLogIsReportedAndReset(t *testing.T) {
 		t.Fatal(err)
 	}
 	if output := victim.Log(3); !strings.Contains(output, data) || !strings.Contains(output, "orchd anew") {
-		t.Errorf("it does not say what is damaged, and what to type:\n%s", output)
+		t.Errorf("the log does not name the data directory and the reset command:\n%s", output)
 	}
 	if out, err := reset(); err != nil || !strings.Contains(out, "orchctl join "+leader.IP+":7480") {
 		t.Fatalf("%v: %s", err, out)
 	}
 	if out, err := reset(); err == nil || !strings.Contains(out, "orchctl join") {
-		t.Errorf("a second time: %v: %s", err, out)
+		t.Errorf("second reset: %v: %s", err, out)
 	}
 	if err := victim.Start(ctx); err != nil {
 		t.Fatal(err)
@@ -74,6 +74,6 @@ func TestDamagedLogIsReportedAndReset(t *testing.T) {
 		t.Error(err)
 	}
 	if out, err := reset(); err == nil || !strings.Contains(out, "in use by another orchd") {
-		t.Errorf("while orchd runs: %v: %s", err, out)
+		t.Errorf("reset while orchd is running: %v: %s", err, out)
 	}
 }

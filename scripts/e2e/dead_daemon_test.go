@@ -21,7 +21,7 @@ func TestRequestsAvoidADeadDaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitUntilServing(t, c)
-	// await waits until status says something and requests are spread over so many containers.
+	// await waits until status contains a text and requests reach the given number of containers.
 	await := func(status string, containers int) {
 		t.Helper()
 		err := testcluster.Poll(stepContext(t, ctx, time.Minute), 100*time.Millisecond, func() error {
@@ -34,7 +34,7 @@ func TestRequestsAvoidADeadDaemon(t *testing.T) {
 				t.Fatalf("%d requests failed: %v", len(failed), failed[0])
 			}
 			if len(load.Shares()) != containers {
-				return errors.New("the requests went to another number of containers")
+				return errors.New("the requests reached a different number of containers")
 			}
 			return nil
 		})

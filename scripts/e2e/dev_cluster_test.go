@@ -21,21 +21,22 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// devCluster is a cluster to try as people have one: by two commands, in a clone or installed.
+// devCluster is a development cluster, managed by an up and a down command, in a clone or from an
+// installation.
 type devCluster struct {
 	t        *testing.T
-	rootDir  string // folder that all of it is in
-	workDir  string // where they type
+	rootDir  string // contains everything else
+	workDir  string // working directory of the commands
 	up, down []string
 	env      []string
-	stateDir string // of the cluster
+	stateDir string // the cluster's state
 	urls     []string
 }
 
-// newClone is a checkout as `make up` sees it, with the programs built.
+// newClone creates the parts of a checkout that `make up` needs, with built binaries.
 func newClone(t *testing.T, engine string, nodes int) *devCluster {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "up") // a socket's path is short
+	dir, err := os.MkdirTemp("", "up") // keeps socket paths short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,12 +62,12 @@ func newClone(t *testing.T, engine string, nodes int) *devCluster {
 	return x
 }
 
-// registerCleanup takes down what is left, and removes all of it.
+// registerCleanup stops the cluster and removes its files when the test ends.
 func (x *devCluster) registerCleanup() {
 	x.t.Cleanup(func() {
 		if out, err := x.run(x.down); err != nil {
 			x.t.Errorf("%v\n%s", err, out)
-			return // what is left is needed to take it down by hand
+			return // keep the files for a manual cleanup
 		}
 		os.RemoveAll(x.rootDir)
 	})
@@ -81,8 +82,8 @@ func (x *devCluster) run(command []string) (string, error) {
 	return string(out), err
 }
 
-// start types the first command, and returns what it says; each address that it prints has to
-// answer, at once.
+// start runs the up command and returns its output. Every URL that it prints must respond
+// immediately.
 func (x *devCluster) start() string {
 	x.t.Helper()
 	out, err := x.run(x.up)
@@ -98,7 +99,7 @@ func (x *devCluster) start() string {
 	line, _, _ = strings.Cut(line, "\n")
 	x.urls = strings.Fields(line)
 	if !strings.Contains(out, "Up: ") || len(x.urls) == 0 {
-		x.t.Fatalf("it does not say what to try:\n%s", out)
+		x.t.Fatalf("the output has no summary or URLs:\n%s", out)
 	}
 	for _, url := range x.urls {
 		q, err := http.NewRequestWithContext(x.t.Context(), http.MethodGet, url+"api/v1/categories", nil)
@@ -131,8 +132,8 @@ func (x *devCluster) pid(node int) int {
 	return pid
 }
 
-// TestUpAndDown: the two commands of the README, on the Docker Engine and where there is
-// none; what up has made, up again leaves alone or mends, and down ends.
+// TestUpAndDown runs the README's two commands with and without a Docker Engine. A second up keeps
+// running nodes and restarts dead ones, and down removes everything.
 func TestUpAndDown(t *testing.T) {
 	runParallel(t)
 	engines := map[string]int{"process": 2}
@@ -144,7 +145,7 @@ func TestUpAndDown(t *testing.T) {
 			x := newClone(t, engine, nodes)
 			x.start()
 			if len(x.urls) != nodes {
-				t.Errorf("%d nodes, and it prints %q", nodes, x.urls)
+				t.Errorf("%d nodes, but the printed URLs are %q", nodes, x.urls)
 			}
 			x.checkOneLocation(nodes)
 			first, last := x.pid(1), x.pid(nodes)
@@ -177,8 +178,8 @@ func (x *devCluster) checkOneLocation(nodes int) {
 	}
 }
 
-// TestActsSurvivesLossOfVolumeOwner: under `make up`, acts spreads over the nodes although its
-// volume has scope cluster, and needs none of them in particular.
+// Under `make up`, acts spreads over the nodes although its volume has scope cluster, and depends
+// on no particular node.
 func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 	runParallel(t)
 	x := newClone(t, "process", 3)
@@ -235,7 +236,7 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 	}
 }
 
-// nodesOfRows lists the nodes that have a container, each once.
+// nodesOfRows returns the distinct nodes of the rows.
 func nodesOfRows(rows []testcluster.Row) []string {
 	var nodes []string
 	for _, row := range rows {
@@ -245,7 +246,7 @@ func nodesOfRows(rows []testcluster.Row) []string {
 	return slices.Compact(nodes)
 }
 
-// stopAndCheck types the second command, after which nothing is left.
+// stopAndCheck runs the down command and checks that nothing is left.
 func (x *devCluster) stopAndCheck(engine string) {
 	x.t.Helper()
 	identity, err := os.ReadFile(filepath.Join(x.stateDir, "node1/data/node.json"))
@@ -266,15 +267,15 @@ func (x *devCluster) stopAndCheck(engine string) {
 	}
 }
 
-// checkDownLeavesNothing: neither the folder nor a process of a program that lies in it or beside
-// it, which containers are too where there is no Docker Engine.
+// checkDownLeavesNothing runs the down command and checks that neither the state directory nor a
+// process started from rootDir remains. Without a Docker Engine, containers are such processes too.
 func (x *devCluster) checkDownLeavesNothing() {
 	x.t.Helper()
 	if out, err := x.run(x.down); err != nil {
 		x.t.Fatalf("%v\n%s", err, out)
 	}
 	if _, err := os.Stat(x.stateDir); !errors.Is(err, fs.ErrNotExist) {
-		x.t.Errorf("%s is there after down: %v", x.stateDir, err)
+		x.t.Errorf("%s still exists after down: %v", x.stateDir, err)
 	}
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil || len(all) == 0 {
@@ -287,7 +288,6 @@ func (x *devCluster) checkDownLeavesNothing() {
 	}
 }
 
-// TestDownCleansUpInterruptedUp: what up has begun when it is killed, down ends.
 func TestDownCleansUpInterruptedUp(t *testing.T) {
 	runParallel(t)
 	x := newClone(t, "process", 3)
@@ -308,8 +308,7 @@ func TestDownCleansUpInterruptedUp(t *testing.T) {
 	x.checkDownLeavesNothing()
 }
 
-// TestUpAfterRecover: a node that the cluster went on without joins it anew, and who has a
-// service of his own where acts was keeps it.
+// After a recovery, up rejoins the excluded node and keeps a user's service that has replaced acts.
 func TestUpAfterRecover(t *testing.T) {
 	runParallel(t)
 	x := newClone(t, "process", 2)
@@ -326,7 +325,7 @@ func TestUpAfterRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	var err error
-	for end := time.Now().Add(30 * time.Second); ; { // until n2 knows that it is alone
+	for end := time.Now().Add(30 * time.Second); ; { // until n2 notices that it has lost quorum
 		if _, err = x.run([]string{"bin/orchctl", "--addr", "run/node2/orchd.sock", "recover", "--yes"}); err == nil || time.Now().After(end) {
 			break
 		}
@@ -351,9 +350,9 @@ func TestUpAfterRecover(t *testing.T) {
 		}
 	}
 	if out := ctl("nodes"); strings.Count(out, "alive") != 2 {
-		t.Errorf("%s", out)
+		t.Errorf("want two live nodes:\n%s", out)
 	}
 	if out := ctl("ps"); strings.Contains(out, "acts/") {
-		t.Errorf("%s", out)
+		t.Errorf("want no containers of acts:\n%s", out)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestLeaderWithFullDiskStepsDownAndRecovers: the leader's disk is full. It steps down, goes on serving, says so, and
-// takes part again by itself when there is room.
+// A leader whose disk is full steps down, keeps serving and reports the problem. It recovers
+// automatically once there is space.
 func TestLeaderWithFullDiskStepsDownAndRecovers(t *testing.T) {
 	runParallel(t)
 	c, ctx, leader, small := clusterWithSmallDisk(t, 3)
@@ -47,15 +47,15 @@ func TestLeaderWithFullDiskStepsDownAndRecovers(t *testing.T) {
 		}
 		resp.Body.Close()
 		if resp.StatusCode >= 300 {
-			t.Fatalf("with a full disk it answers %s", resp.Status)
+			t.Fatalf("status with a full disk = %s, want success", resp.Status)
 		}
 	}
 	free()
 	impaired(false)
 }
 
-// TestDrainNodeWithFullDisk, which hears of nothing by its log: its containers move
-// one after the other, end there, and no request fails, on that node neither.
+// A node with a full disk gets no updates through its Raft log. Its containers must still move one
+// at a time and stop there, and no request may fail, not even through that node.
 func TestDrainNodeWithFullDisk(t *testing.T) {
 	runParallel(t)
 	c, ctx, leader, small := clusterWithSmallDisk(t, 6)
@@ -80,7 +80,7 @@ func TestDrainNodeWithFullDisk(t *testing.T) {
 	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := leader.PS(ctx)
 		if err == nil && len(rowsOn(rows, small.ID)) > 0 {
-			err = fmt.Errorf("still there: %+v", rowsOn(rows, small.ID))
+			err = fmt.Errorf("rows still on the node: %+v", rowsOn(rows, small.ID))
 		}
 		if err == nil {
 			err = checkRows(rows, 6, binaries.Image)
@@ -92,7 +92,7 @@ func TestDrainNodeWithFullDisk(t *testing.T) {
 	}
 	t.Logf("drained after %s", time.Since(began).Round(time.Millisecond))
 	if out, err := small.Ctl(ctx, "ps"); err != nil || strings.Contains(out, " "+small.ID+" ") {
-		t.Errorf("the node itself knows nothing of it: %v\n%s", err, out)
+		t.Errorf("the drained node still lists its own containers: %v\n%s", err, out)
 	}
 	stop()
 	for _, f := range load.Failures() {
@@ -102,8 +102,8 @@ func TestDrainNodeWithFullDisk(t *testing.T) {
 	waitForFenced(t, ctx, c, small, false)
 }
 
-// clusterWithSmallDisk is a cluster of three with so many containers, its leader, and a node that
-// does not lead and has its data on a small disk.
+// clusterWithSmallDisk starts three nodes with the given number of containers. It returns the
+// leader and a follower whose data is on a small disk.
 func clusterWithSmallDisk(t *testing.T, containers int) (c *testcluster.Cluster, ctx context.Context, leader, small *testcluster.Node) {
 	t.Helper()
 	if os.Getuid() != 0 {
@@ -141,7 +141,7 @@ func restartOnSmallDisk(t *testing.T, ctx context.Context, c *testcluster.Cluste
 	waitUntilServing(t, c)
 }
 
-// fillDisk leaves no room beside a node's data until the function it returns is called.
+// fillDisk fills a node's disk until free is called.
 func fillDisk(t *testing.T, small *testcluster.Node) (free func()) {
 	t.Helper()
 	fill := filepath.Join(small.Dir, "data", "fill")
@@ -150,7 +150,7 @@ func fillDisk(t *testing.T, small *testcluster.Node) (free func()) {
 		t.Fatal(err)
 	}
 	_, err = io.Copy(f, zeroReader{})
-	f.Close() // open, it would hold its room after its removal
+	f.Close() // an open file would keep its space after removal
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("filling the disk: %v", err)
 	}
@@ -163,11 +163,11 @@ func fillDisk(t *testing.T, small *testcluster.Node) (free func()) {
 
 var fencedRE = regexp.MustCompile(`IMPAIRED\s+fenced`)
 
-// waitForFenced waits until a node says that it is fenced, or that it is not.
+// waitForFenced waits until a node's reported fenced state equals want.
 func waitForFenced(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node, want bool) {
 	t.Helper()
 	err := testcluster.Poll(stepContext(t, ctx, 40*time.Second), 50*time.Millisecond, func() error {
-		// Something to write: the log of a cluster at rest needs no room.
+		// Cause a write, because the log of an idle cluster needs no space.
 		resp, err := c.HTTP.Get(c.Nodes[2].URL("/api/v1/categories"))
 		if err != nil {
 			return err
@@ -175,7 +175,7 @@ func waitForFenced(t *testing.T, ctx context.Context, c *testcluster.Cluster, n 
 		resp.Body.Close()
 		out, err := n.Ctl(ctx, "status")
 		if err == nil && fencedRE.MatchString(out) != want {
-			err = fmt.Errorf("impaired by a fence is not %v:\n%s", want, out)
+			err = fmt.Errorf("want fenced = %v in status:\n%s", want, out)
 		}
 		return err
 	})
@@ -184,8 +184,8 @@ func waitForFenced(t *testing.T, ctx context.Context, c *testcluster.Cluster, n 
 	}
 }
 
-// mountSmallDisk copies a node's data to a file system of 32 MiB mounted over it; at the
-// end the old data is put back, by which the node's containers are found and removed.
+// mountSmallDisk mounts a 32 MiB file system over a node's data directory and copies the data to
+// it. The cleanup restores the old data, which is needed to find and remove the node's containers.
 func mountSmallDisk(t *testing.T, n *testcluster.Node, dir string) {
 	t.Helper()
 	aside := dir + ".aside"
@@ -223,7 +223,7 @@ func mountSmallDisk(t *testing.T, n *testcluster.Node, dir string) {
 	}
 }
 
-// zeroReader never ends.
+// zeroReader returns endless zeros.
 type zeroReader struct{}
 
 func (zeroReader) Read(p []byte) (int, error) { clear(p); return len(p), nil }

@@ -15,7 +15,7 @@ import (
 
 const actsDomain = "acts.example.com"
 
-// waitForDNS waits until the name means these nodes and no others.
+// waitForDNS waits until the domain resolves to exactly these nodes.
 func waitForDNS(t *testing.T, ctx context.Context, d *local.DNS, what string, nodes ...*testcluster.Node) {
 	t.Helper()
 	var want []string
@@ -27,18 +27,18 @@ func waitForDNS(t *testing.T, ctx context.Context, d *local.DNS, what string, no
 		now, err := d.Resolver().LookupHost(ctx, actsDomain)
 		slices.Sort(now)
 		if err != nil || !slices.Equal(now, want) {
-			return fmt.Errorf("%s means %q, want %q: %v", actsDomain, now, want, err)
+			return fmt.Errorf("%s resolves to %q, want %q: %v", actsDomain, now, want, err)
 		}
 		return nil
 	})
 	if err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
-	t.Logf("%s: the name says so after %s", what, time.Since(began).Round(10*time.Millisecond))
+	t.Logf("%s: DNS was updated after %s", what, time.Since(began).Round(10*time.Millisecond))
 }
 
-// TestDNSFailover: on a real server the name means the nodes that take requests, whichever of them is
-// lost, told to go or back, and what keeps it from that is told on every node.
+// On a real DNS server, the domain resolves to the nodes that accept requests as nodes are lost,
+// drained and restarted. Every node reports failed updates.
 func TestDNSFailover(t *testing.T) {
 	runParallelIdle(t)
 	d := local.NewDNS(t)
@@ -58,7 +58,7 @@ func TestDNSFailover(t *testing.T) {
 	if err := lost.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	waitForDNS(t, ctx, d, "it is back", c.Nodes...)
+	waitForDNS(t, ctx, d, "the node is back", c.Nodes...)
 
 	leader.Kill()
 	waitForDNS(t, ctx, d, "the leader is lost", others(leader)...)
@@ -68,7 +68,7 @@ func TestDNSFailover(t *testing.T) {
 	}
 	waitForDNSError(t, ctx, c.Nodes, "connection refused")
 	d.Start()
-	waitForDNS(t, ctx, d, "the server of the name is back, and so is the node", c.Nodes...)
+	waitForDNS(t, ctx, d, "the DNS server and the node are back", c.Nodes...)
 
 	if _, err := lost.Ctl(ctx, "drain", lost.ID); err != nil {
 		t.Fatal(err)
@@ -85,13 +85,13 @@ func TestDNSFailover(t *testing.T) {
 	waitForDNSError(t, ctx, c.Nodes, "the secret of key orch in "+d.Key+" is not the server's")
 }
 
-// waitForDNSError waits until `orchctl status` says what is wrong with the name, on every node.
+// waitForDNSError waits until `orchctl status` reports a DNS error on every node.
 func waitForDNSError(t *testing.T, ctx context.Context, nodes []*testcluster.Node, want string) {
 	t.Helper()
 	for _, n := range nodes {
 		err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 200*time.Millisecond, func() error {
 			if out, _ := n.Ctl(ctx, "status"); !strings.Contains(out, actsDomain+": ") || !strings.Contains(out, want) {
-				return fmt.Errorf("%s does not say %q:\n%s", n.ID, want, out)
+				return fmt.Errorf("status on %s does not contain %q:\n%s", n.ID, want, out)
 			}
 			return nil
 		})

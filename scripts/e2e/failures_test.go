@@ -12,10 +12,9 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestThreeNodesUnderLoad is the main promise: three nodes, six containers, load
-// through all three; a container that crashes, one that is killed, and the leader
-// lost without warning. No GET through a living node fails, but for those that
-// were in flight in the container that died.
+// TestThreeNodesUnderLoad covers the main guarantee. With three nodes, six containers and load
+// through all nodes, one container crashes, one is killed, and then the leader is killed. No GET
+// through a live node fails, except those in flight in the container that died.
 func TestThreeNodesUnderLoad(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(6, 6))
@@ -39,7 +38,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	load.stopNode(leader) // requests to a dead node fail, and are not ours to count
+	load.stopNode(leader) // requests to a dead node are expected to fail
 	leader.Kill()
 	var others []*testcluster.Node
 	for _, n := range c.Nodes {
@@ -52,7 +51,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	if next == leader {
-		t.Fatalf("%s leads although it was killed", leader.ID)
+		t.Fatalf("%s is still the leader after it was killed", leader.ID)
 	}
 	served := load.OK.Load()
 	if err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 20*time.Millisecond, func() error {
@@ -63,7 +62,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	// The new leader polls and relaunches: a crash now is healed by it.
+	// The new leader runs health checks, so it repairs the next crash.
 	crashMatchingContainer(t, ctx, c, others[0], func(r testcluster.Row) bool { return r.Node != leader.ID })
 
 	var adopted []testcluster.Row
@@ -84,7 +83,7 @@ func TestThreeNodesUnderLoad(t *testing.T) {
 	checkOnlyInFlightFailed(t, load)
 }
 
-// backgroundLoad is a load in the background, one canceller a node.
+// backgroundLoad is load that can be stopped per node.
 type backgroundLoad struct {
 	testcluster.Load
 	cancel map[*testcluster.Node]context.CancelFunc
@@ -110,21 +109,21 @@ func (l *backgroundLoad) stop() {
 	l.wg.Wait()
 }
 
-// checkOnlyInFlightFailed allows, for the one container that was killed, what it had in flight.
+// checkOnlyInFlightFailed allows as many failures as the killed container can have had in flight.
 func checkOnlyInFlightFailed(t *testing.T, l *backgroundLoad) {
 	t.Helper()
 	failures := l.Failures()
-	t.Logf("%d requests answered, %d failed", l.OK.Load(), len(failures))
+	t.Logf("%d requests succeeded, %d failed", l.OK.Load(), len(failures))
 	if len(failures) > testcluster.Workers*3 {
-		t.Errorf("more failed than were in flight: %v", failures)
+		t.Errorf("more requests failed than were in flight: %v", failures)
 	}
 	for _, f := range failures {
 		t.Logf("failed: %s through %s: %s", f.At.Format(time.TimeOnly), f.Node, f.What)
 	}
 }
 
-// crashContainer posts to _crash through the first node and waits until that container is
-// replaced on its port.
+// crashContainer crashes a container through its _crash route and waits until it is replaced on the
+// same port.
 func crashContainer(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	t.Helper()
 	crashMatchingContainer(t, ctx, c, c.Nodes[0], func(testcluster.Row) bool { return true })
@@ -148,7 +147,7 @@ func crashMatchingContainer(t *testing.T, ctx context.Context, c *testcluster.Cl
 		waitForReplacement(t, ctx, via, r)
 		return
 	}
-	t.Fatalf("no healthy row fits: %+v", before)
+	t.Fatalf("no healthy row matches: %+v", before)
 }
 
 // killContainer kills one container from outside, as the kernel would.
@@ -165,7 +164,8 @@ func killContainer(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
 	waitForReplacement(t, ctx, c.Nodes[1], r)
 }
 
-// waitForReplacement waits until a row is healthy again, on its port, one generation on.
+// waitForReplacement waits until a row is healthy again, on the same port and with a higher
+// generation.
 func waitForReplacement(t *testing.T, ctx context.Context, n *testcluster.Node, old testcluster.Row) testcluster.Row {
 	t.Helper()
 	var now testcluster.Row

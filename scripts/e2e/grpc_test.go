@@ -21,13 +21,13 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// testdataImage builds an image of nothing but a program of this folder's testdata.
+// testdataImage builds an image that contains only a binary from testdata.
 func testdataImage(t *testing.T, name string) string {
 	t.Helper()
 	if binaries.Engine != "docker" {
-		t.Skip("it runs as an image")
+		t.Skip("needs a Docker Engine")
 	}
-	// Tests that run side by side may build the same program. The label gives each its own image.
+	// Parallel tests may build the same binary. The label gives each its own image.
 	dir, image := t.TempDir(), fmt.Sprintf("%s-%s-%08x", binaries.Image, name, rand.Uint32())
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, name), "./testdata/"+name)
 	build.Env = local.Static()
@@ -44,8 +44,8 @@ func testdataImage(t *testing.T, name string) string {
 	return image
 }
 
-// TestGRPCService: a server of gRPC runs with the shortest file, every node takes calls for it,
-// and none fails while its containers are replaced.
+// A gRPC server runs with a minimal spec, every node accepts calls for it, and no call fails while
+// its containers are replaced.
 func TestGRPCService(t *testing.T) {
 	runParallel(t)
 	image := testdataImage(t, "echo")
@@ -65,7 +65,7 @@ func TestGRPCService(t *testing.T) {
 		}
 		defer conn.Close()
 		client := grpc_testing.NewTestServiceClient(conn)
-		err = testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { return callEcho(ctx, client) }) // a node hears of the table in a moment
+		err = testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { return callEcho(ctx, client) }) // the table takes a moment to reach every node
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +85,7 @@ func TestGRPCService(t *testing.T) {
 	err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		rows, err := c.Nodes[1].PS(ctx)
 		if err != nil || len(rows) != 2 || rows[0].Generation != 2 || rows[1].Generation != 2 || !rows[0].Status || !rows[1].Status {
-			return fmt.Errorf("%+v, %w", rows, err)
+			return fmt.Errorf("rows = %+v, %w", rows, err)
 		}
 		return nil
 	})
@@ -97,7 +97,7 @@ func TestGRPCService(t *testing.T) {
 	t.Logf("%d calls", calls.Load())
 }
 
-// callEcho makes a call, and holds a short conversation.
+// callEcho makes a unary call and a short streaming call.
 func callEcho(ctx context.Context, c grpc_testing.TestServiceClient) error {
 	payload := &grpc_testing.Payload{Body: []byte("word")}
 	if got, err := c.UnaryCall(ctx, &grpc_testing.SimpleRequest{Payload: payload}); err != nil || string(got.Payload.Body) != "word" {
@@ -115,7 +115,7 @@ func callEcho(ctx context.Context, c grpc_testing.TestServiceClient) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("conversation: %w", err)
+		return fmt.Errorf("stream: %w", err)
 	}
 	return nil
 }

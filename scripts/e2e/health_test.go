@@ -10,24 +10,24 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestHealthCheckTypes: containers are asked by a connection, by a command that their own node runs,
-// or not at all; a leader has them on other nodes too.
+// Containers are checked by TCP connection, by a command that their own node runs, or not at all.
+// This also works for containers that are not on the leader.
 func TestHealthCheckTypes(t *testing.T) {
 	runParallel(t)
 	if binaries.Engine != "docker" {
-		t.Skip("plain processes have no programs of an image")
+		t.Skip("health commands need a Docker Engine")
 	}
 	c, ctx := startCluster(t, 2, "")
 	for name, health := range map[string]string{
-		"by-tcp": "{type: tcp}", "by-command": "{command: [/acts, --version]}", "unasked": "{type: none}", "ill": `{command: [/acts, --help-me], start_timeout: 2s}`,
-		"deaf": "{type: tcp, start_timeout: 2s}\ncontainer_port: 81", // Docker's proxy takes connections for it all the same
+		"by-tcp": "{type: tcp}", "by-command": "{command: [/acts, --version]}", "unchecked": "{type: none}", "failing": `{command: [/acts, --help-me], start_timeout: 2s}`,
+		"wrong-port": "{type: tcp, start_timeout: 2s}\ncontainer_port: 81", // Docker's proxy accepts connections even though the container does not
 	} {
 		applySpec(t, c, c.Nodes[0], name, siteSpec(name, "routes: [/"+name+"]", "strip_prefix: true", "health: "+health))
 	}
-	for _, name := range []string{"by-tcp", "by-command", "unasked"} {
+	for _, name := range []string{"by-tcp", "by-command", "unchecked"} {
 		waitForRow(t, c.Nodes[1], stepContext(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
 			if !r.Status || r.Generation != 1 {
-				return fmt.Errorf("%+v", r)
+				return fmt.Errorf("row = %+v, want healthy in generation 1", r)
 			}
 			return nil
 		})
@@ -47,10 +47,10 @@ func TestHealthCheckTypes(t *testing.T) {
 			}
 		}
 	}
-	for name, want := range map[string]string{"ill": "health.command ended with 1: acts: unknown flag: --help-me", "deaf": "does it listen on container_port 81?"} {
+	for name, want := range map[string]string{"failing": "health.command ended with 1: acts: unknown flag: --help-me", "wrong-port": "does it listen on container_port 81?"} {
 		waitForRow(t, c.Nodes[1], stepContext(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
 			if r.Status || !strings.Contains(r.Reason, want) {
-				return fmt.Errorf("%+v, want %s", r, want)
+				return fmt.Errorf("row = %+v, want the reason %s", r, want)
 			}
 			return nil
 		})

@@ -20,12 +20,12 @@ func applySpec(t *testing.T, c *testcluster.Cluster, n *testcluster.Node, name, 
 	}
 }
 
-// waitForRow waits for the first row of a service to fit.
+// waitForRow waits until the first row of a service matches.
 func waitForRow(t *testing.T, n *testcluster.Node, ctx context.Context, service string, matches func(testcluster.Row) error) testcluster.Row {
 	t.Helper()
 	var row testcluster.Row
 	err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
-		rows, err := n.PS(t.Context()) // not ctx: the last look shall show a row
+		rows, err := n.PS(t.Context()) // not ctx, so that the last attempt still returns a row
 		if err != nil {
 			return err
 		}

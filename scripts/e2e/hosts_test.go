@@ -12,13 +12,13 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// siteSpec is a spec of acts under another name.
+// siteSpec returns a spec of acts under another name.
 func siteSpec(name string, lines ...string) string {
 	return strings.Replace(statelessSpec(1, 1), "name: acts", "name: "+name, 1) + strings.Join(lines, "\n") + "\n"
 }
 
-// getWithHost is a GET of a path through a node, as a client that knows it by host; it returns who
-// answered, or the status and what it says.
+// getWithHost sends a GET with a Host header through a node. It returns the container that
+// responded, or else the status and body.
 func getWithHost(c *testcluster.Cluster, ctx context.Context, n *testcluster.Node, host, path string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL(path), nil)
 	if err != nil {
@@ -37,8 +37,8 @@ func getWithHost(c *testcluster.Cluster, ctx context.Context, n *testcluster.Nod
 	return fmt.Sprintf("%d %s", resp.StatusCode, body), err
 }
 
-// TestHostBasedRouting share a cluster: every node sends each name to its own service, also one
-// that has started again; a name belongs to one service until that lets go of it.
+// Every node, including a restarted one, routes each host name to its service. A host name belongs
+// to one service until that service releases it.
 func TestHostBasedRouting(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, siteSpec("shop", `hosts: [Shop.Example., "*.shop.example"]`))
@@ -50,7 +50,7 @@ func TestHostBasedRouting(t *testing.T) {
 	type visit struct{ host, path, want string }
 	expectRoutes := func(through []*testcluster.Node, visits ...visit) {
 		t.Helper()
-		err := testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { // a node hears of the table in a moment
+		err := testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { // the table takes a moment to reach every node
 			for _, n := range through {
 				for _, v := range visits {
 					if got, err := getWithHost(c, ctx, n, v.host, v.path); err != nil || !strings.HasPrefix(got, v.want) {
@@ -85,14 +85,14 @@ func TestHostBasedRouting(t *testing.T) {
 	moved := []visit{{"shop.example", "/", "second/1"}, {"shop.example", "/api/v1/categories", "cart/1"}, {"www.shop.example", "/", "shop/1"}, {"a.shop.example", "/", noService}}
 	expectRoutes(c.Nodes, moved...)
 
-	// What it was before, but for the name that has gone to another.
+	// The rollback restores the old hosts, except the one that another service has taken.
 	if _, err := c.Nodes[0].Ctl(ctx, "rollback", "shop", "--to", "1"); err != nil {
 		t.Fatal(err)
 	}
 	moved[3].want = "shop/1"
 	expectRoutes(c.Nodes, moved...)
 	if out, err := c.Nodes[1].Ctl(ctx, "events"); err != nil || !strings.Contains(out, "; answers to *.shop.example") {
-		t.Errorf("%v, no event says which names shop has:\n%s", err, out)
+		t.Errorf("%v; no event lists the hosts of shop:\n%s", err, out)
 	}
 
 	again := c.Nodes[2]

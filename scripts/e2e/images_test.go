@@ -22,12 +22,11 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// clusterWithOwnEngines starts n nodes, each with a Docker Engine of its own, which has no images; further
-// ones are started by another call.
+// clusterWithOwnEngines starts n nodes, each with its own empty Docker Engine.
 func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*testcluster.Cluster, context.Context) {
 	t.Helper()
 	if binaries.Engine != "docker" || os.Getuid() != 0 {
-		t.Skip("engines of one's own take Docker and root")
+		t.Skip("a Docker Engine per node needs Docker and root")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
@@ -47,7 +46,7 @@ func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*testcluster.C
 	return c, ctx
 }
 
-// startOwnEngine gives a node an engine, which ends with the cluster.
+// startOwnEngine gives a node its own engine, which is stopped with the cluster.
 func startOwnEngine(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
 	net, i := 100+rand.IntN(100), rand.IntN(250)
@@ -58,7 +57,7 @@ func startOwnEngine(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	n.Engine = e
 }
 
-// imageWithExtraLayer is the image of acts with one more layer of so many bytes.
+// imageWithExtraLayer builds the acts image with an extra layer of the given size.
 func imageWithExtraLayer(t *testing.T, name string, size int) string {
 	t.Helper()
 	dir, data, tag := t.TempDir(), make([]byte, size), binaries.Image+"-"+name
@@ -75,8 +74,8 @@ func imageWithExtraLayer(t *testing.T, name string, size int) string {
 	return tag
 }
 
-// TestPushWithoutRegistry: with no registry at all an image gets from this machine's engine to three others,
-// of its next version only the layer that has changed, and to a node that joins later.
+// Without a registry, an image is pushed from this machine's engine to three others. For later
+// versions only the changed layers are sent.
 func TestPushWithoutRegistry(t *testing.T) {
 	runParallel(t)
 	second := imageWithExtraLayer(t, "pushed", 1<<20)
@@ -86,12 +85,12 @@ func TestPushWithoutRegistry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := n1.Ctl(ctx, "apply", "--yes", "--wait", "3m", "-f", path) // which pushes what nobody has
+	out, err := n1.Ctl(ctx, "apply", "--yes", "--wait", "3m", "-f", path) // pushes images that no node has
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Log(out)
-	if err := testcluster.Poll(stepContext(t, ctx, 3*time.Minute), 100*time.Millisecond, func() error { // a node that got it late has its share later
+	if err := testcluster.Poll(stepContext(t, ctx, 3*time.Minute), 100*time.Millisecond, func() error { // a node that got the image late gets its container later
 		rows, err := n1.WaitHealthy(ctx, 3)
 		at := map[string]bool{}
 		for _, r := range rows {
@@ -104,7 +103,7 @@ func TestPushWithoutRegistry(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	for _, image := range []string{second, derivedImage(t, "labelled", "LABEL release=2")} { // of which no layer is new
+	for _, image := range []string{second, derivedImage(t, "labelled", "LABEL release=2")} { // the second has no new layer
 		out, err = c.Nodes[1].Ctl(ctx, "push", image)
 		if err != nil || !strings.Contains(out, "is on 3 nodes") {
 			t.Errorf("%v\n%s", err, out)
@@ -113,7 +112,7 @@ func TestPushWithoutRegistry(t *testing.T) {
 	}
 }
 
-// startRegistry is a registry on loopback, of which user "ann" knows the password "pass".
+// startRegistry starts a registry on loopback with the user "ann" and the password "pass".
 func startRegistry(t *testing.T) (addr string, stop func()) {
 	t.Helper()
 	binary, err := exec.LookPath("docker-registry")
@@ -165,7 +164,7 @@ auth: {htpasswd: {realm: test, path: %s}}
 	return addr, stop
 }
 
-// pushToRegistry puts an image of this machine into a registry, and leaves it there alone.
+// pushToRegistry pushes a local image to a registry and removes the local tag.
 func pushToRegistry(t *testing.T, image, name string) {
 	t.Helper()
 	config := t.TempDir()
@@ -181,9 +180,9 @@ func pushToRegistry(t *testing.T, image, name string) {
 	}
 }
 
-// TestPullFromPrivateRegistry: an image comes from a registry with a password, by the digest that its tag
-// has when it is applied; the next one is noticed by the next apply. While the registry is
-// down nothing changes, and a node that joins gets the image from the others.
+// An image is pulled from a password-protected registry by the digest that its tag has at apply
+// time, and the next apply notices a new digest. While the registry is down nothing changes, and a
+// joining node gets the image from its peers.
 func TestPullFromPrivateRegistry(t *testing.T) {
 	runParallel(t)
 	addr, stop := startRegistry(t)
@@ -243,7 +242,7 @@ func TestPullFromPrivateRegistry(t *testing.T) {
 				return nil
 			}
 		}
-		return errors.New("no other node has given it the image")
+		return errors.New("n4 has not received the image from a peer")
 	})
 	if err != nil {
 		out, _ := late.Ctl(ctx, "images")

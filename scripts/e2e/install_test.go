@@ -16,9 +16,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// installInto does what somebody does who has the URL of a git repository: clone it, and
-// `make install`, into a folder. The programs are built already. $PACKAGE names a .deb that
-// is unpacked instead.
+// installInto clones the repository and runs `make install` into a directory, with the binaries
+// that are already built. If $PACKAGE names a .deb, it unpacks that instead.
 func installInto(t *testing.T, into string) {
 	t.Helper()
 	if deb := os.Getenv("PACKAGE"); deb != "" {
@@ -45,10 +44,10 @@ func installInto(t *testing.T, into string) {
 	}
 }
 
-// TestInstalledDevUpAndDown: two commands make a cluster to try where there is no checkout, and end it.
+// `orchctl dev up` and `orchctl dev down` work without a checkout.
 func TestInstalledDevUpAndDown(t *testing.T) {
 	runParallel(t)
-	top, err := os.MkdirTemp("", "dev") // a socket's path is short
+	top, err := os.MkdirTemp("", "dev") // keeps socket paths short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +58,7 @@ func TestInstalledDevUpAndDown(t *testing.T) {
 	x.registerCleanup()
 	x.start()
 	if info, err := os.Stat(x.stateDir); err != nil || info.Mode().Perm() != 0o700 || len(x.urls) != 2 {
-		t.Fatalf("%v, %v, and it prints %q", info, err, x.urls)
+		t.Fatalf("state directory = %v, %v; URLs = %q", info, err, x.urls)
 	}
 	jar, _ := cookiejar.New(nil)   // never fails without options
 	user := &http.Client{Jar: jar} // the installed acts has accounts
@@ -76,7 +75,7 @@ func TestInstalledDevUpAndDown(t *testing.T) {
 	}
 	defer output.Body.Close()
 	if list, err := io.ReadAll(output.Body); err != nil || !strings.Contains(string(list), `"tried"`) {
-		t.Errorf("the first node says %s to a new category, and the second one has %s, %v", resp.Status, list, err)
+		t.Errorf("creating a category on the first node: %s; categories on the second: %s, %v", resp.Status, list, err)
 	}
 	image, _ := os.ReadFile(filepath.Join(x.stateDir, "image"))
 	x.stopAndCheck(binaries.Engine)
@@ -88,8 +87,8 @@ func TestInstalledDevUpAndDown(t *testing.T) {
 	}
 }
 
-// TestInstalledFilesWork: what `make install` and the packages lay out works without a checkout: the
-// programs, their manual and completion, and acts with its image and its spec.
+// The files from `make install` and the packages work without a checkout: the binaries, man pages
+// and completions, and acts with its image and spec.
 func TestInstalledFilesWork(t *testing.T) {
 	runParallel(t)
 	root := t.TempDir()
@@ -112,24 +111,24 @@ func TestInstalledFilesWork(t *testing.T) {
 	}
 	for _, path := range []string{"share/bash-completion/completions/orchctl", "share/zsh/site-functions/_orchctl", "share/fish/vendor_completions.d/orchctl.fish"} {
 		if !strings.Contains(read(path), "__complete") {
-			t.Errorf("%s completes nothing", path)
+			t.Errorf("%s is not a completion script", path)
 		}
 	}
 	if save := read("lib/systemd/system/acts-save.service"); !strings.Contains(save, "ExecStart=/usr/lib/orch/acts/database save") || !strings.HasPrefix(read("lib/orch/acts/database"), "#!/bin/sh") {
-		t.Errorf("the database is not saved: %s", save)
+		t.Errorf("the unit does not back up the database: %s", save)
 	}
 	spec := read("lib/orch/acts/acts.yaml")
 	if strings.Contains(spec, "expose_internal") || strings.Contains(spec, "debug_headers") {
-		t.Errorf("acts of a public cluster shows its internals:\n%s", spec)
+		t.Errorf("the installed acts exposes its internals:\n%s", spec)
 	}
 	if !strings.Contains(spec, "\n  ACTS_ACCOUNTS: \"true\"\n  ACTS_STRICT_IMAGES: \"true\"\n") {
-		t.Errorf("acts of a public cluster lets anybody delete what others have shared:\n%s", spec)
+		t.Errorf("the installed acts lets anyone delete other users' photos:\n%s", spec)
 	}
 	if !strings.Contains(spec, "\n    scope: cluster") {
 		t.Errorf("the installed acts would have separate data on each machine:\n%s", spec)
 	}
 	if binaries.Engine != "docker" {
-		t.Skip("the image is Docker's")
+		t.Skip("building the image needs a Docker Engine")
 	}
 
 	c, ctx := startCluster(t, 1, "")
@@ -155,17 +154,17 @@ func TestInstalledFilesWork(t *testing.T) {
 	waitUntilServing(t, c)
 }
 
-// TestInstalledByRPM: the .rpm beside the .deb of $PACKAGE, by the tool of the systems that have
-// it, installs, upgrades and leaves nothing but data. Its names of other packages are Fedora's.
+// The .rpm next to the .deb in $PACKAGE installs and upgrades with rpm, and leaves only data behind
+// when it is removed. Its dependencies use Fedora's package names.
 func TestInstalledByRPM(t *testing.T) {
 	runParallel(t)
 	arch := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
 	files, err := filepath.Glob(filepath.Join(filepath.Dir(os.Getenv("PACKAGE")), "orch-*."+arch+".rpm"))
 	if err != nil || os.Getenv("PACKAGE") == "" || len(files) != 1 {
-		t.Skip("PACKAGE names no .deb with an .rpm beside it: make package")
+		t.Skip("PACKAGE is not set to a .deb with an .rpm next to it: run make package")
 	}
 	if _, err := exec.LookPath("rpm"); err != nil || os.Getuid() != 0 {
-		t.Skip("takes root and rpm (apt-get install rpm)")
+		t.Skip("needs root and rpm (apt-get install rpm)")
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "testdata/rpm.sh", t.TempDir(), files[0])
 	out, err := cmd.CombinedOutput()

@@ -10,7 +10,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestWriteDuringElection: an election is no reason to fail a command.
+// A command waits for an election instead of failing.
 func TestWriteDuringElection(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(1, 10))
@@ -26,7 +26,7 @@ func TestWriteDuringElection(t *testing.T) {
 	began := time.Now()
 	out, err := other.Ctl(ctx, "scale", "acts", "2")
 	if took := time.Since(began); err != nil && took >= 3*time.Second && strings.Contains(out, "was found in time") {
-		t.Logf("no leader after %s: %s", took, out) // the elections of a slow disk; it was waited for
+		t.Logf("no leader after %s: %s", took, out) // a slow disk prolonged the election, but the command did wait
 		if _, err = c.Leader(stepContext(t, ctx, 20*time.Second)); err == nil {
 			out, err = other.Ctl(ctx, "scale", "acts", "2")
 		}
@@ -36,8 +36,8 @@ func TestWriteDuringElection(t *testing.T) {
 	}
 }
 
-// TestWipedVoterRejoinsAfterRemoval: a node that has lost its data joins again, is taken
-// out of the voters first, and has caught up when join returns.
+// A node that has lost its data must be removed from the voters before it can rejoin, and has
+// caught up when join returns.
 func TestWipedVoterRejoinsAfterRemoval(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(1, 10))
@@ -60,7 +60,7 @@ func TestWipedVoterRejoinsAfterRemoval(t *testing.T) {
 	if err := wiped.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	// Its name belongs to the key that it has lost.
+	// Its ID is bound to the key that it has lost.
 	if out, err := wiped.Join(ctx, via); err == nil || !strings.Contains(out, "orchctl remove "+wiped.ID) {
 		t.Fatalf("joined with another key: %v, %s", err, out)
 	}
@@ -80,8 +80,8 @@ func TestWipedVoterRejoinsAfterRemoval(t *testing.T) {
 	}
 }
 
-// TestInterruptedInitCanBeFinished: such a node has a log of its own, and joins no other cluster
-// with it; its init can be finished.
+// After an interrupted init, a node has its own Raft log and must not join another cluster. The
+// init can be run again.
 func TestInterruptedInitCanBeFinished(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 1, "")
@@ -96,24 +96,24 @@ func TestInterruptedInitCanBeFinished(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out, err := outsider.Ctl(ctx, "init"); err == nil {
-		t.Fatalf("init went through although its identity could not be saved: %s", out)
+		t.Fatalf("init succeeded although the identity could not be saved: %s", out)
 	}
 	if err := os.RemoveAll(block); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := outsider.Join(ctx, c.Nodes[0]); err == nil || !strings.Contains(out, "orchctl init") {
-		t.Errorf("joined with a log of its own: %v, %s", err, out)
+		t.Errorf("joined despite having its own log: %v, %s", err, out)
 	}
 	if out, err := c.Nodes[0].Ctl(ctx, "nodes"); err != nil || strings.Contains(out, "n2") {
-		t.Errorf("it got into the table: %v\n%s", err, out)
+		t.Errorf("the node was added to the cluster: %v\n%s", err, out)
 	}
 	if out, err := outsider.Ctl(ctx, "init"); err != nil {
-		t.Errorf("the init was not finished: %s", out)
+		t.Errorf("the second init failed: %s", out)
 	}
 }
 
-// TestJoinDuringElection goes through by any node that is left, with the token in a
-// file: an election is no reason to type it again.
+// A join through any surviving node, with the token in a file, waits for the election instead of
+// failing.
 func TestJoinDuringElection(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, "")

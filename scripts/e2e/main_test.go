@@ -1,5 +1,5 @@
-// Package e2e tests the real programs together: orchd, orchctl and acts as
-// processes, containers on the real Docker Engine, requests over port 80.
+// Package e2e tests the real binaries together: orchd, orchctl and acts run as processes,
+// containers run on a real Docker Engine, and requests go through port 80.
 package e2e
 
 import (
@@ -16,7 +16,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// binaries are built once for all tests; TestMain is their owner.
+// binaries are built once for all tests by TestMain.
 var binaries *testcluster.Binaries
 
 func TestMain(m *testing.M) {
@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 
 func runTests(m *testing.M) int {
 	for name, value := range map[string]string{"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull} {
-		os.Setenv(name, value) // nothing that a test starts asks AWS
+		os.Setenv(name, value) // keeps child processes from contacting AWS
 	}
 	for name, value := range local.Credentials {
 		os.Setenv(name, value)
@@ -52,9 +52,9 @@ func runTests(m *testing.M) int {
 	return m.Run()
 }
 
-// actsSpec of acts with a fixed number of containers; more lines may follow. A new version has
-// to prove itself for a second, not for ten. Its volume has no scope, as in the first release:
-// containers on different nodes have different data.
+// actsSpec returns a spec of acts with the given scale limits; callers may append lines. A new
+// version must stay healthy for one second instead of ten. The volume has no scope, as in the first
+// release, so containers on different nodes have different data.
 func actsSpec(minimum, maximum int) string {
 	return fmt.Sprintf(`name: acts
 image: IMAGE
@@ -69,23 +69,22 @@ scale: {min: %d, max: %d}
 `, minimum, maximum, fastRollout)
 }
 
-const fastRollout = "rollout: {steady: 1s, healthy_within: 5m}" // however slow the engine is
+const fastRollout = "rollout: {steady: 1s, healthy_within: 5m}" // tolerates a slow engine
 
-// statelessSpec is a spec of containers that may be anywhere, for they have no volume.
+// statelessSpec is actsSpec without a volume, so its containers can run on any node.
 func statelessSpec(minimum, maximum int) string {
 	s := strings.Replace(actsSpec(minimum, maximum), "volumes: [{name: acts, target: /data}]\n", "", 1)
 	return strings.Replace(s, "ACTS_DATA: /data", "ACTS_DATA: /tmp", 1)
 }
 
-// startCluster starts n nodes with acts on them and takes all down at the end; where
-// the test has failed it shows each node's last lines first. flags are further ones of
-// each node.
+// startCluster starts n nodes with extra flags, applies a spec, and removes everything when the
+// test ends. If the test fails, it logs the end of each node's log.
 func startCluster(t *testing.T, n int, yaml string, flags ...string) (*testcluster.Cluster, context.Context) {
 	t.Helper()
 	return startClusterWith(t, n, yaml, func(n *testcluster.Node) { n.ExtraArgs = flags })
 }
 
-// startClusterWith is cluster of nodes to which something is done before they start.
+// startClusterWith is like startCluster, but calls configure on each node before it starts.
 func startClusterWith(t *testing.T, n int, yaml string, configure func(*testcluster.Node)) (*testcluster.Cluster, context.Context) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
@@ -108,7 +107,7 @@ func startClusterWith(t *testing.T, n int, yaml string, configure func(*testclus
 	return c, ctx
 }
 
-// cleanUpCluster ends a cluster with its test, and removes its folder.
+// cleanUpCluster stops a cluster and removes its directory when the test ends.
 func cleanUpCluster(t *testing.T, c *testcluster.Cluster) {
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -119,7 +118,7 @@ func cleanUpCluster(t *testing.T, c *testcluster.Cluster) {
 				ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 				out, err := n.Ctl(ctx, "logs", "acts", "--previous", "--tail", "5")
 				if cancel(); err == nil {
-					t.Logf("last words of containers, by %s:\n%s", n.ID, out)
+					t.Logf("logs of previous containers, from %s:\n%s", n.ID, out)
 					break
 				}
 			}
@@ -144,8 +143,8 @@ func cleanUpCluster(t *testing.T, c *testcluster.Cluster) {
 	})
 }
 
-// stepContext gives a step of a test a deadline of its own. Three times as long as it takes on a
-// busy machine: a disk that others use too may need that.
+// stepContext returns a context with a deadline for one step of a test. d is the step's duration on
+// a busy machine. The deadline is three times that, to allow for a shared disk.
 func stepContext(t *testing.T, ctx context.Context, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, 3*d)

@@ -12,9 +12,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestRoutineOperationsFailNoRequest: what a person types, on a cluster of three under load: nodes,
-// events, logs, a transfer, a wrong spec, a node that leaves. No request through the
-// nodes that stay fails.
+// The test runs everyday commands on three nodes under load: nodes, events, logs, a leadership
+// transfer, an invalid spec and a leave. No request through the remaining nodes may fail.
 func TestRoutineOperationsFailNoRequest(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(3, 3))
@@ -48,7 +47,7 @@ func TestRoutineOperationsFailNoRequest(t *testing.T) {
 	}
 	for _, args := range [][]string{{"version"}, {"completion", "bash"}, {"status"}, {"events"}} {
 		if out := ctl(args...); len(out) == 0 {
-			t.Errorf("%v says nothing", args)
+			t.Errorf("%v printed nothing", args)
 		}
 	}
 	wrong := filepath.Join(c.Dir, "wrong.yaml")
@@ -56,7 +55,7 @@ func TestRoutineOperationsFailNoRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out, err := n.Ctl(ctx, "apply", "-f", wrong); err == nil || !strings.Contains(out, `wrong.yaml:4: scale.mix: unknown key; did you mean "min"?`) && !strings.Contains(out, `did you mean "max"?`) {
-		t.Errorf("a wrong spec: %v\n%s", err, out)
+		t.Errorf("invalid spec: %v\n%s", err, out)
 	}
 
 	load := startLoad(ctx, c)
@@ -69,7 +68,7 @@ func TestRoutineOperationsFailNoRequest(t *testing.T) {
 	if to == leader {
 		to = c.Nodes[2]
 	}
-	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 100*time.Millisecond, func() error { // on a slow disk one may not be done in time
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 100*time.Millisecond, func() error { // a transfer may time out on a slow disk
 		if out, err := n.Ctl(ctx, "transfer", to.ID); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -105,7 +104,7 @@ func TestRoutineOperationsFailNoRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if left := rowsOn(rows, leaver.ID); len(left) > 0 {
-		t.Errorf("rows stay on %s: %+v", leaver.ID, left)
+		t.Errorf("rows remain on %s: %+v", leaver.ID, left)
 	}
 	if err := json.Unmarshal([]byte(ctl("nodes", "-o", "json")), &nodes); err != nil {
 		t.Fatal(err)
@@ -120,6 +119,6 @@ func TestRoutineOperationsFailNoRequest(t *testing.T) {
 		t.Errorf("%d of %d requests failed: %v", len(f), load.OK.Load(), f)
 	}
 	if kept, err := filepath.Glob(filepath.Join(leaver.Dir, "data", "left-*", "node.json")); err != nil || len(kept) != 1 {
-		t.Errorf("the data of the cluster it left: %v, %v", kept, err)
+		t.Errorf("data kept after leaving = %v, %v; want one directory", kept, err)
 	}
 }

@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// More clusters at work than these starve each other on two cores. Tests that mostly wait have a
-// place of their own: with -parallel alone, which knows no order, they idle in the others' places
-// or are left for last.
+// More busy clusters than this starve each other on two cores. Tests that mostly wait have their
+// own slot, because with -parallel alone they would either occupy the busy tests' slots or run
+// last.
 var (
 	busySlots = make(chan struct{}, 3)
 	idleSlots = make(chan struct{}, 1)
 )
 
-// runParallel has a test run beside others.
+// runParallel runs a test in parallel with a limited number of others.
 func runParallel(t *testing.T) {
 	t.Helper()
 	acquireSlot(t, busySlots)
 }
 
-// runParallelIdle is works for a test that spends its time waiting for a timer of the product.
+// runParallelIdle is like runParallel, for a test that mostly waits for one of orch's timers.
 func runParallelIdle(t *testing.T) {
 	t.Helper()
 	acquireSlot(t, idleSlots)
@@ -31,7 +31,7 @@ func acquireSlot(t *testing.T, slots chan struct{}) {
 	slots <- struct{}{}
 	began := time.Now()
 	t.Cleanup(func() {
-		t.Logf("took %.1f s once it had its place", time.Since(began).Seconds())
+		t.Logf("took %.1f s after getting a slot", time.Since(began).Seconds())
 		<-slots
 	})
 }

@@ -28,15 +28,15 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// netNamespace is a network beside this machine: a namespace with two addresses, and a cable
-// to it. Who calls from there comes from another machine, as far as this one can tell.
+// netNamespace is a network namespace with two addresses, connected to this machine by a veth pair.
+// To this machine, connections from it look like those of another machine.
 type netNamespace struct {
 	t                          *testing.T
 	ns                         string
-	hostIP, nodeIP, outsiderIP string // addresses: this machine's, and two of the other side
+	hostIP, nodeIP, outsiderIP string // this machine's address, and two in the namespace
 }
 
-// newNetNamespace skips where none can be made, but not in CI.
+// newNetNamespace creates a namespace. If that is impossible, the test is skipped, or fails in CI.
 func newNetNamespace(t *testing.T) *netNamespace {
 	t.Helper()
 	need := func(err error) {
@@ -52,7 +52,7 @@ func newNetNamespace(t *testing.T) *netNamespace {
 		need(errors.New("not root"))
 	}
 	if binaries.Engine != "docker" {
-		need(errors.New("no Docker Engine answers"))
+		need(errors.New("cannot reach a Docker Engine"))
 	}
 	for _, name := range []string{"ip", "iptables"} {
 		_, err := exec.LookPath(name)
@@ -63,7 +63,7 @@ func newNetNamespace(t *testing.T) *netNamespace {
 	s := &netNamespace{t: t, ns: "orche2e-" + tag, hostIP: net + "1", nodeIP: net + "2", outsiderIP: net + "3"}
 	_, err := runCommand("ip", "netns", "add", s.ns)
 	need(err)
-	t.Cleanup(func() { // the cable goes with it
+	t.Cleanup(func() { // also removes the veth pair
 		if _, err := runCommand("ip", "netns", "del", s.ns); err != nil {
 			t.Error(err)
 		}
@@ -92,8 +92,8 @@ func runCommand(name string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// runInside calls f on a thread that is in the namespace; what f opens is there too. The
-// thread ends with the goroutine, since nothing unlocks it.
+// runInside calls f on a thread in the namespace, so sockets that f opens belong to it. The thread
+// is never unlocked, so it exits with the goroutine.
 func (s *netNamespace) runInside(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -111,7 +111,7 @@ func (s *netNamespace) runInside(f func() error) error {
 	return <-done
 }
 
-// dial connects from an address of the other side.
+// dial connects from an address in the namespace.
 func (s *netNamespace) dial(from, network, addr string, within time.Duration) (c net.Conn, err error) {
 	d := net.Dialer{Timeout: within, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	if network == "udp" {
@@ -124,12 +124,11 @@ func (s *netNamespace) dial(from, network, addr string, within time.Duration) (c
 	return c, err
 }
 
-// connectTimeout is how long no answer to a connection counts as none: long, on a cable of its
-// own.
+// connectTimeout is how long to wait before a port counts as closed. It is long for a veth pair.
 const connectTimeout = 400 * time.Millisecond
 
-// scanPorts connects to every TCP port of this machine from an address of the other side, and
-// returns those that accept.
+// scanPorts connects to every TCP port of this machine from an address in the namespace and returns
+// the open ones.
 func (s *netNamespace) scanPorts(from string) []int {
 	s.t.Helper()
 	var mu sync.Mutex
@@ -161,7 +160,7 @@ func (s *netNamespace) scanPorts(from string) []int {
 	return open
 }
 
-// sendRaw sends bytes to a TCP port and returns what comes back within a moment.
+// sendRaw sends bytes to a TCP port and returns what it receives within a short deadline.
 func (s *netNamespace) sendRaw(from string, port int, config *tls.Config, what []byte) []byte {
 	s.t.Helper()
 	c, err := s.dial(from, "tcp", net.JoinHostPort(s.hostIP, strconv.Itoa(port)), 5*time.Second)
@@ -175,11 +174,11 @@ func (s *netNamespace) sendRaw(from string, port int, config *tls.Config, what [
 		c = tls.Client(c, config)
 	}
 	c.Write(what)
-	b, _ := io.ReadAll(io.LimitReader(c, 4096)) // an end, a reset and silence are all no answer
+	b, _ := io.ReadAll(io.LimitReader(c, 4096)) // EOF, a reset and a timeout all mean no response
 	return b
 }
 
-// checkReachable says whether a container's port answers an address.
+// checkReachable returns nil if a container's port responds to the given source address.
 func (s *netNamespace) checkReachable(from string, row testcluster.Row, within time.Duration) error {
 	c, err := s.dial(from, "tcp", row.Addr, within)
 	if err != nil {
@@ -190,24 +189,23 @@ func (s *netNamespace) checkReachable(from string, row testcluster.Row, within t
 	fmt.Fprintf(c, "GET /api/v1/_health HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", row.Addr)
 	b, _ := io.ReadAll(io.LimitReader(c, 4096))
 	if !bytes.HasPrefix(b, []byte("HTTP/1.1 200")) {
-		return fmt.Errorf("%s says %q", row.Addr, b)
+		return fmt.Errorf("%s responded with %q", row.Addr, b)
 	}
 	return nil
 }
 
-// addNodes lays out a node on this side and its peer on the other.
+// addNodes configures one node on this machine and its peer in the namespace.
 func (s *netNamespace) addNodes(c *testcluster.Cluster) *testcluster.Node {
 	n, peer := testcluster.AddNode(c, "n1", s.hostIP), testcluster.AddNode(c, "n2", s.nodeIP)
 	metrics := testcluster.ReserveNetwork() + ".1:7483"
 	n.ExtraArgs = []string{"--metrics-addr=" + metrics}
-	peer.ExtraArgs = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes on this side only
+	peer.ExtraArgs = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes ports only outside the namespace
 	peer.Wrapper = []string{"ip", "netns", "exec", s.ns}
 	return n
 }
 
-// TestOnlyPublicPortServesOtherMachines: of the 65,535 only the public one answers whoever has no
-// certificate; a container's port answers nodes, and again when somebody has flushed the
-// rules.
+// Of all 65,535 ports, only the public one serves a client without a certificate. A container's
+// port is reachable only from nodes, even after the firewall rules are flushed.
 func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 	s := newNetNamespace(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -218,7 +216,7 @@ func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 	}
 	c := testcluster.New(binaries, dir, 0)
 	cleanUpCluster(t, c)
-	foreign := s.scanPorts(s.outsiderIP) // what this machine has besides
+	foreign := s.scanPorts(s.outsiderIP) // ports that other services have open
 	n := s.addNodes(c)
 	path, err := c.WriteSpec("acts", actsSpec(2, 2))
 	if err != nil {
@@ -239,7 +237,7 @@ func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 	guarded := func() error {
 		return testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 			if err := s.checkReachable(s.outsiderIP, own, connectTimeout); err == nil {
-				return fmt.Errorf("%s answers a stranger", own.Addr)
+				return fmt.Errorf("%s is reachable by an outsider", own.Addr)
 			}
 			return s.checkReachable(s.nodeIP, own, 5*time.Second)
 		})
@@ -255,9 +253,9 @@ func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 	s.checkOutsidersRejected(open)
 
 	for name, flush := range map[string][]string{
-		"the chain":      {"-F CHAIN"},
-		"its jumps":      {"-D DOCKER-USER -j CHAIN", "-D INPUT -j CHAIN"},
-		"all that is it": {"-D DOCKER-USER -j CHAIN", "-D INPUT -j CHAIN", "-F CHAIN", "-X CHAIN"},
+		"the chain": {"-F CHAIN"},
+		"its jumps": {"-D DOCKER-USER -j CHAIN", "-D INPUT -j CHAIN"},
+		"all of it": {"-D DOCKER-USER -j CHAIN", "-D INPUT -j CHAIN", "-F CHAIN", "-X CHAIN"},
 	} {
 		chain := s.firewallChain()
 		for _, rule := range flush {
@@ -271,7 +269,7 @@ func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 	}
 }
 
-// checkOutsidersRejected at all ports but the public one, which answers.
+// checkOutsidersRejected checks that only the public port responds to an outsider.
 func (s *netNamespace) checkOutsidersRejected(open []int) {
 	s.t.Helper()
 	garbage := make([]byte, 2048)
@@ -280,24 +278,25 @@ func (s *netNamespace) checkOutsidersRejected(open []int) {
 	for _, port := range open {
 		if port == 80 {
 			if b := s.sendRaw(s.outsiderIP, port, nil, get); !bytes.HasPrefix(b, []byte("HTTP/1.1 ")) {
-				s.t.Errorf("the public port says %q", b)
+				s.t.Errorf("response on the public port = %q, want HTTP", b)
 			}
 			continue
 		}
 		for name, what := range map[string][]byte{"HTTP": get, "noise": garbage, "zeros": make([]byte, 512)} {
-			if b := s.sendRaw(s.outsiderIP, port, nil, what); len(b) > 7 { // an alert of TLS
-				s.t.Errorf("port %d answers %s with %q", port, name, b)
+			if b := s.sendRaw(s.outsiderIP, port, nil, what); len(b) > 7 { // a TLS alert is 7 bytes
+				s.t.Errorf("port %d responded to %s with %q", port, name, b)
 			}
 		}
 		bare := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true}
 		if b := s.sendRaw(s.outsiderIP, port, bare, get); len(b) > 0 {
-			s.t.Errorf("port %d answers without a certificate: %q", port, b)
+			s.t.Errorf("port %d responded without a client certificate: %q", port, b)
 		}
 	}
 	s.checkGossipIgnoresOutsiders(garbage)
 }
 
-// checkGossipIgnoresOutsiders: the UDP port says nothing to who has not the key.
+// checkGossipIgnoresOutsiders checks that the UDP port does not respond to a sender without the
+// key.
 func (s *netNamespace) checkGossipIgnoresOutsiders(garbage []byte) {
 	s.t.Helper()
 	c, err := s.dial(s.outsiderIP, "udp", s.hostIP+":7482", time.Second)
@@ -313,11 +312,11 @@ func (s *netNamespace) checkGossipIgnoresOutsiders(garbage []byte) {
 	}
 	c.SetReadDeadline(time.Now().Add(2 * time.Second))
 	if k, err := c.Read(make([]byte, 2048)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		s.t.Errorf("gossip answers a stranger: %d bytes, %v", k, err)
+		s.t.Errorf("gossip responded to an outsider: %d bytes, %v", k, err)
 	}
 }
 
-// firewallChain is the one that guards this machine's address.
+// firewallChain returns the iptables chain that protects this machine's address.
 func (s *netNamespace) firewallChain() string {
 	s.t.Helper()
 	rules, err := runCommand("iptables", "-w", "-S")
@@ -326,7 +325,7 @@ func (s *netNamespace) firewallChain() string {
 	}
 	m := regexp.MustCompile(`(?m)^-A (ORCHD-\S+) .*` + regexp.QuoteMeta(s.hostIP) + `\b`).FindStringSubmatch(rules)
 	if m == nil {
-		s.t.Fatalf("no chain guards %s:\n%s", s.hostIP, rules)
+		s.t.Fatalf("no chain protects %s:\n%s", s.hostIP, rules)
 	}
 	return m[1]
 }

@@ -9,8 +9,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// projectFile is a Compose file whose db appends the project's name to a file in its volume, and
-// serves that file. Its client starts only if db leads to a server of its own project.
+// projectFile is a Compose file whose db appends the project's name to a file in its volume and
+// serves that file. Its client starts only if db resolves to a server of its own project.
 const projectFile = `name: PROJECT
 services:
   db:

@@ -14,10 +14,9 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestRecoverFromLostQuorum: three of five nodes are lost for good. 'orchctl recover' shows what is
-// there, changes nothing unasked, and makes a cluster of the two that are left, under
-// load without a failed request; a node that was left behind stands aside when it comes
-// back, and joins anew.
+// Three of five nodes are lost permanently. 'orchctl recover' prints a preview and changes nothing
+// without --yes. It then forms a cluster of the two survivors under load, without a failed request.
+// A lost node that returns is excluded and can rejoin.
 func TestRecoverFromLostQuorum(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 5, actsSpec(2, 6))
@@ -43,7 +42,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 		}
 	}
 	if s, err := n.Status(ctx); err != nil || s.Quorum {
-		t.Fatalf("a preview has changed something: %+v, %v", s, err)
+		t.Fatalf("the preview changed the cluster: %+v, %v", s, err)
 	}
 	if out, err = n.Ctl(ctx, "recover", "--yes"); err != nil {
 		t.Fatal(err)
@@ -72,8 +71,8 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	checkExcludedNodeRejoins(t, ctx, lost[0], n, other)
 }
 
-// checkExcludedNodeRejoins starts a node with the log of before, which must not be heard, and has it
-// join anew.
+// checkExcludedNodeRejoins starts a node with its log from before the recovery, checks that it is
+// excluded, and rejoins it with empty data.
 func checkExcludedNodeRejoins(t *testing.T, ctx context.Context, old, leader, other *testcluster.Node) {
 	t.Helper()
 	if err := old.Start(ctx); err != nil {
@@ -82,7 +81,7 @@ func checkExcludedNodeRejoins(t *testing.T, ctx context.Context, old, leader, ot
 	err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		out, err := old.Ctl(ctx, "status")
 		if err == nil && (!strings.Contains(out, "excluded") || !strings.Contains(out, "join anew")) {
-			err = fmt.Errorf("it does not stand aside:\n%s", out)
+			err = fmt.Errorf("the node does not report that it is excluded:\n%s", out)
 		}
 		return err
 	})
@@ -105,7 +104,7 @@ func checkExcludedNodeRejoins(t *testing.T, ctx context.Context, old, leader, ot
 	waitForRoles(t, ctx, leader, map[string]string{leader.ID: "leader", other.ID: "voter", old.ID: "voter"})
 }
 
-// findRecoveryNode is the survivor at which the cluster can be recovered.
+// findRecoveryNode returns the survivor from which the cluster can be recovered.
 func findRecoveryNode(t *testing.T, ctx context.Context, survivors []*testcluster.Node) *testcluster.Node {
 	t.Helper()
 	for _, n := range survivors {
@@ -115,7 +114,7 @@ func findRecoveryNode(t *testing.T, ctx context.Context, survivors []*testcluste
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
-	t.Fatal("every survivor says that another one holds more")
+	t.Fatal("every survivor reports that another one has a newer log")
 	return nil
 }
 
@@ -133,7 +132,7 @@ func waitForNoLeader(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	}
 }
 
-// startGETs sends GETs through nodes until stop is called, which waits for their end.
+// startGETs sends GET requests through nodes until stop is called. stop waits for them to finish.
 func startGETs(t *testing.T, ctx context.Context, nodes []*testcluster.Node) (stop func(), load *testcluster.Load) {
 	t.Helper()
 	load = &testcluster.Load{}
@@ -154,8 +153,8 @@ func startGETs(t *testing.T, ctx context.Context, nodes []*testcluster.Node) (st
 	return stop, load
 }
 
-// waitForRoles waits until nodes have the roles that are wanted. Who of the voters leads may
-// change at any time.
+// waitForRoles waits until the nodes have the wanted roles. "leader" and "voter" are
+// interchangeable, because leadership may change at any time.
 func waitForRoles(t *testing.T, ctx context.Context, n *testcluster.Node, want map[string]string) {
 	t.Helper()
 	err := testcluster.Poll(stepContext(t, ctx, 40*time.Second), 100*time.Millisecond, func() error {

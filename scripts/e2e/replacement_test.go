@@ -10,8 +10,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestExternallyStoppedContainerIsReplaced: killed, removed, paused or stopped by somebody
-// else, a container is replaced on its port by a new one.
+// A container that is killed, removed, paused or stopped from outside is replaced by a new one on
+// the same port.
 func TestExternallyStoppedContainerIsReplaced(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 1, actsSpec(2, 10)+"health: {silence: 2s}\n")
@@ -28,17 +28,18 @@ func TestExternallyStoppedContainerIsReplaced(t *testing.T) {
 			}
 			rows[1] = waitForReplacement(t, ctx, n, rows[1])
 			if id := containerIDs(t, ctx, rows[1:])[0]; id == old {
-				t.Errorf("container %s was started again, want a new one", id)
+				t.Errorf("container %s was restarted, want a new one", id)
 			}
 			if fault[0] != "kill" {
 				return
 			}
-			// They are kept when the old one is gone, which may be after the new one serves.
+			// The logs are saved when the old container is removed, which may be after the new one
+			// serves.
 			if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
 				out, err := n.Ctl(ctx, "logs", "acts", "--previous")
-				ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": refused)") // a slow engine says the first later
+				ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": refused)") // a slow engine reports the exit code later
 				if err != nil || !strings.Contains(out, "acts/2 | ") || !ended {
-					return fmt.Errorf("its last words: %v\n%s", err, out)
+					return fmt.Errorf("logs of the previous container: %v\n%s", err, out)
 				}
 				return nil
 			}); err != nil {
@@ -47,12 +48,12 @@ func TestExternallyStoppedContainerIsReplaced(t *testing.T) {
 		})
 	}
 	if now, err := n.WaitHealthy(stepContext(t, ctx, 10*time.Second), 2); err != nil || now[0].Generation != rows[0].Generation {
-		t.Errorf("the other row was touched: %+v, %v", now, err)
+		t.Errorf("the other row changed: %+v, %v", now, err)
 	}
 }
 
-// TestCrashLoopBacksOff: a container that ends at each start waits longer
-// and longer, says why in ps, and harms nothing else.
+// A container that exits at every start is restarted with growing delays, shows the reason in ps,
+// and affects no other service.
 func TestCrashLoopBacksOff(t *testing.T) {
 	runParallelIdle(t)
 	c, ctx := startCluster(t, 1, actsSpec(1, 10))
@@ -67,13 +68,13 @@ routes: ["/dying"]
 `)
 	row := waitForRow(t, n, stepContext(t, ctx, 40*time.Second), "dying", func(r testcluster.Row) error {
 		if r.Generation < 3 || !strings.Contains(r.Reason, "exit") {
-			return fmt.Errorf("%+v", r)
+			return fmt.Errorf("row = %+v, want generation 3 and an exit reason", r)
 		}
 		return nil
 	})
 	t.Logf("row: %+v", row)
 	if rows, err := n.PS(ctx); err != nil || !rows[0].Status || rows[0].Generation != 1 {
-		t.Errorf("acts suffered: %+v, %v", rows, err)
+		t.Errorf("acts was affected: %+v, %v", rows, err)
 	}
 	events, err := n.Events(ctx)
 	if err != nil {
@@ -90,13 +91,13 @@ routes: ["/dying"]
 	}
 }
 
-// TestMissingImageIsReported: the row names the image and waits.
+// The row waits and names the missing image.
 func TestMissingImageIsReported(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 1, "name: ghost\nimage: ghost:never-built\n")
 	row := waitForRow(t, c.Nodes[0], stepContext(t, ctx, 30*time.Second), "ghost", func(r testcluster.Row) error {
 		if !strings.Contains(r.Reason, "ghost:never-built") {
-			return fmt.Errorf("%+v", r)
+			return fmt.Errorf("row = %+v, want the image in its reason", r)
 		}
 		return nil
 	})
@@ -105,8 +106,7 @@ func TestMissingImageIsReported(t *testing.T) {
 	}
 }
 
-// TestOccupiedPortIsSkipped: somebody else listens on the port; the next one is used and the
-// event says so.
+// If another process listens on a port, the next port is used and an event reports it.
 func TestOccupiedPortIsSkipped(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 1, "")
@@ -133,5 +133,5 @@ func TestOccupiedPortIsSkipped(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("no event says that port 8000 is taken: %+v", events)
+	t.Errorf("no event reports that port 8000 is taken: %+v", events)
 }

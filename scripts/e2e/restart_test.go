@@ -11,8 +11,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// startClusterUnderLoad is a cluster whose nodes have a service manager, and which is asked on all addresses,
-// on kept and on new connections. end says what has failed since.
+// startClusterUnderLoad starts nodes under a fake systemd and sends requests to all of them, on
+// both reused and new connections. end stops the load and reports failed requests.
 func startClusterUnderLoad(t *testing.T, flags []string) (c *testcluster.Cluster, ctx context.Context, end func() (longest time.Duration)) {
 	t.Helper()
 	c, ctx = startClusterWith(t, 3, actsSpec(3, 3), func(n *testcluster.Node) {
@@ -41,7 +41,7 @@ func startClusterUnderLoad(t *testing.T, flags []string) (c *testcluster.Cluster
 		stop()
 		leave()
 		arrivals.Wait()
-		t.Logf("%d GETs and %d POSTs, and %d GETs on new connections; the longest took %s and %s; %d were sent again, for this machine had held them up", load.OK.Load(), stopPosts(), fresh.OK.Load(),
+		t.Logf("%d GETs and %d POSTs, and %d GETs on new connections; the slowest took %s and %s; %d were retried because this machine stalled", load.OK.Load(), stopPosts(), fresh.OK.Load(),
 			load.Longest().Round(time.Millisecond), fresh.Longest().Round(time.Millisecond), clients.retries.Load())
 		for _, f := range append(load.Failures(), fresh.Failures()...) {
 			t.Errorf("failed through %s: %s", f.Node, f.What)
@@ -50,8 +50,8 @@ func startClusterUnderLoad(t *testing.T, flags []string) (c *testcluster.Cluster
 	}
 }
 
-// TestNodeRestartFailsNoRequest: each node in turn is ended and started again, as a service manager
-// does it. Who connects meanwhile waits.
+// Each node in turn is stopped and started as systemd would do it. Clients that connect meanwhile
+// wait.
 func TestNodeRestartFailsNoRequest(t *testing.T) {
 	runParallel(t)
 	c, ctx, end := startClusterUnderLoad(t, nil)
@@ -67,20 +67,20 @@ func TestNodeRestartFailsNoRequest(t *testing.T) {
 		if err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 10*time.Millisecond, func() error { return n.Ready(ctx) }); err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("%s ended after %s and took requests after %s", n.ID, ended.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
+		t.Logf("%s exited after %s and accepted requests after %s", n.ID, ended.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 	}
 	end()
 }
 
-// TestHandoverFailsNoRequest: each node in turn is relieved by a new orchd, three times over, as an
-// upgrade does it. No request fails at any address, a download that has begun comes to its end,
-// and a WebSocket goes on. A container that is to stop waits for what the old orchd has on it.
+// Each node hands over to a new orchd three times, as in an upgrade. No request fails at any
+// address, downloads in progress complete, and WebSockets stay open. A container that is scaled
+// away waits for the old process's connections to drain.
 func TestHandoverFailsNoRequest(t *testing.T) {
 	runParallel(t)
 	const drain = 10 * time.Second
 	flags, streamSpec := streamService(t, 3, drain)
 	c, ctx, end := startClusterUnderLoad(t, flags)
-	applySpec(t, c, c.Nodes[0], "talk", streamSpec)
+	applySpec(t, c, c.Nodes[0], "stream", streamSpec)
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 		if err := n.Reload(); err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("%s was relieved after %s", n.ID, time.Since(began).Round(time.Millisecond))
+		t.Logf("handover on %s took %s", n.ID, time.Since(began).Round(time.Millisecond))
 	}
 	for range 3 {
 		for _, n := range c.Nodes {
@@ -113,7 +113,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	end()
 
 	n, first := c.Nodes[0], make(chan time.Time, 3)
-	for range 3 { // with each container
+	for range 3 { // one for each container
 		session := startEchoSession(t, ctx, c, n)
 		go func() { first <- <-session.ended }()
 	}
@@ -121,6 +121,6 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	scaledDown := time.Now()
 	applySpec(t, c, n, "fewer", strings.Replace(streamSpec, "min: 3, max: 3", "min: 1, max: 1", 1))
 	if lasted := (<-first).Sub(scaledDown); lasted < drain-time.Second {
-		t.Errorf("a WebSocket was cut off %s after its container was to stop; its drain is %s", lasted, drain)
+		t.Errorf("a WebSocket was closed %s after the scale-down, want the drain timeout of %s", lasted, drain)
 	}
 }

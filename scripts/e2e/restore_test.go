@@ -13,20 +13,20 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestRestoreSnapshotIntoNewCluster: all nodes are lost, and what is left is a file that the
-// leader wrote on its schedule and a copy of the cluster's key. Word for word as
-// docs/operate.md has it: without the key the restore is refused, with it the services
-// run again as they did, the secret in their environment too.
+// All nodes are lost, leaving only a scheduled snapshot and a copy of the cluster key. The test
+// runs the exact commands from docs/operate.md. Without the key the restore is rejected. With it,
+// the services run as before, including the secret in their environment.
 func TestRestoreSnapshotIntoNewCluster(t *testing.T) {
 	page, err := os.ReadFile("../../docs/operate.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	// typed runs a command that stands on the page; there is no terminal to be asked at.
+	// runDocumented runs a command that must appear on the page. It adds --yes, because there is no
+	// terminal.
 	runDocumented := func(ctx context.Context, n *testcluster.Node, command string) (string, error) {
 		t.Helper()
 		if !bytes.Contains(page, []byte("\n    orchctl "+command+" ")) {
-			t.Errorf("docs/operate.md does not say 'orchctl %s': let the page and this test be the same", command)
+			t.Errorf("docs/operate.md does not contain 'orchctl %s': keep the page and this test in sync", command)
 		}
 		return n.Ctl(ctx, append(strings.Fields(command), "--yes")...)
 	}
@@ -47,7 +47,7 @@ func TestRestoreSnapshotIntoNewCluster(t *testing.T) {
 		t.Errorf("without the key: %v\n%s\nwant %q", err, out, want)
 	}
 	if s, err = n.Status(ctx); err != nil || len(s.Services) != 0 {
-		t.Fatalf("the refusal has changed something: %+v, %v", s, err)
+		t.Fatalf("the rejected restore changed the cluster: %+v, %v", s, err)
 	}
 	for _, want := range []string{"1 services restored", "0 services restored"} {
 		if out, err = runDocumented(ctx, n, "snapshot restore monday.snap --cluster-key cluster.key"); err != nil || !strings.Contains(out, want) || strings.Contains(out, secretValue) {
@@ -62,13 +62,12 @@ func TestRestoreSnapshotIntoNewCluster(t *testing.T) {
 		checkEnv(t, ctx, r, "ACTS_X="+secretValue)
 	}
 	if out, err = n.Ctl(ctx, "snapshot", "restore", "by-hand.snap", "--cluster-key", "cluster.key", "--yes"); err != nil || !strings.Contains(out, "0 services restored") {
-		t.Errorf("the file that was saved by hand holds something else: %v\n%s", err, out)
+		t.Errorf("the manual snapshot differs from the scheduled one: %v\n%s", err, out)
 	}
 }
 
-// saveSnapshotsWithSecret runs a cluster whose service has a secret and was scaled by hand. It
-// leaves the file of a schedule, one that was saved by hand, and the cluster's key; it
-// returns the ID of that cluster.
+// saveSnapshotsWithSecret runs a cluster whose service has a secret and was scaled manually. It
+// saves a scheduled snapshot, a manual snapshot and the cluster key, and returns the cluster ID.
 func saveSnapshotsWithSecret(t *testing.T, file, key string) string {
 	c, ctx := startCluster(t, 1, withSecret(actsSpec(1, 4), secretValue))
 	n := c.Nodes[0]
@@ -130,15 +129,15 @@ func saveSnapshotsWithSecret(t *testing.T, file, key string) string {
 	return s.ClusterID
 }
 
-// secretValue is a value of secret_env.
+// secretValue is a value for secret_env.
 const secretValue = "s3cr3t-c0ffee-value"
 
-// withSecret is a spec with a value of ACTS_X that is secret.
+// withSecret adds the secret variable ACTS_X to a spec.
 func withSecret(spec, value string) string {
 	return strings.Replace(spec, "env:", "secret_env: {ACTS_X: "+value+"}\nenv:", 1)
 }
 
-// checkEnv looks whether the container of a row was given an environment variable.
+// checkEnv checks that a row's container has an environment variable.
 func checkEnv(t *testing.T, ctx context.Context, r testcluster.Row, variable string) {
 	t.Helper()
 	if binaries.Engine != "docker" {
@@ -149,6 +148,6 @@ func checkEnv(t *testing.T, ctx context.Context, r testcluster.Row, variable str
 		t.Fatal(err)
 	}
 	if env, err := testcluster.Docker(ctx, "inspect", "-f", "{{.Config.Env}}", id); err != nil || !strings.Contains(env, variable) {
-		t.Errorf("container %d was not given %s: %v, %s", r.Number, variable, err, env)
+		t.Errorf("container %d does not have %s: %v, %s", r.Number, variable, err, env)
 	}
 }

@@ -15,11 +15,11 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// derivedImage builds an image of acts that is another one by the lines of a Dockerfile.
+// derivedImage builds an image from the acts image and extra Dockerfile lines.
 func derivedImage(t *testing.T, name string, lines ...string) string {
 	t.Helper()
 	if binaries.Engine != "docker" {
-		t.Skip("images are Docker's")
+		t.Skip("needs a Docker Engine")
 	}
 	tag := binaries.Image + "-" + name
 	cmd := exec.CommandContext(t.Context(), "docker", "build", "-q", "-t", tag, "-")
@@ -31,9 +31,8 @@ func derivedImage(t *testing.T, name string, lines ...string) string {
 	return tag
 }
 
-// startPOSTs sends POSTs of new categories through nodes, one at a time through each, until
-// it is stopped; what is not answered 201 is an error of the test. No POST is sent twice
-// by a proxy that cannot know what became of the first.
+// startPOSTs creates categories through each node, one at a time, until stop is called. Any status
+// but 201 fails the test. The proxy does not retry a POST whose outcome is unknown.
 func startPOSTs(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes []*testcluster.Node) (stop func() int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
@@ -41,6 +40,8 @@ func startPOSTs(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes
 	ended := make(chan error, len(nodes))
 	for _, n := range nodes {
 		go func() {
+			tick := time.NewTicker(10 * time.Millisecond)
+			defer tick.Stop()
 			for i := 0; ctx.Err() == nil; i++ {
 				body := strings.NewReader(fmt.Sprintf(`["%s-%d"]`, n.ID, i))
 				resp, err := c.HTTP.Post(n.URL("/api/v1/categories"), "application/json", body)
@@ -58,7 +59,7 @@ func startPOSTs(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes
 				done.Add(1)
 				select {
 				case <-ctx.Done():
-				case <-time.After(10 * time.Millisecond):
+				case <-tick.C:
 				}
 			}
 			ended <- nil
@@ -93,7 +94,7 @@ func revisionHistory(t *testing.T, n *testcluster.Node, service string) ([]revis
 	return list, json.Unmarshal([]byte(out), &list)
 }
 
-// waitForActsRevision waits until the newest revision of acts is number, with that outcome.
+// waitForActsRevision waits until the newest revision of acts has the given number and outcome.
 func waitForActsRevision(t *testing.T, ctx context.Context, n *testcluster.Node, number uint64, outcome string) []revision {
 	t.Helper()
 	return waitForRevision(t, ctx, n, "acts", number, outcome)
@@ -107,7 +108,7 @@ func waitForRevision(t *testing.T, ctx context.Context, n *testcluster.Node, ser
 			return err
 		}
 		if list[0].Revision != number || list[0].Outcome != outcome {
-			return fmt.Errorf("the newest first: %+v", list)
+			return fmt.Errorf("history, newest first: %+v", list)
 		}
 		return nil
 	})
@@ -118,7 +119,8 @@ func waitForRevision(t *testing.T, ctx context.Context, n *testcluster.Node, ser
 	return list
 }
 
-// checkRows checks that rows 1 to want stand in their ports and run image.
+// checkRows checks that exactly the rows 1 to want exist, are healthy, have their original ports
+// and run image.
 func checkRows(rows []testcluster.Row, want int, image string) error {
 	for i, r := range rows {
 		if r.Number != i+1 || r.Port != 8000+i || r.Image != image || !r.Status {
@@ -135,9 +137,9 @@ func specWithImage(yaml, image string, more ...string) string {
 	return strings.ReplaceAll(yaml, "IMAGE", image) + strings.Join(more, "\n") + "\n"
 }
 
-// TestRollingUpdateFailsNoRequest: a new image and then a new environment under load through
-// every node, the second with the death of the leader in its middle. No GET and no POST
-// fails, and the rows have the numbers and ports that they had.
+// The test rolls out a new image and then a new environment under load through every node, and
+// kills the leader during the second update. No GET or POST may fail, and the rows must keep their
+// numbers and ports.
 func TestRollingUpdateFailsNoRequest(t *testing.T) {
 	runParallel(t)
 	second := derivedImage(t, "second", "LABEL release=2", "ENV RELEASE=2")
@@ -185,7 +187,7 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 	}
 	rows, err = others[0].PS(ctx)
 	if err != nil || rows[0].Generation != 2 {
-		t.Errorf("what concerns no container replaced one: %+v, %v", rows, err)
+		t.Errorf("a change that does not affect containers replaced one: %+v, %v", rows, err)
 	}
 	applySpec(t, c, others[0], "fourth", strings.Replace(specWithImage(base, second), "env: {", "env: {NEW: yes, ", 1))
 	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 10*time.Millisecond, func() error {
@@ -198,7 +200,7 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 				return nil
 			}
 		}
-		return fmt.Errorf("no row has begun anew: %+v", rows)
+		return fmt.Errorf("no row has been replaced yet: %+v", rows)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -214,14 +216,14 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 	}
 	stopSome()
 	posts := stopPosts()
-	t.Logf("the leader %s died in the middle; done after %s, %d GETs and %d POSTs", leader.ID, time.Since(began).Round(time.Millisecond), some.OK.Load(), posts)
+	t.Logf("the leader %s was killed during the update; done after %s, %d GETs and %d POSTs", leader.ID, time.Since(began).Round(time.Millisecond), some.OK.Load(), posts)
 	for _, f := range some.Failures() {
 		t.Errorf("failed through %s: %s", f.Node, f.What)
 	}
 }
 
-// TestFailedUpdateRollsBack by itself, with the reason, under load, and no container that
-// serves is touched. Then `orchctl rollback` and `restart` by hand.
+// A bad version is rolled back automatically under load, with a reason and without touching a
+// serving container. Then the test runs `orchctl rollback` and `orchctl restart`.
 func TestFailedUpdateRollsBack(t *testing.T) {
 	runParallel(t)
 	bad := derivedImage(t, "bad", `ENTRYPOINT ["/acts", "--no-such-flag"]`)
@@ -241,14 +243,14 @@ func TestFailedUpdateRollsBack(t *testing.T) {
 	if list[1].Outcome != "failed" || !strings.Contains(list[1].Reason, "acts/4") || list[0].From != 1 || list[0].Image != binaries.Image {
 		t.Errorf("history %+v", list)
 	}
-	t.Logf("went back: %s", list[1].Reason)
+	t.Logf("rolled back: %s", list[1].Reason)
 	rows, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 20*time.Second), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, r := range rows {
 		if r.Generation != first[i].Generation || r.Node != first[i].Node || r.Image != binaries.Image {
-			t.Errorf("row %+v was touched; it was %+v", r, first[i])
+			t.Errorf("row changed to %+v from %+v", r, first[i])
 		}
 	}
 	events, err := c.Nodes[0].Events(ctx)
@@ -257,7 +259,7 @@ func TestFailedUpdateRollsBack(t *testing.T) {
 		found = found || e.Kind == "rolled-back" && strings.Contains(e.Reason, "from revision 2 to 1") && strings.Contains(e.Reason, "acts/4")
 	}
 	if err != nil || !found {
-		t.Errorf("no event tells of it: %v", err)
+		t.Errorf("no event reports the rollback: %v", err)
 	}
 
 	applySpec(t, c, c.Nodes[0], "second", specWithImage(base, second))
@@ -284,8 +286,8 @@ func TestFailedUpdateRollsBack(t *testing.T) {
 	}
 }
 
-// TestDrainFailsNoRequest: a node's containers move before they are taken, and come
-// back when it is undrained; it proxies all the while, and stays a member.
+// A drained node's containers are started elsewhere before they are stopped, and return when it is
+// undrained. The node keeps proxying and stays a member.
 func TestDrainFailsNoRequest(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, statelessSpec(6, 6))
@@ -339,8 +341,7 @@ func TestDrainFailsNoRequest(t *testing.T) {
 	}
 }
 
-// TestRowsRebalanceToReturnedNode: a machine is lost and returns; its rows come back one by one, and no
-// request fails by that.
+// After a lost machine returns, rows move back to it one at a time without a failed request.
 func TestRowsRebalanceToReturnedNode(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, statelessSpec(6, 6))
@@ -349,7 +350,7 @@ func TestRowsRebalanceToReturnedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if binaries.Engine != "docker" {
-		t.Skip("the machine's containers are ended through Docker")
+		t.Skip("removing the machine's containers needs a Docker Engine")
 	}
 	lost := c.Nodes[2]
 	gone := containerIDs(t, ctx, rowsOn(rows, lost.ID))
@@ -370,7 +371,7 @@ func TestRowsRebalanceToReturnedNode(t *testing.T) {
 		}
 	}
 	if err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, on(0)); err != nil {
-		t.Fatalf("made elsewhere: %v", err)
+		t.Fatalf("rescheduling: %v", err)
 	}
 	stop, load := startGETs(t, ctx, c.Nodes[:2])
 	began := time.Now()
@@ -378,7 +379,7 @@ func TestRowsRebalanceToReturnedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := testcluster.Poll(stepContext(t, ctx, 90*time.Second), 50*time.Millisecond, on(2)); err != nil {
-		t.Fatalf("back: %v", err)
+		t.Fatalf("rebalancing: %v", err)
 	}
 	stop()
 	t.Logf("two rows are back %s after the start of their node; %d requests", time.Since(began).Round(time.Millisecond), load.OK.Load())
@@ -387,14 +388,14 @@ func TestRowsRebalanceToReturnedNode(t *testing.T) {
 	}
 }
 
-// TestRebuiltImageIsNewRevision under its tag is a new version, and the one before is what
-// `orchctl rollback` goes back to, though nothing bears its name any more.
+// An image that is rebuilt under the same tag is a new revision. `orchctl rollback` returns to the
+// previous image, although it no longer has a tag.
 func TestRebuiltImageIsNewRevision(t *testing.T) {
 	runParallel(t)
 	tag := derivedImage(t, "moving", "ENV RELEASE=1")
 	yaml := specWithImage(actsSpec(1, 1), tag)
 	first := ""
-	t.Cleanup(func() { // after the cluster, whose container runs it at the end; it has no name by then
+	t.Cleanup(func() { // runs after the cluster, whose last container uses this untagged image
 		if out, err := exec.Command("docker", "rmi", "-f", first).CombinedOutput(); err != nil {
 			t.Errorf("remove image %s: %v: %s", first, err, out)
 		}
@@ -429,7 +430,7 @@ func TestRebuiltImageIsNewRevision(t *testing.T) {
 	}
 	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), n, 2, "good")
 	if second := runs(); second == first {
-		t.Errorf("it still runs %s", first)
+		t.Errorf("the container still runs %s", first)
 	}
 	if out, err := n.Ctl(ctx, "apply", "-f", path); err != nil || !strings.Contains(out, "nothing changes") {
 		t.Errorf("applied again: %v\n%s", err, out)
@@ -439,6 +440,6 @@ func TestRebuiltImageIsNewRevision(t *testing.T) {
 	}
 	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), n, 3, "good")
 	if third := runs(); third != first {
-		t.Errorf("back to %s, want %s", third, first)
+		t.Errorf("image after the rollback = %s, want %s", third, first)
 	}
 }

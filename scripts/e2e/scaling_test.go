@@ -9,8 +9,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestRoundRobinSpreadsRequestsEvenly: 30,000 GETs over three nodes give each container its share,
-// ± 7 by leased turns and ± 1 by exact ones.
+// Requests through three nodes are spread evenly over the containers: within ±7 with leased turns
+// and ±1 with exact turns.
 func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 	c, ctx := startCluster(t, 3, actsSpec(5, 5)+"turn: exact\n")
 	for _, n := range c.Nodes {
@@ -22,29 +22,30 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 		turn  string
 		total int
 		slack int
-	}{{"exact", 3_000, 1}, {"leased", 30_000, 7}} { // the stricter one first: no turn of another kind comes between
+	}{{"exact", 3_000, 1}, {"leased", 30_000, 7}} { // exact first, so that no leased turns are left over
 		t.Run(mode.turn, func(t *testing.T) {
 			applySpec(t, c, c.Nodes[0], "acts", actsSpec(5, 5)+"turn: "+mode.turn+"\n")
 			waitUntilServing(t, c)
 			load := burstWithClusterTurns(t, ctx, c, mode.total)
-			// A turn that a slow disk keeps for over a second is taken here instead, and its own
-			// is a gap: both may be of one container.
+			// If a slow disk delays a turn by more than a second, the node uses a local turn and
+			// the delayed one is skipped. Both may affect the same container.
 			slack := mode.slack + 2*int(load.Local.Load())
 			shares := load.Shares()
 			if len(shares) != 5 {
-				t.Fatalf("shares of %d containers, want 5: %v", len(shares), shares)
+				t.Fatalf("%d containers got requests, want 5: %v", len(shares), shares)
 			}
 			for container, got := range shares {
 				if d := got - mode.total/5; d > slack || d < -slack {
-					t.Errorf("%s answered %d, want %d ± %d (all: %v)", container, got, mode.total/5, slack, shares)
+					t.Errorf("%s served %d requests, want %d ± %d (all: %v)", container, got, mode.total/5, slack, shares)
 				}
 			}
 		})
 	}
 }
 
-// burstWithClusterTurns is a load whose turns are the cluster's but for a few. Where other work starves the
-// leader, nodes take more turns of their own, which say nothing of the shares: then another one.
+// burstWithClusterTurns sends a burst in which nearly all turns are cluster-wide. If other load
+// starves the leader, nodes fall back to local turns, which say nothing about fairness, so the
+// burst is repeated.
 func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Cluster, total int) *testcluster.Load {
 	t.Helper()
 	for range 5 {
@@ -56,14 +57,14 @@ func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Clu
 		if load.Local.Load() <= 24 {
 			return load
 		}
-		t.Logf("%d turns were not the cluster's", load.Local.Load())
+		t.Logf("%d turns were local", load.Local.Load())
 	}
-	t.Fatal("too many turns were not the cluster's, five times")
+	t.Fatal("too many local turns in all five bursts")
 	return nil
 }
 
-// TestAutoscalingFollowsRequestCount follows the original's rule: 20 requests in a burst make two
-// containers, 65 make four, and the count outlives the leader.
+// With the original project's formula, a burst of 20 requests gives two containers and 65 give
+// four. The request count survives the loss of the leader.
 func TestAutoscalingFollowsRequestCount(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(1, 10)+"uncounted: [/api/v1/_health]\n")
@@ -111,7 +112,7 @@ func TestAutoscalingFollowsRequestCount(t *testing.T) {
 	}
 }
 
-// TestManualScalingFailsNoRequest: five, then one, then automatic, under load.
+// The service is scaled to five, one and three, and back to autoscaling, under load.
 func TestManualScalingFailsNoRequest(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(1, 10)+"uncounted: [/]\n")
@@ -142,7 +143,7 @@ func TestManualScalingFailsNoRequest(t *testing.T) {
 	}
 }
 
-// waitUntilServing waits until every node answers on its public port.
+// waitUntilServing waits until every node responds on its public port.
 func waitUntilServing(t *testing.T, c *testcluster.Cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {

@@ -27,7 +27,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// listenAddrs are the TCP addresses at which a process listens, by the kernel's own tables.
+// listenAddrs returns the TCP addresses that a process listens on, according to /proc.
 func listenAddrs(t *testing.T, pid int) []string {
 	t.Helper()
 	fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
@@ -64,8 +64,8 @@ func listenAddrs(t *testing.T, pid int) []string {
 	return out
 }
 
-// sendRaw sends bytes to an address from another one, and returns what comes back until the
-// other side is silent for a moment or has closed.
+// sendRaw sends bytes to addr from a source address, and returns what it receives until the peer
+// closes or a short deadline expires.
 func sendRaw(t *testing.T, from net.IP, addr string, what []byte) []byte {
 	t.Helper()
 	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}, Timeout: 5 * time.Second}).Dial("tcp", addr)
@@ -75,11 +75,12 @@ func sendRaw(t *testing.T, from net.IP, addr string, what []byte) []byte {
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(2 * time.Second))
 	c.Write(what)
-	b, _ := io.ReadAll(io.LimitReader(c, 4096)) // an end, a reset and silence are all no answer
+	b, _ := io.ReadAll(io.LimitReader(c, 4096)) // EOF, a reset and a timeout all mean no response
 	return b
 }
 
-// statusOverTLS speaks HTTP over TLS with a certificate, and returns the status; 0 is none.
+// statusOverTLS sends an HTTP request over TLS and returns the status, or 0 if there is no
+// response.
 func statusOverTLS(from net.IP, addr string, config *tls.Config, method, path string) int {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
 		d := tls.Dialer{NetDialer: &net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}, Config: config}
@@ -98,8 +99,7 @@ func statusOverTLS(from net.IP, addr string, config *tls.Config, method, path st
 	return resp.StatusCode
 }
 
-// selfSignedTLS is TLS with a certificate that somebody has made for themselves, which trusts
-// whatever answers.
+// selfSignedTLS returns a TLS configuration with a self-signed certificate that trusts any server.
 func selfSignedTLS(t *testing.T) *tls.Config {
 	t.Helper()
 	key, err := pki.NewKey()
@@ -114,7 +114,8 @@ func selfSignedTLS(t *testing.T) *tls.Config {
 	return c
 }
 
-// foreignCATLS is TLS with a certificate of a cluster of that name, whose CA is another's.
+// foreignCATLS returns a TLS configuration whose certificate names the given cluster but comes from
+// a different CA.
 func foreignCATLS(t *testing.T, cluster, node string) *tls.Config {
 	t.Helper()
 	ca, err := pki.NewCA(cluster, time.Now())
@@ -133,8 +134,8 @@ func foreignCATLS(t *testing.T, cluster, node string) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}}
 }
 
-// TestOnlyProxyServesUnauthenticatedClients but the proxy: every port on which a node listens, asked
-// from another address in every way that needs no certificate of the cluster.
+// The test probes every port of a node from another address, in every way that needs no cluster
+// certificate. Only the proxy may respond.
 func TestOnlyProxyServesUnauthenticatedClients(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 2, actsSpec(1, 1))
@@ -151,56 +152,57 @@ func TestOnlyProxyServesUnauthenticatedClients(t *testing.T) {
 	rand.Read(garbage)
 	ports := listenAddrs(t, n.Pid())
 	if len(ports) < 5 {
-		t.Fatalf("only %v are listened on", ports)
+		t.Fatalf("the node listens only on %v", ports)
 	}
 	public := net.JoinHostPort(n.IP, testcluster.ProxyPort())
 	for _, addr := range ports {
 		host, port, _ := net.SplitHostPort(addr)
 		get := []byte("GET /v1/ps HTTP/1.1\r\nHost: " + addr + "\r\nConnection: close\r\n\r\n")
 		switch {
-		case strings.HasPrefix(host, "169.254."): // this machine and its containers are no strangers there; others do not come in (agent/firewall)
+		case strings.HasPrefix(host, "169.254."): // only for this machine and its containers; agent/firewall blocks everyone else
 			continue
 		case addr == public:
 			if b := sendRaw(t, from, addr, get); !bytes.HasPrefix(b, []byte("HTTP/1.1 ")) {
-				t.Errorf("the proxy says %q", b)
+				t.Errorf("response of the proxy = %q, want HTTP", b)
 			}
 			continue
 		case port == "7483":
 			if ip := net.ParseIP(host); !ip.IsLoopback() {
-				t.Errorf("metrics are at %s", addr)
+				t.Errorf("metrics listen on %s, want loopback", addr)
 			}
 			continue
 		}
-		for name, what := range map[string][]byte{"HTTP": get, "noise": garbage, "a head of HTTP/2": []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "zeros": make([]byte, 512)} {
-			// TLS may say that this is none of its kind: an alert is 7 bytes.
+		for name, what := range map[string][]byte{"HTTP": get, "noise": garbage, "the HTTP/2 preface": []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "zeros": make([]byte, 512)} {
+			// The server may reject the data with a TLS alert, which is 7 bytes.
 			if b := sendRaw(t, from, addr, what); len(b) > 7 {
-				t.Errorf("%s answers %s with %q", addr, name, b)
+				t.Errorf("%s responded to %s with %q", addr, name, b)
 			}
 		}
 		for _, path := range []string{"/v1/ps", "/v1/status", "/v1/trust", "/v1/token", "/v1/snapshot", "/v1/logs?service=acts", "/v1/node/report", "/metrics", "/"} {
 			for name, config := range map[string]*tls.Config{
-				"no certificate":                       {MinVersion: tls.VersionTLS13, InsecureSkipVerify: true},
-				"one of another cluster":               foreignCATLS(t, strings.Repeat("ab", 16), "n2"),
-				"one of another CA, with our own name": foreignCATLS(t, s.ClusterID, "n2"),
+				"no certificate":                               {MinVersion: tls.VersionTLS13, InsecureSkipVerify: true},
+				"another cluster's certificate":                foreignCATLS(t, strings.Repeat("ab", 16), "n2"),
+				"another CA's certificate with our cluster ID": foreignCATLS(t, s.ClusterID, "n2"),
 			} {
 				if code := statusOverTLS(from, addr, config, "GET", path); code != 0 {
 					t.Errorf("%s%s with %s: %d", addr, path, name, code)
 				}
 			}
-			// Who has made one alone is told why it is not enough; Raft does not even do that.
+			// The API rejects a self-signed certificate with an explanation. Raft does not respond
+			// at all.
 			if code := statusOverTLS(from, addr, selfSignedTLS(t), "GET", path); code != 0 && (code != 403 && code != 404 || port != "7480") {
-				t.Errorf("%s%s with a certificate of one's own: %d", addr, path, code)
+				t.Errorf("%s%s with a self-signed certificate: %d", addr, path, code)
 			}
 		}
 		for _, path := range []string{"/v1/propose", "/v1/services", "/v1/init", "/v1/people", "/v1/suspect"} {
 			if code := statusOverTLS(from, addr, selfSignedTLS(t), "POST", path); code != 0 && code != 403 {
-				t.Errorf("POST %s%s with a certificate of one's own: %d", addr, path, code)
+				t.Errorf("POST %s%s with a self-signed certificate: %d", addr, path, code)
 			}
 		}
 	}
 }
 
-// scrapeMetrics are a node's, as text.
+// scrapeMetrics returns a node's metrics as text.
 func scrapeMetrics(n *testcluster.Node) (string, error) {
 	resp, err := http.Get("http://" + net.JoinHostPort(n.IP, "7483") + "/metrics")
 	if err != nil {
@@ -211,7 +213,7 @@ func scrapeMetrics(n *testcluster.Node) (string, error) {
 	return string(b), err
 }
 
-// metricValue reads one number of a node's metrics.
+// metricValue returns the value of one metric of a node.
 func metricValue(t *testing.T, n *testcluster.Node, name string) float64 {
 	t.Helper()
 	text, err := scrapeMetrics(n)
@@ -229,12 +231,13 @@ func metricValue(t *testing.T, n *testcluster.Node, name string) float64 {
 	return v
 }
 
-// TestClusterSurvivesHostileTraffic: connections that say nothing, noise on every port, forged gossip, endless
-// gossip under the cluster's own ID and ten thousand joins with a forged token. The leader stays, requests are served, an honest
-// node joins in the middle of it, the log stays short, and nothing is left behind.
+// The test sends idle connections, garbage on every port, forged gossip, oversized gossip with the
+// cluster's own ID, and 10,000 joins with forged tokens. The leader must stay, requests must
+// succeed, a legitimate node must be able to join meanwhile, the log must stay short, and nothing
+// may leak.
 func TestClusterSurvivesHostileTraffic(t *testing.T) {
-	// The disk that three nodes share here may stall for longer than a leader on one
-	// network may be silent.
+	// The disk that the three nodes share may stall for longer than the lan profile's election
+	// timeout.
 	c, ctx := startCluster(t, 3, actsSpec(2, 2), "--profile=cloud")
 	n := c.Nodes[0]
 	if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 2); err != nil {
@@ -278,7 +281,7 @@ func TestClusterSurvivesHostileTraffic(t *testing.T) {
 	for i := range 5000 {
 		packet := make([]byte, 1+i%1200)
 		rand.Read(packet)
-		packet[0] = byte(i % 16) // memberlist's kinds of message, and some more
+		packet[0] = byte(i % 16) // memberlist's message types, and some invalid ones
 		udp.Write(packet)
 	}
 	udp.Close()
@@ -295,14 +298,14 @@ func TestClusterSurvivesHostileTraffic(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out, err := late.JoinWithToken(ctx, leader, token); err != nil {
-		t.Errorf("an honest join: %s", out)
+		t.Errorf("legitimate join: %s", out)
 	}
 	checkValidTokenIsRateLimited(t, ctx, leader, from, token)
 	began := time.Now()
 	got := fails()
-	t.Logf("%d forged joins were refused in %s after the honest one", got, time.Since(began).Round(time.Millisecond))
+	t.Logf("%d forged joins were rejected within %s after the legitimate one", got, time.Since(began).Round(time.Millisecond))
 	if n := read(); n > 0 {
-		t.Errorf("of %d strangers 4 MiB of gossip each were read", n)
+		t.Errorf("the node read all 4 MiB of gossip from %d unauthenticated connections", n)
 	}
 	for _, conn := range silent {
 		conn.Close()
@@ -316,7 +319,7 @@ func TestClusterSurvivesHostileTraffic(t *testing.T) {
 		t.Errorf("the leader was lost: term %d, then %d", before, after)
 	}
 	if lines := strings.Count(leader.Log(100_000), "connections refused"); lines < 1 || lines > 5 {
-		t.Errorf("%d lines of refusals", lines)
+		t.Errorf("%d log lines about rejected connections, want 1 to 5", lines)
 	}
 	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		out, err := leader.Ctl(ctx, "nodes")
@@ -342,14 +345,13 @@ func TestClusterSurvivesHostileTraffic(t *testing.T) {
 	}
 }
 
-// sendOversizedGossip begins to send 4 MiB of gossip on each of 100 connections from an address, by one
-// who has no key but knows the cluster's ID, which a node's certificate tells everybody. It
-// returns a function that waits until all have been sent or refused, and says how many
-// were sent to their end.
+// sendOversizedGossip starts sending 4 MiB of gossip on each of 100 connections. The sender has no
+// key but knows the cluster ID, which a node's certificate reveals. The returned function waits
+// until all connections are done and returns how many sent all their data.
 func sendOversizedGossip(t *testing.T, n *testcluster.Node, from net.IP, cluster string) func() int64 {
 	t.Helper()
 	const size = 4 << 20
-	// The label, the kind of what is encrypted, and its length.
+	// The label, the type of an encrypted message, and its length.
 	header := append([]byte{244, byte(len(cluster))}, cluster...)
 	what := append(binary.BigEndian.AppendUint32(append(header, 10), size), make([]byte, size)...)
 	var sent atomic.Int64
@@ -359,7 +361,7 @@ func sendOversizedGossip(t *testing.T, n *testcluster.Node, from net.IP, cluster
 		if err != nil {
 			t.Fatal(err)
 		}
-		conn.(*net.TCPConn).SetWriteBuffer(64 << 10) // what the kernel keeps is not read
+		conn.(*net.TCPConn).SetWriteBuffer(64 << 10) // buffered data must not count as read
 		wg.Go(func() {
 			defer conn.Close()
 			conn.SetDeadline(time.Now().Add(time.Minute))
@@ -371,7 +373,8 @@ func sendOversizedGossip(t *testing.T, n *testcluster.Node, from net.IP, cluster
 	return func() int64 { wg.Wait(); return sent.Load() }
 }
 
-// checkValidTokenIsRateLimited: from the address that a flood came from the right token is refused unseen too.
+// checkValidTokenIsRateLimited checks that even a valid token is rejected, without being examined,
+// from the address of a flood.
 func checkValidTokenIsRateLimited(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, token string) {
 	t.Helper()
 	good, err := pki.ParseToken(strings.TrimSpace(token))
@@ -382,11 +385,11 @@ func checkValidTokenIsRateLimited(t *testing.T, ctx context.Context, n *testclus
 	defer flooder.Close()
 	_, err = flooder.Admit(ctx, api.AdmitRequest{Node: fsm.Node{ID: "n5"}, Secret: good.Secret[:], Now: time.Now().UnixMilli(), Protocol: 1})
 	if !errors.Is(err, api.ErrTooMany) || !strings.Contains(err.Error(), "wait ") {
-		t.Errorf("the right token of that address: %v", err)
+		t.Errorf("valid token from the flooding address: %v, want ErrTooMany", err)
 	}
 }
 
-// transportFrom makes connections from an address, with a certificate of one's own.
+// transportFrom returns a transport that connects from an address with a self-signed certificate.
 func transportFrom(t *testing.T, from net.IP) *http.Transport {
 	config := selfSignedTLS(t)
 	return &http.Transport{MaxIdleConnsPerHost: 1, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -394,9 +397,9 @@ func transportFrom(t *testing.T, from net.IP) *http.Transport {
 	}}
 }
 
-// floodJoins begins to send joins with forged tokens from an address, and returns a function
-// that waits until all have been refused, or a minute is over, and says how many were.
-// All but those of two windows are refused unseen.
+// floodJoins starts sending joins with forged tokens from an address. The returned function waits
+// until all are rejected, or for a minute, and returns the number rejected. Only the joins of two
+// rate limit windows may have their token examined.
 func floodJoins(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, total int64) func() int64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
@@ -418,10 +421,10 @@ func floodJoins(t *testing.T, ctx context.Context, n *testcluster.Node, from net
 					refused.Add(1)
 					seen.Add(1)
 				case err == nil:
-					t.Error("a forged token was good")
+					t.Error("a forged token was accepted")
 				}
 				if i%100 == 99 {
-					transport.CloseIdleConnections() // and a new handshake
+					transport.CloseIdleConnections() // forces a new handshake
 				}
 			}
 		})
@@ -430,10 +433,10 @@ func floodJoins(t *testing.T, ctx context.Context, n *testcluster.Node, from net
 		defer cancel()
 		wg.Wait()
 		if n := refused.Load(); n < total && ctx.Err() == nil {
-			t.Errorf("%d of %d were refused", n, total)
+			t.Errorf("%d of %d joins were rejected", n, total)
 		}
 		if n := seen.Load(); n < 1 || n > 60 {
-			t.Errorf("%d of them were looked at", n)
+			t.Errorf("%d tokens were examined, want 1 to 60", n)
 		}
 		return refused.Load()
 	}

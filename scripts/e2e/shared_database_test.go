@@ -18,17 +18,18 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestPhotosAreSharedThroughPostgres: containers on three nodes share nothing but a PostgreSQL. A photo that
-// was shared through one node is read through each and from every container, also when the
-// node of the first container is gone.
+// Containers on three nodes share only a PostgreSQL server. A photo that is uploaded through one
+// node can be read through every node and from every container, even after the first container's
+// node is lost.
 func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	runParallel(t)
 	if binaries.Engine != "docker" {
-		t.Skip("a container that is lost with its node is Docker's")
+		t.Skip("removing a lost node's containers needs a Docker Engine")
 	}
 	db := local.NewPostgres(t)
 	c, ctx := startClusterWith(t, 3, "", func(n *testcluster.Node) { n.ExtraArgs = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })
-	// The one volume has the server's socket: nodes on loopback have no address for containers.
+	// The server's socket is in a shared volume, because containers cannot reach loopback
+	// addresses.
 	socket := filepath.Join(db.Dir, "volumes", "database")
 	if err := errors.Join(os.Chmod(db.Dir, 0o711), os.MkdirAll(socket, 0o755)); err != nil {
 		t.Fatal(err)
@@ -63,7 +64,7 @@ func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := left[0].PS(ctx)
 		if on := rowsOn(rows, lost); len(on) > 0 {
-			return fmt.Errorf("%+v is on a node that is gone", on)
+			return fmt.Errorf("%+v is on the lost node", on)
 		}
 		return err
 	})
@@ -89,8 +90,8 @@ func mustPost(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, b
 	}
 }
 
-// readPhotoFromAll reads the photo through each of the nodes until each of three containers has given
-// it out, and returns their rows.
+// readPhotoFromAll reads the photo through the nodes until all three containers have served it, and
+// returns their rows.
 func readPhotoFromAll(t *testing.T, ctx context.Context, c *testcluster.Cluster, through []*testcluster.Node, photo []byte) []testcluster.Row {
 	t.Helper()
 	rows, err := through[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3)
@@ -112,7 +113,7 @@ func readPhotoFromAll(t *testing.T, ctx context.Context, c *testcluster.Cluster,
 			by[resp.Header.Get("X-Orch-Container")] = true
 		}
 		if len(by) < len(rows) {
-			return fmt.Errorf("only %v have given it out", by)
+			return fmt.Errorf("only %v have served the photo", by)
 		}
 		return nil
 	})

@@ -10,26 +10,26 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// stallRetryTransport sends a request again that was lost while this machine held its clients up: a node
-// that ends waits half a second for who has just connected or been answered, and no longer.
-// What is lost at any other time stays lost.
+// stallRetryTransport retries a request that failed while this machine stalled the test process. A
+// node that shuts down waits only half a second for a client that has just connected or received a
+// response. Failures at any other time are not retried.
 type stallRetryTransport struct {
 	*http.Transport
-	fresh *http.Transport // for requests that want a connection of their own
-	// posts keeps no connection long enough for a node that ends to close it: a request that
-	// meets the close is lost, and net/http sends only a GET again.
+	fresh *http.Transport // for requests that need a new connection
+	// posts closes idle connections before a node that shuts down does. A request that races with
+	// the node's close fails, and net/http retries only a GET.
 	posts         *http.Transport
-	lastHeartbeat atomic.Int64 // ns; the last sign that this process runs
-	lastStall     atomic.Int64 // ns; when it last went on after it was held up
-	retries       atomic.Int64 // requests that were sent again
+	lastHeartbeat atomic.Int64 // Unix ns; when this process was last seen running
+	lastStall     atomic.Int64 // Unix ns; when the last stall ended
+	retries       atomic.Int64
 }
 
 const (
-	stallThreshold = 250 * time.Millisecond // without a sign, where one is due each 10 ms
-	stallWindow    = 2 * time.Second        // how long that may still be the reason
+	stallThreshold = 250 * time.Millisecond // gap between heartbeats, which are due every 10 ms
+	stallWindow    = 2 * time.Second        // how long after a stall a failure is attributed to it
 )
 
-// retryAfterStalls has the clients of a cluster be steady until the test ends.
+// retryAfterStalls installs a stallRetryTransport in a cluster's HTTP client until the test ends.
 func retryAfterStalls(t *testing.T, ctx context.Context, c *testcluster.Cluster) *stallRetryTransport {
 	s := &stallRetryTransport{Transport: c.HTTP.Transport.(*http.Transport), fresh: &http.Transport{DisableKeepAlives: true}}
 	s.posts = &http.Transport{IdleConnTimeout: stallThreshold / 2}
@@ -70,7 +70,7 @@ func (s *stallRetryTransport) RoundTrip(r *http.Request) (*http.Response, error)
 		through = s.posts
 	}
 	resp, err := through.RoundTrip(r)
-	s.heartbeat() // who was held up together with the watch may be the first to go on
+	s.heartbeat() // after a stall, this goroutine may resume before the heartbeat goroutine
 	if err == nil || r.Context().Err() != nil || time.Now().UnixNano()-s.lastStall.Load() > int64(stallWindow) {
 		return resp, err
 	}

@@ -18,19 +18,19 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// streamService is the flags of nodes that run a service whose requests last, and its spec. It gives
-// connections drain.
+// streamService builds scripts/streamserver and returns the node flags and the spec that run it
+// with the given drain timeout.
 func streamService(t *testing.T, rows int, drain time.Duration) (flags []string, yaml string) {
 	t.Helper()
 	dir := t.TempDir()
-	binary, image := filepath.Join(dir, "talk"), binaries.Image+"-talk"
+	binary, image := filepath.Join(dir, "stream"), binaries.Image+"-stream"
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "../streamserver")
 	build.Env = local.Static()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if binaries.Engine == "docker" {
-		if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM scratch\nCOPY talk /\nENTRYPOINT [\"/talk\"]\n"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM scratch\nCOPY stream /\nENTRYPOINT [\"/stream\"]\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := testcluster.Docker(t.Context(), "build", "-q", "-t", image, dir); err != nil {
@@ -38,68 +38,70 @@ func streamService(t *testing.T, rows int, drain time.Duration) (flags []string,
 		}
 		t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", image) })
 	}
-	return []string{"--process-image=" + image + "=" + binary}, fmt.Sprintf(`name: talk
+	return []string{"--process-image=" + image + "=" + binary}, fmt.Sprintf(`name: stream
 image: %s
 container_port: 8080
 port_base: 8500
-routes: [/talk]
-health: {path: /talk/health}
+routes: [/stream]
+health: {path: /stream/health}
 scale: {min: %d, max: %d}
 drain: %s
 %s
 `, image, rows, rows, drain, fastRollout)
 }
 
-// echoSession is a WebSocket that somebody talks over all the time.
+// echoSession is a WebSocket that exchanges messages continuously.
 type echoSession struct {
 	conn  *websocket.Conn
-	ended chan time.Time // when the other side was silent
+	ended chan time.Time // receives the time at which the connection failed
 }
 
 func startEchoSession(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node) *echoSession {
 	t.Helper()
-	conn, _, err := websocket.Dial(ctx, n.URL("/talk/socket"), &websocket.DialOptions{HTTPClient: &http.Client{Transport: c.HTTP.Transport}})
+	conn, _, err := websocket.Dial(ctx, n.URL("/stream/socket"), &websocket.DialOptions{HTTPClient: &http.Client{Transport: c.HTTP.Transport}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.CloseNow() })
 	x := &echoSession{conn, make(chan time.Time, 1)}
 	go func() {
+		tick := time.NewTicker(20 * time.Millisecond)
+		defer tick.Stop()
 		for i := 0; ; i++ {
 			message := fmt.Sprint(i)
 			err := conn.Write(ctx, websocket.MessageText, []byte(message))
 			if err == nil {
 				var b []byte
 				if _, b, err = conn.Read(ctx); err == nil && string(b) != message {
-					err = fmt.Errorf("%q for %q", b, message)
+					err = fmt.Errorf("echo = %q, want %q", b, message)
 				}
 			}
 			if err != nil {
 				x.ended <- time.Now()
 				return
 			}
-			<-time.After(20 * time.Millisecond)
+			<-tick.C
 		}
 	}()
 	return x
 }
 
-// checkOpen is nil while it goes on.
+// checkOpen returns nil while the session is open.
 func (x *echoSession) checkOpen() error {
 	select {
 	case at := <-x.ended:
 		x.ended <- at
-		return errors.New("the WebSocket was cut off")
+		return errors.New("the WebSocket was closed")
 	default:
 		return nil
 	}
 }
 
-// startDownload begins a slow one, and says how it has ended.
+// startDownload starts a slow download and returns a channel for its result.
 func startDownload(c *testcluster.Cluster, n *testcluster.Node) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
-		resp, err := c.HTTP.Get(n.URL("/talk/download"))
+		resp, err := c.HTTP.Get(n.URL("/stream/download"))
 		if err != nil {
 			ended <- err
 			return

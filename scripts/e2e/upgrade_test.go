@@ -16,13 +16,13 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// The commits of the releases. The first one knows nothing of levels.
+// The commits of the releases. The first one has no levels.
 const (
 	firstRelease  = "5c3e340"
 	secondRelease = "d53ce8a"
 )
 
-// buildReleaseMu makes the tests build each release once.
+// buildReleaseMu ensures that each release is built only once.
 var buildReleaseMu sync.Mutex
 
 // buildRelease builds the orchd of an earlier release.
@@ -49,9 +49,9 @@ func buildRelease(t *testing.T, ctx context.Context, commit string) string {
 	return binary
 }
 
-// TestUpgradeFromFirstRelease: nodes of the first release and of this one share a log and send each other
-// snapshots. What is new waits for the word that finishes the upgrade, which waits for every
-// node; then a node of the first release is told what to do.
+// Nodes of the first release and this one share a log and send each other snapshots. New features
+// need `upgrade --finish`, which needs every node to be upgraded. After that, a node of the first
+// release exits with instructions.
 func TestUpgradeFromFirstRelease(t *testing.T) {
 	runParallelIdle(t)
 	ctx := stepContext(t, t.Context(), 5*time.Minute)
@@ -75,7 +75,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	if _, err := first.Join(ctx, old); err != nil {
 		t.Fatal(err)
 	}
-	known := strings.Replace(actsSpec(2, 4), fastRollout, "", 1) // to the first release
+	known := strings.Replace(actsSpec(2, 4), fastRollout, "", 1) // only keys that the first release knows
 	applySpec(t, c, first, "acts", known)
 	for _, n := range c.Nodes[:2] {
 		if _, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 2); err != nil {
@@ -103,7 +103,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	expectRejected(t, ctx, first, "node "+old.ID+" still runs orchd", "upgrade", "--finish")
 	expectRejected(t, ctx, old, "this node runs an older release", "upgrade", "--finish")
 	if out, err := first.Ctl(ctx, "status"); err != nil || !strings.Contains(out, "The upgrade waits: node "+old.ID+" still runs orchd") {
-		t.Errorf("status does not say what the upgrade waits for: %v\n%s", err, out)
+		t.Errorf("status does not report what the upgrade waits for: %v\n%s", err, out)
 	}
 
 	if err := old.Stop(20 * time.Second); err != nil {
@@ -122,7 +122,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	}
 	applySpec(t, c, old, "newer", newer)
 
-	// The first release again, where the cluster is past it.
+	// Downgrade to the first release after the upgrade is finished.
 	if err := old.Stop(20 * time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -132,15 +132,15 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	}
 	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		if old.Running() {
-			return fmt.Errorf("%s runs on", old.ID)
+			return fmt.Errorf("%s is still running", old.ID)
 		}
 		return nil
 	})
 	if log := old.Log(5); err != nil || !strings.Contains(log, "upgrade this node") {
-		t.Errorf("%v; its last words: %s", err, log)
+		t.Errorf("%v; end of the log: %s", err, log)
 	}
 	if out, err := late.Join(ctx, first); err == nil || !strings.Contains(out, "install the release there that the other nodes run") {
-		t.Errorf("a node of the first release joins: %v, %s", err, out)
+		t.Errorf("a node of the first release joined: %v, %s", err, out)
 	}
 	old.Binary = ""
 	if err := old.Start(ctx); err != nil {
@@ -156,8 +156,8 @@ func expectRejected(t *testing.T, ctx context.Context, n *testcluster.Node, want
 	}
 }
 
-// rejoinFromSnapshot has a node lose its data and join the other one anew, which has nothing but
-// a snapshot to send: its log began anew when it was recovered.
+// rejoinFromSnapshot wipes a node and joins it to the other one. That one can only send a snapshot,
+// because the recovery has reset its log.
 func rejoinFromSnapshot(t *testing.T, ctx context.Context, n, from *testcluster.Node) {
 	t.Helper()
 	n.Kill()
@@ -176,6 +176,6 @@ func rejoinFromSnapshot(t *testing.T, ctx context.Context, n, from *testcluster.
 	}
 	waitForRoles(t, ctx, from, map[string]string{from.ID: "leader", n.ID: "voter"})
 	if log := n.Log(1000); !strings.Contains(log, "Installed remote snapshot") {
-		t.Errorf("%s got no snapshot of %s:\n%s", n.ID, from.ID, log)
+		t.Errorf("%s received no snapshot from %s:\n%s", n.ID, from.ID, log)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// upgradeScenario is a cluster of two nodes with separate volume directories, on its way from a
-// release to this one. Each service has one volume, with its own name.
+// upgradeScenario is a cluster of two nodes with separate volume directories that is upgraded from
+// a release. Each service has one volume with the service's name.
 type upgradeScenario struct {
 	t       *testing.T
 	ctx     context.Context
@@ -28,12 +28,12 @@ type upgradeScenario struct {
 	dataOn map[string][]string
 }
 
-// TestUpgradeAdoptsVolumes upgrades from each release with four services: "single" has
-// scale.max: 1, "deleted" is gone but for its data, "plain" says nothing about scaling, and "acts"
-// is deploy/acts.yaml with data on both nodes.
+// TestUpgradeAdoptsVolumes upgrades from each release with four services: "single" has scale.max:
+// 1, "deleted" has left only its data, "plain" has no scale settings, and "acts" is
+// deploy/acts.yaml with data on both nodes.
 func TestUpgradeAdoptsVolumes(t *testing.T) {
 	t.Parallel()
-	// The first release asks no registry, and has no flag for that.
+	// The first release never queries registries and has no flag for that.
 	for release, flags := range map[string][]string{firstRelease: nil, secondRelease: {"--registries=off"}} {
 		t.Run(release, func(t *testing.T) {
 			runParallelIdle(t)
@@ -88,7 +88,7 @@ func (s *upgradeScenario) deployOnRelease() {
 	s.t.Helper()
 	shipped, err := os.ReadFile("../../deploy/acts.yaml")
 	s.must(err)
-	// A busy machine must not be the reason for a restart.
+	// A busy machine must not cause a restart.
 	specs := map[string]string{"acts": strings.NewReplacer("acts:latest", "IMAGE", "min: 1\n", "min: 2\n",
 		"failures: 1\n", "failures: 10\n", "healthy_within: 30s", "healthy_within: 5m").Replace(string(shipped))}
 	for i, service := range []struct{ name, scale string }{{"single", "scale: {max: 1}"}, {"deleted", "scale: {max: 1}"}, {"plain", ""}} {
@@ -121,7 +121,7 @@ rollout: {healthy_within: 5m}
 	s.expect(s.first, "deleted", "delete", "--yes", "deleted")
 }
 
-// witnessFile is a file in a node's directory of a volume, which holds the node's name.
+// witnessFile returns the path of a file in a node's volume directory that holds the node's name.
 func (s *upgradeScenario) witnessFile(node, volume string) string {
 	i := slices.IndexFunc(s.cluster.Nodes, func(n *testcluster.Node) bool { return n.ID == node })
 	return filepath.Join(s.cluster.Nodes[i].VolumeDir(), volume, "witness")
@@ -155,7 +155,7 @@ func (s *upgradeScenario) upgradeNode(n *testcluster.Node) {
 	}
 }
 
-// containers waits for that many healthy containers, and describes each so that a restart shows.
+// containers waits for count healthy containers and describes each in a way that reveals a restart.
 func (s *upgradeScenario) containers(count int) map[string]string {
 	s.t.Helper()
 	rows, err := s.first.WaitHealthy(stepContext(s.t, s.ctx, time.Minute), count)

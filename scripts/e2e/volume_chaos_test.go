@@ -16,15 +16,15 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// moveScenario is a move of the volume of a service that takes writes. Source, target and leader are
-// three different nodes.
+// moveScenario moves the volume of a service that is receiving writes. Source, target and leader
+// are three different nodes.
 type moveScenario struct {
 	*volumeCluster
 	source, target, leader *testcluster.Node
 	writer                 *numberedWriter
 	checkOneContainer      func() int
-	files                  map[string][]byte         // what the test has put into the volume
-	groups                 map[*testcluster.Node]int // the group ID that tells a node's packets from others
+	files                  map[string][]byte         // the files that the test has added to the volume
+	groups                 map[*testcluster.Node]int // the group ID that identifies a node's packets
 }
 
 // movePhase holds a move in one phase until release is called. reach fails if the move is elsewhere.
@@ -49,7 +49,7 @@ func TestMoveSurvivesKilledTarget(t *testing.T) {
 	m.outage(inLastRound, m.target, m.kill)
 }
 
-// TestVolumeChaos breaks a move in each of its phases; see docs/chaos.md.
+// TestVolumeChaos injects faults into each phase of a move; see docs/chaos.md.
 func TestVolumeChaos(t *testing.T) {
 	if os.Getenv("CHAOS_VOLUMES") == "" {
 		t.Skip("run it with 'make chaos-volumes'")
@@ -95,7 +95,7 @@ func newMoveScenario(t *testing.T, image string) *moveScenario {
 	m.source = m.owner("store")
 	m.target, m.leader = m.others(m.source)[0], m.others(m.source)[1]
 	m.via = m.leader
-	m.await(m.leader.ID+" leads", func() error {
+	m.await(m.leader.ID+" is the leader", func() error {
 		if now, err := m.Leader(m.ctx); err != nil || now == m.leader {
 			return err
 		}
@@ -110,7 +110,7 @@ func newMoveScenario(t *testing.T, image string) *moveScenario {
 	return m
 }
 
-// outage takes a node away in a phase, until the cluster has dealt with that.
+// outage injects a fault into a node during a phase and repairs it once the cluster has reacted.
 func (m *moveScenario) outage(phase movePhase, victim *testcluster.Node, fault func(*testcluster.Node) (repair func())) {
 	release := phase.reach(m)
 	if leader, err := m.Leader(m.ctx); err != nil || leader != m.leader {
@@ -123,7 +123,7 @@ func (m *moveScenario) outage(phase movePhase, victim *testcluster.Node, fault f
 	if phase.switched || victim == m.leader {
 		owner = m.target
 	}
-	m.awaitVolume("store", "rests on "+owner.ID, func(v testcluster.Volume) bool {
+	m.awaitVolume("store", "settles on "+owner.ID, func(v testcluster.Volume) bool {
 		return v.Node == owner.ID && v.Move.To == "" && (owner == m.target || v.Failure.Reason != "") && (owner != victim || v.Status == "node_down")
 	})
 	if owner != victim {
@@ -135,13 +135,13 @@ func (m *moveScenario) outage(phase movePhase, victim *testcluster.Node, fault f
 	m.moveAgain()
 }
 
-// restart kills a node in a phase and starts it at once. The move may go on or fail.
+// restart kills a node during a phase and starts it immediately. The move may continue or fail.
 func (m *moveScenario) restart(phase movePhase, victim *testcluster.Node) {
 	release := phase.reach(m)
 	start := m.kill(victim)
 	release()
 	start()
-	ended := m.awaitVolume("store", "rests", func(v testcluster.Volume) bool { return v.Status == "ready" })
+	ended := m.awaitVolume("store", "settles", func(v testcluster.Volume) bool { return v.Status == "ready" })
 	m.t.Logf("the volume is on %s (source %s): %s", ended.Node, m.source.ID, ended.Message)
 	if phase.switched && ended.Node != m.target.ID {
 		m.t.Fatalf("owner after the switch = %s, want %s", ended.Node, m.target.ID)
@@ -150,7 +150,7 @@ func (m *moveScenario) restart(phase movePhase, victim *testcluster.Node) {
 	m.moveAgain()
 }
 
-// kill ends a node's orchd. Its containers keep running, and may still write.
+// kill kills a node's orchd. Its containers keep running and may still write.
 func (m *moveScenario) kill(n *testcluster.Node) (start func()) {
 	n.Kill()
 	return func() { m.must(n.Start(m.ctx)) }
@@ -195,7 +195,8 @@ func (m *moveScenario) shrinkTargetDisk() (grow func()) {
 	return func() { m.must(syscall.Mount("", dir, "", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", 4*smallDisk))) }
 }
 
-// verify checks that all nodes name one owner, which alone has the directory, with all data in it.
+// verify checks that all nodes agree on the owner, that only the owner has the directory, and that
+// no data is missing.
 func (m *moveScenario) verify(owner *testcluster.Node) {
 	m.t.Helper()
 	for _, m.via = range m.Nodes {
@@ -223,7 +224,7 @@ func (m *moveScenario) verifyWrites(when string) {
 	m.checkOneContainer()
 }
 
-// moveAgain checks that the fault has left nothing behind that hinders the next move.
+// moveAgain checks that the fault has left nothing behind that blocks the next move.
 func (m *moveScenario) moveAgain() {
 	m.t.Helper()
 	to := m.target

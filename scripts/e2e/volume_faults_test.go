@@ -48,11 +48,11 @@ func (m *moveScenario) holdFirstRound() (release func()) {
 	return release
 }
 
-// holdStop keeps the container from ending after it has got SIGTERM.
+// holdStop keeps the container from exiting after SIGTERM.
 func (m *moveScenario) holdStop() (release func()) {
 	m.must(os.WriteFile(m.sourceFile("hold"), nil, 0o600))
 	m.beginMove()
-	m.await("the container has got SIGTERM", func() error {
+	m.await("the container has received SIGTERM", func() error {
 		_, err := os.Stat(m.sourceFile("stopping"))
 		return err
 	})
@@ -117,8 +117,9 @@ func (m *moveScenario) addBlockingFile() (awaitReader, release func()) {
 	}, release
 }
 
-// partition drops the packets between a node and the other nodes. Each rule names an address of this
-// cluster and the group of one of its processes, because all connections start from 127.0.0.1.
+// partition drops the packets between a node and the other nodes. Each rule matches an address of
+// this cluster and the group of one of its processes, because all connections originate from
+// 127.0.0.1.
 func (m *moveScenario) partition(victim *testcluster.Node) (repair func()) {
 	m.t.Helper()
 	var rules [][]string

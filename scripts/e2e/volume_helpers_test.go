@@ -25,14 +25,14 @@ import (
 // volumeWait is how long one step of these tests takes on a busy machine.
 const volumeWait = 30 * time.Second
 
-// volumeCluster is a cluster whose nodes have separate volume directories. Its methods end the test
-// when they fail.
+// volumeCluster is a cluster whose nodes have separate volume directories. Its methods fail the
+// test on error.
 type volumeCluster struct {
 	*testcluster.Cluster
 	t     *testing.T
 	ctx   context.Context
 	image string
-	via   *testcluster.Node // takes the commands and the requests
+	via   *testcluster.Node // receives commands and requests
 }
 
 // newVolumeCluster starts nodes for containers of an image. The cloud profile keeps a busy machine
@@ -57,13 +57,13 @@ func newVolumeCluster(t *testing.T, nodes int, image string, prepare ...func(*te
 func (c *volumeCluster) logState() {
 	for _, command := range []string{"status", "ps", "volume ls", "events"} {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		out, _ := c.via.Ctl(ctx, strings.Fields(command)...) // out has the error too
+		out, _ := c.via.Ctl(ctx, strings.Fields(command)...) // out includes the error
 		cancel()
 		c.t.Logf("orchctl %s on %s:\n%s", command, c.via.ID, out)
 	}
 }
 
-// notesSpec is a service of testdata/notes under the host name NAME.test, with further lines.
+// notesSpec returns a spec of testdata/notes with the host name NAME.test and extra lines.
 func notesSpec(name string, lines ...string) string {
 	return fmt.Sprintf("name: %s\nimage: IMAGE\ncontainer_port: 8000\nhosts: [%[1]s.test]\n%s\n%s\n", name, fastRollout, strings.Join(lines, "\n"))
 }
@@ -89,7 +89,7 @@ func (c *volumeCluster) ctl(args ...string) string {
 	return out
 }
 
-// expectRejected runs a command that has to fail with a message.
+// expectRejected runs a command that must fail with the given message.
 func (c *volumeCluster) expectRejected(want string, args ...string) {
 	c.t.Helper()
 	expectRejected(c.t, c.ctx, c.via, want, args...)
@@ -106,7 +106,7 @@ func (c *volumeCluster) awaitOutput(want string, args ...string) {
 	})
 }
 
-// apply returns the plan that was printed.
+// apply applies a spec and returns the printed plan.
 func (c *volumeCluster) apply(yaml string) string {
 	c.t.Helper()
 	path, err := c.WriteSpec("compose", strings.ReplaceAll(yaml, "IMAGE", c.image))
@@ -137,7 +137,7 @@ func (c *volumeCluster) node(id string) *testcluster.Node {
 	return c.Nodes[i]
 }
 
-// others are the running nodes except the given ones.
+// others returns the running nodes except the given ones.
 func (c *volumeCluster) others(except ...*testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return !n.Running() || slices.Contains(except, n) })
 }
@@ -163,7 +163,7 @@ func (c *volumeCluster) awaitHealthy(service string, count int, on ...*testclust
 	return rows
 }
 
-// awaitVolume waits until the record of a volume, as the node via knows it, fits.
+// awaitVolume waits until the record of a volume, as seen by c.via, matches.
 func (c *volumeCluster) awaitVolume(name, what string, matches func(testcluster.Volume) bool) (found testcluster.Volume) {
 	c.t.Helper()
 	c.await(fmt.Sprintf("volume %s %s, as %s sees it", name, what, c.via.ID), func() error {
@@ -301,7 +301,7 @@ func (c *volumeCluster) addNote(service, note string) {
 	c.must(err)
 }
 
-// wantNotes judges the first response: a service must never respond with other data.
+// wantNotes checks the first response, because a service must never respond with other data.
 func (c *volumeCluster) wantNotes(service string, want ...string) {
 	c.t.Helper()
 	if got := c.notes(service); !slices.Equal(got, want) {

@@ -11,8 +11,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestLostVolumeNeverStartsEmpty loses the data of a service in four ways. Each time it waits,
-// status says why, and only --abandon-data ends that.
+// TestLostVolumeNeverStartsEmpty loses a service's data in four ways. Each time the service waits,
+// status reports why, and only --abandon-data starts it again.
 func TestLostVolumeNeverStartsEmpty(t *testing.T) {
 	runParallel(t)
 	c := newVolumeCluster(t, 3, testdataImage(t, "notes"))
@@ -36,7 +36,7 @@ func TestLostVolumeNeverStartsEmpty(t *testing.T) {
 	fresh.wantNotes("store")
 }
 
-// TestVolumeWaitsForANodeLeftBehindByRecover, and is found again when that node joins with its disk.
+// The volume is found again when that node rejoins with its disk.
 func TestVolumeWaitsForANodeLeftBehindByRecover(t *testing.T) {
 	runParallel(t)
 	c := newVolumeCluster(t, 2, testdataImage(t, "notes"))
@@ -44,7 +44,7 @@ func TestVolumeWaitsForANodeLeftBehindByRecover(t *testing.T) {
 	c.addNote("store", "first")
 	owner := c.owner("store")
 	c.via = c.others(owner)[0]
-	c.awaitOutput("2 of 2", "status") // both have a vote, so the survivor has no quorum
+	c.awaitOutput("2 of 2", "status") // both are voters, so the survivor has no quorum
 	containers := c.containers("store")
 	owner.Kill()
 	_, err := testcluster.Docker(c.ctx, append([]string{"rm", "-f"}, containers...)...)
@@ -84,7 +84,7 @@ func wipeVolumeDirectory(c *volumeCluster) {
 	c.wantNotes("store")
 }
 
-// powerOffOwner leaves a note on the owner, and ends its orchd and its container.
+// powerOffOwner writes a note on the owner, then kills its orchd and its container.
 func powerOffOwner(c *volumeCluster, note string) *testcluster.Node {
 	c.addNote("store", note)
 	owner := c.owner("store")
@@ -142,7 +142,7 @@ func removeDeadOwner(c *volumeCluster) {
 	c.wantNotesOnDisk(old, "store", "second\n")
 }
 
-// wantNotesOnDisk checks that abandoned data are still on their node.
+// wantNotesOnDisk checks that abandoned data is still on its node.
 func (c *volumeCluster) wantNotesOnDisk(n *testcluster.Node, volume, want string) {
 	c.t.Helper()
 	if got, err := os.ReadFile(filepath.Join(n.VolumeDir(), volume, "notes")); err != nil || string(got) != want {
@@ -150,7 +150,7 @@ func (c *volumeCluster) wantNotesOnDisk(n *testcluster.Node, volume, want string
 	}
 }
 
-// checkExcluded is nil once a removed node has ended, or says that it is excluded.
+// checkExcluded returns nil once a removed node has exited or reports that it is excluded.
 func checkExcluded(c *volumeCluster, n *testcluster.Node) error {
 	if out, _ := n.Ctl(c.ctx, "status"); n.Running() && !strings.Contains(out, "excluded") {
 		return fmt.Errorf("status on %s:\n%s", n.ID, out)
@@ -158,13 +158,14 @@ func checkExcluded(c *volumeCluster, n *testcluster.Node) error {
 	return nil
 }
 
-// wantWaiting checks that status gives a reason and the way out, and that a service has no container.
+// wantWaiting checks that status gives the reason and the remedy, and that the service has no
+// container.
 func (c *volumeCluster) wantWaiting(service, reason string) {
 	c.t.Helper()
 	c.awaitOutput(reason, "status")
 	c.awaitOutput("--abandon-data", "status")
 	c.expectRejected(reason, "status", "--check")
-	// By the time another service runs, the leader and the nodes have had their chance.
+	// Once another service runs, the leader and the nodes have had time to start this one.
 	c.apply(notesSpec("other", fmt.Sprintf("scale: {min: %d, max: %[1]d}", len(c.others()))))
 	c.awaitHealthy("other", len(c.others()))
 	c.delete("other")

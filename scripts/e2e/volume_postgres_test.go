@@ -14,8 +14,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// postgresSpec says nothing of scale or scope. Its drain is longer than the test may take, so a
-// pause that waited for an idle connection would fail it.
+// postgresSpec sets neither scale nor scope. Its drain timeout is longer than the test's, so a
+// pause that waited for an idle connection would fail the test.
 const postgresSpec = `name: db
 image: IMAGE
 protocol: tcp
@@ -81,7 +81,7 @@ func TestPostgresKeepsAcknowledgedRows(t *testing.T) {
 		c.must(err)
 		c.await(owner.ID+" has left", func() error {
 			if owner.Running() {
-				return errors.New("its orchd runs")
+				return errors.New("its orchd is still running")
 			}
 			return nil
 		})
@@ -94,7 +94,7 @@ func dialPostgres(ctx context.Context, n *testcluster.Node) (*pgx.Conn, error) {
 
 func connectPostgres(c *volumeCluster) (conn *pgx.Conn) {
 	c.t.Helper()
-	c.await("PostgreSQL takes a connection", func() (err error) {
+	c.await("PostgreSQL accepts a connection", func() (err error) {
 		conn, err = dialPostgres(c.ctx, c.via)
 		return err
 	})

@@ -38,7 +38,7 @@ func TestVolumeScopes(t *testing.T) {
 		{"two services share a volume and move together", checkServicesShareVolume},
 		{"each replica keeps its data", checkReplicasKeepData},
 		{"scope node spreads again", checkNodeScopeRebalances},
-		{"unscoped data stay until they are abandoned", checkUnscopedDataStays},
+		{"unscoped data stays until it is abandoned", checkUnscopedDataStays},
 		{"export, import and rm", checkExportImportRemove},
 	} {
 		passed := t.Run(test.name, func(t *testing.T) {

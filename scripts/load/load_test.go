@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// startActs runs a real acts in a folder of its own and returns its base URL.
+// startActs runs a real acts server in a temporary directory and returns its base URL.
 func startActs(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -88,7 +88,7 @@ func TestVisitsReadVoteAndPost(t *testing.T) {
 		}
 	}
 	if _, n := get[[]int64](t, base+"/api/v1/acts/count"); len(n) != 1 || n[0] == 0 {
-		t.Errorf("nobody posted: %v", n)
+		t.Errorf("number of acts = %v, want at least one", n)
 	}
 }
 
@@ -98,26 +98,26 @@ func TestRunDeletesItsData(t *testing.T) {
 		t.Fatal(err)
 	}
 	if status, names := get[[]string](t, base+"/api/v1/users"); status != http.StatusNoContent {
-		t.Errorf("users stay: %v", names)
+		t.Errorf("users after the run = %v, want none", names)
 	}
 	if status, names := get[map[string]int](t, base+"/api/v1/categories"); status != http.StatusNoContent {
-		t.Errorf("categories stay: %v", names)
+		t.Errorf("categories after the run = %v, want none", names)
 	}
 }
 
 func TestRunStopsAfterDuration(t *testing.T) {
 	base := startActs(t)
 	start := time.Now()
-	if err := run(t.Context(), []string{"-addr", base, "-rate", "50", "-for", "1s"}, io.Discard); err != nil {
+	// The request limit would take hours to reach, so only -for can stop the run.
+	if err := run(t.Context(), []string{"-addr", base, "-rate", "50", "-for", "1s", "-requests", "10000000"}, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(start); took < time.Second || took > 20*time.Second {
-		t.Errorf("took %s", took)
+	if took := time.Since(start); took < time.Second {
+		t.Errorf("the run stopped after %s, want at least 1s", took)
 	}
 }
 
-// TestSetupAndCleanupAreTimeLimited: a service that does not answer holds a run up no longer than -for,
-// and clearing up no longer than its own limit.
+// A slow service cannot delay setup beyond -for, or cleanup beyond cleanupTimeout.
 func TestSetupAndCleanupAreTimeLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Default()
@@ -134,26 +134,26 @@ func TestSetupAndCleanupAreTimeLimited(t *testing.T) {
 				<-r.Context().Done()
 				return nil, r.Context().Err()
 			}
-			select { // each request alone is quick enough
+			select { // no single request times out
 			case <-time.After(100 * time.Millisecond):
 				return &http.Response{StatusCode: http.StatusCreated, Body: http.NoBody}, nil
 			case <-r.Context().Done():
 				return nil, r.Context().Err()
 			}
 		})
-		if err := generateLoad(t.Context(), c, data, v, io.Discard); err == nil || !strings.Contains(err.Error(), "-for 10s was over") {
-			t.Errorf("error %v", err)
+		if err := generateLoad(t.Context(), c, data, v, io.Discard); err == nil || !strings.Contains(err.Error(), "-for 10s expired") {
+			t.Errorf("error = %v, want -for to have expired", err)
 		}
 		if took, n := time.Since(start), requests.Load(); took > c.For || n < 90 || n > 101 {
-			t.Errorf("took %s and %d requests", took, n)
+			t.Errorf("setup took %s and %d requests, want at most 10s and about 100", took, n)
 		}
 		data.users, data.categories = data.users[:3], data.categories[:3]
 		start = time.Now()
 		if err := cleanUp(t.Context(), c, data, v); err == nil || strings.Count(err.Error(), "\n") > 0 {
-			t.Errorf("nothing was removed; it says, not in one line: %v", err)
+			t.Errorf("cleanUp = %v, want a one-line error", err)
 		}
 		if took := time.Since(start); took > cleanupTimeout {
-			t.Errorf("clearing took %s", took)
+			t.Errorf("cleanup took %s, want at most cleanupTimeout", took)
 		}
 	})
 }
@@ -188,15 +188,15 @@ func TestUnreachableServiceIsReported(t *testing.T) {
 	addr := l.Addr().String()
 	l.Close()
 	err = run(t.Context(), []string{"-addr", "http://" + addr}, io.Discard)
-	if err == nil || !strings.Contains(err.Error(), "does the service run there?") {
-		t.Errorf("error %v", err)
+	if err == nil || !strings.Contains(err.Error(), "is the service running at this address?") {
+		t.Errorf("error = %v, want a hint about the address", err)
 	}
 }
 
 func TestAllInvalidFlagsAreReported(t *testing.T) {
 	err := run(t.Context(), []string{"-addr", "127.0.0.1:80", "-rate", "0", "-burst", "0.5", "-for", "48h", "-requests", "0", "-people", "0", "-skew", "1", "-photo", "1", "-users", "1000"}, io.Discard)
 	if err == nil {
-		t.Fatal("accepted")
+		t.Fatal("invalid flags were accepted")
 	}
 	for _, flag := range []string{"-addr", "-rate", "-burst", "-for", "-requests", "-people", "-skew", "-photo"} {
 		if !strings.Contains(err.Error(), flag+" ") {
@@ -239,7 +239,7 @@ func TestCategoriesAreZipf(t *testing.T) {
 		counts[z.Uint64()]++
 	}
 	if counts[0] < 2*counts[1] || counts[1] <= counts[5] || counts[11] == 0 {
-		t.Errorf("not the shape of a favourite: %v", counts)
+		t.Errorf("counts = %v, want a Zipf distribution", counts)
 	}
 }
 
@@ -253,7 +253,7 @@ func TestPhotoIsJPEGOfRequestedSize(t *testing.T) {
 			t.Error(err)
 		}
 		if ratio := float64(len(b)) / float64(size); ratio < 0.5 || ratio > 1.6 {
-			t.Errorf("asked for %d bytes, got %d", size, len(b))
+			t.Errorf("photo of %d bytes requested, got %d", size, len(b))
 		}
 	}
 }

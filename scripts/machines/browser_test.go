@@ -15,21 +15,21 @@ import (
 	"orch/scripts/machines"
 )
 
-// pageTimeout is when somebody in front of a page that does not come loads it again.
+// pageTimeout is how long a user waits for a page before reloading it.
 const pageTimeout = 5 * time.Second
 
-// openBrowser has a browser open a page through a machine. What it returns is for when that is lost: it
-// tells how long people wait then. Without -v, or without Chromium here, nobody looks.
+// openBrowser opens a page through a machine. Call measure after that machine is lost to log how
+// long users wait. It does nothing without -v or without Chromium.
 func (s *scenario) openBrowser(through *machines.Machine) (measure func()) {
 	s.t.Helper()
 	binary, err := exec.LookPath("chromium-headless-shell")
 	if err != nil || !testing.Verbose() {
 		return func() {}
 	}
-	hosts := "127.0.0.1 localhost\n" + through.IP + " roams.example.com\n" // tried in this order
+	hosts := "127.0.0.1 localhost\n" + through.IP + " stateless.example.com\n" // tried in this order
 	for _, m := range s.Machines {
 		if m != through {
-			hosts += m.IP + " roams.example.com\n"
+			hosts += m.IP + " stateless.example.com\n"
 		}
 	}
 	dir := s.t.TempDir()
@@ -53,11 +53,11 @@ func (s *scenario) openBrowser(through *machines.Machine) (measure func()) {
 	s.loadPage(open, "a browser")
 	return func() {
 		s.loadPage(browser(), "a new browser after the loss")
-		s.loadPage(open, "the one that was open")
+		s.loadPage(open, "the browser that was already open")
 	}
 }
 
-// loadPage has somebody load one until it is there.
+// loadPage reloads the page until it loads.
 func (s *scenario) loadPage(browser context.Context, who string) {
 	s.t.Helper()
 	loads, start := 0, time.Now()
@@ -65,12 +65,12 @@ func (s *scenario) loadPage(browser context.Context, who string) {
 		ctx, end := context.WithTimeout(browser, pageTimeout)
 		defer end()
 		loads++
-		r, err := chromedp.Run(ctx, chromedp.NavigateResponse("http://roams.example.com/"))
+		r, err := chromedp.Run(ctx, chromedp.NavigateResponse("http://stateless.example.com/"))
 		if err == nil && r == nil { // chromedp returns neither when loading stops early
 			err = errors.New("the browser got no response")
 		}
 		if err == nil {
-			s.t.Logf("%s: the page is there after %.1f s, by %s, loaded %d times", who, time.Since(start).Seconds(), r.RemoteIPAddress, loads)
+			s.t.Logf("%s: the page loaded after %.1f s from %s, in %d attempts", who, time.Since(start).Seconds(), r.RemoteIPAddress, loads)
 		}
 		return err
 	})

@@ -8,8 +8,7 @@ import (
 	"orch/scripts/machines"
 )
 
-// runChaosCases runs cases of chaos on the machines, which it finds as `make chaos` does, with the same
-// schedules each time.
+// runChaosCases runs chaos cases with a fixed seed. It finds the machines as `make chaos` does.
 func (s *scenario) runChaosCases(names ...string) {
 	s.t.Helper()
 	found, err := machines.Find(s.ctx, s.Name)
@@ -29,7 +28,7 @@ func (s *scenario) runChaosCases(names ...string) {
 		s.must(chaos.PrintTable(&table, []chaos.Result{result}))
 		s.t.Logf("\n%s", table.String())
 		if len(result.Findings) > 0 {
-			s.t.Errorf("%s has broken a promise", name)
+			s.t.Errorf("chaos case %s failed", name)
 		}
 		s.logProgress(name)
 	}

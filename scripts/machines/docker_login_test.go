@@ -6,8 +6,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// The registry is on the loopback address, where an engine asks for no TLS. The login comes after
-// orchd has started, and the image is in the registry alone.
+// The registry is on the loopback address, for which Docker does not require TLS. The login happens
+// after orchd has started, and the image exists only in the registry.
 const dockerLogin = `echo 'ann:%s' >/run/htpasswd
 echo '{version: 0.1, storage: {inmemory: {}}, http: {addr: "127.0.0.1:5001"}, auth: {htpasswd: {realm: test, path: /run/htpasswd}}}' >/run/private.yaml
 systemd-run --quiet --unit private-registry docker-registry serve /run/private.yaml

@@ -17,7 +17,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// scenario is what happens to the machines of one lab.
+// scenario runs test steps against the machines of one lab.
 type scenario struct {
 	*machines.Lab
 	t     *testing.T
@@ -25,14 +25,14 @@ type scenario struct {
 	start time.Time
 }
 
-// newScenario boots three machines with a package, and removes them with the test.
+// newScenario boots three machines with a package and removes them when the test ends.
 func newScenario(t *testing.T, deb string) *scenario {
 	t.Helper()
 	deadline, ok := t.Deadline()
 	if !ok {
 		deadline = time.Now().Add(time.Hour)
 	}
-	ctx, cancel := context.WithDeadline(t.Context(), deadline.Add(-time.Minute)) // which is for the clean-up
+	ctx, cancel := context.WithDeadline(t.Context(), deadline.Add(-time.Minute)) // leaves time for the cleanup
 	t.Cleanup(cancel)
 	s := &scenario{t: t, ctx: ctx, start: time.Now()}
 	name := fmt.Sprintf("lab-test-%d", os.Getpid())
@@ -64,19 +64,19 @@ func (s *scenario) must(err error) {
 	}
 }
 
-// logProgress says when it came to something.
+// logProgress logs a step with the elapsed time.
 func (s *scenario) logProgress(what string) {
 	s.t.Logf("%3.0f s: %s", time.Since(s.start).Seconds(), what)
 }
 
-// waitFor waits for a condition, as long as the test may last: three machines that boot beside
-// other work take their time.
+// waitFor waits for a condition until the test's deadline, because booting three machines on a busy
+// host is slow.
 func (s *scenario) waitFor(f func() error) {
 	s.t.Helper()
 	s.must(testcluster.Poll(s.ctx, 500*time.Millisecond, f))
 }
 
-// runOn has a person type lines on a machine.
+// runOn runs shell commands on a machine.
 func (s *scenario) runOn(m *machines.Machine, lines string) {
 	s.t.Helper()
 	out, err := m.Exec(s.ctx, "set -e\n"+lines)
@@ -84,47 +84,47 @@ func (s *scenario) runOn(m *machines.Machine, lines string) {
 	s.t.Logf("%s:\n%s\n%s", m.Name, lines, out)
 }
 
-// waitForCluster waits until the machines are one cluster, and nothing else is in it.
+// waitForCluster waits until the machines form one cluster with no other nodes.
 func (s *scenario) waitForCluster() {
 	s.t.Helper()
 	s.must(s.WaitForCluster(s.ctx))
 }
 
-// waitForService waits until the photo service answers the client.
+// waitForService waits until the client can reach the photo service.
 func (s *scenario) waitForService() {
 	s.t.Helper()
 	s.must(s.WaitForService(s.ctx))
 }
 
-// otherMachine is a machine that is not the one of that instance.
+// otherMachine returns a machine other than the given instance.
 func (s *scenario) otherMachine(instance string) *machines.Machine {
 	return s.Machines[slices.IndexFunc(s.Machines, func(m *machines.Machine) bool { return m.Instance != instance })]
 }
 
-// listRows of a service, as a machine knows them.
+// listRows returns the rows of a service as a machine sees them.
 func listRows(ctx context.Context, by *machines.Machine, service string) (all []testcluster.Row, err error) {
 	out, err := by.Exec(ctx, "orchctl ps -o json "+service)
 	return all, errors.Join(err, json.Unmarshal([]byte(out), &all))
 }
 
-// waitForRescheduling waits until all containers of roams are healthy, and none of them on the machine that
-// is lost.
+// waitForRescheduling waits until all containers of the stateless service are healthy and none is
+// on the lost machine.
 func (s *scenario) waitForRescheduling(lost *machines.Machine) {
 	s.t.Helper()
 	s.waitFor(func() error {
-		all, err := listRows(s.ctx, s.otherMachine(lost.Instance), "roams")
+		all, err := listRows(s.ctx, s.otherMachine(lost.Instance), "stateless")
 		if err != nil {
 			return err
 		}
 		healthy := slices.DeleteFunc(slices.Clone(all), func(r testcluster.Row) bool { return !r.Status || r.Node == lost.Instance })
 		if len(healthy) != 3 || len(all) != 3 {
-			return fmt.Errorf("%v without %s", all, lost.Instance)
+			return fmt.Errorf("rows = %v, want three healthy ones that are not on %s", all, lost.Instance)
 		}
 		return nil
 	})
 }
 
-// documentedCommands are the lines that docs/install.md has people type on a machine of the module.
+// documentedCommands returns the commands that docs/install.md tells users to run on a machine.
 func documentedCommands(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/install.md")
@@ -133,42 +133,42 @@ func documentedCommands(t *testing.T) string {
 	}
 	found := regexp.MustCompile(`(?m)^    ssh admin@ADDRESS\n((?:    .+\n)+)`).FindSubmatch(text)
 	if found == nil {
-		t.Fatal("docs/install.md has no line 'ssh admin@ADDRESS' with what to type there")
+		t.Fatal("docs/install.md has no 'ssh admin@ADDRESS' line followed by commands")
 	}
 	return string(found[1])
 }
 
-// applyStateless is a service whose containers may be anywhere.
+// applyStateless applies a service whose containers can run on any node.
 const applyStateless = `orchctl apply --yes --wait 5m -f - <<END
-name: roams
+name: stateless
 image: acts:latest
 user: "10001:10001"
-hosts: [roams.example.com]
+hosts: [stateless.example.com]
 port_base: 8100
 env: {ACTS_DATA: /tmp}
 scale: {min: 3, max: 3}
 rollout: {steady: 1s, healthy_within: 5m}
 END`
 
-// TestMachines: from the module's user data alone three machines are one cluster, which runs acts
-// as docs/install.md says, and goes on while one is lost, replaced, upgraded, rebooted or
-// cut off.
+// TestMachines checks that the module's user data turns three machines into a cluster that runs
+// acts as docs/install.md describes, and that the cluster survives a machine being lost, replaced,
+// upgraded, rebooted or disconnected.
 func TestMachines(t *testing.T) {
 	deb := os.Getenv("PACKAGE")
 	if deb == "" {
-		t.Skip("PACKAGE names no .deb: make package")
+		t.Skip("PACKAGE is not set to a .deb: run make package")
 	}
 	s := newScenario(t, deb)
-	s.logProgress("three machines boot")
+	s.logProgress("three machines are booting")
 	s.waitForCluster()
-	s.logProgress("they are one cluster")
+	s.logProgress("they have formed a cluster")
 	for _, m := range s.Machines {
-		s.runOn(m, "if ip route get 169.254.169.254; then exit 1; fi # the metadata of the machine below")
+		s.runOn(m, "if ip route get 169.254.169.254; then exit 1; fi # the host metadata service must be unroutable")
 	}
 
 	s.runOn(s.Machines[0], documentedCommands(t))
 	s.waitForService()
-	s.logProgress("acts answers on all, and by its name")
+	s.logProgress("acts is reachable through every machine and by its domain")
 
 	s.pullAfterDockerLogin()
 	s.logProgress("an image is pulled with the credentials of docker login")
@@ -179,22 +179,22 @@ func TestMachines(t *testing.T) {
 	s.runOn(s.Machines[0], applyStateless)
 	acts, err := listRows(s.ctx, s.Machines[0], "acts")
 	s.must(err)
-	lost := s.otherMachine(acts[0].Node) // there are the only data of acts
+	lost := s.otherMachine(acts[0].Node) // the only copy of the data of acts is on that node
 	s.must(lost.Kill(s.ctx))
 	s.waitForRescheduling(lost)
-	s.logProgress("healed around one without power")
+	s.logProgress("recovered from a power cut")
 	_, err = s.Replace(s.ctx, lost)
 	s.must(err)
 	s.waitForCluster()
-	s.logProgress("another one has its place")
+	s.logProgress("the lost machine is replaced")
 
 	file := filepath.Base(deb)
-	// The same version again: orchd is restarted as for a newer one.
+	// Reinstalling the same version restarts orchd as an upgrade does.
 	s.runOn(s.Machines[0], "cd /tmp\ncurl -fsSO $PACKAGES/"+file+"\napt-get install -qq --reinstall ./"+file+"\norchctl status --check")
-	s.logProgress("one is upgraded")
+	s.logProgress("a machine is upgraded")
 	s.must(s.Machines[1].Reboot(s.ctx))
 	s.waitForCluster()
-	s.logProgress("one is back from a reboot")
+	s.logProgress("a machine has rebooted")
 
 	away := s.Machines[2]
 	measure := s.openBrowser(away)
@@ -204,8 +204,8 @@ func TestMachines(t *testing.T) {
 	s.must(away.Reconnect(s.ctx))
 	s.waitForCluster()
 	s.waitForService()
-	s.logProgress("one is back that was cut off")
+	s.logProgress("a disconnected machine is back")
 
-	s.runOn(s.Machines[0], "orchctl delete --yes roams")
+	s.runOn(s.Machines[0], "orchctl delete --yes stateless")
 	s.runChaosCases("container-killed", "leader-killed")
 }

@@ -19,7 +19,8 @@ volumes: [{name: store, target: /data}]
 rollout: {steady: 1s, healthy_within: 5m}
 END`
 
-// The unit of orchd forbids it to set what these files have, so only the helper's unit can copy them.
+// The unit of orchd is not allowed to set these owners, modes and capabilities, so only the
+// helper's unit can copy the files.
 const (
 	writeSpecialFiles = `cd /var/lib/orchd/volumes/store
 install -d -o 1234 -g 5678 -m 2775 team

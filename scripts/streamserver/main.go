@@ -21,9 +21,9 @@ const (
 )
 
 func main() {
-	http.HandleFunc("GET /talk/health", func(http.ResponseWriter, *http.Request) {})
-	http.HandleFunc("GET /talk/socket", echo)
-	http.HandleFunc("GET /talk/download", download)
+	http.HandleFunc("GET /stream/health", func(http.ResponseWriter, *http.Request) {})
+	http.HandleFunc("GET /stream/socket", echo)
+	http.HandleFunc("GET /stream/download", download)
 	fmt.Fprintln(os.Stderr, http.ListenAndServe(cmp.Or(os.Getenv("LISTEN"), ":8080"), nil))
 	os.Exit(1)
 }

@@ -13,11 +13,10 @@ import (
 	"orch/scripts/local"
 )
 
-// fewRows is large enough that what does not grow with the rows counts for little.
+// fewRows is large enough that the constant costs of a pass are negligible.
 const fewRows = 100
 
-// No pass of the leader goes through more than n log n statements as the rows grow. They are
-// counted, so that the speed of the machine is no matter.
+// The test counts executed statements instead of time, so the speed of the machine does not matter.
 func TestPassesGrowAtMostNLogN(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "simulate")
 	build := exec.Command("go", "build", "-cover", "-covermode=atomic", "-coverpkg=orch/fsm,orch/agent/control,orch/scripts/bench/leader", "-o", binary, ".")
@@ -39,7 +38,7 @@ func TestPassesGrowAtMostNLogN(t *testing.T) {
 	}
 }
 
-// countStatements returns how many statements each pass has gone through.
+// countStatements returns the number of statements that each pass executes.
 func countStatements(t *testing.T, binary string, rows int) map[string]uint64 {
 	t.Helper()
 	dir := t.TempDir()
@@ -67,7 +66,7 @@ func countStatements(t *testing.T, binary string, rows int) map[string]uint64 {
 	return out
 }
 
-// sumStatementCounts reads lines of "FILE:FROM,TO STATEMENTS COUNT".
+// sumStatementCounts totals a coverage profile with lines of "FILE:FROM,TO STATEMENTS COUNT".
 func sumStatementCounts(t *testing.T, path string) (total uint64) {
 	t.Helper()
 	f, err := os.Open(path)
@@ -78,7 +77,7 @@ func sumStatementCounts(t *testing.T, path string) (total uint64) {
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		_, numbers, found := strings.Cut(lines.Text(), " ")
 		if !found {
-			continue // the mode
+			continue // the mode line
 		}
 		var statements, count uint64
 		if _, err := fmt.Sscan(numbers, &statements, &count); err == nil {

@@ -13,8 +13,7 @@ import (
 	"orch/scripts/chaos/observed"
 )
 
-// TestClientsReportEveryRequest: a client tells of each request, of those that fail too, and lets go of a machine that
-// is lost, with what is in flight there.
+// The clients report successful and failed requests, and cancel those in flight to a lost machine.
 func TestClientsReportEveryRequest(t *testing.T) {
 	held := make(chan struct{})
 	serve := func(w http.ResponseWriter, r *http.Request) {
@@ -46,7 +45,7 @@ func TestClientsReportEveryRequest(t *testing.T) {
 		for {
 			var r observed.Request
 			if err := lines.Decode(&r); err != nil {
-				t.Fatalf("it ended, and has not told what was to come: %v", err)
+				t.Fatalf("the output ended before the expected report: %v", err)
 			}
 			if matches(r) {
 				break
@@ -66,7 +65,6 @@ func TestClientsReportEveryRequest(t *testing.T) {
 	expectReport("chaos.example.com", func(r observed.Request) bool { return r.To == b && r.Fault == observed.FaultMachineLost }, a+" "+b, a)
 }
 
-// TestStressLoadNeedsLastingConnections: a load is one only where the proxy bears it.
 func TestStressLoadNeedsLastingConnections(t *testing.T) {
 	var requests atomic.Int64
 	serve := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -83,18 +81,18 @@ func TestStressLoadNeedsLastingConnections(t *testing.T) {
 			t.Errorf("%s: %v", kind, err)
 		}
 		if n := requests.Load() - before; n < 10 {
-			t.Errorf("%s: %d requests by 10 clients", kind, n)
+			t.Errorf("%s: 10 clients sent only %d requests", kind, n)
 		}
 	}
 	if err := (stressLoad{10, requestInLoop}).run(t.Context(), closing.Listener.Addr().String(), "chaos.example.com", time.Second); err == nil {
-		t.Error("a server that closes every connection bore it")
+		t.Error("the load succeeded against a server that closes every connection")
 	}
 }
 
 func TestInvalidArgumentsAreRejected(t *testing.T) {
 	for want, args := range map[string][]string{"usage": {"visit"}, `"much"`: {"press", "much", "127.0.0.1:1", "h", "1s"}} {
 		if err := run(t.Context(), args, strings.NewReader(""), io.Discard); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: %v", args, err)
+			t.Errorf("run(%v) = %v, want a usage error", args, err)
 		}
 	}
 }

@@ -13,7 +13,7 @@ func TestParseArgs(t *testing.T) {
 	for _, c := range []struct {
 		args  []string
 		cases int
-		seed  uint64 // 0 is any
+		seed  uint64 // 0 matches any seed
 		ends  time.Duration
 		fault string
 	}{
@@ -21,14 +21,14 @@ func TestParseArgs(t *testing.T) {
 		{args: []string{"-case", "leader-killed", "-seed", " 7\r"}, cases: 1, seed: 7},
 		{args: []string{"-case", "leader-killed, leader-lost"}, cases: 2},
 		{args: []string{"-hours", "0.5", "-seed", "7"}, cases: all, seed: 7, ends: 30 * time.Minute},
-		{args: []string{"-case", "leader"}, fault: `no case is called "leader"; there are leader-killed, `},
+		{args: []string{"-case", "leader"}, fault: `unknown case "leader"; expected one of leader-killed, `},
 		{args: []string{"-runs", "3", "-profile", "LAN "}, cases: 15},
 		{args: []string{"-runs", "3", "-case", "timed-kill"}, cases: 3},
-		{args: []string{"-runs", "3", "-case", "kill"}, fault: "CASE=kill: want one of timed-kill, "},
-		{args: []string{"-runs", "0"}, fault: "RUNS=0: want a whole number from 1"},
-		{args: []string{"-profile", "fast"}, fault: "PROFILE=fast: want lan or cloud"},
-		{args: []string{"-seed", "-7"}, fault: "SEED=-7: want a whole number"},
-		{args: []string{"-hours", "0"}, fault: "HOURS=0: want a number above 0"},
+		{args: []string{"-runs", "3", "-case", "kill"}, fault: "CASE=kill: expected one of timed-kill, "},
+		{args: []string{"-runs", "0"}, fault: "RUNS=0: expected an integer from 1"},
+		{args: []string{"-profile", "fast"}, fault: "PROFILE=fast: expected lan or cloud"},
+		{args: []string{"-seed", "-7"}, fault: "SEED=-7: expected a non-negative integer"},
+		{args: []string{"-hours", "0"}, fault: "HOURS=0: expected a number above 0"},
 		{args: []string{"-hours", "NaN"}, fault: "HOURS=NaN"},
 		{args: []string{"leader-killed"}, fault: "usage: make chaos"},
 	} {

@@ -13,8 +13,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// TestDNSReturnsOnlyHealthyMachines: the records of the module mean the machines that answer, as docs/install.md says: one
-// that does not leaves the name after half a minute.
+// As docs/install.md says, a machine that stops responding is removed from DNS after half a minute.
 func TestDNSReturnsOnlyHealthyMachines(t *testing.T) {
 	source, err := os.ReadFile("../../../deploy/aws/dns.tf")
 	if err != nil {
@@ -40,7 +39,7 @@ func TestDNSReturnsOnlyHealthyMachines(t *testing.T) {
 		for _, r := range n.records {
 			go r.check.run(ctx, func(_ context.Context, url string) error {
 				if _, ok := lost.Load(url); ok {
-					return errors.New("no answer")
+					return errors.New("no response")
 				}
 				return nil
 			})
@@ -50,10 +49,10 @@ func TestDNSReturnsOnlyHealthyMachines(t *testing.T) {
 			time.Sleep(wait)
 			synctest.Wait()
 			if got, code := resolve("Acts.example.com.", dns.TypeA); code != dns.RcodeSuccess || !slices.Equal(got, want) {
-				t.Errorf("%s: it means %v, %s; want %v", what, got, dns.RcodeToString[code], want)
+				t.Errorf("%s: addresses = %v, %s; want %v", what, got, dns.RcodeToString[code], want)
 			}
 		}
-		after(15*time.Second, "all are well", all...)
+		after(15*time.Second, "all are healthy", all...)
 		lost.Store("http://10.0.0.2:80/-/alive", nil)
 		after(20*time.Second, "one is lost", all...)
 		after(10*time.Second, "one has been lost for half a minute", "10.0.0.1", "10.0.0.3")

@@ -1,4 +1,4 @@
-// Command echo is a server of gRPC as its tutorials have it: it says back what it hears.
+// Command echo is a minimal gRPC server that returns every message it receives.
 package main
 
 import (
@@ -17,19 +17,19 @@ type server struct {
 	grpc_testing.UnimplementedTestServiceServer
 }
 
-// UnaryCall says back a payload.
+// UnaryCall returns the request's payload.
 func (server) UnaryCall(_ context.Context, r *grpc_testing.SimpleRequest) (*grpc_testing.SimpleResponse, error) {
 	return &grpc_testing.SimpleResponse{Payload: r.Payload}, nil
 }
 
-// FullDuplexCall says back each message.
-func (server) FullDuplexCall(both grpc_testing.TestService_FullDuplexCallServer) error {
+// FullDuplexCall returns each message.
+func (server) FullDuplexCall(stream grpc_testing.TestService_FullDuplexCallServer) error {
 	for {
-		in, err := both.Recv()
+		in, err := stream.Recv()
 		if err != nil {
 			return nil
 		}
-		if err := both.Send(&grpc_testing.StreamingOutputCallResponse{Payload: in.Payload}); err != nil {
+		if err := stream.Send(&grpc_testing.StreamingOutputCallResponse{Payload: in.Payload}); err != nil {
 			return err
 		}
 	}

@@ -1,4 +1,4 @@
-// Migrate is a service with a before command that never finishes.
+// Command migrate is a service with a before command that never finishes.
 //
 //	migrate        listens on port 8000
 //	migrate NAME   prints that NAME began, waits for SIGTERM, and takes a second to clean up
@@ -22,6 +22,6 @@ func main() {
 	signal.Notify(stop, syscall.SIGTERM)
 	fmt.Println(os.Args[1], "began")
 	<-stop
-	<-time.After(time.Second)
+	time.Sleep(time.Second)
 	fmt.Println(os.Args[1], "cleaned up")
 }

@@ -4,7 +4,7 @@
 //	notes add TEXT  appends a line
 //	notes list      prints all lines
 //
-// After SIGTERM the server creates /data/stopping and does not end while /data/hold exists.
+// After SIGTERM the server creates /data/stopping and does not exit while /data/hold exists.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Owner shows which service a name leads to.
+// Command owner shows which service a name resolves to.
 //
 //	owner serve WORD     appends WORD to /data/owner, and serves that file on port 8000
 //	owner idle           listens on port 8000
@@ -31,8 +31,8 @@ func main() {
 		check(http.ListenAndServe(":8000", nil))
 	case "expect":
 		for how, addr := range map[string]string{
-			"db in /etc/hosts": inHosts("db"), "db.orch in /etc/hosts": inHosts("db.orch"),
-			"db by UDP": inDNS("db", "udp"), "db.orch by UDP": inDNS("db.orch", "udp"), "db by TCP": inDNS("db", "tcp"),
+			"db in /etc/hosts": lookupHostsFile("db"), "db.orch in /etc/hosts": lookupHostsFile("db.orch"),
+			"db by UDP": lookupDNS("db", "udp"), "db.orch by UDP": lookupDNS("db.orch", "udp"), "db by TCP": lookupDNS("db", "tcp"),
 			"db by the resolver": "db",
 		} {
 			if got := get(addr); got != os.Args[2] {
@@ -48,7 +48,7 @@ func check(err error) {
 	}
 }
 
-func inHosts(name string) string {
+func lookupHostsFile(name string) string {
 	hosts, err := os.ReadFile("/etc/hosts")
 	check(err)
 	var addrs []string
@@ -63,25 +63,25 @@ func inHosts(name string) string {
 	return addrs[0]
 }
 
-// inDNS asks the container's first DNS server, which is the node's, for a name in the zone orch.
-func inDNS(name, network string) string {
+// lookupDNS queries the container's first DNS server, which is the node's, for a name in the zone orch.
+func lookupDNS(name, network string) string {
 	conf, err := dns.ClientConfigFromFile("/etc/resolv.conf")
 	check(err)
 	client := dns.Client{Net: network, Timeout: 30 * time.Second}
 	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion(conf.NameList(name)[0], dns.TypeA), net.JoinHostPort(conf.Servers[0], "53"))
 	check(err)
 	if len(reply.Answer) != 1 {
-		log.Fatalf("DNS answers for %s: %v", name, reply)
+		log.Fatalf("unexpected DNS response for %s: %v", name, reply)
 	}
 	return reply.Answer[0].(*dns.A).A.String()
 }
 
 // get waits until the service at an address has a healthy container, and returns what it serves.
 func get(host string) string {
-	for deadline := time.Now().Add(time.Minute); ; <-time.After(100 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		response, err := http.Get("http://" + host + ":8000/")
 		if err == nil {
-			body, _ := io.ReadAll(response.Body) // a short one is a wrong answer
+			body, _ := io.ReadAll(response.Body) // a truncated body fails the comparison
 			response.Body.Close()
 			if response.StatusCode == http.StatusOK {
 				return string(body)
