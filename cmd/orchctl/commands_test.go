@@ -58,7 +58,9 @@ func TestSubcommandsActLikeTopLevelCommands(t *testing.T) {
 		t.Run(sub, func(t *testing.T) {
 			// Each command gets a new cluster, and must leave it with the same events.
 			result := func(command, format string) string {
-				serveActs(t)
+				serveFakeLeader(t)
+				writeTestFile(t, "acts.yaml", "name: acts\nimage: acts:1\n")
+				mustRun(t, "apply", "-f", "acts.yaml")
 				return mustRun(t, strings.Fields(command+" "+arguments[top]+" -o "+format)...) + mustRun(t, "events")
 			}
 			for _, format := range []string{"table", "json"} {

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"orch/agent/api"
 	"orch/agent/engine"
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -23,7 +23,7 @@ func (d *devCluster) actsSpec() (fsm.Spec, error) {
 	if err != nil {
 		return fsm.Spec{}, err
 	}
-	specs, err := api.ParseSpecs(d.spec, content)
+	specs, err := specfile.Parse(d.spec, content)
 	if err != nil {
 		return fsm.Spec{}, err
 	}

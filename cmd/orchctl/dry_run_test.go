@@ -22,10 +22,10 @@ func TestDryRunRejectsWhatApplyRejects(t *testing.T) {
 	const two = "name: a\nimage: x\n%s\n---\nname: b\nimage: x\n%s\n"
 	const volume = "private: true\nvolumes: [{name: data, target: /data, scope: %s}]"
 	for want, file := range map[string]string{
-		"as JSON; at most 65536": "name: a\nimage: x\nprivate: true\nenv: {BIG: " + strings.Repeat("x", fsm.MaxCommand) + "}\n",
-		"/shop":                  fmt.Sprintf(two, "routes: [/shop]", "routes: [/shop]"),
-		"5432":                   fmt.Sprintf(two, "protocol: tcp\npublic_port: 5432", "protocol: tcp\npublic_port: 5432"),
-		"scope":                  fmt.Sprintf(two, fmt.Sprintf(volume, "cluster"), fmt.Sprintf(volume, "node")),
+		"as JSON, and the limit is 65536": "name: a\nimage: x\nprivate: true\nenv: {BIG: " + strings.Repeat("x", fsm.MaxCommand) + "}\n",
+		"/shop":                           fmt.Sprintf(two, "routes: [/shop]", "routes: [/shop]"),
+		"5432":                            fmt.Sprintf(two, "protocol: tcp\npublic_port: 5432", "protocol: tcp\npublic_port: 5432"),
+		"scope":                           fmt.Sprintf(two, fmt.Sprintf(volume, "cluster"), fmt.Sprintf(volume, "node")),
 	} {
 		writeTestFile(t, "refused.yaml", file)
 		for _, flag := range []string{"--dry-run", "--yes"} {

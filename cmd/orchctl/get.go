@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/specfile"
 )
 
 func (a *app) getCommand() *cobra.Command {
@@ -38,7 +39,7 @@ but another cluster needs the plain values.`,
 						}
 						continue
 					}
-					text, err := api.WriteSpec(spec)
+					text, err := specfile.Marshal(spec)
 					if err != nil {
 						return err
 					}

@@ -31,14 +31,14 @@ func TestHostsAreShown(t *testing.T) {
 	writeTestFile(t, "sites.yaml", "name: acts\nimage: acts:1\nhosts: [Bücher.example., '*.bücher.example']\n")
 	writeTestFile(t, "blog.yaml", "name: blog\nimage: blog:1\n")
 	out := mustRun(t, "apply", "-f", "sites.yaml", "--yes")
-	shows(out, `hosts: (any host) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep nothing of its container changes")
+	shows(out, `hosts: (any host) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep unchanged")
 	mustRun(t, "apply", "-f", "blog.yaml")
 	shows(mustRun(t, "apply", "-f", "sites.yaml"), "service acts: nothing changes (revision 2)")
 	shows(mustRun(t, "status"), "REQUESTS HOSTS WHY", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 any host")
-	shows(mustRun(t, "events"), "revision 2: acts:1; answers to xn--bcher-kva.example, *.xn--bcher-kva.example")
+	shows(mustRun(t, "events"), "revision 2: acts:1; serves xn--bcher-kva.example, *.xn--bcher-kva.example")
 
 	writeTestFile(t, "second.yaml", "name: shop\nimage: shop:1\nhosts: [shop.example, BÜCHER.example]\n")
-	if _, err := runCLI(t, "apply", "-f", "second.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "xn--bcher-kva.example/ is acts's; give shop routes or hosts of its own") {
+	if _, err := runCLI(t, "apply", "-f", "second.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "xn--bcher-kva.example/ belongs to service acts; give shop its own routes or hosts") {
 		t.Errorf("a second owner: %v", err)
 	}
 	writeTestFile(t, "moved.yaml", "name: acts\nimage: acts:1\nhosts: [acts.example]\n---\nname: shop\nimage: shop:1\nhosts: [bücher.example]\n")

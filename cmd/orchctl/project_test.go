@@ -209,7 +209,7 @@ func TestRoutesAreNotSeparated(t *testing.T) {
 	writeTestFile(t, "blog.yaml", "name: blog\n"+public)
 	writeTestFile(t, "shop.yaml", "name: shop\n"+public)
 	mustRun(t, "apply", "-f", "blog.yaml", "--yes")
-	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --separate --yes", "/ is web's")
+	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --separate --yes", "route / belongs to service web")
 }
 
 func TestPruneDeletesFirstAndOnlyItsOwn(t *testing.T) {

@@ -28,13 +28,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fakeLeader is a node with a real state machine and no Raft.
 type fakeLeader struct {
-	api.Imager
-	api.Certifier
 	*fsm.Store
-	api.Recoverer
-	api.Truster
+
+	// These are nil. They stand in for the methods that no test calls.
 	api.Upgrader
-	api.Breaker
+	api.KeyManager
+	api.ImageResolver
 	mu       sync.Mutex
 	isLeader bool
 	name     string
@@ -150,9 +149,7 @@ func (l *fakeLeader) Seal(s fsm.Spec) (fsm.Spec, error) {
 }
 
 func (l *fakeLeader) TakeVote(context.Context, string) error { return api.ErrNoLeader }
-func (l *fakeLeader) JoinToken(context.Context) (api.JoinToken, error) {
-	return api.JoinToken{Token: "orch1-x", Addr: "127.0.0.1:7480", Uses: 16, Expires: time.Unix(2e9, 0)}, nil
-}
+
 func (l *fakeLeader) Probe(context.Context, api.RowRef) (v api.Verdict, err error) { return v, nil }
 func (l *fakeLeader) LeaderView(context.Context) (*fsm.State, error)               { return l.View(), nil }
 
@@ -169,6 +166,13 @@ func (l *fakeLeader) Exec(_ context.Context, o api.ExecOrder, streams api.ExecTa
 	return 7, nil
 }
 func (l *fakeLeader) Suspect(api.RowRef) {}
+
+func (l *fakeLeader) backend() api.Backend {
+	return api.Backend{
+		State: l, Proposer: l, Upgrader: l, Joiner: l, Nodes: l, Quorum: l,
+		Status: l, Logs: l, Executor: l, Snapshots: l, Prober: l, Keys: l, ImageResolver: l,
+	}
+}
 
 // serveFakeLeader changes to a new directory and serves a fakeLeader's API on a socket in it, which
 // $ORCH_ADDR points to.
@@ -200,7 +204,7 @@ func serveFakeLeader(t *testing.T) *fakeLeader {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {
-		ended <- api.NewServer(l, slog.New(slog.DiscardHandler), api.WithIdentify(identifyAsAdmin)).Run(ctx, socket)
+		ended <- api.New(l.backend(), slog.New(slog.DiscardHandler), api.WithIdentify(identifyAsAdmin)).Run(ctx, socket)
 	}()
 	t.Cleanup(func() {
 		stop()
@@ -287,8 +291,8 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 		{"logs acts", []string{`"acts"`, "orchctl status"}},
 		{"logs acts --previous -f", []string{"--previous", "cannot be combined with -f"}},
 		{"logs acts --since -5m", []string{"--since -5m0s", "as 10m"}},
-		{"leave", []string{"in no cluster"}},
-		{"apply -f wrong.yaml", []string{`wrong.yaml:2: imgae: unknown key; did you mean "image"?`, `wrong.yaml:3: scale.min: "none" is wrong; a whole number`}},
+		{"leave", []string{"not in a cluster"}},
+		{"apply -f wrong.yaml", []string{`wrong.yaml:2: imgae: unknown key; did you mean "image"?`, `wrong.yaml:3: scale.min: expected an integer, got "none"`}},
 		{"--addr localhost ps", []string{"HOST:PORT", "127.0.0.1:7480"}},
 	} {
 		_, err := runCLI(t, strings.Fields(c.args)...)

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 )
@@ -31,8 +31,8 @@ func (f specFile) ownsVolume(name string) bool {
 // parseSpecFile parses a native spec file or a Compose file. For a Compose file it prints to stderr
 // how each service is exposed and which settings are ignored.
 func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (specFile, error) {
-	if len(content) > api.MaxSpecFile || !compose.Is(content) {
-		specs, err := api.ParseSpecs(file, content)
+	if len(content) > specfile.MaxSize || !compose.Is(content) {
+		specs, err := specfile.Parse(file, content)
 		return specFile{specs: specs}, err
 	}
 	env := map[string]string{}
@@ -61,7 +61,7 @@ func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (s
 // readSpecSource reads the file of --file, or standard input for "-". It returns a name for messages.
 func readSpecSource(file string, stdin io.Reader) (string, []byte, error) {
 	if file == "-" {
-		b, err := io.ReadAll(io.LimitReader(stdin, api.MaxSpecFile+1))
+		b, err := io.ReadAll(io.LimitReader(stdin, specfile.MaxSize+1))
 		return "standard input", b, err
 	}
 	f, err := os.Open(file)
@@ -69,6 +69,6 @@ func readSpecSource(file string, stdin io.Reader) (string, []byte, error) {
 		return "", nil, fmt.Errorf("--file: %w", err)
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, api.MaxSpecFile+1))
+	b, err := io.ReadAll(io.LimitReader(f, specfile.MaxSize+1))
 	return file, b, err
 }

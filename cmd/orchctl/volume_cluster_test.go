@@ -63,7 +63,9 @@ func newVolumeCluster(t *testing.T) *volumeCluster {
 		if err != nil {
 			t.Fatal(err)
 		}
-		server := api.NewServer(c, slog.New(slog.DiscardHandler), api.WithIdentify(adminOrNode), api.WithVolumeAccess(c.access(id, peers)))
+		backend := c.backend()
+		backend.Proposer = c
+		server := api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(adminOrNode), api.WithVolumeAccess(c.access(id, peers)))
 		running.Go(func() { server.Run(ctx, socket) })
 	}
 	changes, unsubscribe := c.Subscribe()

@@ -63,7 +63,7 @@ func TestVolumeListJoinsNodesThatShareADirectory(t *testing.T) {
 func TestVolumeCommandsExplainAnUnfinishedUpgrade(t *testing.T) {
 	serveFakeLeader(t)
 	for _, line := range []string{"volume ls", "volume move data n1", "volume rm data --yes", "volume export data", "volume import data", "stop db", "start db"} {
-		wantRejected(t, line, "need level 11", "orchctl upgrade --finish")
+		wantRejected(t, line, "need state level 11", "orchctl upgrade --finish")
 	}
 }
 

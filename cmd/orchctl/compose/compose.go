@@ -17,7 +17,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -57,8 +57,8 @@ type converter struct {
 	file    string
 	lines   lineIndex
 	project *types.Project
-	errs    api.SpecFileError
-	notes   api.SpecFileError
+	errs    specfile.Error
+	notes   specfile.Error
 	noted   map[string]bool // file-wide notes that were already added
 	public  string          // the service that has the route /
 
@@ -67,7 +67,7 @@ type converter struct {
 }
 
 // Read converts a Compose file. Variables are taken from env and from the .env file in its
-// directory. Problems in the file are returned as an api.SpecFileError.
+// directory. Problems in the file are returned as a specfile.Error.
 func Read(ctx context.Context, file string, content []byte, env map[string]string) (Project, error) {
 	r := &converter{file: file, lines: newLineIndex(content), noted: map[string]bool{}}
 	if err := r.load(ctx, content, env); err != nil {
@@ -95,15 +95,15 @@ func Read(ctx context.Context, file string, content []byte, env map[string]strin
 	return out, nil
 }
 
-func byLine(a, b api.SpecFault) int { return cmp.Compare(a.Line, b.Line) }
+func byLine(a, b specfile.Fault) int { return cmp.Compare(a.Line, b.Line) }
 
 // addError records an error for the key at the given path.
 func (r *converter) addError(text string, at ...string) {
-	r.errs = append(r.errs, api.SpecFault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
+	r.errs = append(r.errs, specfile.Fault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
 }
 
 func (r *converter) addNote(text string, at ...string) {
-	r.notes = append(r.notes, api.SpecFault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
+	r.notes = append(r.notes, specfile.Fault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
 }
 
 // addNoteOnce records a note that applies to the whole file, unless it was already recorded.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -221,14 +221,14 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 		"imgae: x\n    prots: [80]":  {`3: services.web.imgae: unknown key; did you mean "image"?`, `4: services.web.prots: unknown key; did you mean "ports"?`},
 		"build: .":                   {"3: services.web.build: the built image needs a name: add image: web:1"},
 		"image: x\n    privileged: true\n    network_mode: host":                                          {"4: services.web.privileged: ", "5: services.web.network_mode: "},
-		"image: x\n    user: no/de":                                                                       {`4: services.web: user: "no/de" is wrong; a user of the image`},
-		"image: x\n    volumes:\n    - .:/app\n    - ./no.conf:/etc/x":                                    {"5: services.web.volumes[0]: the nodes do not have the directory", "6: services.web.volumes[1]: there is no file"},
+		"image: x\n    user: no/de":                                                                       {`4: services.web: user: expected a user name or numeric ID`, `got "no/de"`},
+		"image: x\n    volumes:\n    - .:/app\n    - ./no.conf:/etc/x":                                    {"5: services.web.volumes[0]: the nodes do not have the directory", "6: services.web.volumes[1]: file ", "no.conf does not exist"},
 		"image: x\n    volumes: ['/var/run/docker.sock:/var/run/docker.sock']":                            {"4: services.web.volumes[0]: the Docker socket cannot be mounted"},
-		"image: x\n    x-orch:\n      healht: {path: /x}\n      port_base: 1":                             {`5: services.web: healht: unknown key; did you mean "health"?`, "6: services.web: port_base: 1 is wrong"},
+		"image: x\n    x-orch:\n      healht: {path: /x}\n      port_base: 1":                             {`5: services.web: healht: unknown key; did you mean "health"?`, "6: services.web: port_base: expected 8000 to 8999, got 1"},
 		"image: x\n    x-orch: 5":                                                                         {"4: services.web.x-orch: expected a mapping of orch spec keys"},
 		"image: x\n    command: ${NOPE:?is needed}":                                                       {"4: error while interpolating services.web.command: required variable NOPE is missing a value: is needed"},
 		"image: x\n    ports: ['443:443']":                                                                {"4: services.web.ports[0]: the nodes terminate TLS"},
-		"image: x\n    cap_add: [SYS_ADMIN]":                                                              {`services.web: capabilities[1]: "SYS_ADMIN" is wrong`},
+		"image: x\n    cap_add: [SYS_ADMIN]":                                                              {`services.web: capabilities[1]: expected default`, `got "SYS_ADMIN"`},
 		"image: x\n    healthcheck: {tets: x}":                                                            {"4: services.web.healthcheck"},
 		"image: x\n    volumes: [data:/x]":                                                                {"undefined volume data"},
 		"image: x\n    ports: [80]\n  api:\n    image: x\n    ports: ['8000:8000']":                       {"7: services.api.ports: web already serves all hosts and paths on port 80", "x-orch: {routes: [/api], strip_prefix: true}", "x-orch: {protocol: tcp, public_port: 9000}"},
@@ -236,7 +236,7 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 	} {
 		f := writeProject(t, nil)
 		_, err := Read(t.Context(), f, []byte("services:\n  web:\n    "+definition+"\n"), nil)
-		var fileErr api.SpecFileError
+		var fileErr specfile.Error
 		if !errors.As(err, &fileErr) {
 			t.Errorf("%s: %v", definition, err)
 			continue

@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 )
 
-// FuzzRead checks that Read returns either valid specs or a SpecFileError, and never panics.
+// FuzzRead checks that Read returns either valid specs or a specfile.Error, and never panics.
 func FuzzRead(f *testing.F) {
 	file := writeProject(f, map[string]string{"app.env": "A=1\n", "x.conf": "x"})
 	shop, err := os.ReadFile(filepath.Join("testdata", "shop", "compose.yaml"))
@@ -23,9 +23,9 @@ func FuzzRead(f *testing.F) {
 	f.Add([]byte("services: {a: {image: x, volumes: [v:/v, /w]}}\nvolumes: {v: {x-orch: {scope: node, if_lost: begin}}, w: {name: V, x-orch: [1]}}"))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		p, err := Read(t.Context(), file, content, map[string]string{"A": "1"})
-		var fileErr api.SpecFileError
+		var fileErr specfile.Error
 		if err != nil && (!errors.As(err, &fileErr) || len(fileErr) == 0 || len(p.Specs) > 0) {
-			t.Fatalf("%q: error = %v, want a SpecFileError", content, err)
+			t.Fatalf("%q: error = %v, want a specfile.Error", content, err)
 		}
 		for _, s := range p.Specs {
 			if err := s.Validate(); err != nil {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 )
 
 func manyVariables(n int, format string) []byte {
@@ -21,7 +21,7 @@ func manyVariables(n int, format string) []byte {
 
 func TestTooManyVariablesAreRejected(t *testing.T) {
 	envFile := filepath.Join(t.TempDir(), "many.env")
-	_, variables, _ := strings.Cut(string(manyVariables(api.MaxEntries+1, "V%d=x")), "environment:\n")
+	_, variables, _ := strings.Cut(string(manyVariables(specfile.MaxEntries+1, "V%d=x")), "environment:\n")
 	if err := os.WriteFile(envFile, []byte(variables), 0o600); err != nil {
 		t.Fatal(err)
 	}

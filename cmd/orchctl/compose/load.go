@@ -16,7 +16,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 )
 
 // unsetVariableRE matches the parser's warning about an unset variable.
@@ -24,11 +24,11 @@ var unsetVariableRE = regexp.MustCompile(`The "([^"]+)" variable is not set`)
 
 // load parses the project as 'docker compose' does, including the .env file in its directory.
 func (r *converter) load(ctx context.Context, content []byte, env map[string]string) (err error) {
-	if fileErr := api.CheckEntries(r.file, r.lines.root); fileErr != nil {
+	if fileErr := specfile.CheckEntries(r.file, r.lines.root); fileErr != nil {
 		return fileErr
 	}
 	if line := findRecursiveAlias(r.lines.root, nil); line > 0 {
-		return api.SpecFileError{{File: r.file, Line: line, Text: "this alias refers to a value that contains it: write the value out"}}
+		return specfile.Error{{File: r.file, Line: line, Text: "this alias refers to a value that contains it: write the value out"}}
 	}
 	if r.checkUnknownKeys(); len(r.errs) > 0 {
 		return r.errs
@@ -44,7 +44,7 @@ func (r *converter) load(ctx context.Context, content []byte, env map[string]str
 	if envFile := filepath.Join(dir, ".env"); isFile(envFile) {
 		own, err := dotenv.GetEnvFromFile(all, []string{envFile})
 		if err != nil {
-			return api.SpecFileError{{File: envFile, Text: trimErrorPrefix(err, envFile)}}
+			return specfile.Error{{File: envFile, Text: trimErrorPrefix(err, envFile)}}
 		}
 		all = all.Merge(own)
 	}
@@ -57,7 +57,7 @@ func (r *converter) load(ctx context.Context, content []byte, env map[string]str
 	files := types.ConfigDetails{WorkingDir: dir, Environment: all, ConfigFiles: []types.ConfigFile{{Filename: r.file, Content: content}}}
 	defer func() { // the parser can panic on input that passes its schema
 		if bad := recover(); bad != nil {
-			err = api.SpecFileError{{File: r.file, Text: fmt.Sprintf("the Compose parser cannot read this file: %v", bad)}}
+			err = specfile.Error{{File: r.file, Text: fmt.Sprintf("the Compose parser cannot read this file: %v", bad)}}
 		}
 	}()
 	warnings := captureWarnings(func() {
@@ -67,18 +67,18 @@ func (r *converter) load(ctx context.Context, content []byte, env map[string]str
 		})
 	})
 	if err != nil {
-		return api.SpecFileError{r.locateError(err, content)}
+		return specfile.Error{r.locateError(err, content)}
 	}
 	for _, name := range r.project.ServiceNames() { // env_file, extends and merge keys can add entries after the first check
-		if n := len(r.project.Services[name].Environment); n > api.MaxEntries {
-			r.addError(fmt.Sprintf("has %d variables; at most %d are allowed", n, api.MaxEntries), "services", name)
+		if n := len(r.project.Services[name].Environment); n > specfile.MaxEntries {
+			r.addError(fmt.Sprintf("has %d variables; at most %d are allowed", n, specfile.MaxEntries), "services", name)
 			return r.errs
 		}
 	}
 	firstUse := variableLines(content)
 	for _, w := range warnings {
 		if m := unsetVariableRE.FindStringSubmatch(w); m != nil {
-			r.notes = append(r.notes, api.SpecFault{File: r.file, Line: firstUse[m[1]], Text: fmt.Sprintf("variable %s is not set: using an empty string", m[1])})
+			r.notes = append(r.notes, specfile.Fault{File: r.file, Line: firstUse[m[1]], Text: fmt.Sprintf("variable %s is not set: using an empty string", m[1])})
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -93,7 +93,7 @@ func (r *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolum
 		r.addNote("its files are copied as they are now, and added to the image's files in that directory", at...)
 		return files
 	}
-	content, executable, problem := api.ReadBeside(r.file, v.Source)
+	content, executable, problem := specfile.ReadInclude(r.file, v.Source)
 	info, err := os.Stat(v.Source)
 	switch {
 	case strings.HasSuffix(v.Source, "docker.sock"):
@@ -140,7 +140,7 @@ func (r *converter) convertFileObject(from types.FileObjectConfig, target string
 	case bool(from.External) || from.Driver != "":
 		problem = "external configs and secrets are not supported: specify a file"
 	case from.File != "":
-		content, _, problem = api.ReadBeside(r.file, from.File)
+		content, _, problem = specfile.ReadInclude(r.file, from.File)
 	case from.Environment != "" && from.Content == "":
 		problem = "variable " + from.Environment + " is not set"
 	}
@@ -169,14 +169,14 @@ func (r *converter) referenceTexts(except string) (out []string) {
 		out = append(append(out, s.Command...), s.Entrypoint...)
 		for _, v := range s.Volumes {
 			if v.Type == types.VolumeTypeBind {
-				content, _, _ := api.ReadBeside(r.file, v.Source)
+				content, _, _ := specfile.ReadInclude(r.file, v.Source)
 				out = append(out, string(content))
 			}
 		}
 		for _, c := range s.Configs {
 			from := r.project.Configs[c.Source]
 			if from.File != "" {
-				content, _, _ := api.ReadBeside(r.file, from.File)
+				content, _, _ := specfile.ReadInclude(r.file, from.File)
 				out = append(out, string(content))
 			}
 			out = append(out, from.Content)

@@ -13,7 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -29,8 +29,8 @@ var (
 )
 
 // locateError attaches a line number to a parser error.
-func (r *converter) locateError(err error, content []byte) api.SpecFault {
-	f := api.SpecFault{File: r.file, Text: trimErrorPrefix(err, r.file)}
+func (r *converter) locateError(err error, content []byte) specfile.Fault {
+	f := specfile.Fault{File: r.file, Text: trimErrorPrefix(err, r.file)}
 	f.Text = decodingErrorRE.ReplaceAllString(f.Text, "services.$1$2:")
 	if m := serviceErrorRE.FindStringSubmatch(f.Text); m != nil {
 		f.Line = r.lines.lineOf("services", m[1])
@@ -73,7 +73,7 @@ func (r *converter) checkUnknownKeys() {
 			text := "unknown key"
 			if slices.Contains(specKeys, key.Value) {
 				text = "this is an orch spec key: move it under x-orch:"
-			} else if meant, _ := api.Closest(key.Value, known); meant != "" {
+			} else if meant, _ := specfile.Closest(key.Value, known); meant != "" {
 				text += fmt.Sprintf("; did you mean %q?", meant)
 			}
 			r.addError(text, "services", name, key.Value)

@@ -8,7 +8,7 @@ import (
 	"gopkg.in/yaml.v3"
 	"pgregory.net/rapid"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 )
 
 type object = map[string]any
@@ -51,7 +51,7 @@ var sampleValues = map[string][]any{
 		object{"env": object{"A": "x"}}, object{"secret_env": object{"A": "x"}}, object{"health": object{"path": "/x"}}, object{"health": 3}, object{"container_port": "x"}, object{"private": true}, object{"private": false}, object{"files": []any{object{"target": "/q", "source": "x.conf"}}}, object{"env_file": "app.env"}},
 }
 
-// Any combination of service keys gives either valid specs or a SpecFileError.
+// Any combination of service keys gives either valid specs or a specfile.Error.
 func TestConvertedSpecsAreValid(t *testing.T) {
 	file := writeProject(t, map[string]string{"app.env": "A=1\n", "x.conf": "x"})
 	converted := 0
@@ -69,9 +69,9 @@ func TestConvertedSpecsAreValid(t *testing.T) {
 			t.Fatal(err)
 		}
 		p, err := Read(t.Context(), file, content, nil)
-		var fileErr api.SpecFileError
+		var fileErr specfile.Error
 		if err != nil && (!errors.As(err, &fileErr) || len(fileErr) == 0) {
-			t.Fatalf("%s\nerror = %v, want a SpecFileError", content, err)
+			t.Fatalf("%s\nerror = %v, want a specfile.Error", content, err)
 		}
 		for _, s := range p.Specs {
 			converted++

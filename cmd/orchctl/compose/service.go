@@ -13,7 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -48,7 +48,7 @@ func (r *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, exposu
 	if len(r.errs) > before {
 		return spec, "", false
 	}
-	spec, fileErr := api.ParseSpec(r.file, d.root)
+	spec, fileErr := specfile.ParseDocument(r.file, d.root)
 	for _, f := range fileErr {
 		f.Text = "services." + s.Name + ": " + f.Text
 		r.errs = append(r.errs, f)

@@ -12,7 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/api"
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -129,7 +129,7 @@ func (r *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, own *
 			r.addNote(AnonymousLost, at...)
 			continue
 		}
-		where := api.SpecFault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at)}
+		where := specfile.Fault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at)}
 		r.anonymous = append(r.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: where.String()})
 	}
 }
