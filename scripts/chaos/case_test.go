@@ -59,7 +59,7 @@ func TestDocsListAllCases(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "| case | what is done | what must hold besides |\n|---|---|---|\n"
+	want := "| case | fault | additional checks |\n|---|---|---|\n"
 	for _, c := range Cases() {
 		want += fmt.Sprintf("| %s | %s | %s |\n", c.Name, c.Description, c.ExtraProperties())
 	}
