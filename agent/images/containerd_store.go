@@ -15,9 +15,9 @@ import (
 // for example after a load. Such an image runs but cannot be saved, so other nodes could not fetch
 // it from this one.
 
-// completeRetry is the wait after a failed download of missing layers. It is long because the
+// completionRetryDelay is the wait after a failed download of missing layers. It is long because the
 // image runs anyway, and registries count requests.
-const completeRetry = 10 * time.Minute
+const completionRetryDelay = 10 * time.Minute
 
 // incompleteAdvice explains an export without layers.
 const incompleteAdvice = "Docker's containerd image store cannot export a pulled image that shares layers with a loaded one; get it from its registry"
@@ -37,7 +37,7 @@ func (s *Keeper) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
 		if err == nil {
 			t.completeID = id
 		} else if s.cfg.Life.Err() == nil {
-			t.nextCompletion = time.Now().Add(completeRetry)
+			t.nextCompletion = time.Now().Add(completionRetryDelay)
 			s.log.Warn("image runs on this node but cannot be exported to other nodes yet", "image", image.Name, "key", image.Key, "reason", err)
 		}
 	})

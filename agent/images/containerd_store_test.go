@@ -125,7 +125,7 @@ func TestSkippedLayersAreDownloadedOnceAndRetriedSlowly(t *testing.T) {
 		for i, step := range []struct {
 			wait time.Duration
 			want int
-		}{{0, 1}, {checkInterval, 1}, {completeRetry, 2}, {completeRetry, 2}} {
+		}{{0, 1}, {checkInterval, 1}, {completionRetryDelay, 2}, {completionRetryDelay, 2}} {
 			time.Sleep(step.wait)
 			s.runTask(t.Context(), fsm.KeptImage{Key: registryDigest, Name: "shop:7"}, state)
 			s.work.Wait()

@@ -28,7 +28,7 @@ func TestEveryCommandIsInAGroup(t *testing.T) {
 }
 
 func TestListShowsServices(t *testing.T) {
-	l := serveFakeLeader(t)
+	serveFakeLeader(t)
 	wantOutput(t, "ls", "no services", "orchctl apply -f")
 	if out := mustRun(t, "ls", "-o", "json"); out != "[]\n" {
 		t.Errorf("ls -o json without services = %q, want an empty list", out)
@@ -42,7 +42,7 @@ func TestListShowsServices(t *testing.T) {
 		t.Errorf("ls -o json = %+v, %v; want acts and web", services, err)
 	}
 
-	l.Store = fsm.NewStore()
+	serveFakeLeader(t).Store = fsm.NewStore() // a node without a cluster
 	wantRejected(t, "ls", "orchctl init")
 }
 

@@ -45,7 +45,7 @@ cannot move stays on the node, and 'orchctl status' says why.`,
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&deadline, "deadline", defaultDrainDeadline, "After this time, move the remaining containers without waiting for replacements (volumes are still copied)")
+	cmd.Flags().DurationVar(&deadline, "deadline", defaultDrainDeadline, "After this time, move the remaining containers without waiting for replacements; volumes are still copied")
 	cmd.Flags().BoolVar(&abandon, "abandon-data", false, abandonHelp)
 	return cmd
 }

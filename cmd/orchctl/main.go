@@ -94,7 +94,7 @@ HOST:PORT address requires the certificate of a context.`,
 	f.StringVar(&a.addr, "addr", "", "Node to connect to: the HOST:PORT of its API, or the path of its socket")
 	f.StringVar(&a.context, "context", "", "Context to use (see 'orchctl context')")
 	f.StringVarP(&a.output, "output", "o", "table", "Output format: table or json")
-	f.DurationVar(&a.timeout, "timeout", 30*time.Second, "Request timeout (does not apply to streams)")
+	f.DurationVar(&a.timeout, "timeout", 30*time.Second, "Timeout for each request, except streams")
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	a.addCommands(root)
 	return root

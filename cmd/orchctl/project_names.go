@@ -88,7 +88,7 @@ func (r *nameResolver) serviceName(spec fsm.Spec) string {
 	if !reserved && (len(owners) == 0 || slices.Contains(owners, spec.Project) || joins) {
 		return name
 	}
-	settled := r.settle(nameClash{kind: kindService, plain: plain, name: name, project: spec.Project, owners: owners})
+	settled := r.resolveClash(nameClash{kind: kindService, plain: plain, name: name, project: spec.Project, owners: owners})
 	if settled != name {
 		separated[plain] = settled
 	}
@@ -120,7 +120,7 @@ func (r *nameResolver) volumeName(plain, project string) string {
 	if !reserved && (len(owners) == 0 || slices.Contains(owners, project)) {
 		return name
 	}
-	return r.settle(nameClash{kind: kindVolume, plain: plain, name: name, project: project, owners: owners})
+	return r.resolveClash(nameClash{kind: kindVolume, plain: plain, name: name, project: project, owners: owners})
 }
 
 // anonymousVolumes returns the anonymous volumes that a service keeps: those that it has, or all
@@ -171,8 +171,8 @@ func namesOfKind(s fsm.Separated, kind string) map[string]string {
 	return s.Volumes
 }
 
-// settle records a clash and returns the name to use.
-func (r *nameResolver) settle(c nameClash) string {
+// resolveClash records a clash and returns the name to use.
+func (r *nameResolver) resolveClash(c nameClash) string {
 	for attempt := 0; c.separate == ""; attempt++ {
 		if name := separatedName(c.project, c.plain, attempt); !r.inFile[c.kind+name] && len(r.ownersOf(c.kind, name)) == 0 {
 			c.separate, r.inFile[c.kind+name] = name, true

@@ -23,7 +23,7 @@ func stoppedDatabase(t *testing.T) *volumeCluster {
 	c.deploy("db", fsm.ScopeCluster, "data")
 	c.start("db", 1, "n2")
 	c.commit(fsm.StopService{Service: "db", Stopped: true})
-	c.endContainers("db")
+	c.removeContainers("db")
 	return c
 }
 

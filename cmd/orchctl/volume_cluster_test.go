@@ -167,8 +167,8 @@ func (c *volumeCluster) row(service string, number int) fsm.Container {
 	return row
 }
 
-// endContainers stops and removes the containers of a service, as the leader and the nodes do.
-func (c *volumeCluster) endContainers(service string) {
+// removeContainers stops and removes the containers of a service, as the leader and the nodes do.
+func (c *volumeCluster) removeContainers(service string) {
 	c.t.Helper()
 	for _, row := range c.View().Rows(service) {
 		c.commit(fsm.Drain{Row: row.Row(), Reason: "test"})
@@ -213,9 +213,9 @@ func (c *volumeCluster) await(condition func(*fsm.State) bool) {
 	}
 }
 
-// background runs orchctl while the test acts as the cluster. The returned function waits for its
+// runInBackground runs orchctl while the test acts as the cluster. The returned function waits for its
 // result.
-func (c *volumeCluster) background(line string) func() (string, error) {
+func (c *volumeCluster) runInBackground(line string) func() (string, error) {
 	var out string
 	var err error
 	var running sync.WaitGroup

@@ -42,7 +42,7 @@ func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
 	c.deploy("db", fsm.ScopeCluster, "data", "wal")
 	c.start("db", 1, "n2")
 
-	result := c.background("volume move data n3")
+	result := c.runInBackground("volume move data n3")
 	c.commit(fsm.AbortMove{ID: c.awaitMove("data").ID, Reason: "not enough free space"})
 	_, err := result()
 	wantError(t, err, "not enough free space", "stays on n2")
@@ -56,7 +56,7 @@ func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
 	wantRejected(t, "volume move data n3 --wait 200ms", "timed out after --wait 200ms")
 	wantRejected(t, "volume move data n1", "already moving to n3")
 
-	result = c.background("volume move data n3")
+	result = c.runInBackground("volume move data n3")
 	c.finishMove(move)
 	out, err := result()
 	if err != nil {

@@ -100,7 +100,7 @@ func TestVolumeRemovePromptsAndWaits(t *testing.T) {
 	}
 
 	c.commit(fsm.RemoveService{Name: "db"})
-	c.endContainers("db")
+	c.removeContainers("db")
 	c.setStatus("n3", fsm.NodeDead)
 	user.WriteString("n\n")
 	wantRejected(t, "volume rm data", "nothing was done")
@@ -125,8 +125,8 @@ func TestStopAndStartWaitForContainers(t *testing.T) {
 	if sv, _ := c.View().Service("db"); !sv.Stopped {
 		t.Fatal("the service is not marked as stopped")
 	}
-	stopped := c.background("stop db")
-	c.endContainers("db")
+	stopped := c.runInBackground("stop db")
+	c.removeContainers("db")
 	if out, err := stopped(); err != nil || !strings.Contains(out, "is stopped") {
 		t.Fatalf("stop = %q, %v", out, err)
 	}
