@@ -12,18 +12,18 @@ import (
 
 func TestExpiringOwnCertificateIsReplacedInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, i := newCluster(t, "a"), &issuer{}
-		c.must(server)
-		own := fsm.Pair{Chain: []byte("own"), Key: "own", From: stamp(), Until: stamp() + (8 * time.Minute).Milliseconds()}
-		c.must(fsm.PutCertificate{Names: []string{"shop.example"}, Pair: own})
-		c.site("shop.example")
+		c, i := newFakeCluster(t, "a"), &fakeIssuer{}
+		c.mustPropose(setACMEServer)
+		own := fsm.Pair{Chain: []byte("own"), Key: "own", From: nowMillis(), Until: nowMillis() + (8 * time.Minute).Milliseconds()}
+		c.mustPropose(fsm.PutCertificate{Names: []string{"shop.example"}, Pair: own})
+		c.putSite("shop.example")
 		start := time.Now()
-		defer c.ordering("a", i)()
-		c.always(10*time.Minute, "there is a valid certificate", func(v *fsm.State) bool {
+		defer c.leadWithIssuer("a", i)()
+		c.holdsFor(10*time.Minute, "there is a valid certificate", func(v *fsm.State) bool {
 			x, _ := v.Certificate("shop.example")
-			return max(x.Pair.Until, x.Fallback.Until) > stamp()
+			return max(x.Pair.Until, x.Fallback.Until) > nowMillis()
 		})
-		if times := i.times("shop.example"); len(times) != 1 || times[0].Sub(start) < 6*time.Minute {
+		if times := i.orderTimes("shop.example"); len(times) != 1 || times[0].Sub(start) < 6*time.Minute {
 			t.Errorf("orders at %v, want one, six minutes after %v", times, start)
 		}
 	})
@@ -44,19 +44,19 @@ func (i *unavailableIssuer) Issue(context.Context, fsm.ACME, string, Present) (f
 
 func TestRetryAfterPausesAllNamesUnderTheNextLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, down, up := newCluster(t, "a", "b"), &unavailableIssuer{}, &issuer{}
-		c.must(server)
-		c.site("first.example")
-		leader := c.control("a")
+		c, down, up := newFakeCluster(t, "a", "b"), &unavailableIssuer{}, &fakeIssuer{}
+		c.mustPropose(setACMEServer)
+		c.putSite("first.example")
+		leader := c.newControl("a")
 		leader.cfg.Issuer = down
-		start, stop := time.Now(), run(t, leader, true)
-		c.within(10*time.Second, "the order fails", func(v *fsm.State) bool { x, _ := v.Certificate("first.example"); return x.Reason != "" })
+		start, stop := time.Now(), runControl(t, leader, true)
+		c.waitUntil(10*time.Second, "the order fails", func(v *fsm.State) bool { x, _ := v.Certificate("first.example"); return x.Reason != "" })
 		stop()
-		c.site("first.example", "second.example")
-		defer c.ordering("b", up)()
+		c.putSite("first.example", "second.example")
+		defer c.leadWithIssuer("b", up)()
 		<-time.After(11 * time.Minute)
 		for _, name := range []string{"first.example", "second.example"} {
-			if times := up.times(name); len(times) != 1 || times[0].Sub(start) < 10*time.Minute {
+			if times := up.orderTimes(name); len(times) != 1 || times[0].Sub(start) < 10*time.Minute {
 				t.Errorf("%s: orders at %v, want one, ten minutes after %v", name, times, start)
 			}
 		}

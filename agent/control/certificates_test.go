@@ -14,16 +14,16 @@ import (
 	"orch/fsm"
 )
 
-// issuer makes certificates that live for an hour, by the clock of a bubble.
-type issuer struct {
+// fakeIssuer makes certificates that live for an hour, by the clock of a bubble.
+type fakeIssuer struct {
 	mu     sync.Mutex
 	orders map[string][]time.Time
-	// answer is asked before one is made; nil is yes.
-	answer func(ctx context.Context, name string) error
-	seen   func(token string)
+	// approve is asked before one is made; nil is yes.
+	approve   func(ctx context.Context, name string) error
+	onPresent func(token string)
 }
 
-func (i *issuer) Issue(ctx context.Context, _ fsm.ACME, name string, present Present) (p fsm.Pair, wait time.Duration, err error) {
+func (i *fakeIssuer) Issue(ctx context.Context, _ fsm.ACME, name string, present Present) (p fsm.Pair, wait time.Duration, err error) {
 	i.mu.Lock()
 	if i.orders == nil {
 		i.orders = map[string][]time.Time{}
@@ -33,101 +33,101 @@ func (i *issuer) Issue(ctx context.Context, _ fsm.ACME, name string, present Pre
 	if err := present(ctx, "token-"+name, "answer"); err != nil {
 		return p, 0, err
 	}
-	if i.seen != nil {
-		i.seen("token-" + name)
+	if i.onPresent != nil {
+		i.onPresent("token-" + name)
 	}
-	if i.answer != nil {
-		if err := i.answer(ctx, name); err != nil {
+	if i.approve != nil {
+		if err := i.approve(ctx, name); err != nil {
 			return p, 0, err
 		}
 	}
-	return fsm.Pair{Chain: []byte(time.Now().String()), Key: "sealed", Issuer: "test", From: stamp(), Until: stamp() + time.Hour.Milliseconds()}, 0, nil
+	return fsm.Pair{Chain: []byte(time.Now().String()), Key: "sealed", Issuer: "test", From: nowMillis(), Until: nowMillis() + time.Hour.Milliseconds()}, 0, nil
 }
 
-func (i *issuer) times(name string) []time.Time {
+func (i *fakeIssuer) orderTimes(name string) []time.Time {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return slices.Clone(i.orders[name])
 }
 
-// site is a service that answers to some names.
-func (c *cluster) site(hosts ...string) {
-	s := spec(1)
+// putSite is a service that answers to some names.
+func (c *fakeCluster) putSite(hosts ...string) {
+	s := testSpec(1)
 	s.Hosts = hosts
-	c.must(fsm.PutService{Spec: s})
+	c.mustPropose(fsm.PutService{Spec: s})
 }
 
-func (c *cluster) ordering(node string, i *issuer) (stop func()) {
-	ctl := c.control(node)
+func (c *fakeCluster) leadWithIssuer(node string, i *fakeIssuer) (stop func()) {
+	ctl := c.newControl(node)
 	ctl.cfg.Issuer = i
-	return run(c.t, ctl, true)
+	return runControl(c.t, ctl, true)
 }
 
-func holds(name string) func(*fsm.State) bool {
+func hasValidCertificate(name string) func(*fsm.State) bool {
 	return func(v *fsm.State) bool {
 		c, _ := v.Certificate(name)
-		return c.Pair.Until > stamp() && c.Token == ""
+		return c.Pair.Until > nowMillis() && c.Token == ""
 	}
 }
 
-var server = fsm.SetACME{ACME: fsm.ACME{Directory: "https://acme.example", Key: "sealed"}, By: "alice"}
+var setACMEServer = fsm.SetACME{ACME: fsm.ACME{Directory: "https://acme.example", Key: "sealed"}, By: "alice"}
 
-// TestCertificatesAreMadeAndRenewed: none before a server is named, one for each name then, and
+// TestCertificatesAreIssuedAndRenewed: none before a server is named, one for each name then, and
 // a new one before a third of its life is gone, for as long as a service has the name.
-func TestCertificatesAreMadeAndRenewed(t *testing.T) {
+func TestCertificatesAreIssuedAndRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, i := newCluster(t, "a", "b"), &issuer{}
-		i.seen = func(token string) {
+		c, i := newFakeCluster(t, "a", "b"), &fakeIssuer{}
+		i.onPresent = func(token string) {
 			if r, _ := c.Report(t.Context(), "b"); r.Serving < c.View().Changed {
 				t.Errorf("b serves from table %d, and %s stands in %d", r.Serving, token, c.View().Changed)
 			}
 		}
-		defer c.ordering("a", i)()
-		c.site("shop.example", "*.shop.example", "10.0.0.1", "www.shop.example")
-		c.always(time.Minute, "no certificate is ordered", func(v *fsm.State) bool { return len(v.Certificates) == 0 })
-		c.must(server)
-		c.within(10*time.Second, "a certificate for each name", func(v *fsm.State) bool {
-			return len(v.Certificates) == 2 && holds("shop.example")(v) && holds("www.shop.example")(v)
+		defer c.leadWithIssuer("a", i)()
+		c.putSite("shop.example", "*.shop.example", "10.0.0.1", "www.shop.example")
+		c.holdsFor(time.Minute, "no certificate is ordered", func(v *fsm.State) bool { return len(v.Certificates) == 0 })
+		c.mustPropose(setACMEServer)
+		c.waitUntil(10*time.Second, "a certificate for each name", func(v *fsm.State) bool {
+			return len(v.Certificates) == 2 && hasValidCertificate("shop.example")(v) && hasValidCertificate("www.shop.example")(v)
 		})
-		c.always(5*time.Hour, "there is a certificate", func(v *fsm.State) bool { x, _ := v.Certificate("shop.example"); return x.Pair.Until > stamp() })
-		if n := len(i.times("shop.example")); n != 8 {
+		c.holdsFor(5*time.Hour, "there is a certificate", func(v *fsm.State) bool { x, _ := v.Certificate("shop.example"); return x.Pair.Until > nowMillis() })
+		if n := len(i.orderTimes("shop.example")); n != 8 {
 			t.Errorf("%d orders in five hours, of certificates that are renewed after 40 minutes", n)
 		}
-		c.must(fsm.PutCertificate{Names: []string{"*.shop.example"}, Pair: fsm.Pair{Chain: []byte("x"), Key: "x", From: stamp(), Until: stamp() + 1e9}})
-		c.site("www.shop.example")
-		c.within(2*time.Hour, "what nobody needs is forgotten", func(v *fsm.State) bool { return len(v.Certificates) == 1 })
+		c.mustPropose(fsm.PutCertificate{Names: []string{"*.shop.example"}, Pair: fsm.Pair{Chain: []byte("x"), Key: "x", From: nowMillis(), Until: nowMillis() + 1e9}})
+		c.putSite("www.shop.example")
+		c.waitUntil(2*time.Hour, "what nobody needs is forgotten", func(v *fsm.State) bool { return len(v.Certificates) == 1 })
 	})
 }
 
-// TestNextLeaderGoesOn with an order whose leader is lost in the middle.
-func TestNextLeaderGoesOn(t *testing.T) {
+// TestNextLeaderFinishesInterruptedOrder with an order whose leader is lost in the middle.
+func TestNextLeaderFinishesInterruptedOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, hung := newCluster(t, "a", "b"), &issuer{answer: func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() }}
-		c.must(server)
-		c.site("shop.example")
-		stop := c.ordering("a", hung)
-		c.within(10*time.Second, "port 80 answers", func(v *fsm.State) bool { x, _ := v.Certificate("shop.example"); return x.Token != "" })
+		c, hung := newFakeCluster(t, "a", "b"), &fakeIssuer{approve: func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() }}
+		c.mustPropose(setACMEServer)
+		c.putSite("shop.example")
+		stop := c.leadWithIssuer("a", hung)
+		c.waitUntil(10*time.Second, "port 80 answers", func(v *fsm.State) bool { x, _ := v.Certificate("shop.example"); return x.Token != "" })
 		stop()
-		defer c.ordering("b", &issuer{})()
-		c.within(10*time.Second, "the next leader has it made", holds("shop.example"))
+		defer c.leadWithIssuer("b", &fakeIssuer{})()
+		c.waitUntil(10*time.Second, "the next leader has it made", hasValidCertificate("shop.example"))
 	})
 }
 
-// TestFailedOrders wait: a public server lets a name fail five times an hour.
-func TestFailedOrders(t *testing.T) {
+// TestFailedOrdersBackOff wait: a public server lets a name fail five times an hour.
+func TestFailedOrdersBackOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, i := newCluster(t, "a"), &issuer{answer: func(context.Context, string) error { return errors.New("connection refused") }}
-		c.must(server)
-		c.site("shop.example")
-		stop := c.ordering("a", i)
+		c, i := newFakeCluster(t, "a"), &fakeIssuer{approve: func(context.Context, string) error { return errors.New("connection refused") }}
+		c.mustPropose(setACMEServer)
+		c.putSite("shop.example")
+		stop := c.leadWithIssuer("a", i)
 		for range 20 { // a leader remembers nothing
 			<-time.After(13 * time.Minute)
 			stop()
-			stop = c.ordering("a", i)
+			stop = c.leadWithIssuer("a", i)
 		}
 		<-time.After(48 * time.Hour)
 		stop()
-		times := i.times("shop.example")
+		times := i.orderTimes("shop.example")
 		for n := 4; n < len(times); n++ {
 			if times[n].Sub(times[n-4]) < time.Hour {
 				t.Errorf("five orders within an hour: %s", times[n-4:n+1])
@@ -136,26 +136,26 @@ func TestFailedOrders(t *testing.T) {
 		if x, _ := c.View().Certificate("shop.example"); x.Reason != "connection refused" || len(times) < 8 || len(times) > 14 {
 			t.Errorf("%d orders, %+v", len(times), x)
 		}
-		i.answer = nil
-		defer c.ordering("a", i)()
-		c.must(fsm.AskCertificate{Name: "shop.example", By: "alice"})
-		c.within(10*time.Second, "asked for by hand", holds("shop.example"))
+		i.approve = nil
+		defer c.leadWithIssuer("a", i)()
+		c.mustPropose(fsm.AskCertificate{Name: "shop.example", By: "alice"})
+		c.waitUntil(10*time.Second, "asked for by hand", hasValidCertificate("shop.example"))
 	})
 }
 
-// TestCertificatePlan: whatever the table, what is ordered is wanted and due, and nothing that
+// TestCertificatePlanOrdersOnlyWhatIsDue: whatever the table, what is ordered is wanted and due, and nothing that
 // holds or that somebody has put is forgotten.
-func TestCertificatePlan(t *testing.T) {
+func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 	names := []string{"a.example", "b.example", "c.b.example", "*.example", "*.b.example"}
 	rapid.Check(t, func(t *rapid.T) {
-		w := &world{t: t, s: &fsm.State{}, now: 1e12}
+		w := &randomState{t: t, s: &fsm.State{}, now: 1e12}
 		_ = w.apply(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 		for range rapid.IntRange(0, 40).Draw(t, "history") {
 			w.now += rapid.Int64Range(0, 1e6).Draw(t, "ms")
 			name := rapid.SampledFrom(names).Draw(t, "name")
 			pair := fsm.Pair{Chain: []byte{byte(w.index)}, Key: "k", From: w.now, Until: w.now + rapid.Int64Range(1, 5e6).Draw(t, "life")}
 			_ = w.apply(rapid.SampledFrom([]fsm.Command{
-				server, fsm.SetACME{By: "bob"}, fsm.PutService{Spec: fsm.Spec{Name: "s" + name[:1], Image: "x", Hosts: []string{name}}.WithDefaults()}, fsm.RemoveService{Name: "s" + name[:1]},
+				setACMEServer, fsm.SetACME{By: "bob"}, fsm.PutService{Spec: fsm.Spec{Name: "s" + name[:1], Image: "x", Hosts: []string{name}}.WithDefaults()}, fsm.RemoveService{Name: "s" + name[:1]},
 				fsm.AskCertificate{Name: name}, fsm.PutCertificate{Names: []string{name}, Pair: pair}, fsm.RemoveCertificate{Names: []string{name}},
 				beginOrderCommand(w.s, name, w.now), fsm.EndOrder{Name: name, Pair: pair}, failedOrderCommand(beginOrderCommand(w.s, name, w.now), w.now, 0, errors.New("no")),
 			}).Draw(t, "command"))

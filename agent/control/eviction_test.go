@@ -11,35 +11,35 @@ import (
 	"orch/fsm"
 )
 
-// model runs the leader's plans against nodes that do as they are told. Containers answer on dead
+// planModel runs the leader's plans against nodes that do as they are told. Containers answer on dead
 // nodes too, as they do when only orchd has died.
-type model struct {
-	*dataWorld
+type planModel struct {
+	*volumeModel
 	// fails names the containers that exit at their start.
 	fails func(fsm.Container) bool
 }
 
-func newModel(t rapid.TB, specs ...fsm.Spec) *model {
-	m := &model{dataWorld: newDataWorld(t, false), fails: func(fsm.Container) bool { return false }}
-	m.apply(specs...)
+func newPlanModel(t rapid.TB, specs ...fsm.Spec) *planModel {
+	m := &planModel{volumeModel: newVolumeModel(t, false), fails: func(fsm.Container) bool { return false }}
+	m.putServices(specs...)
 	return m
 }
 
-func (m *model) apply(specs ...fsm.Spec) {
+func (m *planModel) putServices(specs ...fsm.Spec) {
 	for _, spec := range specs {
-		if !m.try(fsm.PutService{Spec: spec}) {
+		if !m.tryApply(fsm.PutService{Spec: spec}) {
 			m.t.Fatalf("service %s was refused", spec.Name)
 		}
 		m.run(time.Minute)
 	}
 }
 
-func (m *model) join(id string) {
-	m.try(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
+func (m *planModel) join(id string) {
+	m.tryApply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
 }
 
 // run takes steps of one second, and calls each check after every plan.
-func (m *model) run(d time.Duration, checks ...func()) {
+func (m *planModel) run(d time.Duration, checks ...func()) {
 	for range d / time.Second {
 		m.now += 1000
 		seen, reports := map[rowKey]probeState{}, map[string]Report{}
@@ -48,8 +48,8 @@ func (m *model) run(d time.Duration, checks ...func()) {
 			if row.Desired == fsm.Stopped || m.fails(row) {
 				observed.Phase, observed.Reason = fsm.Stopped, "exit code 1"
 			}
-			if m.up(row.Node) {
-				m.try(observed)
+			if m.isUp(row.Node) {
+				m.tryApply(observed)
 			}
 			seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: true, Was: true}
 		}
@@ -64,7 +64,7 @@ func (m *model) run(d time.Duration, checks ...func()) {
 			func() []Action { return planDrain(m.s, reports, m.now) },
 		} {
 			for _, a := range plan() {
-				m.try(a.Command)
+				m.tryApply(a.Command)
 			}
 			for _, check := range checks {
 				check()
@@ -74,7 +74,7 @@ func (m *model) run(d time.Duration, checks ...func()) {
 }
 
 // nodesOf lists the nodes of a service's containers, sorted.
-func (m *model) nodesOf(service string) string {
+func (m *planModel) nodesOf(service string) string {
 	var nodes []string
 	for _, row := range m.s.Rows(service) {
 		nodes = append(nodes, row.Node)
@@ -83,15 +83,15 @@ func (m *model) nodesOf(service string) string {
 	return strings.Join(nodes, " ")
 }
 
-func (m *model) wantNodes(service, want string) {
+func (m *planModel) wantNodes(service, want string) {
 	m.t.Helper()
 	if got := m.nodesOf(service); got != want {
 		m.t.Fatalf("%s runs on %q, want %q\n%+v", service, got, want, m.s.Rows(service))
 	}
 }
 
-// unchanged is a check that no container is added, removed or restarted from now on.
-func (m *model) unchanged() func() {
+// checkUnchanged is a check that no container is added, removed or restarted from now on.
+func (m *planModel) checkUnchanged() func() {
 	before := m.s.Containers
 	return func() {
 		if !slices.EqualFunc(before, m.s.Containers, func(a, b fsm.Container) bool { return rowKeyOf(a) == rowKeyOf(b) && a.Desired == b.Desired }) {
@@ -100,8 +100,8 @@ func (m *model) unchanged() func() {
 	}
 }
 
-// serving is a check that at least n containers of a service are in rotation.
-func (m *model) serving(service string, n int) func() {
+// checkServing is a check that at least n containers of a service are in rotation.
+func (m *planModel) checkServing(service string, n int) func() {
 	return func() {
 		if got := len(m.s.Rotation(service)); got < n {
 			m.t.Fatalf("%d containers of %s serve, want at least %d", got, service, n)
@@ -109,7 +109,7 @@ func (m *model) serving(service string, n int) func() {
 	}
 }
 
-func (m *model) wantUpcoming(what, reason string) Pending {
+func (m *planModel) wantUpcoming(what, reason string) Pending {
 	m.t.Helper()
 	all := Upcoming(m.s, m.now, nil)
 	i := slices.IndexFunc(all, func(p Pending) bool { return p.What == what && strings.Contains(p.Reason, reason) })
@@ -131,21 +131,21 @@ func TestContainersOfADeadDaemonAreReplacedStartFirst(t *testing.T) {
 		"a node volume": dataSpec("web", fsm.ScopeNode, 6, "cache"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newModel(t, spec)
+			m := newPlanModel(t, spec)
 			m.setStatus("c", fsm.NodeDead)
 			if p := m.wantUpcoming("replace web/3", "unless node c is back"); p.DueMS != replaceAfter.Milliseconds() {
 				t.Errorf("due in %d ms, want %s", p.DueMS, replaceAfter)
 			}
-			m.run(replaceAfter-time.Second, m.unchanged())
-			m.run(time.Minute, m.serving("web", 6))
+			m.run(replaceAfter-time.Second, m.checkUnchanged())
+			m.run(time.Minute, m.checkServing("web", 6))
 			m.wantNodes("web", "a a a b b b")
 		})
 	}
 }
 
 func TestRestartsOfADaemonReplaceNothing(t *testing.T) {
-	m := newModel(t, dataSpec("web", "", 3))
-	unchanged := m.unchanged()
+	m := newPlanModel(t, dataSpec("web", "", 3))
+	unchanged := m.checkUnchanged()
 	for range 3 {
 		m.setStatus("c", fsm.NodeDead)
 		m.run(replaceAfter*3/4, unchanged)
@@ -168,28 +168,28 @@ func TestDeadDaemonKeepsContainersThatMustNotRunTwice(t *testing.T) {
 		"stop-first":            {stopFirst, "rollout.order"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newModel(t, c.spec)
+			m := newPlanModel(t, c.spec)
 			m.setStatus("a", fsm.NodeDead)
-			m.run(3*replaceAfter, m.unchanged())
+			m.run(3*replaceAfter, m.checkUnchanged())
 			m.wantUpcoming("keep db/1 on a", c.reason)
 		})
 	}
 }
 
 func TestDegradedContainerStaysWhileItsReplacementFails(t *testing.T) {
-	m := newModel(t, dataSpec("web", "", 1))
+	m := newPlanModel(t, dataSpec("web", "", 1))
 	m.fails = func(row fsm.Container) bool { return row.Node != "a" }
 	m.setStatus("a", fsm.NodeDead)
-	m.run(2*replaceAfter, m.serving("web", 1))
+	m.run(2*replaceAfter, m.checkServing("web", 1))
 	m.wantUpcoming("replace web/1", "to become healthy (exit code 1)")
 }
 
 func TestScaleDownDoesNotLeaveOnlyADegradedContainer(t *testing.T) {
 	spec := dataSpec("web", "", 2)
-	m := newModel(t, spec)
+	m := newPlanModel(t, spec)
 	m.setStatus("a", fsm.NodeDead)
 	spec.Scale.Min, spec.Scale.Max = 1, 1
-	m.try(fsm.PutService{Spec: spec})
+	m.tryApply(fsm.PutService{Spec: spec})
 	m.run(2*replaceAfter, func() {
 		if row, _ := m.s.TurnRow("web"); m.s.Degraded(row) {
 			t.Fatalf("only a degraded container serves: %+v", m.s.Containers)
@@ -202,9 +202,9 @@ func TestScaleDownDoesNotLeaveOnlyADegradedContainer(t *testing.T) {
 
 // The stand-in starts on the only node that the container can move to, and must not count there.
 func TestLeaveWithOneFreeNodeFinishes(t *testing.T) {
-	m := newModel(t, onePerNode(2))
+	m := newPlanModel(t, onePerNode(2))
 	m.setStatus("b", fsm.NodeDraining)
-	m.run(time.Minute, m.serving("web", 2), func() {
+	m.run(time.Minute, m.checkServing("web", 2), func() {
 		if why := DrainObstacles(m.s, "b", m.now); why != "" {
 			t.Fatalf("obstacle = %q, want none", why)
 		}
@@ -212,22 +212,22 @@ func TestLeaveWithOneFreeNodeFinishes(t *testing.T) {
 	m.wantNodes("web", "a c")
 }
 
-func TestLeaveBlockedByPerNodeSaysWhyAndResumes(t *testing.T) {
+func TestLeaveBlockedByPerNodeReportsReasonAndResumes(t *testing.T) {
 	for name, c := range map[string]struct {
-		cure func(*model)
+		cure func(*planModel)
 		want int
 	}{
-		"a node joins":     {func(m *model) { m.join("d") }, 3},
-		"fewer containers": {func(m *model) { m.apply(onePerNode(2)) }, 2},
-		"a higher limit":   {func(m *model) { m.apply(dataSpec("web", "", 3)) }, 3},
+		"a node joins":     {func(m *planModel) { m.join("d") }, 3},
+		"fewer containers": {func(m *planModel) { m.putServices(onePerNode(2)) }, 2},
+		"a higher limit":   {func(m *planModel) { m.putServices(dataSpec("web", "", 3)) }, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newModel(t, onePerNode(3))
+			m := newPlanModel(t, onePerNode(3))
 			m.setStatus("b", fsm.NodeDraining)
-			m.run(time.Minute, m.unchanged())
+			m.run(time.Minute, m.checkUnchanged())
 			m.wantUpcoming("remove node b", "web cannot move: every other node that may run it is at scale.per_node (1)")
 			c.cure(m)
-			m.run(time.Minute, m.serving("web", 2))
+			m.run(time.Minute, m.checkServing("web", 2))
 			if len(m.s.RowsOn("b")) > 0 || len(m.s.Containers) != c.want {
 				t.Errorf("web runs on %q, want %d containers and none on b", m.nodesOf("web"), c.want)
 			}
@@ -236,26 +236,26 @@ func TestLeaveBlockedByPerNodeSaysWhyAndResumes(t *testing.T) {
 }
 
 func TestBlockedContainerIsRestartedOnItsDrainedNode(t *testing.T) {
-	m := newModel(t, onePerNode(3))
-	m.try(fsm.DrainNode{ID: "b", Deadline: m.now + 1000})
+	m := newPlanModel(t, onePerNode(3))
+	m.tryApply(fsm.DrainNode{ID: "b", Deadline: m.now + 1000})
 	m.fails = func(row fsm.Container) bool { return row.Node == "b" && row.Generation == 1 }
 	m.run(time.Minute)
 	m.wantNodes("web", "a b c")
-	m.serving("web", 3)()
+	m.checkServing("web", 3)()
 }
 
-func TestDrainNamesWhatItWaitsFor(t *testing.T) {
+func TestBlockedDrainReportsObstacle(t *testing.T) {
 	t.Run("labels", func(t *testing.T) {
-		m := newModel(t)
-		m.try(fsm.LabelNode{ID: "a", Set: map[string]string{"disk": "ssd"}})
+		m := newPlanModel(t)
+		m.tryApply(fsm.LabelNode{ID: "a", Set: map[string]string{"disk": "ssd"}})
 		spec := dataSpec("web", "", 1)
 		spec.Nodes = map[string]string{"disk": "ssd"}
-		m.apply(spec)
-		m.try(fsm.DrainNode{ID: "a", Deadline: m.now + 600_000})
+		m.putServices(spec)
+		m.tryApply(fsm.DrainNode{ID: "a", Deadline: m.now + 600_000})
 		m.wantUpcoming("move what is left off node a", "web cannot move: it waits for a node that is alive, not drained and labelled disk=ssd")
 	})
 	t.Run("a stand-in that fails", func(t *testing.T) {
-		m := newModel(t, dataSpec("web", "", 1))
+		m := newPlanModel(t, dataSpec("web", "", 1))
 		m.fails = func(row fsm.Container) bool { return row.Node != "a" }
 		m.setStatus("a", fsm.NodeDraining)
 		m.run(10 * time.Second)
@@ -264,15 +264,15 @@ func TestDrainNamesWhatItWaitsFor(t *testing.T) {
 }
 
 // A node that leaves gets empty exactly if the others can take its containers, and otherwise says why not.
-func TestLeaveFinishesOrSaysWhy(t *testing.T) {
+func TestLeaveFinishesOrReportsObstacle(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		perNode := rapid.IntRange(1, 2).Draw(t, "per node")
 		spec := dataSpec("web", "", rapid.IntRange(1, 3*perNode).Draw(t, "containers"))
 		spec.Scale.PerNode, spec.Rollout.Parallel = perNode, rapid.IntRange(1, 3).Draw(t, "parallel")
-		m := newModel(t, spec)
+		m := newPlanModel(t, spec)
 		node := rapid.SampledFrom(dataNodes).Draw(t, "node")
 		m.setStatus(node, fsm.NodeDraining)
-		m.run(time.Minute, m.serving("web", spec.Scale.Min))
+		m.run(time.Minute, m.checkServing("web", spec.Scale.Min))
 		fits, empty, why := spec.Scale.Min <= 2*perNode, len(m.s.RowsOn(node)) == 0, DrainObstacles(m.s, node, m.now)
 		if empty != fits || (why == "") != fits || len(m.s.Containers) != spec.Scale.Min {
 			t.Fatalf("web runs on %q with obstacle %q; the other nodes can take all: %t", m.nodesOf("web"), why, fits)
@@ -282,12 +282,12 @@ func TestLeaveFinishesOrSaysWhy(t *testing.T) {
 
 func TestBlockedContainerIsUpdatedOnItsDrainedNode(t *testing.T) {
 	spec := onePerNode(3)
-	m := newModel(t, spec)
-	m.try(fsm.DrainNode{ID: "b", Deadline: m.now + 1000})
+	m := newPlanModel(t, spec)
+	m.tryApply(fsm.DrainNode{ID: "b", Deadline: m.now + 1000})
 	m.run(time.Minute)
 	spec.Image += "1"
-	m.try(fsm.PutService{Spec: spec})
-	m.run(5*time.Minute, m.serving("web", 3))
+	m.tryApply(fsm.PutService{Spec: spec})
+	m.run(5*time.Minute, m.checkServing("web", 3))
 	if sv, _ := m.s.Service("web"); sv.Newest().Outcome != fsm.Good {
 		t.Errorf("the update is %s, want it good; upcoming = %+v", sv.Newest().Outcome, Upcoming(m.s, m.now, nil))
 	}

@@ -10,78 +10,78 @@ import (
 	"orch/fsm"
 )
 
-// asked runs two containers on two nodes, led by a third, that are asked as h says.
-func asked(t *testing.T, h fsm.Health, test func(c *cluster)) {
+// withHealthCheck runs two containers on two nodes, led by a third, that are asked as h says.
+func withHealthCheck(t *testing.T, h fsm.Health, test func(c *fakeCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b", "c")
-		defer c.owners("a", "b", "c")()
-		_, stop := c.lead("a")
+		c := newFakeCluster(t, "a", "b", "c")
+		defer c.startDefaultWorkers("a", "b", "c")()
+		_, stop := c.startLeader("a")
 		defer stop()
-		s := spec(3)
+		s := testSpec(3)
 		h.Path, h.Silence = "/health", s.Health.Silence
 		h.Timeout, h.Failures, h.StartTimeout = s.Health.Timeout, 1, s.Health.StartTimeout
 		s.Health = h
-		c.must(fsm.PutService{Spec: s})
-		c.within(2*time.Second, "healthy", healthyRows(3))
+		c.mustPropose(fsm.PutService{Spec: s})
+		c.waitUntil(2*time.Second, "healthy", healthyRows(3))
 		test(c)
 	})
 }
 
-func command(c *cluster, f func(row fsm.Container) (Ended, error)) { c.set(func() { c.exec = f }) }
+func setHealthCommand(c *fakeCluster, f func(row fsm.Container) (Ended, error)) { c.locked(func() { c.exec = f }) }
 
-// TestCommandIsTheOwners: what it says counts, and that it is not there to say anything does not.
-func TestCommandIsTheOwners(t *testing.T) {
-	asked(t, fsm.Health{Command: []string{"ready"}}, func(c *cluster) {
+// TestHealthCommandRunsOnOwningNode: what it says counts, and that it is not there to say anything does not.
+func TestHealthCommandRunsOnOwningNode(t *testing.T) {
+	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
 		gens := c.generations()
 		left := func(*fsm.State) bool { return c.sameGenerations(gens)(nil) && healthyRows(3)(c.View()) }
-		command(c, func(fsm.Container) (Ended, error) { return Ended{}, errors.New("no engine") })
-		c.always(20*time.Second, "engines do not answer", left)
-		command(c, nil)
-		c.set(func() { c.silent["b"] = true })
-		c.always(20*time.Second, "a node does not answer", left)
-		c.set(func() { c.silent["b"] = false })
-		command(c, func(row fsm.Container) (end Ended, err error) {
+		setHealthCommand(c, func(fsm.Container) (Ended, error) { return Ended{}, errors.New("no engine") })
+		c.holdsFor(20*time.Second, "engines do not answer", left)
+		setHealthCommand(c, nil)
+		c.locked(func() { c.apiDown["b"] = true })
+		c.holdsFor(20*time.Second, "a node does not answer", left)
+		c.locked(func() { c.apiDown["b"] = false })
+		setHealthCommand(c, func(row fsm.Container) (end Ended, err error) {
 			if row.Node == "b" && row.Generation == 1 {
 				end = Ended{Code: 2, Output: "no\n response\n"}
 			}
 			return end, nil
 		})
-		c.within(3*time.Second, "replaced", func(v *fsm.State) bool { return v.RowsOn("b")[0].Generation == 2 && healthyRows(3)(v) })
+		c.waitUntil(3*time.Second, "replaced", func(v *fsm.State) bool { return v.RowsOn("b")[0].Generation == 2 && healthyRows(3)(v) })
 		if !strings.Contains(c.dump(), "health.command ended with 2: no response") {
 			t.Error(c.dump())
 		}
 	})
 }
 
-// TestLateCommandIsSilence, which a container may owe to much work.
-func TestLateCommandIsSilence(t *testing.T) {
-	asked(t, fsm.Health{Command: []string{"ready"}}, func(c *cluster) {
+// TestHealthCommandTimeoutCountsAsUnresponsive, which a container may owe to much work.
+func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
+	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
 		late := func(row fsm.Container) (Ended, error) { return Ended{Code: 137, Late: row.Node == "b"}, nil }
-		command(c, func(row fsm.Container) (end Ended, err error) {
+		setHealthCommand(c, func(row fsm.Container) (end Ended, err error) {
 			if row.Node == "b" {
 				return late(row)
 			}
 			return end, nil
 		})
-		c.within(5*time.Second, "out of rotation", healthyRows(2))
+		c.waitUntil(5*time.Second, "out of rotation", healthyRows(2))
 		if r := c.View().RowsOn("b")[0]; r.Generation != 1 || !strings.Contains(r.Reason, "busy or hung: health.command has not ended within 750ms") {
 			t.Errorf("%+v", r)
 		}
 	})
 }
 
-// TestUnasked containers are healthy while they run, and made elsewhere with their node's loss.
-func TestUnasked(t *testing.T) {
+// TestContainersWithoutNetworkCheckAreReplacedWithTheirNode containers are healthy while they run, and made elsewhere with their node's loss.
+func TestContainersWithoutNetworkCheckAreReplacedWithTheirNode(t *testing.T) {
 	for name, h := range map[string]fsm.Health{"none": {Type: fsm.AskNothing}, "command": {Command: []string{"ready"}}} {
 		t.Run(name, func(t *testing.T) {
-			asked(t, h, func(c *cluster) {
-				c.net.container("b:8001").behave(true, false)
+			withHealthCheck(t, h, func(c *fakeCluster) {
+				c.net.container("b:8001").setFaults(true, false)
 				gens := c.generations()
-				c.always(20*time.Second, "it is not asked by HTTP", c.sameGenerations(gens))
+				c.holdsFor(20*time.Second, "it is not asked by HTTP", c.sameGenerations(gens))
 				c.net.stop("b:8001")
-				c.set(func() { c.gossip["b"], c.silent["b"] = "dead", true })
-				c.within(10*time.Second, "made elsewhere", func(v *fsm.State) bool {
+				c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
+				c.waitUntil(10*time.Second, "made elsewhere", func(v *fsm.State) bool {
 					r, _ := v.Container("acts", 2)
 					return r.Node != "b" && r.Status
 				})
@@ -90,66 +90,66 @@ func TestUnasked(t *testing.T) {
 	}
 }
 
-// TestInterval is for containers that are well.
-func TestInterval(t *testing.T) {
-	asked(t, fsm.Health{Interval: fsm.Duration(30 * time.Second)}, func(c *cluster) {
+// TestHealthIntervalAppliesOnlyToHealthyContainers is for containers that are well.
+func TestHealthIntervalAppliesOnlyToHealthyContainers(t *testing.T) {
+	withHealthCheck(t, fsm.Health{Interval: fsm.Duration(30 * time.Second)}, func(c *fakeCluster) {
 		<-time.After(time.Minute) // of the bubble
-		before := c.net.probed("b:8001")
+		before := c.net.probeCount("b:8001")
 		<-time.After(5 * time.Minute)
-		if n := c.net.probed("b:8001") - before; n < 9 || n > 11 {
+		if n := c.net.probeCount("b:8001") - before; n < 9 || n > 11 {
 			t.Errorf("%d questions in 5 minutes", n)
 		}
-		c.net.container("b:8001").behave(false, true)
-		c.within(35*time.Second, "it hangs: out of rotation within seconds of the question", healthyRows(2))
-		c.net.container("b:8001").behave(false, false)
-		took := c.within(3*time.Second, "back", healthyRows(3))
-		if r := row(t, c, 2); r.Generation != 1 || took > 1100*time.Millisecond {
+		c.net.container("b:8001").setFaults(false, true)
+		c.waitUntil(35*time.Second, "it hangs: out of rotation within seconds of the question", healthyRows(2))
+		c.net.container("b:8001").setFaults(false, false)
+		took := c.waitUntil(3*time.Second, "back", healthyRows(3))
+		if r := mustRow(t, c, 2); r.Generation != 1 || took > 1100*time.Millisecond {
 			t.Errorf("after %s: %+v", took, r)
 		}
 	})
 }
 
-// TestIntervalAndADeafLeader: it asks all others before it blames a container for silence.
-func TestIntervalAndADeafLeader(t *testing.T) {
-	asked(t, fsm.Health{Interval: fsm.Duration(30 * time.Second), Silence: fsm.Duration(time.Second)}, func(c *cluster) {
+// TestPartitionedLeaderProbesAllBeforeRestarting: it asks all others before it blames a container for silence.
+func TestPartitionedLeaderProbesAllBeforeRestarting(t *testing.T) {
+	withHealthCheck(t, fsm.Health{Interval: fsm.Duration(30 * time.Second), Silence: fsm.Duration(time.Second)}, func(c *fakeCluster) {
 		<-time.After(time.Minute) // of the bubble
 		gens := c.generations()
 		for _, r := range c.View().Rows("acts") {
 			if r.Node != "a" {
-				c.cut(r, true)
+				c.cutLeaderLink(r, true)
 			}
 		}
-		c.always(2*time.Minute, "left alone", func(v *fsm.State) bool { return c.sameGenerations(gens)(v) && healthyRows(3)(v) })
+		c.holdsFor(2*time.Minute, "left alone", func(v *fsm.State) bool { return c.sameGenerations(gens)(v) && healthyRows(3)(v) })
 	})
 }
 
-// TestRollOutWithoutAHealthPath: any application runs without a word about health, and none takes
+// TestRolloutWithDefaultHealthPath: any application runs without a word about health, and none takes
 // the place of one that had the path.
-func TestRollOutWithoutAHealthPath(t *testing.T) {
+func TestRolloutWithDefaultHealthPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b")
-		defer c.owners("a", "b")()
-		_, stop := c.lead("a")
+		c := newFakeCluster(t, "a", "b")
+		defer c.startDefaultWorkers("a", "b")()
+		_, stop := c.startLeader("a")
 		defer stop()
 		roll := func(image string) {
 			s := fsm.Spec{Name: "acts", Image: image, Scale: fsm.Scale{Min: 2}}.WithDefaults()
-			c.must(fsm.PutService{Spec: s})
+			c.mustPropose(fsm.PutService{Spec: s})
 		}
 		roll("site")
-		c.within(30*time.Second, "an application without the path", outcome(1, fsm.Good))
+		c.waitUntil(30*time.Second, "an application without the path", revisionIs(1, fsm.Good))
 		roll("photos")
-		c.within(2*time.Minute, "one that has it", keeps(t, 2, 3, outcome(2, fsm.Good)))
+		c.waitUntil(2*time.Minute, "one that has it", withRowBounds(t, 2, 3, revisionIs(2, fsm.Good)))
 		roll("wrong")
-		c.within(2*time.Minute, "one without it again", keeps(t, 2, 3, outcome(3, fsm.Failed)))
-		c.within(2*time.Minute, "back", keeps(t, 2, 3, settled(2, "photos")))
+		c.waitUntil(2*time.Minute, "one without it again", withRowBounds(t, 2, 3, revisionIs(3, fsm.Failed)))
+		c.waitUntil(2*time.Minute, "back", withRowBounds(t, 2, 3, allRunning(2, "photos")))
 		if !strings.Contains(c.dump(), "GET /api/v1/_health answered 404; is health.path right?") {
 			t.Error(c.dump())
 		}
 	})
 }
 
-// TestPathThatNobodyNamed: an application without it is well, and no version of one that has it.
-func TestPathThatNobodyNamed(t *testing.T) {
+// TestDefaultPath404IsHealthyUnlessOlderBuildHadIt: an application without it is well, and no version of one that has it.
+func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
 	unnamed := fsm.Spec{Name: "web", Image: "x"}.WithDefaults()
 	missing := &Unhealthy{Reason: "GET /api/v1/_health answered 404", responded: true, defaultPathMissing: true}
 	sv := fsm.Service{Name: "web", Spec: unnamed}

@@ -7,8 +7,8 @@ import (
 	"orch/fsm"
 )
 
-// labelled is a table of nodes by name, each with its labels.
-func labelled(sv fsm.Service, nodes ...string) *fsm.State {
+// stateWithLabels is a table of nodes by name, each with its labels.
+func stateWithLabels(sv fsm.Service, nodes ...string) *fsm.State {
 	v := &fsm.State{Level: fsm.NewestLevel, Services: []fsm.Service{sv}}
 	for _, text := range nodes {
 		id, labels, _ := strings.Cut(text, " ")
@@ -17,9 +17,9 @@ func labelled(sv fsm.Service, nodes ...string) *fsm.State {
 	return v
 }
 
-// TestWhereContainersGo: to nodes that have what is asked for, evenly over zones and then nodes, and
+// TestPlacementFollowsLabelsZonesAndLimits: to nodes that have what is asked for, evenly over zones and then nodes, and
 // no more to one than it may have.
-func TestWhereContainersGo(t *testing.T) {
+func TestPlacementFollowsLabelsZonesAndLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit  func(*fsm.Spec)
 		nodes []string
@@ -32,9 +32,9 @@ func TestWhereContainersGo(t *testing.T) {
 		"nowhere":                {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd"} }, []string{"a", "b disk=sdd"}, ""},
 		"at most so many a node": {func(s *fsm.Spec) { s.Scale.PerNode = 2 }, []string{"a", "b"}, "a b a b"},
 	} {
-		s := spec(1)
+		s := testSpec(1)
 		c.edit(&s)
-		p := newScheduler(labelled(fsm.Service{Name: "acts", Spec: s}, c.nodes...))
+		p := newScheduler(stateWithLabels(fsm.Service{Name: "acts", Spec: s}, c.nodes...))
 		var got []string
 		for range 6 {
 			if node, ok := p.pickNode("", "acts"); ok {
@@ -47,11 +47,11 @@ func TestWhereContainersGo(t *testing.T) {
 	}
 }
 
-// TestStandInMayBeOneMore than a node shall have, or nothing could be rolled out.
-func TestStandInMayBeOneMore(t *testing.T) {
-	s := spec(1)
+// TestStandInMayExceedPerNodeLimit than a node shall have, or nothing could be rolled out.
+func TestStandInMayExceedPerNodeLimit(t *testing.T) {
+	s := testSpec(1)
 	s.Scale.PerNode = 1
-	p := newScheduler(labelled(fsm.Service{Name: "acts", Spec: s}, "a"))
+	p := newScheduler(stateWithLabels(fsm.Service{Name: "acts", Spec: s}, "a"))
 	p.pickNode("", "acts")
 	if _, ok := p.pickNode("", "acts"); ok {
 		t.Error("a second one has a place")
@@ -64,18 +64,18 @@ func TestStandInMayBeOneMore(t *testing.T) {
 // TestLabelsMoveContainers to where they belong, but for those with data, and not before there is
 // such a place.
 func TestLabelsMoveContainers(t *testing.T) {
-	s := spec(1)
+	s := testSpec(1)
 	s.Nodes = map[string]string{"disk": "ssd"}
 	sv := fsm.Service{Name: "acts", Spec: s}
 	row := fsm.Container{Service: "acts", Number: 1, Node: "a"}
-	for want, v := range map[bool]*fsm.State{true: labelled(sv, "a", "b disk=ssd"), false: labelled(sv, "a", "b")} {
+	for want, v := range map[bool]*fsm.State{true: stateWithLabels(sv, "a", "b disk=ssd"), false: stateWithLabels(sv, "a", "b")} {
 		if got := violatesLabels(v, sv, row); got != want {
 			t.Errorf("with %+v: %t", v.Nodes, got)
 		}
 	}
 	row.Port, row.Generation, row.Status, row.Proven, row.Desired, row.Observed = 8000, 1, true, true, fsm.Running, fsm.Running
 	for want, nodes := range map[int][]string{1: {"a", "b disk=ssd"}, 0: {"a", "b"}} {
-		v := labelled(fsm.Service{Name: "acts", Spec: s, Decision: fsm.Decision{Desired: 1}, Revisions: []fsm.Revision{{Number: 1, Spec: s, Outcome: fsm.Good}}}, nodes...)
+		v := stateWithLabels(fsm.Service{Name: "acts", Spec: s, Decision: fsm.Decision{Desired: 1}, Revisions: []fsm.Revision{{Number: 1, Spec: s, Outcome: fsm.Good}}}, nodes...)
 		v.Containers = []fsm.Container{row}
 		if plan := planRows(v, 1_000_000); len(plan) != want || want == 1 && plan[0].Command.(fsm.Place).Node != "b" {
 			t.Errorf("with %v: %+v", nodes, plan)
@@ -85,7 +85,7 @@ func TestLabelsMoveContainers(t *testing.T) {
 		t.Errorf("it waits, and says %s", why)
 	}
 	sv.Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
-	if violatesLabels(labelled(sv, "a", "b disk=ssd"), sv, row) {
+	if violatesLabels(stateWithLabels(sv, "a", "b disk=ssd"), sv, row) {
 		t.Error("a container leaves its data")
 	}
 }

@@ -9,18 +9,18 @@ import (
 )
 
 func TestNodeLeavesOnlyAfterItsOldCopyIsSetAside(t *testing.T) {
-	w := newDataWorld(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
-	w.until("it runs", w.settled)
+	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w.runUntil("it runs", w.settled)
 	source := w.s.Volumes[0].Node
 	report := func(node string, found ...fsm.FoundDirectory) {
-		w.try(fsm.ReportVolumes{Node: node, Seen: w.s.Applied, Directories: found})
+		w.tryApply(fsm.ReportVolumes{Node: node, Seen: w.s.Applied, Directories: found})
 	}
 	leaves := func() bool {
 		return slices.ContainsFunc(planVoters(w.s, nil, nil, Config{Now: func() int64 { return w.now }}), func(c membershipChange) bool { return c.kind == markLeft })
 	}
 	report(source, fsm.FoundDirectory{Key: "db", Epoch: w.s.Volumes[0].Epoch})
 	w.setStatus(source, fsm.NodeDraining)
-	w.until("the volume has moved", w.settled)
+	w.runUntil("the volume has moved", w.settled)
 	if leaves() {
 		t.Fatal("the node leaves before the new owner has confirmed the data")
 	}

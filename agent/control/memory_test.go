@@ -12,70 +12,70 @@ import (
 )
 
 // sizedModel has nodes a, b and c with so much memory, in MiB.
-func sizedModel(t rapid.TB, memory ...int64) *model {
-	m := newModel(t)
+func sizedModel(t rapid.TB, memory ...int64) *planModel {
+	m := newPlanModel(t)
 	for i, mib := range memory {
-		m.try(fsm.ReportMemory{Node: dataNodes[i], MemoryMiB: mib})
+		m.tryApply(fsm.ReportMemory{Node: dataNodes[i], MemoryMiB: mib})
 	}
 	return m
 }
 
-func limited(name string, containers int, mib int64) fsm.Spec {
+func specWithMemory(name string, containers int, mib int64) fsm.Spec {
 	s := dataSpec(name, "", containers)
 	s.Resources.MemoryMiB = mib
 	return s
 }
 
-func TestPlacementPrefersNodesWithRoom(t *testing.T) {
+func TestPlacementPrefersNodesWithFreeMemory(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes []int64
 		spec  fsm.Spec
 		want  string
 	}{
-		"only one node is large enough": {[]int64{1000, 1000, 8000}, limited("web", 3, 2000), "c c c"},
-		"small nodes take what fits":    {[]int64{1000, 1000, 8000}, limited("web", 6, 600), "a b c c c c"},
-		"full rather than too small":    {[]int64{1000, 1000, 3000}, limited("web", 2, 2000), "c c"},
-		"no node is large enough":       {[]int64{1000, 1000, 1000}, limited("web", 3, 2000), "a b c"},
-		"unknown memory is room":        {[]int64{1000, 1000}, limited("web", 1, 2000), "c"},
+		"only one node is large enough": {[]int64{1000, 1000, 8000}, specWithMemory("web", 3, 2000), "c c c"},
+		"small nodes take what fits":    {[]int64{1000, 1000, 8000}, specWithMemory("web", 6, 600), "a b c c c c"},
+		"full rather than too small":    {[]int64{1000, 1000, 3000}, specWithMemory("web", 2, 2000), "c c"},
+		"no node is large enough":       {[]int64{1000, 1000, 1000}, specWithMemory("web", 3, 2000), "a b c"},
+		"unknown memory is room":        {[]int64{1000, 1000}, specWithMemory("web", 1, 2000), "c"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := sizedModel(t, c.nodes...)
-			m.apply(c.spec)
+			m.putServices(c.spec)
 			m.wantNodes("web", c.want)
-			m.run(time.Minute, m.unchanged())
+			m.run(time.Minute, m.checkUnchanged())
 		})
 	}
 }
 
 func TestDrainedContainerGoesWhereItsStandInIs(t *testing.T) {
 	m := sizedModel(t, 3000, 1000, 3000)
-	m.apply(limited("web", 1, 2000), limited("other", 1, 900))
-	m.try(fsm.DrainNode{ID: "a", Deadline: m.now + 600_000})
-	m.run(time.Minute, m.serving("web", 1))
+	m.putServices(specWithMemory("web", 1, 2000), specWithMemory("other", 1, 900))
+	m.tryApply(fsm.DrainNode{ID: "a", Deadline: m.now + 600_000})
+	m.run(time.Minute, m.checkServing("web", 1))
 	m.wantNodes("web", "c")
 }
 
-func TestRaisedLimitMovesAContainerToANodeWithRoom(t *testing.T) {
+func TestRaisedLimitMovesContainerToNodeWithFreeMemory(t *testing.T) {
 	m := sizedModel(t, 1000, 1000, 4000)
-	m.apply(limited("web", 1, 500))
+	m.putServices(specWithMemory("web", 1, 500))
 	m.wantNodes("web", "a")
-	m.apply(limited("web", 1, 2000))
+	m.putServices(specWithMemory("web", 1, 2000))
 	m.wantNodes("web", "c")
 }
 
 func TestReportedMemoryMovesNoRunningContainer(t *testing.T) {
-	m := newModel(t, limited("web", 3, 2000))
+	m := newPlanModel(t, specWithMemory("web", 3, 2000))
 	for i, mib := range []int64{1000, 1000, 8000} {
-		m.try(fsm.ReportMemory{Node: dataNodes[i], MemoryMiB: mib})
+		m.tryApply(fsm.ReportMemory{Node: dataNodes[i], MemoryMiB: mib})
 	}
-	m.run(time.Minute, m.unchanged())
+	m.run(time.Minute, m.checkUnchanged())
 }
 
 func TestOvercommittedNodesAreStillRebalanced(t *testing.T) {
 	m := sizedModel(t, 500, 500, 500)
-	m.try(fsm.DrainNode{ID: "c", Deadline: m.now + 1})
-	m.apply(dataSpec("web", "", 9))
-	m.try(fsm.DrainNode{ID: "c"})
+	m.tryApply(fsm.DrainNode{ID: "c", Deadline: m.now + 1})
+	m.putServices(dataSpec("web", "", 9))
+	m.tryApply(fsm.DrainNode{ID: "c"})
 	m.run(2 * time.Minute)
 	m.wantNodes("web", "a a a b b b c c c")
 }
@@ -85,19 +85,19 @@ func TestRebalancingWithMemorySettles(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := sizedModel(t, rapid.SliceOfN(rapid.SampledFrom([]int64{500, 1000, 4000}), 3, 3).Draw(t, "nodes")...)
 		late := rapid.SampledFrom(dataNodes).Draw(t, "drained at first")
-		m.try(fsm.DrainNode{ID: late, Deadline: m.now + 1})
+		m.tryApply(fsm.DrainNode{ID: late, Deadline: m.now + 1})
 		containers := 0
 		for i := range rapid.IntRange(1, 2).Draw(t, "services") {
-			spec := limited(fmt.Sprint("s", i), rapid.IntRange(1, 4).Draw(t, "containers"), rapid.SampledFrom([]int64{100, 450, 900, 3000}).Draw(t, "limit"))
-			m.try(fsm.PutService{Spec: spec})
+			spec := specWithMemory(fmt.Sprint("s", i), rapid.IntRange(1, 4).Draw(t, "containers"), rapid.SampledFrom([]int64{100, 450, 900, 3000}).Draw(t, "limit"))
+			m.tryApply(fsm.PutService{Spec: spec})
 			containers += spec.Scale.Min
 		}
 		m.run(15 * time.Second)
 		overcommitted := func() bool { return strings.Contains(fmt.Sprint(MemoryNotes(m.s)), "add up to more") }
 		before := overcommitted()
-		m.try(fsm.DrainNode{ID: late})
+		m.tryApply(fsm.DrainNode{ID: late})
 		m.run(100 * time.Second)
-		m.run(20*time.Second, m.unchanged())
+		m.run(20*time.Second, m.checkUnchanged())
 		if countHealthy(m.s.Containers) != containers || overcommitted() && !before {
 			t.Fatalf("containers = %+v, notes = %q; want %d healthy and no new overcommitment", m.s.Containers, MemoryNotes(m.s), containers)
 		}
@@ -112,14 +112,14 @@ func TestMemoryNotes(t *testing.T) {
 		spec  fsm.Spec
 		want  []string
 	}{
-		"room to spare":          {[]int64{4000, 4000, 4000}, limited("web", 3, 2000), nil},
-		"no room for a failover": {[]int64{3000, 3000, 3000}, limited("web", 3, 2000), []string{"a (web), b (web), c (web) if that node is lost"}},
-		"one large node":         {[]int64{1000, 1000, 3000}, limited("web", 2, 2000), []string{"on c (4000 of 3000 MiB)", "c (web) if that node is lost"}},
+		"room to spare":          {[]int64{4000, 4000, 4000}, specWithMemory("web", 3, 2000), nil},
+		"no room for a failover": {[]int64{3000, 3000, 3000}, specWithMemory("web", 3, 2000), []string{"a (web), b (web), c (web) if that node is lost"}},
+		"one large node":         {[]int64{1000, 1000, 3000}, specWithMemory("web", 2, 2000), []string{"on c (4000 of 3000 MiB)", "c (web) if that node is lost"}},
 		"it waits for its data":  {[]int64{4000, 1000, 1000}, withData, nil},
 		"default limits":         {[]int64{500, 500, 500}, dataSpec("web", "", 9), nil},
 	} {
 		m := sizedModel(t, c.nodes...)
-		m.apply(c.spec)
+		m.putServices(c.spec)
 		notes := MemoryNotes(m.s)
 		if len(notes) != len(c.want) {
 			t.Fatalf("%s: notes = %q, want %q", name, notes, c.want)

@@ -10,34 +10,34 @@ import (
 	"orch/fsm"
 )
 
-func status(id string, want fsm.NodeStatus) func(*fsm.State) bool {
+func nodeHasStatus(id string, want fsm.NodeStatus) func(*fsm.State) bool {
 	return func(v *fsm.State) bool { n, _ := v.Node(id); return n.Status == want }
 }
 
 // A machine is lost: gossip and its API agree, its containers do not answer.
-func TestLostNode(t *testing.T) {
-	three(t, 6, func(c *cluster, _ *Control) {
-		c.set(func() { c.gossip["b"] = "dead" })
-		c.always(5*time.Second, "gossip alone kills nobody", func(v *fsm.State) bool {
+func TestContainersOfLostNodeAreRescheduled(t *testing.T) {
+	withThreeNodes(t, 6, func(c *fakeCluster, _ *Control) {
+		c.locked(func() { c.gossip["b"] = "dead" })
+		c.holdsFor(5*time.Second, "gossip alone kills nobody", func(v *fsm.State) bool {
 			n, _ := v.Node("b")
 			return n.Status != fsm.NodeDead && c.sameGenerations(map[int]uint64{1: 1, 2: 1, 3: 1, 4: 1, 5: 1, 6: 1})(v)
 		})
 		var lost []fsm.Container
 		for _, r := range c.View().RowsOn("b") {
 			lost = append(lost, r)
-			c.net.set(func() { c.net.cut[address(r)] = true })
-			c.net.stop(address(r))
+			c.net.locked(func() { c.net.cut[rowAddr(r)] = true })
+			c.net.stop(rowAddr(r))
 		}
-		c.set(func() { c.silent["b"] = true })
-		c.within(1500*time.Millisecond, "dead", status("b", fsm.NodeDead))
-		took := c.within(2*time.Second, "its rows run elsewhere", func(v *fsm.State) bool {
+		c.locked(func() { c.apiDown["b"] = true })
+		c.waitUntil(1500*time.Millisecond, "dead", nodeHasStatus("b", fsm.NodeDead))
+		took := c.waitUntil(2*time.Second, "its rows run elsewhere", func(v *fsm.State) bool {
 			return len(v.RowsOn("b")) == 0 && healthyRows(6)(v)
 		})
 		if took > 200*time.Millisecond {
 			t.Errorf("took %s from the node's death, of which the start is 100ms", took)
 		}
 		for _, old := range lost {
-			r := row(t, c, old.Number)
+			r := mustRow(t, c, old.Number)
 			if r.Node == "b" || r.Port != old.Port || r.Generation != 2 {
 				t.Errorf("before %+v\nafter %+v", old, r)
 			}
@@ -45,10 +45,10 @@ func TestLostNode(t *testing.T) {
 		if a, cc := len(c.View().RowsOn("a")), len(c.View().RowsOn("c")); a != 3 || cc != 3 {
 			t.Errorf("a has %d rows, c %d", a, cc)
 		}
-		c.set(func() { c.gossip["b"] = "alive" })
-		c.always(5*time.Second, "gossip alone revives nobody", status("b", fsm.NodeDead))
-		c.set(func() { c.silent["b"] = false })
-		c.within(1500*time.Millisecond, "back", status("b", fsm.NodeAlive))
+		c.locked(func() { c.gossip["b"] = "alive" })
+		c.holdsFor(5*time.Second, "gossip alone revives nobody", nodeHasStatus("b", fsm.NodeDead))
+		c.locked(func() { c.apiDown["b"] = false })
+		c.waitUntil(1500*time.Millisecond, "back", nodeHasStatus("b", fsm.NodeAlive))
 		if got := c.memberChanges(); len(got) != 0 {
 			t.Errorf("it has kept its vote? %v", got)
 		}
@@ -56,99 +56,99 @@ func TestLostNode(t *testing.T) {
 }
 
 // A daemon is lost: its containers outlive it and serve on.
-func TestLostDaemon(t *testing.T) {
-	three(t, 6, func(c *cluster, _ *Control) {
+func TestContainersKeepServingWhenDaemonDies(t *testing.T) {
+	withThreeNodes(t, 6, func(c *fakeCluster, _ *Control) {
 		gens := c.generations()
-		c.set(func() { c.gossip["b"], c.silent["b"] = "dead", true })
-		c.within(1500*time.Millisecond, "dead", status("b", fsm.NodeDead))
-		c.always(time.Minute, "its containers serve on", func(v *fsm.State) bool {
+		c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
+		c.waitUntil(1500*time.Millisecond, "dead", nodeHasStatus("b", fsm.NodeDead))
+		c.holdsFor(time.Minute, "its containers serve on", func(v *fsm.State) bool {
 			return healthyRows(6)(v) && c.sameGenerations(gens)(v)
 		})
 		r := c.View().RowsOn("b")[0]
-		c.net.container(address(r)).behave(true, false)
-		c.within(2*time.Second, "one that fails is made elsewhere", func(*fsm.State) bool {
-			now := row(t, c, r.Number)
+		c.net.container(rowAddr(r)).setFaults(true, false)
+		c.waitUntil(2*time.Second, "one that fails is made elsewhere", func(*fsm.State) bool {
+			now := mustRow(t, c, r.Number)
 			return now.Node != "b" && now.Status
 		})
-		c.must(fsm.ScaleByHand{Service: "acts", Count: 1})
-		c.within(time.Second, "the others go without their node's word", func(v *fsm.State) bool { return len(v.Rows("acts")) == 1 })
+		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 1})
+		c.waitUntil(time.Second, "the others go without their node's word", func(v *fsm.State) bool { return len(v.Rows("acts")) == 1 })
 	})
 }
 
-// TestNewNodeGetsItsVoteWhenStable: not before it has caught up, and has gone on to
+// TestNewNodeIsPromotedWhenStable: not before it has caught up, and has gone on to
 // keep up without a break.
-func TestNewNodeGetsItsVoteWhenStable(t *testing.T) {
+func TestNewNodeIsPromotedWhenStable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a")
-		_, stop := c.lead("a")
+		c := newFakeCluster(t, "a")
+		_, stop := c.startLeader("a")
 		defer stop()
-		c.set(func() { c.behind["b"] = 50 })
+		c.locked(func() { c.lag["b"] = 50 })
 		for range 60 {
-			c.must(fsm.Note{What: "test"})
+			c.mustPropose(fsm.Note{What: "test"})
 		}
 		c.join("b")
-		c.within(time.Second, "a non-voter", func(*fsm.State) bool { return slices.Contains(c.memberChanges(), "nonvoter b") })
-		c.always(10*time.Second, "not caught up", func(*fsm.State) bool { return len(c.memberChanges()) == 1 })
-		c.set(func() { c.behind["b"] = 0 })
-		c.always(1800*time.Millisecond, "not for long enough", func(*fsm.State) bool { return len(c.memberChanges()) == 1 })
-		c.set(func() { c.unheard["b"] = true })
-		c.always(300*time.Millisecond, "a heartbeat is lost", func(*fsm.State) bool { return len(c.memberChanges()) == 1 })
-		c.set(func() { c.unheard["b"] = false })
-		took := c.within(3*time.Second, "a voter", func(*fsm.State) bool { return slices.Contains(c.memberChanges(), "voter b") })
+		c.waitUntil(time.Second, "a non-voter", func(*fsm.State) bool { return slices.Contains(c.memberChanges(), "nonvoter b") })
+		c.holdsFor(10*time.Second, "not caught up", func(*fsm.State) bool { return len(c.memberChanges()) == 1 })
+		c.locked(func() { c.lag["b"] = 0 })
+		c.holdsFor(1800*time.Millisecond, "not for long enough", func(*fsm.State) bool { return len(c.memberChanges()) == 1 })
+		c.locked(func() { c.heartbeatLost["b"] = true })
+		c.holdsFor(300*time.Millisecond, "a heartbeat is lost", func(*fsm.State) bool { return len(c.memberChanges()) == 1 })
+		c.locked(func() { c.heartbeatLost["b"] = false })
+		took := c.waitUntil(3*time.Second, "a voter", func(*fsm.State) bool { return slices.Contains(c.memberChanges(), "voter b") })
 		if took < defaultStableTime {
 			t.Errorf("it had its vote %s after the break", took)
 		}
-		c.always(10*time.Second, "and that is all", func(*fsm.State) bool { return len(c.memberChanges()) == 2 })
+		c.holdsFor(10*time.Second, "and that is all", func(*fsm.State) bool { return len(c.memberChanges()) == 2 })
 	})
 }
 
-// TestNoVoteIsTakenFromTheQuorum: one that is alive, and can not acknowledge, is none of
+// TestVoterIsNotRemovedWithoutHealthyMajority: one that is alive, and can not acknowledge, is none of
 // the majority that remains.
-func TestNoVoteIsTakenFromTheQuorum(t *testing.T) {
-	for name, fault := range map[string]func(c *cluster, is bool){
-		"its disk is full":                 func(c *cluster, is bool) { c.fenced["c"] = is },
-		"its API does not answer":          func(c *cluster, is bool) { c.silent["c"] = is },
-		"heartbeats do not reach it":       func(c *cluster, is bool) { c.unheard["c"] = is },
-		"it says that none reaches it":     func(c *cluster, is bool) { c.deaf["c"] = is },
-		"what it has applied stands still": func(c *cluster, is bool) { c.behind["c"] = map[bool]uint64{true: 4}[is] },
+func TestVoterIsNotRemovedWithoutHealthyMajority(t *testing.T) {
+	for name, fault := range map[string]func(c *fakeCluster, is bool){
+		"its disk is full":                 func(c *fakeCluster, is bool) { c.fenced["c"] = is },
+		"its API does not answer":          func(c *fakeCluster, is bool) { c.apiDown["c"] = is },
+		"heartbeats do not reach it":       func(c *fakeCluster, is bool) { c.heartbeatLost["c"] = is },
+		"it says that none reaches it":     func(c *fakeCluster, is bool) { c.noLeader["c"] = is },
+		"what it has applied stands still": func(c *fakeCluster, is bool) { c.lag["c"] = map[bool]uint64{true: 4}[is] },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, "a", "b", "c")
-				c.set(func() { fault(c, true) })
-				_, stop := c.lead("a")
+				c := newFakeCluster(t, "a", "b", "c")
+				c.locked(func() { fault(c, true) })
+				_, stop := c.startLeader("a")
 				defer stop()
 				b, _ := c.View().Node("b")
-				c.must(fsm.SetNodeStatus{ID: "b", Seen: b.Index, Status: fsm.NodeDraining, Reason: "it was told to leave"})
-				c.always(time.Minute, "its vote is needed", func(*fsm.State) bool { return len(c.memberChanges()) == 0 })
-				c.set(func() { fault(c, false) })
-				c.within(3*time.Second, "it has left", status("b", fsm.NodeLeft))
+				c.mustPropose(fsm.SetNodeStatus{ID: "b", Seen: b.Index, Status: fsm.NodeDraining, Reason: "it was told to leave"})
+				c.holdsFor(time.Minute, "its vote is needed", func(*fsm.State) bool { return len(c.memberChanges()) == 0 })
+				c.locked(func() { fault(c, false) })
+				c.waitUntil(3*time.Second, "it has left", nodeHasStatus("b", fsm.NodeLeft))
 			})
 		})
 	}
 }
 
-// TestLeadershipGoesToWhoCanLead: to a fit voter, the newest first, and to another one
+// TestLeadershipTransfersToHealthyVoter: to a fit voter, the newest first, and to another one
 // where that fails.
-func TestLeadershipGoesToWhoCanLead(t *testing.T) {
+func TestLeadershipTransfersToHealthyVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b", "c", "d", "e")
-		c.set(func() {
-			c.fenced["b"], c.unheard["c"], c.refuses["transfer d"] = true, true, true
+		c := newFakeCluster(t, "a", "b", "c", "d", "e")
+		c.locked(func() {
+			c.fenced["b"], c.heartbeatLost["c"], c.failChange["transfer d"] = true, true, true
 		})
-		_, stop := c.lead("a")
+		_, stop := c.startLeader("a")
 		defer stop()
 		a, _ := c.View().Node("a")
-		c.must(fsm.SetNodeStatus{ID: "a", Seen: a.Index, Status: fsm.NodeDraining, Reason: "it was told to leave"})
-		c.within(2*time.Second, "handed over", func(*fsm.State) bool { return len(c.memberChanges()) > 0 })
+		c.mustPropose(fsm.SetNodeStatus{ID: "a", Seen: a.Index, Status: fsm.NodeDraining, Reason: "it was told to leave"})
+		c.waitUntil(2*time.Second, "handed over", func(*fsm.State) bool { return len(c.memberChanges()) > 0 })
 		if got := c.memberChanges()[0]; got != "transfer e" {
 			t.Errorf("%s", got)
 		}
 	})
 }
 
-// TestHeirs: the one with the newest state first.
-func TestHeirs(t *testing.T) {
+// TestTransferPrefersMostUpToDateVoter: the one with the newest state first.
+func TestTransferPrefersMostUpToDateVoter(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeAlive}, {ID: "d", Status: fsm.NodeSuspect}}}
 	list := []Voter{{"a", "", true}, {"b", "", true}, {"c", "", true}, {"d", "", true}}
 	fit := map[string]memberHealth{"b": {Fit: true, Applied: 7}, "c": {Fit: true, Applied: 9}, "d": {Fit: true, Applied: 9}}
@@ -161,81 +161,81 @@ func TestHeirs(t *testing.T) {
 	}
 }
 
-// TestNewNameAtAnOldAddress: a machine that was lost is set up anew under another name.
-func TestNewNameAtAnOldAddress(t *testing.T) {
+// TestNewNodeTakesAddressOfDeadNode: a machine that was lost is set up anew under another name.
+func TestNewNodeTakesAddressOfDeadNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b", "c", "z")
-		c.set(func() { c.refuses["nonvoter z"] = true; delete(c.voters, "z") }) // whatever the reason
-		_, stop := c.lead("a")
+		c := newFakeCluster(t, "a", "b", "c", "z")
+		c.locked(func() { c.failChange["nonvoter z"] = true; delete(c.voters, "z") }) // whatever the reason
+		_, stop := c.startLeader("a")
 		defer stop()
-		c.set(func() { c.gossip["c"], c.silent["c"] = "dead", true })
-		c.within(2*time.Second, "dead", status("c", fsm.NodeDead))
-		c.always(10*time.Second, "it keeps its vote", func(*fsm.State) bool { return len(c.memberChanges()) == 0 })
-		c.must(fsm.PutNode{Node: fsm.Node{ID: "b2", Addr: "c", APIAddr: "api-c", RaftAddr: "raft-c"}})
-		c.set(func() { c.gossip["b2"] = "alive" })
-		c.within(10*time.Second, "the new one has a vote", func(*fsm.State) bool { return slices.Contains(c.memberChanges(), "voter b2") })
+		c.locked(func() { c.gossip["c"], c.apiDown["c"] = "dead", true })
+		c.waitUntil(2*time.Second, "dead", nodeHasStatus("c", fsm.NodeDead))
+		c.holdsFor(10*time.Second, "it keeps its vote", func(*fsm.State) bool { return len(c.memberChanges()) == 0 })
+		c.mustPropose(fsm.PutNode{Node: fsm.Node{ID: "b2", Addr: "c", APIAddr: "api-c", RaftAddr: "raft-c"}})
+		c.locked(func() { c.gossip["b2"] = "alive" })
+		c.waitUntil(10*time.Second, "the new one has a vote", func(*fsm.State) bool { return slices.Contains(c.memberChanges(), "voter b2") })
 		if got := c.memberChanges(); !slices.Equal(got, []string{"remove c", "nonvoter b2", "voter b2"}) {
 			t.Errorf("%v", got)
 		}
 	})
 }
 
-// TestDeadForADay: a daemon that does not come back loses its vote.
-func TestDeadForADay(t *testing.T) {
-	rolling(t, 6, nil, func(c *cluster, stop func()) {
-		c.set(func() { c.gossip["b"], c.silent["b"] = "dead", true })
-		c.within(2*time.Second, "dead", status("b", fsm.NodeDead))
+// TestNodeDeadForADayIsRemoved: a daemon that does not come back loses its vote.
+func TestNodeDeadForADayIsRemoved(t *testing.T) {
+	withDeployedService(t, 6, nil, func(c *fakeCluster, stop func()) {
+		c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
+		c.waitUntil(2*time.Second, "dead", nodeHasStatus("b", fsm.NodeDead))
 		stop()
 		<-time.After(reapAfter - time.Minute) // of the bubble; a day of polling takes minutes
-		_, stop = c.lead("c")
+		_, stop = c.startLeader("c")
 		defer stop()
-		c.always(50*time.Second, "it may come back", keeps(t, 6, 7, status("b", fsm.NodeDead)))
-		c.within(time.Minute, "it is out", status("b", fsm.NodeLeft))
+		c.holdsFor(50*time.Second, "it may come back", withRowBounds(t, 6, 7, nodeHasStatus("b", fsm.NodeDead)))
+		c.waitUntil(time.Minute, "it is out", nodeHasStatus("b", fsm.NodeLeft))
 		if got := c.memberChanges(); !slices.Equal(got, []string{"remove b"}) {
 			t.Errorf("%v", got)
 		}
 	})
 }
 
-// TestLeaveOutlivesADeath: a daemon that is down while it leaves, whatever the reason,
+// TestLeaveResumesAfterNodeRestart: a daemon that is down while it leaves, whatever the reason,
 // is not taken for one that stays when it returns. What runs there is made elsewhere
 // meanwhile, and nothing of it comes back.
-func TestLeaveOutlivesADeath(t *testing.T) {
+func TestLeaveResumesAfterNodeRestart(t *testing.T) {
 	for name, containers := range map[string]bool{"its containers serve on": true, "its machine restarts": false} {
 		t.Run(name, func(t *testing.T) {
-			rolling(t, 6, nil, func(c *cluster, stop func()) {
-				c.set(func() { c.refuses["remove b"] = true }) // it is on its way for as long as that
+			withDeployedService(t, 6, nil, func(c *fakeCluster, stop func()) {
+				c.locked(func() { c.failChange["remove b"] = true }) // it is on its way for as long as that
 				b, _ := c.View().Node("b")
-				c.must(fsm.SetNodeStatus{ID: "b", Seen: b.Index, Status: fsm.NodeDraining, Reason: "it was told to leave"})
-				c.set(func() { c.gossip["b"], c.silent["b"] = "dead", true })
+				c.mustPropose(fsm.SetNodeStatus{ID: "b", Seen: b.Index, Status: fsm.NodeDraining, Reason: "it was told to leave"})
+				c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
 				if !containers {
 					for _, r := range c.View().RowsOn("b") {
-						c.net.stop(address(r))
+						c.net.stop(rowAddr(r))
 					}
 				}
-				c.within(2*time.Second, "dead", status("b", fsm.NodeDead))
-				if said := Upcoming(c.View(), stamp(), nil); !slices.ContainsFunc(said, func(p Pending) bool {
+				c.waitUntil(2*time.Second, "dead", nodeHasStatus("b", fsm.NodeDead))
+				if pending := Upcoming(c.View(), nowMillis(), nil); !slices.ContainsFunc(pending, func(p Pending) bool {
 					return p.What == "remove node b" && strings.Contains(p.Reason, "as soon as it returns")
 				}) {
-					t.Errorf("pending: %+v", said)
+					t.Errorf("pending: %+v", pending)
 				}
-				moved := func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && settled(6, "acts:1")(v) }
+				moved := func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && allRunning(6, "acts:1")(v) }
 				if containers {
-					moved = keeps(t, 6, 7, moved)
+					moved = withRowBounds(t, 6, 7, moved)
 				}
-				c.within(10*time.Second, "its rows are elsewhere", moved)
+				c.waitUntil(10*time.Second, "its rows are elsewhere", moved)
 				stop() // it is the table that remembers
-				_, stop = c.lead("c")
+				_, stop = c.startLeader("c")
 				defer stop()
-				c.always(time.Minute, "it is waited for", status("b", fsm.NodeDead))
-				c.set(func() { c.gossip["b"], c.silent["b"], c.refuses["remove b"] = "alive", false, false })
-				c.within(2*time.Second, "it goes on to leave, and has left", func(v *fsm.State) bool {
+				c.holdsFor(time.Minute, "it is waited for", nodeHasStatus("b", fsm.NodeDead))
+				c.locked(func() { c.gossip["b"], c.apiDown["b"], c.failChange["remove b"] = "alive", false, false })
+				c.waitUntil(2*time.Second, "it goes on to leave, and has left", func(v *fsm.State) bool {
 					if n, _ := v.Node("b"); n.Status == fsm.NodeAlive {
 						c.t.Fatal("it stays")
 					}
-					return status("b", fsm.NodeLeft)(v)
+					return nodeHasStatus("b", fsm.NodeLeft)(v)
 				})
-				c.always(time.Minute, "and nothing moves back", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && settled(6, "acts:1")(v) })
+				c.holdsFor(time.Minute, "and nothing moves back", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && allRunning(6, "acts:1")(v) })
 			})
 		})
 	}

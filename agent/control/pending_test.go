@@ -7,13 +7,13 @@ import (
 	"orch/fsm"
 )
 
-// TestWhatIsWaitedFor is named in status, with what to do.
-func TestWhatIsWaitedFor(t *testing.T) {
+// TestUpcomingNamesObstacleAndFix is named in status, with what to do.
+func TestUpcomingNamesObstacleAndFix(t *testing.T) {
 	const now = int64(1_000_000)
-	good := fsm.Revision{Number: 1, Build: 1, Spec: spec(1), Outcome: fsm.Good}
-	next := fsm.Revision{Number: 2, Build: 2, Spec: spec(1), Outcome: fsm.Rolling}
+	good := fsm.Revision{Number: 1, Build: 1, Spec: testSpec(1), Outcome: fsm.Good}
+	next := fsm.Revision{Number: 2, Build: 2, Spec: testSpec(1), Outcome: fsm.Rolling}
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Status: true, Desired: fsm.Running, Observed: fsm.Running, Build: 1}
-	rolling := []fsm.Service{{Name: "acts", Spec: spec(1), Revisions: []fsm.Revision{good, next}, Decision: fsm.Decision{Desired: 1}}}
+	rolling := []fsm.Service{{Name: "acts", Spec: testSpec(1), Revisions: []fsm.Revision{good, next}, Decision: fsm.Decision{Desired: 1}}}
 	full := func() (rows []fsm.Container) {
 		rows = append(rows, row)
 		for port := 8001; port <= fsm.MaxPort; port++ {
@@ -47,9 +47,9 @@ func TestWhatIsWaitedFor(t *testing.T) {
 	}
 }
 
-// TestNothingIsCountedDownThatCannotBe: no vote is taken without a majority that can
+// TestUpcomingHasNoDueTimeWithoutQuorum: no vote is taken without a majority that can
 // acknowledge, and without a leader nothing happens at all.
-func TestNothingIsCountedDownThatCannotBe(t *testing.T) {
+func TestUpcomingHasNoDueTimeWithoutQuorum(t *testing.T) {
 	const now = int64(1_000_000)
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeDead, Since: now}}}
 	if p := Upcoming(v, now, nil); len(p) != 1 || p[0].DueMS != reapAfter.Milliseconds() {

@@ -10,8 +10,8 @@ import (
 	"orch/fsm"
 )
 
-// world is a random state of the table, made by commands alone.
-type world struct {
+// randomState is a random state of the table, made by commands alone.
+type randomState struct {
 	t     *rapid.T
 	s     *fsm.State
 	now   int64
@@ -19,7 +19,7 @@ type world struct {
 }
 
 // apply one command; the answer is its refusal.
-func (w *world) apply(c fsm.Command) error {
+func (w *randomState) apply(c fsm.Command) error {
 	w.index++
 	next, _, err := fsm.Apply(w.s, w.index, 1, w.now, c)
 	w.s = next
@@ -29,8 +29,8 @@ func (w *world) apply(c fsm.Command) error {
 	return err
 }
 
-func newWorld(t *rapid.T) *world {
-	w := &world{t: t, s: &fsm.State{}, now: 1e12}
+func newRandomState(t *rapid.T) *randomState {
+	w := &randomState{t: t, s: &fsm.State{}, now: 1e12}
 	_ = w.apply(fsm.InitCluster{ClusterID: "c1", Level: rapid.SampledFrom([]int{0, 2, fsm.NewestLevel}).Draw(t, "level")})
 	for _, id := range []string{"a", "b", "c"} {
 		_ = w.apply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
@@ -54,7 +54,7 @@ func newWorld(t *rapid.T) *world {
 }
 
 // step is one thing that happens: an operator's, an owner's or a leader's.
-func (w *world) step() {
+func (w *randomState) step() {
 	t := w.t
 	service := fmt.Sprint("s", rapid.IntRange(0, 1).Draw(t, "service"))
 	switch rapid.IntRange(0, 9).Draw(t, "what") {
@@ -71,20 +71,20 @@ func (w *world) step() {
 			_ = w.apply(fsm.RemoveService{Name: service})
 		}
 	case 4, 5:
-		w.observe()
+		w.randomObserve()
 	case 6:
-		w.release(service)
+		w.randomRelease(service)
 	default:
 		plan := append(append(planScale(w.s, w.now), planRollout(w.s, w.now)...), planRows(w.s, w.now)...)
 		plan = append(plan, planTasks(w.s, w.now)...)
-		for _, a := range append(plan, planHealth(w.s, w.observations(), w.now, 0)...) {
+		for _, a := range append(plan, planHealth(w.s, w.randomProbeStates(), w.now, 0)...) {
 			_ = w.apply(a.Command) // of three plans of one view, some are out of date
 		}
 	}
 }
 
-// release puts another version, goes back to one, or drains a node.
-func (w *world) release(service string) {
+// randomRelease puts another version, goes back to one, or drains a node.
+func (w *randomState) randomRelease(service string) {
 	sv, ok := w.s.Service(service)
 	if !ok {
 		return
@@ -108,7 +108,7 @@ func (w *world) release(service string) {
 	}
 }
 
-func (w *world) observe() {
+func (w *randomState) randomObserve() {
 	for _, sv := range w.s.Services {
 		if sv.Task.Phase == fsm.Running {
 			end := fsm.EndTask{Service: sv.Name, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Node: sv.Task.Node, Good: rapid.IntRange(0, 3).Draw(w.t, "task") > 0}
@@ -125,7 +125,7 @@ func (w *world) observe() {
 	}
 }
 
-func (w *world) observations() map[rowKey]probeState {
+func (w *randomState) randomProbeStates() map[rowKey]probeState {
 	seen := map[rowKey]probeState{}
 	for _, r := range w.s.Containers {
 		if r.Observed != fsm.Running {
@@ -144,7 +144,7 @@ func (w *world) observations() map[rowKey]probeState {
 	return seen
 }
 
-func (w *world) reports() map[string]Report {
+func (w *randomState) randomReports() map[string]Report {
 	out := map[string]Report{}
 	for _, n := range w.s.Nodes {
 		if rapid.Bool().Draw(w.t, "answers") {
@@ -154,7 +154,7 @@ func (w *world) reports() map[string]Report {
 	return out
 }
 
-func (w *world) sightings() map[string]nodeObservation {
+func (w *randomState) randomNodeObservations() map[string]nodeObservation {
 	out := map[string]nodeObservation{}
 	for _, n := range w.s.Nodes {
 		out[n.ID] = nodeObservation{
@@ -171,10 +171,10 @@ func (w *world) sightings() map[string]nodeObservation {
 // fails while it is healthy takes two passes when it has to wait: out of rotation,
 // then the back-off; so does a roll-out that goes back before any row has begun anew: back,
 // then good again.
-func TestPlansAreDoneWhenDone(t *testing.T) {
+func TestPlansAreBoundedAndReachFixedPoint(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
-		seen, reports, sightings := w.observations(), w.reports(), w.sightings()
+		w := newRandomState(t)
+		seen, reports, nodes := w.randomProbeStates(), w.randomReports(), w.randomNodeObservations()
 		for _, p := range []struct {
 			name   string
 			passes int
@@ -186,7 +186,7 @@ func TestPlansAreDoneWhenDone(t *testing.T) {
 			{"rows", 1, func() []Action { return planRows(w.s, w.now) }},
 			{"drain", 1, func() []Action { return planDrain(w.s, reports, w.now) }},
 			{"tasks", 1, func() []Action { return planTasks(w.s, w.now) }},
-			{"nodes", 1, func() []Action { return planNodes(w.s, "a", sightings) }},
+			{"nodes", 1, func() []Action { return planNodes(w.s, "a", nodes) }},
 		} {
 			for pass := 0; ; pass++ {
 				plan := p.make()
@@ -214,9 +214,9 @@ func TestPlansAreDoneWhenDone(t *testing.T) {
 
 // Without new faults the plans lead every service to its number of rows that are
 // to be running, whatever the table looks like.
-func TestPlansLeadThere(t *testing.T) {
+func TestPlansConvergeToDesiredState(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
+		w := newRandomState(t)
 		for _, n := range w.s.Nodes {
 			_ = w.apply(fsm.SetNodeStatus{ID: n.ID, Seen: w.index, Status: fsm.NodeAlive})
 			_ = w.apply(fsm.DrainNode{ID: n.ID})
@@ -336,7 +336,7 @@ func TestPlanHealth(t *testing.T) {
 		"drains": {row(func(r *fsm.Container) { r.Desired = fsm.Draining }), fsm.NodeAlive, failing, ""},
 	} {
 		v := &fsm.State{
-			Services:   []fsm.Service{{Name: "acts", Spec: spec(1)}},
+			Services:   []fsm.Service{{Name: "acts", Spec: testSpec(1)}},
 			Nodes:      []fsm.Node{{ID: "a", Status: tc.node}, {ID: "b", Status: fsm.NodeAlive}},
 			Containers: []fsm.Container{tc.row},
 		}
@@ -350,7 +350,7 @@ func TestPlanHealth(t *testing.T) {
 	}
 }
 
-func TestDelay(t *testing.T) {
+func TestRestartDelay(t *testing.T) {
 	for failures, want := range map[int]time.Duration{-1: 0, 0: 0, 1: time.Second, 2: 2 * time.Second, 6: 32 * time.Second, 7: time.Minute, 1000: time.Minute} {
 		if got := restartDelay(failures, 0); got != want {
 			t.Errorf("%d failures: %s, want %s", failures, got, want)
@@ -361,8 +361,8 @@ func TestDelay(t *testing.T) {
 	}
 }
 
-// TestNeverHealthyNamesTheKey that may be wrong.
-func TestNeverHealthyNamesTheKey(t *testing.T) {
+// TestStartFailureReasonNamesSpecKey that may be wrong.
+func TestStartFailureReasonNamesSpecKey(t *testing.T) {
 	s := fsm.Spec{Name: "web", Image: "nginx"}.WithDefaults()
 	row := fsm.Container{Reason: fsm.Exposes + "80"}
 	for want, o := range map[string]probeState{

@@ -16,8 +16,8 @@ import (
 	"orch/scripts/local"
 )
 
-// mustSay probes addr; want is the reason, empty where it is healthy.
-func mustSay(t *testing.T, addr string, s fsm.Spec, want string) {
+// wantProbeResult probes addr; want is the reason, empty where it is healthy.
+func wantProbeResult(t *testing.T, addr string, s fsm.Spec, want string) {
 	t.Helper()
 	p := newProber(nil)
 	defer p.close()
@@ -30,14 +30,14 @@ func mustSay(t *testing.T, addr string, s fsm.Spec, want string) {
 	}
 }
 
-func TestProbeByConnection(t *testing.T) {
+func TestProbeTCP(t *testing.T) {
 	tcp := fsm.Spec{Protocol: fsm.TCP}
 	untilClosed := func(c *net.TCPConn) { c.Read(make([]byte, 1)) }
-	mustSay(t, local.Serve(t, untilClosed), tcp, "")
-	mustSay(t, local.Serve(t, func(c *net.TCPConn) { c.Write([]byte("220 ready\r\n")) }), tcp, "")
+	wantProbeResult(t, local.Serve(t, untilClosed), tcp, "")
+	wantProbeResult(t, local.Serve(t, func(c *net.TCPConn) { c.Write([]byte("220 ready\r\n")) }), tcp, "")
 	// As Docker's proxy: it takes the connection, and finds nobody behind it.
-	mustSay(t, local.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", "127.0.0.1:1", time.Second) }), tcp, "a connection is closed at once")
-	mustSay(t, "127.0.0.1:1", tcp, "refused")
+	wantProbeResult(t, local.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", "127.0.0.1:1", time.Second) }), tcp, "a connection is closed at once")
+	wantProbeResult(t, "127.0.0.1:1", tcp, "refused")
 }
 
 // serveGRPC is a server of gRPC with a health service that says s, or without one.
@@ -59,13 +59,13 @@ func serveGRPC(t *testing.T, s healthpb.HealthCheckResponse_ServingStatus) strin
 	return l.Addr().String()
 }
 
-func TestProbeByGRPC(t *testing.T) {
+func TestProbeGRPC(t *testing.T) {
 	s := fsm.Spec{Protocol: fsm.HTTP2}
-	mustSay(t, serveGRPC(t, healthpb.HealthCheckResponse_SERVING), s, "")
-	mustSay(t, serveGRPC(t, healthpb.HealthCheckResponse_UNKNOWN), s, "")
-	mustSay(t, serveGRPC(t, healthpb.HealthCheckResponse_NOT_SERVING), s, "its health service says NOT_SERVING")
-	mustSay(t, "127.0.0.1:1", s, "refused")
-	mustSay(t, local.Serve(t, func(c *net.TCPConn) { c.Read(make([]byte, 1)); <-t.Context().Done() }), s, "timeout 1s")
+	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_SERVING), s, "")
+	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_UNKNOWN), s, "")
+	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_NOT_SERVING), s, "its health service says NOT_SERVING")
+	wantProbeResult(t, "127.0.0.1:1", s, "refused")
+	wantProbeResult(t, local.Serve(t, func(c *net.TCPConn) { c.Read(make([]byte, 1)); <-t.Context().Done() }), s, "timeout 1s")
 
 	web := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/well" {
@@ -77,11 +77,11 @@ func TestProbeByGRPC(t *testing.T) {
 	web.Start()
 	defer web.Close()
 	addr := web.Listener.Addr().String()
-	mustSay(t, addr, s, "") // another protocol over HTTP/2
+	wantProbeResult(t, addr, s, "") // another protocol over HTTP/2
 	s.Health = fsm.Health{Type: fsm.AskHTTP, Path: "/well"}
-	mustSay(t, addr, s, "")
+	wantProbeResult(t, addr, s, "")
 	s.Health.Path = "/ill"
-	mustSay(t, addr, s, "GET /ill answered 404")
+	wantProbeResult(t, addr, s, "GET /ill answered 404")
 
 	old := httptest.NewServer(http.NotFoundHandler())
 	defer old.Close()

@@ -15,7 +15,7 @@ import (
 )
 
 // The verdicts of the prober over real TCP.
-func TestProbe(t *testing.T) {
+func TestProbeHTTP(t *testing.T) {
 	block := make(chan struct{})
 	mux := http.NewServeMux()
 	mux.HandleFunc("/ok", func(http.ResponseWriter, *http.Request) {})
@@ -85,8 +85,8 @@ func TestProbe(t *testing.T) {
 	}
 }
 
-// TestProbeNamesTheHost: many frameworks answer to the names only that they were told.
-func TestProbeNamesTheHost(t *testing.T) {
+// TestProbeSendsHostHeader: many frameworks answer to the names only that they were told.
+func TestProbeSendsHostHeader(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Host != "shop.example" {
 			w.WriteHeader(http.StatusBadRequest)
@@ -104,7 +104,7 @@ func TestProbeNamesTheHost(t *testing.T) {
 	}
 }
 
-func TestProbeKeepsItsConnection(t *testing.T) {
+func TestProbeReusesConnection(t *testing.T) {
 	var conns atomic.Int32
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"ok":true}`) }))
 	srv.Config.ConnState = func(_ net.Conn, s http.ConnState) {

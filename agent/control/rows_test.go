@@ -13,46 +13,46 @@ import (
 // Draining ends when every node serves from the new table and has nothing in
 // flight, and not before.
 func TestDrainWaitsForEveryNode(t *testing.T) {
-	three(t, 3, func(c *cluster, _ *Control) {
+	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
 		victim := rowKey{"acts", 3, 1}
-		c.set(func() {
+		c.locked(func() {
 			c.inFlight["b"] = map[rowKey]int{victim: 1}
-			c.behind["c"] = 5
+			c.lag["c"] = 5
 		})
 		drained := func(v *fsm.State) bool { r, ok := v.Container("acts", 3); return ok && r.Desired == fsm.Draining }
-		c.must(fsm.ScaleByHand{Service: "acts", Count: 2})
-		c.within(time.Second, "draining", drained)
-		c.always(5*time.Second, "b has a request in flight, c an old table", drained)
-		c.set(func() { c.inFlight["b"] = nil })
-		c.always(5*time.Second, "c has an old table", drained)
-		c.set(func() { c.behind["c"], c.silent["c"] = 0, true })
-		c.always(2*time.Second, "c does not answer", drained)
-		c.set(func() { c.silent["c"] = false })
-		took := c.within(time.Second, "stopped and gone", func(v *fsm.State) bool { return len(v.Containers) == 2 })
+		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 2})
+		c.waitUntil(time.Second, "draining", drained)
+		c.holdsFor(5*time.Second, "b has a request in flight, c an old table", drained)
+		c.locked(func() { c.inFlight["b"] = nil })
+		c.holdsFor(5*time.Second, "c has an old table", drained)
+		c.locked(func() { c.lag["c"], c.apiDown["c"] = 0, true })
+		c.holdsFor(2*time.Second, "c does not answer", drained)
+		c.locked(func() { c.apiDown["c"] = false })
+		took := c.waitUntil(time.Second, "stopped and gone", func(v *fsm.State) bool { return len(v.Containers) == 2 })
 		if took > 2*drainInterval {
 			t.Errorf("took %s", took)
 		}
 	})
 }
 
-func TestDrainDeadline(t *testing.T) {
-	three(t, 2, func(c *cluster, _ *Control) {
-		c.set(func() { c.inFlight["a"] = map[rowKey]int{{"acts", 2, 1}: 1} })
-		c.must(fsm.ScaleByHand{Service: "acts", Count: 1})
-		c.within(time.Second, "draining", healthyRows(1))
-		p := Upcoming(c.View(), stamp(), nil)
+func TestContainerDrainEndsAtDeadline(t *testing.T) {
+	withThreeNodes(t, 2, func(c *fakeCluster, _ *Control) {
+		c.locked(func() { c.inFlight["a"] = map[rowKey]int{{"acts", 2, 1}: 1} })
+		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 1})
+		c.waitUntil(time.Second, "draining", healthyRows(1))
+		p := Upcoming(c.View(), nowMillis(), nil)
 		if len(p) != 1 || p[0].What != "stop acts/2" || p[0].DueMS < 29_000 || p[0].DueMS > 30_000 {
 			t.Errorf("pending: %+v", p)
 		}
-		took := c.within(40*time.Second, "gone", func(v *fsm.State) bool { return len(v.Containers) == 1 })
+		took := c.waitUntil(40*time.Second, "gone", func(v *fsm.State) bool { return len(v.Containers) == 1 })
 		if took < 29*time.Second || took > 30500*time.Millisecond {
 			t.Errorf("took %s of a drain of 30s", took)
 		}
 	})
 }
 
-// TestDrainSaysWhoHeldIt: a drain that ended by its deadline names the node, and by what.
-func TestDrainSaysWhoHeldIt(t *testing.T) {
+// TestDrainDeadlineNamesBlockingNode: a drain that ended by its deadline names the node, and by what.
+func TestDrainDeadlineNamesBlockingNode(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Desired: fsm.Draining, Observed: fsm.Running, DrainDeadline: 1, Index: 7}
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
 	passed := Report{Serving: 7}
@@ -77,14 +77,14 @@ func TestDrainSaysWhoHeldIt(t *testing.T) {
 }
 
 // Nothing is ever taken out before others are there in its place.
-func TestLeave(t *testing.T) {
+func TestLeaveMovesContainersStartFirst(t *testing.T) {
 	for _, leaver := range []string{"a", "b"} { // the leader itself, and another
 		t.Run(leaver, func(t *testing.T) {
-			three(t, 5, func(c *cluster, ctl *Control) {
+			withThreeNodes(t, 5, func(c *fakeCluster, ctl *Control) {
 				n, _ := c.View().Node(leaver)
-				c.must(fsm.SetNodeStatus{ID: leaver, Seen: n.Index, Status: fsm.NodeDraining, Reason: "orchctl leave"})
+				c.mustPropose(fsm.SetNodeStatus{ID: leaver, Seen: n.Index, Status: fsm.NodeDraining, Reason: "orchctl leave"})
 				enough := true
-				c.within(20*time.Second, "its rows are elsewhere", func(v *fsm.State) bool {
+				c.waitUntil(20*time.Second, "its rows are elsewhere", func(v *fsm.State) bool {
 					enough = enough && len(v.Rotation("acts")) >= 5
 					return len(v.RowsOn(leaver)) == 0
 				})
@@ -92,18 +92,18 @@ func TestLeave(t *testing.T) {
 					t.Error("fewer than 5 in rotation on the way")
 				}
 				if leaver == "a" {
-					c.within(3*time.Second, "leadership handed over", func(*fsm.State) bool {
+					c.waitUntil(3*time.Second, "leadership handed over", func(*fsm.State) bool {
 						return slices.Contains(c.memberChanges(), "transfer b")
 					})
-					_, stop := c.lead("b") // and the old term goes on beside it
+					_, stop := c.startLeader("b") // and the old term goes on beside it
 					defer stop()
 				}
-				c.within(5*time.Second, "left", func(v *fsm.State) bool { n, _ := v.Node(leaver); return n.Status == fsm.NodeLeft })
+				c.waitUntil(5*time.Second, "left", func(v *fsm.State) bool { n, _ := v.Node(leaver); return n.Status == fsm.NodeLeft })
 				if _, still := c.voters[leaver]; still {
 					t.Error("it still has a vote")
 				}
-				c.within(time.Second, "the stand-in has gone", func(v *fsm.State) bool { return len(v.Rows("acts")) == 5 })
-				c.always(30*time.Second, "five elsewhere", healthyRows(5))
+				c.waitUntil(time.Second, "the stand-in has gone", func(v *fsm.State) bool { return len(v.Rows("acts")) == 5 })
+				c.holdsFor(30*time.Second, "five elsewhere", healthyRows(5))
 				for i, row := range c.View().Rows("acts") {
 					if row.Number != i+1 || row.Port != 8000+i {
 						t.Errorf("row %d has port %d", row.Number, row.Port)
@@ -116,23 +116,23 @@ func TestLeave(t *testing.T) {
 
 func TestLeaveOfTheLastNodeWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a")
-		defer c.owners("a")()
-		_, stop := c.lead("a")
+		c := newFakeCluster(t, "a")
+		defer c.startDefaultWorkers("a")()
+		_, stop := c.startLeader("a")
 		defer stop()
-		c.must(fsm.PutService{Spec: spec(2)})
-		c.within(time.Second, "healthy", healthyRows(2))
+		c.mustPropose(fsm.PutService{Spec: testSpec(2)})
+		c.waitUntil(time.Second, "healthy", healthyRows(2))
 		n, _ := c.View().Node("a")
-		c.must(fsm.SetNodeStatus{ID: "a", Seen: n.Index, Status: fsm.NodeDraining})
-		c.always(time.Minute, "nowhere to go: it serves on", healthyRows(2))
-		if p := Upcoming(c.View(), stamp(), nil); len(p) != 1 || p[0].What != "remove node a" || p[0].DueMS != noDueTime {
+		c.mustPropose(fsm.SetNodeStatus{ID: "a", Seen: n.Index, Status: fsm.NodeDraining})
+		c.holdsFor(time.Minute, "nowhere to go: it serves on", healthyRows(2))
+		if p := Upcoming(c.View(), nowMillis(), nil); len(p) != 1 || p[0].What != "remove node a" || p[0].DueMS != noDueTime {
 			t.Errorf("pending: %+v", p)
 		}
 	})
 }
 
-// TestDrainingRowStandsInForNobody: it is healthy, and gets no requests.
-func TestDrainingRowStandsInForNobody(t *testing.T) {
+// TestDrainingRowDoesNotCountAsStandIn: it is healthy, and gets no requests.
+func TestDrainingRowDoesNotCountAsStandIn(t *testing.T) {
 	standIn := func(number int) fsm.Container {
 		return fsm.Container{Service: "acts", Number: number, Desired: fsm.Running, Status: true, StandIn: true}
 	}
@@ -145,11 +145,11 @@ func TestDrainingRowStandsInForNobody(t *testing.T) {
 	}
 }
 
-// TestOneStandInForOne: acts/1 is down and waits for the new build to be proven, acts/2 has to
+// TestStandInCoversOnlyOneRow: acts/1 is down and waits for the new build to be proven, acts/2 has to
 // leave its node.
-func TestOneStandInForOne(t *testing.T) {
+func TestStandInCoversOnlyOneRow(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining, DrainDeadline: 1e9}, {ID: "b", Status: fsm.NodeAlive}}}
-	v.Services = []fsm.Service{{Name: "acts", Spec: spec(2), Decision: fsm.Decision{Desired: 2}, Revisions: []fsm.Revision{{Number: 1, Build: 1}, {Number: 2, Build: 2}}}}
+	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2}, Revisions: []fsm.Revision{{Number: 1, Build: 1}, {Number: 2, Build: 2}}}}
 	row := func(number int, build uint64, node string, well bool) fsm.Container {
 		return fsm.Container{Service: "acts", Number: number, Generation: 1, Node: node, Port: 7999 + number, Build: build, Desired: fsm.Running, Observed: fsm.Running, Status: well, Proven: true}
 	}
@@ -164,11 +164,11 @@ func TestOneStandInForOne(t *testing.T) {
 	}
 }
 
-// TestStandInOfWhatIsDown: acts/1 has died, acts/2 is to leave its node. It does so once acts/1
+// TestCrashLoopingRowGetsItsOwnStandIn: acts/1 has died, acts/2 is to leave its node. It does so once acts/1
 // serves again; where that keeps dying it gets a stand-in of its own.
-func TestStandInOfWhatIsDown(t *testing.T) {
+func TestCrashLoopingRowGetsItsOwnStandIn(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining, DrainDeadline: 1e9}, {ID: "b", Status: fsm.NodeAlive}}}
-	v.Services = []fsm.Service{{Name: "acts", Spec: spec(2), Decision: fsm.Decision{Desired: 2}, Revisions: []fsm.Revision{{Number: 1, Build: 1}}}}
+	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2}, Revisions: []fsm.Revision{{Number: 1, Build: 1}}}}
 	row := func(number int, node string) fsm.Container {
 		return fsm.Container{Service: "acts", Number: number, Generation: 1, Node: node, Port: 7999 + number, Build: 1, Desired: fsm.Running, Observed: fsm.Running, Status: number > 1, Proven: true, StandIn: number > 2}
 	}
@@ -190,7 +190,7 @@ func TestStandInOfWhatIsDown(t *testing.T) {
 	}
 }
 
-func TestPlacing(t *testing.T) {
+func TestSchedulerAssignsNodesAndPorts(t *testing.T) {
 	v := &fsm.State{
 		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeSuspect}, {ID: "d", Status: fsm.NodeDraining}},
 		Containers: []fsm.Container{
@@ -233,7 +233,7 @@ func TestPlacing(t *testing.T) {
 // Scaling down never takes the last container that answers.
 func TestScaleDownKeepsTheLastHealthy(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}}
-	sv := fsm.Service{Name: "acts", Spec: spec(1), Decision: fsm.Decision{Desired: 1}}
+	sv := fsm.Service{Name: "acts", Spec: testSpec(1), Decision: fsm.Decision{Desired: 1}}
 	v.Services = []fsm.Service{sv}
 	for n := 1; n <= 3; n++ {
 		v.Containers = append(v.Containers, fsm.Container{
@@ -251,10 +251,10 @@ func TestScaleDownKeepsTheLastHealthy(t *testing.T) {
 	}
 }
 
-// TestScaleDownKeepsWhatServes: of the two that are to stay one is in its back-off.
-func TestScaleDownKeepsWhatServes(t *testing.T) {
+// TestScaleDownKeepsEnoughHealthyRows: of the two that are to stay one is in its back-off.
+func TestScaleDownKeepsEnoughHealthyRows(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}}
-	v.Services = []fsm.Service{{Name: "acts", Spec: spec(2), Decision: fsm.Decision{Desired: 2}}}
+	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2}}}
 	for n := 1; n <= 4; n++ {
 		v.Containers = append(v.Containers, fsm.Container{
 			Service: "acts", Number: n, Generation: 1, Node: "a", Port: 7999 + n, Desired: fsm.Running, Observed: fsm.Running, Status: true, Proven: true,

@@ -11,35 +11,35 @@ import (
 	"orch/fsm"
 )
 
-// serve reports n requests of node a.
-func (c *cluster) serve(seq *uint64, n uint64) {
+// reportRequests reports n requests of node a.
+func (c *fakeCluster) reportRequests(seq *uint64, n uint64) {
 	*seq++
-	c.must(fsm.TakeTurns{Service: "acts", Node: "a", Epoch: 1, Seq: *seq, Count: 1, Served: n})
+	c.mustPropose(fsm.TakeTurns{Service: "acts", Node: "a", Epoch: 1, Seq: *seq, Count: 1, Served: n})
 }
 
 // The original's example: a burst of 20 gives 2 containers within seconds, still 2
 // after 141 s, and 1 before 5 minutes are over.
-func TestScaleByTheOriginalsRule(t *testing.T) {
+func TestAutoscalingByRequestCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a")
-		defer c.owners("a")()
-		_, stop := c.lead("a")
+		c := newFakeCluster(t, "a")
+		defer c.startDefaultWorkers("a")()
+		_, stop := c.startLeader("a")
 		defer stop()
-		c.must(fsm.PutService{Spec: spec(1)})
-		c.within(time.Second, "one", healthyRows(1))
+		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
+		c.waitUntil(time.Second, "one", healthyRows(1))
 		var seq uint64
-		c.serve(&seq, 19)
-		c.always(5*time.Minute, "19 requests are one container's", healthyRows(1))
+		c.reportRequests(&seq, 19)
+		c.holdsFor(5*time.Minute, "19 requests are one container's", healthyRows(1))
 		began := time.Now()
-		c.serve(&seq, 20)
-		c.within(2*time.Second, "two", healthyRows(2))
-		c.always(141*time.Second, "still two", healthyRows(2))
-		p := Upcoming(c.View(), stamp(), nil)
+		c.reportRequests(&seq, 20)
+		c.waitUntil(2*time.Second, "two", healthyRows(2))
+		c.holdsFor(141*time.Second, "still two", healthyRows(2))
+		p := Upcoming(c.View(), nowMillis(), nil)
 		if len(p) != 1 || p[0].What != "scale acts from 2 to 1" {
 			t.Errorf("pending: %+v", p)
 		}
 		due := time.Duration(p[0].DueMS) * time.Millisecond
-		took := c.within(5*time.Minute, "one", healthyRows(1))
+		took := c.waitUntil(5*time.Minute, "one", healthyRows(1))
 		if d := due - took; d > 2*time.Second || d < -2*time.Second {
 			t.Errorf("told to shrink in %s, did in %s", due, took)
 		}
@@ -52,84 +52,84 @@ func TestScaleByTheOriginalsRule(t *testing.T) {
 	})
 }
 
-func TestScaleStraightToTheNumber(t *testing.T) {
+func TestScaleJumpsToDesiredCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b")
-		defer c.owners("a", "b")()
-		_, stop := c.lead("a")
+		c := newFakeCluster(t, "a", "b")
+		defer c.startDefaultWorkers("a", "b")()
+		_, stop := c.startLeader("a")
 		defer stop()
-		c.must(fsm.PutService{Spec: spec(1)})
-		c.within(time.Second, "one", healthyRows(1))
+		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
+		c.waitUntil(time.Second, "one", healthyRows(1))
 		var seq uint64
-		c.serve(&seq, 1_000_000)
-		c.within(2*time.Second, "the maximum", healthyRows(10))
-		c.must(fsm.ScaleByHand{Service: "acts", Count: 4})
-		c.within(time.Second, "by hand at once, highest ports first", func(v *fsm.State) bool {
+		c.reportRequests(&seq, 1_000_000)
+		c.waitUntil(2*time.Second, "the maximum", healthyRows(10))
+		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 4})
+		c.waitUntil(time.Second, "by hand at once, highest ports first", func(v *fsm.State) bool {
 			rows := v.Rows("acts")
 			return len(rows) == 4 && rows[3].Port == 8003
 		})
-		c.must(fsm.ScaleByHand{Service: "acts"})
-		c.within(time.Second, "auto again", healthyRows(10))
-		if r := row(t, c, 10); r.Port != 8009 {
+		c.mustPropose(fsm.ScaleByHand{Service: "acts"})
+		c.waitUntil(time.Second, "auto again", healthyRows(10))
+		if r := mustRow(t, c, 10); r.Port != 8009 {
 			t.Errorf("last row %+v", r)
 		}
-		c.must(fsm.RemoveService{Name: "acts"})
-		c.within(2*time.Second, "removed", func(v *fsm.State) bool { return len(v.Services) == 0 && len(v.Containers) == 0 })
+		c.mustPropose(fsm.RemoveService{Name: "acts"})
+		c.waitUntil(2*time.Second, "removed", func(v *fsm.State) bool { return len(v.Services) == 0 && len(v.Containers) == 0 })
 	})
 }
 
-// TestScaleByLoad: what goes on at a time calls for containers, and of several rules the one that
+// TestAutoscalingByConcurrencyAndCPU: what goes on at a time calls for containers, and of several rules the one that
 // asks for most.
-func TestScaleByLoad(t *testing.T) {
+func TestAutoscalingByConcurrencyAndCPU(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a")
-		defer c.owners("a")()
-		_, stop := c.lead("a")
+		c := newFakeCluster(t, "a")
+		defer c.startDefaultWorkers("a")()
+		_, stop := c.startLeader("a")
 		defer stop()
 		sp := fsm.Spec{Name: "acts", Image: "acts:1", Scale: fsm.Scale{InFlight: 4, CPU: 25}, Resources: fsm.Resources{CPUs: 2}}.WithDefaults()
-		c.must(fsm.PutService{Spec: sp})
-		c.within(time.Second, "one", healthyRows(1))
+		c.mustPropose(fsm.PutService{Spec: sp})
+		c.waitUntil(time.Second, "one", healthyRows(1))
 		seq := uint64(0)
 		load := func(span time.Duration, requests, busy, worked uint64) {
 			for range span / time.Second {
 				seq++
-				c.must(fsm.TakeTurns{Service: "acts", Node: "a", Epoch: 1, Seq: seq, Served: requests, Busy: busy, Worked: worked})
+				c.mustPropose(fsm.TakeTurns{Service: "acts", Node: "a", Epoch: 1, Seq: seq, Served: requests, Busy: busy, Worked: worked})
 				<-time.After(time.Second) // of the bubble
 			}
 		}
 		load(time.Minute, 1000, 3900, 400)
-		c.within(2*time.Second, "many short requests are one container's", healthyRows(1))
+		c.waitUntil(2*time.Second, "many short requests are one container's", healthyRows(1))
 		load(time.Minute, 1, 9000, 400)
-		c.within(2*time.Second, "9 at a time", healthyRows(3))
+		c.waitUntil(2*time.Second, "9 at a time", healthyRows(3))
 		if d, _ := c.View().Service("acts"); d.Decision.Reason == "" || !strings.Contains(d.Decision.Reason, "requests at a time in 30s, 4 a container") {
 			t.Errorf("reason %q", d.Decision.Reason)
 		}
 		load(time.Minute, 1, 9000, 2100)
-		c.within(2*time.Second, "2.1 processors", healthyRows(5))
-		c.within(4*time.Minute, "nothing any more", healthyRows(1))
+		c.waitUntil(2*time.Second, "2.1 processors", healthyRows(5))
+		c.waitUntil(4*time.Minute, "nothing any more", healthyRows(1))
 	})
 }
 
-// decisions runs a fixed load for five minutes, with changes of leader at the given
+// scaleDecisions runs a fixed load for five minutes, with changes of leader at the given
 // times, and returns what was decided.
-func decisions(t *testing.T, gap time.Duration, changes ...time.Duration) (out []string) {
+func scaleDecisions(t *testing.T, gap time.Duration, changes ...time.Duration) (out []string) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b", "c")
-		defer c.owners("a", "b", "c")()
-		_, stop := c.lead("a")
-		c.must(fsm.PutService{Spec: spec(1)})
-		c.within(time.Second, "one", healthyRows(1))
+		c := newFakeCluster(t, "a", "b", "c")
+		defer c.startDefaultWorkers("a", "b", "c")()
+		_, stop := c.startLeader("a")
+		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
+		c.waitUntil(time.Second, "one", healthyRows(1))
 		began, names := time.Now(), []string{"b", "c", "a"}
 		var seq uint64
 		for i := 0; time.Since(began) < 7*time.Minute; i++ {
 			if len(changes) > 0 && time.Since(began) >= changes[0] {
 				stop()
 				<-time.After(gap) // of the bubble
-				_, stop = c.lead(names[i%3])
+				_, stop = c.startLeader(names[i%3])
 				changes = changes[1:]
 			}
 			if i < 1200 && i%3 == 0 {
-				c.serve(&seq, uint64(1+(i/100)%7))
+				c.reportRequests(&seq, uint64(1+(i/100)%7))
 			}
 			<-time.After(time.Duration(i+1)*99*time.Millisecond - time.Since(began)) // of the bubble
 		}
@@ -144,13 +144,13 @@ func decisions(t *testing.T, gap time.Duration, changes ...time.Duration) (out [
 }
 
 func TestScaleSequenceSurvivesChangeOfLeader(t *testing.T) {
-	want := decisions(t, 0)
+	want := scaleDecisions(t, 0)
 	if len(want) < 10 {
 		t.Fatalf("the load asks for too little: %v", want)
 	}
 	for _, got := range [][]string{
-		decisions(t, 0, 10*time.Second),
-		decisions(t, 50*time.Millisecond, 3*time.Second, 20*time.Second, 61300*time.Millisecond, 200*time.Second, 300*time.Second),
+		scaleDecisions(t, 0, 10*time.Second),
+		scaleDecisions(t, 50*time.Millisecond, 3*time.Second, 20*time.Second, 61300*time.Millisecond, 200*time.Second, 300*time.Second),
 	} {
 		if !slices.Equal(got, want) {
 			t.Errorf("with a change of leader\n%v\nwithout\n%v", got, want)
@@ -158,8 +158,8 @@ func TestScaleSequenceSurvivesChangeOfLeader(t *testing.T) {
 	}
 }
 
-func TestDecide(t *testing.T) {
-	sp := spec(1)
+func TestDecideReplicas(t *testing.T) {
+	sp := testSpec(1)
 	sp.Scale.Window, sp.Scale.Cooldown = fsm.Duration(10*time.Second), fsm.Duration(5*time.Second)
 	at := func(b ...fsm.Bucket) fsm.Service { return fsm.Service{Name: "acts", Spec: sp, Buckets: b} }
 	manual := at(fsm.Bucket{Second: 99, Count: 500})

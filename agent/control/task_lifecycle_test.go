@@ -114,12 +114,12 @@ func (c *beforeCluster) wantRunningTask(id uint64, attempt int) {
 	}
 }
 
-func unchanged(*fsm.Spec) {}
+func noEdit(*fsm.Spec) {}
 
 func nextImage(s *fsm.Spec) { s.Image += "1" }
 
 func TestOldVersionScalesAndMovesWhileBeforeRuns(t *testing.T) {
-	c := newBeforeCluster(t, unchanged)
+	c := newBeforeCluster(t, noEdit)
 	c.put(nextImage)
 	c.apply(fsm.ScaleByHand{Service: "shop", Count: 4})
 	c.run(time.Minute)
@@ -134,7 +134,7 @@ func TestOldVersionScalesAndMovesWhileBeforeRuns(t *testing.T) {
 	c.wantRows(4, "shop:11")
 }
 
-func TestSingleWriterDoesNotStartBesideBefore(t *testing.T) {
+func TestSingleWriterDoesNotStartDuringBefore(t *testing.T) {
 	for _, scope := range []string{fsm.ScopeCluster, fsm.ScopeReplica} {
 		c := newBeforeCluster(t, func(s *fsm.Spec) {
 			s.Volumes = []fsm.Volume{{Name: "data", Target: "/data", Scope: scope}}
@@ -155,7 +155,7 @@ func TestSingleWriterDoesNotStartBesideBefore(t *testing.T) {
 }
 
 func TestChangedBeforeRunsWithoutNewContainers(t *testing.T) {
-	c := newBeforeCluster(t, unchanged)
+	c := newBeforeCluster(t, noEdit)
 	c.put(func(s *fsm.Spec) { s.Before = []string{"false"} })
 	c.wantOutcome(2, fsm.Rolling)
 	c.endTask(fsm.EndTask{Reason: "exit code 1"})
@@ -170,7 +170,7 @@ func TestChangedBeforeRunsWithoutNewContainers(t *testing.T) {
 }
 
 func TestBeforeTimeoutFailsTheRollout(t *testing.T) {
-	c := newBeforeCluster(t, unchanged)
+	c := newBeforeCluster(t, noEdit)
 	c.put(func(s *fsm.Spec) { s.Image, s.BeforeTimeout = "shop:2", fsm.Duration(90*time.Second) })
 	c.wantOutcome(2, fsm.Rolling)
 	c.run(time.Minute)
@@ -183,7 +183,7 @@ func TestBeforeTimeoutFailsTheRollout(t *testing.T) {
 }
 
 func TestNextBeforeBeginsWhenTheLastHasEndedOrIsLost(t *testing.T) {
-	c := newBeforeCluster(t, unchanged)
+	c := newBeforeCluster(t, noEdit)
 	c.put(nextImage)
 	c.put(nextImage)
 	c.wantRunningTask(2, 1)
@@ -196,7 +196,7 @@ func TestNextBeforeBeginsWhenTheLastHasEndedOrIsLost(t *testing.T) {
 }
 
 func TestBeforeRunsAgainAfterStopAndStart(t *testing.T) {
-	c := newBeforeCluster(t, unchanged)
+	c := newBeforeCluster(t, noEdit)
 	c.put(nextImage)
 	c.apply(fsm.StopService{Service: "shop", Stopped: true})
 	c.endTask(fsm.EndTask{Canceled: true})
@@ -206,8 +206,8 @@ func TestBeforeRunsAgainAfterStopAndStart(t *testing.T) {
 	c.wantRows(0, "")
 }
 
-func TestDeleteSaysThatItWaitsForBefore(t *testing.T) {
-	c := newBeforeCluster(t, unchanged)
+func TestDeleteReportsWaitingForBefore(t *testing.T) {
+	c := newBeforeCluster(t, noEdit)
 	c.put(nextImage)
 	c.apply(fsm.RemoveService{Name: "shop"})
 	c.run(time.Minute)
@@ -218,7 +218,7 @@ func TestDeleteSaysThatItWaitsForBefore(t *testing.T) {
 }
 
 func TestOldVersionIsReplacedOffADeadDaemonWhileBeforeRuns(t *testing.T) {
-	c := newBeforeCluster(t, unchanged)
+	c := newBeforeCluster(t, noEdit)
 	c.put(nextImage)
 	row, _ := c.s.Container("shop", 1)
 	c.apply(fsm.SetNodeStatus{ID: row.Node, Seen: c.s.Applied, Status: fsm.NodeDead})

@@ -6,11 +6,11 @@ import (
 	"orch/fsm"
 )
 
-// TestNothingBeginsUnprepared: no container of a version is placed, and none gives way to it, before
+// TestRolloutWaitsForBeforeCommand: no container of a version is placed, and none gives way to it, before
 // its command has ended well; where that failed, the version is given up.
-func TestNothingBeginsUnprepared(t *testing.T) {
+func TestRolloutWaitsForBeforeCommand(t *testing.T) {
 	now := int64(1_000_000)
-	s := spec(2)
+	s := testSpec(2)
 	s.Before = []string{"migrate"}
 	old := s
 	old.Image = "acts:0"
@@ -49,8 +49,8 @@ func TestNothingBeginsUnprepared(t *testing.T) {
 
 // A version that has failed with no way back is still what the service is to become. It may have
 // failed by something else than its command, which then has to run: nothing is placed without it.
-func TestAFailedVersionGetsItsCommand(t *testing.T) {
-	s := spec(2)
+func TestFailedRevisionStillRunsBeforeCommand(t *testing.T) {
+	s := testSpec(2)
 	s.Before = []string{"migrate"}
 	v := &fsm.State{
 		Level: fsm.NewestLevel, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}},

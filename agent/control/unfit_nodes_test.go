@@ -11,8 +11,8 @@ import (
 	"orch/fsm"
 )
 
-// only has an image be there on one node alone.
-func only(node, image string) func(fsm.Container) (string, bool) {
+// imageOnlyOn has an image be there on one node alone.
+func imageOnlyOn(node, image string) func(fsm.Container) (string, bool) {
 	return func(row fsm.Container) (string, bool) {
 		if row.Image == image && row.Node != node {
 			return fsm.CanNotRun + row.Node + ": no such image", false
@@ -21,88 +21,88 @@ func only(node, image string) func(fsm.Container) (string, bool) {
 	}
 }
 
-// TestRowGoesWhereItRuns: nodes that can not run a version do not keep its rows, and get
+// TestRowMovesToNodeThatCanRunIt: nodes that can not run a version do not keep its rows, and get
 // none back by balance; after an hour they are tried again.
-func TestRowGoesWhereItRuns(t *testing.T) {
-	rolling(t, 3, only("c", "acts:2"), func(c *cluster, _ func()) {
-		c.must(fsm.PutService{Spec: release("acts:2")})
+func TestRowMovesToNodeThatCanRunIt(t *testing.T) {
+	withDeployedService(t, 3, imageOnlyOn("c", "acts:2"), func(c *fakeCluster, _ func()) {
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})
 		on := func(node string, n int) func(*fsm.State) bool {
-			return func(v *fsm.State) bool { return rowsOn(v)[node] == n && settled(3, "acts:2")(v) }
+			return func(v *fsm.State) bool { return rowsPerNode(v)[node] == n && allRunning(3, "acts:2")(v) }
 		}
-		c.within(20*time.Second, "all where it runs", keeps(t, 3, 4, on("c", 3)))
-		c.within(3*time.Second, "the revision is good", outcome(2, fsm.Good))
-		c.always(10*time.Minute, "where they stay", on("c", 3))
+		c.waitUntil(20*time.Second, "all where it runs", withRowBounds(t, 3, 4, on("c", 3)))
+		c.waitUntil(3*time.Second, "the revision is good", revisionIs(2, fsm.Good))
+		c.holdsFor(10*time.Minute, "where they stay", on("c", 3))
 	})
 }
 
-// TestVersionThatRunsNowhere goes back as soon as one that does not answer does.
-func TestVersionThatRunsNowhere(t *testing.T) {
-	rolling(t, 3, only("", "acts:2"), func(c *cluster, _ func()) {
-		c.must(fsm.PutService{Spec: release("acts:2")})
-		took := c.within(40*time.Second, "given up", keeps(t, 3, 4, outcome(2, fsm.Failed)))
+// TestRevisionThatRunsNowhereIsRolledBack goes back as soon as one that does not answer does.
+func TestRevisionThatRunsNowhereIsRolledBack(t *testing.T) {
+	withDeployedService(t, 3, imageOnlyOn("", "acts:2"), func(c *fakeCluster, _ func()) {
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})
+		took := c.waitUntil(40*time.Second, "given up", withRowBounds(t, 3, 4, revisionIs(2, fsm.Failed)))
 		if sv, _ := c.View().Service("acts"); took < 25*time.Second || !strings.Contains(sv.Revisions[1].Reason, "no such image") {
 			t.Errorf("after %s: %s", took, sv.Revisions[1].Reason)
 		}
-		c.within(5*time.Second, "back", keeps(t, 3, 4, settled(3, "acts:1")))
+		c.waitUntil(5*time.Second, "back", withRowBounds(t, 3, 4, allRunning(3, "acts:1")))
 	})
 }
 
-// TestImageComesToOneNode after all have been tried: the row finds it.
-func TestImageComesToOneNode(t *testing.T) {
+// TestRowFindsNodeThatGetsImageLater after all have been tried: the row finds it.
+func TestRowFindsNodeThatGetsImageLater(t *testing.T) {
 	for _, home := range []string{"a", "b", "c"} {
 		t.Run(home, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, "a", "b", "c")
+				c := newFakeCluster(t, "a", "b", "c")
 				var has atomic.Bool
-				var owners []*owner
+				var owners []*fakeWorker
 				for _, id := range []string{"a", "b", "c"} {
-					owners = append(owners, &owner{c: c, node: id, fails: func(row fsm.Container) (string, bool) {
+					owners = append(owners, &fakeWorker{c: c, node: id, fails: func(row fsm.Container) (string, bool) {
 						if has.Load() && row.Node == home {
 							return "", false
 						}
 						return fsm.CanNotRun + row.Node + ": no such image", false
 					}})
 				}
-				defer c.own(owners...)()
-				_, stop := c.lead("a")
+				defer c.startWorkers(owners...)()
+				_, stop := c.startLeader("a")
 				defer stop()
-				c.must(fsm.PutService{Spec: spec(1)})
-				c.always(5*time.Minute, "it is nowhere", healthyRows(0))
+				c.mustPropose(fsm.PutService{Spec: testSpec(1)})
+				c.holdsFor(5*time.Minute, "it is nowhere", healthyRows(0))
 				if n := len(c.commands()); n > 60 {
 					t.Errorf("%d commands in five minutes", n)
 				}
 				has.Store(true)
-				c.within(5*time.Minute, "it runs on "+home, healthyRows(1))
+				c.waitUntil(5*time.Minute, "it runs on "+home, healthyRows(1))
 			})
 		})
 	}
 }
 
-// TestRowWithDataStays on the node that can not run it, and says why.
-func TestRowWithDataStays(t *testing.T) {
+// TestRowWithDataStaysOnUnfitNode on the node that can not run it, and says why.
+func TestRowWithDataStaysOnUnfitNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b")
-		defer c.own(&owner{c: c, node: "a", fails: only("b", "acts:1")}, &owner{c: c, node: "b"})()
-		_, stop := c.lead("b")
+		c := newFakeCluster(t, "a", "b")
+		defer c.startWorkers(&fakeWorker{c: c, node: "a", fails: imageOnlyOn("b", "acts:1")}, &fakeWorker{c: c, node: "b"})()
+		_, stop := c.startLeader("b")
 		defer stop()
-		s := spec(1)
+		s := testSpec(1)
 		s.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
-		c.must(fsm.PutService{Spec: s})
-		says := func(v *fsm.State) bool {
+		c.mustPropose(fsm.PutService{Spec: s})
+		hasReason := func(v *fsm.State) bool {
 			r := v.Rows("acts")
 			return len(r) == 1 && r[0].Node == "a" && strings.Contains(r[0].Reason, "no such image") && strings.HasSuffix(r[0].Reason, "; it stays on a, which has its data")
 		}
-		c.within(10*time.Second, "it says why", says)
-		c.always(time.Minute, "on a", func(v *fsm.State) bool { return rowsOn(v)["a"] == 1 })
+		c.waitUntil(10*time.Second, "it says why", hasReason)
+		c.holdsFor(time.Minute, "on a", func(v *fsm.State) bool { return rowsPerNode(v)["a"] == 1 })
 	})
 }
 
-// TestNodeThatKillsARow: the same build runs well elsewhere.
-func TestNodeThatKillsARow(t *testing.T) {
-	rolling(t, 3, nil, func(c *cluster, _ func()) {
+// TestCrashLoopingRowMovesOffFaultyNode: the same build runs well elsewhere.
+func TestCrashLoopingRowMovesOffFaultyNode(t *testing.T) {
+	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		time.Sleep(10 * time.Second) // of the bubble: the others have run well for a while
 		deaths := 0
-		c.within(5*time.Minute, "it is elsewhere", func(v *fsm.State) bool {
+		c.waitUntil(5*time.Minute, "it is elsewhere", func(v *fsm.State) bool {
 			for _, r := range v.RowsOn("b") {
 				if r.Status && r.Observed == fsm.Running {
 					deaths++
@@ -114,13 +114,13 @@ func TestNodeThatKillsARow(t *testing.T) {
 		if deaths < nodeFaultRestarts || deaths > nodeFaultRestarts+2 {
 			t.Errorf("after %d deaths", deaths)
 		}
-		c.always(10*time.Minute, "and stays there", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 })
+		c.holdsFor(10*time.Minute, "and stays there", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 })
 	})
 }
 
-// TestDataAreWaitedFor when their node is lost, where a service has one container; with
+// TestServiceWaitsForDataOnLostNode when their node is lost, where a service has one container; with
 // if_lost: begin it begins elsewhere.
-func TestDataAreWaitedFor(t *testing.T) {
+func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 	for _, test := range []struct {
 		ifLost string
 		max    int
@@ -128,27 +128,27 @@ func TestDataAreWaitedFor(t *testing.T) {
 	}{{"", 1, false}, {"", 3, true}, {fsm.Wait, 3, false}, {fsm.Begin, 1, true}} {
 		t.Run(fmt.Sprintf("%q of %d", test.ifLost, test.max), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, "a", "b", "c")
-				defer c.owners("a", "b", "c")()
-				_, stop := c.lead("b")
+				c := newFakeCluster(t, "a", "b", "c")
+				defer c.startDefaultWorkers("a", "b", "c")()
+				_, stop := c.startLeader("b")
 				defer stop()
-				s := spec(1)
+				s := testSpec(1)
 				s.Scale.Max, s.Volumes = test.max, []fsm.Volume{{Name: "db", Target: "/data", IfLost: test.ifLost}}
-				c.must(fsm.PutService{Spec: s})
-				c.within(2*time.Second, "healthy", healthyRows(1))
-				c.set(func() { c.gossip["a"], c.silent["a"] = "dead", true })
-				c.net.stop(address(c.View().Rows("acts")[0]))
+				c.mustPropose(fsm.PutService{Spec: s})
+				c.waitUntil(2*time.Second, "healthy", healthyRows(1))
+				c.locked(func() { c.gossip["a"], c.apiDown["a"] = "dead", true })
+				c.net.stop(rowAddr(c.View().Rows("acts")[0]))
 				if test.moves {
-					c.within(5*time.Second, "elsewhere", func(v *fsm.State) bool { return rowsOn(v)["a"] == 0 && healthyRows(1)(v) })
+					c.waitUntil(5*time.Second, "elsewhere", func(v *fsm.State) bool { return rowsPerNode(v)["a"] == 0 && healthyRows(1)(v) })
 					return
 				}
 				s.Image = "acts:2"
-				c.must(fsm.PutService{Spec: s}) // which does not begin without them either
-				c.within(5*time.Second, "it says what it waits for", func(v *fsm.State) bool {
+				c.mustPropose(fsm.PutService{Spec: s}) // which does not begin without them either
+				c.waitUntil(5*time.Second, "it says what it waits for", func(v *fsm.State) bool {
 					return strings.Contains(v.Rows("acts")[0].Reason, "node a is lost with the data of volume db") && !v.Rows("acts")[0].Status
 				})
-				c.always(time.Minute, "it waits", func(v *fsm.State) bool { return rowsOn(v)["a"] == 1 && len(v.Rows("acts")) == 1 })
-				tomorrow := Config{Node: "b", Now: func() int64 { return stamp() + (25 * time.Hour).Milliseconds() }}
+				c.holdsFor(time.Minute, "it waits", func(v *fsm.State) bool { return rowsPerNode(v)["a"] == 1 && len(v.Rows("acts")) == 1 })
+				tomorrow := Config{Node: "b", Now: func() int64 { return nowMillis() + (25 * time.Hour).Milliseconds() }}
 				fit, voters := map[string]memberHealth{"b": {Fit: true}, "c": {Fit: true}}, []Voter{{"a", "raft-a", true}, {"b", "raft-b", true}, {"c", "raft-c", true}}
 				if plan := planVoters(c.View(), voters, fit, tomorrow); len(plan) != 1 || plan[0].describe() != "remove a" {
 					t.Errorf("its vote: %+v", plan)
@@ -156,31 +156,31 @@ func TestDataAreWaitedFor(t *testing.T) {
 				if plan := planVoters(c.View(), voters[1:], fit, tomorrow); len(plan) != 0 {
 					t.Errorf("it has not left, for its data are waited for: %+v", plan)
 				}
-				c.set(func() { c.gossip["a"], c.silent["a"] = "alive", false })
-				c.within(time.Minute, "it is back with its data, and of the new version", func(v *fsm.State) bool {
+				c.locked(func() { c.gossip["a"], c.apiDown["a"] = "alive", false })
+				c.waitUntil(time.Minute, "it is back with its data, and of the new version", func(v *fsm.State) bool {
 					if n := len(v.Rows("acts")); n != 1 {
 						t.Fatalf("%d containers of one with data", n)
 					}
-					return rowsOn(v)["a"] == 1 && healthyRows(1)(v) && v.Rows("acts")[0].Image == "acts:2"
+					return rowsPerNode(v)["a"] == 1 && healthyRows(1)(v) && v.Rows("acts")[0].Image == "acts:2"
 				})
 			})
 		})
 	}
 }
 
-// TestNothingStandsInForData: the only container of a service, with a volume, begins anew
+// TestSingleContainerWithVolumeGetsNoStandIn: the only container of a service, with a volume, begins anew
 // without a stand-in, which would serve from an empty folder; a bad version goes back.
-func TestNothingStandsInForData(t *testing.T) {
+func TestSingleContainerWithVolumeGetsNoStandIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b")
-		defer c.own(&owner{c: c, node: "a", broken: []string{"broken"}}, &owner{c: c, node: "b"})()
-		_, stop := c.lead("b")
+		c := newFakeCluster(t, "a", "b")
+		defer c.startWorkers(&fakeWorker{c: c, node: "a", broken: []string{"broken"}}, &fakeWorker{c: c, node: "b"})()
+		_, stop := c.startLeader("b")
 		defer stop()
-		s := spec(1)
+		s := testSpec(1)
 		s.Scale.Max, s.Volumes = 1, []fsm.Volume{{Name: "db", Target: "/data"}}
-		c.must(fsm.PutService{Spec: s})
-		c.within(2*time.Second, "healthy", healthyRows(1))
-		c.within(3*time.Second, "revision 1 is good", outcome(1, fsm.Good))
+		c.mustPropose(fsm.PutService{Spec: s})
+		c.waitUntil(2*time.Second, "healthy", healthyRows(1))
+		c.waitUntil(3*time.Second, "revision 1 is good", revisionIs(1, fsm.Good))
 		one := func(ok func(*fsm.State) bool) func(*fsm.State) bool {
 			return func(v *fsm.State) bool {
 				if r := v.Rows("acts"); len(r) != 1 || r[0].Node != "a" {
@@ -191,20 +191,20 @@ func TestNothingStandsInForData(t *testing.T) {
 		}
 		for i, image := range []string{"acts:2", "acts:3"} {
 			s.Image = image
-			c.must(fsm.PutService{Spec: s})
-			c.within(5*time.Second, image, one(settled(1, image)))
-			c.within(3*time.Second, "it is good", outcome(uint64(2+i), fsm.Good))
+			c.mustPropose(fsm.PutService{Spec: s})
+			c.waitUntil(5*time.Second, image, one(allRunning(1, image)))
+			c.waitUntil(3*time.Second, "it is good", revisionIs(uint64(2+i), fsm.Good))
 		}
 		s.Image = "broken"
-		c.must(fsm.PutService{Spec: s})
-		c.within(time.Minute, "gone back", one(outcome(4, fsm.Failed)))
-		c.within(time.Minute, "it serves", one(settled(1, "acts:3")))
+		c.mustPropose(fsm.PutService{Spec: s})
+		c.waitUntil(time.Minute, "gone back", one(revisionIs(4, fsm.Failed)))
+		c.waitUntil(time.Minute, "it serves", one(allRunning(1, "acts:3")))
 	})
 }
 
-// TestImageThatCameLater: a node that had not the image is as good as others once it has it;
+// TestNodeIsFitAgainAfterImageArrives: a node that had not the image is as good as others once it has it;
 // one that could not run it although it had is not.
-func TestImageThatCameLater(t *testing.T) {
+func TestNodeIsFitAgainAfterImageArrives(t *testing.T) {
 	const now = int64(10_000_000)
 	v := &fsm.State{Stamp: now, Services: []fsm.Service{{
 		Name: "acts", Revisions: []fsm.Revision{{Number: 1, Build: 1, Fingerprint: "f"}},
@@ -216,12 +216,12 @@ func TestImageThatCameLater(t *testing.T) {
 	}
 }
 
-// TestReasonsOutliveTheWait: what is said when a row begins anew after its back-off is what was
+// TestFailureReasonSurvivesBackoff: what is said when a row begins anew after its back-off is what was
 // wrong, to the end, and not only how the last probe failed; and where its data keep it, that
 // is said too.
-func TestReasonsOutliveTheWait(t *testing.T) {
+func TestFailureReasonSurvivesBackoff(t *testing.T) {
 	const now = int64(10_000_000)
-	s := spec(2)
+	s := testSpec(2)
 	s.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 7, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Running, Since: now - 20_000, Failures: 6, Build: 1}
 	well := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true, Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
@@ -249,10 +249,10 @@ func TestReasonsOutliveTheWait(t *testing.T) {
 	}
 }
 
-// TestRowOfAnEngineThatIsDown goes to another node, or says once why it does not.
-func TestRowOfAnEngineThatIsDown(t *testing.T) {
+// TestPendingRowMovesWhenEngineIsDown goes to another node, or says once why it does not.
+func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 	const now = int64(10_000_000)
-	s := spec(1)
+	s := testSpec(1)
 	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Pending, Since: now - 5000, Reason: fsm.NoEngine + fsm.Brief(strings.Repeat("x", 300), 80)}
 	v.Containers = []fsm.Container{row}
@@ -269,11 +269,11 @@ func TestRowOfAnEngineThatIsDown(t *testing.T) {
 	if len(plan) != 1 {
 		t.Fatalf("%+v", plan)
 	}
-	said, ok := plan[0].Command.(fsm.SetStatus)
-	if !ok || !strings.HasPrefix(said.Reason, fsm.NoEngine) || !strings.HasSuffix(said.Reason, "; it stays on a, which has its data") || len(said.Reason) > fsm.MaxReason {
+	cmd, ok := plan[0].Command.(fsm.SetStatus)
+	if !ok || !strings.HasPrefix(cmd.Reason, fsm.NoEngine) || !strings.HasSuffix(cmd.Reason, "; it stays on a, which has its data") || len(cmd.Reason) > fsm.MaxReason {
 		t.Errorf("%+v", plan)
 	}
-	v.Containers[0].Reason = said.Reason
+	v.Containers[0].Reason = cmd.Reason
 	if again := planHealth(v, nil, now+1000, 0); len(again) != 0 {
 		t.Errorf("it is said again: %+v", again)
 	}

@@ -10,52 +10,52 @@ import (
 	"orch/fsm"
 )
 
-// TestBusyIsNotDead: a container that says nothing leaves the rotation while another
+// TestBusyContainerIsReplacedOnlyAfterSilenceLimit: a container that says nothing leaves the rotation while another
 // serves, and comes back as it is; only what stays silent is replaced.
-func TestBusyIsNotDead(t *testing.T) {
+func TestBusyContainerIsReplacedOnlyAfterSilenceLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b", "c")
-		defer c.owners("a", "b", "c")()
-		_, stop := c.lead("a")
+		c := newFakeCluster(t, "a", "b", "c")
+		defer c.startDefaultWorkers("a", "b", "c")()
+		_, stop := c.startLeader("a")
 		defer stop()
-		s := spec(1)
+		s := testSpec(1)
 		s.Health.Silence = fsm.Duration(20 * time.Second)
-		c.must(fsm.PutService{Spec: s})
-		c.within(2*time.Second, "one serves", healthyRows(1))
-		first := row(t, c, 1)
+		c.mustPropose(fsm.PutService{Spec: s})
+		c.waitUntil(2*time.Second, "one serves", healthyRows(1))
+		first := mustRow(t, c, 1)
 
-		c.net.container(address(first)).behave(false, true)
-		c.always(2*time.Second, "busy for a moment: nothing happens", func(v *fsm.State) bool { return row(t, c, 1) == first })
-		c.within(4*time.Second, "a stand-in takes its place", func(v *fsm.State) bool {
+		c.net.container(rowAddr(first)).setFaults(false, true)
+		c.holdsFor(2*time.Second, "busy for a moment: nothing happens", func(v *fsm.State) bool { return mustRow(t, c, 1) == first })
+		c.waitUntil(4*time.Second, "a stand-in takes its place", func(v *fsm.State) bool {
 			rotation := v.Rotation("acts")
 			if len(rotation) == 0 {
 				t.Fatal("the last one has left the rotation")
 			}
 			return len(rotation) == 1 && rotation[0].StandIn
 		})
-		if p := Upcoming(c.View(), stamp(), nil); !slices.ContainsFunc(p, func(p Pending) bool { return p.What == "replace acts/1" && p.DueMS > 10_000 }) {
+		if p := Upcoming(c.View(), nowMillis(), nil); !slices.ContainsFunc(p, func(p Pending) bool { return p.What == "replace acts/1" && p.DueMS > 10_000 }) {
 			t.Errorf("pending: %+v", p)
 		}
-		c.net.container(address(first)).behave(false, false)
-		c.within(3*time.Second, "it is back, and the stand-in goes", func(v *fsm.State) bool { return len(v.Rows("acts")) == 1 && healthyRows(1)(v) })
-		if now := row(t, c, 1); now.Generation != 1 || now.Silent != 0 {
+		c.net.container(rowAddr(first)).setFaults(false, false)
+		c.waitUntil(3*time.Second, "it is back, and the stand-in goes", func(v *fsm.State) bool { return len(v.Rows("acts")) == 1 && healthyRows(1)(v) })
+		if now := mustRow(t, c, 1); now.Generation != 1 || now.Silent != 0 {
 			t.Errorf("it was replaced: %+v", now)
 		}
 
-		c.net.container(address(first)).behave(false, true)
-		took := c.within(40*time.Second, "it hangs: replaced", func(*fsm.State) bool { return row(t, c, 1).Generation == 2 })
+		c.net.container(rowAddr(first)).setFaults(false, true)
+		took := c.waitUntil(40*time.Second, "it hangs: replaced", func(*fsm.State) bool { return mustRow(t, c, 1).Generation == 2 })
 		if took < 20*time.Second || took > 25*time.Second {
 			t.Errorf("replaced after %s", took)
 		}
-		c.within(3*time.Second, "healthy again", func(*fsm.State) bool { return row(t, c, 1).Status })
+		c.waitUntil(3*time.Second, "healthy again", func(*fsm.State) bool { return mustRow(t, c, 1).Status })
 	})
 }
 
-// TestSilenceBeforeItsLevel: an older node could not read it, so the row is relaunched as
+// TestUnresponsiveRowIsRestartedBelowLevel3: an older node could not read it, so the row is relaunched as
 // that would.
-func TestSilenceBeforeItsLevel(t *testing.T) {
+func TestUnresponsiveRowIsRestartedBelowLevel3(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running}
-	v := &fsm.State{Level: 2, Services: []fsm.Service{{Name: "acts", Spec: spec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
+	v := &fsm.State{Level: 2, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
 	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Was: true, Silent: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
 	for level, want := range map[int]string{2: "relaunch", 3: "setstatus"} {
 		v.Level = level
@@ -65,11 +65,11 @@ func TestSilenceBeforeItsLevel(t *testing.T) {
 	}
 }
 
-// TestPausedContainerHeals, and the event says how long it was waited for.
-func TestPausedContainerHeals(t *testing.T) {
-	three(t, 3, func(c *cluster, _ *Control) {
-		c.net.container(address(row(t, c, 3))).behave(false, true)
-		c.within(6*time.Second, "relaunched", func(v *fsm.State) bool {
+// TestPausedContainerIsReplaced, and the event says how long it was waited for.
+func TestPausedContainerIsReplaced(t *testing.T) {
+	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
+		c.net.container(rowAddr(mustRow(t, c, 3))).setFaults(false, true)
+		c.waitUntil(6*time.Second, "relaunched", func(v *fsm.State) bool {
 			return slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
 				return e.Kind == "relaunched" && e.Number == 3 && strings.HasSuffix(e.Reason, "silent for 1s: timeout 750ms")
 			})
@@ -77,11 +77,11 @@ func TestPausedContainerHeals(t *testing.T) {
 	})
 }
 
-// TestSilenceOutlivesABackOff: one that has hung before waits for its turn, and does not
+// TestUnresponsiveStatusSurvivesBackoff: one that has hung before waits for its turn, and does not
 // begin to be silent anew.
-func TestSilenceOutlivesABackOff(t *testing.T) {
+func TestUnresponsiveStatusSurvivesBackoff(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 3, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running, Failures: 2, Since: 1, Silent: 1}
-	v := &fsm.State{Level: 3, Services: []fsm.Service{{Name: "acts", Spec: spec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
+	v := &fsm.State{Level: 3, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
 	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Was: true, Silent: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
 	plan := planHealth(v, seen, 1500, 0)
 	if c, ok := plan[0].Command.(fsm.SetStatus); !ok || c.Status || !c.Silent {
@@ -93,10 +93,10 @@ func TestSilenceOutlivesABackOff(t *testing.T) {
 	}
 }
 
-// TestStandInOfASilentRow takes no other's place meanwhile: one fewer would serve.
-func TestStandInOfASilentRow(t *testing.T) {
+// TestStandInForUnresponsiveRowCoversNoOtherRow takes no other's place meanwhile: one fewer would serve.
+func TestStandInForUnresponsiveRowCoversNoOtherRow(t *testing.T) {
 	old := fsm.Container{Service: "acts", Number: 1, Node: "a", Desired: fsm.Running, Status: true, Proven: true, Build: 1}
-	s := replicaSet{service: fsm.Service{Name: "acts", Spec: spec(2)}, wanted: 2, proven: true, unresponsive: 1, notServing: 1, outdated: []fsm.Container{old}}
+	s := replicaSet{service: fsm.Service{Name: "acts", Spec: testSpec(2)}, wanted: 2, proven: true, unresponsive: 1, notServing: 1, outdated: []fsm.Container{old}}
 	s.standIns = []fsm.Container{{Service: "acts", Number: 3, Desired: fsm.Running, Status: true, StandIn: true}}
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}}
 	if plan := s.planRenewals(v, newScheduler(v), rebalanceMove{}, 0); len(plan) != 0 {

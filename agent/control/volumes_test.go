@@ -11,9 +11,9 @@ import (
 	"orch/fsm"
 )
 
-// dataWorld runs the leader's plans against model nodes with disks. A directory is the number of
+// volumeModel runs the leader's plans against model nodes with disks. A directory is the number of
 // writes that it holds, and each running container writes once a step.
-type dataWorld struct {
+type volumeModel struct {
 	t       rapid.TB
 	s       *fsm.State
 	now     int64
@@ -25,15 +25,15 @@ type dataWorld struct {
 
 var dataNodes = []string{"a", "b", "c"}
 
-func newDataWorld(t rapid.TB, shared bool, specs ...fsm.Spec) *dataWorld {
-	w := &dataWorld{t: t, s: &fsm.State{}, now: 1e12, shared: shared, disks: map[nodeService]int{}, written: map[string]int{}, lagging: func() bool { return false }}
-	w.try(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
+func newVolumeModel(t rapid.TB, shared bool, specs ...fsm.Spec) *volumeModel {
+	w := &volumeModel{t: t, s: &fsm.State{}, now: 1e12, shared: shared, disks: map[nodeService]int{}, written: map[string]int{}, lagging: func() bool { return false }}
+	w.tryApply(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	for _, id := range dataNodes {
-		w.try(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
+		w.tryApply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
 	}
-	w.try(fsm.ShareVolumes{Node: "a", With: "b", Shared: shared})
+	w.tryApply(fsm.ShareVolumes{Node: "a", With: "b", Shared: shared})
 	for _, spec := range specs {
-		w.try(fsm.PutService{Spec: spec})
+		w.tryApply(fsm.PutService{Spec: spec})
 	}
 	return w
 }
@@ -46,8 +46,8 @@ func dataSpec(name, scope string, containers int, volumes ...string) fsm.Spec {
 	return s.WithDefaults()
 }
 
-// try applies a command that may be refused.
-func (w *dataWorld) try(c fsm.Command) bool {
+// tryApply applies a command that may be refused.
+func (w *volumeModel) tryApply(c fsm.Command) bool {
 	next, _, err := fsm.Apply(w.s, w.s.Applied+1, 1, w.now, c)
 	if w.s = next; fsm.Check(next) != nil {
 		w.t.Fatalf("%T %+v: %v", c, c, fsm.Check(next))
@@ -55,30 +55,30 @@ func (w *dataWorld) try(c fsm.Command) bool {
 	return err == nil
 }
 
-func (w *dataWorld) dir(node, key string) nodeService {
+func (w *volumeModel) dir(node, key string) nodeService {
 	if w.shared && node == "b" {
 		node = "a"
 	}
 	return nodeService{node, key}
 }
 
-func (w *dataWorld) up(id string) bool {
+func (w *volumeModel) isUp(id string) bool {
 	n, _ := w.s.Node(id)
 	return !isDown(n.Status)
 }
 
-func (w *dataWorld) setStatus(id string, status fsm.NodeStatus) {
-	w.try(fsm.SetNodeStatus{ID: id, Seen: w.s.Applied, Status: status})
+func (w *volumeModel) setStatus(id string, status fsm.NodeStatus) {
+	w.tryApply(fsm.SetNodeStatus{ID: id, Seen: w.s.Applied, Status: status})
 }
 
 // step is one second.
-func (w *dataWorld) step() {
+func (w *volumeModel) step() {
 	w.now += 1000
 	w.runNodes()
 	w.write()
 	seen, reports := map[rowKey]probeState{}, map[string]Report{}
 	for _, row := range w.s.Containers {
-		seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: w.up(row.Node), Was: true, Failures: 3}
+		seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: w.isUp(row.Node), Was: true, Failures: 3}
 	}
 	for _, id := range dataNodes {
 		reports[id] = Report{Serving: w.s.Applied}
@@ -94,41 +94,41 @@ func (w *dataWorld) step() {
 	} {
 		if !w.lagging() {
 			for _, a := range plan() {
-				w.try(a.Command)
+				w.tryApply(a.Command)
 			}
 		}
 	}
 }
 
-func (w *dataWorld) runNodes() {
+func (w *volumeModel) runNodes() {
 	for _, row := range w.s.Containers {
 		phase := fsm.Running
 		if row.Desired == fsm.Stopped {
 			phase = fsm.Stopped
 		}
-		if w.up(row.Node) && !w.lagging() {
-			w.try(fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: phase})
+		if w.isUp(row.Node) && !w.lagging() {
+			w.tryApply(fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: phase})
 		}
 	}
 	for _, sv := range w.s.Services {
-		if task := sv.Task; task.Phase == fsm.Running && w.up(task.Node) && !w.lagging() {
+		if task := sv.Task; task.Phase == fsm.Running && w.isUp(task.Node) && !w.lagging() {
 			if task.Build == sv.Newest().Build { // a node kills any other
 				w.mount(sv.Name+" before", task.Node, w.s.VolumesOf(sv.Spec, 0))
 			}
-			w.try(fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node, Good: true})
+			w.tryApply(fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node, Good: true})
 		}
 	}
 	for _, r := range w.s.Volumes {
 		records := w.s.MoveOf(r.Move.ID)
-		if len(records) == 0 || !w.up(r.Node) || !w.up(r.Move.To) || w.lagging() {
+		if len(records) == 0 || !w.isUp(r.Node) || !w.isUp(r.Move.To) || w.lagging() {
 			continue
 		}
-		w.try(fsm.ReportMove{ID: r.Move.ID, Node: r.Move.To, Copied: true})
+		w.tryApply(fsm.ReportMove{ID: r.Move.ID, Node: r.Move.To, Copied: true})
 		finish := fsm.FinishMove{ID: r.Move.ID, Node: r.Move.To}
 		for _, member := range records {
 			finish.Copied = append(finish.Copied, member.Key)
 		}
-		if w.try(finish) {
+		if w.tryApply(finish) {
 			for _, member := range records {
 				w.disks[w.dir(r.Move.To, member.Key)] = w.disks[w.dir(member.Node, member.Key)]
 			}
@@ -137,7 +137,7 @@ func (w *dataWorld) runNodes() {
 }
 
 // write has every running container check its data and add to them. Those of a dead node run on.
-func (w *dataWorld) write() {
+func (w *volumeModel) write() {
 	writers := map[nodeService]int{} // by service and key
 	for _, row := range w.s.Containers {
 		if row.Observed != fsm.Running {
@@ -155,7 +155,7 @@ func (w *dataWorld) write() {
 	}
 }
 
-func (w *dataWorld) mount(who, node string, records []fsm.VolumeRecord) {
+func (w *volumeModel) mount(who, node string, records []fsm.VolumeRecord) {
 	for _, r := range records {
 		dir := w.dir(node, r.Key)
 		if w.disks[dir] != w.written[r.Key] {
@@ -166,7 +166,7 @@ func (w *dataWorld) mount(who, node string, records []fsm.VolumeRecord) {
 	}
 }
 
-func (w *dataWorld) dump() string {
+func (w *volumeModel) dump() string {
 	var text strings.Builder
 	for _, e := range w.s.Events[max(0, len(w.s.Events)-30):] {
 		fmt.Fprintf(&text, "%d %s %s/%d %s: %s\n", e.Index, e.Kind, e.Service, e.Number, e.Node, e.Reason)
@@ -175,7 +175,7 @@ func (w *dataWorld) dump() string {
 }
 
 // settled: each service runs its newest build, and nothing is on a drained node.
-func (w *dataWorld) settled() bool {
+func (w *volumeModel) settled() bool {
 	for _, sv := range w.s.Services {
 		rows := w.s.Rows(sv.Name)
 		if len(rows) != sv.Spec.Scale.Min || countHealthy(rows) != len(rows) || slices.ContainsFunc(rows, func(r fsm.Container) bool { return r.Build != sv.Newest().Build }) {
@@ -187,7 +187,7 @@ func (w *dataWorld) settled() bool {
 	})
 }
 
-func (w *dataWorld) until(what string, ok func() bool) {
+func (w *volumeModel) runUntil(what string, ok func() bool) {
 	w.t.Helper()
 	for i := 0; !ok(); i++ {
 		if i == 5000 { // longer than the last wait between two moves
@@ -197,50 +197,50 @@ func (w *dataWorld) until(what string, ok func() bool) {
 	}
 }
 
-func (w *dataWorld) run(seconds int) {
+func (w *volumeModel) run(seconds int) {
 	for range seconds {
 		w.step()
 	}
 }
 
-func (w *dataWorld) drain(id string, abandon bool) {
-	w.try(fsm.DrainNode{ID: id, Deadline: w.now + 1, AbandonData: abandon})
+func (w *volumeModel) drain(id string, abandon bool) {
+	w.tryApply(fsm.DrainNode{ID: id, Deadline: w.now + 1, AbandonData: abandon})
 }
 
-func (w *dataWorld) nextSays(text string) bool {
+func (w *volumeModel) upcomingContains(text string) bool {
 	return slices.ContainsFunc(Upcoming(w.s, w.now, nil), func(p Pending) bool { return strings.Contains(p.Reason, text) })
 }
 
-// disturb is one thing that an operator does, or a fault.
-func (w *dataWorld) disturb(t *rapid.T, specs []fsm.Spec) {
+// randomEvent is one thing that an operator does, or a fault.
+func (w *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
 	spec, node := specs[rapid.IntRange(0, len(specs)-1).Draw(t, "service")], rapid.SampledFrom(dataNodes).Draw(t, "node")
 	switch rapid.SampledFrom([]string{"update", "delete", "stop", "start", "drain", "undrain", "die", "return", "crash", "move", "abort"}).Draw(t, "what") {
 	case "update":
 		spec.Image = fmt.Sprint("x", w.s.Applied)
-		w.try(fsm.PutService{Spec: spec})
+		w.tryApply(fsm.PutService{Spec: spec})
 	case "delete":
-		w.try(fsm.RemoveService{Name: spec.Name})
+		w.tryApply(fsm.RemoveService{Name: spec.Name})
 	case "stop":
-		w.try(fsm.StopService{Service: spec.Name, Stopped: true})
+		w.tryApply(fsm.StopService{Service: spec.Name, Stopped: true})
 	case "start":
-		w.try(fsm.StopService{Service: spec.Name})
+		w.tryApply(fsm.StopService{Service: spec.Name})
 	case "drain":
 		w.drain(node, false)
 	case "undrain":
-		w.try(fsm.DrainNode{ID: node})
+		w.tryApply(fsm.DrainNode{ID: node})
 	case "die":
 		w.setStatus(node, fsm.NodeDead)
 	case "return":
 		w.setStatus(node, fsm.NodeAlive)
 	case "crash":
 		for _, row := range w.s.RowsOn(node) {
-			w.try(fsm.Observe{Node: node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Stopped})
+			w.tryApply(fsm.Observe{Node: node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Stopped})
 		}
 	case "move":
-		w.try(fsm.MoveVolume{Key: spec.Volumes[0].Key(1), Seen: w.s.Applied, To: node})
+		w.tryApply(fsm.MoveVolume{Key: spec.Volumes[0].Key(1), Seen: w.s.Applied, To: node})
 	case "abort":
 		r, _ := w.s.Volume(spec.Volumes[0].Key(1))
-		w.try(fsm.AbortMove{ID: r.Move.ID, Reason: "the copy failed"})
+		w.tryApply(fsm.AbortMove{ID: r.Move.ID, Reason: "the copy failed"})
 	}
 }
 
@@ -258,60 +258,60 @@ func TestContainersAlwaysSeeTheirData(t *testing.T) {
 		for _, i := range rapid.SliceOfNDistinct(rapid.IntRange(0, len(all)-1), 1, 4, rapid.ID).Draw(t, "services") {
 			specs = append(specs, all[i])
 		}
-		w := newDataWorld(t, rapid.Bool().Draw(t, "shared"), specs[:(len(specs)+1)/2]...)
+		w := newVolumeModel(t, rapid.Bool().Draw(t, "shared"), specs[:(len(specs)+1)/2]...)
 		w.lagging = func() bool { return rapid.IntRange(0, 5).Draw(t, "lags") == 5 }
 		for range rapid.IntRange(5, 30).Draw(t, "events") {
 			w.run(rapid.IntRange(0, 5).Draw(t, "seconds"))
-			w.disturb(t, specs)
+			w.randomEvent(t, specs)
 		}
 		w.lagging = func() bool { return false }
 		for _, id := range dataNodes {
 			w.setStatus(id, fsm.NodeAlive)
-			w.try(fsm.DrainNode{ID: id})
+			w.tryApply(fsm.DrainNode{ID: id})
 		}
 		for _, spec := range specs {
-			w.try(fsm.PutService{Spec: spec, Restart: "again"})
-			w.try(fsm.StopService{Service: spec.Name})
+			w.tryApply(fsm.PutService{Spec: spec, Restart: "again"})
+			w.tryApply(fsm.StopService{Service: spec.Name})
 		}
 		w.drain(rapid.SampledFrom(dataNodes).Draw(t, "drained"), false)
-		w.until("every service runs", w.settled)
+		w.runUntil("every service runs", w.settled)
 	})
 }
 
 func TestUpdateOfOneWriterDoesNotWaitForConnections(t *testing.T) {
 	spec := dataSpec("db", fsm.ScopeCluster, 1, "db")
-	w := newDataWorld(t, false, spec)
-	w.until("it runs", w.settled)
+	w := newVolumeModel(t, false, spec)
+	w.runUntil("it runs", w.settled)
 	spec.Image = "y"
-	w.try(fsm.PutService{Spec: spec})
+	w.tryApply(fsm.PutService{Spec: spec})
 	plan := planRows(w.s, w.now)
 	if renew, ok := plan[0].Command.(fsm.Renew); len(plan) != 1 || !ok || renew.Deadline != w.now {
 		t.Errorf("plan = %+v, want one Renew whose drain ends at once", plan)
 	}
 }
 
-func TestDrainKeepsAContainerWhoseDataCannotMove(t *testing.T) {
+func TestDrainKeepsContainerWhoseDataCannotMove(t *testing.T) {
 	spec := dataSpec("db", "", 1, "db")
 	spec.Scale.Max = 10
-	w := newDataWorld(t, false, spec)
-	w.until("it runs", w.settled)
+	w := newVolumeModel(t, false, spec)
+	w.runUntil("it runs", w.settled)
 	row := w.s.Containers[0]
 	w.drain(row.Node, false)
-	w.try(fsm.Observe{Node: row.Node, Service: "db", Number: 1, Generation: row.Generation, Phase: fsm.Stopped})
+	w.tryApply(fsm.Observe{Node: row.Node, Service: "db", Number: 1, Generation: row.Generation, Phase: fsm.Stopped})
 	w.run(60)
-	if rows := w.s.Containers; len(rows) != 1 || rows[0].Node != row.Node || !rows[0].Status || !w.nextSays("--abandon-data") {
+	if rows := w.s.Containers; len(rows) != 1 || rows[0].Node != row.Node || !rows[0].Status || !w.upcomingContains("--abandon-data") {
 		t.Fatalf("want it restarted in place, and status to say why\n%s", w.dump())
 	}
 	w.drain(row.Node, true)
-	w.until("the node is empty", w.settled)
+	w.runUntil("the node is empty", w.settled)
 }
 
 func TestNodeLeavesOnlyAfterItsUnusedVolumes(t *testing.T) {
-	w := newDataWorld(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
-	w.until("it runs", w.settled)
+	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w.runUntil("it runs", w.settled)
 	owner := w.s.Volumes[0].Node
-	w.try(fsm.RemoveService{Name: "db"})
-	w.until("it is deleted", func() bool { return len(w.s.Services) == 0 })
+	w.tryApply(fsm.RemoveService{Name: "db"})
+	w.runUntil("it is deleted", func() bool { return len(w.s.Services) == 0 })
 	w.setStatus(owner, fsm.NodeDraining)
 	leaves := func() bool {
 		return slices.ContainsFunc(planVoters(w.s, nil, nil, Config{Now: func() int64 { return w.now }}), func(c membershipChange) bool { return c.kind == markLeft })
@@ -319,26 +319,26 @@ func TestNodeLeavesOnlyAfterItsUnusedVolumes(t *testing.T) {
 	if leaves() {
 		t.Fatal("the node leaves with the volume")
 	}
-	w.until("the node may leave", leaves)
+	w.runUntil("the node may leave", leaves)
 	if r := w.s.Volumes[0]; w.disks[w.dir(r.Node, "db")] != w.written["db"] || r.Node == owner {
 		t.Errorf("volume = %+v, want it on another node with its data", r)
 	}
 }
 
 func TestLostVolumeStartsEmptyOnlyWhenAbandoned(t *testing.T) {
-	w := newDataWorld(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
-	w.until("it runs", w.settled)
+	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w.runUntil("it runs", w.settled)
 	w.setStatus("a", fsm.NodeDead)
 	w.now += 2 * reapAfter.Milliseconds()
 	w.run(10)
 	w.setStatus("a", fsm.NodeLeft)
 	w.run(10)
-	if rows := w.s.Containers; len(rows) != 1 || rows[0].Node != "a" || !w.nextSays("volume move db NODE --abandon-data") {
+	if rows := w.s.Containers; len(rows) != 1 || rows[0].Node != "a" || !w.upcomingContains("volume move db NODE --abandon-data") {
 		t.Fatalf("want it to wait on a, and status to say why\n%s", w.dump())
 	}
-	w.try(fsm.MoveVolume{Key: "db", Seen: w.s.Applied, To: "c", Abandon: true})
+	w.tryApply(fsm.MoveVolume{Key: "db", Seen: w.s.Applied, To: "c", Abandon: true})
 	for _, a := range planHealth(w.s, nil, w.now, 0) {
-		w.try(a.Command)
+		w.tryApply(a.Command)
 	}
 	if row := w.s.Containers[0]; row.Node != "c" {
 		t.Errorf("row = %+v, want it on c", row)
@@ -347,21 +347,21 @@ func TestLostVolumeStartsEmptyOnlyWhenAbandoned(t *testing.T) {
 
 func TestContainersSpreadAgainAfterUndrain(t *testing.T) {
 	for scope, shared := range map[string]bool{fsm.ScopeNode: false, fsm.ScopeCluster: true} {
-		w := newDataWorld(t, shared, dataSpec("web", scope, 6, "cache"))
-		w.until("it runs", w.settled)
+		w := newVolumeModel(t, shared, dataSpec("web", scope, 6, "cache"))
+		w.runUntil("it runs", w.settled)
 		w.drain("b", false)
-		w.until("b is empty", w.settled)
-		w.try(fsm.DrainNode{ID: "b"})
-		w.until(scope+": b has its share", func() bool { return len(w.s.RowsOn("b")) >= 2 && w.settled() })
+		w.runUntil("b is empty", w.settled)
+		w.tryApply(fsm.DrainNode{ID: "b"})
+		w.runUntil(scope+": b has its share", func() bool { return len(w.s.RowsOn("b")) >= 2 && w.settled() })
 	}
 }
 
 func TestRenamedServiceWaitsForItsPredecessor(t *testing.T) {
-	w := newDataWorld(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
-	w.until("it runs", w.settled)
-	w.try(fsm.RemoveService{Name: "db"})
-	w.try(fsm.PutService{Spec: dataSpec("postgres", fsm.ScopeCluster, 1, "db")})
-	w.until("the new one runs", func() bool {
+	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w.runUntil("it runs", w.settled)
+	w.tryApply(fsm.RemoveService{Name: "db"})
+	w.tryApply(fsm.PutService{Spec: dataSpec("postgres", fsm.ScopeCluster, 1, "db")})
+	w.runUntil("the new one runs", func() bool {
 		if len(w.s.Containers) > 1 {
 			t.Fatalf("two containers\n%s", w.dump())
 		}

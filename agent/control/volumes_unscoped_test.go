@@ -14,13 +14,13 @@ func releasedSpec(name string) fsm.Spec {
 	return spec
 }
 
-func (w *dataWorld) reportData(nodes ...string) {
+func (w *volumeModel) reportData(nodes ...string) {
 	for _, id := range dataNodes {
 		report := fsm.ReportVolumes{Node: id, Seen: w.s.Applied}
 		if slices.Contains(nodes, id) {
 			report.Directories = []fsm.FoundDirectory{{Key: "data"}}
 		}
-		w.try(report)
+		w.tryApply(report)
 	}
 }
 
@@ -32,47 +32,47 @@ func TestServiceWithoutScopeReturnsToItsData(t *testing.T) {
 		"stop, beside an old directory": {fsm.StopService{Service: "db", Stopped: true}, fsm.StopService{Service: "db"}, []string{"a", "b"}},
 		"delete":                        {fsm.RemoveService{Name: "db"}, fsm.PutService{Spec: releasedSpec("db")}, []string{"b"}},
 	} {
-		w := newDataWorld(t, false, dataSpec("app", "", 1), releasedSpec("db"))
-		w.until("both run", func() bool { return w.settled() && w.s.Rows("db")[0].Node == "b" })
+		w := newVolumeModel(t, false, dataSpec("app", "", 1), releasedSpec("db"))
+		w.runUntil("both run", func() bool { return w.settled() && w.s.Rows("db")[0].Node == "b" })
 		w.reportData(c.dataOn...)
-		w.try(fsm.RemoveService{Name: "app"}) // so that another node is the emptiest
-		w.try(c.away)
+		w.tryApply(fsm.RemoveService{Name: "app"}) // so that another node is the emptiest
+		w.tryApply(c.away)
 		w.run(5)
 		w.setStatus("b", fsm.NodeDead)
-		w.try(c.back)
-		if w.run(5); len(w.s.Containers) > 0 || !w.nextSays("node b is down with the data") {
+		w.tryApply(c.back)
+		if w.run(5); len(w.s.Containers) > 0 || !w.upcomingContains("node b is down with the data") {
 			t.Fatalf("%s: want it to wait for b, and status to say why\n%s", name, w.dump())
 		}
 		w.setStatus("b", fsm.NodeAlive)
-		if w.until("it runs again", w.settled); w.s.Containers[0].Node != "b" {
+		if w.runUntil("it runs again", w.settled); w.s.Containers[0].Node != "b" {
 			t.Errorf("%s: it runs on %s, want b", name, w.s.Containers[0].Node)
 		}
 	}
 }
 
 func TestStoppingAUserDoesNotChooseAmongDirectories(t *testing.T) {
-	w := newDataWorld(t, false)
+	w := newVolumeModel(t, false)
 	w.s.Level = fsm.VolumeLevel - 1
-	w.try(fsm.PutService{Spec: dataSpec("one", "", 1, "data")})
-	w.try(fsm.PutService{Spec: dataSpec("two", "", 1, "data")})
-	w.until("both run", w.settled)
-	w.try(fsm.SetLevel{Level: fsm.VolumeLevel, Seen: w.s.Applied})
+	w.tryApply(fsm.PutService{Spec: dataSpec("one", "", 1, "data")})
+	w.tryApply(fsm.PutService{Spec: dataSpec("two", "", 1, "data")})
+	w.runUntil("both run", w.settled)
+	w.tryApply(fsm.SetLevel{Level: fsm.VolumeLevel, Seen: w.s.Applied})
 	w.reportData("a", "b")
-	w.try(fsm.StopService{Service: "two", Stopped: true})
+	w.tryApply(fsm.StopService{Service: "two", Stopped: true})
 	w.run(5)
 	w.reportData("a", "b")
 	if n, _ := w.s.Node("b"); !nodeInUse(w.s, n) {
 		t.Error("node b may leave with the data of the stopped service")
 	}
-	w.try(fsm.StopService{Service: "two"})
-	if w.until("both run again", w.settled); w.s.Rows("two")[0].Node != "b" || len(w.s.Volumes) > 0 {
+	w.tryApply(fsm.StopService{Service: "two"})
+	if w.runUntil("both run again", w.settled); w.s.Rows("two")[0].Node != "b" || len(w.s.Volumes) > 0 {
 		t.Errorf("want each service on its own directory\n%s", w.dump())
 	}
 }
 
 func TestDrainsDoNotLeaveEveryDirectoryBehind(t *testing.T) {
-	w := newDataWorld(t, false, dataSpec("db", "", 2, "data"))
-	w.until("it runs", w.settled)
+	w := newVolumeModel(t, false, dataSpec("db", "", 2, "data"))
+	w.runUntil("it runs", w.settled)
 	w.drain("a", false)
 	w.drain("b", false)
 	if w.run(60); len(w.s.RowsOn("c")) > 0 {
@@ -80,20 +80,20 @@ func TestDrainsDoNotLeaveEveryDirectoryBehind(t *testing.T) {
 	}
 }
 
-func TestSilentTargetDoesNotKeepAServiceDown(t *testing.T) {
-	w := newDataWorld(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
-	w.until("it runs", w.settled)
-	w.try(fsm.MoveVolume{Key: "db", Seen: w.s.Applied, To: "b"})
+func TestStalledMoveTargetDoesNotKeepServiceDown(t *testing.T) {
+	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w.runUntil("it runs", w.settled)
+	w.tryApply(fsm.MoveVolume{Key: "db", Seen: w.s.Applied, To: "b"})
 	id := w.s.Volumes[0].Move.ID
-	w.try(fsm.ReportMove{ID: id, Node: "b", Copied: true})
-	w.try(fsm.FreezeMove{ID: id})
-	w.try(fsm.Observe{Node: "a", Service: "db", Number: 1, Generation: 1, Phase: fsm.Stopped})
+	w.tryApply(fsm.ReportMove{ID: id, Node: "b", Copied: true})
+	w.tryApply(fsm.FreezeMove{ID: id})
+	w.tryApply(fsm.Observe{Node: "a", Service: "db", Number: 1, Generation: 1, Phase: fsm.Stopped})
 	for range 5 {
 		w.now += finalStallTimeout.Milliseconds() / 2
 		if plan := planMoves(w.s, w.now); len(plan) > 0 {
 			t.Fatalf("plan = %+v, want none while the target reports progress", plan)
 		}
-		w.try(fsm.ReportMove{ID: id, Node: "b", Bytes: w.now})
+		w.tryApply(fsm.ReportMove{ID: id, Node: "b", Bytes: w.now})
 	}
 	silent := planMoves(w.s, w.now+finalStallTimeout.Milliseconds())
 	if len(silent) != 1 {
@@ -102,24 +102,24 @@ func TestSilentTargetDoesNotKeepAServiceDown(t *testing.T) {
 	frozen := w.s
 	for _, end := range []fsm.Command{silent[0].Command, fsm.MoveVolume{Key: "db", To: "a"}} {
 		w.s = frozen
-		if w.try(end); w.s.Containers[0].Desired != fsm.Running || w.s.Containers[0].Node != "a" {
+		if w.tryApply(end); w.s.Containers[0].Desired != fsm.Running || w.s.Containers[0].Node != "a" {
 			t.Errorf("after %T: row = %+v, want it to start again on a", end, w.s.Containers[0])
 		}
 	}
 }
 
 func TestStoppedServicePrefersItsFormerNode(t *testing.T) {
-	w := newDataWorld(t, false, dataSpec("app", "", 1), dataSpec("web", "", 1))
-	w.until("both run", func() bool { return w.settled() && w.s.Rows("web")[0].Node == "b" })
-	w.try(fsm.RemoveService{Name: "app"})
+	w := newVolumeModel(t, false, dataSpec("app", "", 1), dataSpec("web", "", 1))
+	w.runUntil("both run", func() bool { return w.settled() && w.s.Rows("web")[0].Node == "b" })
+	w.tryApply(fsm.RemoveService{Name: "app"})
 	for _, want := range []string{"b", "a"} {
-		w.try(fsm.StopService{Service: "web", Stopped: true})
+		w.tryApply(fsm.StopService{Service: "web", Stopped: true})
 		w.run(5)
-		w.try(fsm.StopService{Service: "web"})
-		if w.until("it runs again", w.settled); w.s.Containers[0].Node != want {
+		w.tryApply(fsm.StopService{Service: "web"})
+		if w.runUntil("it runs again", w.settled); w.s.Containers[0].Node != want {
 			t.Errorf("it runs on %s, want %s", w.s.Containers[0].Node, want)
 		}
-		w.try(fsm.StopService{Service: "web", Stopped: true})
+		w.tryApply(fsm.StopService{Service: "web", Stopped: true})
 		w.run(5)
 		w.setStatus("b", fsm.NodeDead)
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestNewContainerIsAskedOftenAtFirst(t *testing.T) {
+func TestStartingContainerIsProbedOften(t *testing.T) {
 	var w rowWatch
 	began := time.Now()
 	for now := began; now.Sub(began) < 2*time.Second; now = w.next {

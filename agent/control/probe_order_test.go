@@ -9,7 +9,7 @@ import (
 )
 
 // More rows than can be probed at once: who has waited longest comes first, wherever it stands.
-func TestLongestDueIsProbedFirst(t *testing.T) {
+func TestMostOverdueRowIsProbedFirst(t *testing.T) {
 	now := time.Now()
 	h := &healthChecker{watches: map[rowKey]*rowWatch{}}
 	v := &fsm.State{}

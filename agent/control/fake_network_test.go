@@ -1,0 +1,290 @@
+package control
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"orch/fsm"
+)
+
+// fakeNetwork holds the containers of a bubble: real HTTP servers behind in-memory
+// connections, whose waits the bubble's clock sees.
+type fakeNetwork struct {
+	mu         sync.Mutex
+	containers map[string]*fakeContainer
+	cut        map[string]bool // addresses that the leader does not reach
+	blackholed map[string]bool // addresses that the leader reaches, but hears nothing from
+	probes     map[string]int  // requests to health APIs, by address
+}
+
+func newFakeNetwork() *fakeNetwork {
+	return &fakeNetwork{containers: map[string]*fakeContainer{}, cut: map[string]bool{}, blackholed: map[string]bool{}, probes: map[string]int{}}
+}
+
+func (n *fakeNetwork) locked(f func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	f()
+}
+
+// dial is the leader's way to a container.
+func (n *fakeNetwork) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	n.mu.Lock()
+	cut, mute := n.cut[addr], n.blackholed[addr]
+	n.mu.Unlock()
+	if mute {
+		ours, _ := net.Pipe()
+		return ours, nil
+	}
+	if cut {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.EHOSTUNREACH}
+	}
+	return n.dialLocal(ctx, network, addr)
+}
+
+// dialLocal is the owner's.
+func (n *fakeNetwork) dialLocal(ctx context.Context, network, addr string) (net.Conn, error) {
+	n.mu.Lock()
+	c := n.containers[addr]
+	n.mu.Unlock()
+	if c == nil {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+	}
+	return c.connect(ctx)
+}
+
+// fakeContainer is one HTTP server.
+type fakeContainer struct {
+	n      *fakeNetwork
+	addr   string
+	conns  chan net.Conn
+	server *http.Server
+	closed chan struct{}
+	done   chan struct{}
+
+	mu             sync.Mutex
+	broken         bool // answers 500
+	paused         bool // does not answer
+	hasDefaultPath bool // is acts: it has a path that other programs do not have
+}
+
+// start puts a container at addr, in place of the one that is there.
+func (n *fakeNetwork) start(addr string) *fakeContainer {
+	n.stop(addr)
+	c := &fakeContainer{n: n, addr: addr, conns: make(chan net.Conn), closed: make(chan struct{}), done: make(chan struct{})}
+	c.server = &http.Server{Handler: c}
+	n.locked(func() { n.containers[addr] = c })
+	go func() {
+		defer close(c.done)
+		_ = c.server.Serve(c)
+	}()
+	return c
+}
+
+// stop ends a container as SIGKILL would.
+func (n *fakeNetwork) stop(addr string) {
+	n.mu.Lock()
+	c := n.containers[addr]
+	delete(n.containers, addr)
+	n.mu.Unlock()
+	if c != nil {
+		_ = c.server.Close()
+		<-c.done
+	}
+}
+
+func (n *fakeNetwork) stopAll() {
+	n.mu.Lock()
+	var all []string
+	for a := range n.containers {
+		all = append(all, a)
+	}
+	n.mu.Unlock()
+	for _, a := range all {
+		n.stop(a)
+	}
+}
+
+func (n *fakeNetwork) container(addr string) *fakeContainer {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.containers[addr]
+}
+
+func (n *fakeNetwork) probeCount(addr string) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.probes[addr]
+}
+
+func (c *fakeContainer) connect(ctx context.Context) (net.Conn, error) {
+	ours, theirs := net.Pipe()
+	select {
+	case c.conns <- theirs:
+		return ours, nil
+	case <-c.closed:
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// Accept, Close and Addr implement net.Listener.
+func (c *fakeContainer) Accept() (net.Conn, error) {
+	select {
+	case conn := <-c.conns:
+		return conn, nil
+	case <-c.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (c *fakeContainer) Close() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	select {
+	case <-c.closed:
+	default:
+		close(c.closed)
+	}
+	return nil
+}
+
+func (c *fakeContainer) Addr() net.Addr { return &net.TCPAddr{} }
+
+func (c *fakeContainer) locked(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f()
+}
+
+func (c *fakeContainer) setFaults(broken, paused bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.broken, c.paused = broken, paused
+}
+
+func (c *fakeContainer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c.n.mu.Lock()
+	c.n.probes[c.addr]++
+	c.n.mu.Unlock()
+	c.mu.Lock()
+	broken, paused, hasDefaultPath := c.broken, c.paused, c.hasDefaultPath
+	c.mu.Unlock()
+	switch {
+	case !broken && !paused && r.URL.Path == "/api/v1/_health":
+		if !hasDefaultPath {
+			w.WriteHeader(http.StatusNotFound)
+		}
+	case paused:
+		select {
+		case <-r.Context().Done():
+		case <-c.closed:
+		}
+	case broken || r.URL.Path != "/health":
+		w.WriteHeader(http.StatusInternalServerError)
+	}
+}
+
+// fakeWorker makes the containers of one node match its rows.
+type fakeWorker struct {
+	c    *fakeCluster
+	node string
+	// fails says why a row cannot be started; "" starts it.
+	fails func(row fsm.Container) (reason string, portTaken bool)
+	// broken are the images whose containers answer 500.
+	broken []string
+	// startDelay is how long a start takes.
+	startDelay time.Duration
+}
+
+// startWorkers runs owners until the function it returns is called.
+func (c *fakeCluster) startWorkers(workers ...*fakeWorker) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	for _, o := range workers {
+		wg.Go(func() { o.run(ctx) })
+	}
+	return func() {
+		cancel()
+		wg.Wait()
+		c.net.stopAll()
+	}
+}
+
+func (c *fakeCluster) startDefaultWorkers(nodes ...string) (stop func()) {
+	var all []*fakeWorker
+	for _, n := range nodes {
+		all = append(all, &fakeWorker{c: c, node: n, startDelay: 50 * time.Millisecond})
+	}
+	return c.startWorkers(all...)
+}
+
+func (o *fakeWorker) run(ctx context.Context) {
+	changed, end := o.c.store.Subscribe()
+	defer end()
+	runs := map[rowKey]string{} // what it has started, and where
+	for {
+		for _, row := range o.c.View().RowsOn(o.node) {
+			o.reconcileRow(ctx, row, runs)
+		}
+		o.removeOrphans(runs)
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+func (o *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runs map[rowKey]string) {
+	observe := func(p fsm.Phase, reason string, taken bool) {
+		_, _ = o.c.Propose(ctx, fsm.Observe{Node: o.node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: p, Reason: reason, PortTaken: taken})
+	}
+	k := rowKeyOf(row)
+	switch {
+	case row.Desired == fsm.Stopped:
+		o.c.net.stop(rowAddr(row))
+		delete(runs, k)
+		observe(fsm.Stopped, "", false)
+		o.c.locked(func() { o.c.stopped[k] = time.Now() })
+	case row.Observed == fsm.Pending && runs[k] == "":
+		o.c.net.stop(rowAddr(row))
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(o.startDelay):
+		}
+		if o.fails != nil {
+			if why, taken := o.fails(row); why != "" {
+				observe(fsm.Stopped, why, taken)
+				return
+			}
+		}
+		started := o.c.net.start(rowAddr(row))
+		started.setFaults(slices.Contains(o.broken, row.Image), false)
+		started.locked(func() { started.hasDefaultPath = row.Image == "photos" })
+		runs[k] = rowAddr(row)
+		observe(fsm.Running, "", false)
+	}
+}
+
+// removeOrphans stops what it has started and no row asks for any more.
+func (o *fakeWorker) removeOrphans(runs map[rowKey]string) {
+	v := o.c.View()
+	for k, addr := range runs {
+		row, ok := v.Container(k.service, k.number)
+		if ok && row.Node == o.node && row.Generation == k.generation {
+			continue
+		}
+		if !ok || row.Node != o.node {
+			o.c.net.stop(addr)
+		}
+		delete(runs, k)
+	}
+}
