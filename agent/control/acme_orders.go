@@ -84,9 +84,9 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 	}
 	orderCtx, cancel := context.WithTimeoutCause(ctx, orderTimeout, errors.New("the ACME server did not issue the certificate within "+orderTimeout.String()))
 	defer cancel()
-	pair, wait, err := o.cfg.Issuer.Issue(orderCtx, v.ACME, name, func(ctx context.Context, token, answer string) error {
+	pair, wait, err := o.cfg.Issuer.Issue(orderCtx, v.ACME, name, func(ctx context.Context, token, keyAuth string) error {
 		challenge := begin
-		challenge.Token, challenge.Answer = token, answer
+		challenge.Token, challenge.Answer = token, keyAuth
 		if !o.commit(ctx, challenge, "serve the ACME challenge on port 80") {
 			return context.Cause(ctx)
 		}

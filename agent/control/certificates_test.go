@@ -14,11 +14,11 @@ import (
 	"orch/fsm"
 )
 
-// fakeIssuer makes certificates that live for an hour, by the clock of a bubble.
+// fakeIssuer issues certificates that are valid for an hour of virtual time.
 type fakeIssuer struct {
 	mu     sync.Mutex
 	orders map[string][]time.Time
-	// approve is asked before one is made; nil is yes.
+	// approve, if not nil, is called before issuing and may fail the order.
 	approve   func(ctx context.Context, name string) error
 	onPresent func(token string)
 }
@@ -50,7 +50,7 @@ func (i *fakeIssuer) orderTimes(name string) []time.Time {
 	return slices.Clone(i.orders[name])
 }
 
-// putSite is a service that answers to some names.
+// putSite creates a service with the given host names.
 func (c *fakeCluster) putSite(hosts ...string) {
 	s := testSpec(1)
 	s.Hosts = hosts
@@ -72,14 +72,14 @@ func hasValidCertificate(name string) func(*fsm.State) bool {
 
 var setACMEServer = fsm.SetACME{ACME: fsm.ACME{Directory: "https://acme.example", Key: "sealed"}, By: "alice"}
 
-// TestCertificatesAreIssuedAndRenewed: none before a server is named, one for each name then, and
-// a new one before a third of its life is gone, for as long as a service has the name.
+// Nothing is ordered until an ACME server is set. Then each name gets a certificate, which is
+// renewed before the last third of its lifetime for as long as a service uses the name.
 func TestCertificatesAreIssuedAndRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, i := newFakeCluster(t, "a", "b"), &fakeIssuer{}
 		i.onPresent = func(token string) {
 			if r, _ := c.Report(t.Context(), "b"); r.Serving < c.View().Changed {
-				t.Errorf("b serves from table %d, and %s stands in %d", r.Serving, token, c.View().Changed)
+				t.Errorf("b serves index %d, but %s was committed at %d", r.Serving, token, c.View().Changed)
 			}
 		}
 		defer c.leadWithIssuer("a", i)()
@@ -91,36 +91,35 @@ func TestCertificatesAreIssuedAndRenewed(t *testing.T) {
 		})
 		c.holdsFor(5*time.Hour, "there is a certificate", func(v *fsm.State) bool { x, _ := v.Certificate("shop.example"); return x.Pair.Until > nowMillis() })
 		if n := len(i.orderTimes("shop.example")); n != 8 {
-			t.Errorf("%d orders in five hours, of certificates that are renewed after 40 minutes", n)
+			t.Errorf("got %d orders in five hours, want 8 (one every 40 minutes)", n)
 		}
 		c.mustPropose(fsm.PutCertificate{Names: []string{"*.shop.example"}, Pair: fsm.Pair{Chain: []byte("x"), Key: "x", From: nowMillis(), Until: nowMillis() + 1e9}})
 		c.putSite("www.shop.example")
-		c.waitUntil(2*time.Hour, "what nobody needs is forgotten", func(v *fsm.State) bool { return len(v.Certificates) == 1 })
+		c.waitUntil(2*time.Hour, "unused certificates are removed", func(v *fsm.State) bool { return len(v.Certificates) == 1 })
 	})
 }
 
-// TestNextLeaderFinishesInterruptedOrder with an order whose leader is lost in the middle.
 func TestNextLeaderFinishesInterruptedOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, hung := newFakeCluster(t, "a", "b"), &fakeIssuer{approve: func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() }}
 		c.mustPropose(setACMEServer)
 		c.putSite("shop.example")
 		stop := c.leadWithIssuer("a", hung)
-		c.waitUntil(10*time.Second, "port 80 answers", func(v *fsm.State) bool { x, _ := v.Certificate("shop.example"); return x.Token != "" })
+		c.waitUntil(10*time.Second, "the challenge is served", func(v *fsm.State) bool { x, _ := v.Certificate("shop.example"); return x.Token != "" })
 		stop()
 		defer c.leadWithIssuer("b", &fakeIssuer{})()
-		c.waitUntil(10*time.Second, "the next leader has it made", hasValidCertificate("shop.example"))
+		c.waitUntil(10*time.Second, "the next leader obtains the certificate", hasValidCertificate("shop.example"))
 	})
 }
 
-// TestFailedOrdersBackOff wait: a public server lets a name fail five times an hour.
+// Public ACME servers allow five failures per name and hour.
 func TestFailedOrdersBackOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, i := newFakeCluster(t, "a"), &fakeIssuer{approve: func(context.Context, string) error { return errors.New("connection refused") }}
 		c.mustPropose(setACMEServer)
 		c.putSite("shop.example")
 		stop := c.leadWithIssuer("a", i)
-		for range 20 { // a leader remembers nothing
+		for range 20 { // the backoff must survive leader changes
 			<-time.After(13 * time.Minute)
 			stop()
 			stop = c.leadWithIssuer("a", i)
@@ -134,17 +133,17 @@ func TestFailedOrdersBackOff(t *testing.T) {
 			}
 		}
 		if x, _ := c.View().Certificate("shop.example"); x.Reason != "connection refused" || len(times) < 8 || len(times) > 14 {
-			t.Errorf("%d orders, %+v", len(times), x)
+			t.Errorf("got %d orders and certificate %+v, want 8 to 14 orders and the last error as reason", len(times), x)
 		}
 		i.approve = nil
 		defer c.leadWithIssuer("a", i)()
 		c.mustPropose(fsm.AskCertificate{Name: "shop.example", By: "alice"})
-		c.waitUntil(10*time.Second, "asked for by hand", hasValidCertificate("shop.example"))
+		c.waitUntil(10*time.Second, "a manual request skips the backoff", hasValidCertificate("shop.example"))
 	})
 }
 
-// TestCertificatePlanOrdersOnlyWhatIsDue: whatever the table, what is ordered is wanted and due, and nothing that
-// holds or that somebody has put is forgotten.
+// In any state, only certificates that are wanted and due are ordered, and no valid or uploaded
+// certificate is removed.
 func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 	names := []string{"a.example", "b.example", "c.b.example", "*.example", "*.b.example"}
 	rapid.Check(t, func(t *rapid.T) {
@@ -162,7 +161,7 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 		}
 		orders, forget, again := planCertificates(w.s, w.now)
 		if again <= 0 || again > certificateInterval || !slices.IsSorted(orders) || w.s.ACME.Directory == "" && len(orders) > 0 {
-			t.Fatalf("%q, again in %s", orders, again)
+			t.Fatalf("invalid plan: orders = %q, next check in %s", orders, again)
 		}
 		for _, name := range orders {
 			c, _ := w.s.Certificate(name)
@@ -171,20 +170,20 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 			}
 			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.Pair{Chain: []byte("new"), Key: "k", From: w.now, Until: w.now + 1e6}})
 			if err := w.apply(beginOrderCommand(w.s, name, w.now)); err != nil {
-				t.Fatalf("%s can not be ordered: %v", name, err)
+				t.Fatalf("cannot order %s: %v", name, err)
 			}
 			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.Pair{Chain: []byte("newer"), Key: "k", From: w.now, Until: w.now + 1e6}})
 		}
 		for _, a := range forget {
 			if c, _ := w.s.Certificate(a.Command.(fsm.RemoveCertificate).Names...); c.Own || c.Asked || c.Pair.Until > w.now {
-				t.Fatalf("%+v is forgotten", c)
+				t.Fatalf("plan removes %+v, which must be kept", c)
 			}
 			if err := w.apply(a.Command); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if orders, forget, _ := planCertificates(w.s, w.now); len(orders)+len(forget) > 0 {
-			t.Fatalf("once it is done there is more to do: %q %v", orders, forget)
+			t.Fatalf("second plan = %q %v, want none", orders, forget)
 		}
 	})
 }

@@ -106,7 +106,7 @@ type Issuer interface {
 }
 
 // Present makes every node serve the response to an ACME challenge.
-type Present func(ctx context.Context, token, answer string) error
+type Present func(ctx context.Context, token, keyAuth string) error
 
 // Config configures a Control. Zero fields get the defaults in limits.go.
 type Config struct {

@@ -11,11 +11,11 @@ import (
 	"orch/fsm"
 )
 
-// planModel runs the leader's plans against nodes that do as they are told. Containers answer on dead
-// nodes too, as they do when only orchd has died.
+// planModel runs the leader's plans against nodes that follow the desired state. Containers also
+// respond on dead nodes, as they do when only orchd has died.
 type planModel struct {
 	*volumeModel
-	// fails names the containers that exit at their start.
+	// fails selects the containers that exit right after starting.
 	fails func(fsm.Container) bool
 }
 
@@ -90,7 +90,7 @@ func (m *planModel) wantNodes(service, want string) {
 	}
 }
 
-// checkUnchanged is a check that no container is added, removed or restarted from now on.
+// checkUnchanged returns a check that no container is added, removed or restarted from now on.
 func (m *planModel) checkUnchanged() func() {
 	before := m.s.Containers
 	return func() {
@@ -100,7 +100,7 @@ func (m *planModel) checkUnchanged() func() {
 	}
 }
 
-// checkServing is a check that at least n containers of a service are in rotation.
+// checkServing returns a check that at least n containers of a service are in rotation.
 func (m *planModel) checkServing(service string, n int) func() {
 	return func() {
 		if got := len(m.s.Rotation(service)); got < n {
@@ -133,7 +133,7 @@ func TestContainersOfADeadDaemonAreReplacedStartFirst(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newPlanModel(t, spec)
 			m.setStatus("c", fsm.NodeDead)
-			if p := m.wantUpcoming("replace web/3", "unless node c is back"); p.DueMS != replaceAfter.Milliseconds() {
+			if p := m.wantUpcoming("replace web/3", "unless node c comes back"); p.DueMS != replaceAfter.Milliseconds() {
 				t.Errorf("due in %d ms, want %s", p.DueMS, replaceAfter)
 			}
 			m.run(replaceAfter-time.Second, m.checkUnchanged())
@@ -161,10 +161,10 @@ func TestDeadDaemonKeepsContainersThatMustNotRunTwice(t *testing.T) {
 		spec   fsm.Spec
 		reason string
 	}{
-		"cluster volume":        {dataSpec("db", fsm.ScopeCluster, 1, "data"), "its data are there"},
-		"shared cluster volume": {dataSpec("db", fsm.ScopeCluster, 2, "data"), "its data are there"},
-		"replica volume":        {dataSpec("db", fsm.ScopeReplica, 2, "data"), "its data are there"},
-		"volume without scope":  {dataSpec("db", "", 2, "data"), "its data are there"},
+		"cluster volume":        {dataSpec("db", fsm.ScopeCluster, 1, "data"), "its data is on that node"},
+		"shared cluster volume": {dataSpec("db", fsm.ScopeCluster, 2, "data"), "its data is on that node"},
+		"replica volume":        {dataSpec("db", fsm.ScopeReplica, 2, "data"), "its data is on that node"},
+		"volume without scope":  {dataSpec("db", "", 2, "data"), "its data is on that node"},
 		"stop-first":            {stopFirst, "rollout.order"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -225,7 +225,7 @@ func TestLeaveBlockedByPerNodeReportsReasonAndResumes(t *testing.T) {
 			m := newPlanModel(t, onePerNode(3))
 			m.setStatus("b", fsm.NodeDraining)
 			m.run(time.Minute, m.checkUnchanged())
-			m.wantUpcoming("remove node b", "web cannot move: every other node that may run it is at scale.per_node (1)")
+			m.wantUpcoming("remove node b", "web cannot move: every other eligible node is at scale.per_node (1)")
 			c.cure(m)
 			m.run(time.Minute, m.checkServing("web", 2))
 			if len(m.s.RowsOn("b")) > 0 || len(m.s.Containers) != c.want {
@@ -252,18 +252,19 @@ func TestBlockedDrainReportsObstacle(t *testing.T) {
 		spec.Nodes = map[string]string{"disk": "ssd"}
 		m.putServices(spec)
 		m.tryApply(fsm.DrainNode{ID: "a", Deadline: m.now + 600_000})
-		m.wantUpcoming("move what is left off node a", "web cannot move: it waits for a node that is alive, not drained and labelled disk=ssd")
+		m.wantUpcoming("move remaining containers off node a", "web cannot move: waiting for a node that is alive, not drained and labelled disk=ssd")
 	})
 	t.Run("a stand-in that fails", func(t *testing.T) {
 		m := newPlanModel(t, dataSpec("web", "", 1))
 		m.fails = func(row fsm.Container) bool { return row.Node != "a" }
 		m.setStatus("a", fsm.NodeDraining)
 		m.run(10 * time.Second)
-		m.wantUpcoming("remove node a", "web cannot move: it waits for web/2 on b to become healthy (exit code 1)")
+		m.wantUpcoming("remove node a", "web cannot move: waiting for web/2 on b to become healthy (exit code 1)")
 	})
 }
 
-// A node that leaves gets empty exactly if the others can take its containers, and otherwise says why not.
+// A leaving node becomes empty if and only if the others can take its containers. Otherwise the
+// obstacle is reported.
 func TestLeaveFinishesOrReportsObstacle(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		perNode := rapid.IntRange(1, 2).Draw(t, "per node")

@@ -13,8 +13,8 @@ import (
 	"orch/fsm"
 )
 
-// fakeCluster is a real table behind an in-process log, the nodes around it and what
-// gossip and Raft would say of them. Use it inside a bubble.
+// fakeCluster is a real state store behind an in-process log, with fake nodes, gossip and Raft. Use
+// it inside a synctest bubble.
 type fakeCluster struct {
 	t     *testing.T
 	store *fsm.Store
@@ -22,21 +22,21 @@ type fakeCluster struct {
 
 	mu            sync.Mutex
 	index         uint64
-	commitHook    func(fsm.Command) error // nil: every command is committed
-	log           []fsm.Command           // accepted ones, TakeTurns and Observe aside
+	commitHook    func(fsm.Command) error // if nil, every command is committed
+	log           []fsm.Command           // accepted commands, except TakeTurns, Observe and Note
 	barriers      int
 	gossip        map[string]string
-	apiDown       map[string]bool           // nodes whose API does not answer
+	apiDown       map[string]bool           // nodes whose API does not respond
 	inFlight      map[string]map[rowKey]int // by node
 	lag           map[string]uint64         // how far a node's state and proxy lag
-	fenced        map[string]bool           // nodes whose disk takes no writes
+	fenced        map[string]bool           // nodes whose disk rejects writes
 	heartbeatLost map[string]bool           // nodes that the leader's heartbeats do not reach
-	noLeader      map[string]bool           // nodes that say that they hear no leader
-	failChange    map[string]bool           // changes of members that fail
+	noLeader      map[string]bool           // nodes that report having no leader
+	failChange    map[string]bool           // membership changes that fail
 	voters        map[string]Voter
-	changes       []string // of Raft's members
+	changes       []string // Raft membership changes so far
 	stopped       map[rowKey]time.Time
-	exec          func(row fsm.Container) (Ended, error) // a health command; nil: it ends well
+	exec          func(row fsm.Container) (Ended, error) // runs a health command; if nil, it succeeds
 }
 
 func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
@@ -145,7 +145,7 @@ func (c *fakeCluster) Report(_ context.Context, id string) (Report, error) {
 	return r, nil
 }
 
-// ProbeFrom implements Peers: the owner's way to its container is never cut.
+// ProbeFrom implements Peers. The owner can always reach its own container.
 func (c *fakeCluster) ProbeFrom(ctx context.Context, id string, row fsm.Container) error {
 	var down bool
 	c.locked(func() { down = c.apiDown[id] })
@@ -212,7 +212,7 @@ func (c *fakeCluster) Transfer(_ context.Context, to string) error {
 
 func rowAddr(row fsm.Container) string { return fmt.Sprintf("%s:%d", row.Node, row.Port) }
 
-// newControl of one node of the cluster.
+// newControl returns the Control of one node.
 func (c *fakeCluster) newControl(node string) *Control {
 	return New(Config{
 		Node: node, DialAddr: func(_ *fsm.State, row fsm.Container) string { return rowAddr(row) }, Dial: c.net.dial,
@@ -220,7 +220,7 @@ func (c *fakeCluster) newControl(node string) *Control {
 	}, c, c, c, c, c)
 }
 
-// execHealthCommand is a health command in the container of a row.
+// execHealthCommand fakes a health command in a row's container.
 func (c *fakeCluster) execHealthCommand(_ context.Context, row fsm.Container, _ []string) (end Ended, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -231,8 +231,7 @@ func (c *fakeCluster) execHealthCommand(_ context.Context, row fsm.Container, _ 
 	return end, nil
 }
 
-// startLeader runs the control of node as leader; the function it returns ends its term
-// and waits for it.
+// startLeader runs the Control of node as leader. stop ends its term and waits for it.
 func (c *fakeCluster) startLeader(node string) (ctl *Control, stop func()) {
 	ctl = c.newControl(node)
 	return ctl, runControl(c.t, ctl, true)
@@ -254,8 +253,7 @@ func runControl(t *testing.T, ctl *Control, states ...bool) (stop func()) {
 	})
 }
 
-// waitUntil waits until ok holds, for at most d of the bubble's time, and returns how
-// long that took.
+// waitUntil waits for at most d of virtual time until ok is true, and returns how long that took.
 func (c *fakeCluster) waitUntil(d time.Duration, what string, ok func(v *fsm.State) bool) time.Duration {
 	c.t.Helper()
 	changed, end := c.store.Subscribe()
@@ -267,13 +265,13 @@ func (c *fakeCluster) waitUntil(d time.Duration, what string, ok func(v *fsm.Sta
 		case <-changed:
 		case <-time.After(5 * time.Millisecond):
 		case <-limit:
-			c.t.Fatalf("not within %s: %s\n%s", d, what, c.dump())
+			c.t.Fatalf("timed out after %s waiting for: %s\n%s", d, what, c.dump())
 		}
 	}
 	return time.Since(began)
 }
 
-// holdsFor holds ok for d.
+// holdsFor checks that ok stays true for d.
 func (c *fakeCluster) holdsFor(d time.Duration, what string, ok func(v *fsm.State) bool) {
 	c.t.Helper()
 	changed, end := c.store.Subscribe()
@@ -281,7 +279,7 @@ func (c *fakeCluster) holdsFor(d time.Duration, what string, ok func(v *fsm.Stat
 	limit := time.After(d)
 	for {
 		if v := c.store.View(); !ok(v) {
-			c.t.Fatalf("not always for %s: %s\n%s", d, what, c.dump())
+			c.t.Fatalf("did not hold for %s: %s\n%s", d, what, c.dump())
 		}
 		select {
 		case <-changed:
@@ -319,12 +317,13 @@ func healthyRows(n int) func(*fsm.State) bool {
 	return func(v *fsm.State) bool { return len(v.Rotation("acts")) == n }
 }
 
-// cutLeaderLink makes the leader's way to a row end: by a refusal, or in silence.
+// cutLeaderLink makes a row unreachable from the leader. Connections either fail or, if silently is
+// set, hang.
 func (c *fakeCluster) cutLeaderLink(r fsm.Container, silently bool) {
 	c.net.locked(func() {
 		c.net.cut[rowAddr(r)], c.net.blackholed[rowAddr(r)] = !silently, silently
 	})
-	c.net.container(rowAddr(r)).server.SetKeepAlivesEnabled(false) // ends the connection that is there
+	c.net.container(rowAddr(r)).server.SetKeepAlivesEnabled(false) // closes the existing connection
 }
 
 func (c *fakeCluster) generations() map[int]uint64 {
@@ -339,8 +338,8 @@ func (c *fakeCluster) sameGenerations(want map[int]uint64) func(*fsm.State) bool
 	return func(*fsm.State) bool { return maps.Equal(c.generations(), want) }
 }
 
-// testSpec of the service under test, with n containers at least. What is silent is soon
-// replaced, and what is healthy counts at once.
+// testSpec returns the spec of the service under test, with at least n containers. Unresponsive
+// containers are replaced quickly, and healthy ones count as steady immediately.
 func testSpec(n int) fsm.Spec {
 	s := fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
 	s.Health.Path, s.Health.Silence = "/health", fsm.Duration(time.Second)

@@ -12,13 +12,13 @@ import (
 	"orch/fsm"
 )
 
-// fakeNetwork holds the containers of a bubble: real HTTP servers behind in-memory
-// connections, whose waits the bubble's clock sees.
+// fakeNetwork holds the containers of a synctest bubble: real HTTP servers behind in-memory
+// connections, so that waiting on them uses virtual time.
 type fakeNetwork struct {
 	mu         sync.Mutex
 	containers map[string]*fakeContainer
 	cut        map[string]bool // addresses that the leader does not reach
-	blackholed map[string]bool // addresses that the leader reaches, but hears nothing from
+	blackholed map[string]bool // addresses that accept the leader's connections but never respond
 	probes     map[string]int  // requests to health APIs, by address
 }
 
@@ -32,7 +32,7 @@ func (n *fakeNetwork) locked(f func()) {
 	f()
 }
 
-// dial is the leader's way to a container.
+// dial connects the leader to a container.
 func (n *fakeNetwork) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	cut, mute := n.cut[addr], n.blackholed[addr]
@@ -47,7 +47,7 @@ func (n *fakeNetwork) dial(ctx context.Context, network, addr string) (net.Conn,
 	return n.dialLocal(ctx, network, addr)
 }
 
-// dialLocal is the owner's.
+// dialLocal connects the owning node to a container.
 func (n *fakeNetwork) dialLocal(ctx context.Context, network, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	c := n.containers[addr]
@@ -68,12 +68,12 @@ type fakeContainer struct {
 	done   chan struct{}
 
 	mu             sync.Mutex
-	broken         bool // answers 500
-	paused         bool // does not answer
-	hasDefaultPath bool // is acts: it has a path that other programs do not have
+	broken         bool // responds with 500
+	paused         bool // does not respond
+	hasDefaultPath bool // serves the default health path, as acts does
 }
 
-// start puts a container at addr, in place of the one that is there.
+// start starts a container at addr, replacing any existing one.
 func (n *fakeNetwork) start(addr string) *fakeContainer {
 	n.stop(addr)
 	c := &fakeContainer{n: n, addr: addr, conns: make(chan net.Conn), closed: make(chan struct{}), done: make(chan struct{})}
@@ -86,7 +86,7 @@ func (n *fakeNetwork) start(addr string) *fakeContainer {
 	return c
 }
 
-// stop ends a container as SIGKILL would.
+// stop stops a container as SIGKILL would.
 func (n *fakeNetwork) stop(addr string) {
 	n.mu.Lock()
 	c := n.containers[addr]
@@ -191,19 +191,19 @@ func (c *fakeContainer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// fakeWorker makes the containers of one node match its rows.
+// fakeWorker reconciles the containers of one node with its rows.
 type fakeWorker struct {
 	c    *fakeCluster
 	node string
-	// fails says why a row cannot be started; "" starts it.
+	// fails returns why a row cannot be started, or "" to start it.
 	fails func(row fsm.Container) (reason string, portTaken bool)
-	// broken are the images whose containers answer 500.
+	// broken are the images whose containers respond with 500.
 	broken []string
 	// startDelay is how long a start takes.
 	startDelay time.Duration
 }
 
-// startWorkers runs owners until the function it returns is called.
+// startWorkers runs workers until stop is called.
 func (c *fakeCluster) startWorkers(workers ...*fakeWorker) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -228,7 +228,7 @@ func (c *fakeCluster) startDefaultWorkers(nodes ...string) (stop func()) {
 func (o *fakeWorker) run(ctx context.Context) {
 	changed, end := o.c.store.Subscribe()
 	defer end()
-	runs := map[rowKey]string{} // what it has started, and where
+	runs := map[rowKey]string{} // addresses of the containers that it has started
 	for {
 		for _, row := range o.c.View().RowsOn(o.node) {
 			o.reconcileRow(ctx, row, runs)
@@ -274,7 +274,7 @@ func (o *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runs m
 	}
 }
 
-// removeOrphans stops what it has started and no row asks for any more.
+// removeOrphans stops the started containers that no longer have a row.
 func (o *fakeWorker) removeOrphans(runs map[rowKey]string) {
 	v := o.c.View()
 	for k, addr := range runs {

@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// withHealthCheck runs two containers on two nodes, led by a third, that are asked as h says.
+// withHealthCheck runs test on three nodes with three containers that use health check h.
 func withHealthCheck(t *testing.T, h fsm.Health, test func(c *fakeCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -28,18 +28,20 @@ func withHealthCheck(t *testing.T, h fsm.Health, test func(c *fakeCluster)) {
 	})
 }
 
-func setHealthCommand(c *fakeCluster, f func(row fsm.Container) (Ended, error)) { c.locked(func() { c.exec = f }) }
+func setHealthCommand(c *fakeCluster, f func(row fsm.Container) (Ended, error)) {
+	c.locked(func() { c.exec = f })
+}
 
-// TestHealthCommandRunsOnOwningNode: what it says counts, and that it is not there to say anything does not.
+// The command's result counts. Being unable to run it does not.
 func TestHealthCommandRunsOnOwningNode(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
 		gens := c.generations()
 		left := func(*fsm.State) bool { return c.sameGenerations(gens)(nil) && healthyRows(3)(c.View()) }
 		setHealthCommand(c, func(fsm.Container) (Ended, error) { return Ended{}, errors.New("no engine") })
-		c.holdsFor(20*time.Second, "engines do not answer", left)
+		c.holdsFor(20*time.Second, "the engines are down", left)
 		setHealthCommand(c, nil)
 		c.locked(func() { c.apiDown["b"] = true })
-		c.holdsFor(20*time.Second, "a node does not answer", left)
+		c.holdsFor(20*time.Second, "a node is unreachable", left)
 		c.locked(func() { c.apiDown["b"] = false })
 		setHealthCommand(c, func(row fsm.Container) (end Ended, err error) {
 			if row.Node == "b" && row.Generation == 1 {
@@ -48,13 +50,13 @@ func TestHealthCommandRunsOnOwningNode(t *testing.T) {
 			return end, nil
 		})
 		c.waitUntil(3*time.Second, "replaced", func(v *fsm.State) bool { return v.RowsOn("b")[0].Generation == 2 && healthyRows(3)(v) })
-		if !strings.Contains(c.dump(), "health.command ended with 2: no response") {
+		if !strings.Contains(c.dump(), "health.command exited with code 2: no response") {
 			t.Error(c.dump())
 		}
 	})
 }
 
-// TestHealthCommandTimeoutCountsAsUnresponsive, which a container may owe to much work.
+// A timeout may only mean that the container is busy.
 func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
 		late := func(row fsm.Container) (Ended, error) { return Ended{Code: 137, Late: row.Node == "b"}, nil }
@@ -65,23 +67,24 @@ func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 			return end, nil
 		})
 		c.waitUntil(5*time.Second, "out of rotation", healthyRows(2))
-		if r := c.View().RowsOn("b")[0]; r.Generation != 1 || !strings.Contains(r.Reason, "busy or hung: health.command has not ended within 750ms") {
-			t.Errorf("%+v", r)
+		if r := c.View().RowsOn("b")[0]; r.Generation != 1 || !strings.Contains(r.Reason, "busy or hung: health.command timed out after 750ms") {
+			t.Errorf("row = %+v, want generation 1 and a timeout as reason", r)
 		}
 	})
 }
 
-// TestContainersWithoutNetworkCheckAreReplacedWithTheirNode containers are healthy while they run, and made elsewhere with their node's loss.
+// These containers count as healthy while they run, and are recreated elsewhere when their node is
+// lost.
 func TestContainersWithoutNetworkCheckAreReplacedWithTheirNode(t *testing.T) {
 	for name, h := range map[string]fsm.Health{"none": {Type: fsm.AskNothing}, "command": {Command: []string{"ready"}}} {
 		t.Run(name, func(t *testing.T) {
 			withHealthCheck(t, h, func(c *fakeCluster) {
 				c.net.container("b:8001").setFaults(true, false)
 				gens := c.generations()
-				c.holdsFor(20*time.Second, "it is not asked by HTTP", c.sameGenerations(gens))
+				c.holdsFor(20*time.Second, "no HTTP check is made", c.sameGenerations(gens))
 				c.net.stop("b:8001")
 				c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
-				c.waitUntil(10*time.Second, "made elsewhere", func(v *fsm.State) bool {
+				c.waitUntil(10*time.Second, "recreated elsewhere", func(v *fsm.State) bool {
 					r, _ := v.Container("acts", 2)
 					return r.Node != "b" && r.Status
 				})
@@ -90,29 +93,28 @@ func TestContainersWithoutNetworkCheckAreReplacedWithTheirNode(t *testing.T) {
 	}
 }
 
-// TestHealthIntervalAppliesOnlyToHealthyContainers is for containers that are well.
 func TestHealthIntervalAppliesOnlyToHealthyContainers(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Interval: fsm.Duration(30 * time.Second)}, func(c *fakeCluster) {
-		<-time.After(time.Minute) // of the bubble
+		<-time.After(time.Minute)
 		before := c.net.probeCount("b:8001")
 		<-time.After(5 * time.Minute)
 		if n := c.net.probeCount("b:8001") - before; n < 9 || n > 11 {
-			t.Errorf("%d questions in 5 minutes", n)
+			t.Errorf("got %d probes in 5 minutes, want about 10", n)
 		}
 		c.net.container("b:8001").setFaults(false, true)
-		c.waitUntil(35*time.Second, "it hangs: out of rotation within seconds of the question", healthyRows(2))
+		c.waitUntil(35*time.Second, "a hung container leaves the rotation within seconds of the probe", healthyRows(2))
 		c.net.container("b:8001").setFaults(false, false)
 		took := c.waitUntil(3*time.Second, "back", healthyRows(3))
 		if r := mustRow(t, c, 2); r.Generation != 1 || took > 1100*time.Millisecond {
-			t.Errorf("after %s: %+v", took, r)
+			t.Errorf("recovered after %s with row %+v, want generation 1 within one round", took, r)
 		}
 	})
 }
 
-// TestPartitionedLeaderProbesAllBeforeRestarting: it asks all others before it blames a container for silence.
+// The leader probes all other containers before it blames one for a timeout.
 func TestPartitionedLeaderProbesAllBeforeRestarting(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Interval: fsm.Duration(30 * time.Second), Silence: fsm.Duration(time.Second)}, func(c *fakeCluster) {
-		<-time.After(time.Minute) // of the bubble
+		<-time.After(time.Minute)
 		gens := c.generations()
 		for _, r := range c.View().Rows("acts") {
 			if r.Node != "a" {
@@ -123,8 +125,8 @@ func TestPartitionedLeaderProbesAllBeforeRestarting(t *testing.T) {
 	})
 }
 
-// TestRolloutWithDefaultHealthPath: any application runs without a word about health, and none takes
-// the place of one that had the path.
+// Any application runs without a health section, but one without the default path does not replace
+// one that had it.
 func TestRolloutWithDefaultHealthPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
@@ -142,22 +144,21 @@ func TestRolloutWithDefaultHealthPath(t *testing.T) {
 		roll("wrong")
 		c.waitUntil(2*time.Minute, "one without it again", withRowBounds(t, 2, 3, revisionIs(3, fsm.Failed)))
 		c.waitUntil(2*time.Minute, "back", withRowBounds(t, 2, 3, allRunning(2, "photos")))
-		if !strings.Contains(c.dump(), "GET /api/v1/_health answered 404; is health.path right?") {
+		if !strings.Contains(c.dump(), "GET /api/v1/_health returned 404; is health.path correct?") {
 			t.Error(c.dump())
 		}
 	})
 }
 
-// TestDefaultPath404IsHealthyUnlessOlderBuildHadIt: an application without it is well, and no version of one that has it.
 func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
 	unnamed := fsm.Spec{Name: "web", Image: "x"}.WithDefaults()
-	missing := &Unhealthy{Reason: "GET /api/v1/_health answered 404", responded: true, defaultPathMissing: true}
+	missing := &Unhealthy{Reason: "GET /api/v1/_health returned 404", responded: true, defaultPathMissing: true}
 	sv := fsm.Service{Name: "web", Spec: unnamed}
 	for _, tc := range []struct {
-		name  string
-		build uint64 // that answers at the path before
-		row   uint64
-		well  bool
+		name    string
+		build   uint64 // the build that has served the path
+		row     uint64
+		healthy bool
 	}{
 		{"no version has it", 0, 4, true},
 		{"an older one has it", 3, 4, false},
@@ -170,16 +171,16 @@ func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if err := p.interpret(sv, fsm.Container{Build: tc.row}, missing); (err == nil) != tc.well {
+		if err := p.interpret(sv, fsm.Container{Build: tc.row}, missing); (err == nil) != tc.healthy {
 			t.Errorf("%s: %v", tc.name, err)
 		}
 		if err := p.interpret(fsm.Service{Name: "web", Added: 7, Spec: unnamed}, fsm.Container{Build: tc.row}, missing); err != nil {
-			t.Errorf("%s, and it was removed: %v", tc.name, err)
+			t.Errorf("%s, after the service was recreated: %v", tc.name, err)
 		}
 	}
 	s := unnamed
 	s.Health.Type = fsm.AskHTTP
 	if s.HealthUnnamed() || !unnamed.HealthUnnamed() {
-		t.Error("health.type: http asks for a 2xx")
+		t.Error("health.type: http must require a 2xx status")
 	}
 }

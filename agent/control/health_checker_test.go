@@ -9,7 +9,7 @@ import (
 	"orch/fsm"
 )
 
-// withThreeNodes runs a cluster of three nodes that own n healthy containers, led by a.
+// withThreeNodes runs test on three nodes with n healthy containers. Node a is the leader.
 func withThreeNodes(t *testing.T, n int, test func(c *fakeCluster, ctl *Control)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestServiceStarts(t *testing.T) {
 			}
 		}
 		if perNode["a"] != 2 || perNode["b"] != 2 || perNode["c"] != 1 {
-			t.Errorf("spread is %v", perNode)
+			t.Errorf("rows per node = %v, want a:2 b:2 c:1", perNode)
 		}
 		c.holdsFor(time.Minute, "a healthy cluster is left alone", c.sameGenerations(map[int]uint64{1: 1, 2: 1, 3: 1, 4: 1, 5: 1}))
 	})
@@ -54,12 +54,12 @@ func TestUnhealthyContainerIsRestarted(t *testing.T) {
 		before := mustRow(t, c, 2)
 		c.net.container(rowAddr(before)).setFaults(true, false)
 		out := c.waitUntil(1100*time.Millisecond, "out of rotation", healthyRows(2))
-		c.waitUntil(time.Second, "healed", healthyRows(3))
+		c.waitUntil(time.Second, "healthy again", healthyRows(3))
 		after := mustRow(t, c, 2)
 		if after.Port != before.Port || after.Node != before.Node || after.Generation != 2 {
 			t.Errorf("before %+v\nafter %+v", before, after)
 		}
-		if !strings.Contains(c.dump(), "relaunched acts/2 b: port 8001 generation 2: GET /health answered 500") {
+		if !strings.Contains(c.dump(), "relaunched acts/2 b: port 8001 generation 2: GET /health returned 500") {
 			t.Errorf("out after %s; the event does not name the reason:\n%s", out, c.dump())
 		}
 	})
@@ -74,7 +74,7 @@ func TestSuspectIsProbedImmediately(t *testing.T) {
 		c.waitUntil(50*time.Millisecond, "out of rotation at once", healthyRows(2))
 		ctl.Suspect("acts", 99, 1)
 		ctl.Suspect("acts", 1, 77) // neither exists
-		c.waitUntil(time.Second, "healed", healthyRows(3))
+		c.waitUntil(time.Second, "healthy again", healthyRows(3))
 	})
 }
 
@@ -86,23 +86,23 @@ func TestRowSuspectedDuringProbeIsProbedAgain(t *testing.T) {
 	h.handleSuspect(k)
 	h.handleResult(probeResult{key: k})
 	if due := time.Until(w.next); due > 0 || w.busy || h.inFlight != 0 {
-		t.Errorf("due in %s: %+v", due, w)
+		t.Errorf("next probe in %s, want it due now; watch = %+v", due, w)
 	}
 	h.handleSuspect(k)
 	if due := time.Until(w.next); due > 0 {
-		t.Errorf("due in %s", due)
+		t.Errorf("next probe in %s, want it due now", due)
 	}
 }
 
-// The owner's word is enough: nobody has to probe a container that has ended.
+// The owner's report is enough, so an exited container is not probed first.
 func TestExitedContainerIsRestartedImmediately(t *testing.T) {
 	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
 		r := mustRow(t, c, 1)
 		c.net.stop(rowAddr(r))
 		c.mustPropose(fsm.Observe{Node: r.Node, Service: "acts", Number: 1, Generation: 1, Phase: fsm.Stopped, Reason: "exit code 137"})
-		took := c.waitUntil(time.Second, "healed", func(*fsm.State) bool { r := mustRow(t, c, 1); return r.Generation == 2 && r.Status })
+		took := c.waitUntil(time.Second, "healthy again", func(*fsm.State) bool { r := mustRow(t, c, 1); return r.Generation == 2 && r.Status })
 		if took > 150*time.Millisecond {
-			t.Errorf("took %s, of which the start is 50ms", took)
+			t.Errorf("restart took %s, want at most 150ms including the 50ms start", took)
 		}
 	})
 }
@@ -118,8 +118,8 @@ func TestUnhealthyOnlyAfterConsecutiveFailures(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: s})
 		c.waitUntil(time.Second, "healthy", healthyRows(1))
 		c.net.container("a:8000").setFaults(true, false)
-		c.holdsFor(1900*time.Millisecond, "two failures are not three", healthyRows(1))
-		c.waitUntil(1200*time.Millisecond, "three are", healthyRows(0))
+		c.holdsFor(1900*time.Millisecond, "two failures are not enough", healthyRows(1))
+		c.waitUntil(1200*time.Millisecond, "three failures are enough", healthyRows(0))
 	})
 }
 
@@ -135,7 +135,7 @@ func TestRestartNeedsOwnerConfirmationAfterDialFailure(t *testing.T) {
 			return c.sameGenerations(gens)(v) && healthyRows(3)(v)
 		})
 		c.locked(func() { c.apiDown["b"] = true })
-		c.waitUntil(2*time.Second, "nobody reaches it: out of rotation", healthyRows(2))
+		c.waitUntil(2*time.Second, "unreachable and unconfirmed: out of rotation", healthyRows(2))
 		c.holdsFor(10*time.Second, "but not relaunched", c.sameGenerations(gens))
 		c.locked(func() { c.apiDown["b"] = false })
 		c.net.container(rowAddr(r)).setFaults(true, false)
@@ -143,9 +143,9 @@ func TestRestartNeedsOwnerConfirmationAfterDialFailure(t *testing.T) {
 	})
 }
 
-// A leader that finds most rows failing doubts itself.
+// A leader that finds most rows failing suspects its own network.
 func TestUnconfirmedMassFailureChangesNothing(t *testing.T) {
-	for name, silently := range map[string]bool{"no connection": false, "no answer": true} {
+	for name, silently := range map[string]bool{"no connection": false, "no response": true} {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, 6, func(c *fakeCluster, _ *Control) {
 				gens := c.generations()
@@ -158,7 +158,7 @@ func TestUnconfirmedMassFailureChangesNothing(t *testing.T) {
 					return c.sameGenerations(gens)(v) && healthyRows(6)(v)
 				})
 				c.locked(func() { c.apiDown["b"], c.apiDown["c"] = true, true })
-				c.holdsFor(20*time.Second, "owners silent: nothing changes", func(v *fsm.State) bool {
+				c.holdsFor(20*time.Second, "owners unreachable: nothing changes", func(v *fsm.State) bool {
 					return c.sameGenerations(gens)(v) && healthyRows(6)(v)
 				})
 			})
@@ -166,7 +166,7 @@ func TestUnconfirmedMassFailureChangesNothing(t *testing.T) {
 	}
 }
 
-// Silence of a few, after a connection, is the containers' own.
+// If only a few containers time out after connecting, they are blamed without a second opinion.
 func TestFewUnresponsiveContainersAreRestarted(t *testing.T) {
 	withThreeNodes(t, 6, func(c *fakeCluster, _ *Control) {
 		for _, r := range c.View().RowsOn("b") {
@@ -182,7 +182,7 @@ func TestFewUnresponsiveContainersAreRestarted(t *testing.T) {
 func TestProbesEachInterval(t *testing.T) {
 	withThreeNodes(t, 4, func(c *fakeCluster, _ *Control) {
 		before := c.net.probeCount("b:8001")
-		<-time.After(time.Minute) // of the bubble
+		<-time.After(time.Minute)
 		if n := c.net.probeCount("b:8001") - before; n < 59 || n > 61 {
 			t.Errorf("%d probes in a minute", n)
 		}
@@ -190,7 +190,7 @@ func TestProbesEachInterval(t *testing.T) {
 		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 3})
 		c.waitUntil(time.Second, "draining", healthyRows(3))
 		before = c.net.probeCount("a:8003")
-		<-time.After(10 * time.Second) // of the bubble
+		<-time.After(10 * time.Second)
 		if n := c.net.probeCount("a:8003") - before; n != 0 {
 			t.Errorf("a draining row was probed %d times", n)
 		}
@@ -256,14 +256,14 @@ func TestCrashLoopBacksOffExponentially(t *testing.T) {
 			t.Errorf("pending: %+v", p)
 		}
 		bad = false
-		c.waitUntil(2*time.Minute, "healed", healthyRows(3))
+		c.waitUntil(2*time.Minute, "healthy again", healthyRows(3))
 		if r := mustRow(t, c, 2); r.Failures == 0 {
-			t.Error("failures forgotten before it was stable")
+			t.Error("the failure count was reset before the container was stable")
 		}
 		c.net.container("a:8001").setFaults(true, false)
 		c.waitUntil(1100*time.Millisecond, "healthy for a moment only", healthyRows(2))
 		c.holdsFor(44*time.Second, "it waits again", func(*fsm.State) bool { return mustRow(t, c, 2).Generation == 11 })
-		c.waitUntil(20*time.Second, "healed", healthyRows(3))
+		c.waitUntil(20*time.Second, "healthy again", healthyRows(3))
 		c.holdsFor(15*time.Second, "stable", healthyRows(3))
 		c.net.container("a:8001").setFaults(true, false)
 		c.waitUntil(1500*time.Millisecond, "after a stable time it is relaunched without delay", func(*fsm.State) bool {
@@ -273,8 +273,7 @@ func TestCrashLoopBacksOffExponentially(t *testing.T) {
 	})
 }
 
-// TestStartTimeoutExcludesEngineDelay begins with the container: how long its engine needs until then is not
-// held against it.
+// The start timeout begins when the container is running, however long the engine took to start it.
 func TestStartTimeoutExcludesEngineDelay(t *testing.T) {
 	for _, engine := range []time.Duration{50 * time.Millisecond, 20 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -288,9 +287,9 @@ func TestStartTimeoutExcludesEngineDelay(t *testing.T) {
 			c.mustPropose(fsm.PutService{Spec: s})
 			took := c.waitUntil(40*time.Second, "relaunched", func(v *fsm.State) bool { r, _ := v.Container("acts", 1); return r.Generation == 2 })
 			if took < engine+5*time.Second || took > engine+6100*time.Millisecond {
-				t.Errorf("after %s", took)
+				t.Errorf("restarted after %s, want 5s after the container started", took)
 			}
-			if !strings.Contains(c.dump(), "no good answer within 5s of its start: GET /wrong answered 500") {
+			if !strings.Contains(c.dump(), "not healthy within 5s of starting: GET /wrong returned 500") {
 				t.Error(c.dump())
 			}
 		})
@@ -312,9 +311,9 @@ func TestPortConflictPicksNextPort(t *testing.T) {
 		took := c.waitUntil(time.Second, "on a free port", healthyRows(1))
 		r := mustRow(t, c, 1)
 		if r.Port != 8003 || took > 300*time.Millisecond || r.Failures != 0 {
-			t.Errorf("after %s: %+v", took, r)
+			t.Errorf("after %s: row = %+v, want port 8003 without backoff", took, r)
 		}
-		if !strings.Contains(c.dump(), "port 8002 is taken on a") {
+		if !strings.Contains(c.dump(), "port 8002 is in use on a") {
 			t.Error(c.dump())
 		}
 	})

@@ -24,8 +24,8 @@ func healthyOfBuild(v *fsm.State, build uint64) (n int) {
 	return n
 }
 
-// TestRolloutWaitsForImagePull: nothing that runs is replaced before every node has the new image,
-// but for those that can not get it, which get no container of it.
+// No running container is replaced until every node has the new image or has failed to pull it.
+// Nodes that have failed get no containers of it.
 func TestRolloutWaitsForImagePull(t *testing.T) {
 	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
 		c.mustPropose(putWithDigest("sha256:d2"))
@@ -33,7 +33,7 @@ func TestRolloutWaitsForImagePull(t *testing.T) {
 		c.holdsFor(time.Minute, "no node has the image", old)
 		c.mustPropose(fsm.HaveImage{Node: "a", Key: "sha256:d2", Has: true})
 		c.mustPropose(fsm.HaveImage{Node: "b", Key: "sha256:d2", Reason: "pulling acts:2, 1MB of 2MB"})
-		c.mustPropose(fsm.HaveImage{Node: "c", Key: "sha256:d2", Failed: true, Reason: "no room"})
+		c.mustPropose(fsm.HaveImage{Node: "c", Key: "sha256:d2", Failed: true, Reason: "no space left"})
 		c.holdsFor(time.Minute, "b does not have it yet", old)
 		if p := Upcoming(c.View(), nowMillis(), nil); !slices.ContainsFunc(p, func(p Pending) bool { return strings.Contains(p.Reason, "b: pulling acts:2, 1MB of 2MB") }) {
 			t.Errorf("upcoming: %+v", p)
@@ -48,8 +48,7 @@ func TestRolloutWaitsForImagePull(t *testing.T) {
 	})
 }
 
-// TestRolloutWaitsForImageOnNodeWithData: where a node has the data of a container it has to get the image,
-// and is not passed over.
+// A node that has a container's data must get the image, and is not skipped.
 func TestRolloutWaitsForImageOnNodeWithData(t *testing.T) {
 	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
 		first := putWithDigest("sha256:d1")
@@ -64,14 +63,14 @@ func TestRolloutWaitsForImageOnNodeWithData(t *testing.T) {
 		c.mustPropose(next)
 		c.mustPropose(fsm.HaveImage{Node: "a", Key: "sha256:d2", Has: true})
 		c.mustPropose(fsm.HaveImage{Node: "b", Key: "sha256:d2", Has: true})
-		c.mustPropose(fsm.HaveImage{Node: "c", Key: "sha256:d2", Failed: true, Reason: "no room"})
+		c.mustPropose(fsm.HaveImage{Node: "c", Key: "sha256:d2", Failed: true, Reason: "no space left"})
 		c.holdsFor(time.Minute, "c has data and no image", func(v *fsm.State) bool { return healthyOfBuild(v, 2) == 3 })
 		c.mustPropose(fsm.HaveImage{Node: "c", Key: "sha256:d2", Has: true})
 		c.waitUntil(3*time.Minute, "rolled out", func(v *fsm.State) bool { return healthyOfBuild(v, 3) == 3 })
 	})
 }
 
-// TestFailedPullOnAllNodesRollsBack takes the service back, and nothing was touched.
+// The rollback happens without touching any container.
 func TestFailedPullOnAllNodesRollsBack(t *testing.T) {
 	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
 		c.waitUntil(time.Minute, "the first is good", func(v *fsm.State) bool { sv, _ := v.Service("acts"); return sv.Newest().Outcome == fsm.Good })
@@ -82,7 +81,7 @@ func TestFailedPullOnAllNodesRollsBack(t *testing.T) {
 		c.waitUntil(time.Minute, "back", func(v *fsm.State) bool { sv, _ := v.Service("acts"); return sv.Newest().From == 1 })
 		sv, _ := c.View().Service("acts")
 		if failed := sv.Revisions[1]; failed.Outcome != fsm.Failed || !strings.Contains(failed.Reason, "registry says 401") {
-			t.Errorf("%+v", failed)
+			t.Errorf("revision = %+v, want it failed with the pull error", failed)
 		}
 		for _, r := range c.View().Rows("acts") {
 			if r.Generation != 1 || !r.Status {
@@ -92,7 +91,7 @@ func TestFailedPullOnAllNodesRollsBack(t *testing.T) {
 	})
 }
 
-// TestNewServiceWaitsForItsImage, but not for the slowest node.
+// It does not wait for the slowest node.
 func TestNewServiceWaitsForItsImage(t *testing.T) {
 	withThreeNodes(t, 1, func(c *fakeCluster, _ *Control) {
 		put := putWithDigest("sha256:d2")

@@ -7,7 +7,8 @@ import (
 	"orch/fsm"
 )
 
-// stateWithLabels is a table of nodes by name, each with its labels.
+// stateWithLabels returns a state with the given nodes, each written as its name followed by its
+// labels.
 func stateWithLabels(sv fsm.Service, nodes ...string) *fsm.State {
 	v := &fsm.State{Level: fsm.NewestLevel, Services: []fsm.Service{sv}}
 	for _, text := range nodes {
@@ -17,20 +18,20 @@ func stateWithLabels(sv fsm.Service, nodes ...string) *fsm.State {
 	return v
 }
 
-// TestPlacementFollowsLabelsZonesAndLimits: to nodes that have what is asked for, evenly over zones and then nodes, and
-// no more to one than it may have.
+// Containers go to nodes with the required labels, spread over zones and then nodes, and respect
+// scale.per_node.
 func TestPlacementFollowsLabelsZonesAndLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit  func(*fsm.Spec)
 		nodes []string
 		want  string
 	}{
-		"over zones":             {func(*fsm.Spec) {}, []string{"a zone=x", "b zone=x", "c zone=y"}, "a c b c a c"},
-		"with one of no zone":    {func(*fsm.Spec) {}, []string{"a zone=x", "b zone=x", "c"}, "a c b c a c"},
-		"where the disk is":      {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd"} }, []string{"a disk=hdd", "b disk=ssd,zone=x", "c disk=ssd,zone=x", "d"}, "b c b c b c"},
-		"where all labels are":   {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd", "gpu": ""} }, []string{"a disk=ssd", "b disk=ssd,gpu=", "c gpu="}, "b b b b b b"},
-		"nowhere":                {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd"} }, []string{"a", "b disk=sdd"}, ""},
-		"at most so many a node": {func(s *fsm.Spec) { s.Scale.PerNode = 2 }, []string{"a", "b"}, "a b a b"},
+		"over zones":              {func(*fsm.Spec) {}, []string{"a zone=x", "b zone=x", "c zone=y"}, "a c b c a c"},
+		"one node without a zone": {func(*fsm.Spec) {}, []string{"a zone=x", "b zone=x", "c"}, "a c b c a c"},
+		"one required label":      {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd"} }, []string{"a disk=hdd", "b disk=ssd,zone=x", "c disk=ssd,zone=x", "d"}, "b c b c b c"},
+		"two required labels":     {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd", "gpu": ""} }, []string{"a disk=ssd", "b disk=ssd,gpu=", "c gpu="}, "b b b b b b"},
+		"no matching node":        {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd"} }, []string{"a", "b disk=sdd"}, ""},
+		"per-node limit":          {func(s *fsm.Spec) { s.Scale.PerNode = 2 }, []string{"a", "b"}, "a b a b"},
 	} {
 		s := testSpec(1)
 		c.edit(&s)
@@ -47,22 +48,21 @@ func TestPlacementFollowsLabelsZonesAndLimits(t *testing.T) {
 	}
 }
 
-// TestStandInMayExceedPerNodeLimit than a node shall have, or nothing could be rolled out.
+// Otherwise no rollout could start.
 func TestStandInMayExceedPerNodeLimit(t *testing.T) {
 	s := testSpec(1)
 	s.Scale.PerNode = 1
 	p := newScheduler(stateWithLabels(fsm.Service{Name: "acts", Spec: s}, "a"))
 	p.pickNode("", "acts")
 	if _, ok := p.pickNode("", "acts"); ok {
-		t.Error("a second one has a place")
+		t.Error("a second container was placed beyond scale.per_node")
 	}
 	if _, ok := p.pickStandInNode("acts"); !ok {
-		t.Error("a stand-in has none")
+		t.Error("no node for a stand-in")
 	}
 }
 
-// TestLabelsMoveContainers to where they belong, but for those with data, and not before there is
-// such a place.
+// Containers move to a node with the required labels once there is one, unless they have data.
 func TestLabelsMoveContainers(t *testing.T) {
 	s := testSpec(1)
 	s.Nodes = map[string]string{"disk": "ssd"}
@@ -86,6 +86,6 @@ func TestLabelsMoveContainers(t *testing.T) {
 	}
 	sv.Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
 	if violatesLabels(stateWithLabels(sv, "a", "b disk=ssd"), sv, row) {
-		t.Error("a container leaves its data")
+		t.Error("a container with data would be moved")
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"orch/fsm"
 )
 
-// sizedModel has nodes a, b and c with so much memory, in MiB.
+// sizedModel returns a model in which nodes a, b and c have the given memory in MiB.
 func sizedModel(t rapid.TB, memory ...int64) *planModel {
 	m := newPlanModel(t)
 	for i, mib := range memory {
@@ -36,7 +36,7 @@ func TestPlacementPrefersNodesWithFreeMemory(t *testing.T) {
 		"small nodes take what fits":    {[]int64{1000, 1000, 8000}, specWithMemory("web", 6, 600), "a b c c c c"},
 		"full rather than too small":    {[]int64{1000, 1000, 3000}, specWithMemory("web", 2, 2000), "c c"},
 		"no node is large enough":       {[]int64{1000, 1000, 1000}, specWithMemory("web", 3, 2000), "a b c"},
-		"unknown memory is room":        {[]int64{1000, 1000}, specWithMemory("web", 1, 2000), "c"},
+		"unknown memory counts as free": {[]int64{1000, 1000}, specWithMemory("web", 1, 2000), "c"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := sizedModel(t, c.nodes...)
@@ -80,7 +80,8 @@ func TestOvercommittedNodesAreStillRebalanced(t *testing.T) {
 	m.wantNodes("web", "a a a b b b c c c")
 }
 
-// Whatever the sizes, every container runs, rebalancing overcommits no cluster that was not, and it ends.
+// For any sizes, every container runs, and rebalancing terminates without overcommitting a cluster
+// that was not overcommitted.
 func TestRebalancingWithMemorySettles(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := sizedModel(t, rapid.SliceOfN(rapid.SampledFrom([]int64{500, 1000, 4000}), 3, 3).Draw(t, "nodes")...)
@@ -112,11 +113,11 @@ func TestMemoryNotes(t *testing.T) {
 		spec  fsm.Spec
 		want  []string
 	}{
-		"room to spare":          {[]int64{4000, 4000, 4000}, specWithMemory("web", 3, 2000), nil},
-		"no room for a failover": {[]int64{3000, 3000, 3000}, specWithMemory("web", 3, 2000), []string{"a (web), b (web), c (web) if that node is lost"}},
-		"one large node":         {[]int64{1000, 1000, 3000}, specWithMemory("web", 2, 2000), []string{"on c (4000 of 3000 MiB)", "c (web) if that node is lost"}},
-		"it waits for its data":  {[]int64{4000, 1000, 1000}, withData, nil},
-		"default limits":         {[]int64{500, 500, 500}, dataSpec("web", "", 9), nil},
+		"enough memory":            {[]int64{4000, 4000, 4000}, specWithMemory("web", 3, 2000), nil},
+		"no memory for a failover": {[]int64{3000, 3000, 3000}, specWithMemory("web", 3, 2000), []string{"a (web), b (web), c (web) if that node is lost"}},
+		"one large node":           {[]int64{1000, 1000, 3000}, specWithMemory("web", 2, 2000), []string{"on c (4000 of 3000 MiB)", "c (web) if that node is lost"}},
+		"it waits for its data":    {[]int64{4000, 1000, 1000}, withData, nil},
+		"default limits":           {[]int64{500, 500, 500}, dataSpec("web", "", 9), nil},
 	} {
 		m := sizedModel(t, c.nodes...)
 		m.putServices(c.spec)

@@ -14,11 +14,11 @@ func nodeHasStatus(id string, want fsm.NodeStatus) func(*fsm.State) bool {
 	return func(v *fsm.State) bool { n, _ := v.Node(id); return n.Status == want }
 }
 
-// A machine is lost: gossip and its API agree, its containers do not answer.
+// The whole host is lost: gossip and the API agree, and its containers do not respond.
 func TestContainersOfLostNodeAreRescheduled(t *testing.T) {
 	withThreeNodes(t, 6, func(c *fakeCluster, _ *Control) {
 		c.locked(func() { c.gossip["b"] = "dead" })
-		c.holdsFor(5*time.Second, "gossip alone kills nobody", func(v *fsm.State) bool {
+		c.holdsFor(5*time.Second, "gossip alone does not mark a node dead", func(v *fsm.State) bool {
 			n, _ := v.Node("b")
 			return n.Status != fsm.NodeDead && c.sameGenerations(map[int]uint64{1: 1, 2: 1, 3: 1, 4: 1, 5: 1, 6: 1})(v)
 		})
@@ -34,7 +34,7 @@ func TestContainersOfLostNodeAreRescheduled(t *testing.T) {
 			return len(v.RowsOn("b")) == 0 && healthyRows(6)(v)
 		})
 		if took > 200*time.Millisecond {
-			t.Errorf("took %s from the node's death, of which the start is 100ms", took)
+			t.Errorf("rescheduling took %s, want at most 200ms including 100ms of starts", took)
 		}
 		for _, old := range lost {
 			r := mustRow(t, c, old.Number)
@@ -46,37 +46,36 @@ func TestContainersOfLostNodeAreRescheduled(t *testing.T) {
 			t.Errorf("a has %d rows, c %d", a, cc)
 		}
 		c.locked(func() { c.gossip["b"] = "alive" })
-		c.holdsFor(5*time.Second, "gossip alone revives nobody", nodeHasStatus("b", fsm.NodeDead))
+		c.holdsFor(5*time.Second, "gossip alone does not mark a node alive", nodeHasStatus("b", fsm.NodeDead))
 		c.locked(func() { c.apiDown["b"] = false })
 		c.waitUntil(1500*time.Millisecond, "back", nodeHasStatus("b", fsm.NodeAlive))
 		if got := c.memberChanges(); len(got) != 0 {
-			t.Errorf("it has kept its vote? %v", got)
+			t.Errorf("membership changes = %v, want none", got)
 		}
 	})
 }
 
-// A daemon is lost: its containers outlive it and serve on.
+// Only the daemon is lost, and its containers keep serving.
 func TestContainersKeepServingWhenDaemonDies(t *testing.T) {
 	withThreeNodes(t, 6, func(c *fakeCluster, _ *Control) {
 		gens := c.generations()
 		c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
 		c.waitUntil(1500*time.Millisecond, "dead", nodeHasStatus("b", fsm.NodeDead))
-		c.holdsFor(time.Minute, "its containers serve on", func(v *fsm.State) bool {
+		c.holdsFor(time.Minute, "its containers keep serving", func(v *fsm.State) bool {
 			return healthyRows(6)(v) && c.sameGenerations(gens)(v)
 		})
 		r := c.View().RowsOn("b")[0]
 		c.net.container(rowAddr(r)).setFaults(true, false)
-		c.waitUntil(2*time.Second, "one that fails is made elsewhere", func(*fsm.State) bool {
+		c.waitUntil(2*time.Second, "a failing container is recreated elsewhere", func(*fsm.State) bool {
 			now := mustRow(t, c, r.Number)
 			return now.Node != "b" && now.Status
 		})
 		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 1})
-		c.waitUntil(time.Second, "the others go without their node's word", func(v *fsm.State) bool { return len(v.Rows("acts")) == 1 })
+		c.waitUntil(time.Second, "the others are removed without their node's confirmation", func(v *fsm.State) bool { return len(v.Rows("acts")) == 1 })
 	})
 }
 
-// TestNewNodeIsPromotedWhenStable: not before it has caught up, and has gone on to
-// keep up without a break.
+// A node is promoted only after it has caught up and then stayed healthy without interruption.
 func TestNewNodeIsPromotedWhenStable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
@@ -96,21 +95,20 @@ func TestNewNodeIsPromotedWhenStable(t *testing.T) {
 		c.locked(func() { c.heartbeatLost["b"] = false })
 		took := c.waitUntil(3*time.Second, "a voter", func(*fsm.State) bool { return slices.Contains(c.memberChanges(), "voter b") })
 		if took < defaultStableTime {
-			t.Errorf("it had its vote %s after the break", took)
+			t.Errorf("promoted %s after the lost heartbeat, want the full stable time", took)
 		}
 		c.holdsFor(10*time.Second, "and that is all", func(*fsm.State) bool { return len(c.memberChanges()) == 2 })
 	})
 }
 
-// TestVoterIsNotRemovedWithoutHealthyMajority: one that is alive, and can not acknowledge, is none of
-// the majority that remains.
+// A voter that is alive but cannot acknowledge writes does not count toward the remaining majority.
 func TestVoterIsNotRemovedWithoutHealthyMajority(t *testing.T) {
 	for name, fault := range map[string]func(c *fakeCluster, is bool){
-		"its disk is full":                 func(c *fakeCluster, is bool) { c.fenced["c"] = is },
-		"its API does not answer":          func(c *fakeCluster, is bool) { c.apiDown["c"] = is },
-		"heartbeats do not reach it":       func(c *fakeCluster, is bool) { c.heartbeatLost["c"] = is },
-		"it says that none reaches it":     func(c *fakeCluster, is bool) { c.noLeader["c"] = is },
-		"what it has applied stands still": func(c *fakeCluster, is bool) { c.lag["c"] = map[bool]uint64{true: 4}[is] },
+		"its disk is full":            func(c *fakeCluster, is bool) { c.fenced["c"] = is },
+		"its API does not respond":    func(c *fakeCluster, is bool) { c.apiDown["c"] = is },
+		"heartbeats do not reach it":  func(c *fakeCluster, is bool) { c.heartbeatLost["c"] = is },
+		"it reports having no leader": func(c *fakeCluster, is bool) { c.noLeader["c"] = is },
+		"its applied index lags":      func(c *fakeCluster, is bool) { c.lag["c"] = map[bool]uint64{true: 4}[is] },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -119,8 +117,8 @@ func TestVoterIsNotRemovedWithoutHealthyMajority(t *testing.T) {
 				_, stop := c.startLeader("a")
 				defer stop()
 				b, _ := c.View().Node("b")
-				c.mustPropose(fsm.SetNodeStatus{ID: "b", Seen: b.Index, Status: fsm.NodeDraining, Reason: "it was told to leave"})
-				c.holdsFor(time.Minute, "its vote is needed", func(*fsm.State) bool { return len(c.memberChanges()) == 0 })
+				c.mustPropose(fsm.SetNodeStatus{ID: "b", Seen: b.Index, Status: fsm.NodeDraining, Reason: "orchctl leave"})
+				c.holdsFor(time.Minute, "it remains a voter", func(*fsm.State) bool { return len(c.memberChanges()) == 0 })
 				c.locked(func() { fault(c, false) })
 				c.waitUntil(3*time.Second, "it has left", nodeHasStatus("b", fsm.NodeLeft))
 			})
@@ -128,8 +126,7 @@ func TestVoterIsNotRemovedWithoutHealthyMajority(t *testing.T) {
 	}
 }
 
-// TestLeadershipTransfersToHealthyVoter: to a fit voter, the newest first, and to another one
-// where that fails.
+// If the transfer to one healthy voter fails, the next is tried.
 func TestLeadershipTransfersToHealthyVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c", "d", "e")
@@ -139,7 +136,7 @@ func TestLeadershipTransfersToHealthyVoter(t *testing.T) {
 		_, stop := c.startLeader("a")
 		defer stop()
 		a, _ := c.View().Node("a")
-		c.mustPropose(fsm.SetNodeStatus{ID: "a", Seen: a.Index, Status: fsm.NodeDraining, Reason: "it was told to leave"})
+		c.mustPropose(fsm.SetNodeStatus{ID: "a", Seen: a.Index, Status: fsm.NodeDraining, Reason: "orchctl leave"})
 		c.waitUntil(2*time.Second, "handed over", func(*fsm.State) bool { return len(c.memberChanges()) > 0 })
 		if got := c.memberChanges()[0]; got != "transfer e" {
 			t.Errorf("%s", got)
@@ -147,7 +144,6 @@ func TestLeadershipTransfersToHealthyVoter(t *testing.T) {
 	})
 }
 
-// TestTransferPrefersMostUpToDateVoter: the one with the newest state first.
 func TestTransferPrefersMostUpToDateVoter(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeAlive}, {ID: "d", Status: fsm.NodeSuspect}}}
 	list := []Voter{{"a", "", true}, {"b", "", true}, {"c", "", true}, {"d", "", true}}
@@ -156,12 +152,12 @@ func TestTransferPrefersMostUpToDateVoter(t *testing.T) {
 	for _, ch := range planVoters(v, list, fit, Config{Node: "a", Now: func() int64 { return 0 }}) {
 		got = append(got, ch.describe())
 	}
-	if want := []string{"hand leadership to c", "hand leadership to b"}; !slices.Equal(got, want) {
+	if want := []string{"transfer leadership to c", "transfer leadership to b"}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
 
-// TestNewNodeTakesAddressOfDeadNode: a machine that was lost is set up anew under another name.
+// A lost host is reinstalled under another name.
 func TestNewNodeTakesAddressOfDeadNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c", "z")
@@ -170,43 +166,41 @@ func TestNewNodeTakesAddressOfDeadNode(t *testing.T) {
 		defer stop()
 		c.locked(func() { c.gossip["c"], c.apiDown["c"] = "dead", true })
 		c.waitUntil(2*time.Second, "dead", nodeHasStatus("c", fsm.NodeDead))
-		c.holdsFor(10*time.Second, "it keeps its vote", func(*fsm.State) bool { return len(c.memberChanges()) == 0 })
+		c.holdsFor(10*time.Second, "it remains a voter", func(*fsm.State) bool { return len(c.memberChanges()) == 0 })
 		c.mustPropose(fsm.PutNode{Node: fsm.Node{ID: "b2", Addr: "c", APIAddr: "api-c", RaftAddr: "raft-c"}})
 		c.locked(func() { c.gossip["b2"] = "alive" })
-		c.waitUntil(10*time.Second, "the new one has a vote", func(*fsm.State) bool { return slices.Contains(c.memberChanges(), "voter b2") })
+		c.waitUntil(10*time.Second, "the new node is a voter", func(*fsm.State) bool { return slices.Contains(c.memberChanges(), "voter b2") })
 		if got := c.memberChanges(); !slices.Equal(got, []string{"remove c", "nonvoter b2", "voter b2"}) {
-			t.Errorf("%v", got)
+			t.Errorf("membership changes = %v, want c removed and b2 added and promoted", got)
 		}
 	})
 }
 
-// TestNodeDeadForADayIsRemoved: a daemon that does not come back loses its vote.
 func TestNodeDeadForADayIsRemoved(t *testing.T) {
 	withDeployedService(t, 6, nil, func(c *fakeCluster, stop func()) {
 		c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
 		c.waitUntil(2*time.Second, "dead", nodeHasStatus("b", fsm.NodeDead))
 		stop()
-		<-time.After(reapAfter - time.Minute) // of the bubble; a day of polling takes minutes
+		<-time.After(reapAfter - time.Minute) // with no leader, because a day of probing takes minutes
 		_, stop = c.startLeader("c")
 		defer stop()
 		c.holdsFor(50*time.Second, "it may come back", withRowBounds(t, 6, 7, nodeHasStatus("b", fsm.NodeDead)))
 		c.waitUntil(time.Minute, "it is out", nodeHasStatus("b", fsm.NodeLeft))
 		if got := c.memberChanges(); !slices.Equal(got, []string{"remove b"}) {
-			t.Errorf("%v", got)
+			t.Errorf("membership changes = %v, want b removed", got)
 		}
 	})
 }
 
-// TestLeaveResumesAfterNodeRestart: a daemon that is down while it leaves, whatever the reason,
-// is not taken for one that stays when it returns. What runs there is made elsewhere
-// meanwhile, and nothing of it comes back.
+// A daemon that goes down while leaving continues to leave when it comes back. Its containers are
+// recreated elsewhere in the meantime, and none moves back.
 func TestLeaveResumesAfterNodeRestart(t *testing.T) {
-	for name, containers := range map[string]bool{"its containers serve on": true, "its machine restarts": false} {
+	for name, containers := range map[string]bool{"its containers keep serving": true, "its machine restarts": false} {
 		t.Run(name, func(t *testing.T) {
 			withDeployedService(t, 6, nil, func(c *fakeCluster, stop func()) {
-				c.locked(func() { c.failChange["remove b"] = true }) // it is on its way for as long as that
+				c.locked(func() { c.failChange["remove b"] = true }) // this keeps it in the leaving state
 				b, _ := c.View().Node("b")
-				c.mustPropose(fsm.SetNodeStatus{ID: "b", Seen: b.Index, Status: fsm.NodeDraining, Reason: "it was told to leave"})
+				c.mustPropose(fsm.SetNodeStatus{ID: "b", Seen: b.Index, Status: fsm.NodeDraining, Reason: "orchctl leave"})
 				c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
 				if !containers {
 					for _, r := range c.View().RowsOn("b") {
@@ -215,7 +209,7 @@ func TestLeaveResumesAfterNodeRestart(t *testing.T) {
 				}
 				c.waitUntil(2*time.Second, "dead", nodeHasStatus("b", fsm.NodeDead))
 				if pending := Upcoming(c.View(), nowMillis(), nil); !slices.ContainsFunc(pending, func(p Pending) bool {
-					return p.What == "remove node b" && strings.Contains(p.Reason, "as soon as it returns")
+					return p.What == "remove node b" && strings.Contains(p.Reason, "continue to leave if it comes back")
 				}) {
 					t.Errorf("pending: %+v", pending)
 				}
@@ -224,14 +218,14 @@ func TestLeaveResumesAfterNodeRestart(t *testing.T) {
 					moved = withRowBounds(t, 6, 7, moved)
 				}
 				c.waitUntil(10*time.Second, "its rows are elsewhere", moved)
-				stop() // it is the table that remembers
+				stop() // the new leader must find the leave in the state
 				_, stop = c.startLeader("c")
 				defer stop()
 				c.holdsFor(time.Minute, "it is waited for", nodeHasStatus("b", fsm.NodeDead))
 				c.locked(func() { c.gossip["b"], c.apiDown["b"], c.failChange["remove b"] = "alive", false, false })
-				c.waitUntil(2*time.Second, "it goes on to leave, and has left", func(v *fsm.State) bool {
+				c.waitUntil(2*time.Second, "it continues to leave", func(v *fsm.State) bool {
 					if n, _ := v.Node("b"); n.Status == fsm.NodeAlive {
-						c.t.Fatal("it stays")
+						c.t.Fatal("the node became alive, want it to continue leaving")
 					}
 					return nodeHasStatus("b", fsm.NodeLeft)(v)
 				})
@@ -250,24 +244,24 @@ func TestPlanNodes(t *testing.T) {
 		s    nodeObservation
 		want fsm.NodeStatus
 	}{
-		"alive":                {fsm.NodeAlive, nodeObservation{Gossip: "alive"}, ""},
-		"short doubt":          {fsm.NodeAlive, nodeObservation{Gossip: "suspect", For: 500 * time.Millisecond}, ""},
-		"long doubt":           {fsm.NodeAlive, nodeObservation{Gossip: "suspect", For: time.Second}, fsm.NodeSuspect},
-		"doubt over":           {fsm.NodeSuspect, nodeObservation{Gossip: "alive"}, fsm.NodeAlive},
-		"dead, one witness":    {fsm.NodeAlive, nodeObservation{Gossip: "dead", Answers: true}, fsm.NodeSuspect},
-		"still one witness":    {fsm.NodeSuspect, nodeObservation{Gossip: "dead", Answers: true}, ""},
-		"dead, two witnesses":  {fsm.NodeSuspect, nodeObservation{Gossip: "dead"}, fsm.NodeDead},
-		"stopped on purpose":   {fsm.NodeAlive, nodeObservation{Gossip: "left"}, fsm.NodeDead},
-		"not met yet":          {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: time.Second}, ""},
-		"never met":            {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: 3 * time.Second}, fsm.NodeDead},
-		"absent but answers":   {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: time.Hour, Answers: true}, ""},
-		"dead stays dead":      {fsm.NodeDead, nodeObservation{Gossip: "dead"}, ""},
-		"half back":            {fsm.NodeDead, nodeObservation{Gossip: "alive"}, ""},
-		"back":                 {fsm.NodeDead, nodeObservation{Gossip: "alive", Answers: true}, fsm.NodeAlive},
-		"draining stays":       {fsm.NodeDraining, nodeObservation{Gossip: "alive"}, ""},
-		"draining and doubted": {fsm.NodeDraining, nodeObservation{Gossip: "suspect", For: time.Hour}, ""},
-		"draining and dead":    {fsm.NodeDraining, nodeObservation{Gossip: "dead"}, fsm.NodeDead},
-		"left is left":         {fsm.NodeLeft, nodeObservation{Gossip: "dead"}, ""},
+		"alive":                     {fsm.NodeAlive, nodeObservation{Gossip: "alive"}, ""},
+		"briefly suspect":           {fsm.NodeAlive, nodeObservation{Gossip: "suspect", For: 500 * time.Millisecond}, ""},
+		"suspect for long":          {fsm.NodeAlive, nodeObservation{Gossip: "suspect", For: time.Second}, fsm.NodeSuspect},
+		"no longer suspect":         {fsm.NodeSuspect, nodeObservation{Gossip: "alive"}, fsm.NodeAlive},
+		"dead in gossip only":       {fsm.NodeAlive, nodeObservation{Gossip: "dead", Answers: true}, fsm.NodeSuspect},
+		"still dead in gossip only": {fsm.NodeSuspect, nodeObservation{Gossip: "dead", Answers: true}, ""},
+		"dead in gossip and API":    {fsm.NodeSuspect, nodeObservation{Gossip: "dead"}, fsm.NodeDead},
+		"stopped on purpose":        {fsm.NodeAlive, nodeObservation{Gossip: "left"}, fsm.NodeDead},
+		"briefly absent":            {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: time.Second}, ""},
+		"absent for long":           {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: 3 * time.Second}, fsm.NodeDead},
+		"absent but API responds":   {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: time.Hour, Answers: true}, ""},
+		"dead stays dead":           {fsm.NodeDead, nodeObservation{Gossip: "dead"}, ""},
+		"back in gossip only":       {fsm.NodeDead, nodeObservation{Gossip: "alive"}, ""},
+		"back":                      {fsm.NodeDead, nodeObservation{Gossip: "alive", Answers: true}, fsm.NodeAlive},
+		"draining stays":            {fsm.NodeDraining, nodeObservation{Gossip: "alive"}, ""},
+		"draining and suspect":      {fsm.NodeDraining, nodeObservation{Gossip: "suspect", For: time.Hour}, ""},
+		"draining and dead":         {fsm.NodeDraining, nodeObservation{Gossip: "dead"}, fsm.NodeDead},
+		"left is left":              {fsm.NodeLeft, nodeObservation{Gossip: "dead"}, ""},
 	} {
 		plan := planNodes(node(tc.is), "a", map[string]nodeObservation{"b": tc.s})
 		var got fsm.NodeStatus
@@ -302,35 +296,35 @@ func TestPlanVoters(t *testing.T) {
 		unfit map[string]bool
 		want  string
 	}{
-		"all there":                    {[]fsm.Node{a, b, c}, nil, all, nil, ""},
-		"new":                          {[]fsm.Node{a, b, c}, nil, all[:2], nil, "add as non-voter c raft-c"},
-		"moved":                        {[]fsm.Node{a, b, c}, nil, []Voter{voter("a"), voter("b"), {"c", "old", true}}, nil, "add as non-voter c raft-c"},
-		"behind":                       {[]fsm.Node{a, b, c}, nil, []Voter{voter("a"), voter("b"), {"c", "raft-c", false}}, map[string]bool{"c": true}, ""},
-		"caught up":                    {[]fsm.Node{a, b, c}, nil, []Voter{voter("a"), voter("b"), {"c", "raft-c", false}}, nil, "give a vote to c raft-c"},
-		"a dead one is not added":      {[]fsm.Node{a, b, node("c", fsm.NodeDead, 10*day)}, nil, all[:2], nil, ""},
-		"dead":                         {[]fsm.Node{a, b, node("c", fsm.NodeDead, 10*day)}, nil, all, nil, ""},
-		"dead for long":                {[]fsm.Node{a, b, node("c", fsm.NodeDead, 9*day)}, nil, all, nil, "remove c "},
-		"dead, without a vote":         {[]fsm.Node{a, b, node("c", fsm.NodeDead, 9*day)}, nil, all[:2], nil, "note as left c "},
-		"dead, owns rows":              {[]fsm.Node{a, node("b", fsm.NodeDead, 0), c}, onB, all, nil, ""},
-		"below a quorum":               {[]fsm.Node{a, node("b", fsm.NodeDead, 10*day), node("c", fsm.NodeDead, 9*day)}, nil, all, nil, ""},
-		"leaves, owns rows":            {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), c}, onB, all, nil, ""},
-		"leaves":                       {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), c}, nil, all, nil, "remove b "},
-		"leaves, below a quorum":       {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), node("c", fsm.NodeDead, 10*day)}, nil, all, nil, ""},
-		"leaves one that is fit":       {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), c}, nil, all, map[string]bool{"c": true}, ""},
-		"left, the other is not fit":   {[]fsm.Node{a, node("b", fsm.NodeLeft, 0), c}, nil, all, map[string]bool{"c": true}, ""},
-		"the heir is not fit":          {[]fsm.Node{node("a", fsm.NodeDraining, 0), b, c}, nil, all, map[string]bool{"b": true}, "hand leadership to c "},
-		"at the address of a dead one": {[]fsm.Node{a, node("b", fsm.NodeDead, 10*day), c, at("d", "raft-b")}, nil, all, nil, "remove b "},
-		"of one that is needed":        {[]fsm.Node{a, node("b", fsm.NodeDead, 10*day), c, at("d", "raft-b")}, nil, all, map[string]bool{"c": true}, ""},
-		"of one that moves":            {[]fsm.Node{a, at("b", "raft-x"), c, at("d", "raft-b")}, nil, all, nil, "add as non-voter b raft-x"},
-		"two exchange addresses":       {[]fsm.Node{a, at("b", "raft-c"), at("c", "raft-b")}, nil, all, nil, "remove c "},
-		"leaves a pair":                {[]fsm.Node{a, node("b", fsm.NodeDraining, 0)}, nil, all[:2], nil, "remove b "},
-		"leaves, vote is gone":         {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), c}, nil, []Voter{all[0], all[2]}, nil, "note as left b "},
-		"the leader leaves":            {[]fsm.Node{node("a", fsm.NodeDraining, 0), node("b", fsm.NodeSuspect, 0), c}, nil, all, nil, "hand leadership to c "},
-		"the last voter stays":         {[]fsm.Node{node("a", fsm.NodeDraining, 0)}, nil, all[:1], nil, ""},
-		"left, has a vote":             {[]fsm.Node{a, node("b", fsm.NodeLeft, 0), c}, nil, all, nil, "remove b "},
-		"left":                         {[]fsm.Node{a, node("b", fsm.NodeLeft, 0), c}, nil, []Voter{all[0], all[2]}, nil, ""},
-		"removed from the table":       {[]fsm.Node{a, c}, nil, all, nil, "remove b "},
-		"the first moments":            {nil, nil, all[:1], nil, ""},
+		"all there":                        {[]fsm.Node{a, b, c}, nil, all, nil, ""},
+		"new":                              {[]fsm.Node{a, b, c}, nil, all[:2], nil, "add as non-voter c raft-c"},
+		"moved":                            {[]fsm.Node{a, b, c}, nil, []Voter{voter("a"), voter("b"), {"c", "old", true}}, nil, "add as non-voter c raft-c"},
+		"behind":                           {[]fsm.Node{a, b, c}, nil, []Voter{voter("a"), voter("b"), {"c", "raft-c", false}}, map[string]bool{"c": true}, ""},
+		"caught up":                        {[]fsm.Node{a, b, c}, nil, []Voter{voter("a"), voter("b"), {"c", "raft-c", false}}, nil, "promote to voter c raft-c"},
+		"a dead one is not added":          {[]fsm.Node{a, b, node("c", fsm.NodeDead, 10*day)}, nil, all[:2], nil, ""},
+		"dead":                             {[]fsm.Node{a, b, node("c", fsm.NodeDead, 10*day)}, nil, all, nil, ""},
+		"dead for long":                    {[]fsm.Node{a, b, node("c", fsm.NodeDead, 9*day)}, nil, all, nil, "remove c "},
+		"dead, no longer a member":         {[]fsm.Node{a, b, node("c", fsm.NodeDead, 9*day)}, nil, all[:2], nil, "mark as left c "},
+		"dead, owns rows":                  {[]fsm.Node{a, node("b", fsm.NodeDead, 0), c}, onB, all, nil, ""},
+		"below a quorum":                   {[]fsm.Node{a, node("b", fsm.NodeDead, 10*day), node("c", fsm.NodeDead, 9*day)}, nil, all, nil, ""},
+		"leaves, owns rows":                {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), c}, onB, all, nil, ""},
+		"leaves":                           {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), c}, nil, all, nil, "remove b "},
+		"leaves, below a quorum":           {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), node("c", fsm.NodeDead, 10*day)}, nil, all, nil, ""},
+		"leaves, the other is unhealthy":   {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), c}, nil, all, map[string]bool{"c": true}, ""},
+		"left, the other is unhealthy":     {[]fsm.Node{a, node("b", fsm.NodeLeft, 0), c}, nil, all, map[string]bool{"c": true}, ""},
+		"one transfer target is unhealthy": {[]fsm.Node{node("a", fsm.NodeDraining, 0), b, c}, nil, all, map[string]bool{"b": true}, "transfer leadership to c "},
+		"at the address of a dead one":     {[]fsm.Node{a, node("b", fsm.NodeDead, 10*day), c, at("d", "raft-b")}, nil, all, nil, "remove b "},
+		"at the address of a needed voter": {[]fsm.Node{a, node("b", fsm.NodeDead, 10*day), c, at("d", "raft-b")}, nil, all, map[string]bool{"c": true}, ""},
+		"at the address of one that moves": {[]fsm.Node{a, at("b", "raft-x"), c, at("d", "raft-b")}, nil, all, nil, "add as non-voter b raft-x"},
+		"two exchange addresses":           {[]fsm.Node{a, at("b", "raft-c"), at("c", "raft-b")}, nil, all, nil, "remove c "},
+		"leaves a pair":                    {[]fsm.Node{a, node("b", fsm.NodeDraining, 0)}, nil, all[:2], nil, "remove b "},
+		"leaves, no longer a member":       {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), c}, nil, []Voter{all[0], all[2]}, nil, "mark as left b "},
+		"the leader leaves":                {[]fsm.Node{node("a", fsm.NodeDraining, 0), node("b", fsm.NodeSuspect, 0), c}, nil, all, nil, "transfer leadership to c "},
+		"the last voter stays":             {[]fsm.Node{node("a", fsm.NodeDraining, 0)}, nil, all[:1], nil, ""},
+		"left, still a voter":              {[]fsm.Node{a, node("b", fsm.NodeLeft, 0), c}, nil, all, nil, "remove b "},
+		"left":                             {[]fsm.Node{a, node("b", fsm.NodeLeft, 0), c}, nil, []Voter{all[0], all[2]}, nil, ""},
+		"removed from the node list":       {[]fsm.Node{a, c}, nil, all, nil, "remove b "},
+		"bootstrap":                        {nil, nil, all[:1], nil, ""},
 	} {
 		v := &fsm.State{Nodes: tc.nodes, Containers: tc.rows}
 		fit := map[string]memberHealth{}

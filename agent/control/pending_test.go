@@ -7,7 +7,6 @@ import (
 	"orch/fsm"
 )
 
-// TestUpcomingNamesObstacleAndFix is named in status, with what to do.
 func TestUpcomingNamesObstacleAndFix(t *testing.T) {
 	const now = int64(1_000_000)
 	good := fsm.Revision{Number: 1, Build: 1, Spec: testSpec(1), Outcome: fsm.Good}
@@ -24,46 +23,45 @@ func TestUpcomingNamesObstacleAndFix(t *testing.T) {
 		return rows
 	}
 	for name, c := range map[string]struct {
-		v          fsm.State
-		what, says string
+		v            fsm.State
+		what, reason string
 	}{
 		"a leave that costs the majority": {fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeDead}}}, "remove node a", "orchctl remove"},
-		"a leave with rows":               {fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}, "remove node a", "1 of its containers"},
-		"a roll-out without a place":      {fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive, DrainDeadline: now + 1}}, Containers: []fsm.Container{row}}, "roll out acts revision 2", "orchctl undrain"},
-		"a roll-out without a port":       {fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: full()}, "roll out acts revision 2", "free port"},
+		"a leave with rows":               {fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}, "remove node a", "containers still to move: 1"},
+		"a rollout without a place":       {fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive, DrainDeadline: now + 1}}, Containers: []fsm.Container{row}}, "roll out acts revision 2", "orchctl undrain"},
+		"a rollout without a port":        {fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: full()}, "roll out acts revision 2", "free port"},
 	} {
 		found := false
 		for _, p := range Upcoming(&c.v, now, nil) {
-			found = found || p.What == c.what && strings.Contains(p.Reason, c.says)
+			found = found || p.What == c.what && strings.Contains(p.Reason, c.reason)
 		}
 		if !found {
 			t.Errorf("%s: %+v", name, Upcoming(&c.v, now, nil)[:min(3, len(Upcoming(&c.v, now, nil)))])
 		}
 	}
 	for _, p := range Upcoming(&fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}, now, nil) {
-		if strings.Contains(p.Reason, "waits for") {
-			t.Errorf("nothing is missing: %+v", p)
+		if strings.Contains(p.Reason, "waiting for") {
+			t.Errorf("pending = %+v, want no obstacle", p)
 		}
 	}
 }
 
-// TestUpcomingHasNoDueTimeWithoutQuorum: no vote is taken without a majority that can
-// acknowledge, and without a leader nothing happens at all.
+// No voter is removed without a healthy majority, and without a leader nothing happens at all.
 func TestUpcomingHasNoDueTimeWithoutQuorum(t *testing.T) {
 	const now = int64(1_000_000)
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeDead, Since: now}}}
 	if p := Upcoming(v, now, nil); len(p) != 1 || p[0].DueMS != reapAfter.Milliseconds() {
-		t.Errorf("%+v", p)
+		t.Errorf("upcoming = %+v, want the removal of c in a day", p)
 	}
-	if p := Upcoming(v, now, map[string]string{"b": "is fenced"}); len(p) != 1 || p[0].DueMS != noDueTime || !strings.Contains(p[0].Reason, "can acknowledge") {
+	if p := Upcoming(v, now, map[string]string{"b": "is fenced"}); len(p) != 1 || p[0].DueMS != noDueTime || !strings.Contains(p[0].Reason, "majority of the other nodes is healthy") {
 		t.Errorf("b is fenced: %+v", p)
 	}
-	if p := Stalled(Upcoming(v, now, nil)); len(p) != 1 || p[0].DueMS != noDueTime || !strings.HasPrefix(p[0].Reason, "waits for a leader") {
+	if p := Stalled(Upcoming(v, now, nil)); len(p) != 1 || p[0].DueMS != noDueTime || !strings.HasPrefix(p[0].Reason, "waiting for a leader") {
 		t.Errorf("without a leader: %+v", p)
 	}
 	onC := fsm.Container{Service: "acts", Number: 1, Node: "c", Status: true, Desired: fsm.Running, Observed: fsm.Running}
 	v.Containers = []fsm.Container{onC}
-	if p := Upcoming(v, now+reapAfter.Milliseconds(), nil); len(p) != 2 || p[0].DueMS != noDueTime || p[1].DueMS != noDueTime || !strings.Contains(p[0].Reason, "1 of its containers") {
+	if p := Upcoming(v, now+reapAfter.Milliseconds(), nil); len(p) != 2 || p[0].DueMS != noDueTime || p[1].DueMS != noDueTime || !strings.Contains(p[0].Reason, "must be replaced first: 1") {
 		t.Errorf("dead for a day, with a row: %+v", p)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// randomState is a random state of the table, made by commands alone.
+// randomState is a random cluster state that is built only from commands.
 type randomState struct {
 	t     *rapid.T
 	s     *fsm.State
@@ -18,7 +18,7 @@ type randomState struct {
 	index uint64
 }
 
-// apply one command; the answer is its refusal.
+// apply applies one command and returns its refusal, if any.
 func (w *randomState) apply(c fsm.Command) error {
 	w.index++
 	next, _, err := fsm.Apply(w.s, w.index, 1, w.now, c)
@@ -53,7 +53,7 @@ func newRandomState(t *rapid.T) *randomState {
 	return w
 }
 
-// step is one thing that happens: an operator's, an owner's or a leader's.
+// step performs one random action of an operator, a node or the leader.
 func (w *randomState) step() {
 	t := w.t
 	service := fmt.Sprint("s", rapid.IntRange(0, 1).Draw(t, "service"))
@@ -78,12 +78,12 @@ func (w *randomState) step() {
 		plan := append(append(planScale(w.s, w.now), planRollout(w.s, w.now)...), planRows(w.s, w.now)...)
 		plan = append(plan, planTasks(w.s, w.now)...)
 		for _, a := range append(plan, planHealth(w.s, w.randomProbeStates(), w.now, 0)...) {
-			_ = w.apply(a.Command) // of three plans of one view, some are out of date
+			_ = w.apply(a.Command) // the plans share one view, so some commands are stale
 		}
 	}
 }
 
-// randomRelease puts another version, goes back to one, or drains a node.
+// randomRelease deploys another version, rolls back, or drains a node.
 func (w *randomState) randomRelease(service string) {
 	sv, ok := w.s.Service(service)
 	if !ok {
@@ -147,7 +147,7 @@ func (w *randomState) randomProbeStates() map[rowKey]probeState {
 func (w *randomState) randomReports() map[string]Report {
 	out := map[string]Report{}
 	for _, n := range w.s.Nodes {
-		if rapid.Bool().Draw(w.t, "answers") {
+		if rapid.Bool().Draw(w.t, "responds") {
 			out[n.ID] = Report{Serving: w.index - rapid.Uint64Range(0, min(3, w.index)).Draw(w.t, "lag")}
 		}
 	}
@@ -160,17 +160,16 @@ func (w *randomState) randomNodeObservations() map[string]nodeObservation {
 		out[n.ID] = nodeObservation{
 			Gossip:  rapid.SampledFrom([]string{"alive", "suspect", "dead", "left", "absent"}).Draw(w.t, "gossip"),
 			For:     time.Duration(rapid.IntRange(0, 5).Draw(w.t, "for")) * time.Second,
-			Answers: rapid.Bool().Draw(w.t, "answers"),
+			Answers: rapid.Bool().Draw(w.t, "responds"),
 		}
 	}
 	return out
 }
 
-// A plan is bounded, gives a reason for each action, is never refused by the view
-// it was made from, and once it is done there is nothing left to do. A row that
-// fails while it is healthy takes two passes when it has to wait: out of rotation,
-// then the back-off; so does a roll-out that goes back before any row has begun anew: back,
-// then good again.
+// A plan is bounded, gives a reason for each action, is never refused by the view that it was made
+// from, and leaves nothing to do once applied. Two cases take two passes. A healthy row that fails
+// and has to back off first leaves the rotation. A rollout that is rolled back before any row has
+// been replaced is then marked good.
 func TestPlansAreBoundedAndReachFixedPoint(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newRandomState(t)
@@ -182,7 +181,7 @@ func TestPlansAreBoundedAndReachFixedPoint(t *testing.T) {
 		}{
 			{"health", 2, func() []Action { return planHealth(w.s, seen, w.now, 0) }},
 			{"scale", 1, func() []Action { return planScale(w.s, w.now) }},
-			{"roll-out", 2, func() []Action { return planRollout(w.s, w.now) }},
+			{"rollout", 2, func() []Action { return planRollout(w.s, w.now) }},
 			{"rows", 1, func() []Action { return planRows(w.s, w.now) }},
 			{"drain", 1, func() []Action { return planDrain(w.s, reports, w.now) }},
 			{"tasks", 1, func() []Action { return planTasks(w.s, w.now) }},
@@ -212,8 +211,8 @@ func TestPlansAreBoundedAndReachFixedPoint(t *testing.T) {
 	})
 }
 
-// Without new faults the plans lead every service to its number of rows that are
-// to be running, whatever the table looks like.
+// From any state, and without new faults, the plans bring every service to its desired number of
+// running rows.
 func TestPlansConvergeToDesiredState(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newRandomState(t)
@@ -221,10 +220,10 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 			_ = w.apply(fsm.SetNodeStatus{ID: n.ID, Seen: w.index, Status: fsm.NodeAlive})
 			_ = w.apply(fsm.DrainNode{ID: n.ID})
 		}
-		if w.s.AtLevel() >= 8 { // some node has to be what services ask for, with room for all
+		if w.s.AtLevel() >= 8 { // some node must have the required labels and capacity for all rows
 			_ = w.apply(fsm.LabelNode{ID: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "fit"), Set: map[string]string{"disk": "ssd"}})
 		}
-		for _, sv := range w.s.Services { // one whose command has failed waits for a better version
+		for _, sv := range w.s.Services { // a service whose before command has failed needs a new revision
 			if sv.Unprepared() && sv.Task.Phase == fsm.Stopped && !sv.Removing {
 				_ = w.apply(fsm.PutService{Spec: sv.Spec, Restart: "better"})
 			}
@@ -245,7 +244,7 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 		}
 		for i := 0; i < 400 && (i < 3 || !settled()); i++ {
 			w.now += 1000
-			for _, sv := range w.s.Services { // also where a service has gone back to such a revision
+			for _, sv := range w.s.Services { // a rollback may have led to such a revision too
 				if sv.Task.Phase == fsm.Running {
 					_ = w.apply(fsm.EndTask{Service: sv.Name, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Node: sv.Task.Node, Good: true})
 				}
@@ -280,12 +279,12 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 			}
 		}
 		if !settled() {
-			t.Fatalf("not there: %+v\n%+v", w.s.Services, w.s.Containers)
+			t.Fatalf("did not converge: %+v\n%+v", w.s.Services, w.s.Containers)
 		}
 	})
 }
 
-// Verdicts of planHealth on one row, by what is seen of it.
+// Checks the command that planHealth plans for one row, by probe state.
 func TestPlanHealth(t *testing.T) {
 	const now = int64(1_000_000)
 	failing := probeState{Probed: true, Was: true, Failures: 1, Reason: "500"}
@@ -313,24 +312,24 @@ func TestPlanHealth(t *testing.T) {
 		"not asked yet":                 {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt = true }), ""},
 		"owner agrees":                  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerAgrees }), "relaunch"},
 		"owner disagrees":               {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerDisagrees }), ""},
-		"owner silent":                  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerUnreachable }), "setstatus"},
-		"owner silent, most fail":       {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Mass, o.Owner = true, true, ownerUnreachable }), ""},
+		"owner unreachable":             {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerUnreachable }), "setstatus"},
+		"owner unreachable, most fail":  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Mass, o.Owner = true, true, ownerUnreachable }), ""},
 		"owner dead":                    {row(same), fsm.NodeDead, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerUnreachable }), "relaunch"},
 		"owner dead, healthy":           {row(same), fsm.NodeDead, probeState{Probed: true, Healthy: true, Was: true}, ""},
 		"owner dead, not probed":        {row(same), fsm.NodeDead, probeState{}, ""},
 		"owner removed, healthy":        {row(same), fsm.NodeLeft, probeState{Probed: true, Healthy: true, Was: true}, "relaunch"},
 		"owner leaves":                  {row(same), fsm.NodeDraining, failing, "setstatus"},
-		"keeps dying":                   {row(func(r *fsm.Container) { r.Status, r.Failures = false, 2 }), fsm.NodeAlive, failing, "backoff"},
-		"keeps dying, in rotation":      {row(func(r *fsm.Container) { r.Failures, r.Since = 2, now-5000 }), fsm.NodeAlive, failing, "setstatus"},
-		"kept dying, long ago":          {row(func(r *fsm.Container) { r.Failures = 2 }), fsm.NodeAlive, failing, "relaunch"},
+		"keeps crashing":                {row(func(r *fsm.Container) { r.Status, r.Failures = false, 2 }), fsm.NodeAlive, failing, "backoff"},
+		"keeps crashing, in rotation":   {row(func(r *fsm.Container) { r.Failures, r.Since = 2, now-5000 }), fsm.NodeAlive, failing, "setstatus"},
+		"kept crashing, long ago":       {row(func(r *fsm.Container) { r.Failures = 2 }), fsm.NodeAlive, failing, "relaunch"},
 		"waits":                         {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now+1 }), fsm.NodeAlive, failing, ""},
 		"has waited":                    {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now }), fsm.NodeAlive, failing, "relaunch"},
 		"has waited for another reason": {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now-70_000 }), fsm.NodeAlive, failing, "backoff"},
 		"starts":                        {row(func(r *fsm.Container) { r.Status, r.Since = false, now-14_000 }), fsm.NodeAlive, with(func(o *probeState) { o.Was = false }), ""},
 		"does not start":                {row(func(r *fsm.Container) { r.Status, r.Since = false, now-15_000 }), fsm.NodeAlive, with(func(o *probeState) { o.Was = false }), "relaunch"},
-		"not begun with":                {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-74_000 }), fsm.NodeAlive, probeState{}, ""},
-		"not begun with for long":       {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-75_000 }), fsm.NodeAlive, probeState{}, "relaunch"},
-		"its engine does not answer": {row(func(r *fsm.Container) {
+		"not launched yet":              {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-74_000 }), fsm.NodeAlive, probeState{}, ""},
+		"not launched for too long":     {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-75_000 }), fsm.NodeAlive, probeState{}, "relaunch"},
+		"engine is down": {row(func(r *fsm.Container) {
 			r.Status, r.Observed, r.Since, r.Reason = false, fsm.Pending, now-5_000, fsm.NoEngine+"refused"
 		}), fsm.NodeAlive, probeState{}, "relaunch"},
 		"drains": {row(func(r *fsm.Container) { r.Desired = fsm.Draining }), fsm.NodeAlive, failing, ""},
@@ -361,12 +360,11 @@ func TestRestartDelay(t *testing.T) {
 	}
 }
 
-// TestStartFailureReasonNamesSpecKey that may be wrong.
 func TestStartFailureReasonNamesSpecKey(t *testing.T) {
 	s := fsm.Spec{Name: "web", Image: "nginx"}.WithDefaults()
 	row := fsm.Container{Reason: fsm.Exposes + "80"}
 	for want, o := range map[string]probeState{
-		"GET /api/v1/_health answered 404; is health.path right?":                                        {Reason: "GET /api/v1/_health answered 404", Answered: true},
+		"GET /api/v1/_health returned 404; is health.path correct?":                                      {Reason: "GET /api/v1/_health returned 404", Answered: true},
 		"GET /api/v1/_health: refused; does it listen on container_port 8000? the image exposes port 80": {Reason: "refused"},
 	} {
 		if got := startFailureReason(row, s, o); got != want {
@@ -374,7 +372,7 @@ func TestStartFailureReasonNamesSpecKey(t *testing.T) {
 		}
 	}
 	s.Protocol = fsm.HTTP2
-	if got := startFailureReason(fsm.Container{}, s, probeState{Reason: "refused"}); got != "its health over gRPC: refused; does it listen on container_port 8000, and speak HTTP/2 there without TLS?" {
+	if got := startFailureReason(fsm.Container{}, s, probeState{Reason: "refused"}); got != "gRPC health check: refused; does it listen on container_port 8000, and serve HTTP/2 there without TLS?" {
 		t.Error(got)
 	}
 }

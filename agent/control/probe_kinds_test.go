@@ -16,7 +16,7 @@ import (
 	"orch/scripts/local"
 )
 
-// wantProbeResult probes addr; want is the reason, empty where it is healthy.
+// wantProbeResult probes addr and expects the reason want, or "" for healthy.
 func wantProbeResult(t *testing.T, addr string, s fsm.Spec, want string) {
 	t.Helper()
 	p := newProber(nil)
@@ -26,7 +26,7 @@ func wantProbeResult(t *testing.T, addr string, s fsm.Spec, want string) {
 		got = err.Error()
 	}
 	if got != want {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("probe result = %q, want %q", got, want)
 	}
 }
 
@@ -35,12 +35,13 @@ func TestProbeTCP(t *testing.T) {
 	untilClosed := func(c *net.TCPConn) { c.Read(make([]byte, 1)) }
 	wantProbeResult(t, local.Serve(t, untilClosed), tcp, "")
 	wantProbeResult(t, local.Serve(t, func(c *net.TCPConn) { c.Write([]byte("220 ready\r\n")) }), tcp, "")
-	// As Docker's proxy: it takes the connection, and finds nobody behind it.
-	wantProbeResult(t, local.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", "127.0.0.1:1", time.Second) }), tcp, "a connection is closed at once")
-	wantProbeResult(t, "127.0.0.1:1", tcp, "refused")
+	// Like Docker's proxy, this accepts the connection and then finds no listener behind it.
+	wantProbeResult(t, local.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", "127.0.0.1:1", time.Second) }), tcp, "connection closed immediately")
+	wantProbeResult(t, "127.0.0.1:1", tcp, "connection refused")
 }
 
-// serveGRPC is a server of gRPC with a health service that says s, or without one.
+// serveGRPC starts a gRPC server whose health service reports s. With UNKNOWN it has no health
+// service.
 func serveGRPC(t *testing.T, s healthpb.HealthCheckResponse_ServingStatus) string {
 	t.Helper()
 	server := grpc.NewServer()
@@ -63,12 +64,12 @@ func TestProbeGRPC(t *testing.T) {
 	s := fsm.Spec{Protocol: fsm.HTTP2}
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_SERVING), s, "")
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_UNKNOWN), s, "")
-	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_NOT_SERVING), s, "its health service says NOT_SERVING")
-	wantProbeResult(t, "127.0.0.1:1", s, "refused")
+	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_NOT_SERVING), s, "gRPC health check returned NOT_SERVING")
+	wantProbeResult(t, "127.0.0.1:1", s, "connection refused")
 	wantProbeResult(t, local.Serve(t, func(c *net.TCPConn) { c.Read(make([]byte, 1)); <-t.Context().Done() }), s, "timeout 1s")
 
 	web := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/well" {
+		if r.URL.Path != "/healthy" {
 			w.WriteHeader(http.StatusNotFound)
 		}
 	}))
@@ -78,10 +79,10 @@ func TestProbeGRPC(t *testing.T) {
 	defer web.Close()
 	addr := web.Listener.Addr().String()
 	wantProbeResult(t, addr, s, "") // another protocol over HTTP/2
-	s.Health = fsm.Health{Type: fsm.AskHTTP, Path: "/well"}
+	s.Health = fsm.Health{Type: fsm.AskHTTP, Path: "/healthy"}
 	wantProbeResult(t, addr, s, "")
-	s.Health.Path = "/ill"
-	wantProbeResult(t, addr, s, "GET /ill answered 404")
+	s.Health.Path = "/unhealthy"
+	wantProbeResult(t, addr, s, "GET /unhealthy returned 404")
 
 	old := httptest.NewServer(http.NotFoundHandler())
 	defer old.Close()

@@ -8,7 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// More rows than can be probed at once: who has waited longest comes first, wherever it stands.
+// With more rows than can be probed at once, the most overdue comes first regardless of its
+// position.
 func TestMostOverdueRowIsProbedFirst(t *testing.T) {
 	now := time.Now()
 	h := &healthChecker{watches: map[rowKey]*rowWatch{}}

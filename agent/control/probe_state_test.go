@@ -12,7 +12,7 @@ func TestStartingContainerIsProbedOften(t *testing.T) {
 		w.recordProbe(&Unhealthy{Reason: "refused"}, now, now.Add(time.Second), true, true)
 		age, pause := now.Sub(began), w.next.Sub(now)
 		if age < 100*time.Millisecond && pause > fastProbeInterval/2 || age > time.Second && pause != fastProbeInterval {
-			t.Fatalf("%v after its start it is asked again in %v", age, pause)
+			t.Fatalf("at age %v, the next probe is in %v", age, pause)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"orch/fsm"
 )
 
-// The verdicts of the prober over real TCP.
+// Checks the prober over real TCP connections.
 func TestProbeHTTP(t *testing.T) {
 	block := make(chan struct{})
 	mux := http.NewServeMux()
@@ -58,16 +58,16 @@ func TestProbeHTTP(t *testing.T) {
 	addr := srv.Listener.Addr().String()
 	for name, tc := range map[string]struct {
 		addr, path, want      string
-		answered, unconnected bool
+		responded, dialFailed bool
 	}{
 		"healthy":     {addr, "/ok", "", false, false},
-		"500":         {addr, "/500", "GET /500 answered 500", true, false},
+		"500":         {addr, "/500", "GET /500 returned 500", true, false},
 		"any 2xx":     {addr, "/204", "", false, false},
-		"redirect":    {addr, "/moved", "GET /moved answered 302", true, false},
+		"redirect":    {addr, "/moved", "GET /moved returned 302", true, false},
 		"big body":    {addr, "/endless", "", false, false},
 		"timeout":     {addr, "/slow", "timeout 200ms", false, false},
-		"reset":       {addr, "/reset", "reset", false, false},
-		"refused":     {closed, "/ok", "refused", false, true},
+		"reset":       {addr, "/reset", "connection reset", false, false},
+		"refused":     {closed, "/ok", "connection refused", false, true},
 		"nowhere":     {"", "/ok", "no address to probe", false, true},
 		"bad address": {"127.0.0.1:99999", "/ok", "address 99999: invalid port", false, true},
 	} {
@@ -79,13 +79,13 @@ func TestProbeHTTP(t *testing.T) {
 			continue
 		}
 		pe, ok := err.(*Unhealthy)
-		if !ok || pe.Reason != tc.want || pe.responded != tc.answered || pe.dialFailed != tc.unconnected {
+		if !ok || pe.Reason != tc.want || pe.responded != tc.responded || pe.dialFailed != tc.dialFailed {
 			t.Errorf("%s: %+v", name, err)
 		}
 	}
 }
 
-// TestProbeSendsHostHeader: many frameworks answer to the names only that they were told.
+// Many frameworks accept only the host names that they are configured with.
 func TestProbeSendsHostHeader(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Host != "shop.example" {
@@ -100,7 +100,7 @@ func TestProbeSendsHostHeader(t *testing.T) {
 		t.Error(err)
 	}
 	if err := p.probe(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/"}}, time.Second); err == nil {
-		t.Error("it is asked by no name, and is healthy")
+		t.Error("probe without a Host header succeeded, want an error")
 	}
 }
 
@@ -122,6 +122,6 @@ func TestProbeReusesConnection(t *testing.T) {
 		}
 	}
 	if n := conns.Load(); n != 1 {
-		t.Errorf("%d connections for 20 probes", n)
+		t.Errorf("got %d connections for 20 probes, want 1", n)
 	}
 }

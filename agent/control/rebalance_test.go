@@ -22,18 +22,18 @@ func rowsPerNode(v *fsm.State) map[string]int {
 	return on
 }
 
-// TestDrainMovesContainersAndUndrainRebalances: its rows go elsewhere, one after the other, under their numbers and
-// ports; undrained, it gets some back slowly.
+// The rows move one at a time and keep their numbers and ports. After an undrain, some slowly move
+// back.
 func TestDrainMovesContainersAndUndrainRebalances(t *testing.T) {
 	withDeployedService(t, 6, nil, func(c *fakeCluster, stop func()) {
 		c.mustPropose(fsm.DrainNode{ID: "b", Deadline: nowMillis() + 600_000})
-		if p := Upcoming(c.View(), nowMillis(), nil); len(p) != 1 || p[0].What != "move what is left off node b" || p[0].DueMS < 599_000 {
+		if p := Upcoming(c.View(), nowMillis(), nil); len(p) != 1 || p[0].What != "move remaining containers off node b" || p[0].DueMS < 599_000 {
 			t.Errorf("pending: %+v", p)
 		}
 		c.waitUntil(10*time.Second, "its rows are elsewhere", withRowBounds(t, 6, 7, func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && allRunning(6, "acts:1")(v) }))
 		c.holdsFor(time.Minute, "it gets no more", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 })
 		if got := c.memberChanges(); len(got) > 0 {
-			t.Errorf("it is a member as before, but %v", got)
+			t.Errorf("membership changes = %v, want none", got)
 		}
 		stop()
 		_, stop = c.startLeader("c")
@@ -41,13 +41,12 @@ func TestDrainMovesContainersAndUndrainRebalances(t *testing.T) {
 		c.mustPropose(fsm.DrainNode{ID: "b"})
 		took := c.waitUntil(time.Minute, "it has its share again", withRowBounds(t, 6, 7, func(v *fsm.State) bool { return rowsPerNode(v)["b"] == 2 && allRunning(6, "acts:1")(v) }))
 		if took < 10*time.Second {
-			t.Errorf("two rows moved back in %s; one after the other, with time between", took)
+			t.Errorf("two rows moved back in %s, want them moved one at a time with a pause", took)
 		}
 		c.holdsFor(time.Minute, "and nothing moves any more", allRunning(6, "acts:1"))
 	})
 }
 
-// TestDrainDeadlineMovesContainersWithoutStandIn: where no stand-in can be started, the rows go at the deadline.
 func TestDrainDeadlineMovesContainersWithoutStandIn(t *testing.T) {
 	full := func(row fsm.Container) (string, bool) {
 		if row.Number > 3 {
@@ -62,8 +61,8 @@ func TestDrainDeadlineMovesContainersWithoutStandIn(t *testing.T) {
 	})
 }
 
-// TestDrainOfDeadNodeIgnoresDeadline: no deadline frees a machine of what nobody can stop there, so
-// that its rows wait for their stand-ins, one after the other.
+// Containers on a dead node cannot be stopped, so the deadline does not apply and they wait for
+// their stand-ins one at a time.
 func TestDrainOfDeadNodeIgnoresDeadline(t *testing.T) {
 	withDeployedService(t, 6, nil, func(c *fakeCluster, _ func()) {
 		c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
@@ -73,12 +72,12 @@ func TestDrainOfDeadNodeIgnoresDeadline(t *testing.T) {
 	})
 }
 
-// TestDrainDeadlineDoesNotMoveToUnprovenBuild: what serves is not given up for what does not.
+// A serving container is not replaced by one that does not serve.
 func TestDrainDeadlineDoesNotMoveToUnprovenBuild(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken")})
 		c.mustPropose(fsm.DrainNode{ID: "b", Deadline: nowMillis() + 5_000})
-		c.waitUntil(40*time.Second, "gone back", func(v *fsm.State) bool {
+		c.waitUntil(40*time.Second, "rolled back", func(v *fsm.State) bool {
 			back := revisionIs(2, fsm.Failed)(v)
 			return back || !withRowBounds(t, 3, 4, func(*fsm.State) bool { return true })(v)
 		})
@@ -86,7 +85,6 @@ func TestDrainDeadlineDoesNotMoveToUnprovenBuild(t *testing.T) {
 	}, "broken")
 }
 
-// TestDrainOfTheOnlyNodeWaits.
 func TestDrainOfTheOnlyNodeWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
@@ -100,7 +98,7 @@ func TestDrainOfTheOnlyNodeWaits(t *testing.T) {
 	})
 }
 
-// TestRecoveredNodeIsRebalanced: a lost node's rows run elsewhere, and come back one at a time.
+// A lost node's rows run elsewhere, and move back one at a time when it recovers.
 func TestRecoveredNodeIsRebalanced(t *testing.T) {
 	withDeployedService(t, 6, nil, func(c *fakeCluster, _ func()) {
 		c.locked(func() { c.gossip["c"], c.apiDown["c"] = "dead", true })
@@ -111,26 +109,25 @@ func TestRecoveredNodeIsRebalanced(t *testing.T) {
 		c.holdsFor(30*time.Second, "where they stay", func(v *fsm.State) bool { return len(v.RowsOn("c")) == 0 })
 		c.locked(func() { c.gossip["c"], c.apiDown["c"] = "alive", false })
 		c.waitUntil(2*time.Second, "it is back", func(v *fsm.State) bool { n, _ := v.Node("c"); return n.Status == fsm.NodeAlive })
-		c.holdsFor(8*time.Second, "which is not trusted at once", func(v *fsm.State) bool { return len(v.RowsOn("c")) == 0 })
+		c.holdsFor(8*time.Second, "no rows move back immediately", func(v *fsm.State) bool { return len(v.RowsOn("c")) == 0 })
 		c.waitUntil(time.Minute, "its share is back", withRowBounds(t, 6, 7, func(v *fsm.State) bool { return rowsPerNode(v)["c"] == 2 && allRunning(6, "acts:1")(v) }))
 	})
 }
 
-// TestBalancedClusterMovesNothing: where there is nothing to gain, nothing moves.
 func TestBalancedClusterMovesNothing(t *testing.T) {
 	withDeployedService(t, 5, nil, func(c *fakeCluster, _ func()) {
 		before := c.generations()
-		c.holdsFor(5*time.Minute, "as they are", c.sameGenerations(before))
+		c.holdsFor(5*time.Minute, "nothing moves", c.sameGenerations(before))
 		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 4})
 		c.waitUntil(time.Second, "four", healthyRows(4))
 		delete(before, 5)
 		c.waitUntil(time.Second, "without the fifth", c.sameGenerations(before))
-		c.holdsFor(5*time.Minute, "as they are", c.sameGenerations(before))
+		c.holdsFor(5*time.Minute, "nothing moves", c.sameGenerations(before))
 	})
 }
 
-// TestContainerWithVolumeIsNotRebalanced: what has a volume moves only where its node is drained
-// or lost, and then it is said where the data are.
+// A container with a volume moves only if its node is drained or lost, and the reason then says
+// where the data is.
 func TestContainerWithVolumeIsNotRebalanced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
@@ -142,22 +139,22 @@ func TestContainerWithVolumeIsNotRebalanced(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: s})
 		c.waitUntil(2*time.Second, "three", healthyRows(3))
 		c.mustPropose(fsm.DrainNode{ID: "b", Deadline: nowMillis() + 1e6})
-		if !slices.ContainsFunc(Upcoming(c.View(), nowMillis(), nil), func(p Pending) bool { return strings.HasSuffix(p.Reason, "the data of its volumes stay on b") }) {
-			t.Errorf("the plan does not say where the data stay: %+v", Upcoming(c.View(), nowMillis(), nil))
+		if !slices.ContainsFunc(Upcoming(c.View(), nowMillis(), nil), func(p Pending) bool { return strings.HasSuffix(p.Reason, "its volume data stays on b") }) {
+			t.Errorf("upcoming = %+v, want it to say where the data stays", Upcoming(c.View(), nowMillis(), nil))
 		}
 		c.waitUntil(time.Minute, "b is free", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && healthyRows(3)(v) })
 		if !slices.ContainsFunc(c.View().Events, func(e fsm.Event) bool {
-			return e.Kind == "renewing" && strings.HasSuffix(e.Reason, "the data of its volumes stay on b")
+			return e.Kind == "renewing" && strings.HasSuffix(e.Reason, "its volume data stays on b")
 		}) {
-			t.Errorf("not said where the data are\n%s", c.dump())
+			t.Errorf("no event says where the data stays\n%s", c.dump())
 		}
 		c.mustPropose(fsm.DrainNode{ID: "b"})
 		c.holdsFor(5*time.Minute, "nothing moves for balance", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 })
 	})
 }
 
-// TestPlacementSpreadsEachService: other services make a node look full, and still no two containers
-// of one service share a node while another one has none.
+// Even if other services make a node look full, two containers of a service do not share a node
+// while another node has none.
 func TestPlacementSpreadsEachService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
@@ -181,12 +178,12 @@ func TestPlacementSpreadsEachService(t *testing.T) {
 			on[r.Node]++
 		}
 		if len(on) != 3 {
-			t.Errorf("three containers on three nodes: %v", on)
+			t.Errorf("rows per node = %v, want one on each of three nodes", on)
 		}
 	})
 }
 
-// TestBalanceSpreadsEachService, also where every node has equally many containers.
+// This also applies if every node has the same total.
 func TestBalanceSpreadsEachService(t *testing.T) {
 	const now = 1e9
 	v := &fsm.State{}
@@ -209,8 +206,8 @@ func TestBalanceSpreadsEachService(t *testing.T) {
 	}
 }
 
-// TestPlansKeepEnoughContainersServing: whatever is released, drained and scaled, and however
-// slowly nodes and drains follow, as many rows as are wanted serve all the time.
+// The wanted number of rows serves at all times, across any sequence of rollouts, drains and
+// scaling, and however slowly the nodes follow.
 func TestPlansKeepEnoughContainersServing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newRandomState(t)
@@ -253,7 +250,7 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 		scale := func() []Action { return planScale(w.s, w.now) }
 		rollout := func() []Action { return planRollout(w.s, w.now) }
 		rows := func() []Action { return planRows(w.s, w.now) }
-		for quiet := 0; quiet < 3; quiet++ { // to a quiet table first
+		for quiet := 0; quiet < 3; quiet++ { // reach a stable state first
 			before := w.s.Changed
 			pass(true, health, scale, rollout, rows, all)
 			if w.s.Changed != before {
@@ -285,7 +282,7 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 				pass(false, plan)
 				for _, sv := range w.s.Services {
 					if n := served(sv); n < enough[sv.Name] {
-						t.Fatalf("%s: %d serve, %d did and %d are wanted\n%+v", sv.Name, n, enough[sv.Name], sv.Decision.Desired, w.s.Rows(sv.Name))
+						t.Fatalf("%s: %d rows serve, down from %d, with %d wanted\n%+v", sv.Name, n, enough[sv.Name], sv.Decision.Desired, w.s.Rows(sv.Name))
 					}
 				}
 			}

@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// specWithImage is the spec of the service under test with another image.
+// specWithImage returns the spec of the service under test with another image.
 func specWithImage(image string, change ...func(*fsm.Spec)) fsm.Spec {
 	s := testSpec(1)
 	s.Image = image
@@ -20,8 +20,8 @@ func specWithImage(image string, change ...func(*fsm.Spec)) fsm.Spec {
 	return s
 }
 
-// withDeployedService runs three nodes with n healthy rows. Containers of broken answer 500; those
-// for which fails has a reason do not start.
+// withDeployedService runs test on three nodes with n healthy rows. Containers of the broken images
+// respond with 500, and those for which fails returns a reason do not start.
 func withDeployedService(t *testing.T, n int, fails func(fsm.Container) (string, bool), test func(c *fakeCluster, stop func()), broken ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -53,21 +53,22 @@ func revisionIs(revision uint64, want fsm.Outcome) func(*fsm.State) bool {
 	}
 }
 
-// withRowBounds wraps ok: on the way there are always at least n in rotation, and at most most
-// rows.
+// withRowBounds wraps ok with a check that at least n rows are in rotation and at most maxRows
+// exist.
 func withRowBounds(t *testing.T, n, maxRows int, ok func(*fsm.State) bool) func(*fsm.State) bool {
 	return func(v *fsm.State) bool {
 		if got := len(v.Rotation("acts")); got < n {
-			t.Fatalf("%d in rotation, never fewer than %d are enough", got, n)
+			t.Fatalf("%d rows in rotation, want at least %d", got, n)
 		}
 		if got := len(v.Rows("acts")); got > maxRows {
-			t.Fatalf("%d rows, at most %d are needed", got, maxRows)
+			t.Fatalf("%d rows, want at most %d", got, maxRows)
 		}
 		return ok(v)
 	}
 }
 
-// allRunning: rows 1 to n, in their ports, of that image and healthy, and no others.
+// allRunning checks that exactly rows 1 to n exist, on their original ports, healthy and running
+// image.
 func allRunning(n int, image string) func(*fsm.State) bool {
 	return func(v *fsm.State) bool {
 		for i, r := range v.Rows("acts") {
@@ -84,7 +85,7 @@ func TestRollingUpdateKeepsCapacity(t *testing.T) {
 		t.Run(fmt.Sprint(parallel), func(t *testing.T) {
 			withDeployedService(t, 5, nil, func(c *fakeCluster, _ func()) {
 				c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Rollout.Parallel = parallel }), Base: 1})
-				c.waitUntil(10*time.Second, "all are of the new image", withRowBounds(t, 5, 5+parallel, allRunning(5, "acts:2")))
+				c.waitUntil(10*time.Second, "all run the new image", withRowBounds(t, 5, 5+parallel, allRunning(5, "acts:2")))
 				c.waitUntil(3*time.Second, "the revision is good", revisionIs(2, fsm.Good))
 				for n, g := range c.generations() {
 					if g != 2 {
@@ -97,18 +98,17 @@ func TestRollingUpdateKeepsCapacity(t *testing.T) {
 	}
 }
 
-// TestRouteChangeReplacesNoContainer replaces none.
 func TestRouteChangeReplacesNoContainer(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *fsm.Spec) { s.Routes = []string{"/x"} })})
 		c.waitUntil(time.Second, "good at once", revisionIs(2, fsm.Good))
-		c.holdsFor(time.Minute, "as they were", func(v *fsm.State) bool {
+		c.holdsFor(time.Minute, "no container is replaced", func(v *fsm.State) bool {
 			return allRunning(3, "acts:1")(v) && c.sameGenerations(map[int]uint64{1: 1, 2: 1, 3: 1})(v)
 		})
 	})
 }
 
-// TestRolloutSurvivesLeaderChange at each of its steps.
+// The leader changes at each step of the rollout in turn.
 func TestRolloutSurvivesLeaderChange(t *testing.T) {
 	for steps := 1; steps <= 12; steps++ {
 		t.Run(fmt.Sprint(steps), func(t *testing.T) {
@@ -119,15 +119,14 @@ func TestRolloutSurvivesLeaderChange(t *testing.T) {
 				stop()
 				_, stop = c.startLeader("b")
 				defer stop()
-				c.waitUntil(10*time.Second, "the other leader ends it", withRowBounds(t, 3, 4, allRunning(3, "acts:2")))
+				c.waitUntil(10*time.Second, "the new leader finishes the rollout", withRowBounds(t, 3, 4, allRunning(3, "acts:2")))
 				c.waitUntil(3*time.Second, "the revision is good", revisionIs(2, fsm.Good))
 			})
 		})
 	}
 }
 
-// TestBadRevisionIsRolledBack by itself, with the reason, and no container of the version
-// before is touched.
+// The rollback is automatic, has a reason, and touches no container of the previous revision.
 func TestBadRevisionIsRolledBack(t *testing.T) {
 	noImage := func(row fsm.Container) (string, bool) {
 		if row.Image == "absent" {
@@ -144,48 +143,47 @@ func TestBadRevisionIsRolledBack(t *testing.T) {
 				if pending := fmt.Sprint(p); !strings.Contains(pending, "roll acts back from revision 2 to 1") || !strings.Contains(pending, "unless acts/4 is healthy") {
 					t.Errorf("pending: %s", pending)
 				}
-				stop() // the deadline is the table's, not the leader's
+				stop() // the deadline is in the state, so it survives the leader
 				_, stop = c.startLeader("b")
 				defer stop()
-				took := c.waitUntil(40*time.Second, "given up", withRowBounds(t, 3, 4, revisionIs(2, fsm.Failed)))
+				took := c.waitUntil(40*time.Second, "revision failed", withRowBounds(t, 3, 4, revisionIs(2, fsm.Failed)))
 				if took < 25*time.Second {
-					t.Errorf("given up after %s", took)
+					t.Errorf("rolled back after %s, want at least 25s", took)
 				}
 				sv, _ := c.View().Service("acts")
 				if left := sv.Revisions[1]; !strings.Contains(left.Reason, "acts/4 on ") || !strings.Contains(left.Reason, "was not healthy within 30s: ") {
 					t.Errorf("reason %q", left.Reason)
 				}
 				if now := sv.Newest(); now.From != 1 || now.Build != 1 || now.By != "orchd" || sv.Spec.Image != "acts:1" {
-					t.Errorf("back as %+v", now)
+					t.Errorf("newest revision = %+v, want a rollback to 1", now)
 				}
 				c.waitUntil(5*time.Second, "back", withRowBounds(t, 3, 4, allRunning(3, "acts:1")))
 				c.waitUntil(3*time.Second, "which is good", revisionIs(3, fsm.Good))
-				c.holdsFor(time.Minute, "as they were", c.sameGenerations(map[int]uint64{1: 1, 2: 1, 3: 1}))
+				c.holdsFor(time.Minute, "no container is replaced", c.sameGenerations(map[int]uint64{1: 1, 2: 1, 3: 1}))
 			}, "broken")
 		})
 	}
 }
 
-// TestBadRevisionIsRolledBackAfterUnrelatedChange goes back too: a change that concerns no container does
-// not make it better.
+// A change that affects no container does not make the revision good.
 func TestBadRevisionIsRolledBackAfterUnrelatedChange(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken")})
 		c.waitUntil(2*time.Second, "the stand-in is there", func(v *fsm.State) bool { return len(v.Rows("acts")) == 4 })
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken", func(s *fsm.Spec) { s.Scale.Max = 20 })})
-		c.waitUntil(40*time.Second, "given up", withRowBounds(t, 3, 4, revisionIs(3, fsm.Failed)))
+		c.waitUntil(40*time.Second, "revision failed", withRowBounds(t, 3, 4, revisionIs(3, fsm.Failed)))
 		c.waitUntil(5*time.Second, "back", withRowBounds(t, 3, 4, allRunning(3, "acts:1")))
 	}, "broken")
 }
 
-// TestManuallyChosenBadRevisionIsNotRolledBack stays until somebody chooses another.
+// It stays until a user chooses another revision.
 func TestManuallyChosenBadRevisionIsNotRolledBack(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken")})
-		c.waitUntil(40*time.Second, "given up", revisionIs(3, fsm.Good))
+		c.waitUntil(40*time.Second, "revision failed", revisionIs(3, fsm.Good))
 		c.mustPropose(fsm.RollBack{Service: "acts", Left: 3, To: 2})
 		c.waitUntil(40*time.Second, "failed again", withRowBounds(t, 3, 5, revisionIs(4, fsm.Failed)))
-		if p := fmt.Sprint(Upcoming(c.View(), nowMillis(), nil)); !strings.Contains(p, "it was chosen by hand") {
+		if p := fmt.Sprint(Upcoming(c.View(), nowMillis(), nil)); !strings.Contains(p, "chosen manually is not rolled back") {
 			t.Errorf("pending: %s", p)
 		}
 		c.holdsFor(time.Minute, "the old rows serve", withRowBounds(t, 3, 5, revisionIs(4, fsm.Failed)))
@@ -194,11 +192,11 @@ func TestManuallyChosenBadRevisionIsNotRolledBack(t *testing.T) {
 	}, "broken")
 }
 
-// TestCrashLoopingRevisionIsRolledBack: it was healthy, for a moment each time.
+// Its containers are healthy for a moment after each start.
 func TestCrashLoopingRevisionIsRolledBack(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})
-		c.waitUntil(time.Minute, "given up", func(v *fsm.State) bool {
+		c.waitUntil(time.Minute, "revision failed", func(v *fsm.State) bool {
 			for _, r := range v.Rows("acts") {
 				if r.Image == "acts:2" && r.Status && time.Duration(nowMillis()-r.Since)*time.Millisecond > 20*time.Millisecond {
 					_, _ = c.Propose(t.Context(), fsm.Observe{Node: r.Node, Service: "acts", Number: r.Number, Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 3"})
@@ -210,19 +208,19 @@ func TestCrashLoopingRevisionIsRolledBack(t *testing.T) {
 	})
 }
 
-// TestUnsteadyRevisionReplacesNoContainer: one whose containers die a while after their first good answer
-// takes no other's place, and the service goes back.
+// A revision whose containers crash some time after their first successful health check replaces no
+// other container, and is rolled back.
 func TestUnsteadyRevisionReplacesNoContainer(t *testing.T) {
 	const lives = 6 * time.Second
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Rollout.Steady = 0 })}) // the default
-		c.waitUntil(2*time.Minute, "given up", withRowBounds(t, 3, 4, func(v *fsm.State) bool {
+		c.waitUntil(2*time.Minute, "revision failed", withRowBounds(t, 3, 4, func(v *fsm.State) bool {
 			for _, r := range v.Rows("acts") {
 				if r.Image != "acts:2" {
 					continue
 				}
 				if !r.StandIn {
-					t.Fatalf("it has taken the place of acts/%d", r.Number)
+					t.Fatalf("the new revision has replaced acts/%d", r.Number)
 				}
 				if r.Status && time.Duration(nowMillis()-r.Since)*time.Millisecond > lives {
 					_, _ = c.Propose(t.Context(), fsm.Observe{Node: r.Node, Service: "acts", Number: r.Number, Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 3"})
@@ -230,15 +228,14 @@ func TestUnsteadyRevisionReplacesNoContainer(t *testing.T) {
 			}
 			return revisionIs(2, fsm.Failed)(v)
 		}))
-		if sv, _ := c.View().Service("acts"); !strings.Contains(sv.Revisions[1].Reason, "keeps dying: exit code 3") {
+		if sv, _ := c.View().Service("acts"); !strings.Contains(sv.Revisions[1].Reason, "keeps crashing: exit code 3") {
 			t.Errorf("why: %q", sv.Revisions[1].Reason)
 		}
 		c.waitUntil(time.Minute, "back", allRunning(3, "acts:1"))
 	})
 }
 
-// TestRollbackToSupersededRevisionThatStillServes: a version that was replaced before it could be called good is
-// still the one to go back to.
+// A revision that was superseded before it could be marked good is still the rollback target.
 func TestRollbackToSupersededRevisionThatStillServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
@@ -248,13 +245,13 @@ func TestRollbackToSupersededRevisionThatStillServes(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *fsm.Spec) { s.Rollout.Steady = 0 })})
 		c.waitUntil(2*time.Second, "it serves", healthyRows(1))
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken")})
-		c.waitUntil(time.Minute, "given up", withRowBounds(t, 1, 2, revisionIs(2, fsm.Failed)))
+		c.waitUntil(time.Minute, "revision failed", withRowBounds(t, 1, 2, revisionIs(2, fsm.Failed)))
 		c.waitUntil(time.Minute, "back", allRunning(1, "acts:1"))
 	})
 }
 
-// TestBadFirstRevisionIsReplacedByNext: there is nothing to go back to, and the next one mends it,
-// though nothing is healthy.
+// There is nothing to roll back to. The next revision replaces it even though no container is
+// healthy.
 func TestBadFirstRevisionIsReplacedByNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
@@ -264,13 +261,13 @@ func TestBadFirstRevisionIsReplacedByNext(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken", func(s *fsm.Spec) { s.Scale.Min = 2 })})
 		c.waitUntil(time.Minute, "failed", revisionIs(1, fsm.Failed))
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Scale.Min = 2 })})
-		took := c.waitUntil(10*time.Second, "mended", allRunning(2, "acts:2"))
+		took := c.waitUntil(10*time.Second, "fixed", allRunning(2, "acts:2"))
 		c.waitUntil(3*time.Second, "good", revisionIs(2, fsm.Good))
-		t.Logf("mended after %s", took)
+		t.Logf("fixed after %s", took)
 	})
 }
 
-// TestRolloutOnSingleNode needs no other: the stand-in has a port of its own.
+// One node is enough, because the stand-in has its own port.
 func TestRolloutOnSingleNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
@@ -284,11 +281,11 @@ func TestRolloutOnSingleNode(t *testing.T) {
 	})
 }
 
-// TestNewRevisionSupersedesRollout: a third version in the middle of the second.
+// A third revision arrives during the rollout of the second.
 func TestNewRevisionSupersedesRollout(t *testing.T) {
 	withDeployedService(t, 5, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})
-		c.waitUntil(10*time.Second, "two are of it", withRowBounds(t, 5, 6, func(v *fsm.State) bool {
+		c.waitUntil(10*time.Second, "two rows are updated", withRowBounds(t, 5, 6, func(v *fsm.State) bool {
 			n := 0
 			for _, r := range v.Rotation("acts") {
 				if r.Image == "acts:2" {
@@ -298,14 +295,14 @@ func TestNewRevisionSupersedesRollout(t *testing.T) {
 			return n == 3
 		}))
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:3")})
-		c.waitUntil(10*time.Second, "all are of the third", withRowBounds(t, 5, 7, allRunning(5, "acts:3")))
+		c.waitUntil(10*time.Second, "all run the third revision", withRowBounds(t, 5, 7, allRunning(5, "acts:3")))
 		if !revisionIs(2, fsm.Replaced)(c.View()) {
-			t.Error("the second is not noted as replaced")
+			t.Error("the second revision is not marked as replaced")
 		}
 	})
 }
 
-// TestScaleDuringRollout, up and down.
+// Scales both up and down.
 func TestScaleDuringRollout(t *testing.T) {
 	for _, n := range []int{2, 8} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -313,7 +310,7 @@ func TestScaleDuringRollout(t *testing.T) {
 				c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})
 				c.waitUntil(10*time.Second, "in the middle", withRowBounds(t, 5, 6, func(v *fsm.State) bool { r, _ := v.Container("acts", 2); return r.Image == "acts:2" }))
 				c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: n})
-				c.waitUntil(10*time.Second, "there", withRowBounds(t, min(n, 5), max(n, 5)+1, allRunning(n, "acts:2")))
+				c.waitUntil(10*time.Second, "scaled and updated", withRowBounds(t, min(n, 5), max(n, 5)+1, allRunning(n, "acts:2")))
 			})
 		})
 	}

@@ -10,8 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// Draining ends when every node serves from the new table and has nothing in
-// flight, and not before.
+// A drain ends exactly when every node serves the new state and has no requests in flight.
 func TestDrainWaitsForEveryNode(t *testing.T) {
 	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
 		victim := rowKey{"acts", 3, 1}
@@ -22,15 +21,15 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 		drained := func(v *fsm.State) bool { r, ok := v.Container("acts", 3); return ok && r.Desired == fsm.Draining }
 		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 2})
 		c.waitUntil(time.Second, "draining", drained)
-		c.holdsFor(5*time.Second, "b has a request in flight, c an old table", drained)
+		c.holdsFor(5*time.Second, "b has a request in flight, c an old state", drained)
 		c.locked(func() { c.inFlight["b"] = nil })
-		c.holdsFor(5*time.Second, "c has an old table", drained)
+		c.holdsFor(5*time.Second, "c has an old state", drained)
 		c.locked(func() { c.lag["c"], c.apiDown["c"] = 0, true })
-		c.holdsFor(2*time.Second, "c does not answer", drained)
+		c.holdsFor(2*time.Second, "c does not respond", drained)
 		c.locked(func() { c.apiDown["c"] = false })
 		took := c.waitUntil(time.Second, "stopped and gone", func(v *fsm.State) bool { return len(v.Containers) == 2 })
 		if took > 2*drainInterval {
-			t.Errorf("took %s", took)
+			t.Errorf("stop took %s, want at most two drain intervals", took)
 		}
 	})
 }
@@ -51,16 +50,16 @@ func TestContainerDrainEndsAtDeadline(t *testing.T) {
 	})
 }
 
-// TestDrainDeadlineNamesBlockingNode: a drain that ended by its deadline names the node, and by what.
+// A drain that ends at its deadline names the node that delayed it, and how.
 func TestDrainDeadlineNamesBlockingNode(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Desired: fsm.Draining, Observed: fsm.Running, DrainDeadline: 1, Index: 7}
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
 	passed := Report{Serving: 7}
 	for want, b := range map[string]*Report{
-		"no node has requests on it":                nil,
-		"node b still served from an older table":   {Serving: 6},
-		"requests from node b were still in flight": {Serving: 7, Loads: []Load{{Service: "acts", Number: 1, Generation: 1, InFlight: 2}}},
-		"node b did not answer":                     {},
+		"no requests in flight":                           nil,
+		"node b was still routing with an outdated state": {Serving: 6},
+		"requests from node b were still in flight":       {Serving: 7, Loads: []Load{{Service: "acts", Number: 1, Generation: 1, InFlight: 2}}},
+		"node b did not report":                           {},
 	} {
 		reports := map[string]Report{"a": passed}
 		switch {
@@ -76,7 +75,7 @@ func TestDrainDeadlineNamesBlockingNode(t *testing.T) {
 	}
 }
 
-// Nothing is ever taken out before others are there in its place.
+// No container is removed before its replacement is serving.
 func TestLeaveMovesContainersStartFirst(t *testing.T) {
 	for _, leaver := range []string{"a", "b"} { // the leader itself, and another
 		t.Run(leaver, func(t *testing.T) {
@@ -89,18 +88,18 @@ func TestLeaveMovesContainersStartFirst(t *testing.T) {
 					return len(v.RowsOn(leaver)) == 0
 				})
 				if !enough {
-					t.Error("fewer than 5 in rotation on the way")
+					t.Error("fewer than 5 rows were in rotation during the leave")
 				}
 				if leaver == "a" {
 					c.waitUntil(3*time.Second, "leadership handed over", func(*fsm.State) bool {
 						return slices.Contains(c.memberChanges(), "transfer b")
 					})
-					_, stop := c.startLeader("b") // and the old term goes on beside it
+					_, stop := c.startLeader("b") // the old term keeps running too
 					defer stop()
 				}
 				c.waitUntil(5*time.Second, "left", func(v *fsm.State) bool { n, _ := v.Node(leaver); return n.Status == fsm.NodeLeft })
 				if _, still := c.voters[leaver]; still {
-					t.Error("it still has a vote")
+					t.Error("the node is still a voter")
 				}
 				c.waitUntil(time.Second, "the stand-in has gone", func(v *fsm.State) bool { return len(v.Rows("acts")) == 5 })
 				c.holdsFor(30*time.Second, "five elsewhere", healthyRows(5))
@@ -131,7 +130,7 @@ func TestLeaveOfTheLastNodeWaits(t *testing.T) {
 	})
 }
 
-// TestDrainingRowDoesNotCountAsStandIn: it is healthy, and gets no requests.
+// A draining row is healthy but gets no requests.
 func TestDrainingRowDoesNotCountAsStandIn(t *testing.T) {
 	standIn := func(number int) fsm.Container {
 		return fsm.Container{Service: "acts", Number: number, Desired: fsm.Running, Status: true, StandIn: true}
@@ -145,8 +144,7 @@ func TestDrainingRowDoesNotCountAsStandIn(t *testing.T) {
 	}
 }
 
-// TestStandInCoversOnlyOneRow: acts/1 is down and waits for the new build to be proven, acts/2 has to
-// leave its node.
+// acts/1 is down and waits for the new build to be proven, and acts/2 has to leave its node.
 func TestStandInCoversOnlyOneRow(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining, DrainDeadline: 1e9}, {ID: "b", Status: fsm.NodeAlive}}}
 	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2}, Revisions: []fsm.Revision{{Number: 1, Build: 1}, {Number: 2, Build: 2}}}}
@@ -156,7 +154,7 @@ func TestStandInCoversOnlyOneRow(t *testing.T) {
 	v.Containers = []fsm.Container{row(1, 1, "b", false), row(2, 2, "a", true), row(3, 2, "b", true)}
 	v.Containers[2].StandIn = true
 	if plan := planRows(v, 0); len(plan) != 0 {
-		t.Errorf("one serves for acts/1, and none would for acts/2: %+v", plan)
+		t.Errorf("plan = %+v, want none: the only stand-in covers acts/1", plan)
 	}
 	v.Containers[0].Status = true
 	if plan := planRows(v, 0); len(plan) != 1 || plan[0].Command.(fsm.Renew).Row.Number != 2 {
@@ -164,8 +162,8 @@ func TestStandInCoversOnlyOneRow(t *testing.T) {
 	}
 }
 
-// TestCrashLoopingRowGetsItsOwnStandIn: acts/1 has died, acts/2 is to leave its node. It does so once acts/1
-// serves again; where that keeps dying it gets a stand-in of its own.
+// acts/1 has crashed, and acts/2 has to leave its node. acts/2 moves once acts/1 serves again. If
+// acts/1 keeps crashing, it gets its own stand-in.
 func TestCrashLoopingRowGetsItsOwnStandIn(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining, DrainDeadline: 1e9}, {ID: "b", Status: fsm.NodeAlive}}}
 	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2}, Revisions: []fsm.Revision{{Number: 1, Build: 1}}}}
@@ -174,7 +172,7 @@ func TestCrashLoopingRowGetsItsOwnStandIn(t *testing.T) {
 	}
 	v.Containers = []fsm.Container{row(1, "b"), row(2, "a"), row(3, "b")}
 	if plan := planRows(v, 0); len(plan) != 0 {
-		t.Errorf("acts/3 serves for acts/1, and nobody would for acts/2: %+v", plan)
+		t.Errorf("plan = %+v, want none: acts/3 covers acts/1", plan)
 	}
 	v.Containers[0].Status = true
 	if plan := planRows(v, 0); len(plan) != 1 || plan[0].Command.(fsm.Renew).Row.Number != 2 {
@@ -182,7 +180,7 @@ func TestCrashLoopingRowGetsItsOwnStandIn(t *testing.T) {
 	}
 	v.Containers[0].Status, v.Containers[0].Failures = false, crashLoopRestarts
 	if plan := planRows(v, 0); len(plan) != 1 || !plan[0].Command.(fsm.Place).StandIn {
-		t.Errorf("acts/1 keeps dying: %+v", plan)
+		t.Errorf("acts/1 keeps crashing: %+v", plan)
 	}
 	v.Containers = append(v.Containers, row(4, "b"))
 	if plan := planRows(v, 0); len(plan) != 1 || plan[0].Command.(fsm.Renew).Row.Number != 2 {
@@ -220,17 +218,17 @@ func TestSchedulerAssignsNodesAndPorts(t *testing.T) {
 		p.allocatePort(8500)
 	}
 	if got := p.allocatePort(8500); got != 0 {
-		t.Errorf("a port beyond all: %d", got)
+		t.Errorf("port = %d with all ports in use, want 0", got)
 	}
 	if got := newScheduler(&fsm.State{}).allocatePort(8500); got != 8500 {
 		t.Errorf("first port %d", got)
 	}
 	if n, ok := newScheduler(&fsm.State{}).pickNode("", "acts"); ok {
-		t.Errorf("a node of none: %q", n)
+		t.Errorf("picked node %q in an empty cluster", n)
 	}
 }
 
-// Scaling down never takes the last container that answers.
+// Scaling down never removes the last healthy container.
 func TestScaleDownKeepsTheLastHealthy(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}}
 	sv := fsm.Service{Name: "acts", Spec: testSpec(1), Decision: fsm.Decision{Desired: 1}}
@@ -251,7 +249,7 @@ func TestScaleDownKeepsTheLastHealthy(t *testing.T) {
 	}
 }
 
-// TestScaleDownKeepsEnoughHealthyRows: of the two that are to stay one is in its back-off.
+// One of the two rows to keep is in backoff.
 func TestScaleDownKeepsEnoughHealthyRows(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}}
 	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2}}}

@@ -11,14 +11,14 @@ import (
 	"orch/fsm"
 )
 
-// reportRequests reports n requests of node a.
+// reportRequests reports n requests served by node a.
 func (c *fakeCluster) reportRequests(seq *uint64, n uint64) {
 	*seq++
 	c.mustPropose(fsm.TakeTurns{Service: "acts", Node: "a", Epoch: 1, Seq: *seq, Count: 1, Served: n})
 }
 
-// The original's example: a burst of 20 gives 2 containers within seconds, still 2
-// after 141 s, and 1 before 5 minutes are over.
+// This is the example of the original orchestrator: a burst of 20 requests gives 2 containers
+// within seconds, still 2 after 141 s, and 1 within 5 minutes.
 func TestAutoscalingByRequestCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
@@ -29,7 +29,7 @@ func TestAutoscalingByRequestCount(t *testing.T) {
 		c.waitUntil(time.Second, "one", healthyRows(1))
 		var seq uint64
 		c.reportRequests(&seq, 19)
-		c.holdsFor(5*time.Minute, "19 requests are one container's", healthyRows(1))
+		c.holdsFor(5*time.Minute, "19 requests need one container", healthyRows(1))
 		began := time.Now()
 		c.reportRequests(&seq, 20)
 		c.waitUntil(2*time.Second, "two", healthyRows(2))
@@ -41,10 +41,10 @@ func TestAutoscalingByRequestCount(t *testing.T) {
 		due := time.Duration(p[0].DueMS) * time.Millisecond
 		took := c.waitUntil(5*time.Minute, "one", healthyRows(1))
 		if d := due - took; d > 2*time.Second || d < -2*time.Second {
-			t.Errorf("told to shrink in %s, did in %s", due, took)
+			t.Errorf("scale-down was announced in %s, but happened in %s", due, took)
 		}
 		if all := time.Since(began); all > 4*time.Minute+5*time.Second || all < 4*time.Minute-5*time.Second {
-			t.Errorf("shrunk after %s", all)
+			t.Errorf("scaled down after %s, want about 4m", all)
 		}
 		if r := c.View().Rows("acts"); len(r) == 2 && r[1].Desired == fsm.Running {
 			t.Error("the row with the highest port stays")
@@ -64,7 +64,7 @@ func TestScaleJumpsToDesiredCount(t *testing.T) {
 		c.reportRequests(&seq, 1_000_000)
 		c.waitUntil(2*time.Second, "the maximum", healthyRows(10))
 		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 4})
-		c.waitUntil(time.Second, "by hand at once, highest ports first", func(v *fsm.State) bool {
+		c.waitUntil(time.Second, "manual scaling is immediate, highest ports first", func(v *fsm.State) bool {
 			rows := v.Rows("acts")
 			return len(rows) == 4 && rows[3].Port == 8003
 		})
@@ -78,8 +78,7 @@ func TestScaleJumpsToDesiredCount(t *testing.T) {
 	})
 }
 
-// TestAutoscalingByConcurrencyAndCPU: what goes on at a time calls for containers, and of several rules the one that
-// asks for most.
+// Concurrent requests and CPU use each call for containers, and the highest count wins.
 func TestAutoscalingByConcurrencyAndCPU(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
@@ -94,24 +93,24 @@ func TestAutoscalingByConcurrencyAndCPU(t *testing.T) {
 			for range span / time.Second {
 				seq++
 				c.mustPropose(fsm.TakeTurns{Service: "acts", Node: "a", Epoch: 1, Seq: seq, Served: requests, Busy: busy, Worked: worked})
-				<-time.After(time.Second) // of the bubble
+				<-time.After(time.Second)
 			}
 		}
 		load(time.Minute, 1000, 3900, 400)
-		c.waitUntil(2*time.Second, "many short requests are one container's", healthyRows(1))
+		c.waitUntil(2*time.Second, "many short requests need one container", healthyRows(1))
 		load(time.Minute, 1, 9000, 400)
-		c.waitUntil(2*time.Second, "9 at a time", healthyRows(3))
-		if d, _ := c.View().Service("acts"); d.Decision.Reason == "" || !strings.Contains(d.Decision.Reason, "requests at a time in 30s, 4 a container") {
+		c.waitUntil(2*time.Second, "9 concurrent requests", healthyRows(3))
+		if d, _ := c.View().Service("acts"); d.Decision.Reason == "concurrent requests in 30s, 4 per container" || !strings.Contains(d.Decision.Reason, "requests at a time in 30s, 4 a container") {
 			t.Errorf("reason %q", d.Decision.Reason)
 		}
 		load(time.Minute, 1, 9000, 2100)
-		c.waitUntil(2*time.Second, "2.1 processors", healthyRows(5))
-		c.waitUntil(4*time.Minute, "nothing any more", healthyRows(1))
+		c.waitUntil(2*time.Second, "2.1 CPUs", healthyRows(5))
+		c.waitUntil(4*time.Minute, "no load", healthyRows(1))
 	})
 }
 
-// scaleDecisions runs a fixed load for five minutes, with changes of leader at the given
-// times, and returns what was decided.
+// scaleDecisions runs a fixed load with leader changes at the given times, and returns the scaling
+// decisions.
 func scaleDecisions(t *testing.T, gap time.Duration, changes ...time.Duration) (out []string) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
@@ -124,14 +123,14 @@ func scaleDecisions(t *testing.T, gap time.Duration, changes ...time.Duration) (
 		for i := 0; time.Since(began) < 7*time.Minute; i++ {
 			if len(changes) > 0 && time.Since(began) >= changes[0] {
 				stop()
-				<-time.After(gap) // of the bubble
+				<-time.After(gap)
 				_, stop = c.startLeader(names[i%3])
 				changes = changes[1:]
 			}
 			if i < 1200 && i%3 == 0 {
 				c.reportRequests(&seq, uint64(1+(i/100)%7))
 			}
-			<-time.After(time.Duration(i+1)*99*time.Millisecond - time.Since(began)) // of the bubble
+			<-time.After(time.Duration(i+1)*99*time.Millisecond - time.Since(began))
 		}
 		stop()
 		for _, cmd := range c.commands() {
@@ -146,7 +145,7 @@ func scaleDecisions(t *testing.T, gap time.Duration, changes ...time.Duration) (
 func TestScaleSequenceSurvivesChangeOfLeader(t *testing.T) {
 	want := scaleDecisions(t, 0)
 	if len(want) < 10 {
-		t.Fatalf("the load asks for too little: %v", want)
+		t.Fatalf("the load causes too few decisions: %v", want)
 	}
 	for _, got := range [][]string{
 		scaleDecisions(t, 0, 10*time.Second),
@@ -182,7 +181,7 @@ func TestDecideReplicas(t *testing.T) {
 		"two halves, never in a window": {at(fsm.Bucket{Second: 86, Count: 19}, fsm.Bucket{Second: 97, Count: 19}), 1, 19},
 		"two halves, once in a window":  {at(fsm.Bucket{Second: 87, Count: 19}, fsm.Bucket{Second: 96, Count: 1}), 2, 1},
 		"maximum":                       {at(fsm.Bucket{Second: 99, Count: 1 << 60}), 10, 1 << 60},
-		"by hand":                       {manual, 3, 500},
+		"manual":                        {manual, 3, 500},
 		"removing":                      {gone, 0, 0},
 	} {
 		d := decideReplicas(tc.sv, 100_500)

@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// beforeCluster runs the leader's plans against nodes that do at once what they are told, except
-// that a before command ends only when the test says so.
+// beforeCluster runs the leader's plans against nodes that follow the desired state immediately,
+// except that a before command exits only when the test ends it.
 type beforeCluster struct {
 	t    *testing.T
 	s    *fsm.State
@@ -211,7 +211,7 @@ func TestDeleteReportsWaitingForBefore(t *testing.T) {
 	c.put(nextImage)
 	c.apply(fsm.RemoveService{Name: "shop"})
 	c.run(time.Minute)
-	want := "before command of revision 2 has stopped on " + c.service().Task.Node
+	want := "before command of revision 2 to stop on " + c.service().Task.Node
 	if all := Upcoming(c.s, c.now, nil); len(all) != 1 || all[0].What != "delete shop" || !strings.Contains(all[0].Reason, want) {
 		t.Errorf("upcoming = %+v, want the deletion with %q", all, want)
 	}

@@ -6,8 +6,8 @@ import (
 	"orch/fsm"
 )
 
-// TestRolloutWaitsForBeforeCommand: no container of a version is placed, and none gives way to it, before
-// its command has ended well; where that failed, the version is given up.
+// No container of a revision is placed, and none is replaced by it, until its before command has
+// succeeded. If the command fails, the revision is rolled back.
 func TestRolloutWaitsForBeforeCommand(t *testing.T) {
 	now := int64(1_000_000)
 	s := testSpec(2)
@@ -27,7 +27,7 @@ func TestRolloutWaitsForBeforeCommand(t *testing.T) {
 	}
 	task := &v.Services[0].Task
 	if plan := planTasks(v, now); len(plan) != 1 || plan[0].Command.(fsm.BeginTask).Build != 2 {
-		t.Errorf("first comes %+v", plan)
+		t.Errorf("plan = %+v, want the before command of build 2", plan)
 	}
 	for _, *task = range []fsm.Task{{}, {Build: 1, Phase: fsm.Stopped, Good: true}, {Build: 2, Attempt: 1, Node: "a", Phase: fsm.Running}, {Build: 2, Attempt: 1, Node: "a", Phase: fsm.Stopped}} {
 		if plan := planRows(v, now); len(plan) != 0 {
@@ -43,12 +43,12 @@ func TestRolloutWaitsForBeforeCommand(t *testing.T) {
 	}
 	*task = fsm.Task{Build: 2, Attempt: 2, Node: "a", Phase: fsm.Stopped, Good: true}
 	if plan := planRows(v, now); len(plan) == 0 {
-		t.Error("after a good end nothing begins")
+		t.Error("nothing was planned after the command succeeded")
 	}
 }
 
-// A version that has failed with no way back is still what the service is to become. It may have
-// failed by something else than its command, which then has to run: nothing is placed without it.
+// A failed revision with no rollback target is still the desired state. If it failed for a reason
+// other than its before command, that command must still run, because nothing is placed without it.
 func TestFailedRevisionStillRunsBeforeCommand(t *testing.T) {
 	s := testSpec(2)
 	s.Before = []string{"migrate"}

@@ -34,12 +34,12 @@ func TestNewLeaderProbesImmediately(t *testing.T) {
 			}
 		}
 		if polled != 2 {
-			t.Errorf("%d first rounds noted, of 2 terms", polled)
+			t.Errorf("got %d polled events, want one for each of 2 terms", polled)
 		}
 	})
 }
 
-// true while true is a new term: the old one has ended before it begins.
+// A second true starts a new term, after the old one has ended.
 func TestRegainedLeadershipStartsNewTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
@@ -52,7 +52,7 @@ func TestRegainedLeadershipStartsNewTerm(t *testing.T) {
 		go func() { ended <- ctl.Run(ctx, leadership) }()
 		for _, isLeader := range []bool{true, true, true, false, false, true, true} {
 			leadership <- isLeader
-			<-time.After(100 * time.Millisecond) // of the bubble
+			<-time.After(100 * time.Millisecond)
 		}
 		cancel()
 		if err := <-ended; err != nil {
@@ -70,7 +70,7 @@ func TestRegainedLeadershipStartsNewTerm(t *testing.T) {
 	})
 }
 
-// countTerms takes the first second of a term for its barrier.
+// countTerms blocks each term in its barrier and counts the concurrent terms.
 type countTerms struct {
 	*fakeCluster
 	running, most *atomic.Int32
@@ -84,16 +84,16 @@ func (c countTerms) Barrier(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// The cluster's ID is the first command of every log.
+// The cluster ID must be the first command of every log.
 func TestNothingIsProposedBeforeClusterInit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t)
 		c.store, c.index = fsm.NewStore(), 0
 		_, stop := c.startLeader("a")
 		defer stop()
-		<-time.After(time.Minute) // of the bubble
+		<-time.After(time.Minute)
 		if at := c.View().Applied; at != 0 {
-			t.Errorf("%d commands before the cluster is made", at)
+			t.Errorf("got %d commands before cluster init, want none", at)
 		}
 		c.mustPropose(fsm.InitCluster{ClusterID: "test"})
 		c.waitUntil(time.Second, "first round noted", func(v *fsm.State) bool { return len(v.Events) == 2 })
@@ -143,7 +143,7 @@ type noBarrier struct{ *fakeCluster }
 
 func (noBarrier) Barrier(context.Context) error { return errors.New("not the leader") }
 
-// A short hiccup is no reason to move leadership, and a refusal is none at all.
+// Neither a brief commit failure nor any number of refusals transfers leadership.
 func TestBriefCommitFailureKeepsLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
@@ -152,19 +152,20 @@ func TestBriefCommitFailureKeepsLeadership(t *testing.T) {
 		c.commitHook = func(fsm.Command) error { return hiccup }
 		_, stop := c.startLeader("a")
 		defer stop()
-		<-time.After(commitLimit - 1500*time.Millisecond) // of the bubble
+		<-time.After(commitLimit - 1500*time.Millisecond)
 		c.locked(func() { c.commitHook = nil })
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
 		c.waitUntil(3*time.Second, "healthy", healthyRows(1))
 		c.locked(func() { c.commitHook = func(fsm.Command) error { return fsm.ErrStale } })
-		<-time.After(time.Minute) // of the bubble
+		<-time.After(time.Minute)
 		if got := c.memberChanges(); len(got) != 0 {
 			t.Errorf("members changed: %v", got)
 		}
 	})
 }
 
-// Two that think they lead see one failure: the table lets only one act on it.
+// Two nodes that both think they are the leader see the same failure, and the state lets only one
+// act on it.
 func TestStaleLeaderCannotRelaunch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
@@ -181,21 +182,21 @@ func TestStaleLeaderCannotRelaunch(t *testing.T) {
 			t.Fatalf("plan: %+v", stale)
 		}
 		for range 5 {
-			<-time.After(fsm.StableAfter * time.Millisecond) // of the bubble
+			<-time.After(fsm.StableAfter * time.Millisecond)
 			c.net.container("a:8000").setFaults(true, false)
 			c.waitUntil(1100*time.Millisecond, "out", healthyRows(2))
-			c.waitUntil(time.Second, "healed", healthyRows(3))
+			c.waitUntil(time.Second, "healthy again", healthyRows(3))
 		}
 		if g := mustRow(t, c, 1).Generation; g != 6 {
 			t.Errorf("5 failures led to generation %d", g)
 		}
 		if _, err := c.Propose(t.Context(), stale[0].Command); !errors.Is(err, fsm.ErrStale) {
-			t.Errorf("a plan of long ago: %v", err)
+			t.Errorf("stale plan: err = %v, want ErrStale", err)
 		}
 	})
 }
 
-// What a former leader thought of a container is no reason to relaunch it.
+// A previous leader's results are no reason to restart a container.
 func TestNewLeaderIgnoresOldProbeResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
@@ -204,13 +205,13 @@ func TestNewLeaderIgnoresOldProbeResults(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: testSpec(3)})
 		c.waitUntil(2*time.Second, "healthy", healthyRows(3))
 		stop()
-		for n := 1; n <= 2; n++ { // a word that is long out of date
+		for n := 1; n <= 2; n++ { // results that will be long out of date
 			c.mustPropose(fsm.SetStatus{Row: mustRow(t, c, n).Row(), Status: false, Reason: "500"})
 		}
 		c.mustPropose(fsm.BackOff{Row: mustRow(t, c, 1).Row(), RetryAt: nowMillis() + 1, Failures: 3, Reason: "500"})
-		<-time.After(time.Hour) // of the bubble: every time-out is over
+		<-time.After(time.Hour) // every timeout expires
 		if plan := planHealth(c.View(), nil, nowMillis(), 0); len(plan) != 0 {
-			t.Errorf("without a probe of its own it plans %+v", plan)
+			t.Errorf("plan before any probe = %+v, want none", plan)
 		}
 		_, stop = c.startLeader("b")
 		defer stop()

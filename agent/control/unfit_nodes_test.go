@@ -11,7 +11,7 @@ import (
 	"orch/fsm"
 )
 
-// imageOnlyOn has an image be there on one node alone.
+// imageOnlyOn makes starts of image fail on every node but one.
 func imageOnlyOn(node, image string) func(fsm.Container) (string, bool) {
 	return func(row fsm.Container) (string, bool) {
 		if row.Image == image && row.Node != node {
@@ -21,8 +21,8 @@ func imageOnlyOn(node, image string) func(fsm.Container) (string, bool) {
 	}
 }
 
-// TestRowMovesToNodeThatCanRunIt: nodes that can not run a version do not keep its rows, and get
-// none back by balance; after an hour they are tried again.
+// Nodes that cannot run a revision lose its rows, and rebalancing gives them none back. They are
+// tried again after an hour.
 func TestRowMovesToNodeThatCanRunIt(t *testing.T) {
 	withDeployedService(t, 3, imageOnlyOn("c", "acts:2"), func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})
@@ -35,11 +35,11 @@ func TestRowMovesToNodeThatCanRunIt(t *testing.T) {
 	})
 }
 
-// TestRevisionThatRunsNowhereIsRolledBack goes back as soon as one that does not answer does.
+// It is rolled back after the same time as a revision that never becomes healthy.
 func TestRevisionThatRunsNowhereIsRolledBack(t *testing.T) {
 	withDeployedService(t, 3, imageOnlyOn("", "acts:2"), func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})
-		took := c.waitUntil(40*time.Second, "given up", withRowBounds(t, 3, 4, revisionIs(2, fsm.Failed)))
+		took := c.waitUntil(40*time.Second, "revision failed", withRowBounds(t, 3, 4, revisionIs(2, fsm.Failed)))
 		if sv, _ := c.View().Service("acts"); took < 25*time.Second || !strings.Contains(sv.Revisions[1].Reason, "no such image") {
 			t.Errorf("after %s: %s", took, sv.Revisions[1].Reason)
 		}
@@ -47,7 +47,7 @@ func TestRevisionThatRunsNowhereIsRolledBack(t *testing.T) {
 	})
 }
 
-// TestRowFindsNodeThatGetsImageLater after all have been tried: the row finds it.
+// The image arrives on one node after all nodes have been tried.
 func TestRowFindsNodeThatGetsImageLater(t *testing.T) {
 	for _, home := range []string{"a", "b", "c"} {
 		t.Run(home, func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestRowFindsNodeThatGetsImageLater(t *testing.T) {
 	}
 }
 
-// TestRowWithDataStaysOnUnfitNode on the node that can not run it, and says why.
+// The row's reason says why it stays.
 func TestRowWithDataStaysOnUnfitNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
@@ -92,15 +92,15 @@ func TestRowWithDataStaysOnUnfitNode(t *testing.T) {
 			r := v.Rows("acts")
 			return len(r) == 1 && r[0].Node == "a" && strings.Contains(r[0].Reason, "no such image") && strings.HasSuffix(r[0].Reason, "; it stays on a, which has its data")
 		}
-		c.waitUntil(10*time.Second, "it says why", hasReason)
+		c.waitUntil(10*time.Second, "the reason is reported", hasReason)
 		c.holdsFor(time.Minute, "on a", func(v *fsm.State) bool { return rowsPerNode(v)["a"] == 1 })
 	})
 }
 
-// TestCrashLoopingRowMovesOffFaultyNode: the same build runs well elsewhere.
+// The same build runs reliably on the other nodes.
 func TestCrashLoopingRowMovesOffFaultyNode(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
-		time.Sleep(10 * time.Second) // of the bubble: the others have run well for a while
+		time.Sleep(10 * time.Second) // let the others stay healthy for a while
 		deaths := 0
 		c.waitUntil(5*time.Minute, "it is elsewhere", func(v *fsm.State) bool {
 			for _, r := range v.RowsOn("b") {
@@ -112,14 +112,14 @@ func TestCrashLoopingRowMovesOffFaultyNode(t *testing.T) {
 			return len(v.RowsOn("b")) == 0 && len(v.Rotation("acts")) == 3
 		})
 		if deaths < nodeFaultRestarts || deaths > nodeFaultRestarts+2 {
-			t.Errorf("after %d deaths", deaths)
+			t.Errorf("moved after %d crashes, want about nodeFaultRestarts", deaths)
 		}
 		c.holdsFor(10*time.Minute, "and stays there", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 })
 	})
 }
 
-// TestServiceWaitsForDataOnLostNode when their node is lost, where a service has one container; with
-// if_lost: begin it begins elsewhere.
+// A service with one container waits for the lost node that has its data. With if_lost: begin, it
+// starts elsewhere.
 func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 	for _, test := range []struct {
 		ifLost string
@@ -143,23 +143,23 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 					return
 				}
 				s.Image = "acts:2"
-				c.mustPropose(fsm.PutService{Spec: s}) // which does not begin without them either
-				c.waitUntil(5*time.Second, "it says what it waits for", func(v *fsm.State) bool {
-					return strings.Contains(v.Rows("acts")[0].Reason, "node a is lost with the data of volume db") && !v.Rows("acts")[0].Status
+				c.mustPropose(fsm.PutService{Spec: s}) // an update does not start without the data either
+				c.waitUntil(5*time.Second, "the reason is reported", func(v *fsm.State) bool {
+					return strings.Contains(v.Rows("acts")[0].Reason, "node a is down and has the data of volume db") && !v.Rows("acts")[0].Status
 				})
 				c.holdsFor(time.Minute, "it waits", func(v *fsm.State) bool { return rowsPerNode(v)["a"] == 1 && len(v.Rows("acts")) == 1 })
 				tomorrow := Config{Node: "b", Now: func() int64 { return nowMillis() + (25 * time.Hour).Milliseconds() }}
 				fit, voters := map[string]memberHealth{"b": {Fit: true}, "c": {Fit: true}}, []Voter{{"a", "raft-a", true}, {"b", "raft-b", true}, {"c", "raft-c", true}}
 				if plan := planVoters(c.View(), voters, fit, tomorrow); len(plan) != 1 || plan[0].describe() != "remove a" {
-					t.Errorf("its vote: %+v", plan)
+					t.Errorf("plan = %+v, want a removed as a voter", plan)
 				}
 				if plan := planVoters(c.View(), voters[1:], fit, tomorrow); len(plan) != 0 {
-					t.Errorf("it has not left, for its data are waited for: %+v", plan)
+					t.Errorf("plan = %+v, want none while a has the data", plan)
 				}
 				c.locked(func() { c.gossip["a"], c.apiDown["a"] = "alive", false })
-				c.waitUntil(time.Minute, "it is back with its data, and of the new version", func(v *fsm.State) bool {
+				c.waitUntil(time.Minute, "it is back with its data and runs the new revision", func(v *fsm.State) bool {
 					if n := len(v.Rows("acts")); n != 1 {
-						t.Fatalf("%d containers of one with data", n)
+						t.Fatalf("got %d containers, want 1", n)
 					}
 					return rowsPerNode(v)["a"] == 1 && healthyRows(1)(v) && v.Rows("acts")[0].Image == "acts:2"
 				})
@@ -168,8 +168,8 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 	}
 }
 
-// TestSingleContainerWithVolumeGetsNoStandIn: the only container of a service, with a volume, begins anew
-// without a stand-in, which would serve from an empty folder; a bad version goes back.
+// A service's only container with a volume is replaced without a stand-in, which would serve from
+// an empty directory. A bad revision is still rolled back.
 func TestSingleContainerWithVolumeGetsNoStandIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
@@ -184,7 +184,7 @@ func TestSingleContainerWithVolumeGetsNoStandIn(t *testing.T) {
 		one := func(ok func(*fsm.State) bool) func(*fsm.State) bool {
 			return func(v *fsm.State) bool {
 				if r := v.Rows("acts"); len(r) != 1 || r[0].Node != "a" {
-					t.Fatalf("there are %+v", r)
+					t.Fatalf("rows = %+v, want one on a", r)
 				}
 				return ok(v)
 			}
@@ -197,13 +197,13 @@ func TestSingleContainerWithVolumeGetsNoStandIn(t *testing.T) {
 		}
 		s.Image = "broken"
 		c.mustPropose(fsm.PutService{Spec: s})
-		c.waitUntil(time.Minute, "gone back", one(revisionIs(4, fsm.Failed)))
+		c.waitUntil(time.Minute, "rolled back", one(revisionIs(4, fsm.Failed)))
 		c.waitUntil(time.Minute, "it serves", one(allRunning(1, "acts:3")))
 	})
 }
 
-// TestNodeIsFitAgainAfterImageArrives: a node that had not the image is as good as others once it has it;
-// one that could not run it although it had is not.
+// A node that failed without the image is fit again once it has the image. One that failed with the
+// image is not.
 func TestNodeIsFitAgainAfterImageArrives(t *testing.T) {
 	const now = int64(10_000_000)
 	v := &fsm.State{Stamp: now, Services: []fsm.Service{{
@@ -212,13 +212,12 @@ func TestNodeIsFitAgainAfterImageArrives(t *testing.T) {
 	}}, Images: []fsm.KeptImage{{Key: "f", Copies: []fsm.Copy{{Node: "a", Has: true, At: now - 1000}, {Node: "b", Has: true, At: now - 3000}}}}}
 	got := unfitNodes(v)
 	if got[nodeService{"a", "acts"}] != 0 || got[nodeService{"b", "acts"}] == 0 || got[nodeService{"c", "acts"}] == 0 {
-		t.Errorf("%v", got)
+		t.Errorf("unfit nodes = %v, want b and c", got)
 	}
 }
 
-// TestFailureReasonSurvivesBackoff: what is said when a row begins anew after its back-off is what was
-// wrong, to the end, and not only how the last probe failed; and where its data keep it, that
-// is said too.
+// The reason for a restart after a backoff is the complete original failure, not just the last
+// probe's error. It also says if the row is pinned by its data.
 func TestFailureReasonSurvivesBackoff(t *testing.T) {
 	const now = int64(10_000_000)
 	s := testSpec(2)
@@ -226,30 +225,30 @@ func TestFailureReasonSurvivesBackoff(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 7, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Running, Since: now - 20_000, Failures: 6, Build: 1}
 	well := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true, Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
 	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
-	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Answered: true, Reason: "GET /health answered 404 " + strings.Repeat("x", fsm.MaxReason)}}
+	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Answered: true, Reason: "GET /health returned 404 " + strings.Repeat("x", fsm.MaxReason)}}
 	plan := func(row fsm.Container) []Action {
 		v.Containers = []fsm.Container{row, well}
 		return planHealth(v, seen, now, 0)
 	}
 	waits := plan(row)
 	if len(waits) != 1 {
-		t.Fatalf("%+v", waits)
+		t.Fatalf("plan = %+v, want one action", waits)
 	}
 	back, is := waits[0].Command.(fsm.BackOff)
-	if !is || len(back.Reason) > fsm.MaxReason || !strings.Contains(back.Reason, "is health.path right?; relaunches so far: 6") || !strings.HasSuffix(back.Reason, "it stays on a, which has its data") {
-		t.Fatalf("%+v", waits)
+	if !is || len(back.Reason) > fsm.MaxReason || !strings.Contains(back.Reason, "is health.path correct?; relaunches so far: 6") || !strings.HasSuffix(back.Reason, "it stays on a, which has its data") {
+		t.Fatalf("plan = %+v, want a backoff with the full reason", waits)
 	}
 	row.RetryAt, row.Reason, row.Status = now, back.Reason, false
 	begins := plan(row)
 	if len(begins) != 1 {
-		t.Fatalf("%+v", begins)
+		t.Fatalf("plan = %+v, want one action", begins)
 	}
-	if r, is := begins[0].Command.(fsm.Relaunch); !is || r.Node != "a" || !strings.HasSuffix(r.Reason, "is health.path right?") {
-		t.Errorf("%+v", begins)
+	if r, is := begins[0].Command.(fsm.Relaunch); !is || r.Node != "a" || !strings.HasSuffix(r.Reason, "is health.path correct?") {
+		t.Errorf("plan = %+v, want a restart on a with the original reason", begins)
 	}
 }
 
-// TestPendingRowMovesWhenEngineIsDown goes to another node, or says once why it does not.
+// If the row cannot move, the reason is reported once.
 func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 	const now = int64(10_000_000)
 	s := testSpec(1)
@@ -258,23 +257,23 @@ func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 	v.Containers = []fsm.Container{row}
 	moves := planHealth(v, nil, now, 0)
 	if len(moves) != 1 || moves[0].Command.(fsm.Relaunch).Node != "b" {
-		t.Fatalf("%+v", moves)
+		t.Fatalf("plan = %+v, want a move to b", moves)
 	}
 	moved, _, err := fsm.Apply(v, 1, 1, now, moves[0].Command)
 	if again := planHealth(moved, nil, now, 0); err != nil || len(again) != 0 {
-		t.Errorf("on b, whose engine is well: %+v, %v", again, err)
+		t.Errorf("plan after the move = %+v, %v; want none", again, err)
 	}
 	v.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
 	plan := planHealth(v, nil, now, 0)
 	if len(plan) != 1 {
-		t.Fatalf("%+v", plan)
+		t.Fatalf("plan = %+v, want one action", plan)
 	}
 	cmd, ok := plan[0].Command.(fsm.SetStatus)
 	if !ok || !strings.HasPrefix(cmd.Reason, fsm.NoEngine) || !strings.HasSuffix(cmd.Reason, "; it stays on a, which has its data") || len(cmd.Reason) > fsm.MaxReason {
-		t.Errorf("%+v", plan)
+		t.Errorf("plan = %+v, want a status that says why the row stays", plan)
 	}
 	v.Containers[0].Reason = cmd.Reason
 	if again := planHealth(v, nil, now+1000, 0); len(again) != 0 {
-		t.Errorf("it is said again: %+v", again)
+		t.Errorf("second plan = %+v, want none", again)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"orch/fsm"
 )
 
-// TestBusyContainerIsReplacedOnlyAfterSilenceLimit: a container that says nothing leaves the rotation while another
-// serves, and comes back as it is; only what stays silent is replaced.
+// An unresponsive container leaves the rotation while another serves, and returns unchanged when it
+// recovers. It is replaced only if it stays unresponsive.
 func TestBusyContainerIsReplacedOnlyAfterSilenceLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
@@ -51,8 +51,7 @@ func TestBusyContainerIsReplacedOnlyAfterSilenceLimit(t *testing.T) {
 	})
 }
 
-// TestUnresponsiveRowIsRestartedBelowLevel3: an older node could not read it, so the row is relaunched as
-// that would.
+// Older nodes cannot read the silent status, so the row is restarted as they would do it.
 func TestUnresponsiveRowIsRestartedBelowLevel3(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running}
 	v := &fsm.State{Level: 2, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
@@ -65,20 +64,19 @@ func TestUnresponsiveRowIsRestartedBelowLevel3(t *testing.T) {
 	}
 }
 
-// TestPausedContainerIsReplaced, and the event says how long it was waited for.
+// The event says how long the container was unresponsive.
 func TestPausedContainerIsReplaced(t *testing.T) {
 	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
 		c.net.container(rowAddr(mustRow(t, c, 3))).setFaults(false, true)
 		c.waitUntil(6*time.Second, "relaunched", func(v *fsm.State) bool {
 			return slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
-				return e.Kind == "relaunched" && e.Number == 3 && strings.HasSuffix(e.Reason, "silent for 1s: timeout 750ms")
+				return e.Kind == "relaunched" && e.Number == 3 && strings.HasSuffix(e.Reason, "unresponsive for 1s: timeout 750ms")
 			})
 		})
 	})
 }
 
-// TestUnresponsiveStatusSurvivesBackoff: one that has hung before waits for its turn, and does not
-// begin to be silent anew.
+// A container that has hung before waits for its backoff without losing its silent status.
 func TestUnresponsiveStatusSurvivesBackoff(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 3, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running, Failures: 2, Since: 1, Silent: 1}
 	v := &fsm.State{Level: 3, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
@@ -93,17 +91,17 @@ func TestUnresponsiveStatusSurvivesBackoff(t *testing.T) {
 	}
 }
 
-// TestStandInForUnresponsiveRowCoversNoOtherRow takes no other's place meanwhile: one fewer would serve.
+// Otherwise one container fewer would serve.
 func TestStandInForUnresponsiveRowCoversNoOtherRow(t *testing.T) {
 	old := fsm.Container{Service: "acts", Number: 1, Node: "a", Desired: fsm.Running, Status: true, Proven: true, Build: 1}
 	s := replicaSet{service: fsm.Service{Name: "acts", Spec: testSpec(2)}, wanted: 2, proven: true, unresponsive: 1, notServing: 1, outdated: []fsm.Container{old}}
 	s.standIns = []fsm.Container{{Service: "acts", Number: 3, Desired: fsm.Running, Status: true, StandIn: true}}
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}}
 	if plan := s.planRenewals(v, newScheduler(v), rebalanceMove{}, 0); len(plan) != 0 {
-		t.Errorf("it begins anew: %+v", plan)
+		t.Errorf("plan = %+v, want none", plan)
 	}
 	s.unresponsive, s.notServing, s.outdated = 0, 0, []fsm.Container{old}
 	if plan := s.planRenewals(v, newScheduler(v), rebalanceMove{}, 0); len(plan) != 1 {
-		t.Errorf("all others answer, and it does not begin anew: %+v", plan)
+		t.Errorf("plan = %+v, want one replacement once all others respond", plan)
 	}
 }

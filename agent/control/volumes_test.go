@@ -11,8 +11,8 @@ import (
 	"orch/fsm"
 )
 
-// volumeModel runs the leader's plans against model nodes with disks. A directory is the number of
-// writes that it holds, and each running container writes once a step.
+// volumeModel runs the leader's plans against model nodes with disks. A directory is modeled as its
+// number of writes, and each running container writes once per step.
 type volumeModel struct {
 	t       rapid.TB
 	s       *fsm.State
@@ -46,7 +46,7 @@ func dataSpec(name, scope string, containers int, volumes ...string) fsm.Spec {
 	return s.WithDefaults()
 }
 
-// tryApply applies a command that may be refused.
+// tryApply applies a command and reports whether it was accepted.
 func (w *volumeModel) tryApply(c fsm.Command) bool {
 	next, _, err := fsm.Apply(w.s, w.s.Applied+1, 1, w.now, c)
 	if w.s = next; fsm.Check(next) != nil {
@@ -71,7 +71,7 @@ func (w *volumeModel) setStatus(id string, status fsm.NodeStatus) {
 	w.tryApply(fsm.SetNodeStatus{ID: id, Seen: w.s.Applied, Status: status})
 }
 
-// step is one second.
+// step simulates one second.
 func (w *volumeModel) step() {
 	w.now += 1000
 	w.runNodes()
@@ -136,7 +136,8 @@ func (w *volumeModel) runNodes() {
 	}
 }
 
-// write has every running container check its data and add to them. Those of a dead node run on.
+// write makes every running container check its data and append to it. Containers on a dead node
+// keep running.
 func (w *volumeModel) write() {
 	writers := map[nodeService]int{} // by service and key
 	for _, row := range w.s.Containers {
@@ -174,7 +175,7 @@ func (w *volumeModel) dump() string {
 	return fmt.Sprintf("%srows %+v\nvolumes %+v\nnext %+v", &text, w.s.Containers, w.s.Volumes, Upcoming(w.s, w.now, nil))
 }
 
-// settled: each service runs its newest build, and nothing is on a drained node.
+// settled reports whether each service runs its newest build and nothing is on a drained node.
 func (w *volumeModel) settled() bool {
 	for _, sv := range w.s.Services {
 		rows := w.s.Rows(sv.Name)
@@ -191,7 +192,7 @@ func (w *volumeModel) runUntil(what string, ok func() bool) {
 	w.t.Helper()
 	for i := 0; !ok(); i++ {
 		if i == 5000 { // longer than the last wait between two moves
-			w.t.Fatalf("never: %s\n%s", what, w.dump())
+			w.t.Fatalf("timed out waiting for: %s\n%s", what, w.dump())
 		}
 		w.step()
 	}
@@ -211,7 +212,7 @@ func (w *volumeModel) upcomingContains(text string) bool {
 	return slices.ContainsFunc(Upcoming(w.s, w.now, nil), func(p Pending) bool { return strings.Contains(p.Reason, text) })
 }
 
-// randomEvent is one thing that an operator does, or a fault.
+// randomEvent performs one random operator action or fault.
 func (w *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
 	spec, node := specs[rapid.IntRange(0, len(specs)-1).Draw(t, "service")], rapid.SampledFrom(dataNodes).Draw(t, "node")
 	switch rapid.SampledFrom([]string{"update", "delete", "stop", "start", "drain", "undrain", "die", "return", "crash", "move", "abort"}).Draw(t, "what") {
@@ -244,8 +245,8 @@ func (w *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
 	}
 }
 
-// TestContainersAlwaysSeeTheirData, whatever operators and nodes do. When the faults end, every
-// service runs again and a drained node becomes empty.
+// This holds across any operator actions and node faults. When the faults end, every service runs
+// again and a drained node becomes empty.
 func TestContainersAlwaysSeeTheirData(t *testing.T) {
 	migrating := dataSpec("db", fsm.ScopeCluster, 1, "db")
 	migrating.Before = []string{"migrate"}

@@ -29,8 +29,8 @@ func TestServiceWithoutScopeReturnsToItsData(t *testing.T) {
 		away, back fsm.Command
 		dataOn     []string
 	}{
-		"stop, beside an old directory": {fsm.StopService{Service: "db", Stopped: true}, fsm.StopService{Service: "db"}, []string{"a", "b"}},
-		"delete":                        {fsm.RemoveService{Name: "db"}, fsm.PutService{Spec: releasedSpec("db")}, []string{"b"}},
+		"stop, with an old directory elsewhere": {fsm.StopService{Service: "db", Stopped: true}, fsm.StopService{Service: "db"}, []string{"a", "b"}},
+		"delete":                                {fsm.RemoveService{Name: "db"}, fsm.PutService{Spec: releasedSpec("db")}, []string{"b"}},
 	} {
 		w := newVolumeModel(t, false, dataSpec("app", "", 1), releasedSpec("db"))
 		w.runUntil("both run", func() bool { return w.settled() && w.s.Rows("db")[0].Node == "b" })
@@ -40,7 +40,7 @@ func TestServiceWithoutScopeReturnsToItsData(t *testing.T) {
 		w.run(5)
 		w.setStatus("b", fsm.NodeDead)
 		w.tryApply(c.back)
-		if w.run(5); len(w.s.Containers) > 0 || !w.upcomingContains("node b is down with the data") {
+		if w.run(5); len(w.s.Containers) > 0 || !w.upcomingContains("node b is down and has the data") {
 			t.Fatalf("%s: want it to wait for b, and status to say why\n%s", name, w.dump())
 		}
 		w.setStatus("b", fsm.NodeAlive)
