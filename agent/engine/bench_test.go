@@ -32,9 +32,9 @@ func BenchmarkDocker(b *testing.B) {
 			HostIP: built.addr, HostPort: 18999, ContainerPort: 8000, MemoryBytes: 64 << 20, NanoCPUs: 1e9,
 		}
 	}
-	answer := func(c Container) {
+	waitForResponse := func(c Container) {
 		for begun := time.Now(); ; {
-			if _, err := get(c.Addr, "/"); err == nil {
+			if _, err := httpGet(c.Addr, "/"); err == nil {
 				return
 			}
 			if time.Since(begun) > 10*time.Second {
@@ -45,7 +45,7 @@ func BenchmarkDocker(b *testing.B) {
 	run := func(i int) Container {
 		c, err := d.Run(ctx, spec(i))
 		must(err)
-		answer(c)
+		waitForResponse(c)
 		return c
 	}
 	ms := func(b *testing.B, sum time.Duration, unit string) {
@@ -53,35 +53,35 @@ func BenchmarkDocker(b *testing.B) {
 	}
 
 	b.Run("RunThenKill", func(b *testing.B) {
-		var started, answered, killed time.Duration
+		var started, responded, killed time.Duration
 		for i := range b.N {
 			begun := time.Now()
 			c, err := d.Run(ctx, spec(i))
 			must(err)
 			started += time.Since(begun)
-			answer(c)
-			answered += time.Since(begun)
+			waitForResponse(c)
+			responded += time.Since(begun)
 			begun = time.Now()
 			must(d.Kill(ctx, c.ID))
 			killed += time.Since(begun)
 		}
 		ms(b, started, "ms/run")
-		ms(b, answered, "ms/answer")
+		ms(b, responded, "ms/answer")
 		ms(b, killed, "ms/kill")
 	})
 	// How a repair goes: the next container is created while the old one is killed.
-	for _, heir := range []bool{false, true} {
-		b.Run(fmt.Sprintf("Repair/heir=%v", heir), func(b *testing.B) {
+	for _, early := range []bool{false, true} {
+		b.Run(fmt.Sprintf("Repair/heir=%v", early), func(b *testing.B) {
 			var sum time.Duration
 			for i := range b.N {
 				old, next := run(2*i), spec(2*i+1)
 				begun := time.Now()
 				killed := make(chan error, 1)
 				go func() { killed <- d.Kill(ctx, old.ID) }()
-				next.Heir, next.Room = heir, func() error { return <-killed }
+				next.Heir, next.Room = early, func() error { return <-killed }
 				c, err := d.Run(ctx, next)
 				must(err)
-				answer(c)
+				waitForResponse(c)
 				sum += time.Since(begun)
 				must(d.Kill(ctx, c.ID))
 			}

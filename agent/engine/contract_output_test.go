@@ -13,66 +13,66 @@ import (
 	"orch/scripts/local"
 )
 
-// lines is a writer that may be read while it is written.
-type lines struct {
+// syncBuffer is a writer that may be read while it is written.
+type syncBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *syncBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(p)
 }
 
-func (l *lines) String() string {
+func (l *syncBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.String()
 }
 
-func logsFollow(t *testing.T, b bench) {
+func testLogsFollowAndTail(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	var whole, cut lines
+	waitForHello(t, s.addr(), s.Name)
+	var all, tail syncBuffer
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
-		if err := b.Logs(t.Context(), c.ID, Output{Follow: true}, &whole); err != nil {
+		if err := b.Logs(t.Context(), c.ID, Output{Follow: true}, &all); err != nil {
 			t.Error(err)
 		}
 	})
 	ended := make(chan error, 1)
-	go func() { ended <- b.Logs(ctx, c.ID, Output{Follow: true, Lines: 1}, &cut) }()
+	go func() { ended <- b.Logs(ctx, c.ID, Output{Follow: true, Lines: 1}, &tail) }()
 	local.Until(t, "the lines so far", func() bool {
-		return strings.Contains(whole.String(), "line 1") && strings.Contains(cut.String(), "line 2")
+		return strings.Contains(all.String(), "line 1") && strings.Contains(tail.String(), "line 2")
 	})
-	if _, err := get(s.addr(), "/log?line=told"); err != nil {
+	if _, err := httpGet(s.addr(), "/log?line=told"); err != nil {
 		t.Fatal(err)
 	}
 	local.Until(t, "the line that follows", func() bool {
-		return strings.HasSuffix(whole.String(), "told\n") && strings.HasSuffix(cut.String(), "told\n")
+		return strings.HasSuffix(all.String(), "told\n") && strings.HasSuffix(tail.String(), "told\n")
 	})
 	cancel()
 	if err := <-ended; err != nil {
 		t.Fatalf("logs whose reader went: %v", err)
 	}
-	if strings.Contains(cut.String(), "line 1") {
-		t.Fatalf("the last line was asked for, and came with %q", cut.String())
+	if strings.Contains(tail.String(), "line 1") {
+		t.Fatalf("the last line was asked for, and came with %q", tail.String())
 	}
-	b.murder(t, c)
+	b.killExternally(t, c)
 	wg.Wait() // the other ends with the container
 }
 
-func eventsOfALife(t *testing.T, b bench) {
+func testLifecycleEvents(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	events := b.Events(ctx, map[string]string{"case": t.Name()})
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 	if _, err := b.Inspect(ctx, c.ID); err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func eventsOfALife(t *testing.T, b bench) {
 	await("start")
 	b.pause(t, c)
 	await("pause")
-	b.murder(t, c)
+	b.killExternally(t, c)
 	await("die")
 	if err := b.Kill(ctx, c.ID); err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func eventsOfALife(t *testing.T, b bench) {
 	})
 }
 
-func volume(t *testing.T, b bench) {
+func testVolume(t *testing.T, b engineFixture) {
 	dir, err := os.MkdirTemp("", "engine-volume")
 	if err != nil {
 		t.Fatal(err)
@@ -130,8 +130,8 @@ func volume(t *testing.T, b bench) {
 		s.User = "10001:10001"
 	}
 	b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	if _, err := get(s.addr(), "/write"); err != nil {
+	waitForHello(t, s.addr(), s.Name)
+	if _, err := httpGet(s.addr(), "/write"); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, "volume", "written")); err != nil || string(got) != "by "+s.Name {

@@ -15,8 +15,8 @@ import (
 	"orch/scripts/local"
 )
 
-// contract is what both engines keep; callers declare their own.
-type contract interface {
+// engineUnderTest is what both engines keep; callers declare their own.
+type engineUnderTest interface {
 	Name() string
 	Ping(ctx context.Context) error
 	HasImage(ctx context.Context, image string) (bool, error)
@@ -36,54 +36,54 @@ type contract interface {
 	Close() error
 }
 
-// bench is one engine under test, and what is done to its containers from outside.
-type bench struct {
-	contract
-	image  string
-	self   string // the service's own program, as its containers see it
-	pause  func(t *testing.T, c Container)
-	murder func(t *testing.T, c Container) // SIGKILL, not by the engine
-	leave  func(t *testing.T, s Spec)      // leaves s in the state created
+// engineFixture is one engine under test, and what is done to its containers from outside.
+type engineFixture struct {
+	engineUnderTest
+	image          string
+	programPath    string // the service's own program, as its containers see it
+	pause          func(t *testing.T, c Container)
+	killExternally func(t *testing.T, c Container) // SIGKILL, not by the engine
+	createOnly     func(t *testing.T, s Spec)      // leaves s in the state created
 }
 
 func TestContract(t *testing.T) {
 	cases := []struct {
 		name string
-		run  func(t *testing.T, b bench)
+		run  func(t *testing.T, b engineFixture)
 	}{
-		{"RunThenListThenStop", runListStop},
-		{"RunTwiceAdopts", runTwice},
-		{"RunAtOnceStartsOne", runAtOnce},
-		{"KillIsAtOnceAndTwice", killTwice},
-		{"KillPaused", killPaused},
-		{"StopPaused", stopPaused},
-		{"StopWaitsForGraceThenKills", stopDeaf},
-		{"ExitAtStart", exitAtStart},
-		{"RunAfterExitMakesAnew", runAfterExit},
-		{"LeftoverCreatedIsMadeAnew", leftoverCreated},
-		{"PortOfContainerTaken", portOfContainer},
-		{"PortOfProcessTaken", portOfProcess},
-		{"NoImage", noImage},
-		{"NameOfStranger", nameOfStranger},
-		{"RefusedSpecs", refusedSpecs},
-		{"NotFound", notFound},
-		{"LogsFollowAndTail", logsFollow},
-		{"CommandEnds", commandEnds},
-		{"CommandThatHangsIsKilled", commandHangs},
-		{"CommandTalks", commandTalks},
-		{"Used", used},
-		{"PauseAndResume", pauseResume},
-		{"CrashLeavesTheContainer", crashLeavesIt},
-		{"EventsOfALife", eventsOfALife},
-		{"Volume", volume},
-		{"RunWaitsForRoom", runWaitsForRoom},
-		{"HeirOnOnePort", heirOnOnePort},
+		{"RunThenListThenStop", testRunListStop},
+		{"RunTwiceAdopts", testRunTwiceAdopts},
+		{"RunAtOnceStartsOne", testConcurrentRunsStartOne},
+		{"KillIsAtOnceAndTwice", testKillIsIdempotent},
+		{"KillPaused", testKillPaused},
+		{"StopPaused", testStopPaused},
+		{"StopWaitsForGraceThenKills", testStopKillsAfterGrace},
+		{"ExitAtStart", testExitAtStart},
+		{"RunAfterExitMakesAnew", testRunAfterExit},
+		{"LeftoverCreatedIsMadeAnew", testLeftoverCreated},
+		{"PortOfContainerTaken", testPortHeldByContainer},
+		{"PortOfProcessTaken", testPortHeldByProcess},
+		{"NoImage", testNoImage},
+		{"NameOfStranger", testNameHeldByForeignContainer},
+		{"RefusedSpecs", testInvalidSpecs},
+		{"NotFound", testNotFound},
+		{"LogsFollowAndTail", testLogsFollowAndTail},
+		{"CommandEnds", testExecReturnsResult},
+		{"CommandThatHangsIsKilled", testHungExecIsKilled},
+		{"CommandTalks", testAttachStreamsInput},
+		{"Used", testCPUTime},
+		{"PauseAndResume", testPauseAndResume},
+		{"CrashLeavesTheContainer", testCrashLeavesContainer},
+		{"EventsOfALife", testLifecycleEvents},
+		{"Volume", testVolume},
+		{"RunWaitsForRoom", testRunWaitsForSlot},
+		{"HeirOnOnePort", testStartWhenPortFree},
 	}
-	benches := []struct {
+	fixtures := []struct {
 		name string
-		make func(t *testing.T) bench
-	}{{"docker", dockerBench}, {"process", processBench}}
-	for _, e := range benches {
+		make func(t *testing.T) engineFixture
+	}{{"docker", dockerFixture}, {"process", processFixture}}
+	for _, e := range fixtures {
 		t.Run(e.name, func(t *testing.T) {
 			b := e.make(t)
 			for _, c := range cases {
@@ -95,7 +95,7 @@ func TestContract(t *testing.T) {
 
 // spec of a container of this test alone, with a free port; whatever it becomes is
 // removed at the test's end.
-func (b bench) spec(t *testing.T, env ...string) Spec {
+func (b engineFixture) spec(t *testing.T, env ...string) Spec {
 	t.Helper()
 	name := "orch-engine-" + built.run + "-" + strings.ToLower(filepath.Base(t.Name()))
 	s := Spec{
@@ -108,13 +108,13 @@ func (b bench) spec(t *testing.T, env ...string) Spec {
 	return s
 }
 
-func (b bench) kill(t *testing.T, id string) {
+func (b engineFixture) kill(t *testing.T, id string) {
 	if err := b.Kill(context.WithoutCancel(t.Context()), id); err != nil {
 		t.Error(err)
 	}
 }
 
-func (b bench) run(t *testing.T, s Spec) Container {
+func (b engineFixture) run(t *testing.T, s Spec) Container {
 	t.Helper()
 	c, err := b.Run(t.Context(), s)
 	if err != nil {
@@ -133,8 +133,8 @@ func freePort(t *testing.T) int {
 	return l.Addr().(*net.TCPAddr).Port
 }
 
-// get asks on a connection of its own, as a keep-alive one would outlive the container.
-func get(addr, path string) (string, error) {
+// httpGet asks on a connection of its own, as a keep-alive one would outlive the container.
+func httpGet(addr, path string) (string, error) {
 	client := http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	r, err := client.Get("http://" + addr + path)
 	if err != nil {
@@ -148,17 +148,17 @@ func get(addr, path string) (string, error) {
 	return string(body), err
 }
 
-func answers(t *testing.T, addr, who string) {
+func waitForHello(t *testing.T, addr, name string) {
 	t.Helper()
-	local.Until(t, "an answer of "+who+" at "+addr, func() bool {
-		body, err := get(addr, "/")
-		return err == nil && body == "hello from "+who+"\n"
+	local.Until(t, "an answer of "+name+" at "+addr, func() bool {
+		body, err := httpGet(addr, "/")
+		return err == nil && body == "hello from "+name+"\n"
 	})
 }
 
 func (s Spec) addr() string { return net.JoinHostPort(s.HostIP, fmt.Sprint(s.HostPort)) }
 
-func (b bench) state(t *testing.T, id string) string {
+func (b engineFixture) state(t *testing.T, id string) string {
 	t.Helper()
 	c, err := b.Inspect(t.Context(), id)
 	if err != nil {
@@ -167,7 +167,7 @@ func (b bench) state(t *testing.T, id string) string {
 	return c.State
 }
 
-func (b bench) absent(t *testing.T, id string) {
+func (b engineFixture) wantRemoved(t *testing.T, id string) {
 	t.Helper()
 	if c, err := b.Inspect(t.Context(), id); !errors.Is(err, ErrNotFound) {
 		t.Fatalf("inspect of a removed container: %+v, %v; want ErrNotFound", c, err)

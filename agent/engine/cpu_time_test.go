@@ -7,17 +7,17 @@ import (
 	"orch/scripts/local"
 )
 
-// used grows with what a container does.
-func used(t *testing.T, b bench) {
+// testCPUTime grows with what a container does.
+func testCPUTime(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 	first, err := b.Used(t.Context(), s.Name)
 	if err != nil || first < 0 || first > time.Minute {
 		t.Fatalf("%s at the start, %v", first, err)
 	}
 	local.Until(t, "a tenth of a second of a processor", func() bool {
-		_, err := get(s.addr(), "/work")
+		_, err := httpGet(s.addr(), "/work")
 		now, uerr := b.Used(t.Context(), c.ID)
 		return err == nil && uerr == nil && now >= first+100*time.Millisecond
 	})

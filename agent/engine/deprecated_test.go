@@ -7,10 +7,10 @@ import (
 )
 
 func TestReplaceReusesNameAndPort(t *testing.T) {
-	for name, newBench := range map[string]func(*testing.T) bench{"docker": dockerBench, "process": processBench} {
+	for name, newFixture := range map[string]func(*testing.T) engineFixture{"docker": dockerFixture, "process": processFixture} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
-			engine := b.contract.(interface {
+			b := newFixture(t)
+			engine := b.engineUnderTest.(interface {
 				Replace(context.Context, string, Spec) (Container, error)
 			})
 			s := b.spec(t)
@@ -19,14 +19,14 @@ func TestReplaceReusesNameAndPort(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			answers(t, s.addr(), s.Name)
-			b.absent(t, old.ID)
+			waitForHello(t, s.addr(), s.Name)
+			b.wantRemoved(t, old.ID)
 
 			s.Image = "orch-engine-test:not-" + built.run
 			if _, err := engine.Replace(t.Context(), next.ID, s); !errors.Is(err, ErrNoImage) {
 				t.Errorf("Replace with a missing image = %v, want ErrNoImage", err)
 			}
-			b.absent(t, next.ID)
+			b.wantRemoved(t, next.ID)
 		})
 	}
 }
@@ -34,7 +34,7 @@ func TestReplaceReusesNameAndPort(t *testing.T) {
 func TestImageIDMatchesDocker(t *testing.T) {
 	d := newDockerT(t)
 	for image, want := range map[string]string{
-		built.image:                         docker(t, "image", "inspect", "-f", "{{.Id}}", built.image),
+		built.image:                         dockerCLI(t, "image", "inspect", "-f", "{{.Id}}", built.image),
 		"orch-engine-test:not-" + built.run: "",
 	} {
 		if got, err := d.ImageID(t.Context(), image); got != want || err != nil {

@@ -15,30 +15,30 @@ import (
 // The containerd image store forgets an image as soon as a new build takes its only tag, and
 // 'docker rmi -f' does that in every store.
 func TestAdoptionDoesNotNeedTheImage(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	s := b.rowSpec(t, "1", "/store")
 	old := s
 	old.Image = importVolumeImage(t, "USER app", "VOLUME /store/data", "LABEL release=old")
 	c := b.serveReleased(t, old)
 	anonymous := anonymousVolume(t, c, "/store/data")
 	writeIn(t, old, "/store/data/note", "before")
-	b.murder(t, c)
-	docker(t, "rmi", "-f", old.Image)
+	b.killExternally(t, c)
+	dockerCLI(t, "rmi", "-f", old.Image)
 
 	b.serve(t, s)
 	wantIn(t, s, "/store/data/note", "before")
 	wantOwner(t, b.path("data"), "1000:2000 700")
 	wantDockerVolume(t, anonymous, false)
-	if left := docker(t, "images", "-aq", "-f", "label="+helperImageLabel, "-f", "since="+b.image); left != "" {
+	if left := dockerCLI(t, "images", "-aq", "-f", "label="+helperImageLabel, "-f", "since="+b.image); left != "" {
 		t.Errorf("helper images are left: %s", left)
 	}
 }
 
 // The original is deleted after dockerd has copied it, so the copy must be exact on every engine.
 func TestAdoptionCopiesEveryKindOfFile(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	c := b.serveReleased(t, b.rowSpec(t, "1", "/store"))
-	source := docker(t, "volume", "inspect", "-f", "{{.Mountpoint}}", anonymousVolume(t, c, "/store/data"))
+	source := dockerCLI(t, "volume", "inspect", "-f", "{{.Mountpoint}}", anonymousVolume(t, c, "/store/data"))
 	in := func(name string) string { return filepath.Join(source, name) }
 	for _, name := range []string{"setuid", "linked", ".wh.seed", ".wh..wh..opq", "not-utf8-\xff", "new\nline", strings.Repeat("long", 60)} {
 		mustAll(t, os.WriteFile(in(name), []byte(name), 0o640))

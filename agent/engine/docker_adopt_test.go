@@ -11,7 +11,7 @@ import (
 )
 
 // serveReleased starts a container as earlier releases did: the VOLUMEs are left to Docker.
-func (b volumeBench) serveReleased(t *testing.T, s Spec) Container {
+func (b volumeFixture) serveReleased(t *testing.T, s Spec) Container {
 	t.Helper()
 	for _, m := range s.Mounts {
 		mustAll(t, os.MkdirAll(m.Source, 0o700), os.Chown(m.Source, 1000, 2000))
@@ -23,7 +23,7 @@ func (b volumeBench) serveReleased(t *testing.T, s Spec) Container {
 
 func anonymousVolume(t *testing.T, c Container, target string) string {
 	t.Helper()
-	name := docker(t, "inspect", "-f", fmt.Sprintf(`{{range .Mounts}}{{if eq .Destination %q}}{{.Name}}{{end}}{{end}}`, target), c.ID)
+	name := dockerCLI(t, "inspect", "-f", fmt.Sprintf(`{{range .Mounts}}{{if eq .Destination %q}}{{.Name}}{{end}}{{end}}`, target), c.ID)
 	if name == "" {
 		t.Fatalf("%s has no anonymous volume at %s", c.Name, target)
 	}
@@ -33,22 +33,22 @@ func anonymousVolume(t *testing.T, c Container, target string) string {
 // wantDockerVolume checks whether Docker has a volume, and removes it if so.
 func wantDockerVolume(t *testing.T, name string, want bool) {
 	t.Helper()
-	got := docker(t, "volume", "ls", "-q", "-f", "name="+name) != ""
+	got := dockerCLI(t, "volume", "ls", "-q", "-f", "name="+name) != ""
 	if got != want {
 		t.Errorf("Docker has volume %s: %v, want %v", name, got, want)
 	}
 	if got {
-		docker(t, "volume", "rm", name)
+		dockerCLI(t, "volume", "rm", name)
 	}
 }
 
 func TestAnonymousVolumesAreAdopted(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	ends := map[string]func(t *testing.T, c Container){
 		"kill":   func(t *testing.T, c Container) { b.kill(t, c.ID) },
 		"stop":   func(t *testing.T, c Container) { mustAll(t, b.Stop(t.Context(), c.ID, time.Minute)) },
 		"paused": func(t *testing.T, c Container) { b.pause(t, c); b.kill(t, c.ID) },
-		"crash":  b.murder, // Run removes it
+		"crash":  b.killExternally, // Run removes it
 	}
 	for kind, target := range map[string]string{"nested": "/store", "other": ""} {
 		for name, end := range ends {
@@ -77,7 +77,7 @@ func TestAnonymousVolumesAreAdopted(t *testing.T) {
 }
 
 func TestAdoptionOutlastsItsCallerAndHappensOnce(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	s := b.rowSpec(t, "1", "/store")
 	c := b.serveReleased(t, s)
 	anonymous := anonymousVolume(t, c, "/store/data")
@@ -103,7 +103,7 @@ func TestAdoptionOutlastsItsCallerAndHappensOnce(t *testing.T) {
 }
 
 func TestAdoptionOverwritesNothing(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store/data/deep")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store/data/deep")
 	outside := t.TempDir()
 	for name, occupy := range map[string]func() error{
 		"data": func() error { return os.WriteFile(b.path("data", "deep", "existing"), nil, 0o644) },
@@ -116,7 +116,7 @@ func TestAdoptionOverwritesNothing(t *testing.T) {
 			mustAll(t, os.RemoveAll(b.dir))
 			c := b.serveReleased(t, b.rowSpec(t, "1", "/store"))
 			anonymous := anonymousVolume(t, c, "/store/data/deep")
-			b.murder(t, c)
+			b.killExternally(t, c)
 			mustAll(t, occupy())
 			b.kill(t, c.ID)
 			wantDockerVolume(t, anonymous, true)
@@ -129,7 +129,7 @@ func TestAdoptionOverwritesNothing(t *testing.T) {
 }
 
 func TestFailedAdoptionDeletesNothing(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store")
 	s := b.rowSpec(t, "1", "")
 	c := b.serveReleased(t, s)
 	writeIn(t, s, "/store/note", "before")
@@ -144,8 +144,8 @@ func TestFailedAdoptionDeletesNothing(t *testing.T) {
 }
 
 // In a start-first update the new container starts while the old one still has the data.
-func TestStandInLeavesRoomForAdoption(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+func TestStandInKeepsAdoptionTargetFree(t *testing.T) {
+	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	old, standIn := b.rowSpec(t, "1", "/store"), b.rowSpec(t, "2", "/store")
 	c := b.serveReleased(t, old)
 	writeIn(t, old, "/store/data/note", "real")
@@ -158,7 +158,7 @@ func TestStandInLeavesRoomForAdoption(t *testing.T) {
 }
 
 func TestAdoptionLeavesRunningNeighbourAlone(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	first, last := b.rowSpec(t, "1", "/store"), b.rowSpec(t, "2", "/store")
 	anonymous := anonymousVolume(t, b.serveReleased(t, first), "/store/data")
 	b.serveReleased(t, last)

@@ -32,12 +32,12 @@ func engineWithoutCPUQuota(t *testing.T) *local.Engine {
 func TestEngineWithoutCPUQuota(t *testing.T) {
 	newDockerT(t)
 	archive := filepath.Join(t.TempDir(), "image.tar")
-	docker(t, "save", "-o", archive, built.image)
+	dockerCLI(t, "save", "-o", archive, built.image)
 	t.Setenv("DOCKER_HOST", engineWithoutCPUQuota(t).Host)
-	docker(t, "load", "-i", archive)
-	b := dockerBench(t)
+	dockerCLI(t, "load", "-i", archive)
+	b := dockerFixture(t)
 	var log bytes.Buffer
-	b.contract.(*Docker).ConfigureVolumes(VolumeConfig{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	b.engineUnderTest.(*Docker).ConfigureVolumes(VolumeConfig{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 
 	s := b.spec(t)
 	s.NanoCPUs = 5e8
@@ -47,8 +47,8 @@ func TestEngineWithoutCPUQuota(t *testing.T) {
 
 	s.NanoCPUs = int64(fsm.Spec{}.WithDefaults().Resources.CPUs * 1e9)
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	if got := docker(t, "inspect", "-f", "{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}}", c.ID); got != "67108864 64" {
+	waitForHello(t, s.addr(), s.Name)
+	if got := dockerCLI(t, "inspect", "-f", "{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}}", c.ID); got != "67108864 64" {
 		t.Errorf("memory and pids limits = %s, want them kept", got)
 	}
 	if !strings.Contains(log.String(), "without a CPU limit") {

@@ -40,7 +40,7 @@ func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root may stop the processes of a container")
 	}
-	b, d := dockerBench(t), newDockerT(t)
+	b, d := dockerFixture(t), newDockerT(t)
 	s := b.spec(t)
 	shared := withShell(t, &s)
 	const script = "sleep 600 | sh -c 'sleep 601 | sleep 602; true'\n: > /shared/went-on\nmv /shared/script /shared/went-on\n"
@@ -71,8 +71,8 @@ func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 	}
 }
 
-func TestInterruptedInputIsNotItsEnd(t *testing.T) {
-	b, d := dockerBench(t), newDockerT(t)
+func TestInterruptedInputIsNotSeenAsEOF(t *testing.T) {
+	b, d := dockerFixture(t), newDockerT(t)
 	s := b.spec(t)
 	s.Init = true
 	shared := withShell(t, &s)
@@ -80,7 +80,7 @@ func TestInterruptedInputIsNotItsEnd(t *testing.T) {
 	command := []string{"sh", "-c", "cat > /shared/part && : > /shared/complete"}
 	once := s
 	once.Name, once.Unpublished, once.Entrypoint = s.Name+"-once", true, command
-	for name, talk := range map[string]func(context.Context, Session) (int, error){
+	for name, attach := range map[string]func(context.Context, Session) (int, error){
 		"exec": func(ctx context.Context, session Session) (int, error) { return d.Attach(ctx, c.ID, session) },
 		"run": func(ctx context.Context, session Session) (int, error) {
 			once.Talks = &session
@@ -92,7 +92,7 @@ func TestInterruptedInputIsNotItsEnd(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			succeeded := make(chan bool, 1)
 			go func() {
-				code, err := talk(ctx, Session{Command: command, In: io.MultiReader(strings.NewReader("half"), in), Out: io.Discard, Err: io.Discard})
+				code, err := attach(ctx, Session{Command: command, In: io.MultiReader(strings.NewReader("half"), in), Out: io.Discard, Err: io.Discard})
 				succeeded <- code == 0 && err == nil
 			}()
 			local.Until(t, "the first part", func() bool { got, _ := os.ReadFile(filepath.Join(shared, "part")); return string(got) == "half" })

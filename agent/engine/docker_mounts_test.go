@@ -10,7 +10,7 @@ import (
 
 // Docker ignores the option z on a host without SELinux. There this shows everything but the labels.
 func TestSELinuxBinds(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store/data")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	mustAll(t, b.d.Ping(t.Context()))
 	b.d.selinux = true
 	s, config := b.rowSpec(t, "1", "/store"), filepath.Join(t.TempDir(), "config")

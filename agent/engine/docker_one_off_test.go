@@ -10,7 +10,7 @@ import (
 // TestDockerRunOnce: a container says what it hears, ends with its own code, or with who waits for
 // it, and is gone either way.
 func TestDockerRunOnce(t *testing.T) {
-	b, d := dockerBench(t), newDockerT(t)
+	b, d := dockerFixture(t), newDockerT(t)
 	once := func(ctx context.Context, command ...string) (code int, out, errs string, err error) {
 		var o, e strings.Builder
 		s := b.spec(t)
@@ -22,15 +22,15 @@ func TestDockerRunOnce(t *testing.T) {
 		}
 		return code, o.String(), e.String(), err
 	}
-	if code, out, errs, err := once(t.Context(), b.self, "echo"); err != nil || code != 4 || out != "good deeds" || errs != "heard 10" {
+	if code, out, errs, err := once(t.Context(), b.programPath, "echo"); err != nil || code != 4 || out != "good deeds" || errs != "heard 10" {
 		t.Errorf("code %d, %v: %q, %q", code, err, out, errs)
 	}
 	if code, _, errs, err := once(t.Context(), "/no/such/program"); err != nil || code != exitCodeNotStarted || !strings.Contains(errs, "no such file") {
 		t.Errorf("a program that is not there: code %d, %v: %q", code, err, errs)
 	}
-	ctx, leave := context.WithTimeout(t.Context(), 3*time.Second)
-	defer leave()
-	if _, _, _, err := once(ctx, b.self, "hang"); err == nil {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	if _, _, _, err := once(ctx, b.programPath, "hang"); err == nil {
 		t.Error("one that nobody waits for has ended well")
 	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func TestContainerOptions(t *testing.T) {
-	b, d := dockerBench(t), newDockerT(t)
+	b, d := dockerFixture(t), newDockerT(t)
 	s := b.spec(t)
 	withShell(t, &s)
 	s.Hostname, s.Init, s.ShmBytes, s.Ulimits = "db-1", true, 3<<20, map[string]Ulimit{"cpu": {500, 600}}
@@ -35,7 +35,7 @@ func TestContainerOptions(t *testing.T) {
 }
 
 func TestInitForwardsTheStopSignalToAnotherUser(t *testing.T) {
-	b, d := dockerBench(t), newDockerT(t)
+	b, d := dockerFixture(t), newDockerT(t)
 	s := b.spec(t)
 	shared := withShell(t, &s)
 	s.Init, s.Capabilities = true, []string{"SETUID"}
@@ -95,7 +95,7 @@ func withoutDockerInit(t *testing.T, real *Docker) *Docker {
 }
 
 func TestEngineWithoutDockerInit(t *testing.T) {
-	b := dockerBench(t)
+	b := dockerFixture(t)
 	d, s := withoutDockerInit(t, newDockerT(t)), b.spec(t)
 	s.Init = true
 	if _, err := d.Run(t.Context(), s); err == nil || !strings.Contains(err.Error(), "init: false") {
@@ -112,7 +112,7 @@ func TestEngineWithoutDockerInit(t *testing.T) {
 }
 
 func TestFailedCommandNamesTheProcessLimit(t *testing.T) {
-	b, d := dockerBench(t), newDockerT(t)
+	b, d := dockerFixture(t), newDockerT(t)
 	s := b.spec(t)
 	withShell(t, &s)
 	s.PidsLimit = 32
@@ -124,7 +124,7 @@ func TestFailedCommandNamesTheProcessLimit(t *testing.T) {
 }
 
 func TestFilesAndVolumesGoToTheUser(t *testing.T) {
-	b := newVolumeBench(t, "USER app")
+	b := newVolumeFixture(t, "USER app")
 	for i, tc := range []struct{ user, secret, withMode, volume string }{
 		{"", "1000:2000 400", "1000:2000 640", "1000:2000 755"},
 		{"app", "1000:2000 400", "1000:2000 640", "1000:2000 755"},
@@ -152,7 +152,7 @@ func TestFilesAndVolumesGoToTheUser(t *testing.T) {
 
 // A user by name gets a new volume as a numeric one does, also if another user has its path in the image.
 func TestNamedUserOwnsACopiedVolume(t *testing.T) {
-	b := newVolumeBench(t)
+	b := newVolumeFixture(t)
 	s := b.rowSpec(t, "1", "/etc")
 	s.User = "app"
 	b.serve(t, s)

@@ -14,20 +14,20 @@ import (
 	"orch/scripts/local"
 )
 
-// heirOf runs a container, and returns it with the spec of its heir.
-func heirOf(t *testing.T, b bench) (Container, Spec) {
+// runWithReplacement runs a container, and returns it with the spec of its heir.
+func runWithReplacement(t *testing.T, b engineFixture) (Container, Spec) {
 	t.Helper()
 	s := b.spec(t)
-	was := b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	old := b.run(t, s)
+	waitForHello(t, s.addr(), s.Name)
 	s.Name, s.Heir = s.Name+"-next", true
 	s.Env = []string{"WHO=" + s.Name}
 	t.Cleanup(func() { b.kill(t, s.Name) })
-	return was, s
+	return old, s
 }
 
-// tried waits until the engine has started a container, or has said why not.
-func tried(ctx context.Context, b bench, name string) (Container, error) {
+// waitForStartAttempt waits until the engine has started a container, or has said why not.
+func waitForStartAttempt(ctx context.Context, b engineFixture, name string) (Container, error) {
 	for tick := time.Tick(10 * time.Millisecond); ; <-tick {
 		if c, err := b.Inspect(ctx, name); err != nil || c.State == stateRunning || c.Reason != "" {
 			return c, err
@@ -35,49 +35,49 @@ func tried(ctx context.Context, b bench, name string) (Container, error) {
 	}
 }
 
-// TestHeirStartsWhenItsPortIsFree, and does not wait for the rest of the room.
-func TestHeirStartsWhenItsPortIsFree(t *testing.T) {
+// TestReplacementStartsWhenPortIsFree, and does not wait for the rest of the room.
+func TestReplacementStartsWhenPortIsFree(t *testing.T) {
 	t.Parallel()
-	b := dockerBench(t)
-	was, s := heirOf(t, b)
+	b := dockerFixture(t)
+	old, s := runWithReplacement(t, b)
 	s.Room = func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), changeTimeout)
 		defer cancel()
-		for looks, tick := 0, time.Tick(portPollInterval); looks < 20; looks++ {
+		for polls, tick := 0, time.Tick(portPollInterval); polls < 20; polls++ {
 			<-tick
 			if c, err := b.Inspect(ctx, s.Name); err != nil || c.State != stateCreated || c.Reason != "" {
 				return fmt.Errorf("while its port is taken it is %+v, %v", c, err)
 			}
 		}
-		if err := b.Kill(ctx, was.ID); err != nil {
+		if err := b.Kill(ctx, old.ID); err != nil {
 			return err
 		}
-		_, err := tried(ctx, b, s.Name)
+		_, err := waitForStartAttempt(ctx, b, s.Name)
 		return err
 	}
 	b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 }
 
-// TestHeirNeverRunsBesideTheOneBefore, even where nobody listens on the port of that.
-func TestHeirNeverRunsBesideTheOneBefore(t *testing.T) {
+// TestReplacementNeverOverlapsOldContainer, even where nobody listens on the port of that.
+func TestReplacementNeverOverlapsOldContainer(t *testing.T) {
 	t.Parallel()
-	b := dockerBench(t)
-	was, s := heirOf(t, b)
+	b := dockerFixture(t)
+	old, s := runWithReplacement(t, b)
 	killProxy(t, s)
 	var early Container
 	s.Room = func() (err error) {
 		ctx, cancel := context.WithTimeout(t.Context(), changeTimeout)
 		defer cancel()
-		if early, err = tried(ctx, b, s.Name); err != nil {
+		if early, err = waitForStartAttempt(ctx, b, s.Name); err != nil {
 			return err
 		}
-		return b.Kill(ctx, was.ID)
+		return b.Kill(ctx, old.ID)
 	}
 	if now := b.run(t, s); early.State != stateCreated || now.ID == early.ID {
 		t.Errorf("beside the one before it was %+v, and now it is %+v", early, now)
 	}
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 }
 
 // killProxy ends the process by which Docker listens on the port of a spec.

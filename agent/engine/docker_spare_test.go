@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-func TestSpare(t *testing.T) {
+func TestSpareIsUsedOnlyForIdenticalSpec(t *testing.T) {
 	t.Parallel()
-	b := dockerBench(t)
-	d := b.contract.(*Docker)
+	b := dockerFixture(t)
+	d := b.engineUnderTest.(*Docker)
 	spare := func(t *testing.T, by *Docker, s Spec) string {
 		t.Helper()
 		name := s.Name + "-spare"
@@ -24,26 +24,26 @@ func TestSpare(t *testing.T) {
 		s := b.spec(t)
 		former := spare(t, newDockerT(t), s)
 		id := spare(t, d, s)
-		b.absent(t, former)
+		b.wantRemoved(t, former)
 		s.Room, s.Heir = func() error { return nil }, true
 		if c := b.run(t, s); c.ID != id || c.Name != s.Name {
 			t.Errorf("%+v runs, and the spare was %s", c, id)
 		}
 		b.kill(t, s.Name+"-spare")
-		answers(t, s.addr(), s.Name)
+		waitForHello(t, s.addr(), s.Name)
 	})
 	t.Run("is not taken for another spec", func(t *testing.T) {
 		s := b.spec(t)
 		spare(t, d, s)
 		s.Env = []string{"WHO=another"}
 		b.run(t, s)
-		answers(t, s.addr(), "another")
+		waitForHello(t, s.addr(), "another")
 	})
 	t.Run("is not missed", func(t *testing.T) {
 		s := b.spec(t)
-		docker(t, "rm", spare(t, d, s))
+		dockerCLI(t, "rm", spare(t, d, s))
 		b.run(t, s)
-		answers(t, s.addr(), s.Name)
+		waitForHello(t, s.addr(), s.Name)
 	})
 	if len(d.spares.byName) > 0 {
 		t.Errorf("spares that are gone are remembered: %v", d.spares.byName)

@@ -15,17 +15,17 @@ import (
 	"orch/scripts/local"
 )
 
-func dockerBench(t *testing.T) bench {
-	return bench{
-		contract: newDockerT(t), image: built.image, self: "/served",
-		pause:  func(t *testing.T, c Container) { docker(t, "pause", c.ID) },
-		murder: func(t *testing.T, c Container) { docker(t, "kill", c.ID) },
-		leave: func(t *testing.T, s Spec) {
+func dockerFixture(t *testing.T) engineFixture {
+	return engineFixture{
+		engineUnderTest: newDockerT(t), image: built.image, programPath: "/served",
+		pause:          func(t *testing.T, c Container) { dockerCLI(t, "pause", c.ID) },
+		killExternally: func(t *testing.T, c Container) { dockerCLI(t, "kill", c.ID) },
+		createOnly: func(t *testing.T, s Spec) {
 			args := []string{"create", "--name", s.Name}
 			for k, v := range s.Labels {
 				args = append(args, "--label", k+"="+v)
 			}
-			docker(t, append(args, s.Image)...)
+			dockerCLI(t, append(args, s.Image)...)
 		},
 	}
 }
@@ -40,8 +40,8 @@ func dialEngine(ctx context.Context) (net.Conn, error) {
 	return d.api().Dialer()(ctx)
 }
 
-// forwarder stands between client and engine, and can be cut.
-type forwarder struct {
+// socketForwarder stands between client and engine, and can be cut.
+type socketForwarder struct {
 	path string
 	mu   sync.Mutex
 	l    net.Listener
@@ -49,14 +49,14 @@ type forwarder struct {
 	wg   sync.WaitGroup
 }
 
-func newForwarder(t *testing.T) *forwarder {
+func newSocketForwarder(t *testing.T) *socketForwarder {
 	t.Helper()
 	// Not t.TempDir(): a unix socket's path has at most 108 bytes.
 	dir, err := os.MkdirTemp("", "engine")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &forwarder{path: filepath.Join(dir, "docker.sock"), open: map[net.Conn]struct{}{}}
+	f := &socketForwarder{path: filepath.Join(dir, "docker.sock"), open: map[net.Conn]struct{}{}}
 	t.Cleanup(func() {
 		f.cut()
 		os.RemoveAll(dir)
@@ -64,7 +64,7 @@ func newForwarder(t *testing.T) *forwarder {
 	return f
 }
 
-func (f *forwarder) client(t *testing.T) *Docker {
+func (f *socketForwarder) client(t *testing.T) *Docker {
 	t.Helper()
 	d, err := NewDocker("unix://" + f.path)
 	if err != nil {
@@ -75,7 +75,7 @@ func (f *forwarder) client(t *testing.T) *Docker {
 }
 
 // listen hands connections to serve, or to the real engine when it is nil.
-func (f *forwarder) listen(t *testing.T, serve func(net.Conn)) {
+func (f *socketForwarder) listen(t *testing.T, serve func(net.Conn)) {
 	t.Helper()
 	if serve == nil {
 		serve = f.forward
@@ -93,15 +93,15 @@ func (f *forwarder) listen(t *testing.T, serve func(net.Conn)) {
 			if err != nil {
 				return
 			}
-			if f.keep(c) {
+			if f.track(c) {
 				f.wg.Go(func() { serve(c) })
 			}
 		}
 	})
 }
 
-// keep notes a connection for the cut; after that it is closed at once.
-func (f *forwarder) keep(c net.Conn) bool {
+// track notes a connection for the cut; after that it is closed at once.
+func (f *socketForwarder) track(c net.Conn) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.l == nil {
@@ -112,10 +112,10 @@ func (f *forwarder) keep(c net.Conn) bool {
 	return true
 }
 
-func (f *forwarder) forward(c net.Conn) {
+func (f *socketForwarder) forward(c net.Conn) {
 	defer c.Close()
 	up, err := dialEngine(context.Background())
-	if err != nil || !f.keep(up) {
+	if err != nil || !f.track(up) {
 		return
 	}
 	defer up.Close()
@@ -130,7 +130,7 @@ func (f *forwarder) forward(c net.Conn) {
 }
 
 // cut breaks every connection and refuses new ones.
-func (f *forwarder) cut() {
+func (f *socketForwarder) cut() {
 	f.mu.Lock()
 	if f.l != nil {
 		f.l.Close()
@@ -147,8 +147,8 @@ func (f *forwarder) cut() {
 // What happens while the stream of events is broken is told when it is back, after
 // the order to look for oneself.
 func TestDockerEventsReopen(t *testing.T) {
-	b := dockerBench(t)
-	f := newForwarder(t)
+	b := dockerFixture(t)
+	f := newSocketForwarder(t)
 	f.listen(t, nil)
 	d := f.client(t)
 	s := b.spec(t)
@@ -168,7 +168,7 @@ func TestDockerEventsReopen(t *testing.T) {
 		t.Fatalf("the first event is %+v", e)
 	}
 	f.cut()
-	docker(t, "kill", c.ID)
+	dockerCLI(t, "kill", c.ID)
 	f.listen(t, nil)
 	if e := next(events); e.Kind != Resync {
 		t.Fatalf("the first event after the gap is %+v", e)
@@ -192,9 +192,9 @@ func TestDockerEventsReopen(t *testing.T) {
 
 // An engine that is down is no engine without containers, and the first answer
 // later fixes a version that it speaks.
-func TestDockerUnavailableThenThere(t *testing.T) {
-	b := dockerBench(t)
-	f := newForwarder(t)
+func TestDockerRecoversFromOutage(t *testing.T) {
+	b := dockerFixture(t)
+	f := newSocketForwarder(t)
 	d := f.client(t)
 	s := b.spec(t)
 	if err := d.Ping(t.Context()); !errors.Is(err, ErrUnavailable) {
@@ -229,9 +229,9 @@ func TestDockerUnavailableThenThere(t *testing.T) {
 	if _, err := d.Run(t.Context(), s); err != nil {
 		t.Fatalf("run after the engine came: %v", err)
 	}
-	speaks := docker(t, "version", "--format", "{{.Server.APIVersion}}")
-	if got := d.api().ClientVersion(); got > speaks {
-		t.Fatalf("the client speaks version %s, the engine %s", got, speaks)
+	serverVersion := dockerCLI(t, "version", "--format", "{{.Server.APIVersion}}")
+	if got := d.api().ClientVersion(); got > serverVersion {
+		t.Fatalf("the client speaks version %s, the engine %s", got, serverVersion)
 	}
 	f.cut()
 	if _, err := d.List(t.Context(), nil); !errors.Is(err, ErrUnavailable) {
@@ -240,8 +240,8 @@ func TestDockerUnavailableThenThere(t *testing.T) {
 }
 
 // An engine that accepts and never answers holds nobody beyond the deadline.
-func TestDockerHangs(t *testing.T) {
-	f := newForwarder(t)
+func TestHungDockerHonorsCallersDeadline(t *testing.T) {
+	f := newSocketForwarder(t)
 	f.listen(t, func(c net.Conn) { io.Copy(io.Discard, c) })
 	d := f.client(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -256,21 +256,21 @@ func TestDockerHangs(t *testing.T) {
 }
 
 // A stranger without labels keeps its name, and its life.
-func TestDockerStranger(t *testing.T) {
-	b := dockerBench(t)
+func TestDockerLeavesForeignContainerAlone(t *testing.T) {
+	b := dockerFixture(t)
 	s := b.spec(t)
-	id := docker(t, "create", "--name", s.Name, s.Image)
+	id := dockerCLI(t, "create", "--name", s.Name, s.Image)
 	if _, err := b.Run(t.Context(), s); !errors.Is(err, ErrNameTaken) {
 		t.Fatalf("run by a stranger's name: %v; want ErrNameTaken", err)
 	}
-	if got := docker(t, "inspect", "-f", "{{.Id}} {{.State.Status}}", s.Name); got != id+" created" {
+	if got := dockerCLI(t, "inspect", "-f", "{{.Id}} {{.State.Status}}", s.Name); got != id+" created" {
 		t.Fatalf("the stranger is now %s", got)
 	}
 }
 
 // What a container may do on the machine.
 func TestDockerHardening(t *testing.T) {
-	b := dockerBench(t)
+	b := dockerFixture(t)
 	s := b.spec(t)
 	s.PidsLimit = 0
 	c := b.run(t, s)
@@ -287,21 +287,21 @@ func TestDockerHardening(t *testing.T) {
 		"{{json .HostConfig.LogConfig.Config}}": `{"max-file":"2","max-size":"10m"}`,
 		"{{json .HostConfig.PortBindings}}":     `{"8000/tcp":[{"HostIp":"` + s.HostIP + `","HostPort":"` + strings.TrimPrefix(s.addr(), s.HostIP+":") + `"}]}`,
 	} {
-		if got := docker(t, "inspect", "-f", field, c.ID); got != want {
+		if got := dockerCLI(t, "inspect", "-f", field, c.ID); got != want {
 			t.Errorf("%s is %s, want %s", field, got, want)
 		}
 	}
 }
 
-// TestDockerInside: what a spec may ask for inside its container, and nothing else is open.
-func TestDockerInside(t *testing.T) {
-	b := dockerBench(t)
+// TestDockerContainerOptions: what a spec may ask for inside its container, and nothing else is open.
+func TestDockerContainerOptions(t *testing.T) {
+	b := dockerFixture(t)
 	s := b.spec(t, "DATA=/run/app")
 	s.Entrypoint, s.WorkingDir, s.StopSignal = []string{"/served"}, "/srv", "SIGINT"
 	s.Tmpfs, s.Capabilities = []string{"/run/app"}, []string{"CHOWN"}
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	if _, err := get(s.addr(), "/write"); err != nil {
+	waitForHello(t, s.addr(), s.Name)
+	if _, err := httpGet(s.addr(), "/write"); err != nil {
 		t.Errorf("write to its tmpfs: %v", err)
 	}
 	for field, want := range map[string]string{
@@ -310,7 +310,7 @@ func TestDockerInside(t *testing.T) {
 		"{{.Config.Entrypoint}} {{.Config.WorkingDir}}":  "[/served] /srv",
 		"{{.Config.StopSignal}}":                         "SIGINT",
 	} {
-		got := strings.ReplaceAll(docker(t, "inspect", "-f", field, c.ID), "CAP_", "") // newer engines write it
+		got := strings.ReplaceAll(dockerCLI(t, "inspect", "-f", field, c.ID), "CAP_", "") // newer engines write it
 		if got != want {
 			t.Errorf("%s is %s, want %s", field, got, want)
 		}
@@ -318,22 +318,22 @@ func TestDockerInside(t *testing.T) {
 	b.kill(t, s.Name)
 	s.Env, s.Tmpfs = []string{"WHO=" + s.Name, "DATA=/"}, nil
 	b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	if _, err := get(s.addr(), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
+	waitForHello(t, s.addr(), s.Name)
+	if _, err := httpGet(s.addr(), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
 		t.Errorf("write to its image: %v", err)
 	}
 	b.kill(t, s.Name)
 	s.Writable = true
 	b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	if _, err := get(s.addr(), "/write"); err != nil {
+	waitForHello(t, s.addr(), s.Name)
+	if _, err := httpGet(s.addr(), "/write"); err != nil {
 		t.Errorf("write to its image, which it may: %v", err)
 	}
 }
 
-// TestDockerFile: a file is where the service looks for it, and stays as it is.
-func TestDockerFile(t *testing.T) {
-	b := dockerBench(t)
+// TestDockerFileIsMountedReadOnly: a file is where the service looks for it, and stays as it is.
+func TestDockerFileIsMountedReadOnly(t *testing.T) {
+	b := dockerFixture(t)
 	dir := t.TempDir()
 	source, got := filepath.Join(dir, "0"), filepath.Join(dir, "got")
 	if err := os.WriteFile(source, []byte("a = 1\n"), 0o444); err != nil {
@@ -342,22 +342,22 @@ func TestDockerFile(t *testing.T) {
 	s := b.spec(t, "DATA=/etc/app")
 	s.Mounts = []Mount{{Source: source, Target: "/etc/app/written", ReadOnly: true}}
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	if _, err := get(s.addr(), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
+	waitForHello(t, s.addr(), s.Name)
+	if _, err := httpGet(s.addr(), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
 		t.Errorf("write to it: %v", err)
 	}
-	docker(t, "cp", c.ID+":/etc/app/written", got)
+	dockerCLI(t, "cp", c.ID+":/etc/app/written", got)
 	if text, err := os.ReadFile(got); err != nil || string(text) != "a = 1\n" {
 		t.Errorf("the container has %q, %v", text, err)
 	}
 }
 
 func TestDockerOutOfMemory(t *testing.T) {
-	b := dockerBench(t)
+	b := dockerFixture(t)
 	s := b.spec(t)
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	if _, err := get(s.addr(), "/grow"); err == nil {
+	waitForHello(t, s.addr(), s.Name)
+	if _, err := httpGet(s.addr(), "/grow"); err == nil {
 		t.Fatal("a container of 64 MiB took 1 GiB")
 	}
 	local.Until(t, "out of memory", func() bool { // Docker may hear of that after the end
@@ -367,20 +367,20 @@ func TestDockerOutOfMemory(t *testing.T) {
 }
 
 // A start that fails for a reason of its own leaves nothing, and says the reason.
-func TestDockerStartRefused(t *testing.T) {
-	b := dockerBench(t)
+func TestFailedStartLeavesNoContainer(t *testing.T) {
+	b := dockerFixture(t)
 	s := b.spec(t)
 	s.User = "nobody-such"
 	_, err := b.Run(t.Context(), s)
 	if err == nil || !strings.Contains(err.Error(), "nobody-such") || errors.Is(err, ErrPortTaken) {
 		t.Fatalf("run as a user that is not there: %v", err)
 	}
-	b.absent(t, s.Name)
+	b.wantRemoved(t, s.Name)
 }
 
-// TestExposes: an image that names another port than the one that is published says which.
-func TestExposes(t *testing.T) {
-	b := dockerBench(t)
+// TestOtherExposedPortsAreReported: an image that names another port than the one that is published says which.
+func TestOtherExposedPortsAreReported(t *testing.T) {
+	b := dockerFixture(t)
 	s := b.spec(t)
 	c := b.run(t, s)
 	if c.Exposes != "81" {

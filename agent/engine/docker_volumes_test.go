@@ -17,24 +17,24 @@ import (
 	"testing"
 )
 
-// volumeBench is a Docker engine with a volume directory and an image of its own.
-type volumeBench struct {
-	bench
+// volumeFixture is a Docker engine with a volume directory and an image of its own.
+type volumeFixture struct {
+	engineFixture
 	d   *Docker
 	dir string
 }
 
-// newVolumeBench has an image with these Dockerfile instructions: see importVolumeImage.
-func newVolumeBench(t *testing.T, instructions ...string) volumeBench {
+// newVolumeFixture has an image with these Dockerfile instructions: see importVolumeImage.
+func newVolumeFixture(t *testing.T, instructions ...string) volumeFixture {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can inspect and remove the files of other users")
 	}
-	b := volumeBench{bench: dockerBench(t), dir: filepath.Join(t.TempDir(), "volumes")}
-	b.d = b.contract.(*Docker)
+	b := volumeFixture{engineFixture: dockerFixture(t), dir: filepath.Join(t.TempDir(), "volumes")}
+	b.d = b.engineUnderTest.(*Docker)
 	b.d.ConfigureVolumes(VolumeConfig{Dir: b.dir, KeepIn: func(labels map[string]string) string { return labels["keep"] }})
 	b.image = importVolumeImage(t, instructions...)
-	t.Cleanup(func() { docker(t, "rmi", b.image) }) // fails if a helper container is left
+	t.Cleanup(func() { dockerCLI(t, "rmi", b.image) }) // fails if a helper container is left
 	return b
 }
 
@@ -78,7 +78,7 @@ func importVolumeImage(t *testing.T, instructions ...string) string {
 }
 
 // rowSpec is a container whose VOLUMEs are kept, with the volume "v" at target unless that is "".
-func (b volumeBench) rowSpec(t *testing.T, row, target string) Spec {
+func (b volumeFixture) rowSpec(t *testing.T, row, target string) Spec {
 	s := b.spec(t)
 	s.Name += "-" + row
 	s.Labels["keep"] = filepath.Join(".kept", row)
@@ -90,20 +90,20 @@ func (b volumeBench) rowSpec(t *testing.T, row, target string) Spec {
 }
 
 // path is a host path in the volume "v".
-func (b volumeBench) path(below ...string) string {
+func (b volumeFixture) path(below ...string) string {
 	return filepath.Join(b.dir, "v", filepath.Join(below...))
 }
 
-func (b volumeBench) serve(t *testing.T, s Spec) Container {
+func (b volumeFixture) serve(t *testing.T, s Spec) Container {
 	t.Helper()
 	c := b.run(t, s)
-	answers(t, s.addr(), strings.TrimPrefix(s.Env[0], "WHO="))
+	waitForHello(t, s.addr(), strings.TrimPrefix(s.Env[0], "WHO="))
 	return c
 }
 
 func writeIn(t *testing.T, s Spec, path, text string) {
 	t.Helper()
-	if _, err := get(s.addr(), "/file?"+url.Values{"path": {path}, "text": {text}}.Encode()); err != nil {
+	if _, err := httpGet(s.addr(), "/file?"+url.Values{"path": {path}, "text": {text}}.Encode()); err != nil {
 		t.Fatalf("write %s in the container: %v", path, err)
 	}
 }
@@ -111,7 +111,7 @@ func writeIn(t *testing.T, s Spec, path, text string) {
 // wantIn checks a file as the container sees it. "" means that it cannot be read.
 func wantIn(t *testing.T, s Spec, path, want string) {
 	t.Helper()
-	got, err := get(s.addr(), "/file?path="+path)
+	got, err := httpGet(s.addr(), "/file?path="+path)
 	if err != nil {
 		got = ""
 	}
@@ -161,7 +161,7 @@ func TestNewVolumeOwner(t *testing.T) {
 		"missing_path_root_may_drop": {"0", "", "/new", "0:0 755"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newVolumeBench(t, "USER "+c.imageUser)
+			b := newVolumeFixture(t, "USER "+c.imageUser)
 			mustAll(t, os.Mkdir(b.dir, 0o755))
 			s := b.rowSpec(t, "1", c.target)
 			s.User = c.specUser
@@ -179,7 +179,7 @@ func TestNewVolumeOwner(t *testing.T) {
 }
 
 func TestExistingVolumeIsNotTouched(t *testing.T) {
-	for name, b := range map[string]bench{"docker": newVolumeBench(t).bench, "process": processBench(t)} {
+	for name, b := range map[string]engineFixture{"docker": newVolumeFixture(t).engineFixture, "process": processFixture(t)} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(filepath.Dir(built.binary), "existing-"+name) // other users can reach it
 			mustAll(t, os.MkdirAll(dir, 0o700), os.Chown(dir, 5, 6), os.Chmod(dir, 0o777))
@@ -193,9 +193,9 @@ func TestExistingVolumeIsNotTouched(t *testing.T) {
 }
 
 func TestRacingContainersCreateOneVolume(t *testing.T) {
-	b := newVolumeBench(t, "USER app")
+	b := newVolumeFixture(t, "USER app")
 	mustAll(t, os.MkdirAll(filepath.Join(b.dir, stagingPrefix+"crashed", "half"), 0o700))
-	docker(t, "create", "--label", helperLabel+"="+b.dir, b.image)
+	dockerCLI(t, "create", "--label", helperLabel+"="+b.dir, b.image)
 	var specs []Spec
 	var starts sync.WaitGroup
 	for n := range 3 {
@@ -218,7 +218,7 @@ func TestRacingContainersCreateOneVolume(t *testing.T) {
 }
 
 func TestNestedImageVolumeIsPartOfTheVolume(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store /store/data /store/a/b/c/absent /store/cache")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store /store/data /store/a/b/c/absent /store/cache")
 	s := b.rowSpec(t, "1", "/store")
 	config := filepath.Join(t.TempDir(), "config")
 	mustAll(t, os.WriteFile(config, []byte("setting"), 0o644))
@@ -239,7 +239,7 @@ func TestNestedImageVolumeIsPartOfTheVolume(t *testing.T) {
 	// A spare that was created before a move sees the directory that is there at its start.
 	t.Cleanup(func() { b.kill(t, s.Name+"-spare") })
 	mustAll(t, b.Kill(t.Context(), c.ID), b.d.Spare(t.Context(), s.Name+"-spare", s), os.Rename(b.path(), b.path()+"-old"))
-	spare := docker(t, "inspect", "-f", "{{.Id}}", s.Name+"-spare")
+	spare := dockerCLI(t, "inspect", "-f", "{{.Id}}", s.Name+"-spare")
 	mustAll(t, os.MkdirAll(b.path("data"), 0o755), os.WriteFile(b.path("data", "note"), []byte("imported"), 0o644))
 	if c := b.serve(t, s); c.ID != spare {
 		t.Errorf("container %s runs, want the spare %s", c.ID, spare)
@@ -248,7 +248,7 @@ func TestNestedImageVolumeIsPartOfTheVolume(t *testing.T) {
 }
 
 func TestSpareCreatesNoVolume(t *testing.T) {
-	b := newVolumeBench(t, "VOLUME /store/data")
+	b := newVolumeFixture(t, "VOLUME /store/data")
 	s := b.rowSpec(t, "1", "/store")
 	if err := b.d.Spare(t.Context(), s.Name, s); err == nil || !isMissing(b.path()) {
 		t.Errorf("Spare = %v, volume missing = %v; want an error and no volume", err, isMissing(b.path()))
@@ -256,7 +256,7 @@ func TestSpareCreatesNoVolume(t *testing.T) {
 }
 
 func TestLinkInVolumeDoesNotLeadToHost(t *testing.T) {
-	b := newVolumeBench(t, "VOLUME /store/data /store/link/absent")
+	b := newVolumeFixture(t, "VOLUME /store/data /store/link/absent")
 	outside := t.TempDir()
 	mustAll(t, os.WriteFile(filepath.Join(outside, "host-file"), []byte("x"), 0o644), os.MkdirAll(b.path(), 0o755),
 		os.Symlink(outside, b.path("data")), os.Symlink(outside, b.path("link")))
@@ -267,13 +267,13 @@ func TestLinkInVolumeDoesNotLeadToHost(t *testing.T) {
 }
 
 func TestOtherImageVolumeIsKeptForItsRow(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store relative")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store relative")
 	s := b.rowSpec(t, "1", "")
 	c := b.serve(t, s)
 	wantIn(t, s, "/store/seed", "top")
 	writeIn(t, s, "/store/note", "kept")
 	writeIn(t, s, "/relative/note", "kept")
-	b.murder(t, c)
+	b.killExternally(t, c)
 	b.serve(t, s)
 	wantIn(t, s, "/store/note", "kept")
 	wantIn(t, s, "/relative/note", "kept")
@@ -292,7 +292,7 @@ func TestOtherImageVolumeIsKeptForItsRow(t *testing.T) {
 }
 
 func TestNewVolumeTakesOverTheImageVolumeAtItsTarget(t *testing.T) {
-	b := newVolumeBench(t, "USER app", "VOLUME /store")
+	b := newVolumeFixture(t, "USER app", "VOLUME /store")
 	without, with := b.rowSpec(t, "1", ""), b.rowSpec(t, "1", "/store")
 	c := b.serve(t, without)
 	writeIn(t, without, "/store/note", "before")

@@ -16,19 +16,19 @@ import (
 	"orch/scripts/local"
 )
 
-// served is the test service: its executable, and its image where a Docker Engine
+// testService is the test service: its executable, and its image where a Docker Engine
 // is there.
-type served struct {
+type testService struct {
 	binary string
 	image  string // empty without a Docker Engine
 	run    string // label value of this test run
 	addr   string // a loopback address that other tests' connections do not use up
 }
 
-var built served
+var built testService
 
 func TestMain(m *testing.M) {
-	clean, err := build()
+	clean, err := buildTestService()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "engine test:", err)
 		clean()
@@ -45,8 +45,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// build makes the executable and the image; clean removes both.
-func build() (clean func(), err error) {
+// buildTestService makes the executable and the image; clean removes both.
+func buildTestService() (clean func(), err error) {
 	clean = func() {}
 	dir, err := os.MkdirTemp("", "engine-test")
 	if err != nil {
@@ -59,7 +59,7 @@ func build() (clean func(), err error) {
 	}
 	var id [4]byte
 	rand.Read(id[:])
-	built = served{binary: filepath.Join(dir, "served"), run: hex.EncodeToString(id[:])}
+	built = testService{binary: filepath.Join(dir, "served"), run: hex.EncodeToString(id[:])}
 	built.addr = fmt.Sprintf("127.%d.%d.%d", 100+id[0]%100, id[1], 1+id[2]%254)
 	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", built.binary, "./testdata/served")
 	cmd.Env = local.Static()
@@ -97,8 +97,8 @@ func build() (clean func(), err error) {
 	}, nil
 }
 
-// docker runs the operator's command, as somebody outside would.
-func docker(t *testing.T, args ...string) string {
+// dockerCLI runs the operator's command, as somebody outside would.
+func dockerCLI(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(context.WithoutCancel(t.Context()), "docker", args...).CombinedOutput()
 	if err != nil {

@@ -23,18 +23,18 @@ func openProcess(t *testing.T, dir string) *Process {
 	return p
 }
 
-func processBench(t *testing.T) bench {
+func processFixture(t *testing.T) engineFixture {
 	p := openProcess(t, t.TempDir())
 	t.Cleanup(func() {
 		if left, err := os.ReadDir(p.cfg.Dir); err != nil || len(left) != 0 {
 			t.Errorf("left in the state folder: %v, %v", left, err)
 		}
 	})
-	return bench{
-		contract: p, image: processImage, self: built.binary,
-		pause:  func(t *testing.T, c Container) { signal(t, p, c, syscall.SIGSTOP) },
-		murder: func(t *testing.T, c Container) { signal(t, p, c, syscall.SIGKILL) },
-		leave: func(t *testing.T, s Spec) {
+	return engineFixture{
+		engineUnderTest: p, image: processImage, programPath: built.binary,
+		pause:          func(t *testing.T, c Container) { signalContainer(t, p, c, syscall.SIGSTOP) },
+		killExternally: func(t *testing.T, c Container) { signalContainer(t, p, c, syscall.SIGKILL) },
+		createOnly: func(t *testing.T, s Spec) {
 			if _, err := p.reserve(s); err != nil {
 				t.Fatal(err)
 			}
@@ -42,7 +42,7 @@ func processBench(t *testing.T) bench {
 	}
 }
 
-func signal(t *testing.T, p *Process, c Container, sig syscall.Signal) {
+func signalContainer(t *testing.T, p *Process, c Container, sig syscall.Signal) {
 	t.Helper()
 	child, err := p.find(c.ID)
 	if err != nil {
@@ -58,14 +58,14 @@ func signal(t *testing.T, p *Process, c Container, sig syscall.Signal) {
 func TestProcessOutlivesDaemon(t *testing.T) {
 	dir := t.TempDir()
 	p := openProcess(t, dir)
-	b := bench{contract: p, image: processImage}
-	runs, unsure, ends := b.spec(t), b.spec(t), b.spec(t)
-	unsure.Name, ends.Name = unsure.Name+"-unsure", ends.Name+"-ends"
-	kept, unsureWas, ended := b.run(t, runs), b.run(t, unsure), b.run(t, ends)
-	answers(t, runs.addr(), runs.Name)
+	b := engineFixture{engineUnderTest: p, image: processImage}
+	runs, unrecorded, ends := b.spec(t), b.spec(t), b.spec(t)
+	unrecorded.Name, ends.Name = unrecorded.Name+"-unsure", ends.Name+"-ends"
+	kept, unrecordedWas, ended := b.run(t, runs), b.run(t, unrecorded), b.run(t, ends)
+	waitForHello(t, runs.addr(), runs.Name)
 	endedPid := p.children[ended.ID].Process
 	p.mu.Lock()
-	before := *p.children[unsureWas.ID]
+	before := *p.children[unrecordedWas.ID]
 	p.mu.Unlock()
 	before.State, before.Process = stateCreated, processIdentity{}
 	if err := p.Close(); err != nil {
@@ -78,9 +78,9 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	local.Until(t, "the end of the process", func() bool { alive, _ := endedPid.status(); return !alive })
 
 	q := openProcess(t, dir)
-	b = bench{contract: q, image: processImage}
+	b = engineFixture{engineUnderTest: q, image: processImage}
 	t.Cleanup(func() {
-		for _, s := range []Spec{runs, unsure, ends} {
+		for _, s := range []Spec{runs, unrecorded, ends} {
 			if err := q.Kill(context.WithoutCancel(t.Context()), s.Name); err != nil {
 				t.Error(err)
 			}
@@ -90,14 +90,14 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	if again := b.run(t, runs); again.ID != kept.ID || again.Addr != kept.Addr {
 		t.Fatalf("run after a restart gave %+v; before it was %+v", again, kept)
 	}
-	if again := b.run(t, unsure); again.ID != unsureWas.ID {
+	if again := b.run(t, unrecorded); again.ID != unrecordedWas.ID {
 		t.Fatalf("a process that was not written down was not found: %+v", again)
 	}
 	if c, err := q.Inspect(t.Context(), ended.ID); err != nil || c.State != "exited" || c.ExitCode != -1 || c.Reason == "" {
 		t.Fatalf("what ended meanwhile is %+v, %v", c, err)
 	}
 	// The end of an adopted process is noticed without being asked for.
-	signal(t, q, kept, syscall.SIGKILL)
+	signalContainer(t, q, kept, syscall.SIGKILL)
 	select {
 	case e := <-events:
 		if e.Kind != "die" || e.ID != kept.ID {
@@ -109,18 +109,18 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	// A third daemon knows of that end from the file.
 	q.Close()
 	q = openProcess(t, dir)
-	var out lines
+	var out syncBuffer
 	if err := q.Logs(t.Context(), kept.ID, Output{Follow: true}, &out); err != nil || !strings.Contains(out.String(), "listening") {
 		t.Fatalf("logs of what ended under an earlier daemon: %q, %v", out.String(), err)
 	}
 	begun := time.Now()
-	if err := q.Stop(t.Context(), unsureWas.ID, 30*time.Second); err != nil || time.Since(begun) > 20*time.Second {
+	if err := q.Stop(t.Context(), unrecordedWas.ID, 30*time.Second); err != nil || time.Since(begun) > 20*time.Second {
 		t.Fatalf("stop of an adopted container: %v, after %s", err, time.Since(begun))
 	}
 }
 
 // A number that another process has by now is not the container.
-func TestProcessNumberReused(t *testing.T) {
+func TestReusedPIDIsNotTheContainer(t *testing.T) {
 	mine, err := identifyProcess(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
@@ -159,13 +159,13 @@ func TestProcessRefusesDamagedRecord(t *testing.T) {
 func TestProcessLogIsLimited(t *testing.T) {
 	dir := t.TempDir()
 	p := openProcess(t, dir)
-	b := bench{contract: p, image: processImage}
+	b := engineFixture{engineUnderTest: p, image: processImage}
 	s := b.spec(t)
 	s.LogMaxSize, s.LogMaxFiles = "50k", 3
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 	for range 4 {
-		if _, err := get(s.addr(), "/flood?lines=1000"); err != nil { // 100 kB
+		if _, err := httpGet(s.addr(), "/flood?lines=1000"); err != nil { // 100 kB
 			t.Fatal(err)
 		}
 		local.Until(t, "a cut log", func() bool {
@@ -184,11 +184,11 @@ func TestProcessLogIsLimited(t *testing.T) {
 	if sum > 3*50<<10 {
 		t.Fatalf("the logs hold %d bytes", sum)
 	}
-	if _, err := get(s.addr(), "/log?line=newest"); err != nil {
+	if _, err := httpGet(s.addr(), "/log?line=newest"); err != nil {
 		t.Fatal(err)
 	}
 	local.Until(t, "the newest line", func() bool {
-		var out lines
+		var out syncBuffer
 		if err := p.Logs(t.Context(), c.ID, Output{Lines: 2}, &out); err != nil {
 			t.Fatal(err)
 		}
@@ -205,13 +205,13 @@ func TestProcessEnvironment(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Close() })
-	b := bench{contract: p, image: processImage}
+	b := engineFixture{engineUnderTest: p, image: processImage}
 	dir := t.TempDir()
 	s := b.spec(t, "A=/data", "B=/data/x/y", "C=/database", "ACTS_LISTEN=:1")
 	s.Mounts, s.User = []Mount{{Source: dir, Target: "/data"}}, "10001"
 	b.run(t, s)
-	answers(t, s.addr(), s.Name)
-	env, err := get(s.addr(), "/env")
+	waitForHello(t, s.addr(), s.Name)
+	env, err := httpGet(s.addr(), "/env")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -227,13 +227,13 @@ func TestProcessEnvironment(t *testing.T) {
 }
 
 // A file at its path would be the machine's.
-func TestProcessHasNoFiles(t *testing.T) {
+func TestProcessRejectsFileMounts(t *testing.T) {
 	p, err := OpenProcess(ProcessConfig{Binaries: map[string]string{processImage: built.binary}, Dir: t.TempDir(), KeepUser: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Close() })
-	s := bench{contract: p, image: processImage}.spec(t)
+	s := engineFixture{engineUnderTest: p, image: processImage}.spec(t)
 	s.Mounts = []Mount{{Source: built.binary, Target: "/etc/app.conf", ReadOnly: true}}
 	if _, err := p.Run(t.Context(), s); err == nil || !strings.Contains(err.Error(), "files: ") {
 		t.Errorf("run with a file: %v", err)
@@ -241,7 +241,7 @@ func TestProcessHasNoFiles(t *testing.T) {
 }
 
 // A folder that the spec's user can not reach is said so before anything starts.
-func TestProcessVolumeOutOfReach(t *testing.T) {
+func TestUnreachableVolumeDirIsRejected(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Log("only root hands containers to other users; checking the rule alone")
 	}
@@ -258,7 +258,7 @@ func TestProcessVolumeOutOfReach(t *testing.T) {
 }
 
 // A reader that is too slow is told that it has lost some.
-func TestProcessSlowReaderIsTold(t *testing.T) {
+func TestSlowEventReaderGetsResync(t *testing.T) {
 	var p Process
 	events := p.Events(t.Context(), nil)
 	for range 2*eventBuffer + 2 {

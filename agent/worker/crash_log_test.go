@@ -11,51 +11,51 @@ import (
 	"orch/fsm"
 )
 
-// TestLastWords: what a dead container has printed outlives it, also when the leader was the
+// TestCrashLogOutlivesContainer: what a dead container has printed outlives it, also when the leader was the
 // first to notice and began its row anew; the event tells how it ended.
-func TestLastWords(t *testing.T) {
+func TestCrashLogOutlivesContainer(t *testing.T) {
 	dir := t.TempDir()
-	inBubble(t, func(h *home) {
-		h.words = dir
+	withTestNode(t, func(h *testNode) {
+		h.crashLogDir = dir
 		h.place(1, "n1", 8000)
 		h.place(2, "n1", 8001)
 		h.start()
-		h.elapse(soon)
-		h.engine.with(func() { h.engine.find(h.name(1)).log = "one\ntwo\nthree\n" })
+		h.advance(soon)
+		h.engine.locked(func() { h.engine.find(h.containerName(1)).log = "one\ntwo\nthree\n" })
 
-		h.engine.with(func() { h.engine.deaf = true })
-		h.engine.die(h.name(1), 137, "out of memory")
+		h.engine.locked(func() { h.engine.dropEvents = true })
+		h.engine.crash(h.containerName(1), 137, "out of memory")
 		h.relaunch(1, "n1", 8000) // before its node has said a word
-		h.engine.with(func() { h.engine.deaf = false })
-		h.elapse(soon)
+		h.engine.locked(func() { h.engine.dropEvents = false })
+		h.advance(soon)
 		h.wantRow(1, fsm.Running, "")
-		words, err := h.w.LastWords("acts", 0, 2)
-		if err != nil || len(words) != 1 || words[0].Text != "two\nthree\n" || words[0].Number != 1 || words[0].Generation != 1 || words[0].How != "exit code 137: out of memory" {
-			t.Fatalf("%+v, %v", words, err)
+		logs, err := h.w.LastWords("acts", 0, 2)
+		if err != nil || len(logs) != 1 || logs[0].Text != "two\nthree\n" || logs[0].Number != 1 || logs[0].Generation != 1 || logs[0].How != "exit code 137: out of memory" {
+			t.Fatalf("%+v, %v", logs, err)
 		}
-		if n := died(h, "generation 1: exit code 137: out of memory"); n != 1 {
+		if n := countDiedEvents(h, "generation 1: exit code 137: out of memory"); n != 1 {
 			t.Errorf("%d events tell how it ended", n)
 		}
 
-		h.engine.die(h.name(1), 3, "")
-		h.elapse(soon) // its node is the first
+		h.engine.crash(h.containerName(1), 3, "")
+		h.advance(soon) // its node is the first
 		h.relaunch(1, "n1", 8000)
-		h.elapse(soon)
-		if words, err = h.w.LastWords("acts", 1, 0); err != nil || len(words) != 1 || words[0].Generation != 2 || words[0].How != "exit code 3" {
-			t.Fatalf("the next one: %+v, %v", words, err)
+		h.advance(soon)
+		if logs, err = h.w.LastWords("acts", 1, 0); err != nil || len(logs) != 1 || logs[0].Generation != 2 || logs[0].How != "exit code 3" {
+			t.Fatalf("the next one: %+v, %v", logs, err)
 		}
-		if n := died(h, "exit code 3"); n != 1 {
+		if n := countDiedEvents(h, "exit code 3"); n != 1 {
 			t.Errorf("%d events of the second death", n)
 		}
 
 		h.apply(fsm.Drain{Row: h.row(2).Row()})
 		h.apply(fsm.Stop{Row: h.row(2).Row()})
-		h.elapse(soon)
-		if words, err = h.w.LastWords("acts", 2, 0); err != nil || len(words) != 0 {
-			t.Errorf("one that was stopped has not died: %+v, %v", words, err)
+		h.advance(soon)
+		if logs, err = h.w.LastWords("acts", 2, 0); err != nil || len(logs) != 0 {
+			t.Errorf("one that was stopped has not died: %+v, %v", logs, err)
 		}
-		if words, err = h.w.LastWords("act", 0, 0); err != nil || len(words) != 0 {
-			t.Errorf("of another service: %+v, %v", words, err)
+		if logs, err = h.w.LastWords("act", 0, 0); err != nil || len(logs) != 0 {
+			t.Errorf("of another service: %+v, %v", logs, err)
 		}
 	})
 	info, err := os.Stat(filepath.Join(dir, "acts-1.json"))
@@ -64,44 +64,44 @@ func TestLastWords(t *testing.T) {
 	}
 }
 
-// TestLastWordsOfABusyEngine are waited for, but not for ever. After a container that has
+// TestCrashLogReadTimesOutOnBusyEngine are waited for, but not for ever. After a container that has
 // exited, the next one starts first.
-func TestLastWordsOfABusyEngine(t *testing.T) {
+func TestCrashLogReadTimesOutOnBusyEngine(t *testing.T) {
 	for busy, want := range map[time.Duration]string{3 * time.Second: "bye\n", time.Hour: ""} {
 		dir := t.TempDir()
-		inBubble(t, func(h *home) {
-			h.words = dir
+		withTestNode(t, func(h *testNode) {
+			h.crashLogDir = dir
 			h.place(1, "n1", 8000)
 			h.start()
-			h.elapse(soon)
-			h.engine.with(func() { h.engine.find(h.name(1)).log, h.engine.busy = "bye\n", busy })
-			h.engine.die(h.name(1), 137, "")
-			h.elapse(soon)
+			h.advance(soon)
+			h.engine.locked(func() { h.engine.find(h.containerName(1)).log, h.engine.logsDelay = "bye\n", busy })
+			h.engine.crash(h.containerName(1), 137, "")
+			h.advance(soon)
 			h.relaunch(1, "n1", 8000)
-			h.elapse(soon)
+			h.advance(soon)
 			h.wantRow(1, fsm.Running, "")
-			h.elapse(5 * time.Second)
-			words, err := h.w.LastWords("acts", 0, 0)
-			if err != nil || len(words) != 1 || words[0].Text != want || words[0].How != "exit code 137" {
-				t.Errorf("logs after %s: %+v, %v", busy, words, err)
+			h.advance(5 * time.Second)
+			logs, err := h.w.LastWords("acts", 0, 0)
+			if err != nil || len(logs) != 1 || logs[0].Text != want || logs[0].How != "exit code 137" {
+				t.Errorf("logs after %s: %+v, %v", busy, logs, err)
 			}
 		})
 	}
 }
 
-// TestDeathSaysWhichKeyWouldHelp, in the table and not in a log alone. None helps what was killed.
-func TestDeathSaysWhichKeyWouldHelp(t *testing.T) {
+// TestExitReasonIncludesHint, in the table and not in a log alone. None helps what was killed.
+func TestExitReasonIncludesHint(t *testing.T) {
 	for code, want := range map[int]string{
 		1:   "exit code 1: its image is read-only: tmpfs: [/var/cache] lets it write there, read_only: false everywhere",
 		137: "exit code 137",
 	} {
-		inBubble(t, func(h *home) {
+		withTestNode(t, func(h *testNode) {
 			h.place(1, "n1", 8000)
 			h.start()
-			h.elapse(soon)
-			h.engine.with(func() { h.engine.find(h.name(1)).log = "mkdir \"/var/cache/x\": read-only file system\n" })
-			h.engine.die(h.name(1), code, "")
-			h.elapse(soon)
+			h.advance(soon)
+			h.engine.locked(func() { h.engine.find(h.containerName(1)).log = "mkdir \"/var/cache/x\": read-only file system\n" })
+			h.engine.crash(h.containerName(1), code, "")
+			h.advance(soon)
 			if r := h.row(1); r.Observed != fsm.Stopped || r.Reason != want {
 				t.Errorf("%s: %q, want %q", r.Observed, r.Reason, want)
 			}
@@ -109,56 +109,56 @@ func TestDeathSaysWhichKeyWouldHelp(t *testing.T) {
 	}
 }
 
-// TestDeathThatNobodyHadSeen: the row was begun anew while its container still seemed to run.
-func TestDeathThatNobodyHadSeen(t *testing.T) {
+// TestExitDuringReplacementIsRecorded: the row was begun anew while its container still seemed to run.
+func TestExitDuringReplacementIsRecorded(t *testing.T) {
 	for code, want := range map[int]string{139: "exit code 139", 137: "reset"} {
 		dir := t.TempDir()
-		inBubble(t, func(h *home) {
-			h.words = dir
+		withTestNode(t, func(h *testNode) {
+			h.crashLogDir = dir
 			h.place(1, "n1", 8000)
 			h.start()
-			h.elapse(soon)
+			h.advance(soon)
 			r := h.row(1)
-			h.engine.with(func() {
-				h.engine.killed = code
-				h.engine.slow[strings.Replace(h.name(1), "acts-1-1-", "acts-1-2-", 1)] = soon / 2 // as a start is
+			h.engine.locked(func() {
+				h.engine.killExitCode = code
+				h.engine.startDelay[strings.Replace(h.containerName(1), "acts-1-1-", "acts-1-2-", 1)] = soon / 2 // as a start is
 			})
 			h.apply(fsm.Relaunch{Row: r.Row(), Node: "n1", Port: 8000, Reason: "reset"})
-			h.elapse(soon)
-			words, err := h.w.LastWords("acts", 0, 0)
-			if err != nil || len(words) != 1 || words[0].How != want {
-				t.Errorf("%+v, %v", words, err)
+			h.advance(soon)
+			logs, err := h.w.LastWords("acts", 0, 0)
+			if err != nil || len(logs) != 1 || logs[0].How != want {
+				t.Errorf("%+v, %v", logs, err)
 			}
-			if n := died(h, "generation 1: exit code 139"); (n == 1) != (code == 139) {
+			if n := countDiedEvents(h, "generation 1: exit code 139"); (n == 1) != (code == 139) {
 				t.Errorf("code %d: %d events", code, n)
 			}
 		})
 	}
 }
 
-// TestReplacedWhileItHangs: the reason is the leader's, for it has not ended by itself.
-func TestReplacedWhileItHangs(t *testing.T) {
+// TestCrashLogOfHungContainerHasLeadersReason: the reason is the leader's, for it has not ended by itself.
+func TestCrashLogOfHungContainerHasLeadersReason(t *testing.T) {
 	dir := t.TempDir()
-	inBubble(t, func(h *home) {
-		h.words = dir
+	withTestNode(t, func(h *testNode) {
+		h.crashLogDir = dir
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
+		h.advance(soon)
 		r := h.row(1)
 		h.apply(fsm.Relaunch{Row: r.Row(), Node: "n1", Port: 8000, Reason: "silent for 30s: timeout 750ms"})
-		h.elapse(soon)
-		words, err := h.w.LastWords("acts", 0, 0)
-		if err != nil || len(words) != 1 || !strings.HasPrefix(words[0].How, "silent for 30s") {
-			t.Errorf("%+v, %v", words, err)
+		h.advance(soon)
+		logs, err := h.w.LastWords("acts", 0, 0)
+		if err != nil || len(logs) != 1 || !strings.HasPrefix(logs[0].How, "silent for 30s") {
+			t.Errorf("%+v, %v", logs, err)
 		}
-		if n := died(h, ""); n != 0 {
+		if n := countDiedEvents(h, ""); n != 0 {
 			t.Errorf("%d events say that it died", n)
 		}
 	})
 }
 
-// TestWordsAreBounded in number and size.
-func TestWordsAreBounded(t *testing.T) {
+// TestCrashLogsAreLimitedInCountAndSize in number and size.
+func TestCrashLogsAreLimitedInCountAndSize(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 150 {
 		path := filepath.Join(dir, fmt.Sprintf("old-%d.json", i+1))
@@ -169,20 +169,20 @@ func TestWordsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	inBubble(t, func(h *home) {
-		h.words = dir
+	withTestNode(t, func(h *testNode) {
+		h.crashLogDir = dir
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		h.engine.with(func() {
-			h.engine.find(h.name(1)).log = strings.Repeat("x", 1<<20)
-			h.engine.deaf = true
+		h.advance(soon)
+		h.engine.locked(func() {
+			h.engine.find(h.containerName(1)).log = strings.Repeat("x", 1<<20)
+			h.engine.dropEvents = true
 		})
-		h.engine.die(h.name(1), 1, "")
+		h.engine.crash(h.containerName(1), 1, "")
 		h.relaunch(1, "n1", 8000)
-		h.elapse(soon)
-		if words, err := h.w.LastWords("acts", 0, 0); err != nil || len(words) != 1 || len(words[0].Text) > 256<<10 {
-			t.Errorf("%d, %v", len(words), err)
+		h.advance(soon)
+		if logs, err := h.w.LastWords("acts", 0, 0); err != nil || len(logs) != 1 || len(logs[0].Text) > 256<<10 {
+			t.Errorf("%d, %v", len(logs), err)
 		}
 	})
 	list, err := os.ReadDir(dir)
@@ -194,7 +194,7 @@ func TestWordsAreBounded(t *testing.T) {
 	}
 }
 
-func died(h *home, reason string) (n int) {
+func countDiedEvents(h *testNode, reason string) (n int) {
 	for _, e := range h.store.View().Events {
 		if e.Kind == "died" && strings.Contains(e.Reason, reason) {
 			n++

@@ -1,7 +1,7 @@
 package worker
 
-// Remembered is the number of rows that the worker keeps something of.
-func (w *Worker) Remembered() int {
+// RowStateCount is the number of rows that the worker keeps something of.
+func (w *Worker) RowStateCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.rowStates)

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestAdvice goes by what programs really print.
-func TestAdvice(t *testing.T) {
+// TestHintsMatchRealProgramOutput goes by what programs really print.
+func TestHintsMatchRealProgramOutput(t *testing.T) {
 	for printed, want := range map[string]string{
 		"starting\n2026/12/21 20:00:00 [emerg] 1#1: mkdir() \"/var/cache/nginx/client_temp\" failed (30: Read-only file system)\n": "tmpfs: [/var/cache/nginx]",
 		"OSError: [Errno 30] Read-only file system: '/app/data/x.db'\n":                                                            "tmpfs: [/app/data]",
@@ -22,7 +22,7 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
-func FuzzAdvice(f *testing.F) {
+func FuzzHintFromLog(f *testing.F) {
 	f.Add("x\nmkdir \"/a/b\": read-only file system")
 	f.Fuzz(func(t *testing.T, printed string) {
 		if got := hintFromLog(printed); len(got) > 250 || strings.ContainsAny(got, "\n\x00") {

@@ -9,7 +9,7 @@ import (
 	"orch/fsm"
 )
 
-func TestFilesThatTheEngineGivesToTheUser(t *testing.T) {
+func TestWriteFileLeavesOwnershipToEngine(t *testing.T) {
 	for name, tc := range map[string]struct {
 		user string
 		file fsm.File

@@ -9,12 +9,12 @@ import (
 	"orch/fsm"
 )
 
-// TestFilesComeAndGoWithTheirContainer, closed to everybody else of the machine, the secret
+// TestFilesAreCreatedAndRemovedWithContainer, closed to everybody else of the machine, the secret
 // ones open to the container alone.
-func TestFilesComeAndGoWithTheirContainer(t *testing.T) {
+func TestFilesAreCreatedAndRemovedWithContainer(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "files")
-	inBubble(t, func(h *home) {
-		h.files = dir
+	withTestNode(t, func(h *testNode) {
+		h.filesDir = dir
 		for _, left := range []string{"acts-1-9-000000", "shop-1-1-000000"} { // by a daemon that was killed
 			if err := os.MkdirAll(filepath.Join(dir, left), 0o700); err != nil {
 				t.Fatal(err)
@@ -26,9 +26,9 @@ func TestFilesComeAndGoWithTheirContainer(t *testing.T) {
 		}}.WithDefaults()
 		h.apply(fsm.PutService{Spec: s})
 		h.place(1, "n1", 8000)
-		spy := &spy{memory: h.engine}
+		spy := &spyEngine{fakeEngine: h.engine}
 		h.startWith(spy)
-		h.elapse(soon)
+		h.advance(soon)
 		for i, want := range []string{"a = 1\n", "opened 31", "\x00\xff"} {
 			m := spy.last().Mounts[i]
 			got, err := os.ReadFile(m.Source)
@@ -40,7 +40,7 @@ func TestFilesComeAndGoWithTheirContainer(t *testing.T) {
 				t.Errorf("%+v: %v, %v", m, info.Mode(), err)
 			}
 		}
-		if info, err := os.Stat(filepath.Join(dir, h.name(1))); err != nil || info.Mode().Perm() != 0o700 {
+		if info, err := os.Stat(filepath.Join(dir, h.containerName(1))); err != nil || info.Mode().Perm() != 0o700 {
 			t.Errorf("the folder: %v, %v", info, err)
 		}
 		if list, err := os.ReadDir(dir); err != nil || len(list) != 1 {
@@ -49,20 +49,20 @@ func TestFilesComeAndGoWithTheirContainer(t *testing.T) {
 
 		h.stop()
 		h.startWith(spy) // the daemon again, and the container goes on
-		h.elapse(soon)
+		h.advance(soon)
 		if _, err := os.Stat(spy.last().Mounts[0].Source); err != nil {
 			t.Error(err)
 		}
 		h.apply(fsm.Drain{Row: h.row(1).Row()})
 		h.apply(fsm.Stop{Row: h.row(1).Row()})
-		h.elapse(soon)
+		h.advance(soon)
 		if list, err := os.ReadDir(dir); err != nil || len(list) != 0 {
 			t.Errorf("left are %v, %v", list, err)
 		}
 	})
 }
 
-// opened stands for the cluster's key.
-func opened(s fsm.Spec) (fsm.Spec, error) {
+// fakeReveal stands for the cluster's key.
+func fakeReveal(s fsm.Spec) (fsm.Spec, error) {
 	return s.Secrets(func(_, _, v string) (string, error) { return "opened " + strings.TrimPrefix(v, "sealed:"), nil })
 }

@@ -15,7 +15,7 @@ import (
 
 // slowAdopter is an engine whose adoptions fail until they are allowed.
 type slowAdopter struct {
-	*memory
+	*fakeEngine
 	allowed atomic.Bool
 	runs    atomic.Int32
 }
@@ -31,32 +31,32 @@ func (e *slowAdopter) Kill(ctx context.Context, id string) error {
 	if err := e.AdoptVolumes(ctx, id); err != nil {
 		return err
 	}
-	return e.memory.Kill(ctx, id)
+	return e.fakeEngine.Kill(ctx, id)
 }
 
 func (e *slowAdopter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
 	e.runs.Add(1)
-	return e.memory.Run(ctx, s)
+	return e.fakeEngine.Run(ctx, s)
 }
 
-func startWithAnonymousVolumes(h *home) *slowAdopter {
-	e := &slowAdopter{memory: h.engine}
+func startWithAnonymousVolumes(h *testNode) *slowAdopter {
+	e := &slowAdopter{fakeEngine: h.engine}
 	h.place(1, "n1", 8000)
 	h.startWith(e)
-	h.elapse(time.Second)
-	name := h.name(1)
-	h.engine.with(func() { h.engine.find(name).AnonymousVolumes = true })
+	h.advance(time.Second)
+	name := h.containerName(1)
+	h.engine.locked(func() { h.engine.find(name).AnonymousVolumes = true })
 	return e
 }
 
 func TestCrashIsReportedAfterAdoption(t *testing.T) {
-	inBubble(t, func(h *home) {
+	withTestNode(t, func(h *testNode) {
 		e := startWithAnonymousVolumes(h)
-		h.engine.die(h.name(1), 1, "")
-		h.elapse(time.Minute)
+		h.engine.crash(h.containerName(1), 1, "")
+		h.advance(time.Minute)
 		h.wantRow(1, fsm.Running, "")
 		e.allowed.Store(true)
-		h.elapse(time.Minute)
+		h.advance(time.Minute)
 		h.wantRow(1, fsm.Stopped, "exit code 1")
 	})
 }
@@ -64,20 +64,20 @@ func TestCrashIsReportedAfterAdoption(t *testing.T) {
 func TestNextContainerIsCreatedAfterAdoption(t *testing.T) {
 	for name, crash := range map[string]bool{"crashed": true, "running": false} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(h *home) {
+			withTestNode(t, func(h *testNode) {
 				e := startWithAnonymousVolumes(h)
 				if crash {
-					h.engine.die(h.name(1), 1, "")
-					h.elapse(time.Minute)
+					h.engine.crash(h.containerName(1), 1, "")
+					h.advance(time.Minute)
 				}
 				h.relaunch(1, "n1", 8000)
-				h.elapse(time.Minute)
+				h.advance(time.Minute)
 				if runs := e.runs.Load(); runs != 1 {
 					t.Errorf("Run was called %d times before the adoption, want 1", runs)
 				}
 				e.allowed.Store(true)
-				h.elapse(time.Minute)
-				h.wantContainers(h.name(1) + "=running")
+				h.advance(time.Minute)
+				h.wantContainers(h.containerName(1) + "=running")
 			})
 		})
 	}
@@ -85,7 +85,7 @@ func TestNextContainerIsCreatedAfterAdoption(t *testing.T) {
 
 func TestImageVolumesAreFreedADayAfterTheirRow(t *testing.T) {
 	volumes := t.TempDir()
-	inBubble(t, func(h *home) {
+	withTestNode(t, func(h *testNode) {
 		create := func(node, number, content string) string {
 			labels := map[string]string{worker.LabelNode: node, worker.LabelService: "acts", worker.LabelNumber: number}
 			dir := filepath.Join(volumes, worker.ImageVolumeDir(labels), "store")
@@ -107,14 +107,14 @@ func TestImageVolumesAreFreedADayAfterTheirRow(t *testing.T) {
 		h.edit = func(c *worker.Config) { c.VolumeDir, c.Interval = volumes, 10*time.Minute }
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(time.Second)
+		h.advance(time.Second)
 		want(false, empty)
-		h.elapse(23 * time.Hour)
+		h.advance(23 * time.Hour)
 		want(true, unused)
 		h.place(4, "n1", 8004)
-		h.elapse(30 * time.Minute)
+		h.advance(30 * time.Minute)
 		h.relaunch(4, "n2", 8004)
-		h.elapse(2 * time.Hour)
+		h.advance(2 * time.Hour)
 		want(false, unused, filepath.Join(volumes, ".image-volumes", "n1", ".trash"))
 		want(true, used, returns, neighbour)
 	})

@@ -12,17 +12,17 @@ import (
 )
 
 // A listing takes a while; what happens meanwhile must not look like a death.
-func TestSlowListing(t *testing.T) {
-	inBubble(t, func(h *home) {
-		h.engine.lag = 40 * time.Millisecond
+func TestSlowListingIsNotMistakenForExit(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
+		h.engine.listDelay = 40 * time.Millisecond
 		h.start()
 		for n := range 8 {
 			name := worker.Name(clusterID, fsm.Container{Service: "acts", Number: n + 1, Generation: 1})
-			h.engine.with(func() { h.engine.slow[name] = time.Duration(5+n*7) * time.Millisecond })
+			h.engine.locked(func() { h.engine.startDelay[name] = time.Duration(5+n*7) * time.Millisecond })
 			h.place(n+1, "n1", 8000+n)
-			h.elapse(time.Duration(n*11) * time.Millisecond)
+			h.advance(time.Duration(n*11) * time.Millisecond)
 		}
-		h.elapse(time.Second)
+		h.advance(time.Second)
 		for n := range 8 {
 			h.wantRow(n+1, fsm.Running, "")
 		}
@@ -32,19 +32,19 @@ func TestSlowListing(t *testing.T) {
 	})
 }
 
-func TestStartRefusedForTheEngineIsNotTheRowsFault(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestUnavailableEngineDoesNotFailRow(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
-		h.engine.with(func() { h.engine.broken["acts:1"] = errDown })
-		spy := &spy{memory: h.engine}
+		h.engine.locked(func() { h.engine.startErr["acts:1"] = errDown })
+		spy := &spyEngine{fakeEngine: h.engine}
 		h.startWith(spy)
-		h.elapse(20 * time.Second)
+		h.advance(20 * time.Second)
 		h.wantRow(1, fsm.Pending, "")
 		if n := spy.runs(); n < 8 || n > 30 {
 			t.Errorf("%d tries in 20 s", n)
 		}
-		h.engine.with(func() { clear(h.engine.broken) })
-		h.elapse(3 * time.Second)
+		h.engine.locked(func() { clear(h.engine.startErr) })
+		h.advance(3 * time.Second)
 		h.wantRow(1, fsm.Running, "")
 		if n := h.logs.count("done after trouble"); n != 1 {
 			t.Errorf("the end of the trouble was logged %d times", n)
@@ -52,28 +52,28 @@ func TestStartRefusedForTheEngineIsNotTheRowsFault(t *testing.T) {
 	})
 }
 
-func TestOrderToStopDoesNotWaitForABackOff(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestStopRequestSkipsBackoff(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
-		h.engine.with(func() { h.engine.broken["acts:1"] = errDown })
+		h.engine.locked(func() { h.engine.startErr["acts:1"] = errDown })
 		h.start()
-		h.elapse(20 * time.Second)
+		h.advance(20 * time.Second)
 		h.apply(fsm.Drain{Row: h.row(1).Row()})
-		h.elapse(soon)
-		if !h.gone(1) {
+		h.advance(soon)
+		if !h.rowRemoved(1) {
 			t.Error("the row of a container that never started is still there")
 		}
 	})
 }
 
 func TestFailedStartIsNotRepeatedWhileTheViewLags(t *testing.T) {
-	inBubble(t, func(h *home) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
-		h.engine.with(func() { h.engine.broken["acts:1"] = errStart })
-		h.freeze(true)
-		spy := &spy{memory: h.engine}
+		h.engine.locked(func() { h.engine.startErr["acts:1"] = errStart })
+		h.freezeView(true)
+		spy := &spyEngine{fakeEngine: h.engine}
 		h.startWith(spy)
-		h.elapse(5 * time.Second)
+		h.advance(5 * time.Second)
 		if n := spy.runs(); n != 1 {
 			t.Errorf("%d tries", n)
 		}
@@ -83,42 +83,42 @@ func TestFailedStartIsNotRepeatedWhileTheViewLags(t *testing.T) {
 	})
 }
 
-func TestOvertakenReportIsNoTrouble(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestStaleReportLogsNoWarning(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		old := h.name(1)
-		h.freeze(true)
+		h.advance(soon)
+		old := h.containerName(1)
+		h.freezeView(true)
 		h.relaunch(1, "n2", 8000)
-		h.engine.die(old, 1, "")
-		h.elapse(soon)
+		h.engine.crash(old, 1, "")
+		h.advance(soon)
 		if n := h.logs.count("WARN"); n != 0 {
 			t.Errorf("%d warnings", n)
 		}
-		h.freeze(false)
-		h.elapse(3 * time.Second)
+		h.freezeView(false)
+		h.advance(3 * time.Second)
 		h.wantContainers()
 		h.wantRow(1, fsm.Pending, "")
 	})
 }
 
 func TestLaggingViewRepeatsNothing(t *testing.T) {
-	inBubble(t, func(h *home) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.place(2, "n1", 8001)
 		h.start()
-		h.freeze(true)
-		h.elapse(soon)
-		h.engine.die(h.name(2), 1, "")
-		h.elapse(soon)
-		h.engine.with(func() { h.engine.remove(h.engine.find(h.name(2)).ID) })
-		h.elapse(soon)
+		h.freezeView(true)
+		h.advance(soon)
+		h.engine.crash(h.containerName(2), 1, "")
+		h.advance(soon)
+		h.engine.locked(func() { h.engine.remove(h.engine.find(h.containerName(2)).ID) })
+		h.advance(soon)
 		if n := h.reports(); n != 3 { // running, running, stopped
 			t.Errorf("%d reports", n)
 		}
-		h.freeze(false)
-		h.elapse(3 * time.Second)
+		h.freezeView(false)
+		h.advance(3 * time.Second)
 		h.wantRow(1, fsm.Running, "")
 		h.wantRow(2, fsm.Stopped, "")
 		if h.engine.starts != 2 {
@@ -127,17 +127,17 @@ func TestLaggingViewRepeatsNothing(t *testing.T) {
 	})
 }
 
-func TestLogsAreOfTheNewest(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestLogsReadsNewestContainer(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		labels := func(created, generation string) map[string]string {
 			return map[string]string{worker.LabelCluster: clusterID, worker.LabelNode: "n1", worker.LabelService: "acts",
 				worker.LabelNumber: "1", worker.LabelGeneration: generation, worker.LabelCreated: created}
 		}
-		h.engine.plant(worker.Container{Name: "a", State: "exited", Labels: labels("7", "9")})
-		h.engine.plant(worker.Container{Name: "b", State: "running", Labels: labels("8", "2")})
-		h.engine.plant(worker.Container{Name: "c", State: "exited", Labels: labels("8", "1")})
-		h.engine.with(func() { h.engine.find("b").log = "newest" })
-		h.caught = make(chan struct{})
+		h.engine.addExternal(worker.Container{Name: "a", State: "exited", Labels: labels("7", "9")})
+		h.engine.addExternal(worker.Container{Name: "b", State: "running", Labels: labels("8", "2")})
+		h.engine.addExternal(worker.Container{Name: "c", State: "exited", Labels: labels("8", "1")})
+		h.engine.locked(func() { h.engine.find("b").log = "newest" })
+		h.caughtUp = make(chan struct{})
 		h.start()
 		var b strings.Builder
 		if err := h.w.Logs(context.Background(), "acts", 1, worker.Output{}, &b); err != nil || b.String() != "newest" {
@@ -146,15 +146,15 @@ func TestLogsAreOfTheNewest(t *testing.T) {
 	})
 }
 
-func TestLogsOfAnEndedContainer(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestLogsOfExitedContainer(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		h.engine.die(h.name(1), 1, "")
-		h.elapse(soon)
+		h.advance(soon)
+		h.engine.crash(h.containerName(1), 1, "")
+		h.advance(soon)
 		var b strings.Builder
-		if err := h.w.Logs(context.Background(), "acts", 1, worker.Output{}, &b); err != nil || b.String() != "started "+h.name(1)+"\n" {
+		if err := h.w.Logs(context.Background(), "acts", 1, worker.Output{}, &b); err != nil || b.String() != "started "+h.containerName(1)+"\n" {
 			t.Errorf("logs of an ended container: %q, %v", b.String(), err)
 		}
 		err := h.w.Logs(context.Background(), "acts", 2, worker.Output{}, &b)
@@ -164,26 +164,26 @@ func TestLogsOfAnEndedContainer(t *testing.T) {
 	})
 }
 
-// late is an engine whose starts cannot be interrupted.
-type late struct {
-	*memory
+// blockingStartEngine is an engine whose starts cannot be interrupted.
+type blockingStartEngine struct {
+	*fakeEngine
 	release chan struct{}
 }
 
-func (l late) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (l blockingStartEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
 	<-l.release
-	return l.memory.Run(context.WithoutCancel(ctx), s)
+	return l.fakeEngine.Run(context.WithoutCancel(ctx), s)
 }
 
-func TestRunReturnsWhenAllHasEnded(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestRunWaitsForOperationsInProgress(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
-		l := late{h.engine, make(chan struct{})}
+		l := blockingStartEngine{h.engine, make(chan struct{})}
 		h.startWith(l)
-		h.elapse(soon)
+		h.advance(soon)
 		returned := make(chan struct{})
 		go func() { h.stop(); close(returned) }()
-		h.elapse(soon)
+		h.advance(soon)
 		select {
 		case <-returned:
 			t.Error("returned while a start was under way")
@@ -191,61 +191,61 @@ func TestRunReturnsWhenAllHasEnded(t *testing.T) {
 		}
 		close(l.release)
 		<-returned
-		h.wantContainers(h.name(1) + "=running")
+		h.wantContainers(h.containerName(1) + "=running")
 		h.wantRow(1, fsm.Pending, "")
 	})
 }
 
-// patient is an engine whose listings wait until nobody wants them.
-type patient struct{ *memory }
+// hungListEngine is an engine whose listings wait until nobody wants them.
+type hungListEngine struct{ *fakeEngine }
 
-func (p patient) List(ctx context.Context, _ map[string]string) ([]worker.Container, error) {
+func (p hungListEngine) List(ctx context.Context, _ map[string]string) ([]worker.Container, error) {
 	<-ctx.Done()
 	return nil, errDown
 }
 
-func TestStoppingTheNodeIsNoTrouble(t *testing.T) {
-	inBubble(t, func(h *home) {
-		h.startWith(patient{h.engine})
-		h.elapse(soon)
+func TestShutdownIsNotAnEngineFailure(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
+		h.startWith(hungListEngine{h.engine})
+		h.advance(soon)
 		h.stop()
 		if reason, _ := h.w.Impaired(); reason != "" || h.logs.count("does not answer") != 0 {
 			t.Errorf("impaired: %q", reason)
 		}
-		h.startWith(patient{h.engine})
-		h.elapse(10 * time.Second) // nobody stops it now: the listing hangs
+		h.startWith(hungListEngine{h.engine})
+		h.advance(10 * time.Second) // nobody stops it now: the listing hangs
 		if reason, _ := h.w.Impaired(); reason == "" {
 			t.Error("a hung engine is no impairment")
 		}
 	})
 }
 
-// lingering is an engine whose containers die when they are let.
-type lingering struct {
-	*memory
+// blockingKillEngine is an engine whose containers die when they are let.
+type blockingKillEngine struct {
+	*fakeEngine
 	release chan struct{}
 }
 
-func (l lingering) Kill(ctx context.Context, id string) error {
+func (l blockingKillEngine) Kill(ctx context.Context, id string) error {
 	select {
 	case <-l.release:
 	case <-ctx.Done():
 	}
-	return l.memory.Kill(ctx, id)
+	return l.fakeEngine.Kill(ctx, id)
 }
 
-func TestNextIsCreatedWhileTheOldOneDies(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestReplacementIsCreatedDuringKill(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
-		l := lingering{h.engine, make(chan struct{})}
+		l := blockingKillEngine{h.engine, make(chan struct{})}
 		h.startWith(l)
-		h.elapse(soon)
-		old := h.name(1)
+		h.advance(soon)
+		old := h.containerName(1)
 		h.relaunch(1, "n1", 8000)
-		h.elapse(soon)
-		h.wantContainers(old+"=running", h.name(1)+"=created")
+		h.advance(soon)
+		h.wantContainers(old+"=running", h.containerName(1)+"=created")
 		close(l.release)
-		h.elapse(soon)
-		h.wantContainers(h.name(1) + "=running")
+		h.advance(soon)
+		h.wantContainers(h.containerName(1) + "=running")
 	})
 }

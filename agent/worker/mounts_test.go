@@ -8,17 +8,17 @@ import (
 	"orch/fsm"
 )
 
-// TestMountsThatAreAllowed reach the engine; for others the row says what this node lacks.
-func TestMountsThatAreAllowed(t *testing.T) {
+// TestOnlyAllowedHostPathsAreMounted reach the engine; for others the row says what this node lacks.
+func TestOnlyAllowedHostPathsAreMounted(t *testing.T) {
 	for source, allowed := range map[string]bool{"/srv/pictures": true, "/srv/pictures/private": false, "/srv": false} {
-		inBubble(t, func(h *home) {
+		withTestNode(t, func(h *testNode) {
 			h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
 			s := fsm.Spec{Name: "acts", Image: "acts:1", Mounts: []fsm.Mount{{Source: source, Target: "/a"}}}.WithDefaults()
 			h.apply(fsm.PutService{Spec: s})
 			h.place(1, "n1", 8000)
-			spy := &spy{memory: h.engine}
+			spy := &spyEngine{fakeEngine: h.engine}
 			h.startWith(spy)
-			h.elapse(soon)
+			h.advance(soon)
 			row := h.row(1)
 			if !allowed {
 				if !strings.HasPrefix(row.Reason, fsm.CanNotRun+"n1: ") || !strings.Contains(row.Reason, "--allow-mount "+source) {

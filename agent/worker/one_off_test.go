@@ -10,23 +10,23 @@ import (
 	"orch/fsm"
 )
 
-// TestErrand runs what a person says in a container like the service's, which no pass takes away
+// TestOneOffContainerSurvivesReconciliation runs what a person says in a container like the service's, which no pass takes away
 // before its end.
-func TestErrand(t *testing.T) {
+func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 	dir := t.TempDir()
-	inBubble(t, func(h *home) {
-		h.files = dir
+	withTestNode(t, func(h *testNode) {
+		h.filesDir = dir
 		h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
 		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "acts:1", Env: map[string]string{"A": "1"}, Private: true, Files: []fsm.File{{Target: "/etc/a", Content: "b"}}}.WithDefaults()})
 		h.apply(fsm.Place{Service: "shop", Number: 1, Node: "n1", Port: 8000})
 		h.start()
-		h.elapse(time.Second)
+		h.advance(time.Second)
 		row := h.View().Rows("shop")[0]
 		code, err := h.w.Errand(t.Context(), row, []string{"look", "around"}, func(s worker.Spec) (int, error) {
 			if len(s.Entrypoint) != 1 || s.Entrypoint[0] != "look" || len(s.Command) != 1 || !s.Unpublished || s.Env[0] != "A=1" {
 				t.Errorf("the engine got %+v", s)
 			}
-			h.elapse(time.Minute) // its engine takes its time
+			h.advance(time.Minute) // its engine takes its time
 			if got, err := os.ReadFile(s.Mounts[0].Source); err != nil || string(got) != "b" {
 				t.Errorf("its file has become %q, %v", got, err)
 			}
@@ -34,7 +34,7 @@ func TestErrand(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			h.elapse(time.Minute)
+			h.advance(time.Minute)
 			if list, _ := h.engine.List(t.Context(), s.Labels); len(list) != 1 || list[0].ID != c.ID {
 				t.Errorf("it was taken away: %+v", list)
 			}
@@ -43,7 +43,7 @@ func TestErrand(t *testing.T) {
 		if err != nil || code != 7 {
 			t.Errorf("code %d, %v", code, err)
 		}
-		h.elapse(time.Minute)
+		h.advance(time.Minute)
 		if list, _ := h.engine.List(t.Context(), map[string]string{worker.LabelService: "shop"}); len(list) != 1 {
 			t.Errorf("%d containers are left, want the service's", len(list))
 		}

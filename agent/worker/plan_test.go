@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// TestReasonsKeepTheirEnd, where an engine says what was wrong.
-func TestReasonsKeepTheirEnd(t *testing.T) {
+// TestTruncatedReasonKeepsItsEnd, where an engine says what was wrong.
+func TestTruncatedReasonKeepsItsEnd(t *testing.T) {
 	const short, end = "exit code 3", `exec: "/nope": stat /nope: no such file or directory`
 	if got := truncateReason(short); got != short {
 		t.Errorf("%q", got)

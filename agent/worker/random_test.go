@@ -13,34 +13,34 @@ import (
 	"orch/fsm"
 )
 
-// watched is an engine that looks after what must hold at every moment: one
+// invariantEngine is an engine that looks after what must hold at every moment: one
 // living container a number, no generation started twice in one life of the
 // daemon, and none ever that was reported before.
-type watched struct {
-	*memory
-	h *home
+type invariantEngine struct {
+	*fakeEngine
+	h *testNode
 }
 
-func (w watched) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (w invariantEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
 	for _, r := range w.h.store.View().Containers {
 		same := worker.Name(clusterID, r) == s.Name && s.Labels[worker.LabelCreated] == fmt.Sprint(r.Created)
 		if same && r.Observed != fsm.Pending && r.Observed != fsm.Starting {
 			w.h.t.Errorf("%s is started after it was reported as %s", s.Name, r.Observed)
 		}
 	}
-	return w.memory.Run(ctx, s)
+	return w.fakeEngine.Run(ctx, s)
 }
 
-func (w watched) check() {
+func (w invariantEngine) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	living := map[string]string{}
-	for _, b := range w.all {
+	for _, b := range w.containers {
 		id := b.Labels[worker.LabelNumber]
-		if other, twice := living[id]; twice && holds(b.Container) {
+		if other, twice := living[id]; twice && holdsPort(b.Container) {
 			w.h.t.Errorf("number %s is held by %s and %s", id, other, b.Name)
 		}
-		if holds(b.Container) {
+		if holdsPort(b.Container) {
 			living[id] = b.Name
 		}
 	}
@@ -51,40 +51,40 @@ func (w watched) check() {
 	}
 }
 
-// TestRandomLife: whatever the leader orders, the engine suffers and people do by
+// TestRandomEventsConverge: whatever the leader orders, the engine suffers and people do by
 // hand, once it is quiet the containers are the rows, and each row says so.
-func TestRandomLife(t *testing.T) {
-	const lives, steps = 40, 60
-	for seed := range uint64(lives) {
+func TestRandomEventsConverge(t *testing.T) {
+	const runs, steps = 40, 60
+	for seed := range uint64(runs) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(h *home) {
+			withTestNode(t, func(h *testNode) {
 				r := rand.New(rand.NewPCG(seed, 1))
-				e := watched{h.engine, h}
+				e := invariantEngine{h.engine, h}
 				h.startWith(e)
 				for range steps {
-					h.disturb(r, e)
-					h.elapse(time.Duration(r.IntN(400)) * time.Millisecond)
+					h.randomEvent(r, e)
+					h.advance(time.Duration(r.IntN(400)) * time.Millisecond)
 					e.check()
 				}
-				h.engine.breakDown(false)
-				h.engine.with(func() { h.engine.deaf = false; clear(h.engine.taken) })
+				h.engine.setDown(false)
+				h.engine.locked(func() { h.engine.dropEvents = false; clear(h.engine.taken) })
 				h.setLeader(true)
-				h.elapse(time.Minute)
+				h.advance(time.Minute)
 				e.check()
-				h.wantMatch()
+				h.wantContainersMatchRows()
 			})
 		})
 	}
 }
 
-// disturb does one thing that may happen to a node.
-func (h *home) disturb(r *rand.Rand, e watched) {
+// randomEvent does one thing that may happen to a node.
+func (h *testNode) randomEvent(r *rand.Rand, e invariantEngine) {
 	number := r.IntN(4) + 1
-	row, existing := h.store.View().Container("acts", number)
+	row, exists := h.store.View().Container("acts", number)
 	port := 8000 + r.IntN(6)
 	container := func(do func(id string)) {
-		h.engine.with(func() {
-			if b := h.engine.find(worker.Name(clusterID, row)); existing && b != nil {
+		h.engine.locked(func() {
+			if b := h.engine.find(worker.Name(clusterID, row)); exists && b != nil {
 				do(b.ID)
 			}
 		})
@@ -101,35 +101,35 @@ func (h *home) disturb(r *rand.Rand, e watched) {
 	case 6:
 		h.commit(fsm.Stop{Row: row.Row()})
 	case 7:
-		container(func(id string) { h.engine.end(id, 137, "") })
+		container(func(id string) { h.engine.exit(id, 137, "") })
 	case 8:
-		container(func(id string) { h.engine.end(id, 137, ""); h.engine.remove(id) })
+		container(func(id string) { h.engine.exit(id, 137, ""); h.engine.remove(id) })
 	case 9:
-		h.engine.breakDown(r.IntN(2) == 0)
+		h.engine.setDown(r.IntN(2) == 0)
 	case 10:
 		h.setLeader(r.IntN(3) > 0)
 	case 11:
 		h.stop()
-		h.engine.with(func() { clear(h.engine.started) })
+		h.engine.locked(func() { clear(h.engine.started) })
 		h.startWith(e)
 	case 12:
-		h.engine.with(func() { h.engine.deaf = r.IntN(2) == 0; h.engine.slow[worker.Name(clusterID, row)] = 3 * time.Second })
+		h.engine.locked(func() { h.engine.dropEvents = r.IntN(2) == 0; h.engine.startDelay[worker.Name(clusterID, row)] = 3 * time.Second })
 	case 13:
-		h.engine.with(func() {
-			h.engine.lag = time.Duration(r.IntN(3)) * 30 * time.Millisecond
+		h.engine.locked(func() {
+			h.engine.listDelay = time.Duration(r.IntN(3)) * 30 * time.Millisecond
 			h.engine.linger = time.Duration(r.IntN(3)) * 200 * time.Millisecond
 		})
 	case 14:
-		h.engine.with(func() {
-			h.engine.rude[worker.Name(clusterID, row)] = true
+		h.engine.locked(func() {
+			h.engine.ignoresStop[worker.Name(clusterID, row)] = true
 			h.engine.taken[fmt.Sprintf("127.0.0.1:%d", port)] = r.IntN(2) == 0
 		})
 	}
 }
 
-// wantMatch: every row of this node is what its container is, and nothing else
+// wantContainersMatchRows: every row of this node is what its container is, and nothing else
 // lives.
-func (h *home) wantMatch() {
+func (h *testNode) wantContainersMatchRows() {
 	h.t.Helper()
 	var want []string
 	for _, row := range h.store.View().RowsOn("n1") {

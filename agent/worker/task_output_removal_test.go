@@ -15,30 +15,30 @@ import (
 
 // slowRemover refuses logs while it removes a container, as Docker does.
 type slowRemover struct {
-	*memory
+	*fakeEngine
 	removing atomic.Bool
 }
 
 func (e *slowRemover) Stop(ctx context.Context, id string, grace time.Duration) error {
 	e.removing.Store(true)
-	return e.memory.Stop(ctx, id, grace)
+	return e.fakeEngine.Stop(ctx, id, grace)
 }
 
 func (e *slowRemover) Logs(ctx context.Context, id string, o worker.Output, w io.Writer) error {
 	if e.removing.Load() {
 		return errors.New("can not get logs from container which is dead or marked for removal")
 	}
-	return e.memory.Logs(ctx, id, o, w)
+	return e.fakeEngine.Logs(ctx, id, o, w)
 }
 
 func TestBeforeOutputWhileItsContainerIsRemoved(t *testing.T) {
-	inBubble(t, func(h *home) {
-		h.words = t.TempDir()
+	withTestNode(t, func(h *testNode) {
+		h.crashLogDir = t.TempDir()
 		runStubbornTask(h, fsm.TaskLevel, shopSpec("acts:1"))
 		h.stop()
-		h.startWith(&slowRemover{memory: h.engine})
+		h.startWith(&slowRemover{fakeEngine: h.engine})
 		h.apply(fsm.TimeOutTask{Service: "shop", Build: 1, Attempt: 1})
-		h.elapse(shopGrace / 2)
+		h.advance(shopGrace / 2)
 		var out strings.Builder
 		if err := h.w.TaskLogs(h.t.Context(), "shop", worker.Output{}, &out); err != nil || out.String() != "table 1 of 2\n" {
 			t.Errorf("output = %q, %v; want the command's line", out.String(), err)

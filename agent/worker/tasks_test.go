@@ -9,67 +9,67 @@ import (
 	"orch/fsm"
 )
 
-// waiting is a node that is to run a command before the first containers of shop.
-func waiting(h *home, before ...string) {
+// beginTask is a node that is to run a command before the first containers of shop.
+func beginTask(h *testNode, before ...string) {
 	h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
 	h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "acts:1", Before: before, Private: true}.WithDefaults()})
 	h.apply(fsm.BeginTask{Service: "shop", Build: 1, Node: "n1"})
 }
 
-// tasked are the containers of commands.
-func tasked(h *home) []worker.Container {
+// taskContainers are the containers of commands.
+func taskContainers(h *testNode) []worker.Container {
 	list, _ := h.engine.List(h.t.Context(), map[string]string{worker.LabelService: "shop", worker.LabelTask: "1-1"})
 	return list
 }
 
-func (h *home) task() fsm.Task {
+func (h *testNode) task() fsm.Task {
 	sv, _ := h.View().Service("shop")
 	return sv.Task
 }
 
-// TestTaskRunsToItsEnd once, also where orchd is started again meanwhile, and its node says how it
+// TestTaskRunsOnceAcrossDaemonRestart once, also where orchd is started again meanwhile, and its node says how it
 // was.
-func TestTaskRunsToItsEnd(t *testing.T) {
+func TestTaskRunsOnceAcrossDaemonRestart(t *testing.T) {
 	for code, good := range map[int]bool{0: true, 3: false} {
-		inBubble(t, func(h *home) {
-			waiting(h, "migrate", "--all")
-			spy := &spy{memory: h.engine}
+		withTestNode(t, func(h *testNode) {
+			beginTask(h, "migrate", "--all")
+			spy := &spyEngine{fakeEngine: h.engine}
 			h.startWith(spy)
-			h.elapse(time.Second)
-			if got := spy.last(); len(tasked(h)) != 1 || len(got.Entrypoint) != 1 || got.Entrypoint[0] != "migrate" || len(got.Command) != 1 || !got.Unpublished {
-				t.Fatalf("%d containers run it; the engine got %+v", len(tasked(h)), got)
+			h.advance(time.Second)
+			if got := spy.last(); len(taskContainers(h)) != 1 || len(got.Entrypoint) != 1 || got.Entrypoint[0] != "migrate" || len(got.Command) != 1 || !got.Unpublished {
+				t.Fatalf("%d containers run it; the engine got %+v", len(taskContainers(h)), got)
 			}
 			h.stop()
 			h.start()
-			h.elapse(time.Minute)
+			h.advance(time.Minute)
 			if h.task().Phase != fsm.Running || h.starts() != 1 {
 				t.Fatalf("after a minute, and another life of orchd: %+v, %d starts", h.task(), h.starts())
 			}
-			h.engine.end(tasked(h)[0].ID, code, "")
-			h.elapse(time.Second)
+			h.engine.exit(taskContainers(h)[0].ID, code, "")
+			h.advance(time.Second)
 			if got := h.task(); got.Phase != fsm.Stopped || got.Good != good || !strings.Contains(got.Reason, "exit code") {
 				t.Errorf("exit code %d: %+v", code, got)
 			}
-			h.elapse(time.Minute)
-			if len(tasked(h)) != 0 {
+			h.advance(time.Minute)
+			if len(taskContainers(h)) != 0 {
 				t.Error("its container is left behind")
 			}
 		})
 	}
 }
 
-// TestTaskThatIsWantedNoMore ends: another version has come.
-func TestTaskThatIsWantedNoMore(t *testing.T) {
-	inBubble(t, func(h *home) {
-		waiting(h, "migrate")
+// TestSupersededTaskIsStopped ends: another version has come.
+func TestSupersededTaskIsStopped(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
+		beginTask(h, "migrate")
 		h.start()
-		h.elapse(time.Second)
-		if len(tasked(h)) != 1 {
+		h.advance(time.Second)
+		if len(taskContainers(h)) != 1 {
 			t.Fatal("it does not run")
 		}
 		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "acts:2", Private: true}.WithDefaults()})
-		h.elapse(time.Minute)
-		if len(tasked(h)) != 0 {
+		h.advance(time.Minute)
+		if len(taskContainers(h)) != 0 {
 			t.Error("it goes on")
 		}
 	})

@@ -9,15 +9,15 @@ import (
 	"orch/fsm"
 )
 
-func TestStart(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestWorkerStartsOnlyItsOwnRows(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.place(2, "n2", 8001)
 		h.start()
-		h.elapse(soon)
+		h.advance(soon)
 		h.wantRow(1, fsm.Running, "")
 		h.wantRow(2, fsm.Pending, "")
-		h.wantContainers(h.name(1) + "=running")
+		h.wantContainers(h.containerName(1) + "=running")
 		if r := h.row(1); r.LocalAddr == "" {
 			t.Error("the bridge address was not reported")
 		}
@@ -25,104 +25,104 @@ func TestStart(t *testing.T) {
 			t.Error("not ready after the first pass")
 		}
 		h.place(3, "n1", 8002) // the poke alone must do
-		h.elapse(soon)
+		h.advance(soon)
 		h.wantRow(3, fsm.Running, "")
 		n := h.reports()
-		h.elapse(time.Minute)
+		h.advance(time.Minute)
 		if h.reports() != n || h.engine.starts != 2 {
 			t.Errorf("at rest: %d reports more, %d starts", h.reports()-n, h.engine.starts)
 		}
 	})
 }
 
-func TestDeathIsReportedAndNotHealedHere(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestExitIsReportedAndNotRestarted(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		h.engine.die(h.name(1), 137, "out of memory")
-		h.elapse(soon)
+		h.advance(soon)
+		h.engine.crash(h.containerName(1), 137, "out of memory")
+		h.advance(soon)
 		h.wantRow(1, fsm.Stopped, "exit code 137: out of memory")
-		h.elapse(time.Minute)
-		h.wantContainers(h.name(1) + "=exited")
+		h.advance(time.Minute)
+		h.wantContainers(h.containerName(1) + "=exited")
 		if h.engine.starts != 1 {
 			t.Errorf("%d starts, want 1: a generation that ended is never started again", h.engine.starts)
 		}
-		h.engine.set(h.name(1), "running") // docker start, by hand
-		h.elapse(soon)
+		h.engine.setState(h.containerName(1), "running") // docker start, by hand
+		h.advance(soon)
 		h.wantContainers()
 	})
 }
 
-// TestDeathWithoutALeader: the node starts the same generation again, less and less often,
+// TestExitWithoutLeaderIsRestartedLocally: the node starts the same generation again, less and less often,
 // and the leader hears of it when there is one.
-func TestDeathWithoutALeader(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestExitWithoutLeaderIsRestartedLocally(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.place(2, "n1", 8001)
 		h.start()
-		h.elapse(soon)
+		h.advance(soon)
 		h.apply(fsm.Drain{Row: h.row(2).Row(), Deadline: 1 << 60})
-		without := func(is bool) { h.setLeader(!is); h.mu.Lock(); h.alone = is; h.mu.Unlock() }
-		without(true)
-		h.engine.die(h.name(1), 137, "out of memory")
-		h.engine.die(h.name(2), 0, "")
-		h.elapse(3 * time.Second)
-		h.wantContainers(h.name(1)+"=running", h.name(2)+"=exited") // what is to go does
-		if h.starts() != 3 || len(h.wentTo()) != 1 {
-			t.Errorf("%d starts, moved %q", h.starts(), h.wentTo())
+		setLeaderless := func(is bool) { h.setLeader(!is); h.mu.Lock(); h.leaderless = is; h.mu.Unlock() }
+		setLeaderless(true)
+		h.engine.crash(h.containerName(1), 137, "out of memory")
+		h.engine.crash(h.containerName(2), 0, "")
+		h.advance(3 * time.Second)
+		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=exited") // what is to go does
+		if h.starts() != 3 || len(h.localRestartAddrs()) != 1 {
+			t.Errorf("%d starts, moved %q", h.starts(), h.localRestartAddrs())
 		}
-		h.engine.remove(h.name(1)) // from outside
-		h.elapse(5 * time.Second)
-		h.wantContainers(h.name(1)+"=running", h.name(2)+"=exited")
+		h.engine.remove(h.containerName(1)) // from outside
+		h.advance(5 * time.Second)
+		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=exited")
 		before := h.starts()
 		for range 600 { // it dies all the time
-			h.engine.die(h.name(1), 1, "")
-			h.elapse(time.Second)
+			h.engine.crash(h.containerName(1), 1, "")
+			h.advance(time.Second)
 		}
 		if n := h.starts() - before; n < 8 || n > 20 {
 			t.Errorf("%d starts in ten minutes of a container that keeps dying", n)
 		}
-		h.elapse(2 * time.Minute)
-		without(false)
-		h.elapse(5 * time.Second)
+		h.advance(2 * time.Minute)
+		setLeaderless(false)
+		h.advance(5 * time.Second)
 		h.wantRow(1, fsm.Running, "")
-		if r := h.row(1); r.Generation != 1 || r.LocalAddr != h.wentTo()[len(h.wentTo())-1] {
-			t.Errorf("%+v, moved to %s", r, h.wentTo())
+		if r := h.row(1); r.Generation != 1 || r.LocalAddr != h.localRestartAddrs()[len(h.localRestartAddrs())-1] {
+			t.Errorf("%+v, moved to %s", r, h.localRestartAddrs())
 		}
-		h.wantContainers(h.name(1) + "=running")
+		h.wantContainers(h.containerName(1) + "=running")
 	})
 }
 
 // Docker tells of a death before its listings show it, and before the port is free.
-func TestDeathIsHeardBeforeItIsListed(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestDieEventIsReportedBeforeListing(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		h.engine.with(func() { h.engine.linger = 300 * time.Millisecond })
-		h.engine.die(h.name(1), 137, "out of memory")
-		h.elapse(20 * time.Millisecond)
+		h.advance(soon)
+		h.engine.locked(func() { h.engine.linger = 300 * time.Millisecond })
+		h.engine.crash(h.containerName(1), 137, "out of memory")
+		h.advance(20 * time.Millisecond)
 		h.wantRow(1, fsm.Stopped, "exit code 137: out of memory")
 		h.relaunch(1, "n1", 8000)
-		h.elapse(400 * time.Millisecond)
+		h.advance(400 * time.Millisecond)
 		h.wantRow(1, fsm.Running, "")
-		h.wantContainers(h.name(1) + "=running")
+		h.wantContainers(h.containerName(1) + "=running")
 		if n := h.logs.count("is taken"); n != 0 {
 			t.Errorf("its own port was called taken %d times", n)
 		}
 	})
 }
 
-func TestDeathThatNobodySaw(t *testing.T) {
+func TestExitWithUnknownCodeIsReported(t *testing.T) {
 	for _, linger := range []time.Duration{0, 300 * time.Millisecond} {
-		inBubble(t, func(h *home) {
+		withTestNode(t, func(h *testNode) {
 			h.place(1, "n1", 8000)
 			h.start()
-			h.elapse(soon)
-			h.engine.with(func() { h.engine.linger = linger })
-			h.engine.die(h.name(1), -1, "")
-			h.elapse(soon)
+			h.advance(soon)
+			h.engine.locked(func() { h.engine.linger = linger })
+			h.engine.crash(h.containerName(1), -1, "")
+			h.advance(soon)
 			h.wantRow(1, fsm.Stopped, "it ended")
 		})
 	}
@@ -131,18 +131,18 @@ func TestDeathThatNobodySaw(t *testing.T) {
 // The word of an event does not outlive its window: a container that was started
 // again by hand, unheard, is ended, since its end was reported.
 func TestEventDoesNotOutweighTheListingForLong(t *testing.T) {
-	inBubble(t, func(h *home) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		h.engine.with(func() {
-			h.engine.tell(h.engine.find(h.name(1)), "die")
-			h.engine.deaf = true
+		h.advance(soon)
+		h.engine.locked(func() {
+			h.engine.publish(h.engine.find(h.containerName(1)), "die")
+			h.engine.dropEvents = true
 		})
-		h.elapse(soon)
+		h.advance(soon)
 		h.wantRow(1, fsm.Stopped, "")
-		h.wantContainers(h.name(1) + "=running")
-		h.elapse(4 * time.Second)
+		h.wantContainers(h.containerName(1) + "=running")
+		h.advance(4 * time.Second)
 		h.wantContainers()
 	})
 }
@@ -150,24 +150,24 @@ func TestEventDoesNotOutweighTheListingForLong(t *testing.T) {
 // An event of long ago, as a reopened stream may repeat it, changes nothing; nor
 // does a death after which the container was started again.
 func TestOldEventsChangeNothing(t *testing.T) {
-	inBubble(t, func(h *home) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		name := h.name(1)
-		h.engine.with(func() {
-			h.engine.late = -2 * time.Second
-			h.engine.tell(h.engine.find(name), "die")
-			h.engine.late, h.engine.deaf = 0, false
-			h.engine.lag = 50 * time.Millisecond
-			h.engine.tell(h.engine.find(name), "pause") // begins a slow listing
+		h.advance(soon)
+		name := h.containerName(1)
+		h.engine.locked(func() {
+			h.engine.eventSkew = -2 * time.Second
+			h.engine.publish(h.engine.find(name), "die")
+			h.engine.eventSkew, h.engine.dropEvents = 0, false
+			h.engine.listDelay = 50 * time.Millisecond
+			h.engine.publish(h.engine.find(name), "pause") // begins a slow listing
 		})
-		h.elapse(20 * time.Millisecond)
-		h.engine.with(func() {
-			h.engine.tell(h.engine.find(name), "die")
-			h.engine.tell(h.engine.find(name), "start")
+		h.advance(20 * time.Millisecond)
+		h.engine.locked(func() {
+			h.engine.publish(h.engine.find(name), "die")
+			h.engine.publish(h.engine.find(name), "start")
 		})
-		h.elapse(5 * time.Second)
+		h.advance(5 * time.Second)
 		h.wantRow(1, fsm.Running, "")
 		h.wantContainers(name + "=running")
 	})
@@ -175,21 +175,21 @@ func TestOldEventsChangeNothing(t *testing.T) {
 
 func TestRelaunchOnTheSamePort(t *testing.T) {
 	for _, state := range []string{"running", "paused", "exited", "removing"} {
-		inBubble(t, func(h *home) {
+		withTestNode(t, func(h *testNode) {
 			h.place(1, "n1", 8000)
 			h.start()
-			h.elapse(soon)
+			h.advance(soon)
 			if state != "running" {
-				h.engine.set(h.name(1), state)
-				h.elapse(soon)
+				h.engine.setState(h.containerName(1), state)
+				h.advance(soon)
 			}
 			if got := h.row(1).Observed; state == "paused" && got != fsm.Running {
 				t.Fatalf("paused was reported as %s: the probe finds that", got)
 			}
 			h.relaunch(1, "n1", 8000)
-			h.elapse(soon)
+			h.advance(soon)
 			h.wantRow(1, fsm.Running, "")
-			h.wantContainers(h.name(1) + "=running")
+			h.wantContainers(h.containerName(1) + "=running")
 			if n := h.logs.count("WARN"); n != 0 {
 				t.Errorf("%s: %d warnings", state, n)
 			}
@@ -197,161 +197,161 @@ func TestRelaunchOnTheSamePort(t *testing.T) {
 	}
 }
 
-// TestOtherPortsOfTheImage are told with the start, for whoever waits for an answer.
-func TestOtherPortsOfTheImage(t *testing.T) {
-	inBubble(t, func(h *home) {
+// TestOtherExposedPortsAreReported are told with the start, for whoever waits for an answer.
+func TestOtherExposedPortsAreReported(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.engine.exposes = "80, 443"
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
+		h.advance(soon)
 		h.wantRow(1, fsm.Running, "the image exposes port 80, 443")
 	})
 }
 
-func TestRemovedFromOutside(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestExternalRemovalIsReported(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		h.engine.with(func() { delete(h.engine.all, h.engine.find(h.name(1)).ID) }) // without a word
-		h.elapse(3 * time.Second)
+		h.advance(soon)
+		h.engine.locked(func() { delete(h.engine.containers, h.engine.find(h.containerName(1)).ID) }) // without a word
+		h.advance(3 * time.Second)
 		h.wantRow(1, fsm.Stopped, "removed from outside")
 		h.wantContainers()
 	})
 }
 
 func TestLostEventCostsAnInterval(t *testing.T) {
-	inBubble(t, func(h *home) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		h.engine.with(func() { h.engine.deaf = true })
-		h.engine.die(h.name(1), 1, "")
-		h.elapse(worker.DefaultInterval + soon)
+		h.advance(soon)
+		h.engine.locked(func() { h.engine.dropEvents = true })
+		h.engine.crash(h.containerName(1), 1, "")
+		h.advance(worker.DefaultInterval + soon)
 		h.wantRow(1, fsm.Stopped, "exit code 1")
 	})
 }
 
-func TestEventStorm(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestEventStormIsRateLimited(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		before, told := h.engine.lists, h.reports()
+		h.advance(soon)
+		before, reports := h.engine.lists, h.reports()
 		for range 1000 {
 			for range 20 {
-				h.engine.with(func() { h.engine.tell(h.engine.find(h.name(1)), "exec") })
+				h.engine.locked(func() { h.engine.publish(h.engine.find(h.containerName(1)), "exec") })
 			}
-			h.elapse(time.Millisecond)
+			h.advance(time.Millisecond)
 		}
 		if n := h.engine.lists - before; n > 110 {
 			t.Errorf("20,000 events in a second caused %d listings", n)
 		}
-		if h.reports() != told || h.engine.starts != 1 {
+		if h.reports() != reports || h.engine.starts != 1 {
 			t.Error("events alone changed something")
 		}
 	})
 }
 
 func TestSlowRowDelaysNoOther(t *testing.T) {
-	inBubble(t, func(h *home) {
+	withTestNode(t, func(h *testNode) {
 		for n := range 4 {
 			h.place(n+1, "n1", 8000+n)
 		}
-		h.engine.with(func() { h.engine.slow[h.name(1)] = 20 * time.Second })
-		h.engine.with(func() { h.engine.rude[h.name(2)] = true })
+		h.engine.locked(func() { h.engine.startDelay[h.containerName(1)] = 20 * time.Second })
+		h.engine.locked(func() { h.engine.ignoresStop[h.containerName(2)] = true })
 		h.start()
-		h.elapse(soon)
+		h.advance(soon)
 		h.apply(fsm.Drain{Row: h.row(2).Row()})
 		h.apply(fsm.Stop{Row: h.row(2).Row()})
-		h.elapse(soon)
-		h.engine.die(h.name(3), 1, "")
-		h.elapse(soon)
+		h.advance(soon)
+		h.engine.crash(h.containerName(3), 1, "")
+		h.advance(soon)
 		h.wantRow(3, fsm.Stopped, "exit code 1")
 		h.relaunch(3, "n1", 8002)
-		h.elapse(soon)
+		h.advance(soon)
 		h.wantRow(3, fsm.Running, "")
 		h.wantRow(1, fsm.Pending, "")
-		h.elapse(time.Second)
+		h.advance(time.Second)
 		h.wantRow(1, fsm.Starting, "") // slow enough to be worth a word
-		h.elapse(20 * time.Second)
+		h.advance(20 * time.Second)
 		h.wantRow(1, fsm.Running, "")
-		if !h.gone(2) {
+		if !h.rowRemoved(2) {
 			t.Error("acts/2 was not stopped")
 		}
 	})
 }
 
-func TestNewerOrderEndsASlowStart(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestNewGenerationCancelsSlowStart(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
-		h.engine.with(func() { h.engine.slow[h.name(1)] = 25 * time.Second })
+		h.engine.locked(func() { h.engine.startDelay[h.containerName(1)] = 25 * time.Second })
 		h.start()
-		h.elapse(soon)
+		h.advance(soon)
 		h.relaunch(1, "n1", 8000)
-		h.elapse(soon)
+		h.advance(soon)
 		h.wantRow(1, fsm.Running, "")
-		h.wantContainers(h.name(1) + "=running")
+		h.wantContainers(h.containerName(1) + "=running")
 		if n := h.logs.count("WARN"); n != 0 {
 			t.Errorf("%d warnings", n)
 		}
 	})
 }
 
-func TestDrainKeepsRunningAndStopIsInOrder(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestDrainKeepsContainerAndStopIsGraceful(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
-		h.elapse(soon)
-		name := h.name(1)
-		h.engine.with(func() { h.engine.rude[name] = true })
+		h.advance(soon)
+		name := h.containerName(1)
+		h.engine.locked(func() { h.engine.ignoresStop[name] = true })
 		h.apply(fsm.Drain{Row: h.row(1).Row()})
-		h.elapse(time.Minute)
+		h.advance(time.Minute)
 		h.wantContainers(name + "=running")
 		h.apply(fsm.Stop{Row: h.row(1).Row()})
-		h.elapse(9 * time.Second) // of a grace of 10 s
+		h.advance(9 * time.Second) // of a grace of 10 s
 		h.wantContainers(name + "=running")
 		h.wantRow(1, fsm.Running, "")
-		h.elapse(2 * time.Second)
+		h.advance(2 * time.Second)
 		h.wantContainers()
-		if !h.gone(1) {
+		if !h.rowRemoved(1) {
 			t.Error("the row is still there")
 		}
 	})
 }
 
-func TestStopOfAPausedAndOfAnEndedContainer(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestStopOfPausedAndExitedContainers(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.place(2, "n1", 8001)
 		h.place(3, "n1", 8002)
-		h.engine.with(func() { h.engine.slow[h.name(3)] = 25 * time.Second })
+		h.engine.locked(func() { h.engine.startDelay[h.containerName(3)] = 25 * time.Second })
 		h.start()
-		h.elapse(soon)
-		h.engine.set(h.name(1), "paused")
+		h.advance(soon)
+		h.engine.setState(h.containerName(1), "paused")
 		h.apply(fsm.Drain{Row: h.row(2).Row()})
-		h.engine.die(h.name(2), 0, "")
+		h.engine.crash(h.containerName(2), 0, "")
 		for _, n := range []int{1, 3} {
 			h.apply(fsm.Drain{Row: h.row(n).Row()})
 			h.apply(fsm.Stop{Row: h.row(n).Row()})
 		}
-		h.elapse(soon)
+		h.advance(soon)
 		h.wantContainers()
-		if !h.gone(1) || !h.gone(2) || !h.gone(3) {
+		if !h.rowRemoved(1) || !h.rowRemoved(2) || !h.rowRemoved(3) {
 			t.Errorf("rows left: %v", h.store.View().Containers)
 		}
-		if n := h.w.Remembered(); n != 0 {
+		if n := h.w.RowStateCount(); n != 0 {
 			t.Errorf("%d rows are remembered", n)
 		}
 	})
 }
 
-func TestSpecOfAContainer(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestContainerSpecHasEnvLimitsAndLabels(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
-		spy := &spy{memory: h.engine}
+		spy := &spyEngine{fakeEngine: h.engine}
 		h.startWith(spy)
-		h.elapse(soon)
+		h.advance(soon)
 		s := spy.last()
 		wantEnv := []string{"A=1", "B=2", "C=http://10.0.0.1:80/x", "ORCH_GENERATION=1", "ORCH_NODE=n1", "ORCH_NUMBER=1", "ORCH_PROXY=10.0.0.1:80", "ORCH_SERVICE=acts"}
 		if !slices.Equal(s.Env, wantEnv) {
@@ -374,10 +374,10 @@ func TestSpecOfAContainer(t *testing.T) {
 	})
 }
 
-// TestSpecOfTheInside: what a service says of the inside of its containers reaches the engine;
+// TestContainerOptionsReachEngine: what a service says of the inside of its containers reaches the engine;
 // the labels by which they are known are no service's to change.
-func TestSpecOfTheInside(t *testing.T) {
-	inBubble(t, func(h *home) {
+func TestContainerOptionsReachEngine(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
 		h.apply(fsm.SetLevel{Level: 7, Seen: 1 << 20})
 		s := fsm.Spec{
 			Name: "acts", Image: "acts:1", Entrypoint: []string{"/x"}, WorkingDir: "/srv", StopSignal: "SIGQUIT", Tmpfs: []string{"/run"}, ReadOnly: new(bool),
@@ -385,9 +385,9 @@ func TestSpecOfTheInside(t *testing.T) {
 		}.WithDefaults()
 		h.apply(fsm.PutService{Spec: s})
 		h.place(1, "n1", 8000)
-		spy := &spy{memory: h.engine}
+		spy := &spyEngine{fakeEngine: h.engine}
 		h.startWith(spy)
-		h.elapse(soon)
+		h.advance(soon)
 		got := spy.last()
 		if !slices.Equal(got.Entrypoint, s.Entrypoint) || got.WorkingDir != "/srv" || got.StopSignal != "SIGQUIT" || !slices.Equal(got.Tmpfs, s.Tmpfs) || !got.Writable || !slices.Equal(got.Capabilities, s.Capabilities) {
 			t.Errorf("the engine gets %+v", got)

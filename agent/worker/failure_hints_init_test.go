@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestAdviceNamesInitAndPids(t *testing.T) {
-	for printed, want := range map[string]string{
+func TestHintsForInitAndPidsLimit(t *testing.T) {
+	for output, want := range map[string]string{
 		"s6-overlay-suexec: fatal: can only run as pid 1":                     "init: false",
 		"Couldn't find an alternative telinit implementation to spawn.":       "init: false",
 		"Explicit --user argument required to run as user manager.":           "init: false",
@@ -14,8 +14,8 @@ func TestAdviceNamesInitAndPids(t *testing.T) {
 		"sh: 1: Cannot fork": "resources.pids",
 		"runtime: failed to create new OS thread (have 16 already; errno=11)": "resources.pids",
 	} {
-		if got := hintFromLog(printed); !strings.Contains(got, want) {
-			t.Errorf("advice(%q) = %q, want %q in it", printed, got, want)
+		if got := hintFromLog(output); !strings.Contains(got, want) {
+			t.Errorf("advice(%q) = %q, want %q in it", output, got, want)
 		}
 	}
 }

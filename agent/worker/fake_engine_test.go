@@ -37,53 +37,53 @@ func classify(err error) worker.Cause {
 	return worker.Other
 }
 
-// memory is an engine without processes: it enforces names, ports, images and
+// fakeEngine is an engine without processes: it enforces names, ports, images and
 // states as a real one does, and tells its readers what happens.
-type memory struct {
-	mu      sync.Mutex
-	serial  int
-	all     map[string]*box // by ID
-	images  map[string]bool
-	taken   map[string]bool // host:port held by something else
-	down    bool
-	deaf    bool                     // events are lost
-	lag     time.Duration            // of a listing
-	busy    time.Duration            // until logs are given
-	late    time.Duration            // added to the time of events
-	linger  time.Duration            // from the event of a death until listings show it
-	slow    map[string]time.Duration // by name: how long a start takes
-	rude    map[string]bool          // by name: ignores SIGTERM
-	stuck   map[string]bool          // by name: cannot be ended
-	broken  map[string]error         // by image: what a start ends with
-	exposes string
-	killed  int // exit code of what was dying already when it was killed
+type fakeEngine struct {
+	mu           sync.Mutex
+	serial       int
+	containers   map[string]*fakeContainer // by ID
+	images       map[string]bool
+	taken        map[string]bool // host:port held by something else
+	down         bool
+	dropEvents   bool                     // events are lost
+	listDelay    time.Duration            // of a listing
+	logsDelay    time.Duration            // until logs are given
+	eventSkew    time.Duration            // added to the time of events
+	linger       time.Duration            // from the event of a death until listings show it
+	startDelay   map[string]time.Duration // by name: how long a start takes
+	ignoresStop  map[string]bool          // by name: ignores SIGTERM
+	stuck        map[string]bool          // by name: cannot be ended
+	startErr     map[string]error         // by image: what a start ends with
+	exposes      string
+	killExitCode int // exit code of what was dying already when it was killed
 
 	lists, starts int
 	started       map[string]int // by name and orch.created
-	readers       map[*reader]bool
+	subscribers   map[*eventSubscriber]bool
 }
 
-type box struct {
+type fakeContainer struct {
 	worker.Container
 	log   string
 	until time.Time // it has died, but is listed and holds its port until then
 }
 
-type reader struct {
+type eventSubscriber struct {
 	labels map[string]string
 	out    chan worker.Event
 	stop   context.CancelFunc
 }
 
-func newMemory() *memory {
-	return &memory{
-		all: map[string]*box{}, images: map[string]bool{"acts:1": true}, taken: map[string]bool{},
-		slow: map[string]time.Duration{}, rude: map[string]bool{}, stuck: map[string]bool{}, broken: map[string]error{},
-		started: map[string]int{}, readers: map[*reader]bool{},
+func newFakeEngine() *fakeEngine {
+	return &fakeEngine{
+		containers: map[string]*fakeContainer{}, images: map[string]bool{"acts:1": true}, taken: map[string]bool{},
+		startDelay: map[string]time.Duration{}, ignoresStop: map[string]bool{}, stuck: map[string]bool{}, startErr: map[string]error{},
+		started: map[string]int{}, subscribers: map[*eventSubscriber]bool{},
 	}
 }
 
-func matches(have, want map[string]string) bool {
+func hasLabels(have, want map[string]string) bool {
 	for k, v := range want {
 		if have[k] != v {
 			return false
@@ -92,11 +92,11 @@ func matches(have, want map[string]string) bool {
 	return true
 }
 
-func holds(c worker.Container) bool {
+func holdsPort(c worker.Container) bool {
 	return c.State == "running" || c.State == "paused" || c.State == "removing"
 }
 
-func (m *memory) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (m *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
 	id, err := m.create(s)
 	if err != nil {
 		return worker.Container{}, err
@@ -107,7 +107,7 @@ func (m *memory) Run(ctx context.Context, s worker.Spec) (worker.Container, erro
 		}
 	}
 	m.mu.Lock()
-	wait := m.slow[s.Name]
+	wait := m.startDelay[s.Name]
 	m.mu.Unlock()
 	if wait > 0 {
 		select {
@@ -118,16 +118,16 @@ func (m *memory) Run(ctx context.Context, s worker.Spec) (worker.Container, erro
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	b := m.all[id]
+	b := m.containers[id]
 	if b == nil {
 		return worker.Container{}, errStart
 	}
 	if b.State == "running" {
-		return copied(b), nil
+		return copyContainer(b), nil
 	}
 	port := fmt.Sprintf("%s:%d", s.HostIP, s.HostPort)
-	for _, o := range m.all {
-		if o != b && (holds(o.Container) || time.Now().Before(o.until)) && fmt.Sprintf("%s:%d", o.HostIP, o.HostPort) == port {
+	for _, o := range m.containers {
+		if o != b && (holdsPort(o.Container) || time.Now().Before(o.until)) && fmt.Sprintf("%s:%d", o.HostIP, o.HostPort) == port {
 			err = fmt.Errorf("%w: %s by %s", errPort, port, o.Name)
 		}
 	}
@@ -137,21 +137,21 @@ func (m *memory) Run(ctx context.Context, s worker.Spec) (worker.Container, erro
 	case m.taken[port]:
 		err = errPort
 	case err == nil:
-		err = m.broken[s.Image]
+		err = m.startErr[s.Image]
 	}
 	if err != nil {
-		delete(m.all, id)
+		delete(m.containers, id)
 		return worker.Container{}, err
 	}
 	b.State, b.Addr = "running", fmt.Sprintf("172.17.0.%d:%d", m.serial%250+2, s.ContainerPort)
 	b.log, b.Exposes = "started "+s.Name+"\n", m.exposes
 	m.starts++
 	m.started[s.Name+" "+s.Labels[worker.LabelCreated]]++
-	m.tell(b, "start")
-	return copied(b), nil
+	m.publish(b, "start")
+	return copyContainer(b), nil
 }
 
-func (m *memory) create(s worker.Spec) (string, error) {
+func (m *fakeEngine) create(s worker.Spec) (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -160,34 +160,34 @@ func (m *memory) create(s worker.Spec) (string, error) {
 	case !m.images[s.Image]:
 		return "", fmt.Errorf("%w: %s", errImage, s.Image)
 	}
-	for id, b := range m.all {
+	for id, b := range m.containers {
 		if b.Name != s.Name {
 			continue
 		}
-		if !matches(b.Labels, s.Labels) {
+		if !hasLabels(b.Labels, s.Labels) {
 			return "", fmt.Errorf("%w: %s", errName, id)
 		}
 		if b.State == "running" {
 			return id, nil
 		}
-		delete(m.all, id)
+		delete(m.containers, id)
 	}
 	m.serial++
 	id := fmt.Sprintf("id%04d", m.serial)
-	m.all[id] = &box{Container: worker.Container{
+	m.containers[id] = &fakeContainer{Container: worker.Container{
 		ID: id, Name: s.Name, Image: s.Image, Labels: maps.Clone(s.Labels), State: "created",
 		HostIP: s.HostIP, HostPort: s.HostPort, Created: time.Now(),
 	}}
 	return id, nil
 }
 
-func copied(b *box) worker.Container {
+func copyContainer(b *fakeContainer) worker.Container {
 	c := b.Container
 	c.Labels = maps.Clone(c.Labels)
 	return c
 }
 
-func (m *memory) List(_ context.Context, labels map[string]string) ([]worker.Container, error) {
+func (m *fakeEngine) List(_ context.Context, labels map[string]string) ([]worker.Container, error) {
 	out, lag, err := m.snapshot(labels)
 	if lag > 0 {
 		<-time.After(lag) // what it says is older than its answer
@@ -195,51 +195,51 @@ func (m *memory) List(_ context.Context, labels map[string]string) ([]worker.Con
 	return out, err
 }
 
-func (m *memory) snapshot(labels map[string]string) ([]worker.Container, time.Duration, error) {
+func (m *fakeEngine) snapshot(labels map[string]string) ([]worker.Container, time.Duration, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.lists++
 	if m.down {
-		return nil, m.lag, errDown
+		return nil, m.listDelay, errDown
 	}
 	var out []worker.Container
-	for _, id := range slices.Sorted(maps.Keys(m.all)) {
-		if matches(m.all[id].Labels, labels) {
-			c := copied(m.all[id])
-			if time.Now().Before(m.all[id].until) {
+	for _, id := range slices.Sorted(maps.Keys(m.containers)) {
+		if hasLabels(m.containers[id].Labels, labels) {
+			c := copyContainer(m.containers[id])
+			if time.Now().Before(m.containers[id].until) {
 				c.State, c.ExitCode, c.Reason, c.Addr = "running", 0, "", "172.17.0.1:1"
 			}
 			out = append(out, c)
 		}
 	}
-	return out, m.lag, nil
+	return out, m.listDelay, nil
 }
 
-func (m *memory) Kill(_ context.Context, id string) error {
-	m.lingering(id)
+func (m *fakeEngine) Kill(_ context.Context, id string) error {
+	m.waitForLinger(id)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, b := range m.all {
+	for _, b := range m.containers {
 		if b.Name == id {
 			id = b.ID
 		}
 	}
-	if b := m.all[id]; b != nil && m.stuck[b.Name] {
+	if b := m.containers[id]; b != nil && m.stuck[b.Name] {
 		return errStuck
 	}
 	if m.down {
 		return errDown
 	}
-	m.end(id, cmp.Or(m.killed, 137), "")
+	m.exit(id, cmp.Or(m.killExitCode, 137), "")
 	m.remove(id)
 	return nil
 }
 
-// lingering waits until a container that has died lets go, as Docker does.
-func (m *memory) lingering(id string) {
+// waitForLinger waits until a container that has died lets go, as Docker does.
+func (m *fakeEngine) waitForLinger(id string) {
 	var wait time.Duration
-	m.with(func() {
-		if b := m.all[id]; b != nil {
+	m.locked(func() {
+		if b := m.containers[id]; b != nil {
 			wait = time.Until(b.until)
 		}
 	})
@@ -248,13 +248,13 @@ func (m *memory) lingering(id string) {
 	}
 }
 
-func (m *memory) Stop(ctx context.Context, id string, grace time.Duration) error {
-	m.lingering(id)
+func (m *fakeEngine) Stop(ctx context.Context, id string, grace time.Duration) error {
+	m.waitForLinger(id)
 	m.mu.Lock()
-	b := m.all[id]
-	rude := b != nil && (m.rude[b.Name] || b.State == "paused") // a frozen process hears nothing
+	b := m.containers[id]
+	ignores := b != nil && (m.ignoresStop[b.Name] || b.State == "paused") // a frozen process hears nothing
 	m.mu.Unlock()
-	if rude {
+	if ignores {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -266,14 +266,14 @@ func (m *memory) Stop(ctx context.Context, id string, grace time.Duration) error
 	if m.down {
 		return errDown
 	}
-	m.end(id, 0, "")
+	m.exit(id, 0, "")
 	m.remove(id)
 	return nil
 }
 
-func (m *memory) Logs(ctx context.Context, id string, _ worker.Output, w io.Writer) error {
+func (m *fakeEngine) Logs(ctx context.Context, id string, _ worker.Output, w io.Writer) error {
 	m.mu.Lock()
-	b, busy := m.all[id], m.busy
+	b, busy := m.containers[id], m.logsDelay
 	m.mu.Unlock()
 	if busy > 0 {
 		select {
@@ -289,21 +289,21 @@ func (m *memory) Logs(ctx context.Context, id string, _ worker.Output, w io.Writ
 	return err
 }
 
-func (m *memory) Events(ctx context.Context, labels map[string]string) <-chan worker.Event {
+func (m *fakeEngine) Events(ctx context.Context, labels map[string]string) <-chan worker.Event {
 	ctx, stop := context.WithCancel(ctx)
-	r := &reader{labels: labels, out: make(chan worker.Event, 64), stop: stop}
+	r := &eventSubscriber{labels: labels, out: make(chan worker.Event, 64), stop: stop}
 	out := make(chan worker.Event)
 	m.mu.Lock()
 	if m.down {
 		stop()
 	}
-	m.readers[r] = true
+	m.subscribers[r] = true
 	m.mu.Unlock()
 	go func() {
 		defer close(out)
 		defer func() {
 			m.mu.Lock()
-			delete(m.readers, r)
+			delete(m.subscribers, r)
 			m.mu.Unlock()
 			stop()
 		}()
@@ -323,37 +323,37 @@ func (m *memory) Events(ctx context.Context, labels map[string]string) <-chan wo
 	return out
 }
 
-// tell sends an event; a reader that is too slow loses it. m.mu is held.
-func (m *memory) tell(b *box, kind string) {
+// publish sends an event; a reader that is too slow loses it. m.mu is held.
+func (m *fakeEngine) publish(b *fakeContainer, kind string) {
 	labels := maps.Clone(b.Labels)
 	if kind == "die" && labels != nil && b.ExitCode >= 0 {
 		labels["exitCode"] = fmt.Sprint(b.ExitCode)
 	}
-	for r := range m.readers {
-		if m.deaf || !matches(b.Labels, r.labels) {
+	for r := range m.subscribers {
+		if m.dropEvents || !hasLabels(b.Labels, r.labels) {
 			continue
 		}
 		select {
-		case r.out <- worker.Event{Name: b.Name, ID: b.ID, Kind: kind, Labels: labels, At: time.Now().Add(m.late)}:
+		case r.out <- worker.Event{Name: b.Name, ID: b.ID, Kind: kind, Labels: labels, At: time.Now().Add(m.eventSkew)}:
 		default:
 		}
 	}
 }
 
-func (m *memory) end(id string, code int, reason string) {
-	if b := m.all[id]; b != nil && holds(b.Container) {
+func (m *fakeEngine) exit(id string, code int, reason string) {
+	if b := m.containers[id]; b != nil && holdsPort(b.Container) {
 		b.State, b.ExitCode, b.Reason, b.Addr = "exited", code, reason, ""
 		b.until = time.Now().Add(m.linger)
 		if reason != "" {
-			m.tell(b, "oom")
+			m.publish(b, "oom")
 		}
-		m.tell(b, "die")
+		m.publish(b, "die")
 	}
 }
 
-func (m *memory) remove(id string) {
-	if b := m.all[id]; b != nil {
-		delete(m.all, id)
-		m.tell(b, "destroy")
+func (m *fakeEngine) remove(id string) {
+	if b := m.containers[id]; b != nil {
+		delete(m.containers, id)
+		m.publish(b, "destroy")
 	}
 }

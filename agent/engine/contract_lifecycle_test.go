@@ -13,7 +13,7 @@ import (
 	"orch/scripts/local"
 )
 
-func runListStop(t *testing.T, b bench) {
+func testRunListStop(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	if c.State != "running" || c.Name != s.Name || c.Image != s.Image || c.HostIP != s.HostIP || c.HostPort != s.HostPort {
@@ -22,8 +22,8 @@ func runListStop(t *testing.T, b bench) {
 	if since := time.Since(c.Created); since < 0 || since > time.Minute {
 		t.Fatalf("created %s", c.Created)
 	}
-	answers(t, s.addr(), s.Name)
-	answers(t, c.Addr, s.Name)
+	waitForHello(t, s.addr(), s.Name)
+	waitForHello(t, c.Addr, s.Name)
 	list, err := b.List(t.Context(), s.Labels)
 	if err != nil || len(list) != 1 {
 		t.Fatalf("list gave %+v, %v", list, err)
@@ -45,10 +45,10 @@ func runListStop(t *testing.T, b bench) {
 	if took := time.Since(begun); took > 20*time.Second {
 		t.Fatalf("a stop that SIGTERM ends took %s", took)
 	}
-	b.absent(t, c.ID)
+	b.wantRemoved(t, c.ID)
 }
 
-func runTwice(t *testing.T, b bench) {
+func testRunTwiceAdopts(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	first, second := b.run(t, s), b.run(t, s)
 	if first.ID != second.ID || second.Addr != first.Addr {
@@ -56,7 +56,7 @@ func runTwice(t *testing.T, b bench) {
 	}
 }
 
-func runAtOnce(t *testing.T, b bench) {
+func testConcurrentRunsStartOne(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	var wg sync.WaitGroup
 	ids := make([]string, 4)
@@ -74,27 +74,27 @@ func runAtOnce(t *testing.T, b bench) {
 	if ids = slices.Compact(ids); len(ids) != 1 || ids[0] == "" {
 		t.Fatalf("run at once gave the containers %q", ids)
 	}
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 }
 
-func killTwice(t *testing.T, b bench) {
+func testKillIsIdempotent(t *testing.T, b engineFixture) {
 	s := b.spec(t, "DEAF=1")
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 	for range 2 {
 		if err := b.Kill(t.Context(), c.ID); err != nil {
 			t.Fatal(err)
 		}
 	}
-	b.absent(t, c.ID)
-	b.absent(t, s.Name)
+	b.wantRemoved(t, c.ID)
+	b.wantRemoved(t, s.Name)
 	again := b.run(t, s) // the name and the port are free at once
 	if again.ID == c.ID {
 		t.Fatal("a killed container's ID came back")
 	}
 }
 
-func killPaused(t *testing.T, b bench) {
+func testKillPaused(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	b.pause(t, c)
@@ -102,10 +102,10 @@ func killPaused(t *testing.T, b bench) {
 	if err := b.Kill(t.Context(), c.ID); err != nil {
 		t.Fatal(err)
 	}
-	b.absent(t, c.ID)
+	b.wantRemoved(t, c.ID)
 }
 
-func stopPaused(t *testing.T, b bench) {
+func testStopPaused(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	b.pause(t, c)
@@ -117,13 +117,13 @@ func stopPaused(t *testing.T, b bench) {
 	if took := time.Since(begun); took > 20*time.Second {
 		t.Fatalf("a paused container heard SIGTERM only after %s", took)
 	}
-	b.absent(t, c.ID)
+	b.wantRemoved(t, c.ID)
 }
 
-func stopDeaf(t *testing.T, b bench) {
+func testStopKillsAfterGrace(t *testing.T, b engineFixture) {
 	s := b.spec(t, "DEAF=1")
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 	begun := time.Now()
 	if err := b.Stop(t.Context(), c.ID, time.Second); err != nil {
 		t.Fatal(err)
@@ -131,10 +131,10 @@ func stopDeaf(t *testing.T, b bench) {
 	if took := time.Since(begun); took < 900*time.Millisecond || took > 20*time.Second {
 		t.Fatalf("stop with a grace of 1 s took %s", took)
 	}
-	b.absent(t, c.ID)
+	b.wantRemoved(t, c.ID)
 }
 
-func exitAtStart(t *testing.T, b bench) {
+func testExitAtStart(t *testing.T, b engineFixture) {
 	s := b.spec(t, "EXIT=7")
 	if _, err := b.Run(t.Context(), s); err != nil {
 		t.Fatal(err)
@@ -150,10 +150,10 @@ func exitAtStart(t *testing.T, b bench) {
 	}
 }
 
-func runAfterExit(t *testing.T, b bench) {
+func testRunAfterExit(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	first := b.run(t, s)
-	b.murder(t, first)
+	b.killExternally(t, first)
 	local.Until(t, "state exited", func() bool { return b.state(t, first.ID) == "exited" })
 	if c, err := b.Inspect(t.Context(), first.ID); err != nil || c.ExitCode != 137 {
 		t.Fatalf("a killed container: %+v, %v; want exit code 137", c, err)
@@ -162,12 +162,12 @@ func runAfterExit(t *testing.T, b bench) {
 	if second.ID == first.ID || second.State != "running" {
 		t.Fatalf("run after an exit gave %+v", second)
 	}
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 }
 
-func leftoverCreated(t *testing.T, b bench) {
+func testLeftoverCreated(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	b.leave(t, s)
+	b.createOnly(t, s)
 	left, err := b.Inspect(t.Context(), s.Name)
 	if err != nil || left.State != "created" {
 		t.Fatalf("the leftover is %+v, %v", left, err)
@@ -175,47 +175,47 @@ func leftoverCreated(t *testing.T, b bench) {
 	if c := b.run(t, s); c.ID == left.ID || c.State != "running" {
 		t.Fatalf("run over a leftover gave %+v", c)
 	}
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 }
 
-func heirOnOnePort(t *testing.T, b bench) {
+func testStartWhenPortFree(t *testing.T, b engineFixture) {
 	old := b.spec(t)
-	was := b.run(t, old)
-	answers(t, old.addr(), old.Name)
+	previous := b.run(t, old)
+	waitForHello(t, old.addr(), old.Name)
 	for i, before := range []func(){
 		func() {}, // it runs
-		func() { b.pause(t, was) },
-		func() { b.murder(t, was) },
-		func() { b.kill(t, was.ID) }, // it is gone
+		func() { b.pause(t, previous) },
+		func() { b.killExternally(t, previous) },
+		func() { b.kill(t, previous.ID) }, // it is gone
 	} {
 		before()
 		s := old
 		s.Name = fmt.Sprintf("%s-%d", old.Name, i)
 		s.Env = []string{"WHO=" + s.Name}
 		t.Cleanup(func() { b.kill(t, s.Name) })
-		s.Heir, s.Room = true, func() error { return b.Kill(t.Context(), was.ID) }
+		s.Heir, s.Room = true, func() error { return b.Kill(t.Context(), previous.ID) }
 		now, err := b.Run(t.Context(), s)
 		if err != nil {
 			t.Fatalf("heir %d: %v", i, err)
 		}
-		answers(t, s.addr(), s.Name)
-		b.absent(t, was.ID)
-		was = now
+		waitForHello(t, s.addr(), s.Name)
+		b.wantRemoved(t, previous.ID)
+		previous = now
 	}
 }
 
-func runWaitsForRoom(t *testing.T, b bench) {
+func testRunWaitsForSlot(t *testing.T, b engineFixture) {
 	old := b.spec(t)
-	was := b.run(t, old)
-	s, none := old, errors.New("no room")
-	s.Name, s.Room = old.Name+"-next", func() error { return none }
+	previous := b.run(t, old)
+	s, errNoSlot := old, errors.New("no room")
+	s.Name, s.Room = old.Name+"-next", func() error { return errNoSlot }
 	s.Env = []string{"WHO=" + s.Name}
 	t.Cleanup(func() { b.kill(t, s.Name) })
-	if _, err := b.Run(t.Context(), s); !errors.Is(err, none) {
+	if _, err := b.Run(t.Context(), s); !errors.Is(err, errNoSlot) {
 		t.Fatalf("run without room: %v", err)
 	}
-	b.absent(t, s.Name)
-	s.Room = func() error { return b.Kill(t.Context(), was.ID) }
+	b.wantRemoved(t, s.Name)
+	s.Room = func() error { return b.Kill(t.Context(), previous.ID) }
 	b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 }

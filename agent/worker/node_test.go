@@ -21,14 +21,14 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const clusterID = "c-1"
 
-// home is one node: a real store behind an in-process log, an engine in memory
+// testNode is one node: a real store behind an in-process log, an engine in memory
 // and at most one living worker. Everything happens in a synctest bubble.
-type home struct {
+type testNode struct {
 	t      *testing.T
 	store  *fsm.Store
-	engine *memory
-	caught chan struct{} // closed: the view is caught up
-	logs   *logs
+	engine *fakeEngine
+	caughtUp chan struct{} // closed: the view is caught up
+	logs   *logBuffer
 
 	mu       sync.Mutex
 	index    uint64
@@ -37,10 +37,10 @@ type home struct {
 	refused  int           // while there was no leader
 	frozen   *fsm.State
 
-	words string   // folder of last words
-	files string   // folder of containers' files
-	alone bool     // nobody has led for a while
-	moved []string // where containers answer that were started again without a leader
+	crashLogDir string   // folder of last words
+	filesDir string   // folder of containers' files
+	leaderless bool     // nobody has led for a while
+	movedAddrs []string // where containers answer that were started again without a leader
 
 	edit func(*worker.Config)
 	w    *worker.Worker
@@ -49,12 +49,12 @@ type home struct {
 
 var errNoLeader = errors.New("no leader")
 
-// inBubble runs f on a node n1 with service acts (two nodes, grace 10 s).
-func inBubble(t *testing.T, f func(h *home)) {
+// withTestNode runs f on a node n1 with service acts (two nodes, grace 10 s).
+func withTestNode(t *testing.T, f func(h *testNode)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		h := &home{t: t, store: fsm.NewStore(), engine: newMemory(), caught: make(chan struct{}), logs: &logs{}, leader: true, stop: func() {}}
-		close(h.caught)
+		h := &testNode{t: t, store: fsm.NewStore(), engine: newFakeEngine(), caughtUp: make(chan struct{}), logs: &logBuffer{}, leader: true, stop: func() {}}
+		close(h.caughtUp)
 		h.apply(fsm.InitCluster{ClusterID: clusterID})
 		for _, id := range []string{"n1", "n2"} {
 			h.apply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: "127.0.0.1", APIAddr: id + ":1", RaftAddr: id + ":2"}})
@@ -67,7 +67,7 @@ func inBubble(t *testing.T, f func(h *home)) {
 }
 
 // apply commits a command as the leader would.
-func (h *home) apply(c fsm.Command) any {
+func (h *testNode) apply(c fsm.Command) any {
 	h.t.Helper()
 	result := h.commit(c)
 	if err, bad := result.(error); bad {
@@ -76,7 +76,7 @@ func (h *home) apply(c fsm.Command) any {
 	return result
 }
 
-func (h *home) commit(c fsm.Command) any {
+func (h *testNode) commit(c fsm.Command) any {
 	h.t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -93,7 +93,7 @@ func (h *home) commit(c fsm.Command) any {
 }
 
 // Propose is the worker's way to the log.
-func (h *home) Propose(ctx context.Context, c fsm.Command) (any, error) {
+func (h *testNode) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -116,14 +116,14 @@ func (h *home) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return result, nil
 }
 
-func (h *home) setLeader(existing bool) {
+func (h *testNode) setLeader(present bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.leader = existing
+	h.leader = present
 }
 
 // View is the store's, or an older one while the follower lags.
-func (h *home) View() *fsm.State {
+func (h *testNode) View() *fsm.State {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.frozen != nil {
@@ -132,9 +132,9 @@ func (h *home) View() *fsm.State {
 	return h.store.View()
 }
 
-func (h *home) Subscribe() (<-chan struct{}, func()) { return h.store.Subscribe() }
+func (h *testNode) Subscribe() (<-chan struct{}, func()) { return h.store.Subscribe() }
 
-func (h *home) freeze(on bool) {
+func (h *testNode) freezeView(on bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.frozen = nil
@@ -144,22 +144,22 @@ func (h *home) freeze(on bool) {
 }
 
 // start begins a new life of the worker; h.stop ends it.
-func (h *home) start() { h.startWith(h.engine) }
+func (h *testNode) start() { h.startWith(h.engine) }
 
-func (h *home) startWith(e worker.Engine) {
+func (h *testNode) startWith(e worker.Engine) {
 	cfg := worker.Config{
-		Node: "n1", HostIP: "127.0.0.1", Proxy: "10.0.0.1:80", VolumeDir: "/var/lib/orchd/volumes", WordsDir: h.words, FilesDir: h.files, Allowed: []string{"/srv/pictures"}, Reveal: opened,
+		Node: "n1", HostIP: "127.0.0.1", Proxy: "10.0.0.1:80", VolumeDir: "/var/lib/orchd/volumes", WordsDir: h.crashLogDir, FilesDir: h.filesDir, Allowed: []string{"/srv/pictures"}, Reveal: fakeReveal,
 		ClusterID: func() string { return h.View().ClusterID },
 		CaughtUp: func(ctx context.Context) error {
 			select {
-			case <-h.caught:
+			case <-h.caughtUp:
 				return nil
 			case <-ctx.Done():
 				return ctx.Err()
 			}
 		},
-		Alone:    func() bool { h.mu.Lock(); defer h.mu.Unlock(); return h.alone },
-		Moved:    func(_ fsm.Container, addr string) { h.mu.Lock(); defer h.mu.Unlock(); h.moved = append(h.moved, addr) },
+		Alone:    func() bool { h.mu.Lock(); defer h.mu.Unlock(); return h.leaderless },
+		Moved:    func(_ fsm.Container, addr string) { h.mu.Lock(); defer h.mu.Unlock(); h.movedAddrs = append(h.movedAddrs, addr) },
 		Classify: classify, Logger: slog.New(slog.NewTextHandler(h.logs, nil)),
 	}
 	if h.edit != nil {
@@ -178,8 +178,8 @@ func (h *home) startWith(e worker.Engine) {
 	}
 }
 
-// elapse lets time pass and everything settle.
-func (h *home) elapse(d time.Duration) {
+// advance lets time pass and everything settle.
+func (h *testNode) advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
@@ -187,12 +187,12 @@ func (h *home) elapse(d time.Duration) {
 // soon is time enough for several passes, and less than an interval.
 const soon = 100 * time.Millisecond
 
-func (h *home) place(number int, node string, port int) {
+func (h *testNode) place(number int, node string, port int) {
 	h.t.Helper()
 	h.apply(fsm.Place{Service: "acts", Number: number, Node: node, Port: port, Reason: "test"})
 }
 
-func (h *home) row(number int) fsm.Container {
+func (h *testNode) row(number int) fsm.Container {
 	h.t.Helper()
 	r, ok := h.store.View().Container("acts", number)
 	if !ok {
@@ -201,20 +201,20 @@ func (h *home) row(number int) fsm.Container {
 	return r
 }
 
-func (h *home) gone(number int) bool {
+func (h *testNode) rowRemoved(number int) bool {
 	_, ok := h.store.View().Container("acts", number)
 	return !ok
 }
 
-func (h *home) relaunch(number int, node string, port int) {
+func (h *testNode) relaunch(number int, node string, port int) {
 	h.t.Helper()
 	h.apply(fsm.Relaunch{Row: h.row(number).Row(), Node: node, Port: port, Reason: "test"})
 }
 
-// name of the container that a row has now.
-func (h *home) name(number int) string { return worker.Name(clusterID, h.row(number)) }
+// containerName of the container that a row has now.
+func (h *testNode) containerName(number int) string { return worker.Name(clusterID, h.row(number)) }
 
-func (h *home) wantRow(number int, phase fsm.Phase, reason string) {
+func (h *testNode) wantRow(number int, phase fsm.Phase, reason string) {
 	h.t.Helper()
 	r := h.row(number)
 	if r.Observed != phase || !strings.Contains(r.Reason, reason) {
@@ -222,7 +222,7 @@ func (h *home) wantRow(number int, phase fsm.Phase, reason string) {
 	}
 }
 
-func (h *home) wantContainers(want ...string) {
+func (h *testNode) wantContainers(want ...string) {
 	h.t.Helper()
 	slices.Sort(want)
 	if got := h.engine.names(); !slices.Equal(got, want) {
@@ -231,65 +231,65 @@ func (h *home) wantContainers(want ...string) {
 }
 
 // starts is for the middle of a test, where the next one may be under way.
-func (h *home) starts() int {
+func (h *testNode) starts() int {
 	h.engine.mu.Lock()
 	defer h.engine.mu.Unlock()
 	return h.engine.starts
 }
 
-func (h *home) wentTo() []string {
+func (h *testNode) localRestartAddrs() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.Clone(h.moved)
+	return slices.Clone(h.movedAddrs)
 }
 
-func (h *home) reports() int {
+func (h *testNode) reports() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.observed)
 }
 
-// logs keeps what was logged.
-type logs struct {
+// logBuffer keeps what was logged.
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *logs) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *logs) count(s string) int {
+func (l *logBuffer) count(s string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Count(l.text.String(), s)
 }
 
-// spy keeps the last spec that was run.
-type spy struct {
-	*memory
+// spyEngine keeps the last spec that was run.
+type spyEngine struct {
+	*fakeEngine
 	mu   sync.Mutex
 	spec worker.Spec
 	n    int
 }
 
-func (s *spy) Run(ctx context.Context, spec worker.Spec) (worker.Container, error) {
+func (s *spyEngine) Run(ctx context.Context, spec worker.Spec) (worker.Container, error) {
 	s.mu.Lock()
 	s.spec = spec
 	s.n++
 	s.mu.Unlock()
-	return s.memory.Run(ctx, spec)
+	return s.fakeEngine.Run(ctx, spec)
 }
 
-func (s *spy) last() worker.Spec {
+func (s *spyEngine) last() worker.Spec {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.spec
 }
 
-func (s *spy) runs() int {
+func (s *spyEngine) runs() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.n

@@ -18,14 +18,14 @@ import (
 	"orch/scripts/local"
 )
 
-// release stands before the real engine and speaks API versions 1.least to 1.most, as one
+// versionProxy stands before the real engine and speaks API versions 1.least to 1.most, as one
 // of another release does; where security is not empty it has that option too.
-type release struct {
-	least, most int
-	security    string
+type versionProxy struct {
+	minMinor, maxMinor int
+	security           string
 }
 
-func (r release) start(t *testing.T, path string) (stop func()) {
+func (r versionProxy) start(t *testing.T, path string) (stop func()) {
 	t.Helper()
 	l, err := net.Listen("unix", path)
 	if err != nil {
@@ -38,7 +38,7 @@ func (r release) start(t *testing.T, path string) (stop func()) {
 		Transport: transport, FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
 		Rewrite: func(p *httputil.ProxyRequest) { p.Out.URL.Scheme, p.Out.URL.Host = "http", "engine" },
 		ModifyResponse: func(a *http.Response) error {
-			a.Header.Set("Api-Version", fmt.Sprintf("1.%d", r.most))
+			a.Header.Set("Api-Version", fmt.Sprintf("1.%d", r.maxMinor))
 			if r.security == "" || !strings.HasSuffix(a.Request.URL.Path, "/info") {
 				return nil
 			}
@@ -51,10 +51,10 @@ func (r release) start(t *testing.T, path string) (stop func()) {
 	}
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		version, what, _ := strings.Cut(strings.TrimPrefix(q.URL.Path, "/v1."), "/")
-		if minor, err := strconv.Atoi(version); err == nil && (minor < r.least || minor > r.most) {
+		if minor, err := strconv.Atoi(version); err == nil && (minor < r.minMinor || minor > r.maxMinor) {
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusBadRequest)
-			fmt.Fprintf(w, `{"message":"client version 1.%d is not supported: 1.%d to 1.%d"}`, minor, r.least, r.most)
+			fmt.Fprintf(w, `{"message":"client version 1.%d is not supported: 1.%d to 1.%d"}`, minor, r.minMinor, r.maxMinor)
 			return
 		} else if err == nil {
 			q.URL.Path = "/" + what // the real one has versions of its own
@@ -73,9 +73,9 @@ func (r release) start(t *testing.T, path string) (stop func()) {
 	}
 }
 
-// TestEngineOfAnotherRelease: the version is agreed on again when the engine under a running
+// TestAPIVersionIsRenegotiatedAfterUpgrade: the version is agreed on again when the engine under a running
 // node is upgraded, and when it goes back.
-func TestEngineOfAnotherRelease(t *testing.T) {
+func TestAPIVersionIsRenegotiatedAfterUpgrade(t *testing.T) {
 	newDockerT(t)
 	dir, err := os.MkdirTemp("", "engine") // a unix socket's path has at most 108 bytes
 	if err != nil {
@@ -95,7 +95,7 @@ func TestEngineOfAnotherRelease(t *testing.T) {
 		for range events {
 		}
 	}()
-	for i, r := range []release{{24, 41, ""}, {44, 47, ""}, {24, 43, ""}} {
+	for i, r := range []versionProxy{{24, 41, ""}, {44, 47, ""}, {24, 43, ""}} {
 		stop := r.start(t, path)
 		if i == 0 {
 			events = d.Events(ctx, map[string]string{"case": t.Name()})
@@ -104,24 +104,24 @@ func TestEngineOfAnotherRelease(t *testing.T) {
 			_, err := d.List(ctx, map[string]string{"case": t.Name()})
 			return err == nil
 		})
-		if got, want := d.api().ClientVersion(), fmt.Sprintf("1.%d", r.most); got != want {
+		if got, want := d.api().ClientVersion(), fmt.Sprintf("1.%d", r.maxMinor); got != want {
 			t.Errorf("version %s, want %s", got, want)
 		}
 		stop()
 	}
 }
 
-// TestRootlessEngine: the real one, which says of itself that it is rootless. Its containers
+// TestRootlessEngineHasNoBridgeAddress: the real one, which says of itself that it is rootless. Its containers
 // are reached by the published port alone.
-func TestRootlessEngine(t *testing.T) {
-	b := dockerBench(t)
+func TestRootlessEngineHasNoBridgeAddress(t *testing.T) {
+	b := dockerFixture(t)
 	dir, err := os.MkdirTemp("", "engine")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "docker.sock")
-	defer release{24, 43, "name=rootless"}.start(t, path)()
+	defer versionProxy{24, 43, "name=rootless"}.start(t, path)()
 	d, err := NewDocker("unix://" + path)
 	if err != nil {
 		t.Fatal(err)

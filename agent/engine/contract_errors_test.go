@@ -7,20 +7,20 @@ import (
 	"testing"
 )
 
-func portOfContainer(t *testing.T, b bench) {
+func testPortHeldByContainer(t *testing.T, b engineFixture) {
 	holder := b.spec(t)
 	b.run(t, holder)
-	answers(t, holder.addr(), holder.Name)
+	waitForHello(t, holder.addr(), holder.Name)
 	s := holder
 	s.Name += "-second"
 	t.Cleanup(func() { b.kill(t, s.Name) })
 	if _, err := b.Run(t.Context(), s); !errors.Is(err, ErrPortTaken) {
 		t.Fatalf("run on a container's port: %v; want ErrPortTaken", err)
 	}
-	b.absent(t, s.Name) // keeps no name
+	b.wantRemoved(t, s.Name) // keeps no name
 }
 
-func portOfProcess(t *testing.T, b bench) {
+func testPortHeldByProcess(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	l, err := net.Listen("tcp", s.addr())
 	if err != nil {
@@ -30,13 +30,13 @@ func portOfProcess(t *testing.T, b bench) {
 	if _, err := b.Run(t.Context(), s); !errors.Is(err, ErrPortTaken) {
 		t.Fatalf("run on a process's port: %v; want ErrPortTaken", err)
 	}
-	b.absent(t, s.Name)
+	b.wantRemoved(t, s.Name)
 	l.Close()
 	b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 }
 
-func noImage(t *testing.T, b bench) {
+func testNoImage(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	if ok, err := b.HasImage(t.Context(), s.Image); !ok || err != nil {
 		t.Fatalf("has image: %v, %v", ok, err)
@@ -48,10 +48,10 @@ func noImage(t *testing.T, b bench) {
 	if _, err := b.Run(t.Context(), s); !errors.Is(err, ErrNoImage) {
 		t.Fatalf("run of no image: %v; want ErrNoImage", err)
 	}
-	b.absent(t, s.Name)
+	b.wantRemoved(t, s.Name)
 }
 
-func nameOfStranger(t *testing.T, b bench) {
+func testNameHeldByForeignContainer(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	other := s
@@ -65,7 +65,7 @@ func nameOfStranger(t *testing.T, b bench) {
 	}
 }
 
-func refusedSpecs(t *testing.T, b bench) {
+func testInvalidSpecs(t *testing.T, b engineFixture) {
 	for what, change := range map[string]func(*Spec){
 		"no publish address":   func(s *Spec) { s.HostIP = "" },
 		"all addresses":        func(s *Spec) { s.HostIP = "0.0.0.0" },
@@ -90,11 +90,11 @@ func refusedSpecs(t *testing.T, b bench) {
 	}
 }
 
-func notFound(t *testing.T, b bench) {
+func testNotFound(t *testing.T, b engineFixture) {
 	if err := b.Ping(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	b.absent(t, "orch-engine-nobody")
+	b.wantRemoved(t, "orch-engine-nobody")
 	if err := b.Logs(t.Context(), "orch-engine-nobody", Output{Follow: true}, io.Discard); !errors.Is(err, ErrNotFound) {
 		t.Fatalf("logs of nobody: %v; want ErrNotFound", err)
 	}

@@ -7,10 +7,10 @@ import (
 	"orch/scripts/local"
 )
 
-func pauseResume(t *testing.T, b bench) {
+func testPauseAndResume(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 	for range 2 { // frozen already is success
 		if err := b.Pause(t.Context(), c.ID); err != nil {
 			t.Fatal(err)
@@ -23,10 +23,10 @@ func pauseResume(t *testing.T, b bench) {
 		}
 	}
 	local.Until(t, "state running", func() bool { return b.state(t, c.ID) == "running" })
-	answers(t, s.addr(), s.Name)
+	waitForHello(t, s.addr(), s.Name)
 }
 
-func crashLeavesIt(t *testing.T, b bench) {
+func testCrashLeavesContainer(t *testing.T, b engineFixture) {
 	c := b.run(t, b.spec(t))
 	for range 2 { // ended already is success
 		if err := b.Crash(t.Context(), c.ID); err != nil {
