@@ -54,7 +54,7 @@ func TestRetryAfterPausesAllNamesUnderTheNextLeader(t *testing.T) {
 		stop()
 		c.putSite("first.example", "second.example")
 		defer c.leadWithIssuer("b", up)()
-		<-time.After(11 * time.Minute)
+		time.Sleep(11 * time.Minute)
 		for _, name := range []string{"first.example", "second.example"} {
 			if times := up.orderTimes(name); len(times) != 1 || times[0].Sub(start) < 10*time.Minute {
 				t.Errorf("%s: orders at %v, want one, ten minutes after %v", name, times, start)

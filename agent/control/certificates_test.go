@@ -30,7 +30,7 @@ func (i *fakeIssuer) Issue(ctx context.Context, _ fsm.ACME, name string, present
 	}
 	i.orders[name] = append(i.orders[name], time.Now())
 	i.mu.Unlock()
-	if err := present(ctx, "token-"+name, "answer"); err != nil {
+	if err := present(ctx, "token-"+name, "key-auth"); err != nil {
 		return p, 0, err
 	}
 	if i.onPresent != nil {
@@ -120,11 +120,11 @@ func TestFailedOrdersBackOff(t *testing.T) {
 		c.putSite("shop.example")
 		stop := c.leadWithIssuer("a", i)
 		for range 20 { // the backoff must survive leader changes
-			<-time.After(13 * time.Minute)
+			time.Sleep(13 * time.Minute)
 			stop()
 			stop = c.leadWithIssuer("a", i)
 		}
-		<-time.After(48 * time.Hour)
+		time.Sleep(48 * time.Hour)
 		stop()
 		times := i.orderTimes("shop.example")
 		for n := 4; n < len(times); n++ {

@@ -95,9 +95,9 @@ func TestContainersWithoutNetworkCheckAreReplacedWithTheirNode(t *testing.T) {
 
 func TestHealthIntervalAppliesOnlyToHealthyContainers(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Interval: fsm.Duration(30 * time.Second)}, func(c *fakeCluster) {
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		before := c.net.probeCount("b:8001")
-		<-time.After(5 * time.Minute)
+		time.Sleep(5 * time.Minute)
 		if n := c.net.probeCount("b:8001") - before; n < 9 || n > 11 {
 			t.Errorf("got %d probes in 5 minutes, want about 10", n)
 		}
@@ -114,7 +114,7 @@ func TestHealthIntervalAppliesOnlyToHealthyContainers(t *testing.T) {
 // The leader probes all other containers before it blames one for a timeout.
 func TestPartitionedLeaderProbesAllBeforeRestarting(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Interval: fsm.Duration(30 * time.Second), Silence: fsm.Duration(time.Second)}, func(c *fakeCluster) {
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		gens := c.generations()
 		for _, r := range c.View().Rows("acts") {
 			if r.Node != "a" {

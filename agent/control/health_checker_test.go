@@ -182,7 +182,7 @@ func TestFewUnresponsiveContainersAreRestarted(t *testing.T) {
 func TestProbesEachInterval(t *testing.T) {
 	withThreeNodes(t, 4, func(c *fakeCluster, _ *Control) {
 		before := c.net.probeCount("b:8001")
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		if n := c.net.probeCount("b:8001") - before; n < 59 || n > 61 {
 			t.Errorf("%d probes in a minute", n)
 		}
@@ -190,7 +190,7 @@ func TestProbesEachInterval(t *testing.T) {
 		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 3})
 		c.waitUntil(time.Second, "draining", healthyRows(3))
 		before = c.net.probeCount("a:8003")
-		<-time.After(10 * time.Second)
+		time.Sleep(10 * time.Second)
 		if n := c.net.probeCount("a:8003") - before; n != 0 {
 			t.Errorf("a draining row was probed %d times", n)
 		}

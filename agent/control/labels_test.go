@@ -82,7 +82,7 @@ func TestLabelsMoveContainers(t *testing.T) {
 		}
 	}
 	if why := noNodeReason(s); !strings.Contains(why, "disk=ssd") || !strings.Contains(why, "orchctl label") {
-		t.Errorf("it waits, and says %s", why)
+		t.Errorf("reason = %q, want it to name the label and the command", why)
 	}
 	sv.Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
 	if violatesLabels(stateWithLabels(sv, "a", "b disk=ssd"), sv, row) {

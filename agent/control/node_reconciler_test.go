@@ -139,7 +139,7 @@ func TestLeadershipTransfersToHealthyVoter(t *testing.T) {
 		c.mustPropose(fsm.SetNodeStatus{ID: "a", Seen: a.Index, Status: fsm.NodeDraining, Reason: "orchctl leave"})
 		c.waitUntil(2*time.Second, "handed over", func(*fsm.State) bool { return len(c.memberChanges()) > 0 })
 		if got := c.memberChanges()[0]; got != "transfer e" {
-			t.Errorf("%s", got)
+			t.Errorf("first change = %q, want a transfer to e", got)
 		}
 	})
 }
@@ -181,7 +181,7 @@ func TestNodeDeadForADayIsRemoved(t *testing.T) {
 		c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
 		c.waitUntil(2*time.Second, "dead", nodeHasStatus("b", fsm.NodeDead))
 		stop()
-		<-time.After(reapAfter - time.Minute) // with no leader, because a day of probing takes minutes
+		time.Sleep(reapAfter - time.Minute) // with no leader, because a day of probing takes minutes
 		_, stop = c.startLeader("c")
 		defer stop()
 		c.holdsFor(50*time.Second, "it may come back", withRowBounds(t, 6, 7, nodeHasStatus("b", fsm.NodeDead)))

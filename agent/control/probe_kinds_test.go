@@ -22,7 +22,7 @@ func wantProbeResult(t *testing.T, addr string, s fsm.Spec, want string) {
 	p := newProber(nil)
 	defer p.close()
 	got := ""
-	if err := p.probe(t.Context(), addr, s, time.Second); err != nil {
+	if err := p.probe(t.Context(), addr, s, probeTimeoutFor(want)); err != nil {
 		got = err.Error()
 	}
 	if got != want {
@@ -35,9 +35,10 @@ func TestProbeTCP(t *testing.T) {
 	untilClosed := func(c *net.TCPConn) { c.Read(make([]byte, 1)) }
 	wantProbeResult(t, local.Serve(t, untilClosed), tcp, "")
 	wantProbeResult(t, local.Serve(t, func(c *net.TCPConn) { c.Write([]byte("220 ready\r\n")) }), tcp, "")
+	closed := closedAddr(t)
 	// Like Docker's proxy, this accepts the connection and then finds no listener behind it.
-	wantProbeResult(t, local.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", "127.0.0.1:1", time.Second) }), tcp, "connection closed immediately")
-	wantProbeResult(t, "127.0.0.1:1", tcp, "connection refused")
+	wantProbeResult(t, local.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", closed, time.Second) }), tcp, "connection closed immediately")
+	wantProbeResult(t, closed, tcp, "connection refused")
 }
 
 // serveGRPC starts a gRPC server whose health service reports s. With UNKNOWN it has no health
@@ -65,8 +66,8 @@ func TestProbeGRPC(t *testing.T) {
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_SERVING), s, "")
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_UNKNOWN), s, "")
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_NOT_SERVING), s, "gRPC health check returned NOT_SERVING")
-	wantProbeResult(t, "127.0.0.1:1", s, "connection refused")
-	wantProbeResult(t, local.Serve(t, func(c *net.TCPConn) { c.Read(make([]byte, 1)); <-t.Context().Done() }), s, "timeout 1s")
+	wantProbeResult(t, closedAddr(t), s, "connection refused")
+	wantProbeResult(t, local.Serve(t, func(c *net.TCPConn) { c.Read(make([]byte, 1)); <-t.Context().Done() }), s, "timeout 200ms")
 
 	web := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthy" {
@@ -87,7 +88,7 @@ func TestProbeGRPC(t *testing.T) {
 	old := httptest.NewServer(http.NotFoundHandler())
 	defer old.Close()
 	p := newProber(nil)
-	if err := p.probe(t.Context(), old.Listener.Addr().String(), fsm.Spec{Protocol: fsm.HTTP2}, time.Second); err == nil || strings.Contains(err.Error(), "timeout") {
+	if err := p.probe(t.Context(), old.Listener.Addr().String(), fsm.Spec{Protocol: fsm.HTTP2}, time.Minute); err == nil || strings.Contains(err.Error(), "timeout") {
 		t.Errorf("a server that speaks HTTP/1.1 only: %v", err)
 	}
 }

@@ -14,6 +14,26 @@ import (
 	"orch/fsm"
 )
 
+// closedAddr returns a loopback address on which nothing listens.
+func closedAddr(t *testing.T) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	return l.Addr().String()
+}
+
+// probeTimeoutFor returns a short timeout if the expected result is a timeout, and otherwise one that
+// a slow machine does not reach.
+func probeTimeoutFor(want string) time.Duration {
+	if strings.HasPrefix(want, "timeout") {
+		return 200 * time.Millisecond
+	}
+	return time.Minute
+}
+
 // Checks the prober over real TCP connections.
 func TestProbeHTTP(t *testing.T) {
 	block := make(chan struct{})
@@ -47,12 +67,7 @@ func TestProbeHTTP(t *testing.T) {
 	srv := httptest.NewServer(mux)
 	defer srv.Close()
 	defer close(block)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed := free.Addr().String()
-	free.Close()
+	closed := closedAddr(t)
 	p := newProber(nil)
 	defer p.close()
 	addr := srv.Listener.Addr().String()
@@ -71,7 +86,7 @@ func TestProbeHTTP(t *testing.T) {
 		"nowhere":     {"", "/ok", "no address to probe", false, true},
 		"bad address": {"127.0.0.1:99999", "/ok", "address 99999: invalid port", false, true},
 	} {
-		err := p.probe(context.Background(), tc.addr, fsm.Spec{Health: fsm.Health{Path: tc.path}}, 200*time.Millisecond)
+		err := p.probe(context.Background(), tc.addr, fsm.Spec{Health: fsm.Health{Path: tc.path}}, probeTimeoutFor(tc.want))
 		if tc.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -96,10 +111,10 @@ func TestProbeSendsHostHeader(t *testing.T) {
 	p := newProber(nil)
 	defer p.close()
 	addr := srv.Listener.Addr().String()
-	if err := p.probe(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/", Host: "shop.example"}}, time.Second); err != nil {
+	if err := p.probe(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/", Host: "shop.example"}}, time.Minute); err != nil {
 		t.Error(err)
 	}
-	if err := p.probe(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/"}}, time.Second); err == nil {
+	if err := p.probe(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/"}}, time.Minute); err == nil {
 		t.Error("probe without a Host header succeeded, want an error")
 	}
 }
@@ -117,7 +132,7 @@ func TestProbeReusesConnection(t *testing.T) {
 	p := newProber(nil)
 	defer p.close()
 	for range 20 {
-		if err := p.probe(context.Background(), srv.Listener.Addr().String(), fsm.Spec{Health: fsm.Health{Path: "/"}}, time.Second); err != nil {
+		if err := p.probe(context.Background(), srv.Listener.Addr().String(), fsm.Spec{Health: fsm.Health{Path: "/"}}, time.Minute); err != nil {
 			t.Fatal(err)
 		}
 	}

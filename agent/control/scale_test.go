@@ -93,7 +93,7 @@ func TestAutoscalingByConcurrencyAndCPU(t *testing.T) {
 			for range span / time.Second {
 				seq++
 				c.mustPropose(fsm.TakeTurns{Service: "acts", Node: "a", Epoch: 1, Seq: seq, Served: requests, Busy: busy, Worked: worked})
-				<-time.After(time.Second)
+				time.Sleep(time.Second)
 			}
 		}
 		load(time.Minute, 1000, 3900, 400)
@@ -123,14 +123,14 @@ func scaleDecisions(t *testing.T, gap time.Duration, changes ...time.Duration) (
 		for i := 0; time.Since(began) < 7*time.Minute; i++ {
 			if len(changes) > 0 && time.Since(began) >= changes[0] {
 				stop()
-				<-time.After(gap)
+				time.Sleep(gap)
 				_, stop = c.startLeader(names[i%3])
 				changes = changes[1:]
 			}
 			if i < 1200 && i%3 == 0 {
 				c.reportRequests(&seq, uint64(1+(i/100)%7))
 			}
-			<-time.After(time.Duration(i+1)*99*time.Millisecond - time.Since(began))
+			time.Sleep(time.Duration(i+1)*99*time.Millisecond - time.Since(began))
 		}
 		stop()
 		for _, cmd := range c.commands() {

@@ -63,7 +63,7 @@ func TestFailedRevisionStillRunsBeforeCommand(t *testing.T) {
 		task   fsm.Task
 		begins int
 	}{
-		"it has not begun":  {fsm.Task{}, 1},
+		"not started":       {fsm.Task{}, 1},
 		"its node was lost": {fsm.Task{Build: 1, Attempt: 1, Node: "lost", Phase: fsm.Running}, 1},
 		"it runs":           {fsm.Task{Build: 1, Attempt: 1, Node: "a", Phase: fsm.Running}, 0},
 		"it is what failed": {fsm.Task{Build: 1, Attempt: 1, Node: "a", Phase: fsm.Stopped}, 0},

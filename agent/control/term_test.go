@@ -52,7 +52,7 @@ func TestRegainedLeadershipStartsNewTerm(t *testing.T) {
 		go func() { ended <- ctl.Run(ctx, leadership) }()
 		for _, isLeader := range []bool{true, true, true, false, false, true, true} {
 			leadership <- isLeader
-			<-time.After(100 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond)
 		}
 		cancel()
 		if err := <-ended; err != nil {
@@ -91,7 +91,7 @@ func TestNothingIsProposedBeforeClusterInit(t *testing.T) {
 		c.store, c.index = fsm.NewStore(), 0
 		_, stop := c.startLeader("a")
 		defer stop()
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		if at := c.View().Applied; at != 0 {
 			t.Errorf("got %d commands before cluster init, want none", at)
 		}
@@ -152,12 +152,12 @@ func TestBriefCommitFailureKeepsLeadership(t *testing.T) {
 		c.commitHook = func(fsm.Command) error { return hiccup }
 		_, stop := c.startLeader("a")
 		defer stop()
-		<-time.After(commitLimit - 1500*time.Millisecond)
+		time.Sleep(commitLimit - 1500*time.Millisecond)
 		c.locked(func() { c.commitHook = nil })
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
 		c.waitUntil(3*time.Second, "healthy", healthyRows(1))
 		c.locked(func() { c.commitHook = func(fsm.Command) error { return fsm.ErrStale } })
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		if got := c.memberChanges(); len(got) != 0 {
 			t.Errorf("members changed: %v", got)
 		}
@@ -182,7 +182,7 @@ func TestStaleLeaderCannotRelaunch(t *testing.T) {
 			t.Fatalf("plan: %+v", stale)
 		}
 		for range 5 {
-			<-time.After(fsm.StableAfter * time.Millisecond)
+			time.Sleep(fsm.StableAfter * time.Millisecond)
 			c.net.container("a:8000").setFaults(true, false)
 			c.waitUntil(1100*time.Millisecond, "out", healthyRows(2))
 			c.waitUntil(time.Second, "healthy again", healthyRows(3))
@@ -209,7 +209,7 @@ func TestNewLeaderIgnoresOldProbeResults(t *testing.T) {
 			c.mustPropose(fsm.SetStatus{Row: mustRow(t, c, n).Row(), Status: false, Reason: "500"})
 		}
 		c.mustPropose(fsm.BackOff{Row: mustRow(t, c, 1).Row(), RetryAt: nowMillis() + 1, Failures: 3, Reason: "500"})
-		<-time.After(time.Hour) // every timeout expires
+		time.Sleep(time.Hour) // every timeout expires
 		if plan := planHealth(c.View(), nil, nowMillis(), 0); len(plan) != 0 {
 			t.Errorf("plan before any probe = %+v, want none", plan)
 		}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// BenchmarkDocker prints what a repair costs on the real engine: from the order to
-// the first answer, in ms. Run it with -benchtime 10x on a quiet machine.
+// BenchmarkDocker measures a restart on the real engine, from the request to the first response, in
+// ms. Run it with -benchtime 10x on an idle machine.
 func BenchmarkDocker(b *testing.B) {
 	if built.image == "" {
 		b.Skip("no Docker Engine here")
@@ -33,12 +33,12 @@ func BenchmarkDocker(b *testing.B) {
 		}
 	}
 	waitForResponse := func(c Container) {
-		for begun := time.Now(); ; {
+		for start := time.Now(); ; {
 			if _, err := httpGet(c.Addr, "/"); err == nil {
 				return
 			}
-			if time.Since(begun) > 10*time.Second {
-				b.Fatalf("%s does not answer", c.Name)
+			if time.Since(start) > 10*time.Second {
+				b.Fatalf("%s does not respond", c.Name)
 			}
 		}
 	}
@@ -55,34 +55,34 @@ func BenchmarkDocker(b *testing.B) {
 	b.Run("RunThenKill", func(b *testing.B) {
 		var started, responded, killed time.Duration
 		for i := range b.N {
-			begun := time.Now()
+			start := time.Now()
 			c, err := d.Run(ctx, spec(i))
 			must(err)
-			started += time.Since(begun)
+			started += time.Since(start)
 			waitForResponse(c)
-			responded += time.Since(begun)
-			begun = time.Now()
+			responded += time.Since(start)
+			start = time.Now()
 			must(d.Kill(ctx, c.ID))
-			killed += time.Since(begun)
+			killed += time.Since(start)
 		}
 		ms(b, started, "ms/run")
-		ms(b, responded, "ms/answer")
+		ms(b, responded, "ms/response")
 		ms(b, killed, "ms/kill")
 	})
-	// How a repair goes: the next container is created while the old one is killed.
+	// In a restart, the next container is created while the old one is being killed.
 	for _, early := range []bool{false, true} {
-		b.Run(fmt.Sprintf("Repair/heir=%v", early), func(b *testing.B) {
+		b.Run(fmt.Sprintf("Repair/StartWhenPortFree=%v", early), func(b *testing.B) {
 			var sum time.Duration
 			for i := range b.N {
 				old, next := run(2*i), spec(2*i+1)
-				begun := time.Now()
+				start := time.Now()
 				killed := make(chan error, 1)
 				go func() { killed <- d.Kill(ctx, old.ID) }()
-				next.Heir, next.Room = early, func() error { return <-killed }
+				next.StartWhenPortFree, next.WaitForSlot = early, func() error { return <-killed }
 				c, err := d.Run(ctx, next)
 				must(err)
 				waitForResponse(c)
-				sum += time.Since(begun)
+				sum += time.Since(start)
 				must(d.Kill(ctx, c.ID))
 			}
 			ms(b, sum, "ms/repair")

@@ -17,7 +17,7 @@ func testPortHeldByContainer(t *testing.T, b engineFixture) {
 	if _, err := b.Run(t.Context(), s); !errors.Is(err, ErrPortTaken) {
 		t.Fatalf("run on a container's port: %v; want ErrPortTaken", err)
 	}
-	b.wantRemoved(t, s.Name) // keeps no name
+	b.wantRemoved(t, s.Name) // the name is not left in use
 }
 
 func testPortHeldByProcess(t *testing.T, b engineFixture) {
@@ -55,27 +55,27 @@ func testNameHeldByForeignContainer(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	other := s
-	other.Labels = map[string]string{"orch.test": built.run, "case": "somebody else"}
+	other.Labels = map[string]string{"orch.test": built.run, "case": "foreign"}
 	other.HostPort = freePort(t)
 	if _, err := b.Run(t.Context(), other); !errors.Is(err, ErrNameTaken) {
-		t.Fatalf("run by a stranger's name: %v; want ErrNameTaken", err)
+		t.Fatalf("run with a foreign container's name: %v; want ErrNameTaken", err)
 	}
 	if b.state(t, c.ID) != "running" {
-		t.Fatal("the stranger does not run any more")
+		t.Fatal("the foreign container is no longer running")
 	}
 }
 
 func testInvalidSpecs(t *testing.T, b engineFixture) {
 	for what, change := range map[string]func(*Spec){
-		"no publish address":   func(s *Spec) { s.HostIP = "" },
-		"all addresses":        func(s *Spec) { s.HostIP = "0.0.0.0" },
-		"all addresses, v6":    func(s *Spec) { s.HostIP = "::" },
-		"all, mapped into v6":  func(s *Spec) { s.HostIP = "::ffff:0.0.0.0" },
-		"a name for addresses": func(s *Spec) { s.HostIP = "localhost" },
-		"not this machine's":   func(s *Spec) { s.HostIP = "192.0.2.1" },
-		"no port":              func(s *Spec) { s.HostPort = 0 },
-		"a path as its name":   func(s *Spec) { s.Name = "../" + s.Name },
-		"a relative volume":    func(s *Spec) { s.Mounts = []Mount{{Source: "here", Target: "/data"}} },
+		"no publish address":  func(s *Spec) { s.HostIP = "" },
+		"all addresses":       func(s *Spec) { s.HostIP = "0.0.0.0" },
+		"all addresses, v6":   func(s *Spec) { s.HostIP = "::" },
+		"all, mapped into v6": func(s *Spec) { s.HostIP = "::ffff:0.0.0.0" },
+		"a host name":         func(s *Spec) { s.HostIP = "localhost" },
+		"not a local address": func(s *Spec) { s.HostIP = "192.0.2.1" },
+		"no port":             func(s *Spec) { s.HostPort = 0 },
+		"a path as its name":  func(s *Spec) { s.Name = "../" + s.Name },
+		"a relative volume":   func(s *Spec) { s.Mounts = []Mount{{Source: "here", Target: "/data"}} },
 	} {
 		s := b.spec(t)
 		change(&s)
@@ -94,8 +94,8 @@ func testNotFound(t *testing.T, b engineFixture) {
 	if err := b.Ping(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	b.wantRemoved(t, "orch-engine-nobody")
-	if err := b.Logs(t.Context(), "orch-engine-nobody", Output{Follow: true}, io.Discard); !errors.Is(err, ErrNotFound) {
-		t.Fatalf("logs of nobody: %v; want ErrNotFound", err)
+	b.wantRemoved(t, "orch-engine-missing")
+	if err := b.Logs(t.Context(), "orch-engine-missing", Output{Follow: true}, io.Discard); !errors.Is(err, ErrNotFound) {
+		t.Fatalf("logs of a missing container: %v; want ErrNotFound", err)
 	}
 }

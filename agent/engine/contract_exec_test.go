@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
-	"time"
 
 	"orch/scripts/local"
 )
@@ -22,36 +22,36 @@ func testExecReturnsResult(t *testing.T, b engineFixture) {
 		}
 	}
 	if got, err := b.Exec(t.Context(), c.ID, []string{"/no/such/program"}); err != nil || got.Code == 0 || !strings.Contains(got.Output, "no such file") {
-		t.Errorf("a program that is not there: %+v, %v", got, err)
+		t.Errorf("missing program: got %+v, %v; want a failure that names the cause", got, err)
 	}
 	if _, err := b.Exec(t.Context(), "no-such-container", []string{b.programPath, "0"}); !errors.Is(err, ErrNotFound) {
-		t.Errorf("in no container: %v", err)
+		t.Errorf("missing container: err = %v, want ErrNotFound", err)
 	}
 }
 
-// testHungExecIsKilled: neither the command is left behind nor what it has begun.
+// testHungExecIsKilled checks that neither the command nor its child is left behind.
 func testHungExecIsKilled(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	waitForHello(t, s.addr(), s.Name)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	go func() {
-		defer cancel()
-		limit := time.Now().Add(10 * time.Second)
-		for len(execProcesses(s.Name)) < 2 && time.Now().Before(limit) {
-			<-time.After(5 * time.Millisecond)
-		}
-	}()
-	got, err := b.Exec(ctx, c.ID, []string{b.programPath, "hang"})
+	var got Ended
+	var err error
+	var execing sync.WaitGroup
+	execing.Go(func() { got, err = b.Exec(ctx, c.ID, []string{b.programPath, "hang"}) })
+	local.Until(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
+	cancel()
+	execing.Wait()
 	if err != nil || !got.Late || got.Code == 0 || !strings.HasPrefix(got.Output, "hang of "+s.Name) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Exec = %+v, %v; want it killed, with its output", got, err)
 	}
 	local.Until(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
 	waitForHello(t, s.addr(), s.Name)
 }
 
-// execProcesses are the processes with an argument in the environment of a container.
+// execProcesses returns the processes that have a container's environment and at least one
+// argument.
 func execProcesses(name string) (found []string) {
 	all, _ := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range all {
@@ -64,26 +64,26 @@ func execProcesses(name string) (found []string) {
 	return found
 }
 
-// testAttachStreamsInput hears its input and says how it ended.
+// testAttachStreamsInput checks that an attached command gets its input, returns its exit code, and
+// is killed on cancellation.
 func testAttachStreamsInput(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	var out, errs strings.Builder
 	code, err := b.Attach(t.Context(), c.ID, Session{Command: []string{b.programPath, "echo"}, In: strings.NewReader("good deeds"), Out: &out, Err: &errs})
-	if err != nil || code != 4 || out.String() != "good deeds" || errs.String() != "heard 10" {
+	if err != nil || code != 4 || out.String() != "good deeds" || errs.String() != "read 10" {
 		t.Errorf("code %d, %v: %q, %q", code, err, out.String(), errs.String())
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	go func() {
-		defer cancel()
-		limit := time.Now().Add(10 * time.Second)
-		for len(execProcesses(s.Name)) < 2 && time.Now().Before(limit) {
-			<-time.After(5 * time.Millisecond)
-		}
-	}()
-	if code, err := b.Attach(ctx, c.ID, Session{Command: []string{b.programPath, "hang"}, Out: &out, Err: &errs}); code == 0 {
-		t.Errorf("one that nobody waits for ends with %d, %v", code, err)
+	var execing sync.WaitGroup
+	execing.Go(func() {
+		code, err = b.Attach(ctx, c.ID, Session{Command: []string{b.programPath, "hang"}, Out: &out, Err: &errs})
+	})
+	local.Until(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
+	cancel()
+	if execing.Wait(); code == 0 {
+		t.Errorf("canceled Attach = %d, %v; want a nonzero exit code", code, err)
 	}
 	local.Until(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
 }

@@ -11,7 +11,7 @@ func testPauseAndResume(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	waitForHello(t, s.addr(), s.Name)
-	for range 2 { // frozen already is success
+	for range 2 { // pausing twice succeeds
 		if err := b.Pause(t.Context(), c.ID); err != nil {
 			t.Fatal(err)
 		}
@@ -28,7 +28,7 @@ func testPauseAndResume(t *testing.T, b engineFixture) {
 
 func testCrashLeavesContainer(t *testing.T, b engineFixture) {
 	c := b.run(t, b.spec(t))
-	for range 2 { // ended already is success
+	for range 2 { // crashing twice succeeds
 		if err := b.Crash(t.Context(), c.ID); err != nil {
 			t.Fatal(err)
 		}
@@ -39,6 +39,6 @@ func testCrashLeavesContainer(t *testing.T, b engineFixture) {
 	}
 	b.kill(t, c.ID)
 	if err := errors.Join(b.Pause(t.Context(), c.ID), b.Resume(t.Context(), c.ID), b.Crash(t.Context(), c.ID)); !errors.Is(err, ErrNotFound) {
-		t.Fatalf("of one that is gone: %v", err)
+		t.Fatalf("removed container: err = %v, want ErrNotFound", err)
 	}
 }

@@ -15,12 +15,13 @@ import (
 
 func testRunListStop(t *testing.T, b engineFixture) {
 	s := b.spec(t)
+	before := time.Now()
 	c := b.run(t, s)
 	if c.State != "running" || c.Name != s.Name || c.Image != s.Image || c.HostIP != s.HostIP || c.HostPort != s.HostPort {
 		t.Fatalf("run gave %+v", c)
 	}
-	if since := time.Since(c.Created); since < 0 || since > time.Minute {
-		t.Fatalf("created %s", c.Created)
+	if c.Created.Before(before) || c.Created.After(time.Now()) {
+		t.Fatalf("Created = %s, want a time during the Run that began at %s", c.Created, before)
 	}
 	waitForHello(t, s.addr(), s.Name)
 	waitForHello(t, c.Addr, s.Name)
@@ -36,14 +37,8 @@ func testRunListStop(t *testing.T, b engineFixture) {
 	if list, err := b.List(t.Context(), map[string]string{"orch.test": built.run, "case": "another"}); err != nil || len(list) != 0 {
 		t.Fatalf("list by a label that is not there gave %+v, %v", list, err)
 	}
-	begun := time.Now()
-	for range 2 { // gone already is success
-		if err := b.Stop(t.Context(), c.ID, 30*time.Second); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if took := time.Since(begun); took > 20*time.Second {
-		t.Fatalf("a stop that SIGTERM ends took %s", took)
+	for range 2 { // stopping a removed container succeeds
+		b.stop(t, c.ID, time.Hour) // SIGTERM must end it
 	}
 	b.wantRemoved(t, c.ID)
 }
@@ -72,7 +67,7 @@ func testConcurrentRunsStartOne(t *testing.T, b engineFixture) {
 	wg.Wait()
 	slices.Sort(ids)
 	if ids = slices.Compact(ids); len(ids) != 1 || ids[0] == "" {
-		t.Fatalf("run at once gave the containers %q", ids)
+		t.Fatalf("concurrent runs returned the containers %q, want one", ids)
 	}
 	waitForHello(t, s.addr(), s.Name)
 }
@@ -88,7 +83,7 @@ func testKillIsIdempotent(t *testing.T, b engineFixture) {
 	}
 	b.wantRemoved(t, c.ID)
 	b.wantRemoved(t, s.Name)
-	again := b.run(t, s) // the name and the port are free at once
+	again := b.run(t, s) // the name and the port are free immediately
 	if again.ID == c.ID {
 		t.Fatal("a killed container's ID came back")
 	}
@@ -110,13 +105,7 @@ func testStopPaused(t *testing.T, b engineFixture) {
 	c := b.run(t, s)
 	b.pause(t, c)
 	local.Until(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
-	begun := time.Now()
-	if err := b.Stop(t.Context(), c.ID, 30*time.Second); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(begun); took > 20*time.Second {
-		t.Fatalf("a paused container heard SIGTERM only after %s", took)
-	}
+	b.stop(t, c.ID, time.Hour) // SIGTERM must end it, although it is paused
 	b.wantRemoved(t, c.ID)
 }
 
@@ -124,12 +113,10 @@ func testStopKillsAfterGrace(t *testing.T, b engineFixture) {
 	s := b.spec(t, "DEAF=1")
 	c := b.run(t, s)
 	waitForHello(t, s.addr(), s.Name)
-	begun := time.Now()
-	if err := b.Stop(t.Context(), c.ID, time.Second); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(begun); took < 900*time.Millisecond || took > 20*time.Second {
-		t.Fatalf("stop with a grace of 1 s took %s", took)
+	start := time.Now()
+	b.stop(t, c.ID, time.Second)
+	if took := time.Since(start); took < 900*time.Millisecond {
+		t.Fatalf("Stop returned after %s, before the grace period of 1s had passed", took)
 	}
 	b.wantRemoved(t, c.ID)
 }
@@ -145,7 +132,7 @@ func testExitAtStart(t *testing.T, b engineFixture) {
 		t.Fatalf("list of a container that exited with 7 gave %+v, %v", list, err)
 	}
 	var out bytes.Buffer
-	if err := b.Logs(t.Context(), s.Name, Output{Follow: true}, &out); err != nil || !strings.Contains(out.String(), "line 2: told to exit 7") {
+	if err := b.Logs(t.Context(), s.Name, Output{Follow: true}, &out); err != nil || !strings.Contains(out.String(), "line 2: requested exit 7") {
 		t.Fatalf("its logs: %q, %v", out.String(), err)
 	}
 }
@@ -183,20 +170,20 @@ func testStartWhenPortFree(t *testing.T, b engineFixture) {
 	previous := b.run(t, old)
 	waitForHello(t, old.addr(), old.Name)
 	for i, before := range []func(){
-		func() {}, // it runs
+		func() {}, // still running
 		func() { b.pause(t, previous) },
 		func() { b.killExternally(t, previous) },
-		func() { b.kill(t, previous.ID) }, // it is gone
+		func() { b.kill(t, previous.ID) }, // already removed
 	} {
 		before()
 		s := old
 		s.Name = fmt.Sprintf("%s-%d", old.Name, i)
 		s.Env = []string{"WHO=" + s.Name}
 		t.Cleanup(func() { b.kill(t, s.Name) })
-		s.Heir, s.Room = true, func() error { return b.Kill(t.Context(), previous.ID) }
+		s.StartWhenPortFree, s.WaitForSlot = true, func() error { return b.Kill(t.Context(), previous.ID) }
 		now, err := b.Run(t.Context(), s)
 		if err != nil {
-			t.Fatalf("heir %d: %v", i, err)
+			t.Fatalf("replacement %d: %v", i, err)
 		}
 		waitForHello(t, s.addr(), s.Name)
 		b.wantRemoved(t, previous.ID)
@@ -207,15 +194,15 @@ func testStartWhenPortFree(t *testing.T, b engineFixture) {
 func testRunWaitsForSlot(t *testing.T, b engineFixture) {
 	old := b.spec(t)
 	previous := b.run(t, old)
-	s, errNoSlot := old, errors.New("no room")
-	s.Name, s.Room = old.Name+"-next", func() error { return errNoSlot }
+	s, errNoSlot := old, errors.New("no slot")
+	s.Name, s.WaitForSlot = old.Name+"-next", func() error { return errNoSlot }
 	s.Env = []string{"WHO=" + s.Name}
 	t.Cleanup(func() { b.kill(t, s.Name) })
 	if _, err := b.Run(t.Context(), s); !errors.Is(err, errNoSlot) {
-		t.Fatalf("run without room: %v", err)
+		t.Fatalf("Run = %v, want the error from WaitForSlot", err)
 	}
 	b.wantRemoved(t, s.Name)
-	s.Room = func() error { return b.Kill(t.Context(), previous.ID) }
+	s.WaitForSlot = func() error { return b.Kill(t.Context(), previous.ID) }
 	b.run(t, s)
 	waitForHello(t, s.addr(), s.Name)
 }

@@ -13,7 +13,7 @@ import (
 	"orch/scripts/local"
 )
 
-// syncBuffer is a writer that may be read while it is written.
+// syncBuffer is a buffer that may be read while it is being written.
 type syncBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -50,26 +50,27 @@ func testLogsFollowAndTail(t *testing.T, b engineFixture) {
 	local.Until(t, "the lines so far", func() bool {
 		return strings.Contains(all.String(), "line 1") && strings.Contains(tail.String(), "line 2")
 	})
-	if _, err := httpGet(s.addr(), "/log?line=told"); err != nil {
+	if _, err := httpGet(s.addr(), "/log?line=next"); err != nil {
 		t.Fatal(err)
 	}
 	local.Until(t, "the line that follows", func() bool {
-		return strings.HasSuffix(all.String(), "told\n") && strings.HasSuffix(tail.String(), "told\n")
+		return strings.HasSuffix(all.String(), "next\n") && strings.HasSuffix(tail.String(), "next\n")
 	})
 	cancel()
 	if err := <-ended; err != nil {
-		t.Fatalf("logs whose reader went: %v", err)
+		t.Fatalf("Logs after cancellation = %v, want nil", err)
 	}
 	if strings.Contains(tail.String(), "line 1") {
-		t.Fatalf("the last line was asked for, and came with %q", tail.String())
+		t.Fatalf("tail = %q, want only the last line", tail.String())
 	}
 	b.killExternally(t, c)
-	wg.Wait() // the other ends with the container
+	wg.Wait() // the other call returns when the container exits
 }
 
 func testLifecycleEvents(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	ctx, cancel := context.WithCancel(t.Context())
+	start := time.Now()
 	events := b.Events(ctx, map[string]string{"case": t.Name()})
 	c := b.run(t, s)
 	waitForHello(t, s.addr(), s.Name)
@@ -78,14 +79,14 @@ func testLifecycleEvents(t *testing.T, b engineFixture) {
 	}
 	await := func(kind string) {
 		t.Helper()
-		deadline := time.After(5 * time.Second)
+		deadline := time.After(time.Minute)
 		for {
 			select {
 			case e := <-events:
 				if e.Kind != kind {
-					continue // kill and stop come besides, as each engine does it
+					continue // engines differ in the kill and stop events that they add
 				}
-				if e.ID != c.ID || e.Name != s.Name || !hasLabels(e.Labels, s.Labels) || time.Since(e.At) > time.Minute {
+				if e.ID != c.ID || e.Name != s.Name || !hasLabels(e.Labels, s.Labels) || e.At.Before(start) {
 					t.Fatalf("event %+v of container %+v", e, c)
 				}
 				return

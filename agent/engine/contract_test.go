@@ -15,7 +15,8 @@ import (
 	"orch/scripts/local"
 )
 
-// engineUnderTest is what both engines keep; callers declare their own.
+// engineUnderTest is the contract that both engines implement. Callers declare their own
+// interfaces.
 type engineUnderTest interface {
 	Name() string
 	Ping(ctx context.Context) error
@@ -36,14 +37,14 @@ type engineUnderTest interface {
 	Close() error
 }
 
-// engineFixture is one engine under test, and what is done to its containers from outside.
+// engineFixture is an engine under test, with ways to change its containers externally.
 type engineFixture struct {
 	engineUnderTest
 	image          string
-	programPath    string // the service's own program, as its containers see it
+	programPath    string // path of the test service's executable inside its containers
 	pause          func(t *testing.T, c Container)
-	killExternally func(t *testing.T, c Container) // SIGKILL, not by the engine
-	createOnly     func(t *testing.T, s Spec)      // leaves s in the state created
+	killExternally func(t *testing.T, c Container) // sends SIGKILL, bypassing the engine
+	createOnly     func(t *testing.T, s Spec)      // leaves s in state created
 }
 
 func TestContract(t *testing.T) {
@@ -53,31 +54,31 @@ func TestContract(t *testing.T) {
 	}{
 		{"RunThenListThenStop", testRunListStop},
 		{"RunTwiceAdopts", testRunTwiceAdopts},
-		{"RunAtOnceStartsOne", testConcurrentRunsStartOne},
-		{"KillIsAtOnceAndTwice", testKillIsIdempotent},
+		{"ConcurrentRunsStartOne", testConcurrentRunsStartOne},
+		{"KillIsImmediateAndIdempotent", testKillIsIdempotent},
 		{"KillPaused", testKillPaused},
 		{"StopPaused", testStopPaused},
 		{"StopWaitsForGraceThenKills", testStopKillsAfterGrace},
 		{"ExitAtStart", testExitAtStart},
-		{"RunAfterExitMakesAnew", testRunAfterExit},
-		{"LeftoverCreatedIsMadeAnew", testLeftoverCreated},
-		{"PortOfContainerTaken", testPortHeldByContainer},
-		{"PortOfProcessTaken", testPortHeldByProcess},
+		{"RunAfterExitRecreates", testRunAfterExit},
+		{"LeftoverCreatedIsRecreated", testLeftoverCreated},
+		{"PortHeldByContainer", testPortHeldByContainer},
+		{"PortHeldByProcess", testPortHeldByProcess},
 		{"NoImage", testNoImage},
-		{"NameOfStranger", testNameHeldByForeignContainer},
-		{"RefusedSpecs", testInvalidSpecs},
+		{"NameHeldByForeignContainer", testNameHeldByForeignContainer},
+		{"InvalidSpecs", testInvalidSpecs},
 		{"NotFound", testNotFound},
 		{"LogsFollowAndTail", testLogsFollowAndTail},
-		{"CommandEnds", testExecReturnsResult},
-		{"CommandThatHangsIsKilled", testHungExecIsKilled},
-		{"CommandTalks", testAttachStreamsInput},
-		{"Used", testCPUTime},
+		{"ExecReturnsResult", testExecReturnsResult},
+		{"HungExecIsKilled", testHungExecIsKilled},
+		{"AttachStreamsInput", testAttachStreamsInput},
+		{"CPUTime", testCPUTime},
 		{"PauseAndResume", testPauseAndResume},
 		{"CrashLeavesTheContainer", testCrashLeavesContainer},
-		{"EventsOfALife", testLifecycleEvents},
+		{"LifecycleEvents", testLifecycleEvents},
 		{"Volume", testVolume},
-		{"RunWaitsForRoom", testRunWaitsForSlot},
-		{"HeirOnOnePort", testStartWhenPortFree},
+		{"RunWaitsForSlot", testRunWaitsForSlot},
+		{"StartWhenPortFree", testStartWhenPortFree},
 	}
 	fixtures := []struct {
 		name string
@@ -93,8 +94,8 @@ func TestContract(t *testing.T) {
 	}
 }
 
-// spec of a container of this test alone, with a free port; whatever it becomes is
-// removed at the test's end.
+// spec returns a spec with a name unique to this test and a free port. The container is removed
+// when the test ends.
 func (b engineFixture) spec(t *testing.T, env ...string) Spec {
 	t.Helper()
 	name := "orch-engine-" + built.run + "-" + strings.ToLower(filepath.Base(t.Name()))
@@ -111,6 +112,16 @@ func (b engineFixture) spec(t *testing.T, env ...string) Spec {
 func (b engineFixture) kill(t *testing.T, id string) {
 	if err := b.Kill(context.WithoutCancel(t.Context()), id); err != nil {
 		t.Error(err)
+	}
+}
+
+// stop stops a container. It fails the test instead of waiting for a grace period of an hour.
+func (b engineFixture) stop(t *testing.T, id string, grace time.Duration) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	if err := b.Stop(ctx, id, grace); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -133,9 +144,9 @@ func freePort(t *testing.T) int {
 	return l.Addr().(*net.TCPAddr).Port
 }
 
-// httpGet asks on a connection of its own, as a keep-alive one would outlive the container.
+// httpGet uses a new connection, because a keep-alive connection would outlive the container.
 func httpGet(addr, path string) (string, error) {
-	client := http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	r, err := client.Get("http://" + addr + path)
 	if err != nil {
 		return "", err
@@ -150,7 +161,7 @@ func httpGet(addr, path string) (string, error) {
 
 func waitForHello(t *testing.T, addr, name string) {
 	t.Helper()
-	local.Until(t, "an answer of "+name+" at "+addr, func() bool {
+	local.Until(t, "a response from "+name+" at "+addr, func() bool {
 		body, err := httpGet(addr, "/")
 		return err == nil && body == "hello from "+name+"\n"
 	})

@@ -7,7 +7,7 @@ import (
 	"orch/scripts/local"
 )
 
-// testCPUTime grows with what a container does.
+// testCPUTime checks that the CPU time grows while a container works.
 func testCPUTime(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
@@ -16,12 +16,12 @@ func testCPUTime(t *testing.T, b engineFixture) {
 	if err != nil || first < 0 || first > time.Minute {
 		t.Fatalf("%s at the start, %v", first, err)
 	}
-	local.Until(t, "a tenth of a second of a processor", func() bool {
+	local.Until(t, "0.1s of CPU time", func() bool {
 		_, err := httpGet(s.addr(), "/work")
 		now, uerr := b.Used(t.Context(), c.ID)
 		return err == nil && uerr == nil && now >= first+100*time.Millisecond
 	})
 	if _, err := b.Used(t.Context(), "no-such-container"); err == nil {
-		t.Error("one that is not there uses something")
+		t.Error("got a CPU time for a missing container, want an error")
 	}
 }

@@ -74,7 +74,7 @@ func TestFailedUnpackIsAnError(t *testing.T) {
 	// Docker 28 responds with status 200 and these lines.
 	lines := `{"stream":"Loaded image: test:1\n"}{"stream":"Error unpacking image test:1: no space left on device\n"}`
 	if err := readProgress(strings.NewReader(lines), func(int64, int64) {}); err == nil || !strings.Contains(err.Error(), "no space left") {
-		t.Errorf("follow = %v, want the engine's message", err)
+		t.Errorf("readProgress = %v, want the engine's message", err)
 	}
 	d, _ := dockerOfKind(t, local.ContainerdStore)
 	if err := d.Load(t.Context(), imageArchive(t, tar.Header{Name: "link", Typeflag: tar.TypeLink, Linkname: "missing"})); err == nil {

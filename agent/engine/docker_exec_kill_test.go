@@ -83,7 +83,7 @@ func TestInterruptedInputIsNotSeenAsEOF(t *testing.T) {
 	for name, attach := range map[string]func(context.Context, Session) (int, error){
 		"exec": func(ctx context.Context, session Session) (int, error) { return d.Attach(ctx, c.ID, session) },
 		"run": func(ctx context.Context, session Session) (int, error) {
-			once.Talks = &session
+			once.Attach = &session
 			return d.RunOnce(ctx, once)
 		},
 	} {
@@ -108,7 +108,7 @@ func TestInterruptedInputIsNotSeenAsEOF(t *testing.T) {
 			feed.Close()
 			local.Until(t, "the end of the command", func() bool { return processesIn(t, d, c.ID) == "(docker-init) (served)" })
 			if os.Remove(filepath.Join(shared, "complete")) == nil {
-				t.Errorf("%s, %s: the command took the part for the whole", name, fault)
+				t.Errorf("%s, %s: the command treated partial input as complete", name, fault)
 			}
 			mustAll(t, os.Remove(filepath.Join(shared, "part")))
 		}

@@ -31,7 +31,7 @@ func TestSELinuxBinds(t *testing.T) {
 
 	// The volume moves away between the creation of a container and its start.
 	mustAll(t, b.Kill(t.Context(), c.ID))
-	s.Room = func() error { return os.Rename(b.path(), b.path()+"-moved") }
+	s.WaitForSlot = func() error { return os.Rename(b.path(), b.path()+"-moved") }
 	if _, err := b.Run(t.Context(), s); err == nil || !isMissing(b.path()) {
 		t.Errorf("without its volume: error %v, directory missing: %t; want an error and no new directory", err, isMissing(b.path()))
 	}

@@ -28,7 +28,7 @@ func TestContainerOptions(t *testing.T) {
 		t.Errorf("in a service's container: %q, %v; want %q", got.Output, err, want)
 	}
 	var out strings.Builder
-	s.Name, s.Unpublished, s.Entrypoint, s.Talks = s.Name+"-once", true, probe, &Session{Out: &out, Err: &out}
+	s.Name, s.Unpublished, s.Entrypoint, s.Attach = s.Name+"-once", true, probe, &Session{Out: &out, Err: &out}
 	if _, err := d.RunOnce(t.Context(), s); err != nil || out.String() != want+"\n" {
 		t.Errorf("in a one-off container: %q, %v; want %q", &out, err, want)
 	}
@@ -67,8 +67,8 @@ func TestDefaultInitYieldsToTheImagesOwn(t *testing.T) {
 	}
 }
 
-// withoutDockerInit is a client of the real engine behind a proxy that answers the start of a
-// container with an init process as a dockerd without docker-init does.
+// withoutDockerInit returns a client for the real engine behind a proxy. The proxy fails the start
+// of a container with an init process, as a dockerd without docker-init does.
 func withoutDockerInit(t *testing.T, real *Docker) *Docker {
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", "docker" },
@@ -105,7 +105,7 @@ func TestEngineWithoutDockerInit(t *testing.T) {
 	if c, err := d.Run(t.Context(), s); err != nil || c.State != stateRunning {
 		t.Errorf("with the default: state %q, %v; want it to run", c.State, err)
 	}
-	s.Name, s.Unpublished, s.Command, s.Talks = s.Name+"-once", true, []string{"3"}, &Session{Out: io.Discard, Err: io.Discard}
+	s.Name, s.Unpublished, s.Command, s.Attach = s.Name+"-once", true, []string{"3"}, &Session{Out: io.Discard, Err: io.Discard}
 	if code, err := d.RunOnce(t.Context(), s); err != nil || code != 3 {
 		t.Errorf("a one-off container with the default: exit code %d, %v; want 3", code, err)
 	}
@@ -144,13 +144,14 @@ func TestFilesAndVolumesGoToTheUser(t *testing.T) {
 		wantOwner(t, volume, tc.volume)
 	}
 	s := b.rowSpec(t, "unknown", "")
-	s.User = "nobody-here"
-	if _, err := b.Run(t.Context(), s); err == nil || !strings.Contains(err.Error(), "name a user") {
+	s.User = "no-such-user"
+	if _, err := b.Run(t.Context(), s); err == nil || !strings.Contains(err.Error(), "use a user that exists") {
 		t.Errorf("with a user that the image lacks: %v, want advice", err)
 	}
 }
 
-// A user by name gets a new volume as a numeric one does, also if another user has its path in the image.
+// A named user owns a new volume just as a numeric one does, even if another user owns its path in
+// the image.
 func TestNamedUserOwnsACopiedVolume(t *testing.T) {
 	b := newVolumeFixture(t)
 	s := b.rowSpec(t, "1", "/etc")

@@ -14,19 +14,19 @@ import (
 	"orch/scripts/local"
 )
 
-// runWithReplacement runs a container, and returns it with the spec of its heir.
+// runWithReplacement runs a container, and returns it with the spec of its replacement.
 func runWithReplacement(t *testing.T, b engineFixture) (Container, Spec) {
 	t.Helper()
 	s := b.spec(t)
 	old := b.run(t, s)
 	waitForHello(t, s.addr(), s.Name)
-	s.Name, s.Heir = s.Name+"-next", true
+	s.Name, s.StartWhenPortFree = s.Name+"-next", true
 	s.Env = []string{"WHO=" + s.Name}
 	t.Cleanup(func() { b.kill(t, s.Name) })
 	return old, s
 }
 
-// waitForStartAttempt waits until the engine has started a container, or has said why not.
+// waitForStartAttempt waits until the engine has started a container or recorded why it could not.
 func waitForStartAttempt(ctx context.Context, b engineFixture, name string) (Container, error) {
 	for tick := time.Tick(10 * time.Millisecond); ; <-tick {
 		if c, err := b.Inspect(ctx, name); err != nil || c.State == stateRunning || c.Reason != "" {
@@ -35,18 +35,18 @@ func waitForStartAttempt(ctx context.Context, b engineFixture, name string) (Con
 	}
 }
 
-// TestReplacementStartsWhenPortIsFree, and does not wait for the rest of the room.
+// The replacement does not wait for WaitForSlot to return.
 func TestReplacementStartsWhenPortIsFree(t *testing.T) {
 	t.Parallel()
 	b := dockerFixture(t)
 	old, s := runWithReplacement(t, b)
-	s.Room = func() error {
+	s.WaitForSlot = func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), changeTimeout)
 		defer cancel()
 		for polls, tick := 0, time.Tick(portPollInterval); polls < 20; polls++ {
 			<-tick
 			if c, err := b.Inspect(ctx, s.Name); err != nil || c.State != stateCreated || c.Reason != "" {
-				return fmt.Errorf("while its port is taken it is %+v, %v", c, err)
+				return fmt.Errorf("replacement = %+v, %v while its port is in use; want it only created", c, err)
 			}
 		}
 		if err := b.Kill(ctx, old.ID); err != nil {
@@ -59,14 +59,14 @@ func TestReplacementStartsWhenPortIsFree(t *testing.T) {
 	waitForHello(t, s.addr(), s.Name)
 }
 
-// TestReplacementNeverOverlapsOldContainer, even where nobody listens on the port of that.
+// This holds even if nothing listens on the old container's port.
 func TestReplacementNeverOverlapsOldContainer(t *testing.T) {
 	t.Parallel()
 	b := dockerFixture(t)
 	old, s := runWithReplacement(t, b)
 	killProxy(t, s)
 	var early Container
-	s.Room = func() (err error) {
+	s.WaitForSlot = func() (err error) {
 		ctx, cancel := context.WithTimeout(t.Context(), changeTimeout)
 		defer cancel()
 		if early, err = waitForStartAttempt(ctx, b, s.Name); err != nil {
@@ -75,12 +75,12 @@ func TestReplacementNeverOverlapsOldContainer(t *testing.T) {
 		return b.Kill(ctx, old.ID)
 	}
 	if now := b.run(t, s); early.State != stateCreated || now.ID == early.ID {
-		t.Errorf("beside the one before it was %+v, and now it is %+v", early, now)
+		t.Errorf("replacement was %+v while the old container ran and is now %+v, want it unstarted and then recreated", early, now)
 	}
 	waitForHello(t, s.addr(), s.Name)
 }
 
-// killProxy ends the process by which Docker listens on the port of a spec.
+// killProxy kills the docker-proxy process that listens on a spec's port.
 func killProxy(t *testing.T, s Spec) {
 	t.Helper()
 	all, _ := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -90,9 +90,9 @@ func killProxy(t *testing.T, s Spec) {
 			continue
 		}
 		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil && syscall.Kill(pid, syscall.SIGKILL) == nil {
-			local.Until(t, "nobody listens", func() bool { return portIsFree(s.HostIP, s.HostPort) })
+			local.Until(t, "the port to be free", func() bool { return portIsFree(s.HostIP, s.HostPort) })
 			return
 		}
 	}
-	t.Skip("takes root, and an engine with docker-proxy")
+	t.Skip("needs root and an engine with docker-proxy")
 }

@@ -20,32 +20,32 @@ func TestSpareIsUsedOnlyForIdenticalSpec(t *testing.T) {
 		}
 		return c.ID
 	}
-	t.Run("is started under its true name", func(t *testing.T) {
+	t.Run("is started under its final name", func(t *testing.T) {
 		s := b.spec(t)
 		former := spare(t, newDockerT(t), s)
 		id := spare(t, d, s)
 		b.wantRemoved(t, former)
-		s.Room, s.Heir = func() error { return nil }, true
+		s.WaitForSlot, s.StartWhenPortFree = func() error { return nil }, true
 		if c := b.run(t, s); c.ID != id || c.Name != s.Name {
 			t.Errorf("%+v runs, and the spare was %s", c, id)
 		}
 		b.kill(t, s.Name+"-spare")
 		waitForHello(t, s.addr(), s.Name)
 	})
-	t.Run("is not taken for another spec", func(t *testing.T) {
+	t.Run("is not used for another spec", func(t *testing.T) {
 		s := b.spec(t)
 		spare(t, d, s)
 		s.Env = []string{"WHO=another"}
 		b.run(t, s)
 		waitForHello(t, s.addr(), "another")
 	})
-	t.Run("is not missed", func(t *testing.T) {
+	t.Run("may be removed externally", func(t *testing.T) {
 		s := b.spec(t)
 		dockerCLI(t, "rm", spare(t, d, s))
 		b.run(t, s)
 		waitForHello(t, s.addr(), s.Name)
 	})
 	if len(d.spares.byName) > 0 {
-		t.Errorf("spares that are gone are remembered: %v", d.spares.byName)
+		t.Errorf("removed spares are still tracked: %v", d.spares.byName)
 	}
 }

@@ -7,8 +7,8 @@ import (
 
 func TestStartErrorsOfTheSpecHaveAShortReason(t *testing.T) {
 	for text, want := range map[string]string{
-		"Error response from daemon: unable to find user web: no matching entries in passwd file": "the image has no user web; name a user that it has, or a numeric ID",
-		"Error response from daemon: unable to find group db: no matching entries in group file":  "the image has no group db; name a group that it has, or a numeric ID",
+		"Error response from daemon: unable to find user web: no matching entries in passwd file": "the image has no user web; use a user that exists in the image, or a numeric ID",
+		"Error response from daemon: unable to find group db: no matching entries in group file":  "the image has no group db; use a group that exists in the image, or a numeric ID",
 		"error setting rlimits for ready process: error setting rlimit type 7: not permitted":     "ulimits: a limit is higher than this node allows",
 	} {
 		cause := errors.New(text)

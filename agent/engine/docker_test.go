@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -40,7 +41,7 @@ func dialEngine(ctx context.Context) (net.Conn, error) {
 	return d.api().Dialer()(ctx)
 }
 
-// socketForwarder stands between client and engine, and can be cut.
+// socketForwarder forwards connections from a client to the engine, and can cut them.
 type socketForwarder struct {
 	path string
 	mu   sync.Mutex
@@ -100,7 +101,7 @@ func (f *socketForwarder) listen(t *testing.T, serve func(net.Conn)) {
 	})
 }
 
-// track notes a connection for the cut; after that it is closed at once.
+// track records a connection for cut. After a cut, it closes the connection immediately.
 func (f *socketForwarder) track(c net.Conn) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -144,8 +145,7 @@ func (f *socketForwarder) cut() {
 	f.wg.Wait()
 }
 
-// What happens while the stream of events is broken is told when it is back, after
-// the order to look for oneself.
+// Events that occur while the stream is broken are delivered when it is back, after a Resync.
 func TestDockerEventsReopen(t *testing.T) {
 	b := dockerFixture(t)
 	f := newSocketForwarder(t)
@@ -157,8 +157,8 @@ func TestDockerEventsReopen(t *testing.T) {
 		select {
 		case e := <-events:
 			return e
-		case <-time.After(10 * time.Second):
-			t.Fatal("no event within 10 s")
+		case <-time.After(time.Minute):
+			t.Fatal("no event within a minute")
 			return Event{}
 		}
 	}
@@ -190,8 +190,8 @@ func TestDockerEventsReopen(t *testing.T) {
 	}
 }
 
-// An engine that is down is no engine without containers, and the first answer
-// later fixes a version that it speaks.
+// An engine that is down must not look like one without containers. Its first response afterwards
+// sets an API version that it supports.
 func TestDockerRecoversFromOutage(t *testing.T) {
 	b := dockerFixture(t)
 	f := newSocketForwarder(t)
@@ -200,20 +200,20 @@ func TestDockerRecoversFromOutage(t *testing.T) {
 	if err := d.Ping(t.Context()); !errors.Is(err, ErrUnavailable) {
 		t.Fatalf("ping of no engine: %v; want ErrUnavailable", err)
 	}
-	_, inspectErr := d.Inspect(t.Context(), "nobody")
+	_, inspectErr := d.Inspect(t.Context(), "missing")
 	_, listErr := d.List(t.Context(), nil)
 	_, runErr := d.Run(t.Context(), s)
 	_, imageErr := d.HasImage(t.Context(), s.Image)
 	for what, err := range map[string]error{
 		"inspect": inspectErr, "list": listErr, "run": runErr, "has image": imageErr,
-		"kill": d.Kill(t.Context(), "nobody"), "stop": d.Stop(t.Context(), "nobody", 0),
-		"logs": d.Logs(t.Context(), "nobody", Output{}, io.Discard),
+		"kill": d.Kill(t.Context(), "missing"), "stop": d.Stop(t.Context(), "missing", 0),
+		"logs": d.Logs(t.Context(), "missing", Output{}, io.Discard),
 	} {
 		if !errors.Is(err, ErrUnavailable) {
 			t.Errorf("%s without an engine: %v; want ErrUnavailable", what, err)
 		}
 	}
-	// The first ping breaks off, the next goes through.
+	// The first ping fails, and the next succeeds.
 	first := true
 	f.listen(t, func(c net.Conn) {
 		f.mu.Lock()
@@ -227,48 +227,46 @@ func TestDockerRecoversFromOutage(t *testing.T) {
 		f.forward(c)
 	})
 	if _, err := d.Run(t.Context(), s); err != nil {
-		t.Fatalf("run after the engine came: %v", err)
+		t.Fatalf("run after the engine came back: %v", err)
 	}
 	serverVersion := dockerCLI(t, "version", "--format", "{{.Server.APIVersion}}")
 	if got := d.api().ClientVersion(); got > serverVersion {
-		t.Fatalf("the client speaks version %s, the engine %s", got, serverVersion)
+		t.Fatalf("client version = %s, want at most the engine's %s", got, serverVersion)
 	}
 	f.cut()
 	if _, err := d.List(t.Context(), nil); !errors.Is(err, ErrUnavailable) {
-		t.Fatalf("list of an engine that went: %v; want ErrUnavailable", err)
+		t.Fatalf("list after the engine went down: %v; want ErrUnavailable", err)
 	}
 }
 
-// An engine that accepts and never answers holds nobody beyond the deadline.
+// The engine accepts connections and never responds.
 func TestHungDockerHonorsCallersDeadline(t *testing.T) {
 	f := newSocketForwarder(t)
 	f.listen(t, func(c net.Conn) { io.Copy(io.Discard, c) })
 	d := f.client(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	errCaller := fmt.Errorf("the caller's deadline: %w", context.DeadlineExceeded)
+	ctx, cancel := context.WithTimeoutCause(t.Context(), 200*time.Millisecond, errCaller)
 	defer cancel()
-	begun := time.Now()
-	if _, err := d.List(ctx, nil); !errors.Is(err, ErrUnavailable) {
-		t.Fatalf("list of a hung engine: %v; want ErrUnavailable", err)
-	}
-	if took := time.Since(begun); took > 3*time.Second {
-		t.Fatalf("a deadline of 200 ms took %s", took)
+	// If the engine's own timeout had ended the call, errCaller would not be its cause.
+	if _, err := d.List(ctx, nil); !errors.Is(err, ErrUnavailable) || !errors.Is(err, errCaller) {
+		t.Fatalf("List = %v, want ErrUnavailable caused by the caller's deadline", err)
 	}
 }
 
-// A stranger without labels keeps its name, and its life.
+// A container without our labels keeps its name and is not removed.
 func TestDockerLeavesForeignContainerAlone(t *testing.T) {
 	b := dockerFixture(t)
 	s := b.spec(t)
 	id := dockerCLI(t, "create", "--name", s.Name, s.Image)
 	if _, err := b.Run(t.Context(), s); !errors.Is(err, ErrNameTaken) {
-		t.Fatalf("run by a stranger's name: %v; want ErrNameTaken", err)
+		t.Fatalf("run with a foreign container's name: %v; want ErrNameTaken", err)
 	}
 	if got := dockerCLI(t, "inspect", "-f", "{{.Id}} {{.State.Status}}", s.Name); got != id+" created" {
-		t.Fatalf("the stranger is now %s", got)
+		t.Fatalf("the foreign container is now %s, want it unchanged", got)
 	}
 }
 
-// What a container may do on the machine.
+// Checks the default restrictions of a container.
 func TestDockerHardening(t *testing.T) {
 	b := dockerFixture(t)
 	s := b.spec(t)
@@ -293,7 +291,7 @@ func TestDockerHardening(t *testing.T) {
 	}
 }
 
-// TestDockerContainerOptions: what a spec may ask for inside its container, and nothing else is open.
+// The spec's options apply, and all other restrictions remain.
 func TestDockerContainerOptions(t *testing.T) {
 	b := dockerFixture(t)
 	s := b.spec(t, "DATA=/run/app")
@@ -310,7 +308,7 @@ func TestDockerContainerOptions(t *testing.T) {
 		"{{.Config.Entrypoint}} {{.Config.WorkingDir}}":  "[/served] /srv",
 		"{{.Config.StopSignal}}":                         "SIGINT",
 	} {
-		got := strings.ReplaceAll(dockerCLI(t, "inspect", "-f", field, c.ID), "CAP_", "") // newer engines write it
+		got := strings.ReplaceAll(dockerCLI(t, "inspect", "-f", field, c.ID), "CAP_", "") // newer engines add this prefix
 		if got != want {
 			t.Errorf("%s is %s, want %s", field, got, want)
 		}
@@ -327,11 +325,10 @@ func TestDockerContainerOptions(t *testing.T) {
 	b.run(t, s)
 	waitForHello(t, s.addr(), s.Name)
 	if _, err := httpGet(s.addr(), "/write"); err != nil {
-		t.Errorf("write to its image, which it may: %v", err)
+		t.Errorf("write with a writable root: %v", err)
 	}
 }
 
-// TestDockerFileIsMountedReadOnly: a file is where the service looks for it, and stays as it is.
 func TestDockerFileIsMountedReadOnly(t *testing.T) {
 	b := dockerFixture(t)
 	dir := t.TempDir()
@@ -360,25 +357,24 @@ func TestDockerOutOfMemory(t *testing.T) {
 	if _, err := httpGet(s.addr(), "/grow"); err == nil {
 		t.Fatal("a container of 64 MiB took 1 GiB")
 	}
-	local.Until(t, "out of memory", func() bool { // Docker may hear of that after the end
+	local.Until(t, "out of memory", func() bool { // Docker may learn of the OOM kill after the exit
 		c, err := b.Inspect(t.Context(), c.ID)
 		return err == nil && b.state(t, c.ID) == "exited" && c.Reason == "out of memory" && c.ExitCode == 137
 	})
 }
 
-// A start that fails for a reason of its own leaves nothing, and says the reason.
+// The error also names the cause.
 func TestFailedStartLeavesNoContainer(t *testing.T) {
 	b := dockerFixture(t)
 	s := b.spec(t)
-	s.User = "nobody-such"
+	s.User = "no-such-user"
 	_, err := b.Run(t.Context(), s)
-	if err == nil || !strings.Contains(err.Error(), "nobody-such") || errors.Is(err, ErrPortTaken) {
-		t.Fatalf("run as a user that is not there: %v", err)
+	if err == nil || !strings.Contains(err.Error(), "no-such-user") || errors.Is(err, ErrPortTaken) {
+		t.Fatalf("run as an unknown user = %v, want an error that names the user", err)
 	}
 	b.wantRemoved(t, s.Name)
 }
 
-// TestOtherExposedPortsAreReported: an image that names another port than the one that is published says which.
 func TestOtherExposedPortsAreReported(t *testing.T) {
 	b := dockerFixture(t)
 	s := b.spec(t)

@@ -18,8 +18,8 @@ import (
 	"orch/scripts/local"
 )
 
-// versionProxy stands before the real engine and speaks API versions 1.least to 1.most, as one
-// of another release does; where security is not empty it has that option too.
+// versionProxy is a proxy for the real engine that supports only API versions 1.minMinor to
+// 1.maxMinor, as another release would. If security is set, it also reports that security option.
 type versionProxy struct {
 	minMinor, maxMinor int
 	security           string
@@ -57,7 +57,7 @@ func (r versionProxy) start(t *testing.T, path string) (stop func()) {
 			fmt.Fprintf(w, `{"message":"client version 1.%d is not supported: 1.%d to 1.%d"}`, minor, r.minMinor, r.maxMinor)
 			return
 		} else if err == nil {
-			q.URL.Path = "/" + what // the real one has versions of its own
+			q.URL.Path = "/" + what // the real engine supports other versions
 		}
 		engine.ServeHTTP(w, q)
 	})}
@@ -73,8 +73,7 @@ func (r versionProxy) start(t *testing.T, path string) (stop func()) {
 	}
 }
 
-// TestAPIVersionIsRenegotiatedAfterUpgrade: the version is agreed on again when the engine under a running
-// node is upgraded, and when it goes back.
+// This covers both an upgrade and a downgrade of the engine under a running node.
 func TestAPIVersionIsRenegotiatedAfterUpgrade(t *testing.T) {
 	newDockerT(t)
 	dir, err := os.MkdirTemp("", "engine") // a unix socket's path has at most 108 bytes
@@ -100,7 +99,7 @@ func TestAPIVersionIsRenegotiatedAfterUpgrade(t *testing.T) {
 		if i == 0 {
 			events = d.Events(ctx, map[string]string{"case": t.Name()})
 		}
-		local.Until(t, fmt.Sprintf("%+v answers", r), func() bool {
+		local.Until(t, fmt.Sprintf("a response from %+v", r), func() bool {
 			_, err := d.List(ctx, map[string]string{"case": t.Name()})
 			return err == nil
 		})
@@ -111,8 +110,8 @@ func TestAPIVersionIsRenegotiatedAfterUpgrade(t *testing.T) {
 	}
 }
 
-// TestRootlessEngineHasNoBridgeAddress: the real one, which says of itself that it is rootless. Its containers
-// are reached by the published port alone.
+// The proxy makes the real engine report that it is rootless. Its containers are then reachable
+// only by their published port.
 func TestRootlessEngineHasNoBridgeAddress(t *testing.T) {
 	b := dockerFixture(t)
 	dir, err := os.MkdirTemp("", "engine")

@@ -16,13 +16,12 @@ import (
 	"orch/scripts/local"
 )
 
-// testService is the test service: its executable, and its image where a Docker Engine
-// is there.
+// testService is the executable of the test service and, if there is a Docker Engine, its image.
 type testService struct {
 	binary string
 	image  string // empty without a Docker Engine
 	run    string // label value of this test run
-	addr   string // a loopback address that other tests' connections do not use up
+	addr   string // a loopback address whose ports other tests do not use up
 }
 
 var built testService
@@ -45,7 +44,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// buildTestService makes the executable and the image; clean removes both.
+// buildTestService builds the executable and the image. clean removes both.
 func buildTestService() (clean func(), err error) {
 	clean = func() {}
 	dir, err := os.MkdirTemp("", "engine-test")
@@ -68,7 +67,7 @@ func buildTestService() (clean func(), err error) {
 	}
 	if exec.Command("docker", "version").Run() != nil {
 		if os.Getenv("CI") == "true" {
-			return clean, fmt.Errorf("no Docker Engine answers: the contract must be proved on one")
+			return clean, fmt.Errorf("no Docker Engine responds, but CI must run the contract tests on one")
 		}
 		return clean, nil
 	}
@@ -82,7 +81,7 @@ func buildTestService() (clean func(), err error) {
 	}
 	built.image = image
 	return func() {
-		// What a failed test left behind, by this run's label alone.
+		// Remove what failed tests left behind, selected only by this run's label.
 		out, err := exec.Command("docker", "ps", "-aq", "--filter", "label=orch.test="+built.run).Output()
 		if ids := strings.Fields(string(out)); err == nil && len(ids) > 0 {
 			err = exec.Command("docker", append([]string{"rm", "-f"}, ids...)...).Run()
@@ -97,7 +96,7 @@ func buildTestService() (clean func(), err error) {
 	}, nil
 }
 
-// dockerCLI runs the operator's command, as somebody outside would.
+// dockerCLI runs the docker command, as an operator would.
 func dockerCLI(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(context.WithoutCancel(t.Context()), "docker", args...).CombinedOutput()
@@ -107,8 +106,8 @@ func dockerCLI(t *testing.T, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// newDockerT is the real engine; without one the test is skipped (CI refuses in
-// TestMain).
+// newDockerT returns a client for the real engine, and skips the test if there is none. In CI,
+// TestMain fails instead.
 func newDockerT(t *testing.T) *Docker {
 	t.Helper()
 	if built.image == "" {

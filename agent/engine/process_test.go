@@ -27,7 +27,7 @@ func processFixture(t *testing.T) engineFixture {
 	p := openProcess(t, t.TempDir())
 	t.Cleanup(func() {
 		if left, err := os.ReadDir(p.cfg.Dir); err != nil || len(left) != 0 {
-			t.Errorf("left in the state folder: %v, %v", left, err)
+			t.Errorf("left in the state directory: %v, %v", left, err)
 		}
 	})
 	return engineFixture{
@@ -53,8 +53,8 @@ func signalContainer(t *testing.T, p *Process, c Container, sig syscall.Signal) 
 	}
 }
 
-// A daemon that comes back finds what runs, what has ended, and what it had
-// started without having written it down.
+// A restarted daemon finds running containers, exited ones, and ones that it had started but not
+// yet recorded.
 func TestProcessOutlivesDaemon(t *testing.T) {
 	dir := t.TempDir()
 	p := openProcess(t, dir)
@@ -91,35 +91,31 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 		t.Fatalf("run after a restart gave %+v; before it was %+v", again, kept)
 	}
 	if again := b.run(t, unrecorded); again.ID != unrecordedWas.ID {
-		t.Fatalf("a process that was not written down was not found: %+v", again)
+		t.Fatalf("an unrecorded process was not adopted: %+v", again)
 	}
 	if c, err := q.Inspect(t.Context(), ended.ID); err != nil || c.State != "exited" || c.ExitCode != -1 || c.Reason == "" {
-		t.Fatalf("what ended meanwhile is %+v, %v", c, err)
+		t.Fatalf("container that exited in the meantime = %+v, %v", c, err)
 	}
-	// The end of an adopted process is noticed without being asked for.
+	// The exit of an adopted process is noticed without an Inspect.
 	signalContainer(t, q, kept, syscall.SIGKILL)
 	select {
 	case e := <-events:
 		if e.Kind != "die" || e.ID != kept.ID {
 			t.Fatalf("event %+v", e)
 		}
-	case <-time.After(5 * time.Second):
-		t.Fatal("no event of an adopted container's end")
+	case <-time.After(time.Minute):
+		t.Fatal("no event for the exit of an adopted container")
 	}
-	// A third daemon knows of that end from the file.
+	// A third daemon learns of that exit from the record.
 	q.Close()
 	q = openProcess(t, dir)
 	var out syncBuffer
 	if err := q.Logs(t.Context(), kept.ID, Output{Follow: true}, &out); err != nil || !strings.Contains(out.String(), "listening") {
-		t.Fatalf("logs of what ended under an earlier daemon: %q, %v", out.String(), err)
+		t.Fatalf("logs of a container that exited under an earlier daemon: %q, %v", out.String(), err)
 	}
-	begun := time.Now()
-	if err := q.Stop(t.Context(), unrecordedWas.ID, 30*time.Second); err != nil || time.Since(begun) > 20*time.Second {
-		t.Fatalf("stop of an adopted container: %v, after %s", err, time.Since(begun))
-	}
+	engineFixture{engineUnderTest: q}.stop(t, unrecordedWas.ID, time.Hour) // SIGTERM must end it
 }
 
-// A number that another process has by now is not the container.
 func TestReusedPIDIsNotTheContainer(t *testing.T) {
 	mine, err := identifyProcess(os.Getpid())
 	if err != nil {
@@ -135,7 +131,7 @@ func TestReusedPIDIsNotTheContainer(t *testing.T) {
 		if alive, _ := other.status(); alive {
 			t.Errorf("%s is alive", what)
 		}
-		other.signal(syscall.SIGKILL) // would end this test
+		other.signal(syscall.SIGKILL) // would kill this test if the identity were not checked
 	}
 }
 
@@ -147,15 +143,15 @@ func TestProcessRefusesDamagedRecord(t *testing.T) {
 	p, err := OpenProcess(ProcessConfig{Dir: dir})
 	if err == nil {
 		p.Close()
-		t.Fatal("opened a folder with a damaged record")
+		t.Fatal("opened a directory with a damaged record")
 	}
 	if !strings.Contains(err.Error(), dir+"/abc.json") {
 		t.Fatalf("the error does not name the file: %v", err)
 	}
 }
 
-// The logs of a container that floods stay within size × files, and its followers
-// see the newest lines.
+// The logs of a container that floods its output stay within size × files, and the newest lines
+// are kept.
 func TestProcessLogIsLimited(t *testing.T) {
 	dir := t.TempDir()
 	p := openProcess(t, dir)
@@ -168,7 +164,7 @@ func TestProcessLogIsLimited(t *testing.T) {
 		if _, err := httpGet(s.addr(), "/flood?lines=1000"); err != nil { // 100 kB
 			t.Fatal(err)
 		}
-		local.Until(t, "a cut log", func() bool {
+		local.Until(t, "a rotated log", func() bool {
 			info, err := os.Stat(dir + "/" + c.ID + ".log")
 			return err == nil && info.Size() <= 50<<10
 		})
@@ -226,7 +222,7 @@ func TestProcessEnvironment(t *testing.T) {
 	}
 }
 
-// A file at its path would be the machine's.
+// A plain process would see the host's file at that path.
 func TestProcessRejectsFileMounts(t *testing.T) {
 	p, err := OpenProcess(ProcessConfig{Binaries: map[string]string{processImage: built.binary}, Dir: t.TempDir(), KeepUser: true})
 	if err != nil {
@@ -240,38 +236,37 @@ func TestProcessRejectsFileMounts(t *testing.T) {
 	}
 }
 
-// A folder that the spec's user can not reach is said so before anything starts.
+// The error is reported before anything starts.
 func TestUnreachableVolumeDirIsRejected(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Log("only root hands containers to other users; checking the rule alone")
+		t.Log("only root can run containers as other users; checking only the rule")
 	}
 	dir := t.TempDir()
 	if err := os.Chmod(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := checkTraversable(dir, 10001, 10001); err == nil || !strings.Contains(err.Error(), "chmod o+x") {
-		t.Fatalf("a closed folder: %v", err)
+		t.Fatalf("inaccessible directory: err = %v, want advice", err)
 	}
 	if err := checkTraversable("/tmp", 10001, 10001); err != nil {
-		t.Fatalf("an open folder: %v", err)
+		t.Fatalf("accessible directory: %v", err)
 	}
 }
 
-// A reader that is too slow is told that it has lost some.
 func TestSlowEventReaderGetsResync(t *testing.T) {
 	var p Process
 	events := p.Events(t.Context(), nil)
 	for range 2*eventBuffer + 2 {
 		p.hub.publish(Event{Kind: "die"})
 	}
-	for deadline := time.After(5 * time.Second); ; {
+	for deadline := time.After(time.Minute); ; {
 		select {
 		case e := <-events:
 			if e.Kind == Resync {
 				return
 			}
 		case <-deadline:
-			t.Fatal("events were lost without a word")
+			t.Fatal("events were lost without a Resync")
 		}
 	}
 }

@@ -18,21 +18,21 @@ func TestAdoptionAfterRestart(t *testing.T) {
 		h.advance(soon)
 		h.stop()
 		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=running", h.containerName(3)+"=running", h.containerName(4)+"=running")
-		h.engine.crash(h.containerName(2), 137, "") // while nobody looks
+		h.engine.crash(h.containerName(2), 137, "") // while the worker is down
 		h.engine.forceRemove(h.containerName(3))
 		h.relaunch(4, "n1", 8003)
 		h.start()
 		h.advance(soon)
 		h.wantRow(1, fsm.Running, "")
 		h.wantRow(2, fsm.Stopped, "exit code 137")
-		h.wantRow(3, fsm.Stopped, "removed from outside")
+		h.wantRow(3, fsm.Stopped, "removed externally")
 		h.wantRow(4, fsm.Running, "")
 		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=exited", h.containerName(4)+"=running")
 		if h.engine.starts != 5 || !h.w.Ready() {
 			t.Errorf("%d starts, want 5; ready: %v", h.engine.starts, h.w.Ready())
 		}
 		if n := h.logs.count("container adopted"); n != 1 {
-			t.Errorf("adoption was logged %d times", n)
+			t.Errorf("adoption was logged %d times, want 1", n)
 		}
 	})
 }
@@ -96,7 +96,7 @@ func TestFreshStartTouchesNothingBeforeItHasCaughtUp(t *testing.T) {
 		h.advance(soon)
 		h.stop()
 		old := h.containerName(1)
-		h.freezeView(true) // the view of before the restart
+		h.freezeView(true) // the view from before the restart
 		h.relaunch(1, "n2", 8000)
 		h.place(3, "n1", 8005)
 		h.caughtUp = make(chan struct{})
@@ -127,7 +127,7 @@ func TestReadyWaitsForTheOrphans(t *testing.T) {
 		h.engine.locked(func() { h.engine.ignoresStop[h.containerName(1)] = true })
 		h.relaunch(1, "n2", 8000)
 		h.start()
-		h.advance(time.Second) // of the two that an orphan gets
+		h.advance(time.Second) // an orphan's grace period is two seconds
 		if h.w.Ready() {
 			t.Error("ready while an orphan runs")
 		}
@@ -149,7 +149,7 @@ func TestNewOrphanIsStoppedAfterDelay(t *testing.T) {
 		h.advance(9 * time.Second)
 		h.wantContainers(old + "=running")
 		if n := h.logs.count("generation 2 is on n2"); n != 1 {
-			t.Errorf("the change of mind was logged %d times", n)
+			t.Errorf("the reassignment was logged %d times, want 1", n)
 		}
 		h.advance(2 * time.Second)
 		h.wantContainers()
@@ -167,7 +167,7 @@ func TestOrphanOnNeededPortIsKilledImmediately(t *testing.T) {
 		h.place(3, "n1", 8000)
 		h.relaunch(2, "n2", 8001)
 		h.advance(soon)
-		h.relaunch(2, "n1", 8001) // and back: generation 1 is in the way of 3
+		h.relaunch(2, "n1", 8001) // back again, so generation 1 blocks generation 3
 		h.advance(soon)
 		h.wantRow(3, fsm.Running, "")
 		h.wantRow(2, fsm.Running, "")
@@ -206,12 +206,12 @@ func TestForeignContainersAreLeftAlone(t *testing.T) {
 		h.engine.addExternal(worker.Container{Name: "plain", State: "exited"})
 		h.start()
 		h.advance(time.Minute)
-		h.wantContainers("other=running", "peer=running", "plain=exited") // labelled ours and nothing more: an orphan
+		h.wantContainers("other=running", "peer=running", "plain=exited") // "broken" has our labels but no row, so it is an orphan
 	})
 }
 
-// A number that was given up and placed again begins at generation 1: the name
-// is that of the old row's container.
+// A number that was removed and placed again starts at generation 1, so its container has the same
+// name as the old row's.
 func TestStaleContainerWithSameNameIsReplaced(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} { // n2 shares this engine, its daemon is dead
 		for _, state := range []string{"running", "exited"} {
@@ -245,13 +245,13 @@ func TestNewerNameIsNotTouched(t *testing.T) {
 		}})
 		h.start()
 		h.advance(soon)
-		h.wantRow(1, fsm.Stopped, "is taken there")
+		h.wantRow(1, fsm.Stopped, "is in use by a container")
 		h.wantContainers(name + "=running")
 	})
 }
 
-// A container that the engine cannot end keeps the node from being ready, and
-// keeps nothing else from being reported.
+// A container that the engine cannot kill keeps the node from being ready, but does not delay other
+// reports.
 func TestUnkillableContainerBlocksOnlyReady(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
@@ -273,7 +273,7 @@ func TestUnkillableContainerBlocksOnlyReady(t *testing.T) {
 			t.Error("ready while an older generation runs")
 		}
 		if n := h.logs.count("container killed"); n != 1 {
-			t.Errorf("its end was logged %d times", n)
+			t.Errorf("the kill was logged %d times, want 1", n)
 		}
 		h.engine.locked(func() { clear(h.engine.stuck) })
 		h.advance(3 * time.Second)

@@ -11,8 +11,8 @@ import (
 	"orch/fsm"
 )
 
-// TestCrashLogOutlivesContainer: what a dead container has printed outlives it, also when the leader was the
-// first to notice and began its row anew; the event tells how it ended.
+// This also holds if the leader noticed the failure first and has already replaced the container.
+// An event reports how it exited.
 func TestCrashLogOutlivesContainer(t *testing.T) {
 	dir := t.TempDir()
 	withTestNode(t, func(h *testNode) {
@@ -25,37 +25,37 @@ func TestCrashLogOutlivesContainer(t *testing.T) {
 
 		h.engine.locked(func() { h.engine.dropEvents = true })
 		h.engine.crash(h.containerName(1), 137, "out of memory")
-		h.relaunch(1, "n1", 8000) // before its node has said a word
+		h.relaunch(1, "n1", 8000) // before the node has reported the exit
 		h.engine.locked(func() { h.engine.dropEvents = false })
 		h.advance(soon)
 		h.wantRow(1, fsm.Running, "")
 		logs, err := h.w.LastWords("acts", 0, 2)
 		if err != nil || len(logs) != 1 || logs[0].Text != "two\nthree\n" || logs[0].Number != 1 || logs[0].Generation != 1 || logs[0].How != "exit code 137: out of memory" {
-			t.Fatalf("%+v, %v", logs, err)
+			t.Fatalf("crash logs = %+v, %v; want the last two lines of generation 1", logs, err)
 		}
 		if n := countDiedEvents(h, "generation 1: exit code 137: out of memory"); n != 1 {
-			t.Errorf("%d events tell how it ended", n)
+			t.Errorf("got %d events for the exit, want 1", n)
 		}
 
 		h.engine.crash(h.containerName(1), 3, "")
-		h.advance(soon) // its node is the first
+		h.advance(soon) // this time the node reports it first
 		h.relaunch(1, "n1", 8000)
 		h.advance(soon)
 		if logs, err = h.w.LastWords("acts", 1, 0); err != nil || len(logs) != 1 || logs[0].Generation != 2 || logs[0].How != "exit code 3" {
 			t.Fatalf("the next one: %+v, %v", logs, err)
 		}
 		if n := countDiedEvents(h, "exit code 3"); n != 1 {
-			t.Errorf("%d events of the second death", n)
+			t.Errorf("got %d events for the second exit, want 1", n)
 		}
 
 		h.apply(fsm.Drain{Row: h.row(2).Row()})
 		h.apply(fsm.Stop{Row: h.row(2).Row()})
 		h.advance(soon)
 		if logs, err = h.w.LastWords("acts", 2, 0); err != nil || len(logs) != 0 {
-			t.Errorf("one that was stopped has not died: %+v, %v", logs, err)
+			t.Errorf("crash logs of a stopped container = %+v, %v; want none", logs, err)
 		}
 		if logs, err = h.w.LastWords("act", 0, 0); err != nil || len(logs) != 0 {
-			t.Errorf("of another service: %+v, %v", logs, err)
+			t.Errorf("crash logs of another service = %+v, %v; want none", logs, err)
 		}
 	})
 	info, err := os.Stat(filepath.Join(dir, "acts-1.json"))
@@ -64,8 +64,7 @@ func TestCrashLogOutlivesContainer(t *testing.T) {
 	}
 }
 
-// TestCrashLogReadTimesOutOnBusyEngine are waited for, but not for ever. After a container that has
-// exited, the next one starts first.
+// The replacement of an exited container starts without waiting for the read.
 func TestCrashLogReadTimesOutOnBusyEngine(t *testing.T) {
 	for busy, want := range map[time.Duration]string{3 * time.Second: "bye\n", time.Hour: ""} {
 		dir := t.TempDir()
@@ -89,10 +88,10 @@ func TestCrashLogReadTimesOutOnBusyEngine(t *testing.T) {
 	}
 }
 
-// TestExitReasonIncludesHint, in the table and not in a log alone. None helps what was killed.
+// The hint is in the row's reason, not only in a log. A killed container gets no hint.
 func TestExitReasonIncludesHint(t *testing.T) {
 	for code, want := range map[int]string{
-		1:   "exit code 1: its image is read-only: tmpfs: [/var/cache] lets it write there, read_only: false everywhere",
+		1:   "exit code 1: the root file system is read-only: set tmpfs: [/var/cache] to allow writes there, or read_only: false for everywhere",
 		137: "exit code 137",
 	} {
 		withTestNode(t, func(h *testNode) {
@@ -109,7 +108,7 @@ func TestExitReasonIncludesHint(t *testing.T) {
 	}
 }
 
-// TestExitDuringReplacementIsRecorded: the row was begun anew while its container still seemed to run.
+// The row is replaced while its container still appears to be running.
 func TestExitDuringReplacementIsRecorded(t *testing.T) {
 	for code, want := range map[int]string{139: "exit code 139", 137: "reset"} {
 		dir := t.TempDir()
@@ -121,13 +120,13 @@ func TestExitDuringReplacementIsRecorded(t *testing.T) {
 			r := h.row(1)
 			h.engine.locked(func() {
 				h.engine.killExitCode = code
-				h.engine.startDelay[strings.Replace(h.containerName(1), "acts-1-1-", "acts-1-2-", 1)] = soon / 2 // as a start is
+				h.engine.startDelay[strings.Replace(h.containerName(1), "acts-1-1-", "acts-1-2-", 1)] = soon / 2 // a realistic start delay
 			})
 			h.apply(fsm.Relaunch{Row: r.Row(), Node: "n1", Port: 8000, Reason: "reset"})
 			h.advance(soon)
 			logs, err := h.w.LastWords("acts", 0, 0)
 			if err != nil || len(logs) != 1 || logs[0].How != want {
-				t.Errorf("%+v, %v", logs, err)
+				t.Errorf("crash logs = %+v, %v; want one with the exit reason", logs, err)
 			}
 			if n := countDiedEvents(h, "generation 1: exit code 139"); (n == 1) != (code == 139) {
 				t.Errorf("code %d: %d events", code, n)
@@ -136,7 +135,7 @@ func TestExitDuringReplacementIsRecorded(t *testing.T) {
 	}
 }
 
-// TestCrashLogOfHungContainerHasLeadersReason: the reason is the leader's, for it has not ended by itself.
+// The container did not exit on its own, so there is no exit code to report.
 func TestCrashLogOfHungContainerHasLeadersReason(t *testing.T) {
 	dir := t.TempDir()
 	withTestNode(t, func(h *testNode) {
@@ -149,15 +148,14 @@ func TestCrashLogOfHungContainerHasLeadersReason(t *testing.T) {
 		h.advance(soon)
 		logs, err := h.w.LastWords("acts", 0, 0)
 		if err != nil || len(logs) != 1 || !strings.HasPrefix(logs[0].How, "silent for 30s") {
-			t.Errorf("%+v, %v", logs, err)
+			t.Errorf("crash logs = %+v, %v; want one with the leader's reason", logs, err)
 		}
 		if n := countDiedEvents(h, ""); n != 0 {
-			t.Errorf("%d events say that it died", n)
+			t.Errorf("got %d died events, want none", n)
 		}
 	})
 }
 
-// TestCrashLogsAreLimitedInCountAndSize in number and size.
 func TestCrashLogsAreLimitedInCountAndSize(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 150 {
@@ -182,15 +180,15 @@ func TestCrashLogsAreLimitedInCountAndSize(t *testing.T) {
 		h.relaunch(1, "n1", 8000)
 		h.advance(soon)
 		if logs, err := h.w.LastWords("acts", 0, 0); err != nil || len(logs) != 1 || len(logs[0].Text) > 256<<10 {
-			t.Errorf("%d, %v", len(logs), err)
+			t.Errorf("got %d crash logs, %v; want one of at most 256 KiB", len(logs), err)
 		}
 	})
 	list, err := os.ReadDir(dir)
 	if err != nil || len(list) != 100 {
-		t.Errorf("%d files, %v", len(list), err)
+		t.Errorf("got %d files, %v; want 100", len(list), err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "old-150.json")); err != nil {
-		t.Errorf("the newest has gone: %v", err)
+		t.Errorf("the newest old file was removed: %v", err)
 	}
 }
 

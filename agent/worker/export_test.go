@@ -1,6 +1,6 @@
 package worker
 
-// RowStateCount is the number of rows that the worker keeps something of.
+// RowStateCount returns the number of rows that the worker keeps state for.
 func (w *Worker) RowStateCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -15,7 +15,7 @@ func TestHintsForInitAndPidsLimit(t *testing.T) {
 		"runtime: failed to create new OS thread (have 16 already; errno=11)": "resources.pids",
 	} {
 		if got := hintFromLog(output); !strings.Contains(got, want) {
-			t.Errorf("advice(%q) = %q, want %q in it", output, got, want)
+			t.Errorf("hintFromLog(%q) = %q, want it to contain %q", output, got, want)
 		}
 	}
 }

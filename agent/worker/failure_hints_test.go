@@ -5,19 +5,18 @@ import (
 	"testing"
 )
 
-// TestHintsMatchRealProgramOutput goes by what programs really print.
 func TestHintsMatchRealProgramOutput(t *testing.T) {
 	for printed, want := range map[string]string{
 		"starting\n2026/12/21 20:00:00 [emerg] 1#1: mkdir() \"/var/cache/nginx/client_temp\" failed (30: Read-only file system)\n": "tmpfs: [/var/cache/nginx]",
 		"OSError: [Errno 30] Read-only file system: '/app/data/x.db'\n":                                                            "tmpfs: [/app/data]",
-		"Error: EROFS: read-only file system, open '/state'\n":                                                                     "name the folder in tmpfs",
+		"Error: EROFS: read-only file system, open '/state'\n":                                                                     "add the directory to tmpfs",
 		"nginx: [emerg] chown(\"/var/cache/nginx/client_temp\", 101) failed (1: Operation not permitted)":                          "capabilities: [default]",
 		"failed switching to \"redis\": operation not permitted":                                                                   "capabilities: [default]",
 		"panic: secret=hunter2": "",
 		"":                      "",
 	} {
 		if got := hintFromLog(printed); !strings.Contains(got, want) || want == "" && got != "" {
-			t.Errorf("%q: %q, want %q", printed, got, want)
+			t.Errorf("hintFromLog(%q) = %q, want %q", printed, got, want)
 		}
 	}
 }
@@ -26,7 +25,7 @@ func FuzzHintFromLog(f *testing.F) {
 	f.Add("x\nmkdir \"/a/b\": read-only file system")
 	f.Fuzz(func(t *testing.T, printed string) {
 		if got := hintFromLog(printed); len(got) > 250 || strings.ContainsAny(got, "\n\x00") {
-			t.Errorf("%q", got)
+			t.Errorf("hint = %q, want one short line", got)
 		}
 	})
 }

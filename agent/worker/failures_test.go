@@ -19,7 +19,7 @@ func TestPortConflictIsReported(t *testing.T) {
 		spy := &spyEngine{fakeEngine: h.engine}
 		h.startWith(spy)
 		h.advance(soon)
-		h.wantRow(1, fsm.Pending, "port 8000 is taken on n1")
+		h.wantRow(1, fsm.Pending, "port 8000 is in use on n1")
 		if !h.row(1).PortTaken {
 			t.Fatal("port_taken is not set")
 		}
@@ -27,8 +27,8 @@ func TestPortConflictIsReported(t *testing.T) {
 		if n := spy.runs(); n > 4 {
 			t.Errorf("%d tries in 16 s", n)
 		}
-		if n := h.logs.count("container not started"); n != 1 {
-			t.Errorf("it was logged %d times", n)
+		if n := h.logs.count("failed to start container"); n != 1 {
+			t.Errorf("the failure was logged %d times, want 1", n)
 		}
 		h.relaunch(1, "n1", 8001)
 		h.advance(soon)
@@ -58,27 +58,27 @@ func TestPortFreedBeforeTheLeaderChoseAnother(t *testing.T) {
 	})
 }
 
-// What a start can fail by is the leader's to back off from: the row says why,
-// once, and nothing is tried again until the next generation.
+// The leader handles the backoff after a failed start. The worker reports the reason once, and does
+// not retry until the next generation.
 func TestFailedStartIsReportedOnce(t *testing.T) {
 	foreign := func(h *testNode) {
-		h.engine.addExternal(worker.Container{Name: h.containerName(1), State: "running", Labels: map[string]string{"of": "somebody"}})
+		h.engine.addExternal(worker.Container{Name: h.containerName(1), State: "running", Labels: map[string]string{"owner": "other"}})
 	}
 	for _, c := range []struct {
 		what   string
-		break_ func(h *testNode)
+		inject func(h *testNode)
 		reason string
 		left   int
 	}{
-		{"no image", func(h *testNode) { clear(h.engine.images) }, "can not run on n1: image acts:1 does not exist there: build or load it", 0},
-		{"stranger", foreign, "is taken there by a container that is not ours", 1},
+		{"no image", func(h *testNode) { clear(h.engine.images) }, "can not run on n1: image acts:1 not found: build or load it on that node", 0},
+		{"foreign container", foreign, "is in use by a container that orch does not manage", 1},
 		{"command", func(h *testNode) { h.engine.startErr["acts:1"] = errStart }, "can not run on n1: exec: no such file", 0},
-		{"command, at length", func(h *testNode) { h.engine.startErr["acts:1"] = fmt.Errorf("%0300d: %w", 0, errStart) }, "000: exec: no such file", 0},
+		{"command, long error", func(h *testNode) { h.engine.startErr["acts:1"] = fmt.Errorf("%0300d: %w", 0, errStart) }, "000: exec: no such file", 0},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			withTestNode(t, func(h *testNode) {
 				h.place(1, "n1", 8000)
-				c.break_(h)
+				c.inject(h)
 				spy := &spyEngine{fakeEngine: h.engine}
 				h.startWith(spy)
 				h.advance(soon)
@@ -124,14 +124,14 @@ func TestEngineOutageReportsNothingAsStopped(t *testing.T) {
 		h.place(3, "n1", 8002)
 		h.advance(time.Minute)
 		for n := 1; n <= 2; n++ {
-			h.wantRow(n, fsm.Running, "") // a broken engine is not a dead container
+			h.wantRow(n, fsm.Running, "") // an engine outage does not mean that the container has exited
 		}
 		h.wantRow(3, fsm.Pending, "")
 		reason, since := h.w.Impaired()
 		if !strings.Contains(reason, "unavailable") || time.Since(since) < 50*time.Second {
 			t.Errorf("impaired: %q since %s", reason, since)
 		}
-		if n := h.logs.count("does not answer"); n != 1 {
+		if n := h.logs.count("is not responding"); n != 1 {
 			t.Errorf("logged %d times", n)
 		}
 		h.engine.setDown(false)
@@ -142,14 +142,13 @@ func TestEngineOutageReportsNothingAsStopped(t *testing.T) {
 		if reason, _ := h.w.Impaired(); reason != "" {
 			t.Errorf("still impaired: %s", reason)
 		}
-		h.engine.crash(h.containerName(2), 1, "") // events are heard again
+		h.engine.crash(h.containerName(2), 1, "") // events are received again
 		h.advance(soon)
 		h.wantRow(2, fsm.Stopped, "exit code 1")
 	})
 }
 
-// midStartFailureEngine is an engine that goes away in the middle of a start and says
-// something else.
+// midStartFailureEngine goes down in the middle of a start and returns an unrelated error.
 type midStartFailureEngine struct{ *fakeEngine }
 
 func (b midStartFailureEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
@@ -183,8 +182,8 @@ func TestHungEngineIsImpaired(t *testing.T) {
 		h.start()
 		h.advance(time.Minute)
 		h.wantRow(1, fsm.Starting, "") // never stopped
-		if n := h.logs.count("will be tried again"); n != 1 {
-			t.Errorf("trouble was logged %d times", n)
+		if n := h.logs.count("operation failed, retrying"); n != 1 {
+			t.Errorf("the failure was logged %d times, want 1", n)
 		}
 		h.engine.locked(func() { clear(h.engine.startDelay) })
 		h.advance(time.Minute)
@@ -214,15 +213,14 @@ func TestReportsAreRetriedWithoutLeader(t *testing.T) {
 		h.setLeader(true)
 		h.advance(3 * time.Second)
 		h.wantRow(1, fsm.Stopped, "exit code 1")
-		h.wantRow(2, fsm.Stopped, "removed from outside") // not begun a second time
+		h.wantRow(2, fsm.Stopped, "removed externally") // not started a second time
 		if h.engine.starts != 2 {
 			t.Errorf("%d starts", h.engine.starts)
 		}
 	})
 }
 
-// TestEngineOutageIsReportedForPendingRows: the leader hears of those that have not begun, once, and not of
-// a moment's silence.
+// The outage is reported once, only for rows that have not started, and not if it is brief.
 func TestEngineOutageIsReportedForPendingRows(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
@@ -238,7 +236,7 @@ func TestEngineOutageIsReportedForPendingRows(t *testing.T) {
 		reportedAt := h.row(2).Index
 		h.advance(time.Minute)
 		if h.row(2).Index != reportedAt {
-			t.Error("it is told again and again")
+			t.Error("the outage was reported more than once")
 		}
 		h.engine.setDown(false)
 		h.advance(time.Minute)

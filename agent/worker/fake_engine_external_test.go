@@ -8,7 +8,7 @@ import (
 	"orch/agent/worker"
 )
 
-// What happens from outside, by the container's name.
+// This file simulates external changes to containers, which are addressed by name.
 
 func (m *fakeEngine) find(name string) *fakeContainer {
 	for _, b := range m.containers {
@@ -45,7 +45,7 @@ func (m *fakeEngine) setState(name, state string) {
 	})
 }
 
-// addExternal puts a container there that nobody asked for.
+// addExternal adds a container that the worker did not create.
 func (m *fakeEngine) addExternal(c worker.Container) {
 	m.locked(func() {
 		m.serial++

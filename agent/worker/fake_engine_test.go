@@ -37,8 +37,8 @@ func classify(err error) worker.Cause {
 	return worker.Other
 }
 
-// fakeEngine is an engine without processes: it enforces names, ports, images and
-// states as a real one does, and tells its readers what happens.
+// fakeEngine is an in-memory engine. It enforces names, ports, images and states as a real one
+// does, and publishes events.
 type fakeEngine struct {
 	mu           sync.Mutex
 	serial       int
@@ -46,17 +46,17 @@ type fakeEngine struct {
 	images       map[string]bool
 	taken        map[string]bool // host:port held by something else
 	down         bool
-	dropEvents   bool                     // events are lost
-	listDelay    time.Duration            // of a listing
-	logsDelay    time.Duration            // until logs are given
+	dropEvents   bool
+	listDelay    time.Duration
+	logsDelay    time.Duration
 	eventSkew    time.Duration            // added to the time of events
-	linger       time.Duration            // from the event of a death until listings show it
-	startDelay   map[string]time.Duration // by name: how long a start takes
+	linger       time.Duration            // delay from a die event until listings show the exit
+	startDelay   map[string]time.Duration // by name
 	ignoresStop  map[string]bool          // by name: ignores SIGTERM
-	stuck        map[string]bool          // by name: cannot be ended
-	startErr     map[string]error         // by image: what a start ends with
+	stuck        map[string]bool          // by name: cannot be killed
+	startErr     map[string]error         // by image
 	exposes      string
-	killExitCode int // exit code of what was dying already when it was killed
+	killExitCode int // exit code of a container that was already exiting when it was killed
 
 	lists, starts int
 	started       map[string]int // by name and orch.created
@@ -66,7 +66,7 @@ type fakeEngine struct {
 type fakeContainer struct {
 	worker.Container
 	log   string
-	until time.Time // it has died, but is listed and holds its port until then
+	until time.Time // it has exited, but is listed as running and holds its port until then
 }
 
 type eventSubscriber struct {
@@ -101,8 +101,8 @@ func (m *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, 
 	if err != nil {
 		return worker.Container{}, err
 	}
-	if s.Room != nil {
-		if err := s.Room(); err != nil {
+	if s.WaitForSlot != nil {
+		if err := s.WaitForSlot(); err != nil {
 			return worker.Container{}, errors.Join(err, m.Kill(ctx, id))
 		}
 	}
@@ -112,7 +112,7 @@ func (m *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, 
 	if wait > 0 {
 		select {
 		case <-ctx.Done():
-			return worker.Container{}, ctx.Err() // it stays as created
+			return worker.Container{}, ctx.Err() // it stays in state created
 		case <-time.After(wait):
 		}
 	}
@@ -190,7 +190,7 @@ func copyContainer(b *fakeContainer) worker.Container {
 func (m *fakeEngine) List(_ context.Context, labels map[string]string) ([]worker.Container, error) {
 	out, lag, err := m.snapshot(labels)
 	if lag > 0 {
-		<-time.After(lag) // what it says is older than its answer
+		virtualSleep(lag) // the result is stale by the time it is returned
 	}
 	return out, err
 }
@@ -235,7 +235,7 @@ func (m *fakeEngine) Kill(_ context.Context, id string) error {
 	return nil
 }
 
-// waitForLinger waits until a container that has died lets go, as Docker does.
+// waitForLinger waits until an exited container has released its resources, as Docker does.
 func (m *fakeEngine) waitForLinger(id string) {
 	var wait time.Duration
 	m.locked(func() {
@@ -244,7 +244,7 @@ func (m *fakeEngine) waitForLinger(id string) {
 		}
 	})
 	if wait > 0 {
-		<-time.After(wait)
+		virtualSleep(wait)
 	}
 }
 
@@ -252,7 +252,7 @@ func (m *fakeEngine) Stop(ctx context.Context, id string, grace time.Duration) e
 	m.waitForLinger(id)
 	m.mu.Lock()
 	b := m.containers[id]
-	ignores := b != nil && (m.ignoresStop[b.Name] || b.State == "paused") // a frozen process hears nothing
+	ignores := b != nil && (m.ignoresStop[b.Name] || b.State == "paused") // a paused process cannot handle signals
 	m.mu.Unlock()
 	if ignores {
 		select {
@@ -323,7 +323,7 @@ func (m *fakeEngine) Events(ctx context.Context, labels map[string]string) <-cha
 	return out
 }
 
-// publish sends an event; a reader that is too slow loses it. m.mu is held.
+// publish sends an event, which slow subscribers lose. The caller holds m.mu.
 func (m *fakeEngine) publish(b *fakeContainer, kind string) {
 	labels := maps.Clone(b.Labels)
 	if kind == "die" && labels != nil && b.ExitCode >= 0 {

@@ -9,13 +9,13 @@ import (
 	"orch/fsm"
 )
 
-// TestFilesAreCreatedAndRemovedWithContainer, closed to everybody else of the machine, the secret
-// ones open to the container alone.
+// The files are inaccessible to other users of the host, and secrets are decrypted for the
+// container only.
 func TestFilesAreCreatedAndRemovedWithContainer(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "files")
 	withTestNode(t, func(h *testNode) {
 		h.filesDir = dir
-		for _, left := range []string{"acts-1-9-000000", "shop-1-1-000000"} { // by a daemon that was killed
+		for _, left := range []string{"acts-1-9-000000", "shop-1-1-000000"} { // left by a daemon that was killed
 			if err := os.MkdirAll(filepath.Join(dir, left), 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -41,14 +41,14 @@ func TestFilesAreCreatedAndRemovedWithContainer(t *testing.T) {
 			}
 		}
 		if info, err := os.Stat(filepath.Join(dir, h.containerName(1))); err != nil || info.Mode().Perm() != 0o700 {
-			t.Errorf("the folder: %v, %v", info, err)
+			t.Errorf("container directory = %v, %v; want mode 0700", info, err)
 		}
 		if list, err := os.ReadDir(dir); err != nil || len(list) != 1 {
-			t.Errorf("beside them are %v, %v", list, err)
+			t.Errorf("files directory has %v, %v; want one entry", list, err)
 		}
 
 		h.stop()
-		h.startWith(spy) // the daemon again, and the container goes on
+		h.startWith(spy) // restart the daemon; the container keeps running
 		h.advance(soon)
 		if _, err := os.Stat(spy.last().Mounts[0].Source); err != nil {
 			t.Error(err)
@@ -57,12 +57,12 @@ func TestFilesAreCreatedAndRemovedWithContainer(t *testing.T) {
 		h.apply(fsm.Stop{Row: h.row(1).Row()})
 		h.advance(soon)
 		if list, err := os.ReadDir(dir); err != nil || len(list) != 0 {
-			t.Errorf("left are %v, %v", list, err)
+			t.Errorf("files directory has %v, %v; want it empty", list, err)
 		}
 	})
 }
 
-// fakeReveal stands for the cluster's key.
+// fakeReveal stands in for decryption with the cluster's key.
 func fakeReveal(s fsm.Spec) (fsm.Spec, error) {
 	return s.Secrets(func(_, _, v string) (string, error) { return "opened " + strings.TrimPrefix(v, "sealed:"), nil })
 }

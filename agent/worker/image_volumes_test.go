@@ -22,7 +22,7 @@ type slowAdopter struct {
 
 func (e *slowAdopter) AdoptVolumes(context.Context, string) error {
 	if !e.allowed.Load() {
-		return errors.New("the copy is still under way")
+		return errors.New("the copy is still in progress")
 	}
 	return nil
 }

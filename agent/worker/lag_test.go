@@ -11,7 +11,7 @@ import (
 	"orch/fsm"
 )
 
-// A listing takes a while; what happens meanwhile must not look like a death.
+// A container that starts during a slow listing must not look as if it had exited.
 func TestSlowListingIsNotMistakenForExit(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.engine.listDelay = 40 * time.Millisecond
@@ -46,8 +46,8 @@ func TestUnavailableEngineDoesNotFailRow(t *testing.T) {
 		h.engine.locked(func() { clear(h.engine.startErr) })
 		h.advance(3 * time.Second)
 		h.wantRow(1, fsm.Running, "")
-		if n := h.logs.count("done after trouble"); n != 1 {
-			t.Errorf("the end of the trouble was logged %d times", n)
+		if n := h.logs.count("succeeded after retries"); n != 1 {
+			t.Errorf("the recovery was logged %d times, want 1", n)
 		}
 	})
 }
@@ -164,7 +164,7 @@ func TestLogsOfExitedContainer(t *testing.T) {
 	})
 }
 
-// blockingStartEngine is an engine whose starts cannot be interrupted.
+// blockingStartEngine is an engine whose starts cannot be canceled.
 type blockingStartEngine struct {
 	*fakeEngine
 	release chan struct{}
@@ -186,7 +186,7 @@ func TestRunWaitsForOperationsInProgress(t *testing.T) {
 		h.advance(soon)
 		select {
 		case <-returned:
-			t.Error("returned while a start was under way")
+			t.Error("Run returned while a start was in progress")
 		default:
 		}
 		close(l.release)
@@ -196,7 +196,7 @@ func TestRunWaitsForOperationsInProgress(t *testing.T) {
 	})
 }
 
-// hungListEngine is an engine whose listings wait until nobody wants them.
+// hungListEngine is an engine whose listings block until they are canceled.
 type hungListEngine struct{ *fakeEngine }
 
 func (p hungListEngine) List(ctx context.Context, _ map[string]string) ([]worker.Container, error) {
@@ -209,18 +209,18 @@ func TestShutdownIsNotAnEngineFailure(t *testing.T) {
 		h.startWith(hungListEngine{h.engine})
 		h.advance(soon)
 		h.stop()
-		if reason, _ := h.w.Impaired(); reason != "" || h.logs.count("does not answer") != 0 {
+		if reason, _ := h.w.Impaired(); reason != "" || h.logs.count("is not responding") != 0 {
 			t.Errorf("impaired: %q", reason)
 		}
 		h.startWith(hungListEngine{h.engine})
-		h.advance(10 * time.Second) // nobody stops it now: the listing hangs
+		h.advance(10 * time.Second) // without a shutdown, the listing times out
 		if reason, _ := h.w.Impaired(); reason == "" {
-			t.Error("a hung engine is no impairment")
+			t.Error("a hung engine was not reported as an impairment")
 		}
 	})
 }
 
-// blockingKillEngine is an engine whose containers die when they are let.
+// blockingKillEngine is an engine whose kills block until they are released.
 type blockingKillEngine struct {
 	*fakeEngine
 	release chan struct{}

@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// TestOnlyAllowedHostPathsAreMounted reach the engine; for others the row says what this node lacks.
+// For any other path, the row's reason names the missing flag.
 func TestOnlyAllowedHostPathsAreMounted(t *testing.T) {
 	for source, allowed := range map[string]bool{"/srv/pictures": true, "/srv/pictures/private": false, "/srv": false} {
 		withTestNode(t, func(h *testNode) {
@@ -22,12 +22,12 @@ func TestOnlyAllowedHostPathsAreMounted(t *testing.T) {
 			row := h.row(1)
 			if !allowed {
 				if !strings.HasPrefix(row.Reason, fsm.CanNotRun+"n1: ") || !strings.Contains(row.Reason, "--allow-mount "+source) {
-					t.Errorf("%s: the row says %q", source, row.Reason)
+					t.Errorf("%s: reason = %q, want it to name --allow-mount", source, row.Reason)
 				}
 				return
 			}
 			if got := spy.last().Mounts; len(got) != 1 || got[0] != (worker.Mount{Source: source, Target: "/a", There: true, ReadOnly: true}) {
-				t.Errorf("%s: the engine gets %+v; the row says %q", source, got, row.Reason)
+				t.Errorf("%s: mounts = %+v, reason = %q; want one read-only mount", source, got, row.Reason)
 			}
 		})
 	}

@@ -21,26 +21,26 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const clusterID = "c-1"
 
-// testNode is one node: a real store behind an in-process log, an engine in memory
-// and at most one living worker. Everything happens in a synctest bubble.
+// testNode is one node with a real store behind an in-process log, a fake engine, and at most one
+// running worker. It runs in a synctest bubble.
 type testNode struct {
-	t      *testing.T
-	store  *fsm.Store
-	engine *fakeEngine
-	caughtUp chan struct{} // closed: the view is caught up
-	logs   *logBuffer
+	t        *testing.T
+	store    *fsm.Store
+	engine   *fakeEngine
+	caughtUp chan struct{} // closed once the view has caught up
+	logs     *logBuffer
 
 	mu       sync.Mutex
 	index    uint64
 	leader   bool
 	observed []fsm.Observe // accepted reports
-	refused  int           // while there was no leader
+	refused  int           // proposals made without a leader
 	frozen   *fsm.State
 
-	crashLogDir string   // folder of last words
-	filesDir string   // folder of containers' files
-	leaderless bool     // nobody has led for a while
-	movedAddrs []string // where containers answer that were started again without a leader
+	crashLogDir string
+	filesDir    string
+	leaderless  bool     // there has been no leader for a while
+	movedAddrs  []string // addresses of containers that were restarted without a leader
 
 	edit func(*worker.Config)
 	w    *worker.Worker
@@ -49,7 +49,7 @@ type testNode struct {
 
 var errNoLeader = errors.New("no leader")
 
-// withTestNode runs f on a node n1 with service acts (two nodes, grace 10 s).
+// withTestNode runs f on node n1 of a two-node cluster with the service acts (grace period 10 s).
 func withTestNode(t *testing.T, f func(h *testNode)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -92,7 +92,7 @@ func (h *testNode) commit(c fsm.Command) any {
 	return result
 }
 
-// Propose is the worker's way to the log.
+// Propose implements worker.Proposer.
 func (h *testNode) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (h *testNode) setLeader(present bool) {
 	h.leader = present
 }
 
-// View is the store's, or an older one while the follower lags.
+// View returns the store's view, or an older one while the view is frozen.
 func (h *testNode) View() *fsm.State {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -143,7 +143,7 @@ func (h *testNode) freezeView(on bool) {
 	}
 }
 
-// start begins a new life of the worker; h.stop ends it.
+// start starts a new worker. h.stop stops it.
 func (h *testNode) start() { h.startWith(h.engine) }
 
 func (h *testNode) startWith(e worker.Engine) {
@@ -158,8 +158,12 @@ func (h *testNode) startWith(e worker.Engine) {
 				return ctx.Err()
 			}
 		},
-		Alone:    func() bool { h.mu.Lock(); defer h.mu.Unlock(); return h.leaderless },
-		Moved:    func(_ fsm.Container, addr string) { h.mu.Lock(); defer h.mu.Unlock(); h.movedAddrs = append(h.movedAddrs, addr) },
+		Alone: func() bool { h.mu.Lock(); defer h.mu.Unlock(); return h.leaderless },
+		Moved: func(_ fsm.Container, addr string) {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			h.movedAddrs = append(h.movedAddrs, addr)
+		},
 		Classify: classify, Logger: slog.New(slog.NewTextHandler(h.logs, nil)),
 	}
 	if h.edit != nil {
@@ -178,13 +182,16 @@ func (h *testNode) startWith(e worker.Engine) {
 	}
 }
 
-// advance lets time pass and everything settle.
+// advance advances virtual time and waits until all goroutines are blocked.
 func (h *testNode) advance(d time.Duration) {
-	<-time.After(d)
+	time.Sleep(d)
 	synctest.Wait()
 }
 
-// soon is time enough for several passes, and less than an interval.
+// virtualSleep waits for d of the bubble's virtual time. The fake engines use it for their delays.
+func virtualSleep(d time.Duration) { time.Sleep(d) }
+
+// soon is long enough for several passes, and shorter than an interval.
 const soon = 100 * time.Millisecond
 
 func (h *testNode) place(number int, node string, port int) {
@@ -211,14 +218,14 @@ func (h *testNode) relaunch(number int, node string, port int) {
 	h.apply(fsm.Relaunch{Row: h.row(number).Row(), Node: node, Port: port, Reason: "test"})
 }
 
-// containerName of the container that a row has now.
+// containerName returns the name of a row's current container.
 func (h *testNode) containerName(number int) string { return worker.Name(clusterID, h.row(number)) }
 
 func (h *testNode) wantRow(number int, phase fsm.Phase, reason string) {
 	h.t.Helper()
 	r := h.row(number)
 	if r.Observed != phase || !strings.Contains(r.Reason, reason) {
-		h.t.Fatalf("acts/%d is %s (%q), want %s (%q); there are %v", number, r.Observed, r.Reason, phase, reason, h.engine.names())
+		h.t.Fatalf("acts/%d is %s (%q), want %s (%q); containers: %v", number, r.Observed, r.Reason, phase, reason, h.engine.names())
 	}
 }
 
@@ -230,7 +237,7 @@ func (h *testNode) wantContainers(want ...string) {
 	}
 }
 
-// starts is for the middle of a test, where the next one may be under way.
+// starts returns the engine's start count. It is safe to call while a start is in progress.
 func (h *testNode) starts() int {
 	h.engine.mu.Lock()
 	defer h.engine.mu.Unlock()
@@ -249,7 +256,7 @@ func (h *testNode) reports() int {
 	return len(h.observed)
 }
 
-// logBuffer keeps what was logged.
+// logBuffer records log output.
 type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -267,7 +274,7 @@ func (l *logBuffer) count(s string) int {
 	return strings.Count(l.text.String(), s)
 }
 
-// spyEngine keeps the last spec that was run.
+// spyEngine records the last spec that was run.
 type spyEngine struct {
 	*fakeEngine
 	mu   sync.Mutex

@@ -10,8 +10,8 @@ import (
 	"orch/fsm"
 )
 
-// TestOneOffContainerSurvivesReconciliation runs what a person says in a container like the service's, which no pass takes away
-// before its end.
+// The user's command runs in a container that is configured like the service's, and no pass removes
+// it before it exits.
 func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 	dir := t.TempDir()
 	withTestNode(t, func(h *testNode) {
@@ -26,9 +26,9 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 			if len(s.Entrypoint) != 1 || s.Entrypoint[0] != "look" || len(s.Command) != 1 || !s.Unpublished || s.Env[0] != "A=1" {
 				t.Errorf("the engine got %+v", s)
 			}
-			h.advance(time.Minute) // its engine takes its time
+			h.advance(time.Minute) // a slow engine
 			if got, err := os.ReadFile(s.Mounts[0].Source); err != nil || string(got) != "b" {
-				t.Errorf("its file has become %q, %v", got, err)
+				t.Errorf("file content = %q, %v; want it unchanged", got, err)
 			}
 			c, err := h.engine.Run(t.Context(), s)
 			if err != nil {
@@ -36,7 +36,7 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 			}
 			h.advance(time.Minute)
 			if list, _ := h.engine.List(t.Context(), s.Labels); len(list) != 1 || list[0].ID != c.ID {
-				t.Errorf("it was taken away: %+v", list)
+				t.Errorf("containers = %+v, want the one-off container", list)
 			}
 			return 7, nil
 		})
@@ -49,7 +49,7 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 		}
 		row.Service = "nothing"
 		if _, err := h.w.Errand(t.Context(), row, []string{"look"}, nil); !errors.Is(err, fsm.ErrNoSuchService) {
-			t.Errorf("of no service: %v", err)
+			t.Errorf("unknown service: err = %v, want ErrNoSuchService", err)
 		}
 	})
 }

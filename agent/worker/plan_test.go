@@ -8,11 +8,11 @@ import (
 	"orch/fsm"
 )
 
-// TestTruncatedReasonKeepsItsEnd, where an engine says what was wrong.
+// The end is where an engine states the actual error.
 func TestTruncatedReasonKeepsItsEnd(t *testing.T) {
 	const short, end = "exit code 3", `exec: "/nope": stat /nope: no such file or directory`
 	if got := truncateReason(short); got != short {
-		t.Errorf("%q", got)
+		t.Errorf("short reason = %q, want it unchanged", got)
 	}
 	for n := range 4 { // a cut within a character
 		long := "start: Error response from daemon: " + strings.Repeat("x", n) + strings.Repeat("é世", 99) + end

@@ -13,9 +13,9 @@ import (
 	"orch/fsm"
 )
 
-// invariantEngine is an engine that looks after what must hold at every moment: one
-// living container a number, no generation started twice in one life of the
-// daemon, and none ever that was reported before.
+// invariantEngine checks the invariants that must always hold: at most one live container per
+// number, no generation started twice by one run of the daemon, and none started after it was
+// reported.
 type invariantEngine struct {
 	*fakeEngine
 	h *testNode
@@ -51,8 +51,8 @@ func (w invariantEngine) check() {
 	}
 }
 
-// TestRandomEventsConverge: whatever the leader orders, the engine suffers and people do by
-// hand, once it is quiet the containers are the rows, and each row says so.
+// After any sequence of leader commands, engine faults and manual changes, the containers converge
+// to the rows and each row reports its container's state.
 func TestRandomEventsConverge(t *testing.T) {
 	const runs, steps = 40, 60
 	for seed := range uint64(runs) {
@@ -77,7 +77,7 @@ func TestRandomEventsConverge(t *testing.T) {
 	}
 }
 
-// randomEvent does one thing that may happen to a node.
+// randomEvent applies one random command or fault.
 func (h *testNode) randomEvent(r *rand.Rand, e invariantEngine) {
 	number := r.IntN(4) + 1
 	row, exists := h.store.View().Container("acts", number)
@@ -113,7 +113,10 @@ func (h *testNode) randomEvent(r *rand.Rand, e invariantEngine) {
 		h.engine.locked(func() { clear(h.engine.started) })
 		h.startWith(e)
 	case 12:
-		h.engine.locked(func() { h.engine.dropEvents = r.IntN(2) == 0; h.engine.startDelay[worker.Name(clusterID, row)] = 3 * time.Second })
+		h.engine.locked(func() {
+			h.engine.dropEvents = r.IntN(2) == 0
+			h.engine.startDelay[worker.Name(clusterID, row)] = 3 * time.Second
+		})
 	case 13:
 		h.engine.locked(func() {
 			h.engine.listDelay = time.Duration(r.IntN(3)) * 30 * time.Millisecond
@@ -127,8 +130,8 @@ func (h *testNode) randomEvent(r *rand.Rand, e invariantEngine) {
 	}
 }
 
-// wantContainersMatchRows: every row of this node is what its container is, and nothing else
-// lives.
+// wantContainersMatchRows checks that every row of this node matches its container, and that
+// nothing else is running.
 func (h *testNode) wantContainersMatchRows() {
 	h.t.Helper()
 	var want []string

@@ -11,7 +11,8 @@ import (
 	"orch/fsm"
 )
 
-// startWithSpare runs acts/1 until it has its spare, and returns the name of that and the specs of all.
+// startWithSpare runs acts/1 until it has a spare. It returns the spare's name and a channel with
+// the specs of all spares created.
 func startWithSpare(h *testNode, e worker.Engine) (name string, specs chan worker.Spec) {
 	specs = make(chan worker.Spec, 10)
 	h.edit = func(c *worker.Config) {
@@ -35,19 +36,20 @@ func startWithSpare(h *testNode, e worker.Engine) (name string, specs chan worke
 	name = worker.Name(clusterID, next) + "-spare"
 	h.wantContainers(h.containerName(1)+"=running", name+"=created")
 	if len(specs) != 1 {
-		h.t.Fatalf("%d spares were made, want 1", len(specs))
+		h.t.Fatalf("%d spares were created, want 1", len(specs))
 	}
 	return name, specs
 }
 
-// recordingEngine tells what each container is run from, and what was there a moment later.
+// recordingEngine reports the spec of each Run, and the containers that exist a moment after the
+// call.
 type recordingEngine struct {
 	*fakeEngine
 	onRun func(worker.Spec, []string)
 }
 
 func (a recordingEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
-	<-time.After(soon)
+	virtualSleep(soon)
 	a.onRun(s, a.names())
 	return a.fakeEngine.Run(ctx, s)
 }
@@ -65,20 +67,20 @@ func TestSpareMatchesSpecOfRestart(t *testing.T) {
 		h.advance(soon)
 		h.relaunch(1, "n1", 8000)
 		h.advance(time.Second)
-		ran.Room, ran.Heir = nil, false
+		ran.WaitForSlot, ran.StartWhenPortFree, ran.Room, ran.Heir = nil, false, nil, false
 		if spare := <-specs; !reflect.DeepEqual(ran, spare) || !strings.Contains(existing, name) {
-			h.t.Errorf("beside %s\n%+v was run, and the spare is\n%+v", existing, ran, spare)
+			h.t.Errorf("containers: %s\nran   %+v\nspare %+v", existing, ran, spare)
 		}
-		h.wantContainers(h.containerName(1) + "=running") // this engine had no use for it
+		h.wantContainers(h.containerName(1) + "=running") // the fake engine does not use spares
 	})
 }
 
-// TestStartWhenPortFreeOnlyIfPortProvesExit: not the one whose port says nothing of a container that still runs.
+// A free port proves nothing about an old container that still runs on another port.
 func TestStartWhenPortFreeOnlyIfPortProvesExit(t *testing.T) {
 	for name, c := range map[string]struct {
 		dead bool
 		port int
-		heir bool
+		want bool
 	}{"runs on its port": {false, 8000, true}, "runs on another": {false, 8007, false}, "dead on another": {true, 8007, true}} {
 		t.Run(name, func(t *testing.T) {
 			withTestNode(t, func(h *testNode) {
@@ -92,8 +94,11 @@ func TestStartWhenPortFreeOnlyIfPortProvesExit(t *testing.T) {
 				}
 				h.relaunch(1, "n1", c.port)
 				h.advance(time.Second)
-				if ran.Name != h.containerName(1) || ran.Heir != c.heir {
-					h.t.Errorf("%s is an heir: %t", ran.Name, ran.Heir)
+				if ran.Name != h.containerName(1) || ran.StartWhenPortFree != c.want {
+					h.t.Errorf("%s: StartWhenPortFree = %t, want %t", ran.Name, ran.StartWhenPortFree, c.want)
+				}
+				if ran.Room == nil || ran.Heir != c.want {
+					h.t.Errorf("deprecated fields: Room set = %t, Heir = %t; want copies of the new fields", ran.Room != nil, ran.Heir)
 				}
 			})
 		})
@@ -113,9 +118,9 @@ func TestSpareIsRemovedWithItsRow(t *testing.T) {
 
 func TestSpareIsRecreated(t *testing.T) {
 	for what, disturb := range map[string]func(*testNode, string){
-		"removed":          func(h *testNode, name string) { h.engine.forceRemove(name) },
-		"started":          func(h *testNode, name string) { h.engine.setState(name, "running") },
-		"of a former life": func(h *testNode, _ string) { h.stop(); h.start() },
+		"removed":                func(h *testNode, name string) { h.engine.forceRemove(name) },
+		"started":                func(h *testNode, name string) { h.engine.setState(name, "running") },
+		"from an earlier daemon": func(h *testNode, _ string) { h.stop(); h.start() },
 	} {
 		withTestNode(t, func(h *testNode) {
 			name, specs := startWithSpare(h, h.engine)
@@ -123,7 +128,7 @@ func TestSpareIsRecreated(t *testing.T) {
 			h.advance(5 * time.Minute)
 			h.wantContainers(h.containerName(1)+"=running", name+"=created")
 			if len(specs) != 2 {
-				h.t.Errorf("%s: %d were made, want 2", what, len(specs))
+				h.t.Errorf("%s: %d spares were created, want 2", what, len(specs))
 			}
 		})
 	}

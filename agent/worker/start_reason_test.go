@@ -12,7 +12,7 @@ import (
 
 type explainedError struct{}
 
-func (explainedError) Error() string  { return strings.Repeat("the engine's own words ", 20) }
+func (explainedError) Error() string  { return strings.Repeat("the engine's own text ", 20) }
 func (explainedError) Reason() string { return "the image has no user web" }
 
 type explainingEngine struct{ *fakeEngine }

@@ -9,14 +9,14 @@ import (
 	"orch/fsm"
 )
 
-// beginTask is a node that is to run a command before the first containers of shop.
+// beginTask assigns the before command of service shop to the node.
 func beginTask(h *testNode, before ...string) {
 	h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
 	h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "acts:1", Before: before, Private: true}.WithDefaults()})
 	h.apply(fsm.BeginTask{Service: "shop", Build: 1, Node: "n1"})
 }
 
-// taskContainers are the containers of commands.
+// taskContainers returns the containers of that command.
 func taskContainers(h *testNode) []worker.Container {
 	list, _ := h.engine.List(h.t.Context(), map[string]string{worker.LabelService: "shop", worker.LabelTask: "1-1"})
 	return list
@@ -27,8 +27,7 @@ func (h *testNode) task() fsm.Task {
 	return sv.Task
 }
 
-// TestTaskRunsOnceAcrossDaemonRestart once, also where orchd is started again meanwhile, and its node says how it
-// was.
+// The node then reports the result.
 func TestTaskRunsOnceAcrossDaemonRestart(t *testing.T) {
 	for code, good := range map[int]bool{0: true, 3: false} {
 		withTestNode(t, func(h *testNode) {
@@ -43,7 +42,7 @@ func TestTaskRunsOnceAcrossDaemonRestart(t *testing.T) {
 			h.start()
 			h.advance(time.Minute)
 			if h.task().Phase != fsm.Running || h.starts() != 1 {
-				t.Fatalf("after a minute, and another life of orchd: %+v, %d starts", h.task(), h.starts())
+				t.Fatalf("after a daemon restart: task = %+v with %d starts, want it running and started once", h.task(), h.starts())
 			}
 			h.engine.exit(taskContainers(h)[0].ID, code, "")
 			h.advance(time.Second)
@@ -52,25 +51,24 @@ func TestTaskRunsOnceAcrossDaemonRestart(t *testing.T) {
 			}
 			h.advance(time.Minute)
 			if len(taskContainers(h)) != 0 {
-				t.Error("its container is left behind")
+				t.Error("the task's container was not removed")
 			}
 		})
 	}
 }
 
-// TestSupersededTaskIsStopped ends: another version has come.
 func TestSupersededTaskIsStopped(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		beginTask(h, "migrate")
 		h.start()
 		h.advance(time.Second)
 		if len(taskContainers(h)) != 1 {
-			t.Fatal("it does not run")
+			t.Fatal("the task is not running")
 		}
 		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "acts:2", Private: true}.WithDefaults()})
 		h.advance(time.Minute)
 		if len(taskContainers(h)) != 0 {
-			t.Error("it goes on")
+			t.Error("the task is still running")
 		}
 	})
 }

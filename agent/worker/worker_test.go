@@ -24,7 +24,7 @@ func TestWorkerStartsOnlyItsOwnRows(t *testing.T) {
 		if !h.w.Ready() {
 			t.Error("not ready after the first pass")
 		}
-		h.place(3, "n1", 8002) // the poke alone must do
+		h.place(3, "n1", 8002) // the change notification alone must trigger the start
 		h.advance(soon)
 		h.wantRow(3, fsm.Running, "")
 		n := h.reports()
@@ -46,16 +46,15 @@ func TestExitIsReportedAndNotRestarted(t *testing.T) {
 		h.advance(time.Minute)
 		h.wantContainers(h.containerName(1) + "=exited")
 		if h.engine.starts != 1 {
-			t.Errorf("%d starts, want 1: a generation that ended is never started again", h.engine.starts)
+			t.Errorf("got %d starts, want 1: an exited generation is never restarted", h.engine.starts)
 		}
-		h.engine.setState(h.containerName(1), "running") // docker start, by hand
+		h.engine.setState(h.containerName(1), "running") // a manual docker start
 		h.advance(soon)
 		h.wantContainers()
 	})
 }
 
-// TestExitWithoutLeaderIsRestartedLocally: the node starts the same generation again, less and less often,
-// and the leader hears of it when there is one.
+// The node restarts the same generation with backoff, and reports it once there is a leader.
 func TestExitWithoutLeaderIsRestartedLocally(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
@@ -68,20 +67,20 @@ func TestExitWithoutLeaderIsRestartedLocally(t *testing.T) {
 		h.engine.crash(h.containerName(1), 137, "out of memory")
 		h.engine.crash(h.containerName(2), 0, "")
 		h.advance(3 * time.Second)
-		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=exited") // what is to go does
+		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=exited") // the draining container is not restarted
 		if h.starts() != 3 || len(h.localRestartAddrs()) != 1 {
 			t.Errorf("%d starts, moved %q", h.starts(), h.localRestartAddrs())
 		}
-		h.engine.remove(h.containerName(1)) // from outside
+		h.engine.remove(h.containerName(1)) // removed externally
 		h.advance(5 * time.Second)
 		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=exited")
 		before := h.starts()
-		for range 600 { // it dies all the time
+		for range 600 { // it keeps crashing
 			h.engine.crash(h.containerName(1), 1, "")
 			h.advance(time.Second)
 		}
 		if n := h.starts() - before; n < 8 || n > 20 {
-			t.Errorf("%d starts in ten minutes of a container that keeps dying", n)
+			t.Errorf("got %d starts in ten minutes of crashes, want 8 to 20", n)
 		}
 		h.advance(2 * time.Minute)
 		setLeaderless(false)
@@ -94,7 +93,7 @@ func TestExitWithoutLeaderIsRestartedLocally(t *testing.T) {
 	})
 }
 
-// Docker tells of a death before its listings show it, and before the port is free.
+// Docker sends the die event before listings show the exit, and before the port is free.
 func TestDieEventIsReportedBeforeListing(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
@@ -108,8 +107,8 @@ func TestDieEventIsReportedBeforeListing(t *testing.T) {
 		h.advance(400 * time.Millisecond)
 		h.wantRow(1, fsm.Running, "")
 		h.wantContainers(h.containerName(1) + "=running")
-		if n := h.logs.count("is taken"); n != 0 {
-			t.Errorf("its own port was called taken %d times", n)
+		if n := h.logs.count("is in use"); n != 0 {
+			t.Errorf("its own port was reported as in use %d times", n)
 		}
 	})
 }
@@ -123,13 +122,13 @@ func TestExitWithUnknownCodeIsReported(t *testing.T) {
 			h.engine.locked(func() { h.engine.linger = linger })
 			h.engine.crash(h.containerName(1), -1, "")
 			h.advance(soon)
-			h.wantRow(1, fsm.Stopped, "it ended")
+			h.wantRow(1, fsm.Stopped, "exited")
 		})
 	}
 }
 
-// The word of an event does not outlive its window: a container that was started
-// again by hand, unheard, is ended, since its end was reported.
+// An event overrides listings only briefly. A container that was restarted manually without an
+// event is then killed, because its exit was already reported.
 func TestEventDoesNotOutweighTheListingForLong(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
@@ -147,8 +146,8 @@ func TestEventDoesNotOutweighTheListingForLong(t *testing.T) {
 	})
 }
 
-// An event of long ago, as a reopened stream may repeat it, changes nothing; nor
-// does a death after which the container was started again.
+// An old event, which a reopened stream may repeat, changes nothing. Neither does a die event that
+// is followed by a start.
 func TestOldEventsChangeNothing(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
@@ -184,7 +183,7 @@ func TestRelaunchOnTheSamePort(t *testing.T) {
 				h.advance(soon)
 			}
 			if got := h.row(1).Observed; state == "paused" && got != fsm.Running {
-				t.Fatalf("paused was reported as %s: the probe finds that", got)
+				t.Fatalf("paused was reported as %s, want it left to the health check", got)
 			}
 			h.relaunch(1, "n1", 8000)
 			h.advance(soon)
@@ -197,7 +196,7 @@ func TestRelaunchOnTheSamePort(t *testing.T) {
 	}
 }
 
-// TestOtherExposedPortsAreReported are told with the start, for whoever waits for an answer.
+// They are reported with the start, to help diagnose a failing health check.
 func TestOtherExposedPortsAreReported(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.engine.exposes = "80, 443"
@@ -213,9 +212,9 @@ func TestExternalRemovalIsReported(t *testing.T) {
 		h.place(1, "n1", 8000)
 		h.start()
 		h.advance(soon)
-		h.engine.locked(func() { delete(h.engine.containers, h.engine.find(h.containerName(1)).ID) }) // without a word
+		h.engine.locked(func() { delete(h.engine.containers, h.engine.find(h.containerName(1)).ID) }) // without an event
 		h.advance(3 * time.Second)
-		h.wantRow(1, fsm.Stopped, "removed from outside")
+		h.wantRow(1, fsm.Stopped, "removed externally")
 		h.wantContainers()
 	})
 }
@@ -273,7 +272,7 @@ func TestSlowRowDelaysNoOther(t *testing.T) {
 		h.wantRow(3, fsm.Running, "")
 		h.wantRow(1, fsm.Pending, "")
 		h.advance(time.Second)
-		h.wantRow(1, fsm.Starting, "") // slow enough to be worth a word
+		h.wantRow(1, fsm.Starting, "") // slow enough to be reported
 		h.advance(20 * time.Second)
 		h.wantRow(1, fsm.Running, "")
 		if !h.rowRemoved(2) {
@@ -341,7 +340,7 @@ func TestStopOfPausedAndExitedContainers(t *testing.T) {
 			t.Errorf("rows left: %v", h.store.View().Containers)
 		}
 		if n := h.w.RowStateCount(); n != 0 {
-			t.Errorf("%d rows are remembered", n)
+			t.Errorf("state is kept for %d rows, want none", n)
 		}
 	})
 }
@@ -374,8 +373,8 @@ func TestContainerSpecHasEnvLimitsAndLabels(t *testing.T) {
 	})
 }
 
-// TestContainerOptionsReachEngine: what a service says of the inside of its containers reaches the engine;
-// the labels by which they are known are no service's to change.
+// A service's container options reach the engine, but cannot override the labels that identify the
+// container.
 func TestContainerOptionsReachEngine(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.apply(fsm.SetLevel{Level: 7, Seen: 1 << 20})

@@ -1,5 +1,5 @@
-// Command served is the service that the engine's contract test runs: it answers
-// on one port, writes lines, and ends as its environment tells it.
+// Command served is the service that the engine's contract tests run. It serves HTTP on one port and
+// writes log lines. Environment variables control how it exits.
 package main
 
 import (
@@ -27,7 +27,7 @@ func run() int {
 	}
 	fmt.Println("line 1: served begins")
 	if code, err := strconv.Atoi(os.Getenv("EXIT")); err == nil {
-		fmt.Fprintln(os.Stderr, "line 2: told to exit", code)
+		fmt.Fprintln(os.Stderr, "line 2: requested exit", code)
 		return code
 	}
 	addr := os.Getenv("ACTS_LISTEN")
@@ -96,11 +96,11 @@ func run() int {
 	}
 }
 
-// command is what the test runs in a container.
+// command implements the commands that the tests exec in a container.
 func command(what string) int {
 	if what == "echo" {
 		n, _ := io.Copy(os.Stdout, os.Stdin)
-		fmt.Fprint(os.Stderr, "heard ", n)
+		fmt.Fprint(os.Stderr, "read ", n)
 		return 4
 	}
 	dir, _ := os.Getwd()
