@@ -24,7 +24,7 @@ func TestNodeLeavesOnlyAfterItsOldCopyIsSetAside(t *testing.T) {
 	if leaves() {
 		t.Fatal("the node leaves before the new owner has confirmed the data")
 	}
-	if !slices.ContainsFunc(Upcoming(w.s, w.now, nil), func(p Pending) bool { return strings.Contains(p.Reason, "old copy is set aside: db") }) {
+	if !slices.ContainsFunc(Upcoming(w.s, w.now, nil), func(p Pending) bool { return strings.Contains(p.Reason, "old copy to be set aside: db") }) {
 		t.Errorf("pending = %+v, want the reason why the node stays", Upcoming(w.s, w.now, nil))
 	}
 	report(w.s.Volumes[0].Node, fsm.FoundDirectory{Key: "db", Epoch: w.s.Volumes[0].Epoch})
