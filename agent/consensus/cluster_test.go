@@ -19,47 +19,47 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a condition may take on a machine that others use too.
-const patience = 20 * time.Second
+// testTimeout is how long a condition may take on a machine that others use too.
+const testTimeout = 20 * time.Second
 
-// list is a small real machine: an ordered list of what was proposed. "refuse"
+// listMachine is a small real machine: an ordered list of what was proposed. "refuse"
 // is refused.
-type list struct {
-	mu      sync.Mutex
-	Entries []entry
-	hold    chan struct{} // Apply waits until it is closed, when set
+type listMachine struct {
+	mu        sync.Mutex
+	Entries   []appliedEntry
+	applyGate chan struct{} // Apply waits until it is closed, when set
 }
 
-type entry struct {
+type appliedEntry struct {
 	Index, Term uint64
 	Data        string
 }
 
-var errRefused = errors.New("refused by the machine")
+var errRejected = errors.New("refused by the machine")
 
-func (l *list) Apply(index, term uint64, data []byte) any {
+func (l *listMachine) Apply(index, term uint64, data []byte) any {
 	l.mu.Lock()
-	hold := l.hold
+	hold := l.applyGate
 	l.mu.Unlock()
 	if hold != nil {
 		<-hold
 	}
 	if string(data) == "refuse" {
-		return errRefused
+		return errRejected
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.Entries = append(l.Entries, entry{index, term, string(data)})
+	l.Entries = append(l.Entries, appliedEntry{index, term, string(data)})
 	return len(l.Entries)
 }
 
-func (l *list) Snapshot() func(io.Writer) error {
+func (l *listMachine) Snapshot() func(io.Writer) error {
 	all := l.all()
 	return func(w io.Writer) error { return json.NewEncoder(w).Encode(all) }
 }
 
-func (l *list) Restore(r io.Reader) error {
-	var all []entry
+func (l *listMachine) Restore(r io.Reader) error {
+	var all []appliedEntry
 	if err := json.NewDecoder(r).Decode(&all); err != nil {
 		return err
 	}
@@ -69,29 +69,29 @@ func (l *list) Restore(r io.Reader) error {
 	return nil
 }
 
-func (l *list) all() []entry {
+func (l *listMachine) all() []appliedEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.Entries)
 }
 
-func (l *list) has(data string) bool {
-	return slices.ContainsFunc(l.all(), func(e entry) bool { return e.Data == data })
+func (l *listMachine) has(data string) bool {
+	return slices.ContainsFunc(l.all(), func(e appliedEntry) bool { return e.Data == data })
 }
 
-// server is one node of a test's cluster, which can be closed and reopened.
-type server struct {
+// testNode is one node of a test's cluster, which can be closed and reopened.
+type testNode struct {
 	*Node
-	list *list
-	cfg  Config
+	state *listMachine
+	cfg   Config
 }
 
-type cluster struct {
-	t       testing.TB
-	servers []*server
+type testCluster struct {
+	t     testing.TB
+	nodes []*testNode
 }
 
-func lan(t testing.TB) Timings {
+func lanTimings(t testing.TB) Timings {
 	t.Helper()
 	timings, err := Profile("lan")
 	if err != nil {
@@ -100,16 +100,16 @@ func lan(t testing.TB) Timings {
 	return timings
 }
 
-func (c *cluster) config(id string) Config {
-	return Config{ID: id, Addr: "127.0.0.1:0", Dir: local.Folder(c.t), Timings: lan(c.t), Logger: logger(c.t)}
+func (c *testCluster) config(id string) Config {
+	return Config{ID: id, Addr: "127.0.0.1:0", Dir: local.Folder(c.t), Timings: lanTimings(c.t), Logger: testLogger(c.t)}
 }
 
-func logger(t testing.TB) *slog.Logger { return local.Logger(t, slog.LevelWarn) }
+func testLogger(t testing.TB) *slog.Logger { return local.Logger(t, slog.LevelWarn) }
 
-func (c *cluster) open(cfg Config) *server {
+func (c *testCluster) open(cfg Config) *testNode {
 	c.t.Helper()
-	s := &server{list: &list{}, cfg: cfg}
-	n, err := Open(cfg, s.list)
+	s := &testNode{state: &listMachine{}, cfg: cfg}
+	n, err := Open(cfg, s.state)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -119,9 +119,9 @@ func (c *cluster) open(cfg Config) *server {
 	return s
 }
 
-func (s *server) close(t testing.TB) {
+func (s *testNode) close(t testing.TB) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := s.Node.Close(ctx); err != nil {
 		t.Errorf("close %s: %v", s.cfg.ID, err)
@@ -129,35 +129,35 @@ func (s *server) close(t testing.TB) {
 }
 
 // reopen starts a closed server on its folder and address, with an empty machine.
-func (c *cluster) reopen(s *server) {
+func (c *testCluster) reopen(s *testNode) {
 	c.t.Helper()
 	fresh := c.open(s.cfg)
 	*s = *fresh
 }
 
 // newCluster makes n voters. edit may change each node's Config.
-func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *cluster {
+func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *testCluster {
 	t.Helper()
-	c := &cluster{t: t}
+	c := &testCluster{t: t}
 	for i := range n {
 		cfg := c.config(fmt.Sprintf("n%d", i+1))
 		if edit != nil {
 			edit(i, &cfg)
 		}
-		c.servers = append(c.servers, c.open(cfg))
+		c.nodes = append(c.nodes, c.open(cfg))
 	}
-	ctx := within(t, patience)
-	if err := c.servers[0].Bootstrap(ctx); err != nil {
+	ctx := timeoutCtx(t, testTimeout)
+	if err := c.nodes[0].Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
 	c.leader()
-	for _, s := range c.servers[1:] { // a leader whose disk stalls may be lost in between
+	for _, s := range c.nodes[1:] { // a leader whose disk stalls may be lost in between
 		local.Until(t, s.cfg.ID+" is a member", func() bool { return c.leader().AddNonvoter(ctx, s.cfg.ID, s.Addr()) == nil })
 		addr := c.leader().Status().Commit
 		local.Until(t, s.cfg.ID+" has caught up", func() bool { return s.Status().Applied >= addr })
 		local.Until(t, s.cfg.ID+" has a vote", func() bool { return c.leader().AddVoter(ctx, s.cfg.ID, s.Addr()) == nil })
 	}
-	for _, s := range c.servers {
+	for _, s := range c.nodes {
 		// Of all, not of its own alone: one that does not know another's vote yet elects nobody.
 		local.Until(t, s.cfg.ID+" knows all votes", func() bool {
 			all, err := s.Members()
@@ -168,11 +168,11 @@ func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *cluster {
 }
 
 // leader waits for one that can commit. Those in without are not asked.
-func (c *cluster) leader(without ...*server) *server {
+func (c *testCluster) leader(without ...*testNode) *testNode {
 	c.t.Helper()
-	var found *server
+	var found *testNode
 	local.Until(c.t, "there is a leader", func() bool {
-		for _, s := range c.servers {
+		for _, s := range c.nodes {
 			if slices.Contains(without, s) || !s.leading.Load() {
 				continue
 			}
@@ -189,36 +189,36 @@ func (c *cluster) leader(without ...*server) *server {
 	return found
 }
 
-func (c *cluster) others(than *server) []*server {
-	return slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool { return s == than })
+func (c *testCluster) others(except *testNode) []*testNode {
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(s *testNode) bool { return s == except })
 }
 
 // propose adds data through whoever leads; it is sure to be applied after it.
-func (c *cluster) propose(data string, without ...*server) {
+func (c *testCluster) propose(data string, without ...*testNode) {
 	c.t.Helper()
 	local.Until(c.t, "accepted: "+data, func() bool {
-		_, _, err := c.leader(without...).Propose(within(c.t, 2*time.Second), []byte(data))
+		_, _, err := c.leader(without...).Propose(timeoutCtx(c.t, 2*time.Second), []byte(data))
 		return err == nil
 	})
 }
 
-// agree waits until all lists are equal and have what must be there.
-func (c *cluster) agree(has ...string) {
+// waitForAgreement waits until all lists are equal and have what must be there.
+func (c *testCluster) waitForAgreement(required ...string) {
 	c.t.Helper()
-	c.agreeAmong(c.servers, has...)
+	c.waitForAgreementAmong(c.nodes, required...)
 }
 
-func (c *cluster) agreeAmong(all []*server, has ...string) {
+func (c *testCluster) waitForAgreementAmong(nodes []*testNode, required ...string) {
 	c.t.Helper()
 	local.Until(c.t, "all machines are equal", func() bool {
-		first := all[0].list.all()
-		for _, h := range has {
-			if !all[0].list.has(h) {
+		first := nodes[0].state.all()
+		for _, h := range required {
+			if !nodes[0].state.has(h) {
 				return false
 			}
 		}
-		for _, s := range all[1:] {
-			if !slices.Equal(first, s.list.all()) {
+		for _, s := range nodes[1:] {
+			if !slices.Equal(first, s.state.all()) {
 				return false
 			}
 		}
@@ -226,7 +226,7 @@ func (c *cluster) agreeAmong(all []*server, has ...string) {
 	})
 }
 
-func within(t testing.TB, d time.Duration) context.Context {
+func timeoutCtx(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return ctx

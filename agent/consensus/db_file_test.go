@@ -19,9 +19,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// usedFolder is the folder of a node that has commands, a snapshot and commands
+// newNodeWithHistory is the folder of a node that has commands, a snapshot and commands
 // after it.
-func usedFolder(t *testing.T) (dir string, cfg Config) {
+func newNodeWithHistory(t *testing.T) (dir string, cfg Config) {
 	c := newCluster(t, 1, nil)
 	s := c.leader()
 	for i := range 20 {
@@ -39,8 +39,8 @@ func usedFolder(t *testing.T) (dir string, cfg Config) {
 	return s.cfg.Dir, cfg
 }
 
-// contents is every file below dir.
-func contents(t *testing.T, dir string) map[string]string {
+// readTree is every file below dir.
+func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -58,9 +58,9 @@ func contents(t *testing.T, dir string) map[string]string {
 	return all
 }
 
-func find(t *testing.T, dir, name string) string {
+func findFile(t *testing.T, dir, name string) string {
 	t.Helper()
-	for path := range contents(t, dir) {
+	for path := range readTree(t, dir) {
 		if filepath.Base(path) == name {
 			return path
 		}
@@ -69,7 +69,7 @@ func find(t *testing.T, dir, name string) string {
 	return ""
 }
 
-func overwrite(t *testing.T, path string, edit func([]byte) []byte) {
+func rewriteFile(t *testing.T, path string, edit func([]byte) []byte) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err == nil {
@@ -92,14 +92,14 @@ func editDB(t *testing.T, path string, edit func(*bbolt.Tx) error) {
 	}
 }
 
-// damage is one thing that can have happened to a folder.
-type damage struct {
-	file string // that the error must name
-	do   func(path string)
+// corruption is one thing that can have happened to a folder.
+type corruption struct {
+	file  string // that the error must name
+	apply func(path string)
 }
 
-// damages are those of a folder that usedFolder makes.
-func damages(t *testing.T) map[string]damage {
+// corruptions are those of a folder that newNodeWithHistory makes.
+func corruptions(t *testing.T) map[string]corruption {
 	half := func(b []byte) []byte { return b[:len(b)/2] }
 	noise := func(from int) func([]byte) []byte {
 		return func(b []byte) []byte {
@@ -114,10 +114,10 @@ func damages(t *testing.T) map[string]damage {
 		return func(path string) { editDB(t, path, change) }
 	}
 	write := func(change func([]byte) []byte) func(string) {
-		return func(path string) { overwrite(t, path, change) }
+		return func(path string) { rewriteFile(t, path, change) }
 	}
 	remove := func(path string) { must(t, os.Remove(path)) }
-	return map[string]damage{
+	return map[string]corruption{
 		"empty":            {dbFile, write(func([]byte) []byte { return nil })},
 		"cut off":          {dbFile, write(half)},
 		"cut to its heads": {dbFile, write(func(b []byte) []byte { return b[:2*page] })},
@@ -152,24 +152,24 @@ func damages(t *testing.T) map[string]damage {
 		"no description":  {metaFile, remove},
 		"garbage meta":    {metaFile, write(noise(0))},
 		"a state that the machine refuses": {stateFile, func(p string) {
-			overwrite(t, p, func([]byte) []byte { return []byte("{") })
-			overwrite(t, filepath.Join(filepath.Dir(p), metaFile), func(b []byte) []byte { return resum(t, b, []byte("{")) })
+			rewriteFile(t, p, func([]byte) []byte { return []byte("{") })
+			rewriteFile(t, filepath.Join(filepath.Dir(p), metaFile), func(b []byte) []byte { return withChecksumOf(t, b, []byte("{")) })
 		}},
 	}
 }
 
-func TestDamagedFolderIsRefusedUntouched(t *testing.T) {
-	used, cfg := usedFolder(t)
-	for name, damage := range damages(t) {
+func TestOpenRejectsDamagedDirectoryWithoutModifyingIt(t *testing.T) {
+	used, cfg := newNodeWithHistory(t)
+	for name, damage := range corruptions(t) {
 		t.Run(name, func(t *testing.T) {
 			cfg := cfg
 			cfg.Dir = filepath.Join(t.TempDir(), "data")
 			must(t, os.CopyFS(cfg.Dir, os.DirFS(used)))
 			must(t, os.Chmod(cfg.Dir, 0o700))
-			path := find(t, cfg.Dir, damage.file)
-			damage.do(path)
-			before := contents(t, cfg.Dir)
-			l := &list{}
+			path := findFile(t, cfg.Dir, damage.file)
+			damage.apply(path)
+			before := readTree(t, cfg.Dir)
+			l := &listMachine{}
 			n, err := Open(cfg, l)
 			if err == nil {
 				n.Close(t.Context())
@@ -178,7 +178,7 @@ func TestDamagedFolderIsRefusedUntouched(t *testing.T) {
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), path) {
 				t.Errorf("got %v, want ErrCorrupt naming %s", err, path)
 			}
-			after := contents(t, cfg.Dir)
+			after := readTree(t, cfg.Dir)
 			for path, was := range before {
 				if is, ok := after[path]; !ok || is != was {
 					t.Errorf("%s was touched", path)
@@ -190,11 +190,11 @@ func TestDamagedFolderIsRefusedUntouched(t *testing.T) {
 		})
 	}
 	// The undamaged copy opens: what is refused above is refused for its damage.
-	s := (&cluster{t: t}).open(cfg)
-	local.Until(t, "the log is replayed", func() bool { return s.list.has("late 19") && s.list.has("0") })
+	s := (&testCluster{t: t}).open(cfg)
+	local.Until(t, "the log is replayed", func() bool { return s.state.has("late 19") && s.state.has("0") })
 }
 
-func resum(t *testing.T, meta, state []byte) []byte {
+func withChecksumOf(t *testing.T, meta, state []byte) []byte {
 	var m map[string]any
 	must(t, json.Unmarshal(meta, &m))
 	m["CRC"] = binary.BigEndian.AppendUint64(nil, crc64.Checksum(state, crc64.MakeTable(crc64.ECMA)))
@@ -211,8 +211,8 @@ func must(t *testing.T, err error) {
 }
 
 // A burst leaves holes in raft.db; the next start gives them back.
-func TestHolesAreGivenBack(t *testing.T) {
-	dir, cfg := usedFolder(t)
+func TestOpenCompactsSparseDatabase(t *testing.T) {
+	dir, cfg := newNodeWithHistory(t)
 	path := filepath.Join(dir, dbFile)
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
 	must(t, err)
@@ -230,8 +230,8 @@ func TestHolesAreGivenBack(t *testing.T) {
 	if info.Size() <= compactMinSize {
 		t.Fatalf("only %d bytes", info.Size())
 	}
-	s := (&cluster{t: t}).open(cfg)
-	local.Until(t, "the log is replayed", func() bool { return s.list.has("late 19") && s.list.has("0") })
+	s := (&testCluster{t: t}).open(cfg)
+	local.Until(t, "the log is replayed", func() bool { return s.state.has("late 19") && s.state.has("0") })
 	if size := s.Status().DBBytes; size > compactMinSize/8 {
 		t.Errorf("still %d bytes", size)
 	}
@@ -240,12 +240,12 @@ func TestHolesAreGivenBack(t *testing.T) {
 	}
 }
 
-func TestFolderInUse(t *testing.T) {
+func TestOpenRejectsDirectoryInUse(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	s := c.leader()
 	cfg := s.cfg
 	cfg.Addr = "127.0.0.1:0"
-	n, err := Open(cfg, &list{})
+	n, err := Open(cfg, &listMachine{})
 	if err == nil {
 		n.Close(t.Context())
 		t.Fatal("opened twice")
@@ -256,15 +256,15 @@ func TestFolderInUse(t *testing.T) {
 	c.propose("the first goes on")
 }
 
-func TestFolderIsClosedToOthers(t *testing.T) {
+func TestFilesAreAccessibleOnlyToOwner(t *testing.T) {
 	old := syscall.Umask(0)
 	defer syscall.Umask(old)
-	c := &cluster{t: t}
+	c := &testCluster{t: t}
 	cfg := c.config("n1")
 	cfg.Dir = filepath.Join(cfg.Dir, "data")
 	s := c.open(cfg)
-	c.servers = append(c.servers, s)
-	must(t, s.Bootstrap(within(t, patience)))
+	c.nodes = append(c.nodes, s)
+	must(t, s.Bootstrap(timeoutCtx(t, testTimeout)))
 	c.propose("x")
 	must(t, s.raft.Load().Snapshot().Error())
 	seen := map[string]bool{}
@@ -284,26 +284,26 @@ func TestFolderIsClosedToOthers(t *testing.T) {
 	}
 }
 
-func TestUnfinishedSnapshotsAreReaped(t *testing.T) {
-	dir, cfg := usedFolder(t)
+func TestOpenRemovesUnfinishedSnapshots(t *testing.T) {
+	dir, cfg := newNodeWithHistory(t)
 	rest := filepath.Join(dir, snapshotDir, "9-99-1"+tmpSuffix)
 	must(t, os.MkdirAll(rest, 0o700))
 	must(t, os.WriteFile(filepath.Join(rest, stateFile), []byte("half"), 0o600))
-	s := (&cluster{t: t}).open(cfg)
+	s := (&testCluster{t: t}).open(cfg)
 	if _, err := os.Stat(rest); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("the rest is still there: %v", err)
 	}
-	local.Until(t, "the state is back", func() bool { return s.list.has("late 19") })
+	local.Until(t, "the state is back", func() bool { return s.state.has("late 19") })
 }
 
 // A snapshot on a full disk fails and gives back the room it took.
-func TestSnapshotOnFullDisk(t *testing.T) {
+func TestSnapshotOnFullDiskFreesItsSpace(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		// Without a small disk to fill, the whole of it would have to be.
 		TestFailedSnapshotLeavesNothing(t)
 		return
 	}
-	c := newCluster(t, 1, func(_ int, cfg *Config) { smallDisk(t, cfg.Dir) })
+	c := newCluster(t, 1, func(_ int, cfg *Config) { mountSmallDisk(t, cfg.Dir) })
 	s := c.leader()
 	for i := range 10 { // 640 KiB in the log, and as much again in a snapshot
 		c.propose(fmt.Sprint(i, strings.Repeat("x", MaxCommand-10)))

@@ -15,11 +15,11 @@ import (
 	"orch/scripts/local"
 )
 
-// faultyCluster gives each node a disk whose faults the test chooses.
-func faultyCluster(t *testing.T, n int, edit func(i int, cfg *Config)) (*cluster, map[string]*faulty) {
-	disks := map[string]*faulty{}
+// newFaultyCluster gives each node a disk whose faults the test chooses.
+func newFaultyCluster(t *testing.T, n int, edit func(i int, cfg *Config)) (*testCluster, map[string]*faultyDisk) {
+	disks := map[string]*faultyDisk{}
 	c := newCluster(t, n, func(i int, cfg *Config) {
-		f := &faulty{}
+		f := &faultyDisk{}
 		disks[cfg.ID] = f
 		cfg.wrapDisk = f.wrap
 		if edit != nil {
@@ -29,9 +29,9 @@ func faultyCluster(t *testing.T, n int, edit func(i int, cfg *Config)) (*cluster
 	return c, disks
 }
 
-// smallDisk mounts a tmpfs of 4 MiB on dir. It reports false where the test may
+// mountSmallDisk mounts a tmpfs of 4 MiB on dir. It reports false where the test may
 // not mount, which is an error in CI.
-func smallDisk(t *testing.T, dir string) bool {
+func mountSmallDisk(t *testing.T, dir string) bool {
 	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m")
 	if err != nil {
 		if os.Getenv("CI") == "true" {
@@ -48,17 +48,17 @@ func smallDisk(t *testing.T, dir string) bool {
 	return true
 }
 
-// fullable makes three nodes of which n1 has a disk that can be filled: a small
+// newFillableCluster makes three nodes of which n1 has a disk that can be filled: a small
 // real one, or a pretended one where the test may not mount.
-func fullable(t *testing.T) (c *cluster, fill, empty func()) {
-	pretended := &faulty{}
-	fill, empty = func() { pretended.fail(syscall.ENOSPC) }, func() { pretended.fail(nil) }
+func newFillableCluster(t *testing.T) (c *testCluster, fill, empty func()) {
+	simulated := &faultyDisk{}
+	fill, empty = func() { simulated.fail(syscall.ENOSPC) }, func() { simulated.fail(nil) }
 	c = newCluster(t, 3, func(_ int, cfg *Config) {
 		if cfg.ID != "n1" {
 			return
 		}
-		cfg.wrapDisk = pretended.wrap
-		if !smallDisk(t, cfg.Dir) {
+		cfg.wrapDisk = simulated.wrap
+		if !mountSmallDisk(t, cfg.Dir) {
 			return
 		}
 		ballast := filepath.Join(cfg.Dir, "ballast")
@@ -82,27 +82,27 @@ func fillDisk(t *testing.T, path string) {
 	}
 }
 
-func TestFullDiskOfLeader(t *testing.T) {
-	c, fill, empty := fullable(t)
-	full := c.servers[0]
+func TestLeaderWithFullDiskIsFenced(t *testing.T) {
+	c, fill, empty := newFillableCluster(t)
+	full := c.nodes[0]
 	for l := c.leader(); l != full; l = c.leader() {
-		if err := l.Transfer(within(t, patience), full.cfg.ID); err != nil {
+		if err := l.Transfer(timeoutCtx(t, testTimeout), full.cfg.ID); err != nil {
 			t.Log(err)
 		}
 	}
 	c.propose("before")
-	drain(full.Leadership())
+	drainLeadership(full.Leadership())
 	fill()
 	// The file has free pages inside; large commands use them up.
 	var err error
 	local.Until(t, "the node is fenced", func() bool {
-		_, _, err = full.Propose(within(t, time.Second), []byte(strings.Repeat("x", MaxCommand)))
+		_, _, err = full.Propose(timeoutCtx(t, time.Second), []byte(strings.Repeat("x", MaxCommand)))
 		return full.Status().Fenced
 	})
 	if leads := <-full.Leadership(); leads {
 		t.Error("a full node says that it leads")
 	}
-	if _, _, err = full.Propose(within(t, time.Second), []byte("refused")); !errors.Is(err, ErrFenced) {
+	if _, _, err = full.Propose(timeoutCtx(t, time.Second), []byte("refused")); !errors.Is(err, ErrFenced) {
 		t.Errorf("propose on a full node: %v, want ErrFenced", err)
 	}
 	s := full.Status()
@@ -110,19 +110,19 @@ func TestFullDiskOfLeader(t *testing.T) {
 		t.Errorf("status %+v", s)
 	}
 	c.propose("meanwhile", full)
-	if !full.list.has("before") {
+	if !full.state.has("before") {
 		t.Error("the full node has lost its state")
 	}
 	empty()
 	local.Until(t, "the fence is lifted", func() bool { return !full.Status().Fenced })
 	c.propose("after")
-	c.agree("before", "meanwhile", "after")
-	if full.list.has("refused") {
+	c.waitForAgreement("before", "meanwhile", "after")
+	if full.state.has("refused") {
 		t.Error("a refused command was applied")
 	}
 }
 
-func drain(ch <-chan bool) {
+func drainLeadership(ch <-chan bool) {
 	select {
 	case <-ch:
 	default:
@@ -131,32 +131,32 @@ func drain(ch <-chan bool) {
 
 // Raft panics when it cannot save a term, and forgets what it was doing when it
 // cannot save a vote or cut its log. Neither may happen to a follower.
-func TestFailingDiskOfFollowers(t *testing.T) {
-	c, disks := faultyCluster(t, 3, nil)
+func TestFollowersSurviveFailingDisks(t *testing.T) {
+	c, disks := newFaultyCluster(t, 3, nil)
 	old := c.leader()
-	sick := c.others(old)
-	for _, s := range sick {
+	followers := c.others(old)
+	for _, s := range followers {
 		disks[s.cfg.ID].fail(syscall.EIO)
 	}
 	old.close(t) // the others want to elect, which needs a term
 	// The first that wants to be elected is; the other one cannot win without it.
-	local.Until(t, "one is fenced", func() bool { return sick[0].Status().Fenced || sick[1].Status().Fenced })
-	for _, s := range sick {
+	local.Until(t, "one is fenced", func() bool { return followers[0].Status().Fenced || followers[1].Status().Fenced })
+	for _, s := range followers {
 		disks[s.cfg.ID].fail(nil)
 	}
 	c.propose("healed", old)
-	c.agreeAmong(sick, "healed")
+	c.waitForAgreementAmong(followers, "healed")
 }
 
-func TestStalledDiskOfLeader(t *testing.T) {
-	c, disks := faultyCluster(t, 3, nil)
+func TestLeaderWithStalledDiskIsReplaced(t *testing.T) {
+	c, disks := newFaultyCluster(t, 3, nil)
 	c.propose("before")
 	old := c.leader()
-	drain(old.Leadership())
+	drainLeadership(old.Leadership())
 	resume := disks[old.cfg.ID].stall()
 	defer resume()
 	start := time.Now()
-	_, _, err := old.Propose(within(t, patience), []byte("stuck"))
+	_, _, err := old.Propose(timeoutCtx(t, testTimeout), []byte("stuck"))
 	if !errors.Is(err, ErrUnknown) || errors.Is(err, ErrFenced) {
 		t.Fatalf("propose into a stalled disk: %v, want ErrUnknown and nothing definite", err)
 	}
@@ -168,7 +168,7 @@ func TestStalledDiskOfLeader(t *testing.T) {
 	c.propose("meanwhile", old)
 	resume()
 	local.Until(t, "the fence is lifted", func() bool { return !old.Status().Fenced })
-	c.agree("before", "meanwhile")
+	c.waitForAgreement("before", "meanwhile")
 	if l := c.leader(); l == old && fresh.leading.Load() {
 		t.Error("two leaders")
 	}
@@ -176,12 +176,12 @@ func TestStalledDiskOfLeader(t *testing.T) {
 
 // Alone, a node whose fence is lifted still leads, and says so only after a
 // commit has shown it.
-func TestFenceOfASingleNode(t *testing.T) {
-	c, disks := faultyCluster(t, 1, nil)
+func TestSingleNodeLeadsAgainAfterFenceIsLifted(t *testing.T) {
+	c, disks := newFaultyCluster(t, 1, nil)
 	s := c.leader()
 	<-s.Leadership()
 	disks[s.cfg.ID].fail(syscall.ENOSPC)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if _, _, err := s.Propose(ctx, []byte("waits")); !errors.Is(err, ErrUnknown) {
 		t.Fatalf("got %v", err)
@@ -196,17 +196,17 @@ func TestFenceOfASingleNode(t *testing.T) {
 	if !<-s.Leadership() {
 		t.Fatal("healed, and does not lead")
 	}
-	if !s.list.has("waits") {
+	if !s.state.has("waits") {
 		t.Error("what was retried until it landed is not applied")
 	}
 	c.propose("again")
 }
 
 func TestCloseWhileFenced(t *testing.T) {
-	c, disks := faultyCluster(t, 1, nil)
+	c, disks := newFaultyCluster(t, 1, nil)
 	s := c.leader()
 	disks[s.cfg.ID].fail(syscall.EIO)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for i := range 3 { // one is stuck in the write, the others in the queue
 		if _, _, err := s.Propose(ctx, []byte(fmt.Sprint(i))); err == nil {
@@ -215,18 +215,18 @@ func TestCloseWhileFenced(t *testing.T) {
 	}
 	start := time.Now()
 	s.close(t)
-	if d := time.Since(start); d > patience/2 {
+	if d := time.Since(start); d > testTimeout/2 {
 		t.Errorf("closed after %v", d)
 	}
 }
 
 // A write that never returns cannot be waited for; Close says so in time.
 func TestCloseWhileStalled(t *testing.T) {
-	disks := &faulty{}
+	disks := &faultyDisk{}
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.wrapDisk = disks.wrap; cfg.StallLimit = 50 * time.Millisecond })
 	s := c.leader()
 	resume := disks.stall()
-	if _, _, err := s.Propose(within(t, patience), []byte("x")); !errors.Is(err, ErrUnknown) {
+	if _, _, err := s.Propose(timeoutCtx(t, testTimeout), []byte("x")); !errors.Is(err, ErrUnknown) {
 		t.Fatalf("got %v", err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
@@ -242,12 +242,12 @@ func TestCloseWhileStalled(t *testing.T) {
 
 // hashicorp/raft#661: candidate first, term second.
 func TestVoteIsWrittenCandidateFirst(t *testing.T) {
-	c, disks := faultyCluster(t, 1, nil)
+	c, disks := newFaultyCluster(t, 1, nil)
 	s := c.leader()
 	d := disks[s.cfg.ID]
 	stable := &stableStore{diskStore: d, fence: s.fence}
 	d.mu.Lock()
-	d.wrote = nil
+	d.writes = nil
 	d.mu.Unlock()
 	if err := stable.SetUint64([]byte(keyLastVoteTerm), 99); err != nil {
 		t.Fatal(err)
@@ -260,8 +260,8 @@ func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if want := []string{keyLastVoteCand, keyLastVoteTerm}; !slices.Equal(d.wrote, want) {
-		t.Fatalf("wrote %v, want %v", d.wrote, want)
+	if want := []string{keyLastVoteCand, keyLastVoteTerm}; !slices.Equal(d.writes, want) {
+		t.Fatalf("wrote %v, want %v", d.writes, want)
 	}
 	if v, err := stable.GetUint64([]byte(keyLastVoteTerm)); err != nil || v != 99 {
 		t.Fatalf("read back %d, %v", v, err)

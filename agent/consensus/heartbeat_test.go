@@ -8,11 +8,11 @@ import (
 )
 
 // Followers hear of a commit by a heartbeat, long before Raft would send them another append.
-func TestHeartbeatsTellOfCommits(t *testing.T) {
+func TestHeartbeatsAnnounceCommits(t *testing.T) {
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Timings.Commit = time.Hour })
 	for _, what := range []string{"one", "two"} {
 		c.propose(what)
-		c.agree(what)
+		c.waitForAgreement(what)
 	}
 	leader := c.leader()
 	if s := leader.Status(); leader.commitIndexInTerm(s.Term) < s.Commit || leader.commitIndexInTerm(s.Term-1) != 0 || leader.commitIndexInTerm(s.Term+1) != 0 {
@@ -20,7 +20,7 @@ func TestHeartbeatsTellOfCommits(t *testing.T) {
 	}
 }
 
-func TestLaden(t *testing.T) {
+func TestHeartbeatCarriesOnlyASharedCommitIndex(t *testing.T) {
 	var b commitNotifier
 	beat := &raft.AppendEntriesRequest{Term: 5}
 	if got := b.withCommitIndex("n2", beat, 10); got != nil {

@@ -9,7 +9,7 @@ import (
 	"orch/scripts/local"
 )
 
-func TestNoLeaderIsOverdueBeforeItsTime(t *testing.T) {
+func TestLeaderCheckWaitsForTheHeartbeatTimeout(t *testing.T) {
 	for range 100 {
 		if d := leaderCheckDelay(time.Now().Add(-time.Hour), 3*time.Hour); d < 2*time.Hour-time.Minute || d > 3*time.Hour {
 			t.Fatalf("overdue in %v, want two hours to three", d)
@@ -19,7 +19,7 @@ func TestNoLeaderIsOverdueBeforeItsTime(t *testing.T) {
 
 // By Raft's own timer one follower in three has noticed after one and a half time-outs, and all of
 // six hardly ever. A busy machine may hold them up, so it is tried again.
-func TestFollowersLookWhenTheirLeaderHangsUp(t *testing.T) {
+func TestFollowersDetectDisconnectedLeaderAfterOneTimeout(t *testing.T) {
 	t.Parallel()
 	const timeout = time.Second
 	c := newCluster(t, 1, nil)
@@ -28,11 +28,11 @@ func TestFollowersLookWhenTheirLeaderHangsUp(t *testing.T) {
 		cfg := c.config(fmt.Sprint("f", i))
 		cfg.Timings.Heartbeat, cfg.Timings.Election = timeout, timeout
 		s := c.open(cfg)
-		c.servers = append(c.servers, s)
-		local.Until(t, "it is a member", func() bool { return old.AddNonvoter(within(t, patience), cfg.ID, s.Addr()) == nil })
+		c.nodes = append(c.nodes, s)
+		local.Until(t, "it is a member", func() bool { return old.AddNonvoter(timeoutCtx(t, testTimeout), cfg.ID, s.Addr()) == nil })
 	}
 	allFollow := func(want string) bool {
-		return !slices.ContainsFunc(c.others(old), func(s *server) bool { id, _ := s.Leader(); return id != want })
+		return !slices.ContainsFunc(c.others(old), func(s *testNode) bool { id, _ := s.Leader(); return id != want })
 	}
 	var took time.Duration
 	for range 5 {

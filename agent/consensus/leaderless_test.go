@@ -7,10 +7,10 @@ import (
 	"orch/scripts/local"
 )
 
-// TestFencedFollowerHearsNoLeader: Raft's loop waits for the disk and names the last one
+// TestFencedFollowerIsLeaderless: Raft's loop waits for the disk and names the last one
 // on, but the node is told of nothing any more, and the leader notes its silence.
-func TestFencedFollowerHearsNoLeader(t *testing.T) {
-	c, disks := faultyCluster(t, 3, nil)
+func TestFencedFollowerIsLeaderless(t *testing.T) {
+	c, disks := newFaultyCluster(t, 3, nil)
 	leader := c.leader()
 	full := c.others(leader)[0]
 	local.Until(t, "it hears the leader", func() bool { return full.Leaderless().IsZero() && !full.Fenced() })
@@ -27,12 +27,12 @@ func TestFencedFollowerHearsNoLeader(t *testing.T) {
 	disks[full.cfg.ID].fail(nil)
 	local.Until(t, "it hears the leader again", func() bool { return full.Leaderless().IsZero() && !full.Fenced() })
 	local.Until(t, "and is heard", func() bool { return len(c.leader().Silent()) == 0 })
-	c.agree("meets the full disk")
+	c.waitForAgreement("meets the full disk")
 }
 
-// TestLeaderlessEndsAtOnce: who is told that a leader is there finds it in the status too,
+// TestNewLeaderIsNeverReportedLeaderless: who is told that a leader is there finds it in the status too,
 // however soon the question.
-func TestLeaderlessEndsAtOnce(t *testing.T) {
+func TestNewLeaderIsNeverReportedLeaderless(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	s := c.leader()
 	for range 3 {

@@ -15,20 +15,20 @@ import (
 	"orch/scripts/local"
 )
 
-// sum is a machine that is small whatever it has seen.
-type sum struct{ n, total atomic.Uint64 }
+// sumMachine is a machine that is small whatever it has seen.
+type sumMachine struct{ n, total atomic.Uint64 }
 
-func (s *sum) Apply(_, _ uint64, data []byte) any {
+func (s *sumMachine) Apply(_, _ uint64, data []byte) any {
 	s.n.Add(1)
 	return s.total.Add(binary.BigEndian.Uint64(data))
 }
 
-func (s *sum) Snapshot() func(io.Writer) error {
+func (s *sumMachine) Snapshot() func(io.Writer) error {
 	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, s.n.Load()), s.total.Load())
 	return func(w io.Writer) error { _, err := w.Write(b); return err }
 }
 
-func (s *sum) Restore(r io.Reader) error {
+func (s *sumMachine) Restore(r io.Reader) error {
 	b := make([]byte, 16)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return err
@@ -38,8 +38,8 @@ func (s *sum) Restore(r io.Reader) error {
 	return nil
 }
 
-// folderSize is the bytes of all files below dir.
-func folderSize(t *testing.T, dir string) (n int64) {
+// dirSize is the bytes of all files below dir.
+func dirSize(t *testing.T, dir string) (n int64) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -67,13 +67,13 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 		rested   = 96 << 20
 	)
 	dir := filepath.Join(t.TempDir(), "raft")
-	cfg := Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir, Timings: lan(t)}
-	m := &sum{}
+	cfg := Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir, Timings: lanTimings(t)}
+	m := &sumMachine{}
 	n, err := Open(cfg, m)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Bootstrap(within(t, patience)); err != nil {
+	if err := n.Bootstrap(timeoutCtx(t, testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	local.Until(t, "it leads", func() bool { return n.leading.Load() })
@@ -93,8 +93,8 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d commands in %s, folder %d MiB", commands, time.Since(began).Round(time.Millisecond), folderSize(t, dir)>>20)
-	if got := folderSize(t, dir); got > busy {
+	t.Logf("%d commands in %s, folder %d MiB", commands, time.Since(began).Round(time.Millisecond), dirSize(t, dir)>>20)
+	if got := dirSize(t, dir); got > busy {
 		t.Errorf("the folder has %d bytes, more than %d", got, busy)
 	}
 	if m.n.Load() != commands {
@@ -103,15 +103,15 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 	// A restart begins with the profile's reserve; the next snapshot lets the rest of the
 	// log go, and the start after it gives the room back.
 	for _, more := range []uint64{0, 1} {
-		if err := n.Close(within(t, patience)); err != nil {
+		if err := n.Close(timeoutCtx(t, testTimeout)); err != nil {
 			t.Fatal(err)
 		}
-		m = &sum{}
+		m = &sumMachine{}
 		began = time.Now()
 		if n, err = Open(cfg, m); err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("opened in %s, folder %d MiB", time.Since(began).Round(time.Millisecond), folderSize(t, dir)>>20)
+		t.Logf("opened in %s, folder %d MiB", time.Since(began).Round(time.Millisecond), dirSize(t, dir)>>20)
 		local.Until(t, "all is applied again", func() bool { return m.n.Load() == commands+more && n.leading.Load() })
 		one := make([]byte, size)
 		if _, _, err := n.Propose(t.Context(), one); err != nil {
@@ -121,13 +121,13 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := folderSize(t, dir); got > rested {
+	if got := dirSize(t, dir); got > rested {
 		t.Errorf("after a restart the folder has %d bytes, more than %d", got, rested)
 	}
 	if m.total.Load() != commands {
 		t.Errorf("the sum is %d", m.total.Load())
 	}
-	if err := n.Close(within(t, patience)); err != nil {
+	if err := n.Close(timeoutCtx(t, testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 }

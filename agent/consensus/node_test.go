@@ -12,7 +12,7 @@ import (
 	"orch/scripts/local"
 )
 
-func TestReelection(t *testing.T) {
+func TestNewLeaderIsElectedAfterLeaderStops(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.propose("before")
 	old := c.leader()
@@ -25,33 +25,33 @@ func TestReelection(t *testing.T) {
 		local.Until(t, "the leader is known", func() bool { id, addr := s.Leader(); return id == fresh.cfg.ID && addr == fresh.Addr() })
 	}
 	c.reopen(old)
-	c.agree("before", "after")
+	c.waitForAgreement("before", "after")
 }
 
-func TestRestartWithData(t *testing.T) {
+func TestStateSurvivesClusterRestart(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	for i := range 50 {
 		c.propose(fmt.Sprint(i))
 	}
-	for _, s := range c.servers {
+	for _, s := range c.nodes {
 		s.close(t)
 	}
-	for _, s := range c.servers {
+	for _, s := range c.nodes {
 		c.reopen(s)
 		if !s.HasState() {
 			t.Fatalf("%s has forgotten its cluster", s.cfg.ID)
 		}
 	}
 	c.leader()
-	c.agree("0", "49")
-	if got := len(c.servers[0].list.all()); got < 50 {
+	c.waitForAgreement("0", "49")
+	if got := len(c.nodes[0].state.all()); got < 50 {
 		t.Fatalf("%d entries, want at least 50", got)
 	}
 }
 
-func TestBootstrapRefusesState(t *testing.T) {
+func TestBootstrapRejectsExistingState(t *testing.T) {
 	c := newCluster(t, 1, nil)
-	if err := c.servers[0].Bootstrap(within(t, patience)); !errors.Is(err, ErrHasState) {
+	if err := c.nodes[0].Bootstrap(timeoutCtx(t, testTimeout)); !errors.Is(err, ErrHasState) {
 		t.Fatalf("second bootstrap: %v, want ErrHasState", err)
 	}
 	fresh := c.open(c.config("fresh"))
@@ -66,12 +66,12 @@ func TestBootstrapRefusesState(t *testing.T) {
 func TestProposeOutcomes(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	leader := c.leader()
-	ctx := within(t, patience)
+	ctx := timeoutCtx(t, testTimeout)
 	result, index, err := leader.Propose(ctx, []byte("one"))
-	if err != nil || index == 0 || result != len(leader.list.all()) {
+	if err != nil || index == 0 || result != len(leader.state.all()) {
 		t.Fatalf("got %v at %d, %v", result, index, err)
 	}
-	if _, _, err := leader.Propose(ctx, []byte("refuse")); !errors.Is(err, errRefused) || errors.Is(err, ErrUnknown) {
+	if _, _, err := leader.Propose(ctx, []byte("refuse")); !errors.Is(err, errRejected) || errors.Is(err, ErrUnknown) {
 		t.Fatalf("a refusal of the machine: %v", err)
 	}
 	if _, _, err := leader.Propose(ctx, make([]byte, MaxCommand+1)); !errors.Is(err, ErrTooLarge) {
@@ -95,11 +95,11 @@ func TestProposeOutcomes(t *testing.T) {
 // here the command is applied all the same.
 func TestProposeHonoursContext(t *testing.T) {
 	c := newCluster(t, 1, nil)
-	s := c.servers[0]
+	s := c.nodes[0]
 	hold := make(chan struct{})
-	s.list.mu.Lock()
-	s.list.hold = hold
-	s.list.mu.Unlock()
+	s.state.mu.Lock()
+	s.state.applyGate = hold
+	s.state.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	_, _, err := s.Propose(ctx, []byte("slow"))
@@ -107,28 +107,28 @@ func TestProposeHonoursContext(t *testing.T) {
 		t.Fatalf("got %v, want ErrUnknown for a deadline", err)
 	}
 	close(hold)
-	local.Until(t, "the command is applied", func() bool { return s.list.has("slow") })
+	local.Until(t, "the command is applied", func() bool { return s.state.has("slow") })
 }
 
 // A leader that is cut off does not know what becomes of what it has taken.
-func TestLostLeadershipIsUnknown(t *testing.T) {
+func TestProposalOnPartitionedLeaderHasUnknownOutcome(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	old := c.leader()
 	old.gate.block()
-	_, _, err := old.Propose(within(t, patience), []byte("perhaps"))
+	_, _, err := old.Propose(timeoutCtx(t, testTimeout), []byte("perhaps"))
 	if !errors.Is(err, ErrUnknown) {
 		t.Fatalf("got %v, want ErrUnknown", err)
 	}
 	c.propose("sure", old)
 	old.gate.unblock()
-	c.agree("sure")
-	if old.list.has("perhaps") {
+	c.waitForAgreement("sure")
+	if old.state.has("perhaps") {
 		t.Fatal("an entry that no other node had is applied after another leader's")
 	}
 }
 
 // true after true is lost and regained; the reader must be able to tell.
-func TestFlapTrueTrue(t *testing.T) {
+func TestLeadershipChannelHoldsOnlyTheLatestValue(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	s := c.leader()
 	if v := <-s.Leadership(); !v {
@@ -136,10 +136,10 @@ func TestFlapTrueTrue(t *testing.T) {
 	}
 	for range 2 { // away and back, with nobody reading
 		to := c.others(s)[0]
-		local.Until(t, "transferred away", func() bool { return s.Transfer(within(t, patience), to.cfg.ID) == nil || !s.leading.Load() })
+		local.Until(t, "transferred away", func() bool { return s.Transfer(timeoutCtx(t, testTimeout), to.cfg.ID) == nil || !s.leading.Load() })
 		local.Until(t, "transferred back", func() bool {
 			l := c.leader()
-			return l == s || l.Transfer(within(t, patience), s.cfg.ID) == nil && c.leader() == s
+			return l == s || l.Transfer(timeoutCtx(t, testTimeout), s.cfg.ID) == nil && c.leader() == s
 		})
 	}
 	select {
@@ -147,7 +147,7 @@ func TestFlapTrueTrue(t *testing.T) {
 		if !v {
 			t.Fatal("the newest word is false on a leader")
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("no word of the new term")
 	}
 	select {
@@ -157,9 +157,9 @@ func TestFlapTrueTrue(t *testing.T) {
 	}
 }
 
-func TestMembers(t *testing.T) {
+func TestMembershipChanges(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	ctx := within(t, patience)
+	ctx := timeoutCtx(t, testTimeout)
 	leader := c.leader()
 	gone := c.others(leader)[0]
 	if err := leader.AddVoter(ctx, gone.cfg.ID, gone.Addr()); err != nil {
@@ -204,13 +204,13 @@ func TestMembers(t *testing.T) {
 	}
 }
 
-func TestTransfer(t *testing.T) {
+func TestLeadershipTransfersToChosenVoter(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	from := c.leader()
 	to := c.others(from)[1]
 	local.Until(t, "the chosen one leads", func() bool {
 		if l := c.leader(); l != to {
-			if err := l.Transfer(within(t, patience), to.cfg.ID); err != nil {
+			if err := l.Transfer(timeoutCtx(t, testTimeout), to.cfg.ID); err != nil {
 				t.Log(err) // one that takes longer than an election is given up
 				return false
 			}
@@ -219,7 +219,7 @@ func TestTransfer(t *testing.T) {
 	})
 }
 
-func TestSilentMembers(t *testing.T) {
+func TestLeaderReportsUnreachablePeers(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	leader := c.leader()
 	lost := c.others(leader)[0]

@@ -11,10 +11,10 @@ import (
 )
 
 // A Raft that has shut down still takes every other request into a queue that nobody reads.
-func TestRequestsToAStoppedRaftAreAnswered(t *testing.T) {
+func TestRequestsToStoppedRaftReturn(t *testing.T) {
 	s := newCluster(t, 1, nil).leader()
-	ctx := within(t, patience)
-	must(t, s.Recover(ctx, &list{}, func() {
+	ctx := timeoutCtx(t, testTimeout)
+	must(t, s.Recover(ctx, &listMachine{}, func() {
 		for range 40 {
 			_, _, proposed := s.Propose(ctx, []byte("too late"))
 			for _, err := range []error{proposed, s.Barrier(ctx)} {
@@ -28,23 +28,23 @@ func TestRequestsToAStoppedRaftAreAnswered(t *testing.T) {
 }
 
 // So it is with what is committed, but waits for the machine.
-func TestShutdownAnswersWhatWaitsForTheMachine(t *testing.T) {
+func TestShutdownCompletesRequestsWaitingForStateMachine(t *testing.T) {
 	s := newCluster(t, 1, nil).leader()
 	hold := make(chan struct{})
 	release := sync.OnceFunc(func() { close(hold) })
 	defer release()
-	s.list.mu.Lock()
-	s.list.hold = hold
-	s.list.mu.Unlock()
+	s.state.mu.Lock()
+	s.state.applyGate = hold
+	s.state.mu.Unlock()
 
 	const proposals = 40
-	ctx, r := within(t, patience), s.raft.Load()
-	answers := make(chan error, proposals)
+	ctx, r := timeoutCtx(t, testTimeout), s.raft.Load()
+	results := make(chan error, proposals)
 	for range proposals { // each in a batch of its own
 		before := r.AppliedIndex()
 		go func() {
 			_, _, err := s.Propose(ctx, []byte("waits"))
-			answers <- err
+			results <- err
 		}()
 		local.Until(t, "it is handed to the machine", func() bool { return r.AppliedIndex() > before })
 	}
@@ -57,7 +57,7 @@ func TestShutdownAnswersWhatWaitsForTheMachine(t *testing.T) {
 	release()
 	must(t, <-forgotten)
 	for range proposals {
-		if err := <-answers; err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
+		if err := <-results; err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
 			t.Fatalf("got %v, want success or to hear that Raft has shut down", err)
 		}
 	}

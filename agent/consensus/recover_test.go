@@ -17,32 +17,32 @@ import (
 
 // Two of three are gone for good: the one that is left leads alone with all it had,
 // also what was never committed, and takes new members.
-func TestRecoverFromTheLastOne(t *testing.T) {
+func TestRecoverFromSingleSurvivor(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.propose("before")
-	c.agree("before")
+	c.waitForAgreement("before")
 	leader := c.leader()
 	for _, s := range c.others(leader) {
 		s.close(t)
 	}
-	_, _, err := leader.Propose(within(t, patience), []byte("never committed"))
+	_, _, err := leader.Propose(timeoutCtx(t, testTimeout), []byte("never committed"))
 	if err == nil {
 		t.Fatal("committed by one of three")
 	}
 	local.Until(t, "it does not lead any more", func() bool { return !leader.leading.Load() })
-	failsToRecover(t, leader)
-	if err := leader.Recover(within(t, patience), &list{}, func() {}); err != nil {
+	checkFailedRecoveryChangesNothing(t, leader)
+	if err := leader.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() {}); err != nil {
 		t.Fatal(err)
 	}
-	c.servers = []*server{leader}
+	c.nodes = []*testNode{leader}
 	c.leader()
 	c.propose("after")
-	c.agree("before", "never committed", "after")
+	c.waitForAgreement("before", "never committed", "after")
 	if all, err := leader.Members(); err != nil || len(all) != 1 || !all[0].Voter {
 		t.Errorf("members %+v, %v", all, err)
 	}
-	for i, e := range leader.list.all() {
-		for _, o := range leader.list.all()[:i] {
+	for i, e := range leader.state.all() {
+		for _, o := range leader.state.all()[:i] {
 			if o.Data == e.Data {
 				t.Errorf("%q was applied twice", e.Data)
 			}
@@ -53,30 +53,30 @@ func TestRecoverFromTheLastOne(t *testing.T) {
 	leader.close(t)
 	c.reopen(leader)
 	c.propose("after the restart")
-	c.agree("before", "never committed", "after", "after the restart")
+	c.waitForAgreement("before", "never committed", "after", "after the restart")
 
 	fresh := c.open(c.config("n9"))
-	c.servers = append(c.servers, fresh)
-	if err := c.leader().AddVoter(within(t, patience), "n9", fresh.Addr()); err != nil {
+	c.nodes = append(c.nodes, fresh)
+	if err := c.leader().AddVoter(timeoutCtx(t, testTimeout), "n9", fresh.Addr()); err != nil {
 		t.Fatal(err)
 	}
-	c.agree("before", "never committed", "after", "after the restart")
+	c.waitForAgreement("before", "never committed", "after", "after the restart")
 }
 
-// full is a machine whose snapshot finds no room on the disk.
-type full struct{ list }
+// noSpaceMachine is a machine whose snapshot finds no room on the disk.
+type noSpaceMachine struct{ listMachine }
 
-func (*full) Snapshot() func(io.Writer) error {
+func (*noSpaceMachine) Snapshot() func(io.Writer) error {
 	return func(w io.Writer) error {
 		_, err := w.Write(make([]byte, 1<<16))
 		return errors.Join(err, syscall.ENOSPC)
 	}
 }
 
-// failsToRecover: nothing has changed after it, and its rests take no room.
-func failsToRecover(t *testing.T, s *server) {
+// checkFailedRecoveryChangesNothing: nothing has changed after it, and its rests take no room.
+func checkFailedRecoveryChangesNothing(t *testing.T, s *testNode) {
 	t.Helper()
-	err := s.Recover(within(t, patience), &full{}, func() { t.Error("it is said to be recovered") })
+	err := s.Recover(timeoutCtx(t, testTimeout), &noSpaceMachine{}, func() { t.Error("it is said to be recovered") })
 	if err == nil || !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
 		t.Errorf("recovered without room: %v", err)
 	}
@@ -88,15 +88,15 @@ func failsToRecover(t *testing.T, s *server) {
 	}
 }
 
-// TestRecoverWantsEveryEntry: where the newest snapshot can not be read any more an older
+// TestRecoverFailsOnMissingEntry: where the newest snapshot can not be read any more an older
 // one is taken, and the entries behind it; one that is missing there is not passed over,
 // though a follower knows its term.
-func TestRecoverWantsEveryEntry(t *testing.T) {
+func TestRecoverFailsOnMissingEntry(t *testing.T) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Timings.TrailingLogs = 0 })
 	s := c.leader()
 	c.propose("first")
 	must(t, s.raft.Load().Snapshot().Error())
-	if _, _, err := s.Propose(within(t, patience), []byte("missing")); err != nil {
+	if _, _, err := s.Propose(timeoutCtx(t, testTimeout), []byte("missing")); err != nil {
 		t.Fatal(err)
 	}
 	must(t, s.raft.Load().Snapshot().Error())
@@ -107,11 +107,11 @@ func TestRecoverWantsEveryEntry(t *testing.T) {
 		t.Fatalf("snapshots %+v", all)
 	}
 	state := filepath.Join(s.cfg.Dir, snapshotDir, all[0].ID, stateFile)
-	rotten, err := os.ReadFile(state)
+	data, err := os.ReadFile(state)
 	must(t, err)
-	rotten[0] ^= 1
-	must(t, os.WriteFile(state, rotten, 0o600))
-	err = s.Recover(within(t, patience), &list{}, func() { t.Error("it is said to be recovered") })
+	data[0] ^= 1
+	must(t, os.WriteFile(state, data, 0o600))
+	err = s.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() { t.Error("it is said to be recovered") })
 	if err == nil || !strings.Contains(err.Error(), raft.ErrLogNotFound.Error()) {
 		t.Errorf("recovered without entry %d: %v", all[0].Index, err)
 	}
@@ -119,13 +119,13 @@ func TestRecoverWantsEveryEntry(t *testing.T) {
 
 // RecoverCluster fails when the recovery is on disk already: that is told, for the next
 // start goes on from it.
-func TestRecoveredThoughItsLogCannotBeCut(t *testing.T) {
-	c, disks := faultyCluster(t, 1, nil)
+func TestRecoveryTakesEffectEvenIfLogTruncationFails(t *testing.T) {
+	c, disks := newFaultyCluster(t, 1, nil)
 	c.propose("before")
 	s := c.leader()
 	disks[s.cfg.ID].fail(syscall.ENOSPC)
-	told, ended := false, make(chan error, 1)
-	go func() { ended <- s.Recover(within(t, patience), &list{}, func() { told = true }) }()
+	recovered, ended := false, make(chan error, 1)
+	go func() { ended <- s.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() { recovered = true }) }()
 	local.Until(t, "it waits for room", func() bool { return s.Status().Fenced })
 	s.close(t)
 	if err := <-ended; err == nil {
@@ -134,23 +134,23 @@ func TestRecoveredThoughItsLogCannotBeCut(t *testing.T) {
 	disks[s.cfg.ID].fail(nil)
 	c.reopen(s)
 	c.propose("after")
-	c.agree("before", "after")
-	if snap, err := s.snaps.newest(); err != nil || snap == nil || !told {
-		t.Errorf("snapshot %+v, %v; told: %t", snap, err, told)
+	c.waitForAgreement("before", "after")
+	if snap, err := s.snaps.newest(); err != nil || snap == nil || !recovered {
+		t.Errorf("snapshot %+v, %v; told: %t", snap, err, recovered)
 	}
 }
 
 // Of two survivors one is recovered and the other forgets: its log is set aside, its
 // readers keep the last state, and it becomes a member again.
-func TestForgetAndFollow(t *testing.T) {
+func TestNodeRejoinsAfterLogReset(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.propose("before")
-	c.agree("before")
+	c.waitForAgreement("before")
 	leader := c.leader()
 	survivors := c.others(leader)
 	leader.close(t)
 	kept, other := survivors[0], survivors[1]
-	aside, err := other.Forget(within(t, patience))
+	aside, err := other.Forget(timeoutCtx(t, testTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,26 +160,26 @@ func TestForgetAndFollow(t *testing.T) {
 	if other.HasState() {
 		t.Error("it still has a log")
 	}
-	if !other.list.has("before") {
+	if !other.state.has("before") {
 		t.Error("readers of the machine have lost the last state")
 	}
-	if err := kept.Recover(within(t, patience), &list{}, func() {}); err != nil {
+	if err := kept.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() {}); err != nil {
 		t.Fatal(err)
 	}
-	c.servers = []*server{kept, other}
+	c.nodes = []*testNode{kept, other}
 	c.propose("after", other)
-	if err := c.leader(other).AddVoter(within(t, patience), other.cfg.ID, other.Addr()); err != nil {
+	if err := c.leader(other).AddVoter(timeoutCtx(t, testTimeout), other.cfg.ID, other.Addr()); err != nil {
 		t.Fatal(err)
 	}
-	c.agree("before", "after")
+	c.waitForAgreement("before", "after")
 	other.close(t)
 	c.reopen(other)
-	c.agree("before", "after")
+	c.waitForAgreement("before", "after")
 }
 
 // A node that the cluster goes on without is not heard by a majority that comes back,
 // until it is included again.
-func TestExcludedIsNotHeard(t *testing.T) {
+func TestExcludedNodeTakesNoPartInRaft(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.propose("before")
 	leader := c.leader()
@@ -187,10 +187,10 @@ func TestExcludedIsNotHeard(t *testing.T) {
 		t.Error("it does not say when it was excluded")
 	}
 	c.propose("after", leader)
-	if leader.list.has("after") {
+	if leader.state.has("after") {
 		t.Error("it hears the cluster")
 	}
-	if _, _, err := leader.Propose(within(t, patience), []byte("late")); err == nil {
+	if _, _, err := leader.Propose(timeoutCtx(t, testTimeout), []byte("late")); err == nil {
 		t.Error("it commits")
 	}
 	s := leader.Status()
@@ -199,29 +199,29 @@ func TestExcludedIsNotHeard(t *testing.T) {
 	}
 	leader.Include("it may be heard")
 	leader.Include("twice is once")
-	c.agree("before", "after")
+	c.waitForAgreement("before", "after")
 	if s := leader.Status(); slices.ContainsFunc(s.Impaired, func(i Impairment) bool { return i.What != "slow disk" }) { // which others use too
 		t.Errorf("impaired %+v", s.Impaired)
 	}
 }
 
 func TestRecoverNeedsALog(t *testing.T) {
-	c := &cluster{t: t}
+	c := &testCluster{t: t}
 	s := c.open(c.config("n1"))
-	if err := s.Recover(within(t, patience), &list{}, func() {}); err == nil {
+	if err := s.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() {}); err == nil {
 		t.Fatal("a node in no cluster was recovered")
 	}
-	if err := s.Bootstrap(within(t, patience)); err != nil {
+	if err := s.Bootstrap(timeoutCtx(t, testTimeout)); err != nil {
 		t.Errorf("it is of no use any more: %v", err)
 	}
 	s.close(t)
-	if err := s.Recover(within(t, patience), &list{}, func() {}); !errors.Is(err, ErrClosed) {
+	if err := s.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() {}); !errors.Is(err, ErrClosed) {
 		t.Errorf("recovered after its end: %v", err)
 	}
 }
 
 // Holds names the newest entry, of whatever kind.
-func TestHolds(t *testing.T) {
+func TestLastEntryMatchesStatus(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.propose("x")
 	leader := c.leader()

@@ -29,8 +29,8 @@ func (l *tlsLayer) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	return (&tls.Dialer{Config: l.config}).DialContext(ctx, "tcp", addr)
 }
 
-// mutualTLS makes one certificate that all nodes share and nobody else has.
-func mutualTLS(t *testing.T) *tls.Config {
+// mutualTLSConfig makes one certificate that all nodes share and nobody else has.
+func mutualTLSConfig(t *testing.T) *tls.Config {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
 	c := &x509.Certificate{
@@ -51,7 +51,7 @@ func mutualTLS(t *testing.T) *tls.Config {
 
 // The seam for mutual TLS carries everything, and the gate cuts it too.
 func TestClusterOverTLS(t *testing.T) {
-	config := mutualTLS(t)
+	config := mutualTLSConfig(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		must(t, err)
@@ -59,25 +59,25 @@ func TestClusterOverTLS(t *testing.T) {
 	})
 	c.propose("before")
 	old := c.leader()
-	stranger, err := net.Dial("tcp", old.Addr())
+	client, err := net.Dial("tcp", old.Addr())
 	must(t, err)
-	defer stranger.Close()
-	must(t, stranger.SetDeadline(time.Now().Add(patience)))
-	if _, err := stranger.Write(make([]byte, 64)); err != nil {
+	defer client.Close()
+	must(t, client.SetDeadline(time.Now().Add(testTimeout)))
+	if _, err := client.Write(make([]byte, 64)); err != nil {
 		t.Fatal(err)
 	}
 	// TLS says that this is no handshake, and hangs up.
-	if b, err := io.ReadAll(stranger); len(b) > 16 || errors.Is(err, os.ErrDeadlineExceeded) {
+	if b, err := io.ReadAll(client); len(b) > 16 || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a stranger in the clear got %q, %v", b, err)
 	}
 	old.gate.block()
 	c.propose("meanwhile", old)
 	old.gate.unblock()
-	c.agree("before", "meanwhile")
+	c.waitForAgreement("before", "meanwhile")
 }
 
 // Whatever arrives on the port, the node goes on.
-func TestGarbageOnThePort(t *testing.T) {
+func TestNodeSurvivesGarbageOnRaftPort(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	leader := c.leader()
 	seed := uint64(time.Now().UnixNano())
@@ -100,16 +100,16 @@ func TestGarbageOnThePort(t *testing.T) {
 		conn.Close()
 	}
 	c.propose("goes on")
-	c.agree("goes on")
+	c.waitForAgreement("goes on")
 }
 
-// void is a network in which no other machine answers.
-type void struct {
+// blackholeLayer is a network in which no other machine answers.
+type blackholeLayer struct {
 	Layer
 	dialing chan struct{}
 }
 
-func (v void) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (v blackholeLayer) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	select {
 	case v.dialing <- struct{}{}:
 	default:
@@ -119,13 +119,13 @@ func (v void) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
 }
 
 // The next orchd waits for the port and the log of this one.
-func TestCloseWaitsForNoLostMachine(t *testing.T) {
-	c := &cluster{t: t}
+func TestCloseAbortsDialsToLostHosts(t *testing.T) {
+	c := &testCluster{t: t}
 	cfg := c.config("n1")
 	plain, err := listenPlain(cfg.Addr)
 	must(t, err)
-	network := void{plain, make(chan struct{}, 1)}
-	cfg.Layer, cfg.Timings.RPC = network, 2*patience
+	network := blackholeLayer{plain, make(chan struct{}, 1)}
+	cfg.Layer, cfg.Timings.RPC = network, 2*testTimeout
 	s := c.open(cfg)
 	must(t, s.raft.Load().BootstrapCluster(raft.Configuration{Servers: []raft.Server{
 		{ID: "n1", Address: s.trans.LocalAddr()}, {ID: "n2", Address: "127.0.0.2:1"},

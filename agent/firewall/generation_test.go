@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// counted has the iptables of one kind be this machine's, and returns how often they have listed.
-func counted(t *testing.T, kind string) func() int {
+// useCountingIptables has the iptables of one kind be this machine's, and returns how often they have listed.
+func useCountingIptables(t *testing.T, kind string) func() int {
 	t.Helper()
 	dir := t.TempDir()
 	for _, verb := range []string{"", "-save", "-restore"} {
@@ -31,21 +31,21 @@ func counted(t *testing.T, kind string) func() int {
 	}
 }
 
-// TestListsOnlyAfterAChange, and the very next look mends it. Where nftables know nothing of the
+// TestRulesAreListedOnlyAfterAChange, and the very next look mends it. Where nftables know nothing of the
 // rules, each look lists.
-func TestListsOnlyAfterAChange(t *testing.T) {
+func TestRulesAreListedOnlyAfterAChange(t *testing.T) {
 	for _, kind := range []string{"nft", "legacy"} {
 		t.Run(kind, func(t *testing.T) {
-			w := newWorld(t)
-			listings := counted(t, kind)
-			if err := w.try("node", func() error { _, err := command("", "iptables", "-N", "OTHERS"); return err }); err != nil {
+			network := newTestNetwork(t)
+			listings := useCountingIptables(t, kind)
+			if err := network.runIn("node", func() error { _, err := runCommand("", "iptables", "-N", "OTHERS"); return err }); err != nil {
 				t.Skipf("not in this kernel: %v", err)
 			}
 			f := testFirewall(t, func(c *Config) { c.Address = netip.MustParseAddr(nodeAddr) })
-			peers := addrs(nodeAddr)
-			looks := func(n int) (listed int) {
+			peers := parseAddrs(nodeAddr)
+			reconcileTimes := func(n int) (listed int) {
 				before := listings()
-				w.inside("node", func() error {
+				network.mustRunIn("node", func() error {
 					for range n {
 						f.reconcile(t.Context(), f.desired(func() []netip.Addr { return peers }))
 					}
@@ -53,22 +53,22 @@ func TestListsOnlyAfterAChange(t *testing.T) {
 				})
 				return listings() - before
 			}
-			looks(2)
-			right, want := w.filter(), 2*(maxSkippedListings+1)
-			if strings.Contains(right, "(nf_tables)") {
+			reconcileTimes(2)
+			correct, want := network.listFilterTable(), 2*(maxSkippedListings+1)
+			if strings.Contains(correct, "(nf_tables)") {
 				want = 2
 			}
-			if got := looks(2 * (maxSkippedListings + 1)); got != want {
+			if got := reconcileTimes(2 * (maxSkippedListings + 1)); got != want {
 				t.Errorf("%d listings while nothing changes, want %d", got, want)
 			}
-			w.run("node", "", "iptables", "-F", f.Chain())
-			if looks(1); withoutCounts(w.filter()) != withoutCounts(right) {
-				t.Errorf("after a flush:\n%s\nwant:\n%s", w.filter(), right)
+			network.run("node", "", "iptables", "-F", f.Chain())
+			if reconcileTimes(1); withoutCounters(network.listFilterTable()) != withoutCounters(correct) {
+				t.Errorf("after a flush:\n%s\nwant:\n%s", network.listFilterTable(), correct)
 			}
-			looks(2)
-			peers = addrs(nodeAddr, around["peer"])
-			if looks(1); !strings.Contains(w.filter(), around["peer"]) {
-				t.Errorf("a new peer is not let in:\n%s", w.filter())
+			reconcileTimes(2)
+			peers = parseAddrs(nodeAddr, neighborAddrs["peer"])
+			if reconcileTimes(1); !strings.Contains(network.listFilterTable(), neighborAddrs["peer"]) {
+				t.Errorf("a new peer is not let in:\n%s", network.listFilterTable())
 			}
 		})
 	}

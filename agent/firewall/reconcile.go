@@ -50,9 +50,9 @@ func (f *Firewall) desired(peers func() []netip.Addr) desiredRules {
 }
 
 // reconcile checks and repairs the rules once, and logs what changed.
-func (f *Firewall) reconcile(ctx context.Context, w desiredRules) {
-	alreadyApplied := f.applied.rules != nil && slices.Equal(f.applied.rules, w.rules)
-	changed, err := f.ensureRules(ctx, w.rules)
+func (f *Firewall) reconcile(ctx context.Context, network desiredRules) {
+	alreadyApplied := f.applied.rules != nil && slices.Equal(f.applied.rules, network.rules)
+	changed, err := f.ensureRules(ctx, network.rules)
 	switch {
 	case ctx.Err() != nil: // an interrupted check has no result
 		return
@@ -61,9 +61,9 @@ func (f *Firewall) reconcile(ctx context.Context, w desiredRules) {
 		return
 	case changed && alreadyApplied:
 		f.log.Warn("restored the firewall rules of the container ports after an external change", "chain", f.chain)
-	case !slices.Equal(f.loggedPeers, w.peers):
-		f.log.Info("container ports restricted to peers", "ports", f.cfg.Ports, "addr", f.cfg.Address, "peers", w.peers, "chain", f.chain)
-		f.loggedPeers = w.peers
+	case !slices.Equal(f.loggedPeers, network.peers):
+		f.log.Info("container ports restricted to peers", "ports", f.cfg.Ports, "addr", f.cfg.Address, "peers", network.peers, "chain", f.chain)
+		f.loggedPeers = network.peers
 	}
 	f.clearFailure()
 }

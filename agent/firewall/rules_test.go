@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func addrs(s ...string) (out []netip.Addr) {
+func parseAddrs(s ...string) (out []netip.Addr) {
 	for _, a := range s {
 		out = append(out, netip.MustParseAddr(a))
 	}
@@ -28,7 +28,7 @@ func testFirewall(t *testing.T, edit func(*Config)) *Firewall {
 	return f
 }
 
-func TestConfigIsChecked(t *testing.T) {
+func TestNewRejectsInvalidConfig(t *testing.T) {
 	for name, edit := range map[string]func(*Config){
 		"no cluster":      func(c *Config) { c.Cluster = "" },
 		"no node":         func(c *Config) { c.Node = "" },
@@ -46,9 +46,9 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-// TestChainsDiffer: two clusters or two nodes on one machine have a chain each, of a
+// TestChainNamesAreUnique: two clusters or two nodes on one machine have a chain each, of a
 // name that iptables takes.
-func TestChainsDiffer(t *testing.T) {
+func TestChainNamesAreUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for _, c := range []string{"a", "b"} {
 		for _, n := range []string{"n1", "n2"} {
@@ -61,18 +61,18 @@ func TestChainsDiffer(t *testing.T) {
 	}
 }
 
-func TestPeersOfTheFamily(t *testing.T) {
-	got := sameFamily(addrs("10.0.0.3", "::ffff:10.0.0.2", "2001:db8::1", "10.0.0.3", "0.0.0.0"), netip.MustParseAddr("10.0.0.1"))
-	if want := addrs("10.0.0.2", "10.0.0.3"); !slices.Equal(got, want) {
+func TestSameFamilyFiltersAndSorts(t *testing.T) {
+	got := sameFamily(parseAddrs("10.0.0.3", "::ffff:10.0.0.2", "2001:db8::1", "10.0.0.3", "0.0.0.0"), netip.MustParseAddr("10.0.0.1"))
+	if want := parseAddrs("10.0.0.2", "10.0.0.3"); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if got := sameFamily(addrs("10.0.0.3", "2001:db8::1"), netip.MustParseAddr("2001:db8::9")); !slices.Equal(got, addrs("2001:db8::1")) {
+	if got := sameFamily(parseAddrs("10.0.0.3", "2001:db8::1"), netip.MustParseAddr("2001:db8::9")); !slices.Equal(got, parseAddrs("2001:db8::1")) {
 		t.Errorf("of IPv6: %v", got)
 	}
 }
 
 func TestRulesInOrder(t *testing.T) {
-	f := testFirewall(t, func(c *Config) { c.Open, c.Shut = []uint16{80, 8080}, addrs("169.254.169.254", "fd00:ec2::254") })
+	f := testFirewall(t, func(c *Config) { c.Open, c.Shut = []uint16{80, 8080}, parseAddrs("169.254.169.254", "fd00:ec2::254") })
 	want := []string{
 		"-i docker0 -d 169.254.169.254 -p tcp ! --dport 53 -j DROP",
 		"-s 10.0.0.2 -j RETURN",
@@ -82,13 +82,13 @@ func TestRulesInOrder(t *testing.T) {
 		"-d 172.17.0.2 -p tcp -m conntrack --ctorigdst 172.17.0.2 --ctdir ORIGINAL -m addrtype ! --src-type LOCAL -j DROP",
 		"-p tcp -m conntrack --ctorigdst 10.0.0.1 --ctorigdstport 8000:8999 --ctdir ORIGINAL -m addrtype ! --src-type LOCAL -j DROP",
 	}
-	if got := f.rules(addrs("10.0.0.2", "10.0.0.3"), addrs("172.17.0.2")); !slices.Equal(got, want) {
+	if got := f.rules(parseAddrs("10.0.0.2", "10.0.0.3"), parseAddrs("172.17.0.2")); !slices.Equal(got, want) {
 		t.Errorf("got\n%s", strings.Join(got, "\n"))
 	}
 }
 
-// TestScripts: what is changed of a table, and that it is nothing of others.
-func TestScripts(t *testing.T) {
+// TestApplyScriptChangesOnlyOwnRules: what is changed of a table, and that it is nothing of others.
+func TestApplyScriptChangesOnlyOwnRules(t *testing.T) {
 	f := testFirewall(t, nil)
 	for name, c := range map[string]struct {
 		rules  string // of others' chains, as iptables-save prints them; CHAIN is ours
@@ -124,20 +124,20 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-func TestRightOnlyAsItWasShown(t *testing.T) {
+func TestIsUpToDateDetectsChanges(t *testing.T) {
 	f := testFirewall(t, nil)
 	rules := []string{"-s 10.0.0.2 -j RETURN", "-j DROP"}
-	shown := []string{"-s 10.0.0.2/32 -j RETURN", "-j DROP"}
+	listed := []string{"-s 10.0.0.2/32 -j RETURN", "-j DROP"}
 	good := func() filterTable {
 		jump := []string{"-j " + f.Chain()}
-		return filterTable{"INPUT": jump, "FORWARD": jump, f.Chain(): slices.Clone(shown)}
+		return filterTable{"INPUT": jump, "FORWARD": jump, f.Chain(): slices.Clone(listed)}
 	}
-	f.applied = appliedChain{rules: rules, listed: shown}
+	f.applied = appliedChain{rules: rules, listed: listed}
 	if !f.isUpToDate(good(), rules) {
 		t.Fatal("not right as it was shown")
 	}
 	for name, edit := range map[string]func(t filterTable){
-		"a rule is gone":      func(t filterTable) { t[f.Chain()] = shown[:1] },
+		"a rule is gone":      func(t filterTable) { t[f.Chain()] = listed[:1] },
 		"a rule is another":   func(t filterTable) { t[f.Chain()][0] = "-s 10.0.0.9/32 -j RETURN" },
 		"flushed":             func(t filterTable) { t[f.Chain()] = []string{} },
 		"the chain is gone":   func(t filterTable) { delete(t, f.Chain()) },

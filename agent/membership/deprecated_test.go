@@ -8,7 +8,7 @@ import (
 )
 
 func TestConflictsReportsDuplicateID(t *testing.T) {
-	c, n := three(t, nil)
+	c, n := startThreeNodes(t, nil)
 	duplicate, err := New(c.config("b", "127.0.0.9"))
 	if err != nil {
 		t.Fatal(err)

@@ -7,12 +7,12 @@ import (
 	"orch/scripts/local"
 )
 
-// TestKeysAreExchanged while gossip runs: first all read the new key, then it is written
+// TestKeyRotationLosesNoMember while gossip runs: first all read the new key, then it is written
 // with, then the old one goes; nobody is lost on the way, and who knows nothing but the
 // old key stays out.
-func TestKeysAreExchanged(t *testing.T) {
+func TestKeyRotationLosesNoMember(t *testing.T) {
 	old, fresh := bytes.Repeat([]byte{7}, 32), bytes.Repeat([]byte{9}, 32)
-	c, nodes := three(t, func(cfg *Config) { cfg.Keys = [][]byte{old} })
+	c, nodes := startThreeNodes(t, func(cfg *Config) { cfg.Keys = [][]byte{old} })
 	all := func() bool {
 		for _, n := range nodes {
 			for _, m := range n.Members() {
@@ -38,14 +38,14 @@ func TestKeysAreExchanged(t *testing.T) {
 		}
 		want := string(step[0][:1]) + string(rune('0'+len(step)))
 		local.Until(t, "the others hear by the keys of now", func() bool {
-			return nodes[1].sees("a").Meta.Version == want && nodes[2].sees("a").Meta.Version == want && all()
+			return nodes[1].member("a").Meta.Version == want && nodes[2].member("a").Meta.Version == want && all()
 		})
 	}
 	late := c.config("late", "127.0.0.7")
 	late.Keys = [][]byte{old}
-	stranger := c.start(late)
-	local.Until(t, "the old key lets nobody in", func() bool { return trouble(stranger) != "" })
-	if got := len(stranger.Members()); got != 1 {
+	outsider := c.start(late)
+	local.Until(t, "the old key lets nobody in", func() bool { return impairmentOf(outsider) != "" })
+	if got := len(outsider.Members()); got != 1 {
 		t.Errorf("it sees %d nodes", got)
 	}
 	for _, bad := range [][][]byte{nil, {[]byte("short")}} {

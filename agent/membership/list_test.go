@@ -18,29 +18,29 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(local.Ended(m)) }
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
-// node is a list that runs.
-type node struct {
+// testNode is a list that runs.
+type testNode struct {
 	*List
 	cancel context.CancelFunc
 	done   chan error
 }
 
-// cluster remembers the addresses, as the table would.
-type cluster struct {
+// testCluster remembers the addresses, as the table would.
+type testCluster struct {
 	t     *testing.T
 	mu    sync.Mutex
 	addrs []string
 }
 
-func (c *cluster) seeds() []string {
+func (c *testCluster) seeds() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return append([]string(nil), c.addrs...)
 }
 
-func (c *cluster) config(id, ip string) Config {
+func (c *testCluster) config(id, ip string) Config {
 	timings, err := Profile("lan")
 	if err != nil {
 		c.t.Fatal(err)
@@ -51,14 +51,14 @@ func (c *cluster) config(id, ip string) Config {
 	}
 }
 
-func (c *cluster) start(cfg Config) *node {
+func (c *testCluster) start(cfg Config) *testNode {
 	c.t.Helper()
 	l, err := New(cfg)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n := &node{List: l, cancel: cancel, done: make(chan error, 1)}
+	n := &testNode{List: l, cancel: cancel, done: make(chan error, 1)}
 	go func() {
 		n.done <- l.Run(ctx, c.seeds)
 		close(n.done)
@@ -76,7 +76,7 @@ func (c *cluster) start(cfg Config) *node {
 }
 
 // kill ends a node without a good-bye.
-func (n *node) kill(t *testing.T) {
+func (n *testNode) kill(t *testing.T) {
 	t.Helper()
 	n.cancel()
 	if err := <-n.done; err != nil {
@@ -84,7 +84,7 @@ func (n *node) kill(t *testing.T) {
 	}
 }
 
-func (n *node) sees(id string) (m Member) {
+func (n *testNode) member(id string) (m Member) {
 	for _, m := range n.Members() {
 		if m.ID == id {
 			return m
@@ -93,9 +93,9 @@ func (n *node) sees(id string) (m Member) {
 	return m
 }
 
-func three(t *testing.T, edit func(*Config)) (*cluster, []*node) {
-	c := &cluster{t: t}
-	var all []*node
+func startThreeNodes(t *testing.T, edit func(*Config)) (*testCluster, []*testNode) {
+	c := &testCluster{t: t}
+	var all []*testNode
 	for i, id := range []string{"a", "b", "c"} {
 		cfg := c.config(id, "127.0.0."+strconv.Itoa(i+1))
 		if edit != nil {
@@ -105,13 +105,13 @@ func three(t *testing.T, edit func(*Config)) (*cluster, []*node) {
 	}
 	for _, n := range all {
 		for _, id := range []string{"a", "b", "c"} {
-			local.Until(t, n.cfg.ID+" sees "+id, func() bool { return n.sees(id).Status == Alive })
+			local.Until(t, n.cfg.ID+" sees "+id, func() bool { return n.member(id).Status == Alive })
 		}
 	}
 	return c, all
 }
 
-func port(t *testing.T, addr string) int {
+func portOf(t *testing.T, addr string) int {
 	_, p, err := net.SplitHostPort(addr)
 	if err != nil {
 		t.Fatal(err)
@@ -123,9 +123,9 @@ func port(t *testing.T, addr string) int {
 	return n
 }
 
-func TestDeathAndReturn(t *testing.T) {
-	c, n := three(t, nil)
-	if m := n[0].sees("c").Meta; m != n[2].cfg.Meta {
+func TestDeadNodeIsDetectedAndCanRejoin(t *testing.T) {
+	c, n := startThreeNodes(t, nil)
+	if m := n[0].member("c").Meta; m != n[2].cfg.Meta {
 		t.Fatalf("metadata %+v", m)
 	}
 	for range len(n[0].Kick()) {
@@ -135,7 +135,7 @@ func TestDeathAndReturn(t *testing.T) {
 	n[2].kill(t)
 	seen := map[string]bool{}
 	for _, other := range n[:2] {
-		local.Until(t, "c is dead", func() bool { s := other.sees("c").Status; seen[s] = true; return s == Dead })
+		local.Until(t, "c is dead", func() bool { s := other.member("c").Status; seen[s] = true; return s == Dead })
 	}
 	if d := time.Since(start); d > 5*time.Second {
 		t.Errorf("dead after %v, want under 5 s", d)
@@ -151,39 +151,39 @@ func TestDeathAndReturn(t *testing.T) {
 		t.Error("no kick")
 	}
 	cfg := n[2].cfg
-	cfg.BindPort = port(t, n[2].Addr())
+	cfg.BindPort = portOf(t, n[2].Addr())
 	cfg.Meta.Version = "v2"
 	back := c.start(cfg)
 	for _, other := range n[:2] {
-		local.Until(t, "c is back", func() bool { m := other.sees("c"); return m.Status == Alive && m.Meta.Version == "v2" })
+		local.Until(t, "c is back", func() bool { m := other.member("c"); return m.Status == Alive && m.Meta.Version == "v2" })
 	}
-	local.Until(t, "c sees the others", func() bool { return back.sees("a").Status == Alive && back.sees("b").Status == Alive })
+	local.Until(t, "c sees the others", func() bool { return back.member("a").Status == Alive && back.member("b").Status == Alive })
 }
 
-func TestLeaveIsNotDeath(t *testing.T) {
-	_, n := three(t, nil)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func TestGracefulLeaveIsReportedAsLeft(t *testing.T) {
+	_, n := startThreeNodes(t, nil)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := n[1].Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
 	n[1].kill(t)
-	for _, other := range []*node{n[0], n[2]} {
-		local.Until(t, "b has left", func() bool { return other.sees("b").Status == Left })
+	for _, other := range []*testNode{n[0], n[2]} {
+		local.Until(t, "b has left", func() bool { return other.member("b").Status == Left })
 	}
 	if err := n[1].Leave(ctx); !errors.Is(err, ErrNotRunning) {
 		t.Fatalf("leave after the end: %v", err)
 	}
 }
 
-func TestSetMeta(t *testing.T) {
-	_, n := three(t, nil)
+func TestSetMetaReachesOtherNodes(t *testing.T) {
+	_, n := startThreeNodes(t, nil)
 	m := Meta{API: "127.0.0.1:1", Raft: "127.0.0.1:2", Proxy: "127.0.0.1:3", Version: "next"}
 	if err := n[0].SetMeta(m); err != nil {
 		t.Fatal(err)
 	}
 	for _, other := range n[1:] {
-		local.Until(t, "new metadata is known", func() bool { return other.sees("a").Meta == m })
+		local.Until(t, "new metadata is known", func() bool { return other.member("a").Meta == m })
 	}
 	if err := n[0].SetMeta(Meta{Version: strings.Repeat("v", 500)}); !errors.Is(err, ErrMeta) {
 		t.Fatalf("500 bytes: %v, want ErrMeta", err)
@@ -195,41 +195,41 @@ func TestSetMeta(t *testing.T) {
 	}
 }
 
-func TestDuplicateIDIsRefused(t *testing.T) {
-	c, n := three(t, nil)
+func TestDuplicateIDIsRejected(t *testing.T) {
+	c, n := startThreeNodes(t, nil)
 	second, err := New(c.config("b", "127.0.0.9"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	err = second.Run(ctx, c.seeds)
 	if !errors.Is(err, ErrDuplicate) || !strings.Contains(err.Error(), n[1].Addr()) {
 		t.Fatalf("got %v, want ErrDuplicate naming %s", err, n[1].Addr())
 	}
 	for _, other := range n {
-		if m := other.sees("b"); m.Status != Alive || m.Addr != n[1].Addr() {
+		if m := other.member("b"); m.Status != Alive || m.Addr != n[1].Addr() {
 			t.Errorf("%s sees b as %+v", other.cfg.ID, m)
 		}
 	}
 }
 
 // With two nodes only, the one that was there first must not give way too.
-func TestDuplicateOfALoneNode(t *testing.T) {
-	c := &cluster{t: t}
+func TestSingleNodeKeepsItsIDAgainstDuplicate(t *testing.T) {
+	c := &testCluster{t: t}
 	first := c.start(c.config("a", "127.0.0.1"))
-	local.Until(t, "the first has looked around", func() bool { return len(first.Members()) == 1 && trouble(first) == "" })
+	local.Until(t, "the first has looked around", func() bool { return len(first.Members()) == 1 && impairmentOf(first) == "" })
 	second, err := New(c.config("a", "127.0.0.2"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := second.Run(ctx, c.seeds); !errors.Is(err, ErrDuplicate) {
 		t.Fatalf("got %v, want ErrDuplicate", err)
 	}
 	third := c.start(c.config("b", "127.0.0.3"))
-	local.Until(t, "the first is there", func() bool { return third.sees("a").Addr == first.Addr() })
+	local.Until(t, "the first is there", func() bool { return third.member("a").Addr == first.Addr() })
 	select {
 	case err := <-first.done:
 		t.Fatalf("the first has ended: %v", err)
@@ -238,23 +238,23 @@ func TestDuplicateOfALoneNode(t *testing.T) {
 }
 
 // A node that comes back at another address is no duplicate of itself.
-func TestMovedNodeIsLetIn(t *testing.T) {
-	c, n := three(t, nil)
+func TestNodeCanRejoinFromNewAddress(t *testing.T) {
+	c, n := startThreeNodes(t, nil)
 	n[2].kill(t)
 	moved := c.start(c.config("c", "127.0.0.8"))
 	for _, other := range n[:2] {
 		local.Until(t, "c is alive at its new address", func() bool {
-			m := other.sees("c")
+			m := other.member("c")
 			return m.Status == Alive && m.Addr == moved.Addr()
 		})
 	}
 }
 
-func TestStrangersStayOut(t *testing.T) {
+func TestUnauthorizedNodesCannotJoin(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
 	var mu sync.Mutex
 	var refused []string
-	c, n := three(t, func(cfg *Config) {
+	c, n := startThreeNodes(t, func(cfg *Config) {
 		cfg.Keys = [][]byte{key}
 		cfg.Allow = func(id, _ string) error {
 			if id == "a" || id == "b" || id == "c" {
@@ -266,7 +266,7 @@ func TestStrangersStayOut(t *testing.T) {
 			return errors.New("not in the table")
 		}
 	})
-	strangers := map[string]*node{}
+	outsiders := map[string]*testNode{}
 	for id, edit := range map[string]func(*Config){
 		"label":  func(cfg *Config) { cfg.ClusterID = "c2"; cfg.Keys = [][]byte{key} },
 		"nokey":  func(cfg *Config) {},
@@ -275,13 +275,13 @@ func TestStrangersStayOut(t *testing.T) {
 	} {
 		cfg := c.config(id, "127.0.0.7")
 		edit(&cfg)
-		strangers[id] = c.start(cfg)
+		outsiders[id] = c.start(cfg)
 	}
-	for id, s := range strangers {
+	for id, s := range outsiders {
 		if id == "table" {
 			continue
 		}
-		local.Until(t, id+" is told that it cannot join", func() bool { return trouble(s) != "" })
+		local.Until(t, id+" is told that it cannot join", func() bool { return impairmentOf(s) != "" })
 		if got := len(s.Members()); got != 1 {
 			t.Errorf("%s sees %d nodes", id, got)
 		}
@@ -289,15 +289,15 @@ func TestStrangersStayOut(t *testing.T) {
 	local.Until(t, "the table is asked", func() bool { mu.Lock(); defer mu.Unlock(); return len(refused) > 0 })
 	for _, own := range n {
 		for _, m := range own.Members() {
-			if strangers[m.ID] != nil {
+			if outsiders[m.ID] != nil {
 				t.Errorf("%s let %s in", own.cfg.ID, m.ID)
 			}
 		}
 	}
 }
 
-func TestConfigIsChecked(t *testing.T) {
-	c := &cluster{t: t}
+func TestNewRejectsInvalidConfig(t *testing.T) {
+	c := &testCluster{t: t}
 	for what, edit := range map[string]func(*Config){
 		"no ID":              func(cfg *Config) { cfg.ID = "" },
 		"no cluster":         func(cfg *Config) { cfg.ClusterID = "" },
@@ -323,11 +323,11 @@ func TestConfigIsChecked(t *testing.T) {
 }
 
 // The second on one address is refused, and told which.
-func TestAddressInUse(t *testing.T) {
-	c := &cluster{t: t}
+func TestRunFailsIfAddressIsInUse(t *testing.T) {
+	c := &testCluster{t: t}
 	first := c.start(c.config("a", "127.0.0.6"))
 	cfg := c.config("b", "127.0.0.6")
-	cfg.BindPort = port(t, first.Addr())
+	cfg.BindPort = portOf(t, first.Addr())
 	second, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -337,7 +337,7 @@ func TestAddressInUse(t *testing.T) {
 	}
 }
 
-func trouble(l interface{ Impaired() (string, time.Time) }) string {
+func impairmentOf(l interface{ Impaired() (string, time.Time) }) string {
 	reason, _ := l.Impaired()
 	return reason
 }

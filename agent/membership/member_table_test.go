@@ -13,8 +13,8 @@ import (
 	"orch/scripts/local"
 )
 
-// states is what a roll says, as "id=status".
-func states(r *memberTable) string {
+// formatStatuses is what a roll says, as "id=status".
+func formatStatuses(r *memberTable) string {
 	var all []string
 	for _, m := range r.members() {
 		all = append(all, m.ID+"="+m.Status)
@@ -22,7 +22,7 @@ func states(r *memberTable) string {
 	return strings.Join(all, " ")
 }
 
-func TestRoll(t *testing.T) {
+func TestMemberTableTransitions(t *testing.T) {
 	r := newMemberTable()
 	now := time.Unix(1000, 0)
 	later := func(d time.Duration) time.Time { return now.Add(d) }
@@ -30,7 +30,7 @@ func TestRoll(t *testing.T) {
 	r.recordAlive("a", "127.0.0.1:1", wireMeta{}, true, now)
 	expect := func(want string) {
 		t.Helper()
-		if got := states(r); got != want {
+		if got := formatStatuses(r); got != want {
 			t.Fatalf("%s, want %s", got, want)
 		}
 	}
@@ -56,24 +56,24 @@ func TestRoll(t *testing.T) {
 		t.Errorf("since %v", since)
 	}
 
-	var known, is atomic.Bool
-	welcome := func(m Member) (bool, bool) { return m.ID == "a" || is.Load(), known.Load() }
-	is.Store(true)
-	r.prune(welcome, later(pruneAfter))
+	var known, allowed atomic.Bool
+	isAllowed := func(m Member) (bool, bool) { return m.ID == "a" || allowed.Load(), known.Load() }
+	allowed.Store(true)
+	r.prune(isAllowed, later(pruneAfter))
 	expect("a=alive b=left")
 	known.Store(true)
-	r.prune(welcome, later(3*pruneAfter)) // the table still names it
+	r.prune(isAllowed, later(3*pruneAfter)) // the table still names it
 	expect("a=alive b=left")
-	is.Store(false)
-	r.prune(welcome, later(8*time.Second))
+	allowed.Store(false)
+	r.prune(isAllowed, later(8*time.Second))
 	expect("a=alive")
 }
 
 // One that is refused and then welcome again is seen again, although memberlist
 // says only once that it is there.
-func TestWelcomeAgain(t *testing.T) {
+func TestNodeReappearsWhenAllowedAgain(t *testing.T) {
 	var refuse atomic.Bool
-	_, n := three(t, func(cfg *Config) {
+	_, n := startThreeNodes(t, func(cfg *Config) {
 		cfg.Allow = func(id, _ string) error {
 			if id == "c" && refuse.Load() {
 				return errors.New("removed from the table")
@@ -82,21 +82,21 @@ func TestWelcomeAgain(t *testing.T) {
 		}
 	})
 	refuse.Store(true)
-	if s := n[0].sees("c").Status; s != "" {
+	if s := n[0].member("c").Status; s != "" {
 		t.Fatalf("a removed node is %s", s)
 	}
-	if s := n[2].sees("c").Status; s != Alive {
+	if s := n[2].member("c").Status; s != Alive {
 		t.Fatalf("it sees itself as %q", s)
 	}
 	refuse.Store(false)
-	if s := n[0].sees("c").Status; s != Alive {
+	if s := n[0].member("c").Status; s != Alive {
 		t.Fatalf("welcome again, and %q", s)
 	}
 }
 
 // A node that others hear and this one does not: UDP is closed between them.
-func TestSilentNodeIsTrouble(t *testing.T) {
-	c := &cluster{t: t}
+func TestBlockedUDPIsReported(t *testing.T) {
+	c := &testCluster{t: t}
 	l, err := New(c.config("a", "127.0.0.1"))
 	if err != nil {
 		t.Fatal(err)
@@ -119,29 +119,29 @@ func TestSilentNodeIsTrouble(t *testing.T) {
 	}
 }
 
-// TestWhoHasLeftIsNoTrouble when nothing answers there any more.
-func TestWhoHasLeftIsNoTrouble(t *testing.T) {
-	c, nodes := three(t, nil)
+// TestDepartedNodeIsNotAnImpairment when nothing answers there any more.
+func TestDepartedNodeIsNotAnImpairment(t *testing.T) {
+	c, nodes := startThreeNodes(t, nil)
 	a := nodes[0]
-	gone := a.sees("c").Addr
+	gone := a.member("c").Addr
 	nodes[2].kill(t)
-	local.Until(t, "the loss is trouble", func() bool { return trouble(a) != "" })
+	local.Until(t, "the loss is trouble", func() bool { return impairmentOf(a) != "" })
 	cfg := c.config("d", "127.0.0.9")
-	var asked atomic.Int32
+	var calls atomic.Int32
 	cfg.Gone = func(addr string) bool {
 		if addr == gone {
-			asked.Add(1)
+			calls.Add(1)
 		}
 		return addr == gone
 	}
 	d := c.start(cfg)
-	local.Until(t, "it has looked around, twice", func() bool { return asked.Load() > 1 && d.sees("a").Status == Alive && d.sees("b").Status == Alive })
-	if err := trouble(d); err != "" {
+	local.Until(t, "it has looked around, twice", func() bool { return calls.Load() > 1 && d.member("a").Status == Alive && d.member("b").Status == Alive })
+	if err := impairmentOf(d); err != "" {
 		t.Errorf("the loss of one that has left: %v", err)
 	}
 }
 
-func TestGarbageMetadata(t *testing.T) {
+func TestInvalidMetadataDecodesAsEmpty(t *testing.T) {
 	for _, b := range []string{"", "{", "null", "[]", `{"a":7}`, "\xff\xfe", strings.Repeat("[", 10000)} {
 		if got := decodeMeta([]byte(b)); got != (wireMeta{}) {
 			t.Errorf("%.20q: %+v", b, got)
@@ -154,7 +154,7 @@ func TestGarbageMetadata(t *testing.T) {
 	}
 }
 
-func TestWarningsAreSaidOnce(t *testing.T) {
+func TestRepeatedWarningsAreLoggedOnce(t *testing.T) {
 	var out strings.Builder
 	w := newLogWriter(slog.New(slog.NewTextHandler(&out, nil)))
 	for i := range 50 {

@@ -12,29 +12,29 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// air is a network of one node, on which others are played.
-type air struct {
-	packets chan *memberlist.Packet
-	streams chan net.Conn
-	back    atomic.Int64 // bytes that the node has sent
+// fakeTransport is a network of one node, on which others are played.
+type fakeTransport struct {
+	packets   chan *memberlist.Packet
+	streams   chan net.Conn
+	sentBytes atomic.Int64 // bytes that the node has sent
 }
 
-func (a *air) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+func (a *fakeTransport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	return net.ParseIP(ip), port, nil
 }
-func (a *air) WriteTo(b []byte, _ string) (time.Time, error) {
-	a.back.Add(int64(len(b)))
+func (a *fakeTransport) WriteTo(b []byte, _ string) (time.Time, error) {
+	a.sentBytes.Add(int64(len(b)))
 	return time.Now(), nil
 }
-func (a *air) PacketCh() <-chan *memberlist.Packet { return a.packets }
-func (a *air) StreamCh() <-chan net.Conn           { return a.streams }
-func (a *air) Shutdown() error                     { return nil }
-func (a *air) DialTimeout(string, time.Duration) (net.Conn, error) {
+func (a *fakeTransport) PacketCh() <-chan *memberlist.Packet { return a.packets }
+func (a *fakeTransport) StreamCh() <-chan net.Conn           { return a.streams }
+func (a *fakeTransport) Shutdown() error                     { return nil }
+func (a *fakeTransport) DialTimeout(string, time.Duration) (net.Conn, error) {
 	return nil, errors.New("nobody is there")
 }
 
-// aead is memberlist's encryption with a key, and a nonce for it.
-func aead(t testing.TB, key []byte) (gcm cipher.AEAD, nonce []byte) {
+// newGCM is memberlist's encryption with a key, and a nonce for it.
+func newGCM(t testing.TB, key []byte) (gcm cipher.AEAD, nonce []byte) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		t.Fatal(err)
@@ -45,9 +45,9 @@ func aead(t testing.TB, key []byte) (gcm cipher.AEAD, nonce []byte) {
 	return gcm, make([]byte, gcm.NonceSize())
 }
 
-// sealed is a message as a packet, encrypted with a key: version 1 of memberlist's.
-func sealed(t testing.TB, key, message []byte, label string) []byte {
-	gcm, nonce := aead(t, key)
+// encryptPacket is a message as a packet, encrypted with a key: version 1 of memberlist's.
+func encryptPacket(t testing.TB, key, message []byte, label string) []byte {
+	gcm, nonce := newGCM(t, key)
 	packet, err := memberlist.AddLabelHeaderToPacket(gcm.Seal(append([]byte{1}, nonce...), nonce, message, []byte(label)), label)
 	if err != nil {
 		t.Fatal(err)
@@ -78,9 +78,9 @@ func FuzzPacket(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	world := &air{packets: make(chan *memberlist.Packet), streams: make(chan net.Conn)}
+	network := &fakeTransport{packets: make(chan *memberlist.Packet), streams: make(chan net.Conn)}
 	c := l.memberlistConfig()
-	c.Transport = world
+	c.Transport = network
 	g, err := memberlist.Create(c)
 	if err != nil {
 		f.Fatal(err)
@@ -93,9 +93,9 @@ func FuzzPacket(f *testing.F) {
 	from := &net.UDPAddr{IP: net.IPv4(127, 0, 0, 9), Port: 7482}
 	// hears returns when the packet has been taken: the channel has no buffer, and an
 	// empty packet behind it is taken only then.
-	hears := func(b []byte) {
+	deliver := func(b []byte) {
 		for _, p := range [][]byte{b, nil} {
-			world.packets <- &memberlist.Packet{Buf: p, From: from, Timestamp: time.Now()}
+			network.packets <- &memberlist.Packet{Buf: p, From: from, Timestamp: time.Now()}
 		}
 	}
 	f.Add([]byte{0, 0x82, 0xa5, 'S', 'e', 'q', 'N', 'o', 1, 0xa4, 'N', 'o', 'd', 'e', 0xa1, 'a'})                   // a ping
@@ -104,18 +104,18 @@ func FuzzPacket(f *testing.F) {
 	f.Add([]byte{9, 0x82, 0xa4, 'A', 'l', 'g', 'o', 0, 0xa3, 'B', 'u', 'f', 0xa1, 0})                               // packed
 	f.Add([]byte{12, 0, 0, 0, 0, 0})                                                                                // with a checksum
 	f.Fuzz(func(t *testing.T, message []byte) {
-		before := world.back.Load()
+		before := network.sentBytes.Load()
 		plain, err := memberlist.AddLabelHeaderToPacket(message, "c1")
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, packet := range [][]byte{message, plain, sealed(t, wrong, message, "c1"), sealed(t, key, message, "c2")} {
-			hears(packet)
+		for _, packet := range [][]byte{message, plain, encryptPacket(t, wrong, message, "c1"), encryptPacket(t, key, message, "c2")} {
+			deliver(packet)
 		}
-		if n := world.back.Load(); n != before || g.NumMembers() > 2 {
+		if n := network.sentBytes.Load(); n != before || g.NumMembers() > 2 {
 			t.Fatalf("%q without the key: %d bytes back, %d members", message, n-before, g.NumMembers())
 		}
-		hears(sealed(t, key, message, "c1"))
+		deliver(encryptPacket(t, key, message, "c1"))
 		if n := g.NumMembers(); n > 2 || len(l.Members()) > 2 {
 			t.Fatalf("%q: %d members, %d known", message, n, len(l.Members()))
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// packetsTo opens a transport; send gives it packets, and returns the first that it hands on.
-func packetsTo(t *testing.T) (send func(...[]byte) []byte) {
+// newPacketSender opens a transport; send gives it packets, and returns the first that it hands on.
+func newPacketSender(t *testing.T) (send func(...[]byte) []byte) {
 	t.Helper()
 	cfg := memberlist.DefaultLANConfig()
 	cfg.BindAddr, cfg.BindPort, cfg.Logger = "127.0.0.1", 0, log.New(io.Discard, "", 0)
@@ -39,24 +39,24 @@ func packetsTo(t *testing.T) (send func(...[]byte) []byte) {
 				t.Errorf("it is from %s, want %s", p.From, c.LocalAddr())
 			}
 			return p.Buf
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("none has come")
 			return nil
 		}
 	}
 }
 
-// TestLongPackets are passed over, and empty ones: no node sends them, and memberlist would unpack them.
-func TestLongPackets(t *testing.T) {
-	got := packetsTo(t)(make([]byte, maxPacketSize+1), make([]byte, 60_000), nil, make([]byte, maxPacketSize))
+// TestOversizedAndEmptyPacketsAreDropped are passed over, and empty ones: no node sends them, and memberlist would unpack them.
+func TestOversizedAndEmptyPacketsAreDropped(t *testing.T) {
+	got := newPacketSender(t)(make([]byte, maxPacketSize+1), make([]byte, 60_000), nil, make([]byte, maxPacketSize))
 	if len(got) != maxPacketSize {
 		t.Errorf("a packet of %d bytes has come", len(got))
 	}
 }
 
-// TestAPacketHasItsOwnBytes, and hardly more: memberlist may keep it while the next one is read.
-func TestAPacketHasItsOwnBytes(t *testing.T) {
-	send := packetsTo(t)
+// TestPacketsDoNotShareBuffers, and hardly more: memberlist may keep it while the next one is read.
+func TestPacketsDoNotShareBuffers(t *testing.T) {
+	send := newPacketSender(t)
 	one, other := bytes.Repeat([]byte("a"), 100), bytes.Repeat([]byte("b"), 100)
 	first, second := send(one), send(other)
 	if !bytes.Equal(first, one) || !bytes.Equal(second, other) || cap(first) > 2*len(one) {

@@ -11,9 +11,9 @@ import (
 	"orch/scripts/local"
 )
 
-// TestReplayedPackets: real packets of a node that is gone, sent again, do not bring it
+// TestReplayedPacketsDoNotReviveDeadNode: real packets of a node that is gone, sent again, do not bring it
 // back, and harm nobody. They are taken from the loopback device, which takes root.
-func TestReplayedPackets(t *testing.T) {
+func TestReplayedPacketsDoNotReviveDeadNode(t *testing.T) {
 	if os.Getuid() != 0 {
 		if os.Getenv("CI") == "true" {
 			t.Fatal("only root may listen to a device")
@@ -38,7 +38,7 @@ func TestReplayedPackets(t *testing.T) {
 	}
 	key := make([]byte, 32)
 	key[0] = 1
-	_, n := three(t, func(cfg *Config) { cfg.Keys = [][]byte{key} })
+	_, n := startThreeNodes(t, func(cfg *Config) { cfg.Keys = [][]byte{key} })
 	var packets [][]byte
 	buf := make([]byte, 64<<10)
 	for deadline := time.Now().Add(20 * time.Second); len(packets) < 60; {
@@ -49,12 +49,12 @@ func TestReplayedPackets(t *testing.T) {
 		if err != nil {
 			continue // silence, for a moment
 		}
-		if p, to := datagram(buf[:size]); len(p) > 0 && to == port(t, n[0].Addr()) {
+		if p, to := datagram(buf[:size]); len(p) > 0 && to == portOf(t, n[0].Addr()) {
 			packets = append(packets, append([]byte(nil), p...))
 		}
 	}
 	n[2].kill(t)
-	local.Until(t, "c is found dead", func() bool { return n[0].sees("c").Status == Dead && n[1].sees("c").Status == Dead })
+	local.Until(t, "c is found dead", func() bool { return n[0].member("c").Status == Dead && n[1].member("c").Status == Dead })
 	again, err := net.Dial("udp", n[0].Addr())
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestReplayedPackets(t *testing.T) {
 			}
 		}
 		for _, own := range n[:2] {
-			if s := own.sees("c").Status; s != Dead {
+			if s := own.member("c").Status; s != Dead {
 				t.Fatalf("%s takes c for %s", own.cfg.ID, s)
 			}
 		}
@@ -76,9 +76,9 @@ func TestReplayedPackets(t *testing.T) {
 	if err := n[0].SetMeta(Meta{Version: "after"}); err != nil {
 		t.Fatal(err)
 	}
-	local.Until(t, "the others hear", func() bool { return n[1].sees("a").Meta.Version == "after" })
+	local.Until(t, "the others hear", func() bool { return n[1].member("a").Meta.Version == "after" })
 	for _, own := range n[:2] {
-		if got := own.sees("c").Status; got != Dead || trouble(own) != "" && len(own.Members()) != 3 {
+		if got := own.member("c").Status; got != Dead || impairmentOf(own) != "" && len(own.Members()) != 3 {
 			t.Errorf("%s: c is %s, %d members", own.cfg.ID, got, len(own.Members()))
 		}
 	}
@@ -90,10 +90,10 @@ func datagram(frame []byte) (payload []byte, to int) {
 		return nil, 0
 	}
 	ip := frame[14:]
-	head := int(ip[0]&15) * 4
-	if ip[9] != syscall.IPPROTO_UDP || len(ip) < head+8 {
+	header := int(ip[0]&15) * 4
+	if ip[9] != syscall.IPPROTO_UDP || len(ip) < header+8 {
 		return nil, 0
 	}
-	udp := ip[head:]
+	udp := ip[header:]
 	return udp[8:], int(binary.BigEndian.Uint16(udp[2:4]))
 }

@@ -23,37 +23,37 @@ import (
 
 // Kinds of message of memberlist's.
 const (
-	ackKind       = 2
-	pushPullKind  = 6
-	encryptedKind = 10
+	ackMsg      = 2
+	pushPullMsg = 6
+	encryptMsg  = 10
 )
 
-// ping asks node a for an answer.
-var ping = []byte{0, 0x82, 0xa5, 'S', 'e', 'q', 'N', 'o', 1, 0xa4, 'N', 'o', 'd', 'e', 0xa1, 'a'}
+// pingMessage asks node a for an answer.
+var pingMessage = []byte{0, 0x82, 0xa5, 'S', 'e', 'q', 'N', 'o', 1, 0xa4, 'N', 'o', 'd', 'e', 0xa1, 'a'}
 
-// claim is the head of a stream whose message has a length, which takes no key to say.
-func claim(t testing.TB, label string, length int) []byte {
-	head, err := memberlist.AddLabelHeaderToPacket([]byte{encryptedKind}, label)
+// streamHeader is the head of a stream whose message has a length, which takes no key to say.
+func streamHeader(t testing.TB, label string, length int) []byte {
+	header, err := memberlist.AddLabelHeaderToPacket([]byte{encryptMsg}, label)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return binary.BigEndian.AppendUint32(head, uint32(length))
+	return binary.BigEndian.AppendUint32(header, uint32(length))
 }
 
-// streamed is a message as a stream, encrypted with a key.
-func streamed(t testing.TB, key, message []byte, label string) []byte {
-	gcm, nonce := aead(t, key)
-	b := claim(t, label, 1+len(nonce)+len(message)+gcm.Overhead())
-	known := append(bytes.Clone(b[len(b)-5:]), label...)
-	return gcm.Seal(append(append(b, 1), nonce...), nonce, message, known)
+// encryptStream is a message as a stream, encrypted with a key.
+func encryptStream(t testing.TB, key, message []byte, label string) []byte {
+	gcm, nonce := newGCM(t, key)
+	b := streamHeader(t, label, 1+len(nonce)+len(message)+gcm.Overhead())
+	additionalData := append(bytes.Clone(b[len(b)-5:]), label...)
+	return gcm.Seal(append(append(b, 1), nonce...), nonce, message, additionalData)
 }
 
-// answer is the message that comes back on a stream.
-func answer(t testing.TB, key []byte, c net.Conn, label string) []byte {
+// readResponse is the message that comes back on a stream.
+func readResponse(t testing.TB, key []byte, c net.Conn, label string) []byte {
 	t.Helper()
-	c.SetReadDeadline(time.Now().Add(patience))
+	c.SetReadDeadline(time.Now().Add(testTimeout))
 	b, err := io.ReadAll(c)
-	gcm, nonce := aead(t, key)
+	gcm, nonce := newGCM(t, key)
 	if err != nil || len(b) < 6+len(nonce) {
 		t.Fatalf("%d bytes, %v", len(b), err)
 	}
@@ -65,16 +65,16 @@ func answer(t testing.TB, key []byte, c net.Conn, label string) []byte {
 	return plain
 }
 
-// crowd are connections to a node from one address.
-type crowd struct {
-	t    *testing.T
-	from net.IP
-	to   string
-	cut  atomic.Int64 // how many the node has closed
-	wg   sync.WaitGroup
+// testClient are connections to a node from one address.
+type testClient struct {
+	t            *testing.T
+	from         net.IP
+	to           string
+	closedByNode atomic.Int64 // how many the node has closed
+	wg           sync.WaitGroup
 }
 
-func (c *crowd) dial() net.Conn {
+func (c *testClient) dial() net.Conn {
 	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: c.from}}).Dial("tcp", c.to)
 	if err != nil {
 		c.t.Fatal(err)
@@ -82,21 +82,21 @@ func (c *crowd) dial() net.Conn {
 	return conn
 }
 
-// hold opens connections and leaves them, with something sent on each.
-func (c *crowd) hold(n int, sent []byte) {
+// openIdle opens connections and leaves them, with something sent on each.
+func (c *testClient) openIdle(n int, sent []byte) {
 	for range n {
 		conn := c.dial()
 		c.wg.Go(func() {
 			defer conn.Close()
 			conn.Write(sent)
 			io.Copy(io.Discard, conn) // until the node closes it
-			c.cut.Add(1)
+			c.closedByNode.Add(1)
 		})
 	}
 }
 
 // flood opens connections as fast as the node closes others, and returns how to end that.
-func (c *crowd) flood(sent []byte) (stop func()) {
+func (c *testClient) flood(sent []byte) (stop func()) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -130,11 +130,11 @@ func (c *crowd) flood(sent []byte) (stop func()) {
 	return stop
 }
 
-// TestStrangersHoldLittle: whoever knows the cluster's ID and no key can have a node read
+// TestUnauthenticatedStreamsAreLimited: whoever knows the cluster's ID and no key can have a node read
 // and keep little, on few connections, and shuts nobody out.
-func TestStrangersHoldLittle(t *testing.T) {
+func TestUnauthenticatedStreamsAreLimited(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
-	c := &cluster{t: t}
+	c := &testCluster{t: t}
 	config := func(id, ip string) Config {
 		cfg := c.config(id, ip)
 		cfg.Keys = [][]byte{key}
@@ -142,48 +142,48 @@ func TestStrangersHoldLittle(t *testing.T) {
 		return cfg
 	}
 	a := c.start(config("a", "127.0.0.1"))
-	const most = 20 << 20 // what memberlist itself would read
-	head := claim(t, "c1", most)
-	strangers := &crowd{t: t, from: net.IPv4(127, 0, 0, 66), to: a.Addr()}
+	const claimedLength = 20 << 20 // what memberlist itself would read
+	header := streamHeader(t, "c1", claimedLength)
+	outsiders := &testClient{t: t, from: net.IPv4(127, 0, 0, 66), to: a.Addr()}
 	local.Until(t, "a has looked around", func() bool { return len(a.Members()) == 1 })
 
 	var all sync.WaitGroup
 	for range maxStreams / 2 {
-		conn := strangers.dial()
+		conn := outsiders.dial()
 		all.Go(func() {
 			defer conn.Close()
-			conn.Write(head)
-			if n, err := io.Copy(conn, io.LimitReader(zeros{}, most)); err == nil {
+			conn.Write(header)
+			if n, err := io.Copy(conn, io.LimitReader(zeroReader{}, claimedLength)); err == nil {
 				t.Errorf("all %d bytes were read", n)
 			}
 		})
 	}
 	all.Wait()
 
-	before := heap()
-	within := append(bytes.Clone(head), make([]byte, maxStreamBytes*3/4)...)
-	strangers.hold(2*maxStreams, within)
-	local.Until(t, "all but some are closed", func() bool { return strangers.cut.Load() == maxStreams })
-	if now := heap(); now > before+maxStreams*4*maxStreamBytes {
+	before := heapInUse()
+	partial := append(bytes.Clone(header), make([]byte, maxStreamBytes*3/4)...)
+	outsiders.openIdle(2*maxStreams, partial)
+	local.Until(t, "all but some are closed", func() bool { return outsiders.closedByNode.Load() == maxStreams })
+	if now := heapInUse(); now > before+maxStreams*4*maxStreamBytes {
 		t.Errorf("they take %d KiB", (now-before)>>10)
 	}
 
 	// A peer that is slow is not closed for those who come after it from elsewhere.
-	peer := &crowd{t: t, from: net.IPv4(127, 0, 0, 2), to: a.Addr()}
+	peer := &testClient{t: t, from: net.IPv4(127, 0, 0, 2), to: a.Addr()}
 	slow := peer.dial()
 	defer slow.Close()
-	words := streamed(t, key, ping, "c1")
-	slow.Write(words[:20])
-	strangers.hold(2*maxStreams, within[:20])
-	local.Until(t, "all but one less are closed", func() bool { return strangers.cut.Load() == 3*maxStreams+1 })
-	slow.Write(words[20:])
-	if got := answer(t, key, slow, "c1"); got[0] != ackKind {
+	message := encryptStream(t, key, pingMessage, "c1")
+	slow.Write(message[:20])
+	outsiders.openIdle(2*maxStreams, partial[:20])
+	local.Until(t, "all but one less are closed", func() bool { return outsiders.closedByNode.Load() == 3*maxStreams+1 })
+	slow.Write(message[20:])
+	if got := readResponse(t, key, slow, "c1"); got[0] != ackMsg {
 		t.Errorf("the slow peer gets %q", got)
 	}
 
-	stop := strangers.flood(within[:20])
+	stop := outsiders.flood(partial[:20])
 	b := c.start(config("b", "127.0.0.2"))
-	local.Until(t, "b joins", func() bool { return a.sees("b").Status == Alive && b.sees("a").Status == Alive })
+	local.Until(t, "b joins", func() bool { return a.member("b").Status == Alive && b.member("a").Status == Alive })
 	for range 5 {
 		if _, err := b.gossip.Join([]string{a.Addr()}); err != nil {
 			t.Errorf("an exchange of states: %v", err)
@@ -191,29 +191,29 @@ func TestStrangersHoldLittle(t *testing.T) {
 	}
 	stop()
 
-	strangers.hold(10, within[:20])
+	outsiders.openIdle(10, partial[:20])
 	if _, err := b.gossip.Join([]string{a.Addr()}); err != nil { // then those before it have been accepted
 		t.Error(err)
 	}
 	a.kill(t)
-	local.Until(t, "the end of a is the end of its streams", func() bool { return strangers.cut.Load() == 4*maxStreams+10 })
-	strangers.wg.Wait()
+	local.Until(t, "the end of a is the end of its streams", func() bool { return outsiders.closedByNode.Load() == 4*maxStreams+10 })
+	outsiders.wg.Wait()
 }
 
-type zeros struct{}
+type zeroReader struct{}
 
-func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
+func (zeroReader) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
-// heap is what is in use.
-func heap() uint64 {
+// heapInUse is what is in use.
+func heapInUse() uint64 {
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
 }
 
-// TestLongAnswer: whoever is at the address of a node can not have another read more.
-func TestLongAnswer(t *testing.T) {
+// TestOversizedResponseIsNotRead: whoever is at the address of a node can not have another read more.
+func TestOversizedResponseIsNotRead(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.66:0")
 	if err != nil {
 		t.Fatal(err)
@@ -221,37 +221,37 @@ func TestLongAnswer(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer l.Close()
-	var whole atomic.Int64
-	head := claim(t, "", 20<<20) // an answer has no label
+	var fullyRead atomic.Int64
+	header := streamHeader(t, "", 20<<20) // an answer has no label
 	wg.Go(func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			conn.Write(head)
-			if _, err := io.Copy(conn, io.LimitReader(zeros{}, 20<<20)); err == nil {
-				whole.Add(1)
+			conn.Write(header)
+			if _, err := io.Copy(conn, io.LimitReader(zeroReader{}, 20<<20)); err == nil {
+				fullyRead.Add(1)
 			}
 			conn.Close()
 		}
 	})
-	c := &cluster{t: t, addrs: []string{l.Addr().String()}}
+	c := &testCluster{t: t, addrs: []string{l.Addr().String()}}
 	cfg := c.config("a", "127.0.0.1")
 	cfg.Keys = [][]byte{make([]byte, 32)}
 	a := c.start(cfg)
-	local.Until(t, "a says what is wrong", func() bool { return strings.Contains(trouble(a), "more than 256 KiB") })
+	local.Until(t, "a says what is wrong", func() bool { return strings.Contains(impairmentOf(a), "more than 256 KiB") })
 	a.kill(t)
-	if n := whole.Load(); n > 0 {
+	if n := fullyRead.Load(); n > 0 {
 		t.Errorf("%d long answers were read", n)
 	}
 }
 
-// TestLargestState: the state of as many nodes as there is room for, each as large as it
+// TestLargestStateFitsInOneStream: the state of as many nodes as there is room for, each as large as it
 // can be, goes over a stream both ways.
-func TestLargestState(t *testing.T) {
+func TestLargestStateFitsInOneStream(t *testing.T) {
 	const nodes = 390
-	state := []byte{pushPullKind, 0x83}
+	state := []byte{pushPullMsg, 0x83}
 	text := func(s string) { state = append(append(state, 0xa0|byte(len(s))), s...) }
 	long := func(b []byte) {
 		state = append(binary.BigEndian.AppendUint16(append(state, 0xda), uint16(len(b))), b...)
@@ -280,7 +280,7 @@ func TestLargestState(t *testing.T) {
 		text(string([]byte{1, 5, 2, 0, 0, 0}))
 	}
 	key := bytes.Repeat([]byte{7}, 32)
-	c := &cluster{t: t}
+	c := &testCluster{t: t}
 	config := func(id, ip string) Config {
 		cfg := c.config(id, ip)
 		cfg.Keys = [][]byte{key}
@@ -293,10 +293,10 @@ func TestLargestState(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := conn.Write(streamed(t, key, state, "c1")); err != nil {
+	if _, err := conn.Write(encryptStream(t, key, state, "c1")); err != nil {
 		t.Fatal(err)
 	}
-	if got := answer(t, key, conn, "c1"); got[0] != pushPullKind {
+	if got := readResponse(t, key, conn, "c1"); got[0] != pushPullMsg {
 		t.Fatalf("the answer is %.200q", got)
 	}
 	local.Until(t, "a knows them", func() bool { return len(a.Members()) == nodes+1 })
@@ -307,8 +307,8 @@ func TestLargestState(t *testing.T) {
 	}
 }
 
-// TestStreamEnds at its time, whatever deadline its user sets.
-func TestStreamEnds(t *testing.T) {
+// TestStreamDeadlineCannotBeExtended at its time, whatever deadline its user sets.
+func TestStreamDeadlineCannotBeExtended(t *testing.T) {
 	for name, set := range map[string]func(*limitedConn) error{
 		"none": func(*limitedConn) error { return nil },
 		"both": func(s *limitedConn) error { return s.SetDeadline(time.Now().Add(time.Hour)) },
@@ -337,8 +337,8 @@ func TestStreamEnds(t *testing.T) {
 	}
 }
 
-// TestSurplus goes where most come from, and there to the oldest.
-func TestSurplus(t *testing.T) {
+// TestEvictsOldestStreamOfBusiestNetwork goes where most come from, and there to the oldest.
+func TestEvictsOldestStreamOfBusiestNetwork(t *testing.T) {
 	for _, c := range []struct {
 		from string
 		want int

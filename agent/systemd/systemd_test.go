@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestListen: a held socket is taken for its port and address only, and stays when the
+// TestListenMatchesInheritedSocketByAddress: a held socket is taken for its port and address only, and stays when the
 // listener is closed.
-func TestListen(t *testing.T) {
+func TestListenMatchesInheritedSocketByAddress(t *testing.T) {
 	var held Sockets
 	for _, addr := range []string{"127.0.0.1:0", ":0"} {
 		l, err := net.Listen("tcp", addr)

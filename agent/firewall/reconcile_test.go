@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// standIn puts commands into a $PATH that has nothing else.
-func standIn(t *testing.T, scripts map[string]string) string {
+// fakeCommands puts commands into a $PATH that has nothing else.
+func fakeCommands(t *testing.T, scripts map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, body := range scripts {
@@ -25,9 +25,9 @@ func standIn(t *testing.T, scripts map[string]string) string {
 	return dir
 }
 
-// TestSaysOnceWhyPortsAreOpen: what keeps the ports open is the state, and one line of
+// TestFailureIsReportedAndLoggedOnce: what keeps the ports open is the state, and one line of
 // the log for as long as it is the same.
-func TestSaysOnceWhyPortsAreOpen(t *testing.T) {
+func TestFailureIsReportedAndLoggedOnce(t *testing.T) {
 	const denied = "echo '# Warning: iptables-legacy tables present' >&2; echo 'iptables-save v1.8.9 (nf_tables): Permission denied (you must be root)' >&2; exit 4\n"
 	for name, c := range map[string]struct {
 		addr    string
@@ -41,7 +41,7 @@ func TestSaysOnceWhyPortsAreOpen(t *testing.T) {
 		"nothing sticks":         {"10.0.0.1", map[string]string{"iptables-save": "", "iptables-restore": ""}, "somebody changes the rules"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			standIn(t, c.scripts)
+			fakeCommands(t, c.scripts)
 			var log bytes.Buffer
 			f := testFirewall(t, func(cfg *Config) {
 				cfg.Address, cfg.Logger = netip.MustParseAddr(c.addr), slog.New(slog.NewTextHandler(&log, nil))
@@ -63,24 +63,24 @@ func TestSaysOnceWhyPortsAreOpen(t *testing.T) {
 	}
 }
 
-func TestRemoveWhereThereIsNothing(t *testing.T) {
-	standIn(t, nil)
+func TestRemoveWithoutRules(t *testing.T) {
+	fakeCommands(t, nil)
 	if err := testFirewall(t, nil).Remove(t.Context()); err != nil {
 		t.Errorf("without iptables: %v", err)
 	}
-	standIn(t, map[string]string{"iptables-save": "echo '*filter'; echo ':INPUT ACCEPT [0:0]'; echo COMMIT\n", "iptables-restore": "exit 1\n"})
+	fakeCommands(t, map[string]string{"iptables-save": "echo '*filter'; echo ':INPUT ACCEPT [0:0]'; echo COMMIT\n", "iptables-restore": "exit 1\n"})
 	if err := testFirewall(t, nil).Remove(t.Context()); err != nil {
 		t.Errorf("without a chain: %v", err)
 	}
 	const denied = "echo denied >&2; exit 4\n"
-	standIn(t, map[string]string{"iptables-save": denied})
+	fakeCommands(t, map[string]string{"iptables-save": denied})
 	if err := testFirewall(t, nil).Remove(t.Context()); err == nil || !strings.Contains(err.Error(), "denied") {
 		t.Errorf("without the right: %v", err)
 	}
 	if err := testFirewall(t, onLoopback).Remove(t.Context()); err != nil {
 		t.Errorf("without the right, and with nothing to do: %v", err)
 	}
-	standIn(t, map[string]string{"iptables-save": "", "ip6tables-save": denied})
+	fakeCommands(t, map[string]string{"iptables-save": "", "ip6tables-save": denied})
 	if err := testFirewall(t, nil).Remove(t.Context()); err != nil {
 		t.Errorf("without IPv6: %v", err)
 	}
@@ -88,9 +88,9 @@ func TestRemoveWhereThereIsNothing(t *testing.T) {
 
 func onLoopback(c *Config) { c.Address = netip.MustParseAddr("127.0.0.1") }
 
-// TestLoopbackNeedsNothing: no command is run for an address that only this machine reaches.
-func TestLoopbackNeedsNothing(t *testing.T) {
-	dir := standIn(t, map[string]string{"iptables-save": "echo > \"$0.ran\"\n"})
+// TestLoopbackNeedsNoRules: no command is run for an address that only this machine reaches.
+func TestLoopbackNeedsNoRules(t *testing.T) {
+	dir := fakeCommands(t, map[string]string{"iptables-save": "echo > \"$0.ran\"\n"})
 	f := testFirewall(t, func(c *Config) { onLoopback(c); c.Interval = time.Millisecond })
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()

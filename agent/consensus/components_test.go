@@ -21,7 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-func TestProfiles(t *testing.T) {
+func TestProfilesAreValid(t *testing.T) {
 	for _, name := range []string{"lan", "cloud", "wan"} {
 		p, err := Profile(name)
 		must(t, err)
@@ -47,7 +47,7 @@ func TestProfiles(t *testing.T) {
 	}
 }
 
-func TestSlowDiskIsSaid(t *testing.T) {
+func TestSlowDiskIsReported(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	s := c.leader()
 	// The watching goroutine must not look meanwhile.
@@ -62,7 +62,7 @@ func TestSlowDiskIsSaid(t *testing.T) {
 		t.Errorf("one slow write in %d makes the 99.9th percentile %v", latencySamples, got)
 	}
 	for range 5 {
-		s.latency.observe(lan(t).Heartbeat)
+		s.latency.observe(lanTimings(t).Heartbeat)
 	}
 	s.checkDiskLatency()
 	if i := s.Status().Impaired; len(i) != 1 || i[0].What != "slow disk" || !strings.Contains(i[0].Reason, "300ms") {
@@ -88,7 +88,7 @@ func TestTrailingLogsFollowTheRate(t *testing.T) {
 	w := &s.monitor
 	w.rateIndex, w.rateAt = index-1, now.Add(-time.Second) // one in a second: far less than the profile's
 	s.checkTrailing(now)
-	if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != lan(t).TrailingLogs {
+	if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != lanTimings(t).TrailingLogs {
 		t.Errorf("%d kept at a low rate", got)
 	}
 	w.rateIndex, w.rateAt = index-1, now.Add(-time.Millisecond) // a thousand a second
@@ -101,7 +101,7 @@ func TestTrailingLogsFollowTheRate(t *testing.T) {
 	if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != maxTrailing {
 		t.Errorf("%d kept, want the limit %d", got, maxTrailing)
 	}
-	for want := uint64(maxTrailing); want > lan(t).TrailingLogs; want /= 2 { // nothing comes any more
+	for want := uint64(maxTrailing); want > lanTimings(t).TrailingLogs; want /= 2 { // nothing comes any more
 		if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != want {
 			t.Fatalf("%d kept, want %d: it halves each %s", got, want, trailingWindow)
 		}
@@ -114,15 +114,15 @@ func TestTrailingLogsFollowTheRate(t *testing.T) {
 		now = now.Add(slowCheckInterval)
 		s.checkTrailing(now)
 	}
-	if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != lan(t).TrailingLogs {
-		t.Errorf("%d kept after a long calm, want the profile's %d", got, lan(t).TrailingLogs)
+	if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != lanTimings(t).TrailingLogs {
+		t.Errorf("%d kept after a long calm, want the profile's %d", got, lanTimings(t).TrailingLogs)
 	}
 }
 
 // A Raft that is started anew replays what the machine has; nothing is applied
 // twice, and no snapshot is taken in between.
-func TestMachineSkipsWhatItHas(t *testing.T) {
-	l := &list{}
+func TestReplayedEntriesAreNotAppliedTwice(t *testing.T) {
+	l := &listMachine{}
 	m := &fsmAdapter{Machine: l}
 	for i := uint64(1); i <= 3; i++ {
 		m.Apply(&raft.Log{Index: i, Term: 1, Data: []byte("x")})
@@ -145,7 +145,7 @@ func TestMachineSkipsWhatItHas(t *testing.T) {
 	}
 }
 
-func TestWarningsAreSaidOnce(t *testing.T) {
+func TestRepeatedWarningsAreLoggedOnce(t *testing.T) {
 	var out bytes.Buffer
 	h := newRaftLogger(slog.New(slog.NewTextHandler(&out, nil)))
 	l := h.named("raft")
@@ -169,20 +169,20 @@ func TestWarningsAreSaidOnce(t *testing.T) {
 	}
 }
 
-// TestNoWarningOfABeginning: a node that waits for its cluster is as it should be.
-func TestNoWarningOfABeginning(t *testing.T) {
+// TestStartupWarningsAreLoggedAsInfo: a node that waits for its cluster is as it should be.
+func TestStartupWarningsAreLoggedAsInfo(t *testing.T) {
 	var out bytes.Buffer
 	l := newRaftLogger(slog.New(slog.NewTextHandler(&out, nil))).named("raft")
 	l.Warn("no known peers, aborting election")
 	l.Warn("appendEntries rejected, sending older logs", "peer", "n2", "next", 1)
 	l.Warn("failed to get previous log", "previous-index", 10, "last-index", 0)
-	if said := out.String(); strings.Count(said, "level=INFO") != 3 {
-		t.Errorf("logged %s", said)
+	if logged := out.String(); strings.Count(logged, "level=INFO") != 3 {
+		t.Errorf("logged %s", logged)
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
-	c := &cluster{t: t}
+func TestOpenRejectsInvalidConfig(t *testing.T) {
+	c := &testCluster{t: t}
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer taken.Close()
@@ -199,7 +199,7 @@ func TestOpenRefuses(t *testing.T) {
 	} {
 		cfg := c.config("n1")
 		edit(&cfg)
-		n, err := Open(cfg, &list{})
+		n, err := Open(cfg, &listMachine{})
 		if err == nil {
 			n.Close(t.Context())
 			t.Errorf("%s is accepted", what)
@@ -207,7 +207,7 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-func TestQueueHasALimit(t *testing.T) {
+func TestInflightRequestsAreLimited(t *testing.T) {
 	var i inflightRequests
 	i.init()
 	for range maxInflight {
@@ -230,7 +230,7 @@ func TestQueueHasALimit(t *testing.T) {
 	<-i.idle
 }
 
-func TestInboundConnectionsHaveALimit(t *testing.T) {
+func TestInboundConnectionsAreLimited(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	s := c.leader()
 	var all []net.Conn
@@ -246,7 +246,7 @@ func TestInboundConnectionsHaveALimit(t *testing.T) {
 	}
 	// The last is closed by the node; the first is not.
 	last := all[len(all)-1]
-	must(t, last.SetReadDeadline(time.Now().Add(patience)))
+	must(t, last.SetReadDeadline(time.Now().Add(testTimeout)))
 	if _, err := last.Read(make([]byte, 1)); !errors.Is(err, io.EOF) && !strings.Contains(fmt.Sprint(err), "reset") {
 		t.Errorf("the one beyond the limit: %v", err)
 	}
@@ -291,7 +291,7 @@ func TestMetrics(t *testing.T) {
 }
 
 // Many at once share messages and writes, and all are applied, in one order.
-func TestConcurrentProposals(t *testing.T) {
+func TestConcurrentProposalsApplyInOneOrder(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	leader := c.leader()
 	const writers, each = 32, 20
@@ -299,15 +299,15 @@ func TestConcurrentProposals(t *testing.T) {
 	for w := range writers {
 		wg.Go(func() {
 			for i := range each {
-				if _, _, err := leader.Propose(within(t, patience), []byte(fmt.Sprint(w, "/", i))); err != nil {
+				if _, _, err := leader.Propose(timeoutCtx(t, testTimeout), []byte(fmt.Sprint(w, "/", i))); err != nil {
 					t.Errorf("%d/%d: %v", w, i, err)
 				}
 			}
 		})
 	}
 	wg.Wait()
-	c.agree()
-	if got := len(c.servers[1].list.all()); got != writers*each {
+	c.waitForAgreement()
+	if got := len(c.nodes[1].state.all()); got != writers*each {
 		t.Errorf("%d applied, want %d", got, writers*each)
 	}
 }

@@ -23,15 +23,15 @@ const (
 	containerAddr = "172.31.77.2"
 )
 
-// world is a node, a container on it and hosts around it, each a network namespace of
+// testNetwork is a node, a container on it and hosts around it, each a network namespace of
 // its own, with the rules that Docker makes for published ports.
-type world struct {
+type testNetwork struct {
 	t     *testing.T
 	hosts map[string]string // name to namespace
 }
 
 // hosts of a world and their addresses on the node's network.
-var around = map[string]string{"peer": "10.77.0.2", "stranger": "10.77.0.3", "newcomer": "10.77.0.4"}
+var neighborAddrs = map[string]string{"peer": "10.77.0.2", "stranger": "10.77.0.3", "newcomer": "10.77.0.4"}
 
 // dockerRules are those of Docker 20.10 for two containers' ports of one container.
 const dockerRules = `*nat
@@ -58,10 +58,10 @@ COMMIT
 COMMIT
 `
 
-// newWorld skips where namespaces can not be made, but not in CI.
-func newWorld(t *testing.T) *world {
+// newTestNetwork skips where namespaces can not be made, but not in CI.
+func newTestNetwork(t *testing.T) *testNetwork {
 	t.Helper()
-	w := &world{t: t, hosts: map[string]string{}}
+	network := &testNetwork{t: t, hosts: map[string]string{}}
 	need := func(err error) {
 		if err == nil {
 			return
@@ -79,68 +79,68 @@ func newWorld(t *testing.T) *world {
 		need(err)
 	}
 	names := []string{"node", "container"}
-	for name := range around {
+	for name := range neighborAddrs {
 		names = append(names, name)
 	}
 	for _, name := range names {
 		ns := fmt.Sprintf("orchfw-%d-%s-%d", os.Getpid(), name, time.Now().UnixNano()%1e6)
-		_, err := command("", "ip", "netns", "add", ns)
+		_, err := runCommand("", "ip", "netns", "add", ns)
 		need(err)
-		w.hosts[name] = ns
+		network.hosts[name] = ns
 		t.Cleanup(func() {
-			if _, err := command("", "ip", "netns", "del", ns); err != nil {
+			if _, err := runCommand("", "ip", "netns", "del", ns); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	w.lay()
-	return w
+	network.createLinks()
+	return network
 }
 
-// lay makes the links: a bridge for the node's network, one for its containers.
-func (w *world) lay() {
-	w.ip("node", "link set lo up")
+// createLinks makes the links: a bridge for the node's network, one for its containers.
+func (network *testNetwork) createLinks() {
+	network.ip("node", "link set lo up")
 	for bridge, addr := range map[string]string{"lan0": nodeAddr, "docker0": "172.31.77.1"} {
-		w.ip("node", "link add "+bridge+" type bridge")
-		w.ip("node", "addr add "+addr+"/24 dev "+bridge)
-		w.ip("node", "link set "+bridge+" up")
+		network.ip("node", "link add "+bridge+" type bridge")
+		network.ip("node", "addr add "+addr+"/24 dev "+bridge)
+		network.ip("node", "link set "+bridge+" up")
 	}
-	for name, addr := range around {
-		w.join(name, addr, "lan0")
+	for name, addr := range neighborAddrs {
+		network.attachHost(name, addr, "lan0")
 	}
-	w.join("container", containerAddr, "docker0")
-	w.ip("container", "route add default via 172.31.77.1")
-	w.inside("node", func() error { // of this thread's namespace
+	network.attachHost("container", containerAddr, "docker0")
+	network.ip("container", "route add default via 172.31.77.1")
+	network.mustRunIn("node", func() error { // of this thread's namespace
 		return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o644)
 	})
-	w.run("node", dockerRules, "iptables-restore")
+	network.run("node", dockerRules, "iptables-restore")
 }
 
-// join links a host to a bridge of the node.
-func (w *world) join(name, addr, bridge string) {
-	w.ip("node", fmt.Sprintf("link add to-%s type veth peer name eth0 netns %s", name, w.hosts[name]))
-	w.ip("node", fmt.Sprintf("link set to-%s master %s up", name, bridge))
-	w.ip(name, "link set lo up")
-	w.ip(name, "addr add "+addr+"/24 dev eth0")
-	w.ip(name, "link set eth0 up")
+// attachHost links a host to a bridge of the node.
+func (network *testNetwork) attachHost(name, addr, bridge string) {
+	network.ip("node", fmt.Sprintf("link add to-%s type veth peer name eth0 netns %s", name, network.hosts[name]))
+	network.ip("node", fmt.Sprintf("link set to-%s master %s up", name, bridge))
+	network.ip(name, "link set lo up")
+	network.ip(name, "addr add "+addr+"/24 dev eth0")
+	network.ip(name, "link set eth0 up")
 }
 
-func (w *world) ip(host, args string) {
-	w.t.Helper()
-	w.run(host, "", "ip", strings.Fields(args)...)
+func (network *testNetwork) ip(host, args string) {
+	network.t.Helper()
+	network.run(host, "", "ip", strings.Fields(args)...)
 }
 
 // run runs a command on a host, and returns what it prints.
-func (w *world) run(host, stdin, name string, args ...string) (out string) {
-	w.t.Helper()
-	w.inside(host, func() (err error) {
-		out, err = command(stdin, name, args...)
+func (network *testNetwork) run(host, stdin, name string, args ...string) (out string) {
+	network.t.Helper()
+	network.mustRunIn(host, func() (err error) {
+		out, err = runCommand(stdin, name, args...)
 		return err
 	})
 	return out
 }
 
-func command(stdin, name string, args ...string) (string, error) {
+func runCommand(stdin, name string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
@@ -152,20 +152,20 @@ func command(stdin, name string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// inside calls f on a thread that is in a host's namespace; what f opens and starts is
+// mustRunIn calls f on a thread that is in a host's namespace; what f opens and starts is
 // there too. The thread ends with the goroutine, since nothing unlocks it.
-func (w *world) inside(host string, f func() error) {
-	w.t.Helper()
-	if err := w.try(host, f); err != nil {
-		w.t.Fatalf("on %s: %v", host, err)
+func (network *testNetwork) mustRunIn(host string, f func() error) {
+	network.t.Helper()
+	if err := network.runIn(host, f); err != nil {
+		network.t.Fatalf("on %s: %v", host, err)
 	}
 }
 
-func (w *world) try(host string, f func() error) error {
+func (network *testNetwork) runIn(host string, f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
-		ns, err := os.Open(filepath.Join("/run/netns", w.hosts[host]))
+		ns, err := os.Open(filepath.Join("/run/netns", network.hosts[host]))
 		if err == nil {
 			err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET)
 			ns.Close()
@@ -179,15 +179,15 @@ func (w *world) try(host string, f func() error) error {
 }
 
 // serve answers whoever connects to a host's address.
-func (w *world) serve(host, addr string) {
-	w.t.Helper()
+func (network *testNetwork) serve(host, addr string) {
+	network.t.Helper()
 	var l net.Listener
-	w.inside(host, func() (err error) {
+	network.mustRunIn(host, func() (err error) {
 		l, err = net.Listen("tcp", addr)
 		return err
 	})
 	done := make(chan struct{})
-	w.t.Cleanup(func() { l.Close(); <-done })
+	network.t.Cleanup(func() { l.Close(); <-done })
 	go func() {
 		defer close(done)
 		for {
@@ -201,24 +201,24 @@ func (w *world) serve(host, addr string) {
 	}()
 }
 
-// patience is how long an answer may take before a port counts as shut: long for one
+// openTimeout is how long an answer may take before a port counts as shut: long for one
 // that should be open, since a machine may be busy, short for one that should be shut,
 // where each try waits for all of it.
 const (
-	patience   = 10 * time.Second
-	impatience = 300 * time.Millisecond
+	openTimeout   = 10 * time.Second
+	blockedTimeout = 300 * time.Millisecond
 )
 
 // reaches says whether an address answers a host within a time.
-func (w *world) reaches(host, addr string, within time.Duration) bool {
-	w.t.Helper()
-	return w.reachesFrom(host, "", addr, within)
+func (network *testNetwork) reaches(host, addr string, within time.Duration) bool {
+	network.t.Helper()
+	return network.reachesFrom(host, "", addr, within)
 }
 
 // reachesFrom asks from one of the host's addresses, empty for any.
-func (w *world) reachesFrom(host, from, addr string, within time.Duration) bool {
-	w.t.Helper()
-	err := w.try(host, func() error {
+func (network *testNetwork) reachesFrom(host, from, addr string, within time.Duration) bool {
+	network.t.Helper()
+	err := network.runIn(host, func() error {
 		d := net.Dialer{Timeout: within}
 		if from != "" {
 			d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(from)}
@@ -235,26 +235,26 @@ func (w *world) reachesFrom(host, from, addr string, within time.Duration) bool 
 	return err == nil
 }
 
-// open fails the test unless the address answers the host.
-func (w *world) open(host, addr string) {
-	w.t.Helper()
-	w.openFrom(host, "", addr)
+// expectOpen fails the test unless the address answers the host.
+func (network *testNetwork) expectOpen(host, addr string) {
+	network.t.Helper()
+	network.expectOpenFrom(host, "", addr)
 }
 
-func (w *world) openFrom(host, from, addr string) {
-	w.t.Helper()
-	if !w.reachesFrom(host, from, addr, patience) {
-		w.t.Errorf("%s does not reach %s %s", host, addr, from)
+func (network *testNetwork) expectOpenFrom(host, from, addr string) {
+	network.t.Helper()
+	if !network.reachesFrom(host, from, addr, openTimeout) {
+		network.t.Errorf("%s does not reach %s %s", host, addr, from)
 	}
 }
 
-// shut fails the test if the address answers the host.
-func (w *world) shut(host, addr string) {
-	w.t.Helper()
-	if w.reaches(host, addr, impatience) {
-		w.t.Errorf("%s reaches %s", host, addr)
+// expectBlocked fails the test if the address answers the host.
+func (network *testNetwork) expectBlocked(host, addr string) {
+	network.t.Helper()
+	if network.reaches(host, addr, blockedTimeout) {
+		network.t.Errorf("%s reaches %s", host, addr)
 	}
 }
 
-// filter is the filter table of the node.
-func (w *world) filter() string { return w.run("node", "", "iptables-save", "-t", "filter") }
+// listFilterTable is the filter table of the node.
+func (network *testNetwork) listFilterTable() string { return network.run("node", "", "iptables-save", "-t", "filter") }

@@ -12,22 +12,22 @@ import (
 	"orch/scripts/local"
 )
 
-// nameLayer is a Layer that knows who is at the other end, without the keys: who dials
+// idCheckingLayer is a Layer that knows who is at the other end, without the keys: who dials
 // says whom it means.
-type nameLayer struct {
+type idCheckingLayer struct {
 	net.Listener
-	id      string
-	refused atomic.Int32 // connections that were meant for another
+	id       string
+	rejected atomic.Int32 // connections that were meant for another
 }
 
-func listenAs(t *testing.T, id, addr string) *nameLayer {
+func listenAs(t *testing.T, id, addr string) *idCheckingLayer {
 	t.Helper()
 	l, err := net.Listen("tcp", addr)
 	must(t, err)
-	return &nameLayer{Listener: l, id: id}
+	return &idCheckingLayer{Listener: l, id: id}
 }
 
-func (l *nameLayer) Dial(ctx context.Context, id, addr string) (net.Conn, error) {
+func (l *idCheckingLayer) Dial(ctx context.Context, id, addr string) (net.Conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
@@ -42,14 +42,14 @@ func (l *nameLayer) Dial(ctx context.Context, id, addr string) (net.Conn, error)
 	return c, nil
 }
 
-func (l *nameLayer) Accept() (net.Conn, error) {
+func (l *idCheckingLayer) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
 		if line, err := bufio.NewReaderSize(c, 16).ReadString('\n'); err != nil || line != l.id+"\n" {
-			l.refused.Add(1)
+			l.rejected.Add(1)
 			c.Close()
 			continue
 		}
@@ -60,9 +60,9 @@ func (l *nameLayer) Accept() (net.Conn, error) {
 	}
 }
 
-// TestNewNameAtAnOldAddress: what answers at a lost member's address is not taken for
+// TestNewNodeAtOldAddressIsNotMistakenForOldMember: what answers at a lost member's address is not taken for
 // that member, however empty it is, and becomes one under its own name.
-func TestNewNameAtAnOldAddress(t *testing.T) {
+func TestNewNodeAtOldAddressIsNotMistakenForOldMember(t *testing.T) {
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Layer = listenAs(t, cfg.ID, "127.0.0.1:0") })
 	leader := c.leader()
 	lost := c.others(leader)[0]
@@ -72,12 +72,12 @@ func TestNewNameAtAnOldAddress(t *testing.T) {
 	layer := listenAs(t, "n4", addr)
 	cfg.Layer = layer
 	fresh := c.open(cfg)
-	local.Until(t, "the leader looks for the lost one", func() bool { return layer.refused.Load() > 0 })
+	local.Until(t, "the leader looks for the lost one", func() bool { return layer.rejected.Load() > 0 })
 	c.propose("while it is lost", lost)
 	if fresh.HasState() {
 		t.Error("another node has taken entries in the name of the lost one")
 	}
-	ctx := within(t, patience)
+	ctx := timeoutCtx(t, testTimeout)
 	leader = c.leader(lost)
 	if err := leader.AddNonvoter(ctx, "n4", addr); !errors.Is(err, ErrMember) {
 		t.Errorf("two members at one address: %v", err)
@@ -85,7 +85,7 @@ func TestNewNameAtAnOldAddress(t *testing.T) {
 	must(t, leader.Remove(ctx, lost.cfg.ID))
 	must(t, leader.AddNonvoter(ctx, "n4", addr))
 	must(t, leader.AddVoter(ctx, "n4", addr))
-	c.servers = append(c.others(lost), fresh)
+	c.nodes = append(c.others(lost), fresh)
 	c.propose("after")
-	c.agree("while it is lost", "after")
+	c.waitForAgreement("while it is lost", "after")
 }

@@ -18,19 +18,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// load proposes from several goroutines through whoever leads, and remembers
+// loadGenerator proposes from several goroutines through whoever leads, and remembers
 // what was acknowledged and what was refused for good.
-type load struct {
+type loadGenerator struct {
 	stop chan struct{}
 	wg   sync.WaitGroup
 
-	mu             sync.Mutex
-	acked, refused []string
+	mu              sync.Mutex
+	acked, rejected []string
 }
 
-func startLoad(c *cluster, writers int) *load {
-	l := &load{stop: make(chan struct{})}
-	for _, s := range c.servers {
+func startLoad(c *testCluster, writers int) *loadGenerator {
+	l := &loadGenerator{stop: make(chan struct{})}
+	for _, s := range c.nodes {
 		for w := range writers {
 			l.wg.Go(func() { l.write(s, w) })
 		}
@@ -41,8 +41,8 @@ func startLoad(c *cluster, writers int) *load {
 // write proposes to one node whenever that leads, as it thinks. It gives three commands up soon,
 // so that they queue at a leader that is paused, and waits for the fourth. Without that a busy
 // disk acknowledges none, and the logs grow ends that Raft takes back one entry at a time.
-func (l *load) write(s *server, w int) {
-	waits := []time.Duration{20 * time.Millisecond, 20 * time.Millisecond, 20 * time.Millisecond, patience}
+func (l *loadGenerator) write(s *testNode, w int) {
+	waits := []time.Duration{20 * time.Millisecond, 20 * time.Millisecond, 20 * time.Millisecond, testTimeout}
 	idle := time.NewTicker(2 * time.Millisecond)
 	defer idle.Stop()
 	for i := 0; ; {
@@ -58,7 +58,7 @@ func (l *load) write(s *server, w int) {
 	}
 }
 
-func (l *load) propose(s *server, data string, wait time.Duration) {
+func (l *loadGenerator) propose(s *testNode, data string, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
 	_, _, err := s.Propose(ctx, []byte(data))
@@ -68,17 +68,17 @@ func (l *load) propose(s *server, data string, wait time.Duration) {
 	case err == nil:
 		l.acked = append(l.acked, data)
 	case !errors.Is(err, ErrUnknown):
-		l.refused = append(l.refused, data)
+		l.rejected = append(l.rejected, data)
 	}
 }
 
-func (l *load) acknowledged() int {
+func (l *loadGenerator) ackCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.acked)
 }
 
-func (l *load) end() {
+func (l *loadGenerator) stopAndWait() {
 	close(l.stop)
 	l.wg.Wait()
 }
@@ -88,34 +88,34 @@ func (l *load) end() {
 // acknowledged is there once, and what was refused for good is nowhere. The window
 // of hashicorp/raft#695 is too narrow to be hit so: the next test holds it open.
 func TestPausedLeadersDoNotDiverge(t *testing.T) {
-	disks := map[string]*faulty{}
+	disks := map[string]*faultyDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
-		disks[cfg.ID] = &faulty{}
+		disks[cfg.ID] = &faultyDisk{}
 		cfg.wrapDisk = disks[cfg.ID].wrap
 		cfg.StallLimit = time.Minute // the pause must not be seen
 	})
 	l := startLoad(c, 8)
 	// A round may end before its work is done: on a busy machine, leaders are lost by themselves.
-	for round := 0; round < 4 || l.acknowledged() < 100 && round < 20; round++ {
+	for round := 0; round < 4 || l.ackCount() < 100 && round < 20; round++ {
 		victim := c.leader()
 		resume := disks[victim.cfg.ID].stall()
 		// Its heartbeats go on, from goroutines of their own: only the gate lets
 		// the others elect.
 		victim.gate.block()
 		fresh := c.leader(victim)
-		before := l.acknowledged()
-		local.Until(t, "the next leader is at work", func() bool { return l.acknowledged() > before+25 || !fresh.leading.Load() })
+		before := l.ackCount()
+		local.Until(t, "the next leader is at work", func() bool { return l.ackCount() > before+25 || !fresh.leading.Load() })
 		victim.gate.unblock()
 		resume()
 	}
-	l.end()
+	l.stopAndWait()
 	c.propose("the end")
-	c.agree("the end")
-	for _, s := range c.servers[1:] {
-		sameLogs(t, c.servers[0], s)
+	c.waitForAgreement("the end")
+	for _, s := range c.nodes[1:] {
+		checkSameLogs(t, c.nodes[0], s)
 	}
 	count := map[string]int{}
-	for _, e := range c.servers[0].list.all() {
+	for _, e := range c.nodes[0].state.all() {
 		count[e.Data]++
 	}
 	for _, data := range l.acked {
@@ -123,12 +123,12 @@ func TestPausedLeadersDoNotDiverge(t *testing.T) {
 			t.Errorf("%s was acknowledged and is there %d times", data, count[data])
 		}
 	}
-	for _, data := range l.refused {
+	for _, data := range l.rejected {
 		if count[data] != 0 {
 			t.Errorf("%s was refused and is there", data)
 		}
 	}
-	t.Logf("%d acknowledged, %d refused, term %d", len(l.acked), len(l.refused), c.servers[0].Status().Term)
+	t.Logf("%d acknowledged, %d refused, term %d", len(l.acked), len(l.rejected), c.nodes[0].Status().Term)
 	if len(l.acked) < 100 {
 		t.Errorf("only %d were acknowledged: no load", len(l.acked))
 	}
@@ -138,7 +138,7 @@ func TestPausedLeadersDoNotDiverge(t *testing.T) {
 // been elected; what it hears first of the new term is a heartbeat, and what
 // comes next is a command. With the fast path it writes that command under the
 // new term, whose leader has another entry there, and nobody ever notices.
-func TestHeartbeatOfNewTermBeforeCommand(t *testing.T) {
+func TestDeposedLeaderWritesNothingInTheNewTerm(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.propose("before")
 	victim := c.leader()
@@ -148,12 +148,12 @@ func TestHeartbeatOfNewTermBeforeCommand(t *testing.T) {
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from.cfg.ID), Addr: []byte(from.Addr())},
 		Term:      term + 1,
 	}
-	var answer raft.AppendEntriesResponse
-	must(t, from.trans.AppendEntries(raft.ServerID(victim.cfg.ID), raft.ServerAddress(victim.Addr()), heartbeat, &answer))
-	if !answer.Success {
-		t.Fatalf("the heartbeat was refused: %+v", answer)
+	var response raft.AppendEntriesResponse
+	must(t, from.trans.AppendEntries(raft.ServerID(victim.cfg.ID), raft.ServerAddress(victim.Addr()), heartbeat, &response))
+	if !response.Success {
+		t.Fatalf("the heartbeat was refused: %+v", response)
 	}
-	if _, _, err := victim.Propose(within(t, patience), []byte("late")); !errors.Is(err, ErrNotLeader) {
+	if _, _, err := victim.Propose(timeoutCtx(t, testTimeout), []byte("late")); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("a leader of the past: %v, want ErrNotLeader", err)
 	}
 	last, err := victim.rawStore.LastIndex()
@@ -164,11 +164,11 @@ func TestHeartbeatOfNewTermBeforeCommand(t *testing.T) {
 		t.Errorf("it wrote entry %d of term %d, which it does not lead", last, l.Term)
 	}
 	c.propose("after")
-	c.agree("before", "after")
+	c.waitForAgreement("before", "after")
 }
 
-// sameLogs compares what is on the disks, up to what both have committed.
-func sameLogs(t *testing.T, a, b *server) {
+// checkSameLogs compares what is on the disks, up to what both have committed.
+func checkSameLogs(t *testing.T, a, b *testNode) {
 	t.Helper()
 	last := min(a.Status().Commit, b.Status().Commit)
 	for i := uint64(1); i <= last; i++ {
@@ -185,7 +185,7 @@ func sameLogs(t *testing.T, a, b *server) {
 // The two settings that keep hashicorp/raft#695 and #612 away, as Raft sees them.
 func TestTransportHasNoFastPathAndNoPipeline(t *testing.T) {
 	c := newCluster(t, 1, nil)
-	v := reflect.ValueOf(c.servers[0].trans.NetworkTransport).Elem()
+	v := reflect.ValueOf(c.nodes[0].trans.NetworkTransport).Elem()
 	if !v.FieldByName("heartbeatFn").IsNil() {
 		t.Error("raft has installed its fast path for heartbeats")
 	}
@@ -197,27 +197,27 @@ func TestTransportHasNoFastPathAndNoPipeline(t *testing.T) {
 // hashicorp/raft#696: the mark of a transfer that was interrupted stays, and the
 // node, elected again, refuses everything. A private field of Raft is set here,
 // since the way into that state is a race of microseconds.
-func TestStuckTransferIsCured(t *testing.T) {
+func TestStuckTransferRestartsRaft(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.propose("before")
 	stuck := c.leader()
 	mark := reflect.ValueOf(stuck.raft.Load()).Elem().FieldByName("leaderState").FieldByName("leadershipTransferInProgress")
 	atomic.StoreInt32((*int32)(unsafe.Pointer(mark.UnsafeAddr())), 1)
-	if _, _, err := stuck.Propose(within(t, patience), []byte("x")); !errors.Is(err, ErrNotLeader) {
+	if _, _, err := stuck.Propose(timeoutCtx(t, testTimeout), []byte("x")); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("got %v, want a definite refusal", err)
 	}
 	c.propose("after") // tries until somebody takes it
-	c.agree("before", "after")
+	c.waitForAgreement("before", "after")
 	s := stuck.Status()
 	if i := slices.IndexFunc(s.Impaired, func(i Impairment) bool { return i.What == "restarted" }); i < 0 {
 		t.Fatalf("the node was not started anew: %+v", s)
 	}
-	if got := count(stuck.list.all(), "before"); got != 1 {
+	if got := countEntries(stuck.state.all(), "before"); got != 1 {
 		t.Fatalf("the command before is applied %d times", got)
 	}
 }
 
-func count(all []entry, data string) (n int) {
+func countEntries(all []appliedEntry, data string) (n int) {
 	for _, e := range all {
 		if e.Data == data {
 			n++
@@ -228,7 +228,7 @@ func count(all []entry, data string) (n int) {
 
 // hashicorp/raft#697: a follower keeps an entry that a snapshot contradicts, and
 // is sent that snapshot for ever.
-func TestSnapshotOverConflictingLogIsCured(t *testing.T) {
+func TestLogConflictingWithSnapshotRestartsRaft(t *testing.T) {
 	// A leader that had its next message ready before the log was gone needs no snapshot.
 	for range 5 {
 		if conflictIsCured(t) {
@@ -247,20 +247,20 @@ func conflictIsCured(t *testing.T) bool {
 			cfg.Timings.TrailingLogs = 0
 		}
 	})
-	victim := c.servers[0]
+	victim := c.nodes[0]
 	for l := c.leader(); l != victim; l = c.leader() {
-		if err := l.Transfer(within(t, patience), victim.cfg.ID); err != nil {
+		if err := l.Transfer(timeoutCtx(t, testTimeout), victim.cfg.ID); err != nil {
 			t.Log(err)
 		}
 	}
 	c.propose("before")
-	c.agree("before")
+	c.waitForAgreement("before")
 	base := victim.raft.Load().LastIndex()
 	victim.gate.block()
 	var wg sync.WaitGroup
 	for i := range 40 { // these only this node will have
 		wg.Go(func() {
-			if _, _, err := victim.Propose(within(t, patience), []byte(fmt.Sprint("lost ", i))); err == nil {
+			if _, _, err := victim.Propose(timeoutCtx(t, testTimeout), []byte(fmt.Sprint("lost ", i))); err == nil {
 				t.Error("acknowledged without a majority")
 			}
 		})
@@ -282,27 +282,27 @@ func conflictIsCured(t *testing.T) bool {
 		})
 	}
 	victim.gate.unblock()
-	c.agree("before")
+	c.waitForAgreement("before")
 	c.propose("after")
-	c.agree("after")
-	if slices.ContainsFunc(victim.list.all(), func(e entry) bool { return strings.HasPrefix(e.Data, "lost") }) {
+	c.waitForAgreement("after")
+	if slices.ContainsFunc(victim.state.all(), func(e appliedEntry) bool { return strings.HasPrefix(e.Data, "lost") }) {
 		t.Error("an entry that was never committed is applied")
 	}
 	return slices.ContainsFunc(victim.Status().Impaired, func(i Impairment) bool { return i.What == "restarted" })
 }
 
-// TestEntryBehindASnapshotComesTwice: the answer to the first entry behind a snapshot is
+// TestFirstEntryAfterSnapshotCanBeResent: the answer to the first entry behind a snapshot is
 // lost. The follower takes it again, though it has none of the entry before it. A leader
 // in its place sends the snapshot, and never an entry of which it knows the term alone.
-func TestEntryBehindASnapshotComesTwice(t *testing.T) {
+func TestFirstEntryAfterSnapshotCanBeResent(t *testing.T) {
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Timings.TrailingLogs = 0 })
 	c.propose("before")
-	c.agree("before")
+	c.waitForAgreement("before")
 	leader := c.leader()
 	follower := c.others(leader)[0]
 	must(t, follower.raft.Load().Snapshot().Error())
 	c.propose("after")
-	c.agree("before", "after")
+	c.waitForAgreement("before", "after")
 	snap, err := follower.snaps.newest()
 	must(t, err)
 	var l raft.Log
@@ -311,22 +311,22 @@ func TestEntryBehindASnapshotComesTwice(t *testing.T) {
 	}
 	again := raft.Log{}
 	must(t, leader.rawStore.GetLog(snap.Index+1, &again))
-	send := func(entries ...*raft.Log) (answer raft.AppendEntriesResponse, err error) {
+	send := func(entries ...*raft.Log) (response raft.AppendEntriesResponse, err error) {
 		req := &raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.cfg.ID), Addr: []byte(leader.Addr())},
 			Term:      leader.raft.Load().CurrentTerm(), PrevLogEntry: snap.Index, PrevLogTerm: snap.Term, Entries: entries,
 		}
-		err = leader.trans.AppendEntries(raft.ServerID(follower.cfg.ID), raft.ServerAddress(follower.Addr()), req, &answer)
-		return answer, err
+		err = leader.trans.AppendEntries(raft.ServerID(follower.cfg.ID), raft.ServerAddress(follower.Addr()), req, &response)
+		return response, err
 	}
-	if answer, err := send(&again); err != nil || !answer.Success {
-		t.Errorf("the same entry again: %+v, %v", answer, err)
+	if response, err := send(&again); err != nil || !response.Success {
+		t.Errorf("the same entry again: %+v, %v", response, err)
 	}
 	if _, err := send(&raft.Log{Index: snap.Index + 1, Term: snap.Term, Type: placeholderEntry}); !errors.Is(err, errPlaceholderEntry) {
 		t.Errorf("an entry of which only the term is known: %v", err)
 	}
 	for l := c.leader(); l != follower; l = c.leader() {
-		if err := l.Transfer(within(t, patience), follower.cfg.ID); err != nil {
+		if err := l.Transfer(timeoutCtx(t, testTimeout), follower.cfg.ID); err != nil {
 			t.Log(err)
 		}
 	}
@@ -334,12 +334,12 @@ func TestEntryBehindASnapshotComesTwice(t *testing.T) {
 		t.Errorf("as leader it reads entry %d as %+v, %v", snap.Index, l, err)
 	}
 	c.propose("last")
-	c.agree("before", "after", "last")
+	c.waitForAgreement("before", "after", "last")
 }
 
 // A follower that was away for longer than the log reaches back is sent a
 // snapshot; a node that restarts begins with its own.
-func TestSnapshotAndRestore(t *testing.T) {
+func TestLaggingFollowerCatchesUpFromSnapshot(t *testing.T) {
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		cfg.Timings.SnapshotInterval = 50 * time.Millisecond
 		cfg.Timings.SnapshotThreshold, cfg.Timings.TrailingLogs = 50, 10
@@ -354,16 +354,16 @@ func TestSnapshotAndRestore(t *testing.T) {
 		return err == nil && first > 20
 	})
 	c.reopen(away)
-	c.agree("0", "199")
-	for _, s := range c.servers {
+	c.waitForAgreement("0", "199")
+	for _, s := range c.nodes {
 		s.close(t)
 	}
-	for _, s := range c.servers {
+	for _, s := range c.nodes {
 		c.reopen(s)
 	}
 	c.propose("after")
-	c.agree("0", "199", "after")
-	if got := count(c.servers[0].list.all(), "0"); got != 1 {
+	c.waitForAgreement("0", "199", "after")
+	if got := countEntries(c.nodes[0].state.all(), "0"); got != 1 {
 		t.Errorf("the first command is applied %d times", got)
 	}
 }
