@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// useCountingIptables has the iptables of one kind be this machine's, and returns how often they have listed.
+// useCountingIptables puts one backend of iptables first in $PATH, and returns a function that
+// counts its listings.
 func useCountingIptables(t *testing.T, kind string) func() int {
 	t.Helper()
 	dir := t.TempDir()
@@ -31,15 +32,15 @@ func useCountingIptables(t *testing.T, kind string) func() int {
 	}
 }
 
-// TestRulesAreListedOnlyAfterAChange, and the very next look mends it. Where nftables know nothing of the
-// rules, each look lists.
+// With the nftables backend, the rules are listed only after a change, and the next check repairs
+// them. With the legacy backend, every check lists them.
 func TestRulesAreListedOnlyAfterAChange(t *testing.T) {
 	for _, kind := range []string{"nft", "legacy"} {
 		t.Run(kind, func(t *testing.T) {
 			network := newTestNetwork(t)
 			listings := useCountingIptables(t, kind)
 			if err := network.runIn("node", func() error { _, err := runCommand("", "iptables", "-N", "OTHERS"); return err }); err != nil {
-				t.Skipf("not in this kernel: %v", err)
+				t.Skipf("this kernel lacks the backend: %v", err)
 			}
 			f := testFirewall(t, func(c *Config) { c.Address = netip.MustParseAddr(nodeAddr) })
 			peers := parseAddrs(nodeAddr)
@@ -59,7 +60,7 @@ func TestRulesAreListedOnlyAfterAChange(t *testing.T) {
 				want = 2
 			}
 			if got := reconcileTimes(2 * (maxSkippedListings + 1)); got != want {
-				t.Errorf("%d listings while nothing changes, want %d", got, want)
+				t.Errorf("%d listings without a change, want %d", got, want)
 			}
 			network.run("node", "", "iptables", "-F", f.Chain())
 			if reconcileTimes(1); withoutCounters(network.listFilterTable()) != withoutCounters(correct) {
@@ -68,7 +69,7 @@ func TestRulesAreListedOnlyAfterAChange(t *testing.T) {
 			reconcileTimes(2)
 			peers = parseAddrs(nodeAddr, neighborAddrs["peer"])
 			if reconcileTimes(1); !strings.Contains(network.listFilterTable(), neighborAddrs["peer"]) {
-				t.Errorf("a new peer is not let in:\n%s", network.listFilterTable())
+				t.Errorf("the new peer is not allowed:\n%s", network.listFilterTable())
 			}
 		})
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// fakeCommands puts commands into a $PATH that has nothing else.
+// fakeCommands replaces $PATH with a directory that holds only the given shell scripts.
 func fakeCommands(t *testing.T, scripts map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -25,8 +25,7 @@ func fakeCommands(t *testing.T, scripts map[string]string) string {
 	return dir
 }
 
-// TestFailureIsReportedAndLoggedOnce: what keeps the ports open is the state, and one line of
-// the log for as long as it is the same.
+// State reports why the ports are open, and the reason is logged once while it stays the same.
 func TestFailureIsReportedAndLoggedOnce(t *testing.T) {
 	const denied = "echo '# Warning: iptables-legacy tables present' >&2; echo 'iptables-save v1.8.9 (nf_tables): Permission denied (you must be root)' >&2; exit 4\n"
 	for name, c := range map[string]struct {
@@ -34,11 +33,11 @@ func TestFailureIsReportedAndLoggedOnce(t *testing.T) {
 		scripts map[string]string
 		want    string
 	}{
-		"not installed":          {"10.0.0.1", nil, "10.0.0.1: not installed: there is no iptables-save in this daemon's $PATH"},
-		"not installed for IPv6": {"2001:db8::1", map[string]string{"iptables-save": ""}, "2001:db8::1: not installed: there is no ip6tables-save"},
+		"not installed":          {"10.0.0.1", nil, "10.0.0.1: not installed: iptables-save was not found in the daemon's $PATH"},
+		"not installed for IPv6": {"2001:db8::1", map[string]string{"iptables-save": ""}, "2001:db8::1: not installed: ip6tables-save was not found"},
 		"not root":               {"10.0.0.1", map[string]string{"iptables-save": denied}, "10.0.0.1: iptables-save: v1.8.9 (nf_tables): Permission denied (you must be root)"},
-		"the kernel lacks it":    {"10.0.0.1", map[string]string{"iptables-save": "", "iptables-restore": "echo no conntrack >&2; exit 2\n"}, "10.0.0.1: iptables-restore: no conntrack"},
-		"nothing sticks":         {"10.0.0.1", map[string]string{"iptables-save": "", "iptables-restore": ""}, "somebody changes the rules"},
+		"no kernel support":      {"10.0.0.1", map[string]string{"iptables-save": "", "iptables-restore": "echo no conntrack >&2; exit 2\n"}, "10.0.0.1: iptables-restore: no conntrack"},
+		"rules do not persist":   {"10.0.0.1", map[string]string{"iptables-save": "", "iptables-restore": ""}, "another process is changing the rules"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fakeCommands(t, c.scripts)
@@ -50,14 +49,14 @@ func TestFailureIsReportedAndLoggedOnce(t *testing.T) {
 				f.reconcile(t.Context(), f.desired(func() []netip.Addr { return nil }))
 			}
 			state := f.State()
-			if !strings.HasPrefix(state.Reason, "container ports 8000-8999 are open to everybody who reaches "+c.addr) || !strings.Contains(state.Reason, c.want) {
+			if !strings.HasPrefix(state.Reason, "container ports 8000-8999 are open to anyone who can reach "+c.addr) || !strings.Contains(state.Reason, c.want) {
 				t.Errorf("state %q, want %q", state.Reason, c.want)
 			}
 			if state.Since.IsZero() || time.Since(state.Since) > time.Hour {
-				t.Errorf("since %v", state.Since)
+				t.Errorf("Since = %v, want a recent time", state.Since)
 			}
 			if n := strings.Count(log.String(), "\n"); n != 1 || !strings.Contains(log.String(), "level=WARN") {
-				t.Errorf("%d lines:\n%s", n, log.String())
+				t.Errorf("logged %d lines, want one warning:\n%s", n, log.String())
 			}
 		})
 	}
@@ -75,10 +74,10 @@ func TestRemoveWithoutRules(t *testing.T) {
 	const denied = "echo denied >&2; exit 4\n"
 	fakeCommands(t, map[string]string{"iptables-save": denied})
 	if err := testFirewall(t, nil).Remove(t.Context()); err == nil || !strings.Contains(err.Error(), "denied") {
-		t.Errorf("without the right: %v", err)
+		t.Errorf("without permission: %v, want the command's error", err)
 	}
 	if err := testFirewall(t, onLoopback).Remove(t.Context()); err != nil {
-		t.Errorf("without the right, and with nothing to do: %v", err)
+		t.Errorf("without permission, on loopback: %v", err)
 	}
 	fakeCommands(t, map[string]string{"iptables-save": "", "ip6tables-save": denied})
 	if err := testFirewall(t, nil).Remove(t.Context()); err != nil {
@@ -88,7 +87,7 @@ func TestRemoveWithoutRules(t *testing.T) {
 
 func onLoopback(c *Config) { c.Address = netip.MustParseAddr("127.0.0.1") }
 
-// TestLoopbackNeedsNoRules: no command is run for an address that only this machine reaches.
+// No command runs for an address that only this host can reach.
 func TestLoopbackNeedsNoRules(t *testing.T) {
 	dir := fakeCommands(t, map[string]string{"iptables-save": "echo > \"$0.ran\"\n"})
 	f := testFirewall(t, func(c *Config) { onLoopback(c); c.Interval = time.Millisecond })
@@ -101,6 +100,6 @@ func TestLoopbackNeedsNoRules(t *testing.T) {
 		t.Errorf("commands were run: %v", left)
 	}
 	if s := f.State(); s.Reason != "" {
-		t.Errorf("state %v", s)
+		t.Errorf("State = %v, want no failure", s)
 	}
 }

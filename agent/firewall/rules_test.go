@@ -30,31 +30,30 @@ func testFirewall(t *testing.T, edit func(*Config)) *Firewall {
 
 func TestNewRejectsInvalidConfig(t *testing.T) {
 	for name, edit := range map[string]func(*Config){
-		"no cluster":      func(c *Config) { c.Cluster = "" },
-		"no node":         func(c *Config) { c.Node = "" },
-		"no address":      func(c *Config) { c.Address = netip.Addr{} },
-		"every address":   func(c *Config) { c.Address = netip.IPv4Unspecified() },
-		"no logger":       func(c *Config) { c.Logger = nil },
-		"a range of none": func(c *Config) { c.Ports = Ports{9000, 8000} },
-		"port 0":          func(c *Config) { c.Ports = Ports{0, 8000} },
+		"no cluster":          func(c *Config) { c.Cluster = "" },
+		"no node":             func(c *Config) { c.Node = "" },
+		"no address":          func(c *Config) { c.Address = netip.Addr{} },
+		"unspecified address": func(c *Config) { c.Address = netip.IPv4Unspecified() },
+		"no logger":           func(c *Config) { c.Logger = nil },
+		"empty range":         func(c *Config) { c.Ports = Ports{9000, 8000} },
+		"port 0":              func(c *Config) { c.Ports = Ports{0, 8000} },
 	} {
 		cfg := Config{Cluster: "c", Node: "n1", Address: netip.MustParseAddr("10.0.0.1"), Logger: slog.New(slog.DiscardHandler)}
 		edit(&cfg)
 		if _, err := New(cfg); err == nil {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: New succeeded, want an error", name)
 		}
 	}
 }
 
-// TestChainNamesAreUnique: two clusters or two nodes on one machine have a chain each, of a
-// name that iptables takes.
+// Two clusters or two nodes on one host get separate chains, with names that iptables accepts.
 func TestChainNamesAreUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for _, c := range []string{"a", "b"} {
 		for _, n := range []string{"n1", "n2"} {
 			f := testFirewall(t, func(cfg *Config) { cfg.Cluster, cfg.Node = c, n })
 			if seen[f.Chain()] || len(f.Chain()) > 28 {
-				t.Errorf("chain %s of %s/%s", f.Chain(), c, n)
+				t.Errorf("chain %s of %s/%s is a duplicate or too long", f.Chain(), c, n)
 			}
 			seen[f.Chain()] = true
 		}
@@ -64,10 +63,10 @@ func TestChainNamesAreUnique(t *testing.T) {
 func TestSameFamilyFiltersAndSorts(t *testing.T) {
 	got := sameFamily(parseAddrs("10.0.0.3", "::ffff:10.0.0.2", "2001:db8::1", "10.0.0.3", "0.0.0.0"), netip.MustParseAddr("10.0.0.1"))
 	if want := parseAddrs("10.0.0.2", "10.0.0.3"); !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("sameFamily = %v, want %v", got, want)
 	}
 	if got := sameFamily(parseAddrs("10.0.0.3", "2001:db8::1"), netip.MustParseAddr("2001:db8::9")); !slices.Equal(got, parseAddrs("2001:db8::1")) {
-		t.Errorf("of IPv6: %v", got)
+		t.Errorf("sameFamily for IPv6 = %v, want only the IPv6 address", got)
 	}
 }
 
@@ -87,26 +86,25 @@ func TestRulesInOrder(t *testing.T) {
 	}
 }
 
-// TestApplyScriptChangesOnlyOwnRules: what is changed of a table, and that it is nothing of others.
 func TestApplyScriptChangesOnlyOwnRules(t *testing.T) {
 	f := testFirewall(t, nil)
 	for name, c := range map[string]struct {
-		rules  string // of others' chains, as iptables-save prints them; CHAIN is ours
+		rules  string // the other chains, as iptables-save prints them; CHAIN stands for ours
 		script []string
 	}{
 		"with Docker": {":DOCKER-USER - [0:0]\n-A FORWARD -j DOCKER-USER\n-A DOCKER-USER -j RETURN\n",
 			[]string{"-I INPUT 1 -j CHAIN", "-I DOCKER-USER 1 -j CHAIN"}},
 		"without Docker": {"", []string{"-I INPUT 1 -j CHAIN", "-I FORWARD 1 -j CHAIN"}},
-		"Docker came": {":DOCKER-USER - [0:0]\n-A INPUT -j CHAIN\n-A FORWARD -j DOCKER-USER\n-A FORWARD -j CHAIN\n",
+		"Docker started": {":DOCKER-USER - [0:0]\n-A INPUT -j CHAIN\n-A FORWARD -j DOCKER-USER\n-A FORWARD -j CHAIN\n",
 			[]string{"-D FORWARD -j CHAIN", "-I DOCKER-USER 1 -j CHAIN"}},
-		"nothing leads to DOCKER-USER": {":DOCKER-USER - [0:0]\n-A INPUT -j CHAIN\n-A DOCKER-USER -j CHAIN\n",
+		"no jump to DOCKER-USER": {":DOCKER-USER - [0:0]\n-A INPUT -j CHAIN\n-A DOCKER-USER -j CHAIN\n",
 			[]string{"-I FORWARD 1 -j CHAIN", "-D DOCKER-USER -j CHAIN"}},
-		"all in place":          {"-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", nil},
-		"behind an exception":   {"-A INPUT -s 10.9.0.0/16 -j ACCEPT\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", nil},
-		"behind the last word":  {"-A INPUT -j ACCEPT\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-D INPUT -j CHAIN", "-I INPUT 1 -j CHAIN"}},
-		"twice":                 {"-A INPUT -j CHAIN\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-D INPUT -j CHAIN", "-D INPUT -j CHAIN", "-I INPUT 1 -j CHAIN"}},
-		"a chain like ours":     {"-A INPUT -j CHAIN-2\n-A FORWARD -j CHAIN\n", []string{"-I INPUT 1 -j CHAIN"}},
-		"a jump of a condition": {"-A INPUT -i eth1 -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-I INPUT 1 -j CHAIN"}},
+		"all in place":                  {"-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", nil},
+		"after a conditional rule":      {"-A INPUT -s 10.9.0.0/16 -j ACCEPT\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", nil},
+		"after an unconditional ACCEPT": {"-A INPUT -j ACCEPT\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-D INPUT -j CHAIN", "-I INPUT 1 -j CHAIN"}},
+		"duplicate jump":                {"-A INPUT -j CHAIN\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-D INPUT -j CHAIN", "-D INPUT -j CHAIN", "-I INPUT 1 -j CHAIN"}},
+		"chain with a similar name":     {"-A INPUT -j CHAIN-2\n-A FORWARD -j CHAIN\n", []string{"-I INPUT 1 -j CHAIN"}},
+		"conditional jump":              {"-A INPUT -i eth1 -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-I INPUT 1 -j CHAIN"}},
 	} {
 		listing := "# a comment\n*filter\n:INPUT ACCEPT [1:2]\n:FORWARD DROP [0:0]\n" + strings.ReplaceAll(c.rules, "CHAIN", f.Chain()) + "COMMIT\n"
 		tab, err := parseTable(strings.NewReader(listing))
@@ -134,25 +132,25 @@ func TestIsUpToDateDetectsChanges(t *testing.T) {
 	}
 	f.applied = appliedChain{rules: rules, listed: listed}
 	if !f.isUpToDate(good(), rules) {
-		t.Fatal("not right as it was shown")
+		t.Fatal("isUpToDate = false for the table as it was listed")
 	}
 	for name, edit := range map[string]func(t filterTable){
 		"a rule is gone":      func(t filterTable) { t[f.Chain()] = listed[:1] },
-		"a rule is another":   func(t filterTable) { t[f.Chain()][0] = "-s 10.0.0.9/32 -j RETURN" },
+		"a rule has changed":  func(t filterTable) { t[f.Chain()][0] = "-s 10.0.0.9/32 -j RETURN" },
 		"flushed":             func(t filterTable) { t[f.Chain()] = []string{} },
 		"the chain is gone":   func(t filterTable) { delete(t, f.Chain()) },
 		"INPUT was flushed":   func(t filterTable) { t["INPUT"] = nil },
 		"FORWARD was flushed": func(t filterTable) { t["FORWARD"] = nil },
-		"Docker came":         func(t filterTable) { t["FORWARD"], t["DOCKER-USER"] = []string{"-j DOCKER-USER"}, []string{} },
+		"Docker started":      func(t filterTable) { t["FORWARD"], t["DOCKER-USER"] = []string{"-j DOCKER-USER"}, []string{} },
 	} {
 		tab := good()
 		edit(tab)
 		if f.isUpToDate(tab, rules) {
-			t.Errorf("%s: taken for right", name)
+			t.Errorf("%s: isUpToDate = true, want false", name)
 		}
 	}
 	if f.isUpToDate(good(), rules[1:]) {
-		t.Error("right with other peers")
+		t.Error("isUpToDate = true for different peers, want false")
 	}
 }
 
@@ -166,7 +164,7 @@ func FuzzParse(f *testing.F) {
 		}
 		f := testFirewall(t, nil)
 		if n := strings.Count(f.applyScript(tab, nil), "COMMIT\n"); n < 1 {
-			t.Errorf("no end of the script for %q", s)
+			t.Errorf("the script for %q has no COMMIT", s)
 		}
 	})
 }

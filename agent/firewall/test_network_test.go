@@ -17,23 +17,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Addresses of a world, which nobody outside of its namespaces sees.
+// Addresses in a testNetwork. They are not visible outside its namespaces.
 const (
 	nodeAddr      = "10.77.0.1"
 	containerAddr = "172.31.77.2"
 )
 
-// testNetwork is a node, a container on it and hosts around it, each a network namespace of
-// its own, with the rules that Docker makes for published ports.
+// testNetwork is a node, a container on it and neighboring hosts, each in its own network
+// namespace. The node has the rules that Docker creates for published ports.
 type testNetwork struct {
 	t     *testing.T
 	hosts map[string]string // name to namespace
 }
 
-// hosts of a world and their addresses on the node's network.
-var neighborAddrs = map[string]string{"peer": "10.77.0.2", "stranger": "10.77.0.3", "newcomer": "10.77.0.4"}
+// neighborAddrs maps the other hosts to their addresses on the node's network.
+var neighborAddrs = map[string]string{"peer": "10.77.0.2", "outsider": "10.77.0.3", "newcomer": "10.77.0.4"}
 
-// dockerRules are those of Docker 20.10 for two containers' ports of one container.
+// dockerRules are the rules that Docker 20.10 creates for a container with published ports.
 const dockerRules = `*nat
 :DOCKER - [0:0]
 -A PREROUTING -m addrtype --dst-type LOCAL -j DOCKER
@@ -58,7 +58,7 @@ COMMIT
 COMMIT
 `
 
-// newTestNetwork skips where namespaces can not be made, but not in CI.
+// newTestNetwork skips the test if namespaces cannot be created, except in CI.
 func newTestNetwork(t *testing.T) *testNetwork {
 	t.Helper()
 	network := &testNetwork{t: t, hosts: map[string]string{}}
@@ -97,7 +97,7 @@ func newTestNetwork(t *testing.T) *testNetwork {
 	return network
 }
 
-// createLinks makes the links: a bridge for the node's network, one for its containers.
+// createLinks creates one bridge for the node's network and one for its containers.
 func (network *testNetwork) createLinks() {
 	network.ip("node", "link set lo up")
 	for bridge, addr := range map[string]string{"lan0": nodeAddr, "docker0": "172.31.77.1"} {
@@ -110,13 +110,13 @@ func (network *testNetwork) createLinks() {
 	}
 	network.attachHost("container", containerAddr, "docker0")
 	network.ip("container", "route add default via 172.31.77.1")
-	network.mustRunIn("node", func() error { // of this thread's namespace
+	network.mustRunIn("node", func() error { // the setting applies to this thread's namespace
 		return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o644)
 	})
 	network.run("node", dockerRules, "iptables-restore")
 }
 
-// attachHost links a host to a bridge of the node.
+// attachHost connects a host to a bridge of the node.
 func (network *testNetwork) attachHost(name, addr, bridge string) {
 	network.ip("node", fmt.Sprintf("link add to-%s type veth peer name eth0 netns %s", name, network.hosts[name]))
 	network.ip("node", fmt.Sprintf("link set to-%s master %s up", name, bridge))
@@ -130,7 +130,7 @@ func (network *testNetwork) ip(host, args string) {
 	network.run(host, "", "ip", strings.Fields(args)...)
 }
 
-// run runs a command on a host, and returns what it prints.
+// run runs a command on a host and returns its output.
 func (network *testNetwork) run(host, stdin, name string, args ...string) (out string) {
 	network.t.Helper()
 	network.mustRunIn(host, func() (err error) {
@@ -152,8 +152,8 @@ func runCommand(stdin, name string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// mustRunIn calls f on a thread that is in a host's namespace; what f opens and starts is
-// there too. The thread ends with the goroutine, since nothing unlocks it.
+// mustRunIn calls f on a thread in a host's namespace, so the sockets and processes that f creates
+// are in that namespace too. The thread stays locked, so it exits with the goroutine.
 func (network *testNetwork) mustRunIn(host string, f func() error) {
 	network.t.Helper()
 	if err := network.runIn(host, f); err != nil {
@@ -178,7 +178,7 @@ func (network *testNetwork) runIn(host string, f func() error) error {
 	return <-done
 }
 
-// serve answers whoever connects to a host's address.
+// serve accepts connections on a host's address and writes a greeting to each.
 func (network *testNetwork) serve(host, addr string) {
 	network.t.Helper()
 	var l net.Listener
@@ -201,21 +201,21 @@ func (network *testNetwork) serve(host, addr string) {
 	}()
 }
 
-// openTimeout is how long an answer may take before a port counts as shut: long for one
-// that should be open, since a machine may be busy, short for one that should be shut,
-// where each try waits for all of it.
+// How long to wait for a response before a port counts as blocked. The timeout is long for a port
+// that should be open, because the host may be busy. It is short for a port that should be blocked,
+// because every such check waits for all of it.
 const (
-	openTimeout   = 10 * time.Second
+	openTimeout    = 10 * time.Second
 	blockedTimeout = 300 * time.Millisecond
 )
 
-// reaches says whether an address answers a host within a time.
+// reaches reports whether a host gets a response from addr within the given time.
 func (network *testNetwork) reaches(host, addr string, within time.Duration) bool {
 	network.t.Helper()
 	return network.reachesFrom(host, "", addr, within)
 }
 
-// reachesFrom asks from one of the host's addresses, empty for any.
+// reachesFrom is like reaches, but connects from the given source address if that is not empty.
 func (network *testNetwork) reachesFrom(host, from, addr string, within time.Duration) bool {
 	network.t.Helper()
 	err := network.runIn(host, func() error {
@@ -235,7 +235,7 @@ func (network *testNetwork) reachesFrom(host, from, addr string, within time.Dur
 	return err == nil
 }
 
-// expectOpen fails the test unless the address answers the host.
+// expectOpen fails the test unless the host can reach addr.
 func (network *testNetwork) expectOpen(host, addr string) {
 	network.t.Helper()
 	network.expectOpenFrom(host, "", addr)
@@ -244,17 +244,19 @@ func (network *testNetwork) expectOpen(host, addr string) {
 func (network *testNetwork) expectOpenFrom(host, from, addr string) {
 	network.t.Helper()
 	if !network.reachesFrom(host, from, addr, openTimeout) {
-		network.t.Errorf("%s does not reach %s %s", host, addr, from)
+		network.t.Errorf("%s cannot reach %s %s", host, addr, from)
 	}
 }
 
-// expectBlocked fails the test if the address answers the host.
+// expectBlocked fails the test if the host can reach addr.
 func (network *testNetwork) expectBlocked(host, addr string) {
 	network.t.Helper()
 	if network.reaches(host, addr, blockedTimeout) {
-		network.t.Errorf("%s reaches %s", host, addr)
+		network.t.Errorf("%s reaches %s, want it to be blocked", host, addr)
 	}
 }
 
-// listFilterTable is the filter table of the node.
-func (network *testNetwork) listFilterTable() string { return network.run("node", "", "iptables-save", "-t", "filter") }
+// listFilterTable returns the node's filter table.
+func (network *testNetwork) listFilterTable() string {
+	return network.run("node", "", "iptables-save", "-t", "filter")
+}

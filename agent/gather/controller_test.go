@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// waitForOneCluster lets a world be for an hour at the most, until it has one cluster.
+// waitForOneCluster runs the simulation until it has converged, for at most an hour.
 func waitForOneCluster(t *testing.T, sim *simulation) {
 	t.Helper()
 	var err error
@@ -16,7 +16,7 @@ func waitForOneCluster(t *testing.T, sim *simulation) {
 		if err = sim.checkOneCluster(); err == nil {
 			return
 		}
-		time.Sleep(5 * time.Second) // of the bubble
+		time.Sleep(5 * time.Second) // virtual time
 	}
 	t.Fatal(err)
 }
@@ -32,7 +32,7 @@ func runSimulation(t *testing.T, seed uint64, maxDelay time.Duration, f func(t *
 			if t.Failed() {
 				t.Logf("seed %d", seed)
 				for n := 1; sim.records[n] != nil; n++ {
-					t.Logf("notice %d: %s", n, sim.records[n])
+					t.Logf("record %d: %s", n, sim.records[n])
 				}
 				for id, c := range sim.clusters {
 					t.Logf("%s: %+v", id, *c)
@@ -43,10 +43,10 @@ func runSimulation(t *testing.T, seed uint64, maxDelay time.Duration, f func(t *
 	})
 }
 
-// TestInstancesConvergeToOneCluster: machines start in any order and with any delay, are stopped or cut
-// off in whatever they do, some for good, and are replaced; a person applies a service as soon
-// as there is a cluster. Once that ends there is one cluster of all that are up, and it is the
-// one that has the service.
+// Instances start in any order and with any delay. They are stopped or partitioned at any point,
+// and some are terminated and replaced. A user may deploy a service once there is a cluster.
+// Afterwards, all running instances must be in one cluster, and it must be the one with the
+// service.
 func TestInstancesConvergeToOneCluster(t *testing.T) {
 	for seed := range uint64(500) {
 		maxDelay := []time.Duration{10 * time.Millisecond, time.Second, 5 * time.Second}[seed%3]
@@ -81,7 +81,7 @@ func TestInstancesConvergeToOneCluster(t *testing.T) {
 			defer sim.mu.Unlock()
 			for id, c := range sim.clusters {
 				if c.services > 0 && sim.instances[ids[0]].clusterID != id {
-					t.Errorf("cluster %s had a service, and is not the one", id)
+					t.Errorf("cluster %s had a service but did not survive", id)
 				}
 			}
 		})
@@ -91,8 +91,8 @@ func TestInstancesConvergeToOneCluster(t *testing.T) {
 	}
 }
 
-// canTerminate says whether a machine may be lost for good without taking a cluster's majority
-// along that has something to lose: nobody could mend that without a person.
+// canTerminate reports whether an instance can be terminated without destroying the quorum of an
+// established cluster, which only an operator could repair.
 func (sim *simulation) canTerminate(id string) bool {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
@@ -116,7 +116,7 @@ func (sim *simulation) setPartitioned(id string, partitioned bool) {
 	sim.instances[id].partitioned = partitioned
 }
 
-// deployService adds a service where a person sees one cluster of all machines.
+// deployService adds a service if all instances are in one cluster.
 func (sim *simulation) deployService() {
 	if sim.checkOneCluster() != nil {
 		return

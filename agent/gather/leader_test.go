@@ -12,8 +12,7 @@ import (
 	"time"
 )
 
-// fakeLeader is a node that leads, with a token that can be exchanged, in a cloud that is told what
-// it knows.
+// fakeLeader is an Orchd that is the leader and has a renewable token. It also fakes the Cloud.
 type fakeLeader struct {
 	Door
 	mu            sync.Mutex
@@ -58,8 +57,8 @@ func (l *fakeLeader) Fate(context.Context, []string) (map[string]bool, error) {
 	return l.terminated, nil
 }
 
-// runLeader runs a leader's machine in a bubble. during looks at it, and changes it, after each
-// time that it lets go by.
+// runLeader runs the controller of a leader in a bubble. script inspects and changes the fake
+// between calls to advance, which lets virtual time pass.
 func runLeader(t *testing.T, l *fakeLeader, script func(t *testing.T, sim *simulation, advance func(time.Duration), status *string)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -88,8 +87,8 @@ func runLeader(t *testing.T, l *fakeLeader, script func(t *testing.T, sim *simul
 	})
 }
 
-// TestTokenIsRenewed long before its end, and when it is used up; one that a person has made
-// for a purpose of their own is left to them.
+// The token is renewed long before it expires, and when it is used up. A token that a user has
+// created is not replaced early.
 func TestTokenIsRenewed(t *testing.T) {
 	l := &fakeLeader{nodes: []Peer{{ID: "a", Addr: "a:1"}}}
 	runLeader(t, l, func(t *testing.T, sim *simulation, advance func(time.Duration), _ *string) {
@@ -99,35 +98,35 @@ func TestTokenIsRenewed(t *testing.T) {
 			defer sim.mu.Unlock()
 			n, err := Newest(t.Context(), lockedStore{sim}, 1)
 			if err != nil || n.Number != 1 || n.Token != l.token.Token {
-				t.Fatalf("notice %d has token %q, %v; it is %+v", n.Number, n.Token, err, l.token)
+				t.Fatalf("record %d has token %q, %v; want %+v", n.Number, n.Token, err, l.token)
 			}
 			return n
 		}
 		for range 10 * 24 {
 			advance(time.Hour)
 			if n := currentRecord(); time.Until(n.Ends) < 5*time.Hour {
-				t.Fatalf("the token ends at %s", n.Ends)
+				t.Fatalf("the token expires at %s, in less than 5 hours", n.Ends)
 			}
 		}
 		if l.tokensCreated < 4 || l.tokensCreated > 6 {
-			t.Errorf("%d tokens in 10 days", l.tokensCreated)
+			t.Errorf("%d tokens were created in 10 days, want 4 to 6", l.tokensCreated)
 		}
 		before := l.tokensCreated
-		l.token = Invitation{Token: "a person's", Uses: 1, Ends: time.Now().Add(time.Hour)}
+		l.token = Invitation{Token: "user token", Uses: 1, Ends: time.Now().Add(time.Hour)}
 		advance(30 * time.Minute)
 		if currentRecord(); l.tokensCreated != before {
-			t.Error("a person's token was voided after half an hour")
+			t.Error("the user's token was replaced after half an hour")
 		}
 		l.token.Uses = 0
 		advance(2 * time.Minute)
 		if currentRecord(); l.tokensCreated != before+1 {
-			t.Error("a token that is used up was not exchanged")
+			t.Error("a used-up token was not replaced")
 		}
 	})
 }
 
-// TestLeaderRemovesOnlyTerminatedInstances: a node goes whose machine is terminated, or unknown for long; not one that is only
-// stopped, and none where the cloud does not know who asks.
+// A node is removed if its instance is terminated or has long been unknown, but not if it is only
+// stopped. No node is removed if the cloud does not know the leader's own instance.
 func TestLeaderRemovesOnlyTerminatedInstances(t *testing.T) {
 	nodes := func() []Peer {
 		return []Peer{{ID: "a"}, {ID: "alive"}, {ID: "stopped", Dead: true}, {ID: "terminated", Dead: true}, {ID: "unknown", Dead: true}}
@@ -136,18 +135,18 @@ func TestLeaderRemovesOnlyTerminatedInstances(t *testing.T) {
 	runLeader(t, l, func(t *testing.T, _ *simulation, advance func(time.Duration), _ *string) {
 		advance(5 * time.Minute)
 		if !slices.Equal(l.removed, []string{"terminated"}) {
-			t.Errorf("after five minutes %q are removed", l.removed)
+			t.Errorf("removed %q after five minutes, want only the terminated instance", l.removed)
 		}
 		advance(24 * time.Hour)
 		if !slices.Equal(l.removed, []string{"terminated", "unknown"}) {
-			t.Errorf("after a day %q are removed", l.removed)
+			t.Errorf("removed %q after a day, want the terminated and the unknown instance", l.removed)
 		}
 	})
 	l = &fakeLeader{nodes: nodes(), terminated: map[string]bool{}}
 	runLeader(t, l, func(t *testing.T, _ *simulation, advance func(time.Duration), status *string) {
 		advance(24 * time.Hour)
-		if len(l.removed) > 0 || !strings.Contains(*status, "does not know this very machine") {
-			t.Errorf("in another region %q are removed; it says %q", l.removed, *status)
+		if len(l.removed) > 0 || !strings.Contains(*status, "does not know this instance") {
+			t.Errorf("in the wrong region: removed %q with status %q; want no removal and an explanation", l.removed, *status)
 		}
 	})
 }

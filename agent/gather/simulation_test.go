@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// simulation is some machines, each with an orchd, and a board. Clusters in it behave as the real
-// ones do where that matters here: who leads needs a majority, a node joins without a vote and
-// gets it when it has kept up, and what is lost with a disk is lost.
+// simulation is a set of instances, each with an orchd, and a Store. Its clusters behave like real
+// ones where it matters here: a leader needs a majority, a node joins as a non-voter and is
+// promoted once it has kept up, and data on a lost disk is gone.
 type simulation struct {
 	mu        sync.Mutex
 	random    *rand.Rand
-	maxDelay  time.Duration // most that a call takes, before and after what it does
+	maxDelay  time.Duration // maximum delay before and after each call
 	records   map[int][]byte
 	instances map[string]*fakeInstance
 	clusters  map[string]*fakeCluster
@@ -29,35 +29,35 @@ type fakeInstance struct {
 	*simulation
 	id             string
 	up, terminated bool
-	partitioned    bool   // off from all other machines, though not from the board
-	clusterID      string // the cluster that it is in
-	initStarted    bool   // an Init has begun
+	partitioned    bool   // from the other instances, but not from the store
+	clusterID      string // the cluster on its disk
+	initStarted    bool   // an Init has started and not finished
 	cancel         context.CancelFunc
 	done           chan struct{}
 }
 
 type fakeCluster struct {
 	id        string
-	members   map[string]time.Time // since when each keeps up
+	members   map[string]time.Time // when each member joined
 	voters    []string
-	maxVoters int // voters that it ever had
+	maxVoters int // highest number of voters so far
 	services  int
 }
 
-var errRejected = errors.New("no")
+var errRejected = errors.New("rejected")
 
 func newSimulation(seed uint64, maxDelay time.Duration) *simulation {
 	return &simulation{random: rand.New(rand.NewPCG(seed, 0)), maxDelay: maxDelay, records: map[int][]byte{}, instances: map[string]*fakeInstance{}, clusters: map[string]*fakeCluster{}}
 }
 
-// randomInt is a number below n.
+// randomInt returns a random number in [0, n).
 func (sim *simulation) randomInt(n int) int {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
 	return sim.random.IntN(n)
 }
 
-// call takes its time, does f, and takes time again for the answer, in which the caller may die.
+// call runs f between two random delays, during which the caller may be stopped.
 func (sim *simulation) call(ctx context.Context, f func() error) error {
 	sim.mu.Lock()
 	before, advance := time.Duration(sim.random.Int64N(int64(sim.maxDelay))), time.Duration(sim.random.Int64N(int64(sim.maxDelay)))
@@ -106,7 +106,7 @@ func (sim *simulation) Replace(ctx context.Context, number int, text []byte) err
 	return sim.call(ctx, func() error { sim.records[number] = text; return nil })
 }
 
-// reaches says whether two machines reach each other.
+// reaches reports whether this instance can reach another one.
 func (m *fakeInstance) reaches(id string) bool {
 	o := m.instances[id]
 	return o == m || o != nil && o.up && !o.partitioned && !m.partitioned
@@ -131,12 +131,12 @@ func (m *fakeInstance) Fate(ctx context.Context, ids []string) (gone map[string]
 	})
 }
 
-// isActiveMember says whether a node takes part in a cluster, as this one sees it.
+// isActiveMember reports whether this instance can reach a node that is in the cluster.
 func (m *fakeInstance) isActiveMember(c *fakeCluster, id string) bool {
 	return m.reaches(id) && m.instances[id].clusterID == c.id
 }
 
-// leader is the first voter that this node reaches, if a majority is there.
+// leader returns the first reachable voter, or "" without a majority.
 func (m *fakeInstance) leader(c *fakeCluster) string {
 	reachable := slices.DeleteFunc(slices.Clone(c.voters), func(id string) bool { return !m.isActiveMember(c, id) })
 	if 2*len(reachable) <= len(c.voters) {
@@ -188,7 +188,7 @@ func (m *fakeInstance) Remove(ctx context.Context, id string) error {
 	})
 }
 
-// removeMember takes a node out where the others have a majority without it.
+// removeMember removes a node if the remaining voters have a majority without it.
 func (m *fakeInstance) removeMember(c *fakeCluster, id string) error {
 	voters, reachable := 0, 0
 	for _, v := range c.voters {
@@ -231,7 +231,7 @@ func (m *fakeInstance) Join(ctx context.Context, addr, token string) error {
 		case m.clusterID != "" || !m.reaches(addr) || c == nil || !strings.HasPrefix(token, c.id) || via.leader(c) == "":
 			return errRejected
 		case c.members[m.id].IsZero():
-		default: // it has lost its data, and with them what it voted for
+		default: // the node has lost its data, including its votes
 			if err := via.removeMember(c, m.id); err != nil {
 				return err
 			}
@@ -244,14 +244,14 @@ func (m *fakeInstance) Join(ctx context.Context, addr, token string) error {
 func (m *fakeInstance) GiveUp(ctx context.Context) error {
 	return m.call(ctx, func() error {
 		if c := m.clusters[m.clusterID]; c != nil && c.services > 0 {
-			panic("a cluster with a service was given up")
+			panic("a cluster with a service was abandoned")
 		}
 		m.clusterID, m.initStarted = "", false
 		return nil
 	})
 }
 
-// start boots a machine: a new one, or one that was stopped.
+// start boots a new or stopped instance.
 func (sim *simulation) start(id string) {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
@@ -272,7 +272,7 @@ func (sim *simulation) start(id string) {
 	}(m.done)
 }
 
-// stop ends a machine in whatever it does; for good where it is terminated.
+// stop stops an instance immediately, and terminates it if gone is set.
 func (sim *simulation) stop(id string, gone bool) {
 	sim.mu.Lock()
 	m := sim.instances[id]
@@ -289,8 +289,8 @@ func (sim *simulation) stop(id string, gone bool) {
 	<-m.done
 }
 
-// checkOneCluster is nil where all machines that are up are in one cluster that has a leader, whose
-// voters they are, and that the notice names.
+// checkOneCluster returns nil if all running instances are the voters of one cluster that has a
+// leader and that the record names.
 func (sim *simulation) checkOneCluster() error {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
@@ -311,14 +311,14 @@ func (sim *simulation) checkOneCluster() error {
 		slices.Sort(c.voters)
 		n, err := Newest(context.Background(), lockedStore{sim}, 1)
 		if err != nil || n.Cluster != id || !slices.Equal(c.voters, up) {
-			return fmt.Errorf("cluster %s has voters %v of %v, and notice %d names %q, %v", id, c.voters, up, n.Number, n.Cluster, err)
+			return fmt.Errorf("cluster %s has voters %v, want %v; record %d names %q, %v", id, c.voters, up, n.Number, n.Cluster, err)
 		}
 		return nil
 	}
-	return fmt.Errorf("%v are in %v", up, in)
+	return fmt.Errorf("instances %v are in clusters %v, want one cluster with a leader", up, in)
 }
 
-// lockedStore is the board for one who has locked the world.
+// lockedStore reads the records for a caller that holds the simulation's lock.
 type lockedStore struct{ *simulation }
 
 func (s lockedStore) Read(_ context.Context, number int) ([]byte, error) {

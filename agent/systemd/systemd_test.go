@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestListenMatchesInheritedSocketByAddress: a held socket is taken for its port and address only, and stays when the
-// listener is closed.
+// An inherited socket is used only for its own address and port, and stays open when the listener
+// is closed.
 func TestListenMatchesInheritedSocketByAddress(t *testing.T) {
 	var held Sockets
 	for _, addr := range []string{"127.0.0.1:0", ":0"} {
@@ -43,7 +43,7 @@ func TestListenMatchesInheritedSocketByAddress(t *testing.T) {
 		for range 2 {
 			l, err := held.Listen(c.addr)
 			if err != nil || (l != nil) != c.is {
-				t.Errorf("%s: %v, %v", c.addr, l, err)
+				t.Errorf("Listen(%s) = %v, %v", c.addr, l, err)
 			}
 			if l == nil {
 				continue
@@ -57,6 +57,6 @@ func TestListenMatchesInheritedSocketByAddress(t *testing.T) {
 		}
 	}
 	if l, err := Sockets(nil).Listen("127.0.0.1:80"); l != nil || err != nil {
-		t.Errorf("of none: %v, %v", l, err)
+		t.Errorf("Listen without sockets = %v, %v; want nil, nil", l, err)
 	}
 }
