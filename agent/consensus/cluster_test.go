@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"testing"
@@ -15,19 +17,24 @@ import (
 	"go.uber.org/goleak"
 
 	"orch/scripts/local"
+	"orch/scripts/memnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testTimeout is how long a condition may take on a machine that others use too.
+// Most tests run their cluster on an in-memory network inside a synctest bubble, so timeouts and
+// elections take no real time. The disks are real. Only the tests of the TCP listener, the disk
+// usage test and the benchmark use real sockets and the real clock.
+
+// testTimeout is a generous limit for operations that should succeed.
 const testTimeout = 20 * time.Second
 
-// listMachine is a small real machine: an ordered list of what was proposed. "refuse"
-// is refused.
+// listMachine is a state machine that records the applied commands in order. It rejects the command
+// "refuse".
 type listMachine struct {
 	mu        sync.Mutex
 	Entries   []appliedEntry
-	applyGate chan struct{} // Apply waits until it is closed, when set
+	applyGate chan struct{} // if set, Apply waits until it is closed
 }
 
 type appliedEntry struct {
@@ -35,7 +42,7 @@ type appliedEntry struct {
 	Data        string
 }
 
-var errRejected = errors.New("refused by the machine")
+var errRejected = errors.New("rejected by the state machine")
 
 func (l *listMachine) Apply(index, term uint64, data []byte) any {
 	l.mu.Lock()
@@ -79,7 +86,7 @@ func (l *listMachine) has(data string) bool {
 	return slices.ContainsFunc(l.all(), func(e appliedEntry) bool { return e.Data == data })
 }
 
-// testNode is one node of a test's cluster, which can be closed and reopened.
+// testNode is a node of a test cluster. It can be closed and reopened.
 type testNode struct {
 	*Node
 	state *listMachine
@@ -87,8 +94,20 @@ type testNode struct {
 }
 
 type testCluster struct {
-	t     testing.TB
-	nodes []*testNode
+	t       testing.TB
+	network *memnet.Network // nil for real TCP on loopback
+	hosts   int             // number of IP addresses assigned
+	nodes   []*testNode
+}
+
+// memLayer is a Layer on an in-memory network. Like plainTCP, it does not verify the peer's ID.
+type memLayer struct {
+	net.Listener
+	host memnet.Host
+}
+
+func (l memLayer) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	return l.host.Dial(ctx, addr)
 }
 
 func lanTimings(t testing.TB) Timings {
@@ -100,8 +119,41 @@ func lanTimings(t testing.TB) Timings {
 	return timings
 }
 
+// config returns the configuration of a node on a new host.
 func (c *testCluster) config(id string) Config {
-	return Config{ID: id, Addr: "127.0.0.1:0", Dir: local.Folder(c.t), Timings: lanTimings(c.t), Logger: testLogger(c.t)}
+	cfg := Config{ID: id, Addr: "127.0.0.1:0", Dir: local.Folder(c.t), Timings: lanTimings(c.t), Logger: testLogger(c.t)}
+	if c.network != nil {
+		c.hosts++
+		cfg.Addr = fmt.Sprintf("10.0.0.%d:7481", c.hosts)
+		cfg.Layer = c.listen(cfg.Addr)
+	}
+	return cfg
+}
+
+func (c *testCluster) listen(addr string) Layer {
+	c.t.Helper()
+	host := c.hostAt(addr)
+	l, err := host.Listen(addr)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return memLayer{l, host}
+}
+
+func (c *testCluster) hostAt(addr string) memnet.Host {
+	return c.network.Host(netip.MustParseAddrPort(addr).Addr().String())
+}
+
+func (c *testCluster) host(s *testNode) memnet.Host { return c.hostAt(s.Addr()) }
+
+// dial connects to a node's Raft port from a host outside the cluster.
+func (c *testCluster) dial(s *testNode) net.Conn {
+	c.t.Helper()
+	conn, err := c.network.Host("10.0.1.1").Dial(c.t.Context(), s.Addr())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return conn
 }
 
 func testLogger(t testing.TB) *slog.Logger { return local.Logger(t, slog.LevelWarn) }
@@ -128,17 +180,35 @@ func (s *testNode) close(t testing.TB) {
 	}
 }
 
-// reopen starts a closed server on its folder and address, with an empty machine.
+// reopen restarts a closed node on its directory and address, with an empty state machine.
 func (c *testCluster) reopen(s *testNode) {
 	c.t.Helper()
+	if c.network != nil {
+		s.cfg.Layer = c.listen(s.cfg.Addr)
+	}
 	fresh := c.open(s.cfg)
 	*s = *fresh
 }
 
-// newCluster makes n voters. edit may change each node's Config.
+// newEmptyCluster returns a cluster without nodes on an in-memory network. Call it in a bubble.
+func newEmptyCluster(t testing.TB) *testCluster { return &testCluster{t: t, network: memnet.New()} }
+
+// newCluster starts n voters on an in-memory network. Call it in a bubble. edit, if not nil,
+// changes each node's Config.
 func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *testCluster {
 	t.Helper()
-	c := &testCluster{t: t}
+	return newEmptyCluster(t).startVoters(n, edit)
+}
+
+// newTCPCluster starts n voters on real loopback sockets. It cannot be used in a bubble.
+func newTCPCluster(t testing.TB, n int) *testCluster {
+	t.Helper()
+	return (&testCluster{t: t}).startVoters(n, nil)
+}
+
+func (c *testCluster) startVoters(n int, edit func(i int, cfg *Config)) *testCluster {
+	t := c.t
+	t.Helper()
 	for i := range n {
 		cfg := c.config(fmt.Sprintf("n%d", i+1))
 		if edit != nil {
@@ -151,15 +221,15 @@ func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *testCluster
 		t.Fatal(err)
 	}
 	c.leader()
-	for _, s := range c.nodes[1:] { // a leader whose disk stalls may be lost in between
+	for _, s := range c.nodes[1:] { // on the real clock, leadership can change in between
 		local.Until(t, s.cfg.ID+" is a member", func() bool { return c.leader().AddNonvoter(ctx, s.cfg.ID, s.Addr()) == nil })
 		addr := c.leader().Status().Commit
 		local.Until(t, s.cfg.ID+" has caught up", func() bool { return s.Status().Applied >= addr })
-		local.Until(t, s.cfg.ID+" has a vote", func() bool { return c.leader().AddVoter(ctx, s.cfg.ID, s.Addr()) == nil })
+		local.Until(t, s.cfg.ID+" is a voter", func() bool { return c.leader().AddVoter(ctx, s.cfg.ID, s.Addr()) == nil })
 	}
 	for _, s := range c.nodes {
-		// Of all, not of its own alone: one that does not know another's vote yet elects nobody.
-		local.Until(t, s.cfg.ID+" knows all votes", func() bool {
+		// A node that does not yet know that another one is a voter cannot elect it.
+		local.Until(t, s.cfg.ID+" knows all voters", func() bool {
 			all, err := s.Members()
 			return err == nil && len(all) == n && !slices.ContainsFunc(all, func(m Member) bool { return !m.Voter })
 		})
@@ -167,7 +237,7 @@ func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *testCluster
 	return c
 }
 
-// leader waits for one that can commit. Those in without are not asked.
+// leader waits for a leader that can commit, ignoring the nodes in without.
 func (c *testCluster) leader(without ...*testNode) *testNode {
 	c.t.Helper()
 	var found *testNode
@@ -189,11 +259,25 @@ func (c *testCluster) leader(without ...*testNode) *testNode {
 	return found
 }
 
+// makeLeader transfers leadership until s has it.
+func (c *testCluster) makeLeader(s *testNode) {
+	c.t.Helper()
+	local.Until(c.t, s.cfg.ID+" is the leader", func() bool {
+		l := c.leader()
+		if l != s {
+			if err := l.Transfer(timeoutCtx(c.t, testTimeout), s.cfg.ID); err != nil {
+				c.t.Log(err)
+			}
+		}
+		return l == s
+	})
+}
+
 func (c *testCluster) others(except *testNode) []*testNode {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(s *testNode) bool { return s == except })
 }
 
-// propose adds data through whoever leads; it is sure to be applied after it.
+// propose retries until the current leader has applied data.
 func (c *testCluster) propose(data string, without ...*testNode) {
 	c.t.Helper()
 	local.Until(c.t, "accepted: "+data, func() bool {
@@ -202,7 +286,7 @@ func (c *testCluster) propose(data string, without ...*testNode) {
 	})
 }
 
-// waitForAgreement waits until all lists are equal and have what must be there.
+// waitForAgreement waits until all state machines are equal and contain the required commands.
 func (c *testCluster) waitForAgreement(required ...string) {
 	c.t.Helper()
 	c.waitForAgreementAmong(c.nodes, required...)
@@ -210,7 +294,7 @@ func (c *testCluster) waitForAgreement(required ...string) {
 
 func (c *testCluster) waitForAgreementAmong(nodes []*testNode, required ...string) {
 	c.t.Helper()
-	local.Until(c.t, "all machines are equal", func() bool {
+	local.Until(c.t, "all state machines are equal", func() bool {
 		first := nodes[0].state.all()
 		for _, h := range required {
 			if !nodes[0].state.has(h) {

@@ -6,14 +6,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// faultyDisk is a real disk whose writes can be made to fail or to hang.
+// faultyDisk is a real store whose writes can be made to fail or hang.
 type faultyDisk struct {
 	diskStore
 
 	mu     sync.Mutex
 	err    error
 	hang   chan struct{}
-	writes []string // what was written, in order
+	writes []string // the successful writes, in order
 }
 
 func (f *faultyDisk) wrap(d diskStore) diskStore {
@@ -21,7 +21,7 @@ func (f *faultyDisk) wrap(d diskStore) diskStore {
 	return f
 }
 
-// fail makes every write return err; nil heals it.
+// fail makes every write return err. A nil error ends the failure.
 func (f *faultyDisk) fail(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"orch/scripts/local"
 )
 
-// sumMachine is a machine that is small whatever it has seen.
+// sumMachine is a state machine whose size does not grow with the number of commands.
 type sumMachine struct{ n, total atomic.Uint64 }
 
 func (s *sumMachine) Apply(_, _ uint64, data []byte) any {
@@ -38,7 +38,7 @@ func (s *sumMachine) Restore(r io.Reader) error {
 	return nil
 }
 
-// dirSize is the bytes of all files below dir.
+// dirSize returns the total size of the files below dir.
 func dirSize(t *testing.T, dir string) (n int64) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
@@ -55,15 +55,17 @@ func dirSize(t *testing.T, dir string) (n int64) {
 	return n
 }
 
-// A million commands, the size of a lease of turns, leave a folder that is bounded: by
-// the reserve for followers while they come fast, and by the profile again after a
-// restart. It runs without the race detector, for its time.
+// After a million commands the size of a TakeTurns, the directory's size is bounded: by maxTrailing
+// while the rate is high, and by the profile's TrailingLogs after a restart.
+//
+// The test uses the real clock, because the retained log depends on the command rate. It is too
+// slow for the race detector.
 func TestAMillionCommandsStayBounded(t *testing.T) {
 	const (
 		commands = 1_000_000
 		workers  = 256
-		size     = 160       // bytes of a TakeTurns
-		busy     = 768 << 20 // 1<<20 entries of about 250 bytes, with the holes of a B+tree
+		size     = 160       // size of a TakeTurns command
+		busy     = 768 << 20 // 1<<20 entries of about 250 bytes, plus the B+tree's unused space
 		rested   = 96 << 20
 	)
 	dir := filepath.Join(t.TempDir(), "raft")
@@ -76,7 +78,7 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 	if err := n.Bootstrap(timeoutCtx(t, testTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	local.Until(t, "it leads", func() bool { return n.leading.Load() })
+	local.Until(t, "the node is the leader", func() bool { return n.leading.Load() })
 	var next atomic.Int64
 	var wg sync.WaitGroup
 	began := time.Now()
@@ -93,15 +95,15 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d commands in %s, folder %d MiB", commands, time.Since(began).Round(time.Millisecond), dirSize(t, dir)>>20)
+	t.Logf("%d commands in %s, directory has %d MiB", commands, time.Since(began).Round(time.Millisecond), dirSize(t, dir)>>20)
 	if got := dirSize(t, dir); got > busy {
-		t.Errorf("the folder has %d bytes, more than %d", got, busy)
+		t.Errorf("the directory has %d bytes, want at most %d", got, busy)
 	}
 	if m.n.Load() != commands {
-		t.Errorf("%d commands applied", m.n.Load())
+		t.Errorf("%d commands were applied, want a million", m.n.Load())
 	}
-	// A restart begins with the profile's reserve; the next snapshot lets the rest of the
-	// log go, and the start after it gives the room back.
+	// A restart resets TrailingLogs to the profile's value. The next snapshot then truncates the
+	// log, and the start after that compacts the file.
 	for _, more := range []uint64{0, 1} {
 		if err := n.Close(timeoutCtx(t, testTimeout)); err != nil {
 			t.Fatal(err)
@@ -111,8 +113,8 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 		if n, err = Open(cfg, m); err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("opened in %s, folder %d MiB", time.Since(began).Round(time.Millisecond), dirSize(t, dir)>>20)
-		local.Until(t, "all is applied again", func() bool { return m.n.Load() == commands+more && n.leading.Load() })
+		t.Logf("opened in %s, directory has %d MiB", time.Since(began).Round(time.Millisecond), dirSize(t, dir)>>20)
+		local.Until(t, "the log is replayed", func() bool { return m.n.Load() == commands+more && n.leading.Load() })
 		one := make([]byte, size)
 		if _, _, err := n.Propose(t.Context(), one); err != nil {
 			t.Fatal(err)
@@ -122,10 +124,10 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 		}
 	}
 	if got := dirSize(t, dir); got > rested {
-		t.Errorf("after a restart the folder has %d bytes, more than %d", got, rested)
+		t.Errorf("after a restart the directory has %d bytes, want at most %d", got, rested)
 	}
 	if m.total.Load() != commands {
-		t.Errorf("the sum is %d", m.total.Load())
+		t.Errorf("sum = %d, want a million", m.total.Load())
 	}
 	if err := n.Close(timeoutCtx(t, testTimeout)); err != nil {
 		t.Fatal(err)

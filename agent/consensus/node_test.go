@@ -7,234 +7,254 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"orch/scripts/local"
 )
 
 func TestNewLeaderIsElectedAfterLeaderStops(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	c.propose("before")
-	old := c.leader()
-	start := time.Now()
-	old.close(t)
-	fresh := c.leader(old)
-	t.Logf("another leader after %v", time.Since(start))
-	c.propose("after", old)
-	for _, s := range c.others(old) {
-		local.Until(t, "the leader is known", func() bool { id, addr := s.Leader(); return id == fresh.cfg.ID && addr == fresh.Addr() })
-	}
-	c.reopen(old)
-	c.waitForAgreement("before", "after")
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.propose("before")
+		old := c.leader()
+		start := time.Now()
+		old.close(t)
+		fresh := c.leader(old)
+		t.Logf("new leader after %v", time.Since(start))
+		c.propose("after", old)
+		for _, s := range c.others(old) {
+			local.Until(t, "the leader is known", func() bool { id, addr := s.Leader(); return id == fresh.cfg.ID && addr == fresh.Addr() })
+		}
+		c.reopen(old)
+		c.waitForAgreement("before", "after")
+	})
 }
 
 func TestStateSurvivesClusterRestart(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	for i := range 50 {
-		c.propose(fmt.Sprint(i))
-	}
-	for _, s := range c.nodes {
-		s.close(t)
-	}
-	for _, s := range c.nodes {
-		c.reopen(s)
-		if !s.HasState() {
-			t.Fatalf("%s has forgotten its cluster", s.cfg.ID)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		for i := range 50 {
+			c.propose(fmt.Sprint(i))
 		}
-	}
-	c.leader()
-	c.waitForAgreement("0", "49")
-	if got := len(c.nodes[0].state.all()); got < 50 {
-		t.Fatalf("%d entries, want at least 50", got)
-	}
+		for _, s := range c.nodes {
+			s.close(t)
+		}
+		for _, s := range c.nodes {
+			c.reopen(s)
+			if !s.HasState() {
+				t.Fatalf("%s has no state after the restart", s.cfg.ID)
+			}
+		}
+		c.leader()
+		c.waitForAgreement("0", "49")
+		if got := len(c.nodes[0].state.all()); got < 50 {
+			t.Fatalf("%d entries, want at least 50", got)
+		}
+	})
 }
 
 func TestBootstrapRejectsExistingState(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	if err := c.nodes[0].Bootstrap(timeoutCtx(t, testTimeout)); !errors.Is(err, ErrHasState) {
-		t.Fatalf("second bootstrap: %v, want ErrHasState", err)
-	}
-	fresh := c.open(c.config("fresh"))
-	if fresh.HasState() {
-		t.Fatal("an empty folder has state")
-	}
-	if id, _ := fresh.Leader(); id != "" {
-		t.Fatalf("a node in no cluster follows %q", id)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		if err := c.nodes[0].Bootstrap(timeoutCtx(t, testTimeout)); !errors.Is(err, ErrHasState) {
+			t.Fatalf("second bootstrap: %v, want ErrHasState", err)
+		}
+		fresh := c.open(c.config("fresh"))
+		if fresh.HasState() {
+			t.Fatal("an empty directory has state")
+		}
+		if id, _ := fresh.Leader(); id != "" {
+			t.Fatalf("a node in no cluster reports %q as the leader", id)
+		}
+	})
 }
 
 func TestProposeOutcomes(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	leader := c.leader()
-	ctx := timeoutCtx(t, testTimeout)
-	result, index, err := leader.Propose(ctx, []byte("one"))
-	if err != nil || index == 0 || result != len(leader.state.all()) {
-		t.Fatalf("got %v at %d, %v", result, index, err)
-	}
-	if _, _, err := leader.Propose(ctx, []byte("refuse")); !errors.Is(err, errRejected) || errors.Is(err, ErrUnknown) {
-		t.Fatalf("a refusal of the machine: %v", err)
-	}
-	if _, _, err := leader.Propose(ctx, make([]byte, MaxCommand+1)); !errors.Is(err, ErrTooLarge) {
-		t.Fatalf("a large command: %v", err)
-	}
-	if _, _, err := c.others(leader)[0].Propose(ctx, []byte("x")); !errors.Is(err, ErrNotLeader) {
-		t.Fatalf("on a follower: %v", err)
-	}
-	over, cancel := context.WithCancel(ctx)
-	cancel()
-	if _, _, err := leader.Propose(over, []byte("never")); !errors.Is(err, context.Canceled) || errors.Is(err, ErrUnknown) {
-		t.Fatalf("with a context that is over: %v, want a definite error", err)
-	}
-	leader.close(t)
-	if _, _, err := leader.Propose(ctx, []byte("late")); !errors.Is(err, ErrClosed) {
-		t.Fatalf("on a closed node: %v", err)
-	}
-}
-
-// A caller that gives up gets its answer at once, and that answer is perhaps:
-// here the command is applied all the same.
-func TestProposeHonoursContext(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	s := c.nodes[0]
-	hold := make(chan struct{})
-	s.state.mu.Lock()
-	s.state.applyGate = hold
-	s.state.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-	defer cancel()
-	_, _, err := s.Propose(ctx, []byte("slow"))
-	if !errors.Is(err, ErrUnknown) || !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("got %v, want ErrUnknown for a deadline", err)
-	}
-	close(hold)
-	local.Until(t, "the command is applied", func() bool { return s.state.has("slow") })
-}
-
-// A leader that is cut off does not know what becomes of what it has taken.
-func TestProposalOnPartitionedLeaderHasUnknownOutcome(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	old := c.leader()
-	old.gate.block()
-	_, _, err := old.Propose(timeoutCtx(t, testTimeout), []byte("perhaps"))
-	if !errors.Is(err, ErrUnknown) {
-		t.Fatalf("got %v, want ErrUnknown", err)
-	}
-	c.propose("sure", old)
-	old.gate.unblock()
-	c.waitForAgreement("sure")
-	if old.state.has("perhaps") {
-		t.Fatal("an entry that no other node had is applied after another leader's")
-	}
-}
-
-// true after true is lost and regained; the reader must be able to tell.
-func TestLeadershipChannelHoldsOnlyTheLatestValue(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	s := c.leader()
-	if v := <-s.Leadership(); !v {
-		t.Fatal("the first word is not true")
-	}
-	for range 2 { // away and back, with nobody reading
-		to := c.others(s)[0]
-		local.Until(t, "transferred away", func() bool { return s.Transfer(timeoutCtx(t, testTimeout), to.cfg.ID) == nil || !s.leading.Load() })
-		local.Until(t, "transferred back", func() bool {
-			l := c.leader()
-			return l == s || l.Transfer(timeoutCtx(t, testTimeout), s.cfg.ID) == nil && c.leader() == s
-		})
-	}
-	select {
-	case v := <-s.Leadership():
-		if !v {
-			t.Fatal("the newest word is false on a leader")
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		leader := c.leader()
+		ctx := timeoutCtx(t, testTimeout)
+		result, index, err := leader.Propose(ctx, []byte("one"))
+		if err != nil || index == 0 || result != len(leader.state.all()) {
+			t.Fatalf("Propose = %v, %d, %v; want the state machine's result and an index", result, index, err)
 		}
-	case <-time.After(testTimeout):
-		t.Fatal("no word of the new term")
-	}
-	select {
-	case v := <-s.Leadership():
-		t.Fatalf("an old word (%v) behind the newest", v)
-	default:
-	}
+		if _, _, err := leader.Propose(ctx, []byte("refuse")); !errors.Is(err, errRejected) || errors.Is(err, ErrUnknown) {
+			t.Fatalf("Propose of a rejected command = %v, want the state machine's error", err)
+		}
+		if _, _, err := leader.Propose(ctx, make([]byte, MaxCommand+1)); !errors.Is(err, ErrTooLarge) {
+			t.Fatalf("Propose of an oversized command = %v, want ErrTooLarge", err)
+		}
+		if _, _, err := c.others(leader)[0].Propose(ctx, []byte("x")); !errors.Is(err, ErrNotLeader) {
+			t.Fatalf("Propose on a follower = %v, want ErrNotLeader", err)
+		}
+		over, cancel := context.WithCancel(ctx)
+		cancel()
+		if _, _, err := leader.Propose(over, []byte("never")); !errors.Is(err, context.Canceled) || errors.Is(err, ErrUnknown) {
+			t.Fatalf("Propose with a canceled context = %v, want a definite error", err)
+		}
+		leader.close(t)
+		if _, _, err := leader.Propose(ctx, []byte("late")); !errors.Is(err, ErrClosed) {
+			t.Fatalf("Propose on a closed node = %v, want ErrClosed", err)
+		}
+	})
+}
+
+// When the context expires, Propose returns ErrUnknown immediately. Here the command is applied
+// anyway.
+func TestProposeHonoursContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		s := c.nodes[0]
+		hold := make(chan struct{})
+		s.state.mu.Lock()
+		s.state.applyGate = hold
+		s.state.mu.Unlock()
+		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+		defer cancel()
+		_, _, err := s.Propose(ctx, []byte("slow"))
+		if !errors.Is(err, ErrUnknown) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("got %v, want ErrUnknown for a deadline", err)
+		}
+		close(hold)
+		local.Until(t, "the command is applied", func() bool { return s.state.has("slow") })
+	})
+}
+
+func TestProposalOnPartitionedLeaderHasUnknownOutcome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		old := c.leader()
+		c.host(old).Isolate()
+		_, _, err := old.Propose(timeoutCtx(t, testTimeout), []byte("perhaps"))
+		if !errors.Is(err, ErrUnknown) {
+			t.Fatalf("got %v, want ErrUnknown", err)
+		}
+		c.propose("sure", old)
+		c.host(old).Reconnect()
+		c.waitForAgreement("sure")
+		if old.state.has("perhaps") {
+			t.Fatal("an entry that only the old leader had was applied")
+		}
+	})
+}
+
+// Two consecutive trues mean that leadership was lost and regained.
+func TestLeadershipChannelHoldsOnlyTheLatestValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		s := c.leader()
+		if v := <-s.Leadership(); !v {
+			t.Fatal("the first value from Leadership is false, want true")
+		}
+		for range 2 { // transfer away and back without reading the channel
+			to := c.others(s)[0]
+			local.Until(t, "transferred away", func() bool { return s.Transfer(timeoutCtx(t, testTimeout), to.cfg.ID) == nil || !s.leading.Load() })
+			local.Until(t, "transferred back", func() bool {
+				l := c.leader()
+				return l == s || l.Transfer(timeoutCtx(t, testTimeout), s.cfg.ID) == nil && c.leader() == s
+			})
+		}
+		select {
+		case v := <-s.Leadership():
+			if !v {
+				t.Fatal("the latest value on the leader is false, want true")
+			}
+		case <-time.After(testTimeout):
+			t.Fatal("no value for the new term")
+		}
+		select {
+		case v := <-s.Leadership():
+			t.Fatalf("the channel holds a second value, %v", v)
+		default:
+		}
+	})
 }
 
 func TestMembershipChanges(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	ctx := timeoutCtx(t, testTimeout)
-	leader := c.leader()
-	gone := c.others(leader)[0]
-	if err := leader.AddVoter(ctx, gone.cfg.ID, gone.Addr()); err != nil {
-		t.Fatalf("adding twice: %v", err)
-	}
-	if err := leader.AddNonvoter(ctx, "stranger", gone.Addr()); !errors.Is(err, ErrMember) || !strings.Contains(err.Error(), gone.cfg.ID) {
-		t.Fatalf("a second node at one address: %v", err)
-	}
-	if err := gone.Remove(ctx, leader.cfg.ID); !errors.Is(err, ErrNotLeader) {
-		t.Fatalf("remove on a follower: %v", err)
-	}
-	if err := leader.Transfer(ctx, "stranger"); !errors.Is(err, ErrMember) {
-		t.Fatalf("transfer to a stranger: %v", err)
-	}
-	for range 2 {
-		if err := leader.Remove(ctx, gone.cfg.ID); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		ctx := timeoutCtx(t, testTimeout)
+		leader := c.leader()
+		gone := c.others(leader)[0]
+		if err := leader.AddVoter(ctx, gone.cfg.ID, gone.Addr()); err != nil {
+			t.Fatalf("adding an existing voter = %v, want nil", err)
+		}
+		if err := leader.AddNonvoter(ctx, "unknown", gone.Addr()); !errors.Is(err, ErrMember) || !strings.Contains(err.Error(), gone.cfg.ID) {
+			t.Fatalf("adding a second node at one address = %v, want ErrMember naming the first", err)
+		}
+		if err := gone.Remove(ctx, leader.cfg.ID); !errors.Is(err, ErrNotLeader) {
+			t.Fatalf("Remove on a follower = %v, want ErrNotLeader", err)
+		}
+		if err := leader.Transfer(ctx, "unknown"); !errors.Is(err, ErrMember) {
+			t.Fatalf("transfer to an unknown node = %v, want ErrMember", err)
+		}
+		for range 2 {
+			if err := leader.Remove(ctx, gone.cfg.ID); err != nil {
+				t.Fatal(err)
+			}
+		}
+		all, err := leader.Members()
+		if err != nil || len(all) != 2 {
+			t.Fatalf("Members = %v, %v; want two", all, err)
+		}
+		// The removed node must keep running and must not disrupt the others.
+		term := leader.Status().Term
+		c.propose("without it", gone)
+		if s := gone.Status(); s.State == "shutdown" {
+			t.Fatal("a removed node has shut down")
+		}
+		if got := leader.Status().Term; got != term {
+			t.Fatalf("term went from %d to %d", term, got)
+		}
+		last := c.others(leader)[1]
+		if err := leader.Remove(ctx, last.cfg.ID); err != nil {
 			t.Fatal(err)
 		}
-	}
-	all, err := leader.Members()
-	if err != nil || len(all) != 2 {
-		t.Fatalf("members %v, %v", all, err)
-	}
-	// The removed node neither ends nor disturbs the others.
-	term := leader.Status().Term
-	c.propose("without it", gone)
-	if s := gone.Status(); s.State == "shutdown" {
-		t.Fatal("a removed node has shut down")
-	}
-	if got := leader.Status().Term; got != term {
-		t.Fatalf("term went from %d to %d", term, got)
-	}
-	last := c.others(leader)[1]
-	if err := leader.Remove(ctx, last.cfg.ID); err != nil {
-		t.Fatal(err)
-	}
-	if err := leader.Transfer(ctx, ""); !errors.Is(err, ErrMember) {
-		t.Fatalf("transfer to nobody: %v", err)
-	}
-	if err := leader.Remove(ctx, leader.cfg.ID); !errors.Is(err, ErrMember) {
-		t.Fatalf("removing the last voter: %v", err)
-	}
+		if err := leader.Transfer(ctx, ""); !errors.Is(err, ErrMember) {
+			t.Fatalf("transfer without another voter = %v, want ErrMember", err)
+		}
+		if err := leader.Remove(ctx, leader.cfg.ID); !errors.Is(err, ErrMember) {
+			t.Fatalf("removing the last voter = %v, want ErrMember", err)
+		}
+	})
 }
 
 func TestLeadershipTransfersToChosenVoter(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	from := c.leader()
-	to := c.others(from)[1]
-	local.Until(t, "the chosen one leads", func() bool {
-		if l := c.leader(); l != to {
-			if err := l.Transfer(timeoutCtx(t, testTimeout), to.cfg.ID); err != nil {
-				t.Log(err) // one that takes longer than an election is given up
-				return false
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		from := c.leader()
+		to := c.others(from)[1]
+		local.Until(t, "the chosen voter is the leader", func() bool {
+			if l := c.leader(); l != to {
+				if err := l.Transfer(timeoutCtx(t, testTimeout), to.cfg.ID); err != nil {
+					t.Log(err) // Raft aborts a transfer that takes longer than an election timeout
+					return false
+				}
 			}
-		}
-		return to.leading.Load() && !from.leading.Load()
+			return to.leading.Load() && !from.leading.Load()
+		})
 	})
 }
 
 func TestLeaderReportsUnreachablePeers(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	leader := c.leader()
-	lost := c.others(leader)[0]
-	lost.close(t)
-	local.Until(t, "the leader knows who is silent", func() bool {
-		s := c.leader(lost).Silent()
-		return len(s) == 1 && !s[lost.cfg.ID].IsZero()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		leader := c.leader()
+		lost := c.others(leader)[0]
+		lost.close(t)
+		local.Until(t, "the leader reports the stopped node as unreachable", func() bool {
+			s := c.leader(lost).Silent()
+			return len(s) == 1 && !s[lost.cfg.ID].IsZero()
+		})
+		c.reopen(lost)
+		local.Until(t, "the node is reachable again", func() bool { return len(c.leader().Silent()) == 0 })
 	})
-	c.reopen(lost)
-	local.Until(t, "it is heard again", func() bool { return len(c.leader().Silent()) == 0 })
 }
 
-// BenchmarkPropose measures three nodes on one machine with 64 proposers.
+// BenchmarkPropose measures three nodes on one host with 64 concurrent proposers.
 func BenchmarkPropose(b *testing.B) {
-	c := newCluster(b, 3, nil)
+	c := newTCPCluster(b, 3)
 	leader := c.leader()
 	data := make([]byte, 100)
 	b.SetParallelism(64 / runtime.GOMAXPROCS(0))

@@ -8,27 +8,21 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"orch/scripts/local"
 )
 
-// idCheckingLayer is a Layer that knows who is at the other end, without the keys: who dials
-// says whom it means.
+// idCheckingLayer is a Layer that verifies IDs without certificates: the dialer sends the ID that
+// it expects, and the listener closes the connection if that is not its own.
 type idCheckingLayer struct {
-	net.Listener
+	Layer
 	id       string
-	rejected atomic.Int32 // connections that were meant for another
-}
-
-func listenAs(t *testing.T, id, addr string) *idCheckingLayer {
-	t.Helper()
-	l, err := net.Listen("tcp", addr)
-	must(t, err)
-	return &idCheckingLayer{Listener: l, id: id}
+	rejected atomic.Int32 // connections that were meant for another node
 }
 
 func (l *idCheckingLayer) Dial(ctx context.Context, id, addr string) (net.Conn, error) {
-	c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	c, err := l.Layer.Dial(ctx, id, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +38,7 @@ func (l *idCheckingLayer) Dial(ctx context.Context, id, addr string) (net.Conn, 
 
 func (l *idCheckingLayer) Accept() (net.Conn, error) {
 	for {
-		c, err := l.Listener.Accept()
+		c, err := l.Layer.Accept()
 		if err != nil {
 			return nil, err
 		}
@@ -60,32 +54,34 @@ func (l *idCheckingLayer) Accept() (net.Conn, error) {
 	}
 }
 
-// TestNewNodeAtOldAddressIsNotMistakenForOldMember: what answers at a lost member's address is not taken for
-// that member, however empty it is, and becomes one under its own name.
+// A new, empty node at a lost member's address must not be treated as that member. It can join
+// under its own ID.
 func TestNewNodeAtOldAddressIsNotMistakenForOldMember(t *testing.T) {
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Layer = listenAs(t, cfg.ID, "127.0.0.1:0") })
-	leader := c.leader()
-	lost := c.others(leader)[0]
-	addr := lost.Addr()
-	lost.close(t)
-	cfg := c.config("n4")
-	layer := listenAs(t, "n4", addr)
-	cfg.Layer = layer
-	fresh := c.open(cfg)
-	local.Until(t, "the leader looks for the lost one", func() bool { return layer.rejected.Load() > 0 })
-	c.propose("while it is lost", lost)
-	if fresh.HasState() {
-		t.Error("another node has taken entries in the name of the lost one")
-	}
-	ctx := timeoutCtx(t, testTimeout)
-	leader = c.leader(lost)
-	if err := leader.AddNonvoter(ctx, "n4", addr); !errors.Is(err, ErrMember) {
-		t.Errorf("two members at one address: %v", err)
-	}
-	must(t, leader.Remove(ctx, lost.cfg.ID))
-	must(t, leader.AddNonvoter(ctx, "n4", addr))
-	must(t, leader.AddVoter(ctx, "n4", addr))
-	c.nodes = append(c.others(lost), fresh)
-	c.propose("after")
-	c.waitForAgreement("while it is lost", "after")
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Layer = &idCheckingLayer{Layer: cfg.Layer, id: cfg.ID} })
+		leader := c.leader()
+		lost := c.others(leader)[0]
+		addr := lost.Addr()
+		lost.close(t)
+		cfg := c.config("n4")
+		layer := &idCheckingLayer{Layer: c.listen(addr), id: "n4"}
+		cfg.Layer = layer
+		fresh := c.open(cfg)
+		local.Until(t, "the leader dials the lost member", func() bool { return layer.rejected.Load() > 0 })
+		c.propose("while it is lost", lost)
+		if fresh.HasState() {
+			t.Error("the new node accepted entries that were meant for the lost member")
+		}
+		ctx := timeoutCtx(t, testTimeout)
+		leader = c.leader(lost)
+		if err := leader.AddNonvoter(ctx, "n4", addr); !errors.Is(err, ErrMember) {
+			t.Errorf("adding a second member at one address = %v, want ErrMember", err)
+		}
+		must(t, leader.Remove(ctx, lost.cfg.ID))
+		must(t, leader.AddNonvoter(ctx, "n4", addr))
+		must(t, leader.AddVoter(ctx, "n4", addr))
+		c.nodes = append(c.others(lost), fresh)
+		c.propose("after")
+		c.waitForAgreement("while it is lost", "after")
+	})
 }

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"orch/scripts/local"
@@ -9,34 +10,36 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestReaddedPeerIsNotUnreachable: a member that was silent when it was removed is not, when it is
-// back: its heartbeat is a new one, which has never failed.
+// A member that was unreachable when it was removed gets a new heartbeat loop when it is added
+// again. That loop has never failed, so it never reports that heartbeats have resumed.
 func TestReaddedPeerIsNotUnreachable(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	leader := c.leader()
-	lost := c.others(leader)[0]
-	lost.close(t)
-	local.Until(t, "the leader knows who is silent", func() bool {
-		_, silent := leader.Silent()[lost.cfg.ID]
-		return silent
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		leader := c.leader()
+		lost := c.others(leader)[0]
+		lost.close(t)
+		local.Until(t, "the leader reports the stopped node as unreachable", func() bool {
+			_, unreachable := leader.Silent()[lost.cfg.ID]
+			return unreachable
+		})
+		must(t, leader.Remove(timeoutCtx(t, testTimeout), lost.cfg.ID))
+		removed := time.Now()
+		c.reopen(lost)
+		must(t, leader.AddNonvoter(timeoutCtx(t, testTimeout), lost.cfg.ID, lost.Addr()))
+		local.Until(t, "the node is reachable", func() bool { return len(leader.Silent()) == 0 })
+		if took := time.Since(removed); took >= unreachableExpiry(lanTimings(t)) {
+			t.Errorf("the node became reachable only when its entry expired, after %v", took)
+		}
+		c.propose("after its return")
+		local.Until(t, "the node has the log", func() bool { return lost.state.has("after its return") })
 	})
-	must(t, leader.Remove(timeoutCtx(t, testTimeout), lost.cfg.ID))
-	removed := time.Now()
-	c.reopen(lost)
-	must(t, leader.AddNonvoter(timeoutCtx(t, testTimeout), lost.cfg.ID, lost.Addr()))
-	local.Until(t, "it is heard", func() bool { return len(leader.Silent()) == 0 })
-	if took := time.Since(removed); took >= unreachableExpiry(lanTimings(t)) {
-		t.Errorf("only its silence has lapsed, after %v", took)
-	}
-	c.propose("after its return")
-	local.Until(t, "it has the log", func() bool { return lost.state.has("after its return") })
 }
 
-// TestUnreachablePeerExpiresWithoutNewFailures when no failure renews it; the words of Raft may be dropped.
+// Entries must expire, because Raft's observations can be dropped.
 func TestUnreachablePeerExpiresWithoutNewFailures(t *testing.T) {
 	limit := unreachableExpiry(lanTimings(t))
 	if least := 2*lanTimings(t).RPC + lanTimings(t).Heartbeat; limit <= least {
-		t.Fatalf("a silence lapses after %v, while Raft is to tell of it again only within %v", limit, least)
+		t.Fatalf("an entry expires after %v, but Raft may take %v to report the next failure", limit, least)
 	}
 	w := &monitorState{raftIsLeader: true, observations: make(chan raft.Observation, observationBuffer)}
 	w.clearUnreachable()
@@ -46,18 +49,18 @@ func TestUnreachablePeerExpiresWithoutNewFailures(t *testing.T) {
 	expect := func(what string, want bool) {
 		t.Helper()
 		if s, silent := w.unreachable["n2"]; silent != want || want && !s.since.Equal(contact) {
-			t.Errorf("%s: silent %v, %+v", what, silent, s)
+			t.Errorf("%s: unreachable = %v, entry = %+v", what, silent, s)
 		}
 	}
 	w.recordObservation(fails, addr)
-	fails.Data = raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: addr} // its first silence counts
+	fails.Data = raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: addr} // the first contact time is kept
 	w.expireUnreachable(addr.Add(limit), limit)
 	expect("within the limit", true)
-	w.observations <- fails // and the watching goroutine was held up
+	w.observations <- fails // queued while the monitor was delayed
 	w.expireUnreachable(addr.Add(time.Hour), limit)
 	expect("renewed", true)
 	w.expireUnreachable(addr.Add(time.Hour+limit+1), limit)
-	expect("no word of it any more", false)
+	expect("no further failure", false)
 	for what, o := range map[string]any{
 		"resumed": raft.ResumedHeartbeatObservation{PeerID: "n2"},
 		"removed": raft.PeerObservation{Peer: raft.Server{ID: "n2"}, Removed: true},

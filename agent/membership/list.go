@@ -48,6 +48,8 @@ type Config struct {
 	Gone     func(addr string) bool
 	Logger   *slog.Logger
 	Registry prometheus.Registerer // nil disables metrics
+
+	network network // nil means hostNetwork; tests set an in-memory network
 }
 
 // List is this node's view of the cluster.
@@ -92,6 +94,9 @@ func New(cfg Config) (*List, error) {
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.network == nil {
+		cfg.network = hostNetwork{}
 	}
 	l := &List{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), table: newMemberTable(),
@@ -217,7 +222,7 @@ func (l *List) Leave(ctx context.Context) error {
 // startMemberlist opens the gossip port and starts memberlist.
 func (l *List) startMemberlist() (*memberlist.Memberlist, error) {
 	c := l.memberlistConfig()
-	t, err := listen(c)
+	t, err := listen(l.cfg.network, c)
 	if err != nil {
 		return nil, l.listenError(err)
 	}

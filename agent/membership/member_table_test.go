@@ -8,12 +8,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"orch/scripts/local"
 )
 
-// formatStatuses is what a roll says, as "id=status".
+// formatStatuses formats a member table as "id=status ...".
 func formatStatuses(r *memberTable) string {
 	var all []string
 	for _, m := range r.members() {
@@ -31,21 +32,21 @@ func TestMemberTableTransitions(t *testing.T) {
 	expect := func(want string) {
 		t.Helper()
 		if got := formatStatuses(r); got != want {
-			t.Fatalf("%s, want %s", got, want)
+			t.Fatalf("members = %s, want %s", got, want)
 		}
 	}
 	expect("a=alive b=alive")
 	r.markSuspects("a", time.Second, later(time.Second))
-	expect("a=alive b=alive") // not longer than its patience, and never itself
+	expect("a=alive b=alive") // the timeout has not been exceeded, and a node never suspects itself
 	r.markSuspects("a", time.Second, later(2*time.Second))
 	expect("a=alive b=suspect")
 	r.recordAck("b", later(3*time.Second))
 	expect("a=alive b=alive")
 	r.recordGone("b", later(4*time.Second))
 	expect("a=alive b=dead")
-	r.recordAck("b", later(5*time.Second)) // an old answer raises nobody
+	r.recordAck("b", later(5*time.Second)) // a late response does not revive a node
 	expect("a=alive b=dead")
-	r.recordAlive("b", "127.0.0.2:1", wireMeta{}, false, later(5*time.Second)) // nor does old metadata
+	r.recordAlive("b", "127.0.0.2:1", wireMeta{}, false, later(5*time.Second)) // neither does late metadata
 	expect("a=alive b=dead")
 	r.recordAlive("b", "127.0.0.2:2", wireMeta{Leaving: true}, true, later(6*time.Second))
 	r.recordGone("b", later(7*time.Second))
@@ -53,7 +54,7 @@ func TestMemberTableTransitions(t *testing.T) {
 	r.recordGone("nobody", now)
 	r.recordAck("nobody", now)
 	if since := r.members()[1].Since; !since.Equal(later(7 * time.Second)) {
-		t.Errorf("since %v", since)
+		t.Errorf("Since = %v, want the time at which b left", since)
 	}
 
 	var known, allowed atomic.Bool
@@ -62,39 +63,40 @@ func TestMemberTableTransitions(t *testing.T) {
 	r.prune(isAllowed, later(pruneAfter))
 	expect("a=alive b=left")
 	known.Store(true)
-	r.prune(isAllowed, later(3*pruneAfter)) // the table still names it
+	r.prune(isAllowed, later(3*pruneAfter)) // b is still allowed
 	expect("a=alive b=left")
 	allowed.Store(false)
 	r.prune(isAllowed, later(8*time.Second))
 	expect("a=alive")
 }
 
-// One that is refused and then welcome again is seen again, although memberlist
-// says only once that it is there.
+// memberlist announces a live node only once, so a rejected node must stay in the table.
 func TestNodeReappearsWhenAllowedAgain(t *testing.T) {
-	var refuse atomic.Bool
-	_, n := startThreeNodes(t, func(cfg *Config) {
-		cfg.Allow = func(id, _ string) error {
-			if id == "c" && refuse.Load() {
-				return errors.New("removed from the table")
+	synctest.Test(t, func(t *testing.T) {
+		var refuse atomic.Bool
+		_, n := startThreeNodes(t, func(cfg *Config) {
+			cfg.Allow = func(id, _ string) error {
+				if id == "c" && refuse.Load() {
+					return errors.New("removed from the cluster")
+				}
+				return nil
 			}
-			return nil
+		})
+		refuse.Store(true)
+		if s := n[0].member("c").Status; s != "" {
+			t.Fatalf("a rejected node has status %s, want it to be hidden", s)
+		}
+		if s := n[2].member("c").Status; s != Alive {
+			t.Fatalf("the rejected node sees itself as %q, want alive", s)
+		}
+		refuse.Store(false)
+		if s := n[0].member("c").Status; s != Alive {
+			t.Fatalf("status of a node that is allowed again = %q, want alive", s)
 		}
 	})
-	refuse.Store(true)
-	if s := n[0].member("c").Status; s != "" {
-		t.Fatalf("a removed node is %s", s)
-	}
-	if s := n[2].member("c").Status; s != Alive {
-		t.Fatalf("it sees itself as %q", s)
-	}
-	refuse.Store(false)
-	if s := n[0].member("c").Status; s != Alive {
-		t.Fatalf("welcome again, and %q", s)
-	}
 }
 
-// A node that others hear and this one does not: UDP is closed between them.
+// Other nodes reach the node but this one does not, because UDP is blocked between the two.
 func TestBlockedUDPIsReported(t *testing.T) {
 	c := &testCluster{t: t}
 	l, err := New(c.config("a", "127.0.0.1"))
@@ -106,51 +108,52 @@ func TestBlockedUDPIsReported(t *testing.T) {
 	l.table.markSuspects("a", time.Second, long.Add(2*time.Second))
 	errs := l.blockedUDPErrors()
 	if len(errs) != 1 || !strings.Contains(errs[0].Error(), "127.0.0.2:7482") || !strings.Contains(errs[0].Error(), "UDP") {
-		t.Fatalf("got %v", errs)
+		t.Fatalf("errors = %v, want one that names the address and UDP", errs)
 	}
 	l.cfg.Gone = func(addr string) bool { return addr == "127.0.0.2:7482" }
 	if errs := l.blockedUDPErrors(); len(errs) != 0 {
-		t.Fatalf("of one that has left: %v", errs)
+		t.Fatalf("errors for a node that has left = %v, want none", errs)
 	}
 	l.cfg.Gone = nil
 	l.table.recordAck("b", time.Now())
 	if errs := l.blockedUDPErrors(); len(errs) != 0 {
-		t.Fatalf("got %v", errs)
+		t.Fatalf("errors after a response = %v, want none", errs)
 	}
 }
 
-// TestDepartedNodeIsNotAnImpairment when nothing answers there any more.
 func TestDepartedNodeIsNotAnImpairment(t *testing.T) {
-	c, nodes := startThreeNodes(t, nil)
-	a := nodes[0]
-	gone := a.member("c").Addr
-	nodes[2].kill(t)
-	local.Until(t, "the loss is trouble", func() bool { return impairmentOf(a) != "" })
-	cfg := c.config("d", "127.0.0.9")
-	var calls atomic.Int32
-	cfg.Gone = func(addr string) bool {
-		if addr == gone {
-			calls.Add(1)
+	synctest.Test(t, func(t *testing.T) {
+		c, nodes := startThreeNodes(t, nil)
+		a := nodes[0]
+		gone := a.member("c").Addr
+		nodes[2].kill(t)
+		local.Until(t, "the lost node is reported", func() bool { return impairmentOf(a) != "" })
+		cfg := c.config("d", "127.0.0.9")
+		var calls atomic.Int32
+		cfg.Gone = func(addr string) bool {
+			if addr == gone {
+				calls.Add(1)
+			}
+			return addr == gone
 		}
-		return addr == gone
-	}
-	d := c.start(cfg)
-	local.Until(t, "it has looked around, twice", func() bool { return calls.Load() > 1 && d.member("a").Status == Alive && d.member("b").Status == Alive })
-	if err := impairmentOf(d); err != "" {
-		t.Errorf("the loss of one that has left: %v", err)
-	}
+		d := c.start(cfg)
+		local.Until(t, "d has joined and has tried the lost node twice", func() bool { return calls.Load() > 1 && d.member("a").Status == Alive && d.member("b").Status == Alive })
+		if err := impairmentOf(d); err != "" {
+			t.Errorf("impairment = %v, want none for a node that has left", err)
+		}
+	})
 }
 
 func TestInvalidMetadataDecodesAsEmpty(t *testing.T) {
 	for _, b := range []string{"", "{", "null", "[]", `{"a":7}`, "\xff\xfe", strings.Repeat("[", 10000)} {
 		if got := decodeMeta([]byte(b)); got != (wireMeta{}) {
-			t.Errorf("%.20q: %+v", b, got)
+			t.Errorf("decodeMeta(%.20q) = %+v, want empty metadata", b, got)
 		}
 	}
 	m := wireMeta{Meta: Meta{API: "1", Raft: "2", Proxy: "3", Version: "4"}, Leaving: true}
 	b, err := m.encode()
 	if err != nil || decodeMeta(b) != m {
-		t.Errorf("%s, %v", b, err)
+		t.Errorf("encode = %s, %v; want it to decode to the same metadata", b, err)
 	}
 }
 
@@ -167,11 +170,11 @@ func TestRepeatedWarningsAreLoggedOnce(t *testing.T) {
 		}
 	}
 	if got := strings.Count(out.String(), "\n"); got != 1 || !strings.Contains(out.String(), "level=WARN") {
-		t.Fatalf("%d lines: %s", got, out.String())
+		t.Fatalf("logged %d lines, want one warning: %s", got, out.String())
 	}
 }
 
-// TestWarningsAreBounded: a stranger writes into them what he likes, in any number.
+// Anyone who can send packets can cause any number of distinct warnings.
 func TestWarningsAreBounded(t *testing.T) {
 	var out strings.Builder
 	w := newLogWriter(slog.New(slog.NewTextHandler(&out, nil)))
@@ -180,9 +183,9 @@ func TestWarningsAreBounded(t *testing.T) {
 		fmt.Fprintf(w, "[ERR] memberlist: discarding packet with unacceptable label %q\n", label)
 	}
 	if got := strings.Count(out.String(), "\n"); got != maxDistinctWarnings || len(w.seen) != maxDistinctWarnings {
-		t.Errorf("%d lines, %d kept of 10,000", got, len(w.seen))
+		t.Errorf("%d of 10,000 warnings were logged and %d are tracked, want maxDistinctWarnings", got, len(w.seen))
 	}
 	if now := time.Now().Add(repeatInterval); !w.shouldLog("another", now) || len(w.seen) != 1 {
-		t.Errorf("a minute later a new one is not said, or %d old ones are kept", len(w.seen)-1)
+		t.Errorf("a minute later, a new warning was not logged, or %d old ones are still tracked", len(w.seen)-1)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// fakeTransport is a network of one node, on which others are played.
+// fakeTransport lets a test deliver packets to one node.
 type fakeTransport struct {
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
@@ -30,10 +30,10 @@ func (a *fakeTransport) PacketCh() <-chan *memberlist.Packet { return a.packets 
 func (a *fakeTransport) StreamCh() <-chan net.Conn           { return a.streams }
 func (a *fakeTransport) Shutdown() error                     { return nil }
 func (a *fakeTransport) DialTimeout(string, time.Duration) (net.Conn, error) {
-	return nil, errors.New("nobody is there")
+	return nil, errors.New("connection refused")
 }
 
-// newGCM is memberlist's encryption with a key, and a nonce for it.
+// newGCM returns memberlist's cipher for a key, and a nonce for it.
 func newGCM(t testing.TB, key []byte) (gcm cipher.AEAD, nonce []byte) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
@@ -45,7 +45,7 @@ func newGCM(t testing.TB, key []byte) (gcm cipher.AEAD, nonce []byte) {
 	return gcm, make([]byte, gcm.NonceSize())
 }
 
-// encryptPacket is a message as a packet, encrypted with a key: version 1 of memberlist's.
+// encryptPacket returns message as a packet in version 1 of memberlist's encryption.
 func encryptPacket(t testing.TB, key, message []byte, label string) []byte {
 	gcm, nonce := newGCM(t, key)
 	packet, err := memberlist.AddLabelHeaderToPacket(gcm.Seal(append([]byte{1}, nonce...), nonce, message, []byte(label)), label)
@@ -55,9 +55,8 @@ func encryptPacket(t testing.TB, key, message []byte, label string) []byte {
 	return packet
 }
 
-// FuzzPacket: what comes by UDP without the key is not answered and changes nothing; what
-// comes with it, from one who has got hold of it, brings in nobody whom the table does
-// not have. Neither is a panic.
+// FuzzPacket checks that a packet without the key gets no response and changes nothing, that a
+// packet with the key cannot add a node that Allow rejects, and that neither causes a panic.
 func FuzzPacket(f *testing.F) {
 	key, wrong := make([]byte, 32), make([]byte, 32)
 	wrong[0] = 1
@@ -65,12 +64,12 @@ func FuzzPacket(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	timings.GossipInterval, timings.ProbeInterval = time.Hour, time.Hour // it says nothing by itself
+	timings.GossipInterval, timings.ProbeInterval = time.Hour, time.Hour // the node sends nothing on its own
 	l, err := New(Config{
 		ID: "a", BindAddr: "127.0.0.1", BindPort: 7482, ClusterID: "c1", Timings: timings, Keys: [][]byte{key},
 		Allow: func(id, _ string) error {
 			if id != "b" {
-				return errors.New("it is not in the table")
+				return errors.New("unknown node")
 			}
 			return nil
 		},
@@ -91,8 +90,8 @@ func FuzzPacket(f *testing.F) {
 		}
 	})
 	from := &net.UDPAddr{IP: net.IPv4(127, 0, 0, 9), Port: 7482}
-	// hears returns when the packet has been taken: the channel has no buffer, and an
-	// empty packet behind it is taken only then.
+	// deliver returns when the packet has been processed: the channel is unbuffered, so the empty
+	// packet after it is received only then.
 	deliver := func(b []byte) {
 		for _, p := range [][]byte{b, nil} {
 			network.packets <- &memberlist.Packet{Buf: p, From: from, Timestamp: time.Now()}
@@ -100,8 +99,8 @@ func FuzzPacket(f *testing.F) {
 	}
 	f.Add([]byte{0, 0x82, 0xa5, 'S', 'e', 'q', 'N', 'o', 1, 0xa4, 'N', 'o', 'd', 'e', 0xa1, 'a'})                   // a ping
 	f.Add([]byte{4, 0x83, 0xa4, 'N', 'o', 'd', 'e', 0xa1, 'x', 0xa4, 'A', 'd', 'd', 'r', 0xa4, 127, 0, 0, 8, 0xa4}) // alive
-	f.Add([]byte{7, 2, 0, 3, 0, 3, 0, 1, 2, 0, 1, 2})                                                               // several
-	f.Add([]byte{9, 0x82, 0xa4, 'A', 'l', 'g', 'o', 0, 0xa3, 'B', 'u', 'f', 0xa1, 0})                               // packed
+	f.Add([]byte{7, 2, 0, 3, 0, 3, 0, 1, 2, 0, 1, 2})                                                               // compound
+	f.Add([]byte{9, 0x82, 0xa4, 'A', 'l', 'g', 'o', 0, 0xa3, 'B', 'u', 'f', 0xa1, 0})                               // compressed
 	f.Add([]byte{12, 0, 0, 0, 0, 0})                                                                                // with a checksum
 	f.Fuzz(func(t *testing.T, message []byte) {
 		before := network.sentBytes.Load()
@@ -113,7 +112,7 @@ func FuzzPacket(f *testing.F) {
 			deliver(packet)
 		}
 		if n := network.sentBytes.Load(); n != before || g.NumMembers() > 2 {
-			t.Fatalf("%q without the key: %d bytes back, %d members", message, n-before, g.NumMembers())
+			t.Fatalf("%q without the key: the node sent %d bytes and has %d members", message, n-before, g.NumMembers())
 		}
 		deliver(encryptPacket(t, key, message, "c1"))
 		if n := g.NumMembers(); n > 2 || len(l.Members()) > 2 {

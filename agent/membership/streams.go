@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -28,7 +29,9 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 // DialTimeout implements memberlist.Transport. Responses are also read before they are
 // authenticated, so the same limits apply.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	raw, err := net.DialTimeout("tcp", addr, timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	raw, err := t.network.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}

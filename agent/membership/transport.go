@@ -25,8 +25,9 @@ const (
 // memory and file descriptors. It also allocates 64 KiB per packet, which is most of an idle node's
 // garbage.
 type transport struct {
-	tcp           *net.TCPListener
-	udp           *net.UDPConn
+	network       network
+	tcp           net.Listener
+	udp           net.PacketConn
 	streamTimeout time.Duration
 	log           *log.Logger
 
@@ -43,9 +44,9 @@ type transport struct {
 }
 
 // listen opens the port in c. If the port is 0, it stores the one that the kernel picked in c.
-func listen(c *memberlist.Config) (*transport, error) {
+func listen(n network, c *memberlist.Config) (*transport, error) {
 	t := &transport{
-		streamTimeout: c.TCPTimeout, log: c.Logger,
+		network: n, streamTimeout: c.TCPTimeout, log: c.Logger,
 		streams: make(chan net.Conn), packets: make(chan *memberlist.Packet), stop: make(chan struct{}),
 		closing: make(chan struct{}, maxStreams),
 	}
@@ -65,14 +66,13 @@ func listen(c *memberlist.Config) (*transport, error) {
 
 // bind opens one port for both TCP and UDP.
 func (t *transport) bind(at *net.TCPAddr) (err error) {
-	if t.tcp, err = net.ListenTCP("tcp", at); err != nil {
+	if t.tcp, err = t.network.Listen(at.String()); err != nil {
 		return err
 	}
-	if t.udp, err = net.ListenUDP("udp", &net.UDPAddr{IP: at.IP, Port: t.addr().Port}); err != nil {
+	if t.udp, err = t.network.ListenPacket(t.addr().String()); err != nil {
 		t.tcp.Close()
 		return err
 	}
-	t.udp.SetReadBuffer(udpReadBuffer) // Linux caps the size instead of failing
 	return nil
 }
 
