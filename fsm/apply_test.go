@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// must applies a command that may not be refused.
-func must(t testing.TB, s *State, c Command) *State {
+// mustApply applies a command that may not be refused.
+func mustApply(t testing.TB, s *State, c Command) *State {
 	t.Helper()
 	next, _, err := Apply(s, s.Applied+1, 1, s.Stamp+1000, c)
 	if err != nil {
@@ -23,23 +23,23 @@ func must(t testing.TB, s *State, c Command) *State {
 	return next
 }
 
-// table is a cluster of two nodes with a running row of acts on each.
-func table(t testing.TB) *State {
+// twoNodeCluster is a cluster of two nodes with a running row of acts on each.
+func twoNodeCluster(t testing.TB) *State {
 	t.Helper()
-	s := must(t, &State{Stamp: 1_000_000}, InitCluster{ClusterID: "c1"})
+	s := mustApply(t, &State{Stamp: 1_000_000}, InitCluster{ClusterID: "c1"})
 	for i, id := range []string{"n1", "n2"} {
 		addr := fmt.Sprintf("10.0.0.%d", i+1)
-		s = must(t, s, PutNode{Node: Node{ID: id, Addr: addr, RaftAddr: addr + ":7481", APIAddr: addr + ":7480"}})
+		s = mustApply(t, s, PutNode{Node: Node{ID: id, Addr: addr, RaftAddr: addr + ":7481", APIAddr: addr + ":7480"}})
 	}
-	s = must(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:1"}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:1"}.WithDefaults()})
 	for i, id := range []string{"n1", "n2"} {
-		s = must(t, s, Place{Service: "acts", Number: i + 1, Node: id, Port: 8000 + i})
-		s = must(t, s, Observe{Node: id, Service: "acts", Number: i + 1, Generation: 1, Phase: Running})
+		s = mustApply(t, s, Place{Service: "acts", Number: i + 1, Node: id, Port: 8000 + i})
+		s = mustApply(t, s, Observe{Node: id, Service: "acts", Number: i + 1, Generation: 1, Phase: Running})
 	}
 	return s
 }
 
-func row(t testing.TB, s *State, number int) Container {
+func actsRow(t testing.TB, s *State, number int) Container {
 	t.Helper()
 	c, ok := s.Container("acts", number)
 	if !ok {
@@ -48,32 +48,32 @@ func row(t testing.TB, s *State, number int) Container {
 	return c
 }
 
-// TestInitAgain: an init that was cut off may be repeated.
-func TestInitAgain(t *testing.T) {
-	s := table(t)
-	if again := must(t, s, InitCluster{ClusterID: "c1"}); again.Changed != s.Changed {
+// TestInitClusterIsIdempotent: an init that was cut off may be repeated.
+func TestInitClusterIsIdempotent(t *testing.T) {
+	s := twoNodeCluster(t)
+	if again := mustApply(t, s, InitCluster{ClusterID: "c1"}); again.Changed != s.Changed {
 		t.Error("the same cluster made again changes the state")
 	}
 }
 
-func TestRefusals(t *testing.T) {
-	s := must(t, table(t), TakeTurns{Service: "acts", Node: "n1", Epoch: 7, Seq: 3, Count: 5})
+func TestRefusedCommandsChangeNothing(t *testing.T) {
+	s := mustApply(t, twoNodeCluster(t), TakeTurns{Service: "acts", Node: "n1", Epoch: 7, Seq: 3, Count: 5})
 	for _, n := range []struct {
 		id, at string
 		then   NodeStatus
 	}{{"n4", "d", NodeDraining}, {"n5", "e", NodeDead}, {"n6", "e", NodeSuspect}, {"n7", "f", NodeLeft}} {
-		s = must(t, s, PutNode{Node: Node{ID: n.id, RaftAddr: n.at + ":1", APIAddr: n.at + ":2"}})
-		s = must(t, s, SetNodeStatus{ID: n.id, Seen: s.Applied, Status: n.then})
+		s = mustApply(t, s, PutNode{Node: Node{ID: n.id, RaftAddr: n.at + ":1", APIAddr: n.at + ":2"}})
+		s = mustApply(t, s, SetNodeStatus{ID: n.id, Seen: s.Applied, Status: n.then})
 	}
-	s = must(t, s, PutService{Spec: Spec{Name: "old", Image: "old"}.WithDefaults()})
-	s = must(t, s, Place{Service: "old", Number: 1, Node: "n1", Port: 8100})
-	s = must(t, s, RemoveService{Name: "old"})
-	s = must(t, s, Place{Service: "acts", Number: 4, Node: "n2", Port: 8003})
-	s = must(t, s, Drain{Row: row(t, s, 4).Row()})
-	s = must(t, s, Place{Service: "acts", Number: 5, Node: "n2", Port: 8004})
-	s = must(t, s, Drain{Row: row(t, s, 5).Row()})
-	s = must(t, s, Stop{Row: row(t, s, 5).Row()})
-	r := row(t, s, 1)
+	s = mustApply(t, s, PutService{Spec: Spec{Name: "old", Image: "old"}.WithDefaults()})
+	s = mustApply(t, s, Place{Service: "old", Number: 1, Node: "n1", Port: 8100})
+	s = mustApply(t, s, RemoveService{Name: "old"})
+	s = mustApply(t, s, Place{Service: "acts", Number: 4, Node: "n2", Port: 8003})
+	s = mustApply(t, s, Drain{Row: actsRow(t, s, 4).Row()})
+	s = mustApply(t, s, Place{Service: "acts", Number: 5, Node: "n2", Port: 8004})
+	s = mustApply(t, s, Drain{Row: actsRow(t, s, 5).Row()})
+	s = mustApply(t, s, Stop{Row: actsRow(t, s, 5).Row()})
+	r := actsRow(t, s, 1)
 	node, _ := s.Node("n2")
 	for _, c := range []struct {
 		name string
@@ -105,10 +105,10 @@ func TestRefusals(t *testing.T) {
 		{"an unknown node placed on", Place{Service: "acts", Number: 3, Node: "n9", Port: 8005}, ErrNoSuchNode},
 		{"a relaunch onto a taken port", Relaunch{Row: r.Row(), Node: "n1", Port: 8001}, ErrPortInUse},
 		{"an unknown row", Stop{Row: Row{Service: "acts", Number: 9, Generation: 1}}, ErrNoSuchRow},
-		{"a drained row relaunched", Relaunch{Row: row(t, s, 4).Row(), Node: "n2", Port: 8003}, ErrStale},
-		{"a drained row drained", Drain{Row: row(t, s, 4).Row()}, ErrStale},
-		{"a stopped row stopped", Stop{Row: row(t, s, 5).Row()}, ErrStale},
-		{"health of one that does not run", SetStatus{Row: row(t, s, 4).Row(), Status: true}, ErrStale},
+		{"a drained row relaunched", Relaunch{Row: actsRow(t, s, 4).Row(), Node: "n2", Port: 8003}, ErrStale},
+		{"a drained row drained", Drain{Row: actsRow(t, s, 4).Row()}, ErrStale},
+		{"a stopped row stopped", Stop{Row: actsRow(t, s, 5).Row()}, ErrStale},
+		{"health of one that does not run", SetStatus{Row: actsRow(t, s, 4).Row(), Status: true}, ErrStale},
 		{"a row in a service that is to go", Place{Service: "old", Number: 2, Node: "n1", Port: 8101}, ErrNoSuchService},
 		{"a row on a dead node", Place{Service: "acts", Number: 3, Node: "n5", Port: 8005}, ErrNodeDown},
 		{"a row on a node that left", Relaunch{Row: r.Row(), Node: "n7", Port: 8000}, ErrNodeDown},
@@ -143,38 +143,38 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestLifeOfARow from its placing to its end.
-func TestLifeOfARow(t *testing.T) {
-	s := table(t)
-	s = must(t, s, SetStatus{Row: row(t, s, 1).Row(), Status: true})
+// TestRowLifecycle from its placing to its end.
+func TestRowLifecycle(t *testing.T) {
+	s := twoNodeCluster(t)
+	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
 	if got := s.Rotation("acts"); len(got) != 1 || got[0].Number != 1 {
 		t.Fatalf("rotation %+v", got)
 	}
-	s = must(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped, Reason: "exit code 137"})
-	if r := row(t, s, 1); r.Status || r.Reason != "exit code 137" || r.Phase() != Stopped {
+	s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped, Reason: "exit code 137"})
+	if r := actsRow(t, s, 1); r.Status || r.Reason != "exit code 137" || r.Phase() != Stopped {
 		t.Fatalf("after its death: %+v", r)
 	}
-	s = must(t, s, BackOff{Row: row(t, s, 1).Row(), RetryAt: s.Stamp + 5000, Failures: 1, Reason: "next try in 5s"})
-	s = must(t, s, Relaunch{Row: row(t, s, 1).Row(), Node: "n2", Port: 8000, Failures: 2, Reason: "again"})
-	if r := row(t, s, 1); r.Generation != 2 || r.Node != "n2" || r.Observed != Pending || r.RetryAt != 0 || r.Failures != 2 {
+	s = mustApply(t, s, BackOff{Row: actsRow(t, s, 1).Row(), RetryAt: s.Stamp + 5000, Failures: 1, Reason: "next try in 5s"})
+	s = mustApply(t, s, Relaunch{Row: actsRow(t, s, 1).Row(), Node: "n2", Port: 8000, Failures: 2, Reason: "again"})
+	if r := actsRow(t, s, 1); r.Generation != 2 || r.Node != "n2" || r.Observed != Pending || r.RetryAt != 0 || r.Failures != 2 {
 		t.Fatalf("after its relaunch: %+v", r)
 	}
-	s = must(t, s, Observe{Node: "n2", Service: "acts", Number: 1, Generation: 2, Phase: Running, LocalAddr: "172.17.0.2:8000"})
-	s = must(t, s, SetStatus{Row: row(t, s, 1).Row(), Status: true})
-	s = must(t, s, Drain{Row: row(t, s, 1).Row(), Deadline: s.Stamp, Reason: "fewer requests"})
-	if len(s.Rotation("acts")) != 0 || row(t, s, 1).Phase() != Draining {
-		t.Fatalf("while it drains: %+v", row(t, s, 1))
+	s = mustApply(t, s, Observe{Node: "n2", Service: "acts", Number: 1, Generation: 2, Phase: Running, LocalAddr: "172.17.0.2:8000"})
+	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
+	s = mustApply(t, s, Drain{Row: actsRow(t, s, 1).Row(), Deadline: s.Stamp, Reason: "fewer requests"})
+	if len(s.Rotation("acts")) != 0 || actsRow(t, s, 1).Phase() != Draining {
+		t.Fatalf("while it drains: %+v", actsRow(t, s, 1))
 	}
-	s = must(t, s, Stop{Row: row(t, s, 1).Row()})
-	s = must(t, s, Observe{Node: "n2", Service: "acts", Number: 1, Generation: 2, Phase: Stopped})
+	s = mustApply(t, s, Stop{Row: actsRow(t, s, 1).Row()})
+	s = mustApply(t, s, Observe{Node: "n2", Service: "acts", Number: 1, Generation: 2, Phase: Stopped})
 	if _, ok := s.Container("acts", 1); ok {
 		t.Error("the row is still there")
 	}
 }
 
-// TestSilence: who says nothing may still serve, and what it does next ends the silence.
-func TestSilence(t *testing.T) {
-	s := must(t, table(t), SetLevel{Level: 3, Seen: 1 << 40})
+// TestSilentRowServesUntilMarkedUnhealthy: who says nothing may still serve, and what it does next ends the silence.
+func TestSilentRowServesUntilMarkedUnhealthy(t *testing.T) {
+	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: 3, Seen: 1 << 40})
 	kinds := func() (kinds []string) {
 		for _, e := range s.Events {
 			if e.Number == 1 && e.Kind != "placed" {
@@ -184,60 +184,60 @@ func TestSilence(t *testing.T) {
 		return kinds
 	}
 	set := func(status, silent bool) {
-		s = must(t, s, SetStatus{Row: row(t, s, 1).Row(), Status: status, Silent: silent})
+		s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: status, Silent: silent})
 	}
 	set(true, false)
 	set(true, true)
 	since := s.Stamp
 	set(true, true)
 	set(false, true)
-	if r := row(t, s, 1); r.Silent != since || r.Status {
+	if r := actsRow(t, s, 1); r.Silent != since || r.Status {
 		t.Errorf("silent since %d, and out of rotation: %+v", since, r)
 	}
 	set(true, false)
-	if r := row(t, s, 1); r.Silent != 0 || !r.Status {
+	if r := actsRow(t, s, 1); r.Silent != 0 || !r.Status {
 		t.Errorf("it answers: %+v", r)
 	}
 	if want := []string{"healthy", "silent", "unhealthy", "healthy"}; !slices.Equal(kinds(), want) {
 		t.Errorf("events %v, want %v", kinds(), want)
 	}
 	set(false, true)
-	s = must(t, s, Relaunch{Row: row(t, s, 1).Row(), Node: "n1", Port: 8000})
-	if r := row(t, s, 1); r.Silent != 0 {
+	s = mustApply(t, s, Relaunch{Row: actsRow(t, s, 1).Row(), Node: "n1", Port: 8000})
+	if r := actsRow(t, s, 1); r.Silent != 0 {
 		t.Errorf("a new generation is not silent: %+v", r)
 	}
 }
 
-// TestFailuresAreForgotten once a row has been healthy for StableAfter.
-func TestFailuresAreForgotten(t *testing.T) {
+// TestFailureCountResetsWhenStable once a row has been healthy for StableAfter.
+func TestFailureCountResetsWhenStable(t *testing.T) {
 	for _, c := range []struct{ healthyFor, want int64 }{{StableAfter - 1, 3}, {StableAfter, 0}} {
-		s := table(t)
-		s = must(t, s, Relaunch{Row: row(t, s, 1).Row(), Node: "n1", Port: 8000, Failures: 3})
-		s = must(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 2, Phase: Running})
-		s = must(t, s, SetStatus{Row: row(t, s, 1).Row(), Status: true})
+		s := twoNodeCluster(t)
+		s = mustApply(t, s, Relaunch{Row: actsRow(t, s, 1).Row(), Node: "n1", Port: 8000, Failures: 3})
+		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 2, Phase: Running})
+		s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
 		next, _, err := Apply(s, s.Applied+1, 1, s.Stamp+c.healthyFor, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 2, Phase: Stopped})
-		if err != nil || row(t, next, 1).Failures != int(c.want) {
-			t.Errorf("healthy for %d ms: %d failures (%v), want %d", c.healthyFor, row(t, next, 1).Failures, err, c.want)
+		if err != nil || actsRow(t, next, 1).Failures != int(c.want) {
+			t.Errorf("healthy for %d ms: %d failures (%v), want %d", c.healthyFor, actsRow(t, next, 1).Failures, err, c.want)
 		}
 	}
 }
 
-func TestServiceGoesWithItsLastRow(t *testing.T) {
-	s := must(t, table(t), RemoveService{Name: "acts"})
+func TestServiceIsRemovedWithItsLastRow(t *testing.T) {
+	s := mustApply(t, twoNodeCluster(t), RemoveService{Name: "acts"})
 	for n := 1; n <= 2; n++ {
-		s = must(t, s, Drain{Row: row(t, s, n).Row()})
-		s = must(t, s, Stop{Row: row(t, s, n).Row()})
-		s = must(t, s, Forget{Row: row(t, s, n).Row()})
+		s = mustApply(t, s, Drain{Row: actsRow(t, s, n).Row()})
+		s = mustApply(t, s, Stop{Row: actsRow(t, s, n).Row()})
+		s = mustApply(t, s, Forget{Row: actsRow(t, s, n).Row()})
 	}
 	if _, ok := s.Service("acts"); ok {
 		t.Error("the service is still there")
 	}
 }
 
-// TestRequestsOfTheWindow: whole seconds, the newest included, the one that is a
+// TestRequestsAreCountedWithinWindow: whole seconds, the newest included, the one that is a
 // window old not.
-func TestRequestsOfTheWindow(t *testing.T) {
-	s := table(t)
+func TestRequestsAreCountedWithinWindow(t *testing.T) {
+	s := twoNodeCluster(t)
 	base := s.Stamp/1000*1000 + 10_000
 	for i, at := range []int64{0, 500, 60_000, 119_999, 120_000} {
 		next, _, err := Apply(s, s.Applied+1, 1, base+at, TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Seq: uint64(i + 1), Served: 1})
@@ -258,11 +258,11 @@ func TestRequestsOfTheWindow(t *testing.T) {
 	}
 }
 
-// TestTurnsOutliveTheirService: one that comes back under an old name goes on above
+// TestRecreatedServiceDoesNotReuseTurns: one that comes back under an old name goes on above
 // every turn there has been.
-// TestLoadAddsUp over the nodes and reports of a second, each report once.
-func TestLoadAddsUp(t *testing.T) {
-	s := table(t)
+// TestLoadIsSummedAcrossReports over the nodes and reports of a second, each report once.
+func TestLoadIsSummedAcrossReports(t *testing.T) {
+	s := twoNodeCluster(t)
 	second := s.Stamp/1000 + 1
 	for _, c := range []TakeTurns{
 		{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Served: 2, Busy: 30, Worked: 4},
@@ -280,53 +280,53 @@ func TestLoadAddsUp(t *testing.T) {
 	}
 }
 
-func TestTurnsOutliveTheirService(t *testing.T) {
-	s := table(t)
+func TestRecreatedServiceDoesNotReuseTurns(t *testing.T) {
+	s := twoNodeCluster(t)
 	for _, name := range []string{"a", "b"} {
-		s = must(t, s, PutService{Spec: Spec{Name: name, Image: "x"}.WithDefaults()})
-		s = must(t, s, TakeTurns{Service: name, Node: "n1", Epoch: 1, Seq: 1, Count: 30})
+		s = mustApply(t, s, PutService{Spec: Spec{Name: name, Image: "x"}.WithDefaults()})
+		s = mustApply(t, s, TakeTurns{Service: name, Node: "n1", Epoch: 1, Seq: 1, Count: 30})
 	}
-	s = must(t, s, TakeTurns{Service: "a", Node: "n1", Epoch: 1, Seq: 2, Count: 30})
-	s = must(t, s, RemoveService{Name: "a"})
-	s = must(t, s, RemoveService{Name: "b"})
-	s = must(t, s, PutService{Spec: Spec{Name: "a", Image: "x"}.WithDefaults()})
+	s = mustApply(t, s, TakeTurns{Service: "a", Node: "n1", Epoch: 1, Seq: 2, Count: 30})
+	s = mustApply(t, s, RemoveService{Name: "a"})
+	s = mustApply(t, s, RemoveService{Name: "b"})
+	s = mustApply(t, s, PutService{Spec: Spec{Name: "a", Image: "x"}.WithDefaults()})
 	if _, from, err := Apply(s, s.Applied+1, 1, s.Stamp, TakeTurns{Service: "a", Node: "n1", Epoch: 1, Seq: 1, Count: 1}); err != nil || from != uint64(60) {
 		t.Errorf("the first turn of its second life: %v, %v; want 60", from, err)
 	}
 }
 
-// TestNodesComeBack: one that is gone may come back elsewhere, and another may take
+// TestFormerNodeMayReturnAtNewAddress: one that is gone may come back elsewhere, and another may take
 // the addresses it had.
-func TestNodesComeBack(t *testing.T) {
+func TestFormerNodeMayReturnAtNewAddress(t *testing.T) {
 	at := func(id, addr string) PutNode {
 		return PutNode{Node: Node{ID: id, Addr: addr, RaftAddr: addr + ":7481", APIAddr: addr + ":7480"}}
 	}
 	for _, gone := range []NodeStatus{NodeDead, NodeLeft} {
-		s := table(t)
+		s := twoNodeCluster(t)
 		n, _ := s.Node("n2")
-		s = must(t, s, SetNodeStatus{ID: "n2", Seen: n.Index, Status: gone})
-		s = must(t, s, at("n3", n.Addr))
-		s = must(t, s, at("n2", "10.0.0.9"))
+		s = mustApply(t, s, SetNodeStatus{ID: "n2", Seen: n.Index, Status: gone})
+		s = mustApply(t, s, at("n3", n.Addr))
+		s = mustApply(t, s, at("n2", "10.0.0.9"))
 		want := map[NodeStatus]NodeStatus{NodeDead: NodeDead, NodeLeft: NodeAlive}[gone]
 		back, _ := s.Node("n2")
 		if back.RaftAddr != "10.0.0.9:7481" || back.Status != want || back.Index != s.Applied || (back.Since == s.Stamp) != (want == NodeAlive) {
 			t.Errorf("%s, then put: %+v, want it %s", gone, back, want)
 		}
-		s = must(t, s, SetNodeStatus{ID: "n2", Seen: back.Index, Status: NodeAlive})
+		s = mustApply(t, s, SetNodeStatus{ID: "n2", Seen: back.Index, Status: NodeAlive})
 		if back, _ = s.Node("n2"); back.Status != NodeAlive {
 			t.Errorf("seen again: %+v", back)
 		}
 	}
 }
 
-// TestReasonsAreOneLine: cut at MaxReason bytes, and never within a character, for a
+// TestLongReasonsAreTruncated: cut at MaxReason bytes, and never within a character, for a
 // snapshot would not keep half of one.
-func TestReasonsAreOneLine(t *testing.T) {
+func TestLongReasonsAreTruncated(t *testing.T) {
 	for n := range 4 {
 		long := strings.Repeat("x", n) + strings.Repeat("é世", MaxReason)
-		s := table(t)
-		s = must(t, s, BackOff{Row: row(t, s, 1).Row(), Reason: long})
-		for _, got := range []string{row(t, s, 1).Reason, s.Events[len(s.Events)-1].Reason} {
+		s := twoNodeCluster(t)
+		s = mustApply(t, s, BackOff{Row: actsRow(t, s, 1).Row(), Reason: long})
+		for _, got := range []string{actsRow(t, s, 1).Reason, s.Events[len(s.Events)-1].Reason} {
 			if !utf8.ValidString(got) || len(got) > MaxReason || len(got) < MaxReason-3 || !strings.HasPrefix(long, got) {
 				t.Errorf("%d bytes %q", len(got), got)
 			}
@@ -338,10 +338,10 @@ func TestReasonsAreOneLine(t *testing.T) {
 	}
 }
 
-func TestRingOfEventsIsBounded(t *testing.T) {
+func TestEventLogIsBounded(t *testing.T) {
 	s := &State{}
 	for i := range MaxEvents + 10 {
-		s = must(t, s, Note{ID: fmt.Sprint(i), What: "note"})
+		s = mustApply(t, s, Note{ID: fmt.Sprint(i), What: "note"})
 	}
 	if len(s.Events) != MaxEvents || s.Events[0].ID != "10" {
 		t.Errorf("%d events, the oldest %q", len(s.Events), s.Events[0].ID)

@@ -14,23 +14,23 @@ func bigState(b *testing.B, rows int) *State {
 	s := &State{Stamp: 1_000_000}
 	for i := range 3 {
 		addr := fmt.Sprintf("10.0.0.%d", i+1)
-		s = must(b, s, PutNode{Node: Node{ID: fmt.Sprint("n", i), Addr: addr, RaftAddr: addr + ":7481", APIAddr: addr + ":7480"}})
+		s = mustApply(b, s, PutNode{Node: Node{ID: fmt.Sprint("n", i), Addr: addr, RaftAddr: addr + ":7481", APIAddr: addr + ":7480"}})
 	}
 	for i := range 4 {
-		s = must(b, s, PutService{Spec: Spec{Name: fmt.Sprint("s", i), Image: "acts:1"}.WithDefaults()})
+		s = mustApply(b, s, PutService{Spec: Spec{Name: fmt.Sprint("s", i), Image: "acts:1"}.WithDefaults()})
 	}
 	for i := range rows {
 		c := Place{Service: fmt.Sprint("s", i%4), Number: i/4 + 1, Node: fmt.Sprint("n", i%3), Port: 8000 + i, Reason: "65 requests in 2m0s, 20 a container"}
-		s = must(b, s, c)
-		s = must(b, s, Observe{Node: c.Node, Service: c.Service, Number: c.Number, Generation: 1, Phase: Running, LocalAddr: "172.17.0.2:8000"})
+		s = mustApply(b, s, c)
+		s = mustApply(b, s, Observe{Node: c.Node, Service: c.Service, Number: c.Number, Generation: 1, Phase: Running, LocalAddr: "172.17.0.2:8000"})
 		r, _ := s.Container(c.Service, c.Number)
-		s = must(b, s, SetStatus{Row: r.Row(), Status: true, Reason: "healthy"})
+		s = mustApply(b, s, SetStatus{Row: r.Row(), Status: true, Reason: "healthy"})
 	}
 	for i := range 300 {
-		s = must(b, s, TakeTurns{Service: "s0", Node: "n0", Epoch: 1, Seq: uint64(i + 1), Count: 10, Served: 10})
+		s = mustApply(b, s, TakeTurns{Service: "s0", Node: "n0", Epoch: 1, Seq: uint64(i + 1), Count: 10, Served: 10})
 	}
 	for i := len(s.Events); i < MaxEvents; i++ {
-		s = must(b, s, Note{ID: fmt.Sprint(i), What: "note", Reason: "a line of about forty characters, say"})
+		s = mustApply(b, s, Note{ID: fmt.Sprint(i), What: "note", Reason: "a line of about forty characters, say"})
 	}
 	return s
 }

@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// TestCertificates: one's own takes the place of an ordered one, an order ends for who waits for
+// TestCertificateLifecycle: one's own takes the place of an ordered one, an order ends for who waits for
 // it alone, and what a * stands for.
-func TestCertificates(t *testing.T) {
-	s := table(t)
+func TestCertificateLifecycle(t *testing.T) {
+	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1
 	mine := Pair{Chain: []byte("mine"), Key: "k1", Issuer: "Own CA", From: 1, Until: 9}
 	made := Pair{Chain: []byte("made"), Key: "k2", Issuer: "Test CA", From: 1, Until: 9}
@@ -24,25 +24,25 @@ func TestCertificates(t *testing.T) {
 	refuse(PutCertificate{Names: []string{"a.example"}}, ErrOutOfRange)
 	refuse(SetACME{ACME: ACME{Directory: "https://acme.example"}}, ErrOutOfRange)
 
-	s = must(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
-	s = must(t, s, EndOrder{Name: "a.example", RetryAt: 60, Reason: "refused"})
+	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
+	s = mustApply(t, s, EndOrder{Name: "a.example", RetryAt: 60, Reason: "refused"})
 	if c, _ := s.Certificate("a.example"); c.Token != "" || c.RetryAt != 60 || c.Reason != "refused" || c.Tries != 1 {
 		t.Errorf("after a failure %+v", c)
 	}
-	s = must(t, s, AskCertificate{Name: "a.example", By: "alice"})
+	s = mustApply(t, s, AskCertificate{Name: "a.example", By: "alice"})
 	if c, _ := s.Certificate("a.example"); c.Due() != 0 || !c.Asked || c.Tries != 1 {
 		t.Errorf("asked for by hand %+v", c)
 	}
-	s = must(t, s, BeginOrder{Name: "a.example", Tries: 2, Token: "t", Answer: "t.x"})
-	s = must(t, s, EndOrder{Name: "a.example", Pair: made})
+	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 2, Token: "t", Answer: "t.x"})
+	s = mustApply(t, s, EndOrder{Name: "a.example", Pair: made})
 	if c, _ := s.Certificate("a.example"); !c.Pair.equal(made) || c.Tries != 0 || c.Reason != "" {
 		t.Errorf("made %+v", c)
 	}
-	s = must(t, s, PutCertificate{Names: []string{"a.example"}, Pair: mine})
+	s = mustApply(t, s, PutCertificate{Names: []string{"a.example"}, Pair: mine})
 	refuse(BeginOrder{Name: "a.example", Tries: 1}, ErrStale)
 	refuse(EndOrder{Name: "a.example", Pair: made}, ErrStale)
 	refuse(AskCertificate{Name: "a.example"}, ErrExists)
-	s = must(t, s, RemoveCertificate{Names: []string{"a.example"}})
+	s = mustApply(t, s, RemoveCertificate{Names: []string{"a.example"}})
 	if len(s.Certificates) != 0 {
 		t.Errorf("%+v", s.Certificates)
 	}

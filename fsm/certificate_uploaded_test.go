@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-func TestLastOwnCertificateIsPreferredFromLevel12(t *testing.T) {
-	s := table(t)
+func TestLatestUploadIsPreferredFromLevel12(t *testing.T) {
+	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1
 	put := func(key string, until int64, names ...string) {
-		s = must(t, s, PutCertificate{Names: names, Pair: Pair{Chain: []byte(key), Key: key, Until: until}})
+		s = mustApply(t, s, PutCertificate{Names: names, Pair: Pair{Chain: []byte(key), Key: key, Until: until}})
 	}
 	expect := func(when string, now int64, want string) {
 		t.Helper()
@@ -21,20 +21,20 @@ func TestLastOwnCertificateIsPreferredFromLevel12(t *testing.T) {
 	put("old", 365, "a.example", "b.example")
 	put("new", 90, "a.example", "b.example", "c.example")
 	expect("before the upgrade", 1, "old")
-	s = must(t, s, SetLevel{Level: certificatePriorityLevel, Seen: s.Applied})
+	s = mustApply(t, s, SetLevel{Level: certificatePriorityLevel, Seen: s.Applied})
 	expect("after the upgrade", 1, "old")
 	put("new again", 90, "a.example", "b.example", "c.example")
 	expect("after another put", 1, "new again")
 	expect("after the newer one expired", 90, "old")
 }
 
-func TestExpiringOwnCertificateGetsFallback(t *testing.T) {
-	s := table(t)
+func TestExpiringUploadGetsFallback(t *testing.T) {
+	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1
-	s = must(t, s, PutService{Spec: Spec{Name: "shop", Image: "x", Hosts: []string{"a.example", "b.example", "x.c.example"}}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: Spec{Name: "shop", Image: "x", Hosts: []string{"a.example", "b.example", "x.c.example"}}.WithDefaults()})
 	own := Pair{Chain: []byte("own"), Key: "own", From: s.Stamp, Until: s.Stamp + 400_000}
 	for _, names := range [][]string{{"a.example"}, {"b.example", "unused.example"}, {"*.c.example"}} {
-		s = must(t, s, PutCertificate{Names: names, Pair: own})
+		s = mustApply(t, s, PutCertificate{Names: names, Pair: own})
 	}
 	expect := func(now int64, want ...string) {
 		t.Helper()
@@ -43,7 +43,7 @@ func TestExpiringOwnCertificateGetsFallback(t *testing.T) {
 		}
 	}
 	expect(own.ExpiringAt(), "b.example", "x.c.example")
-	s = must(t, s, SetLevel{Level: certificatePriorityLevel, Seen: s.Applied})
+	s = mustApply(t, s, SetLevel{Level: certificatePriorityLevel, Seen: s.Applied})
 	expect(own.ExpiringAt() - 1)
 	expect(own.ExpiringAt(), "a.example", "b.example", "x.c.example")
 
@@ -52,9 +52,9 @@ func TestExpiringOwnCertificateGetsFallback(t *testing.T) {
 	}
 	s.Stamp = own.ExpiringAt()
 	issued := Pair{Chain: []byte("issued"), Key: "issued", From: s.Stamp, Until: s.Stamp + 900_000}
-	s = must(t, s, AskCertificate{Name: "a.example"})
-	s = must(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
-	s = must(t, s, EndOrder{Name: "a.example", Pair: issued})
+	s = mustApply(t, s, AskCertificate{Name: "a.example"})
+	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
+	s = mustApply(t, s, EndOrder{Name: "a.example", Pair: issued})
 	if c, _ := s.Certificate("a.example"); !c.Own || !c.Pair.equal(own) || !c.Fallback.equal(issued) || c.Due() != issued.From+600_000 {
 		t.Errorf("entry = %+v, want the own certificate, and a fallback that is renewed after two thirds of its life", c)
 	}

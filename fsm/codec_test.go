@@ -54,12 +54,12 @@ func TestGoldenCommands(t *testing.T) {
 			t.Errorf("%s is read as %d %#v, %v; want %#v", name, at, got, err, c)
 		}
 		kinds[c.Kind()] = true
-		fields(reflect.ValueOf(c), func(name string, zero bool) {
+		visitFields(reflect.ValueOf(c), func(name string, zero bool) {
 			set[name] = set[name] || !zero
 		})
 	}
 	for name, ok := range set {
-		if !ok && !decidedElsewhere[name] {
+		if !ok && !setByApply[name] {
 			t.Errorf("no sample sets %s; add one and run go test ./fsm -update", name)
 		}
 	}
@@ -70,20 +70,20 @@ func TestGoldenCommands(t *testing.T) {
 	}
 }
 
-// decidedElsewhere are fields of Node that a PutNode carries and apply sets.
-var decidedElsewhere = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, "Person.Since": true,
+// setByApply are fields of Node that a PutNode carries and apply sets.
+var setByApply = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, "Person.Since": true,
 	"Node.SharesVolumes": true, "Node.VolumesUnknown": true, "Node.AbandonData": true, "Node.MemoryMiB": true}
 
-// fields visits each field of a struct and of what it holds, as Type.Field.
-func fields(v reflect.Value, visit func(name string, zero bool)) {
+// visitFields visits each field of a struct and of what it holds, as Type.Field.
+func visitFields(v reflect.Value, visit func(name string, zero bool)) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			fields(v.Elem(), visit)
+			visitFields(v.Elem(), visit)
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			fields(v.Index(i), visit)
+			visitFields(v.Index(i), visit)
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
@@ -91,13 +91,13 @@ func fields(v reflect.Value, visit func(name string, zero bool)) {
 				continue
 			}
 			visit(v.Type().Name()+"."+v.Type().Field(i).Name, v.Field(i).IsZero())
-			fields(v.Field(i), visit)
+			visitFields(v.Field(i), visit)
 		}
 	}
 }
 
-// TestGoldenSnapshotOfEverything: no column is lost on the way through a snapshot.
-func TestGoldenSnapshotOfEverything(t *testing.T) {
+// TestGoldenSnapshotsCoverEveryField: no column is lost on the way through a snapshot.
+func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	spec := samples()["05-put-service-secret"].(PutService).Spec
 	s := &State{
 		ClusterID: "c1", Applied: 90, Term: 3, Changed: 88, Stamp: 1_700_000_000_123, TurnFloor: 5,
@@ -205,7 +205,7 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 	maps.Copy(snapshots, level12Snapshots())
 	set := map[string]bool{}
 	for _, s := range snapshots {
-		fields(reflect.ValueOf(*s), func(name string, zero bool) { set[name] = set[name] || !zero })
+		visitFields(reflect.ValueOf(*s), func(name string, zero bool) { set[name] = set[name] || !zero })
 	}
 	for name, ok := range set {
 		if !ok {
@@ -225,9 +225,9 @@ func TestGoldenSnapshotOfEverything(t *testing.T) {
 }
 
 func TestGoldenSnapshot(t *testing.T) {
-	s := table(t)
-	s = must(t, s, SetStatus{Row: row(t, s, 1).Row(), Status: true, Reason: "healthy"})
-	s = must(t, s, TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Count: 10, Served: 9})
+	s := twoNodeCluster(t)
+	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true, Reason: "healthy"})
+	s = mustApply(t, s, TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Count: 10, Served: 9})
 	data := snapshotBytes(t, s)
 	released := golden(t, "snapshot-1", data)
 	if !bytes.Equal(released, data) {
@@ -239,7 +239,7 @@ func TestGoldenSnapshot(t *testing.T) {
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRejectsInvalidEntries(t *testing.T) {
 	good, err := Encode(5, RemoveNode{ID: "n1"})
 	if err != nil {
 		t.Fatal(err)
@@ -301,12 +301,12 @@ func FuzzDecode(f *testing.F) {
 		if err != nil || at != stamp {
 			t.Fatalf("%#v is not read back: %v", c, err)
 		}
-		duplicate, err := Encode(at, same)
-		if err != nil || !bytes.Equal(again, duplicate) {
+		twice, err := Encode(at, same)
+		if err != nil || !bytes.Equal(again, twice) {
 			t.Fatalf("%#v is written in two ways", c)
 		}
 		needs, _ := Needs(c)
-		for _, s := range []*State{{}, {Level: NewestLevel}, table(t)} {
+		for _, s := range []*State{{}, {Level: NewestLevel}, twoNodeCluster(t)} {
 			if needs > s.AtLevel() {
 				continue // it is not proposed
 			}
@@ -318,7 +318,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 func FuzzReadSnapshot(f *testing.F) {
-	f.Add(snapshotBytes(f, table(f)))
+	f.Add(snapshotBytes(f, twoNodeCluster(f)))
 	f.Add([]byte(snapshotMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		// As above: past the checksum.

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestInsideFaults: what can not be is refused by its key, and nobody gets more than a Docker
+// TestContainerSettingsAreValidated: what can not be is refused by its key, and nobody gets more than a Docker
 // Engine gives by itself.
-func TestInsideFaults(t *testing.T) {
+func TestContainerSettingsAreValidated(t *testing.T) {
 	good := samples()["05-put-service-level-7"].(PutService).Spec
 	if err := good.Validate(); err != nil || !good.Writable() {
 		t.Fatal(err)
@@ -24,8 +24,8 @@ func TestInsideFaults(t *testing.T) {
 	} {
 		s := good
 		edit(&s)
-		var wrong SpecError
-		if !errors.As(s.Validate(), &wrong) || wrong[0].Key != key {
+		var faults SpecError
+		if !errors.As(s.Validate(), &faults) || faults[0].Key != key {
 			t.Errorf("%s: %v", key, s.Validate())
 		}
 	}

@@ -25,7 +25,7 @@ func TestWaitEndsAtIndexCancelOrFatalError(t *testing.T) {
 		reached, canceled, stopped := wait(t.Context(), 2), wait(ctx, 9), wait(t.Context(), 9)
 		for index := uint64(1); index <= 2; index++ {
 			synctest.Wait()
-			applied(t, s, index, Note{What: "note"})
+			applyToStore(t, s, index, Note{What: "note"})
 		}
 		if err := <-reached; err != nil {
 			t.Errorf("Wait for an applied index = %v, want nil", err)

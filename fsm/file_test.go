@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestFileFaults are found by their key.
-func TestFileFaults(t *testing.T) {
+// TestFilesAreValidated are found by their key.
+func TestFilesAreValidated(t *testing.T) {
 	conf := File{Target: "/etc/app.conf", Content: "x"}
 	for key, files := range map[string][]File{
 		"":                  {conf, {Target: "/etc/empty"}, {Target: "/data/app.conf", Content: "sealed:AQ", Encoding: Base64, Secret: true}},
@@ -23,8 +23,8 @@ func TestFileFaults(t *testing.T) {
 	} {
 		s := Spec{Name: "a", Image: "x", Files: files, Volumes: []Volume{{Name: "data", Target: "/data"}}}
 		err := s.WithDefaults().Validate()
-		var wrong SpecError
-		if errors.As(err, &wrong) != (key != "") || key != "" && wrong[0].Key != key {
+		var faults SpecError
+		if errors.As(err, &faults) != (key != "") || key != "" && faults[0].Key != key {
 			t.Errorf("%s: %v", key, err)
 		}
 	}
@@ -60,8 +60,8 @@ func TestFileKeepsItsBytes(t *testing.T) {
 	}
 }
 
-// TestSecretsAreTurnedOneByOne, and those of the caller stay.
-func TestSecretsAreTurnedOneByOne(t *testing.T) {
+// TestMapSecretsConvertsEachValueOnACopy, and those of the caller stay.
+func TestMapSecretsConvertsEachValueOnACopy(t *testing.T) {
 	s := Spec{SecretEnv: map[string]string{"A": "1"}, Files: []File{{Target: "/a", Content: "2"}, {Target: "/b", Content: "3", Secret: true}}}
 	got, err := s.Secrets(func(key, name, value string) (string, error) { return key + "|" + name + "|" + value, nil })
 	if err != nil || got.SecretEnv["A"] != "secret_env.A|A|1" || got.Files[0].Content != "2" || got.Files[1].Content != "files /b|/b|3" {

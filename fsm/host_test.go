@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestHosts: what a service may be called, and what is said of the rest.
-func TestHosts(t *testing.T) {
+// TestHostsAreValidated: what a service may be called, and what is said of the rest.
+func TestHostsAreValidated(t *testing.T) {
 	const name = "a name such as shop.example.com"
 	many := make([]string, MaxHosts+1)
 	for i := range many {
@@ -90,29 +90,29 @@ func FuzzHost(f *testing.F) {
 	})
 }
 
-func sited(name string, hosts []string, routes ...string) PutService {
-	c := routed(name, routes...)
+func putWithHosts(name string, hosts []string, routes ...string) PutService {
+	c := putWithRoutes(name, routes...)
 	c.Spec.Hosts = hosts
 	return c
 }
 
 func atLevel6(t *testing.T) *State {
-	return must(t, table(t), SetLevel{Level: 6, Seen: 1 << 20})
+	return mustApply(t, twoNodeCluster(t), SetLevel{Level: 6, Seen: 1 << 20})
 }
 
 // TestHostWithARouteBelongsToOneService, however the host is written; beside it another
 // service has the same routes under other names, or under all.
 func TestHostWithARouteBelongsToOneService(t *testing.T) {
-	s := must(t, atLevel6(t), sited("shop", []string{"shop.example.com", "*.shop.example.com"}))
-	s = must(t, s, sited("cart", []string{"shop.example.com"}, "/cart"))
-	s = must(t, s, sited("blog", []string{"example.com"}))
+	s := mustApply(t, atLevel6(t), putWithHosts("shop", []string{"shop.example.com", "*.shop.example.com"}))
+	s = mustApply(t, s, putWithHosts("cart", []string{"shop.example.com"}, "/cart"))
+	s = mustApply(t, s, putWithHosts("blog", []string{"example.com"}))
 	for _, hosts := range [][]string{{"shop.example.com"}, {"SHOP.example.com."}, {"new.example.com", "*.Shop.example.com"}} {
-		_, _, err := Apply(s, s.Applied+1, 1, s.Stamp, sited("other", hosts))
+		_, _, err := Apply(s, s.Applied+1, 1, s.Stamp, putWithHosts("other", hosts))
 		if !errors.Is(err, ErrRouteTaken) || !strings.Contains(err.Error(), "shop.example.com/ is shop's; give other routes or hosts of its own") {
 			t.Errorf("%v: %v", hosts, err)
 		}
 	}
-	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, sited("other", []string{"shop.example.com"}, "/cart/")); !errors.Is(err, ErrRouteTaken) {
+	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, putWithHosts("other", []string{"shop.example.com"}, "/cart/")); !errors.Is(err, ErrRouteTaken) {
 		t.Errorf("/cart/ of a host that has /cart: %v", err)
 	}
 	if got := s.Shadowed(); len(got) > 0 {
@@ -122,18 +122,18 @@ func TestHostWithARouteBelongsToOneService(t *testing.T) {
 	if last.Reason != "blog:1; answers to example.com" {
 		t.Errorf("the event says %q", last.Reason)
 	}
-	s = must(t, s, RemoveService{Name: "shop"})
-	must(t, s, sited("other", []string{"shop.example.com"}))
+	s = mustApply(t, s, RemoveService{Name: "shop"})
+	mustApply(t, s, putWithHosts("other", []string{"shop.example.com"}))
 }
 
-// TestRollBackTakesNoHost that another service has got since, and brings the others back.
-func TestRollBackTakesNoHost(t *testing.T) {
-	s := must(t, atLevel6(t), sited("shop", []string{"a.example", "b.example"}, "/", "/x"))
-	s = must(t, s, sited("shop", []string{"c.example"}))
+// TestRollBackSkipsTakenHosts that another service has got since, and brings the others back.
+func TestRollBackSkipsTakenHosts(t *testing.T) {
+	s := mustApply(t, atLevel6(t), putWithHosts("shop", []string{"a.example", "b.example"}, "/", "/x"))
+	s = mustApply(t, s, putWithHosts("shop", []string{"c.example"}))
 	back := func(s *State) Spec {
 		t.Helper()
 		sv, _ := s.Service("shop")
-		s = must(t, s, RollBack{Service: "shop", Left: sv.Newest().Number, To: 1, Reason: "slow"})
+		s = mustApply(t, s, RollBack{Service: "shop", Left: sv.Newest().Number, To: 1, Reason: "slow"})
 		sv, _ = s.Service("shop")
 		if last := s.Events[len(s.Events)-1].Reason; len(sv.Spec.Hosts) != 1 && !strings.HasSuffix(last, "slow; answers to "+strings.Join(sv.Spec.Hosts, ", ")) {
 			t.Errorf("the event says %q", last)
@@ -148,13 +148,13 @@ func TestRollBackTakesNoHost(t *testing.T) {
 		hosts, routes string
 	}{
 		{nil, "a.example b.example", "/ /x"},
-		{[]PutService{sited("new", []string{"b.example"}, "/x")}, "a.example", "/ /x"},
-		{[]PutService{sited("new", []string{"a.example", "b.example"}, "/x")}, "a.example b.example", "/"},
-		{[]PutService{sited("new", []string{"a.example", "b.example"}, "/", "/x")}, "c.example", "/"},
+		{[]PutService{putWithHosts("new", []string{"b.example"}, "/x")}, "a.example", "/ /x"},
+		{[]PutService{putWithHosts("new", []string{"a.example", "b.example"}, "/x")}, "a.example b.example", "/"},
+		{[]PutService{putWithHosts("new", []string{"a.example", "b.example"}, "/", "/x")}, "c.example", "/"},
 	} {
 		with := s
 		for _, p := range c.taken {
-			with = must(t, with, p)
+			with = mustApply(t, with, p)
 		}
 		if got := back(with); strings.Join(got.Hosts, " ") != c.hosts || strings.Join(got.Routes, " ") != c.routes {
 			t.Errorf("beside %v: it goes back to %v %v, want %s %s", c.taken, got.Hosts, got.Routes, c.hosts, c.routes)
@@ -172,9 +172,9 @@ func TestNoRouteHasTwoOwners(t *testing.T) {
 			sv, _ := s.Service(service)
 			newest := sv.Newest().Number
 			c := oneOf[Command](t,
-				PutService{Spec: drawnNames(t, s, Spec{Name: service, Image: "x"}.WithDefaults())},
-				PutService{Spec: drawnNames(t, s, Spec{Name: service, Image: "x"}.WithDefaults())},
-				RollBack{Service: service, Left: newest, To: newest - min(newest, uint64(1+roll(t, 3)))},
+				PutService{Spec: drawHostsAndRoutes(t, s, Spec{Name: service, Image: "x"}.WithDefaults())},
+				PutService{Spec: drawHostsAndRoutes(t, s, Spec{Name: service, Image: "x"}.WithDefaults())},
+				RollBack{Service: service, Left: newest, To: newest - min(newest, uint64(1+drawUniform(t, 3)))},
 				RemoveService{Name: service},
 			)
 			s, _, _ = Apply(s, s.Applied+1, 1, s.Stamp+1, c)

@@ -8,11 +8,11 @@ import (
 
 // atLevel5 is table at the level that knows images, of which nobody knew the one of acts.
 func atLevel5(t *testing.T) *State {
-	s := table(t)
-	return must(t, s, SetLevel{Level: 5, Seen: s.Applied})
+	s := twoNodeCluster(t)
+	return mustApply(t, s, SetLevel{Level: 5, Seen: s.Applied})
 }
 
-func shop(more ...func(*PutService)) PutService {
+func putShop(more ...func(*PutService)) PutService {
 	c := PutService{Spec: Spec{Name: "shop", Image: "shop:7", Routes: []string{"/shop"}}.WithDefaults(), Digest: "sha256:d7"}
 	for _, f := range more {
 		f(&c)
@@ -20,7 +20,7 @@ func shop(more ...func(*PutService)) PutService {
 	return c
 }
 
-func keys(s *State) (out []string) {
+func imageKeys(s *State) (out []string) {
 	for _, i := range s.Images {
 		out = append(out, i.Key)
 	}
@@ -30,43 +30,43 @@ func keys(s *State) (out []string) {
 // TestKeptImages are those that a revision names or somebody has pushed; every node shall have
 // those of what runs and of the newest.
 func TestKeptImages(t *testing.T) {
-	s := must(t, atLevel5(t), shop())
-	s = must(t, s, shop(func(c *PutService) { c.Digest = "sha256:d8" })) // its tag has moved
+	s := mustApply(t, atLevel5(t), putShop())
+	s = mustApply(t, s, putShop(func(c *PutService) { c.Digest = "sha256:d8" })) // its tag has moved
 	if sv, _ := s.Service("shop"); sv.Newest().Number != 2 || sv.Newest().Build != 2 {
 		t.Errorf("a tag that has moved makes %+v", sv.Newest())
 	}
-	if got := keys(s); !slices.Equal(got, []string{"sha256:d7", "sha256:d8"}) || !slices.Equal(s.Wanted(), []string{"sha256:d8"}) {
+	if got := imageKeys(s); !slices.Equal(got, []string{"sha256:d7", "sha256:d8"}) || !slices.Equal(s.Wanted(), []string{"sha256:d8"}) {
 		t.Errorf("kept %v, wanted %v", got, s.Wanted())
 	}
-	s = must(t, s, RollBack{Service: "shop", Left: 2, To: 1})
+	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1})
 	if !slices.Equal(s.Wanted(), []string{"sha256:d7"}) {
 		t.Errorf("after the way back %v is wanted", s.Wanted())
 	}
-	s = must(t, s, KeepImage{Key: "1:f1", Name: "web:1"})
-	s = must(t, s, KeepImage{Key: "1:f2", Name: "web:1"}) // pushed again
-	if i, ok := s.PushedImage("web:1"); !ok || i.Key != "1:f2" || slices.Contains(keys(s), "1:f1") {
-		t.Errorf("%+v; kept %v", i, keys(s))
+	s = mustApply(t, s, KeepImage{Key: "1:f1", Name: "web:1"})
+	s = mustApply(t, s, KeepImage{Key: "1:f2", Name: "web:1"}) // pushed again
+	if i, ok := s.PushedImage("web:1"); !ok || i.Key != "1:f2" || slices.Contains(imageKeys(s), "1:f1") {
+		t.Errorf("%+v; kept %v", i, imageKeys(s))
 	}
-	s = must(t, s, KeepImage{Key: "1:f2", Name: "web:latest"}) // a second name
+	s = mustApply(t, s, KeepImage{Key: "1:f2", Name: "web:latest"}) // a second name
 	for _, name := range []string{"web:1", "web:latest"} {
 		if i, ok := s.PushedImage(name); !ok || i.Key != "1:f2" {
 			t.Errorf("%s is %+v", name, i)
 		}
 	}
-	s = must(t, s, RemoveService{Name: "shop"})
-	if got := keys(s); !slices.Equal(got, []string{"1:f2"}) {
+	s = mustApply(t, s, RemoveService{Name: "shop"})
+	if got := imageKeys(s); !slices.Equal(got, []string{"1:f2"}) {
 		t.Errorf("without the service %v is kept", got)
 	}
-	if s = must(t, s, DropImage{Key: "1:f2"}); len(s.Images) != 0 {
-		t.Errorf("dropped, and %v is kept", keys(s))
+	if s = mustApply(t, s, DropImage{Key: "1:f2"}); len(s.Images) != 0 {
+		t.Errorf("dropped, and %v is kept", imageKeys(s))
 	}
 }
 
 // TestHaveImage: each node says what it has, and what a node said that is gone is forgotten.
 func TestHaveImage(t *testing.T) {
-	s := must(t, atLevel5(t), shop())
-	s = must(t, s, HaveImage{Node: "n2", Key: "sha256:d7", Failed: true, Reason: "no room"})
-	s = must(t, s, HaveImage{Node: "n1", Key: "sha256:d7", Has: true, Reason: "from its registry in 2s"})
+	s := mustApply(t, atLevel5(t), putShop())
+	s = mustApply(t, s, HaveImage{Node: "n2", Key: "sha256:d7", Failed: true, Reason: "no room"})
+	s = mustApply(t, s, HaveImage{Node: "n1", Key: "sha256:d7", Has: true, Reason: "from its registry in 2s"})
 	i, _ := s.Image("sha256:d7")
 	if a, b := i.On("n1"), i.On("n2"); !a.Has || b.Has || !b.Failed || b.Reason != "no room" || i.On("n3").Has {
 		t.Errorf("%+v", i)
@@ -78,23 +78,23 @@ func TestHaveImage(t *testing.T) {
 		t.Errorf("an image that nobody keeps: %v", err)
 	}
 	n, _ := s.Node("n2")
-	s = must(t, s, SetNodeStatus{ID: "n2", Seen: n.Index, Status: NodeLeft})
+	s = mustApply(t, s, SetNodeStatus{ID: "n2", Seen: n.Index, Status: NodeLeft})
 	if i, _ = s.Image("sha256:d7"); len(i.Copies) != 1 {
 		t.Errorf("n2 has left: %+v", i.Copies)
 	}
 }
 
-// TestImageIsLearnt: the level is raised under services that run, and what they were started
+// TestImageIsRecordedFromRunningContainer: the level is raised under services that run, and what they were started
 // from is kept from then on. The same image by the name of its registry is no change.
-func TestImageIsLearnt(t *testing.T) {
-	s := table(t)
-	s = must(t, s, SetLevel{Level: 4, Seen: s.Applied})
-	s = must(t, s, PutService{Spec: Spec{Name: "shop", Image: "shop:7", Routes: []string{"/shop"}}.WithDefaults(), Fingerprint: "1:f7"})
+func TestImageIsRecordedFromRunningContainer(t *testing.T) {
+	s := twoNodeCluster(t)
+	s = mustApply(t, s, SetLevel{Level: 4, Seen: s.Applied})
+	s = mustApply(t, s, PutService{Spec: Spec{Name: "shop", Image: "shop:7", Routes: []string{"/shop"}}.WithDefaults(), Fingerprint: "1:f7"})
 	if len(s.Images) != 0 {
-		t.Errorf("below its level: %v", keys(s))
+		t.Errorf("below its level: %v", imageKeys(s))
 	}
-	s = must(t, s, SetLevel{Level: 5, Seen: s.Applied})
-	if got := keys(s); !slices.Equal(got, []string{"1:f7"}) {
+	s = mustApply(t, s, SetLevel{Level: 5, Seen: s.Applied})
+	if got := imageKeys(s); !slices.Equal(got, []string{"1:f7"}) {
 		t.Errorf("kept %v", got)
 	}
 	sv, _ := s.Service("shop")
@@ -103,22 +103,22 @@ func TestImageIsLearnt(t *testing.T) {
 			t.Errorf("%+v is another image: want %v", now, want)
 		}
 	}
-	s = must(t, s, Place{Service: "acts", Number: 3, Node: "n1", Port: 8002})
-	s = must(t, s, Observe{Node: "n1", Service: "acts", Number: 3, Generation: 1, Phase: Running, ImageID: "sha256:1", Fingerprint: "1:f1"})
-	if got := keys(s); !slices.Equal(got, []string{"1:f1", "1:f7"}) {
+	s = mustApply(t, s, Place{Service: "acts", Number: 3, Node: "n1", Port: 8002})
+	s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 3, Generation: 1, Phase: Running, ImageID: "sha256:1", Fingerprint: "1:f1"})
+	if got := imageKeys(s); !slices.Equal(got, []string{"1:f1", "1:f7"}) {
 		t.Errorf("kept %v", got)
 	}
 }
 
 func TestRegistries(t *testing.T) {
 	s := atLevel5(t)
-	s = must(t, s, PutRegistry{Host: "b.example", User: "ann", Secret: "s1"})
-	s = must(t, s, PutRegistry{Host: "a.example", User: "bob", Secret: "s2"})
-	s = must(t, s, PutRegistry{Host: "b.example", User: "eve", Secret: "s3"})
+	s = mustApply(t, s, PutRegistry{Host: "b.example", User: "ann", Secret: "s1"})
+	s = mustApply(t, s, PutRegistry{Host: "a.example", User: "bob", Secret: "s2"})
+	s = mustApply(t, s, PutRegistry{Host: "b.example", User: "eve", Secret: "s3"})
 	if r, ok := s.Registry("b.example"); !ok || r.User != "eve" || r.Secret != "s3" || len(s.Registries) != 2 {
 		t.Errorf("%+v", s.Registries)
 	}
-	s = must(t, s, RemoveRegistry{Host: "b.example"})
+	s = mustApply(t, s, RemoveRegistry{Host: "b.example"})
 	if _, ok := s.Registry("b.example"); ok || len(s.Registries) != 1 {
 		t.Errorf("%+v", s.Registries)
 	}

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// TestCheckFinds each way in which a state can be broken, by name.
-func TestCheckFinds(t *testing.T) {
-	good := must(t, table(t), TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Count: 10, Served: 1})
-	good = must(t, good, TakeTurns{Service: "acts", Node: "n2", Epoch: 1, Seq: 1, Count: 10})
+// TestCheckDetectsEachViolation each way in which a state can be broken, by name.
+func TestCheckDetectsEachViolation(t *testing.T) {
+	good := mustApply(t, twoNodeCluster(t), TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Count: 10, Served: 1})
+	good = mustApply(t, good, TakeTurns{Service: "acts", Node: "n2", Epoch: 1, Seq: 1, Count: 10})
 	if err := Check(good); err != nil {
 		t.Fatal(err)
 	}
-	for want, spoil := range map[string]func(*State){
+	for want, corrupt := range map[string]func(*State){
 		"services: entry 1":     func(s *State) { s.Services = append(s.Services, Service{Name: "abc"}) },
 		"nodes: entry 1":        func(s *State) { slices.Reverse(s.Nodes) },
 		"containers: entry 1":   func(s *State) { s.Containers[1].Number = 1 },
@@ -46,7 +46,7 @@ func TestCheckFinds(t *testing.T) {
 		for i := range s.Services {
 			s.Services[i].Revisions = slices.Clone(s.Services[i].Revisions)
 		}
-		spoil(&s)
+		corrupt(&s)
 		if err := Check(&s); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)
 		}

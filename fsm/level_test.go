@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestNeeds: what an older node could not read is found by its key, and nothing else is.
-func TestNeeds(t *testing.T) {
+// TestRequiredLevel: what an older node could not read is found by its key, and nothing else is.
+func TestRequiredLevel(t *testing.T) {
 	for name, c := range samples() {
 		level, key := Needs(c)
 		want := map[string]struct {
@@ -82,26 +82,26 @@ func TestNeeds(t *testing.T) {
 
 // TestLevelIsRaisedOnce, and not past a node that nobody has asked.
 func TestLevelIsRaisedOnce(t *testing.T) {
-	s := table(t)
+	s := twoNodeCluster(t)
 	seen := s.Applied
-	s = must(t, s, PutNode{Node: Node{ID: "n3", RaftAddr: "r3", APIAddr: "a3"}})
+	s = mustApply(t, s, PutNode{Node: Node{ID: "n3", RaftAddr: "r3", APIAddr: "a3"}})
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, SetLevel{Level: 2, Seen: seen}); !errors.Is(err, ErrStale) {
 		t.Errorf("a node came meanwhile: %v, want ErrStale", err)
 	}
 	if s.AtLevel() != 1 {
 		t.Fatalf("level %d before it was raised", s.AtLevel())
 	}
-	s = must(t, s, SetLevel{Level: 2, Seen: s.Applied, By: "alice"})
+	s = mustApply(t, s, SetLevel{Level: 2, Seen: s.Applied, By: "alice"})
 	if sv, _ := s.Service("acts"); s.AtLevel() != 2 || sv.Added != sv.Revisions[0].At {
 		t.Errorf("level %d, acts was added at %d, its first revision is of %d", s.AtLevel(), sv.Added, sv.Revisions[0].At)
 	}
-	if again := must(t, s, SetLevel{Level: 2, Seen: 1}); again.Changed != s.Changed {
+	if again := mustApply(t, s, SetLevel{Level: 2, Seen: 1}); again.Changed != s.Changed {
 		t.Error("to raise it again changes the state")
 	}
 }
 
-// TestWhatIsOfALaterReleaseStops: this node goes no further, and says what to do.
-func TestWhatIsOfALaterReleaseStops(t *testing.T) {
+// TestNewerLevelStopsTheStore: this node goes no further, and says what to do.
+func TestNewerLevelStopsTheStore(t *testing.T) {
 	store := NewStore()
 	data, err := Encode(1, InitCluster{ClusterID: "c1", Level: NewestLevel + 1})
 	if err != nil {
@@ -130,7 +130,7 @@ func TestFirstReleaseReadsLevelOne(t *testing.T) {
 			s.Services[0].Revisions = []Revision{{Number: 1, Build: 1, Spec: s.Services[0].Spec}}
 		},
 	} {
-		s := table(t)
+		s := twoNodeCluster(t)
 		set(s)
 		if err := Check(s); err == nil || !strings.Contains(err.Error(), key) {
 			t.Errorf("%s: %v", key, err)

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestMountFaults are found by their key.
-func TestMountFaults(t *testing.T) {
+// TestMountsAreValidated are found by their key.
+func TestMountsAreValidated(t *testing.T) {
 	for key, m := range map[string][]Mount{
 		"":                 {{Source: "/srv/www", Target: "/www"}, {Source: "/srv/www", Target: "/other", Writable: true}},
 		"mounts[0].source": {{Source: "www", Target: "/www"}},
@@ -15,9 +15,9 @@ func TestMountFaults(t *testing.T) {
 		"mounts[1].source": {{Source: "/srv/www", Target: "/www"}, {Source: "/srv/../etc", Target: "/etc"}},
 	} {
 		s := Spec{Name: "a", Image: "x", Mounts: m, Volumes: []Volume{{Name: "data", Target: "/data"}}}.WithDefaults()
-		var wrong SpecError
-		if errors.As(s.Validate(), &wrong); key == "" && wrong != nil || key != "" && (len(wrong) != 1 || wrong[0].Key != key) {
-			t.Errorf("%q: %v", key, wrong)
+		var faults SpecError
+		if errors.As(s.Validate(), &faults); key == "" && faults != nil || key != "" && (len(faults) != 1 || faults[0].Key != key) {
+			t.Errorf("%q: %v", key, faults)
 		}
 	}
 }

@@ -6,16 +6,16 @@ import (
 )
 
 func TestReportedMemoryOutlivesOtherChangesOfTheNode(t *testing.T) {
-	s := table(t)
-	s = must(t, s, SetLevel{Level: MemoryLevel, Seen: s.Applied})
+	s := twoNodeCluster(t)
+	s = mustApply(t, s, SetLevel{Level: MemoryLevel, Seen: s.Applied})
 	before, _ := s.Node("n1")
-	s = must(t, s, ReportMemory{Node: "n1", MemoryMiB: 2048})
-	if again := must(t, s, ReportMemory{Node: "n1", MemoryMiB: 2048}); again.Changed != s.Changed {
+	s = mustApply(t, s, ReportMemory{Node: "n1", MemoryMiB: 2048})
+	if again := mustApply(t, s, ReportMemory{Node: "n1", MemoryMiB: 2048}); again.Changed != s.Changed {
 		t.Error("the same report changed the state again")
 	}
-	s = must(t, s, SetNodeStatus{ID: "n1", Seen: before.Index, Status: NodeSuspect})
+	s = mustApply(t, s, SetNodeStatus{ID: "n1", Seen: before.Index, Status: NodeSuspect})
 	before.Version = "next"
-	s = must(t, s, PutNode{Node: before})
+	s = mustApply(t, s, PutNode{Node: before})
 	if n, _ := s.Node("n1"); n.MemoryMiB != 2048 || n.Version != "next" {
 		t.Errorf("node = %+v, want 2048 MiB and the new version", n)
 	}

@@ -11,12 +11,12 @@ func separatedSpec(project string) Spec {
 }
 
 func TestOnlyUnusedSeparatedNamesAreDropped(t *testing.T) {
-	s := must(t, &State{}, InitCluster{ClusterID: "c1", Level: VolumeLevel})
-	s = must(t, s, PutService{Spec: separatedSpec("running")})
-	s = must(t, s, ExpectVolume{Key: "data", Project: "p0"})
+	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: VolumeLevel})
+	s = mustApply(t, s, PutService{Spec: separatedSpec("running")})
+	s = mustApply(t, s, ExpectVolume{Key: "data", Project: "p0"})
 	for i := range maxSeparatedProjects {
 		spec := separatedSpec(fmt.Sprint("p", i))
-		s = must(t, must(t, s, PutService{Spec: spec}), RemoveService{Name: spec.Name})
+		s = mustApply(t, mustApply(t, s, PutService{Spec: spec}), RemoveService{Name: spec.Name})
 	}
 	for project, want := range map[string]string{"running": "running-db", "p0": "p0-db", "p1": ""} {
 		if got := s.SeparatedNames(project).Services["db"]; got != want {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestProtocolFaults are found by their key.
-func TestProtocolFaults(t *testing.T) {
+// TestProtocolIsValidated are found by their key.
+func TestProtocolIsValidated(t *testing.T) {
 	for _, good := range []func(*Spec){
 		func(s *Spec) { s.Private = true },
 		func(s *Spec) { s.Protocol, s.PublicPort = TCP, 1883 },
@@ -33,9 +33,9 @@ func TestProtocolFaults(t *testing.T) {
 	} {
 		s := Spec{Name: "db", Image: "db:1"}
 		edit(&s)
-		var wrong SpecError
-		if !errors.As(s.WithDefaults().Validate(), &wrong) || len(wrong) != 1 || wrong[0].Key != key {
-			t.Errorf("%s: %v", key, wrong)
+		var faults SpecError
+		if !errors.As(s.WithDefaults().Validate(), &faults) || len(faults) != 1 || faults[0].Key != key {
+			t.Errorf("%s: %v", key, faults)
 		}
 	}
 	for want, s := range map[string]Spec{
@@ -49,18 +49,18 @@ func TestProtocolFaults(t *testing.T) {
 
 // TestPrivateHasNoRoute: it takes none from others, and gets one back only where it is free.
 func TestPrivateHasNoRoute(t *testing.T) {
-	s := must(t, table(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
-	shop := routed("shop", "/shop").Spec
-	s = must(t, s, PutService{Spec: shop})
-	s = must(t, s, EndRollout{Service: "shop", Revision: 1, Outcome: Good})
+	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
+	shop := putWithRoutes("shop", "/shop").Spec
+	s = mustApply(t, s, PutService{Spec: shop})
+	s = mustApply(t, s, EndRollout{Service: "shop", Revision: 1, Outcome: Good})
 	hidden := shop
 	hidden.Private, hidden.Routes = true, nil
-	s = must(t, s, PutService{Spec: hidden})
-	s = must(t, s, routed("other", "/shop"))
+	s = mustApply(t, s, PutService{Spec: hidden})
+	s = mustApply(t, s, putWithRoutes("other", "/shop"))
 	if len(s.Shadowed()) > 0 {
 		t.Errorf("a private service wants %v", s.Shadowed())
 	}
-	s = must(t, s, RollBack{Service: "shop", Left: 2, To: 1})
+	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1})
 	if sv, _ := s.Service("shop"); sv.Spec.Public() || s.RouteOwners()[Route{Path: "/shop"}] != "other" || s.RouteOwners()[Route{Path: "/"}] != "acts" {
 		t.Errorf("back at its first revision it is %+v; the routes are %v", sv.Spec, s.RouteOwners())
 	}
@@ -68,30 +68,30 @@ func TestPrivateHasNoRoute(t *testing.T) {
 
 // TestPublicPortBelongsToOneService until that goes.
 func TestPublicPortBelongsToOneService(t *testing.T) {
-	s := must(t, table(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
+	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
 	broker := func(name string) PutService {
 		return PutService{Spec: Spec{Name: name, Image: "x", Protocol: TCP, PublicPort: 1883}.WithDefaults()}
 	}
-	s = must(t, s, broker("one"))
-	s = must(t, s, broker("one"))
+	s = mustApply(t, s, broker("one"))
+	s = mustApply(t, s, broker("one"))
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, broker("two")); !errors.Is(err, ErrRouteTaken) || !strings.Contains(err.Error(), "1883 is one's") {
 		t.Errorf("a second owner: %v", err)
 	}
-	s = must(t, s, RemoveService{Name: "one"})
-	must(t, s, broker("two"))
+	s = mustApply(t, s, RemoveService{Name: "one"})
+	mustApply(t, s, broker("two"))
 }
 
-// TestInsideNumbers: every service has one of its own from level 8 on, and one that was given
+// TestServicesGetUniqueAddresses: every service has one of its own from level 8 on, and one that was given
 // up is not given to the next.
-func TestInsideNumbers(t *testing.T) {
-	s := must(t, table(t), routed("bbb", "/b"))
+func TestServicesGetUniqueAddresses(t *testing.T) {
+	s := mustApply(t, twoNodeCluster(t), putWithRoutes("bbb", "/b"))
 	if sv, _ := s.Service("bbb"); sv.Inside != 0 {
 		t.Errorf("before the level it has number %d", sv.Inside)
 	}
-	s = must(t, s, SetLevel{Level: NewestLevel, Seen: 1 << 20})
-	s = must(t, s, routed("ccc", "/c"))
-	s = must(t, s, RemoveService{Name: "ccc"})
-	s = must(t, s, routed("ddd", "/d"))
+	s = mustApply(t, s, SetLevel{Level: NewestLevel, Seen: 1 << 20})
+	s = mustApply(t, s, putWithRoutes("ccc", "/c"))
+	s = mustApply(t, s, RemoveService{Name: "ccc"})
+	s = mustApply(t, s, putWithRoutes("ddd", "/d"))
 	got := map[string]int{}
 	for _, sv := range s.Services {
 		got[sv.Name] = sv.Inside
@@ -101,8 +101,8 @@ func TestInsideNumbers(t *testing.T) {
 	}
 }
 
-// TestCommandsHaveTime: a program takes longer to start than a container to answer.
-func TestCommandsHaveTime(t *testing.T) {
+// TestCommandHealthCheckHasLongerTimeout: a program takes longer to start than a container to answer.
+func TestCommandHealthCheckHasLongerTimeout(t *testing.T) {
 	ask := []string{"pg_isready"}
 	for want, s := range map[time.Duration]Spec{
 		750 * time.Millisecond: {}, 5 * time.Second: {Health: Health{Command: ask}}, 2 * time.Second: {Health: Health{Command: ask}, Timeout: Duration(2 * time.Second)},

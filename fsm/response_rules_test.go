@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestReplyFaults: nothing that would break answers or lead in a circle.
-func TestReplyFaults(t *testing.T) {
+// TestResponseRulesAreValidated: nothing that would break answers or lead in a circle.
+func TestResponseRulesAreValidated(t *testing.T) {
 	good := Spec{
 		Name: "shop", Image: "x", Hosts: []string{"shop.example", "www.shop.example"}, Page: "<p>Soon",
 		Headers:  map[string]string{"Strict-Transport-Security": "max-age=31536000", "Server": ""},
@@ -29,9 +29,9 @@ func TestReplyFaults(t *testing.T) {
 	} {
 		s := good
 		edit(&s)
-		var wrong SpecError
-		if !errors.As(s.Validate(), &wrong) || len(wrong) != 1 || wrong[0].Key != key {
-			t.Errorf("%s: %v", key, wrong)
+		var faults SpecError
+		if !errors.As(s.Validate(), &faults) || len(faults) != 1 || faults[0].Key != key {
+			t.Errorf("%s: %v", key, faults)
 		}
 	}
 }

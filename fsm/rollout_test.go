@@ -9,13 +9,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// revised is table with a second revision, of another image.
-func revised(t testing.TB) *State {
-	s := must(t, table(t), EndRollout{Service: "acts", Revision: 1, Outcome: Good})
-	return must(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults(), Base: 1, By: "ann", Why: "release 2"})
+// withSecondRevision is table with a second revision, of another image.
+func withSecondRevision(t testing.TB) *State {
+	s := mustApply(t, twoNodeCluster(t), EndRollout{Service: "acts", Revision: 1, Outcome: Good})
+	return mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults(), Base: 1, By: "ann", Why: "release 2"})
 }
 
-func service(t testing.TB, s *State) Service {
+func actsService(t testing.TB, s *State) Service {
 	t.Helper()
 	sv, ok := s.Service("acts")
 	if !ok {
@@ -27,76 +27,76 @@ func service(t testing.TB, s *State) Service {
 // TestRenew: a row keeps its number and its port over the end of one container and
 // the start of the next, which is of the newest build.
 func TestRenew(t *testing.T) {
-	s := revised(t)
-	s = must(t, s, SetStatus{Row: row(t, s, 1).Row(), Status: true})
-	was := row(t, s, 1)
+	s := withSecondRevision(t)
+	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
+	was := actsRow(t, s, 1)
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, Renew{Row: was.Row(), Node: "n2", Build: 1}); !errors.Is(err, ErrStale) {
 		t.Errorf("renewed with the build before: %v", err)
 	}
-	s = must(t, s, Renew{Row: was.Row(), Node: "n2", Build: 2, Deadline: 77, Reason: "revision 2"})
-	if r := row(t, s, 1); s.InRotation(r) || r.Phase() != Draining || r.DrainDeadline != 77 || r.Generation != 1 || r.Image != "acts:1" {
+	s = mustApply(t, s, Renew{Row: was.Row(), Node: "n2", Build: 2, Deadline: 77, Reason: "revision 2"})
+	if r := actsRow(t, s, 1); s.InRotation(r) || r.Phase() != Draining || r.DrainDeadline != 77 || r.Generation != 1 || r.Image != "acts:1" {
 		t.Errorf("while it drains: %+v", r)
 	}
-	s = must(t, s, Stop{Row: row(t, s, 1).Row(), Reason: "released"})
-	s = must(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped, Reason: "stopped as ordered"})
+	s = mustApply(t, s, Stop{Row: actsRow(t, s, 1).Row(), Reason: "released"})
+	s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped, Reason: "stopped as ordered"})
 	want := Container{
 		Service: "acts", Number: 1, Generation: 2, Node: "n2", Port: 8000, Desired: Running, Observed: Pending,
 		Build: 2, Began: s.Stamp, Image: "acts:2", Reason: "moved from node n1", Since: s.Stamp, Created: was.Created, Index: s.Applied,
 	}
-	if r := row(t, s, 1); r != want {
+	if r := actsRow(t, s, 1); r != want {
 		t.Errorf("begun anew\n%+v, want\n%+v", r, want)
 	}
-	s = must(t, s, Observe{Node: "n2", Service: "acts", Number: 1, Generation: 2, Phase: Running})
-	s = must(t, s, SetStatus{Row: row(t, s, 1).Row(), Status: true})
-	if r := row(t, s, 1); !r.Proven || !s.InRotation(r) {
+	s = mustApply(t, s, Observe{Node: "n2", Service: "acts", Number: 1, Generation: 2, Phase: Running})
+	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
+	if r := actsRow(t, s, 1); !r.Proven || !s.InRotation(r) {
 		t.Errorf("healthy: %+v", r)
 	}
 }
 
-// TestRenewMeets what may happen on its way.
-func TestRenewMeets(t *testing.T) {
+// TestRenewSurvivesConcurrentChanges what may happen on its way.
+func TestRenewSurvivesConcurrentChanges(t *testing.T) {
 	draining := func(t *testing.T) *State {
-		s := revised(t)
-		return must(t, s, Renew{Row: row(t, s, 1).Row(), Node: "n2", Build: 2, Deadline: 77})
+		s := withSecondRevision(t)
+		return mustApply(t, s, Renew{Row: actsRow(t, s, 1).Row(), Node: "n2", Build: 2, Deadline: 77})
 	}
 	setNode := func(t *testing.T, s *State, id string, status NodeStatus) *State {
 		n, _ := s.Node(id)
-		return must(t, s, SetNodeStatus{ID: id, Seen: n.Index, Status: status})
+		return mustApply(t, s, SetNodeStatus{ID: id, Seen: n.Index, Status: status})
 	}
 	t.Run("a newer spec", func(t *testing.T) {
-		s := must(t, draining(t), PutService{Spec: Spec{Name: "acts", Image: "acts:3"}.WithDefaults()})
-		s = must(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
-		if r := row(t, s, 1); r.Build != 3 || r.Image != "acts:3" {
+		s := mustApply(t, draining(t), PutService{Spec: Spec{Name: "acts", Image: "acts:3"}.WithDefaults()})
+		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
+		if r := actsRow(t, s, 1); r.Build != 3 || r.Image != "acts:3" {
 			t.Errorf("begun anew as %+v", r)
 		}
 	})
 	t.Run("the death of its next node", func(t *testing.T) {
 		s := setNode(t, draining(t), "n2", NodeDead)
-		s = must(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
-		if r := row(t, s, 1); r.Node != "n1" || r.Desired != Running {
+		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
+		if r := actsRow(t, s, 1); r.Node != "n1" || r.Desired != Running {
 			t.Errorf("begun anew as %+v", r)
 		}
 	})
 	t.Run("the death of its node", func(t *testing.T) {
 		s := setNode(t, draining(t), "n1", NodeDead)
-		s = must(t, s, Forget{Row: row(t, s, 1).Row()})
-		if r := row(t, s, 1); r.Node != "n2" || r.Generation != 2 {
+		s = mustApply(t, s, Forget{Row: actsRow(t, s, 1).Row()})
+		if r := actsRow(t, s, 1); r.Node != "n2" || r.Generation != 2 {
 			t.Errorf("begun anew as %+v", r)
 		}
 	})
 	t.Run("the end of its service", func(t *testing.T) {
-		s := must(t, draining(t), RemoveService{Name: "acts"})
-		s = must(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
+		s := mustApply(t, draining(t), RemoveService{Name: "acts"})
+		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
 		if _, exists := s.Container("acts", 1); exists {
 			t.Error("it began anew")
 		}
 	})
 	t.Run("its own end", func(t *testing.T) {
-		s := revised(t)
-		s = must(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
-		s = must(t, s, Renew{Row: row(t, s, 1).Row(), Node: "n1", Build: 2})
-		s = must(t, s, Stop{Row: row(t, s, 1).Row()})
-		if r := row(t, s, 1); r.Generation != 2 || r.Desired != Running || r.Build != 2 {
+		s := withSecondRevision(t)
+		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
+		s = mustApply(t, s, Renew{Row: actsRow(t, s, 1).Row(), Node: "n1", Build: 2})
+		s = mustApply(t, s, Stop{Row: actsRow(t, s, 1).Row()})
+		if r := actsRow(t, s, 1); r.Generation != 2 || r.Desired != Running || r.Build != 2 {
 			t.Errorf("begun anew as %+v", r)
 		}
 	})
@@ -104,8 +104,8 @@ func TestRenewMeets(t *testing.T) {
 
 // TestRevisions: what makes a revision, and which containers it asks for.
 func TestRevisions(t *testing.T) {
-	s := revised(t)
-	newest := service(t, s).Newest()
+	s := withSecondRevision(t)
+	newest := actsService(t, s).Newest()
 	if newest.Number != 2 || newest.Build != 2 || newest.By != "ann" || newest.Why != "release 2" || newest.Outcome != Rolling || newest.At != s.Stamp {
 		t.Errorf("another image: %+v", newest)
 	}
@@ -114,19 +114,19 @@ func TestRevisions(t *testing.T) {
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, PutService{Spec: routed, Base: 1}); !errors.Is(err, ErrStale) {
 		t.Errorf("made from the revision before: %v", err)
 	}
-	s = must(t, s, PutService{Spec: routed, Base: 2})
-	if r := service(t, s).Newest(); r.Number != 3 || r.Build != 2 {
+	s = mustApply(t, s, PutService{Spec: routed, Base: 2})
+	if r := actsService(t, s).Newest(); r.Number != 3 || r.Build != 2 {
 		t.Errorf("other routes: %+v", r)
 	}
-	if r := service(t, s).Revisions[1]; r.Outcome != Replaced || r.Ended == 0 {
+	if r := actsService(t, s).Revisions[1]; r.Outcome != Replaced || r.Ended == 0 {
 		t.Errorf("overtaken: %+v", r)
 	}
-	s = must(t, s, PutService{Spec: routed, Restart: "x"})
-	if r := service(t, s).Newest(); r.Number != 4 || r.Build != 4 {
+	s = mustApply(t, s, PutService{Spec: routed, Restart: "x"})
+	if r := actsService(t, s).Newest(); r.Number != 4 || r.Build != 4 {
 		t.Errorf("restarted: %+v", r)
 	}
-	s = must(t, s, RollBack{Service: "acts", Left: 4, To: 1, Failed: true, Reason: "it dies"})
-	sv := service(t, s)
+	s = mustApply(t, s, RollBack{Service: "acts", Left: 4, To: 1, Failed: true, Reason: "it dies"})
+	sv := actsService(t, s)
 	if r := sv.Newest(); r.Number != 5 || r.Build != 1 || r.From != 1 || r.Spec.Image != "acts:1" || sv.Spec.Image != "acts:1" {
 		t.Errorf("rolled back: %+v", r)
 	}
@@ -136,22 +136,22 @@ func TestRevisions(t *testing.T) {
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, RollBack{Service: "acts", Left: 5, To: 9}); !errors.Is(err, ErrOutOfRange) {
 		t.Errorf("back to a revision that never was: %v", err)
 	}
-	s = must(t, s, EndRollout{Service: "acts", Revision: 5, Outcome: Failed})
-	s = must(t, s, EndRollout{Service: "acts", Revision: 5, Outcome: Good})
+	s = mustApply(t, s, EndRollout{Service: "acts", Revision: 5, Outcome: Failed})
+	s = mustApply(t, s, EndRollout{Service: "acts", Revision: 5, Outcome: Good})
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, EndRollout{Service: "acts", Revision: 5, Outcome: Failed}); !errors.Is(err, ErrStale) {
 		t.Errorf("what is good has failed: %v", err)
 	}
-	if good, ok := service(t, s).LastGood(); !ok || good.Number != 1 {
+	if good, ok := actsService(t, s).LastGood(); !ok || good.Number != 1 {
 		t.Errorf("last good: %+v", good)
 	}
 }
 
-// TestImageBuiltAgain under its tag is another build; one that is not known is none.
-func TestImageBuiltAgain(t *testing.T) {
-	s := table(t)
-	spec := service(t, s).Spec
-	s = must(t, s, PutService{Spec: spec, ImageID: "i1"})
-	if r := service(t, s).Newest(); r.Number != 1 {
+// TestRebuiltImageIsNewBuild under its tag is another build; one that is not known is none.
+func TestRebuiltImageIsNewBuild(t *testing.T) {
+	s := twoNodeCluster(t)
+	spec := actsService(t, s).Spec
+	s = mustApply(t, s, PutService{Spec: spec, ImageID: "i1"})
+	if r := actsService(t, s).Newest(); r.Number != 1 {
 		t.Errorf("an ID where none was known: %+v", r)
 	}
 	spec.Env = map[string]string{"A": "1"}
@@ -159,62 +159,62 @@ func TestImageBuiltAgain(t *testing.T) {
 		id            string
 		number, build uint64
 	}{{"i1", 2, 2}, {"", 2, 2}, {"i1", 2, 2}, {"i2", 3, 3}} {
-		s = must(t, s, PutService{Spec: spec, ImageID: c.id})
-		if r := service(t, s).Newest(); r.Number != c.number || r.Build != c.build {
+		s = mustApply(t, s, PutService{Spec: spec, ImageID: c.id})
+		if r := actsService(t, s).Newest(); r.Number != c.number || r.Build != c.build {
 			t.Errorf("%q: %+v", c.id, r)
 		}
 	}
 	spec.Routes = []string{"/a"}
-	s = must(t, s, PutService{Spec: spec})
-	if r := service(t, s).Newest(); r.Build != 3 || r.ImageID != "i2" {
+	s = mustApply(t, s, PutService{Spec: spec})
+	if r := actsService(t, s).Newest(); r.Build != 3 || r.ImageID != "i2" {
 		t.Errorf("nobody could be asked: %+v", r)
 	}
-	s = must(t, s, RollBack{Service: "acts", Left: 4, To: 2})
-	s = must(t, s, Place{Service: "acts", Number: 3, Node: "n1", Port: 8002})
-	if r := row(t, s, 3); r.ImageID != "i1" || r.Build != 2 {
+	s = mustApply(t, s, RollBack{Service: "acts", Left: 4, To: 2})
+	s = mustApply(t, s, Place{Service: "acts", Number: 3, Node: "n1", Port: 8002})
+	if r := actsRow(t, s, 3); r.ImageID != "i1" || r.Build != 2 {
 		t.Errorf("back to %+v", r)
 	}
 }
 
-// TestImageOfTwoEngines: IDs differ and what is in it does not; and what was missing when it
+// TestFingerprintIdentifiesImageAcrossEngines: IDs differ and what is in it does not; and what was missing when it
 // was applied is known once a container has been started.
-func TestImageOfTwoEngines(t *testing.T) {
-	s := must(t, table(t), SetLevel{Level: 4, Seen: 1 << 60})
-	spec := service(t, s).Spec
+func TestFingerprintIdentifiesImageAcrossEngines(t *testing.T) {
+	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: 4, Seen: 1 << 60})
+	spec := actsService(t, s).Spec
 	build := func(want uint64, id, fingerprint string) {
 		t.Helper()
-		s = must(t, s, PutService{Spec: spec, ImageID: id, Fingerprint: fingerprint})
-		if r := service(t, s).Newest(); r.Build != want {
+		s = mustApply(t, s, PutService{Spec: spec, ImageID: id, Fingerprint: fingerprint})
+		if r := actsService(t, s).Newest(); r.Build != want {
 			t.Errorf("%s, %s: build %d, want %d", id, fingerprint, r.Build, want)
 		}
 	}
 	build(1, "", "") // it is nowhere yet
-	r := row(t, s, 1)
+	r := actsRow(t, s, 1)
 	started := Observe{Node: r.Node, Service: "acts", Number: 1, Generation: r.Generation, Phase: Running, LocalAddr: "172.17.0.9:8000", ImageID: "i1", Fingerprint: "f1"}
-	s = must(t, s, started)
-	if n := service(t, s).Newest(); n.ImageID != "i1" || n.Fingerprint != "f1" {
+	s = mustApply(t, s, started)
+	if n := actsService(t, s).Newest(); n.ImageID != "i1" || n.Fingerprint != "f1" {
 		t.Errorf("a container runs, and the revision is %+v", n)
 	}
 	build(1, "of the other engine", "f1")
 	build(2, "i1", "f2")
-	if old := service(t, s).Revisions[0]; old.Fingerprint != "f1" {
+	if old := actsService(t, s).Revisions[0]; old.Fingerprint != "f1" {
 		t.Errorf("%+v", old)
 	}
 }
 
 // TestRevisionsAreBounded, and what runs and the last good one stay.
 func TestRevisionsAreBounded(t *testing.T) {
-	s := table(t) // two rows of build 1
-	s = must(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
-	s = must(t, s, EndRollout{Service: "acts", Revision: 2, Outcome: Good})
+	s := twoNodeCluster(t) // two rows of build 1
+	s = mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
+	s = mustApply(t, s, EndRollout{Service: "acts", Revision: 2, Outcome: Good})
 	for i := range 30 {
-		s = must(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2", Env: map[string]string{"N": string(rune('a' + i))}}.WithDefaults()})
+		s = mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2", Env: map[string]string{"N": string(rune('a' + i))}}.WithDefaults()})
 	}
-	sv := service(t, s)
+	sv := actsService(t, s)
 	if len(sv.Revisions) != MaxRevisions || sv.Revisions[0].Number != 1 || sv.Revisions[1].Number != 2 || sv.Newest().Number != 32 {
 		t.Errorf("%d kept, from %d", len(sv.Revisions), sv.Revisions[0].Number)
 	}
-	if got := sv.SpecOf(row(t, s, 1)); got.Image != "acts:1" {
+	if got := sv.SpecOf(actsRow(t, s, 1)); got.Image != "acts:1" {
 		t.Errorf("row 1 is made from %s", got.Image)
 	}
 }
@@ -256,33 +256,33 @@ func TestSameContainers(t *testing.T) {
 
 // TestDrainNode is a will that outlives the node's own words.
 func TestDrainNode(t *testing.T) {
-	s := must(t, table(t), DrainNode{ID: "n1", Deadline: 99, By: "ann"})
+	s := mustApply(t, twoNodeCluster(t), DrainNode{ID: "n1", Deadline: 99, By: "ann"})
 	n, _ := s.Node("n1")
-	if !n.Leaving() || n.Status != NodeAlive || last(s).Kind != "node-drained" {
-		t.Errorf("drained: %+v, %+v", n, last(s))
+	if !n.Leaving() || n.Status != NodeAlive || lastEvent(s).Kind != "node-drained" {
+		t.Errorf("drained: %+v, %+v", n, lastEvent(s))
 	}
 	n.DrainDeadline, n.Version = 0, "2"
-	s = must(t, s, PutNode{Node: n})
+	s = mustApply(t, s, PutNode{Node: n})
 	if n, _ = s.Node("n1"); !n.Leaving() {
 		t.Errorf("after a word of its own: %+v", n)
 	}
-	left := must(t, s, SetNodeStatus{ID: "n1", Seen: s.Applied, Status: NodeLeft})
-	left = must(t, left, PutNode{Node: n})
+	left := mustApply(t, s, SetNodeStatus{ID: "n1", Seen: s.Applied, Status: NodeLeft})
+	left = mustApply(t, left, PutNode{Node: n})
 	if back, _ := left.Node("n1"); back.Leaving() {
 		t.Errorf("joined anew: %+v", back)
 	}
-	s = must(t, s, DrainNode{ID: "n1"})
-	if n, _ = s.Node("n1"); n.Leaving() || last(s).Kind != "node-undrained" {
+	s = mustApply(t, s, DrainNode{ID: "n1"})
+	if n, _ = s.Node("n1"); n.Leaving() || lastEvent(s).Kind != "node-undrained" {
 		t.Errorf("undrained: %+v", n)
 	}
 }
 
-// TestLeaveOutlivesADeath: a node that dies on its way out is on it still.
-func TestLeaveOutlivesADeath(t *testing.T) {
-	s := table(t)
+// TestLeavingNodeStillLeavesAfterDying: a node that dies on its way out is on it still.
+func TestLeavingNodeStillLeavesAfterDying(t *testing.T) {
+	s := twoNodeCluster(t)
 	to := func(status NodeStatus, leaves bool) {
 		t.Helper()
-		s = must(t, s, SetNodeStatus{ID: "n1", Seen: s.Applied, Status: status})
+		s = mustApply(t, s, SetNodeStatus{ID: "n1", Seen: s.Applied, Status: status})
 		if n, _ := s.Node("n1"); n.ToldToLeave() != leaves || n.Leaving() != leaves || n.Leaves && n.Status != NodeDead {
 			t.Errorf("%s, to leave %t: %+v", status, leaves, n)
 		}
@@ -294,14 +294,14 @@ func TestLeaveOutlivesADeath(t *testing.T) {
 	to(NodeDead, true) // said twice
 	n, _ := s.Node("n1")
 	n.Leaves, n.Version = false, "2"
-	s = must(t, s, PutNode{Node: n})
+	s = mustApply(t, s, PutNode{Node: n})
 	if n, _ := s.Node("n1"); !n.Leaves {
 		t.Errorf("after a word of its own: %+v", n)
 	}
 	to(NodeDraining, true)
 	to(NodeDead, true)
 	to(NodeLeft, false)
-	s = must(t, s, PutNode{Node: n})
+	s = mustApply(t, s, PutNode{Node: n})
 	if n, _ := s.Node("n1"); n.Leaving() || n.Status != NodeAlive {
 		t.Errorf("joined anew: %+v", n)
 	}

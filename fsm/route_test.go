@@ -23,9 +23,9 @@ func TestNormalRoute(t *testing.T) {
 	}
 }
 
-// TestUnescape as the standard library does, which may change with its release and then have
+// TestUnescapePathMatchesStandardLibrary as the standard library does, which may change with its release and then have
 // nodes of two builds differ.
-func TestUnescape(t *testing.T) {
+func TestUnescapePathMatchesStandardLibrary(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := rapid.StringOf(rapid.SampledFrom([]rune("%%%/02aFfgé+- "))).Draw(t, "route")
 		want, err := url.PathUnescape(s)
@@ -38,43 +38,43 @@ func TestUnescape(t *testing.T) {
 	})
 }
 
-func routed(name string, routes ...string) PutService {
+func putWithRoutes(name string, routes ...string) PutService {
 	s := Spec{Name: name, Image: name + ":1", Routes: routes}.WithDefaults()
 	return PutService{Spec: s}
 }
 
 // TestRouteBelongsToOneService, however it is written, until that goes.
 func TestRouteBelongsToOneService(t *testing.T) {
-	s := must(t, table(t), SetLevel{Level: 2, Seen: 1 << 20})
-	for _, c := range []PutService{routed("shop"), routed("shop", "/x", "//")} {
+	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: 2, Seen: 1 << 20})
+	for _, c := range []PutService{putWithRoutes("shop"), putWithRoutes("shop", "/x", "//")} {
 		_, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c)
 		if !errors.Is(err, ErrRouteTaken) || !strings.Contains(err.Error(), "/ is acts's") || !strings.Contains(err.Error(), "routes: [/shop]") {
 			t.Errorf("%v: %v", c.Spec.Routes, err)
 		}
 	}
-	s = must(t, s, routed("shop", "/shop"))
+	s = mustApply(t, s, putWithRoutes("shop", "/shop"))
 	for _, route := range []string{"/shop", "/shop/", "//shop", "/%73hop"} {
-		if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, routed("other", route)); !errors.Is(err, ErrRouteTaken) {
+		if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, putWithRoutes("other", route)); !errors.Is(err, ErrRouteTaken) {
 			t.Errorf("%s: %v", route, err)
 		}
 	}
-	s = must(t, s, routed("shop", "/shop", "/cart"))
-	s = must(t, s, RemoveService{Name: "acts"})
-	s = must(t, s, routed("front"))
+	s = mustApply(t, s, putWithRoutes("shop", "/shop", "/cart"))
+	s = mustApply(t, s, RemoveService{Name: "acts"})
+	s = mustApply(t, s, putWithRoutes("front"))
 	if got := s.RouteOwners()[Route{Path: "/"}]; got != "front" || len(s.Shadowed()) > 0 {
 		t.Errorf("/ belongs to %q, and acts goes; shadowed are %v", got, s.Shadowed())
 	}
-	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, routed("acts")); !errors.Is(err, ErrRouteTaken) {
+	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, putWithRoutes("acts")); !errors.Is(err, ErrRouteTaken) {
 		t.Errorf("acts comes back to a route that has been given away: %v", err)
 	}
 }
 
-// TestTwoOwnersOfOldStay: a state of the first release may have them. The older service has
+// TestLegacyRouteConflictIsPreserved: a state of the first release may have them. The older service has
 // the route, both can be changed, and the raise of the level keeps who is the older one.
-func TestTwoOwnersOfOldStay(t *testing.T) {
-	s := must(t, table(t), routed("aaa"))
+func TestLegacyRouteConflictIsPreserved(t *testing.T) {
+	s := mustApply(t, twoNodeCluster(t), putWithRoutes("aaa"))
 	for _, level := range []int{1, 2} {
-		s = must(t, s, SetLevel{Level: level, Seen: 1 << 20})
+		s = mustApply(t, s, SetLevel{Level: level, Seen: 1 << 20})
 		if got := s.RouteOwners()[Route{Path: "/"}]; got != "acts" {
 			t.Errorf("level %d: / belongs to %q", level, got)
 		}
@@ -83,9 +83,9 @@ func TestTwoOwnersOfOldStay(t *testing.T) {
 		}
 		for range MaxRevisions + 2 {
 			for _, name := range []string{"acts", "aaa"} {
-				c := routed(name)
+				c := putWithRoutes(name)
 				c.Restart = string(rune('a'+s.Applied%26)) + name
-				s = must(t, s, c)
+				s = mustApply(t, s, c)
 			}
 		}
 	}
@@ -94,19 +94,19 @@ func TestTwoOwnersOfOldStay(t *testing.T) {
 	}
 }
 
-// TestRollBackTakesNoRoute that another service has got since.
-func TestRollBackTakesNoRoute(t *testing.T) {
-	s := must(t, table(t), SetLevel{Level: 2, Seen: 1 << 20})
-	s = must(t, s, routed("shop", "/shop", "/cart"))
-	s = must(t, s, routed("shop", "/shop"))
-	s = must(t, s, routed("cart", "/cart"))
-	s = must(t, s, RollBack{Service: "shop", Left: 2, To: 1})
+// TestRollBackSkipsTakenRoutes that another service has got since.
+func TestRollBackSkipsTakenRoutes(t *testing.T) {
+	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: 2, Seen: 1 << 20})
+	s = mustApply(t, s, putWithRoutes("shop", "/shop", "/cart"))
+	s = mustApply(t, s, putWithRoutes("shop", "/shop"))
+	s = mustApply(t, s, putWithRoutes("cart", "/cart"))
+	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1})
 	if sv, _ := s.Service("shop"); len(sv.Spec.Routes) != 1 || sv.Spec.Routes[0] != "/shop" {
 		t.Errorf("shop has %v", sv.Spec.Routes)
 	}
-	s = must(t, s, routed("shop", "/new"))
-	s = must(t, s, routed("late", "/shop"))
-	s = must(t, s, RollBack{Service: "shop", Left: 4, To: 3})
+	s = mustApply(t, s, putWithRoutes("shop", "/new"))
+	s = mustApply(t, s, putWithRoutes("late", "/shop"))
+	s = mustApply(t, s, RollBack{Service: "shop", Left: 4, To: 3})
 	if sv, _ := s.Service("shop"); len(sv.Spec.Routes) != 1 || sv.Spec.Routes[0] != "/new" {
 		t.Errorf("nothing was left to go back to: shop has %v", sv.Spec.Routes)
 	}

@@ -16,9 +16,9 @@ func addressOf(t *testing.T, s *State, service string) int {
 
 func TestDeletedServiceGetsItsAddressBack(t *testing.T) {
 	for level, want := range map[int]int{11: 3, 12: 1} {
-		s := must(t, &State{}, InitCluster{ClusterID: "c1", Level: level})
-		for _, c := range []Command{routed("users", "/u"), RemoveService{Name: "users"}, routed("shop", "/s"), routed("users", "/u")} {
-			s = must(t, s, c)
+		s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: level})
+		for _, c := range []Command{putWithRoutes("users", "/u"), RemoveService{Name: "users"}, putWithRoutes("shop", "/s"), putWithRoutes("users", "/u")} {
+			s = mustApply(t, s, c)
 		}
 		if got := addressOf(t, s, "users"); got != want || len(s.ReservedAddresses) > 0 {
 			t.Errorf("level %d: address = %d with %v reserved, want %d and none", level, got, s.ReservedAddresses, want)
@@ -27,11 +27,11 @@ func TestDeletedServiceGetsItsAddressBack(t *testing.T) {
 }
 
 func TestReservedAddressIsUsedLast(t *testing.T) {
-	s := must(t, &State{}, InitCluster{ClusterID: "c1", Level: 12})
-	s = must(t, must(t, s, routed("users", "/u")), RemoveService{Name: "users"})
+	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: 12})
+	s = mustApply(t, mustApply(t, s, putWithRoutes("users", "/u")), RemoveService{Name: "users"})
 	wrapped := *s
 	wrapped.Inside = MaxInside
-	if got := addressOf(t, must(t, &wrapped, routed("shop", "/s")), "shop"); got != 2 {
+	if got := addressOf(t, mustApply(t, &wrapped, putWithRoutes("shop", "/s")), "shop"); got != 2 {
 		t.Errorf("after a full rotation the address = %d, want 2, because 1 is reserved", got)
 	}
 
@@ -45,10 +45,10 @@ func TestReservedAddressIsUsedLast(t *testing.T) {
 }
 
 func TestReservedAddressesAreBounded(t *testing.T) {
-	s := must(t, &State{}, InitCluster{ClusterID: "c1", Level: 12})
+	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: 12})
 	for n := range maxReservedAddresses + 1 {
 		name := fmt.Sprint("preview-", n)
-		s = must(t, must(t, s, routed(name, "/p")), RemoveService{Name: name})
+		s = mustApply(t, mustApply(t, s, putWithRoutes(name, "/p")), RemoveService{Name: name})
 	}
 	if got := s.ReservedAddresses; len(got) != maxReservedAddresses || got[0].Service != "preview-1" {
 		t.Errorf("%d addresses are reserved, the oldest for %s; want %d, the oldest for preview-1", len(got), got[0].Service, maxReservedAddresses)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestDefaultsAreTheOriginalsRule(t *testing.T) {
+func TestSpecDefaults(t *testing.T) {
 	s := Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
 	if err := s.Validate(); err != nil {
 		t.Fatal(err)
@@ -70,9 +70,9 @@ func TestValidateNamesTheKey(t *testing.T) {
 	}
 }
 
-// TestNothingUncounted: an empty list is another wish than none, all the way to the table
+// TestEmptyUncountedDiffersFromOmitted: an empty list is another wish than none, all the way to the table
 // and through a snapshot.
-func TestNothingUncounted(t *testing.T) {
+func TestEmptyUncountedDiffersFromOmitted(t *testing.T) {
 	for text, want := range map[string]int{`{"name":"a","image":"a:1"}`: 3, `{"name":"a","image":"a:1","uncounted":[]}`: 0, `{"name":"a","image":"a:1","uncounted":["/x"]}`: 1} {
 		var s Spec
 		if err := json.Unmarshal([]byte(text), &s); err != nil {

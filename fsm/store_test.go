@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func applied(t *testing.T, s *Store, index uint64, c Command) any {
+func applyToStore(t *testing.T, s *Store, index uint64, c Command) any {
 	t.Helper()
 	data, err := Encode(int64(index)*1000, c)
 	if err != nil {
@@ -20,23 +20,23 @@ func applied(t *testing.T, s *Store, index uint64, c Command) any {
 	return s.Apply(index, 1, data)
 }
 
-func TestStorePokesOnChangesOnly(t *testing.T) {
+func TestStoreNotifiesOnChangesOnly(t *testing.T) {
 	s := NewStore()
-	poke, end := s.Subscribe()
+	changed, end := s.Subscribe()
 	defer end()
 	addr := Node{ID: "n1", RaftAddr: "r", APIAddr: "a"}
-	applied(t, s, 1, PutNode{Node: addr})
-	applied(t, s, 2, PutService{Spec: Spec{Name: "acts", Image: "acts"}.WithDefaults()})
-	<-poke
-	if got := applied(t, s, 3, TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Count: 3}); got != uint64(0) {
+	applyToStore(t, s, 1, PutNode{Node: addr})
+	applyToStore(t, s, 2, PutService{Spec: Spec{Name: "acts", Image: "acts"}.WithDefaults()})
+	<-changed
+	if got := applyToStore(t, s, 3, TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Count: 3}); got != uint64(0) {
 		t.Errorf("turns: %v", got)
 	}
 	select {
-	case <-poke:
+	case <-changed:
 		t.Error("turns poked: every reader would wake at each lease")
 	default:
 	}
-	if err, ok := applied(t, s, 4, RemoveNode{ID: "n9"}).(error); !ok || !errors.Is(err, ErrNoSuchNode) {
+	if err, ok := applyToStore(t, s, 4, RemoveNode{ID: "n9"}).(error); !ok || !errors.Is(err, ErrNoSuchNode) {
 		t.Errorf("a refusal came as %v", err)
 	}
 	if v := s.View(); v.Applied != 4 || v.Changed != 2 {
@@ -52,7 +52,7 @@ func TestNoChangeIsMissed(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			poke, end := s.Subscribe()
+			changed, end := s.Subscribe()
 			defer end()
 			for last := uint64(0); last < changes; {
 				v := s.View()
@@ -64,7 +64,7 @@ func TestNoChangeIsMissed(t *testing.T) {
 					return
 				}
 				select {
-				case <-poke:
+				case <-changed:
 				case <-t.Context().Done():
 					t.Errorf("no poke after change %d", last)
 					return
@@ -87,7 +87,7 @@ func TestNoChangeIsMissed(t *testing.T) {
 		})
 	}
 	for i := uint64(1); i <= changes; i++ {
-		applied(t, s, i, Note{ID: fmt.Sprint(i), What: "note"})
+		applyToStore(t, s, i, Note{ID: fmt.Sprint(i), What: "note"})
 	}
 	wg.Wait()
 }
@@ -96,15 +96,15 @@ func TestNoChangeIsMissed(t *testing.T) {
 // ended hears nothing.
 func TestSubscription(t *testing.T) {
 	s := NewStore()
-	poke, end := s.Subscribe()
+	changed, end := s.Subscribe()
 	silent, endSilent := s.Subscribe()
 	endSilent()
 	for i := uint64(1); i <= 3; i++ {
-		applied(t, s, i, Note{What: "note"})
+		applyToStore(t, s, i, Note{What: "note"})
 	}
-	<-poke
+	<-changed
 	select {
-	case <-poke:
+	case <-changed:
 		t.Error("three changes gave more than one poke to a reader that slept")
 	case <-silent:
 		t.Error("a poke after the end")
@@ -118,14 +118,14 @@ func TestSubscription(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-poke:
+	case <-changed:
 	default:
 		t.Error("a restore changed the table and poked nobody")
 	}
 	end()
-	applied(t, s, 4, Note{What: "note"})
+	applyToStore(t, s, 4, Note{What: "note"})
 	select {
-	case <-poke:
+	case <-changed:
 		t.Error("a poke after the end")
 	default:
 	}
@@ -134,7 +134,7 @@ func TestSubscription(t *testing.T) {
 // TestStoreStopsAtAnUnknownCommand: to skip it would be to diverge.
 func TestStoreStopsAtAnUnknownCommand(t *testing.T) {
 	s := NewStore()
-	applied(t, s, 1, InitCluster{ClusterID: "c"})
+	applyToStore(t, s, 1, InitCluster{ClusterID: "c"})
 	data, err := Encode(1, RemoveNode{ID: "n1"})
 	if err != nil {
 		t.Fatal(err)
@@ -148,7 +148,7 @@ func TestStoreStopsAtAnUnknownCommand(t *testing.T) {
 	if !errors.Is(s.Fatal(), ErrUnknownCommand) {
 		t.Errorf("fatal: %v", s.Fatal())
 	}
-	applied(t, s, 3, InitCluster{ClusterID: "c"})
+	applyToStore(t, s, 3, InitCluster{ClusterID: "c"})
 	if s.View().Applied != 1 {
 		t.Error("it went on after an entry that it could not apply")
 	}
@@ -157,16 +157,16 @@ func TestStoreStopsAtAnUnknownCommand(t *testing.T) {
 // TestFailedRestoreKeepsTheState.
 func TestFailedRestoreKeepsTheState(t *testing.T) {
 	s := NewStore()
-	applied(t, s, 1, InitCluster{ClusterID: "c"})
+	applyToStore(t, s, 1, InitCluster{ClusterID: "c"})
 	before := snapshotBytes(t, s.View())
 	sealed := func(body string) []byte {
 		b := binary.BigEndian.AppendUint32([]byte(snapshotMagic), crc32.Checksum([]byte(body), castagnoli))
 		return append(b, body...)
 	}
-	turned := bytes.Clone(before)
-	turned[bytes.LastIndexByte(turned, 'c')] = 'd'
+	flipped := bytes.Clone(before)
+	flipped[bytes.LastIndexByte(flipped, 'c')] = 'd'
 	for name, b := range map[string][]byte{
-		"a letter turned": turned, "a newer column": sealed(`{"new":1}`), "more than a state": sealed(`{}{}`), "an end too many": sealed(`{}}`),
+		"a letter turned": flipped, "a newer column": sealed(`{"new":1}`), "more than a state": sealed(`{}{}`), "an end too many": sealed(`{}}`),
 		"no state": sealed(``), "nothing": nil, "another file": []byte("not a snapshot at all"), "cut off": before[:len(before)-1],
 		"an invariant broken": snapshotBytes(t, &State{Applied: 1, Containers: []Container{{Service: "none", Number: 1}}}),
 	} {

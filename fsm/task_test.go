@@ -8,9 +8,9 @@ import (
 // TestTask is one attempt at a time, on the node that has it, and holds its build until it has ended
 // well.
 func TestTask(t *testing.T) {
-	s := must(t, table(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
+	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
 	spec := Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}, Private: true}.WithDefaults()
-	s = must(t, s, PutService{Spec: spec})
+	s = mustApply(t, s, PutService{Spec: spec})
 	unprepared := func(want bool) {
 		t.Helper()
 		if sv, _ := s.Service("shop"); sv.Unprepared() != want {
@@ -26,30 +26,30 @@ func TestTask(t *testing.T) {
 	unprepared(true)
 	refused(BeginTask{Service: "shop", Build: 2, Node: "n1"})
 	refused(BeginTask{Service: "shop", Build: 1, Node: "n9"})
-	s = must(t, s, BeginTask{Service: "shop", Build: 1, Node: "n1"})
+	s = mustApply(t, s, BeginTask{Service: "shop", Build: 1, Node: "n1"})
 	refused(BeginTask{Service: "shop", Build: 1, Node: "n1"})
-	s = must(t, s, BeginTask{Service: "shop", Build: 1, Attempt: 1, Node: "n1"}) // its node was lost
+	s = mustApply(t, s, BeginTask{Service: "shop", Build: 1, Attempt: 1, Node: "n1"}) // its node was lost
 	refused(EndTask{Service: "shop", Build: 1, Attempt: 1, Node: "n1", Good: true})
 	unprepared(true)
-	s = must(t, s, EndTask{Service: "shop", Build: 1, Attempt: 2, Node: "n1", Good: true})
+	s = mustApply(t, s, EndTask{Service: "shop", Build: 1, Attempt: 2, Node: "n1", Good: true})
 	unprepared(false)
 	refused(BeginTask{Service: "shop", Build: 1, Attempt: 2, Node: "n1"})
-	s = must(t, s, EndRollout{Service: "shop", Revision: 1, Outcome: Good})
+	s = mustApply(t, s, EndRollout{Service: "shop", Revision: 1, Outcome: Good})
 
 	spec.Image = "shop:2"
-	s = must(t, s, PutService{Spec: spec})
+	s = mustApply(t, s, PutService{Spec: spec})
 	unprepared(true)
-	s = must(t, s, BeginTask{Service: "shop", Build: 2, Node: "n1"})
-	s = must(t, s, EndTask{Service: "shop", Build: 2, Attempt: 1, Node: "n1", Reason: "exit code 1"})
+	s = mustApply(t, s, BeginTask{Service: "shop", Build: 2, Node: "n1"})
+	s = mustApply(t, s, EndTask{Service: "shop", Build: 2, Attempt: 1, Node: "n1", Reason: "exit code 1"})
 	unprepared(true)
-	s = must(t, s, RollBack{Service: "shop", Left: 2, To: 1, Failed: true})
+	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1, Failed: true})
 	unprepared(false)
-	s = must(t, s, RollBack{Service: "shop", Left: 3, To: 2}) // by hand, to what has failed
+	s = mustApply(t, s, RollBack{Service: "shop", Left: 3, To: 2}) // by hand, to what has failed
 	unprepared(true)
 	spec.Image = "shop:3"
-	s = must(t, s, PutService{Spec: spec})
+	s = mustApply(t, s, PutService{Spec: spec})
 	spec.Image = "shop:4"
-	s = must(t, s, PutService{Spec: spec})
-	s = must(t, s, RollBack{Service: "shop", Left: 6, To: 5}) // to what was only replaced
+	s = mustApply(t, s, PutService{Spec: spec})
+	s = mustApply(t, s, RollBack{Service: "shop", Left: 6, To: 5}) // to what was only replaced
 	unprepared(false)
 }

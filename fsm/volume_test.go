@@ -8,9 +8,9 @@ import (
 
 func threeNodes(t *testing.T, level int) *State {
 	t.Helper()
-	s := must(t, &State{}, InitCluster{ClusterID: "c1", Level: level})
+	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: level})
 	for _, id := range []string{"n1", "n2", "n3"} {
-		s = must(t, s, PutNode{Node: Node{ID: id, RaftAddr: "raft-" + id, APIAddr: "api-" + id}})
+		s = mustApply(t, s, PutNode{Node: Node{ID: id, RaftAddr: "raft-" + id, APIAddr: "api-" + id}})
 	}
 	return s
 }
@@ -23,8 +23,8 @@ func withVolume(service string, maxContainers int, v Volume) PutService {
 func runOn(t *testing.T, s *State, service, node string) *State {
 	t.Helper()
 	number := len(s.Rows(service)) + 1
-	s = must(t, s, Place{Service: service, Number: number, Node: node, Port: 8000 + len(s.Containers)})
-	return must(t, s, Observe{Node: node, Service: service, Number: number, Generation: 1, Phase: Running})
+	s = mustApply(t, s, Place{Service: service, Number: number, Node: node, Port: 8000 + len(s.Containers)})
+	return mustApply(t, s, Observe{Node: node, Service: service, Number: number, Generation: 1, Phase: Running})
 }
 
 func reportData(t *testing.T, s *State, node string, keys ...string) *State {
@@ -34,10 +34,10 @@ func reportData(t *testing.T, s *State, node string, keys ...string) *State {
 		r, _ := s.Volume(key)
 		report.Directories = append(report.Directories, FoundDirectory{Key: key, Epoch: r.Epoch})
 	}
-	return must(t, s, report)
+	return mustApply(t, s, report)
 }
 
-func refusal(s *State, c Command) error {
+func applyError(s *State, c Command) error {
 	_, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c)
 	return err
 }
@@ -60,7 +60,7 @@ func TestVolumeDeclarationsThatConflict(t *testing.T) {
 		"the only user says begin":    {withVolume("a", 1, Volume{}), withVolume("a", 1, Volume{IfLost: Begin}), ""},
 		"two users without any scope": {withVolume("a", 3, Volume{}), withVolume("b", 3, Volume{}), ""},
 	} {
-		err := refusal(runOn(t, must(t, threeNodes(t, VolumeLevel), c.first), "a", "n1"), c.second)
+		err := applyError(runOn(t, mustApply(t, threeNodes(t, VolumeLevel), c.first), "a", "n1"), c.second)
 		if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, ErrVolumeConflict) || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: error = %v, want %q", name, err, c.want)
 		}
@@ -68,9 +68,9 @@ func TestVolumeDeclarationsThatConflict(t *testing.T) {
 }
 
 func TestUpgradeAdoptsDirectories(t *testing.T) {
-	s := runOn(t, must(t, threeNodes(t, 10), withVolume("db", 1, Volume{})), "db", "n2")
+	s := runOn(t, mustApply(t, threeNodes(t, 10), withVolume("db", 1, Volume{})), "db", "n2")
 	before := s.Containers[0]
-	s = must(t, s, SetLevel{Level: VolumeLevel, Seen: s.Applied})
+	s = mustApply(t, s, SetLevel{Level: VolumeLevel, Seen: s.Applied})
 	if r, _ := s.Volume("data"); r.Node != "n2" || r.State != VolumeExpected || s.Containers[0] != before {
 		t.Fatalf("record = %+v, row = %+v; want data expected on n2 and the row unchanged", r, s.Containers[0])
 	}
@@ -78,8 +78,8 @@ func TestUpgradeAdoptsDirectories(t *testing.T) {
 	// The directory of a service that was deleted before the upgrade is found again.
 	old := withVolume("wiki", 1, Volume{Scope: ScopeCluster})
 	old.Spec.Volumes[0].Name = "pages"
-	s = reportData(t, must(t, s, old), "n1")
-	if err := refusal(s, Place{Service: "wiki", Number: 1, Node: "n1", Port: 8100}); !errors.Is(err, ErrVolumeConflict) {
+	s = reportData(t, mustApply(t, s, old), "n1")
+	if err := applyError(s, Place{Service: "wiki", Number: 1, Node: "n1", Port: 8100}); !errors.Is(err, ErrVolumeConflict) {
 		t.Errorf("placing before all nodes have reported: %v, want a refusal", err)
 	}
 	s = reportData(t, reportData(t, s, "n2", "data"), "n3", "pages")
@@ -88,57 +88,57 @@ func TestUpgradeAdoptsDirectories(t *testing.T) {
 	}
 }
 
-func TestDataOnSeveralNodesAreNotChosenSilently(t *testing.T) {
-	s := must(t, threeNodes(t, VolumeLevel), withVolume("db", 10, Volume{}))
+func TestDataOnSeveralNodesIsNotChosenSilently(t *testing.T) {
+	s := mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 10, Volume{}))
 	s = reportData(t, runOn(t, s, "db", "n1"), "n3", "data")
 	change := withVolume("db", 1, Volume{Scope: ScopeCluster})
 	for _, change.DataFrom = range []string{"", "n2"} {
-		if err := refusal(s, change); !errors.Is(err, ErrVolumeAmbiguous) || !strings.Contains(err.Error(), "n1, n3") {
+		if err := applyError(s, change); !errors.Is(err, ErrVolumeAmbiguous) || !strings.Contains(err.Error(), "n1, n3") {
 			t.Errorf("data from %q: error = %v, want one that names n1 and n3", change.DataFrom, err)
 		}
 	}
-	if err := refusal(s, withVolume("db", 1, Volume{})); !errors.Is(err, ErrVolumeAmbiguous) {
+	if err := applyError(s, withVolume("db", 1, Volume{})); !errors.Is(err, ErrVolumeAmbiguous) {
 		t.Errorf("scale.max: 1 without a scope: error = %v, want ErrVolumeAmbiguous", err)
 	}
 	change.DataFrom = "n3"
-	if r, _ := must(t, s, change).Volume("data"); r.Node != "n3" {
+	if r, _ := mustApply(t, s, change).Volume("data"); r.Node != "n3" {
 		t.Errorf("record = %+v, want it on n3", r)
 	}
 }
 
 func TestRollbackDoesNotChooseAmongDirectories(t *testing.T) {
-	s := must(t, threeNodes(t, VolumeLevel), withVolume("db", 10, Volume{Scope: ScopeCluster}))
-	s = must(t, runOn(t, s, "db", "n1"), withVolume("db", 10, Volume{Scope: ScopeNode}))
+	s := mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 10, Volume{Scope: ScopeCluster}))
+	s = mustApply(t, runOn(t, s, "db", "n1"), withVolume("db", 10, Volume{Scope: ScopeNode}))
 	back := RollBack{Service: "db", Left: 2, To: 1}
-	if r, _ := must(t, s, back).Volume("data"); r.Node != "n1" {
+	if r, _ := mustApply(t, s, back).Volume("data"); r.Node != "n1" {
 		t.Errorf("with one directory: record = %+v, want it on n1", r)
 	}
-	if err := refusal(reportData(t, s, "n3", "data"), back); !errors.Is(err, ErrVolumeAmbiguous) || !strings.Contains(err.Error(), "--revision 1") {
+	if err := applyError(reportData(t, s, "n3", "data"), back); !errors.Is(err, ErrVolumeAmbiguous) || !strings.Contains(err.Error(), "--revision 1") {
 		t.Errorf("with two directories: error = %v, want a refusal that names the revision", err)
 	}
 }
 
 func TestVolumeOutlivesItsServiceAndItsNode(t *testing.T) {
 	put := withVolume("db", 1, Volume{Scope: ScopeCluster})
-	s := reportData(t, runOn(t, must(t, threeNodes(t, VolumeLevel), put), "db", "n1"), "n1", "data")
-	if err := refusal(s, RemoveVolume{Key: "data"}); !errors.Is(err, ErrVolumeConflict) {
+	s := reportData(t, runOn(t, mustApply(t, threeNodes(t, VolumeLevel), put), "db", "n1"), "n1", "data")
+	if err := applyError(s, RemoveVolume{Key: "data"}); !errors.Is(err, ErrVolumeConflict) {
 		t.Errorf("removing a volume in use: %v, want a refusal", err)
 	}
-	s = must(t, s, RemoveService{Name: "db"})
-	s = must(t, s, Stop{Row: s.Containers[0].Row()})
-	s = must(t, s, Observe{Node: "n1", Service: "db", Number: 1, Generation: 1, Phase: Stopped})
-	s = must(t, must(t, s, RemoveNode{ID: "n1"}), put)
+	s = mustApply(t, s, RemoveService{Name: "db"})
+	s = mustApply(t, s, Stop{Row: s.Containers[0].Row()})
+	s = mustApply(t, s, Observe{Node: "n1", Service: "db", Number: 1, Generation: 1, Phase: Stopped})
+	s = mustApply(t, mustApply(t, s, RemoveNode{ID: "n1"}), put)
 	place := Place{Service: "db", Number: 1, Node: "n2", Port: 8000}
-	if err := refusal(s, place); !errors.Is(err, ErrVolumeConflict) {
+	if err := applyError(s, place); !errors.Is(err, ErrVolumeConflict) {
 		t.Fatalf("placing away from the data: %v, want a refusal", err)
 	}
-	must(t, must(t, s, MoveVolume{Key: "data", Seen: s.Applied, To: "n2", Abandon: true}), place)
+	mustApply(t, mustApply(t, s, MoveVolume{Key: "data", Seen: s.Applied, To: "n2", Abandon: true}), place)
 }
 
 func TestRemovalWaitsForTheNode(t *testing.T) {
 	s := reportData(t, threeNodes(t, VolumeLevel), "n1", "data")
 	early := ReportVolumes{Node: "n1", Seen: s.Applied}
-	s = must(t, must(t, s, RemoveVolume{Key: "data"}), early)
+	s = mustApply(t, mustApply(t, s, RemoveVolume{Key: "data"}), early)
 	if len(s.Directories) != 1 || s.Directories[0].Remove == 0 {
 		t.Fatalf("directories = %+v, want the order to outlast a report from before it", s.Directories)
 	}
@@ -148,10 +148,10 @@ func TestRemovalWaitsForTheNode(t *testing.T) {
 }
 
 func TestAbandoningMissingDataRestartsTheContainer(t *testing.T) {
-	s := runOn(t, must(t, threeNodes(t, VolumeLevel), withVolume("db", 1, Volume{Scope: ScopeCluster})), "db", "n1")
+	s := runOn(t, mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 1, Volume{Scope: ScopeCluster})), "db", "n1")
 	s = reportData(t, reportData(t, s, "n1", "data"), "n1")
-	s = must(t, s, MoveVolume{Key: "data", Seen: s.Applied, To: "n1", Abandon: true})
-	s = must(t, s, Observe{Node: "n1", Service: "db", Number: 1, Generation: 1, Phase: Stopped})
+	s = mustApply(t, s, MoveVolume{Key: "data", Seen: s.Applied, To: "n1", Abandon: true})
+	s = mustApply(t, s, Observe{Node: "n1", Service: "db", Number: 1, Generation: 1, Phase: Stopped})
 	if row := s.Containers[0]; row.Generation != 2 || row.Desired != Running {
 		t.Errorf("row = %+v, want a new container on the new directory", row)
 	}
@@ -160,8 +160,8 @@ func TestAbandoningMissingDataRestartsTheContainer(t *testing.T) {
 func TestRollbackKeepsTheScope(t *testing.T) {
 	cluster, node := withVolume("db", 1, Volume{Scope: ScopeCluster}), withVolume("db", 3, Volume{Scope: ScopeNode})
 	for _, puts := range [][2]PutService{{node, cluster}, {withVolume("db", 10, Volume{}), cluster}, {cluster, node}} {
-		s := must(t, runOn(t, must(t, threeNodes(t, VolumeLevel), puts[0]), "db", "n1"), puts[1])
-		spec := must(t, reportData(t, s, "n3", "data"), RollBack{Service: "db", Left: 2, To: 1, Failed: true}).Services[0].Spec
+		s := mustApply(t, runOn(t, mustApply(t, threeNodes(t, VolumeLevel), puts[0]), "db", "n1"), puts[1])
+		spec := mustApply(t, reportData(t, s, "n3", "data"), RollBack{Service: "db", Left: 2, To: 1, Failed: true}).Services[0].Spec
 		if want := puts[1].Spec.Volumes[0].Scope; spec.Volumes[0].Scope != want || want == ScopeCluster && spec.Scale.Max != 1 {
 			t.Errorf("back to %+v: volumes = %+v, scale.max = %d; want scope %s and no more writers", puts[0].Spec.Volumes, spec.Volumes, spec.Scale.Max, want)
 		}
@@ -169,12 +169,12 @@ func TestRollbackKeepsTheScope(t *testing.T) {
 }
 
 func TestBeforeCommandOfARemovedNodeDoesNotBlockAnImport(t *testing.T) {
-	s := must(t, threeNodes(t, VolumeLevel), withVolume("db", 1, Volume{Scope: ScopeCluster}))
-	s = must(t, s, BeginTask{Service: "db", Build: 1, Node: "n1"})
+	s := mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 1, Volume{Scope: ScopeCluster}))
+	s = mustApply(t, s, BeginTask{Service: "db", Build: 1, Node: "n1"})
 	if s.VolumeImportable("data") == nil {
 		t.Error("an import is allowed while the command runs")
 	}
-	if err := must(t, s, RemoveNode{ID: "n1"}).VolumeImportable("data"); err != nil {
+	if err := mustApply(t, s, RemoveNode{ID: "n1"}).VolumeImportable("data"); err != nil {
 		t.Error(err)
 	}
 }

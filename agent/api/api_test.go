@@ -24,22 +24,22 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// one is a node with a real store and no Raft: it leads, or knows who does.
-type one struct {
+// fakeNode is a node with a real store and no Raft: it leads, or knows who does.
+type fakeNode struct {
 	*fsm.Store
-	Recoverer // by the end-to-end tests, on real disks
-	noImages  // likewise, on real engines
-	Certifier // likewise, with a real server
-	Breaker   // likewise, on real nodes
-	mu        sync.Mutex
-	index     uint64
-	leads     bool
-	leader    *Client
-	heard     []RowRef
-	image     string // what every image means
-	shut      bool   // too many joins have failed
-	tried     []error
-	ended     chan struct{} // closed when a command has lost its person
+	Recoverer    // by the end-to-end tests, on real disks
+	noImages     // likewise, on real engines
+	Certifier    // likewise, with a real server
+	Breaker      // likewise, on real nodes
+	mu           sync.Mutex
+	index        uint64
+	leads        bool
+	leader       *Client
+	suspects     []RowRef
+	image        string // what every image means
+	rateLimited  bool   // too many joins have failed
+	joinResults  []error
+	execCanceled chan struct{} // closed when a command has lost its person
 }
 
 // noImages is a node without any.
@@ -61,16 +61,16 @@ func (noImages) Login(context.Context, string, string, string) (fsm.PutRegistry,
 	return fsm.PutRegistry{}, ErrBad
 }
 
-// whole has a server take everybody for all that there is: on a socket of a test.
-var whole = WithIdentify(func(*http.Request) Identity {
+// asAdmin has a server take everybody for all that there is: on a socket of a test.
+var asAdmin = WithIdentify(func(*http.Request) Identity {
 	return Identity{Name: "root on n1", Role: fsm.RoleAdmin, Node: "n1"}
 })
 
-func (n *one) Image(context.Context, fsm.Spec, string) (Meaning, error) {
+func (n *fakeNode) Image(context.Context, fsm.Spec, string) (Meaning, error) {
 	return Meaning{Image: fsm.Image{ID: n.image}}, nil
 }
 
-func (n *one) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
+func (n *fakeNode) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.leads {
@@ -88,48 +88,48 @@ func (n *one) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
 	return result, nil
 }
 
-func (n *one) Propose(ctx context.Context, c fsm.Command) (any, error) {
+func (n *fakeNode) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	if n.leader != nil {
 		return n.leader.Propose(ctx, c)
 	}
 	return n.ProposeHere(ctx, c)
 }
 
-func (n *one) CatchUp(context.Context) {}
+func (n *fakeNode) CatchUp(context.Context) {}
 
-func (n *one) Init(context.Context, string) (Admission, error) {
+func (n *fakeNode) Init(context.Context, string) (Admission, error) {
 	return Admission{ClusterID: "c1", Nodes: n.View().Nodes}, nil
 }
-func (n *one) Join(_ context.Context, addr, _ string) (Admission, error) {
+func (n *fakeNode) Join(_ context.Context, addr, _ string) (Admission, error) {
 	return Admission{}, fmt.Errorf("%w: address %q", ErrBad, addr)
 }
-func (n *one) Understood(_ context.Context, c fsm.Command) error {
+func (n *fakeNode) Understood(_ context.Context, c fsm.Command) error {
 	if level, key := fsm.Needs(c); level > n.View().AtLevel() {
 		return fmt.Errorf("%w: %s", fsm.ErrLevel, key)
 	}
 	return nil
 }
-func (n *one) FinishUpgrade(ctx context.Context, by string) (Upgrade, error) {
+func (n *fakeNode) FinishUpgrade(ctx context.Context, by string) (Upgrade, error) {
 	_, err := n.Propose(ctx, fsm.SetLevel{Level: fsm.NewestLevel, Seen: n.View().Applied, By: by})
 	return Upgrade{Level: n.View().AtLevel(), To: fsm.NewestLevel, Waits: []string{}}, err
 }
-func (n *one) Leave(context.Context, string) error { return nil }
-func (n *one) RemoveNode(ctx context.Context, id string, _ bool, by string) error {
+func (n *fakeNode) Leave(context.Context, string) error { return nil }
+func (n *fakeNode) RemoveNode(ctx context.Context, id string, _ bool, by string) error {
 	_, err := n.Propose(ctx, fsm.RemoveNode{ID: id, By: by})
 	return err
 }
-func (n *one) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
+func (n *fakeNode) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
 	_, err := n.Propose(ctx, fsm.DrainNode{ID: id, Deadline: n.View().Stamp + within.Milliseconds(), By: by})
 	return err
 }
-func (n *one) Archive(_ context.Context, stale bool) ([]byte, error) {
+func (n *fakeNode) Archive(_ context.Context, stale bool) ([]byte, error) {
 	if !stale {
 		return nil, ErrNoLeader
 	}
 	return []byte("bytes"), nil
 }
-func (n *one) Transfer(context.Context, string, string) error { return ErrNoLeader }
-func (n *one) Status(context.Context) Status {
+func (n *fakeNode) Transfer(context.Context, string, string) error { return ErrNoLeader }
+func (n *fakeNode) Status(context.Context) Status {
 	v := n.View()
 	return Status{
 		ClusterID: v.ClusterID, Leader: "n1", Term: 1, CommitIndex: v.Applied, Quorum: true, TurnMode: "leased", Services: Services(v, v.Stamp),
@@ -138,26 +138,26 @@ func (n *one) Status(context.Context) Status {
 		Impaired: []Impairment{}, Upgrade: UpgradeOf(v, map[string]Report{"n1": n.Report()}),
 	}
 }
-func (n *one) Report() Report { return Report{Node: "n1", Version: "v1", InFlight: []Load{}} }
-func (n *one) Ready() error   { return errors.New("catching up") }
-func (n *one) Logs(_ context.Context, q LogQuery, w io.Writer) error {
+func (n *fakeNode) Report() Report { return Report{Node: "n1", Version: "v1", InFlight: []Load{}} }
+func (n *fakeNode) Ready() error   { return errors.New("catching up") }
+func (n *fakeNode) Logs(_ context.Context, q LogQuery, w io.Writer) error {
 	_, err := fmt.Fprintf(w, "%s/%d | hello\n", q.Service, q.Number)
 	return err
 }
-func (n *one) LastWords(_ context.Context, q LogQuery) ([]LastWords, error) {
+func (n *fakeNode) LastWords(_ context.Context, q LogQuery) ([]LastWords, error) {
 	return []LastWords{{Service: q.Service, Number: q.Number, How: "exit code 3"}}, nil
 }
 
-func (n *one) Probe(_ context.Context, r RowRef) (Verdict, error) {
+func (n *fakeNode) Probe(_ context.Context, r RowRef) (Verdict, error) {
 	if r.Number != 1 {
 		return Verdict{}, fsm.ErrNoSuchRow
 	}
 	return Verdict{Reason: "timeout 1s", Silent: true}, nil
 }
-func (n *one) Suspect(r RowRef) {
+func (n *fakeNode) Suspect(r RowRef) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.heard = append(n.heard, r)
+	n.suspects = append(n.suspects, r)
 }
 
 // serve runs a server of n and returns a client of its socket.
@@ -171,7 +171,7 @@ func serve(t *testing.T, n Node) *Client {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- NewServer(n, slog.New(slog.DiscardHandler), whole).Run(ctx, l) }()
+	go func() { ended <- NewServer(n, slog.New(slog.DiscardHandler), asAdmin).Run(ctx, l) }()
 	c := NewClient(path, nil)
 	t.Cleanup(func() {
 		c.Close()
@@ -183,10 +183,10 @@ func serve(t *testing.T, n Node) *Client {
 	return c
 }
 
-// leading is a cluster of one node with one healthy row of acts.
-func leading(t *testing.T) (*one, *Client) {
+// startLeader is a cluster of one node with one healthy row of acts.
+func startLeader(t *testing.T) (*fakeNode, *Client) {
 	t.Helper()
-	n := &one{Store: fsm.NewStore(), leads: true}
+	n := &fakeNode{Store: fsm.NewStore(), leads: true}
 	for _, c := range []fsm.Command{
 		fsm.InitCluster{ClusterID: "c1"},
 		fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "10.0.0.1", RaftAddr: "r", APIAddr: "a"}},
@@ -205,9 +205,9 @@ func leading(t *testing.T) (*one, *Client) {
 	return n, serve(t, n)
 }
 
-// TestKeysThatScriptsRelyOn: their names and types are a promise.
-func TestKeysThatScriptsRelyOn(t *testing.T) {
-	_, c := leading(t)
+// TestJSONKeysAreStable: their names and types are a promise.
+func TestJSONKeysAreStable(t *testing.T) {
+	_, c := startLeader(t)
 	for path, want := range map[string]string{
 		"/v1/ps":    `[{"service":"acts","number":1,"node":"n1","addr":"10.0.0.1:8000","port":8000,"status":true,"turn":1,"generation":1,"phase":"running","image":"acts:1","reason":"healthy"}]`,
 		"/v1/nodes": `[{"id":"n1","addr":"10.0.0.1","proxy_addr":"10.0.0.1:80","role":"leader","status":"alive","applied_index":6,"version":"v1"}]`,
@@ -227,11 +227,11 @@ func TestKeysThatScriptsRelyOn(t *testing.T) {
 	}
 }
 
-// TestForwardingKeepsMeaning: through a follower, in one hop, a value is a value and a
+// TestForwardingPreservesResultsAndErrors: through a follower, in one hop, a value is a value and a
 // refusal is found by its sentinel.
-func TestForwardingKeepsMeaning(t *testing.T) {
-	leader, toLeader := leading(t)
-	follower := &one{Store: leader.Store, leader: toLeader}
+func TestForwardingPreservesResultsAndErrors(t *testing.T) {
+	leader, toLeader := startLeader(t)
+	follower := &fakeNode{Store: leader.Store, leader: toLeader}
 	c := serve(t, follower)
 	for i := range 3 {
 		turn, err := toLeader.Propose(t.Context(), fsm.TakeTurns{Service: "acts", Node: "n1", Epoch: 1 << 62, Seq: uint64(i + 1), Count: 7})
@@ -263,14 +263,14 @@ func TestForwardingKeepsMeaning(t *testing.T) {
 	if v, err := c.Probe(t.Context(), RowRef{Service: "acts", Number: 2}); err == nil {
 		t.Errorf("a row that is not there has a verdict: %+v", v)
 	}
-	if err := c.Suspect(t.Context(), RowRef{Service: "acts", Number: 1, Generation: 1}); err != nil || len(follower.heard) != 1 {
-		t.Errorf("suspect: %v %v", err, follower.heard)
+	if err := c.Suspect(t.Context(), RowRef{Service: "acts", Number: 1, Generation: 1}); err != nil || len(follower.suspects) != 1 {
+		t.Errorf("suspect: %v %v", err, follower.suspects)
 	}
 }
 
 // TestNoLeader is said within 5 s, with what to do.
 func TestNoLeader(t *testing.T) {
-	c := serve(t, &one{Store: fsm.NewStore()})
+	c := serve(t, &fakeNode{Store: fsm.NewStore()})
 	began := time.Now()
 	err := c.Scale(t.Context(), "acts", 3)
 	if took := time.Since(began); !errors.Is(err, ErrNoLeader) || took > 5*time.Second || !strings.Contains(err.Error(), "orchctl status") {
@@ -279,7 +279,7 @@ func TestNoLeader(t *testing.T) {
 }
 
 func TestEventsAreFollowed(t *testing.T) {
-	n, c := leading(t)
+	n, c := startLeader(t)
 	r, w := io.Pipe()
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -298,8 +298,8 @@ func TestEventsAreFollowed(t *testing.T) {
 
 // TestBadRequests are refused in the one shape, and nothing is lost.
 func TestBadRequests(t *testing.T) {
-	n, _ := leading(t)
-	h := NewServer(n, slog.New(slog.DiscardHandler), whole).routes()
+	n, _ := startLeader(t)
+	h := NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes()
 	before := n.View().Applied
 	for _, c := range []struct {
 		method, path, body string
@@ -331,8 +331,8 @@ func TestBadRequests(t *testing.T) {
 
 // TestWebPagesAreRefused: what a page in a browser on this machine could send.
 func TestWebPagesAreRefused(t *testing.T) {
-	n, _ := leading(t)
-	h := rejectBrowsers(NewServer(n, slog.New(slog.DiscardHandler), whole).routes())
+	n, _ := startLeader(t)
+	h := rejectBrowsers(NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes())
 	for _, c := range []struct {
 		host, origin string
 		want         int
@@ -354,7 +354,7 @@ func TestWebPagesAreRefused(t *testing.T) {
 }
 
 func TestDashboardShowsTheTable(t *testing.T) {
-	n, _ := leading(t)
+	n, _ := startLeader(t)
 	w := httptest.NewRecorder()
 	Dashboard(n).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
 	for _, want := range []string{"acts/1", "8000", "True", "Leader n1", "relaunch acts/1", "500 ms"} {
@@ -364,9 +364,9 @@ func TestDashboardShowsTheTable(t *testing.T) {
 	}
 }
 
-// TestDashboardTrustsNothing: a reason comes from a container, and is text.
-func TestDashboardTrustsNothing(t *testing.T) {
-	n, _ := leading(t)
+// TestDashboardEscapesContainerText: a reason comes from a container, and is text.
+func TestDashboardEscapesContainerText(t *testing.T) {
+	n, _ := startLeader(t)
 	row, _ := n.View().Container("acts", 1)
 	if _, err := n.ProposeHere(t.Context(), fsm.SetStatus{Row: row.Row(), Reason: "<script>alert(1)</script>"}); err != nil {
 		t.Fatal(err)
@@ -378,9 +378,9 @@ func TestDashboardTrustsNothing(t *testing.T) {
 	}
 }
 
-// TestScaleOfWhatGoes is refused: nothing would come of it.
-func TestScaleOfWhatGoes(t *testing.T) {
-	n, c := leading(t)
+// TestScalingDeletedServiceIsRefused is refused: nothing would come of it.
+func TestScalingDeletedServiceIsRefused(t *testing.T) {
+	n, c := startLeader(t)
 	if _, err := n.ProposeHere(t.Context(), fsm.RemoveService{Name: "acts"}); err != nil {
 		t.Fatal(err)
 	}

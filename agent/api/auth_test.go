@@ -17,9 +17,9 @@ import (
 	"orch/fsm"
 )
 
-// TestWhoMayDoWhat: every route, and everybody who may come to it.
-func TestWhoMayDoWhat(t *testing.T) {
-	n, _ := leading(t)
+// TestRouteAuthorization: every route, and everybody who may come to it.
+func TestRouteAuthorization(t *testing.T) {
+	n, _ := startLeader(t)
 	callers := map[string]Identity{
 		"stranger": {Key: "k"}, "node": {Name: "node n2", Node: "n2"}, "read": {Name: "ann", Role: fsm.RoleRead},
 		"deploy": {Name: "bob", Role: fsm.RoleDeploy}, "admin": {Name: "eve", Role: fsm.RoleAdmin},
@@ -79,9 +79,9 @@ func TestWhoMayDoWhat(t *testing.T) {
 	}
 }
 
-// TestStrangersSayLittle: what they send is bounded before it is looked at.
-func TestStrangersSayLittle(t *testing.T) {
-	n, _ := leading(t)
+// TestAnonymousBodyIsLimited: what they send is bounded before it is looked at.
+func TestAnonymousBodyIsLimited(t *testing.T) {
+	n, _ := startLeader(t)
 	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return Identity{Key: "k"} })).routes()
 	for size, want := range map[int]int{100: http.StatusConflict, maxAdmitBody + 1: http.StatusRequestEntityTooLarge} {
 		w := httptest.NewRecorder()
@@ -92,26 +92,26 @@ func TestStrangersSayLittle(t *testing.T) {
 	}
 }
 
-// TestJoinsAreRefusedUnread where too many have failed, and each is counted once, by how
+// TestRateLimitedJoinIsRefusedBeforeReading where too many have failed, and each is counted once, by how
 // it went.
-func TestJoinsAreRefusedUnread(t *testing.T) {
-	n, _ := leading(t)
+func TestRateLimitedJoinIsRefusedBeforeReading(t *testing.T) {
+	n, _ := startLeader(t)
 	h := NewServer(n, slog.New(slog.DiscardHandler)).routes()
-	ask := func(body string) *httptest.ResponseRecorder {
+	post := func(body string) *httptest.ResponseRecorder {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/admit", strings.NewReader(body)))
 		return w
 	}
-	if w := ask(`{"protocol":1}`); w.Code != http.StatusConflict || len(n.tried) != 1 || !errors.Is(n.tried[0], ErrNotMember) {
-		t.Errorf("%d %s, %v", w.Code, w.Body, n.tried)
+	if w := post(`{"protocol":1}`); w.Code != http.StatusConflict || len(n.joinResults) != 1 || !errors.Is(n.joinResults[0], ErrNotMember) {
+		t.Errorf("%d %s, %v", w.Code, w.Body, n.joinResults)
 	}
-	if w := ask("{"); w.Code != http.StatusBadRequest || len(n.tried) != 2 || !errors.Is(n.tried[1], ErrBad) {
-		t.Errorf("%d %s, %v", w.Code, w.Body, n.tried)
+	if w := post("{"); w.Code != http.StatusBadRequest || len(n.joinResults) != 2 || !errors.Is(n.joinResults[1], ErrBad) {
+		t.Errorf("%d %s, %v", w.Code, w.Body, n.joinResults)
 	}
-	n.shut = true
+	n.rateLimited = true
 	began := time.Now()
-	if w := ask("{"); time.Since(began) < rateLimitDelay || w.Code != http.StatusTooManyRequests || !strings.Contains(w.Body.String(), "wait 7s") || len(n.tried) != 2 {
-		t.Errorf("%d %s, %v", w.Code, w.Body, n.tried)
+	if w := post("{"); time.Since(began) < rateLimitDelay || w.Code != http.StatusTooManyRequests || !strings.Contains(w.Body.String(), "wait 7s") || len(n.joinResults) != 2 {
+		t.Errorf("%d %s, %v", w.Code, w.Body, n.joinResults)
 	}
 }
 
@@ -119,22 +119,22 @@ func TestJoinsAreRefusedUnread(t *testing.T) {
 func FuzzJoinBody(f *testing.F) {
 	f.Add([]byte(`{"node":{"id":"n2","raft_addr":"10.0.0.2:7481"},"secret":"AAAA","request":"AAAA","now":1,"protocol":1}`))
 	f.Add([]byte(`{"protocol":1e99}`))
-	n := &one{Store: fsm.NewStore()}
+	n := &fakeNode{Store: fsm.NewStore()}
 	h := NewServer(n, slog.New(slog.DiscardHandler)).routes()
 	f.Fuzz(func(t *testing.T, body []byte) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/admit", bytes.NewReader(body)))
-		n.tried = nil
+		n.joinResults = nil
 		if w.Code < 400 || w.Code >= 500 || !strings.HasPrefix(w.Body.String(), `{"error":{"code":`) {
 			t.Errorf("%q: %d %s", body, w.Code, w.Body)
 		}
 	})
 }
 
-// TestNodesSpeakForThemselves: a node proposes what it sees of its own, and passes on what
+// TestProposalAuthorization: a node proposes what it sees of its own, and passes on what
 // people ask who may; the rest is the leader's.
-func TestNodesSpeakForThemselves(t *testing.T) {
-	n, _ := leading(t)
+func TestProposalAuthorization(t *testing.T) {
+	n, _ := startLeader(t)
 	for _, p := range []fsm.Person{{Name: "ada", Role: fsm.RoleAdmin, Key: "ka"}, {Name: "dan", Role: fsm.RoleDeploy, Key: "kd"}} {
 		if _, err := n.ProposeHere(t.Context(), fsm.Grant{Person: p}); err != nil {
 			t.Fatal(err)
@@ -199,9 +199,9 @@ func TestNodesSpeakForThemselves(t *testing.T) {
 	}
 }
 
-// TestWhoHasNotConfirmed that somebody is shut out is named.
-func TestWhoHasNotConfirmed(t *testing.T) {
-	n, c := leading(t)
+// TestRevocationListsUnconfirmedNodes that somebody is shut out is named.
+func TestRevocationListsUnconfirmedNodes(t *testing.T) {
+	n, c := startLeader(t)
 	if _, err := n.ProposeHere(t.Context(), fsm.PutNode{Node: fsm.Node{ID: "n8", RaftAddr: "10.0.0.8:1", APIAddr: "10.0.0.8:2"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +215,7 @@ func TestWhoHasNotConfirmed(t *testing.T) {
 
 // TestRefusalNamesTheRole that is missing, and who gives it.
 func TestRefusalNamesTheRole(t *testing.T) {
-	n, _ := leading(t)
+	n, _ := startLeader(t)
 	identify := func(*http.Request) Identity { return Identity{Name: "ann", Role: fsm.RoleRead} }
 	w := httptest.NewRecorder()
 	NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes().ServeHTTP(w, httptest.NewRequest("DELETE", "/v1/services/acts", nil))
@@ -226,41 +226,41 @@ func TestRefusalNamesTheRole(t *testing.T) {
 	}
 }
 
-func (*one) Recovery(context.Context) (Recovery, error) { return Recovery{}, ErrNotMember }
-func (*one) Recover(context.Context, RecoverOrder, string) (Recovery, error) {
+func (*fakeNode) Recovery(context.Context) (Recovery, error) { return Recovery{}, ErrNotMember }
+func (*fakeNode) Recover(context.Context, RecoverOrder, string) (Recovery, error) {
 	return Recovery{}, ErrNotMember
 }
-func (*one) Follow(context.Context, FollowOrder) error { return ErrNotMember }
+func (*fakeNode) Follow(context.Context, FollowOrder) error { return ErrNotMember }
 
 // The trust of one is that of a node without keys.
-func (*one) Admit(context.Context, AdmitRequest, string) (Admitted, error) {
+func (*fakeNode) Admit(context.Context, AdmitRequest, string) (Admitted, error) {
 	return Admitted{}, ErrNotMember
 }
-func (*one) Trust(context.Context) (Trust, error)         { return Trust{}, ErrNotMember }
-func (*one) JoinToken(context.Context) (JoinToken, error) { return JoinToken{}, ErrNotMember }
-func (*one) NewJoinToken(context.Context, TokenOrder, string) (JoinToken, error) {
+func (*fakeNode) Trust(context.Context) (Trust, error)         { return Trust{}, ErrNotMember }
+func (*fakeNode) JoinToken(context.Context) (JoinToken, error) { return JoinToken{}, ErrNotMember }
+func (*fakeNode) NewJoinToken(context.Context, TokenOrder, string) (JoinToken, error) {
 	return JoinToken{}, ErrNotMember
 }
-func (*one) Grant(context.Context, GrantOrder, string) (Granted, error) {
+func (*fakeNode) Grant(context.Context, GrantOrder, string) (Granted, error) {
 	return Granted{}, ErrNotMember
 }
-func (n *one) MayTry(string) (func(error), error) {
-	if n.shut {
+func (n *fakeNode) MayTry(string) (func(error), error) {
+	if n.rateLimited {
 		return nil, fmt.Errorf("%w: wait 7s", ErrTooMany)
 	}
-	return func(err error) { n.tried = append(n.tried, err) }, nil
+	return func(err error) { n.joinResults = append(n.joinResults, err) }, nil
 }
-func (*one) Unconfirmed(context.Context) []string         { return []string{"n7"} }
-func (*one) Revoke(context.Context, string, string) error { return fsm.ErrNoSuchPerson }
-func (*one) RotateGossip(context.Context, string) error   { return ErrNotMember }
-func (*one) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, error) {
+func (*fakeNode) Unconfirmed(context.Context) []string         { return []string{"n7"} }
+func (*fakeNode) Revoke(context.Context, string, string) error { return fsm.ErrNoSuchPerson }
+func (*fakeNode) RotateGossip(context.Context, string) error   { return ErrNotMember }
+func (*fakeNode) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, error) {
 	return Rotated{}, ErrNotMember
 }
-func (*one) Seal(s fsm.Spec) (fsm.Spec, error)      { return s, nil }
-func (*one) TakeVote(context.Context, string) error { return ErrNoLeader }
+func (*fakeNode) Seal(s fsm.Spec) (fsm.Spec, error)      { return s, nil }
+func (*fakeNode) TakeVote(context.Context, string) error { return ErrNoLeader }
 
-// TestOnlyHere: a page whose name has come to mean loopback reads nothing.
-func TestOnlyHere(t *testing.T) {
+// TestRequireDirectHost: a page whose name has come to mean loopback reads nothing.
+func TestRequireDirectHost(t *testing.T) {
 	h := OnlyHere(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {}))
 	for host, want := range map[string]int{
 		"127.0.0.1:7483": 200, "[::1]:7483": 200, "localhost:7483": 200, "localhost": 200, "[::1]": 200,

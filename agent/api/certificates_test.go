@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// sites is a table with a certificate of each kind, and names that have none.
-func sites(now time.Time) *fsm.State {
+// stateWithCertificates is a table with a certificate of each kind, and names that have none.
+func stateWithCertificates(now time.Time) *fsm.State {
 	pair := func(life time.Duration) fsm.Pair {
 		return fsm.Pair{Chain: []byte("x"), Key: "sealed:00", Issuer: "Test CA", From: now.Add(-90 * time.Hour).UnixMilli(), Until: now.Add(life).UnixMilli()}
 	}
@@ -30,7 +30,7 @@ func sites(now time.Time) *fsm.State {
 
 func TestCertificateStates(t *testing.T) {
 	now := time.Now()
-	v := sites(now)
+	v := stateWithCertificates(now)
 	states := func() map[string]CertificateInfo {
 		out := map[string]CertificateInfo{}
 		for _, i := range Certificates(v, now).Certificates {
@@ -55,8 +55,8 @@ func TestCertificateStates(t *testing.T) {
 	}
 }
 
-func TestRemovableCertificate(t *testing.T) {
-	v := sites(time.Now())
+func TestFindCertificateToRemove(t *testing.T) {
+	v := stateWithCertificates(time.Now())
 	for names, want := range map[string]string{
 		"*.own.example": "*.own.example own.example", "X.example.": "own.example x.example", "z.example": "z.example", "c.example": "c.example", "own.example x.example": "own.example x.example",
 		"own.example": "2 certificates are for own.example", "a.example": "shop answers to a.example", "nobody.example": "there is no certificate", "": "there is no certificate",

@@ -12,8 +12,8 @@ import (
 
 // What is wrong with an order is said before a node hears of it, and no person skips the question
 // whether the cluster bears it.
-func TestChaosOrdersAreChecked(t *testing.T) {
-	n, _ := leading(t)
+func TestChaosRequestsAreValidated(t *testing.T) {
+	n, _ := startLeader(t)
 	identify := func(*http.Request) Identity { return Identity{Name: "eve", Role: fsm.RoleAdmin} }
 	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes()
 	for body, want := range map[string]string{

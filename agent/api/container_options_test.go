@@ -21,7 +21,7 @@ func parseWeb(t *testing.T, keys string, compose bool) fsm.Spec {
 	return specs[0]
 }
 
-func raiseLevel(t *testing.T, n *one, level int) {
+func raiseLevel(t *testing.T, n *fakeNode, level int) {
 	t.Helper()
 	if _, err := n.ProposeHere(t.Context(), fsm.SetLevel{Level: level, Seen: n.View().Applied}); err != nil {
 		t.Fatal(err)
@@ -37,7 +37,7 @@ func wantNoChange(t *testing.T, c *Client, what string, spec fsm.Spec) {
 
 // applyWeb applies a spec, checks that neither it nor the output of get is a change afterwards,
 // and describes container 2.
-func applyWeb(t *testing.T, n *one, c *Client, spec fsm.Spec, o ApplyOptions) string {
+func applyWeb(t *testing.T, n *fakeNode, c *Client, spec fsm.Spec, o ApplyOptions) string {
 	t.Helper()
 	if err := c.Apply(t.Context(), spec, o); err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 // inputRecorder is a node whose command reads all of its input and reports how that ended. With
 // next it forwards the command, as a node does that lacks the container.
 type inputRecorder struct {
-	*one
+	*fakeNode
 	next  *Client
 	ended chan error
 }
@@ -34,11 +34,11 @@ func ignoreErrors(w io.Writer) io.Writer {
 
 func TestOnlyCompleteInputEndsWithEOF(t *testing.T) {
 	ended := make(chan error, 1)
-	direct := serve(t, inputRecorder{one: &one{Store: fsm.NewStore(), leads: true}, ended: ended})
-	forwarding := serve(t, inputRecorder{one: &one{Store: fsm.NewStore(), leads: true}, next: direct})
-	order := ExecOrder{Service: "db", Command: []string{"cat"}, Own: true}
+	direct := serve(t, inputRecorder{fakeNode: &fakeNode{Store: fsm.NewStore(), leads: true}, ended: ended})
+	forwarding := serve(t, inputRecorder{fakeNode: &fakeNode{Store: fsm.NewStore(), leads: true}, next: direct})
+	req := ExecOrder{Service: "db", Command: []string{"cat"}, Own: true}
 	for name, c := range map[string]*Client{"direct": direct, "through another node": forwarding} {
-		_, err := c.Exec(t.Context(), order, ExecTalk{In: strings.NewReader("all"), Out: io.Discard})
+		_, err := c.Exec(t.Context(), req, ExecTalk{In: strings.NewReader("all"), Out: io.Discard})
 		if got := <-ended; err != nil || got != nil {
 			t.Errorf("%s, complete input: the client got %v and the command %v, want no errors", name, err, got)
 		}
@@ -55,7 +55,7 @@ func TestOnlyCompleteInputEndsWithEOF(t *testing.T) {
 				}
 				return len(b), nil
 			})
-			_, err := c.Exec(ctx, order, ExecTalk{In: io.MultiReader(strings.NewReader("part"), rest), Out: fail})
+			_, err := c.Exec(ctx, req, ExecTalk{In: io.MultiReader(strings.NewReader("part"), rest), Out: fail})
 			if got := <-ended; got == nil {
 				t.Errorf("%s, %s failure: the command saw the end of its input, want an error", name, fault)
 			}

@@ -15,7 +15,7 @@ import (
 
 // Exec is a command that says back what it hears, then what size its terminal has got; "wait" is
 // one that nobody ends but its person.
-func (n *one) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error) {
+func (n *fakeNode) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error) {
 	if err := o.Check(); err != nil {
 		return 0, err
 	}
@@ -25,7 +25,7 @@ func (n *one) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, err
 	if o.Command[0] == "wait" {
 		fmt.Fprint(streams.Out, "waits")
 		<-ctx.Done()
-		close(n.ended)
+		close(n.execCanceled)
 		return 137, nil
 	}
 	if o.Own {
@@ -41,16 +41,16 @@ func (n *one) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, err
 	return 3, nil
 }
 
-// TestExecTalks: both sides hear each other, however much there is to say, and how it ended.
-func TestExecTalks(t *testing.T) {
-	c := serve(t, &one{Store: fsm.NewStore(), leads: true})
-	report := strings.Repeat("0123456789abcdef", 1<<16)
+// TestExecStreamsBothWays: both sides hear each other, however much there is to say, and how it ended.
+func TestExecStreamsBothWays(t *testing.T) {
+	c := serve(t, &fakeNode{Store: fsm.NewStore(), leads: true})
+	input := strings.Repeat("0123456789abcdef", 1<<16)
 	var out, errs bytes.Buffer
 	resized := make(chan ExecSize, 1)
 	resized <- ExecSize{132, 43}
-	order := ExecOrder{Service: "acts", Number: 2, Command: []string{"cat", "-"}, Terminal: true, Size: ExecSize{80, 24}}
-	code, err := c.Exec(t.Context(), order, ExecTalk{In: strings.NewReader(report), Out: &out, Err: &errs, Resized: resized})
-	if err != nil || code != 3 || out.String() != report+"{132 43}" || errs.String() != `acts/2 ["cat" "-"] {80 24}` {
+	req := ExecOrder{Service: "acts", Number: 2, Command: []string{"cat", "-"}, Terminal: true, Size: ExecSize{80, 24}}
+	code, err := c.Exec(t.Context(), req, ExecTalk{In: strings.NewReader(input), Out: &out, Err: &errs, Resized: resized})
+	if err != nil || code != 3 || out.String() != input+"{132 43}" || errs.String() != `acts/2 ["cat" "-"] {80 24}` {
 		t.Errorf("code %d, %v; %d bytes came back; it said %s", code, err, out.Len(), &errs)
 	}
 	errs.Reset()
@@ -68,9 +68,9 @@ func TestExecTalks(t *testing.T) {
 	}
 }
 
-// TestExecEndsWithItsPerson, and is not left behind.
-func TestExecEndsWithItsPerson(t *testing.T) {
-	n := &one{Store: fsm.NewStore(), leads: true, ended: make(chan struct{})}
+// TestExecIsCanceledWhenClientDisconnects, and is not left behind.
+func TestExecIsCanceledWhenClientDisconnects(t *testing.T) {
+	n := &fakeNode{Store: fsm.NewStore(), leads: true, execCanceled: make(chan struct{})}
 	c := serve(t, n)
 	ctx, leave := context.WithCancel(t.Context())
 	began := writerFunc(func(b []byte) (int, error) { leave(); return len(b), nil })
@@ -78,7 +78,7 @@ func TestExecEndsWithItsPerson(t *testing.T) {
 		t.Error("it has ended by itself")
 	}
 	select {
-	case <-n.ended:
+	case <-n.execCanceled:
 	case <-time.After(20 * time.Second):
 		t.Error("the command goes on without its person")
 	}

@@ -25,7 +25,7 @@ func TestStoresPath(t *testing.T) {
 }
 
 type nodeWithImageVolumes struct {
-	*one
+	*fakeNode
 	paths []string
 	err   error
 }
@@ -35,11 +35,11 @@ func (n nodeWithImageVolumes) ImageVolumes(context.Context, string, Meaning) ([]
 }
 
 func TestPlanWarnsOfImageVolumes(t *testing.T) {
-	n, _ := leading(t)
+	n, _ := startLeader(t)
 	spec := fsm.Spec{Name: "db", Image: "db:1", Volumes: []fsm.Volume{{Name: "db-data", Target: "/store"}}}.WithDefaults()
 	for want, node := range map[string]nodeWithImageVolumes{
-		"volumes: [{name: db-data2, target: /logs}]": {one: n, paths: []string{"/logs", "/store/data"}},
-		"could not check whether db:1":               {one: n, err: errors.New("no response")},
+		"volumes: [{name: db-data2, target: /logs}]": {fakeNode: n, paths: []string{"/logs", "/store/data"}},
+		"could not check whether db:1":               {fakeNode: n, err: errors.New("no response")},
 	} {
 		p, err := serve(t, node).Plan(t.Context(), spec, ApplyOptions{})
 		if err != nil || !strings.Contains(p.Note, want) || strings.Contains(p.Note, "/store/data") {

@@ -8,11 +8,11 @@ import (
 )
 
 // LeaderView implements Peer.
-func (n *one) LeaderView(ctx context.Context) (*fsm.State, error) { return n.View(), ctx.Err() }
+func (n *fakeNode) LeaderView(ctx context.Context) (*fsm.State, error) { return n.View(), ctx.Err() }
 
-// TestTable: the whole table comes over as it is.
-func TestTable(t *testing.T) {
-	n, c := leading(t)
+// TestLeaderServesWholeState: the whole table comes over as it is.
+func TestLeaderServesWholeState(t *testing.T) {
+	n, c := startLeader(t)
 	v, err := c.Table(t.Context())
 	if err != nil {
 		t.Fatal(err)

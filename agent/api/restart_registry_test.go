@@ -9,20 +9,20 @@ import (
 	"orch/fsm"
 )
 
-// lockedOut is a node whose registry rejects its password.
-type lockedOut struct{ *one }
+// registryDeniedNode is a node whose registry rejects its password.
+type registryDeniedNode struct{ *fakeNode }
 
-func (lockedOut) Image(_ context.Context, spec fsm.Spec, _ string) (Meaning, error) {
+func (registryDeniedNode) Image(_ context.Context, spec fsm.Spec, _ string) (Meaning, error) {
 	return Meaning{}, fmt.Errorf("%w: %w %s", ErrBad, ErrRegistryAccess, spec.Image)
 }
 
 func TestRejectedPasswordFailsApplyButNotRestart(t *testing.T) {
-	n, _ := leading(t)
+	n, _ := startLeader(t)
 	spec := fsm.Spec{Name: "shop", Image: "shop:1"}.WithDefaults()
 	if _, err := n.Propose(t.Context(), fsm.PutService{Spec: spec, Digest: "sha256:d1", Shadowed: true}); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, lockedOut{n})
+	c := serve(t, registryDeniedNode{n})
 	if err := c.Apply(t.Context(), spec, ApplyOptions{Shadowed: true}); !errors.Is(err, ErrBad) {
 		t.Errorf("apply = %v, want %v", err, ErrBad)
 	}

@@ -19,10 +19,10 @@ import (
 	"orch/fsm"
 )
 
-// TestUnreachedLeaderIsNoLeader: nothing was sent, so nothing was changed, and the
+// TestUnreachableLeaderIsRetried: nothing was sent, so nothing was changed, and the
 // follower tries again until there is another one.
-func TestUnreachedLeaderIsNoLeader(t *testing.T) {
-	leader, toLeader := leading(t)
+func TestUnreachableLeaderIsRetried(t *testing.T) {
+	leader, toLeader := startLeader(t)
 	gone, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -32,26 +32,26 @@ func TestUnreachedLeaderIsNoLeader(t *testing.T) {
 	if _, err := toGone.Propose(t.Context(), fsm.ScaleByHand{Service: "acts", Count: 2}); !errors.Is(err, ErrNoLeader) || errors.Is(err, ErrUnknown) {
 		t.Errorf("%v, want no leader", err)
 	}
-	n := &elects{one: one{Store: leader.Store}, leaders: []*Client{toGone, toGone, toLeader}}
+	n := &changingLeaderNode{fakeNode: fakeNode{Store: leader.Store}, leaders: []*Client{toGone, toGone, toLeader}}
 	if err := serve(t, n).Scale(t.Context(), "acts", 3); err != nil || leader.View().Services[0].Manual != 3 {
 		t.Errorf("over the death of a leader: %v, %+v", err, leader.View().Services[0])
 	}
 }
 
-// elects forwards to the next of its leaders each time it is asked, then to the last.
-type elects struct {
-	one
-	asked   atomic.Int32
+// changingLeaderNode forwards to the next of its leaders each time it is asked, then to the last.
+type changingLeaderNode struct {
+	fakeNode
+	calls   atomic.Int32
 	leaders []*Client
 }
 
-func (n *elects) Propose(ctx context.Context, c fsm.Command) (any, error) {
-	i := min(int(n.asked.Add(1)), len(n.leaders)) - 1
+func (n *changingLeaderNode) Propose(ctx context.Context, c fsm.Command) (any, error) {
+	i := min(int(n.calls.Add(1)), len(n.leaders)) - 1
 	return n.leaders[i].Propose(ctx, c)
 }
 
-// TestLostAnswerIsUnknown: a leader that dies with the command in its hands.
-func TestLostAnswerIsUnknown(t *testing.T) {
+// TestLostResponseIsUnknownOutcome: a leader that dies with the command in its hands.
+func TestLostResponseIsUnknownOutcome(t *testing.T) {
 	dies := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer dies.Close()
 	c := NewClient(strings.TrimPrefix(dies.URL, "http://"), nil)
@@ -113,57 +113,57 @@ func TestStuckLeader(t *testing.T) {
 	})
 }
 
-// TestRemovedTwiceIsOnce: the first try was done, but its answer was lost.
-func TestRemovedTwiceIsOnce(t *testing.T) {
-	n := &forgetful{}
-	if err := serve(t, n).Delete(t.Context(), "acts"); err != nil || n.asked.Load() != 2 {
-		t.Errorf("%v after %d tries", err, n.asked.Load())
+// TestRetriedDeleteSucceeds: the first try was done, but its answer was lost.
+func TestRetriedDeleteSucceeds(t *testing.T) {
+	n := &lostResponseNode{}
+	if err := serve(t, n).Delete(t.Context(), "acts"); err != nil || n.calls.Load() != 2 {
+		t.Errorf("%v after %d tries", err, n.calls.Load())
 	}
 }
 
-// forgetful does the first command, loses its answer, and finds nothing at the second.
-type forgetful struct {
-	one
-	asked atomic.Int32
+// lostResponseNode does the first command, loses its answer, and finds nothing at the second.
+type lostResponseNode struct {
+	fakeNode
+	calls atomic.Int32
 }
 
-func (n *forgetful) Propose(context.Context, fsm.Command) (any, error) {
-	if n.asked.Add(1) == 1 {
+func (n *lostResponseNode) Propose(context.Context, fsm.Command) (any, error) {
+	if n.calls.Add(1) == 1 {
 		return nil, ErrUnknown
 	}
 	return nil, fsm.ErrNoSuchService
 }
 
-// TestNodeRemovedTwiceIsOnce: the first try was done, but its answer was lost, and the
+// TestRetriedNodeRemovalSucceeds: the first try was done, but its answer was lost, and the
 // table here shows it late.
-func TestNodeRemovedTwiceIsOnce(t *testing.T) {
-	n := &amnesic{errs: []error{ErrUnknown, fsm.ErrStale, fsm.ErrNoSuchNode}}
-	if _, err := serve(t, n).RemoveNode(t.Context(), "n8", true); err != nil || n.asked.Load() != 3 {
-		t.Errorf("%v after %d tries", err, n.asked.Load())
+func TestRetriedNodeRemovalSucceeds(t *testing.T) {
+	n := &scriptedRemovalNode{errs: []error{ErrUnknown, fsm.ErrStale, fsm.ErrNoSuchNode}}
+	if _, err := serve(t, n).RemoveNode(t.Context(), "n8", true); err != nil || n.calls.Load() != 3 {
+		t.Errorf("%v after %d tries", err, n.calls.Load())
 	}
-	n = &amnesic{errs: []error{fsm.ErrNoSuchNode}}
+	n = &scriptedRemovalNode{errs: []error{fsm.ErrNoSuchNode}}
 	if _, err := serve(t, n).RemoveNode(t.Context(), "n8", true); !errors.Is(err, fsm.ErrNoSuchNode) {
 		t.Errorf("one that there never was: %v", err)
 	}
 }
 
-// amnesic says one thing after the other of a node that is to go.
-type amnesic struct {
-	one
-	asked atomic.Int32
+// scriptedRemovalNode says one thing after the other of a node that is to go.
+type scriptedRemovalNode struct {
+	fakeNode
+	calls atomic.Int32
 	errs  []error
 }
 
-func (n *amnesic) RemoveNode(context.Context, string, bool, string) error {
-	return n.errs[n.asked.Add(1)-1]
+func (n *scriptedRemovalNode) RemoveNode(context.Context, string, bool, string) error {
+	return n.errs[n.calls.Add(1)-1]
 }
 
-// TestForceMayTakeLonger than a write: it takes leadership and vote before it writes.
-func TestForceMayTakeLonger(t *testing.T) {
+// TestForcedRemovalHasLongerTimeout than a write: it takes leadership and vote before it writes.
+func TestForcedRemovalHasLongerTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for query, want := range map[string]int{"": http.StatusGatewayTimeout, "?force=1": http.StatusOK} {
 			w := httptest.NewRecorder()
-			NewServer(&slow{}, slog.New(slog.DiscardHandler), whole).routes().ServeHTTP(w, httptest.NewRequest("DELETE", "/v1/nodes/n8"+query, nil))
+			NewServer(&slowRemovalNode{}, slog.New(slog.DiscardHandler), asAdmin).routes().ServeHTTP(w, httptest.NewRequest("DELETE", "/v1/nodes/n8"+query, nil))
 			if w.Code != want {
 				t.Errorf("%q: %d %s, want %d", query, w.Code, w.Body, want)
 			}
@@ -171,10 +171,10 @@ func TestForceMayTakeLonger(t *testing.T) {
 	})
 }
 
-// slow takes for a removal as long as one by force can.
-type slow struct{ one }
+// slowRemovalNode takes for a removal as long as one by force can.
+type slowRemovalNode struct{ fakeNode }
 
-func (*slow) RemoveNode(ctx context.Context, _ string, _ bool, _ string) error {
+func (*slowRemovalNode) RemoveNode(ctx context.Context, _ string, _ bool, _ string) error {
 	select {
 	case <-time.After(7 * time.Second):
 		return nil
@@ -183,9 +183,9 @@ func (*slow) RemoveNode(ctx context.Context, _ string, _ bool, _ string) error {
 	}
 }
 
-// TestTwoThatTakeEachOtherForTheLeader: a transfer goes one hop a try, not to and fro.
-func TestTwoThatTakeEachOtherForTheLeader(t *testing.T) {
-	a, b := &sure{one: one{Store: fsm.NewStore()}}, &sure{one: one{Store: fsm.NewStore()}}
+// TestForwardingLoopIsBroken: a transfer goes one hop a try, not to and fro.
+func TestForwardingLoopIsBroken(t *testing.T) {
+	a, b := &forwardingNode{fakeNode: fakeNode{Store: fsm.NewStore()}}, &forwardingNode{fakeNode: fakeNode{Store: fsm.NewStore()}}
 	toA, toB := serve(t, a), serve(t, b)
 	a.other, b.other = toB, toA
 	began := time.Now()
@@ -193,27 +193,27 @@ func TestTwoThatTakeEachOtherForTheLeader(t *testing.T) {
 	if !errors.Is(err, ErrNoLeader) || time.Since(began) > 5*time.Second {
 		t.Errorf("%v after %s", err, time.Since(began))
 	}
-	if a.asked.Load() != b.asked.Load() || a.asked.Load() > int32(leaderWait/retryInterval)+1 {
-		t.Errorf("%d tries made %d hops", a.asked.Load(), b.asked.Load())
+	if a.calls.Load() != b.calls.Load() || a.calls.Load() > int32(leaderWait/retryInterval)+1 {
+		t.Errorf("%d tries made %d hops", a.calls.Load(), b.calls.Load())
 	}
 }
 
-// sure is sure that the other one leads.
-type sure struct {
-	one
+// forwardingNode is sure that the other one leads.
+type forwardingNode struct {
+	fakeNode
 	other *Client
-	asked atomic.Int32
+	calls atomic.Int32
 }
 
-func (n *sure) Transfer(ctx context.Context, to, _ string) error {
-	n.asked.Add(1)
+func (n *forwardingNode) Transfer(ctx context.Context, to, _ string) error {
+	n.calls.Add(1)
 	return n.other.Transfer(ctx, to)
 }
 
 // TestErrorsSayWhatToDo, once, also through a second node.
 func TestErrorsSayWhatToDo(t *testing.T) {
-	leader, toLeader := leading(t)
-	c := serve(t, &one{Store: leader.Store, leader: toLeader})
+	leader, toLeader := startLeader(t)
+	c := serve(t, &fakeNode{Store: leader.Store, leader: toLeader})
 	err := c.Scale(t.Context(), "none", 2)
 	if err == nil || strings.Count(err.Error(), "orchctl status") != 1 {
 		t.Errorf("%v", err)
@@ -237,8 +237,8 @@ func FuzzPropose(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(data)
-	n := &one{Store: fsm.NewStore(), leads: true}
-	h := NewServer(n, slog.New(slog.DiscardHandler), whole).routes()
+	n := &fakeNode{Store: fsm.NewStore(), leads: true}
+	h := NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes()
 	f.Fuzz(func(t *testing.T, body []byte) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/propose", bytes.NewReader(body)))
@@ -248,30 +248,30 @@ func FuzzPropose(f *testing.F) {
 	})
 }
 
-// behind is a node whose table is overtaken until it has caught up so many times.
-type behind struct {
-	*one
-	by atomic.Int32
+// laggingNode is a node whose table is overtaken until it has caught up so many times.
+type laggingNode struct {
+	*fakeNode
+	lag atomic.Int32
 }
 
-func (n *behind) decides() error {
-	if n.by.Load() > 0 {
+func (n *laggingNode) staleIfLagging() error {
+	if n.lag.Load() > 0 {
 		return fsm.ErrStale
 	}
 	return nil
 }
 
-func (n *behind) CatchUp(context.Context)                                { n.by.Add(-1) }
-func (n *behind) Leave(context.Context, string) error                    { return n.decides() }
-func (n *behind) RemoveNode(context.Context, string, bool, string) error { return n.decides() }
-func (n *behind) RotateGossip(context.Context, string) error             { return n.decides() }
-func (n *behind) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, error) {
-	return Rotated{}, n.decides()
+func (n *laggingNode) CatchUp(context.Context)                                { n.lag.Add(-1) }
+func (n *laggingNode) Leave(context.Context, string) error                    { return n.staleIfLagging() }
+func (n *laggingNode) RemoveNode(context.Context, string, bool, string) error { return n.staleIfLagging() }
+func (n *laggingNode) RotateGossip(context.Context, string) error             { return n.staleIfLagging() }
+func (n *laggingNode) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, error) {
+	return Rotated{}, n.staleIfLagging()
 }
 
-// TestDecidesAfresh after it has caught up, but not for ever.
-func TestDecidesAfresh(t *testing.T) {
-	n := &behind{one: &one{Store: fsm.NewStore(), leads: true}}
+// TestStaleCommandIsRetriedAfterCatchingUp after it has caught up, but not for ever.
+func TestStaleCommandIsRetriedAfterCatchingUp(t *testing.T) {
+	n := &laggingNode{fakeNode: &fakeNode{Store: fsm.NewStore(), leads: true}}
 	c, ctx := serve(t, n), t.Context()
 	for name, command := range map[string]func() error{
 		"leave":         func() error { return c.Leave(ctx) },
@@ -280,7 +280,7 @@ func TestDecidesAfresh(t *testing.T) {
 		"ca rotate":     func() error { _, err := c.RotateCA(ctx); return err },
 	} {
 		for by, want := range map[int32]error{2: nil, 3: fsm.ErrStale} {
-			n.by.Store(by)
+			n.lag.Store(by)
 			if err := command(); !errors.Is(err, want) {
 				t.Errorf("%s, overtaken %d times: %v, want %v", name, by, err, want)
 			}

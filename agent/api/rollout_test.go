@@ -12,8 +12,8 @@ import (
 	"orch/fsm"
 )
 
-// good marks the newest revision of acts as good.
-func good(t *testing.T, n *one) {
+// markGood marks the newest revision of acts as good.
+func markGood(t *testing.T, n *fakeNode) {
 	t.Helper()
 	sv, _ := n.View().Service("acts")
 	if _, err := n.ProposeHere(t.Context(), fsm.EndRollout{Service: "acts", Revision: sv.Newest().Number, Outcome: fsm.Good}); err != nil {
@@ -21,7 +21,7 @@ func good(t *testing.T, n *one) {
 	}
 }
 
-func actions(p Plan) string {
+func planActions(p Plan) string {
 	var out []string
 	for _, r := range p.Rows {
 		out = append(out, fmt.Sprintf("%d:%s", r.Number, r.Action))
@@ -30,7 +30,7 @@ func actions(p Plan) string {
 }
 
 func TestPlanOf(t *testing.T) {
-	n, _ := leading(t)
+	n, _ := startLeader(t)
 	base := fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
 	with := func(f func(*fsm.Spec)) fsm.Spec {
 		s := base
@@ -53,16 +53,16 @@ func TestPlanOf(t *testing.T) {
 		"a new service": {with(func(s *fsm.Spec) { s.Name, s.Scale.Min = "web", 2 }), false, false, []Change{}, "1:place 2:place"},
 	} {
 		p := PlanOf(n.View(), c.spec, fsm.Image{}, c.restart)
-		if p.Idle() != c.idle || !slices.Equal(p.Changes, c.changes) || actions(p) != c.rows {
-			t.Errorf("%s: %+v, rows %s", name, p, actions(p))
+		if p.Idle() != c.idle || !slices.Equal(p.Changes, c.changes) || planActions(p) != c.rows {
+			t.Errorf("%s: %+v, rows %s", name, p, planActions(p))
 		}
 	}
 }
 
-// TestPlanOfAnImageBuiltAgain under its tag.
-// TestPlanTellsWhoseVolumeItIs, once: two projects may have meant two by one name.
-func TestPlanTellsWhoseVolumeItIs(t *testing.T) {
-	_, c := leading(t)
+// TestPlanOfRebuiltImage under its tag.
+// TestPlanWarnsOfSharedVolume, once: two projects may have meant two by one name.
+func TestPlanWarnsOfSharedVolume(t *testing.T) {
+	_, c := startLeader(t)
 	db := func(name string) fsm.Spec {
 		return fsm.Spec{Name: name, Image: "db:1", Routes: []string{"/" + name}, Volumes: []fsm.Volume{{Name: "data", Target: "/data"}}}.WithDefaults()
 	}
@@ -89,8 +89,8 @@ func TestPlanTellsWhoseVolumeItIs(t *testing.T) {
 	}
 }
 
-func TestPlanOfAnImageBuiltAgain(t *testing.T) {
-	n, c := leading(t)
+func TestPlanOfRebuiltImage(t *testing.T) {
+	n, c := startLeader(t)
 	spec := fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
 	n.image = "sha256:0123456789abcdef"
 	if err := c.Restart(t.Context(), "acts", ""); err != nil {
@@ -101,7 +101,7 @@ func TestPlanOfAnImageBuiltAgain(t *testing.T) {
 	}
 	n.image = "sha256:fedcba9876543210"
 	p, err := c.Plan(t.Context(), spec, ApplyOptions{})
-	if err != nil || p.Revision != 3 || !slices.Equal(p.Changes, []Change{{"image (built again)", "0123456789ab", "fedcba987654"}}) || actions(p) != "2:stand-in 1:renew" {
+	if err != nil || p.Revision != 3 || !slices.Equal(p.Changes, []Change{{"image (built again)", "0123456789ab", "fedcba987654"}}) || planActions(p) != "2:stand-in 1:renew" {
 		t.Errorf("built again: %+v, %v", p, err)
 	}
 	if err := c.Apply(t.Context(), spec, ApplyOptions{Base: p.Base}); err != nil {
@@ -123,13 +123,13 @@ func TestDiffHidesValues(t *testing.T) {
 	}
 }
 
-func TestRollOutOverTheAPI(t *testing.T) {
-	n, c := leading(t)
+func TestRolloutOverTheAPI(t *testing.T) {
+	n, c := startLeader(t)
 	ctx := t.Context()
-	good(t, n)
+	markGood(t, n)
 	spec := fsm.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()
 	p, err := c.Plan(ctx, spec, ApplyOptions{})
-	if err != nil || p.Base != 1 || p.Revision != 2 || actions(p) != "2:stand-in 1:renew" {
+	if err != nil || p.Base != 1 || p.Revision != 2 || planActions(p) != "2:stand-in 1:renew" {
 		t.Fatalf("plan %+v, %v", p, err)
 	}
 	if err := c.Apply(ctx, spec, ApplyOptions{Base: p.Base, Why: "release 2"}); err != nil {
@@ -138,7 +138,7 @@ func TestRollOutOverTheAPI(t *testing.T) {
 	if err := c.Apply(ctx, fsm.Spec{Name: "acts", Image: "acts:3"}, ApplyOptions{Base: p.Base}); !errors.Is(err, fsm.ErrStale) {
 		t.Errorf("applied a plan that was overtaken: %v", err)
 	}
-	good(t, n)
+	markGood(t, n)
 	if err := c.Restart(ctx, "acts", "built again"); err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func TestRollOutOverTheAPI(t *testing.T) {
 		list[1].By != "root on n1" || list[1].Why != "release 2" || !slices.Equal(list[1].Changes, []Change{{"image", "acts:1", "acts:2"}}) {
 		t.Fatalf("history %+v, %v", list, err)
 	}
-	good(t, n)
+	markGood(t, n)
 	r, err := c.RollBack(ctx, "acts", 0, "slow")
 	if err != nil || r != (RolledBack{"acts", 3, 2}) {
 		t.Errorf("rolled back to the build before: %+v, %v", r, err)
@@ -159,11 +159,11 @@ func TestRollOutOverTheAPI(t *testing.T) {
 		t.Errorf("service %+v", sv.Newest())
 	}
 	for what, err := range map[string]error{
-		"revision 9":  second(c.RollBack(ctx, "acts", 9, "")),
-		"unknown":     second(c.RollBack(ctx, "nothing", 0, "")),
-		"no history":  second(c.History(ctx, "nothing")),
+		"revision 9":  errorOf(c.RollBack(ctx, "acts", 9, "")),
+		"unknown":     errorOf(c.RollBack(ctx, "nothing", 0, "")),
+		"no history":  errorOf(c.History(ctx, "nothing")),
 		"no restart":  c.Restart(ctx, "nothing", ""),
-		"a bad spec":  second(c.Plan(ctx, fsm.Spec{Name: "acts"}, ApplyOptions{})),
+		"a bad spec":  errorOf(c.Plan(ctx, fsm.Spec{Name: "acts"}, ApplyOptions{})),
 		"a bad base":  c.call(ctx, http.MethodPost, "/v1/services?base=x", spec, nil),
 		"a bad body":  c.call(ctx, http.MethodPost, "/v1/services/acts/rollback", map[string]string{"into": "1"}, nil),
 		"no deadline": c.DrainNode(ctx, "n1", 0),
@@ -176,18 +176,18 @@ func TestRollOutOverTheAPI(t *testing.T) {
 	}
 }
 
-func second[T any](_ T, err error) error { return err }
+func errorOf[T any](_ T, err error) error { return err }
 
-// TestRollBackOfTheFirst has nowhere to go, and says so.
-func TestRollBackOfTheFirst(t *testing.T) {
-	_, c := leading(t)
+// TestFirstRevisionCannotBeRolledBack has nowhere to go, and says so.
+func TestFirstRevisionCannotBeRolledBack(t *testing.T) {
+	_, c := startLeader(t)
 	if _, err := c.RollBack(t.Context(), "acts", 0, ""); err == nil || !strings.Contains(err.Error(), "orchctl history acts") {
 		t.Errorf("%v", err)
 	}
 }
 
 func TestDrainOverTheAPI(t *testing.T) {
-	n, c := leading(t)
+	n, c := startLeader(t)
 	if err := c.DrainNode(t.Context(), "n1", 10*time.Minute); err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestUndrainRefusesANodeThatLeaves(t *testing.T) {
-	n, c := leading(t)
+	n, c := startLeader(t)
 	for _, status := range []fsm.NodeStatus{fsm.NodeDraining, fsm.NodeDead} {
 		if _, err := n.Propose(t.Context(), fsm.SetNodeStatus{ID: "n1", Seen: n.View().Applied, Status: status}); err != nil {
 			t.Fatal(err)

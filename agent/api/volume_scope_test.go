@@ -19,9 +19,9 @@ func parseDB(t *testing.T, volume, rest string) fsm.Spec {
 	return specs[0]
 }
 
-func atVolumeLevel(t *testing.T, commands ...fsm.Command) (*one, *Client) {
+func atVolumeLevel(t *testing.T, commands ...fsm.Command) (*fakeNode, *Client) {
 	t.Helper()
-	n, c := leading(t)
+	n, c := startLeader(t)
 	first := []fsm.Command{
 		fsm.SetLevel{Level: fsm.VolumeLevel, Seen: n.View().Applied}, fsm.ReportVolumes{Node: "n1"},
 		fsm.PutNode{Node: fsm.Node{ID: "n2", RaftAddr: "r2", APIAddr: "a2"}},
@@ -34,8 +34,8 @@ func atVolumeLevel(t *testing.T, commands ...fsm.Command) (*one, *Client) {
 	return n, c
 }
 
-// stored applies a spec and describes what the state makes of it.
-func stored(t *testing.T, n *one, c *Client, spec fsm.Spec) string {
+// applyAndDescribe applies a spec and describes what the state makes of it.
+func applyAndDescribe(t *testing.T, n *fakeNode, c *Client, spec fsm.Spec) string {
 	t.Helper()
 	if err := c.Apply(t.Context(), spec, ApplyOptions{}); err != nil {
 		t.Fatal(err)
@@ -78,7 +78,7 @@ func TestScopeOfANewService(t *testing.T) {
 		n, client := atVolumeLevel(t)
 		spec := parseDB(t, c.volume, c.rest)
 		spec.Source.Compose = c.compose
-		if got := stored(t, n, client, spec); got != c.want {
+		if got := applyAndDescribe(t, n, client, spec); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}
@@ -90,13 +90,13 @@ func TestExistingServiceGetsAScopeOnlyWithDataOnOneNode(t *testing.T) {
 
 	n, c := atVolumeLevel(t, running...)
 	p, err := c.Plan(t.Context(), file, ApplyOptions{})
-	if err != nil || actions(p) != "1:keep" || p.Pause || !strings.Contains(p.Volumes[0].Note, "existing directory on n2") {
+	if err != nil || planActions(p) != "1:keep" || p.Pause || !strings.Contains(p.Volumes[0].Note, "existing directory on n2") {
 		t.Errorf("plan = %+v, %v; want the container kept and its directory adopted", p, err)
 	}
-	if got, want := stored(t, n, c, file), "scope=cluster max=1 stop-first=true"; got != want {
+	if got, want := applyAndDescribe(t, n, c, file), "scope=cluster max=1 stop-first=true"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if p, err := c.Plan(t.Context(), file, ApplyOptions{Restart: true}); err != nil || !p.Pause || actions(p) != "1:renew" {
+	if p, err := c.Plan(t.Context(), file, ApplyOptions{Restart: true}); err != nil || !p.Pause || planActions(p) != "1:renew" {
 		t.Errorf("plan of a restart = %+v, %v; want a pause and no stand-in", p, err)
 	}
 	if err := c.Scale(t.Context(), "db", 2); err == nil || !strings.Contains(err.Error(), "scope: replica") {
@@ -123,7 +123,7 @@ func TestExistingServiceGetsAScopeOnlyWithDataOnOneNode(t *testing.T) {
 		t.Errorf("plan of scope: cluster = %v, want ErrVolumeAmbiguous", err)
 	}
 	explicit.Source.DataFrom = "n1"
-	stored(t, n, c, explicit)
+	applyAndDescribe(t, n, c, explicit)
 	if r, _ := n.View().Volume("data"); r.Node != "n1" {
 		t.Errorf("record = %+v, want it on n1", r)
 	}
@@ -138,8 +138,8 @@ func TestScopesAreLeftOutDuringAnUpgrade(t *testing.T) {
 	if level, key := fsm.Needs(fsm.PutService{Spec: spec}); level > 1 {
 		t.Errorf("spec = %+v needs level %d for %s; want one that the first release accepts", spec.Volumes, level, key)
 	}
-	n, c := leading(t)
-	if got, want := stored(t, n, c, parseDB(t, "", "")), "scope= max=1"; !strings.HasPrefix(got, want) {
+	n, c := startLeader(t)
+	if got, want := applyAndDescribe(t, n, c, parseDB(t, "", "")), "scope= max=1"; !strings.HasPrefix(got, want) {
 		t.Errorf("a file without scale: got %s, want %s", got, want)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"orch/fsm"
 )
 
-// folderWith makes a folder of files, and returns the path that a spec in it would have.
-func folderWith(t *testing.T, files map[string]string) string {
+// writeFiles makes a folder of files, and returns the path that a spec in it would have.
+func writeFiles(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range files {
@@ -26,9 +26,9 @@ func folderWith(t *testing.T, files map[string]string) string {
 	return filepath.Join(dir, "f.yaml")
 }
 
-// TestFilesBesideASpec are in it once it is read.
-func TestFilesBesideASpec(t *testing.T) {
-	f := folderWith(t, map[string]string{"default.conf": "server {}\r\n", "conf/key": "\xff\x00", "start.sh": "#!/bin/sh\n", "large": strings.Repeat("x", fsm.MaxFiles+1)})
+// TestFileSourcesAreIncluded are in it once it is read.
+func TestFileSourcesAreIncluded(t *testing.T) {
+	f := writeFiles(t, map[string]string{"default.conf": "server {}\r\n", "conf/key": "\xff\x00", "start.sh": "#!/bin/sh\n", "large": strings.Repeat("x", fsm.MaxFiles+1)})
 	dir := filepath.Dir(f)
 	if err := os.Chmod(filepath.Join(dir, "start.sh"), 0o755); err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestFilesBesideASpec(t *testing.T) {
 
 // TestEnvFiles as people and their editors save them.
 func TestEnvFiles(t *testing.T) {
-	f := folderWith(t, map[string]string{
+	f := writeFiles(t, map[string]string{
 		"app.env":   "\ufeff# ours\r\nexport A=1\r\nB = \"two words\" # why\r\nC='$x'\r\n\r\nD=${A}2\r\nE=\r\nF=a=b#c\r\nG=\"one\\ntwo\"\r\n",
 		"other.env": "A=9\nH=8",
 		"open.env":  "X=1\nPASSWORD=\"hunter2\n",
@@ -94,8 +94,8 @@ func TestEnvFiles(t *testing.T) {
 	}
 }
 
-// TestPageBesideTheSpec is read with it; HTML stands for itself.
-func TestPageBesideTheSpec(t *testing.T) {
+// TestPageIsIncluded is read with it; HTML stands for itself.
+func TestPageIsIncluded(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "down.html"), []byte("\ufeff<h1>Back at noon</h1>\r\n"), 0o600); err != nil {
 		t.Fatal(err)

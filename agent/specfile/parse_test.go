@@ -30,7 +30,7 @@ func TestShippedSpecIsRead(t *testing.T) {
 	}
 }
 
-func TestWrongSpecsNameFileLineAndKey(t *testing.T) {
+func TestFaultsNameFileLineAndKey(t *testing.T) {
 	for name, c := range map[string]struct {
 		yaml string
 		want []string // each fault, in order
@@ -108,8 +108,8 @@ func TestSeveralServices(t *testing.T) {
 	}
 }
 
-// TestWhatCanOnlyMeanOneThing is read as that, and texts stay as they are written.
-func TestWhatCanOnlyMeanOneThing(t *testing.T) {
+// TestUnambiguousValuesAreCoerced is read as that, and texts stay as they are written.
+func TestUnambiguousValuesAreCoerced(t *testing.T) {
 	typed := `name: a
 image: x
 turn: LEASED
@@ -140,8 +140,8 @@ command: ["", 0777, --Verbose]
 	}
 }
 
-// TestHowAServiceIsReached, in the words that people have for it.
-func TestHowAServiceIsReached(t *testing.T) {
+// TestProtocolSpellingsAreNormalized, in the words that people have for it.
+func TestProtocolSpellingsAreNormalized(t *testing.T) {
 	for typed, want := range map[string]fsm.Spec{
 		"":               {},
 		"routes: []":     {Private: true},
@@ -164,8 +164,8 @@ func TestHowAServiceIsReached(t *testing.T) {
 	}
 }
 
-// TestHostsAreReadAsClientsSendThem, however they are typed, and the file as a whole saved.
-func TestHostsAreReadAsClientsSendThem(t *testing.T) {
+// TestHostsAreNormalized, however they are typed, and the file as a whole saved.
+func TestHostsAreNormalized(t *testing.T) {
 	for typed, want := range map[string]string{
 		"[shop.example, '*.shop.example']":           "shop.example *.shop.example",
 		"[Shop.EXAMPLE., ' *.shop.example ']":        "shop.example *.shop.example",

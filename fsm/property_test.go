@@ -31,7 +31,7 @@ func TestEqualLogsGiveEqualBytes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		log, states := drawLog(t)
 		one, two := NewStore(), NewStore()
-		at := roll(t, len(log)) + 1
+		at := drawUniform(t, len(log)) + 1
 		for i, e := range log {
 			data, err := Encode(e.stamp, e.cmd)
 			if err != nil {
@@ -55,19 +55,19 @@ func TestEqualLogsGiveEqualBytes(t *testing.T) {
 	})
 }
 
-// TestCommandTwiceIsOnce: applying any command again changes nothing, and gives the
+// TestCommandsAreIdempotent: applying any command again changes nothing, and gives the
 // same value or a refusal.
-func TestCommandTwiceIsOnce(t *testing.T) {
+func TestCommandsAreIdempotent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		log, states := drawLog(t)
 		for i, e := range log {
 			once, first, err := Apply(states[i], uint64(i+1), 1, e.stamp, e.cmd)
-			duplicate, second, again := Apply(once, uint64(i+2), 1, e.stamp, e.cmd)
+			twice, second, again := Apply(once, uint64(i+2), 1, e.stamp, e.cmd)
 			if n, ok := e.cmd.(Note); ok && n.ID == "" {
 				continue // a note without an ID asks to stand as often as it is said
 			}
-			if !sameContent(t, once, duplicate) {
-				t.Fatalf("%#v changes the state again:\n%s\n%s", e.cmd, snapshotBytes(t, once), snapshotBytes(t, duplicate))
+			if !sameContent(t, once, twice) {
+				t.Fatalf("%#v changes the state again:\n%s\n%s", e.cmd, snapshotBytes(t, once), snapshotBytes(t, twice))
 			}
 			if err == nil && again == nil && first != second {
 				t.Fatalf("%#v gives %v, then %v", e.cmd, first, second)
@@ -104,7 +104,7 @@ func TestInvariantsHold(t *testing.T) {
 				}
 			}
 			// Another branch from the same base must not write into what both share.
-			Apply(states[i], uint64(i+1), 2, e.stamp, command(t, states[i]))
+			Apply(states[i], uint64(i+1), 2, e.stamp, drawCommand(t, states[i]))
 		}
 		for i, s := range states {
 			if !bytes.Equal(before[i], snapshotBytes(t, s)) {
@@ -114,8 +114,8 @@ func TestInvariantsHold(t *testing.T) {
 	})
 }
 
-// step is the place of a phase on its way.
-func step(p Phase) int {
+// phaseOrder is the place of a phase on its way.
+func phaseOrder(p Phase) int {
 	return slices.Index([]Phase{Pending, Starting, Running, Draining, Stopped}, p)
 }
 
@@ -130,7 +130,7 @@ func TestPhasesGoForward(t *testing.T) {
 					continue
 				}
 				back := now.Generation < was.Generation ||
-					now.Generation == was.Generation && (step(now.Observed) < step(was.Observed) || step(now.Desired) < step(was.Desired))
+					now.Generation == was.Generation && (phaseOrder(now.Observed) < phaseOrder(was.Observed) || phaseOrder(now.Desired) < phaseOrder(was.Desired))
 				if back {
 					t.Fatalf("row went back: %+v, then %+v", was, now)
 				}
@@ -192,7 +192,7 @@ func TestEachReportCountsOnce(t *testing.T) {
 					reports[c.Service] = append(reports[c.Service], report{next.Stamp/1000 - int64(c.Ago), c.Served})
 				}
 			}
-			for _, name := range drawnServices {
+			for _, name := range testServices {
 				sv, ok := next.Service(name)
 				if !ok {
 					delete(reports, name)
@@ -295,10 +295,10 @@ func checkStrictly(s *State) error {
 
 // TestStaleCommandIsRefused: a command that is born of an older version of a row.
 func TestStaleCommandIsRefused(t *testing.T) {
-	s := table(t)
+	s := twoNodeCluster(t)
 	row, _ := s.Container("acts", 1)
 	old := row.Row()
-	s = must(t, s, SetStatus{Row: old, Status: true})
+	s = mustApply(t, s, SetStatus{Row: old, Status: true})
 	for _, c := range []Command{
 		SetStatus{Row: old}, Relaunch{Row: old, Node: "n1", Port: 8000}, BackOff{Row: old, RetryAt: 1},
 		Drain{Row: old, Deadline: 1}, Stop{Row: old}, Forget{Row: old},

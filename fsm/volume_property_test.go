@@ -9,9 +9,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-var drawnVolumeKeys = []string{"a", "a", "b", "c.1", "c.2"}
+var testVolumeKeys = []string{"a", "a", "b", "c.1", "c.2"}
 
-func drawnVolumeSpec(t *rapid.T, name string) Spec {
+func drawVolumeSpec(t *rapid.T, name string) Spec {
 	s := Spec{Name: name, Image: oneOf(t, "a:1", "a:2"), Private: true, Scale: Scale{Max: oneOf(t, 1, 1, 3)}}
 	for _, volume := range oneOf(t, []string{"a"}, []string{"a"}, []string{"b"}, []string{"a", "b"}, []string{"c"}, nil) {
 		scope := oneOf(t, ScopeCluster, ScopeCluster, ScopeCluster, "", ScopeNode)
@@ -23,36 +23,36 @@ func drawnVolumeSpec(t *rapid.T, name string) Spec {
 	return s.WithDefaults()
 }
 
-// volumeCommand draws what users, nodes and the leader may propose about volumes, in any order.
-func volumeCommand(t *rapid.T, s *State) Command {
-	service, node, key := oneOf(t, drawnServices...), oneOf(t, drawnNodes[:3]...), oneOf(t, drawnVolumeKeys...)
+// drawVolumeCommand draws what users, nodes and the leader may propose about volumes, in any order.
+func drawVolumeCommand(t *rapid.T, s *State) Command {
+	service, node, key := oneOf(t, testServices...), oneOf(t, testNodes[:3]...), oneOf(t, testVolumeKeys...)
 	record, _ := s.Volume(key)
-	if moving := filter(s.Volumes, VolumeRecord.Moving); len(moving) > 0 && roll(t, 2) == 0 {
+	if moving := filter(s.Volumes, VolumeRecord.Moving); len(moving) > 0 && drawUniform(t, 2) == 0 {
 		m := oneOf(t, moving...).Move
-		finish := FinishMove{ID: m.ID, Node: m.To, Copied: oneOf(t, drawnVolumeKeys, drawnVolumeKeys, nil)}
+		finish := FinishMove{ID: m.ID, Node: m.To, Copied: oneOf(t, testVolumeKeys, testVolumeKeys, nil)}
 		for _, row := range s.Containers {
-			if row.Paused && row.Observed != Stopped && roll(t, 2) == 0 {
+			if row.Paused && row.Observed != Stopped && drawUniform(t, 2) == 0 {
 				return Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: Stopped}
 			}
 		}
-		if roll(t, 12) == 0 {
-			return AbortMove{ID: m.ID, Reason: reason(t)}
+		if drawUniform(t, 12) == 0 {
+			return AbortMove{ID: m.ID, Reason: drawReason(t)}
 		}
 		return oneOf[Command](t, ReportMove{ID: m.ID, Node: m.To, Copied: true}, FreezeMove{ID: m.ID}, finish)
 	}
-	switch n := roll(t, 24); {
+	switch n := drawUniform(t, 24); {
 	case n < 3:
-		return PutService{Spec: drawnVolumeSpec(t, service), DataFrom: oneOf(t, "", node)}
+		return PutService{Spec: drawVolumeSpec(t, service), DataFrom: oneOf(t, "", node)}
 	case n < 7:
-		return Place{Service: service, Number: 1 + roll(t, 2), Node: oneOf(t, node, record.Node), Port: 8000 + roll(t, 50)}
+		return Place{Service: service, Number: 1 + drawUniform(t, 2), Node: oneOf(t, node, record.Node), Port: 8000 + drawUniform(t, 50)}
 	case n < 12 && len(s.Containers) > 0:
-		return rowCommand(t, s, oneOf(t, s.Containers...))
+		return drawRowCommand(t, s, oneOf(t, s.Containers...))
 	case n < 15:
-		return MoveVolume{Key: key, Seen: older(t, record.Index), To: node, Abandon: roll(t, 8) == 0}
+		return MoveVolume{Key: key, Seen: maybeStale(t, record.Index), To: node, Abandon: drawUniform(t, 8) == 0}
 	case n < 17:
-		report := ReportVolumes{Node: node, Seen: older(t, s.Applied)}
+		report := ReportVolumes{Node: node, Seen: maybeStale(t, s.Applied)}
 		for _, r := range s.Volumes {
-			if (r.Node == node) == (roll(t, 10) > 0) {
+			if (r.Node == node) == (drawUniform(t, 10) > 0) {
 				report.Directories = append(report.Directories, FoundDirectory{Key: r.Key, Epoch: r.Epoch})
 			}
 		}
@@ -63,7 +63,7 @@ func volumeCommand(t *rapid.T, s *State) Command {
 	return oneOf[Command](t,
 		RemoveVolume{Key: key, Node: oneOf(t, "", node)}, ExpectVolume{Key: key}, RemoveService{Name: service},
 		ImportVolume{Key: key, Node: node, Epoch: record.Epoch, Incoming: fmt.Sprint("import-", s.Applied)},
-		StopService{Service: service, Stopped: roll(t, 3) == 0}, ShareVolumes{Node: "n1", With: "n2", Shared: true},
+		StopService{Service: service, Stopped: drawUniform(t, 3) == 0}, ShareVolumes{Node: "n1", With: "n2", Shared: true},
 		SetNodeStatus{ID: node, Seen: n.Index, Status: oneOf(t, NodeAlive, NodeAlive, NodeDead)}, RemoveNode{ID: oneOf(t, node, "n4", "n4", "n4")},
 		RollBack{Service: service, Left: sv.Newest().Number, To: sv.Newest().Number - 1},
 		BeginTask{Service: service, Build: sv.Newest().Build, Node: node}, EndTask{Service: service, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Node: sv.Task.Node, Good: true},
@@ -73,11 +73,11 @@ func volumeCommand(t *rapid.T, s *State) Command {
 // eachVolumeStep draws a log and calls check with the states around each command that was accepted.
 func eachVolumeStep(t *rapid.T, check func(before, after *State, c Command)) {
 	s := &State{Level: VolumeLevel}
-	for _, id := range drawnNodes[:3] {
+	for _, id := range testNodes[:3] {
 		s, _, _ = Apply(s, s.Applied+1, 1, 0, PutNode{Node: Node{ID: id, RaftAddr: "raft-" + id, APIAddr: "api-" + id}})
 	}
-	for range 60 + roll(t, 120) {
-		c := volumeCommand(t, s)
+	for range 60 + drawUniform(t, 120) {
+		c := drawVolumeCommand(t, s)
 		next, _, err := Apply(s, s.Applied+1, 1, s.Stamp+100, c)
 		if broken := Check(next); broken != nil {
 			t.Fatalf("after %#v: %v", c, broken)
@@ -157,9 +157,9 @@ func TestVolumeCommandsAreIdempotentAndLeaveOldStatesAlone(t *testing.T) {
 		var written [][]byte
 		eachVolumeStep(t, func(_, after *State, c Command) {
 			published, written = append(published, after), append(written, snapshotBytes(t, after))
-			duplicate, _, _ := Apply(after, after.Applied+1, 1, after.Stamp, c)
-			if duplicate.Changed != after.Changed && !sameContent(t, after, duplicate) {
-				t.Fatalf("%#v changes the state again:\n%s\n%s", c, snapshotBytes(t, after), snapshotBytes(t, duplicate))
+			twice, _, _ := Apply(after, after.Applied+1, 1, after.Stamp, c)
+			if twice.Changed != after.Changed && !sameContent(t, after, twice) {
+				t.Fatalf("%#v changes the state again:\n%s\n%s", c, snapshotBytes(t, after), snapshotBytes(t, twice))
 			}
 		})
 		for i, s := range published {
