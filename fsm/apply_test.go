@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// mustApply applies a command that may not be refused.
+// mustApply applies a command that must succeed, and checks the invariants.
 func mustApply(t testing.TB, s *State, c Command) *State {
 	t.Helper()
 	next, _, err := Apply(s, s.Applied+1, 1, s.Stamp+1000, c)
@@ -23,7 +23,7 @@ func mustApply(t testing.TB, s *State, c Command) *State {
 	return next
 }
 
-// twoNodeCluster is a cluster of two nodes with a running row of acts on each.
+// twoNodeCluster returns a cluster of two nodes, each with a running row of acts.
 func twoNodeCluster(t testing.TB) *State {
 	t.Helper()
 	s := mustApply(t, &State{Stamp: 1_000_000}, InitCluster{ClusterID: "c1"})
@@ -48,11 +48,11 @@ func actsRow(t testing.TB, s *State, number int) Container {
 	return c
 }
 
-// TestInitClusterIsIdempotent: an init that was cut off may be repeated.
+// An interrupted init may be repeated.
 func TestInitClusterIsIdempotent(t *testing.T) {
 	s := twoNodeCluster(t)
 	if again := mustApply(t, s, InitCluster{ClusterID: "c1"}); again.Changed != s.Changed {
-		t.Error("the same cluster made again changes the state")
+		t.Error("repeating InitCluster changed the state")
 	}
 }
 
@@ -84,24 +84,24 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 		{"a node without addresses", PutNode{Node: Node{ID: "n3"}}, ErrOutOfRange},
 		{"an address that is held", PutNode{Node: Node{ID: "n3", RaftAddr: "10.0.0.1:7481", APIAddr: "x"}}, ErrAddrInUse},
 		{"an ID that is alive elsewhere", PutNode{Node: Node{ID: "n1", RaftAddr: "y:1", APIAddr: "y:2"}}, ErrExists},
-		{"a status of an unknown node", SetNodeStatus{ID: "n9", Status: NodeDead}, ErrNoSuchNode},
+		{"status of an unknown node", SetNodeStatus{ID: "n9", Status: NodeDead}, ErrNoSuchNode},
 		{"the API address that is held", PutNode{Node: Node{ID: "n3", RaftAddr: "x", APIAddr: "10.0.0.1:7480"}}, ErrAddrInUse},
 		{"an ID that drains elsewhere", PutNode{Node: Node{ID: "n4", RaftAddr: "y:1", APIAddr: "y:2"}}, ErrExists},
-		{"life for one whose address was taken", SetNodeStatus{ID: "n5", Seen: s.Applied, Status: NodeAlive}, ErrAddrInUse},
-		{"doubt of one whose address was taken", SetNodeStatus{ID: "n5", Seen: s.Applied, Status: NodeSuspect}, ErrAddrInUse},
-		{"an odd status", SetNodeStatus{ID: "n1", Status: "odd"}, ErrOutOfRange},
-		{"a status from before", SetNodeStatus{ID: "n2", Status: NodeDead, Seen: node.Index - 1}, ErrStale},
+		{"alive after its address was taken", SetNodeStatus{ID: "n5", Seen: s.Applied, Status: NodeAlive}, ErrAddrInUse},
+		{"suspect after its address was taken", SetNodeStatus{ID: "n5", Seen: s.Applied, Status: NodeSuspect}, ErrAddrInUse},
+		{"an invalid status", SetNodeStatus{ID: "n1", Status: "odd"}, ErrOutOfRange},
+		{"a stale status", SetNodeStatus{ID: "n2", Status: NodeDead, Seen: node.Index - 1}, ErrStale},
 		{"a node with rows", RemoveNode{ID: "n1"}, ErrNodeInUse},
 		{"an unknown node", RemoveNode{ID: "n9"}, ErrNoSuchNode},
 		{"a service without a name", PutService{}, ErrOutOfRange},
 		{"an unknown service removed", RemoveService{Name: "none"}, ErrNoSuchService},
-		{"too many by hand", ScaleByHand{Service: "acts", Count: 11}, ErrOutOfRange},
+		{"too many replicas", ScaleByHand{Service: "acts", Count: 11}, ErrOutOfRange},
 		{"an unknown service scaled", ScaleByHand{Service: "none", Count: 1}, ErrNoSuchService},
-		{"a decision from before", Decide{Service: "acts"}, ErrStale},
+		{"a stale decision", Decide{Service: "acts"}, ErrStale},
 		{"a number that is taken", Place{Service: "acts", Number: 1, Node: "n1", Port: 8005}, ErrExists},
 		{"a port that is taken", Place{Service: "acts", Number: 3, Node: "n1", Port: 8001}, ErrPortInUse},
 		{"a port out of range", Place{Service: "acts", Number: 3, Node: "n1", Port: 9000}, ErrOutOfRange},
-		{"number nought", Place{Service: "acts", Number: 0, Node: "n1", Port: 8005}, ErrOutOfRange},
+		{"container number 0", Place{Service: "acts", Number: 0, Node: "n1", Port: 8005}, ErrOutOfRange},
 		{"an unknown node placed on", Place{Service: "acts", Number: 3, Node: "n9", Port: 8005}, ErrNoSuchNode},
 		{"a relaunch onto a taken port", Relaunch{Row: r.Row(), Node: "n1", Port: 8001}, ErrPortInUse},
 		{"an unknown row", Stop{Row: Row{Service: "acts", Number: 9, Generation: 1}}, ErrNoSuchRow},
@@ -109,14 +109,14 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 		{"a drained row drained", Drain{Row: actsRow(t, s, 4).Row()}, ErrStale},
 		{"a stopped row stopped", Stop{Row: actsRow(t, s, 5).Row()}, ErrStale},
 		{"health of one that does not run", SetStatus{Row: actsRow(t, s, 4).Row(), Status: true}, ErrStale},
-		{"a row in a service that is to go", Place{Service: "old", Number: 2, Node: "n1", Port: 8101}, ErrNoSuchService},
+		{"a row of a service that is being deleted", Place{Service: "old", Number: 2, Node: "n1", Port: 8101}, ErrNoSuchService},
 		{"a row on a dead node", Place{Service: "acts", Number: 3, Node: "n5", Port: 8005}, ErrNodeDown},
 		{"a row on a node that left", Relaunch{Row: r.Row(), Node: "n7", Port: 8000}, ErrNodeDown},
-		{"port nought", Relaunch{Row: r.Row(), Node: "n1", Port: 0}, ErrOutOfRange},
-		{"a spec from before", PutService{Spec: Spec{Name: "acts", Image: "acts:0"}, Seen: 1}, ErrStale},
-		{"fewer than none", Decide{Service: "acts", Seen: s.Applied, Decision: Decision{Desired: -1}}, ErrOutOfRange},
+		{"port 0", Relaunch{Row: r.Row(), Node: "n1", Port: 0}, ErrOutOfRange},
+		{"a stale spec", PutService{Spec: Spec{Name: "acts", Image: "acts:0"}, Seen: 1}, ErrStale},
+		{"negative replicas", Decide{Service: "acts", Seen: s.Applied, Decision: Decision{Desired: -1}}, ErrOutOfRange},
 		{"a decision on an unknown service", Decide{Service: "none"}, ErrNoSuchService},
-		{"fewer than the least by hand", ScaleByHand{Service: "acts", Count: -1}, ErrOutOfRange},
+		{"fewer replicas than the minimum", ScaleByHand{Service: "acts", Count: -1}, ErrOutOfRange},
 		{"another generation", Stop{Row: Row{Service: "acts", Number: 1, Generation: 2, Seen: r.Index}}, ErrStale},
 		{"a running row forgotten", Forget{Row: r.Row()}, ErrStale},
 		{"a phase backwards", Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Pending}, ErrStale},
@@ -124,13 +124,13 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 		{"another generation observed", Observe{Node: "n1", Service: "acts", Number: 1, Generation: 2, Phase: Running}, ErrStale},
 		{"the row before this one observed", Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Created: r.Created - 1, Phase: Stopped}, ErrStale},
 		{"no row observed", Observe{Node: "n1", Service: "acts", Number: 9, Generation: 1, Phase: Running}, ErrNoSuchRow},
-		{"a phase that there is not", Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: "odd"}, ErrOutOfRange},
-		{"an odd phase", Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Draining}, ErrOutOfRange},
+		{"an unknown phase", Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: "odd"}, ErrOutOfRange},
+		{"draining as an observed phase", Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Draining}, ErrOutOfRange},
 		{"turns for an unknown node", TakeTurns{Service: "acts", Node: "n9", Count: 1}, ErrNoSuchNode},
 		{"turns of an unknown service", TakeTurns{Service: "none", Node: "n1", Count: 1}, ErrNoSuchService},
-		{"turns for another count than the first time", TakeTurns{Service: "acts", Node: "n1", Epoch: 7, Seq: 3, Count: 6}, ErrStale},
-		{"turns of a number gone by", TakeTurns{Service: "acts", Node: "n1", Epoch: 7, Seq: 2, Count: 5}, ErrStale},
-		{"turns of an earlier life of the node", TakeTurns{Service: "acts", Node: "n1", Epoch: 6, Seq: 9, Count: 5}, ErrStale},
+		{"a repeated request for a different number of turns", TakeTurns{Service: "acts", Node: "n1", Epoch: 7, Seq: 3, Count: 6}, ErrStale},
+		{"turns with an old sequence number", TakeTurns{Service: "acts", Node: "n1", Epoch: 7, Seq: 2, Count: 5}, ErrStale},
+		{"turns with an old epoch", TakeTurns{Service: "acts", Node: "n1", Epoch: 6, Seq: 9, Count: 5}, ErrStale},
 		{"too many turns", TakeTurns{Service: "acts", Node: "n1", Count: MaxTurnsPerTake + 1}, ErrOutOfRange},
 	} {
 		next, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c.cmd)
@@ -143,27 +143,26 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 	}
 }
 
-// TestRowLifecycle from its placing to its end.
 func TestRowLifecycle(t *testing.T) {
 	s := twoNodeCluster(t)
 	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
 	if got := s.Rotation("acts"); len(got) != 1 || got[0].Number != 1 {
-		t.Fatalf("rotation %+v", got)
+		t.Fatalf("rotation = %+v, want only row 1", got)
 	}
 	s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped, Reason: "exit code 137"})
 	if r := actsRow(t, s, 1); r.Status || r.Reason != "exit code 137" || r.Phase() != Stopped {
-		t.Fatalf("after its death: %+v", r)
+		t.Fatalf("row = %+v, want it stopped with its exit code", r)
 	}
 	s = mustApply(t, s, BackOff{Row: actsRow(t, s, 1).Row(), RetryAt: s.Stamp + 5000, Failures: 1, Reason: "next try in 5s"})
 	s = mustApply(t, s, Relaunch{Row: actsRow(t, s, 1).Row(), Node: "n2", Port: 8000, Failures: 2, Reason: "again"})
 	if r := actsRow(t, s, 1); r.Generation != 2 || r.Node != "n2" || r.Observed != Pending || r.RetryAt != 0 || r.Failures != 2 {
-		t.Fatalf("after its relaunch: %+v", r)
+		t.Fatalf("row = %+v, want generation 2 pending on n2", r)
 	}
 	s = mustApply(t, s, Observe{Node: "n2", Service: "acts", Number: 1, Generation: 2, Phase: Running, LocalAddr: "172.17.0.2:8000"})
 	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
 	s = mustApply(t, s, Drain{Row: actsRow(t, s, 1).Row(), Deadline: s.Stamp, Reason: "fewer requests"})
 	if len(s.Rotation("acts")) != 0 || actsRow(t, s, 1).Phase() != Draining {
-		t.Fatalf("while it drains: %+v", actsRow(t, s, 1))
+		t.Fatalf("row = %+v, want it draining and out of rotation", actsRow(t, s, 1))
 	}
 	s = mustApply(t, s, Stop{Row: actsRow(t, s, 1).Row()})
 	s = mustApply(t, s, Observe{Node: "n2", Service: "acts", Number: 1, Generation: 2, Phase: Stopped})
@@ -172,7 +171,7 @@ func TestRowLifecycle(t *testing.T) {
 	}
 }
 
-// TestSilentRowServesUntilMarkedUnhealthy: who says nothing may still serve, and what it does next ends the silence.
+// An unresponsive row may still serve. Its next result or a relaunch clears Silent.
 func TestSilentRowServesUntilMarkedUnhealthy(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: 3, Seen: 1 << 40})
 	kinds := func() (kinds []string) {
@@ -192,11 +191,11 @@ func TestSilentRowServesUntilMarkedUnhealthy(t *testing.T) {
 	set(true, true)
 	set(false, true)
 	if r := actsRow(t, s, 1); r.Silent != since || r.Status {
-		t.Errorf("silent since %d, and out of rotation: %+v", since, r)
+		t.Errorf("want silent since %d and unhealthy, got %+v", since, r)
 	}
 	set(true, false)
 	if r := actsRow(t, s, 1); r.Silent != 0 || !r.Status {
-		t.Errorf("it answers: %+v", r)
+		t.Errorf("row = %+v, want it healthy and not silent", r)
 	}
 	if want := []string{"healthy", "silent", "unhealthy", "healthy"}; !slices.Equal(kinds(), want) {
 		t.Errorf("events %v, want %v", kinds(), want)
@@ -204,11 +203,10 @@ func TestSilentRowServesUntilMarkedUnhealthy(t *testing.T) {
 	set(false, true)
 	s = mustApply(t, s, Relaunch{Row: actsRow(t, s, 1).Row(), Node: "n1", Port: 8000})
 	if r := actsRow(t, s, 1); r.Silent != 0 {
-		t.Errorf("a new generation is not silent: %+v", r)
+		t.Errorf("row = %+v, want the new generation not to be silent", r)
 	}
 }
 
-// TestFailureCountResetsWhenStable once a row has been healthy for StableAfter.
 func TestFailureCountResetsWhenStable(t *testing.T) {
 	for _, c := range []struct{ healthyFor, want int64 }{{StableAfter - 1, 3}, {StableAfter, 0}} {
 		s := twoNodeCluster(t)
@@ -234,8 +232,8 @@ func TestServiceIsRemovedWithItsLastRow(t *testing.T) {
 	}
 }
 
-// TestRequestsAreCountedWithinWindow: whole seconds, the newest included, the one that is a
-// window old not.
+// The window covers whole seconds. It includes the newest and excludes the one that is exactly a
+// window old.
 func TestRequestsAreCountedWithinWindow(t *testing.T) {
 	s := twoNodeCluster(t)
 	base := s.Stamp/1000*1000 + 10_000
@@ -258,15 +256,13 @@ func TestRequestsAreCountedWithinWindow(t *testing.T) {
 	}
 }
 
-// TestRecreatedServiceDoesNotReuseTurns: one that comes back under an old name goes on above
-// every turn there has been.
-// TestLoadIsSummedAcrossReports over the nodes and reports of a second, each report once.
+// Each report is counted once, even if it is repeated.
 func TestLoadIsSummedAcrossReports(t *testing.T) {
 	s := twoNodeCluster(t)
 	second := s.Stamp/1000 + 1
 	for _, c := range []TakeTurns{
 		{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Served: 2, Busy: 30, Worked: 4},
-		{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Served: 2, Busy: 30, Worked: 4}, // again
+		{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Served: 2, Busy: 30, Worked: 4}, // repeated
 		{Service: "acts", Node: "n2", Epoch: 1, Seq: 1, Busy: 500},
 		{Service: "acts", Node: "n1", Epoch: 1, Seq: 2, Worked: 60},
 	} {
@@ -291,12 +287,12 @@ func TestRecreatedServiceDoesNotReuseTurns(t *testing.T) {
 	s = mustApply(t, s, RemoveService{Name: "b"})
 	s = mustApply(t, s, PutService{Spec: Spec{Name: "a", Image: "x"}.WithDefaults()})
 	if _, from, err := Apply(s, s.Applied+1, 1, s.Stamp, TakeTurns{Service: "a", Node: "n1", Epoch: 1, Seq: 1, Count: 1}); err != nil || from != uint64(60) {
-		t.Errorf("the first turn of its second life: %v, %v; want 60", from, err)
+		t.Errorf("first turn of the recreated service = %v, %v; want 60", from, err)
 	}
 }
 
-// TestFormerNodeMayReturnAtNewAddress: one that is gone may come back elsewhere, and another may take
-// the addresses it had.
+// A node that is dead or has left may return at a new address, and another node may take its old
+// one.
 func TestFormerNodeMayReturnAtNewAddress(t *testing.T) {
 	at := func(id, addr string) PutNode {
 		return PutNode{Node: Node{ID: id, Addr: addr, RaftAddr: addr + ":7481", APIAddr: addr + ":7480"}}
@@ -319,8 +315,8 @@ func TestFormerNodeMayReturnAtNewAddress(t *testing.T) {
 	}
 }
 
-// TestLongReasonsAreTruncated: cut at MaxReason bytes, and never within a character, for a
-// snapshot would not keep half of one.
+// Reasons are cut at MaxReason bytes, but never within a character, which a snapshot could not
+// store.
 func TestLongReasonsAreTruncated(t *testing.T) {
 	for n := range 4 {
 		long := strings.Repeat("x", n) + strings.Repeat("é世", MaxReason)
@@ -328,7 +324,7 @@ func TestLongReasonsAreTruncated(t *testing.T) {
 		s = mustApply(t, s, BackOff{Row: actsRow(t, s, 1).Row(), Reason: long})
 		for _, got := range []string{actsRow(t, s, 1).Reason, s.Events[len(s.Events)-1].Reason} {
 			if !utf8.ValidString(got) || len(got) > MaxReason || len(got) < MaxReason-3 || !strings.HasPrefix(long, got) {
-				t.Errorf("%d bytes %q", len(got), got)
+				t.Errorf("reason has %d bytes: %q, want a valid prefix of about MaxReason bytes", len(got), got)
 			}
 		}
 	}

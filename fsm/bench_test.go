@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// bigState is a busy cluster: rows rows of four services on three nodes, two
-// minutes and a cooldown of buckets, every event kept.
+// bigState returns a busy cluster: the given number of rows in four services on three nodes, with
+// full request buckets and a full event log.
 func bigState(b *testing.B, rows int) *State {
 	b.Helper()
 	s := &State{Stamp: 1_000_000}
@@ -83,7 +83,7 @@ func BenchmarkStoreApply(b *testing.B) {
 	}
 }
 
-// BenchmarkRotation is what each node computes anew when the table has changed.
+// BenchmarkRotation measures what each node recomputes when the table changes.
 func BenchmarkRotation(b *testing.B) {
 	s := bigState(b, 100)
 	b.ReportAllocs()

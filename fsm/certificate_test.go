@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestCertificateLifecycle: one's own takes the place of an ordered one, an order ends for who waits for
-// it alone, and what a * stands for.
+// An upload replaces an ACME certificate, only a pending order can end, and a wildcard covers one
+// label.
 func TestCertificateLifecycle(t *testing.T) {
 	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1
@@ -27,16 +27,16 @@ func TestCertificateLifecycle(t *testing.T) {
 	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
 	s = mustApply(t, s, EndOrder{Name: "a.example", RetryAt: 60, Reason: "refused"})
 	if c, _ := s.Certificate("a.example"); c.Token != "" || c.RetryAt != 60 || c.Reason != "refused" || c.Tries != 1 {
-		t.Errorf("after a failure %+v", c)
+		t.Errorf("certificate = %+v, want the failure recorded", c)
 	}
 	s = mustApply(t, s, AskCertificate{Name: "a.example", By: "alice"})
 	if c, _ := s.Certificate("a.example"); c.Due() != 0 || !c.Asked || c.Tries != 1 {
-		t.Errorf("asked for by hand %+v", c)
+		t.Errorf("certificate = %+v, want it requested and due now", c)
 	}
 	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 2, Token: "t", Answer: "t.x"})
 	s = mustApply(t, s, EndOrder{Name: "a.example", Pair: made})
 	if c, _ := s.Certificate("a.example"); !c.Pair.equal(made) || c.Tries != 0 || c.Reason != "" {
-		t.Errorf("made %+v", c)
+		t.Errorf("certificate = %+v, want the issued pair and no failures", c)
 	}
 	s = mustApply(t, s, PutCertificate{Names: []string{"a.example"}, Pair: mine})
 	refuse(BeginOrder{Name: "a.example", Tries: 1}, ErrStale)
@@ -44,7 +44,7 @@ func TestCertificateLifecycle(t *testing.T) {
 	refuse(AskCertificate{Name: "a.example"}, ErrExists)
 	s = mustApply(t, s, RemoveCertificate{Names: []string{"a.example"}})
 	if len(s.Certificates) != 0 {
-		t.Errorf("%+v", s.Certificates)
+		t.Errorf("certificates = %+v, want none", s.Certificates)
 	}
 
 	c := Certificate{Names: []string{"*.shop.example", "shop.example"}}

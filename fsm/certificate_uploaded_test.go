@@ -48,7 +48,7 @@ func TestExpiringUploadGetsFallback(t *testing.T) {
 	expect(own.ExpiringAt(), "a.example", "b.example", "x.c.example")
 
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, AskCertificate{Name: "a.example"}); !errors.Is(err, ErrExists) {
-		t.Errorf("order beside a fresh own certificate: err = %v, want ErrExists", err)
+		t.Errorf("order with a fresh uploaded certificate: err = %v, want ErrExists", err)
 	}
 	s.Stamp = own.ExpiringAt()
 	issued := Pair{Chain: []byte("issued"), Key: "issued", From: s.Stamp, Until: s.Stamp + 900_000}
@@ -56,6 +56,6 @@ func TestExpiringUploadGetsFallback(t *testing.T) {
 	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
 	s = mustApply(t, s, EndOrder{Name: "a.example", Pair: issued})
 	if c, _ := s.Certificate("a.example"); !c.Own || !c.Pair.equal(own) || !c.Fallback.equal(issued) || c.Due() != issued.From+600_000 {
-		t.Errorf("entry = %+v, want the own certificate, and a fallback that is renewed after two thirds of its life", c)
+		t.Errorf("entry = %+v, want the uploaded certificate, and a fallback that is renewed after two thirds of its lifetime", c)
 	}
 }

@@ -15,10 +15,10 @@ import (
 	"testing"
 )
 
-// update writes fixtures that are not there yet; those that are stay as released.
+// update writes missing fixtures. Existing ones are never changed.
 var update = flag.Bool("update", false, "write missing golden fixtures")
 
-// golden returns the fixture of that name, which content becomes where there is none.
+// golden returns the fixture with that name. With -update, it creates a missing one from content.
 func golden(t *testing.T, name string, content []byte) []byte {
 	t.Helper()
 	path := filepath.Join("testdata", name)
@@ -32,7 +32,7 @@ func golden(t *testing.T, name string, content []byte) []byte {
 	return b
 }
 
-// TestGoldenCommands: what this release writes is what every release reads.
+// Commands are encoded and decoded exactly as in every earlier release.
 func TestGoldenCommands(t *testing.T) {
 	const stamp = 1_700_000_000_123
 	kinds, set := map[Kind]bool{}, map[string]bool{}
@@ -47,7 +47,7 @@ func TestGoldenCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(released, data) {
-			t.Errorf("%s is written as\n%q, released was\n%q", name, data, released)
+			t.Errorf("%s is encoded as\n%q, want the released\n%q", name, data, released)
 		}
 		at, got, err := Decode(released)
 		if err != nil || at != stamp || !reflect.DeepEqual(got, c) {
@@ -70,11 +70,11 @@ func TestGoldenCommands(t *testing.T) {
 	}
 }
 
-// setByApply are fields of Node that a PutNode carries and apply sets.
-var setByApply = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, "Person.Since": true,
+// setByApply lists the fields that a command carries but apply overwrites.
+var setByApply = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, reflect.TypeFor[Person]().Name() + ".Since": true,
 	"Node.SharesVolumes": true, "Node.VolumesUnknown": true, "Node.AbandonData": true, "Node.MemoryMiB": true}
 
-// visitFields visits each field of a struct and of what it holds, as Type.Field.
+// visitFields visits each field of a struct recursively, named as Type.Field.
 func visitFields(v reflect.Value, visit func(name string, zero bool)) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -96,7 +96,7 @@ func visitFields(v reflect.Value, visit func(name string, zero bool)) {
 	}
 }
 
-// TestGoldenSnapshotsCoverEveryField: no column is lost on the way through a snapshot.
+// No field is lost in a snapshot.
 func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	spec := samples()["05-put-service-secret"].(PutService).Spec
 	s := &State{
@@ -209,14 +209,14 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	}
 	for name, ok := range set {
 		if !ok {
-			t.Errorf("%s is not set; put it into a fixture beside this one", name)
+			t.Errorf("%s is not set in any snapshot; add a fixture that sets it", name)
 		}
 	}
 	for name, s := range snapshots {
 		data := snapshotBytes(t, s)
 		released := golden(t, name, data)
 		if !bytes.Equal(released, data) {
-			t.Errorf("the state is written as\n%s, released was\n%s", data, released)
+			t.Errorf("the state is encoded as\n%s, want the released\n%s", data, released)
 		}
 		if back, err := ReadSnapshot(bytes.NewReader(released)); err != nil || !reflect.DeepEqual(back, s) {
 			t.Errorf("%s is read as %+v, %v", name, back, err)
@@ -231,7 +231,7 @@ func TestGoldenSnapshot(t *testing.T) {
 	data := snapshotBytes(t, s)
 	released := golden(t, "snapshot-1", data)
 	if !bytes.Equal(released, data) {
-		t.Errorf("the state is written as\n%s, released was\n%s", data, released)
+		t.Errorf("the state is encoded as\n%s, want the released\n%s", data, released)
 	}
 	back, err := ReadSnapshot(bytes.NewReader(released))
 	if err != nil || !bytes.Equal(snapshotBytes(t, back), released) {
@@ -255,15 +255,15 @@ func TestDecodeRejectsInvalidEntries(t *testing.T) {
 		data []byte
 		want error
 	}{
-		"nothing":          {nil, ErrCorrupt},
-		"too short":        {good[:headerLen-1], ErrCorrupt},
-		"a bit turned":     {append(bytes.Clone(good[:len(good)-1]), '~'), ErrCorrupt},
-		"a newer kind":     {remade(200, 1, "{}"), ErrUnknownCommand},
-		"a newer version":  {remade(4, formats[4].version+1, "{}"), ErrUnknownCommand},
-		"a newer field":    {remade(4, 1, `{"id":"n1","new":1}`), ErrCorrupt},
-		"more than a body": {remade(4, 1, `{"id":"n1"}{}`), ErrCorrupt},
-		"an end too many":  {remade(4, 1, `{"id":"n1"}}`), ErrCorrupt},
-		"no body":          {remade(4, 1, ``), ErrCorrupt},
+		"nothing":         {nil, ErrCorrupt},
+		"too short":       {good[:headerLen-1], ErrCorrupt},
+		"a flipped bit":   {append(bytes.Clone(good[:len(good)-1]), '~'), ErrCorrupt},
+		"a newer kind":    {remade(200, 1, "{}"), ErrUnknownCommand},
+		"a newer version": {remade(4, formats[4].version+1, "{}"), ErrUnknownCommand},
+		"a newer field":   {remade(4, 1, `{"id":"n1","new":1}`), ErrCorrupt},
+		"trailing JSON":   {remade(4, 1, `{"id":"n1"}{}`), ErrCorrupt},
+		"an extra brace":  {remade(4, 1, `{"id":"n1"}}`), ErrCorrupt},
+		"no body":         {remade(4, 1, ``), ErrCorrupt},
 	} {
 		if _, _, err := Decode(c.data); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
@@ -283,7 +283,7 @@ func FuzzDecode(f *testing.F) {
 		f.Add(data)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		// Whatever the bytes, the checksum shall not hide the rest of the decoder.
+		// Fix the checksum, so that the rest of the decoder is reached.
 		data = bytes.Clone(data)
 		if len(data) >= headerLen {
 			sum := checksum(data)
@@ -321,7 +321,7 @@ func FuzzReadSnapshot(f *testing.F) {
 	f.Add(snapshotBytes(f, twoNodeCluster(f)))
 	f.Add([]byte(snapshotMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		// As above: past the checksum.
+		// Fix the checksum, as in FuzzDecode.
 		data = bytes.Clone(data)
 		if head := len(snapshotMagic) + 4; len(data) >= head {
 			binary.BigEndian.PutUint32(data[head-4:], crc32.Checksum(data[head:], castagnoli))
@@ -336,9 +336,9 @@ func FuzzReadSnapshot(f *testing.F) {
 		written := snapshotBytes(t, s)
 		back, err := ReadSnapshot(bytes.NewReader(written))
 		if err != nil || !bytes.Equal(written, snapshotBytes(t, back)) {
-			t.Fatalf("it is written as something else than what was read: %v", err)
+			t.Fatalf("the snapshot does not survive a round trip: %v", err)
 		}
-		// A state that was accepted can be asked and changed.
+		// An accepted state can be queried and changed.
 		for name, c := range samples() {
 			if next, _, err := Apply(s, s.Applied+1, s.Term, s.Stamp, c); err == nil && next.Applied != s.Applied+1 {
 				t.Fatalf("%s: applied %d after %d", name, next.Applied, s.Applied)

@@ -16,7 +16,7 @@ import (
 // name.
 const ContainerOptionsLevel = 12
 
-// HasInit reports whether the containers get an init process. Spec.Init says whether the service's
+// HasInit reports whether the containers get an init process. Spec.Init is set if the service's
 // file decided that.
 func (s Spec) HasInit() bool {
 	if s.Init != nil {

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestContainerSettingsAreValidated: what can not be is refused by its key, and nobody gets more than a Docker
-// Engine gives by itself.
+// Invalid settings are reported by key, and no capability beyond Docker's defaults is allowed.
 func TestContainerSettingsAreValidated(t *testing.T) {
 	good := samples()["05-put-service-level-7"].(PutService).Spec
 	if err := good.Validate(); err != nil || !good.Writable() {
@@ -31,7 +30,7 @@ func TestContainerSettingsAreValidated(t *testing.T) {
 	}
 	all := Spec{Capabilities: []string{"CHOWN", AllCapabilities}}
 	if got := all.Keeps(); len(got) != len(DefaultCapabilities) || len(good.Keeps()) != 2 {
-		t.Errorf("default stands for %v, what is named for %v", got, good.Keeps())
+		t.Errorf("effective capabilities = %v and %v, want all defaults and the two listed", got, good.Keeps())
 	}
 	for _, typed := range []string{"cap_chown", " CHOWN", "CAP_CHOWN"} {
 		if got := NormalCapability(typed); got != "CHOWN" {

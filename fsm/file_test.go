@@ -7,7 +7,6 @@ import (
 	"testing"
 )
 
-// TestFilesAreValidated are found by their key.
 func TestFilesAreValidated(t *testing.T) {
 	conf := File{Target: "/etc/app.conf", Content: "x"}
 	for key, files := range map[string][]File{
@@ -30,11 +29,11 @@ func TestFilesAreValidated(t *testing.T) {
 	}
 	taken := Spec{Name: "a", Image: "x", Files: []File{{Target: "/data"}}, Volumes: []Volume{{Name: "data", Target: "/data"}}}
 	if err := taken.WithDefaults().Validate(); err == nil {
-		t.Error("a file where a volume is")
+		t.Error("a file at a volume's target was accepted")
 	}
 }
 
-// TestLargestFilesFitIntoACommand, whatever is in them.
+// The limit holds for any content, including characters that JSON escapes.
 func TestLargestFilesFitIntoACommand(t *testing.T) {
 	for _, text := range []string{"x", "\n", "<", "\x01", "é", `"`} {
 		s := Spec{Name: "a", Image: "x"}.WithDefaults()
@@ -50,7 +49,6 @@ func TestLargestFilesFitIntoACommand(t *testing.T) {
 	}
 }
 
-// TestFileKeepsItsBytes, text or not.
 func TestFileKeepsItsBytes(t *testing.T) {
 	for _, want := range []string{"", "text\r\n", "\xff\x00\xfe", "\ufefftext"} {
 		got, err := FileOf("/x", []byte(want)).Bytes()
@@ -60,14 +58,13 @@ func TestFileKeepsItsBytes(t *testing.T) {
 	}
 }
 
-// TestMapSecretsConvertsEachValueOnACopy, and those of the caller stay.
 func TestMapSecretsConvertsEachValueOnACopy(t *testing.T) {
 	s := Spec{SecretEnv: map[string]string{"A": "1"}, Files: []File{{Target: "/a", Content: "2"}, {Target: "/b", Content: "3", Secret: true}}}
 	got, err := s.Secrets(func(key, name, value string) (string, error) { return key + "|" + name + "|" + value, nil })
 	if err != nil || got.SecretEnv["A"] != "secret_env.A|A|1" || got.Files[0].Content != "2" || got.Files[1].Content != "files /b|/b|3" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("converted spec = %+v, %v; want only the secret values converted", got, err)
 	}
 	if s.SecretEnv["A"] != "1" || s.Files[1].Content != "3" || !s.HasSecrets() || (Spec{Files: s.Files[:1]}).HasSecrets() {
-		t.Errorf("%+v", s)
+		t.Errorf("original spec = %+v, want it unchanged and with secrets", s)
 	}
 }

@@ -13,8 +13,8 @@ type logEntry struct {
 	cmd   Command
 }
 
-// drawUniform draws an even number below n, bit by bit: rapid's own integers lean to the
-// small ones, and most kinds of command would hardly ever be drawn.
+// drawUniform draws a uniformly distributed number below n, bit by bit. rapid's own integers favor
+// small values, so most kinds of commands would rarely be drawn.
 func drawUniform(t *rapid.T, n int) int {
 	v := 0
 	for range bits.Len(uint(n)) + 3 {
@@ -30,14 +30,14 @@ var coin = rapid.Bool()
 
 func oneOf[T any](t *rapid.T, of ...T) T { return of[drawUniform(t, len(of))] }
 
-// The world of a random log is small, so that commands meet.
+// Random logs use few names, so that their commands interact.
 var (
 	testServices = []string{"acts", "users"}
 	testNodes    = []string{"n1", "n2", "n3", "n4"}
 )
 
-// testScale has a short window for one service, so that its buckets are let go of
-// within a log, and the default for the other. It never changes within a log.
+// testScale gives one service a short window, so that its buckets expire within a log, and the
+// other the default. It never changes within a log.
 func testScale(service string) Scale {
 	if service == "users" {
 		return Scale{Min: 2, Max: 6, Window: Duration(4e9), Cooldown: Duration(3e9)}
@@ -53,7 +53,7 @@ func drawSpec(t *rapid.T, name string) Spec {
 	return s.WithDefaults()
 }
 
-// drawHostsAndRoutes gives a spec hosts now and then, so that services meet under some names.
+// drawHostsAndRoutes sometimes gives a spec hosts, so that services compete for some of them.
 func drawHostsAndRoutes(t *rapid.T, s *State, spec Spec) Spec {
 	if s.AtLevel() >= 6 {
 		spec.Hosts = oneOf(t, nil, []string{"a.example"}, []string{"*.example", "A.example."}, []string{"b.example", "a.example"})
@@ -158,7 +158,7 @@ func drawCommand(t *rapid.T, s *State) Command {
 	panic("unreachable: at is below the sum of the weights")
 }
 
-// maybeStale is index, or now and then one that has been overtaken.
+// maybeStale usually returns index, and occasionally an older one.
 func maybeStale(t *rapid.T, index uint64) uint64 {
 	if drawUniform(t, 8) == 0 {
 		return index - min(index, 1)
@@ -180,7 +180,7 @@ func drawDigest(t *rapid.T, s *State) string {
 	return oneOf(t, "", "d1", "d2")
 }
 
-// drawImages draws what is said of images and registries.
+// drawImages draws a command about images or registries.
 func drawImages(t *rapid.T, s *State, node string) Command {
 	if s.AtLevel() < 5 {
 		return RemoveService{Name: "none"}
@@ -199,7 +199,7 @@ func drawImages(t *rapid.T, s *State, node string) Command {
 	})()
 }
 
-// drawCertificates draws what is said of certificates.
+// drawCertificates draws a command about certificates.
 func drawCertificates(t *rapid.T, s *State) Command {
 	if s.AtLevel() < 7 {
 		return RemoveService{Name: "none"}
@@ -240,7 +240,7 @@ func drawPutNode(t *rapid.T, id string) Command {
 	return PutNode{Node: n}
 }
 
-// drawRowCommand draws what may come next for a row, or anything at all.
+// drawRowCommand usually draws a plausible next command for a row, and sometimes an arbitrary one.
 func drawRowCommand(t *rapid.T, s *State, c Container) Command {
 	r := c.Row()
 	r.Seen = maybeStale(t, r.Seen)
@@ -287,8 +287,8 @@ func drawRowCommand(t *rapid.T, s *State, c Container) Command {
 	return oneOf(t, next...)()
 }
 
-// drawTakeTurns is mostly the node's next run, else one it took already (also with
-// another count or report), one from before, or the first of its next life.
+// drawTakeTurns usually draws the node's next request. Otherwise it draws a repeated one (possibly
+// with a different count), an old one, or the first of a new epoch.
 func drawTakeTurns(t *rapid.T, s *State, service, node string) Command {
 	l, _ := s.Lease(service, node)
 	c := TakeTurns{Service: service, Node: node, Epoch: max(l.Epoch, 1), Seq: l.Seq + 1, Count: uint64(drawUniform(t, 40)), Served: uint64(drawUniform(t, 20))}
@@ -310,8 +310,8 @@ func drawTakeTurns(t *rapid.T, s *State, service, node string) Command {
 	return c
 }
 
-// drawLog draws a log beside the states it leads through; states[i] is before entry
-// i. Half of the logs begin with a cluster that serves.
+// drawLog draws a log and the states that it produces; states[i] is the state before entry i. Half
+// of the logs start with a running cluster.
 func drawLog(t *rapid.T) (log []logEntry, states []*State) {
 	s, stamp := &State{}, int64(1_000_000)
 	apply := func(c Command) {

@@ -10,7 +10,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestHostsAreValidated: what a service may be called, and what is said of the rest.
 func TestHostsAreValidated(t *testing.T) {
 	const name = "a name such as shop.example.com"
 	many := make([]string, MaxHosts+1)
@@ -19,35 +18,35 @@ func TestHostsAreValidated(t *testing.T) {
 	}
 	for _, c := range []struct {
 		hosts []string
-		want  string // of the only fault; empty where there is none
+		want  string // part of the only fault; empty if the hosts are valid
 	}{
 		{[]string{"shop.example.com", "*.shop.example.com", "localhost", "my_shop.example", "xn--mnchen-3ya.de", "10.0.0.1", "4.example", "r3---sn-x.example"}, ""},
 		{[]string{"Shop.Example.com."}, ""},
 		{many[:MaxHosts], ""},
-		{many, "hosts: a list of 101 is wrong; at most 100; *.example.com"},
-		{[]string{""}, `hosts[0]: "" is wrong; ` + name},
-		{[]string{"http://shop.example.com"}, `hosts[0]: "http://shop.example.com" is wrong; the name alone, shop.example.com`},
-		{[]string{"https://shop.example.com:8443/"}, "the name alone, shop.example.com; it holds on every port"},
-		{[]string{"shop.example.com/x"}, "the name alone, shop.example.com; paths stand below routes"},
-		{[]string{"shop.example.com:80"}, "the name alone, shop.example.com; it holds on every port"},
-		{[]string{"10.0.0.1:80"}, "the name alone, 10.0.0.1; it holds on every port"},
-		{[]string{"::1"}, "an IPv6 address can be no host"},
-		{[]string{"[::1]:80"}, "an IPv6 address can be no host"},
-		{[]string{"*"}, "leave hosts out"},
-		{[]string{"*."}, "leave hosts out"},
+		{many, "hosts: expected at most 100 entries, got 101; *.example.com"},
+		{[]string{""}, `hosts[0]: expected ` + name},
+		{[]string{"http://shop.example.com"}, `hosts[0]: expected only the name shop.example.com, got "http://shop.example.com"`},
+		{[]string{"https://shop.example.com:8443/"}, `only the name shop.example.com, got "https://shop.example.com:8443/"; it applies to every port`},
+		{[]string{"shop.example.com/x"}, `only the name shop.example.com, got "shop.example.com/x"; put paths under routes`},
+		{[]string{"shop.example.com:80"}, `only the name shop.example.com, got "shop.example.com:80"; it applies to every port`},
+		{[]string{"10.0.0.1:80"}, `only the name 10.0.0.1, got "10.0.0.1:80"; it applies to every port`},
+		{[]string{"::1"}, "omit hosts to serve an IPv6 address"},
+		{[]string{"[::1]:80"}, "omit hosts to serve an IPv6 address"},
+		{[]string{"*"}, "omit hosts to serve any host"},
+		{[]string{"*."}, "omit hosts to serve any host"},
 		{[]string{"shop.*.com"}, name},
 		{[]string{"*shop.example.com"}, name},
 		{[]string{"*.*.com"}, name},
 		{[]string{"shop..com"}, name},
 		{[]string{"-shop.com"}, name},
 		{[]string{"shop example"}, name},
-		{[]string{"münchen.de"}, name}, // whoever reads specs has converted it
+		{[]string{"münchen.de"}, name}, // package specfile converts it to Punycode first
 		{[]string{"10.0.1"}, name},
 		{[]string{"10.0.0.256"}, name},
 		{[]string{"*.0.0.1"}, name},
 		{[]string{strings.Repeat("a", 64) + ".com"}, name},
 		{[]string{strings.Repeat("a.", 127) + "com"}, name},
-		{[]string{"a.example", "b.example", "A.example."}, `hosts[2]: "A.example." is wrong; it is hosts[0] again: name it once`},
+		{[]string{"a.example", "b.example", "A.example."}, `hosts[2]: "A.example." duplicates hosts[0]: list it once`},
 	} {
 		err := Spec{Name: "shop", Image: "shop:1", Hosts: c.hosts}.WithDefaults().Validate()
 		var faults SpecError
@@ -59,13 +58,13 @@ func TestHostsAreValidated(t *testing.T) {
 		}
 	}
 	wide := Spec{Name: "shop", Image: "shop:1", Hosts: many[:51], Routes: slices.Repeat([]string{"/x"}, 20)}.WithDefaults()
-	if err := wide.Validate(); err == nil || !strings.Contains(err.Error(), "51 names with 20 routes each is wrong; at most 1000") {
+	if err := wide.Validate(); err == nil || !strings.Contains(err.Error(), "at most 1000 combinations of hosts and routes, got 1020") {
 		t.Errorf("too many of both: %v", err)
 	}
 }
 
-// FuzzHost: a host that is accepted is one in its normal form too, and whatever is not has a
-// word for what would be right. A name that is proposed is accepted.
+// A valid host stays valid when it is normalized. An invalid one gets an explanation, and any name
+// suggested in it is valid.
 func FuzzHost(f *testing.F) {
 	for _, h := range []string{"shop.example.com", "*.Example.com.", "http://a.example:80/x?y#z", "::1", "10.0.0.1", "é.example", "*.", "a/b:c"} {
 		f.Add(h)
@@ -79,13 +78,13 @@ func FuzzHost(f *testing.F) {
 			return
 		}
 		want := expectedHost(h)
-		if proposed, ok := strings.CutPrefix(want, "the name alone, "); ok {
+		if proposed, ok := strings.CutPrefix(want, "only the name "); ok {
 			if proposed, _, _ = strings.Cut(proposed, "; "); !ValidHost(proposed) {
 				t.Errorf("%q: %s", h, want)
 			}
 		}
 		if want == "" {
-			t.Errorf("%q is refused without a word", h)
+			t.Errorf("%q is refused without an explanation", h)
 		}
 	})
 }
@@ -100,15 +99,15 @@ func atLevel6(t *testing.T) *State {
 	return mustApply(t, twoNodeCluster(t), SetLevel{Level: 6, Seen: 1 << 20})
 }
 
-// TestHostWithARouteBelongsToOneService, however the host is written; beside it another
-// service has the same routes under other names, or under all.
+// Spelling does not matter. Other services may have the same routes for other hosts, or for any
+// host.
 func TestHostWithARouteBelongsToOneService(t *testing.T) {
 	s := mustApply(t, atLevel6(t), putWithHosts("shop", []string{"shop.example.com", "*.shop.example.com"}))
 	s = mustApply(t, s, putWithHosts("cart", []string{"shop.example.com"}, "/cart"))
 	s = mustApply(t, s, putWithHosts("blog", []string{"example.com"}))
 	for _, hosts := range [][]string{{"shop.example.com"}, {"SHOP.example.com."}, {"new.example.com", "*.Shop.example.com"}} {
 		_, _, err := Apply(s, s.Applied+1, 1, s.Stamp, putWithHosts("other", hosts))
-		if !errors.Is(err, ErrRouteTaken) || !strings.Contains(err.Error(), "shop.example.com/ is shop's; give other routes or hosts of its own") {
+		if !errors.Is(err, ErrRouteTaken) || !strings.Contains(err.Error(), "shop.example.com/ belongs to service shop; give other its own routes or hosts") {
 			t.Errorf("%v: %v", hosts, err)
 		}
 	}
@@ -116,7 +115,7 @@ func TestHostWithARouteBelongsToOneService(t *testing.T) {
 		t.Errorf("/cart/ of a host that has /cart: %v", err)
 	}
 	if got := s.Shadowed(); len(got) > 0 {
-		t.Errorf("shadowed are %v", got)
+		t.Errorf("shadowed routes = %v, want none", got)
 	}
 	last := s.Events[len(s.Events)-1]
 	if last.Reason != "blog:1; answers to example.com" {
@@ -126,7 +125,7 @@ func TestHostWithARouteBelongsToOneService(t *testing.T) {
 	mustApply(t, s, putWithHosts("other", []string{"shop.example.com"}))
 }
 
-// TestRollBackSkipsTakenHosts that another service has got since, and brings the others back.
+// A rollback restores the hosts that no other service has taken since.
 func TestRollBackSkipsTakenHosts(t *testing.T) {
 	s := mustApply(t, atLevel6(t), putWithHosts("shop", []string{"a.example", "b.example"}, "/", "/x"))
 	s = mustApply(t, s, putWithHosts("shop", []string{"c.example"}))
@@ -139,7 +138,7 @@ func TestRollBackSkipsTakenHosts(t *testing.T) {
 			t.Errorf("the event says %q", last)
 		}
 		if got := s.Shadowed(); len(got) > 0 {
-			t.Errorf("shadowed are %v", got)
+			t.Errorf("shadowed routes = %v, want none", got)
 		}
 		return sv.Spec
 	}
@@ -157,13 +156,12 @@ func TestRollBackSkipsTakenHosts(t *testing.T) {
 			with = mustApply(t, with, p)
 		}
 		if got := back(with); strings.Join(got.Hosts, " ") != c.hosts || strings.Join(got.Routes, " ") != c.routes {
-			t.Errorf("beside %v: it goes back to %v %v, want %s %s", c.taken, got.Hosts, got.Routes, c.hosts, c.routes)
+			t.Errorf("with %v: rolled back to %v %v, want %s %s", c.taken, got.Hosts, got.Routes, c.hosts, c.routes)
 		}
 	}
 }
 
-// TestNoRouteHasTwoOwners in any state that a log leads to which was at level 2 or above
-// from its beginning.
+// This holds for every log that starts at level 2 or above.
 func TestNoRouteHasTwoOwners(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &State{Level: 6}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// atLevel5 is table at the level that knows images, of which nobody knew the one of acts.
+// atLevel5 returns twoNodeCluster at the level that tracks images. The image of acts is unresolved.
 func atLevel5(t *testing.T) *State {
 	s := twoNodeCluster(t)
 	return mustApply(t, s, SetLevel{Level: 5, Seen: s.Applied})
@@ -27,8 +27,8 @@ func imageKeys(s *State) (out []string) {
 	return out
 }
 
-// TestKeptImages are those that a revision names or somebody has pushed; every node shall have
-// those of what runs and of the newest.
+// The cluster keeps the images that a revision uses or a user has pushed. Every node should have
+// the running and the newest ones.
 func TestKeptImages(t *testing.T) {
 	s := mustApply(t, atLevel5(t), putShop())
 	s = mustApply(t, s, putShop(func(c *PutService) { c.Digest = "sha256:d8" })) // its tag has moved
@@ -40,7 +40,7 @@ func TestKeptImages(t *testing.T) {
 	}
 	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1})
 	if !slices.Equal(s.Wanted(), []string{"sha256:d7"}) {
-		t.Errorf("after the way back %v is wanted", s.Wanted())
+		t.Errorf("wanted images after the rollback = %v", s.Wanted())
 	}
 	s = mustApply(t, s, KeepImage{Key: "1:f1", Name: "web:1"})
 	s = mustApply(t, s, KeepImage{Key: "1:f2", Name: "web:1"}) // pushed again
@@ -62,20 +62,20 @@ func TestKeptImages(t *testing.T) {
 	}
 }
 
-// TestHaveImage: each node says what it has, and what a node said that is gone is forgotten.
+// Each node reports what it has. The reports of a node that has left are dropped.
 func TestHaveImage(t *testing.T) {
 	s := mustApply(t, atLevel5(t), putShop())
 	s = mustApply(t, s, HaveImage{Node: "n2", Key: "sha256:d7", Failed: true, Reason: "no room"})
 	s = mustApply(t, s, HaveImage{Node: "n1", Key: "sha256:d7", Has: true, Reason: "from its registry in 2s"})
 	i, _ := s.Image("sha256:d7")
 	if a, b := i.On("n1"), i.On("n2"); !a.Has || b.Has || !b.Failed || b.Reason != "no room" || i.On("n3").Has {
-		t.Errorf("%+v", i)
+		t.Errorf("image = %+v, want it present on n1 and failed on n2", i)
 	}
 	if last := s.Events[len(s.Events)-1]; last.Kind != "image-came" || last.Node != "n1" {
-		t.Errorf("%+v", last)
+		t.Errorf("last event = %+v, want image-came on n1", last)
 	}
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, HaveImage{Node: "n1", Key: "1:other", Has: true}); !errors.Is(err, ErrStale) {
-		t.Errorf("an image that nobody keeps: %v", err)
+		t.Errorf("report of an untracked image: %v, want ErrStale", err)
 	}
 	n, _ := s.Node("n2")
 	s = mustApply(t, s, SetNodeStatus{ID: "n2", Seen: n.Index, Status: NodeLeft})
@@ -84,8 +84,8 @@ func TestHaveImage(t *testing.T) {
 	}
 }
 
-// TestImageIsRecordedFromRunningContainer: the level is raised under services that run, and what they were started
-// from is kept from then on. The same image by the name of its registry is no change.
+// Raising the level starts tracking the images of running services. The same image with a registry
+// digest is not a change.
 func TestImageIsRecordedFromRunningContainer(t *testing.T) {
 	s := twoNodeCluster(t)
 	s = mustApply(t, s, SetLevel{Level: 4, Seen: s.Applied})
@@ -116,10 +116,10 @@ func TestRegistries(t *testing.T) {
 	s = mustApply(t, s, PutRegistry{Host: "a.example", User: "bob", Secret: "s2"})
 	s = mustApply(t, s, PutRegistry{Host: "b.example", User: "eve", Secret: "s3"})
 	if r, ok := s.Registry("b.example"); !ok || r.User != "eve" || r.Secret != "s3" || len(s.Registries) != 2 {
-		t.Errorf("%+v", s.Registries)
+		t.Errorf("registries = %+v, want two, with eve for b.example", s.Registries)
 	}
 	s = mustApply(t, s, RemoveRegistry{Host: "b.example"})
 	if _, ok := s.Registry("b.example"); ok || len(s.Registries) != 1 {
-		t.Errorf("%+v", s.Registries)
+		t.Errorf("registries = %+v, want only a.example", s.Registries)
 	}
 }

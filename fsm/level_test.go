@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestRequiredLevel: what an older node could not read is found by its key, and nothing else is.
+// Exactly the commands that an older node could not read require a level, and the key is named.
 func TestRequiredLevel(t *testing.T) {
 	for name, c := range samples() {
 		level, key := Needs(c)
@@ -80,7 +80,7 @@ func TestRequiredLevel(t *testing.T) {
 	}
 }
 
-// TestLevelIsRaisedOnce, and not past a node that nobody has asked.
+// The level is not raised if a node joined after the check.
 func TestLevelIsRaisedOnce(t *testing.T) {
 	s := twoNodeCluster(t)
 	seen := s.Applied
@@ -96,11 +96,11 @@ func TestLevelIsRaisedOnce(t *testing.T) {
 		t.Errorf("level %d, acts was added at %d, its first revision is of %d", s.AtLevel(), sv.Added, sv.Revisions[0].At)
 	}
 	if again := mustApply(t, s, SetLevel{Level: 2, Seen: 1}); again.Changed != s.Changed {
-		t.Error("to raise it again changes the state")
+		t.Error("raising the level again changed the state")
 	}
 }
 
-// TestNewerLevelStopsTheStore: this node goes no further, and says what to do.
+// The error says what to do.
 func TestNewerLevelStopsTheStore(t *testing.T) {
 	store := NewStore()
 	data, err := Encode(1, InitCluster{ClusterID: "c1", Level: NewestLevel + 1})
@@ -119,7 +119,7 @@ func TestNewerLevelStopsTheStore(t *testing.T) {
 	}
 }
 
-// TestFirstReleaseReadsLevelOne: nothing that came later stands in a state of level 1.
+// A state at level 1 contains no field that was added later.
 func TestFirstReleaseReadsLevelOne(t *testing.T) {
 	for key, set := range map[string]func(*State){
 		"added":  func(s *State) { s.Services[0].Added = 5 },

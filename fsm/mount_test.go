@@ -5,7 +5,6 @@ import (
 	"testing"
 )
 
-// TestMountsAreValidated are found by their key.
 func TestMountsAreValidated(t *testing.T) {
 	for key, m := range map[string][]Mount{
 		"":                 {{Source: "/srv/www", Target: "/www"}, {Source: "/srv/www", Target: "/other", Writable: true}},

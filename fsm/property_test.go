@@ -18,15 +18,15 @@ func snapshotBytes(t interface{ Fatal(...any) }, s *State) []byte {
 	return b.Bytes()
 }
 
-// sameContent compares two states leaving out where in the log they stand.
+// sameContent compares two states, ignoring their positions in the log.
 func sameContent(t interface{ Fatal(...any) }, a, b *State) bool {
 	x, y := *a, *b
 	x.Applied, x.Term, y.Applied, y.Term = 0, 0, 0, 0
 	return bytes.Equal(snapshotBytes(t, &x), snapshotBytes(t, &y))
 }
 
-// TestEqualLogsGiveEqualBytes: two stores that apply one log, one of them restored
-// from a snapshot somewhere on the way, hold equal bytes.
+// Two stores that apply the same log have identical snapshots, even if one is restored from a
+// snapshot along the way.
 func TestEqualLogsGiveEqualBytes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		log, states := drawLog(t)
@@ -55,8 +55,7 @@ func TestEqualLogsGiveEqualBytes(t *testing.T) {
 	})
 }
 
-// TestCommandsAreIdempotent: applying any command again changes nothing, and gives the
-// same value or a refusal.
+// Applying any command again changes nothing, and returns the same value or an error.
 func TestCommandsAreIdempotent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		log, states := drawLog(t)
@@ -64,7 +63,7 @@ func TestCommandsAreIdempotent(t *testing.T) {
 			once, first, err := Apply(states[i], uint64(i+1), 1, e.stamp, e.cmd)
 			twice, second, again := Apply(once, uint64(i+2), 1, e.stamp, e.cmd)
 			if n, ok := e.cmd.(Note); ok && n.ID == "" {
-				continue // a note without an ID asks to stand as often as it is said
+				continue // notes without an ID are not deduplicated
 			}
 			if !sameContent(t, once, twice) {
 				t.Fatalf("%#v changes the state again:\n%s\n%s", e.cmd, snapshotBytes(t, once), snapshotBytes(t, twice))
@@ -76,8 +75,8 @@ func TestCommandsAreIdempotent(t *testing.T) {
 	})
 }
 
-// TestInvariantsHold after every command; refused commands change nothing, and no
-// version that was published is ever written to again.
+// The invariants hold after every command, refused commands change nothing, and a published state
+// is never modified.
 func TestInvariantsHold(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		log, states := drawLog(t)
@@ -114,12 +113,12 @@ func TestInvariantsHold(t *testing.T) {
 	})
 }
 
-// phaseOrder is the place of a phase on its way.
+// phaseOrder returns the position of a phase in the lifecycle.
 func phaseOrder(p Phase) int {
 	return slices.Index([]Phase{Pending, Starting, Running, Draining, Stopped}, p)
 }
 
-// TestPhasesGoForward within a generation, and generations within a row.
+// Phases only move forward within a generation, and generations within a row.
 func TestPhasesGoForward(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		_, states := drawLog(t)
@@ -139,8 +138,8 @@ func TestPhasesGoForward(t *testing.T) {
 	})
 }
 
-// TestEachTurnIsIssuedOnce over all nodes and all lives of a service of that name;
-// a repeat gives the run it gave before.
+// This holds across all nodes, and across services that reuse a name. A repeated request gets the
+// same range.
 func TestEachTurnIsIssuedOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		log, states := drawLog(t)
@@ -173,8 +172,8 @@ func TestEachTurnIsIssuedOnce(t *testing.T) {
 	})
 }
 
-// TestEachReportCountsOnce: for every second that a scale decision may look at,
-// Requests is what a list of all acknowledged reports gives.
+// For every second that a scaling decision may use, Requests equals the sum of all acknowledged
+// reports.
 func TestEachReportCountsOnce(t *testing.T) {
 	type report struct {
 		second int64
@@ -208,7 +207,7 @@ func TestEachReportCountsOnce(t *testing.T) {
 						}
 					}
 					if got := sv.Requests(now, window); got != want {
-						t.Fatalf("%s, %d ms ago: %d requests, reported were %d", name, back, got, want)
+						t.Fatalf("%s, %d ms ago: %d requests, want the reported %d", name, back, got, want)
 					}
 				}
 			}
@@ -216,8 +215,7 @@ func TestEachReportCountsOnce(t *testing.T) {
 	})
 }
 
-// TestClocksOnlyGoForward: stamp, applied and changed never go back, and what says
-// that the table has changed tells the truth.
+// Stamp, Applied and Changed never decrease, and Changed advances whenever the table changes.
 func TestClocksOnlyGoForward(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		_, states := drawLog(t)
@@ -228,13 +226,13 @@ func TestClocksOnlyGoForward(t *testing.T) {
 					was.Applied, was.Changed, was.Stamp, now.Applied, now.Changed, now.Stamp)
 			}
 			if now.Changed == was.Changed && !bytes.Equal(tableBytes(t, was), tableBytes(t, now)) {
-				t.Fatalf("the table has changed and nobody is told:\n%s\n%s", tableBytes(t, was), tableBytes(t, now))
+				t.Fatalf("the table changed but Changed did not:\n%s\n%s", tableBytes(t, was), tableBytes(t, now))
 			}
 		}
 	})
 }
 
-// tableBytes is a state without what changes with each lease.
+// tableBytes encodes a state without the fields that change with each lease.
 func tableBytes(t interface{ Fatal(...any) }, s *State) []byte {
 	x := *s
 	x.Applied, x.Term, x.Changed, x.Stamp, x.Leases = 0, 0, 0, 0, nil
@@ -245,8 +243,8 @@ func tableBytes(t interface{ Fatal(...any) }, s *State) []byte {
 	return snapshotBytes(t, &x)
 }
 
-// checkStrictly is what every reachable state keeps and Restore does not insist on:
-// a state that is merely odd is better than a node that does not start.
+// checkStrictly checks what holds in every reachable state but is not required by Restore: an
+// unusual state is better than a node that does not start.
 func checkStrictly(s *State) error {
 	lives := map[string]string{}
 	for _, n := range s.Nodes {
@@ -271,7 +269,7 @@ func checkStrictly(s *State) error {
 	for _, sv := range s.Services {
 		seen := int64(sv.Spec.Scale.Window+sv.Spec.Scale.Cooldown)/1e9 + 1
 		if n := int64(len(sv.Buckets)); n > seen {
-			return fmt.Errorf("%s keeps %d buckets, %d can be looked at", sv.Name, n, seen)
+			return fmt.Errorf("%s keeps %d buckets, want at most %d", sv.Name, n, seen)
 		}
 		if sv.Index > s.Applied || len(sv.Revisions) > MaxRevisions+len(s.Containers) || sv.Decision.Desired < 0 {
 			return fmt.Errorf("service %+v", sv)
@@ -293,7 +291,7 @@ func checkStrictly(s *State) error {
 	return nil
 }
 
-// TestStaleCommandIsRefused: a command that is born of an older version of a row.
+// A command that is based on an older version of a row is refused.
 func TestStaleCommandIsRefused(t *testing.T) {
 	s := twoNodeCluster(t)
 	row, _ := s.Container("acts", 1)
@@ -304,7 +302,7 @@ func TestStaleCommandIsRefused(t *testing.T) {
 		Drain{Row: old, Deadline: 1}, Stop{Row: old}, Forget{Row: old},
 	} {
 		if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c); !errors.Is(err, ErrStale) {
-			t.Errorf("%T born of index %d: %v, want ErrStale", c, old.Seen, err)
+			t.Errorf("%T based on index %d: %v, want ErrStale", c, old.Seen, err)
 		}
 	}
 }

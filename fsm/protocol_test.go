@@ -7,7 +7,6 @@ import (
 	"time"
 )
 
-// TestProtocolIsValidated are found by their key.
 func TestProtocolIsValidated(t *testing.T) {
 	for _, good := range []func(*Spec){
 		func(s *Spec) { s.Private = true },
@@ -42,12 +41,12 @@ func TestProtocolIsValidated(t *testing.T) {
 		AskHTTP: {}, AskTCP: {Protocol: TCP}, AskGRPC: {Protocol: HTTP2}, AskCommand: {Protocol: TCP, Health: Health{Command: []string{"x"}}}, AskNothing: {Health: Health{Type: AskNothing}},
 	} {
 		if got := s.HealthType(); got != want {
-			t.Errorf("%+v is asked by %s, want %s", s, got, want)
+			t.Errorf("%+v has health check type %s, want %s", s, got, want)
 		}
 	}
 }
 
-// TestPrivateHasNoRoute: it takes none from others, and gets one back only where it is free.
+// A private service claims no route, and a rollback restores one only if it is free.
 func TestPrivateHasNoRoute(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
 	shop := putWithRoutes("shop", "/shop").Spec
@@ -58,7 +57,7 @@ func TestPrivateHasNoRoute(t *testing.T) {
 	s = mustApply(t, s, PutService{Spec: hidden})
 	s = mustApply(t, s, putWithRoutes("other", "/shop"))
 	if len(s.Shadowed()) > 0 {
-		t.Errorf("a private service wants %v", s.Shadowed())
+		t.Errorf("shadowed routes = %v, want none", s.Shadowed())
 	}
 	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1})
 	if sv, _ := s.Service("shop"); sv.Spec.Public() || s.RouteOwners()[Route{Path: "/shop"}] != "other" || s.RouteOwners()[Route{Path: "/"}] != "acts" {
@@ -66,7 +65,7 @@ func TestPrivateHasNoRoute(t *testing.T) {
 	}
 }
 
-// TestPublicPortBelongsToOneService until that goes.
+// The port becomes free when its service is deleted.
 func TestPublicPortBelongsToOneService(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
 	broker := func(name string) PutService {
@@ -74,15 +73,15 @@ func TestPublicPortBelongsToOneService(t *testing.T) {
 	}
 	s = mustApply(t, s, broker("one"))
 	s = mustApply(t, s, broker("one"))
-	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, broker("two")); !errors.Is(err, ErrRouteTaken) || !strings.Contains(err.Error(), "1883 is one's") {
+	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, broker("two")); !errors.Is(err, ErrRouteTaken) || !strings.Contains(err.Error(), "1883 belongs to service one") {
 		t.Errorf("a second owner: %v", err)
 	}
 	s = mustApply(t, s, RemoveService{Name: "one"})
 	mustApply(t, s, broker("two"))
 }
 
-// TestServicesGetUniqueAddresses: every service has one of its own from level 8 on, and one that was given
-// up is not given to the next.
+// From level 8 on, every service has a unique address, and a released one is not reused
+// immediately.
 func TestServicesGetUniqueAddresses(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), putWithRoutes("bbb", "/b"))
 	if sv, _ := s.Service("bbb"); sv.Inside != 0 {
@@ -101,7 +100,7 @@ func TestServicesGetUniqueAddresses(t *testing.T) {
 	}
 }
 
-// TestCommandHealthCheckHasLongerTimeout: a program takes longer to start than a container to answer.
+// Starting a command takes longer than a request.
 func TestCommandHealthCheckHasLongerTimeout(t *testing.T) {
 	ask := []string{"pg_isready"}
 	for want, s := range map[time.Duration]Spec{

@@ -29,8 +29,8 @@ func TestUnreachableRedirectIsRefusedUnlessStored(t *testing.T) {
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: err = %v, want %q", c.sources, err, c.want)
 		}
-		if err != nil && !strings.Contains(err.Error(), `: "https://other.example" is wrong; no request reaches this redirect: `) {
-			t.Errorf("%s: err = %v, want the target and why it is refused", c.sources, err)
+		if err != nil && !strings.Contains(err.Error(), ": no request reaches this redirect: ") {
+			t.Errorf("%s: err = %v, want it to say why the redirect is refused", c.sources, err)
 		}
 		stored := &State{Services: []Service{{Name: "cart", Spec: spec}}}
 		if err := stored.CheckRedirects(spec); err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestResponseRulesAreValidated: nothing that would break answers or lead in a circle.
+// Rules that would break responses or cause a redirect loop are refused.
 func TestResponseRulesAreValidated(t *testing.T) {
 	good := Spec{
 		Name: "shop", Image: "x", Hosts: []string{"shop.example", "www.shop.example"}, Page: "<p>Soon",

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// withSecondRevision is table with a second revision, of another image.
+// withSecondRevision returns twoNodeCluster with a second revision that has a different image.
 func withSecondRevision(t testing.TB) *State {
 	s := mustApply(t, twoNodeCluster(t), EndRollout{Service: "acts", Revision: 1, Outcome: Good})
 	return mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults(), Base: 1, By: "ann", Why: "release 2"})
@@ -24,14 +24,13 @@ func actsService(t testing.TB, s *State) Service {
 	return sv
 }
 
-// TestRenew: a row keeps its number and its port over the end of one container and
-// the start of the next, which is of the newest build.
+// A renewed row keeps its number and port, and its next container has the newest build.
 func TestRenew(t *testing.T) {
 	s := withSecondRevision(t)
 	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
 	was := actsRow(t, s, 1)
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, Renew{Row: was.Row(), Node: "n2", Build: 1}); !errors.Is(err, ErrStale) {
-		t.Errorf("renewed with the build before: %v", err)
+		t.Errorf("renewing with an old build: %v, want ErrStale", err)
 	}
 	s = mustApply(t, s, Renew{Row: was.Row(), Node: "n2", Build: 2, Deadline: 77, Reason: "revision 2"})
 	if r := actsRow(t, s, 1); s.InRotation(r) || r.Phase() != Draining || r.DrainDeadline != 77 || r.Generation != 1 || r.Image != "acts:1" {
@@ -44,7 +43,7 @@ func TestRenew(t *testing.T) {
 		Build: 2, Began: s.Stamp, Image: "acts:2", Reason: "moved from node n1", Since: s.Stamp, Created: was.Created, Index: s.Applied,
 	}
 	if r := actsRow(t, s, 1); r != want {
-		t.Errorf("begun anew\n%+v, want\n%+v", r, want)
+		t.Errorf("renewed row =\n%+v, want\n%+v", r, want)
 	}
 	s = mustApply(t, s, Observe{Node: "n2", Service: "acts", Number: 1, Generation: 2, Phase: Running})
 	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
@@ -53,7 +52,6 @@ func TestRenew(t *testing.T) {
 	}
 }
 
-// TestRenewSurvivesConcurrentChanges what may happen on its way.
 func TestRenewSurvivesConcurrentChanges(t *testing.T) {
 	draining := func(t *testing.T) *State {
 		s := withSecondRevision(t)
@@ -67,42 +65,42 @@ func TestRenewSurvivesConcurrentChanges(t *testing.T) {
 		s := mustApply(t, draining(t), PutService{Spec: Spec{Name: "acts", Image: "acts:3"}.WithDefaults()})
 		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
 		if r := actsRow(t, s, 1); r.Build != 3 || r.Image != "acts:3" {
-			t.Errorf("begun anew as %+v", r)
+			t.Errorf("row = %+v, want build 3", r)
 		}
 	})
-	t.Run("the death of its next node", func(t *testing.T) {
+	t.Run("the next node dies", func(t *testing.T) {
 		s := setNode(t, draining(t), "n2", NodeDead)
 		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
 		if r := actsRow(t, s, 1); r.Node != "n1" || r.Desired != Running {
-			t.Errorf("begun anew as %+v", r)
+			t.Errorf("row = %+v, want it running on n1", r)
 		}
 	})
-	t.Run("the death of its node", func(t *testing.T) {
+	t.Run("its node dies", func(t *testing.T) {
 		s := setNode(t, draining(t), "n1", NodeDead)
 		s = mustApply(t, s, Forget{Row: actsRow(t, s, 1).Row()})
 		if r := actsRow(t, s, 1); r.Node != "n2" || r.Generation != 2 {
-			t.Errorf("begun anew as %+v", r)
+			t.Errorf("row = %+v, want generation 2 on n2", r)
 		}
 	})
-	t.Run("the end of its service", func(t *testing.T) {
+	t.Run("its service is deleted", func(t *testing.T) {
 		s := mustApply(t, draining(t), RemoveService{Name: "acts"})
 		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
 		if _, exists := s.Container("acts", 1); exists {
-			t.Error("it began anew")
+			t.Error("the row was restarted")
 		}
 	})
-	t.Run("its own end", func(t *testing.T) {
+	t.Run("it has already exited", func(t *testing.T) {
 		s := withSecondRevision(t)
 		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
 		s = mustApply(t, s, Renew{Row: actsRow(t, s, 1).Row(), Node: "n1", Build: 2})
 		s = mustApply(t, s, Stop{Row: actsRow(t, s, 1).Row()})
 		if r := actsRow(t, s, 1); r.Generation != 2 || r.Desired != Running || r.Build != 2 {
-			t.Errorf("begun anew as %+v", r)
+			t.Errorf("row = %+v, want generation 2 running build 2", r)
 		}
 	})
 }
 
-// TestRevisions: what makes a revision, and which containers it asks for.
+// This checks which changes create a revision, and which also create a build.
 func TestRevisions(t *testing.T) {
 	s := withSecondRevision(t)
 	newest := actsService(t, s).Newest()
@@ -112,14 +110,14 @@ func TestRevisions(t *testing.T) {
 	routed := newest.Spec
 	routed.Routes = []string{"/a"}
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, PutService{Spec: routed, Base: 1}); !errors.Is(err, ErrStale) {
-		t.Errorf("made from the revision before: %v", err)
+		t.Errorf("a change based on an old revision: %v, want ErrStale", err)
 	}
 	s = mustApply(t, s, PutService{Spec: routed, Base: 2})
 	if r := actsService(t, s).Newest(); r.Number != 3 || r.Build != 2 {
 		t.Errorf("other routes: %+v", r)
 	}
 	if r := actsService(t, s).Revisions[1]; r.Outcome != Replaced || r.Ended == 0 {
-		t.Errorf("overtaken: %+v", r)
+		t.Errorf("superseded revision: %+v", r)
 	}
 	s = mustApply(t, s, PutService{Spec: routed, Restart: "x"})
 	if r := actsService(t, s).Newest(); r.Number != 4 || r.Build != 4 {
@@ -134,19 +132,19 @@ func TestRevisions(t *testing.T) {
 		t.Errorf("left: %+v", r)
 	}
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, RollBack{Service: "acts", Left: 5, To: 9}); !errors.Is(err, ErrOutOfRange) {
-		t.Errorf("back to a revision that never was: %v", err)
+		t.Errorf("rollback to an unknown revision: %v, want ErrOutOfRange", err)
 	}
 	s = mustApply(t, s, EndRollout{Service: "acts", Revision: 5, Outcome: Failed})
 	s = mustApply(t, s, EndRollout{Service: "acts", Revision: 5, Outcome: Good})
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, EndRollout{Service: "acts", Revision: 5, Outcome: Failed}); !errors.Is(err, ErrStale) {
-		t.Errorf("what is good has failed: %v", err)
+		t.Errorf("failing a good revision: %v, want ErrStale", err)
 	}
 	if good, ok := actsService(t, s).LastGood(); !ok || good.Number != 1 {
 		t.Errorf("last good: %+v", good)
 	}
 }
 
-// TestRebuiltImageIsNewBuild under its tag is another build; one that is not known is none.
+// A different image under the same tag is a new build. An unresolved image is not.
 func TestRebuiltImageIsNewBuild(t *testing.T) {
 	s := twoNodeCluster(t)
 	spec := actsService(t, s).Spec
@@ -167,7 +165,7 @@ func TestRebuiltImageIsNewBuild(t *testing.T) {
 	spec.Routes = []string{"/a"}
 	s = mustApply(t, s, PutService{Spec: spec})
 	if r := actsService(t, s).Newest(); r.Build != 3 || r.ImageID != "i2" {
-		t.Errorf("nobody could be asked: %+v", r)
+		t.Errorf("with an unresolved image: %+v, want build 3 and the previous ID", r)
 	}
 	s = mustApply(t, s, RollBack{Service: "acts", Left: 4, To: 2})
 	s = mustApply(t, s, Place{Service: "acts", Number: 3, Node: "n1", Port: 8002})
@@ -176,8 +174,8 @@ func TestRebuiltImageIsNewBuild(t *testing.T) {
 	}
 }
 
-// TestFingerprintIdentifiesImageAcrossEngines: IDs differ and what is in it does not; and what was missing when it
-// was applied is known once a container has been started.
+// Two engines give the same image different IDs but the same fingerprint. An image that was unknown
+// at the apply is recorded when a container starts.
 func TestFingerprintIdentifiesImageAcrossEngines(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: 4, Seen: 1 << 60})
 	spec := actsService(t, s).Spec
@@ -188,7 +186,7 @@ func TestFingerprintIdentifiesImageAcrossEngines(t *testing.T) {
 			t.Errorf("%s, %s: build %d, want %d", id, fingerprint, r.Build, want)
 		}
 	}
-	build(1, "", "") // it is nowhere yet
+	build(1, "", "") // no node has the image yet
 	r := actsRow(t, s, 1)
 	started := Observe{Node: r.Node, Service: "acts", Number: 1, Generation: r.Generation, Phase: Running, LocalAddr: "172.17.0.9:8000", ImageID: "i1", Fingerprint: "f1"}
 	s = mustApply(t, s, started)
@@ -198,11 +196,11 @@ func TestFingerprintIdentifiesImageAcrossEngines(t *testing.T) {
 	build(1, "of the other engine", "f1")
 	build(2, "i1", "f2")
 	if old := actsService(t, s).Revisions[0]; old.Fingerprint != "f1" {
-		t.Errorf("%+v", old)
+		t.Errorf("first revision = %+v, want fingerprint f1", old)
 	}
 }
 
-// TestRevisionsAreBounded, and what runs and the last good one stay.
+// Revisions that are still running, and the last good one, are kept.
 func TestRevisionsAreBounded(t *testing.T) {
 	s := twoNodeCluster(t) // two rows of build 1
 	s = mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
@@ -219,8 +217,7 @@ func TestRevisionsAreBounded(t *testing.T) {
 	}
 }
 
-// TestSameContainers: every field of a spec is either in the containers or not, and a
-// new one is until somebody decides otherwise.
+// A change to any field of a spec replaces the containers, unless the field is listed here.
 func TestSameContainers(t *testing.T) {
 	free := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	base := samples()["05-put-service-level-7"].(PutService).Spec
@@ -244,17 +241,17 @@ func TestSameContainers(t *testing.T) {
 			changed.Health = base.Health
 			changed.Health.Failures = 9
 			if !SameContainers(base, changed) {
-				t.Error("another number of failures asks for other containers")
+				t.Error("changing health.failures replaces the containers")
 			}
 			changed.Health.Path = "/other"
 		}
 		if got, want := SameContainers(base, changed), slices.Contains(free, name); got != want {
-			t.Errorf("without its %s the same containers: %v, want %v", name, got, want)
+			t.Errorf("SameContainers without %s = %v, want %v", name, got, want)
 		}
 	}
 }
 
-// TestDrainNode is a will that outlives the node's own words.
+// A drain survives the node's own updates.
 func TestDrainNode(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), DrainNode{ID: "n1", Deadline: 99, By: "ann"})
 	n, _ := s.Node("n1")
@@ -264,12 +261,12 @@ func TestDrainNode(t *testing.T) {
 	n.DrainDeadline, n.Version = 0, "2"
 	s = mustApply(t, s, PutNode{Node: n})
 	if n, _ = s.Node("n1"); !n.Leaving() {
-		t.Errorf("after a word of its own: %+v", n)
+		t.Errorf("after PutNode: %+v, want it still drained", n)
 	}
 	left := mustApply(t, s, SetNodeStatus{ID: "n1", Seen: s.Applied, Status: NodeLeft})
 	left = mustApply(t, left, PutNode{Node: n})
 	if back, _ := left.Node("n1"); back.Leaving() {
-		t.Errorf("joined anew: %+v", back)
+		t.Errorf("after rejoining: %+v, want it not drained", back)
 	}
 	s = mustApply(t, s, DrainNode{ID: "n1"})
 	if n, _ = s.Node("n1"); n.Leaving() || lastEvent(s).Kind != "node-undrained" {
@@ -277,7 +274,6 @@ func TestDrainNode(t *testing.T) {
 	}
 }
 
-// TestLeavingNodeStillLeavesAfterDying: a node that dies on its way out is on it still.
 func TestLeavingNodeStillLeavesAfterDying(t *testing.T) {
 	s := twoNodeCluster(t)
 	to := func(status NodeStatus, leaves bool) {
@@ -291,24 +287,23 @@ func TestLeavingNodeStillLeavesAfterDying(t *testing.T) {
 	to(NodeAlive, false)
 	to(NodeDraining, true)
 	to(NodeDead, true)
-	to(NodeDead, true) // said twice
+	to(NodeDead, true) // repeated
 	n, _ := s.Node("n1")
 	n.Leaves, n.Version = false, "2"
 	s = mustApply(t, s, PutNode{Node: n})
 	if n, _ := s.Node("n1"); !n.Leaves {
-		t.Errorf("after a word of its own: %+v", n)
+		t.Errorf("after PutNode: %+v, want it still leaving", n)
 	}
 	to(NodeDraining, true)
 	to(NodeDead, true)
 	to(NodeLeft, false)
 	s = mustApply(t, s, PutNode{Node: n})
 	if n, _ := s.Node("n1"); n.Leaving() || n.Status != NodeAlive {
-		t.Errorf("joined anew: %+v", n)
+		t.Errorf("after rejoining: %+v, want it alive and not leaving", n)
 	}
 }
 
-// TestRowsAreNeverLost: whatever happens to a row that is to begin anew, it does so
-// under its number, or its service is to go.
+// A row that is being renewed always restarts with its number, unless its service is being deleted.
 func TestRowsAreNeverLost(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		_, states := drawLog(t)

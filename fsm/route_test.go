@@ -23,8 +23,8 @@ func TestNormalRoute(t *testing.T) {
 	}
 }
 
-// TestUnescapePathMatchesStandardLibrary as the standard library does, which may change with its release and then have
-// nodes of two builds differ.
+// The state machine has its own copy, because the standard library may change between Go releases
+// and make nodes diverge.
 func TestUnescapePathMatchesStandardLibrary(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := rapid.StringOf(rapid.SampledFrom([]rune("%%%/02aFfgé+- "))).Draw(t, "route")
@@ -43,12 +43,12 @@ func putWithRoutes(name string, routes ...string) PutService {
 	return PutService{Spec: s}
 }
 
-// TestRouteBelongsToOneService, however it is written, until that goes.
+// Spelling does not matter. The route becomes free when its service is deleted.
 func TestRouteBelongsToOneService(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: 2, Seen: 1 << 20})
 	for _, c := range []PutService{putWithRoutes("shop"), putWithRoutes("shop", "/x", "//")} {
 		_, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c)
-		if !errors.Is(err, ErrRouteTaken) || !strings.Contains(err.Error(), "/ is acts's") || !strings.Contains(err.Error(), "routes: [/shop]") {
+		if !errors.Is(err, ErrRouteTaken) || !strings.Contains(err.Error(), "/ belongs to service acts") || !strings.Contains(err.Error(), "routes: [/shop]") {
 			t.Errorf("%v: %v", c.Spec.Routes, err)
 		}
 	}
@@ -62,15 +62,15 @@ func TestRouteBelongsToOneService(t *testing.T) {
 	s = mustApply(t, s, RemoveService{Name: "acts"})
 	s = mustApply(t, s, putWithRoutes("front"))
 	if got := s.RouteOwners()[Route{Path: "/"}]; got != "front" || len(s.Shadowed()) > 0 {
-		t.Errorf("/ belongs to %q, and acts goes; shadowed are %v", got, s.Shadowed())
+		t.Errorf("/ belongs to %q while acts is being deleted; shadowed routes = %v", got, s.Shadowed())
 	}
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, putWithRoutes("acts")); !errors.Is(err, ErrRouteTaken) {
-		t.Errorf("acts comes back to a route that has been given away: %v", err)
+		t.Errorf("reapplying acts after its route was taken: %v, want ErrRouteTaken", err)
 	}
 }
 
-// TestLegacyRouteConflictIsPreserved: a state of the first release may have them. The older service has
-// the route, both can be changed, and the raise of the level keeps who is the older one.
+// A state from the first release may have two services with one route. The older one owns it, both
+// can be updated, and raising the level preserves their order.
 func TestLegacyRouteConflictIsPreserved(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), putWithRoutes("aaa"))
 	for _, level := range []int{1, 2} {
@@ -79,7 +79,7 @@ func TestLegacyRouteConflictIsPreserved(t *testing.T) {
 			t.Errorf("level %d: / belongs to %q", level, got)
 		}
 		if got := s.Shadowed(); len(got) != 1 || got[0] != (Shadow{Route{Path: "/"}, "aaa", "acts"}) {
-			t.Errorf("level %d: shadowed are %v", level, got)
+			t.Errorf("level %d: shadowed routes = %v", level, got)
 		}
 		for range MaxRevisions + 2 {
 			for _, name := range []string{"acts", "aaa"} {
@@ -94,7 +94,6 @@ func TestLegacyRouteConflictIsPreserved(t *testing.T) {
 	}
 }
 
-// TestRollBackSkipsTakenRoutes that another service has got since.
 func TestRollBackSkipsTakenRoutes(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: 2, Seen: 1 << 20})
 	s = mustApply(t, s, putWithRoutes("shop", "/shop", "/cart"))
@@ -108,6 +107,6 @@ func TestRollBackSkipsTakenRoutes(t *testing.T) {
 	s = mustApply(t, s, putWithRoutes("late", "/shop"))
 	s = mustApply(t, s, RollBack{Service: "shop", Left: 4, To: 3})
 	if sv, _ := s.Service("shop"); len(sv.Spec.Routes) != 1 || sv.Spec.Routes[0] != "/new" {
-		t.Errorf("nothing was left to go back to: shop has %v", sv.Spec.Routes)
+		t.Errorf("routes = %v, want the current ones, because the old ones are taken", sv.Spec.Routes)
 	}
 }

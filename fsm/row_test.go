@@ -2,10 +2,9 @@ package fsm
 
 import "testing"
 
-// lastEvent is the newest event.
+// lastEvent returns the newest event.
 func lastEvent(s *State) Event { return s.Events[len(s.Events)-1] }
 
-// TestRelaunchResetsGenerationState what the generation before was and met.
 func TestRelaunchResetsGenerationState(t *testing.T) {
 	s := twoNodeCluster(t)
 	began := actsRow(t, s, 1).Began
@@ -30,19 +29,17 @@ func TestRelaunchResetsGenerationState(t *testing.T) {
 	}
 }
 
-// TestStartEndsBackOff: a container that begins to run while its relaunch is waited for is
-// judged as any that begins.
+// A container that starts while its relaunch is backing off is treated like any new one.
 func TestStartEndsBackOff(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), Place{Service: "acts", Number: 3, Node: "n1", Port: 8002})
 	s = mustApply(t, s, BackOff{Row: actsRow(t, s, 3).Row(), RetryAt: s.Stamp + 60_000, Failures: 3, Reason: "node n1 has not started it within 1m15s"})
 	s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 3, Generation: 1, Phase: Running})
 	if r := actsRow(t, s, 3); r.RetryAt != 0 || r.Since != s.Stamp || r.Failures != 3 {
-		t.Errorf("%+v", r)
+		t.Errorf("row = %+v, want no back-off, Since updated and 3 failures", r)
 	}
 }
 
-// TestObserve keeps the reason that stands unless it brings one, and tells of a
-// death once.
+// Observe keeps the current reason unless it has a new one, and reports a death only once.
 func TestObserve(t *testing.T) {
 	s := twoNodeCluster(t)
 	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Reason: "no answer yet"})
@@ -56,7 +53,7 @@ func TestObserve(t *testing.T) {
 	seen(Stopped, "", "exit code 137")
 	died := len(s.Events)
 	if e := lastEvent(s); e.Kind != "died" || e.Reason != "exit code 137" {
-		t.Errorf("its death is told as %+v", e)
+		t.Errorf("last event = %+v, want died with the exit code", e)
 	}
 	seen(Stopped, "", "exit code 137, out of memory")
 	if r := actsRow(t, s, 1); r.Reason != "exit code 137, out of memory" || len(s.Events) != died {
@@ -64,8 +61,8 @@ func TestObserve(t *testing.T) {
 	}
 }
 
-// TestDrainedRowIsRemovedOnceStopped of the table: a drained row that has ended goes at once when it is told
-// to stop; one that still runs is out of rotation until it has.
+// A drained row that has already exited is removed as soon as it is told to stop. A running one
+// stays out of rotation until it exits.
 func TestDrainedRowIsRemovedOnceStopped(t *testing.T) {
 	s := twoNodeCluster(t)
 	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
@@ -80,16 +77,16 @@ func TestDrainedRowIsRemovedOnceStopped(t *testing.T) {
 	s = mustApply(t, s, Observe{Node: "n2", Service: "acts", Number: 2, Generation: 1, Phase: Stopped, Reason: "exit code 1"})
 	s = mustApply(t, s, Drain{Row: actsRow(t, s, 2).Row()})
 	if r := actsRow(t, s, 2); r.Phase() != Stopped {
-		t.Errorf("drained after its end it is %s", r.Phase())
+		t.Errorf("phase = %s, want stopped for a row that was drained after it exited", r.Phase())
 	}
 	s = mustApply(t, s, Stop{Row: actsRow(t, s, 2).Row()})
 	if _, exists := s.Container("acts", 2); exists || lastEvent(s).Kind != "stopped" {
-		t.Errorf("told to stop after its end: %v, %+v", exists, lastEvent(s))
+		t.Errorf("stopping an exited row: exists = %v, last event = %+v", exists, lastEvent(s))
 	}
 }
 
-// TestApplyCancelsDeletion: to put a service that is to go keeps it, with the same spec
-// too; what was set by hand is kept within the new limits.
+// Applying a service that is being deleted keeps it, even with the same spec. Its manual replica
+// count is clamped to the new limits.
 func TestApplyCancelsDeletion(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), ScaleByHand{Service: "acts", Count: 9})
 	sv, _ := s.Service("acts")
@@ -97,21 +94,21 @@ func TestApplyCancelsDeletion(t *testing.T) {
 	s = mustApply(t, s, RemoveService{Name: "acts"})
 	s = mustApply(t, s, PutService{Spec: spec})
 	if sv, _ = s.Service("acts"); sv.Removing || sv.Manual != 9 {
-		t.Errorf("taken back: %+v", sv)
+		t.Errorf("service = %+v, want it kept with 9 replicas", sv)
 	}
 	spec.Scale.Max = 4
 	stale := PutService{Spec: spec, Seen: sv.Index - 1}
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, stale); err == nil {
-		t.Error("a spec that was made from the version before was taken")
+		t.Error("a stale spec was accepted")
 	}
 	s = mustApply(t, s, PutService{Spec: spec, Seen: sv.Index})
 	if sv, _ = s.Service("acts"); sv.Manual != 4 {
-		t.Errorf("%d by hand, at most 4 are allowed", sv.Manual)
+		t.Errorf("replicas = %d, want the new maximum of 4", sv.Manual)
 	}
 }
 
-// TestTurnRow: turn t goes to the (t mod n)-th row in rotation, in the order of
-// numbers; rows of a node that has left get none, those of a dead daemon do.
+// Turn t goes to the (t mod n)-th row in rotation, by number. Rows on a node that has left are out
+// of rotation, but those on a dead node are not.
 func TestTurnRow(t *testing.T) {
 	s := twoNodeCluster(t)
 	if _, ok := s.TurnRow("acts"); ok {

@@ -1,29 +1,29 @@
 package fsm
 
-// samples has every kind of command, and each of its fields set in one of them. A
-// field that is added gets a sample of its own beside the released one.
+// samples returns every kind of command, with each field set in at least one. A new field gets a
+// new sample; released ones must not change.
 func samples() map[string]Command {
 	r := Row{Service: "acts", Number: 3, Generation: 2, Seen: 41}
 	spec := Spec{
 		Name: "acts", Image: "acts:1", Command: []string{"--x"}, Env: map[string]string{"A": "1", "B": "2"}, User: "10001:10001",
 		Volumes: []Volume{{Name: "acts", Target: "/data"}}, ExposeInternal: true, DebugHeaders: true,
 	}.WithDefaults()
-	second := spec // with what came with level 2
+	second := spec // with the fields of level 2
 	second.Health.Host = "acts.example"
-	third := spec // and with level 3
+	third := spec // with the fields of level 3
 	third.Health.Silence, third.Rollout.Steady = Duration(45e9), Duration(20e9)
-	fourth := spec // and with level 4
+	fourth := spec // with the fields of level 4
 	fourth.Volumes = []Volume{{Name: "db", Target: "/data", IfLost: Wait}}
-	fifth := spec // and with level 5
+	fifth := spec // with the fields of level 5
 	fifth.Pull = PullAlways
-	sixth := spec // and with level 6
+	sixth := spec // with the fields of level 6
 	sixth.Hosts, sixth.Routes = []string{"shop.example.com", "*.shop.example.com"}, []string{"/", "/cart"}
-	seventh := spec // and with level 7
+	seventh := spec // with the fields of level 7
 	seventh.Entrypoint, seventh.WorkingDir, seventh.StopSignal = []string{"/acts", "--y"}, "/srv", "SIGQUIT"
 	seventh.Tmpfs, seventh.ReadOnly, seventh.Capabilities = []string{"/run"}, new(bool), []string{"CHOWN", "SETUID"}
 	seventh.StripPrefix = true
 	seventh.Labels = map[string]string{"team": "photos"}
-	eighth := spec // and with level 8
+	eighth := spec // with the fields of level 8
 	eighth.Protocol, eighth.PublicPort, eighth.Routes = TCP, 5432, nil
 	eighth.Health.Type, eighth.Health.Command, eighth.Health.Interval = AskCommand, []string{"pg_isready"}, Duration(5e9)
 	eighth.Nodes, eighth.Scale.PerNode, eighth.Scale.Count, eighth.Project = map[string]string{"disk": "ssd"}, 2, AllRequests, "shop"
@@ -31,9 +31,9 @@ func samples() map[string]Command {
 	eighth.Headers, eighth.Redirect, eighth.Page = map[string]string{"X-Frame-Options": "DENY"}, map[string]string{"/old": "/new"}, "<p>Soon"
 	eighth.Before = []string{"/acts", "migrate"}
 	eighth.Mounts = []Mount{{Source: "/srv/www", Target: "/www", Writable: true}}
-	ninth := spec // and with level 9
+	ninth := spec // with the fields of level 9
 	ninth.Scale.InFlight, ninth.Scale.CPU, ninth.Scale.RequestsPerContainer = 8, 70, 0
-	eleventh := spec // and with level 11
+	eleventh := spec // with the fields of level 11
 	eleventh.Volumes, eleventh.Rollout.Order = []Volume{{Name: "db", Target: "/data", Scope: ScopeCluster}}, StopFirst
 	hidden := spec
 	hidden.Private, hidden.Routes = true, nil

@@ -70,15 +70,14 @@ func TestValidateNamesTheKey(t *testing.T) {
 	}
 }
 
-// TestEmptyUncountedDiffersFromOmitted: an empty list is another wish than none, all the way to the table
-// and through a snapshot.
+// The difference survives encoding and repeated calls of WithDefaults.
 func TestEmptyUncountedDiffersFromOmitted(t *testing.T) {
 	for text, want := range map[string]int{`{"name":"a","image":"a:1"}`: 3, `{"name":"a","image":"a:1","uncounted":[]}`: 0, `{"name":"a","image":"a:1","uncounted":["/x"]}`: 1} {
 		var s Spec
 		if err := json.Unmarshal([]byte(text), &s); err != nil {
 			t.Fatal(err)
 		}
-		for range 2 { // what orchctl sends is read by the node, and filled in again
+		for range 2 { // the node decodes what orchctl sends, and fills in defaults again
 			b, err := json.Marshal(s.WithDefaults())
 			if err != nil {
 				t.Fatal(err)
@@ -90,6 +89,19 @@ func TestEmptyUncountedDiffersFromOmitted(t *testing.T) {
 		}
 		if got := len(s.WithDefaults().Uncounted); got != want {
 			t.Errorf("%s: %d, want %d", text, got, want)
+		}
+	}
+}
+
+// Workers and the leader may run different releases, and the leader matches these prefixes.
+func TestReasonPrefixesAreAsReleased(t *testing.T) {
+	for got, want := range map[string]string{
+		Exposes:   "the image exposes port ",
+		CanNotRun: "can not run on ",
+		NoEngine:  "the container engine does not answer: ",
+	} {
+		if got != want {
+			t.Errorf("prefix = %q, want %q", got, want)
 		}
 	}
 }

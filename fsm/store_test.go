@@ -33,7 +33,7 @@ func TestStoreNotifiesOnChangesOnly(t *testing.T) {
 	}
 	select {
 	case <-changed:
-		t.Error("turns poked: every reader would wake at each lease")
+		t.Error("TakeTurns notified subscribers, which would wake every reader on each lease")
 	default:
 	}
 	if err, ok := applyToStore(t, s, 4, RemoveNode{ID: "n9"}).(error); !ok || !errors.Is(err, ErrNoSuchNode) {
@@ -44,8 +44,8 @@ func TestStoreNotifiesOnChangesOnly(t *testing.T) {
 	}
 }
 
-// TestNoChangeIsMissed: a reader that subscribes, then reads, then reads again at
-// each poke ends with the last change, however the pokes fall together.
+// A reader that subscribes, reads, and rereads on each notification sees the last change, however
+// notifications are coalesced.
 func TestNoChangeIsMissed(t *testing.T) {
 	const changes = 300
 	s := NewStore()
@@ -66,13 +66,13 @@ func TestNoChangeIsMissed(t *testing.T) {
 				select {
 				case <-changed:
 				case <-t.Context().Done():
-					t.Errorf("no poke after change %d", last)
+					t.Errorf("no notification after change %d", last)
 					return
 				}
 			}
 		})
 		wg.Go(func() {
-			for range changes { // those that come and go hold nobody up
+			for range changes { // short-lived subscribers must not block others
 				_, end := s.Subscribe()
 				end()
 				end()
@@ -92,8 +92,8 @@ func TestNoChangeIsMissed(t *testing.T) {
 	wg.Wait()
 }
 
-// TestSubscription: at most one poke waits, the writer never does, and one that has
-// ended hears nothing.
+// At most one notification is queued, the writer never blocks, and nothing arrives after
+// unsubscribing.
 func TestSubscription(t *testing.T) {
 	s := NewStore()
 	changed, end := s.Subscribe()
@@ -105,9 +105,9 @@ func TestSubscription(t *testing.T) {
 	<-changed
 	select {
 	case <-changed:
-		t.Error("three changes gave more than one poke to a reader that slept")
+		t.Error("three changes queued more than one notification")
 	case <-silent:
-		t.Error("a poke after the end")
+		t.Error("got a notification after unsubscribing")
 	default:
 	}
 	var b bytes.Buffer
@@ -120,18 +120,18 @@ func TestSubscription(t *testing.T) {
 	select {
 	case <-changed:
 	default:
-		t.Error("a restore changed the table and poked nobody")
+		t.Error("Restore did not notify subscribers")
 	}
 	end()
 	applyToStore(t, s, 4, Note{What: "note"})
 	select {
 	case <-changed:
-		t.Error("a poke after the end")
+		t.Error("got a notification after unsubscribing")
 	default:
 	}
 }
 
-// TestStoreStopsAtAnUnknownCommand: to skip it would be to diverge.
+// Skipping the command would make the node diverge.
 func TestStoreStopsAtAnUnknownCommand(t *testing.T) {
 	s := NewStore()
 	applyToStore(t, s, 1, InitCluster{ClusterID: "c"})
@@ -150,11 +150,10 @@ func TestStoreStopsAtAnUnknownCommand(t *testing.T) {
 	}
 	applyToStore(t, s, 3, InitCluster{ClusterID: "c"})
 	if s.View().Applied != 1 {
-		t.Error("it went on after an entry that it could not apply")
+		t.Error("the store continued after an entry that it could not apply")
 	}
 }
 
-// TestFailedRestoreKeepsTheState.
 func TestFailedRestoreKeepsTheState(t *testing.T) {
 	s := NewStore()
 	applyToStore(t, s, 1, InitCluster{ClusterID: "c"})
@@ -166,7 +165,7 @@ func TestFailedRestoreKeepsTheState(t *testing.T) {
 	flipped := bytes.Clone(before)
 	flipped[bytes.LastIndexByte(flipped, 'c')] = 'd'
 	for name, b := range map[string][]byte{
-		"a letter turned": flipped, "a newer column": sealed(`{"new":1}`), "more than a state": sealed(`{}{}`), "an end too many": sealed(`{}}`),
+		"a changed byte": flipped, "a newer field": sealed(`{"new":1}`), "more than a state": sealed(`{}{}`), "an end too many": sealed(`{}}`),
 		"no state": sealed(``), "nothing": nil, "another file": []byte("not a snapshot at all"), "cut off": before[:len(before)-1],
 		"an invariant broken": snapshotBytes(t, &State{Applied: 1, Containers: []Container{{Service: "none", Number: 1}}}),
 	} {

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestTask is one attempt at a time, on the node that has it, and holds its build until it has ended
-// well.
+// A task has one attempt at a time, on one node, and blocks its build until it succeeds.
 func TestTask(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
 	spec := Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}, Private: true}.WithDefaults()
@@ -44,12 +43,12 @@ func TestTask(t *testing.T) {
 	unprepared(true)
 	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1, Failed: true})
 	unprepared(false)
-	s = mustApply(t, s, RollBack{Service: "shop", Left: 3, To: 2}) // by hand, to what has failed
+	s = mustApply(t, s, RollBack{Service: "shop", Left: 3, To: 2}) // manually, to the failed revision
 	unprepared(true)
 	spec.Image = "shop:3"
 	s = mustApply(t, s, PutService{Spec: spec})
 	spec.Image = "shop:4"
 	s = mustApply(t, s, PutService{Spec: spec})
-	s = mustApply(t, s, RollBack{Service: "shop", Left: 6, To: 5}) // to what was only replaced
+	s = mustApply(t, s, RollBack{Service: "shop", Left: 6, To: 5}) // to a revision that was only superseded
 	unprepared(false)
 }

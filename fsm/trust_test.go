@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// clusterWithCA is a cluster of one node with a CA and a token for two uses.
+// clusterWithCA returns a one-node cluster with a CA and a join token that has two uses.
 func clusterWithCA(t testing.TB) *State {
 	t.Helper()
 	s := mustApply(t, &State{Stamp: 1_000_000}, InitCluster{ClusterID: "c1", By: "root on n1",
@@ -29,8 +29,7 @@ func wantRefusal(t *testing.T, s *State, c Command, want error, text string) {
 	}
 }
 
-// TestAdmit: a join costs one use however often it is repeated, and a name belongs to
-// the key that it was given to.
+// A join costs one use however often it is repeated, and a node ID is bound to its key.
 func TestAdmit(t *testing.T) {
 	s := clusterWithCA(t)
 	if by := s.Events[0].By; by != "root on n1" {
@@ -46,13 +45,13 @@ func TestAdmit(t *testing.T) {
 	}
 	wantRefusal(t, s, Admit{Node: nodeWithKey("n2", "k9"), Token: "t1"}, ErrExists, "orchctl remove n2")
 	s = mustApply(t, s, Admit{Node: nodeWithKey("n3", "k3"), Token: "t1"})
-	wantRefusal(t, s, Admit{Node: nodeWithKey("n4", "k4"), Token: "t1"}, ErrRefused, "used up")
-	s = mustApply(t, s, Admit{Node: nodeWithKey("n3", "k3"), Token: "t1"}) // cut off, and repeated
+	wantRefusal(t, s, Admit{Node: nodeWithKey("n4", "k4"), Token: "t1"}, ErrRefused, "no uses left")
+	s = mustApply(t, s, Admit{Node: nodeWithKey("n3", "k3"), Token: "t1"}) // interrupted and repeated
 	s = mustApply(t, s, PutToken{Token: JoinToken{Digest: "t2", Secret: []byte{5}, Expires: s.Stamp + 3500, Uses: 9}, By: "alice"})
 	if e := lastEvent(s); e.Kind != "token-made" || e.By != "alice" {
-		t.Errorf("%+v", e)
+		t.Errorf("last event = %+v, want token-made by alice", e)
 	}
-	wantRefusal(t, s, Admit{Node: nodeWithKey("n4", "k4"), Token: "t1"}, ErrRefused, "not the one")
+	wantRefusal(t, s, Admit{Node: nodeWithKey("n4", "k4"), Token: "t1"}, ErrRefused, "invalid join token")
 	s = mustApply(t, s, Admit{Node: nodeWithKey("n4", "k4"), Token: "t2"})
 	s = mustApply(t, s, PutToken{Token: JoinToken{Digest: "t2", Secret: []byte{5}, Expires: s.Stamp + 3500, Uses: 9}})
 	if s.Trust.Token.Uses != 8 {
@@ -62,7 +61,7 @@ func TestAdmit(t *testing.T) {
 	wantRefusal(t, s, Admit{Node: nodeWithKey("n5", "k5"), Token: "t2"}, ErrRefused, "expired")
 }
 
-// TestRemovedNodeKeyIsRevoked: what was removed by hand stays out, and its name is free.
+// The key of a removed node stays revoked, and its ID can be reused.
 func TestRemovedNodeKeyIsRevoked(t *testing.T) {
 	s := mustApply(t, clusterWithCA(t), Admit{Node: nodeWithKey("n2", "k2"), Token: "t1"})
 	n, _ := s.Node("n2")
@@ -75,16 +74,16 @@ func TestRemovedNodeKeyIsRevoked(t *testing.T) {
 		wantRefusal(t, s, Admit{Node: nodeWithKey("n2", "k2"), Token: "t1"}, ErrRefused, "removed")
 		s = mustApply(t, s, Admit{Node: nodeWithKey("n2", "k9"), Token: "t1"})
 		if n, _ := s.Node("n2"); n.Key != "k9" || n.Status != NodeAlive {
-			t.Errorf("%+v", n)
+			t.Errorf("node = %+v, want it alive with the new key", n)
 		}
 		old := nodeWithKey("n2", "k2")
 		old.Version = "2"
-		wantRefusal(t, s, PutNode{Node: old}, ErrRefused, "shut out")
+		wantRefusal(t, s, PutNode{Node: old}, ErrRefused, "is revoked")
 	}
 }
 
-// TestKeyIsRevokedWhenNodeLeaves is shut out too, when it joins anew with another and when it is
-// removed at last, and does not come back by a command that was long under way.
+// The key stays revoked when the node rejoins with a new one or is removed, and a delayed command
+// does not restore it.
 func TestKeyIsRevokedWhenNodeLeaves(t *testing.T) {
 	s := mustApply(t, clusterWithCA(t), Admit{Node: nodeWithKey("n2", "k2"), Token: "t1"})
 	n, _ := s.Node("n2")
@@ -104,28 +103,28 @@ func TestKeyIsRevokedWhenNodeLeaves(t *testing.T) {
 	if r, ok := died.Trust.Revocation("k3"); !ok || !r.Left || r.Lost {
 		t.Errorf("it was told to leave, and died: %+v, %v", r, ok)
 	}
-	wantRefusal(t, s, PutNode{Node: nodeWithKey("n2", "k2")}, ErrRefused, "shut out")
-	wantRefusal(t, s, PutNode{Node: nodeWithKey("n2", "")}, ErrRefused, "shut out")
-	wantRefusal(t, s, PutNode{Node: nodeWithKey("n9", "k2")}, ErrRefused, "shut out")
+	wantRefusal(t, s, PutNode{Node: nodeWithKey("n2", "k2")}, ErrRefused, "is revoked")
+	wantRefusal(t, s, PutNode{Node: nodeWithKey("n2", "")}, ErrRefused, "is revoked")
+	wantRefusal(t, s, PutNode{Node: nodeWithKey("n9", "k2")}, ErrRefused, "is revoked")
 	wantRefusal(t, s, Admit{Node: nodeWithKey("n2", "k2"), Token: "t1"}, ErrRefused, "has left")
 	rejoined := mustApply(t, s, Admit{Node: nodeWithKey("n2", "k9"), Token: "t1"})
 	if !rejoined.Trust.IsRevoked("k2") || rejoined.Trust.IsRevoked("k9") {
-		t.Errorf("%+v", rejoined.Trust.Revoked)
+		t.Errorf("revocations = %+v, want k2 but not k9", rejoined.Trust.Revoked)
 	}
 	gone := mustApply(t, s, RemoveNode{ID: "n2"})
 	if r, ok := gone.Trust.Revocation("k2"); !ok || r.Left {
 		t.Errorf("removed at last: %+v, %v", r, ok)
 	}
-	// A state in which one left and kept its key.
+	// A state in which a node left without its key being revoked.
 	kept := *s
 	kept.Trust.Revoked = nil
 	if s := mustApply(t, &kept, PutNode{Node: nodeWithKey("n2", "k9")}); !s.Trust.IsRevoked("k2") {
-		t.Error("a key that was replaced is good again")
+		t.Error("the replaced key is not revoked")
 	}
 }
 
-// TestRevocationLastsAsLongAsItsCA is trusted, whatever the time: a node that is cut off
-// makes certificates for itself. What is left then is bounded.
+// A revocation does not expire with time, because a disconnected node can renew its own
+// certificate. The list is bounded.
 func TestRevocationLastsAsLongAsItsCA(t *testing.T) {
 	const day = 24 * 3600 * 1000
 	s := mustApply(t, clusterWithCA(t), Admit{Node: nodeWithKey("n2", "k2"), Token: "t1"})
@@ -140,11 +139,11 @@ func TestRevocationLastsAsLongAsItsCA(t *testing.T) {
 	}
 	at(101, RemoveNode{ID: "n1"})
 	if !s.Trust.IsRevoked("k2") {
-		t.Error("after 101 days the key is good again")
+		t.Error("the key is no longer revoked after 101 days")
 	}
 	at(1, AddAuthority{Seen: s.Trust.Index, Authority: Authority{Digest: "ca2"}})
 	at(0, PutNode{Node: nodeWithKey("n3", "k3")})
-	at(1, RemoveNode{ID: "n3"}) // it could have a certificate of the new one
+	at(1, RemoveNode{ID: "n3"}) // it could have a certificate from the new CA
 	at(1, SetSigner{Seen: s.Trust.Index, Digest: "ca2"})
 	if len(s.Trust.Revoked) != 3 {
 		t.Errorf("while both are trusted: %+v", s.Trust.Revoked)
@@ -164,11 +163,11 @@ func TestRevocationLastsAsLongAsItsCA(t *testing.T) {
 		break
 	}
 	if err := Check(s); err != nil || len(s.Trust.Revoked) != MaxRevoked {
-		t.Errorf("%d, %v", len(s.Trust.Revoked), err)
+		t.Errorf("%d revocations, %v; want MaxRevoked and a valid state", len(s.Trust.Revoked), err)
 	}
 	old := Revocation{Key: "k", Until: revokedFor + 5}
 	if old.At() != 5 {
-		t.Errorf("%d", old.At())
+		t.Errorf("At() = %d, want 5", old.At())
 	}
 }
 
@@ -178,13 +177,13 @@ func TestGrants(t *testing.T) {
 	since := s.Stamp
 	s = mustApply(t, s, Grant{Person{Name: "bob", Role: RoleRead, Key: "kb", By: "alice"}})
 	if p, ok := s.Trust.Person("bob"); !ok || p.Since != since {
-		t.Errorf("%+v", p)
+		t.Errorf("user = %+v, want Since unchanged", p)
 	}
 	s = mustApply(t, s, Grant{Person{Name: "ann", Role: RoleAdmin, Key: "ka"}})
 	wantRefusal(t, s, Grant{Person{Name: "eve", Role: "root", Key: "ke"}}, ErrOutOfRange, "read, deploy or admin")
 	s = mustApply(t, s, Revoke{Name: "bob", By: "ann"})
 	if _, ok := s.Trust.Person("bob"); ok || lastEvent(s).By != "ann" {
-		t.Errorf("%+v", s.Trust.People)
+		t.Errorf("users = %+v, want bob revoked by ann", s.Trust.People)
 	}
 	wantRefusal(t, s, Revoke{Name: "bob"}, ErrNoSuchPerson, "bob")
 	for r, may := range map[Role][]bool{RoleRead: {true, false, false}, RoleDeploy: {true, true, false}, RoleAdmin: {true, true, true}, "": {false, false, false}, "x": {false, false, false}} {
@@ -196,24 +195,24 @@ func TestGrants(t *testing.T) {
 	}
 }
 
-// TestCARotationOrder: a CA is trusted before it signs, and signs no more before it goes.
+// A CA must be trusted before it signs, and must stop signing before it is dropped.
 func TestCARotationOrder(t *testing.T) {
 	s := clusterWithCA(t)
-	wantRefusal(t, s, DropAuthority{Seen: s.Trust.Index, Digest: "ca1"}, ErrOutOfRange, "signs")
+	wantRefusal(t, s, DropAuthority{Seen: s.Trust.Index, Digest: "ca1"}, ErrOutOfRange, "is the signing CA")
 	wantRefusal(t, s, SetSigner{Seen: s.Trust.Index, Digest: "ca2"}, ErrOutOfRange, "trusted")
 	s = mustApply(t, s, AddAuthority{Seen: s.Trust.Index, Authority: Authority{Digest: "ca2"}, By: "alice"})
-	wantRefusal(t, s, AddAuthority{Seen: s.Trust.Index, Authority: Authority{Digest: "ca3"}}, ErrExists, "under way")
+	wantRefusal(t, s, AddAuthority{Seen: s.Trust.Index, Authority: Authority{Digest: "ca3"}}, ErrExists, "in progress")
 	wantRefusal(t, s, SetSigner{Seen: s.Trust.Index - 1, Digest: "ca2"}, ErrStale, "")
 	s = mustApply(t, s, SetSigner{Seen: s.Trust.Index, Digest: "ca2"})
 	s = mustApply(t, s, DropAuthority{Seen: s.Trust.Index, Digest: "ca1"})
 	s = mustApply(t, s, DropAuthority{Seen: s.Trust.Index, Digest: "ca1"})
 	if len(s.Trust.Authorities) != 1 || s.Trust.Signer != "ca2" {
-		t.Errorf("%+v", s.Trust)
+		t.Errorf("trust = %+v, want only ca2", s.Trust)
 	}
 	wantRefusal(t, s, SetGossipKeys{Seen: s.Trust.Index}, ErrOutOfRange, "key")
 	old := s.Trust.Gossip[0]
 	s = mustApply(t, s, SetGossipKeys{Seen: s.Trust.Index, Keys: []GossipKey{old, {ID: "g2", Key: []byte{9}}}})
 	if g := s.Trust.Gossip; len(g) != 2 || g[0].ID != "g1" || g[0].Since != old.Since || g[1].Since != s.Stamp {
-		t.Errorf("%+v", g)
+		t.Errorf("gossip keys = %+v, want g1 unchanged and g2 new", g)
 	}
 }

@@ -78,7 +78,7 @@ func (s *State) Rotation(service string) []Container {
 
 // InRotation reports whether a row may get requests: it is healthy, should be running, and its node
 // has not left. A dead daemon does not take rows out of rotation, because containers outlive it and
-// Status says whether they respond. See also Degraded.
+// Status shows whether they respond. See also Degraded.
 func (s *State) InRotation(c Container) bool {
 	n, ok := s.Node(c.Node)
 	return ok && c.Status && c.Desired == Running && n.Status != NodeLeft
@@ -182,7 +182,7 @@ func Majority(able, all int) bool { return able*2 > all }
 // Leaving reports whether a node should have no containers, because it is drained or leaving.
 func (n Node) Leaving() bool { return n.ToldToLeave() || n.DrainDeadline != 0 }
 
-// ToldToLeave reports whether a node is leaving the cluster, even if it is currently dead.
+// LeaveRequested reports whether a node is leaving the cluster, even if it is currently dead.
 func (n Node) ToldToLeave() bool { return n.Status == NodeDraining || n.Leaves }
 
 // WithClusterFields returns n, a node's report about itself, with the fields that the cluster

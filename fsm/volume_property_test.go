@@ -90,8 +90,8 @@ func eachVolumeStep(t *rapid.T, check func(before, after *State, c Command)) {
 	}
 }
 
-// TestVolumeHasOneOwner: a volume changes its location only together with its epoch, and only by a
-// finished move of idle containers, or because the user asked to replace its data.
+// A volume changes its location only together with its epoch, and only by a finished move of idle
+// containers or because the user replaced its data.
 func TestVolumeHasOneOwner(t *testing.T) {
 	finished := 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -127,8 +127,8 @@ func TestVolumeHasOneOwner(t *testing.T) {
 	}
 }
 
-// TestContainersStartOnTheCurrentEpoch: a generation begins only at the location that owns its
-// volumes, never while they are frozen, and never as a second writer.
+// A generation starts only at the location that owns its volumes, never while they are frozen, and
+// never as a second writer.
 func TestContainersStartOnTheCurrentEpoch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		eachVolumeStep(t, func(before, after *State, c Command) {

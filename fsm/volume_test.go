@@ -48,15 +48,15 @@ func TestVolumeDeclarationsThatConflict(t *testing.T) {
 		first, second PutService
 		want          string // empty: accepted
 	}{
-		"cluster beside node":         {withVolume("a", 3, node), withVolume("b", 1, cluster), "scope: node in service a"},
-		"node beside cluster":         {withVolume("a", 1, cluster), withVolume("b", 3, node), "scope cluster in service a"},
-		"begin beside cluster":        {withVolume("a", 1, cluster), withVolume("b", 3, Volume{IfLost: Begin}), "if_lost: begin here"},
-		"replica beside cluster":      {withVolume("a", 1, cluster), withVolume("b", 3, replica), "only one of the services"},
+		"cluster and node":            {withVolume("a", 3, node), withVolume("b", 1, cluster), "scope: node in service a"},
+		"node and cluster":            {withVolume("a", 1, cluster), withVolume("b", 3, node), "scope cluster in service a"},
+		"begin and cluster":           {withVolume("a", 1, cluster), withVolume("b", 3, Volume{IfLost: Begin}), "if_lost: begin here"},
+		"replica and cluster":         {withVolume("a", 1, cluster), withVolume("b", 3, replica), "only one of the services"},
 		"cluster becomes replica":     {withVolume("a", 1, cluster), withVolume("a", 3, replica), "cannot change"},
 		"replica becomes cluster":     {withVolume("a", 3, replica), withVolume("a", 1, cluster), "cannot change"},
 		"scaling up without a scope":  {withVolume("a", 1, Volume{}), withVolume("a", 3, Volume{}), "one writer"},
 		"scaling up with a scope":     {withVolume("a", 1, Volume{}), withVolume("a", 3, cluster), ""},
-		"cluster beside several":      {withVolume("a", 3, Volume{}), withVolume("b", 1, cluster), "runs several containers"},
+		"cluster and several":         {withVolume("a", 3, Volume{}), withVolume("b", 1, cluster), "runs several containers"},
 		"the only user says begin":    {withVolume("a", 1, Volume{}), withVolume("a", 1, Volume{IfLost: Begin}), ""},
 		"two users without any scope": {withVolume("a", 3, Volume{}), withVolume("b", 3, Volume{}), ""},
 	} {

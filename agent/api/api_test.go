@@ -24,25 +24,25 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeNode is a node with a real store and no Raft: it leads, or knows who does.
+// fakeNode has a real store but no Raft. It is the leader, or forwards to one.
 type fakeNode struct {
 	*fsm.Store
-	Recoverer    // by the end-to-end tests, on real disks
-	noImages     // likewise, on real engines
-	Certifier    // likewise, with a real server
-	Breaker      // likewise, on real nodes
+	Recoverer // covered by the end-to-end tests, as are the next three
+	noImages
+	Certifier
+	Breaker
 	mu           sync.Mutex
 	index        uint64
-	leads        bool
+	isLeader     bool
 	leader       *Client
 	suspects     []RowRef
-	image        string // what every image means
+	image        string // the ID that every image resolves to
 	rateLimited  bool   // too many joins have failed
 	joinResults  []error
-	execCanceled chan struct{} // closed when a command has lost its person
+	execCanceled chan struct{} // closed when a command's client has disconnected
 }
 
-// noImages is a node without any.
+// noImages is a node without images.
 type noImages struct{}
 
 func (noImages) AboutImage(context.Context, string) (ImageAbout, error)  { return ImageAbout{}, ErrBad }
@@ -61,7 +61,7 @@ func (noImages) Login(context.Context, string, string, string) (fsm.PutRegistry,
 	return fsm.PutRegistry{}, ErrBad
 }
 
-// asAdmin has a server take everybody for all that there is: on a socket of a test.
+// asAdmin authenticates every caller as both an admin and a node.
 var asAdmin = WithIdentify(func(*http.Request) Identity {
 	return Identity{Name: "root on n1", Role: fsm.RoleAdmin, Node: "n1"}
 })
@@ -73,7 +73,7 @@ func (n *fakeNode) Image(context.Context, fsm.Spec, string) (Meaning, error) {
 func (n *fakeNode) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.leads {
+	if !n.isLeader {
 		return nil, ErrNoLeader
 	}
 	n.index++
@@ -183,10 +183,10 @@ func serve(t *testing.T, n Node) *Client {
 	return c
 }
 
-// startLeader is a cluster of one node with one healthy row of acts.
+// startLeader serves a one-node cluster with one healthy row of acts.
 func startLeader(t *testing.T) (*fakeNode, *Client) {
 	t.Helper()
-	n := &fakeNode{Store: fsm.NewStore(), leads: true}
+	n := &fakeNode{Store: fsm.NewStore(), isLeader: true}
 	for _, c := range []fsm.Command{
 		fsm.InitCluster{ClusterID: "c1"},
 		fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "10.0.0.1", RaftAddr: "r", APIAddr: "a"}},
@@ -205,7 +205,7 @@ func startLeader(t *testing.T) (*fakeNode, *Client) {
 	return n, serve(t, n)
 }
 
-// TestJSONKeysAreStable: their names and types are a promise.
+// Scripts rely on these names and types.
 func TestJSONKeysAreStable(t *testing.T) {
 	_, c := startLeader(t)
 	for path, want := range map[string]string{
@@ -227,8 +227,7 @@ func TestJSONKeysAreStable(t *testing.T) {
 	}
 }
 
-// TestForwardingPreservesResultsAndErrors: through a follower, in one hop, a value is a value and a
-// refusal is found by its sentinel.
+// Results and error sentinels survive one hop through a follower.
 func TestForwardingPreservesResultsAndErrors(t *testing.T) {
 	leader, toLeader := startLeader(t)
 	follower := &fakeNode{Store: leader.Store, leader: toLeader}
@@ -249,8 +248,8 @@ func TestForwardingPreservesResultsAndErrors(t *testing.T) {
 		"too many":           {c.Scale(t.Context(), "acts", 99), fsm.ErrOutOfRange},
 		"unknown service":    {c.Scale(t.Context(), "none", 1), fsm.ErrNoSuchService},
 		"unknown to delete":  {c.Delete(t.Context(), "none"), fsm.ErrNoSuchService},
-		"a wrong spec":       {c.Apply(t.Context(), fsm.Spec{Name: "A"}, ApplyOptions{}), ErrBad},
-		"a wrong address":    {func() error { _, err := c.Join(t.Context(), "x", "t"); return err }(), ErrBad},
+		"an invalid spec":    {c.Apply(t.Context(), fsm.Spec{Name: "A"}, ApplyOptions{}), ErrBad},
+		"an invalid address": {func() error { _, err := c.Join(t.Context(), "x", "t"); return err }(), ErrBad},
 		"logs of no service": {c.Logs(t.Context(), LogQuery{Service: "none"}, io.Discard), fsm.ErrNoSuchService},
 	} {
 		if !errors.Is(x.err, x.want) {
@@ -261,20 +260,19 @@ func TestForwardingPreservesResultsAndErrors(t *testing.T) {
 		t.Errorf("probe: %+v %v", v, err)
 	}
 	if v, err := c.Probe(t.Context(), RowRef{Service: "acts", Number: 2}); err == nil {
-		t.Errorf("a row that is not there has a verdict: %+v", v)
+		t.Errorf("probing an unknown row = %+v, want an error", v)
 	}
 	if err := c.Suspect(t.Context(), RowRef{Service: "acts", Number: 1, Generation: 1}); err != nil || len(follower.suspects) != 1 {
 		t.Errorf("suspect: %v %v", err, follower.suspects)
 	}
 }
 
-// TestNoLeader is said within 5 s, with what to do.
-func TestNoLeader(t *testing.T) {
+// TestRetry checks how long this takes.
+func TestNoLeaderErrorSaysWhatToDo(t *testing.T) {
 	c := serve(t, &fakeNode{Store: fsm.NewStore()})
-	began := time.Now()
 	err := c.Scale(t.Context(), "acts", 3)
-	if took := time.Since(began); !errors.Is(err, ErrNoLeader) || took > 5*time.Second || !strings.Contains(err.Error(), "orchctl status") {
-		t.Errorf("after %s: %v", took, err)
+	if !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), "orchctl status") {
+		t.Errorf("error = %v, want ErrNoLeader with a hint", err)
 	}
 }
 
@@ -287,7 +285,7 @@ func TestEventsAreFollowed(t *testing.T) {
 	go n.ProposeHere(ctx, fsm.Note{ID: "x", What: "note", Reason: "later"})
 	var e Event
 	if err := json.NewDecoder(r).Decode(&e); err != nil || e.Kind != "note" || e.Reason != "later" {
-		t.Errorf("%+v, %v", e, err)
+		t.Errorf("event = %+v, %v; want the later note", e, err)
 	}
 	cancel()
 	r.Close()
@@ -296,7 +294,7 @@ func TestEventsAreFollowed(t *testing.T) {
 	}
 }
 
-// TestBadRequests are refused in the one shape, and nothing is lost.
+// Bad requests get the standard error format, and change nothing.
 func TestBadRequests(t *testing.T) {
 	n, _ := startLeader(t)
 	h := NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes()
@@ -329,7 +327,7 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// TestWebPagesAreRefused: what a page in a browser on this machine could send.
+// These are the requests that a page in a local browser could send.
 func TestWebPagesAreRefused(t *testing.T) {
 	n, _ := startLeader(t)
 	h := rejectBrowsers(NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes())
@@ -356,7 +354,7 @@ func TestWebPagesAreRefused(t *testing.T) {
 func TestDashboardShowsTheTable(t *testing.T) {
 	n, _ := startLeader(t)
 	w := httptest.NewRecorder()
-	Dashboard(n).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	DashboardHandler(n, n).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
 	for _, want := range []string{"acts/1", "8000", "True", "Leader n1", "relaunch acts/1", "500 ms"} {
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("no %q in %s", want, w.Body)
@@ -364,7 +362,7 @@ func TestDashboardShowsTheTable(t *testing.T) {
 	}
 }
 
-// TestDashboardEscapesContainerText: a reason comes from a container, and is text.
+// A reason can come from a container, so it must be escaped.
 func TestDashboardEscapesContainerText(t *testing.T) {
 	n, _ := startLeader(t)
 	row, _ := n.View().Container("acts", 1)
@@ -372,22 +370,21 @@ func TestDashboardEscapesContainerText(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := httptest.NewRecorder()
-	Dashboard(n).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	DashboardHandler(n, n).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
 	if body := w.Body.String(); strings.Contains(body, "<script") || !strings.Contains(body, "&lt;script&gt;") || strings.Contains(body, "http://") || strings.Contains(body, "https://") {
-		t.Errorf("%s", body)
+		t.Errorf("page = %s, want no script and no external resources", body)
 	}
 }
 
-// TestScalingDeletedServiceIsRefused is refused: nothing would come of it.
 func TestScalingDeletedServiceIsRefused(t *testing.T) {
 	n, c := startLeader(t)
 	if _, err := n.ProposeHere(t.Context(), fsm.RemoveService{Name: "acts"}); err != nil {
 		t.Fatal(err)
 	}
 	if sv, ok := n.View().Service("acts"); !ok || !sv.Removing {
-		t.Fatalf("%+v", sv)
+		t.Fatalf("service = %+v, want it being deleted", sv)
 	}
 	if err := c.Scale(t.Context(), "acts", 3); !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "is being deleted") {
-		t.Errorf("%v", err)
+		t.Errorf("error = %v, want a bad request that says why", err)
 	}
 }

@@ -145,9 +145,9 @@ func (s *Server) replyRevocation(w http.ResponseWriter, r *http.Request, err err
 
 // trustRoutes registers the routes for authentication. join registers unauthenticated routes, whose
 // callers have only a join token.
-func (s *Server) trustRoutes(read, admin, join func(pattern string, h http.HandlerFunc)) {
+func (s *Server) trustRoutes(anyRole, admin, join func(pattern string, h http.HandlerFunc)) {
 	join("POST /v1/admit", s.admit)
-	read("GET /v1/trust", func(w http.ResponseWriter, r *http.Request) {
+	anyRole("GET /v1/trust", func(w http.ResponseWriter, r *http.Request) {
 		t, err := s.backend.Users.Trust(r.Context())
 		reply(w, t, err)
 	})

@@ -17,18 +17,18 @@ import (
 	"orch/fsm"
 )
 
-// TestRouteAuthorization: every route, and everybody who may come to it.
+// This checks every route against every kind of caller.
 func TestRouteAuthorization(t *testing.T) {
 	n, _ := startLeader(t)
 	callers := map[string]Identity{
-		"stranger": {Key: "k"}, "node": {Name: "node n2", Node: "n2"}, "read": {Name: "ann", Role: fsm.RoleRead},
+		"anonymous": {Key: "k"}, "node": {Name: "node n2", Node: "n2"}, "read": {Name: "ann", Role: fsm.RoleRead},
 		"deploy": {Name: "bob", Role: fsm.RoleDeploy}, "admin": {Name: "eve", Role: fsm.RoleAdmin},
 		"removed": {Name: "node n9", Node: "n9", Role: fsm.RoleAdmin, Refused: fmt.Errorf("%w: node n9", ErrRemoved)},
 	}
 	identify := func(r *http.Request) Identity { return callers[r.Header.Get("Who")] }
 	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes()
 	const (
-		all    = "stranger node read deploy admin removed"
+		all    = "anonymous node read deploy admin removed"
 		see    = "node read deploy admin"
 		deploy = "deploy admin"
 		admin  = "admin"
@@ -63,10 +63,10 @@ func TestRouteAuthorization(t *testing.T) {
 		}
 		for caller := range callers {
 			ctx, cancel := context.WithCancel(t.Context())
-			r := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader("?")) // a body that is refused later
+			r := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader("?")) // an invalid body, refused after authorization
 			r.Header.Set("Who", caller)
 			w := httptest.NewRecorder()
-			cancel() // nothing waits for a leader
+			cancel() // do not wait for a leader
 			h.ServeHTTP(w, r)
 			allowed := strings.Contains(" "+may+" ", " "+caller+" ")
 			if (w.Code != http.StatusForbidden) != allowed {
@@ -79,7 +79,6 @@ func TestRouteAuthorization(t *testing.T) {
 	}
 }
 
-// TestAnonymousBodyIsLimited: what they send is bounded before it is looked at.
 func TestAnonymousBodyIsLimited(t *testing.T) {
 	n, _ := startLeader(t)
 	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return Identity{Key: "k"} })).routes()
@@ -92,8 +91,7 @@ func TestAnonymousBodyIsLimited(t *testing.T) {
 	}
 }
 
-// TestRateLimitedJoinIsRefusedBeforeReading where too many have failed, and each is counted once, by how
-// it went.
+// Each attempt that is let through is counted once, with its result.
 func TestRateLimitedJoinIsRefusedBeforeReading(t *testing.T) {
 	n, _ := startLeader(t)
 	h := NewServer(n, slog.New(slog.DiscardHandler)).routes()
@@ -115,7 +113,7 @@ func TestRateLimitedJoinIsRefusedBeforeReading(t *testing.T) {
 	}
 }
 
-// FuzzJoinBody: whatever a stranger sends is refused in the one shape.
+// Any anonymous request is refused in the standard error format.
 func FuzzJoinBody(f *testing.F) {
 	f.Add([]byte(`{"node":{"id":"n2","raft_addr":"10.0.0.2:7481"},"secret":"AAAA","request":"AAAA","now":1,"protocol":1}`))
 	f.Add([]byte(`{"protocol":1e99}`))
@@ -131,8 +129,8 @@ func FuzzJoinBody(f *testing.F) {
 	})
 }
 
-// TestProposalAuthorization: a node proposes what it sees of its own, and passes on what
-// people ask who may; the rest is the leader's.
+// A node may report on itself and forward the requests of authorized users. Everything else is
+// reserved for the leader.
 func TestProposalAuthorization(t *testing.T) {
 	n, _ := startLeader(t)
 	for _, p := range []fsm.Person{{Name: "ada", Role: fsm.RoleAdmin, Key: "ka"}, {Name: "dan", Role: fsm.RoleDeploy, Key: "kd"}} {
@@ -149,45 +147,45 @@ func TestProposalAuthorization(t *testing.T) {
 		c   fsm.Command
 		may bool
 	}{
-		"its row":                   {fsm.Observe{Node: "n2"}, true},
-		"another's row":             {fsm.Observe{Node: "n1"}, false},
-		"its turns":                 {fsm.TakeTurns{Node: "n2"}, true},
-		"another's turns":           {fsm.TakeTurns{Node: "n1"}, false},
-		"nobody's turns":            {fsm.TakeTurns{}, false},
-		"its line":                  {fsm.PutNode{Node: fsm.Node{ID: "n2", Key: "k2"}}, true},
-		"its line with another key": {fsm.PutNode{Node: fsm.Node{ID: "n2", Key: "k9"}}, false},
-		"another's line":            {fsm.PutNode{Node: fsm.Node{ID: "n1", Key: "k2"}}, false},
-		"a joiner":                  {fsm.Admit{}, true},
-		"that it leaves":            {fsm.SetNodeStatus{ID: "n2", Status: fsm.NodeDraining, By: "root on n2"}, true},
-		"that another leaves":       {fsm.SetNodeStatus{ID: "n1", Status: fsm.NodeDraining, By: "root on n2"}, false},
-		"that another is dead":      {fsm.SetNodeStatus{ID: "n1", Status: fsm.NodeDead, By: "root on n2"}, false},
-		"that it is alive":          {fsm.SetNodeStatus{ID: "n2", Status: fsm.NodeAlive, By: "root on n2"}, false},
-		"a removal":                 {fsm.SetNodeStatus{ID: "n1", Status: fsm.NodeLeft, Revoke: true, By: "ada"}, true},
-		"a grant by its root":       {grant("root on n2"), true},
-		"a grant by an admin":       {grant("ada"), true},
-		"a grant by nobody":         {grant(""), false},
-		"by another's root":         {grant("root on n1"), false},
-		"by somebody without":       {grant("eve"), false},
-		"by a deployer":             {grant("dan"), false},
-		"a deployment":              {fsm.ScaleByHand{Service: "acts", By: "dan"}, true},
-		"a move by a deployer":      {fsm.MoveVolume{Key: "data", By: "dan"}, true},
-		"abandoning by a deployer":  {fsm.MoveVolume{Key: "data", Abandon: true, By: "dan"}, false},
-		"abandoning by an admin":    {fsm.MoveVolume{Key: "data", Abandon: true, By: "ada"}, true},
-		"an import by a deployer":   {fsm.ImportVolume{Key: "data", By: "dan"}, false},
-		"a placement":               {fsm.Place{Service: "acts", Node: "n2"}, false},
-		"a verdict":                 {fsm.SetStatus{}, false},
-		"a stop":                    {fsm.Stop{}, false},
-		"another cluster":           {fsm.InitCluster{By: "root on n2"}, false},
-		"a CA":                      {fsm.AddAuthority{By: "ada"}, true},
-		"the CA that signs":         {fsm.SetSigner{}, false},
-		"that a CA goes":            {fsm.DropAuthority{}, false},
-		"other gossip keys":         {fsm.SetGossipKeys{Keys: []fsm.GossipKey{{ID: "mine"}}, By: "ada"}, false},
+		"its row":                     {fsm.Observe{Node: "n2"}, true},
+		"another's row":               {fsm.Observe{Node: "n1"}, false},
+		"its turns":                   {fsm.TakeTurns{Node: "n2"}, true},
+		"another's turns":             {fsm.TakeTurns{Node: "n1"}, false},
+		"nobody's turns":              {fsm.TakeTurns{}, false},
+		"its record":                  {fsm.PutNode{Node: fsm.Node{ID: "n2", Key: "k2"}}, true},
+		"its record with another key": {fsm.PutNode{Node: fsm.Node{ID: "n2", Key: "k9"}}, false},
+		"another's record":            {fsm.PutNode{Node: fsm.Node{ID: "n1", Key: "k2"}}, false},
+		"a joiner":                    {fsm.Admit{}, true},
+		"that it leaves":              {fsm.SetNodeStatus{ID: "n2", Status: fsm.NodeDraining, By: "root on n2"}, true},
+		"that another leaves":         {fsm.SetNodeStatus{ID: "n1", Status: fsm.NodeDraining, By: "root on n2"}, false},
+		"that another is dead":        {fsm.SetNodeStatus{ID: "n1", Status: fsm.NodeDead, By: "root on n2"}, false},
+		"that it is alive":            {fsm.SetNodeStatus{ID: "n2", Status: fsm.NodeAlive, By: "root on n2"}, false},
+		"a removal":                   {fsm.SetNodeStatus{ID: "n1", Status: fsm.NodeLeft, Revoke: true, By: "ada"}, true},
+		"a grant by its root":         {grant("root on n2"), true},
+		"a grant by an admin":         {grant("ada"), true},
+		"a grant by nobody":           {grant(""), false},
+		"by another's root":           {grant("root on n1"), false},
+		"by an unknown user":          {grant("eve"), false},
+		"by a deployer":               {grant("dan"), false},
+		"a deployment":                {fsm.ScaleByHand{Service: "acts", By: "dan"}, true},
+		"a move by a deployer":        {fsm.MoveVolume{Key: "data", By: "dan"}, true},
+		"abandoning by a deployer":    {fsm.MoveVolume{Key: "data", Abandon: true, By: "dan"}, false},
+		"abandoning by an admin":      {fsm.MoveVolume{Key: "data", Abandon: true, By: "ada"}, true},
+		"an import by a deployer":     {fsm.ImportVolume{Key: "data", By: "dan"}, false},
+		"a placement":                 {fsm.Place{Service: "acts", Node: "n2"}, false},
+		"a health result":             {fsm.SetStatus{}, false},
+		"a stop":                      {fsm.Stop{}, false},
+		"another cluster":             {fsm.InitCluster{By: "root on n2"}, false},
+		"a CA":                        {fsm.AddAuthority{By: "ada"}, true},
+		"the CA that signs":           {fsm.SetSigner{}, false},
+		"that a CA goes":              {fsm.DropAuthority{}, false},
+		"other gossip keys":           {fsm.SetGossipKeys{Keys: []fsm.GossipKey{{ID: "mine"}}, By: "ada"}, false},
 	} {
 		if err := authorizeProposal(caller, v, x.c); (err == nil) != x.may || err != nil && !errors.Is(err, ErrForbidden) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	// And at the route.
+	// The route enforces it too.
 	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return caller })).routes()
 	data, err := fsm.Encode(0, grant("root on n1"))
 	if err != nil {
@@ -199,27 +197,26 @@ func TestProposalAuthorization(t *testing.T) {
 	}
 }
 
-// TestRevocationListsUnconfirmedNodes that somebody is shut out is named.
 func TestRevocationListsUnconfirmedNodes(t *testing.T) {
 	n, c := startLeader(t)
 	if _, err := n.ProposeHere(t.Context(), fsm.PutNode{Node: fsm.Node{ID: "n8", RaftAddr: "10.0.0.8:1", APIAddr: "10.0.0.8:2"}}); err != nil {
 		t.Fatal(err)
 	}
 	if o, err := c.RemoveNode(t.Context(), "n8", false); err != nil || len(o.Unconfirmed) != 1 || o.Unconfirmed[0] != "n7" {
-		t.Errorf("%+v, %v", o, err)
+		t.Errorf("result = %+v, %v; want n7 unconfirmed", o, err)
 	}
 	if _, err := c.Revoke(t.Context(), "nobody"); !errors.Is(err, fsm.ErrNoSuchPerson) {
 		t.Error(err)
 	}
 }
 
-// TestRefusalNamesTheRole that is missing, and who gives it.
+// The message names the missing role, and how to get it.
 func TestRefusalNamesTheRole(t *testing.T) {
 	n, _ := startLeader(t)
 	identify := func(*http.Request) Identity { return Identity{Name: "ann", Role: fsm.RoleRead} }
 	w := httptest.NewRecorder()
 	NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes().ServeHTTP(w, httptest.NewRequest("DELETE", "/v1/services/acts", nil))
-	for _, want := range []string{"ann has the role read", "needs deploy", "orchctl grant ann --role deploy"} {
+	for _, want := range []string{"ann has the role read", "requires deploy", "orchctl grant ann --role deploy"} {
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("no %q in %s", want, w.Body)
 		}
@@ -232,7 +229,7 @@ func (*fakeNode) Recover(context.Context, RecoverOrder, string) (Recovery, error
 }
 func (*fakeNode) Follow(context.Context, FollowOrder) error { return ErrNotMember }
 
-// The trust of one is that of a node without keys.
+// fakeNode has no keys, so most authentication requests fail.
 func (*fakeNode) Admit(context.Context, AdmitRequest, string) (Admitted, error) {
 	return Admitted{}, ErrNotMember
 }
@@ -259,12 +256,12 @@ func (*fakeNode) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, e
 func (*fakeNode) Seal(s fsm.Spec) (fsm.Spec, error)      { return s, nil }
 func (*fakeNode) TakeVote(context.Context, string) error { return ErrNoLeader }
 
-// TestRequireDirectHost: a page whose name has come to mean loopback reads nothing.
+// A page that uses DNS rebinding cannot read anything.
 func TestRequireDirectHost(t *testing.T) {
 	h := OnlyHere(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {}))
 	for host, want := range map[string]int{
 		"127.0.0.1:7483": 200, "[::1]:7483": 200, "localhost:7483": 200, "localhost": 200, "[::1]": 200,
-		"evil.example:7483": 403, "localhost.evil.example": 403, "127.0.0.1.evil.example:80": 403, "": 200, // no browser leaves it out
+		"evil.example:7483": 403, "localhost.evil.example": 403, "127.0.0.1.evil.example:80": 403, "": 200, // browsers always send a Host
 	} {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.Host = host

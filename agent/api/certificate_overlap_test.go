@@ -30,7 +30,7 @@ func TestPutReportsNamesThatKeepAnotherCertificate(t *testing.T) {
 		if level == 12 && err != nil {
 			t.Errorf("level 12: err = %v, want none", err)
 		}
-		if level == 11 && (!errors.Is(err, fsm.ErrExists) || !strings.Contains(err.Error(), "not served for a.test,") || !strings.Contains(err.Error(), "'orchctl cert rm a.test www.b.test'")) {
+		if level == 11 && (!errors.Is(err, fsm.ErrExists) || !strings.Contains(err.Error(), "not served for a.test because") || !strings.Contains(err.Error(), "'orchctl cert rm a.test www.b.test'")) {
 			t.Errorf("level 11: err = %v, want one that names a.test and the certificate to remove", err)
 		}
 	}

@@ -134,8 +134,8 @@ func missingCertificateInfo(name string, acmeEnabled bool) CertificateInfo {
 	return i
 }
 
-func (s *Server) certificateRoutes(shared, deploy, admin func(string, http.HandlerFunc)) {
-	shared("GET /v1/certificates", func(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) certificateRoutes(anyRole, deploy, admin func(string, http.HandlerFunc)) {
+	anyRole("GET /v1/certificates", func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, http.StatusOK, Certificates(s.view(), time.Now()))
 	})
 	deploy("POST /v1/certificates", s.putCertificate)

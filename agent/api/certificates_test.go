@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// stateWithCertificates is a table with a certificate of each kind, and names that have none.
+// stateWithCertificates returns a state with a certificate of each kind, and names that have none.
 func stateWithCertificates(now time.Time) *fsm.State {
 	pair := func(life time.Duration) fsm.Pair {
 		return fsm.Pair{Chain: []byte("x"), Key: "sealed:00", Issuer: "Test CA", From: now.Add(-90 * time.Hour).UnixMilli(), Until: now.Add(life).UnixMilli()}
@@ -51,7 +51,7 @@ func TestCertificateStates(t *testing.T) {
 	}
 	v.ACME = fsm.ACME{}
 	if i := states()["new.example"]; i.State != "none" || !strings.Contains(i.Reason, "cert auto letsencrypt") {
-		t.Errorf("no server is named: %+v", i)
+		t.Errorf("without ACME: %+v, want a hint to enable it", i)
 	}
 }
 
@@ -59,7 +59,7 @@ func TestFindCertificateToRemove(t *testing.T) {
 	v := stateWithCertificates(time.Now())
 	for names, want := range map[string]string{
 		"*.own.example": "*.own.example own.example", "X.example.": "own.example x.example", "z.example": "z.example", "c.example": "c.example", "own.example x.example": "own.example x.example",
-		"own.example": "2 certificates are for own.example", "a.example": "shop answers to a.example", "nobody.example": "there is no certificate", "": "there is no certificate",
+		"own.example": "2 certificates cover own.example", "a.example": "shop has the host a.example", "nobody.example": "there is no certificate", "": "there is no certificate",
 	} {
 		got, err := findCertificateToRemove(v, strings.Fields(names))
 		if err == nil && strings.Join(got, " ") != want || err != nil && !strings.Contains(err.Error(), want) {

@@ -10,18 +10,17 @@ import (
 	"orch/fsm"
 )
 
-// What is wrong with an order is said before a node hears of it, and no person skips the question
-// whether the cluster bears it.
+// An invalid request never reaches the backend, and a user cannot skip the safety check.
 func TestChaosRequestsAreValidated(t *testing.T) {
 	n, _ := startLeader(t)
 	identify := func(*http.Request) Identity { return Identity{Name: "eve", Role: fsm.RoleAdmin} }
 	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes()
 	for body, want := range map[string]string{
-		`{"fault":"flood"}`:                                  "choose leader, crash or pause",
-		`{"fault":"pause"}`:                                  "choose 1 to 60000",
-		`{"fault":"pause","pause_ms":60001}`:                 "choose 1 to 60000",
-		`{"fault":"crash","number":2}`:                       "name its service",
-		`{"fault":"crash","local":true}`:                     "leave it out",
+		`{"fault":"flood"}`:                                  "expected leader, crash or pause",
+		`{"fault":"pause"}`:                                  "expected 1 to 60000",
+		`{"fault":"pause","pause_ms":60001}`:                 "expected 1 to 60000",
+		`{"fault":"crash","number":2}`:                       "expected a service",
+		`{"fault":"crash","local":true}`:                     "reserved for requests between nodes",
 		`{"fault":"crash","service":"acts","container":"a"}`: "unknown field",
 	} {
 		w := httptest.NewRecorder()

@@ -256,8 +256,8 @@ func (c *Client) Logs(ctx context.Context, q LogQuery, w io.Writer) error {
 }
 
 // CrashLogs returns the last output of a service's dead containers.
-func (c *Client) LastWords(ctx context.Context, q LogQuery) (words []LastWords, err error) {
-	return words, c.call(ctx, http.MethodGet, "/v1/last-words?"+q.encode(), nil, &words)
+func (c *Client) LastWords(ctx context.Context, q LogQuery) (logs []LastWords, err error) {
+	return logs, c.call(ctx, http.MethodGet, "/v1/last-words?"+q.encode(), nil, &logs)
 }
 
 func (q LogQuery) encode() string {

@@ -137,22 +137,22 @@ func TestEqualContainerOptionsAreNoChange(t *testing.T) {
 
 func TestInvalidContainerOptions(t *testing.T) {
 	for keys, want := range map[string]string{
-		"hostname: a b":                                 `hostname: "a b" is wrong; a host name`,
-		"init: maybe":                                   `init: "maybe" is wrong; true or false`,
-		"shm_size: 256":                                 `shm_size: "256" is wrong; a size`,
-		"shm_size: NaN":                                 `shm_size: "NaN" is wrong; a size`,
-		"user: -1":                                      `user: "-1" is wrong`,
+		"hostname: a b":                                 `hostname: expected a host name`,
+		"init: maybe":                                   `init: expected true or false, got "maybe"`,
+		"shm_size: 256":                                 `shm_size: expected a size between 64k and 1024g, such as 256m, got "256"`,
+		"shm_size: NaN":                                 `shm_size: expected a size between 64k and 1024g, such as 256m, got "NaN"`,
+		"user: -1":                                      `user: expected a user name`,
 		"defaults_level: 12":                            "unknown key",
-		"ulimits: {nofiles: 1}":                         "ulimits.nofiles: the name is wrong; one of core",
-		"ulimits: {rtprio: 99}":                         "ulimits.rtprio: the name is wrong",
+		"ulimits: {nofiles: 1}":                         "ulimits.nofiles: expected one of core",
+		"ulimits: {rtprio: 99}":                         "ulimits.rtprio: expected one of core",
 		"ulimits: {nofile: -1}":                         "no unlimited nofile",
-		"ulimits: {core: many}":                         `ulimits.core: "many" is wrong; a number, or both limits`,
-		"ulimits: {core: }":                             "a number, or both limits",
-		"ulimits: {core: {hard: 5}}":                    "a number, or both limits",
+		"ulimits: {core: many}":                         `ulimits.core: expected a number or both limits`,
+		"ulimits: {core: }":                             "a number or both limits",
+		"ulimits: {core: {hard: 5}}":                    "a number or both limits",
 		"ulimits: {core: -2}":                           "-1 for no limit",
 		"ulimits: {core: {soft: 6, hard: 5}}":           "not above the hard limit",
-		"files: [{target: /a, content: a, mode: 384}]":  `files[0].mode: "384" is wrong; an octal mode`,
-		"files: [{target: /a, content: a, mode: 4755}]": `files[0].mode: "4755" is wrong`,
+		"files: [{target: /a, content: a, mode: 384}]":  `files[0].mode: expected an octal mode from 0400 to 0777, such as 0640, got "384"`,
+		"files: [{target: /a, content: a, mode: 4755}]": `files[0].mode: expected an octal mode from 0400 to 0777, such as 0640, got "4755"`,
 	} {
 		_, err := specfile.Parse("web.yaml", []byte("name: web\nimage: web:1\n"+keys))
 		if err == nil || !strings.HasPrefix(err.Error(), "web.yaml:3: ") || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {

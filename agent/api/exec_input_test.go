@@ -34,8 +34,8 @@ func ignoreErrors(w io.Writer) io.Writer {
 
 func TestOnlyCompleteInputEndsWithEOF(t *testing.T) {
 	ended := make(chan error, 1)
-	direct := serve(t, inputRecorder{fakeNode: &fakeNode{Store: fsm.NewStore(), leads: true}, ended: ended})
-	forwarding := serve(t, inputRecorder{fakeNode: &fakeNode{Store: fsm.NewStore(), leads: true}, next: direct})
+	direct := serve(t, inputRecorder{fakeNode: &fakeNode{Store: fsm.NewStore(), isLeader: true}, ended: ended})
+	forwarding := serve(t, inputRecorder{fakeNode: &fakeNode{Store: fsm.NewStore(), isLeader: true}, next: direct})
 	req := ExecOrder{Service: "db", Command: []string{"cat"}, Own: true}
 	for name, c := range map[string]*Client{"direct": direct, "through another node": forwarding} {
 		_, err := c.Exec(t.Context(), req, ExecTalk{In: strings.NewReader("all"), Out: io.Discard})

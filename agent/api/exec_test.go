@@ -13,8 +13,8 @@ import (
 	"orch/fsm"
 )
 
-// Exec is a command that says back what it hears, then what size its terminal has got; "wait" is
-// one that nobody ends but its person.
+// Exec echoes its input and then prints the new terminal size. The command "wait" runs until the
+// client disconnects.
 func (n *fakeNode) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error) {
 	if err := o.Check(); err != nil {
 		return 0, err
@@ -41,9 +41,9 @@ func (n *fakeNode) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int
 	return 3, nil
 }
 
-// TestExecStreamsBothWays: both sides hear each other, however much there is to say, and how it ended.
+// Large input and output, resizes and the exit code all get through.
 func TestExecStreamsBothWays(t *testing.T) {
-	c := serve(t, &fakeNode{Store: fsm.NewStore(), leads: true})
+	c := serve(t, &fakeNode{Store: fsm.NewStore(), isLeader: true})
 	input := strings.Repeat("0123456789abcdef", 1<<16)
 	var out, errs bytes.Buffer
 	resized := make(chan ExecSize, 1)
@@ -51,11 +51,11 @@ func TestExecStreamsBothWays(t *testing.T) {
 	req := ExecOrder{Service: "acts", Number: 2, Command: []string{"cat", "-"}, Terminal: true, Size: ExecSize{80, 24}}
 	code, err := c.Exec(t.Context(), req, ExecTalk{In: strings.NewReader(input), Out: &out, Err: &errs, Resized: resized})
 	if err != nil || code != 3 || out.String() != input+"{132 43}" || errs.String() != `acts/2 ["cat" "-"] {80 24}` {
-		t.Errorf("code %d, %v; %d bytes came back; it said %s", code, err, out.Len(), &errs)
+		t.Errorf("code %d, %v; %d bytes echoed; stderr = %s", code, err, out.Len(), &errs)
 	}
 	errs.Reset()
 	if _, err := c.Exec(t.Context(), ExecOrder{Service: "acts", Command: []string{"ls"}, Own: true}, ExecTalk{Out: &out, Err: &errs}); err != nil || errs.String() != `alone: acts/0 ["ls"] {0 0}` {
-		t.Errorf("in a container of its own: %v; it said %s", err, &errs)
+		t.Errorf("one-off container: %v; stderr = %s", err, &errs)
 	}
 	for want, o := range map[string]ExecOrder{
 		"no_such_service": {Service: "nothing", Command: []string{"ls"}},
@@ -68,18 +68,17 @@ func TestExecStreamsBothWays(t *testing.T) {
 	}
 }
 
-// TestExecIsCanceledWhenClientDisconnects, and is not left behind.
 func TestExecIsCanceledWhenClientDisconnects(t *testing.T) {
-	n := &fakeNode{Store: fsm.NewStore(), leads: true, execCanceled: make(chan struct{})}
+	n := &fakeNode{Store: fsm.NewStore(), isLeader: true, execCanceled: make(chan struct{})}
 	c := serve(t, n)
 	ctx, leave := context.WithCancel(t.Context())
 	began := writerFunc(func(b []byte) (int, error) { leave(); return len(b), nil })
 	if _, err := c.Exec(ctx, ExecOrder{Service: "acts", Command: []string{"wait"}}, ExecTalk{Out: began, Err: io.Discard}); err == nil {
-		t.Error("it has ended by itself")
+		t.Error("Exec succeeded, want an error after the disconnect")
 	}
 	select {
 	case <-n.execCanceled:
 	case <-time.After(20 * time.Second):
-		t.Error("the command goes on without its person")
+		t.Error("the command still runs after the client has disconnected")
 	}
 }

@@ -116,8 +116,8 @@ func (s *Server) crashLogs(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	words, err := s.backend.Logs.LastWords(r.Context(), q)
-	reply(w, words, err)
+	logs, err := s.backend.Logs.LastWords(r.Context(), q)
+	reply(w, logs, err)
 }
 
 // flushWriter flushes after every write.

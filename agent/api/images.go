@@ -102,13 +102,13 @@ func Images(v *fsm.State) []ImageInfo {
 	return out
 }
 
-func (s *Server) imageRoutes(shared, deploy, nodesOnly func(string, http.HandlerFunc)) {
-	shared("GET /v1/images", s.listImages)
+func (s *Server) imageRoutes(anyRole, deploy, nodesOnly func(string, http.HandlerFunc)) {
+	anyRole("GET /v1/images", s.listImages)
 	deploy("POST /v1/images/offer", s.offerImage)
 	deploy("PUT /v1/images/layer", s.uploadLayer)
 	deploy("POST /v1/images", s.pushImage)
 	deploy("POST /v1/images/prune", s.pruneImages)
-	shared("GET /v1/registries", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Registries(s.view())) })
+	anyRole("GET /v1/registries", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Registries(s.view())) })
 	deploy("POST /v1/registries", s.putRegistry)
 	deploy("DELETE /v1/registries/{host}", s.removeRegistry)
 	nodesOnly("GET /v1/node/image", func(w http.ResponseWriter, r *http.Request) {

@@ -7,10 +7,9 @@ import (
 	"orch/fsm"
 )
 
-// LeaderView implements Peer.
+// LeaderView implements StateReader.
 func (n *fakeNode) LeaderView(ctx context.Context) (*fsm.State, error) { return n.View(), ctx.Err() }
 
-// TestLeaderServesWholeState: the whole table comes over as it is.
 func TestLeaderServesWholeState(t *testing.T) {
 	n, c := startLeader(t)
 	v, err := c.Table(t.Context())
@@ -18,6 +17,6 @@ func TestLeaderServesWholeState(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v.Applied != n.View().Applied || len(v.Containers) != len(n.View().Containers) || v.ClusterID != n.View().ClusterID {
-		t.Errorf("%+v", v)
+		t.Errorf("state = %+v, want the leader's", v)
 	}
 }

@@ -15,14 +15,14 @@ func TestDiffShowsShellOperatorsAsWritten(t *testing.T) {
 	}
 }
 
-// TestFilesAreNotShownInADiff, only that they differ.
+// A diff shows that files differ, but not their content.
 func TestFilesAreNotShownInADiff(t *testing.T) {
 	a := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter2"}, {Target: "/b"}}}
 	b := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter3"}, {Target: "/c", Content: "hunter4"}}}
-	want := []Change{{"files./a", "(the value before)", "(another value)"}, {"files./b", "(the value before)", ""}, {"files./c", "", "(a value)"}}
+	want := []Change{{"files./a", "(old value)", "(new value)"}, {"files./b", "(old value)", ""}, {"files./c", "", "(new value)"}}
 	for i, c := range Diff(a, b) {
 		if i >= len(want) || c.Key != want[i].Key || strings.Contains(c.From+c.To, "hunter") {
-			t.Errorf("%+v", c)
+			t.Errorf("change = %+v, want the expected key without content", c)
 		}
 	}
 }

@@ -25,12 +25,12 @@ func TestPlanWarnsWhenAContainerFitsNowhere(t *testing.T) {
 		nodes      map[string]string
 		want       string
 	}{
-		"fits":                      {fsm.Resources{MemoryMiB: 900}, 3, nil, ""},
-		"larger than every node":    {fsm.Resources{MemoryMiB: 5000}, 1, nil, "n1, has 4000 MiB"},
-		"larger than its own nodes": {fsm.Resources{MemoryMiB: 1000}, 1, small, "n2, has 900 MiB"},
-		"no room beside the others": {fsm.Resources{MemoryMiB: 1500}, 2, nil, "room for 1 of its 2 containers"},
-		"the default limit":         {fsm.Resources{}, 20, small, ""},
-		"Compose's default limit":   {fsm.Resources{MemoryMiB: 1024, Pids: 1024}, 1, small, ""},
+		"fits":                          {fsm.Resources{MemoryMiB: 900}, 3, nil, ""},
+		"larger than every node":        {fsm.Resources{MemoryMiB: 5000}, 1, nil, "n1, has 4000 MiB"},
+		"larger than its own nodes":     {fsm.Resources{MemoryMiB: 1000}, 1, small, "n2, has 900 MiB"},
+		"other services use the memory": {fsm.Resources{MemoryMiB: 1500}, 2, nil, "enough memory for only 1 of 2 replicas"},
+		"the default limit":             {fsm.Resources{}, 20, small, ""},
+		"Compose's default limit":       {fsm.Resources{MemoryMiB: 1024, Pids: 1024}, 1, small, ""},
 	} {
 		spec := fsm.Spec{Name: "web", Image: "web", Resources: c.resources, Nodes: c.nodes, Scale: fsm.Scale{Min: c.containers}}.WithDefaults()
 		if got := PlanOf(v, spec, fsm.Image{}, false).Memory; !strings.Contains(got, c.want) || (got == "") != (c.want == "") {

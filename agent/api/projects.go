@@ -11,7 +11,7 @@ import (
 	"orch/fsm"
 )
 
-// Owners says which project each name in the cluster belongs to. The empty project stands for
+// Owners maps each name in the cluster to the project that owns it. The empty project stands for
 // services that have none.
 type Owners struct {
 	Level int `json:"level"`

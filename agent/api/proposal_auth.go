@@ -71,19 +71,19 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 			return fmt.Errorf("%w: node %s may only add a gossip key; the leader completes the rotation", ErrForbidden, caller.Node)
 		}
 	}
-	least, ok := requiredRoles[c.Kind()]
+	minRole, ok := requiredRoles[c.Kind()]
 	if !ok {
 		return fmt.Errorf("%w: only the leader may propose command %d", ErrForbidden, c.Kind())
 	}
 	if move, ok := c.(fsm.MoveVolume); ok && move.Abandon {
-		least = fsm.RoleAdmin
+		minRole = fsm.RoleAdmin
 	}
 	by := fsm.Author(c)
 	if strings.HasSuffix(by, " on "+caller.Node) { // a local user on the node's socket
 		return nil
 	}
-	if p, ok := v.Trust.Person(by); !ok || !p.Role.Includes(least) {
-		return fmt.Errorf("%w: %q lacks the role %s, which is required for command %d from node %s", ErrForbidden, by, least, c.Kind(), caller.Node)
+	if p, ok := v.Trust.Person(by); !ok || !p.Role.Includes(minRole) {
+		return fmt.Errorf("%w: %q lacks the role %s, which is required for command %d from node %s", ErrForbidden, by, minRole, c.Kind(), caller.Node)
 	}
 	return nil
 }

@@ -19,8 +19,7 @@ import (
 	"orch/fsm"
 )
 
-// TestUnreachableLeaderIsRetried: nothing was sent, so nothing was changed, and the
-// follower tries again until there is another one.
+// Nothing was sent, so nothing was changed, and the follower retries until there is a new leader.
 func TestUnreachableLeaderIsRetried(t *testing.T) {
 	leader, toLeader := startLeader(t)
 	gone, err := net.Listen("tcp", "127.0.0.1:0")
@@ -34,11 +33,12 @@ func TestUnreachableLeaderIsRetried(t *testing.T) {
 	}
 	n := &changingLeaderNode{fakeNode: fakeNode{Store: leader.Store}, leaders: []*Client{toGone, toGone, toLeader}}
 	if err := serve(t, n).Scale(t.Context(), "acts", 3); err != nil || leader.View().Services[0].Manual != 3 {
-		t.Errorf("over the death of a leader: %v, %+v", err, leader.View().Services[0])
+		t.Errorf("scaling while the leader changes: %v, %+v", err, leader.View().Services[0])
 	}
 }
 
-// changingLeaderNode forwards to the next of its leaders each time it is asked, then to the last.
+// changingLeaderNode forwards each proposal to the next of its leaders, and then stays with the
+// last.
 type changingLeaderNode struct {
 	fakeNode
 	calls   atomic.Int32
@@ -50,7 +50,7 @@ func (n *changingLeaderNode) Propose(ctx context.Context, c fsm.Command) (any, e
 	return n.leaders[i].Propose(ctx, c)
 }
 
-// TestLostResponseIsUnknownOutcome: a leader that dies with the command in its hands.
+// The leader dies after it has received the command.
 func TestLostResponseIsUnknownOutcome(t *testing.T) {
 	dies := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer dies.Close()
@@ -61,12 +61,12 @@ func TestLostResponseIsUnknownOutcome(t *testing.T) {
 	}
 }
 
-// TestRetry: what is tried again, and what is said in the end, in a bubble's time.
+// This checks what is retried, for how long, and which error is returned.
 func TestRetry(t *testing.T) {
 	other := errors.New("other")
 	for name, c := range map[string]struct {
 		repeat bool
-		errs   []error // one a try; the last one stays
+		errs   []error // one per attempt; the last one repeats
 		want   error
 		not    error
 		after  time.Duration
@@ -78,7 +78,7 @@ func TestRetry(t *testing.T) {
 		"no leader at all":        {true, []error{ErrNoLeader}, ErrNoLeader, ErrUnknown, leaderWait},
 		"unknown, not repeatable": {false, []error{ErrUnknown, nil}, ErrUnknown, ErrNoLeader, 0},
 		"unknown, repeatable":     {true, []error{ErrUnknown, nil}, nil, nil, retryInterval},
-		// "Nothing was changed" would be a lie.
+		// The error must not claim that nothing was changed.
 		"unknown, then no leader": {true, []error{ErrUnknown, ErrNoLeader}, ErrUnknown, ErrNoLeader, leaderWait},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -86,7 +86,7 @@ func TestRetry(t *testing.T) {
 			err := retry(t.Context(), c.repeat, func(_ context.Context, maybeApplied bool) error {
 				err := c.errs[min(tries, len(c.errs)-1)]
 				if want := tries > 0 && errors.Is(c.errs[0], ErrUnknown); maybeApplied != want {
-					t.Errorf("%s, try %d: perhaps is %v", name, tries, maybeApplied)
+					t.Errorf("%s, attempt %d: maybeApplied = %v", name, tries, maybeApplied)
 				}
 				tries++
 				return err
@@ -98,8 +98,7 @@ func TestRetry(t *testing.T) {
 	}
 }
 
-// TestStuckLeader: one that takes a command and says nothing does not hold an operator
-// for more than 5 s.
+// A leader that accepts a command and never responds blocks the user for at most 5 s.
 func TestStuckLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -113,7 +112,7 @@ func TestStuckLeader(t *testing.T) {
 	})
 }
 
-// TestRetriedDeleteSucceeds: the first try was done, but its answer was lost.
+// The first attempt succeeded, but its response was lost.
 func TestRetriedDeleteSucceeds(t *testing.T) {
 	n := &lostResponseNode{}
 	if err := serve(t, n).Delete(t.Context(), "acts"); err != nil || n.calls.Load() != 2 {
@@ -121,7 +120,8 @@ func TestRetriedDeleteSucceeds(t *testing.T) {
 	}
 }
 
-// lostResponseNode does the first command, loses its answer, and finds nothing at the second.
+// lostResponseNode loses the response to the first command, and no longer finds the service for the
+// second.
 type lostResponseNode struct {
 	fakeNode
 	calls atomic.Int32
@@ -134,8 +134,7 @@ func (n *lostResponseNode) Propose(context.Context, fsm.Command) (any, error) {
 	return nil, fsm.ErrNoSuchService
 }
 
-// TestRetriedNodeRemovalSucceeds: the first try was done, but its answer was lost, and the
-// table here shows it late.
+// The first attempt succeeded, but its response was lost, and the local state shows it late.
 func TestRetriedNodeRemovalSucceeds(t *testing.T) {
 	n := &scriptedRemovalNode{errs: []error{ErrUnknown, fsm.ErrStale, fsm.ErrNoSuchNode}}
 	if _, err := serve(t, n).RemoveNode(t.Context(), "n8", true); err != nil || n.calls.Load() != 3 {
@@ -143,11 +142,11 @@ func TestRetriedNodeRemovalSucceeds(t *testing.T) {
 	}
 	n = &scriptedRemovalNode{errs: []error{fsm.ErrNoSuchNode}}
 	if _, err := serve(t, n).RemoveNode(t.Context(), "n8", true); !errors.Is(err, fsm.ErrNoSuchNode) {
-		t.Errorf("one that there never was: %v", err)
+		t.Errorf("removing an unknown node: %v, want ErrNoSuchNode", err)
 	}
 }
 
-// scriptedRemovalNode says one thing after the other of a node that is to go.
+// scriptedRemovalNode returns the next error of a list from each RemoveNode.
 type scriptedRemovalNode struct {
 	fakeNode
 	calls atomic.Int32
@@ -158,7 +157,7 @@ func (n *scriptedRemovalNode) RemoveNode(context.Context, string, bool, string) 
 	return n.errs[n.calls.Add(1)-1]
 }
 
-// TestForcedRemovalHasLongerTimeout than a write: it takes leadership and vote before it writes.
+// A forced removal transfers leadership and removes a voter before it writes.
 func TestForcedRemovalHasLongerTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for query, want := range map[string]int{"": http.StatusGatewayTimeout, "?force=1": http.StatusOK} {
@@ -171,7 +170,7 @@ func TestForcedRemovalHasLongerTimeout(t *testing.T) {
 	})
 }
 
-// slowRemovalNode takes for a removal as long as one by force can.
+// slowRemovalNode takes as long to remove a node as a forced removal can.
 type slowRemovalNode struct{ fakeNode }
 
 func (*slowRemovalNode) RemoveNode(ctx context.Context, _ string, _ bool, _ string) error {
@@ -183,22 +182,20 @@ func (*slowRemovalNode) RemoveNode(ctx context.Context, _ string, _ bool, _ stri
 	}
 }
 
-// TestForwardingLoopIsBroken: a transfer goes one hop a try, not to and fro.
+// Two nodes each consider the other the leader. Each attempt is forwarded only once.
 func TestForwardingLoopIsBroken(t *testing.T) {
 	a, b := &forwardingNode{fakeNode: fakeNode{Store: fsm.NewStore()}}, &forwardingNode{fakeNode: fakeNode{Store: fsm.NewStore()}}
 	toA, toB := serve(t, a), serve(t, b)
 	a.other, b.other = toB, toA
-	began := time.Now()
-	err := toA.Transfer(t.Context(), "n9")
-	if !errors.Is(err, ErrNoLeader) || time.Since(began) > 5*time.Second {
-		t.Errorf("%v after %s", err, time.Since(began))
+	if err := toA.Transfer(t.Context(), "n9"); !errors.Is(err, ErrNoLeader) {
+		t.Errorf("error = %v, want ErrNoLeader", err)
 	}
 	if a.calls.Load() != b.calls.Load() || a.calls.Load() > int32(leaderWait/retryInterval)+1 {
 		t.Errorf("%d tries made %d hops", a.calls.Load(), b.calls.Load())
 	}
 }
 
-// forwardingNode is sure that the other one leads.
+// forwardingNode believes that the other node is the leader.
 type forwardingNode struct {
 	fakeNode
 	other *Client
@@ -210,17 +207,17 @@ func (n *forwardingNode) Transfer(ctx context.Context, to, _ string) error {
 	return n.other.Transfer(ctx, to)
 }
 
-// TestErrorsSayWhatToDo, once, also through a second node.
+// The hint appears exactly once, even if the error passes through a second node.
 func TestErrorsSayWhatToDo(t *testing.T) {
 	leader, toLeader := startLeader(t)
 	c := serve(t, &fakeNode{Store: leader.Store, leader: toLeader})
 	err := c.Scale(t.Context(), "none", 2)
 	if err == nil || strings.Count(err.Error(), "orchctl status") != 1 {
-		t.Errorf("%v", err)
+		t.Errorf("error = %v, want exactly one hint", err)
 	}
 	w := httptest.NewRecorder()
 	if writeError(w, fmt.Errorf("ask: %w", &Error{"stale", "stale; said by the leader"})); strings.Count(w.Body.String(), ";") != 1 {
-		t.Errorf("said again: %s", w.Body)
+		t.Errorf("a second hint was added: %s", w.Body)
 	}
 	for _, err := range []error{fsm.ErrStale, fsm.ErrNoSuchRow, fsm.ErrNoSuchNode, fsm.ErrNodeInUse, fsm.ErrNodeDown, ErrUnknown, context.DeadlineExceeded, errors.New("x")} {
 		w := httptest.NewRecorder()
@@ -237,7 +234,7 @@ func FuzzPropose(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(data)
-	n := &fakeNode{Store: fsm.NewStore(), leads: true}
+	n := &fakeNode{Store: fsm.NewStore(), isLeader: true}
 	h := NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes()
 	f.Fuzz(func(t *testing.T, body []byte) {
 		w := httptest.NewRecorder()
@@ -248,7 +245,7 @@ func FuzzPropose(f *testing.F) {
 	})
 }
 
-// laggingNode is a node whose table is overtaken until it has caught up so many times.
+// laggingNode has a stale state until it has caught up lag times.
 type laggingNode struct {
 	*fakeNode
 	lag atomic.Int32
@@ -261,17 +258,19 @@ func (n *laggingNode) staleIfLagging() error {
 	return nil
 }
 
-func (n *laggingNode) CatchUp(context.Context)                                { n.lag.Add(-1) }
-func (n *laggingNode) Leave(context.Context, string) error                    { return n.staleIfLagging() }
-func (n *laggingNode) RemoveNode(context.Context, string, bool, string) error { return n.staleIfLagging() }
-func (n *laggingNode) RotateGossip(context.Context, string) error             { return n.staleIfLagging() }
+func (n *laggingNode) CatchUp(context.Context)             { n.lag.Add(-1) }
+func (n *laggingNode) Leave(context.Context, string) error { return n.staleIfLagging() }
+func (n *laggingNode) RemoveNode(context.Context, string, bool, string) error {
+	return n.staleIfLagging()
+}
+func (n *laggingNode) RotateGossip(context.Context, string) error { return n.staleIfLagging() }
 func (n *laggingNode) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, error) {
 	return Rotated{}, n.staleIfLagging()
 }
 
-// TestStaleCommandIsRetriedAfterCatchingUp after it has caught up, but not for ever.
+// The number of attempts is limited.
 func TestStaleCommandIsRetriedAfterCatchingUp(t *testing.T) {
-	n := &laggingNode{fakeNode: &fakeNode{Store: fsm.NewStore(), leads: true}}
+	n := &laggingNode{fakeNode: &fakeNode{Store: fsm.NewStore(), isLeader: true}}
 	c, ctx := serve(t, n), t.Context()
 	for name, command := range map[string]func() error{
 		"leave":         func() error { return c.Leave(ctx) },
@@ -282,7 +281,7 @@ func TestStaleCommandIsRetriedAfterCatchingUp(t *testing.T) {
 		for by, want := range map[int32]error{2: nil, 3: fsm.ErrStale} {
 			n.lag.Store(by)
 			if err := command(); !errors.Is(err, want) {
-				t.Errorf("%s, overtaken %d times: %v, want %v", name, by, err, want)
+				t.Errorf("%s, stale %d times: %v, want %v", name, by, err, want)
 			}
 		}
 	}

@@ -49,7 +49,7 @@ func TestPlanOf(t *testing.T) {
 		"another image": {with(func(s *fsm.Spec) { s.Image = "acts:2" }), false, false, []Change{{"image", "acts:1", "acts:2"}}, "2:stand-in 1:renew"},
 		"routes":        {with(func(s *fsm.Spec) { s.Routes = []string{"/a"} }), false, false, []Change{{"routes", `["/"]`, `["/a"]`}}, "1:keep"},
 		"scale":         {with(func(s *fsm.Spec) { s.Scale.Max = 20 }), false, false, []Change{{"scale.max", "10", "20"}}, "1:keep"},
-		"a secret":      {with(func(s *fsm.Spec) { s.Env = map[string]string{"KEY": "hunter2"} }), false, false, []Change{{"env.KEY", "", "a value"}}, "2:stand-in 1:renew"},
+		"a secret":      {with(func(s *fsm.Spec) { s.Env = map[string]string{"KEY": "hunter2"} }), false, false, []Change{{"env.KEY", "", "(new value)"}}, "2:stand-in 1:renew"},
 		"a new service": {with(func(s *fsm.Spec) { s.Name, s.Scale.Min = "web", 2 }), false, false, []Change{}, "1:place 2:place"},
 	} {
 		p := PlanOf(n.View(), c.spec, fsm.Image{}, c.restart)
@@ -59,8 +59,7 @@ func TestPlanOf(t *testing.T) {
 	}
 }
 
-// TestPlanOfRebuiltImage under its tag.
-// TestPlanWarnsOfSharedVolume, once: two projects may have meant two by one name.
+// The warning appears once, because two projects may use one name for different volumes.
 func TestPlanWarnsOfSharedVolume(t *testing.T) {
 	_, c := startLeader(t)
 	db := func(name string) fsm.Spec {
@@ -77,7 +76,7 @@ func TestPlanWarnsOfSharedVolume(t *testing.T) {
 		t.Errorf("of the first: %s", got)
 	}
 	for _, name := range []string{"one", "two"} {
-		if name == "two" && !strings.Contains(note(db(name)), "volume data is one's too") {
+		if name == "two" && !strings.Contains(note(db(name)), "volume data is also used by one") {
 			t.Errorf("of the second: %s", note(db(name)))
 		}
 		if err := c.Apply(t.Context(), db(name), ApplyOptions{}); err != nil {
@@ -101,7 +100,7 @@ func TestPlanOfRebuiltImage(t *testing.T) {
 	}
 	n.image = "sha256:fedcba9876543210"
 	p, err := c.Plan(t.Context(), spec, ApplyOptions{})
-	if err != nil || p.Revision != 3 || !slices.Equal(p.Changes, []Change{{"image (built again)", "0123456789ab", "fedcba987654"}}) || planActions(p) != "2:stand-in 1:renew" {
+	if err != nil || p.Revision != 3 || !slices.Equal(p.Changes, []Change{{"image (rebuilt)", "0123456789ab", "fedcba987654"}}) || planActions(p) != "2:stand-in 1:renew" {
 		t.Errorf("built again: %+v, %v", p, err)
 	}
 	if err := c.Apply(t.Context(), spec, ApplyOptions{Base: p.Base}); err != nil {
@@ -112,14 +111,14 @@ func TestPlanOfRebuiltImage(t *testing.T) {
 	}
 }
 
-// TestDiffHidesValues of the environment, whichever way they change.
+// Environment values are hidden when they are added, changed or removed.
 func TestDiffHidesValues(t *testing.T) {
 	a := fsm.Spec{Env: map[string]string{"GONE": "hunter1", "OTHER": "hunter2", "SAME": "hunter3"}}
 	b := fsm.Spec{Env: map[string]string{"OTHER": "hunter4", "SAME": "hunter3", "NEW": "hunter5"}}
 	got := Diff(a, b)
-	want := []Change{{"env.GONE", "(the value before)", ""}, {"env.NEW", "", "a value"}, {"env.OTHER", "(the value before)", "(another value)"}}
+	want := []Change{{"env.GONE", "(old value)", ""}, {"env.NEW", "", "(new value)"}, {"env.OTHER", "(old value)", "(new value)"}}
 	if !slices.Equal(got, want) || strings.Contains(fmt.Sprint(got), "hunter") {
-		t.Errorf("%+v", got)
+		t.Errorf("changes = %+v, want the values hidden", got)
 	}
 }
 
@@ -136,7 +135,7 @@ func TestRolloutOverTheAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.Apply(ctx, fsm.Spec{Name: "acts", Image: "acts:3"}, ApplyOptions{Base: p.Base}); !errors.Is(err, fsm.ErrStale) {
-		t.Errorf("applied a plan that was overtaken: %v", err)
+		t.Errorf("applying a stale plan: %v, want ErrStale", err)
 	}
 	markGood(t, n)
 	if err := c.Restart(ctx, "acts", "built again"); err != nil {
@@ -178,11 +177,10 @@ func TestRolloutOverTheAPI(t *testing.T) {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-// TestFirstRevisionCannotBeRolledBack has nowhere to go, and says so.
 func TestFirstRevisionCannotBeRolledBack(t *testing.T) {
 	_, c := startLeader(t)
 	if _, err := c.RollBack(t.Context(), "acts", 0, ""); err == nil || !strings.Contains(err.Error(), "orchctl history acts") {
-		t.Errorf("%v", err)
+		t.Errorf("error = %v, want a hint to the history", err)
 	}
 }
 

@@ -158,30 +158,30 @@ const socketHost = "orchd"
 func (s *Server) routes() http.Handler {
 	m := http.NewServeMux()
 	open := func(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
-	to := func(a accessRule) func(string, http.HandlerFunc) {
+	restrictTo := func(a accessRule) func(string, http.HandlerFunc) {
 		return func(pattern string, h http.HandlerFunc) { m.Handle(pattern, s.authorize(a, h)) }
 	}
-	shared := to(accessRule{fsm.RoleRead, true})
-	deploy, admin := to(accessRule{fsm.RoleDeploy, false}), to(accessRule{fsm.RoleAdmin, false})
-	adminOrNode := to(accessRule{fsm.RoleAdmin, true}) // called by a user, or forwarded by a node
-	nodesOnly := to(accessRule{"", true})
+	anyRole := restrictTo(accessRule{fsm.RoleRead, true})
+	deploy, admin := restrictTo(accessRule{fsm.RoleDeploy, false}), restrictTo(accessRule{fsm.RoleAdmin, false})
+	adminOrNode := restrictTo(accessRule{fsm.RoleAdmin, true}) // called by a user, or forwarded by a node
+	nodesOnly := restrictTo(accessRule{"", true})
 
 	m.Handle("GET /-/", Signs(s.backend.Status))
-	shared("GET /v1/ps", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Rows(s.view())) })
-	shared("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
+	anyRole("GET /v1/ps", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Rows(s.view())) })
+	anyRole("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusOK, s.backend.Status.Status(r.Context()))
 	})
-	shared("GET /v1/nodes", func(w http.ResponseWriter, r *http.Request) {
+	anyRole("GET /v1/nodes", func(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusOK, s.backend.Status.Status(r.Context()).Nodes)
 	})
-	shared("GET /v1/events", s.events)
-	shared("GET /v1/logs", s.logs)
-	shared("GET /v1/last-words", s.crashLogs)
-	shared("GET /v1/node/report", s.report)
-	shared("GET /v1/services/{name}/revisions", s.history)
-	deploy("GET /v1/services/{name}", s.getSpec)                 // the spec contains env
-	to(accessRule{fsm.RoleDeploy, true})("GET /v1/exec", s.exec) // nodes forward it
-	to(accessRule{fsm.RoleDeploy, true})("GET /v1/run", s.run)
+	anyRole("GET /v1/events", s.events)
+	anyRole("GET /v1/logs", s.logs)
+	anyRole("GET /v1/last-words", s.crashLogs)
+	anyRole("GET /v1/node/report", s.report)
+	anyRole("GET /v1/services/{name}/revisions", s.history)
+	deploy("GET /v1/services/{name}", s.getSpec)                         // the spec contains env
+	restrictTo(accessRule{fsm.RoleDeploy, true})("GET /v1/exec", s.exec) // nodes forward it
+	restrictTo(accessRule{fsm.RoleDeploy, true})("GET /v1/run", s.run)
 	deploy("GET /v1/owners", s.owners)
 	deploy("POST /v1/plan", s.plan)
 	deploy("POST /v1/check", s.checkTogether)
@@ -201,7 +201,7 @@ func (s *Server) routes() http.Handler {
 	adminOrNode("POST /v1/chaos", s.chaos)
 	admin("DELETE /v1/nodes/{id}", s.removeNode)
 	admin("GET /v1/snapshot", s.getSnapshot) // the snapshot contains specs
-	shared("GET /v1/recover", s.getRecovery)
+	anyRole("GET /v1/recover", s.getRecovery)
 	admin("POST /v1/recover", s.recoverCluster)
 	nodesOnly("POST /v1/node/follow", s.follow)
 	nodesOnly("POST /v1/propose", s.propose)
@@ -211,11 +211,11 @@ func (s *Server) routes() http.Handler {
 	})
 	nodesOnly("POST /v1/suspect", s.suspect)
 	nodesOnly("GET /v1/node/table", s.getState)
-	s.imageRoutes(shared, deploy, nodesOnly)
+	s.imageRoutes(anyRole, deploy, nodesOnly)
 	s.volumePeerRoutes(nodesOnly)
-	s.certificateRoutes(shared, deploy, admin)
-	s.volumeRoutes(shared, deploy, admin, nodesOnly)
-	s.trustRoutes(shared, admin, open)
+	s.certificateRoutes(anyRole, deploy, admin)
+	s.volumeRoutes(anyRole, deploy, admin, nodesOnly)
+	s.trustRoutes(anyRole, admin, open)
 	return m
 }
 

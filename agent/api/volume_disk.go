@@ -105,7 +105,7 @@ type remoteDisk struct {
 	peer func(node string) (*Client, error)
 }
 
-func (d remoteDisk) with(f func(*Client) error) error {
+func (d remoteDisk) withClient(f func(*Client) error) error {
 	if d.peer == nil {
 		return errNoVolumeAccess
 	}
@@ -120,25 +120,25 @@ func (d remoteDisk) with(f func(*Client) error) error {
 }
 
 func (d remoteDisk) measure(ctx context.Context, keys []string) (sizes map[string]int64, err error) {
-	err = d.with(func(c *Client) error { return c.volumeCall(ctx, http.MethodPost, "/v1/node/disk/sizes", keys, &sizes) })
+	err = d.withClient(func(c *Client) error { return c.volumeCall(ctx, http.MethodPost, "/v1/node/disk/sizes", keys, &sizes) })
 	return sizes, err
 }
 
 func (d remoteDisk) export(ctx context.Context, key string, live bool, w io.Writer) error {
 	query := url.Values{"key": {key}, "live": {queryFlag(live)}}
-	return d.with(func(c *Client) error { return c.download(ctx, "/v1/node/disk/export?"+query.Encode(), w) })
+	return d.withClient(func(c *Client) error { return c.download(ctx, "/v1/node/disk/export?"+query.Encode(), w) })
 }
 
 func (d remoteDisk) stage(ctx context.Context, incoming, key string, archive io.Reader) error {
 	query := url.Values{"key": {key}, "incoming": {incoming}}
-	return d.with(func(c *Client) error {
+	return d.withClient(func(c *Client) error {
 		return c.upload(ctx, http.MethodPut, "/v1/node/disk/staged?"+query.Encode(), archive, nil)
 	})
 }
 
 func (d remoteDisk) discard(ctx context.Context, incoming string) error {
 	query := url.Values{"incoming": {incoming}}
-	return d.with(func(c *Client) error {
+	return d.withClient(func(c *Client) error {
 		return c.volumeCall(ctx, http.MethodDelete, "/v1/node/disk/staged?"+query.Encode(), nil, nil)
 	})
 }

@@ -10,10 +10,10 @@ import (
 	"orch/fsm"
 )
 
-func (s *Server) volumeRoutes(shared, deploy, admin, nodesOnly func(string, http.HandlerFunc)) {
+func (s *Server) volumeRoutes(anyRole, deploy, admin, nodesOnly func(string, http.HandlerFunc)) {
 	deploy("POST /v1/services/{name}/stop", func(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, true) })
 	deploy("POST /v1/services/{name}/start", func(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, false) })
-	shared("GET /v1/volumes", s.listVolumes)
+	anyRole("GET /v1/volumes", s.listVolumes)
 	deploy("POST /v1/volumes/{key}/move", func(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, false) })
 	admin("POST /v1/volumes/{key}/abandon", func(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, true) })
 	admin("DELETE /v1/volumes/{key}", s.removeVolume)

@@ -56,7 +56,7 @@ func applyAndDescribe(t *testing.T, n *fakeNode, c *Client, spec fsm.Spec) strin
 	return fmt.Sprintf("scope=%s max=%d stop-first=%t", v.ScopeOf(sv.Spec.Volumes[0]), sv.Spec.Scale.Max, v.StopsFirst(sv.Spec))
 }
 
-func TestScopeOfANewService(t *testing.T) {
+func TestNewServiceGetsScope(t *testing.T) {
 	for _, c := range []struct {
 		volume, rest string
 		compose      bool

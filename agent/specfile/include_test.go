@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// writeFiles makes a folder of files, and returns the path that a spec in it would have.
+// writeFiles creates a directory with these files, and returns the path of a spec file in it.
 func writeFiles(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -26,7 +26,6 @@ func writeFiles(t *testing.T, files map[string]string) string {
 	return filepath.Join(dir, "f.yaml")
 }
 
-// TestFileSourcesAreIncluded are in it once it is read.
 func TestFileSourcesAreIncluded(t *testing.T) {
 	f := writeFiles(t, map[string]string{"default.conf": "server {}\r\n", "conf/key": "\xff\x00", "start.sh": "#!/bin/sh\n", "large": strings.Repeat("x", fsm.MaxFiles+1)})
 	dir := filepath.Dir(f)
@@ -47,15 +46,15 @@ func TestFileSourcesAreIncluded(t *testing.T) {
 		}
 	}
 	for typed, want := range map[string]string{
-		"{target: /a, source: defualt.conf}":             "source: \"defualt.conf\" is wrong; there is no file " + dir + "/defualt.conf",
-		"{target: /a, source: conf}":                     "is a folder",
-		"{target: /a, source: /dev/null}":                "no regular file",
-		"{target: /a, source: large}":                    "49 KiB, and the files of a service have at most 48 together",
-		"{target: /a, source: [x]}":                      "files[0].source: a list is wrong",
-		"{target: /a, source: default.conf, content: x}": "keep one of them",
-		"{target: /a}":                                   "source: with the name of a file",
-		"{target: a, source: default.conf}":              "files[0].target: \"a\" is wrong",
-		"{target: /a, sorce: default.conf}":              "source: with the name of a file",
+		"{target: /a, source: defualt.conf}":             "source: file " + dir + "/defualt.conf does not exist",
+		"{target: /a, source: conf}":                     "is a directory",
+		"{target: /a, source: /dev/null}":                "not a regular file",
+		"{target: /a, source: large}":                    "49 KiB, and the files of a service are limited to 48 KiB in total",
+		"{target: /a, source: [x]}":                      "files[0].source: expected a file name, got a list",
+		"{target: /a, source: default.conf, content: x}": "cannot be combined with content",
+		"{target: /a}":                                   "set either source",
+		"{target: a, source: default.conf}":              "files[0].target: expected an absolute path",
+		"{target: /a, sorce: default.conf}":              "set either source",
 	} {
 		_, err := Parse(f, []byte("name: web\nimage: x\nfiles:\n- "+typed+"\n"))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.HasPrefix(err.Error(), f+":4: ") {
@@ -64,7 +63,7 @@ func TestFileSourcesAreIncluded(t *testing.T) {
 	}
 }
 
-// TestEnvFiles as people and their editors save them.
+// The files have the quirks that users and their editors produce.
 func TestEnvFiles(t *testing.T) {
 	f := writeFiles(t, map[string]string{
 		"app.env":   "\ufeff# ours\r\nexport A=1\r\nB = \"two words\" # why\r\nC='$x'\r\n\r\nD=${A}2\r\nE=\r\nF=a=b#c\r\nG=\"one\\ntwo\"\r\n",
@@ -84,8 +83,8 @@ func TestEnvFiles(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{
-		"none.env": "there is no file", "open.env": "a quoted value has no end", "blank.env": "line 1: ", "dollar": "it gives ter2 no value", "bare": "it gives PASSWORD no value",
-		"utf16": "UTF-8", "": "the name of a file",
+		"none.env": "does not exist", "open.env": "unterminated quoted value", "blank.env": "line 1: ", "dollar": "variable ter2 has no value", "bare": "variable PASSWORD has no value",
+		"utf16": "UTF-8", "": "the file name is empty",
 	} {
 		_, err := Parse(f, []byte("name: web\nimage: x\nenv_file: \""+name+"\"\n"))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.HasPrefix(err.Error(), f+":3: env_file: ") || strings.Contains(err.Error(), "hunter2") {
@@ -94,7 +93,7 @@ func TestEnvFiles(t *testing.T) {
 	}
 }
 
-// TestPageIsIncluded is read with it; HTML stands for itself.
+// page is either the name of a file or inline HTML.
 func TestPageIsIncluded(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "down.html"), []byte("\ufeff<h1>Back at noon</h1>\r\n"), 0o600); err != nil {

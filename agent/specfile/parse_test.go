@@ -14,7 +14,7 @@ import (
 	"orch/fsm"
 )
 
-// TestShippedSpecIsRead: the file that `make up` applies.
+// This is the file that `make up` applies.
 func TestShippedSpecIsRead(t *testing.T) {
 	b, err := os.ReadFile("../../deploy/acts.yaml")
 	if err != nil {
@@ -26,7 +26,7 @@ func TestShippedSpecIsRead(t *testing.T) {
 	}
 	s := specs[0]
 	if s.Name != "acts" || s.Scale.Max != 10 || s.Scale.Window != fsm.Duration(2*time.Minute) || s.Env["ACTS_DATA"] != "/data" || len(s.Uncounted) != 3 {
-		t.Errorf("%+v", s)
+		t.Errorf("spec = %+v, want the values of the file", s)
 	}
 }
 
@@ -35,50 +35,50 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 		yaml string
 		want []string // each fault, in order
 	}{
-		"an unknown key":    {"name: acts\nimage: a\nimgae: b\n", []string{`f.yaml:3: imgae: unknown key; did you mean "image"?`}},
-		"a misspelt one":    {"nmae: acts\nimage: a\n", []string{`f.yaml:1: nmae: unknown key; did you mean "name"?`}},
-		"deep":              {"name: acts\nimage: a\nscale:\n  mx: 3\n", []string{`f.yaml:4: scale.mx: unknown key; did you mean "max"?`}},
-		"nothing like it":   {"name: acts\nimage: a\nhealth: {banana: 1}\n", []string{"f.yaml:3: health.banana: unknown key; known are command, failures, host, interval, path, silence, start_timeout, timeout, type"}},
-		"too far out":       {"name: acts\nimage: a\nmin: 3\n", []string{`f.yaml:3: min: unknown key; "min" belongs below scale:`}},
-		"too far in":        {"name: acts\nimage: a\nscale: {turn: exact}\n", []string{`f.yaml:3: scale.turn: unknown key; "turn" belongs at the left margin`}},
-		"a wrong value":     {"name: acts\nimage: a\nscale:\n  min: 2\n  max: 900\n", []string{"f.yaml:5: scale.max: 900 is wrong; between 1 and 500"}},
-		"two faults":        {"name: Acts\nimage: a\nturn: fair\n", []string{`f.yaml:1: name: "Acts" is wrong`, `f.yaml:3: turn: "fair" is wrong; "leased" or "exact"`}},
-		"a wrong type":      {"name: acts\nimage: a\nscale: {min: many}\n", []string{`f.yaml:3: scale.min: "many" is wrong; a whole number`}},
-		"half a container":  {"name: acts\nimage: a\nscale: {min: 2.5}\n", []string{"f.yaml:3: scale.min: 2.5 is wrong; a whole number"}},
-		"a wrong duration":  {"name: acts\nimage: a\ntimeout: soon\n", []string{`f.yaml:3: timeout: "soon" is wrong; a duration such as 2m, 30s or 750ms`}},
-		"no unit":           {"name: acts\nimage: a\ntimeout: 30\n", []string{"f.yaml:3: timeout: 30 is wrong; a duration"}},
-		"no truth":          {"name: acts\nimage: a\nexpose_internal: 3\n", []string{"f.yaml:3: expose_internal: 3 is wrong; true or false"}},
-		"a number of words": {"name: acts\nimage: a\nresources: {cpus: all}\n", []string{`f.yaml:3: resources.cpus: "all" is wrong; a number`}},
-		"an octal number":   {"name: acts\nimage: a\ncontainer_port: 0777\nport_base: \"08000\"\n", []string{"f.yaml:3: container_port: 0777 is wrong; a number that begins with 0 is read in two ways", "f.yaml:4: port_base: 08000 is wrong; a number that begins with 0"}},
-		"an empty item":     {"name: acts\nimage: a\ncommand:\n  - --prefix\n  -\n  - --verbose\nroutes: [~]\n", []string{`f.yaml:5: command[1]: nothing is wrong; write "" for an empty text`, "f.yaml:7: routes[0]: nothing"}},
-		"a number of two":   {"name: acts\nimage: a\nscale: {min: \"2 3\", max: \"3.5\"}\n", []string{`scale.min: "2 3" is wrong; a whole number`, `scale.max: 3.5 is wrong; a whole number`}},
+		"an unknown key":   {"name: acts\nimage: a\nimgae: b\n", []string{`f.yaml:3: imgae: unknown key; did you mean "image"?`}},
+		"a misspelt one":   {"nmae: acts\nimage: a\n", []string{`f.yaml:1: nmae: unknown key; did you mean "name"?`}},
+		"deep":             {"name: acts\nimage: a\nscale:\n  mx: 3\n", []string{`f.yaml:4: scale.mx: unknown key; did you mean "max"?`}},
+		"nothing like it":  {"name: acts\nimage: a\nhealth: {banana: 1}\n", []string{"f.yaml:3: health.banana: unknown key; valid keys are command, failures, host, interval, path, silence, start_timeout, timeout, type"}},
+		"too far out":      {"name: acts\nimage: a\nmin: 3\n", []string{`f.yaml:3: min: unknown key; "min" belongs under scale:`}},
+		"too far in":       {"name: acts\nimage: a\nscale: {turn: exact}\n", []string{`f.yaml:3: scale.turn: unknown key; "turn" belongs at the top level`}},
+		"a wrong value":    {"name: acts\nimage: a\nscale:\n  min: 2\n  max: 900\n", []string{"f.yaml:5: scale.max: expected 1 to 500, got 900"}},
+		"two faults":       {"name: Acts\nimage: a\nturn: fair\n", []string{`f.yaml:1: name: expected a lower-case letter`, `f.yaml:3: turn: expected "leased" or "exact", got "fair"`}},
+		"a wrong type":     {"name: acts\nimage: a\nscale: {min: many}\n", []string{`f.yaml:3: scale.min: expected an integer, got "many"`}},
+		"half a container": {"name: acts\nimage: a\nscale: {min: 2.5}\n", []string{"f.yaml:3: scale.min: expected an integer, got 2.5"}},
+		"a wrong duration": {"name: acts\nimage: a\ntimeout: soon\n", []string{`f.yaml:3: timeout: expected a duration such as 2m, 30s or 750ms, got "soon"`}},
+		"no unit":          {"name: acts\nimage: a\ntimeout: 30\n", []string{"f.yaml:3: timeout: expected a duration such as 2m, 30s or 750ms, got 30"}},
+		"not a boolean":    {"name: acts\nimage: a\nexpose_internal: 3\n", []string{"f.yaml:3: expose_internal: expected true or false, got 3"}},
+		"not a number":     {"name: acts\nimage: a\nresources: {cpus: all}\n", []string{`f.yaml:3: resources.cpus: expected a number, got "all"`}},
+		"an octal number":  {"name: acts\nimage: a\ncontainer_port: 0777\nport_base: \"08000\"\n", []string{"f.yaml:3: container_port: expected a number without a leading 0, got 0777", "f.yaml:4: port_base: expected a number without a leading 0, got 08000"}},
+		"an empty item":    {"name: acts\nimage: a\ncommand:\n  - --prefix\n  -\n  - --verbose\nroutes: [~]\n", []string{`f.yaml:5: command[1]: empty list item: write "" for an empty string`, "f.yaml:7: routes[0]: empty list item"}},
+		"a number of two":  {"name: acts\nimage: a\nscale: {min: \"2 3\", max: \"3.5\"}\n", []string{`scale.min: expected an integer, got "2 3"`, `scale.max: expected an integer, got 3.5`}},
 		"a zero": {"name: acts\nimage: a\nscale: {min: 0}\ndrain: 0s\ncommand: []\n", []string{
-			"f.yaml:3: scale.min: 0 is wrong; it stands for the default, 1:", `f.yaml:4: drain: "0s" is wrong; it stands for the default, 30s:`}},
-		"no mapping":          {"- a\n- b\n", []string{"f.yaml:1: a list is no spec; keys and values, one a line: before, before_timeout, capabilities,"}},
-		"a value for a group": {"name: acts\nimage: a\nscale: 3\n", []string{"f.yaml:3: scale: 3 is wrong; keys and values, one a line: cooldown, count, cpu, in_flight, max, min"}},
-		"a value for a list":  {"name: acts\nimage: a\ncommand: run\nenv: [A]\n", []string{`f.yaml:3: command: "run" is wrong; a list`, "f.yaml:4: env: a list is wrong; keys and values"}},
-		"in a list":           {"name: acts\nimage: a\nvolumes:\n  - name: x\n    target: y\n", []string{`f.yaml:5: volumes[0].target: "y" is wrong`}},
-		"nothing":             {"", []string{"f.yaml: holds no service"}},
-		"only a line":         {"---\n", []string{"f.yaml: holds no service"}},
-		"no name":             {"image: a\n", []string{`f.yaml:1: name: "" is wrong`}},
-		"broken":              {"name: [", []string{"f.yaml:1: this is no YAML: did not find"}},
-		"tabs":                {"name: a\nscale:\n\tmin: 1\n", []string{"f.yaml:3: this is no YAML: found character that cannot start any token; write"}},
-		"twice":               {"name: a\nimage: a\n---\nname: a\nimage: b\n", []string{`f.yaml:4: name: "a" stands twice in this file, first in the document of line 1`}},
-		"an alias":            {"name: acts\nimage: &a x\nuser: *a\n", []string{"f.yaml:3: user: *a is wrong; aliases"}},
-		"an alias for a key":  {"name: acts\nimage: &image x\n*image : y\n", []string{"f.yaml:3: *image: is no plain word"}},
-		"an alias in a map":   {"name: acts\nimage: &a x\nenv: {A: *a}\n", []string{"f.yaml:3: env.A: *a is wrong; aliases"}},
-		"a merge":             {"name: acts\nimage: a\nscale: {<<: {min: 2}}\n", []string{"f.yaml:3: scale.<<: is no plain word"}},
-		"a scheme and a path": {"name: acts\nimage: a\nhosts:\n  - shop.example\n  - HTTP://Shop.example/x\n", []string{`f.yaml:5: hosts[1]: "HTTP://Shop.example/x" is wrong; the name alone, Shop.example; paths stand below routes`}},
-		"one host twice":      {"name: acts\nimage: a\nhosts: [bücher.example, XN--bcher-KVA.example.]\n", []string{`f.yaml:3: hosts[1]: "xn--bcher-kva.example" is wrong; it is hosts[0] again`}},
-		"an open wildcard":    {"name: acts\nimage: a\nhosts: [a.example, *.a.example]\n", []string{`f.yaml:3: this is no YAML: did not find expected alphabetic or numeric character; a value that begins with * or & needs quotes: "*.example.com"`}},
-		"host for hosts":      {"name: acts\nimage: a\nhost: a.example\n", []string{`f.yaml:3: host: unknown key; did you mean "hosts"? "host" belongs below health:`}},
-		"twice one key":       {"name: acts\nimage: a\nimage: b\n", []string{"f.yaml:3: image: stands here and in line 2"}},
+			"f.yaml:3: scale.min: 0 would mean the default, 1:", `f.yaml:4: drain: "0s" would mean the default, 30s:`}},
+		"no mapping":          {"- a\n- b\n", []string{"f.yaml:1: service: expected a mapping, got a list; valid keys are before, before_timeout, capabilities,"}},
+		"a value for a group": {"name: acts\nimage: a\nscale: 3\n", []string{"f.yaml:3: scale: expected a mapping, got 3; valid keys are cooldown, count, cpu, in_flight, max, min"}},
+		"a value for a list":  {"name: acts\nimage: a\ncommand: run\nenv: [A]\n", []string{`f.yaml:3: command: expected a list such as [first, second], got "run"`, "f.yaml:4: env: expected a mapping such as {KEY: value}, got a list"}},
+		"in a list":           {"name: acts\nimage: a\nvolumes:\n  - name: x\n    target: y\n", []string{`f.yaml:5: volumes[0].target: expected an absolute path such as /data, got "y"`}},
+		"nothing":             {"", []string{"f.yaml: the file defines no service"}},
+		"only a line":         {"---\n", []string{"f.yaml: the file defines no service"}},
+		"no name":             {"image: a\n", []string{`f.yaml:1: name: expected a lower-case letter`}},
+		"broken":              {"name: [", []string{"f.yaml:1: invalid YAML: did not find"}},
+		"tabs":                {"name: a\nscale:\n\tmin: 1\n", []string{"f.yaml:3: invalid YAML: found character that cannot start any token; use"}},
+		"twice":               {"name: a\nimage: a\n---\nname: a\nimage: b\n", []string{`f.yaml:4: name: duplicate service "a", first defined in the document at line 1`}},
+		"an alias":            {"name: acts\nimage: &a x\nuser: *a\n", []string{"f.yaml:3: user: YAML aliases such as *a"}},
+		"an alias for a key":  {"name: acts\nimage: &image x\n*image : y\n", []string{"f.yaml:3: *image: expected a plain key"}},
+		"an alias in a map":   {"name: acts\nimage: &a x\nenv: {A: *a}\n", []string{"f.yaml:3: env.A: YAML aliases such as *a"}},
+		"a merge":             {"name: acts\nimage: a\nscale: {<<: {min: 2}}\n", []string{"f.yaml:3: scale.<<: expected a plain key"}},
+		"a scheme and a path": {"name: acts\nimage: a\nhosts:\n  - shop.example\n  - HTTP://Shop.example/x\n", []string{`f.yaml:5: hosts[1]: expected only the name Shop.example, got "HTTP://Shop.example/x"; put paths under routes`}},
+		"one host twice":      {"name: acts\nimage: a\nhosts: [bücher.example, XN--bcher-KVA.example.]\n", []string{`f.yaml:3: hosts[1]: "xn--bcher-kva.example" duplicates hosts[0]`}},
+		"an open wildcard":    {"name: acts\nimage: a\nhosts: [a.example, *.a.example]\n", []string{`f.yaml:3: invalid YAML: did not find expected alphabetic or numeric character; quote a value that begins with * or &: "*.example.com"`}},
+		"host for hosts":      {"name: acts\nimage: a\nhost: a.example\n", []string{`f.yaml:3: host: unknown key; did you mean "hosts"? "host" belongs under health:`}},
+		"twice one key":       {"name: acts\nimage: a\nimage: b\n", []string{"f.yaml:3: image: duplicate key, first set on line 2"}},
 		"a long strange key":  {"name: acts\nimage: a\n\"\\e[31m" + strings.Repeat("x", 99) + "\": b\n", []string{`f.yaml:3: "\x1b[31mxxx`}},
 		"of every kind, over two documents": {
 			"name: acts\nimgae: b\nimage: a\nturn: fair\nscale: {min: many, max: 900}\n---\nimage: [x]\nname: B\ncolour: red\n",
 			[]string{
-				`f.yaml:2: imgae: unknown`, `f.yaml:4: turn: "fair"`, `f.yaml:5: scale.min: "many"`, "f.yaml:5: scale.max: 900",
-				"f.yaml:7: image: a list is wrong; a text", `f.yaml:8: name: "B"`, "f.yaml:9: colour: unknown",
+				`f.yaml:2: imgae: unknown`, `f.yaml:4: turn: expected "leased"`, `f.yaml:5: scale.min: expected an integer, got "many"`, "f.yaml:5: scale.max: expected 1 to 500, got 900",
+				"f.yaml:7: image: expected a string, got a list", "f.yaml:8: name: expected", "f.yaml:9: colour: unknown",
 			},
 		},
 	} {
@@ -96,7 +96,7 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 	}
 }
 
-// TestSeveralServices in one file; nothing between two lines of dashes is no service.
+// Empty documents are skipped.
 func TestSeveralServices(t *testing.T) {
 	specs, err := Parse("f.yaml", []byte("# two\n---\nname: a\nimage: x\nscale:\n---\n---\nname: b\nimage: y\nuser: 1000\nenv: {PORT: 80, EMPTY: }\ndrain: 1ms\n---\n"))
 	if err != nil || len(specs) != 2 {
@@ -108,7 +108,7 @@ func TestSeveralServices(t *testing.T) {
 	}
 }
 
-// TestUnambiguousValuesAreCoerced is read as that, and texts stay as they are written.
+// Strings stay exactly as they are written.
 func TestUnambiguousValuesAreCoerced(t *testing.T) {
 	typed := `name: a
 image: x
@@ -130,7 +130,7 @@ command: ["", 0777, --Verbose]
 	s := specs[0]
 	if s.Turn != "leased" || s.Scale.Min != 3 || s.Scale.Max != 5 || s.ContainerPort != 80 || s.Resources.CPUs != 0.5 || s.Resources.MemoryMiB != 1024 || s.MaxBody != 32<<20 || !s.ExposeInternal ||
 		s.Timeout != fsm.Duration(30*time.Second) || s.Drain != fsm.Duration(90*time.Second) {
-		t.Errorf("%+v", s)
+		t.Errorf("spec = %+v, want every value coerced", s)
 	}
 	if want := map[string]string{"PORT": "0777", "MODE": "LEASED", "WAIT": "30 S", "YES": "yes", "HALF": "0.50", "DAY": "2026-12-21", "BIG": "1_000", "OFF": "Off"}; !maps.Equal(s.Env, want) {
 		t.Errorf("env %q", s.Env)
@@ -140,7 +140,6 @@ command: ["", 0777, --Verbose]
 	}
 }
 
-// TestProtocolSpellingsAreNormalized, in the words that people have for it.
 func TestProtocolSpellingsAreNormalized(t *testing.T) {
 	for typed, want := range map[string]fsm.Spec{
 		"":               {},
@@ -164,7 +163,7 @@ func TestProtocolSpellingsAreNormalized(t *testing.T) {
 	}
 }
 
-// TestHostsAreNormalized, however they are typed, and the file as a whole saved.
+// Neither the spelling of a host nor a BOM or CRLF line endings matter.
 func TestHostsAreNormalized(t *testing.T) {
 	for typed, want := range map[string]string{
 		"[shop.example, '*.shop.example']":           "shop.example *.shop.example",
@@ -185,8 +184,8 @@ func TestHostsAreNormalized(t *testing.T) {
 	}
 }
 
-// FuzzParse: what is accepted is right, and what the server makes of it is what was
-// written; what is refused says where and what.
+// An accepted spec is valid and unchanged by the server's normalization. Every fault has a line and
+// a text.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte("name: acts\nimage: a\n"))
 	f.Add([]byte("name: acts\nimage: a\nvolumes: [{name: x, target: /y}]\n---\nscale: {min: 1}"))
@@ -219,7 +218,7 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("%q: %v", b, err)
 			}
 			if text, err := Marshal(s); err != nil {
-				t.Errorf("%q can not be written again: %v\n%s", b, err, text)
+				t.Errorf("%q cannot be marshaled: %v\n%s", b, err, text)
 			}
 			if got, err := json.Marshal(normalizeHosts(back.WithDefaults())); err != nil || !bytes.Equal(got, sent) {
 				t.Errorf("%q: the server makes %s of %s, %v", b, got, sent, err)
