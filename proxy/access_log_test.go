@@ -13,20 +13,20 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// written keeps lines.
-type written struct {
+// logBuffer keeps lines.
+type logBuffer struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-func (g *written) Write(b []byte) (int, error) {
+func (g *logBuffer) Write(b []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.lines = append(g.lines, string(b))
 	return len(b), nil
 }
 
-func (g *written) all() []string {
+func (g *logBuffer) all() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return append([]string(nil), g.lines...)
@@ -34,17 +34,17 @@ func (g *written) all() []string {
 
 // TestAccessLog is off by default, says who asked for what and who answered, keeps
 // queries to itself, and is a sample where it is asked for one.
-func TestAccessLog(t *testing.T) { both(t, testAccessLog) }
+func TestAccessLog(t *testing.T) { onBothPaths(t, testAccessLog) }
 
 func testAccessLog(t *testing.T) {
 	for _, c := range []struct{ every, requests, want int }{{0, 5, 0}, {1, 5, 5}, {3, 10, 3}} {
-		out := &written{}
+		out := &logBuffer{}
 		var seen sync.Map // IDs of requests, as the row has them
-		p := startWithLog(t, c.every, out, nil, acts(1, backend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+		p := startWithLog(t, c.every, out, nil, actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 			seen.Store(r.Header.Get("X-Request-Id"), true)
 		})))
 		for range c.requests {
-			do(t, "POST", p.url+"/api/v1/acts?token=s3cr3t", "x")
+			doRequest(t, "POST", p.url+"/api/v1/acts?token=s3cr3t", "x")
 		}
 		p.stop() // the last lines are written by then
 		got := out.all()
@@ -76,32 +76,32 @@ func testAccessLog(t *testing.T) {
 	}
 }
 
-// hung is a writer that never returns until it is let go.
-type hung struct {
+// blockedWriter is a writer that never returns until it is let go.
+type blockedWriter struct {
 	entered, release chan struct{}
 	once             sync.Once
 }
 
-func (h *hung) Write(b []byte) (int, error) {
+func (h *blockedWriter) Write(b []byte) (int, error) {
 	h.once.Do(func() { close(h.entered) })
 	<-h.release
 	return len(b), nil
 }
 
-// TestAccessLogThatHangs keeps no request waiting; what it misses is counted.
-func TestAccessLogThatHangs(t *testing.T) {
-	h := &hung{entered: make(chan struct{}), release: make(chan struct{})}
+// TestBlockedAccessLogDoesNotDelayRequests keeps no request waiting; what it misses is counted.
+func TestBlockedAccessLogDoesNotDelayRequests(t *testing.T) {
+	h := &blockedWriter{entered: make(chan struct{}), release: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	p := startWithLog(t, 1, h, registry, acts(1, backend(t, 1, nil)))
+	p := startWithLog(t, 1, h, registry, actsTable(1, startBackend(t, 1, nil)))
 	defer close(h.release)
 	const more = 50
 	for range 1 + accessLogBuffer + more {
-		if resp, _ := do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+		if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 			t.Fatal(resp.Status)
 		}
 	}
 	await(t, h.entered, "a line")
-	lines(t, registry, "orch_proxy_access_log_dropped_total 50")
+	awaitMetrics(t, registry, "orch_proxy_access_log_dropped_total 50")
 	start := time.Now()
 	p.stop()
 	if took := time.Since(start); took > 10*accessLogFlushTimeout {
@@ -109,12 +109,12 @@ func TestAccessLogThatHangs(t *testing.T) {
 	}
 }
 
-func startWithLog(t *testing.T, every int, w io.Writer, registry *prometheus.Registry, table Table) *lab {
+func startWithLog(t *testing.T, every int, w io.Writer, registry *prometheus.Registry, table Table) *testProxy {
 	t.Helper()
 	cfg := Config{AccessLog: every}
 	if registry != nil {
 		cfg.Registry = registry
 	}
 	cfg.Logger = slog.New(slog.NewJSONHandler(w, nil))
-	return startLimited(t, cfg, table)
+	return startWithConfig(t, cfg, table)
 }

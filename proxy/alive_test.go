@@ -11,12 +11,12 @@ import (
 	"orch/scripts/local"
 )
 
-// TestAlive: the node answers for itself on both ways of a request, whatever its services
+// TestAliveEndpoint: the node answers for itself on both ways of a request, whatever its services
 // do, until it is about to go.
-func TestAlive(t *testing.T) {
+func TestAliveEndpoint(t *testing.T) {
 	for _, netHTTP := range []bool{false, true} {
-		p := startWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &counter{}, Table{})
-		ask := func(table Table, path string, want int) {
+		p := startProxyWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &turnCounter{}, Table{})
+		send := func(table Table, path string, want int) {
 			t.Helper()
 			p.SetTable(table)
 			resp, err := http.Get(p.url + path)
@@ -28,13 +28,13 @@ func TestAlive(t *testing.T) {
 				t.Errorf("net/http %v, %s: %d %q, %v, want %d", netHTTP, path, resp.StatusCode, b, err, want)
 			}
 		}
-		ask(Table{}, alivePath, 200)
-		ask(acts(2, Row{Number: 1, Generation: 1, Addr: "127.0.0.1:1"}), alivePath, 200)
-		ask(Table{Away: true}, alivePath, 503)
-		ask(Table{Away: true}, "/photos", 503)
-		ask(Table{}, "/photos", 404)
-		ask(Table{}, "/%2d/%61live", 200)
-		ask(Table{}, alivePath+"/", 404)
+		send(Table{}, alivePath, 200)
+		send(actsTable(2, Row{Number: 1, Generation: 1, Addr: "127.0.0.1:1"}), alivePath, 200)
+		send(Table{Away: true}, alivePath, 503)
+		send(Table{Away: true}, "/photos", 503)
+		send(Table{}, "/photos", 404)
+		send(Table{}, "/%2d/%61live", 200)
+		send(Table{}, alivePath+"/", 404)
 		if netHTTP { // it closes what waits at its end, also in the middle of a head
 			continue
 		}

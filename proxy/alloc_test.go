@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// cannedRow answers every head it reads with the same bytes and allocates nothing.
-func cannedRow(t testing.TB, number int) Row {
+// fixedResponseRow answers every head it reads with the same bytes and allocates nothing.
+func fixedResponseRow(t testing.TB, number int) Row {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
-	answer := []byte("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nhello")
+	resp := []byte("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nhello")
 	go func() {
 		for {
 			c, err := l.Accept()
@@ -32,7 +32,7 @@ func cannedRow(t testing.TB, number int) Row {
 						return
 					}
 					if bytes.HasSuffix(buf[:n], []byte("\r\n\r\n")) {
-						if _, err := c.Write(answer); err != nil {
+						if _, err := c.Write(resp); err != nil {
 							return
 						}
 					}
@@ -43,20 +43,20 @@ func cannedRow(t testing.TB, number int) Row {
 	return Row{Number: number, Generation: 1, Addr: l.Addr().String(), Direct: true}
 }
 
-// visitor sends one request after the other over one connection and allocates nothing.
-func visitor(t testing.TB, p *lab, request string) (visit func()) {
+// requestRepeater sends one request after the other over one connection and allocates nothing.
+func requestRepeater(t testing.TB, p *testProxy, request string) (roundTrip func()) {
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	sent, answers := []byte(request), strings.Count(request, " HTTP/1.1\r\n")
+	sent, responses := []byte(request), strings.Count(request, " HTTP/1.1\r\n")
 	buf := make([]byte, 4<<10)
 	return func() {
 		if _, err := c.Write(sent); err != nil {
 			t.Fatal(err)
 		}
-		for n := 0; bytes.Count(buf[:n], []byte("hello")) < answers; {
+		for n := 0; bytes.Count(buf[:n], []byte("hello")) < responses; {
 			m, err := c.Read(buf[n:])
 			if err != nil && err != io.EOF || m == 0 {
 				t.Fatalf("%q, %v", buf[:n], err)
@@ -77,20 +77,20 @@ func TestRequestAllocatesNothing(t *testing.T) {
 		"small POST":  "POST /api/v1/acts HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\nContent-Length: 4\r\n\r\n\r\n\r\n",
 		"two at once": "GET /a HTTP/1.1\r\nHost: h\r\n\r\nGET /b HTTP/1.1\r\nHost: h\r\n\r\n",
 	} {
-		p := start(t, "n1", &counter{}, acts(1, cannedRow(t, 1), cannedRow(t, 2), cannedRow(t, 3)))
-		visit := visitor(t, p, request)
+		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedResponseRow(t, 1), fixedResponseRow(t, 2), fixedResponseRow(t, 3)))
+		roundTrip := requestRepeater(t, p, request)
 		for range 2000 {
-			visit()
+			roundTrip()
 		}
-		if n := perRun(20_000, visit); n > 0.05 {
+		if n := allocsPerRun(20_000, roundTrip); n > 0.05 {
 			t.Errorf("%s: %v allocations a visit", name, n)
 		}
 		p.stop()
 	}
 }
 
-// perRun is testing.AllocsPerRun less its rounding down.
-func perRun(runs int, f func()) float64 {
+// allocsPerRun is testing.AllocsPerRun less its rounding down.
+func allocsPerRun(runs int, f func()) float64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for range runs {
@@ -105,9 +105,9 @@ func TestPickAllocatesNothing(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector allocates")
 	}
-	s := picked()
+	s := newThreeRowService()
 	s.rows[1].drain()
-	if n := perRun(100_000, func() {
+	if n := allocsPerRun(100_000, func() {
 		turn, _ := s.turns.spend()
 		s.pick(turn, nil, "").release()
 	}); n > 0.01 {
@@ -118,13 +118,13 @@ func TestPickAllocatesNothing(t *testing.T) {
 // BenchmarkRequest is a request from end to end: a client, the proxy and a row in this
 // process, over loopback.
 func BenchmarkRequest(b *testing.B) {
-	p := start(b, "n1", &counter{}, acts(1, cannedRow(b, 1), cannedRow(b, 2), cannedRow(b, 3)))
-	visit := visitor(b, p, "GET /api/v1/photos HTTP/1.1\r\nHost: h\r\nUser-Agent: bench\r\nAccept: */*\r\nCookie: a=b\r\n\r\n")
+	p := startProxy(b, "n1", &turnCounter{}, actsTable(1, fixedResponseRow(b, 1), fixedResponseRow(b, 2), fixedResponseRow(b, 3)))
+	roundTrip := requestRepeater(b, p, "GET /api/v1/photos HTTP/1.1\r\nHost: h\r\nUser-Agent: bench\r\nAccept: */*\r\nCookie: a=b\r\n\r\n")
 	for range 100 {
-		visit()
+		roundTrip()
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		visit()
+		roundTrip()
 	}
 }

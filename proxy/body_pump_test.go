@@ -16,30 +16,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestBodyBehindTheAnswer: once the row answers, neither is held to the pace of the other.
-func TestBodyBehindTheAnswer(t *testing.T) {
+// TestBodyLimitsEndWhenResponseStarts: once the row answers, neither is held to the pace of the other.
+func TestBodyLimitsEndWhenResponseStarts(t *testing.T) {
 	pause := 200 * time.Millisecond
 	cfg := Config{BodyTimeout: pause, MinBodyRate: 1000, MinBodyAfter: time.Second}
 	for name, start := range map[string]func(*testing.T, Table) (url string, client *http.Client){
 		"own": func(t *testing.T, table Table) (string, *http.Client) {
 			tr := &http.Transport{}
 			t.Cleanup(tr.CloseIdleConnections)
-			return startLimited(t, cfg, table).url, &http.Client{Transport: tr, Timeout: patience}
+			return startWithConfig(t, cfg, table).url, &http.Client{Transport: tr, Timeout: testTimeout}
 		},
 		"HTTP/2": func(t *testing.T, table Table) (string, *http.Client) {
-			p, addr := startSecure(t, cfg, table)
+			p, addr := startTLSWithConfig(t, cfg, table)
 			t.Cleanup(p.stop)
 			return "https://" + addr, http2Client(t)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			heard := make(chan struct{})
-			url, client := start(t, patient(backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			resume := make(chan struct{})
+			url, client := start(t, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 				http.NewResponseController(w).EnableFullDuplex()
 				w.WriteHeader(http.StatusOK)
 				w.(http.Flusher).Flush()
-				<-heard
+				<-resume
 				for b := make([]byte, 1); ; {
 					n, err := r.Body.Read(b)
 					w.Write(b[:n])
@@ -59,7 +59,7 @@ func TestBodyBehindTheAnswer(t *testing.T) {
 			past := time.NewTimer(6 * pause) // the limits that must not hold here
 			defer past.Stop()
 			<-past.C
-			close(heard)
+			close(resume)
 			var got [3]byte
 			for i, next := range []string{"b", "c", ""} {
 				if _, err := io.ReadFull(resp.Body, got[i:i+1]); err != nil {
@@ -75,8 +75,8 @@ func TestBodyBehindTheAnswer(t *testing.T) {
 	}
 }
 
-// small makes the buffers of a socket as small as they may be.
-func small(_, _ string, raw syscall.RawConn) (err error) {
+// shrinkSocketBuffers makes the buffers of a socket as small as they may be.
+func shrinkSocketBuffers(_, _ string, raw syscall.RawConn) (err error) {
 	if cerr := raw.Control(func(fd uintptr) {
 		if err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 4<<10); err == nil {
 			err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUF, 2<<10)
@@ -87,25 +87,25 @@ func small(_, _ string, raw syscall.RawConn) (err error) {
 	return err
 }
 
-// TestRowTakesNoMore: a row answers, keeps its connection, and takes no more of a body that
+// TestUpstreamThatStopsReadingDoesNotBlockClient: a row answers, keeps its connection, and takes no more of a body that
 // the proxy has read to its end. The client gets all of the answer, and then the next one;
 // nothing is held up by what the row leaves.
-func TestRowTakesNoMore(t *testing.T) {
+func TestUpstreamThatStopsReadingDoesNotBlockClient(t *testing.T) {
 	const rest = 100 // bytes of the body that come with the head
-	head := func(length int) string {
+	header := func(length int) string {
 		h := fmt.Sprintf("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\nX: ", length)
 		return h + strings.Repeat("x", initialBufferSize-rest-len(h)-4) + "\r\n\r\n"
 	}
-	answer := noise(256 << 10)
-	l, err := (&net.ListenConfig{Control: small}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	respBody := randomBytes(256 << 10)
+	l, err := (&net.ListenConfig{Control: shrinkSocketBuffers}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	ended := make(chan struct{})
-	row := rowOn(t, l, 1, func(w *speaker) {
-		if h := w.head(); strings.Contains(h, "\r\nContent-Length: 4\r\n") {
-			w.hear("body")
-			w.say(ok2)
+	row := scriptedRowOn(t, l, 1, func(w *scriptedConn) {
+		if h := w.readHeader(); strings.Contains(h, "\r\nContent-Length: 4\r\n") {
+			w.expect("body")
+			w.send(okResponse)
 			return
 		}
 		local.Until(t, "the last of the body comes", func() bool { // it has been read by then
@@ -113,36 +113,36 @@ func TestRowTakesNoMore(t *testing.T) {
 			rawSocket(w.TCPConn).Control(func(fd uintptr) { n, err = unix.IoctlGetInt(int(fd), unix.SIOCINQ) })
 			return n+w.in.Buffered() > rest || err != nil
 		})
-		w.say(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", len(answer)))
-		w.Write(answer)
+		w.send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", len(respBody)))
+		w.Write(respBody)
 		<-ended
 	})
 	defer close(ended)
-	p := startWith(t, Config{Node: "n1"}, &counter{}, patient(row), func(p *Proxy) { p.dialer.Control = small })
-	c := call(t, p)
-	body := noise(rest + copySize - 1)
-	c.say(head(len(body)) + string(body))
+	p := startProxyWith(t, Config{Node: "n1"}, &turnCounter{}, untimedTable(row), func(p *Proxy) { p.dialer.Control = shrinkSocketBuffers })
+	c := dialProxy(t, p)
+	body := randomBytes(rest + copySize - 1)
+	c.send(header(len(body)) + string(body))
 	resp, err := http.ReadResponse(c.in, nil)
 	if err != nil || resp.Close {
 		t.Fatalf("%+v, %v", resp, err)
 	}
-	if got, err := io.ReadAll(resp.Body); err != nil || !bytes.Equal(got, answer) {
-		t.Errorf("%d bytes of %d came: %v", len(got), len(answer), err)
+	if got, err := io.ReadAll(resp.Body); err != nil || !bytes.Equal(got, respBody) {
+		t.Errorf("%d bytes of %d came: %v", len(got), len(respBody), err)
 	}
 	local.Until(t, "the row is let go", func() bool { return len(p.InFlight()) == 0 })
-	c.say(post)
-	if head := c.head(); !strings.HasPrefix(head, "HTTP/1.1 200 ") {
-		t.Errorf("%q", head)
+	c.send(postRequest)
+	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
+		t.Errorf("%q", header)
 	}
-	c.hear("ok")
+	c.expect("ok")
 }
 
-// TestPumpIsHeldUp: a connection over which all of a body has gone is kept, however late the pump
+// TestSlowPumpDoesNotCloseConnection: a connection over which all of a body has gone is kept, however late the pump
 // comes to say so.
-func TestPumpIsHeldUp(t *testing.T) {
-	heard := make(chan bool, 1)
-	row := rowBy(t, 1, func(w *speaker) { heard <- w.hear("body" + get) })
-	rc, err := New(Config{DialTimeout: patience}, nil, nil).dial(t.Context(), row.Addr)
+func TestSlowPumpDoesNotCloseConnection(t *testing.T) {
+	received := make(chan bool, 1)
+	row := scriptedRow(t, 1, func(w *scriptedConn) { received <- w.expect("body" + getRequest) })
+	rc, err := New(Config{DialTimeout: testTimeout}, nil, nil).dial(t.Context(), row.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,8 +154,8 @@ func TestPumpIsHeldUp(t *testing.T) {
 	if err := p.stop(rc); err != nil || p.aborted() {
 		t.Errorf("the connection is given up: %v", err)
 	}
-	if _, err := io.WriteString(rc, get); err != nil {
+	if _, err := io.WriteString(rc, getRequest); err != nil {
 		t.Errorf("the next request: %v", err)
 	}
-	await(t, heard, "the next request")
+	await(t, received, "the next request")
 }

@@ -13,9 +13,9 @@ import (
 )
 
 // certificateOf makes a certificate for names, as the table has it, that lives so long.
-func certificateOf(t *testing.T, own bool, serial int64, life time.Duration, names ...string) Certificate {
+func certificateOf(t *testing.T, own bool, serial int64, lifetime time.Duration, names ...string) Certificate {
 	t.Helper()
-	cert, key := certifyFor(t, t.TempDir(), serial, life, names...)
+	cert, key := writeCertFilesFor(t, t.TempDir(), serial, lifetime, names...)
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
 		t.Fatal(err)
@@ -23,11 +23,11 @@ func certificateOf(t *testing.T, own bool, serial int64, life time.Duration, nam
 	return Certificate{Names: names, Own: own, Certificate: pair}
 }
 
-// TestCertificateByName: one's own first, then that of the files, then those that were made; the
+// TestCertificatePrecedence: one's own first, then that of the files, then those that were made; the
 // very name before the *, what holds before what has ended.
-func TestCertificateByName(t *testing.T) {
-	p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{})
-	cert, key := certifyFor(t, t.TempDir(), 1, time.Hour, "files.example", "both.example", "*.wide.example")
+func TestCertificatePrecedence(t *testing.T) {
+	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+	cert, key := writeCertFilesFor(t, t.TempDir(), 1, time.Hour, "files.example", "both.example", "*.wide.example")
 	files := &certFiles{certFile: cert, keyFile: key}
 	serial := func(name string, f *certFiles) int64 {
 		t.Helper()
@@ -62,19 +62,19 @@ func TestCertificateByName(t *testing.T) {
 	}
 }
 
-// TestOneMoreListener: TLS begins while the proxy runs; then, and only then, http is sent there,
+// TestAddingTLSListenerEnablesRedirects: TLS begins while the proxy runs; then, and only then, http is sent there,
 // by names that have a certificate that holds, and never what is asked by http alone.
-func TestOneMoreListener(t *testing.T) {
+func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 	for _, netHTTP := range []bool{false, true} {
-		table := acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "service "+r.URL.Path) }))
+		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "service "+r.URL.Path) }))
 		table.Names = &Names{
 			Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example"), certificateOf(t, false, 3, -time.Hour, "old.example")},
 			Answers:      map[string]string{"tok": "tok.thumb"},
 		}
-		p := startWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &counter{}, table)
+		p := startProxyWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &turnCounter{}, table)
 		c := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 		defer c.CloseIdleConnections()
-		ask := func(host, path, want string, header ...string) {
+		send := func(host, path, want string, header ...string) {
 			t.Helper()
 			r, err := http.NewRequest(http.MethodGet, p.url+path, nil)
 			if err != nil {
@@ -94,7 +94,7 @@ func TestOneMoreListener(t *testing.T) {
 				t.Errorf("net/http %v, %s%s: %q, %v, want %q", netHTTP, host, path, got, err, want)
 			}
 		}
-		ask("made.example", "/x", "200 service /x")
+		send("made.example", "/x", "200 service /x")
 		l, err := Listen(t.Context(), "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -111,14 +111,14 @@ func TestOneMoreListener(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ask("Made.example:80", "/x%2Fy?q=%31&r", "308 https://made.example:"+port+"/x%2Fy?q=%31&r")
-		ask("made.example", "/x", "200 service /x", "X-Forwarded-Proto", "https")
-		ask("old.example", "/x", "200 service /x")
-		ask("other.example", "/x", "200 service /x")
-		ask("made.example", alivePath, "200")
-		ask("made.example", acmeChallengePath+"tok", "200 tok.thumb")
-		ask("other.example", acmeChallengePath+"tok", "200 tok.thumb")
-		ask("made.example", acmeChallengePath+"other", "200 service "+acmeChallengePath+"other")
+		send("Made.example:80", "/x%2Fy?q=%31&r", "308 https://made.example:"+port+"/x%2Fy?q=%31&r")
+		send("made.example", "/x", "200 service /x", "X-Forwarded-Proto", "https")
+		send("old.example", "/x", "200 service /x")
+		send("other.example", "/x", "200 service /x")
+		send("made.example", alivePath, "200")
+		send("made.example", acmeChallengePath+"tok", "200 tok.thumb")
+		send("other.example", acmeChallengePath+"tok", "200 tok.thumb")
+		send("made.example", acmeChallengePath+"other", "200 service "+acmeChallengePath+"other")
 
 		conn, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "made.example", InsecureSkipVerify: true})
 		if err != nil {
@@ -131,7 +131,7 @@ func TestOneMoreListener(t *testing.T) {
 		if _, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "other.example", InsecureSkipVerify: true}); err == nil || !strings.Contains(err.Error(), "unrecognized name") {
 			t.Errorf("a name without a certificate: %v", err)
 		}
-		p.SetTable(acts(2))
+		p.SetTable(actsTable(2))
 		local.Until(t, "the last certificate to go", func() bool {
 			_, err := p.selectCertificate("made.example", nil)
 			return err == nil && p.routing.Load().certs == nil
@@ -139,14 +139,14 @@ func TestOneMoreListener(t *testing.T) {
 	}
 }
 
-// TestRedirects: who has files alone is sent to https only where that is asked for.
-func TestRedirects(t *testing.T) {
-	cert, key := certify(t, t.TempDir(), 1)
-	made := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}})
+// TestRedirectModes: who has files alone is sent to https only where that is asked for.
+func TestRedirectModes(t *testing.T) {
+	cert, key := writeCertFiles(t, t.TempDir(), 1)
+	store := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}})
 	for redirects, want := range map[Redirects][2]string{RedirectNames: {"", "https://made.example"}, RedirectAll: {"https://h", "https://made.example"}, RedirectNobody: {}} {
-		p := New(Config{Node: "n1", Redirects: redirects}, node{&counter{}, "n1"}, &heard{})
+		p := New(Config{Node: "n1", Redirects: redirects}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 		p.tlsEndpoint.Store(&tlsEndpoint{443, &certFiles{certFile: cert, keyFile: key}})
-		if got := [2]string{p.httpsOrigin(nil, "h", "/"), p.httpsOrigin(made, "made.example:80", "/")}; got != want {
+		if got := [2]string{p.httpsOrigin(nil, "h", "/"), p.httpsOrigin(store, "made.example:80", "/")}; got != want {
 			t.Errorf("%s: %q, want %q", redirects, got, want)
 		}
 	}
@@ -158,11 +158,11 @@ func TestPlainHTTPAllocatesNothing(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector allocates")
 	}
-	p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{})
+	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.tlsEndpoint.Store(&tlsEndpoint{port: 443})
-	made := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}, Answers: map[string]string{"tok": "x"}})
-	if n := perRun(100_000, func() {
-		if made.challengeResponse("/api/v1/photos") != nil || p.httpsOrigin(made, "www.other.example:80", "/api/v1/photos") != "" {
+	store := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}, Answers: map[string]string{"tok": "x"}})
+	if n := allocsPerRun(100_000, func() {
+		if store.challengeResponse("/api/v1/photos") != nil || p.httpsOrigin(store, "www.other.example:80", "/api/v1/photos") != "" {
 			t.Fatal("it is sent away")
 		}
 	}); n > 0.01 {

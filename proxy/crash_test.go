@@ -14,16 +14,16 @@ import (
 	"github.com/coder/websocket"
 )
 
-// TestCrashCostsNoGet: a row that is made to fail under a load of GETs is out of
+// TestCrashFailsNoGET: a row that is made to fail under a load of GETs is out of
 // rotation before any of them fails.
-func TestCrashCostsNoGet(t *testing.T) { both(t, testCrashCostsNoGet) }
+func TestCrashFailsNoGET(t *testing.T) { onBothPaths(t, testCrashFailsNoGET) }
 
-func testCrashCostsNoGet(t *testing.T) {
+func testCrashFailsNoGET(t *testing.T) {
 	var crashed [3]atomic.Bool
 	var after [3]atomic.Int64
 	var list []Row
 	for i := range crashed {
-		list = append(list, backend(t, i+1, func(w http.ResponseWriter, r *http.Request) {
+		list = append(list, startBackend(t, i+1, func(w http.ResponseWriter, r *http.Request) {
 			switch {
 			case r.Method == http.MethodPost:
 				crashed[i].Store(true)
@@ -33,7 +33,7 @@ func testCrashCostsNoGet(t *testing.T) {
 			}
 		}))
 	}
-	p := start(t, "n1", &counter{}, acts(1, list...))
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, list...))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var wg sync.WaitGroup
@@ -41,7 +41,7 @@ func testCrashCostsNoGet(t *testing.T) {
 	for range 16 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				resp, err := browser.Get(p.url + "/api/v1/photos")
+				resp, err := testClient.Get(p.url + "/api/v1/photos")
 				if err != nil {
 					failed.Add(1)
 					continue
@@ -55,18 +55,18 @@ func testCrashCostsNoGet(t *testing.T) {
 			}
 		})
 	}
-	t.Cleanup(browser.CloseIdleConnections)
-	reach(t, &sent, 200)
-	if resp, body := do(t, "POST", p.url+"/crash", ""); resp.StatusCode != http.StatusOK {
+	t.Cleanup(testClient.CloseIdleConnections)
+	awaitCount(t, &sent, 200)
+	if resp, body := doRequest(t, "POST", p.url+"/crash", ""); resp.StatusCode != http.StatusOK {
 		t.Fatalf("%s %s", resp.Status, body)
 	}
-	reach(t, &sent, sent.Load()+1000)
+	awaitCount(t, &sent, sent.Load()+1000)
 	cancel()
 	wg.Wait()
 	if failed.Load() > 0 {
 		t.Errorf("%d of %d failed", failed.Load(), sent.Load())
 	}
-	if p.heard.count() == 0 {
+	if p.suspected.count() == 0 {
 		t.Error("the leader was not told")
 	}
 	for i := range crashed {
@@ -77,39 +77,39 @@ func testCrashCostsNoGet(t *testing.T) {
 	}
 }
 
-// TestSlowHealthIsNoCrash: a row that answers 500 is asked for its health, and has the time
+// TestSlowHealthCheckIsNotACrash: a row that answers 500 is asked for its health, and has the time
 // that its service gives it to answer.
-func TestSlowHealthIsNoCrash(t *testing.T) { both(t, testSlowHealthIsNoCrash) }
+func TestSlowHealthCheckIsNotACrash(t *testing.T) { onBothPaths(t, testSlowHealthCheckIsNotACrash) }
 
-func testSlowHealthIsNoCrash(t *testing.T) {
-	slow := backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+func testSlowHealthCheckIsNotACrash(t *testing.T) {
+	slow := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/health" {
 			<-time.After(2 * defaultHealthTimeout)
 			return
 		}
 		w.WriteHeader(http.StatusInternalServerError)
 	})
-	for limit, blamed := range map[time.Duration]int{0: 1, patience: 0} {
-		table := acts(1, slow)
+	for limit, blamed := range map[time.Duration]int{0: 1, testTimeout: 0} {
+		table := actsTable(1, slow)
 		table.Services[0].HealthTimeout = limit
-		p := start(t, "n1", &counter{}, table)
-		if resp, _ := do(t, "POST", p.url+"/api/v1/photos", "x"); resp.StatusCode != http.StatusInternalServerError {
+		p := startProxy(t, "n1", &turnCounter{}, table)
+		if resp, _ := doRequest(t, "POST", p.url+"/api/v1/photos", "x"); resp.StatusCode != http.StatusInternalServerError {
 			t.Errorf("with %v for an answer: %s", limit, resp.Status)
 		}
-		if n := p.heard.count(); n != blamed {
+		if n := p.suspected.count(); n != blamed {
 			t.Errorf("with %v for an answer: %d are blamed", limit, n)
 		}
 	}
 }
 
-// TestNoCrashWithoutAHealthAPI: the 500 of a row that has none, or not the path that nobody has
+// TestNoCrashDetectionWithoutHealthCheck: the 500 of a row that has none, or not the path that nobody has
 // named, is its own, and nobody is blamed.
-func TestNoCrashWithoutAHealthAPI(t *testing.T) { both(t, testNoCrashWithoutAHealthAPI) }
+func TestNoCrashDetectionWithoutHealthCheck(t *testing.T) { onBothPaths(t, testNoCrashDetectionWithoutHealthCheck) }
 
-func testNoCrashWithoutAHealthAPI(t *testing.T) {
-	unasked := backend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
+func testNoCrashDetectionWithoutHealthCheck(t *testing.T) {
+	unasked := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
 	unasked.Unasked = true
-	pathless := backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	pathless := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == defaultHealthPath {
 			http.NotFound(w, r)
 			return
@@ -118,15 +118,15 @@ func testNoCrashWithoutAHealthAPI(t *testing.T) {
 	})
 	pathless.HealthPath = defaultHealthPath
 	for _, row := range []Row{unasked, pathless} {
-		p := start(t, "n1", &counter{}, acts(1, row, backend(t, 2, nil)))
-		if resp, _ := do(t, "GET", p.url+"/api/v1/photos", ""); resp.StatusCode != http.StatusInternalServerError || p.heard.count() > 0 {
-			t.Errorf("%+v: %s, suspected %v", row, resp.Status, p.heard.rows)
+		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row, startBackend(t, 2, nil)))
+		if resp, _ := doRequest(t, "GET", p.url+"/api/v1/photos", ""); resp.StatusCode != http.StatusInternalServerError || p.suspected.count() > 0 {
+			t.Errorf("%+v: %s, suspected %v", row, resp.Status, p.suspected.rows)
 		}
 	}
 }
 
-// reach waits until a count is reached.
-func reach(t *testing.T, n *atomic.Int64, want int64) {
+// awaitCount waits until a count is reached.
+func awaitCount(t *testing.T, n *atomic.Int64, want int64) {
 	t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
 	tick := time.NewTicker(time.Millisecond)
@@ -139,20 +139,20 @@ func reach(t *testing.T, n *atomic.Int64, want int64) {
 	}
 }
 
-// hanging turns are never answered.
-type hanging struct{}
+// blockedTurns turns are never answered.
+type blockedTurns struct{}
 
-func (hanging) Take(ctx context.Context, _ TakeRequest) (uint64, error) {
+func (blockedTurns) Take(ctx context.Context, _ TakeRequest) (uint64, error) {
 	<-ctx.Done()
 	return 0, ctx.Err()
 }
 
-func (hanging) Suspect(string, int, uint64, string) {}
+func (blockedTurns) Suspect(string, int, uint64, string) {}
 
-// TestTurnsThatHang cost the first requests a wait, and the others none.
-func TestTurnsThatHang(t *testing.T) {
+// TestBlockedTurnSourceDelaysOnlyFirstRequest cost the first requests a wait, and the others none.
+func TestBlockedTurnSourceDelaysOnlyFirstRequest(t *testing.T) {
 	for _, mode := range []string{"leased", "exact"} {
-		turns := newTurnAllocator("acts", "n1", hanging{}, new(atomic.Uint64))
+		turns := newTurnAllocator("acts", "n1", blockedTurns{}, new(atomic.Uint64))
 		ctx, cancel := context.WithCancel(t.Context())
 		kept := make(chan struct{})
 		go func() { defer close(kept); turns.runRefiller(ctx) }()
@@ -176,7 +176,7 @@ func TestTurnsThatHang(t *testing.T) {
 // TestWebSocketOutlivesTheDrain: it goes on after the node has been told to end, until
 // the row closes it.
 func TestWebSocketOutlivesTheDrain(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		c, err := websocket.Accept(w, r, nil)
 		if err != nil {
 			return
@@ -226,14 +226,14 @@ func TestWebSocketOutlivesTheDrain(t *testing.T) {
 			t.Fatalf("while it drains: %s", got)
 		}
 	}
-	if got := echo("end"); websocket.CloseStatus(errorOf(ctx, c)) != websocket.StatusGoingAway && !strings.Contains(got, "StatusGoingAway") {
+	if got := echo("end"); websocket.CloseStatus(nextReadError(ctx, c)) != websocket.StatusGoingAway && !strings.Contains(got, "StatusGoingAway") {
 		t.Errorf("at the end: %s", got)
 	}
 	<-stopped
 }
 
-// errorOf is what a further read ends with.
-func errorOf(ctx context.Context, c *websocket.Conn) error {
+// nextReadError is what a further read ends with.
+func nextReadError(ctx context.Context, c *websocket.Conn) error {
 	_, _, err := c.Read(ctx)
 	return err
 }

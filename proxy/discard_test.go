@@ -24,14 +24,14 @@ func TestEarlyResponseReachesClientThatIsStillWriting(t *testing.T) {
 		"by the container": {16 << 20, withLength, "the container's limit"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			table := patient(backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			table := untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 				if r.ContentLength < 0 {
 					io.Copy(io.Discard, r.Body)
 				}
 				http.Error(w, "the container's limit", http.StatusRequestEntityTooLarge)
 			}))
 			table.Services[0].MaxBody = c.limit
-			conn := call(t, start(t, "n1", &counter{}, table))
+			conn := dialProxy(t, startProxy(t, "n1", &turnCounter{}, table))
 			if _, err := io.WriteString(conn, "POST / HTTP/1.1\r\nHost: h\r\n"+c.rest); err != nil {
 				t.Fatalf("writing the request: %v", err)
 			}
@@ -45,13 +45,13 @@ func TestEarlyResponseReachesClientThatIsStillWriting(t *testing.T) {
 
 func TestDiscardingIsBounded(t *testing.T) {
 	const kernelBuffers = 64 << 20
-	table := patient(backend(t, 1, nil))
+	table := untimedTable(startBackend(t, 1, nil))
 	table.Services[0].MaxBody = 1000
-	p := start(t, "n1", &counter{}, table)
-	silent, endless := call(t, p), call(t, p)
-	for _, conn := range []*speaker{silent, endless} {
-		conn.say("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000000\r\n\r\n")
-		conn.head()
+	p := startProxy(t, "n1", &turnCounter{}, table)
+	silent, endless := dialProxy(t, p), dialProxy(t, p)
+	for _, conn := range []*scriptedConn{silent, endless} {
+		conn.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000000\r\n\r\n")
+		conn.readHeader()
 	}
 	for sent, data := 0, make([]byte, 1<<20); ; sent += len(data) {
 		if _, err := endless.Write(data); err != nil {

@@ -18,11 +18,11 @@ import (
 	"github.com/coder/websocket"
 )
 
-// fleet is what a leader does to rows, less the leader: each is stopped only when the
+// fakeLeader is what a leader does to rows, less the leader: each is stopped only when the
 // proxy serves from a table in which it drains and has nothing in flight on it.
-type fleet struct {
+type fakeLeader struct {
 	t     *testing.T
-	p     *lab
+	p     *testProxy
 	index uint64
 	rows  []Row
 	stops map[string]func() // by address
@@ -30,7 +30,7 @@ type fleet struct {
 	next  int // number of a new row
 }
 
-func (f *fleet) launch(number int, generation uint64) Row {
+func (f *fakeLeader) launch(number int, generation uint64) Row {
 	f.t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -42,15 +42,15 @@ func (f *fleet) launch(number int, generation uint64) Row {
 	return Row{Number: number, Generation: generation, Addr: l.Addr().String(), Direct: true}
 }
 
-// show has the proxy serve from the rows as they are, and something be served from that.
-func (f *fleet) show() {
+// publish has the proxy serve from the rows as they are, and something be served from that.
+func (f *fakeLeader) publish() {
 	f.t.Helper()
 	f.index++
-	f.p.SetTable(acts(f.index, slices.Clone(f.rows)...)) // a table that was given away is not changed
+	f.p.SetTable(actsTable(f.index, slices.Clone(f.rows)...)) // a table that was given away is not changed
 	if f.p.Serving() != f.index {
 		f.t.Fatalf("serving %d", f.p.Serving())
 	}
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testTimeout)
 	for before := f.sent.Load(); f.sent.Load() == before; {
 		if time.Now().After(deadline) {
 			f.t.Fatalf("no request ends any more, %d have", before)
@@ -59,19 +59,19 @@ func (f *fleet) show() {
 	}
 }
 
-func (f *fleet) up() {
+func (f *fakeLeader) scaleUp() {
 	f.next++
 	f.rows = append(f.rows, f.launch(f.next, 1))
-	f.show()
+	f.publish()
 }
 
 // drain empties and stops the i-th row; it stays in the list, draining.
-func (f *fleet) drain(i int) Row {
+func (f *fakeLeader) drain(i int) Row {
 	f.t.Helper()
 	row := f.rows[i]
 	f.rows[i].Draining = true
-	f.show()
-	deadline := time.Now().Add(patience)
+	f.publish()
+	deadline := time.Now().Add(testTimeout)
 	busy := func(l RowLoad) bool { return l.Number == row.Number && l.Generation == row.Generation }
 	for slices.ContainsFunc(f.p.InFlight(), busy) {
 		if time.Now().After(deadline) {
@@ -84,40 +84,40 @@ func (f *fleet) drain(i int) Row {
 	return row
 }
 
-func (f *fleet) down(i int) {
+func (f *fakeLeader) scaleDown(i int) {
 	f.drain(i)
 	f.rows = slices.Delete(f.rows, i, i+1)
-	f.show()
+	f.publish()
 }
 
-// roll has a row begin anew: its number, the next generation.
-func (f *fleet) roll(i int) {
+// replace has a row begin anew: its number, the next generation.
+func (f *fakeLeader) replace(i int) {
 	old := f.drain(i)
 	f.rows[i] = f.launch(old.Number, old.Generation+1)
-	f.show()
+	f.publish()
 }
 
 // TestDrainUnderLoad: ten thousand times rows are scaled up and down, drained and rolled,
 // under load. No request fails, of any method. The race detector, with which each takes five
 // times as long, sees a thousand.
-func TestDrainUnderLoad(t *testing.T) { both(t, testDrainUnderLoad) }
+func TestDrainUnderLoad(t *testing.T) { onBothPaths(t, testDrainUnderLoad) }
 
 func testDrainUnderLoad(t *testing.T) {
 	cycles := 10_000
 	switch {
-	case reference:
+	case useNetHTTP:
 		cycles = 200
 	case raceDetector:
 		cycles = 1000
 	}
-	f := &fleet{t: t, stops: map[string]func(){}, sent: &atomic.Int64{}, next: 2}
+	f := &fakeLeader{t: t, stops: map[string]func(){}, sent: &atomic.Int64{}, next: 2}
 	f.rows = []Row{f.launch(1, 1), f.launch(2, 1)}
 	defer func() {
 		for _, stop := range f.stops {
 			stop()
 		}
 	}()
-	f.p = start(t, "n1", &counter{}, acts(0, slices.Clone(f.rows)...))
+	f.p = startProxy(t, "n1", &turnCounter{}, actsTable(0, slices.Clone(f.rows)...))
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	var failed atomic.Int64
@@ -126,7 +126,7 @@ func testDrainUnderLoad(t *testing.T) {
 	for range 8 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				resp, err := browser.Post(f.p.url+"/api/v1/x", "text/plain", strings.NewReader("body"))
+				resp, err := testClient.Post(f.p.url+"/api/v1/x", "text/plain", strings.NewReader("body"))
 				if err != nil || resp.StatusCode != 200 {
 					failed.Add(1)
 				}
@@ -138,18 +138,18 @@ func testDrainUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	t.Cleanup(browser.CloseIdleConnections)
+	t.Cleanup(testClient.CloseIdleConnections)
 	for i := range cycles {
 		switch k := i % len(f.rows); i % 5 {
 		case 0:
-			f.up()
+			f.scaleUp()
 		case 1, 3:
-			f.roll(k)
+			f.replace(k)
 		case 2:
-			f.down(k)
+			f.scaleDown(k)
 		case 4: // one goes, another comes
-			f.up()
-			f.down(k)
+			f.scaleUp()
+			f.scaleDown(k)
 		}
 	}
 	if n := failed.Load(); n > 0 || f.sent.Load() < int64(cycles) {
@@ -157,12 +157,12 @@ func testDrainUnderLoad(t *testing.T) {
 	}
 }
 
-// TestWebSocketEndsByTheDeadline of the drain where its row never closes it, and not
+// TestWebSocketIsClosedAtDrainTimeout of the drain where its row never closes it, and not
 // before.
-func TestWebSocketEndsByTheDeadline(t *testing.T) {
+func TestWebSocketIsClosedAtDrainTimeout(t *testing.T) {
 	closed := make(chan error, 1)
-	p := startLimited(t, Config{DrainTimeout: time.Second}, patient(echoes(t, closed)))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	p := startWithConfig(t, Config{DrainTimeout: time.Second}, untimedTable(webSocketEchoRow(t, closed)))
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c, _, err := websocket.Dial(ctx, strings.Replace(p.url, "http", "ws", 1)+"/ws", nil)
 	if err != nil {

@@ -8,29 +8,29 @@ import (
 	"time"
 )
 
-// TestPeopleSeeAPage where nothing answers, which comes again by itself; whoever asks for data
+// TestBrowsersGetHTMLErrorPage where nothing answers, which comes again by itself; whoever asks for data
 // has JSON as ever.
-func TestPeopleSeeAPage(t *testing.T) {
-	const person = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
+func TestBrowsersGetHTMLErrorPage(t *testing.T) {
+	const browserAccept = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 	for _, c := range []struct {
 		method, path, accept string
 		code                 int
 		want                 string // in the body
 	}{
-		{"GET", "/", person, 503, "One moment, please"},
+		{"GET", "/", browserAccept, 503, "One moment, please"},
 		{"GET", "/", "*/*", 503, `"code":503`},
 		{"GET", "/", "", 503, `"code":503`},
-		{"POST", "/", person, 503, `"code":503`},
-		{"GET", "/api/v1/_crash", person, 403, `"code":403`},
-		{"GET", "/elsewhere", person, 404, "There is no such page"},
-		{"HEAD", "/elsewhere", person, 404, ""},
+		{"POST", "/", browserAccept, 503, `"code":503`},
+		{"GET", "/api/v1/_crash", browserAccept, 403, `"code":403`},
+		{"GET", "/elsewhere", browserAccept, 404, "There is no such page"},
+		{"HEAD", "/elsewhere", browserAccept, 404, ""},
 	} {
-		for _, own := range []bool{true, false} {
-			table := acts(1)
+		for _, native := range []bool{true, false} {
+			table := actsTable(1)
 			if c.code == http.StatusNotFound {
 				table.Services = nil
 			}
-			p := startWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: !own}, &counter{}, table)
+			p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: !native}, &turnCounter{}, table)
 			r, err := http.NewRequest(c.method, p.url+c.path, nil)
 			if err != nil {
 				t.Fatal(err)
@@ -38,7 +38,7 @@ func TestPeopleSeeAPage(t *testing.T) {
 			if c.accept != "" {
 				r.Header.Set("Accept", c.accept)
 			}
-			a, err := browser.Do(r)
+			a, err := testClient.Do(r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -46,14 +46,14 @@ func TestPeopleSeeAPage(t *testing.T) {
 			a.Body.Close()
 			page := strings.HasPrefix(a.Header.Get("Content-Type"), "text/html")
 			if err != nil || a.StatusCode != c.code || !strings.Contains(string(body), c.want) || c.method != "HEAD" && page != strings.HasPrefix(string(body), "<!doctype") {
-				t.Errorf("own path %t, %s %s for %q: %d %v %q, %v", own, c.method, c.path, c.accept, a.StatusCode, a.Header, body, err)
+				t.Errorf("own path %t, %s %s for %q: %d %v %q, %v", native, c.method, c.path, c.accept, a.StatusCode, a.Header, body, err)
 			}
 		}
 	}
 }
 
 func TestBrowserGetsWaitingPageAfterCrash(t *testing.T) {
-	both(t, testBrowserGetsWaitingPageAfterCrash)
+	onBothPaths(t, testBrowserGetsWaitingPageAfterCrash)
 }
 
 func testBrowserGetsWaitingPageAfterCrash(t *testing.T) {
@@ -68,20 +68,20 @@ func testBrowserGetsWaitingPageAfterCrash(t *testing.T) {
 		{"program", "*/*", false, 500, own},
 		{"browser, and an error that is no crash", "text/html,*/*", true, 500, own},
 	} {
-		only := backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+		only := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			if !c.healthy || r.URL.Path != "/health" {
 				http.Error(w, own, http.StatusInternalServerError)
 			}
 		})
-		table := acts(1, only)
-		table.Services[0].HealthTimeout = patience
-		p := startWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: reference}, &counter{}, table)
+		table := actsTable(1, only)
+		table.Services[0].HealthTimeout = testTimeout
+		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: useNetHTTP}, &turnCounter{}, table)
 		r, err := http.NewRequestWithContext(t.Context(), "GET", p.url+"/", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.Header.Set("Accept", c.accept)
-		resp, err := browser.Do(r)
+		resp, err := testClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}

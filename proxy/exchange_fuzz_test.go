@@ -18,15 +18,15 @@ import (
 	"time"
 )
 
-// record is a row that remembers the requests that reached it whole, as net/http's
+// recordingRow is a row that remembers the requests that reached it whole, as net/http's
 // reader sees them, and what it could not read.
-type record struct {
+type recordingRow struct {
 	mu   sync.Mutex
-	seen []reading
+	seen []parsedMessage
 	bad  []string
 }
 
-func (r *record) take() (seen []reading, bad []string) {
+func (r *recordingRow) take() (seen []parsedMessage, bad []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	seen, bad = r.seen, r.bad
@@ -35,7 +35,7 @@ func (r *record) take() (seen []reading, bad []string) {
 }
 
 // serve answers every request of a connection with 200.
-func (r *record) serve(c net.Conn) {
+func (r *recordingRow) serve(c net.Conn) {
 	defer c.Close()
 	in := bufio.NewReader(c)
 	for {
@@ -57,7 +57,7 @@ func (r *record) serve(c net.Conn) {
 			return // its client left it half said
 		}
 		r.mu.Lock()
-		r.seen = append(r.seen, reading{method: req.Method, target: req.RequestURI, host: req.Host, fields: comparable(req), body: string(body)})
+		r.seen = append(r.seen, parsedMessage{method: req.Method, target: req.RequestURI, host: req.Host, fields: comparableFields(req), body: string(body)})
 		r.mu.Unlock()
 		length := "0"
 		if req.Method == http.MethodHead {
@@ -67,9 +67,9 @@ func (r *record) serve(c net.Conn) {
 	}
 }
 
-// comparable is what of a request's fields is alike on both paths: all but what each
+// comparableFields is what of a request's fields is alike on both paths: all but what each
 // makes by chance, and how the body is framed.
-func comparable(r *http.Request) string {
+func comparableFields(r *http.Request) string {
 	var out []string
 	for name, values := range r.Header {
 		switch name {
@@ -86,24 +86,24 @@ func comparable(r *http.Request) string {
 	return strings.Join(out, "\n")
 }
 
-// pair is both paths before one row each, and the row's record.
-type pair struct {
-	own    string // address
-	theirs *memories
-	rows   [2]*record
-	asked  int
+// proxyPair is both paths before one row each, and the row's record.
+type proxyPair struct {
+	nativeAddr    string // address
+	reference     *memListener
+	rows          [2]*recordingRow
+	exchangeCount int
 }
 
-func newPair(f testing.TB) *pair {
-	l := &pair{theirs: newMemories()}
+func newProxyPair(f testing.TB) *proxyPair {
+	l := &proxyPair{reference: newMemListener()}
 	var listeners [2]net.Listener
-	listeners[1] = l.theirs
+	listeners[1] = l.reference
 	for i, reference := range []bool{false, true} {
 		row, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			f.Fatal(err)
 		}
-		l.rows[i] = &record{}
+		l.rows[i] = &recordingRow{}
 		var serving sync.WaitGroup
 		serving.Go(func() {
 			for {
@@ -118,9 +118,9 @@ func newPair(f testing.TB) *pair {
 			if listeners[0], err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 				f.Fatal(err)
 			}
-			l.own = listeners[0].Addr().String()
+			l.nativeAddr = listeners[0].Addr().String()
 		}
-		p := New(Config{Node: "n1", Logger: slog.New(slog.DiscardHandler), Hold: time.Millisecond, DrainTimeout: time.Second, NetHTTP: reference}, node{&counter{}, "n1"}, &heard{})
+		p := New(Config{Node: "n1", Logger: slog.New(slog.DiscardHandler), Hold: time.Millisecond, DrainTimeout: time.Second, NetHTTP: reference}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 		p.SetTable(Table{Index: 1, Services: []Service{{Name: "acts", Routes: []string{"/"}, Mode: "leased", Rows: []Row{{Number: 1, Generation: 1, Addr: row.Addr().String(), Direct: true}}}}})
 		ctx, cancel := context.WithCancel(context.Background())
 		ended := make(chan error, 1)
@@ -137,35 +137,35 @@ func newPair(f testing.TB) *pair {
 	return l
 }
 
-// conversation is what came of a client's bytes on one path.
-type conversation struct {
-	seen     []reading
-	bad      []string
-	answers  []byte
-	refusals int // answers that the row did not give
+// exchangeResult is what came of a client's bytes on one path.
+type exchangeResult struct {
+	seen       []parsedMessage
+	bad        []string
+	responses  []byte
+	rejections int // answers that the row did not give
 }
 
-func (l *pair) through(t testing.TB, b []byte) (ours, others conversation) {
+func (l *proxyPair) sendToBoth(t testing.TB, b []byte) (ours, others exchangeResult) {
 	t.Helper()
 	// Each conversation is of another loopback address: the ports of one would be used up
 	// by connections that have ended.
-	l.asked++
-	from := net.IPv4(127, 1, byte(l.asked>>8), byte(l.asked))
-	ours.answers = half(t, from, l.own, b)
+	l.exchangeCount++
+	from := net.IPv4(127, 1, byte(l.exchangeCount>>8), byte(l.exchangeCount))
+	ours.responses = sendAndHalfClose(t, from, l.nativeAddr, b)
 	ours.seen, ours.bad = l.rows[0].take()
 	var err error
-	if others.answers, err = l.theirs.serve(from, b); err != nil {
+	if others.responses, err = l.reference.serve(from, b); err != nil {
 		t.Fatal(err)
 	}
 	others.seen, others.bad = l.rows[1].take()
-	for _, c := range []*conversation{&ours, &others} {
-		c.refusals = len(refusing.FindAll(c.answers, -1))
+	for _, c := range []*exchangeResult{&ours, &others} {
+		c.rejections = len(errorStatusRE.FindAll(c.responses, -1))
 	}
 	return ours, others
 }
 
-// half sends b, closes its side, and reads to the end.
-func half(t testing.TB, from net.IP, addr string, b []byte) []byte {
+// sendAndHalfClose sends b, closes its side, and reads to the end.
+func sendAndHalfClose(t testing.TB, from net.IP, addr string, b []byte) []byte {
 	t.Helper()
 	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}).Dial("tcp", addr)
 	if err != nil {
@@ -182,40 +182,40 @@ func half(t testing.TB, from net.IP, addr string, b []byte) []byte {
 	return got
 }
 
-// hold compares what the rows of both paths saw of a client's bytes: the same requests,
+// requireSame compares what the rows of both paths saw of a client's bytes: the same requests,
 // unless the own path refused one and read nothing behind it, or the list explains it.
-func (l *pair) hold(t *testing.T, b []byte) {
+func (l *proxyPair) requireSame(t *testing.T, b []byte) {
 	t.Helper()
-	for _, v := range l.verdicts(t, b) {
-		v.explained(t, exchanges)
+	for _, v := range l.compare(t, b) {
+		v.requireExplained(t, kindExchange)
 	}
 }
 
-// verdicts are of the requests that did not come to the rows alike.
-func (l *pair) verdicts(t testing.TB, b []byte) (out []*verdict) {
+// compare are of the requests that did not come to the rows alike.
+func (l *proxyPair) compare(t testing.TB, b []byte) (out []*comparison) {
 	t.Helper()
-	ours, others := l.through(t, b)
+	ours, others := l.sendToBoth(t, b)
 	if len(ours.bad) > 0 || len(others.bad) > 0 {
 		t.Fatalf("%q goes on as what no row can read: %q by the own path, %q by net/http", b, ours.bad, others.bad)
 	}
-	if n := bytes.Count(ours.answers, []byte("HTTP/1.1 200 OK\r\n")); n != len(ours.seen) {
-		t.Fatalf("%q: the row saw %d requests, the client %d answers: %q", b, len(ours.seen), n, ours.answers)
+	if n := bytes.Count(ours.responses, []byte("HTTP/1.1 200 OK\r\n")); n != len(ours.seen) {
+		t.Fatalf("%q: the row saw %d requests, the client %d answers: %q", b, len(ours.seen), n, ours.responses)
 	}
 	for i := range max(len(ours.seen), len(others.seen)) {
-		v := &verdict{in: b}
+		v := &comparison{in: b}
 		switch {
 		case i >= len(ours.seen):
-			if ours.refusals == 0 {
+			if ours.rejections == 0 {
 				t.Fatalf("%q: the own path lost a request without a word; the other saw %+v", b, others.seen[i])
 			}
 			return out // it has refused, and need not say why
 		case i >= len(others.seen):
-			if v.ours, v.theirs = ours.seen[i], errRefused; others.refusals == 0 {
+			if v.native, v.referenceErr = ours.seen[i], errRejected; others.rejections == 0 {
 				t.Fatalf("%q: net/http lost a request without a word; the own path sent %+v", b, ours.seen[i])
 			}
 			return append(out, v)
 		}
-		if v.ours, v.others = ours.seen[i], others.seen[i]; v.ours != v.others {
+		if v.native, v.reference = ours.seen[i], others.seen[i]; v.native != v.reference {
 			out = append(out, v)
 		}
 	}
@@ -223,12 +223,12 @@ func (l *pair) verdicts(t testing.TB, b []byte) (out []*verdict) {
 }
 
 var (
-	errRefused = errors.New("refused")
-	refusing   = regexp.MustCompile(`HTTP/1\.[01] [45][0-9][0-9] `)
+	errRejected   = errors.New("refused")
+	errorStatusRE = regexp.MustCompile(`HTTP/1\.[01] [45][0-9][0-9] `)
 )
 
 func FuzzExchange(f *testing.F) {
-	for _, s := range ambiguous {
+	for _, s := range ambiguousRequests {
 		f.Add([]byte("GET /honest HTTP/1.1\r\nHost: h\r\n\r\n" + s))
 	}
 	for _, s := range []string{
@@ -241,28 +241,28 @@ func FuzzExchange(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	l := newPair(f)
+	l := newProxyPair(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) < maxHeaderBytes/2 {
-			l.hold(t, b)
+			l.requireSame(t, b)
 		}
 	})
 }
 
 func FuzzComposedExchange(f *testing.F) {
-	l := newPair(f)
-	composed(f, func(t *testing.T, c choices) {
+	l := newProxyPair(f)
+	fuzzComposed(f, func(t *testing.T, c fuzzChoices) {
 		var b bytes.Buffer
 		for n := 0; len(c) > 0 && n < 4; n++ {
-			b.WriteString(c.of([]string{"", "", "", "", "", "", "\r\n", "\r\n\r\n", "\n"}))
-			c.request(&b)
-			switch c.of([]string{"none", "length", "chunks"}) {
+			b.WriteString(c.pick([]string{"", "", "", "", "", "", "\r\n", "\r\n\r\n", "\n"}))
+			c.writeRequest(&b)
+			switch c.pick([]string{"none", "length", "chunks"}) {
 			case "length":
 				b.WriteString("hello")
 			case "chunks":
-				c.chunks(&b)
+				c.writeChunks(&b)
 			}
 		}
-		l.hold(t, b.Bytes())
+		l.requireSame(t, b.Bytes())
 	})
 }

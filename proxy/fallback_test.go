@@ -8,7 +8,7 @@ import (
 )
 
 func TestFallbackRowIsPickedOnlyWhenNoOtherCanBe(t *testing.T) {
-	s := picked()
+	s := newThreeRowService()
 	s.fallbacks = 1
 	one, two := s.rows[0], s.rows[1]
 	want := func(number int, when string, turn uint64, tried ...*upstream) {
@@ -35,9 +35,9 @@ func TestFallbackRowIsPickedOnlyWhenNoOtherCanBe(t *testing.T) {
 
 func TestFallbackFollowsTheTable(t *testing.T) {
 	var served [2]atomic.Int64
-	first := backend(t, 1, func(http.ResponseWriter, *http.Request) { served[0].Add(1) })
-	second := backend(t, 2, func(http.ResponseWriter, *http.Request) { served[1].Add(1) })
-	p := startLimited(t, Config{}, patient(first, second))
+	first := startBackend(t, 1, func(http.ResponseWriter, *http.Request) { served[0].Add(1) })
+	second := startBackend(t, 2, func(http.ResponseWriter, *http.Request) { served[1].Add(1) })
+	p := startWithConfig(t, Config{}, untimedTable(first, second))
 	for _, c := range []struct{ fallback, serves [2]bool }{
 		{[2]bool{true, false}, [2]bool{false, true}},
 		{[2]bool{true, true}, [2]bool{true, true}},
@@ -45,9 +45,9 @@ func TestFallbackFollowsTheTable(t *testing.T) {
 		{[2]bool{false, false}, [2]bool{true, true}},
 	} {
 		first.Fallback, second.Fallback = c.fallback[0], c.fallback[1]
-		p.SetTable(patient(first, second))
+		p.SetTable(untimedTable(first, second))
 		for range 20 {
-			if resp, _ := do(t, "POST", p.url+"/", "x"); resp.StatusCode != http.StatusOK {
+			if resp, _ := doRequest(t, "POST", p.url+"/", "x"); resp.StatusCode != http.StatusOK {
 				t.Fatalf("fallback %v: status = %s, want 200", c.fallback, resp.Status)
 			}
 		}

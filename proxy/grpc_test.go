@@ -76,14 +76,14 @@ func (s *grpcServer) StreamingInputCall(in grpc_testing.TestService_StreamingInp
 }
 
 // FullDuplexCall answers each message as it comes.
-func (s *grpcServer) FullDuplexCall(both grpc_testing.TestService_FullDuplexCallServer) error {
+func (s *grpcServer) FullDuplexCall(stream grpc_testing.TestService_FullDuplexCallServer) error {
 	for {
-		in, err := both.Recv()
+		in, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err == nil {
-			err = both.Send(&grpc_testing.StreamingOutputCallResponse{Payload: in.Payload})
+			err = stream.Send(&grpc_testing.StreamingOutputCallResponse{Payload: in.Payload})
 		}
 		if err != nil {
 			return err
@@ -113,8 +113,8 @@ func serveGRPC(t *testing.T, number int) (row Row, s *grpcServer, stop func()) {
 	return Row{Number: number, Generation: 1, Node: "n1", Addr: l.Addr().String(), Direct: true, HTTP2: true}, s, stop
 }
 
-// caller is a client of gRPC, over TLS or without.
-func caller(t *testing.T, addr string, secure bool) grpc_testing.TestServiceClient {
+// newGRPCClient is a client of gRPC, over TLS or without.
+func newGRPCClient(t *testing.T, addr string, secure bool) grpc_testing.TestServiceClient {
 	t.Helper()
 	by := insecure.NewCredentials()
 	if secure {
@@ -130,11 +130,11 @@ func caller(t *testing.T, addr string, secure bool) grpc_testing.TestServiceClie
 
 // TestGRPC: a real client and a real server find nothing amiss with the proxy between them.
 func TestGRPC(t *testing.T) {
-	blameless := func(t *testing.T, table Table) *lab {
-		p := start(t, "n1", &counter{}, table)
+	blameless := func(t *testing.T, table Table) *testProxy {
+		p := startProxy(t, "n1", &turnCounter{}, table)
 		t.Cleanup(func() {
-			if p.heard.count() > 0 {
-				t.Errorf("blamed: %v", p.heard.rows)
+			if p.suspected.count() > 0 {
+				t.Errorf("blamed: %v", p.suspected.rows)
 			}
 		})
 		return p
@@ -144,14 +144,14 @@ func TestGRPC(t *testing.T) {
 		"plain": func(t *testing.T, table Table) string { return strings.TrimPrefix(blameless(t, table).url, "http://") },
 		"door": func(t *testing.T, table Table) string {
 			table.Services[0].Routes = nil
-			return door(t, blameless(t, table), "acts")
+			return addServiceListener(t, blameless(t, table), "acts")
 		},
 	}
 	for way, open := range ways {
 		t.Run(way, func(t *testing.T) {
 			row, server, _ := serveGRPC(t, 1)
-			c := caller(t, open(t, acts(1, row)), way == "tls")
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			c := newGRPCClient(t, open(t, actsTable(1, row)), way == "tls")
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			testUnary(t, ctx, c)
 			testStreams(t, ctx, c)
@@ -179,11 +179,11 @@ func testUnary(t *testing.T, ctx context.Context, c grpc_testing.TestServiceClie
 }
 
 func testStreams(t *testing.T, ctx context.Context, c grpc_testing.TestServiceClient) {
-	ask := &grpc_testing.StreamingOutputCallRequest{}
+	send := &grpc_testing.StreamingOutputCallRequest{}
 	for i := range 50 {
-		ask.ResponseParameters = append(ask.ResponseParameters, &grpc_testing.ResponseParameters{Size: int32(i * 1000)})
+		send.ResponseParameters = append(send.ResponseParameters, &grpc_testing.ResponseParameters{Size: int32(i * 1000)})
 	}
-	down, err := c.StreamingOutputCall(ctx, ask)
+	down, err := c.StreamingOutputCall(ctx, send)
 	for i := 0; err == nil; i++ {
 		var m *grpc_testing.StreamingOutputCallResponse
 		if m, err = down.Recv(); err == nil && len(m.Payload.Body) != i*1000 || err != nil && i != 50 {
@@ -193,21 +193,21 @@ func testStreams(t *testing.T, ctx context.Context, c grpc_testing.TestServiceCl
 	if !errors.Is(err, io.EOF) {
 		t.Error(err)
 	}
-	both, err := c.FullDuplexCall(ctx)
+	stream, err := c.FullDuplexCall(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 50 { // each answer is waited for before the next question
-		word := fmt.Appendf(nil, "word %d", i)
-		if err := both.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{Body: word}}); err != nil {
+		msg := fmt.Appendf(nil, "word %d", i)
+		if err := stream.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{Body: msg}}); err != nil {
 			t.Fatal(err)
 		}
-		if m, err := both.Recv(); err != nil || string(m.Payload.Body) != string(word) {
+		if m, err := stream.Recv(); err != nil || string(m.Payload.Body) != string(msg) {
 			t.Fatalf("%v, %v", m, err)
 		}
 	}
-	both.CloseSend()
-	if _, err := both.Recv(); !errors.Is(err, io.EOF) {
+	stream.CloseSend()
+	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
 		t.Error(err)
 	}
 }
@@ -221,12 +221,12 @@ func testDeadline(t *testing.T, ctx context.Context, c grpc_testing.TestServiceC
 		}
 		cancel()
 		ctx, cancel = context.WithTimeout(t.Context(), 20*time.Millisecond)
-		both, err := c.FullDuplexCall(ctx)
+		stream, err := c.FullDuplexCall(ctx)
 		if err == nil {
-			both.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{}})
+			stream.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{}})
 		}
 		for err == nil {
-			_, err = both.Recv()
+			_, err = stream.Recv()
 		}
 		if grpcstatus.Code(err) != codes.DeadlineExceeded {
 			t.Errorf("a stream: %v", err)
@@ -238,9 +238,9 @@ func testDeadline(t *testing.T, ctx context.Context, c grpc_testing.TestServiceC
 	}
 }
 
-// TestGRPCRollsOver: rows go away one after the other under a load of calls and streams, each once
+// TestGRPCSurvivesRollingUpdate: rows go away one after the other under a load of calls and streams, each once
 // it has drained, and no call fails.
-func TestGRPCRollsOver(t *testing.T) {
+func TestGRPCSurvivesRollingUpdate(t *testing.T) {
 	type one struct {
 		row  Row
 		s    *grpcServer
@@ -251,8 +251,8 @@ func TestGRPCRollsOver(t *testing.T) {
 		row, s, stop := serveGRPC(t, i+1)
 		rows = append(rows, one{row, s, stop})
 	}
-	p := start(t, "n1", &counter{}, acts(1, rows[0].row, rows[1].row))
-	c := caller(t, strings.TrimPrefix(p.url, "http://"), false)
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, rows[0].row, rows[1].row))
+	c := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var calls sync.WaitGroup
@@ -268,47 +268,47 @@ func TestGRPCRollsOver(t *testing.T) {
 		})
 	}
 	for i := range 2 { // row i+3 takes the place of row i+1
-		reach(t, &rows[i].s.served, 50)
+		awaitCount(t, &rows[i].s.served, 50)
 		old := rows[i].row
 		old.Draining = true
-		p.SetTable(acts(uint64(i+2), old, rows[i+1].row, rows[i+2].row))
-		untilDrained(t, p, i+1)
+		p.SetTable(actsTable(uint64(i+2), old, rows[i+1].row, rows[i+2].row))
+		awaitDrained(t, p, i+1)
 		rows[i].stop()
-		p.SetTable(acts(uint64(i+3), rows[i+1].row, rows[i+2].row))
+		p.SetTable(actsTable(uint64(i+3), rows[i+1].row, rows[i+2].row))
 	}
-	reach(t, &rows[3].s.served, 50)
+	awaitCount(t, &rows[3].s.served, 50)
 	cancel()
 	calls.Wait()
-	if n := p.heard.count(); n > 0 {
-		t.Errorf("rows were blamed: %v", p.heard.rows)
+	if n := p.suspected.count(); n > 0 {
+		t.Errorf("rows were blamed: %v", p.suspected.rows)
 	}
 }
 
 func testPing(t *testing.T, c grpc_testing.TestServiceClient) {
-	both, err := c.FullDuplexCall(t.Context())
+	stream, err := c.FullDuplexCall(t.Context())
 	for range 3 {
 		if err == nil {
-			err = both.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{}})
+			err = stream.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{}})
 		}
 		if err == nil {
-			_, err = both.Recv()
+			_, err = stream.Recv()
 		}
 	}
 	if err == nil {
-		err = both.CloseSend()
+		err = stream.CloseSend()
 	}
 	if err == nil {
-		_, err = both.Recv()
+		_, err = stream.Recv()
 	}
 	if !errors.Is(err, io.EOF) {
 		t.Errorf("a stream: %v", err)
 	}
 }
 
-// untilDrained waits until a row has nothing in flight.
-func untilDrained(t *testing.T, p *lab, number int) {
+// awaitDrained waits until a row has nothing in flight.
+func awaitDrained(t *testing.T, p *testProxy, number int) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; <-time.After(time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; <-time.After(time.Millisecond) {
 		n := 0
 		for _, l := range p.InFlight() {
 			if l.Number == number {

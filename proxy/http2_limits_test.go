@@ -18,10 +18,10 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// startSecure runs a proxy with limits of its own on a port with TLS.
-func startSecure(t *testing.T, cfg Config, table Table) (p *lab, addr string) {
+// startTLSWithConfig runs a proxy with limits of its own on a port with TLS.
+func startTLSWithConfig(t *testing.T, cfg Config, table Table) (p *testProxy, addr string) {
 	t.Helper()
-	cert, key := certify(t, t.TempDir(), 1)
+	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	l, err := Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -31,8 +31,8 @@ func startSecure(t *testing.T, cfg Config, table Table) (p *lab, addr string) {
 		t.Fatal(err)
 	}
 	cfg.Node, cfg.DrainTimeout = "n1", cmp.Or(cfg.DrainTimeout, 2*time.Second)
-	p = &lab{heard: &heard{}}
-	p.Proxy = New(cfg, node{&counter{}, "n1"}, p.heard)
+	p = &testProxy{suspected: &suspectRecorder{}}
+	p.Proxy = New(cfg, nodeTurns{&turnCounter{}, "n1"}, p.suspected)
 	p.SetTable(table)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -49,7 +49,7 @@ func startSecure(t *testing.T, cfg Config, table Table) (p *lab, addr string) {
 // TestHTTP2Drains: what is in flight over HTTP/2 when the node is told to end is answered.
 func TestHTTP2Drains(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	p, addr := startSecure(t, Config{DrainTimeout: patience}, patient(backend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+	p, addr := startTLSWithConfig(t, Config{DrainTimeout: testTimeout}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		close(entered)
 		<-release
 		io.WriteString(w, "late")
@@ -59,47 +59,47 @@ func TestHTTP2Drains(t *testing.T) {
 		body string
 		err  error
 	}
-	answer := make(chan result, 1)
+	done := make(chan result, 1)
 	go func() {
 		resp, err := client.Get("https://" + addr + "/")
 		if err != nil {
-			answer <- result{err: err}
+			done <- result{err: err}
 			return
 		}
 		b, err := io.ReadAll(resp.Body)
 		resp.Body.Close()
-		answer <- result{string(b), err}
+		done <- result{string(b), err}
 	}()
 	<-entered
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
 	local.Until(t, "it drains", p.clients.stopping.Load)
 	close(release)
-	if r := await(t, answer, "the answer"); r.err != nil || r.body != "late" {
+	if r := await(t, done, "the answer"); r.err != nil || r.body != "late" {
 		t.Errorf("%q, %v", r.body, r.err)
 	}
 	await(t, stopped, "the end")
 }
 
-// framed is one end of an HTTP/2 connection that a test speaks by hand.
-type framed struct {
+// http2TestConn is one end of an HTTP/2 connection that a test speaks by hand.
+type http2TestConn struct {
 	*http2.Framer
 	t    *testing.T
 	conn *tls.Conn
 	next uint32
 }
 
-// speak opens one. window is what may come in a stream before more is allowed.
-func speak(t *testing.T, addr string, window uint32) *framed {
+// dialHTTP2 opens one. window is what may come in a stream before more is allowed.
+func dialHTTP2(t *testing.T, addr string, window uint32) *http2TestConn {
 	t.Helper()
 	c, err := tls.Dial("tcp", addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	io.WriteString(c, http2.ClientPreface)
-	f := &framed{http2.NewFramer(c, c), t, c, 1}
+	f := &http2TestConn{http2.NewFramer(c, c), t, c, 1}
 	f.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	if err := f.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: window}); err != nil {
 		t.Fatal(err)
@@ -107,8 +107,8 @@ func speak(t *testing.T, addr string, window uint32) *framed {
 	return f
 }
 
-// ask sends a head; pairs are names and values. It returns the stream.
-func (f *framed) ask(end bool, pairs ...string) uint32 {
+// sendHeaders sends a head; pairs are names and values. It returns the stream.
+func (f *http2TestConn) sendHeaders(end bool, pairs ...string) uint32 {
 	f.t.Helper()
 	var b bytes.Buffer
 	e := hpack.NewEncoder(&b)
@@ -123,8 +123,8 @@ func (f *framed) ask(end bool, pairs ...string) uint32 {
 	return id
 }
 
-// answer is the status of a stream's answer, or how the stream was reset.
-func (f *framed) answer(id uint32) string {
+// readStatus is the status of a stream's answer, or how the stream was reset.
+func (f *http2TestConn) readStatus(id uint32) string {
 	f.t.Helper()
 	for {
 		frame, err := f.ReadFrame()
@@ -148,43 +148,43 @@ func (f *framed) answer(id uint32) string {
 	}
 }
 
-// TestHTTP2Hosts: an authority that is none is refused, and so is a Host that says another:
+// TestHTTP2RejectsInvalidAuthority: an authority that is none is refused, and so is a Host that says another:
 // it would be repeated to the row, and in what the row is told of where it came from.
-func TestHTTP2Hosts(t *testing.T) {
-	told := make(chan string, 8)
-	p, addr := startSecure(t, Config{}, acts(1, backend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
-		told <- r.Host + " | " + r.Header.Get("Forwarded") + " | " + r.Header.Get("X-Forwarded-Host")
+func TestHTTP2RejectsInvalidAuthority(t *testing.T) {
+	received := make(chan string, 8)
+	p, addr := startTLSWithConfig(t, Config{}, actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+		received <- r.Host + " | " + r.Header.Get("Forwarded") + " | " + r.Header.Get("X-Forwarded-Host")
 	})))
 	defer p.stop()
-	f := speak(t, addr, 1<<16)
+	f := dialHTTP2(t, addr, 1<<16)
 	pairs := func(authority string, more ...string) []string {
 		return append([]string{":method", "GET", ":scheme", "https", ":path", "/", ":authority", authority}, more...)
 	}
 	for _, bad := range [][]string{
 		pairs(`a", for=6.6.6.6;host="b`), pairs("a b"), pairs("a:b:c"), pairs("a/b"), pairs("h", "host", "other"),
 	} {
-		if status := f.answer(f.ask(true, bad...)); status == "200" {
+		if status := f.readStatus(f.sendHeaders(true, bad...)); status == "200" {
 			t.Errorf("%q: %s", bad[7:], status)
 		}
 	}
 	for _, good := range [][]string{pairs("h"), pairs("h", "host", "H"), pairs("[::1]:8443")} {
-		if status := f.answer(f.ask(true, good...)); status != "200" {
+		if status := f.readStatus(f.sendHeaders(true, good...)); status != "200" {
 			t.Errorf("%q: %s", good[7:], status)
 			continue
 		}
 		host := good[7]
-		if got, want := await(t, told, "the request"), fmt.Sprintf(`%s | for=127.0.0.1;host="%[1]s";proto=https | %[1]s`, host); got != want {
+		if got, want := await(t, received, "the request"), fmt.Sprintf(`%s | for=127.0.0.1;host="%[1]s";proto=https | %[1]s`, host); got != want {
 			t.Errorf("the row is told %q, want %q", got, want)
 		}
 	}
-	if len(told) > 0 {
-		t.Errorf("the row sees %q too", <-told)
+	if len(received) > 0 {
+		t.Errorf("the row sees %q too", <-received)
 	}
 }
 
-// TestHTTP2Bounds: targets and fields have the limits that they have over HTTP/1.1.
-func TestHTTP2Bounds(t *testing.T) {
-	p, addr := startSecure(t, Config{MaxTarget: 256, MaxFields: 16}, acts(1, backend(t, 1, nil)))
+// TestHTTP2HeaderLimits: targets and fields have the limits that they have over HTTP/1.1.
+func TestHTTP2HeaderLimits(t *testing.T) {
+	p, addr := startTLSWithConfig(t, Config{MaxTarget: 256, MaxFields: 16}, actsTable(1, startBackend(t, 1, nil)))
 	defer p.stop()
 	client := http2Client(t)
 	for name, c := range map[string]struct {
@@ -214,8 +214,8 @@ func TestHTTP2Bounds(t *testing.T) {
 	}
 }
 
-// TestHTTP2BodiesInTime: one that comes slowly has its time, one that stops or trickles has not.
-func TestHTTP2BodiesInTime(t *testing.T) {
+// TestHTTP2RequestBodyTimeouts: one that comes slowly has its time, one that stops or trickles has not.
+func TestHTTP2RequestBodyTimeouts(t *testing.T) {
 	slow := func(bytes int) (io.Reader, func()) { // one now and then
 		r, w := io.Pipe()
 		done := make(chan struct{})
@@ -244,9 +244,9 @@ func TestHTTP2BodiesInTime(t *testing.T) {
 		"trickles":                     {cfg: Config{MinBodyRate: 1000, MinBodyAfter: time.Second}, size: 1000, want: 408},
 	} {
 		t.Run(name, func(t *testing.T) {
-			table := acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }))
+			table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }))
 			table.Services[0].Timeout = 600 * time.Millisecond
-			p, addr := startSecure(t, c.cfg, table)
+			p, addr := startTLSWithConfig(t, c.cfg, table)
 			defer p.stop()
 			body, end := slow(c.size)
 			defer end()
@@ -267,12 +267,12 @@ func TestHTTP2BodiesInTime(t *testing.T) {
 	}
 }
 
-// TestHTTP2TakersInTime: a client that takes nothing of its answer does not hold the row for
+// TestHTTP2WriteTimeout: a client that takes nothing of its answer does not hold the row for
 // ever, and one that is only waiting for the row is not cut.
-func TestHTTP2TakersInTime(t *testing.T) {
+func TestHTTP2WriteTimeout(t *testing.T) {
 	pause := 300 * time.Millisecond
 	release := make(chan struct{})
-	p, addr := startSecure(t, Config{BodyTimeout: pause}, patient(backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p, addr := startTLSWithConfig(t, Config{BodyTimeout: pause}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/events" {
 			io.WriteString(w, "one\n")
 			w.(http.Flusher).Flush()
@@ -280,15 +280,15 @@ func TestHTTP2TakersInTime(t *testing.T) {
 			io.WriteString(w, "two\n")
 			return
 		}
-		w.Write(noise(1 << 20))
+		w.Write(randomBytes(1 << 20))
 	})))
 	defer p.stop()
-	f := speak(t, addr, 0)
-	id := f.ask(true, ":method", "GET", ":scheme", "https", ":path", "/", ":authority", "h")
-	if status := f.answer(id); status != "200" {
+	f := dialHTTP2(t, addr, 0)
+	id := f.sendHeaders(true, ":method", "GET", ":scheme", "https", ":path", "/", ":authority", "h")
+	if status := f.readStatus(id); status != "200" {
 		t.Fatalf("the answer: %s", status)
 	}
-	if status := f.answer(id); status != http2.ErrCodeInternal.String() {
+	if status := f.readStatus(id); status != http2.ErrCodeInternal.String() {
 		t.Errorf("the stream ends by %s", status)
 	}
 	local.Until(t, "the row is let go", func() bool { return len(p.InFlight()) == 0 })

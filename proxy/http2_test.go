@@ -16,14 +16,14 @@ func http2Client(t *testing.T) *http.Client {
 	tr := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, Protocols: new(http.Protocols)}
 	tr.Protocols.SetHTTP2(true)
 	t.Cleanup(tr.CloseIdleConnections)
-	return &http.Client{Transport: tr, Timeout: patience}
+	return &http.Client{Transport: tr, Timeout: testTimeout}
 }
 
 // TestHTTP2Streams: what net/http serves alone streams too, and loses nothing on the way:
 // the query as it came, early hints, events one by one, trailers both ways.
 func TestHTTP2Streams(t *testing.T) {
 	seen := make(chan string)
-	addr := startTLS(t, t.TempDir(), patient(backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	addr := startTLS(t, t.TempDir(), untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).EnableFullDuplex()
 		w.Header().Set("Link", "</a.css>")
 		w.WriteHeader(http.StatusEarlyHints)

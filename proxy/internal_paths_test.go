@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// FuzzInternal: what any reading of a path makes internal is internal.
-func FuzzInternal(f *testing.F) {
+// FuzzIsInternalPath: what any reading of a path makes internal is internal.
+func FuzzIsInternalPath(f *testing.F) {
 	for _, s := range []string{"/api/v1/_crash", "/%61pi/x/../v1//_CRASH;x", "/..", "", "/%2525", "/api/v1/_crash/..", "/api/v1/_x/../../v1/photos", "\\api\\v1\\_crash"} {
 		f.Add(s)
 	}
@@ -34,7 +34,7 @@ func TestOrdinaryPathsAreNotInternal(t *testing.T) {
 	}
 }
 
-func BenchmarkInternal(b *testing.B) {
+func BenchmarkIsInternalPath(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		isInternalPath("/api/v1/categories/animals/acts")

@@ -8,14 +8,14 @@ import (
 )
 
 func TestLocationGetsStrippedPrefixBack(t *testing.T) {
-	both(t, func(t *testing.T) {
-		table := acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	onBothPaths(t, func(t *testing.T) {
+		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Location", r.URL.Query().Get("to"))
 			w.WriteHeader(http.StatusFound)
 		}))
 		table.Services[0].StripPrefix, table.Services[0].Routes = true, []string{"/shop", "shared/shop"}
 		table.Services = append(table.Services, Service{Name: "site", Routes: []string{"/login", "shared/"}})
-		p := start(t, "n1", &counter{}, table)
+		p := startProxy(t, "n1", &turnCounter{}, table)
 		for _, c := range []struct{ from, location, want string }{
 			{"h/shop/dir", "/dir/", "/shop/dir/"},
 			{"h/s%68op/a", "/b?next=/shop/#top", "/s%68op/b?next=/shop/#top"},
@@ -36,7 +36,7 @@ func TestLocationGetsStrippedPrefixBack(t *testing.T) {
 			{"h/shop/a", "b/", ""},
 		} {
 			host, path, _ := strings.Cut(c.from, "/")
-			resp, _ := asking(t, p.url+"/"+path+"?to="+url.QueryEscape(c.location), host)
+			resp, _ := getAsBrowser(t, p.url+"/"+path+"?to="+url.QueryEscape(c.location), host)
 			if c.want == "" {
 				c.want = c.location
 			}
@@ -47,13 +47,13 @@ func TestLocationGetsStrippedPrefixBack(t *testing.T) {
 	})
 }
 
-func TestVaryOfServiceIsAddedToTheContainers(t *testing.T) {
-	both(t, func(t *testing.T) {
-		row := backend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Vary", "Cookie") })
+func TestServiceVaryIsAppended(t *testing.T) {
+	onBothPaths(t, func(t *testing.T) {
+		row := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Vary", "Cookie") })
 		for value, want := range map[string]string{"Origin": "Cookie, Origin", "": ""} {
-			table := acts(1, row)
+			table := actsTable(1, row)
 			table.Services[0].Headers = []Header{{"vary", value}}
-			resp, _ := asking(t, start(t, "n1", &counter{}, table).url, "h")
+			resp, _ := getAsBrowser(t, startProxy(t, "n1", &turnCounter{}, table).url, "h")
 			if got := strings.Join(resp.Header.Values("Vary"), ", "); got != want {
 				t.Errorf("with Vary %q in the spec: Vary = %q, want %q", value, got, want)
 			}

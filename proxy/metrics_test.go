@@ -17,8 +17,8 @@ import (
 	"orch/scripts/local"
 )
 
-// scraped is what Prometheus would read of a registry.
-func scraped(t *testing.T, r *prometheus.Registry) string {
+// scrapeMetrics is what Prometheus would read of a registry.
+func scrapeMetrics(t *testing.T, r *prometheus.Registry) string {
 	t.Helper()
 	w := httptest.NewRecorder()
 	promhttp.HandlerFor(r, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
@@ -28,12 +28,12 @@ func scraped(t *testing.T, r *prometheus.Registry) string {
 	return w.Body.String()
 }
 
-// lines waits until every line is there: what a request moves is counted behind its answer.
-func lines(t *testing.T, r *prometheus.Registry, want ...string) {
+// awaitMetrics waits until every line is there: what a request moves is counted behind its answer.
+func awaitMetrics(t *testing.T, r *prometheus.Registry, want ...string) {
 	t.Helper()
 	var text string
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
-		text = scraped(t, r)
+	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); {
+		text = scrapeMetrics(t, r)
 		if !slices.ContainsFunc(want, func(l string) bool { return !strings.Contains(text, "\n"+l+"\n") }) {
 			return
 		}
@@ -45,38 +45,38 @@ func lines(t *testing.T, r *prometheus.Registry, want ...string) {
 	}
 }
 
-// TestMetricsCount what happens, each after something that has to move it.
-func TestMetricsCount(t *testing.T) { both(t, testMetricsCount) }
+// TestMetricsTrackRequests what happens, each after something that has to move it.
+func TestMetricsTrackRequests(t *testing.T) { onBothPaths(t, testMetricsTrackRequests) }
 
-func testMetricsCount(t *testing.T) {
+func testMetricsTrackRequests(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	slow := backend(t, 2, func(_ http.ResponseWriter, r *http.Request) {
+	slow := startBackend(t, 2, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/held" {
 			entered <- struct{}{}
 			<-release
 		}
 	})
-	dead := backend(t, 1, nil)
+	dead := startBackend(t, 1, nil)
 	dead.Addr = local.FreeAddr(t)
 	registry := prometheus.NewRegistry()
-	p := startLimited(t, Config{Registry: registry}, acts(1, dead, slow))
+	p := startWithConfig(t, Config{Registry: registry}, actsTable(1, dead, slow))
 	for range 4 { // the first turn is row 1's, which is not there: once, then it is passed over
-		if resp, body := do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+		if resp, body := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 			t.Fatalf("%s %s", resp.Status, body)
 		}
 	}
-	if resp, _ := do(t, "GET", p.url+"/api/v1/_health", ""); resp.StatusCode != 403 {
+	if resp, _ := doRequest(t, "GET", p.url+"/api/v1/_health", ""); resp.StatusCode != 403 {
 		t.Errorf("%s", resp.Status)
 	}
 	held := make(chan struct{})
 	go func() {
 		defer close(held)
-		if resp, err := browser.Get(p.url + "/held"); err == nil {
+		if resp, err := testClient.Get(p.url + "/held"); err == nil {
 			resp.Body.Close()
 		}
 	}()
 	await(t, entered, "the request")
-	lines(t, registry,
+	awaitMetrics(t, registry,
 		`orch_proxy_requests_total{code="200",number="2",service="acts"} 4`,
 		`orch_proxy_requests_total{code="403",number="0",service="acts"} 1`,
 		`orch_proxy_in_flight{generation="1",number="2",service="acts"} 1`,
@@ -86,8 +86,8 @@ func testMetricsCount(t *testing.T) {
 	)
 	close(release)
 	<-held
-	lines(t, registry, `orch_proxy_request_seconds_count{service="acts"} 6`)
-	text := scraped(t, registry)
+	awaitMetrics(t, registry, `orch_proxy_request_seconds_count{service="acts"} 6`)
+	text := scrapeMetrics(t, registry)
 	if strings.Contains(text, "orch_proxy_in_flight{") {
 		t.Errorf("something is in flight for ever:\n%s", text)
 	}
@@ -96,20 +96,20 @@ func testMetricsCount(t *testing.T) {
 			t.Errorf("%s is 0:\n%s", moved, text)
 		}
 	}
-	if !reference {
-		lines(t, registry, `orch_proxy_connections_total 1`, `orch_proxy_connections 1`)
+	if !useNetHTTP {
+		awaitMetrics(t, registry, `orch_proxy_connections_total 1`, `orch_proxy_connections 1`)
 	}
 }
 
-// TestMetricsNames: dashboards and alarms rely on names, kinds and labels.
-func TestMetricsNames(t *testing.T) {
+// TestMetricNamesAreStable: dashboards and alarms rely on names, kinds and labels.
+func TestMetricNamesAreStable(t *testing.T) {
 	registry := prometheus.NewRegistry()
-	p := startLimited(t, Config{Registry: registry}, acts(1, backend(t, 1, nil)))
-	do(t, "GET", p.url+"/", "")
-	lines(t, registry, `orch_proxy_requests_total{code="200",number="1",service="acts"} 1`)
+	p := startWithConfig(t, Config{Registry: registry}, actsTable(1, startBackend(t, 1, nil)))
+	doRequest(t, "GET", p.url+"/", "")
+	awaitMetrics(t, registry, `orch_proxy_requests_total{code="200",number="1",service="acts"} 1`)
 	var got []string
 	value := regexp.MustCompile(` [^ ]+$`)
-	for line := range strings.Lines(scraped(t, registry)) {
+	for line := range strings.Lines(scrapeMetrics(t, registry)) {
 		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "# HELP") {
 			got = append(got, value.ReplaceAllStringFunc(line, func(v string) string {
 				if strings.HasPrefix(line, "# TYPE") || strings.HasPrefix(line, "orch_proxy_limit{") {

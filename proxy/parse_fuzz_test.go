@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// FuzzRequestHead: what is taken goes on as one request that net/http reads as the same;
+// FuzzRequestHeader: what is taken goes on as one request that net/http reads as the same;
 // it does not matter in which pieces it comes.
-func FuzzRequestHead(f *testing.F) {
+func FuzzRequestHeader(f *testing.F) {
 	for _, s := range []string{
 		"GET / HTTP/1.1\r\nHost: h\r\n\r\n", "GET http://h/x?y HTTP/1.1\r\nHost: h\r\n\r\n", "OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n",
 		"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\n",
@@ -26,23 +26,23 @@ func FuzzRequestHead(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	for _, c := range append(slices.Clone(badFraming), badStarts...) {
+	for _, c := range append(slices.Clone(badFraming), badRequestLines...) {
 		f.Add([]byte(c.sent))
 	}
-	for _, c := range goodStarts {
+	for _, c := range goodRequestLines {
 		f.Add([]byte(c.sent))
 	}
 	for _, c := range requestFields {
 		f.Add([]byte("GET / HTTP/1.1\r\nHost: h\r\n" + c.sent + "\r\n"))
 	}
-	p := catchAll(false)
+	p := newCatchAllProxy(false)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > maxHeaderBytes/2 {
 			return // sizes have tests of their own
 		}
-		requestVerdict(p, b).explained(t, requests)
+		compareRequest(p, b).requireExplained(t, kindRequest)
 		end, _, err := scanHeader(b, 0)
-		if pieces, perr := scanPieces(b); pieces != end || (perr == nil) != (err == nil) {
+		if pieces, perr := scanByteByByte(b); pieces != end || (perr == nil) != (err == nil) {
 			t.Fatalf("%q ends at %d (%v) as a whole and at %d (%v) byte by byte", b, end, err, pieces, perr)
 		}
 		if err != nil || end == 0 {
@@ -52,7 +52,7 @@ func FuzzRequestHead(f *testing.F) {
 		if r.parse(b[:end], false) != nil {
 			return
 		}
-		out := r.append(nil, &nobody)
+		out := r.append(nil, &untrustedPeer)
 		got, err := http.ReadRequest(bufio.NewReader(io.MultiReader(bytes.NewReader(out), strings.NewReader("0\r\n\r\n"))))
 		if err != nil {
 			t.Fatalf("%q goes on as %q, which net/http refuses: %v", b[:end], out, err)
@@ -70,8 +70,8 @@ func FuzzRequestHead(f *testing.F) {
 	})
 }
 
-// scanPieces scans as if the bytes came one at a time.
-func scanPieces(b []byte) (end int, err error) {
+// scanByteByByte scans as if the bytes came one at a time.
+func scanByteByByte(b []byte) (end int, err error) {
 	next := 0
 	for n := 1; n <= len(b); n++ {
 		if end, next, err = scanHeader(b[:n], next); end > 0 || err != nil {
@@ -98,7 +98,7 @@ func FuzzChunks(f *testing.F) {
 		f.Add([]byte(c.sent))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		chunksVerdict(b).explained(t, bodies)
+		compareChunks(b).requireExplained(t, kindChunkedBody)
 		body, trailers, rest, err := decodeAll(b, len(b))
 		piecemeal, _, restPiecemeal, errPiecemeal := decodeAll(b, 1)
 		ok, okPiecemeal := err == nil, errPiecemeal == nil
@@ -150,8 +150,8 @@ func decodeAll(b []byte, n int) (body, trailers []byte, rest int, err error) {
 	}
 }
 
-// FuzzAnswerHead: what is taken goes on as an answer that net/http reads as the same.
-func FuzzAnswerHead(f *testing.F) {
+// FuzzResponseHeader: what is taken goes on as an answer that net/http reads as the same.
+func FuzzResponseHeader(f *testing.F) {
 	for _, s := range []string{
 		"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", "HTTP/1.1 204 No Content\r\n\r\n", "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", "HTTP/1.0 200 OK\r\n\r\n", "HTTP/1.1 200\r\nTransfer-Encoding: chunked\r\n\r\n",
 		"HTTP/1.1 200 OK\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n", "HTTP/1.1 99 X\r\n\r\n", "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
@@ -160,14 +160,14 @@ func FuzzAnswerHead(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	for _, c := range badAnswers {
+	for _, c := range badResponses {
 		f.Add([]byte(c.sent))
 	}
-	for _, c := range answerFields {
+	for _, c := range responseFields {
 		f.Add([]byte(okLine + c.says + "Content-Length: 2\r\n\r\nok"))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		answerVerdict(b).explained(t, answers)
+		compareResponse(b).requireExplained(t, kindResponse)
 		end, _, err := scanHeader(b, 0)
 		if err != nil || end == 0 {
 			return

@@ -9,7 +9,7 @@ import (
 // TestEjectedRowsAreTheLastResort: where another row is only full, its room is waited for;
 // where none is left that has not failed, one that has is tried.
 func TestEjectedRowsAreTheLastResort(t *testing.T) {
-	s := picked()
+	s := newThreeRowService()
 	for _, u := range s.rows {
 		u.limit = 1
 	}
@@ -47,28 +47,28 @@ func TestEjectedRowsAreTheLastResort(t *testing.T) {
 	}
 }
 
-// TestEjectedRowServesWhereAllElseIsFull: a request that has waited as long as it may, or may
+// TestEjectedRowServesWhenOthersAreFull: a request that has waited as long as it may, or may
 // not wait, goes to a row that has failed before it is refused.
-func TestEjectedRowServesWhereAllElseIsFull(t *testing.T) { both(t, testEjectedRowServes) }
+func TestEjectedRowServesWhenOthersAreFull(t *testing.T) { onBothPaths(t, testEjectedRowServesWhenOthersAreFull) }
 
-func testEjectedRowServes(t *testing.T) {
+func testEjectedRowServesWhenOthersAreFull(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	busy := backend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	busy := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
 			close(entered)
 			<-release
 		}
 	})
-	p := startLimited(t, Config{MaxInFlight: 1, Hold: 100 * time.Millisecond}, patient(busy, backend(t, 2, nil)))
+	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: 100 * time.Millisecond}, untimedTable(busy, startBackend(t, 2, nil)))
 	held := make(chan struct{})
 	p.ejectFor(2, time.Minute)
 	go func() {
 		defer close(held)
-		do(t, "PUT", p.url+"/", "x")
+		doRequest(t, "PUT", p.url+"/", "x")
 	}()
 	await(t, entered, "the request that fills the row")
 	for range 3 {
-		if resp, _ := do(t, "POST", p.url+"/", "x"); resp.StatusCode != http.StatusOK {
+		if resp, _ := doRequest(t, "POST", p.url+"/", "x"); resp.StatusCode != http.StatusOK {
 			t.Errorf("beside an ejected row with room: %s", resp.Status)
 		}
 	}
@@ -77,7 +77,7 @@ func testEjectedRowServes(t *testing.T) {
 }
 
 // ejectFor passes a row over for so long.
-func (l *lab) ejectFor(number int, d time.Duration) {
+func (l *testProxy) ejectFor(number int, d time.Duration) {
 	for _, u := range l.routing.Load().services["acts"].rows {
 		if u.Number == number {
 			u.eject(time.Now().Add(d - ejectionTime))

@@ -22,8 +22,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// counter is a real turn counter in this process: what the cluster is, less the log.
-type counter struct {
+// turnCounter is a real turn counter in this process: what the cluster is, less the log.
+type turnCounter struct {
 	mu      sync.Mutex
 	turn    uint64
 	served  uint64
@@ -35,18 +35,18 @@ type counter struct {
 	delay   time.Duration
 }
 
-func (c *counter) load() (busy, worked uint64) {
+func (c *turnCounter) load() (busy, worked uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.busy, c.worked
 }
 
-type node struct {
-	*counter
+type nodeTurns struct {
+	*turnCounter
 	name string
 }
 
-func (n node) Take(ctx context.Context, r TakeRequest) (uint64, error) {
+func (n nodeTurns) Take(ctx context.Context, r TakeRequest) (uint64, error) {
 	if n.failing.Load() {
 		return 0, errors.New("no quorum")
 	}
@@ -74,61 +74,61 @@ func (n node) Take(ctx context.Context, r TakeRequest) (uint64, error) {
 	return from, nil
 }
 
-// heard remembers suspects.
-type heard struct {
+// suspectRecorder remembers suspects.
+type suspectRecorder struct {
 	mu   sync.Mutex
 	rows []string
 }
 
-func (h *heard) Suspect(service string, number int, generation uint64, _ string) {
+func (h *suspectRecorder) Suspect(service string, number int, generation uint64, _ string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.rows = append(h.rows, fmt.Sprintf("%s/%d-%d", service, number, generation))
 }
 
-func (h *heard) count() int {
+func (h *suspectRecorder) count() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.rows)
 }
 
-// reference makes start use net/http's path.
-var reference bool
+// useNetHTTP makes start use net/http's path.
+var useNetHTTP bool
 
-// both runs a test on the proxy's own path and on net/http's.
-func both(t *testing.T, test func(*testing.T)) {
+// onBothPaths runs a test on the proxy's own path and on net/http's.
+func onBothPaths(t *testing.T, test func(*testing.T)) {
 	for _, on := range []bool{false, true} {
 		name := "own"
 		if on {
 			name = "nethttp"
 		}
 		t.Run(name, func(t *testing.T) {
-			reference = on
-			defer func() { reference = false }()
+			useNetHTTP = on
+			defer func() { useNetHTTP = false }()
 			test(t)
 		})
 	}
 }
 
-// lab is a proxy before backends of this process.
-type lab struct {
+// testProxy is a proxy before backends of this process.
+type testProxy struct {
 	*Proxy
-	url   string
-	heard *heard
-	stop  func()
+	url       string
+	suspected *suspectRecorder
+	stop      func()
 }
 
-func start(t testing.TB, name string, source *counter, table Table) *lab {
+func startProxy(t testing.TB, name string, source *turnCounter, table Table) *testProxy {
 	t.Helper()
-	return startWith(t, Config{Node: name, Hold: 200 * time.Millisecond, NetHTTP: reference}, source, table)
+	return startProxyWith(t, Config{Node: name, Hold: 200 * time.Millisecond, NetHTTP: useNetHTTP}, source, table)
 }
 
-// startWith runs a proxy, after what is to be done to it before.
-func startWith(t testing.TB, cfg Config, source *counter, table Table, before ...func(*Proxy)) *lab {
+// startProxyWith runs a proxy, after what is to be done to it before.
+func startProxyWith(t testing.TB, cfg Config, source *turnCounter, table Table, before ...func(*Proxy)) *testProxy {
 	t.Helper()
 	cfg.DrainTimeout = cmp.Or(cfg.DrainTimeout, 2*time.Second)
-	l := &lab{heard: &heard{}}
-	l.Proxy = New(cfg, node{source, cfg.Node}, l.heard)
+	l := &testProxy{suspected: &suspectRecorder{}}
+	l.Proxy = New(cfg, nodeTurns{source, cfg.Node}, l.suspected)
 	for _, f := range before {
 		f(l.Proxy)
 	}
@@ -151,8 +151,8 @@ func startWith(t testing.TB, cfg Config, source *counter, table Table, before ..
 	return l
 }
 
-// backend answers with its number, and as f says where that is given.
-func backend(t *testing.T, number int, f http.HandlerFunc) Row {
+// startBackend answers with its number, and as f says where that is given.
+func startBackend(t *testing.T, number int, f http.HandlerFunc) Row {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if f != nil {
@@ -168,30 +168,30 @@ func backend(t *testing.T, number int, f http.HandlerFunc) Row {
 	return Row{Number: number, Generation: 1, Node: "n1", Addr: s.Listener.Addr().String(), Direct: true}
 }
 
-func rows(t *testing.T, n int) []Row {
+func startBackends(t *testing.T, n int) []Row {
 	var out []Row
 	for i := range n {
-		out = append(out, backend(t, i+1, nil))
+		out = append(out, startBackend(t, i+1, nil))
 	}
 	return out
 }
 
-func acts(index uint64, rows ...Row) Table {
+func actsTable(index uint64, rows ...Row) Table {
 	return Table{Index: index, Services: []Service{{
 		Name: "acts", Routes: []string{"/"}, Mode: "leased", Rows: rows, HealthPath: "/health", DebugHeaders: true,
 		Uncounted: []string{"/api/v1/_"}, MaxBody: 1 << 20, Timeout: 2 * time.Second,
 	}}}
 }
 
-var browser = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: 10 * time.Second}
+var testClient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: 10 * time.Second}
 
-func do(t *testing.T, method, url, body string) (*http.Response, string) {
+func doRequest(t *testing.T, method, url, body string) (*http.Response, string) {
 	t.Helper()
 	req, err := http.NewRequest(method, url, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp, err := browser.Do(req)
+	resp, err := testClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,21 +200,21 @@ func do(t *testing.T, method, url, body string) (*http.Response, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(browser.CloseIdleConnections)
+	t.Cleanup(testClient.CloseIdleConnections)
 	return resp, string(b)
 }
 
-// TestExactSequence: one client, one node: each row in its turn.
-func TestExactSequence(t *testing.T) { both(t, testExactSequence) }
+// TestRoundRobinOrder: one client, one node: each row in its turn.
+func TestRoundRobinOrder(t *testing.T) { onBothPaths(t, testRoundRobinOrder) }
 
-func testExactSequence(t *testing.T) {
+func testRoundRobinOrder(t *testing.T) {
 	for _, mode := range []string{"leased", "exact"} {
-		table := acts(1, rows(t, 3)...)
+		table := actsTable(1, startBackends(t, 3)...)
 		table.Services[0].Mode = mode
-		p := start(t, "n1", &counter{}, table)
+		p := startProxy(t, "n1", &turnCounter{}, table)
 		var got string
 		for range 12 {
-			resp, body := do(t, "GET", p.url+"/api/v1/x", "")
+			resp, body := doRequest(t, "GET", p.url+"/api/v1/x", "")
 			got += body
 			if source := resp.Header.Get("X-Orch-Turn"); !strings.HasSuffix(source, mode) {
 				t.Errorf("turn %q, want %s", source, mode)
@@ -226,30 +226,30 @@ func testExactSequence(t *testing.T) {
 	}
 }
 
-// TestSharesOverThreeNodes: whatever three nodes serve at once, each row gets its
+// TestLoadIsEvenAcrossThreeNodes: whatever three nodes serve at once, each row gets its
 // share, ± 7 leased and ± 1 exact, and every request is counted once.
-func TestSharesOverThreeNodes(t *testing.T) { both(t, testSharesOverThreeNodes) }
+func TestLoadIsEvenAcrossThreeNodes(t *testing.T) { onBothPaths(t, testLoadIsEvenAcrossThreeNodes) }
 
-func testSharesOverThreeNodes(t *testing.T) {
+func testLoadIsEvenAcrossThreeNodes(t *testing.T) {
 	for mode, slack := range map[string]int{"leased": 7, "exact": 1} {
 		t.Run(mode, func(t *testing.T) {
-			table := acts(1, rows(t, 5)...)
+			table := actsTable(1, startBackends(t, 5)...)
 			table.Services[0].Mode = mode
-			source := &counter{delay: 2 * time.Millisecond}
+			source := &turnCounter{delay: 2 * time.Millisecond}
 			const total = 6000
 			var mu sync.Mutex
 			shares := map[string]int{}
-			var nodes []*lab
+			var nodes []*testProxy
 			var wg sync.WaitGroup
 			for i := range 3 {
-				p := start(t, fmt.Sprintf("n%d", i+1), source, table)
+				p := startProxy(t, fmt.Sprintf("n%d", i+1), source, table)
 				nodes = append(nodes, p)
 				var left atomic.Int64
 				left.Store(total / 3)
 				for range 8 {
 					wg.Go(func() {
 						for left.Add(-1) >= 0 {
-							_, body := do(t, "GET", p.url+"/api/v1/x", "")
+							_, body := doRequest(t, "GET", p.url+"/api/v1/x", "")
 							mu.Lock()
 							shares[body]++
 							mu.Unlock()
@@ -275,16 +275,16 @@ func testSharesOverThreeNodes(t *testing.T) {
 
 // TestLocalTurnsWithoutQuorum: requests go on at once, say so, and the count of what
 // was served meanwhile is not lost.
-func TestLocalTurnsWithoutQuorum(t *testing.T) { both(t, testLocalTurnsWithoutQuorum) }
+func TestLocalTurnsWithoutQuorum(t *testing.T) { onBothPaths(t, testLocalTurnsWithoutQuorum) }
 
 func testLocalTurnsWithoutQuorum(t *testing.T) {
-	source := &counter{}
-	p := start(t, "n1", source, acts(1, rows(t, 3)...))
-	do(t, "GET", p.url+"/api/v1/x", "")
+	source := &turnCounter{}
+	p := startProxy(t, "n1", source, actsTable(1, startBackends(t, 3)...))
+	doRequest(t, "GET", p.url+"/api/v1/x", "")
 	source.failing.Store(true)
 	var last string
 	for range 30 {
-		resp, _ := do(t, "GET", p.url+"/api/v1/x", "")
+		resp, _ := doRequest(t, "GET", p.url+"/api/v1/x", "")
 		last = resp.Header.Get("X-Orch-Turn")
 	}
 	if !strings.HasSuffix(last, "local") {
@@ -299,7 +299,7 @@ func testLocalTurnsWithoutQuorum(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatalf("turn %q after the quorum came back", last)
 		}
-		resp, _ := do(t, "GET", p.url+"/other", "")
+		resp, _ := doRequest(t, "GET", p.url+"/other", "")
 		last = resp.Header.Get("X-Orch-Turn")
 	}
 	p.stop()
@@ -309,14 +309,14 @@ func testLocalTurnsWithoutQuorum(t *testing.T) {
 }
 
 // TestRetries: what may go to another row does, what may not does not.
-func TestRetries(t *testing.T) { both(t, testRetries) }
+func TestRetries(t *testing.T) { onBothPaths(t, testRetries) }
 
 func testRetries(t *testing.T) {
 	closed := func(number int) Row {
 		return Row{Number: number, Generation: 1, Addr: local.FreeAddr(t), Direct: true}
 	}
 	hangup := func(number int) Row { // takes the request and hangs up
-		return backend(t, number, func(w http.ResponseWriter, r *http.Request) {
+		return startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/health" {
 				return
 			}
@@ -328,17 +328,17 @@ func testRetries(t *testing.T) {
 		})
 	}
 	crashed := func(number int) Row {
-		return backend(t, number, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) })
+		return startBackend(t, number, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) })
 	}
 	failing := func(number int) Row { // a bug of the service, not a crash
-		return backend(t, number, func(w http.ResponseWriter, r *http.Request) {
+		return startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/health" {
 				w.WriteHeader(500)
 			}
 		})
 	}
 	older := func(number int) Row { // as failing, with its health API elsewhere
-		row := backend(t, number, func(w http.ResponseWriter, r *http.Request) {
+		row := startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/older" {
 				w.WriteHeader(500)
 			}
@@ -347,7 +347,7 @@ func testRetries(t *testing.T) {
 		return row
 	}
 	named := func(number int) Row { // as failing, and its health API knows one name, and has nothing to say
-		row := backend(t, number, func(w http.ResponseWriter, r *http.Request) {
+		row := startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/named" || r.Host != "shop.example" {
 				w.WriteHeader(500)
 				return
@@ -375,10 +375,10 @@ func testRetries(t *testing.T) {
 		{"GET, a bug behind a name", "GET", "", named, 500, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := start(t, "n1", &counter{}, acts(1, c.first(1), backend(t, 2, nil)))
-			resp, body := do(t, c.method, p.url+"/api/v1/x", c.body)
+			p := startProxy(t, "n1", &turnCounter{}, actsTable(1, c.first(1), startBackend(t, 2, nil)))
+			resp, body := doRequest(t, c.method, p.url+"/api/v1/x", c.body)
 			want := c.want
-			if c.name == "PUT with a body, cut off" && !reference {
+			if c.name == "PUT with a body, cut off" && !useNetHTTP {
 				want = 200 // its body is still at hand, and PUT may be repeated
 			}
 			if resp.StatusCode != want {
@@ -387,49 +387,49 @@ func testRetries(t *testing.T) {
 			if want == 502 && (!strings.Contains(body, `"code":502`) || strings.Contains(body, "127.0.0.1")) {
 				t.Errorf("body %q", body)
 			}
-			if got := p.heard.count() > 0; got != c.suspect {
-				t.Errorf("suspected %v, want %v", p.heard.rows, c.suspect)
+			if got := p.suspected.count() > 0; got != c.suspect {
+				t.Errorf("suspected %v, want %v", p.suspected.rows, c.suspect)
 			}
 		})
 	}
 }
 
-// TestLastRowIsNeverGivenUp: one row, which failed a moment ago, is tried again.
-func TestLastRowIsNeverGivenUp(t *testing.T) { both(t, testLastRowIsNeverGivenUp) }
+// TestLastRowIsTriedAfterFailure: one row, which failed a moment ago, is tried again.
+func TestLastRowIsTriedAfterFailure(t *testing.T) { onBothPaths(t, testLastRowIsTriedAfterFailure) }
 
-func testLastRowIsNeverGivenUp(t *testing.T) {
+func testLastRowIsTriedAfterFailure(t *testing.T) {
 	var broken atomic.Bool
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		if broken.Load() {
 			w.WriteHeader(500)
 		}
 	})))
 	broken.Store(true)
-	do(t, "GET", p.url+"/", "")
+	doRequest(t, "GET", p.url+"/", "")
 	broken.Store(false)
-	if resp, _ := do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+	if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 		t.Errorf("answer %s", resp.Status)
 	}
 }
 
-// TestHold: with nothing in rotation a request waits for a moment; then it is told to
+// TestRequestWaitsForRow: with nothing in rotation a request waits for a moment; then it is told to
 // come again.
-func TestHold(t *testing.T) { both(t, testHold) }
+func TestRequestWaitsForRow(t *testing.T) { onBothPaths(t, testRequestWaitsForRow) }
 
-func testHold(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1))
-	resp, body := do(t, "GET", p.url+"/", "")
+func testRequestWaitsForRow(t *testing.T) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1))
+	resp, body := doRequest(t, "GET", p.url+"/", "")
 	if resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, `"code":503`) {
 		t.Errorf("answer %s %q", resp.Status, body)
 	}
-	p = startLimited(t, Config{Hold: patience}, acts(1))
-	late := backend(t, 1, nil)
-	time.AfterFunc(50*time.Millisecond, func() { p.SetTable(acts(2, late)) })
-	if resp, _ := do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+	p = startWithConfig(t, Config{Hold: testTimeout}, actsTable(1))
+	late := startBackend(t, 1, nil)
+	time.AfterFunc(50*time.Millisecond, func() { p.SetTable(actsTable(2, late)) })
+	if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 		t.Errorf("a row came, answer %s", resp.Status)
 	}
 	p.SetTable(Table{Index: 3})
-	if resp, _ := do(t, "GET", p.url+"/", ""); resp.StatusCode != 404 {
+	if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 404 {
 		t.Errorf("no service, answer %s", resp.Status)
 	}
 }

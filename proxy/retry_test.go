@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// mortal is a row whose process ends when it is asked for /die.
-func mortal(t *testing.T, number int, died *atomic.Int64) Row {
+// killableRow is a row whose process ends when it is asked for /die.
+func killableRow(t *testing.T, number int, died *atomic.Int64) Row {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -35,32 +35,32 @@ func mortal(t *testing.T, number int, died *atomic.Int64) Row {
 	return Row{Number: number, Generation: 1, Node: "n1", Addr: l.Addr().String(), Direct: true}
 }
 
-// TestOneRequestDoesNotTakeTheFleet: one that ends whoever takes it ends two containers at
+// TestPoisonRequestKillsAtMostTwoRows: one that ends whoever takes it ends two containers at
 // most, and only one where it may not be repeated.
-func TestOneRequestDoesNotTakeTheFleet(t *testing.T) { both(t, testOneRequestDoesNotTakeTheFleet) }
+func TestPoisonRequestKillsAtMostTwoRows(t *testing.T) { onBothPaths(t, testPoisonRequestKillsAtMostTwoRows) }
 
-func testOneRequestDoesNotTakeTheFleet(t *testing.T) {
-	for method, most := range map[string]int64{"GET": 2, "PUT": 2, "POST": 1} {
+func testPoisonRequestKillsAtMostTwoRows(t *testing.T) {
+	for method, limit := range map[string]int64{"GET": 2, "PUT": 2, "POST": 1} {
 		for _, warm := range []bool{false, true} {
 			var died atomic.Int64
 			var rows []Row
 			for i := range 5 {
-				rows = append(rows, mortal(t, i+1, &died))
+				rows = append(rows, killableRow(t, i+1, &died))
 			}
-			p := start(t, "n1", &counter{}, acts(1, rows...))
+			p := startProxy(t, "n1", &turnCounter{}, actsTable(1, rows...))
 			for range rows {
 				if warm { // each has an idle connection
-					do(t, "GET", p.url+"/", "")
+					doRequest(t, "GET", p.url+"/", "")
 				}
 			}
-			resp, body := do(t, method, p.url+"/die", "")
+			resp, body := doRequest(t, method, p.url+"/die", "")
 			if resp.StatusCode != 502 || !strings.Contains(body, "may have been carried out") {
 				t.Errorf("%s: %s %s", method, resp.Status, body)
 			}
-			if n := died.Load(); n != most {
-				t.Errorf("%s, idle connections %t: %d of 5 died, want %d", method, warm, n, most)
+			if n := died.Load(); n != limit {
+				t.Errorf("%s, idle connections %t: %d of 5 died, want %d", method, warm, n, limit)
 			}
-			if resp, _ := do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+			if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 				t.Errorf("the others: %s", resp.Status)
 			}
 			p.stop()
@@ -68,35 +68,35 @@ func testOneRequestDoesNotTakeTheFleet(t *testing.T) {
 	}
 }
 
-// TestOtherNodesFirst: what ended one container may have ended all of its node.
-func TestOtherNodesFirst(t *testing.T) {
+// TestRetryPrefersOtherNodes: what ended one container may have ended all of its node.
+func TestRetryPrefersOtherNodes(t *testing.T) {
 	var died atomic.Int64
-	one, two, far := mortal(t, 1, &died), mortal(t, 2, &died), backend(t, 3, nil)
+	one, two, far := killableRow(t, 1, &died), killableRow(t, 2, &died), startBackend(t, 3, nil)
 	far.Node = "n2"
-	p := start(t, "n1", &counter{}, acts(1, one, two, far))
-	if resp, body := do(t, "GET", p.url+"/die", ""); resp.StatusCode != 200 || body != "3" || died.Load() != 1 {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, one, two, far))
+	if resp, body := doRequest(t, "GET", p.url+"/die", ""); resp.StatusCode != 200 || body != "3" || died.Load() != 1 {
 		t.Errorf("%s %s, %d died", resp.Status, body, died.Load())
 	}
 }
 
 // TestRetriesHaveABudget: when it is spent, a request fails with the row that took it.
-func TestRetriesHaveABudget(t *testing.T) { both(t, testRetriesHaveABudget) }
+func TestRetriesHaveABudget(t *testing.T) { onBothPaths(t, testRetriesHaveABudget) }
 
 func testRetriesHaveABudget(t *testing.T) {
 	var died atomic.Int64
 	registry := prometheus.NewRegistry()
-	p := startLimited(t, Config{Registry: registry}, patient(mortal(t, 1, &died), mortal(t, 2, &died)))
+	p := startWithConfig(t, Config{Registry: registry}, untimedTable(killableRow(t, 1, &died), killableRow(t, 2, &died)))
 	p.retryBudget.tokens.Store(-1 << 40)
-	if resp, _ := do(t, "GET", p.url+"/die", ""); resp.StatusCode != 502 || died.Load() != 1 {
+	if resp, _ := doRequest(t, "GET", p.url+"/die", ""); resp.StatusCode != 502 || died.Load() != 1 {
 		t.Errorf("%s, and %d died", resp.Status, died.Load())
 	}
-	lines(t, registry, `orch_proxy_limits_total{limit="retries"} 1`)
-	if resp, _ := do(t, "POST", p.url+"/", "x"); resp.StatusCode != 200 {
+	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="retries"} 1`)
+	if resp, _ := doRequest(t, "POST", p.url+"/", "x"); resp.StatusCode != 200 {
 		t.Errorf("what no container took is sent on without it: %s", resp.Status)
 	}
 }
 
-func TestBudget(t *testing.T) {
+func TestRetryBudgetRefill(t *testing.T) {
 	var b retryBudget
 	for range 3 * retryBurstSeconds {
 		b.refill(100)
@@ -119,24 +119,24 @@ func TestBudget(t *testing.T) {
 	}
 }
 
-// TestSurelyOpen: a row that closes what has been idle fails no POST, and no GET where it
+// TestExpiringIdleConnectionsAreNotReused: a row that closes what has been idle fails no POST, and no GET where it
 // says how long it keeps connections.
-func TestSurelyOpen(t *testing.T) { both(t, testSurelyOpen) }
+func TestExpiringIdleConnectionsAreNotReused(t *testing.T) { onBothPaths(t, testExpiringIdleConnectionsAreNotReused) }
 
-func testSurelyOpen(t *testing.T) {
+func testExpiringIdleConnectionsAreNotReused(t *testing.T) {
 	for method, fields := range map[string]string{"POST": "", "GET": "Keep-Alive: max=5, timeout=1\r\n"} {
-		if method == "GET" && reference {
+		if method == "GET" && useNetHTTP {
 			continue // net/http sends it again by itself
 		}
 		conns := make(chan struct{}, 9)
-		p := startLimited(t, Config{}, patient(rowBy(t, 1, func(w *speaker) {
+		p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			conns <- struct{}{}
-			w.head()
-			w.say("HTTP/1.1 200 OK\r\n" + fields + "Content-Length: 0\r\n\r\n")
-			w.head() // and it closes
+			w.readHeader()
+			w.send("HTTP/1.1 200 OK\r\n" + fields + "Content-Length: 0\r\n\r\n")
+			w.readHeader() // and it closes
 		})))
 		for range 3 {
-			if resp, body := do(t, method, p.url+"/", ""); resp.StatusCode != 200 {
+			if resp, body := doRequest(t, method, p.url+"/", ""); resp.StatusCode != 200 {
 				t.Errorf("%s: %s %s", method, resp.Status, body)
 			}
 			<-time.After((safeIdleMillis + 200) * time.Millisecond)
@@ -147,18 +147,18 @@ func testSurelyOpen(t *testing.T) {
 	}
 }
 
-// TestResetClient: its container learns at once that nobody waits any more.
-func TestResetClient(t *testing.T) {
-	asked, ended := make(chan struct{}), make(chan struct{})
-	p := startLimited(t, Config{GoneAfter: time.Hour}, patient(rowBy(t, 1, func(w *speaker) {
-		w.head()
-		close(asked)
-		w.ended()
+// TestClientResetClosesUpstream: its container learns at once that nobody waits any more.
+func TestClientResetClosesUpstream(t *testing.T) {
+	received, ended := make(chan struct{}), make(chan struct{})
+	p := startWithConfig(t, Config{GoneAfter: time.Hour}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		w.readHeader()
+		close(received)
+		w.expectEOF()
 		close(ended)
 	})))
-	c := call(t, p)
-	c.say(get)
-	await(t, asked, "the request")
+	c := dialProxy(t, p)
+	c.send(getRequest)
+	await(t, received, "the request")
 	c.SetLinger(0)
 	c.Close()
 	await(t, ended, "the end of the row's connection")

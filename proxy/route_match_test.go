@@ -12,20 +12,20 @@ import (
 	"pgregory.net/rapid"
 )
 
-// sites are services by their routes, in order, with one row each that answers with its
+// tableWithRoutes are services by their routes, in order, with one row each that answers with its
 // number: 1 is the first.
-func sites(row func(number int) Row, routes ...[]string) Table {
+func tableWithRoutes(row func(number int) Row, routes ...[]string) Table {
 	t := Table{Index: 1}
 	for i, r := range routes {
-		s := acts(1, row(i+1)).Services[0]
+		s := actsTable(1, row(i+1)).Services[0]
 		s.Name, s.Routes = fmt.Sprint("s", i+1), r
 		t.Services = append(t.Services, s)
 	}
 	return t
 }
 
-// visited are hosts and paths, and the number of the service that answers or the status.
-var visited = []struct{ host, path, want string }{
+// hostRoutingCases are hosts and paths, and the number of the service that answers or the status.
+var hostRoutingCases = []struct{ host, path, want string }{
 	{"shop.example.com", "/", "1"},
 	{"SHOP.Example.com.", "/x", "1"},
 	{"shop.example.com:8080", "/", "1"},
@@ -48,37 +48,37 @@ var visited = []struct{ host, path, want string }{
 	{"shop.example.com", alivePath, ""},
 }
 
-// sited is the table that they are for.
-func sited(row func(number int) Row) Table {
-	return sites(row,
+// hostRoutingTable is the table that they are for.
+func hostRoutingTable(row func(number int) Row) Table {
+	return tableWithRoutes(row,
 		[]string{"shop.example.com/"}, []string{"shop.example.com/cart"}, []string{"*.shop.example.com/"},
 		[]string{"*.example.com/x", "*.example.com/", "*.example.com/cart"}, []string{"/all"}, []string{"only.example.org/x"})
 }
 
-// TestSites: the name that a client asks for decides, then the path, on both ways of a
+// TestHostRouting: the name that a client asks for decides, then the path, on both ways of a
 // request; and whatever the name is, the node answers for itself.
-func TestSites(t *testing.T) { both(t, testSites) }
+func TestHostRouting(t *testing.T) { onBothPaths(t, testHostRouting) }
 
-func testSites(t *testing.T) {
-	row := func(n int) Row { return backend(t, n, nil) }
-	p := start(t, "n1", &counter{}, sited(row))
-	for _, v := range visited {
+func testHostRouting(t *testing.T) {
+	row := func(n int) Row { return startBackend(t, n, nil) }
+	p := startProxy(t, "n1", &turnCounter{}, hostRoutingTable(row))
+	for _, v := range hostRoutingCases {
 		for _, target := range []string{v.path, "http://" + v.host + v.path} {
-			if code, got := askFor(t, p, target, v.host); got != v.want && fmt.Sprint(code) != v.want {
+			if code, got := getRawTarget(t, p, target, v.host); got != v.want && fmt.Sprint(code) != v.want {
 				t.Errorf("%s at %s: %d %q, want %q", target, v.host, code, got, v.want)
 			}
 		}
 	}
-	p.SetTable(sites(row, []string{"shop.example.com/x"}))
+	p.SetTable(tableWithRoutes(row, []string{"shop.example.com/x"}))
 	for host, want := range map[string]string{"other.example.com": "no service answers to this host name", "shop.example.com": "no service has a route for this path"} {
-		if code, got := askFor(t, p, "/", host); code != 404 || !strings.Contains(got, want) {
+		if code, got := getRawTarget(t, p, "/", host); code != 404 || !strings.Contains(got, want) {
 			t.Errorf("%s: %d %s, want %q", host, code, got, want)
 		}
 	}
 }
 
-// askFor sends a target and a host as they are.
-func askFor(t *testing.T, p *lab, target, host string) (code int, body string) {
+// getRawTarget sends a target and a host as they are.
+func getRawTarget(t *testing.T, p *testProxy, target, host string) (code int, body string) {
 	t.Helper()
 	conn := dialWire(t, p)
 	defer conn.Close()
@@ -95,11 +95,11 @@ func askFor(t *testing.T, p *lab, target, host string) (code int, body string) {
 	return resp.StatusCode, string(b)
 }
 
-// TestSitesOverHTTP2, where :authority has the name.
-func TestSitesOverHTTP2(t *testing.T) {
-	addr := startTLS(t, t.TempDir(), sited(func(n int) Row { return backend(t, n, nil) }))
+// TestHostRoutingOverHTTP2, where :authority has the name.
+func TestHostRoutingOverHTTP2(t *testing.T) {
+	addr := startTLS(t, t.TempDir(), hostRoutingTable(func(n int) Row { return startBackend(t, n, nil) }))
 	client := http2Client(t)
-	for _, v := range visited {
+	for _, v := range hostRoutingCases {
 		req, err := http.NewRequest("GET", "https://"+addr+v.path, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -117,17 +117,17 @@ func TestSitesOverHTTP2(t *testing.T) {
 	}
 }
 
-// TestMatch finds what a look at each route alone finds.
-func TestMatch(t *testing.T) {
+// TestMatchAgreesWithBruteForce finds what a look at each route alone finds.
+func TestMatchAgreesWithBruteForce(t *testing.T) {
 	hosts := []string{"", "", "a.b", "b", "c.a.b", "*.b", "*.a.b"}
 	prefixes := []string{"/", "/x", "/x/", "/x/y"}
 	rapid.Check(t, func(t *rapid.T) {
 		r, owner := &routingTable{}, map[[2]string]*service{}
 		for range rapid.IntRange(0, 12).Draw(t, "routes") {
-			of := [2]string{rapid.SampledFrom(hosts).Draw(t, "host"), rapid.SampledFrom(prefixes).Draw(t, "prefix")}
-			if owner[of] == nil {
-				owner[of] = &service{Service: Service{Name: of[0] + of[1]}}
-				r.addRoute(of[0]+of[1], owner[of])
+			kind := [2]string{rapid.SampledFrom(hosts).Draw(t, "host"), rapid.SampledFrom(prefixes).Draw(t, "prefix")}
+			if owner[kind] == nil {
+				owner[kind] = &service{Service: Service{Name: kind[0] + kind[1]}}
+				r.addRoute(kind[0]+kind[1], owner[kind])
 			}
 		}
 		r.sortRoutes()
@@ -137,18 +137,18 @@ func TestMatch(t *testing.T) {
 
 		var want *service
 		best := [3]int{-1}
-		for of, s := range owner {
-			rank := [3]int{0, 0, len(of[1])} // its very host, those below a name, all of them
-			switch below, wild := strings.CutPrefix(of[0], "*"); {
-			case of[0] == "":
+		for kind, s := range owner {
+			rank := [3]int{0, 0, len(kind[1])} // its very host, those below a name, all of them
+			switch below, wild := strings.CutPrefix(kind[0], "*"); {
+			case kind[0] == "":
 			case wild && strings.HasSuffix(name, below):
 				rank[0], rank[1] = 1, len(below)
-			case of[0] == name:
+			case kind[0] == name:
 				rank[0] = 2
 			default:
 				continue
 			}
-			under := path == of[1] || strings.HasPrefix(path, strings.TrimSuffix(of[1], "/")+"/")
+			under := path == kind[1] || strings.HasPrefix(path, strings.TrimSuffix(kind[1], "/")+"/")
 			if under && slices.Compare(rank[:], best[:]) > 0 {
 				want, best = s, rank
 			}
@@ -159,17 +159,17 @@ func TestMatch(t *testing.T) {
 	})
 }
 
-// FuzzPlainHost: whatever a client sends as its host is cut to a name or to nothing, and never
+// FuzzNormalizedHost: whatever a client sends as its host is cut to a name or to nothing, and never
 // goes beyond the room that there is.
-func FuzzPlainHost(f *testing.F) {
+func FuzzNormalizedHost(f *testing.F) {
 	for _, h := range []string{"Shop.example.com.:80", "[::1]:80", ":", ".", "%41", strings.Repeat("a.", 200)} {
 		f.Add(h)
 	}
 	r := &routingTable{}
 	r.addRoute("*.b/", &service{})
 	f.Fuzz(func(t *testing.T, host string) {
-		var room [maxHostLen]byte
-		got := string(appendNormalizedHost(room[:0], host))
+		var capacity [maxHostLen]byte
+		got := string(appendNormalizedHost(capacity[:0], host))
 		if len(got) > maxHostLen || strings.ContainsAny(got, ":ABCDEFGHIJKLMNOPQRSTUVWXYZ") {
 			t.Errorf("%q becomes %q", host, got)
 		}
@@ -179,14 +179,14 @@ func FuzzPlainHost(f *testing.F) {
 	})
 }
 
-// asked are requests for the benchmark and for what they allocate.
-var asked = map[string]struct {
+// matchBenchCases are requests for the benchmark and for what they allocate.
+var matchBenchCases = map[string]struct {
 	table Table
 	host  string
 }{
-	"no hosts": {sites(func(int) Row { return Row{} }, []string{"/"}, []string{"/api/v1/users"}), "shop.example.com"},
-	"its host": {sited(func(int) Row { return Row{} }), "Shop.example.com:80"},
-	"below it": {sited(func(int) Row { return Row{} }), "a.b.shop.example.com"},
+	"no hosts": {tableWithRoutes(func(int) Row { return Row{} }, []string{"/"}, []string{"/api/v1/users"}), "shop.example.com"},
+	"its host": {hostRoutingTable(func(int) Row { return Row{} }), "Shop.example.com:80"},
+	"below it": {hostRoutingTable(func(int) Row { return Row{} }), "a.b.shop.example.com"},
 }
 
 func routingOf(t Table) *routingTable {
@@ -205,9 +205,9 @@ func TestMatchAllocatesNothing(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector allocates")
 	}
-	for name, a := range asked {
+	for name, a := range matchBenchCases {
 		r := routingOf(a.table)
-		if n := perRun(100_000, func() {
+		if n := allocsPerRun(100_000, func() {
 			if r.match(a.host, "/api/v1/photos") == nil {
 				t.Fatal("nobody has it")
 			}
@@ -219,7 +219,7 @@ func TestMatchAllocatesNothing(t *testing.T) {
 
 // BenchmarkMatch is the choice of the service.
 func BenchmarkMatch(b *testing.B) {
-	for name, a := range asked {
+	for name, a := range matchBenchCases {
 		b.Run(name, func(b *testing.B) {
 			r := routingOf(a.table)
 			b.ReportAllocs()

@@ -14,8 +14,8 @@ import (
 	"orch/scripts/local"
 )
 
-// door opens a door to a service and returns its address.
-func door(t *testing.T, p *lab, service string) string {
+// addServiceListener opens a door to a service and returns its address.
+func addServiceListener(t *testing.T, p *testProxy, service string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -27,38 +27,38 @@ func door(t *testing.T, p *lab, service string) string {
 	return l.Addr().String()
 }
 
-// TestDoorIsForOneService, whatever is asked for there, and one without routes has no other.
-func TestDoorIsForOneService(t *testing.T) {
+// TestServiceListenerServesOneService, whatever is asked for there, and one without routes has no other.
+func TestServiceListenerServesOneService(t *testing.T) {
 	seen := make(chan string, 9)
-	table := acts(1, rows(t, 2)...)
+	table := actsTable(1, startBackends(t, 2)...)
 	table.Services[0].HealthPath = ""
-	table.Services = append(table.Services, Service{Name: "users", Mode: "leased", StripPrefix: true, Rows: []Row{backend(t, 7, func(w http.ResponseWriter, r *http.Request) {
+	table.Services = append(table.Services, Service{Name: "users", Mode: "leased", StripPrefix: true, Rows: []Row{startBackend(t, 7, func(w http.ResponseWriter, r *http.Request) {
 		seen <- r.Host + r.URL.Path
 		fmt.Fprint(w, "users")
 	})}})
-	p := start(t, "n1", &counter{}, table)
-	url := "http://" + door(t, p, "users")
+	p := startProxy(t, "n1", &turnCounter{}, table)
+	url := "http://" + addServiceListener(t, p, "users")
 	for _, path := range []string{"/", alivePath, "/acts"} {
-		if _, body := do(t, "GET", url+path, ""); body != "users" || <-seen != url[7:]+path {
+		if _, body := doRequest(t, "GET", url+path, ""); body != "users" || <-seen != url[7:]+path {
 			t.Errorf("%s is answered by %q", path, body)
 		}
 	}
-	if resp, _ := do(t, "GET", url+"/api/v1/_crash", ""); resp.StatusCode != http.StatusForbidden {
+	if resp, _ := doRequest(t, "GET", url+"/api/v1/_crash", ""); resp.StatusCode != http.StatusForbidden {
 		t.Errorf("an internal path answers %d", resp.StatusCode)
 	}
-	if _, body := do(t, "GET", p.url+"/", ""); body != "1" && body != "2" {
+	if _, body := doRequest(t, "GET", p.url+"/", ""); body != "1" && body != "2" {
 		t.Errorf("the public port is answered by %q", body)
 	}
 	table.Index, table.Services = 2, table.Services[:1]
 	p.SetTable(table)
-	if resp, _ := do(t, "GET", url+"/", ""); resp.StatusCode != http.StatusNotFound {
+	if resp, _ := doRequest(t, "GET", url+"/", ""); resp.StatusCode != http.StatusNotFound {
 		t.Errorf("once it is gone its door answers %d", resp.StatusCode)
 	}
 }
 
-// talker is a row that speaks first, then says back each line that it hears, and when the
+// tcpEchoRow is a row that speaks first, then says back each line that it hears, and when the
 // client has ended, "bye".
-func talker(t *testing.T, number int) Row {
+func tcpEchoRow(t *testing.T, number int) Row {
 	t.Helper()
 	addr := local.Serve(t, func(conn *net.TCPConn) {
 		fmt.Fprintln(conn, "row", number)
@@ -68,12 +68,12 @@ func talker(t *testing.T, number int) Row {
 	return Row{Number: number, Generation: 1, Node: "n1", Addr: addr, Direct: true}
 }
 
-func spoken(index uint64, rows ...Row) Table {
+func tcpTable(index uint64, rows ...Row) Table {
 	return Table{Index: index, Services: []Service{{Name: "db", Mode: "leased", TCP: true, Rows: rows}}}
 }
 
-// phone connects and hears which row answers.
-func phone(t *testing.T, addr string) (*net.TCPConn, *bufio.Reader, string) {
+// dialTCPService connects and hears which row answers.
+func dialTCPService(t *testing.T, addr string) (*net.TCPConn, *bufio.Reader, string) {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -89,15 +89,15 @@ func phone(t *testing.T, addr string) (*net.TCPConn, *bufio.Reader, string) {
 	return conn.(*net.TCPConn), r, line
 }
 
-// TestConnectionsTakeTurns: each goes to one row, passes over what takes none, and either side
+// TestTCPConnectionsAreBalanced: each goes to one row, passes over what takes none, and either side
 // may end first.
-func TestConnectionsTakeTurns(t *testing.T) {
+func TestTCPConnectionsAreBalanced(t *testing.T) {
 	dead := Row{Number: 2, Generation: 1, Node: "n1", Addr: local.FreeAddr(t), Direct: true}
-	p := start(t, "n1", &counter{}, spoken(1, talker(t, 1), dead, talker(t, 3)))
-	addr := door(t, p, "db")
+	p := startProxy(t, "n1", &turnCounter{}, tcpTable(1, tcpEchoRow(t, 1), dead, tcpEchoRow(t, 3)))
+	addr := addServiceListener(t, p, "db")
 	got := map[string]int{}
 	for range 6 {
-		conn, r, row := phone(t, addr)
+		conn, r, row := dialTCPService(t, addr)
 		got[row]++
 		fmt.Fprint(conn, "hello\n")
 		if line, err := r.ReadString('\n'); line != "hello\n" {
@@ -118,19 +118,19 @@ func TestConnectionsTakeTurns(t *testing.T) {
 	}
 }
 
-// TestConnectionHoldsItsRow: a row that drains keeps it and gets no other, and nobody holds the
+// TestTCPConnectionHoldsDrainingRow: a row that drains keeps it and gets no other, and nobody holds the
 // end of a node for longer than its drain.
-func TestConnectionHoldsItsRow(t *testing.T) {
-	one, two := talker(t, 1), talker(t, 2)
-	p := startWith(t, Config{Node: "n1", Hold: 200 * time.Millisecond, DrainTimeout: 300 * time.Millisecond}, &counter{}, spoken(1, one))
-	addr := door(t, p, "db")
-	conn, r, _ := phone(t, addr)
+func TestTCPConnectionHoldsDrainingRow(t *testing.T) {
+	one, two := tcpEchoRow(t, 1), tcpEchoRow(t, 2)
+	p := startProxyWith(t, Config{Node: "n1", Hold: 200 * time.Millisecond, DrainTimeout: 300 * time.Millisecond}, &turnCounter{}, tcpTable(1, one))
+	addr := addServiceListener(t, p, "db")
+	conn, r, _ := dialTCPService(t, addr)
 	one.Draining = true
-	p.SetTable(spoken(2, one, two))
+	p.SetTable(tcpTable(2, one, two))
 	if loads := p.InFlight(); len(loads) != 1 || loads[0].Number != 1 || loads[0].InFlight != 1 {
 		t.Errorf("in flight are %+v", loads)
 	}
-	if _, _, row := phone(t, addr); row != "row 2\n" {
+	if _, _, row := dialTCPService(t, addr); row != "row 2\n" {
 		t.Errorf("beside a row that drains %q answers", row)
 	}
 	fmt.Fprint(conn, "still here\n")
@@ -143,10 +143,10 @@ func TestConnectionHoldsItsRow(t *testing.T) {
 	}
 }
 
-// TestNoRowForAConnection: it is reset, after as long as a request would wait.
-func TestNoRowForAConnection(t *testing.T) {
-	p := start(t, "n1", &counter{}, spoken(1))
-	conn, err := (&net.Dialer{}).DialContext(context.Background(), "tcp", door(t, p, "db"))
+// TestTCPConnectionWithoutRowIsReset: it is reset, after as long as a request would wait.
+func TestTCPConnectionWithoutRowIsReset(t *testing.T) {
+	p := startProxy(t, "n1", &turnCounter{}, tcpTable(1))
+	conn, err := (&net.Dialer{}).DialContext(context.Background(), "tcp", addServiceListener(t, p, "db"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,14 +157,14 @@ func TestNoRowForAConnection(t *testing.T) {
 	}
 }
 
-// TestAddressIsForOneService where the public port is open on all of them.
-func TestAddressIsForOneService(t *testing.T) {
-	table := acts(1, rows(t, 1)...)
+// TestServiceAddressSelectsService where the public port is open on all of them.
+func TestServiceAddressSelectsService(t *testing.T) {
+	table := actsTable(1, startBackends(t, 1)...)
 	table.Services = append(table.Services, Service{
 		Name: "users", Mode: "leased", Inside: netip.MustParseAddr("127.0.77.7"),
-		Rows: []Row{backend(t, 7, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "users") })},
+		Rows: []Row{startBackend(t, 7, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "users") })},
 	})
-	p := start(t, "n1", &counter{}, table)
+	p := startProxy(t, "n1", &turnCounter{}, table)
 	l, err := net.Listen("tcp", "0.0.0.0:0")
 	if err != nil {
 		t.Fatal(err)
@@ -174,7 +174,7 @@ func TestAddressIsForOneService(t *testing.T) {
 	}
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	for host, want := range map[string]string{"127.0.77.7": "users", "127.0.77.8": "1"} {
-		if _, body := do(t, "GET", "http://"+net.JoinHostPort(host, port)+"/", ""); body != want {
+		if _, body := doRequest(t, "GET", "http://"+net.JoinHostPort(host, port)+"/", ""); body != want {
 			t.Errorf("%s is answered by %s", host, body)
 		}
 	}

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// without follows no redirect.
-var without = &http.Client{
+// noRedirectClient follows no redirect.
+var noRedirectClient = &http.Client{
 	Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second,
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-func asking(t *testing.T, url, host string) (*http.Response, string) {
+func getAsBrowser(t *testing.T, url, host string) (*http.Response, string) {
 	t.Helper()
 	req, err := http.NewRequest("GET", url, nil)
 	if err != nil {
@@ -22,7 +22,7 @@ func asking(t *testing.T, url, host string) (*http.Response, string) {
 	}
 	req.Host = host
 	req.Header.Set("Accept", "text/html")
-	resp, err := without.Do(req)
+	resp, err := noRedirectClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,17 +34,17 @@ func asking(t *testing.T, url, host string) (*http.Response, string) {
 	return resp, string(b)
 }
 
-// TestHeadersOfAService stand on every answer, once, whatever the row says.
-func TestHeadersOfAService(t *testing.T) { both(t, testHeadersOfAService) }
+// TestServiceHeadersOverrideContainer stand on every answer, once, whatever the row says.
+func TestServiceHeadersOverrideContainer(t *testing.T) { onBothPaths(t, testServiceHeadersOverrideContainer) }
 
-func testHeadersOfAService(t *testing.T) {
-	table := acts(1, backend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+func testServiceHeadersOverrideContainer(t *testing.T) {
+	table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("x-frame-options", "SAMEORIGIN")
 		w.Header().Set("X-Powered-By", "magic")
 		w.Header().Set("X-Kept", "yes")
 	}))
 	table.Services[0].Headers = []Header{{"X-Frame-Options", "DENY"}, {"X-Powered-By", ""}, {"Referrer-Policy", "no-referrer"}}
-	resp, _ := asking(t, start(t, "n1", &counter{}, table).url, "h")
+	resp, _ := getAsBrowser(t, startProxy(t, "n1", &turnCounter{}, table).url, "h")
 	for name, want := range map[string]string{"X-Frame-Options": "DENY", "X-Powered-By": "", "Referrer-Policy": "no-referrer", "X-Kept": "yes"} {
 		if got := strings.Join(resp.Header.Values(name), ", "); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
@@ -52,13 +52,13 @@ func testHeadersOfAService(t *testing.T) {
 	}
 }
 
-// TestSentElsewhere keeps what stands behind the part that is replaced.
-func TestSentElsewhere(t *testing.T) { both(t, testSentElsewhere) }
+// TestServiceRedirects keeps what stands behind the part that is replaced.
+func TestServiceRedirects(t *testing.T) { onBothPaths(t, testServiceRedirects) }
 
-func testSentElsewhere(t *testing.T) {
-	table := acts(1, rows(t, 1)...)
+func testServiceRedirects(t *testing.T) {
+	table := actsTable(1, startBackends(t, 1)...)
 	table.Services[0].Redirects = []Redirect{{"/old", "/new"}, {"/old/blog", "https://blog.example"}, {"/home", "/"}, {"/docs", "/manual/"}, {"/über", "/about"}, {"www.shop.example", "https://shop.example/"}}
-	p := start(t, "n1", &counter{}, table)
+	p := startProxy(t, "n1", &turnCounter{}, table)
 	for from, want := range map[string]string{
 		"h/old": "/new", "h/old/": "/new/", "h/old/a%20b?q=1": "/new/a%20b?q=1", "h/older": "", "h/old/blog/7": "https://blog.example/7", "h/%C3%BCber/x": "/about/x",
 		"h/docs": "/manual/", "h/docs?q": "/manual/?q", "h/docs/a": "/manual/a",
@@ -66,30 +66,30 @@ func testSentElsewhere(t *testing.T) {
 		"WWW.shop.example:80/cart?x": "https://shop.example/cart?x", "www.shop.example/old": "/new", "shop.example/": "",
 	} {
 		host, path, _ := strings.Cut(from, "/")
-		resp, _ := asking(t, p.url+"/"+path, host)
+		resp, _ := getAsBrowser(t, p.url+"/"+path, host)
 		if got := resp.Header.Get("Location"); got != want || (resp.StatusCode == 308) != (want != "") {
 			t.Errorf("%s leads to %d %q, want %q", from, resp.StatusCode, got, want)
 		}
 	}
 }
 
-// TestPageOfAService is what people see while none of its rows answers.
-func TestPageOfAService(t *testing.T) { both(t, testPageOfAService) }
+// TestCustomErrorPage is what people see while none of its rows answers.
+func TestCustomErrorPage(t *testing.T) { onBothPaths(t, testCustomErrorPage) }
 
-func testPageOfAService(t *testing.T) {
-	table := acts(1)
+func testCustomErrorPage(t *testing.T) {
+	table := actsTable(1)
 	table.Services[0].Page = "<h1>Back at noon</h1>"
-	p := start(t, "n1", &counter{}, table)
-	if resp, body := asking(t, p.url, "h"); resp.StatusCode != 503 || body != table.Services[0].Page {
+	p := startProxy(t, "n1", &turnCounter{}, table)
+	if resp, body := getAsBrowser(t, p.url, "h"); resp.StatusCode != 503 || body != table.Services[0].Page {
 		t.Errorf("a person sees %d %q", resp.StatusCode, body)
 	}
-	if resp, body := do(t, "GET", p.url, ""); resp.StatusCode != 503 || !strings.HasPrefix(body, `{"error"`) {
+	if resp, body := doRequest(t, "GET", p.url, ""); resp.StatusCode != 503 || !strings.HasPrefix(body, `{"error"`) {
 		t.Errorf("a program reads %d %q", resp.StatusCode, body)
 	}
 }
 
-// TestOnwardStaysWithItsHost, whatever a client writes behind the part that is replaced.
-func TestOnwardStaysWithItsHost(t *testing.T) {
+// TestRedirectCannotChangeHost, whatever a client writes behind the part that is replaced.
+func TestRedirectCannotChangeHost(t *testing.T) {
 	for rest, want := range map[string]string{"": "/", "/": "/", "//evil.example": "/evil.example", `/\evil.example`: "/evil.example", "?q": "/?q", "/a//b": "/a//b"} {
 		if got := redirectLocation("/", rest); got != want {
 			t.Errorf("%q leads to %q, want %q", rest, got, want)

@@ -13,10 +13,10 @@ import (
 	"orch/scripts/local"
 )
 
-// TestHeldUpInAHandshake: a node that is slow at its end does not make the client pay for it.
-func TestHeldUpInAHandshake(t *testing.T) {
+// TestStalledShutdownCompletesHandshake: a node that is slow at its end does not make the client pay for it.
+func TestStalledShutdownCompletesHandshake(t *testing.T) {
 	t.Parallel()
-	cert, key := certify(t, t.TempDir(), 1)
+	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	l, err := Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -24,13 +24,13 @@ func TestHeldUpInAHandshake(t *testing.T) {
 	if l, err = Secure(l, cert, key); err != nil {
 		t.Fatal(err)
 	}
-	const call = 2 * time.Second
-	p := New(Config{Node: "n1", LastCall: call, HeadTimeout: patience, DrainTimeout: patience, DialTimeout: patience}, node{&counter{}, "n1"}, &heard{})
-	p.SetTable(acts(1, backend(t, 1, nil)))
+	const grace = 2 * time.Second
+	p := New(Config{Node: "n1", LastCall: grace, HeadTimeout: testTimeout, DrainTimeout: testTimeout, DialTimeout: testTimeout}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+	p.SetTable(actsTable(1, startBackend(t, 1, nil)))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	l.(*tlsListener).config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		<-time.After(2*call + defaultLastCall)
+		<-time.After(2*grace + defaultLastCall)
 		return nil, nil
 	}
 	ended := make(chan error, 1)
@@ -40,7 +40,7 @@ func TestHeldUpInAHandshake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tcp.SetDeadline(time.Now().Add(patience))
+	tcp.SetDeadline(time.Now().Add(testTimeout))
 	some := func(is func(*clientConn) bool) (found bool) {
 		p.clients.each(func(c *clientConn) { found = found || is(c) })
 		return found
@@ -52,7 +52,7 @@ func TestHeldUpInAHandshake(t *testing.T) {
 		<-time.After(defaultLastCall) // its next step is not there yet when the node looks
 		return nil
 	}})
-	io.WriteString(c, post)
+	io.WriteString(c, postRequest)
 	if resp, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || resp.StatusCode != 200 {
 		t.Errorf("%+v, %v", resp, err)
 	}
@@ -62,9 +62,9 @@ func TestHeldUpInAHandshake(t *testing.T) {
 	}
 }
 
-// TestHeldUpOverTheQueue: who waits at the port when the node ends is taken, however slow the node
+// TestStalledShutdownAcceptsQueuedConnections: who waits at the port when the node ends is taken, however slow the node
 // is; who comes after that does not keep it.
-func TestHeldUpOverTheQueue(t *testing.T) {
+func TestStalledShutdownAcceptsQueuedConnections(t *testing.T) {
 	t.Parallel()
 	l, err := Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
@@ -89,7 +89,7 @@ func TestHeldUpOverTheQueue(t *testing.T) {
 			dial()
 			<-time.After(acceptQueuedTimeout)
 		}
-	}, patience)
+	}, testTimeout)
 	if taken != waiting {
 		t.Errorf("%d were taken, want the %d that waited", taken, waiting)
 	}

@@ -20,9 +20,9 @@ import (
 // see it as a request.
 const smuggled = "GET /hidden HTTP/1.1\r\nHost: h\r\nX: "
 
-// ambiguous are requests of which two readers may find different ends. Each is refused,
+// ambiguousRequests are requests of which two readers may find different ends. Each is refused,
 // and nothing behind it is read.
-var ambiguous = []string{
+var ambiguousRequests = []string{
 	"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n" + smuggled,
 	"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nContent-Length: 6\r\n\r\n0\r\n\r\n" + smuggled,
 	"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nContent-Length: 43\r\n\r\n" + smuggled,
@@ -76,11 +76,11 @@ func (s *seenPaths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.paths = append(s.paths, r.URL.Path)
 }
 
-// attack sends each ambiguous request on a connection of its own, an honest one before
+// sendAmbiguousRequests sends each ambiguous request on a connection of its own, an honest one before
 // and, elsewhere, after it. Every client must be answered.
-func attack(t *testing.T, p *lab, answersEarly bool) {
+func sendAmbiguousRequests(t *testing.T, p *testProxy, respondsEarly bool) {
 	t.Helper()
-	for i, s := range ambiguous {
+	for i, s := range ambiguousRequests {
 		c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 		if err != nil {
 			t.Fatal(err)
@@ -89,14 +89,14 @@ func attack(t *testing.T, p *lab, answersEarly bool) {
 		io.WriteString(c, "GET /honest HTTP/1.1\r\nHost: h\r\n\r\n"+s)
 		got, err := io.ReadAll(c)
 		c.Close()
-		answers := statusLine.FindAllStringSubmatch(string(got), -1)
+		responses := statusLine.FindAllStringSubmatch(string(got), -1)
 		// nginx answers before it has read a body whose head was in order; the connection
 		// then ends with that answer.
-		early := answersEarly && strings.HasPrefix(s, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")
-		if err != nil || len(answers) != 2 || answers[0][1] != "200" || answers[1][1] < "400" && !(early && answers[1][1] == "200") {
-			t.Errorf("%d: %.90q: answers %v, %v: %.300q", i, s, answers, err, got)
+		early := respondsEarly && strings.HasPrefix(s, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")
+		if err != nil || len(responses) != 2 || responses[0][1] != "200" || responses[1][1] < "400" && !(early && responses[1][1] == "200") {
+			t.Errorf("%d: %.90q: answers %v, %v: %.300q", i, s, responses, err, got)
 		}
-		resp, err := browser.Get(p.url + "/after")
+		resp, err := testClient.Get(p.url + "/after")
 		if err != nil {
 			t.Fatalf("%d: an honest client goes unanswered: %v", i, err)
 		}
@@ -109,7 +109,7 @@ func attack(t *testing.T, p *lab, answersEarly bool) {
 
 var statusLine = regexp.MustCompile(`HTTP/1\.1 (\d{3}) `)
 
-func onlyHonest(t *testing.T, paths []string) {
+func expectOnlyHonestPaths(t *testing.T, paths []string) {
 	t.Helper()
 	honest := 0
 	for _, p := range paths {
@@ -121,17 +121,17 @@ func onlyHonest(t *testing.T, paths []string) {
 			t.Errorf("the backend saw %q", p)
 		}
 	}
-	if honest != 2*len(ambiguous) {
-		t.Errorf("the backend saw %d honest requests of %d", honest, 2*len(ambiguous))
+	if honest != 2*len(ambiguousRequests) {
+		t.Errorf("the backend saw %d honest requests of %d", honest, 2*len(ambiguousRequests))
 	}
 }
 
 func TestSmugglingPastNetHTTP(t *testing.T) {
 	s := &seenPaths{}
-	attack(t, start(t, "n1", &counter{}, acts(1, backend(t, 1, s.ServeHTTP))), false)
+	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, s.ServeHTTP))), false)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	onlyHonest(t, s.paths)
+	expectOnlyHonestPaths(t, s.paths)
 }
 
 // TestSmugglingPastNginx: a server of another make reads what goes on.
@@ -185,12 +185,12 @@ http {
 			t.Fatalf("nginx does not listen: %v\n%s", err, log)
 		}
 	}
-	attack(t, start(t, "n1", &counter{}, acts(1, Row{Number: 1, Generation: 1, Node: "n1", Addr: addr, Direct: true})), true)
-	browser.CloseIdleConnections()
+	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, actsTable(1, Row{Number: 1, Generation: 1, Node: "n1", Addr: addr, Direct: true})), true)
+	testClient.CloseIdleConnections()
 	stop()
 	log, err := os.ReadFile(filepath.Join(dir, "access.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	onlyHonest(t, strings.Fields(string(log)))
+	expectOnlyHonestPaths(t, strings.Fields(string(log)))
 }

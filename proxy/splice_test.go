@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sized is a row that answers with body, whose length it gives, or with what it was sent.
-func sized(t *testing.T, body []byte) Row {
-	return backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+// fixedLengthRow is a row that answers with body, whose length it gives, or with what it was sent.
+func fixedLengthRow(t *testing.T, body []byte) Row {
+	return startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		out := body
 		if r.Method == http.MethodPost {
 			var err error
@@ -29,8 +29,8 @@ func sized(t *testing.T, body []byte) Row {
 	})
 }
 
-// pipesKept is how many pipes wait for the next body, each of them empty.
-func pipesKept(t *testing.T, p *lab) int {
+// pooledPipes is how many pipes wait for the next body, each of them empty.
+func pooledPipes(t *testing.T, p *testProxy) int {
 	t.Helper()
 	p.pipes.mu.Lock()
 	defer p.pipes.mu.Unlock()
@@ -45,15 +45,15 @@ func pipesKept(t *testing.T, p *lab) int {
 // TestLargeBodiesAreSpliced: they go through a pipe, both ways, which is kept for the next.
 func TestLargeBodiesAreSpliced(t *testing.T) {
 	for _, method := range []string{"GET", "POST"} {
-		p := start(t, "n1", &counter{}, acts(1, sized(t, noise(512<<10))))
+		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedLengthRow(t, randomBytes(512<<10))))
 		sent := ""
 		if method == "POST" {
-			sent = string(noise(512 << 10))
+			sent = string(randomBytes(512 << 10))
 		}
-		if resp, body := do(t, method, p.url+"/x", sent); resp.StatusCode != 200 || body != string(noise(512<<10)) {
+		if resp, body := doRequest(t, method, p.url+"/x", sent); resp.StatusCode != 200 || body != string(randomBytes(512<<10)) {
 			t.Errorf("%s: %s, %d bytes", method, resp.Status, len(body))
 		}
-		local.Until(t, method+": a pipe was used", func() bool { return pipesKept(t, p) > 0 })
+		local.Until(t, method+": a pipe was used", func() bool { return pooledPipes(t, p) > 0 })
 		p.stop()
 	}
 }
@@ -62,45 +62,45 @@ func TestLargeBodiesAreSpliced(t *testing.T) {
 // nothing in a pipe and nothing amiss in the count of it: the next large body, through the
 // same proxy, is whole.
 func TestPipesOutliveResets(t *testing.T) {
-	body := noise(700_000)
-	table := acts(1, sized(t, body))
-	cut := rowBy(t, 1, func(c *speaker) { // answers half, then resets
-		if c.head() != "" {
-			c.say("HTTP/1.1 200 OK\r\nContent-Length: 700000\r\n\r\n")
+	body := randomBytes(700_000)
+	table := actsTable(1, fixedLengthRow(t, body))
+	cut := scriptedRow(t, 1, func(c *scriptedConn) { // answers half, then resets
+		if c.readHeader() != "" {
+			c.send("HTTP/1.1 200 OK\r\nContent-Length: 700000\r\n\r\n")
 			c.Write(body[:300_000])
 			c.SetLinger(0)
 		}
 	})
 	table.Services = append(table.Services, table.Services[0])
 	table.Services[1].Name, table.Services[1].Routes, table.Services[1].Rows = "cut", []string{"/cut"}, []Row{cut}
-	p := start(t, "n1", &counter{}, table)
+	p := startProxy(t, "n1", &turnCounter{}, table)
 	for range 5 {
-		c := call(t, p)
-		c.say("POST /x HTTP/1.1\r\nHost: h\r\nContent-Length: 900000\r\n\r\n")
+		c := dialProxy(t, p)
+		c.send("POST /x HTTP/1.1\r\nHost: h\r\nContent-Length: 900000\r\n\r\n")
 		c.Write(body[:200_000])
 		c.SetLinger(0)
 		c.Close()
-		c = call(t, p)
-		c.say("GET /cut HTTP/1.1\r\nHost: h\r\n\r\n")
+		c = dialProxy(t, p)
+		c.send("GET /cut HTTP/1.1\r\nHost: h\r\n\r\n")
 		if got, err := io.ReadAll(c.in); err == nil && len(got) > 700_000 {
 			t.Errorf("%d bytes of half an answer", len(got))
 		}
 		for range 3 {
-			if resp, got := do(t, "GET", p.url+"/x", ""); resp.StatusCode != 200 || got != string(body) {
+			if resp, got := doRequest(t, "GET", p.url+"/x", ""); resp.StatusCode != 200 || got != string(body) {
 				t.Fatalf("%s, %d bytes of %d, or not the same", resp.Status, len(got), len(body))
 			}
-			if resp, got := do(t, "POST", p.url+"/x", string(body)); resp.StatusCode != 200 || got != string(body) {
+			if resp, got := doRequest(t, "POST", p.url+"/x", string(body)); resp.StatusCode != 200 || got != string(body) {
 				t.Fatalf("%s, %d bytes of %d came back, or not the same", resp.Status, len(got), len(body))
 			}
 		}
 	}
 	p.stop()
-	pipesKept(t, p)
+	pooledPipes(t, p)
 }
 
-// TestSplicerCountsNoErrors: an error takes nothing off the count of the pipe, and a pipe
+// TestFailedSplicePipeIsDiscarded: an error takes nothing off the count of the pipe, and a pipe
 // that has seen one is not kept.
-func TestSplicerCountsNoErrors(t *testing.T) {
+func TestFailedSplicePipeIsDiscarded(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -131,9 +131,9 @@ func TestSplicerCountsNoErrors(t *testing.T) {
 // TestSplicedBodyThenRequest: what comes right behind a large body is the next request, and
 // what comes behind a large answer is the next answer.
 func TestSplicedBodyThenRequest(t *testing.T) {
-	body := noise(100_000)
-	p := start(t, "n1", &counter{}, acts(1, sized(t, body)))
-	c := call(t, p)
+	body := randomBytes(100_000)
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedLengthRow(t, body)))
+	c := dialProxy(t, p)
 	var sent bytes.Buffer
 	for range 20 {
 		fmt.Fprintf(&sent, "POST /x HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
@@ -141,8 +141,8 @@ func TestSplicedBodyThenRequest(t *testing.T) {
 	}
 	go c.Write(sent.Bytes())
 	for i := range 40 {
-		if head := c.head(); !strings.HasPrefix(head, "HTTP/1.1 200 OK\r\n") {
-			t.Fatalf("answer %d: %q", i, head)
+		if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 OK\r\n") {
+			t.Fatalf("answer %d: %q", i, header)
 		}
 		got := make([]byte, len(body))
 		if _, err := io.ReadFull(c.in, got); err != nil || !bytes.Equal(got, body) {
@@ -151,7 +151,7 @@ func TestSplicedBodyThenRequest(t *testing.T) {
 	}
 }
 
-func TestPipesThatNobodyNeedsAreClosed(t *testing.T) {
+func TestUnusedPipesAreClosed(t *testing.T) {
 	var p pipePool
 	defer p.close()
 	for _, s := range []*splicePipe{p.get(), p.get(), p.get()} {

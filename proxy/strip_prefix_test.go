@@ -11,14 +11,14 @@ import (
 // TestStripPrefix: a service sees its paths as if it were alone, and its internals stay shut
 // behind any prefix.
 func TestStripPrefix(t *testing.T) {
-	row := backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	row := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.RequestURI, " ", r.Header.Get("X-Forwarded-Prefix"))
 	})
-	for _, own := range []bool{true, false} {
-		table := acts(1, row)
+	for _, native := range []bool{true, false} {
+		table := actsTable(1, row)
 		s := &table.Services[0]
 		s.StripPrefix, s.Routes = true, []string{"/shop", "/a b", "/shop/old/"}
-		p := startWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: !own}, &counter{}, table)
+		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: !native}, &turnCounter{}, table)
 		for path, want := range map[string]string{
 			"/shop":                   "/ /shop",
 			"/shop?x=/shop":           "/?x=/shop /shop",
@@ -31,15 +31,15 @@ func TestStripPrefix(t *testing.T) {
 			"/shop/x/../api/v1/_cras": `"code":403`,
 			"/shopping":               `"code":404`,
 		} {
-			if _, got := do(t, "GET", p.url+path, ""); got != want && !(want[0] == '"' && strings.Contains(got, want)) {
-				t.Errorf("own path %t, %s: %s, want %s", own, path, got, want)
+			if _, got := doRequest(t, "GET", p.url+path, ""); got != want && !(want[0] == '"' && strings.Contains(got, want)) {
+				t.Errorf("own path %t, %s: %s, want %s", native, path, got, want)
 			}
 		}
 	}
 }
 
-// FuzzSentCut: what is cut off a target is what its decoded path loses.
-func FuzzSentCut(f *testing.F) {
+// FuzzEncodedPrefixLen: what is cut off a target is what its decoded path loses.
+func FuzzEncodedPrefixLen(f *testing.F) {
 	f.Add("/s%68op/a%2Fb", 5)
 	f.Fuzz(func(t *testing.T, target string, n int) {
 		path := percentDecode(target)

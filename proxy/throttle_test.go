@@ -14,7 +14,7 @@ import (
 	"orch/scripts/local"
 )
 
-func TestRoomFollowsHealth(t *testing.T) {
+func TestCapacityFollowsProbeLatency(t *testing.T) {
 	now := time.Now()
 	for name, c := range map[string]struct {
 		room, inFlight uint64
@@ -42,17 +42,17 @@ func TestRoomFollowsHealth(t *testing.T) {
 	}
 }
 
-func TestHealthThatIsAlwaysSlowHoldsNothingBack(t *testing.T) {
-	th, room := throttleState{margin: 1}, uint64(16)
+func TestConsistentlySlowProbeDoesNotThrottle(t *testing.T) {
+	th, capacity := throttleState{margin: 1}, uint64(16)
 	for range 200 {
-		room = th.nextCapacity(room, 1024, room, 0.6, time.Now())
+		capacity = th.nextCapacity(capacity, 1024, capacity, 0.6, time.Now())
 	}
-	if room != 1024 {
-		t.Errorf("room for %d", room)
+	if capacity != 1024 {
+		t.Errorf("room for %d", capacity)
 	}
 }
 
-func TestOnlyAPileIsWorthAQuestion(t *testing.T) {
+func TestOnlyBacklogTriggersProbe(t *testing.T) {
 	var th throttleState
 	if th.isBacklogged(backlogThreshold-1, 0) || th.isBacklogged(500, 10_000) {
 		t.Error("a few requests, or many that are answered, are a pile")
@@ -69,34 +69,34 @@ func TestOnlyAPileIsWorthAQuestion(t *testing.T) {
 	}
 }
 
-// swamp is a proxy before a row that answers nothing, nor its health, until it is freed.
-type swamp struct {
-	*lab
+// overloadedProxy is a proxy before a row that answers nothing, nor its health, until it is freed.
+type overloadedProxy struct {
+	*testProxy
 	table   Table
 	entered atomic.Int64
-	free    func()
+	unblock func()
 }
 
-// swamped returns when a pile of requests has had the row throttled.
-func swamped(t *testing.T, timeout time.Duration) *swamp {
-	s := piledUp(t, 50*time.Millisecond)
+// startThrottled returns when a pile of requests has had the row throttled.
+func startThrottled(t *testing.T, timeout time.Duration) *overloadedProxy {
+	s := startBacklogged(t, 50*time.Millisecond)
 	local.Until(t, "the row is throttled", func() bool { return s.service().rows[0].capacity() < backlogThreshold })
 	s.change(func(sv *Service) { sv.Timeout = timeout })
 	return s
 }
 
-func piledUp(t *testing.T, healthTimeout time.Duration) *swamp {
+func startBacklogged(t *testing.T, healthTimeout time.Duration) *overloadedProxy {
 	freed := make(chan struct{})
-	s := &swamp{free: sync.OnceFunc(func() { close(freed) })}
-	s.table = patient(backend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	s := &overloadedProxy{unblock: sync.OnceFunc(func() { close(freed) })}
+	s.table = untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {
 			s.entered.Add(1)
 		}
 		<-freed
 	}))
 	s.table.Services[0].HealthTimeout = healthTimeout
-	s.lab = startLimited(t, Config{Hold: 10 * time.Millisecond}, s.table)
-	t.Cleanup(s.free)
+	s.testProxy = startWithConfig(t, Config{Hold: 10 * time.Millisecond}, s.table)
+	t.Cleanup(s.unblock)
 	for range backlogThreshold {
 		s.send(t)
 	}
@@ -104,22 +104,22 @@ func piledUp(t *testing.T, healthTimeout time.Duration) *swamp {
 	return s
 }
 
-func (s *swamp) change(edit func(*Service)) {
+func (s *overloadedProxy) change(edit func(*Service)) {
 	sv := s.table.Services[0]
 	edit(&sv)
 	s.table = Table{Services: []Service{sv}}
 	s.SetTable(s.table)
 }
 
-func (s *swamp) service() *service { return s.routing.Load().services["acts"] }
+func (s *overloadedProxy) service() *service { return s.routing.Load().services["acts"] }
 
-func (s *swamp) send(t *testing.T) net.Conn {
+func (s *overloadedProxy) send(t *testing.T) net.Conn {
 	c, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	io.WriteString(c, "GET / HTTP/1.1\r\nHost: h\r\n\r\n")
 	return c
 }
@@ -131,10 +131,10 @@ func wantStatus(t *testing.T, c net.Conn, want int) {
 	}
 }
 
-func TestThrottledRowGetsNoMore(t *testing.T) {
-	both(t, func(t *testing.T) {
+func TestThrottledRowGetsNoMoreRequests(t *testing.T) {
+	onBothPaths(t, func(t *testing.T) {
 		const timeout = 200 * time.Millisecond
-		s := swamped(t, timeout)
+		s := startThrottled(t, timeout)
 		start := time.Now()
 		wantStatus(t, s.send(t), http.StatusServiceUnavailable)
 		if took := time.Since(start); took < timeout || s.entered.Load() != backlogThreshold {
@@ -143,28 +143,28 @@ func TestThrottledRowGetsNoMore(t *testing.T) {
 	})
 }
 
-func TestThrottleKeepsOnlyClientsThatWait(t *testing.T) {
-	s := swamped(t, 0)
+func TestThrottleHoldsOnlyConnectedClients(t *testing.T) {
+	s := startThrottled(t, 0)
 	stays, leaves := s.send(t), s.send(t)
 	leaves.(*net.TCPConn).CloseWrite()
 	wantStatus(t, leaves, http.StatusServiceUnavailable)
-	s.free()
+	s.unblock()
 	wantStatus(t, stays, http.StatusOK)
 }
 
-func TestNewRowBesideAThrottledOneBeginsSlowly(t *testing.T) {
-	s := swamped(t, 0)
-	s.change(func(sv *Service) { sv.Rows = append(sv.Rows, backend(t, 2, nil)) })
-	if room := s.service().rows[1].capacity(); room != minCapacity {
-		t.Errorf("room for %d, want %d", room, minCapacity)
+func TestNewRowStartsSlowlyWhileThrottled(t *testing.T) {
+	s := startThrottled(t, 0)
+	s.change(func(sv *Service) { sv.Rows = append(sv.Rows, startBackend(t, 2, nil)) })
+	if capacity := s.service().rows[1].capacity(); capacity != minCapacity {
+		t.Errorf("room for %d, want %d", capacity, minCapacity)
 	}
 	wantStatus(t, s.send(t), http.StatusOK)
 	s.change(func(sv *Service) { sv.HealthPath = "" })
 	local.Until(t, "rows that can not be asked are not throttled", func() bool { return s.service().throttledRows() == 0 })
 }
 
-func TestPileGrowsLittleWhileItsRowIsAsked(t *testing.T) {
-	s := piledUp(t, time.Hour)
+func TestBacklogIsCappedDuringProbe(t *testing.T) {
+	s := startBacklogged(t, time.Hour)
 	var more []net.Conn
 	for range 2 * backlogThreshold {
 		more = append(more, s.send(t))
@@ -172,7 +172,7 @@ func TestPileGrowsLittleWhileItsRowIsAsked(t *testing.T) {
 	local.Until(t, "half of them wait", func() bool {
 		return s.entered.Load() == 2*backlogThreshold && s.service().queue.waiting.Load() == backlogThreshold
 	})
-	s.free()
+	s.unblock()
 	for _, c := range more {
 		wantStatus(t, c, http.StatusOK)
 	}

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// TestLimitAfterARest: the sweep that rests wakes for the first client, whose limit ends in time.
-func TestLimitAfterARest(t *testing.T) {
+// TestTimeoutFiresAfterIdleSweep: the sweep that rests wakes for the first client, whose limit ends in time.
+func TestTimeoutFiresAfterIdleSweep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{})
+		p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		defer cancel()
@@ -30,8 +30,8 @@ func TestLimitAfterARest(t *testing.T) {
 	})
 }
 
-// TestSweepRests while there is no client, and the one that comes finds a clock that goes.
-func TestSweepRests(t *testing.T) {
+// TestSweepSlowsDownWithoutClients while there is no client, and the one that comes finds a clock that goes.
+func TestSweepSlowsDownWithoutClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &connRegistry{start: time.Now(), wakeup: make(chan struct{}, 1)}
 		for range 2 {

@@ -21,20 +21,20 @@ import (
 	"time"
 )
 
-// certify writes a certificate with a serial number, and its key.
-func certify(t *testing.T, dir string, serial int64) (cert, key string) {
+// writeCertFiles writes a certificate with a serial number, and its key.
+func writeCertFiles(t *testing.T, dir string, serial int64) (cert, key string) {
 	t.Helper()
-	return certifyFor(t, dir, serial, time.Hour, "h")
+	return writeCertFilesFor(t, dir, serial, time.Hour, "h")
 }
 
-// certifyFor is certify for names and a time, which may be over.
-func certifyFor(t *testing.T, dir string, serial int64, life time.Duration, names ...string) (cert, key string) {
+// writeCertFilesFor is certify for names and a time, which may be over.
+func writeCertFilesFor(t *testing.T, dir string, serial int64, lifetime time.Duration, names ...string) (cert, key string) {
 	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := x509.Certificate{SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: names[0]}, DNSNames: names, NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(life)}
+	c := x509.Certificate{SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: names[0]}, DNSNames: names, NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(lifetime)}
 	der, err := x509.CreateCertificate(rand.Reader, &c, &c, &k.PublicKey, k)
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func certifyFor(t *testing.T, dir string, serial int64, life time.Duration, name
 // startTLS runs a proxy on a port of its own with TLS.
 func startTLS(t *testing.T, dir string, table Table) string {
 	t.Helper()
-	cert, key := certify(t, dir, 1)
+	cert, key := writeCertFiles(t, dir, 1)
 	l, err := Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -64,8 +64,8 @@ func startTLS(t *testing.T, dir string, table Table) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	source := &counter{}
-	p := New(Config{Node: "n1", DrainTimeout: 2 * time.Second}, node{source, "n1"}, &heard{})
+	source := &turnCounter{}
+	p := New(Config{Node: "n1", DrainTimeout: 2 * time.Second}, nodeTurns{source, "n1"}, &suspectRecorder{})
 	p.SetTable(table)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -92,7 +92,7 @@ func dialTLS(t *testing.T, addr string) *tls.Conn {
 // TestTLS: HTTP/1.1 and HTTP/2, and heads that come a byte at a time.
 func TestTLS(t *testing.T) {
 	seen := make(chan string, 1)
-	addr := startTLS(t, t.TempDir(), acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	addr := startTLS(t, t.TempDir(), actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		seen <- r.Header.Get("X-Forwarded-Proto") + " " + string(b)
 		io.WriteString(w, "hello")
@@ -115,14 +115,14 @@ func TestTLS(t *testing.T) {
 	}
 	c := dialTLS(t, addr)
 	defer c.Close()
-	answers := bufio.NewReader(c)
+	responses := bufio.NewReader(c)
 	for range 2 {
 		for _, x := range []byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n") {
 			if _, err := c.Write([]byte{x}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		resp, err := http.ReadResponse(answers, nil)
+		resp, err := http.ReadResponse(responses, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,9 +133,9 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// TestSlowHead: a head that comes a byte at a time over plain TCP, two requests at once.
-func TestSlowHead(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, nil)))
+// TestHeaderSentByteByByte: a head that comes a byte at a time over plain TCP, two requests at once.
+func TestHeaderSentByteByByte(t *testing.T) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, nil)))
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 	if err != nil {
 		t.Fatal(err)
@@ -152,11 +152,11 @@ func TestSlowHead(t *testing.T) {
 	}
 }
 
-// TestCertificateChanges: the next connection gets the new one; a pair that does not fit
+// TestCertificateFilesAreReloaded: the next connection gets the new one; a pair that does not fit
 // leaves the last in force.
-func TestCertificateChanges(t *testing.T) {
+func TestCertificateFilesAreReloaded(t *testing.T) {
 	dir := t.TempDir()
-	addr := startTLS(t, dir, acts(1, backend(t, 1, nil)))
+	addr := startTLS(t, dir, actsTable(1, startBackend(t, 1, nil)))
 	serial := func() int64 {
 		c := dialTLS(t, addr)
 		defer c.Close()
@@ -174,7 +174,7 @@ func TestCertificateChanges(t *testing.T) {
 			}
 		}
 	}
-	certify(t, dir, 2)
+	writeCertFiles(t, dir, 2)
 	until(2)
 	if err := os.WriteFile(filepath.Join(dir, "key.pem"), []byte("none"), 0o600); err != nil {
 		t.Fatal(err)
@@ -184,6 +184,6 @@ func TestCertificateChanges(t *testing.T) {
 			t.Fatalf("serial %d with a key that is none", n)
 		}
 	}
-	certify(t, dir, 3)
+	writeCertFiles(t, dir, 3)
 	until(3)
 }

@@ -9,7 +9,7 @@ import (
 
 // switchingBackend switches to the protocol that is asked for, or to that of the query, and echoes.
 func switchingBackend(t *testing.T) Row {
-	return backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	return startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		protocol := r.Header.Get("Upgrade")
 		if protocol == "" {
 			return
@@ -29,8 +29,8 @@ func switchingBackend(t *testing.T) Row {
 }
 
 func TestUpgradeToOtherProtocols(t *testing.T) {
-	both(t, func(t *testing.T) {
-		p := startLimited(t, Config{}, patient(switchingBackend(t)))
+	onBothPaths(t, func(t *testing.T) {
+		p := startWithConfig(t, Config{}, untimedTable(switchingBackend(t)))
 		for _, c := range []struct{ request, protocol, status string }{
 			{"POST /ts2021", "tailscale-control-protocol", "101"},
 			{"GET /derp", "DERP", "101"},
@@ -47,15 +47,15 @@ func TestUpgradeToOtherProtocols(t *testing.T) {
 			{"GET /", "DERP/1,h2c", "200"},
 			{"GET /", "DERP h2c", "200"},
 		} {
-			conn := call(t, p)
-			conn.say(c.request + " HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: upgrade\r\nUpgrade: " + c.protocol + "\r\n\r\n")
-			head := conn.head()
-			if !strings.HasPrefix(head, "HTTP/1.1 "+c.status) {
-				t.Errorf("%s with Upgrade: %s: response = %q, want status %s", c.request, c.protocol, head, c.status)
+			conn := dialProxy(t, p)
+			conn.send(c.request + " HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: upgrade\r\nUpgrade: " + c.protocol + "\r\n\r\n")
+			header := conn.readHeader()
+			if !strings.HasPrefix(header, "HTTP/1.1 "+c.status) {
+				t.Errorf("%s with Upgrade: %s: response = %q, want status %s", c.request, c.protocol, header, c.status)
 			} else if c.status == "101" {
-				conn.say("ping")
-				if !strings.Contains(head, "Upgrade: "+c.protocol+"\r\n") || !conn.hear("ping") {
-					t.Errorf("%s: no tunnel after %q", c.protocol, head)
+				conn.send("ping")
+				if !strings.Contains(header, "Upgrade: "+c.protocol+"\r\n") || !conn.expect("ping") {
+					t.Errorf("%s: no tunnel after %q", c.protocol, header)
 				}
 			}
 			conn.Close()

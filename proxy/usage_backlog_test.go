@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// calendar has no leader until a moment, and notes in which second each request is said to have been.
-type calendar struct {
+// outageTurns has no leader until a moment, and notes in which second each request is said to have been.
+type outageTurns struct {
 	from     time.Time
 	seconds  map[int64]uint64
 	commands int
 }
 
-func (c *calendar) Take(_ context.Context, r TakeRequest) (uint64, error) {
+func (c *outageTurns) Take(_ context.Context, r TakeRequest) (uint64, error) {
 	if time.Now().Before(c.from) {
 		return 0, errors.New("no quorum")
 	}
@@ -25,14 +25,14 @@ func (c *calendar) Take(_ context.Context, r TakeRequest) (uint64, error) {
 	return 0, nil
 }
 
-func TestWhatWasServedAloneIsNoBurst(t *testing.T) {
-	for _, alone := range []time.Duration{30 * time.Second, time.Hour} {
+func TestUsageDuringOutageIsNotReportedAsBurst(t *testing.T) {
+	for _, outage := range []time.Duration{30 * time.Second, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			source := &calendar{from: time.Now().Add(alone), seconds: map[int64]uint64{}}
+			source := &outageTurns{from: time.Now().Add(outage), seconds: map[int64]uint64{}}
 			turns := newTurnAllocator("acts", "n1", source, new(atomic.Uint64))
 			go turns.runRefiller(t.Context())
-			made := uint64(0)
-			for ; time.Since(source.from) < 2*time.Second; made++ {
+			sent := uint64(0)
+			for ; time.Since(source.from) < 2*time.Second; sent++ {
 				turns.served.Add(1)
 				time.Sleep(100 * time.Millisecond)
 			}
@@ -42,11 +42,11 @@ func TestWhatWasServedAloneIsNoBurst(t *testing.T) {
 			for second, n := range source.seconds {
 				counted += n
 				if ago := time.Now().Unix() - second; ago < maxBacklog && n > 22 {
-					t.Errorf("alone for %s: %d requests are said to have come %d s ago; ten came each second", alone, n, ago)
+					t.Errorf("alone for %s: %d requests are said to have come %d s ago; ten came each second", outage, n, ago)
 				}
 			}
-			if counted != made || source.commands > maxBacklog+5 {
-				t.Errorf("alone for %s: %d of %d requests were counted, by %d commands", alone, counted, made, source.commands)
+			if counted != sent || source.commands > maxBacklog+5 {
+				t.Errorf("alone for %s: %d of %d requests were counted, by %d commands", outage, counted, sent, source.commands)
 			}
 		})
 	}

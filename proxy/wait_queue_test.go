@@ -12,16 +12,16 @@ import (
 	"orch/scripts/local"
 )
 
-// TestQueueHearsOfNewRows: who waits because all rows are full takes one that comes.
-func TestQueueHearsOfNewRows(t *testing.T) { both(t, testQueueHearsOfNewRows) }
+// TestQueuedRequestUsesNewRow: who waits because all rows are full takes one that comes.
+func TestQueuedRequestUsesNewRow(t *testing.T) { onBothPaths(t, testQueuedRequestUsesNewRow) }
 
-func testQueueHearsOfNewRows(t *testing.T) {
+func testQueuedRequestUsesNewRow(t *testing.T) {
 	entered, release := make(chan struct{}, 1), make(chan struct{})
-	busy := backend(t, 1, func(http.ResponseWriter, *http.Request) { entered <- struct{}{}; <-release })
-	p := startLimited(t, Config{MaxInFlight: 1, Hold: patience}, patient(busy))
+	busy := startBackend(t, 1, func(http.ResponseWriter, *http.Request) { entered <- struct{}{}; <-release })
+	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: testTimeout}, untimedTable(busy))
 	codes := make(chan int, 2)
-	ask := func() {
-		resp, err := browser.Get(p.url + "/")
+	send := func() {
+		resp, err := testClient.Get(p.url + "/")
 		if err != nil {
 			codes <- 0
 			return
@@ -29,12 +29,12 @@ func testQueueHearsOfNewRows(t *testing.T) {
 		resp.Body.Close()
 		codes <- resp.StatusCode
 	}
-	defer browser.CloseIdleConnections()
-	go ask()
+	defer testClient.CloseIdleConnections()
+	go send()
 	await(t, entered, "the first request")
-	go ask()
+	go send()
 	local.Until(t, "the second waits", func() bool { return p.routing.Load().services["acts"].queue.waiting.Load() == 1 })
-	p.SetTable(patient(busy, backend(t, 2, nil)))
+	p.SetTable(untimedTable(busy, startBackend(t, 2, nil)))
 	if code := await(t, codes, "the answer of the new row"); code != 200 {
 		t.Errorf("the new row: %d", code)
 	}
@@ -44,13 +44,13 @@ func testQueueHearsOfNewRows(t *testing.T) {
 	}
 }
 
-// TestQueueLosesNobody: with one place on one row, many who come at once are all served,
+// TestQueueServesAllWaiters: with one place on one row, many who come at once are all served,
 // one after the other: no room is overlooked, and nobody is told that there is no row.
-func TestQueueLosesNobody(t *testing.T) {
-	var inside, most atomic.Int64
-	p := startLimited(t, Config{MaxInFlight: 1, Hold: patience}, patient(backend(t, 1, func(http.ResponseWriter, *http.Request) {
-		if n := inside.Add(1); n > most.Load() {
-			most.Store(n)
+func TestQueueServesAllWaiters(t *testing.T) {
+	var inside, limit atomic.Int64
+	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: testTimeout}, untimedTable(startBackend(t, 1, func(http.ResponseWriter, *http.Request) {
+		if n := inside.Add(1); n > limit.Load() {
+			limit.Store(n)
 		}
 		inside.Add(-1)
 	})))
@@ -58,7 +58,7 @@ func TestQueueLosesNobody(t *testing.T) {
 	for range 16 {
 		probes.Go(func() {
 			for range 200 {
-				resp, err := browser.Get(p.url + "/")
+				resp, err := testClient.Get(p.url + "/")
 				if err != nil {
 					t.Error(err)
 					return
@@ -71,67 +71,67 @@ func TestQueueLosesNobody(t *testing.T) {
 		})
 	}
 	probes.Wait()
-	browser.CloseIdleConnections()
-	if most.Load() != 1 {
-		t.Errorf("%d at once", most.Load())
+	testClient.CloseIdleConnections()
+	if limit.Load() != 1 {
+		t.Errorf("%d at once", limit.Load())
 	}
 }
 
-// TestWaitersPassRoomOn: a token for a row that one has tried reaches another.
-func TestWaitersPassRoomOn(t *testing.T) {
+// TestWaitersPassWakeupOn: a token for a row that one has tried reaches another.
+func TestWaitersPassWakeupOn(t *testing.T) {
 	l := newWaitQueue(8)
 	never := func() <-chan struct{} { return nil }
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiting sync.WaitGroup
 	for range 4 { // they came first, so they are told first
 		waiting.Go(func() {
-			if l.wait(ctx, patience, never, func() bool { return false }) == nil {
+			if l.wait(ctx, testTimeout, never, func() bool { return false }) == nil {
 				t.Error("one without room got some")
 			}
 		})
 	}
 	local.Until(t, "four wait", func() bool { return l.waiting.Load() == 4 })
 	served := make(chan struct{})
-	var room atomic.Bool
+	var capacity atomic.Bool
 	waiting.Go(func() {
-		if err := l.wait(ctx, patience, never, room.Load); err != nil {
+		if err := l.wait(ctx, testTimeout, never, capacity.Load); err != nil {
 			t.Error(err)
 		}
 		close(served)
 	})
 	local.Until(t, "five wait", func() bool { return l.waiting.Load() == 5 })
-	room.Store(true)
+	capacity.Store(true)
 	l.notifyRelease()
 	await(t, served, "the room")
 	cancel()
 	waiting.Wait()
 }
 
-// TestWaitersLookByThemselves: a token that was lost costs a moment.
-func TestWaitersLookByThemselves(t *testing.T) {
+// TestWaitersPollAfterLostWakeup: a token that was lost costs a moment.
+func TestWaitersPollAfterLostWakeup(t *testing.T) {
 	l := newWaitQueue(8)
-	var room atomic.Bool
+	var capacity atomic.Bool
 	looked := make(chan struct{}, 1)
 	served := make(chan error, 1)
 	go func() {
-		served <- l.wait(t.Context(), patience, func() <-chan struct{} { return nil }, func() bool {
+		served <- l.wait(t.Context(), testTimeout, func() <-chan struct{} { return nil }, func() bool {
 			select {
 			case looked <- struct{}{}:
 			default:
 			}
-			return room.Load()
+			return capacity.Load()
 		})
 	}()
 	await(t, looked, "the first look")
-	room.Store(true)
+	capacity.Store(true)
 	if err := await(t, served, "the next"); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestClaimsThatFailLeaveNoTrace: with more who claim than there is room, never more than
+// TestFailedClaimsDoNotChangeCount: with more who claim than there is room, never more than
 // the limit are counted, so that none fails by another's failing.
-func TestClaimsThatFailLeaveNoTrace(t *testing.T) {
+func TestFailedClaimsDoNotChangeCount(t *testing.T) {
 	u := &upstream{limit: 1}
 	stop := make(chan struct{})
 	var claiming sync.WaitGroup
@@ -162,16 +162,16 @@ func TestClaimsThatFailLeaveNoTrace(t *testing.T) {
 	}
 }
 
-// TestRowsChangeBeforeTheTurn: a request that found its service before the table changed
+// TestRequestSeesTableChangeBeforeClaim: a request that found its service before the table changed
 // goes to the new rows at once.
-func TestRowsChangeBeforeTheTurn(t *testing.T) {
-	for _, before := range []Table{acts(1, backend(t, 1, nil)), acts(1)} {
-		p := start(t, "n1", &counter{}, before)
+func TestRequestSeesTableChangeBeforeClaim(t *testing.T) {
+	for _, before := range []Table{actsTable(1, startBackend(t, 1, nil)), actsTable(1)} {
+		p := startProxy(t, "n1", &turnCounter{}, before)
 		var r requestState
 		if err := r.begin(p.Proxy, "", "GET", "h", "/", time.Now(), nil); err != nil {
 			t.Fatal(err)
 		}
-		p.SetTable(acts(2, backend(t, 2, nil)))
+		p.SetTable(actsTable(2, startBackend(t, 2, nil)))
 		start := time.Now()
 		if err := r.claimUpstream(t.Context()); err != nil || r.upstream.Number != 2 {
 			t.Fatalf("from %d rows: %v, %v", len(before.Services[0].Rows), r.upstream, err)
@@ -183,13 +183,13 @@ func TestRowsChangeBeforeTheTurn(t *testing.T) {
 	}
 }
 
-// onceOnly refuses what came before, as the replicated state does.
-type onceOnly struct {
+// seqCheckingTurns refuses what came before, as the replicated state does.
+type seqCheckingTurns struct {
 	mu  sync.Mutex
 	seq uint64
 }
 
-func (o *onceOnly) Take(_ context.Context, r TakeRequest) (uint64, error) {
+func (o *seqCheckingTurns) Take(_ context.Context, r TakeRequest) (uint64, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if r.Seq < o.seq {
@@ -199,10 +199,10 @@ func (o *onceOnly) Take(_ context.Context, r TakeRequest) (uint64, error) {
 	return r.Seq << 20, nil
 }
 
-// TestServiceComesAgain: one that was deleted and is back gets its turns from the cluster.
-func TestServiceComesAgain(t *testing.T) {
-	p := New(Config{Node: "n1"}, &onceOnly{}, &heard{})
-	row := backend(t, 1, nil)
+// TestRecreatedServiceGetsClusterTurns: one that was deleted and is back gets its turns from the cluster.
+func TestRecreatedServiceGetsClusterTurns(t *testing.T) {
+	p := New(Config{Node: "n1"}, &seqCheckingTurns{}, &suspectRecorder{})
+	row := startBackend(t, 1, nil)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx) }()
@@ -213,7 +213,7 @@ func TestServiceComesAgain(t *testing.T) {
 		}
 	}()
 	for range 3 {
-		p.SetTable(acts(1, row))
+		p.SetTable(actsTable(1, row))
 		turns := p.routing.Load().services["acts"].turns
 		for range 50 {
 			if _, source := turns.take(ctx, true); source != Exact {

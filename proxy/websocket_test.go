@@ -15,10 +15,10 @@ import (
 	"github.com/coder/websocket"
 )
 
-// echoes is a row that echoes messages until its client closes, and tells how. A message
+// webSocketEchoRow is a row that echoes messages until its client closes, and tells how. A message
 // "leave" makes it close first.
-func echoes(t *testing.T, closed chan<- error) Row {
-	return backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+func webSocketEchoRow(t *testing.T, closed chan<- error) Row {
+	return startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		c, err := websocket.Accept(w, r, nil)
 		if err != nil {
 			closed <- err
@@ -26,7 +26,7 @@ func echoes(t *testing.T, closed chan<- error) Row {
 		}
 		defer c.CloseNow()
 		c.SetReadLimit(1 << 20)
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		for {
 			kind, b, err := c.Read(ctx)
@@ -46,23 +46,23 @@ func echoes(t *testing.T, closed chan<- error) Row {
 	})
 }
 
-// TestWebSocketConversation between a real client and a real server: text, binary, ping,
+// TestWebSocketSession between a real client and a real server: text, binary, ping,
 // and a close from either side, with its code and reason.
-func TestWebSocketConversation(t *testing.T) {
-	both(t, func(t *testing.T) {
+func TestWebSocketSession(t *testing.T) {
+	onBothPaths(t, func(t *testing.T) {
 		closed := make(chan error, 1)
-		p := startLimited(t, Config{}, patient(echoes(t, closed)))
-		converseByWebSocket(t, strings.Replace(p.url, "http", "ws", 1), closed)
+		p := startWithConfig(t, Config{}, untimedTable(webSocketEchoRow(t, closed)))
+		runWebSocketSession(t, strings.Replace(p.url, "http", "ws", 1), closed)
 	})
 	t.Run("tls", func(t *testing.T) {
 		closed := make(chan error, 1)
-		addr := startTLS(t, t.TempDir(), patient(echoes(t, closed)))
-		converseByWebSocket(t, "wss://"+addr, closed)
+		addr := startTLS(t, t.TempDir(), untimedTable(webSocketEchoRow(t, closed)))
+		runWebSocketSession(t, "wss://"+addr, closed)
 	})
 }
 
-func converseByWebSocket(t *testing.T, url string, closed <-chan error) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func runWebSocketSession(t *testing.T, url string, closed <-chan error) {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	tr := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	defer tr.CloseIdleConnections()
@@ -76,7 +76,7 @@ func converseByWebSocket(t *testing.T, url string, closed <-chan error) {
 		return c
 	}
 	c := dial()
-	for kind, message := range map[websocket.MessageType][]byte{websocket.MessageText: []byte("hello"), websocket.MessageBinary: noise(300_000)} {
+	for kind, message := range map[websocket.MessageType][]byte{websocket.MessageText: []byte("hello"), websocket.MessageBinary: randomBytes(300_000)} {
 		if err := c.Write(ctx, kind, message); err != nil {
 			t.Fatal(err)
 		}
@@ -113,13 +113,13 @@ func converseByWebSocket(t *testing.T, url string, closed <-chan error) {
 
 // TestWebSocketHoldsItsRow: a row that drains is not released while one is open on it; no
 // other request goes there meanwhile.
-func TestWebSocketHoldsItsRow(t *testing.T) { both(t, testWebSocketHoldsItsRow) }
+func TestWebSocketHoldsItsRow(t *testing.T) { onBothPaths(t, testWebSocketHoldsItsRow) }
 
 func testWebSocketHoldsItsRow(t *testing.T) {
 	closed := make(chan error, 1)
-	row := echoes(t, closed)
-	p := startLimited(t, Config{}, patient(row))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	row := webSocketEchoRow(t, closed)
+	p := startWithConfig(t, Config{}, untimedTable(row))
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c, _, err := websocket.Dial(ctx, strings.Replace(p.url, "http", "ws", 1)+"/ws", nil)
 	if err != nil {
@@ -127,9 +127,9 @@ func testWebSocketHoldsItsRow(t *testing.T) {
 	}
 	defer c.CloseNow()
 	row.Draining = true
-	p.SetTable(patient(row, backend(t, 2, nil)))
+	p.SetTable(untimedTable(row, startBackend(t, 2, nil)))
 	for _, want := range []string{"a", "b", "c"} {
-		if _, body := do(t, "GET", p.url+"/", ""); body != "2" {
+		if _, body := doRequest(t, "GET", p.url+"/", ""); body != "2" {
 			t.Errorf("row %s answers", body)
 		}
 		if err := c.Write(ctx, websocket.MessageText, []byte(want)); err != nil {

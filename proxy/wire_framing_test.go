@@ -66,20 +66,20 @@ var badFraming = []badRequest{
 // TestWireFraming: where a request ends can be read in one way only, or it is refused
 // before the row sees any of it.
 func TestWireFraming(t *testing.T) {
-	var wires []wire
+	var cases []wireCase
 	for _, c := range badFraming {
-		wires = append(wires, wire{name: c.name, sent: c.sent + second, got: refusedWith(c.code, c.err), ends: true})
+		cases = append(cases, wireCase{name: c.name, sent: c.sent + secondRequest, want: errorAndClose(c.code, c.err), closesClient: true})
 	}
-	runWires(t, wires)
+	runWireCases(t, cases)
 }
 
-// TestWireTaken: what looks odd and is not goes on in its plain form.
-func TestWireTaken(t *testing.T) {
+// TestWireNormalization: what looks odd and is not goes on in its plain form.
+func TestWireNormalization(t *testing.T) {
 	const post = "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\nhello"
-	var wires []wire
+	var cases []wireCase
 	for _, c := range []struct{ name, sent, saw string }{
-		{"a request", get, gotten},
-		{"empty lines before it", "\r\n\r\n" + get, gotten},
+		{"a request", getRequest, forwardedGet},
+		{"empty lines before it", "\r\n\r\n" + getRequest, forwardedGet},
 		{"a body", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", post},
 		{"a length with zeros", "POST / HTTP/1.1\r\nHost: h\r\ncontent-LENGTH:\t005 \r\n\r\nhello", post},
 		{"the same length twice", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nContent-Length: 5\r\n\r\nhello", post},
@@ -88,13 +88,13 @@ func TestWireTaken(t *testing.T) {
 		{"bytes above ASCII in a value", "GET / HTTP/1.1\r\nHost: h\r\nX: \xe9\t\xff\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: \xe9\t\xff\r\n{ours}\r\n"},
 		{"an empty value", "GET / HTTP/1.1\r\nHost: h\r\nX:\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: \r\n{ours}\r\n"},
 	} {
-		wires = append(wires, wire{name: c.name, sent: c.sent, row: []talk{{saw: c.saw, says: empty}}, got: empty})
+		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.saw, reply: emptyResponse}}, want: emptyResponse})
 	}
-	runWires(t, wires)
+	runWireCases(t, cases)
 }
 
 // badChunks are chunked bodies of which the same is true.
-var badChunks = []odd{
+var badChunks = []rejectedCase{
 	{"no size", "\r\nhello\r\n0\r\n\r\n"},
 	{"no size of the last chunk", "5\r\nhello\r\n\r\n\r\n"},
 	{"an extension without a size", "5\r\nhello\r\n;a\r\n\r\n"},
@@ -137,7 +137,7 @@ var badChunks = []odd{
 }
 
 // goodChunks are chunked bodies, and how they go on.
-var goodChunks = []passing{
+var goodChunks = []forwardedCase{
 	{"no chunk", "0\r\n\r\n", "0\r\n\r\n"},
 	{"chunks", "5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n", "5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n"},
 	{"sizes in other forms", "0005\r\nhello\r\nB\r\n, the world\r\n000\r\n\r\n", "5\r\nhello\r\nb\r\n, the world\r\n0\r\n\r\n"},
@@ -150,14 +150,14 @@ var goodChunks = []passing{
 
 // TestWireChunks: chunked bodies are decoded, and encoded anew for the row.
 func TestWireChunks(t *testing.T) {
-	const head = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
-	const saw = "POST / HTTP/1.1\r\nHost: h\r\n{ours}Transfer-Encoding: chunked\r\n\r\n"
-	var wires []wire
+	const header = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
+	const forwarded = "POST / HTTP/1.1\r\nHost: h\r\n{ours}Transfer-Encoding: chunked\r\n\r\n"
+	var cases []wireCase
 	for _, c := range badChunks {
-		wires = append(wires, wire{name: c.name, sent: head + c.sent + second, row: []talk{{saw: saw}}, got: refusedWith(400, errChunk), ends: true, spent: true})
+		cases = append(cases, wireCase{name: c.name, sent: header + c.sent + secondRequest, row: []upstreamStep{{expect: forwarded}}, want: errorAndClose(400, errChunk), closesClient: true, closesUpstream: true})
 	}
 	for _, c := range goodChunks {
-		wires = append(wires, wire{name: c.name, sent: head + c.sent, row: []talk{{saw: saw + c.saw, says: empty}}, got: empty})
+		cases = append(cases, wireCase{name: c.name, sent: header + c.sent, row: []upstreamStep{{expect: forwarded + c.forwarded, reply: emptyResponse}}, want: emptyResponse})
 	}
-	runWires(t, wires)
+	runWireCases(t, cases)
 }

@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-func aboutID(id string) string {
-	return strings.Replace(ours, newID, "X-Request-Id: "+id+"\r\n", 1)
+func proxyFieldsWithID(id string) string {
+	return strings.Replace(proxyFields, generatedID, "X-Request-Id: "+id+"\r\n", 1)
 }
 
 // requestFields are fields of requests, and how they go on.
-var requestFields = []passing{
+var requestFields = []forwardedCase{
 	{"fields that nobody knows", "Accept: */*\r\nX-Y: 1\r\naccept: b\r\n", "Accept: */*\r\nX-Y: 1\r\naccept: b\r\n{ours}"},
 	{"hop by hop", "Keep-Alive: timeout=5\r\nProxy-Connection: keep-alive\r\nProxy-Authorization: a\r\nProxy-Authenticate: a\r\nConnection: keep-alive\r\nX: 1\r\n", "X: 1\r\n{ours}"},
 	{"what Connection names", "X-A: 1\r\nX-B: 2\r\nConnection: x-a, close-not\r\nConnection: X-C\r\nX-C: 3\r\nx-a: 4\r\n", "X-B: 2\r\n{ours}"},
@@ -31,11 +31,11 @@ var requestFields = []passing{
 	{"the node's own", "X-Orch-Node: n9\r\nX-Orch-Container: acts/9\r\nX-Orch-Turn: 9\r\n", "{ours}"},
 	{"Via is added to", "Via: 1.0 a\r\n", "Via: 1.0 a\r\n{ours}"},
 	// The request's ID.
-	{"an ID", "X-Request-Id: 4bf9/2f-a.b_c:d=e+f\r\n", aboutID("4bf9/2f-a.b_c:d=e+f")},
+	{"an ID", "X-Request-Id: 4bf9/2f-a.b_c:d=e+f\r\n", proxyFieldsWithID("4bf9/2f-a.b_c:d=e+f")},
 	{"an empty ID", "X-Request-Id: \r\n", "{ours}"},
 	{"an ID with a space", "X-Request-Id: a b\r\n", "{ours}"},
 	{"an ID with a quote", "X-Request-Id: a\"b\r\n", "{ours}"},
-	{"an ID of 128 bytes", "X-Request-Id: " + strings.Repeat("a", 128) + "\r\n", aboutID(strings.Repeat("a", 128))},
+	{"an ID of 128 bytes", "X-Request-Id: " + strings.Repeat("a", 128) + "\r\n", proxyFieldsWithID(strings.Repeat("a", 128))},
 	{"an ID of 129 bytes", "X-Request-Id: " + strings.Repeat("a", 129) + "\r\n", "{ours}"},
 	// Upgrades: a server may ignore what it is offered (RFC 9110, 7.8). What matters is
 	// that the row is not offered it.
@@ -50,11 +50,11 @@ var requestFields = []passing{
 // TestWireHeaders: what is of the client's connection ends here, what the node says of
 // itself is never the client's word, and all else goes on as it came.
 func TestWireHeaders(t *testing.T) {
-	var wires []wire
+	var cases []wireCase
 	for _, c := range requestFields {
-		wires = append(wires, wire{name: c.name, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + c.sent + "\r\n", row: []talk{{saw: "GET / HTTP/1.1\r\nHost: h\r\n" + c.saw + "\r\n", says: empty}}, got: empty})
+		cases = append(cases, wireCase{name: c.name, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + c.sent + "\r\n", row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: h\r\n" + c.forwarded + "\r\n", reply: emptyResponse}}, want: emptyResponse})
 	}
-	runWires(t, wires)
+	runWireCases(t, cases)
 }
 
 // TestWireTrusted: what a trusted proxy says is passed on, and added to.
@@ -62,20 +62,20 @@ func TestWireTrusted(t *testing.T) {
 	trust := func(prefix string) func(*Config, *Service) {
 		return func(c *Config, _ *Service) { c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix(prefix)} }
 	}
-	const said = "X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-For: 192.0.2.2, 192.0.2.3\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Host: acts.example\r\nX-Forwarded-Port: 443\r\nX-Real-IP: 192.0.2.1\r\nForwarded: for=192.0.2.1\r\n"
+	const claimed = "X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-For: 192.0.2.2, 192.0.2.3\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Host: acts.example\r\nX-Forwarded-Port: 443\r\nX-Real-IP: 192.0.2.1\r\nForwarded: for=192.0.2.1\r\n"
 	const added = "X-Forwarded-Port: 443\r\nX-Real-IP: 192.0.2.1\r\nForwarded: for=192.0.2.1\r\n" +
-		"X-Forwarded-For: 192.0.2.1, 192.0.2.2, 192.0.2.3, 127.0.0.1\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Host: acts.example\r\nForwarded: for=127.0.0.1;host=\"h\";proto=http\r\nVia: 1.1 orchd\r\n" + newID
-	honestly := func(c *Config, s *Service) { trust("127.0.0.0/8")(c, s) }
-	runWires(t, []wire{
-		{name: "trusted", limit: honestly, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + said + "\r\n", row: []talk{{saw: "GET / HTTP/1.1\r\nHost: h\r\n" + added + "\r\n", says: empty}}, got: empty},
-		{name: "trusted, and says nothing", limit: honestly, sent: get, row: []talk{{saw: gotten, says: empty}}, got: empty},
-		{name: "trusted, and says it with underscores", limit: honestly, sent: "GET / HTTP/1.1\r\nHost: h\r\nX_Forwarded_For: 6.6.6.6\r\n\r\n", row: []talk{{saw: gotten, says: empty}}, got: empty},
-		{name: "others are", limit: trust("10.0.0.0/8"), sent: "GET / HTTP/1.1\r\nHost: h\r\n" + said + "\r\n", row: []talk{{saw: gotten, says: empty}}, got: empty},
+		"X-Forwarded-For: 192.0.2.1, 192.0.2.2, 192.0.2.3, 127.0.0.1\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Host: acts.example\r\nForwarded: for=127.0.0.1;host=\"h\";proto=http\r\nVia: 1.1 orchd\r\n" + generatedID
+	trustLoopback := func(c *Config, s *Service) { trust("127.0.0.0/8")(c, s) }
+	runWireCases(t, []wireCase{
+		{name: "trusted", configure: trustLoopback, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + claimed + "\r\n", row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: h\r\n" + added + "\r\n", reply: emptyResponse}}, want: emptyResponse},
+		{name: "trusted, and says nothing", configure: trustLoopback, sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: emptyResponse}}, want: emptyResponse},
+		{name: "trusted, and says it with underscores", configure: trustLoopback, sent: "GET / HTTP/1.1\r\nHost: h\r\nX_Forwarded_For: 6.6.6.6\r\n\r\n", row: []upstreamStep{{expect: forwardedGet, reply: emptyResponse}}, want: emptyResponse},
+		{name: "others are", configure: trust("10.0.0.0/8"), sent: "GET / HTTP/1.1\r\nHost: h\r\n" + claimed + "\r\n", row: []upstreamStep{{expect: forwardedGet, reply: emptyResponse}}, want: emptyResponse},
 	})
 }
 
-// answerFields are fields of answers, how they go on, and whether the connection ends.
-var answerFields = []struct {
+// responseFields are fields of answers, how they go on, and whether the connection ends.
+var responseFields = []struct {
 	name, says, got string
 	spent           bool
 }{
@@ -88,27 +88,27 @@ var answerFields = []struct {
 	{"the node's own", "X-Orch-Node: n9\r\nX-Orch-Container: acts/9\r\nX-Orch-Turn: 9\r\n", "", false},
 }
 
-// TestWireAnswerHeaders: an answer's fields go on as they came, less what is of the row's
+// TestWireResponseHeaders: an answer's fields go on as they came, less what is of the row's
 // connection, and the node's own.
-func TestWireAnswerHeaders(t *testing.T) {
-	var wires []wire
-	for _, c := range answerFields {
-		wires = append(wires, wire{name: c.name, sent: get, spent: c.spent, row: []talk{{saw: gotten, says: "HTTP/1.1 200 OK\r\n" + c.says + "Content-Length: 2\r\n\r\nok"}},
-			got: "HTTP/1.1 200 OK\r\n" + c.got + "Content-Length: 2\r\n\r\nok"})
+func TestWireResponseHeaders(t *testing.T) {
+	var cases []wireCase
+	for _, c := range responseFields {
+		cases = append(cases, wireCase{name: c.name, sent: getRequest, closesUpstream: c.spent, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\n" + c.says + "Content-Length: 2\r\n\r\nok"}},
+			want: "HTTP/1.1 200 OK\r\n" + c.got + "Content-Length: 2\r\n\r\nok"})
 	}
-	runWires(t, wires)
+	runWireCases(t, cases)
 }
 
-// TestWireDateAndForwards: an answer has a Date, the row's where there is one, and a request
+// TestWireDateAndMaxForwards: an answer has a Date, the row's where there is one, and a request
 // that counts who passes it on goes no further than it may.
-func TestWireDateAndForwards(t *testing.T) {
-	const asked, dated = "OPTIONS / HTTP/1.1\r\nHost: h\r\nMax-Forwards: ", "HTTP/1.1 200 OK\r\nDate: then\r\nContent-Length: 0\r\n\r\n"
-	runWires(t, []wire{
-		{name: "a Date of the row's", sent: get, row: []talk{{saw: gotten, says: dated}}, got: dated},
-		{name: "three more", sent: asked + "3\r\n\r\n", row: []talk{{saw: "OPTIONS / HTTP/1.1\r\nHost: h\r\n{ours}Max-Forwards: 2\r\n\r\n", says: empty}}, got: empty},
-		{name: "no number", sent: asked + "x\r\n\r\n", row: []talk{{saw: "OPTIONS / HTTP/1.1\r\nHost: h\r\n{ours}\r\n", says: empty}}, got: empty},
-		{name: "none", sent: asked + "0\r\n\r\n", got: empty},
-		{name: "none for TRACE", sent: "TRACE / HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n\r\n", got: refusedOn(501, errTrace, "")},
-		{name: "not counted", sent: "GET / HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n\r\n", row: []talk{{saw: "GET / HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n{ours}\r\n", says: empty}}, got: empty},
+func TestWireDateAndMaxForwards(t *testing.T) {
+	const options, dated = "OPTIONS / HTTP/1.1\r\nHost: h\r\nMax-Forwards: ", "HTTP/1.1 200 OK\r\nDate: then\r\nContent-Length: 0\r\n\r\n"
+	runWireCases(t, []wireCase{
+		{name: "a Date of the row's", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: dated}}, want: dated},
+		{name: "three more", sent: options + "3\r\n\r\n", row: []upstreamStep{{expect: "OPTIONS / HTTP/1.1\r\nHost: h\r\n{ours}Max-Forwards: 2\r\n\r\n", reply: emptyResponse}}, want: emptyResponse},
+		{name: "no number", sent: options + "x\r\n\r\n", row: []upstreamStep{{expect: "OPTIONS / HTTP/1.1\r\nHost: h\r\n{ours}\r\n", reply: emptyResponse}}, want: emptyResponse},
+		{name: "none", sent: options + "0\r\n\r\n", want: emptyResponse},
+		{name: "none for TRACE", sent: "TRACE / HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n\r\n", want: errorResponse(501, errTrace, "")},
+		{name: "not counted", sent: "GET / HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n\r\n", row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n{ours}\r\n", reply: emptyResponse}}, want: emptyResponse},
 	})
 }

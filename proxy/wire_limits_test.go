@@ -8,68 +8,68 @@ import (
 
 // TestWireLimits: each limit has its own status; what is exactly at it is taken.
 func TestWireLimits(t *testing.T) {
-	heads := func(c *Config, _ *Service) { c.MaxHead, c.MaxFields, c.MaxTarget = 1024, 8, 64 }
+	headerLimit := func(c *Config, _ *Service) { c.MaxHead, c.MaxFields, c.MaxTarget = 1024, 8, 64 }
 	body := func(_ *Config, s *Service) { s.MaxBody = 5 }
 	fields := func(n int) string { return "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", n-1) + "\r\n" }
-	head := func(n int) string {
+	header := func(n int) string {
 		const around = "GET / HTTP/1.1\r\nHost: h\r\nX: \r\n\r\n"
 		return "GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", n-len(around)) + "\r\n\r\n"
 	}
 	target := func(n int) string { return "/" + strings.Repeat("t", n-1) }
 	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{ours}Transfer-Encoding: chunked\r\n\r\n"
 	const hint = "HTTP/1.1 103 Early Hints\r\n\r\n"
-	tooLarge := refusedWith(413, bodyTooLarge(5))
-	runWires(t, []wire{
-		{name: "a head at the limit", limit: heads, sent: head(1024), row: []talk{{saw: strings.Replace(head(1024), "\r\n\r\n", "\r\n{ours}\r\n", 1), says: empty}}, got: empty},
-		{name: "a head above the limit", limit: heads, sent: head(1025) + second, got: refusedWith(431, errHeaderTooLarge), ends: true},
-		{name: "a head above the limit without end", limit: heads, sent: "GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 2000), got: refusedWith(431, errHeaderTooLarge), ends: true},
-		{name: "fields at the limit", limit: heads, sent: fields(8), row: []talk{{saw: strings.Replace(fields(8), "\r\n\r\n", "\r\n{ours}\r\n", 1), says: empty}}, got: empty},
-		{name: "fields above the limit", limit: heads, sent: fields(9) + second, got: refusedWith(431, errTooManyFields), ends: true},
-		{name: "a target at the limit", limit: heads, sent: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n\r\n", row: []talk{{saw: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n{ours}\r\n", says: empty}}, got: empty},
-		{name: "a target above the limit", limit: heads, sent: "GET " + target(65) + " HTTP/1.1\r\nHost: h\r\n\r\n" + second, got: refusedWith(414, errTargetTooLong), ends: true},
-		{name: "a target above the limit without end", limit: heads, sent: "GET " + target(200), got: refusedWith(414, errTargetTooLong), ends: true},
-		{name: "a target above the limit of the head", limit: heads, sent: "GET " + target(2000) + " HTTP/1.1\r\nHost: h\r\n\r\n" + second, got: refusedWith(414, errTargetTooLong), ends: true},
-		{name: "a long line that is no request", limit: heads, sent: strings.Repeat("x", 2000), got: refusedWith(414, errTargetTooLong), ends: true},
+	tooLarge := errorAndClose(413, bodyTooLarge(5))
+	runWireCases(t, []wireCase{
+		{name: "a head at the limit", configure: headerLimit, sent: header(1024), row: []upstreamStep{{expect: strings.Replace(header(1024), "\r\n\r\n", "\r\n{ours}\r\n", 1), reply: emptyResponse}}, want: emptyResponse},
+		{name: "a head above the limit", configure: headerLimit, sent: header(1025) + secondRequest, want: errorAndClose(431, errHeaderTooLarge), closesClient: true},
+		{name: "a head above the limit without end", configure: headerLimit, sent: "GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 2000), want: errorAndClose(431, errHeaderTooLarge), closesClient: true},
+		{name: "fields at the limit", configure: headerLimit, sent: fields(8), row: []upstreamStep{{expect: strings.Replace(fields(8), "\r\n\r\n", "\r\n{ours}\r\n", 1), reply: emptyResponse}}, want: emptyResponse},
+		{name: "fields above the limit", configure: headerLimit, sent: fields(9) + secondRequest, want: errorAndClose(431, errTooManyFields), closesClient: true},
+		{name: "a target at the limit", configure: headerLimit, sent: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n\r\n", row: []upstreamStep{{expect: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n{ours}\r\n", reply: emptyResponse}}, want: emptyResponse},
+		{name: "a target above the limit", configure: headerLimit, sent: "GET " + target(65) + " HTTP/1.1\r\nHost: h\r\n\r\n" + secondRequest, want: errorAndClose(414, errTargetTooLong), closesClient: true},
+		{name: "a target above the limit without end", configure: headerLimit, sent: "GET " + target(200), want: errorAndClose(414, errTargetTooLong), closesClient: true},
+		{name: "a target above the limit of the head", configure: headerLimit, sent: "GET " + target(2000) + " HTTP/1.1\r\nHost: h\r\n\r\n" + secondRequest, want: errorAndClose(414, errTargetTooLong), closesClient: true},
+		{name: "a long line that is no request", configure: headerLimit, sent: strings.Repeat("x", 2000), want: errorAndClose(414, errTargetTooLong), closesClient: true},
 
-		{name: "a body at the limit", limit: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", row: []talk{{saw: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\nhello", says: empty}}, got: empty},
-		{name: "a body above the limit that has come", limit: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\n\r\nhello!", got: refusedOn(413, bodyTooLarge(5), "")},
-		{name: "a body above the limit that has not", limit: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 600\r\n\r\n" + second, got: tooLarge, ends: true},
-		{name: "a body above the limit that waits for 100", limit: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 6\r\n\r\n", got: tooLarge, ends: true},
-		{name: "chunks at the limit", limit: body, sent: chunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", row: []talk{{saw: gotChunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", says: empty}}, got: empty},
-		{name: "a chunk above the limit", limit: body, sent: chunked + "6\r\nhello!\r\n0\r\n\r\n" + second, row: []talk{{saw: gotChunked}}, got: tooLarge, ends: true, spent: true},
-		{name: "chunks above the limit together", limit: body, sent: chunked + "3\r\nhel\r\n", row: []talk{{saw: gotChunked + "3\r\nhel\r\n", says: hint}}, got: hint, more: []leg{{"3\r\nlo!\r\n0\r\n\r\n" + second, tooLarge}}, ends: true, spent: true},
-		{name: "an upload above the limit for chunks of it", limit: body, sent: chunked + "ffffffff\r\nhello!", row: []talk{{saw: gotChunked}}, got: tooLarge, ends: true, spent: true},
+		{name: "a body at the limit", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\nhello", reply: emptyResponse}}, want: emptyResponse},
+		{name: "a body above the limit that has come", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\n\r\nhello!", want: errorResponse(413, bodyTooLarge(5), "")},
+		{name: "a body above the limit that has not", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 600\r\n\r\n" + secondRequest, want: tooLarge, closesClient: true},
+		{name: "a body above the limit that waits for 100", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 6\r\n\r\n", want: tooLarge, closesClient: true},
+		{name: "chunks at the limit", configure: body, sent: chunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", row: []upstreamStep{{expect: gotChunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", reply: emptyResponse}}, want: emptyResponse},
+		{name: "a chunk above the limit", configure: body, sent: chunked + "6\r\nhello!\r\n0\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: gotChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
+		{name: "chunks above the limit together", configure: body, sent: chunked + "3\r\nhel\r\n", row: []upstreamStep{{expect: gotChunked + "3\r\nhel\r\n", reply: hint}}, want: hint, more: []clientStep{{"3\r\nlo!\r\n0\r\n\r\n" + secondRequest, tooLarge}}, closesClient: true, closesUpstream: true},
+		{name: "an upload above the limit for chunks of it", configure: body, sent: chunked + "ffffffff\r\nhello!", row: []upstreamStep{{expect: gotChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
 
-		{name: "a head that does not come", limit: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HT", got: refusedWith(408, errHeaderTimeout), ends: true},
-		{name: "a head that does not end", limit: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HTTP/1.1\r\nHost: h\r\n", got: refusedWith(408, errHeaderTimeout), ends: true},
-		{name: "a body that does not come", limit: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n",
-			row: []talk{{saw: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\n"}}, got: refusedWith(408, errBodyTimeout), ends: true, spent: true},
-		{name: "chunks that do not come", limit: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: chunked,
-			row: []talk{{saw: gotChunked}}, got: refusedWith(408, errBodyTimeout), ends: true, spent: true},
+		{name: "a head that does not come", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HT", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
+		{name: "a head that does not end", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HTTP/1.1\r\nHost: h\r\n", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
+		{name: "a body that does not come", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n",
+			row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\n"}}, want: errorAndClose(408, errBodyTimeout), closesClient: true, closesUpstream: true},
+		{name: "chunks that do not come", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: chunked,
+			row: []upstreamStep{{expect: gotChunked}}, want: errorAndClose(408, errBodyTimeout), closesClient: true, closesUpstream: true},
 	})
 }
 
-// TestWireNobody: what no row could answer is answered, and the connection goes on where
+// TestWireLocalResponses: what no row could answer is answered, and the connection goes on where
 // the request's end is known.
-func TestWireNobody(t *testing.T) {
+func TestWireLocalResponses(t *testing.T) {
 	closed := func(_ *Config, s *Service) { s.Routes = []string{"/honest"} }
-	runWires(t, []wire{
-		{name: "no service", limit: closed, sent: get, got: refusedOn(404, errNoService, "")},
-		{name: "no service, and close", limit: closed, sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + second, got: refusedWith(404, errNoService), ends: true},
-		{name: "no service, with a body", limit: closed, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", got: refusedOn(404, errNoService, "")},
-		{name: "no service, with a body to come", limit: closed, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 500\r\n\r\n" + second, got: refusedWith(404, errNoService), ends: true},
-		{name: "no service, with chunks", limit: closed, sent: "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n" + second, got: refusedWith(404, errNoService), ends: true},
-		{name: "no service, HTTP/1.0 with keep-alive", limit: closed, sent: "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", got: refusedOn(404, errNoService, "Connection: keep-alive\r\n")},
-		{name: "no service, HEAD", limit: closed, sent: "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", got: headOnly(refusedOn(404, errNoService, ""))},
-		{name: "no service, HEAD and close", limit: closed, sent: "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + second, got: headOnly(refusedWith(404, errNoService)), ends: true},
-		{name: "the node itself", limit: closed, sent: "GET /-/alive HTTP/1.1\r\nHost: h\r\n\r\n", got: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"},
-		{name: "internals", sent: "POST /api/v1/_crash HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", got: refusedOn(403, errInternalPath, "")},
-		{name: "internals, in an absolute target", sent: "POST http://h/x/../api/v1/%5Fcrash HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n", got: refusedOn(403, errInternalPath, "")},
+	runWireCases(t, []wireCase{
+		{name: "no service", configure: closed, sent: getRequest, want: errorResponse(404, errNoService, "")},
+		{name: "no service, and close", configure: closed, sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + secondRequest, want: errorAndClose(404, errNoService), closesClient: true},
+		{name: "no service, with a body", configure: closed, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", want: errorResponse(404, errNoService, "")},
+		{name: "no service, with a body to come", configure: closed, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 500\r\n\r\n" + secondRequest, want: errorAndClose(404, errNoService), closesClient: true},
+		{name: "no service, with chunks", configure: closed, sent: "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n" + secondRequest, want: errorAndClose(404, errNoService), closesClient: true},
+		{name: "no service, HTTP/1.0 with keep-alive", configure: closed, sent: "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", want: errorResponse(404, errNoService, "Connection: keep-alive\r\n")},
+		{name: "no service, HEAD", configure: closed, sent: "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", want: withoutBody(errorResponse(404, errNoService, ""))},
+		{name: "no service, HEAD and close", configure: closed, sent: "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + secondRequest, want: withoutBody(errorAndClose(404, errNoService)), closesClient: true},
+		{name: "the node itself", configure: closed, sent: "GET /-/alive HTTP/1.1\r\nHost: h\r\n\r\n", want: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"},
+		{name: "internals", sent: "POST /api/v1/_crash HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", want: errorResponse(403, errInternalPath, "")},
+		{name: "internals, in an absolute target", sent: "POST http://h/x/../api/v1/%5Fcrash HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n", want: errorResponse(403, errInternalPath, "")},
 	})
 }
 
-// headOnly is an answer without its body, as HEAD gets it.
-func headOnly(answer string) string {
-	head, _, _ := strings.Cut(answer, "\r\n\r\n")
-	return head + "\r\n\r\n"
+// withoutBody is an answer without its body, as HEAD gets it.
+func withoutBody(resp string) string {
+	header, _, _ := strings.Cut(resp, "\r\n\r\n")
+	return header + "\r\n\r\n"
 }

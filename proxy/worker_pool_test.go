@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestCrewServesAllAtOnceAndKeepsFew(t *testing.T) {
+func TestWorkerPoolServesConcurrentlyAndKeepsFewIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var begun atomic.Int32
 		done := make(chan struct{})

@@ -9,7 +9,7 @@ import (
 
 func TestExternalAccountBinding(t *testing.T) {
 	secret := base64.RawURLEncoding.EncodeToString(bytes.Repeat([]byte{0xfb, 0xff}, 16))
-	s, public := startPebble(t, map[string]string{"customer": secret})
+	s, challenges := startPebble(t, map[string]string{"customer": secret})
 	if err := s.Register(t.Context(), ""); !errors.Is(err, ErrBindingRequired) {
 		t.Errorf("without a binding: err = %v, want ErrBindingRequired", err)
 	}
@@ -28,7 +28,7 @@ func TestExternalAccountBinding(t *testing.T) {
 	if err := s.Register(t.Context(), ""); err != nil {
 		t.Errorf("registering again: %v", err)
 	}
-	if _, err := s.Obtain(t.Context(), "shop.example", public.present); err != nil {
+	if _, err := s.Obtain(t.Context(), "shop.example", challenges.present); err != nil {
 		t.Errorf("ordering: %v", err)
 	}
 }

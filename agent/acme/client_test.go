@@ -19,30 +19,30 @@ import (
 	"orch/scripts/local"
 )
 
-// port80 answers what it was told to.
-type port80 struct {
-	mu      sync.Mutex
-	answers map[string]string
+// challengeServer answers what it was told to.
+type challengeServer struct {
+	mu       sync.Mutex
+	keyAuths map[string]string
 }
 
-func (p *port80) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *challengeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	io.WriteString(w, p.answers[strings.TrimPrefix(r.URL.Path, "/.well-known/acme-challenge/")])
+	io.WriteString(w, p.keyAuths[strings.TrimPrefix(r.URL.Path, "/.well-known/acme-challenge/")])
 }
 
-func (p *port80) present(_ context.Context, token, answer string) error {
+func (p *challengeServer) present(_ context.Context, token, keyAuth string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.answers[token] = answer
+	p.keyAuths[token] = keyAuth
 	return nil
 }
 
-// TestObtain a certificate from a real server; an account may be made twice, and what the server
+// TestObtainCertificateFromPebble a certificate from a real server; an account may be made twice, and what the server
 // says is handed on in its words.
-func TestObtain(t *testing.T) {
-	public := &port80{answers: map[string]string{}}
-	site := httptest.NewServer(public)
+func TestObtainCertificateFromPebble(t *testing.T) {
+	challenges := &challengeServer{keyAuths: map[string]string{}}
+	site := httptest.NewServer(challenges)
 	defer site.Close()
 	server := local.ACME(t, site.Listener.Addr().(*net.TCPAddr).Port, time.Hour, func(string) []net.IP { return []net.IP{net.IPv4(127, 0, 0, 1)} })
 	ca, err := os.ReadFile(server.CA)
@@ -62,24 +62,24 @@ func TestObtain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	made, err := s.Obtain(t.Context(), "shop.example", public.present)
+	issued, err := s.Obtain(t.Context(), "shop.example", challenges.present)
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := x509.ParseCertificate(made.Chain[0])
+	leaf, err := x509.ParseCertificate(issued.Chain[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	between := x509.NewCertPool()
-	for _, der := range made.Chain[1:] {
+	intermediates := x509.NewCertPool()
+	for _, der := range issued.Chain[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil {
-			between.AddCert(c)
+			intermediates.AddCert(c)
 		}
 	}
-	if _, err := leaf.Verify(x509.VerifyOptions{DNSName: "shop.example", Roots: server.Roots, Intermediates: between}); err != nil {
+	if _, err := leaf.Verify(x509.VerifyOptions{DNSName: "shop.example", Roots: server.Roots, Intermediates: intermediates}); err != nil {
 		t.Error(err)
 	}
-	if own, ok := leaf.PublicKey.(interface{ Equal(x any) bool }); ok && !own.Equal(made.Key.Public()) {
+	if own, ok := leaf.PublicKey.(interface{ Equal(x any) bool }); ok && !own.Equal(issued.Key.Public()) {
 		t.Error("it is for another key")
 	}
 
@@ -87,9 +87,9 @@ func TestObtain(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "key authorization") || strings.Contains(err.Error(), "urn:") {
 		t.Errorf("nothing answers: %v", err)
 	}
-	gone := errors.New("the leader is gone")
-	if _, err = s.Obtain(t.Context(), "third.example", func(context.Context, string, string) error { return gone }); !errors.Is(err, gone) {
-		t.Errorf("%v, want %v", err, gone)
+	errPresent := errors.New("the leader is gone")
+	if _, err = s.Obtain(t.Context(), "third.example", func(context.Context, string, string) error { return errPresent }); !errors.Is(err, errPresent) {
+		t.Errorf("%v, want %v", err, errPresent)
 	}
 	s.Roots = nil
 	if _, err := s.Terms(t.Context()); err == nil || !strings.Contains(err.Error(), "--ca") {
@@ -97,16 +97,16 @@ func TestObtain(t *testing.T) {
 	}
 }
 
-// TestRefusedNonces are tried again, and not for ever.
-func TestRefusedNonces(t *testing.T) {
-	for refusals, gets := range map[int32]bool{maxNonceRetries: true, maxNonceRetries + 1: false} {
-		var asked atomic.Int32
+// TestBadNonceRetriesAreBounded are tried again, and not for ever.
+func TestBadNonceRetriesAreBounded(t *testing.T) {
+	for rejections, wantSuccess := range map[int32]bool{maxNonceRetries: true, maxNonceRetries + 1: false} {
+		var attempts atomic.Int32
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Replay-Nonce", "one")
 			switch {
 			case r.Method != http.MethodPost:
 				fmt.Fprintf(w, `{"newNonce": "http://%s/", "newAccount": "http://%[1]s/", "newOrder": "http://%[1]s/"}`, r.Host)
-			case asked.Add(1) <= refusals:
+			case attempts.Add(1) <= rejections:
 				w.WriteHeader(http.StatusBadRequest)
 				io.WriteString(w, `{"type": "urn:ietf:params:acme:error:badNonce"}`)
 			default:
@@ -119,13 +119,13 @@ func TestRefusedNonces(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := (Server{Directory: server.URL, Key: key}).Register(t.Context(), ""); (err == nil) != gets {
-			t.Errorf("after %d refusals: %v", refusals, err)
+		if err := (Server{Directory: server.URL, Key: key}).Register(t.Context(), ""); (err == nil) != wantSuccess {
+			t.Errorf("after %d refusals: %v", rejections, err)
 		}
 	}
 }
 
-func TestDirectory(t *testing.T) {
+func TestDirectoryURL(t *testing.T) {
 	for text, want := range map[string]string{
 		"letsencrypt": "https://acme-v02.api.letsencrypt.org/directory", "Let's Encrypt": "https://acme-v02.api.letsencrypt.org/directory",
 		"letsencrypt-staging": "https://acme-staging-v02.api.letsencrypt.org/directory", " https://ca.example/dir ": "https://ca.example/dir",

@@ -20,10 +20,10 @@ import (
 )
 
 // startPebble starts a real ACME server, and returns it with a new account key.
-func startPebble(t *testing.T, hmacKeys map[string]string) (Server, *port80) {
+func startPebble(t *testing.T, hmacKeys map[string]string) (Server, *challengeServer) {
 	t.Helper()
-	public := &port80{answers: map[string]string{}}
-	site := httptest.NewServer(public)
+	challenges := &challengeServer{keyAuths: map[string]string{}}
+	site := httptest.NewServer(challenges)
 	t.Cleanup(site.Close)
 	loopback := func(string) []net.IP { return []net.IP{net.IPv4(127, 0, 0, 1)} }
 	server := local.ACMEWithBinding(t, site.Listener.Addr().(*net.TCPAddr).Port, time.Hour, loopback, hmacKeys)
@@ -35,7 +35,7 @@ func startPebble(t *testing.T, hmacKeys map[string]string) (Server, *port80) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Server{Directory: server.Directory, Roots: ca, Key: key, Agent: "test"}, public
+	return Server{Directory: server.Directory, Roots: ca, Key: key, Agent: "test"}, challenges
 }
 
 // busyGateway stands in front of Pebble, which never responds with 429 or 503 itself.
@@ -93,7 +93,7 @@ func insertGateway(t *testing.T, s *Server) *busyGateway {
 }
 
 func TestRetryAfterIsHonoured(t *testing.T) {
-	s, public := startPebble(t, nil)
+	s, challenges := startPebble(t, nil)
 	g := insertGateway(t, &s)
 	if err := s.Register(t.Context(), ""); err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 	for _, path := range []string{"/dir", "/nonce-plz", "/sign-me-up", "/order-plz"} {
 		for status, header := range map[int]string{429: "7200", 503: time.Now().Add(2 * time.Hour).UTC().Format(http.TimeFormat)} {
 			g.refuseOnce(path, status, header)
-			_, err := s.Obtain(t.Context(), "shop.example", public.present)
+			_, err := s.Obtain(t.Context(), "shop.example", challenges.present)
 			var l *Limited
 			if !errors.As(err, &l) || l.Wait < time.Hour || l.Wait > 2*time.Hour || l.ServerUnavailable() != (status == 503) {
 				t.Errorf("%d for %s: err = %#v, want a wait of two hours", status, path, err)
@@ -112,7 +112,7 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 		}
 	}
 	g.refuseOnce("/order-plz", 429, "1")
-	if _, err := s.Obtain(t.Context(), "shop.example", public.present); err != nil {
+	if _, err := s.Obtain(t.Context(), "shop.example", challenges.present); err != nil {
 		t.Fatalf("after a short Retry-After: %v", err)
 	}
 	if first := g.laterRequests()[0]; first < time.Second {

@@ -15,8 +15,8 @@ import (
 	"orch/scripts/local"
 )
 
-// serve runs a server on loopback until the test ends, and returns its address.
-func serve(t *testing.T, s *Server) string {
+// startServer runs a server on loopback until the test ends, and returns its address.
+func startServer(t *testing.T, s *Server) string {
 	t.Helper()
 	addr := local.FreeAddr(t)
 	stream, err := net.Listen("tcp", addr)
@@ -39,7 +39,7 @@ func serve(t *testing.T, s *Server) string {
 	return addr
 }
 
-func asked(t *testing.T, addr, network, name string, rrtype uint16) *dns.Msg {
+func query(t *testing.T, addr, network, name string, rrtype uint16) *dns.Msg {
 	t.Helper()
 	c := dns.Client{Net: network}
 	reply, _, err := c.Exchange(new(dns.Msg).SetQuestion(name, rrtype), addr)
@@ -49,9 +49,9 @@ func asked(t *testing.T, addr, network, name string, rrtype uint16) *dns.Msg {
 	return reply
 }
 
-// TestServer answers for its own names, and has all others asked of the first resolver that
+// TestServerResolvesZoneAndForwardsOtherQueries answers for its own names, and has all others asked of the first resolver that
 // answers, never of itself.
-func TestServer(t *testing.T) {
+func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 	const resolver = "127.0.77.53"
 	packets, err := net.ListenPacket("udp", net.JoinHostPort(resolver, "53"))
 	if err != nil {
@@ -80,37 +80,37 @@ func TestServer(t *testing.T) {
 			return netip.MustParseAddr("169.254.32.2"), name == "users"
 		},
 	}
-	addr := serve(t, s)
+	addr := startServer(t, s)
 	for _, network := range []string{"udp", "tcp"} {
 		for _, name := range []string{"users.orch.", "USERS.Orch."} {
-			if reply := asked(t, addr, network, name, dns.TypeA); len(reply.Answer) != 1 || reply.Answer[0].(*dns.A).A.String() != "169.254.32.2" {
+			if reply := query(t, addr, network, name, dns.TypeA); len(reply.Answer) != 1 || reply.Answer[0].(*dns.A).A.String() != "169.254.32.2" {
 				t.Errorf("%s by %s: %v", name, network, reply)
 			}
 		}
-		if reply := asked(t, addr, network, "users.orch.", dns.TypeAAAA); reply.Rcode != dns.RcodeSuccess || len(reply.Answer) != 0 {
+		if reply := query(t, addr, network, "users.orch.", dns.TypeAAAA); reply.Rcode != dns.RcodeSuccess || len(reply.Answer) != 0 {
 			t.Errorf("asked for another kind it says %v", reply)
 		}
 		for _, name := range []string{"nobody.orch.", "x.users.orch.", "orch."} {
-			if reply := asked(t, addr, network, name, dns.TypeA); reply.Rcode != dns.RcodeNameError {
+			if reply := query(t, addr, network, name, dns.TypeA); reply.Rcode != dns.RcodeNameError {
 				t.Errorf("%s: %v", name, reply)
 			}
 		}
 	}
-	if reply := asked(t, addr, "udp", "shop.example.com.", dns.TypeA); len(reply.Answer) != 1 || reply.Answer[0].(*dns.A).A.String() != "10.9.8.7" {
+	if reply := query(t, addr, "udp", "shop.example.com.", dns.TypeA); len(reply.Answer) != 1 || reply.Answer[0].(*dns.A).A.String() != "10.9.8.7" {
 		t.Errorf("another name is %v", reply)
 	}
 	if servers, search := s.Conf.For("orch"); !slices.Equal(servers, []string{self.String()}) || !slices.Equal(search, []string{"orch", "example.com"}) {
 		t.Errorf("a container is told %q, %q", servers, search)
 	}
-	lost := serve(t, &Server{Zone: "orch", May: s.May, Conf: Conf{Files: []string{conf + ".gone"}}})
-	if reply := asked(t, lost, "udp", "shop.example.com.", dns.TypeA); reply.Rcode != dns.RcodeServerFailure {
+	noResolvers := startServer(t, &Server{Zone: "orch", May: s.May, Conf: Conf{Files: []string{conf + ".gone"}}})
+	if reply := query(t, noResolvers, "udp", "shop.example.com.", dns.TypeA); reply.Rcode != dns.RcodeServerFailure {
 		t.Errorf("without resolvers it says %v", reply)
 	}
 }
 
-// TestStrangersAreNotAnswered, so that nobody uses the server against others.
-func TestStrangersAreNotAnswered(t *testing.T) {
-	addr := serve(t, &Server{Zone: "orch", May: func(netip.Addr) bool { return false }})
+// TestServerIgnoresDisallowedClients, so that nobody uses the server against others.
+func TestServerIgnoresDisallowedClients(t *testing.T) {
+	addr := startServer(t, &Server{Zone: "orch", May: func(netip.Addr) bool { return false }})
 	c := dns.Client{Net: "tcp"}
 	if reply, _, err := c.Exchange(new(dns.Msg).SetQuestion("users.orch.", dns.TypeA), addr); err == nil {
 		t.Errorf("a stranger is told %v", reply)

@@ -20,40 +20,40 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// town is a node with services that a test may change. Who comes by a door is told whose it is.
-type town struct {
+// testNode is a node with services that a test may change. Who comes by a door is told whose it is.
+type testNode struct {
 	*Names
 	mu       sync.Mutex
 	services []Service
-	poke     chan struct{}
+	changed  chan struct{}
 }
 
-func (o *town) set(services ...Service) {
-	o.mu.Lock()
-	o.services = services
-	o.mu.Unlock()
+func (node *testNode) setServices(services ...Service) {
+	node.mu.Lock()
+	node.services = services
+	node.mu.Unlock()
 	select {
-	case o.poke <- struct{}{}:
+	case node.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (o *town) all() []Service {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return slices.Clone(o.services)
+func (node *testNode) listServices() []Service {
+	node.mu.Lock()
+	defer node.mu.Unlock()
+	return slices.Clone(node.services)
 }
 
-// settle opens the names of a node whose data folder that is; end stops them, after held has.
-func settle(t *testing.T, dataDir string, services ...Service) (o *town, leave, end func()) {
+// startNode opens the names of a node whose data folder that is; end stops them, after held has.
+func startNode(t *testing.T, dataDir string, services ...Service) (node *testNode, releaseBlock, shutdown func()) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("addresses can be made by root only")
 	}
-	o = &town{services: services, poke: make(chan struct{}, 1)}
+	node = &testNode{services: services, changed: make(chan struct{}, 1)}
 	var served sync.WaitGroup
-	o.Names = Open(Config{
-		Folder: dataDir, Public: "127.0.0.1", Services: o.all, Changed: func() (<-chan struct{}, func()) { return o.poke, func() {} },
+	node.Names = Open(Config{
+		Folder: dataDir, Public: "127.0.0.1", Services: node.listServices, Changed: func() (<-chan struct{}, func()) { return node.changed, func() {} },
 		Serve: func(ctx context.Context, l net.Listener, service string) error {
 			server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Connection", "close")
@@ -69,25 +69,25 @@ func settle(t *testing.T, dataDir string, services ...Service) (o *town, leave, 
 		},
 		Logger: slog.New(slog.DiscardHandler),
 	})
-	if reason, _ := o.State(); reason != "" {
+	if reason, _ := node.State(); reason != "" {
 		t.Fatal(reason)
 	}
-	held, leave := context.WithCancel(context.Background())
+	held, releaseBlock := context.WithCancel(context.Background())
 	ctx, stop := context.WithCancel(context.Background())
 	var ran sync.WaitGroup
 	ran.Go(func() {
-		if err := o.Run(ctx, held); err != nil {
+		if err := node.Run(ctx, held); err != nil {
 			t.Error(err)
 		}
 	})
-	end = sync.OnceFunc(func() {
-		leave()
+	shutdown = sync.OnceFunc(func() {
+		releaseBlock()
 		stop()
 		ran.Wait()
 		served.Wait()
 	})
-	t.Cleanup(end)
-	return o, leave, end
+	t.Cleanup(shutdown)
+	return node, releaseBlock, shutdown
 }
 
 func eventually(t *testing.T, f func() error) {
@@ -103,11 +103,11 @@ func eventually(t *testing.T, f func() error) {
 	}
 }
 
-var visitor = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 5 * time.Second}
+var testClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 5 * time.Second}
 
-// visit says whose door it is.
-func visit(addr string) (string, error) {
-	resp, err := visitor.Get("http://" + addr)
+// serviceAt says whose door it is.
+func serviceAt(addr string) (string, error) {
+	resp, err := testClient.Get("http://" + addr)
 	if err != nil {
 		return "", err
 	}
@@ -116,10 +116,10 @@ func visit(addr string) (string, error) {
 	return string(b), err
 }
 
-func opens(t *testing.T, addr, service string) {
+func expectService(t *testing.T, addr, service string) {
 	t.Helper()
 	eventually(t, func() error {
-		got, err := visit(addr)
+		got, err := serviceAt(addr)
 		if err == nil && got != fmt.Sprintf("%q", service) {
 			err = fmt.Errorf("%s is the door of %s, want %q", addr, got, service)
 		}
@@ -127,91 +127,91 @@ func opens(t *testing.T, addr, service string) {
 	})
 }
 
-// TestNames: a name leads to a door of its service, at each of its ports, as long as it is there.
-func TestNames(t *testing.T) {
+// TestServicesAreReachableByName: a name leads to a door of its service, at each of its ports, as long as it is there.
+func TestServicesAreReachableByName(t *testing.T) {
 	users, db := Service{Name: "users", Number: 1, Ports: []int{8000, 80}}, Service{Name: "db", Number: 700, Ports: []int{5432}, Public: 25432}
-	o, _, _ := settle(t, t.TempDir(), users, db)
+	node, _, _ := startNode(t, t.TempDir(), users, db)
 	for name, number := range map[string]int{"users": 1, "db": 700, "nobody": 0} {
-		if a, there := o.Find(name); there != (number != 0) || a != o.Address(number) {
-			t.Errorf("%s is at %v, %t", name, a, there)
+		if a, found := node.Find(name); found != (number != 0) || a != node.Address(number) {
+			t.Errorf("%s is at %v, %t", name, a, found)
 		}
 	}
 	at := func(s Service, port int) string {
-		return netip.AddrPortFrom(o.Address(s.Number), uint16(port)).String()
+		return netip.AddrPortFrom(node.Address(s.Number), uint16(port)).String()
 	}
-	opens(t, at(users, 80), "users")
-	opens(t, at(users, 8000), "users")
-	opens(t, at(db, 5432), "db")
-	opens(t, "127.0.0.1:25432", "db")
-	opens(t, o.Entry(), "")
-	o.set(users)
+	expectService(t, at(users, 80), "users")
+	expectService(t, at(users, 8000), "users")
+	expectService(t, at(db, 5432), "db")
+	expectService(t, "127.0.0.1:25432", "db")
+	expectService(t, node.Entry(), "")
+	node.setServices(users)
 	eventually(t, func() error {
-		if got, err := visit(at(db, 5432)); err == nil {
+		if got, err := serviceAt(at(db, 5432)); err == nil {
 			return fmt.Errorf("a service that has gone answers: %s", got)
 		}
 		return nil
 	})
-	opens(t, at(users, 80), "users")
-	hosts := []string{"users:" + o.Address(1).String(), "users.orch:" + o.Address(1).String()}
-	if !slices.Equal(o.Hosts(), hosts) {
-		t.Errorf("a container is told %q, want %q", o.Hosts(), hosts)
+	expectService(t, at(users, 80), "users")
+	hosts := []string{"users:" + node.Address(1).String(), "users.orch:" + node.Address(1).String()}
+	if !slices.Equal(node.Hosts(), hosts) {
+		t.Errorf("a container is told %q, want %q", node.Hosts(), hosts)
 	}
 }
 
-// TestBlockIsKept by the next process of a node, also while the last one still serves, and no two
+// TestAddressBlockSurvivesHandover by the next process of a node, also while the last one still serves, and no two
 // nodes of a machine have one.
-func TestBlockIsKept(t *testing.T) {
+func TestAddressBlockSurvivesHandover(t *testing.T) {
 	s := Service{Name: "users", Number: 1, Ports: []int{80}}
 	dataDir := t.TempDir()
-	before, leave, end := settle(t, dataDir, s)
-	other, _, _ := settle(t, t.TempDir(), s)
+	before, releaseBlock, shutdown := startNode(t, dataDir, s)
+	other, _, _ := startNode(t, t.TempDir(), s)
 	if before.Block() == other.Block() {
 		t.Fatalf("two nodes have %s", before.Block())
 	}
-	door := net.JoinHostPort(before.Address(1).String(), "80")
-	opens(t, door, "users")
-	leave()
-	after, _, _ := settle(t, dataDir, s)
+	addr := net.JoinHostPort(before.Address(1).String(), "80")
+	expectService(t, addr, "users")
+	releaseBlock()
+	after, _, _ := startNode(t, dataDir, s)
 	if after.Block() != before.Block() {
 		t.Fatalf("the next process has %s, the one before %s", after.Block(), before.Block())
 	}
-	end()
-	opens(t, door, "users")
+	shutdown()
+	expectService(t, addr, "users")
 }
 
-// TestPortIsTaken: what can not be served is said, and served as soon as it can be.
-func TestPortIsTaken(t *testing.T) {
+// TestPortInUseIsReported: what can not be served is said, and served as soon as it can be.
+func TestPortInUseIsReported(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	port := l.Addr().(*net.TCPAddr).Port
-	o, _, _ := settle(t, t.TempDir(), Service{Name: "db", Number: 1, Ports: []int{5432}, Public: port})
+	node, _, _ := startNode(t, t.TempDir(), Service{Name: "db", Number: 1, Ports: []int{5432}, Public: port})
 	eventually(t, func() error {
-		if reason, since := o.State(); !strings.Contains(reason, l.Addr().String()) || since.IsZero() {
+		if reason, since := node.State(); !strings.Contains(reason, l.Addr().String()) || since.IsZero() {
 			return fmt.Errorf("state is %q since %v", reason, since)
 		}
 		return nil
 	})
-	o.set()
+	node.setServices()
 	eventually(t, func() error {
-		if reason, _ := o.State(); reason != "" {
+		if reason, _ := node.State(); reason != "" {
 			return fmt.Errorf("when nobody wants the port the state is %q", reason)
 		}
 		return nil
 	})
 }
 
-// TestGate lets nobody in who may not ask, and stands before every door inside.
-func TestGate(t *testing.T) {
+// TestListenersFilterClients lets nobody in who may not ask, and stands before every door inside.
+func TestListenersFilterClients(t *testing.T) {
 	l, err := reusePort.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	asked := 0
-	g := filteredListener{l.(*net.TCPListener), func(netip.Addr) bool { asked++; return asked > 1 }}
+	checks := 0
+	g := filteredListener{l.(*net.TCPListener), func(netip.Addr) bool { checks++; return checks > 1 }}
 	for range 2 {
 		conn, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
@@ -220,23 +220,23 @@ func TestGate(t *testing.T) {
 		defer conn.Close()
 	}
 	conn, err := g.Accept()
-	if err != nil || asked != 2 {
-		t.Fatalf("%v, after %d questions", err, asked)
+	if err != nil || checks != 2 {
+		t.Fatalf("%v, after %d questions", err, checks)
 	}
 	conn.Close()
-	o, _, _ := settle(t, t.TempDir())
-	door, err := o.listen(t.Context(), endpoint{netip.AddrPortFrom(o.Address(9), 80).String(), "users"})
+	node, _, _ := startNode(t, t.TempDir())
+	listener, err := node.listen(t.Context(), endpoint{netip.AddrPortFrom(node.Address(9), 80).String(), "users"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer door.Close()
-	if _, guarded := door.(filteredListener); !guarded {
+	defer listener.Close()
+	if _, guarded := listener.(filteredListener); !guarded {
 		t.Error("a door inside is open to everybody")
 	}
 }
 
-// TestNeighbours: a route to the addresses is not enough to be let in.
-func TestNeighbours(t *testing.T) {
+// TestOnlyLocalPeersAreAllowed: a route to the addresses is not enough to be let in.
+func TestOnlyLocalPeersAreAllowed(t *testing.T) {
 	n := localPeers{bridge: "lo"}
 	for addr, want := range map[string]bool{"127.0.0.9": true, "::ffff:127.0.0.1": true, "169.254.33.7": true, "169.254.169.254": false, "192.0.2.1": false, "2001:db8::1": false} {
 		if got := n.contains(netip.MustParseAddr(addr)); got != want {

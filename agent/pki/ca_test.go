@@ -27,8 +27,8 @@ func newCA(t testing.TB, cluster string) *CA {
 	return ca
 }
 
-// issued are credentials of who, signed by ca at a time, trusting cas besides.
-func issued(t testing.TB, ca *CA, identity Identity, at time.Time, cas ...*CA) *Credentials {
+// issueCredentials are credentials of who, signed by ca at a time, trusting cas besides.
+func issueCredentials(t testing.TB, ca *CA, identity Identity, at time.Time, cas ...*CA) *Credentials {
 	t.Helper()
 	key, err := NewKey()
 	if err != nil {
@@ -85,7 +85,7 @@ func TestSignerTakesOnlyTheKey(t *testing.T) {
 	}
 }
 
-func TestWrongRequests(t *testing.T) {
+func TestInvalidRequestsAndIdentitiesAreRejected(t *testing.T) {
 	key, err := NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -116,7 +116,7 @@ func TestWrongRequests(t *testing.T) {
 	}
 }
 
-func TestCAKeyOpens(t *testing.T) {
+func TestOpenCA(t *testing.T) {
 	ca, other := newCA(t, cluster), newCA(t, cluster)
 	b, err := ca.Key()
 	if err != nil {
@@ -143,9 +143,9 @@ func TestCAKeyOpens(t *testing.T) {
 	}
 }
 
-func TestPEM(t *testing.T) {
+func TestPEMRoundTrip(t *testing.T) {
 	ca := newCA(t, cluster)
-	c := issued(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now())
+	c := issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now())
 	certs, err := DecodeCerts(EncodeCerts(c.Cert, ca.Cert))
 	if err != nil || len(certs) != 2 || !certs[0].Equal(c.Cert) || !certs[1].Equal(ca.Cert) {
 		t.Errorf("%d certificates, %v", len(certs), err)
@@ -169,9 +169,9 @@ func TestPEM(t *testing.T) {
 	}
 }
 
-func TestCredentialsMustFit(t *testing.T) {
+func TestMismatchedCredentialsAreRejected(t *testing.T) {
 	ca, other := newCA(t, cluster), newCA(t, cluster)
-	c := issued(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now())
+	c := issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now())
 	key, err := NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -191,7 +191,7 @@ func TestCredentialsMustFit(t *testing.T) {
 	}
 }
 
-func TestIdentityOfOddURIs(t *testing.T) {
+func TestIdentityOfRejectsMalformedURIs(t *testing.T) {
 	ca := newCA(t, cluster)
 	key, err := NewKey()
 	if err != nil {
@@ -253,14 +253,14 @@ func TestCheckPrivate(t *testing.T) {
 	}
 }
 
-// TestThreeYearsOfRenewals: a certificate is always in force, also where every second
+// TestCertificateStaysValidThroughRenewals: a certificate is always in force, also where every second
 // try fails.
-func TestThreeYearsOfRenewals(t *testing.T) {
+func TestCertificateStaysValidThroughRenewals(t *testing.T) {
 	ca := newCA(t, cluster)
 	now := time.Now()
 	end := now.Add(3 * 365 * 24 * time.Hour)
 	identity := Identity{Cluster: cluster, Node: "n1"}
-	cert := issued(t, ca, identity, now).Cert
+	cert := issueCredentials(t, ca, identity, now).Cert
 	renewals, tries := 0, 0
 	for now.Before(end) {
 		now = now.Add(Next(cert, 0.5, now))
@@ -268,7 +268,7 @@ func TestThreeYearsOfRenewals(t *testing.T) {
 			t.Fatalf("at %s the certificate (%s to %s) is not in force", now, cert.NotBefore, cert.NotAfter)
 		}
 		if tries++; tries%2 == 0 {
-			cert = issued(t, ca, identity, now).Cert
+			cert = issueCredentials(t, ca, identity, now).Cert
 			renewals++
 		}
 	}

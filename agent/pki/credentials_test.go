@@ -14,28 +14,28 @@ import (
 	"time"
 )
 
-// served is a listener that echoes, with its node's credentials.
-type served struct {
+// echoServer is a listener that echoes, with its node's credentials.
+type echoServer struct {
 	*Listener
-	live  *Live
-	conns *Conns
-	gone  atomic.Pointer[string] // a peer that is refused
+	live    *Live
+	conns   *Conns
+	removed atomic.Pointer[string] // a peer that is refused
 }
 
-func (s *served) check(id Identity) error {
-	if g := s.gone.Load(); g != nil && *g == id.Node+id.Person {
+func (s *echoServer) check(id Identity) error {
+	if g := s.removed.Load(); g != nil && *g == id.Node+id.Person {
 		return errors.New("it was removed")
 	}
 	return nil
 }
 
-func serve(t *testing.T, c *Credentials, allowAnonymous bool) *served {
+func startEchoServer(t *testing.T, c *Credentials, allowAnonymous bool) *echoServer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &served{live: &Live{}, conns: NewConns()}
+	s := &echoServer{live: &Live{}, conns: NewConns()}
 	s.live.Set(c)
 	s.Listener = Listen(l, s.live.Server(allowAnonymous, s.check), s.conns, nil)
 	ended := make(chan struct{})
@@ -54,8 +54,8 @@ func serve(t *testing.T, c *Credentials, allowAnonymous bool) *served {
 	return s
 }
 
-// says sends a word to s and returns the error of what comes back.
-func (s *served) says(t *testing.T, config *tls.Config) (*tls.Conn, error) {
+// dialAndEcho sends a word to s and returns the error of what comes back.
+func (s *echoServer) dialAndEcho(t *testing.T, config *tls.Config) (*tls.Conn, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -64,33 +64,33 @@ func (s *served) says(t *testing.T, config *tls.Config) (*tls.Conn, error) {
 		return nil, err
 	}
 	t.Cleanup(func() { conn.Close() })
-	return conn, echo(conn)
+	return conn, checkEcho(conn)
 }
 
-func echo(conn net.Conn) error {
+func checkEcho(conn net.Conn) error {
 	conn.SetDeadline(time.Now().Add(10 * time.Second))
-	word, back := []byte("word"), make([]byte, 4)
-	if _, err := conn.Write(word); err != nil {
+	sent, got := []byte("word"), make([]byte, 4)
+	if _, err := conn.Write(sent); err != nil {
 		return err
 	}
-	if _, err := io.ReadFull(conn, back); err != nil || !bytes.Equal(word, back) {
+	if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(sent, got) {
 		return errors.Join(err, errors.New("no echo"))
 	}
 	return nil
 }
 
-func client(c *Credentials, node string) *tls.Config {
+func clientConfig(c *Credentials, node string) *tls.Config {
 	l := &Live{}
 	l.Set(c)
 	return l.Client(node, nil)
 }
 
-func TestWhoGetsIn(t *testing.T) {
+func TestHandshakeAdmitsOnlyClusterCertificates(t *testing.T) {
 	now := time.Now()
 	ca, foreign := newCA(t, cluster), newCA(t, cluster)
-	n1 := issued(t, ca, Identity{Cluster: cluster, Node: "n1"}, now)
-	n2 := issued(t, ca, Identity{Cluster: cluster, Node: "n2"}, now)
-	s := serve(t, n1, false)
+	n1 := issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, now)
+	n2 := issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now)
+	s := startEchoServer(t, n1, false)
 	other := strings.Repeat("ab", 16)
 	key, err := NewKey()
 	if err != nil {
@@ -102,76 +102,76 @@ func TestWhoGetsIn(t *testing.T) {
 	}
 	joiner.VerifyConnection = nil
 	plain := baseTLSConfig()
-	old := client(n2, "")
+	old := clientConfig(n2, "")
 	old.MinVersion, old.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
 	for _, c := range []struct {
 		name   string
 		config *tls.Config
 		in     bool
 	}{
-		{"a node", client(n2, "n1"), true},
-		{"a node to whichever", client(n2, ""), true},
-		{"a person", client(issued(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), ""), true},
-		{"a node to another", client(n2, "n3"), false},
-		{"an expired certificate", client(issued(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(-2*LifeNode)), "n1"), false},
-		{"one that is not valid yet", client(issued(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(time.Hour)), "n1"), false},
-		{"another CA of the same name", client(issued(t, foreign, Identity{Cluster: cluster, Node: "n2"}, now, ca), "n1"), false},
-		{"another cluster of the same CA", client(issued(t, ca, Identity{Cluster: other, Node: "n2"}, now), "n1"), false},
+		{"a node", clientConfig(n2, "n1"), true},
+		{"a node to whichever", clientConfig(n2, ""), true},
+		{"a person", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), ""), true},
+		{"a node to another", clientConfig(n2, "n3"), false},
+		{"an expired certificate", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(-2*LifeNode)), "n1"), false},
+		{"one that is not valid yet", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(time.Hour)), "n1"), false},
+		{"another CA of the same name", clientConfig(issueCredentials(t, foreign, Identity{Cluster: cluster, Node: "n2"}, now, ca), "n1"), false},
+		{"another cluster of the same CA", clientConfig(issueCredentials(t, ca, Identity{Cluster: other, Node: "n2"}, now), "n1"), false},
 		{"a joiner where none is expected", joiner, false},
 		{"no certificate", plain, false},
 		{"TLS 1.2", old, false},
 	} {
-		if _, err := s.says(t, c.config); (err == nil) != c.in {
+		if _, err := s.dialAndEcho(t, c.config); (err == nil) != c.in {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
-	person := serve(t, issued(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), false)
-	if _, err := person.says(t, client(n2, "")); err == nil {
+	userServer := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), false)
+	if _, err := userServer.dialAndEcho(t, clientConfig(n2, "")); err == nil {
 		t.Error("a person's certificate passed for a node's")
 	}
-	empty := serve(t, nil, false)
-	if _, err := empty.says(t, client(n2, "")); err == nil {
+	empty := startEchoServer(t, nil, false)
+	if _, err := empty.dialAndEcho(t, clientConfig(n2, "")); err == nil {
 		t.Error("a node without a certificate answered")
 	}
 }
 
-// TestRemovedIsCutOff at once, on both ends, and does not come back.
-func TestRemovedIsCutOff(t *testing.T) {
+// TestRemovedPeerIsDisconnected at once, on both ends, and does not come back.
+func TestRemovedPeerIsDisconnected(t *testing.T) {
 	ca := newCA(t, cluster)
-	s := serve(t, issued(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now()), false)
-	n2 := client(issued(t, ca, Identity{Cluster: cluster, Node: "n2"}, time.Now()), "n1")
-	n3 := client(issued(t, ca, Identity{Cluster: cluster, Node: "n3"}, time.Now()), "n1")
-	bad, err := s.says(t, n2)
+	s := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now()), false)
+	n2 := clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, time.Now()), "n1")
+	n3 := clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n3"}, time.Now()), "n1")
+	bad, err := s.dialAndEcho(t, n2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	good, err := s.says(t, n3)
+	good, err := s.dialAndEcho(t, n3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	name := "n2"
-	s.gone.Store(&name)
+	s.removed.Store(&name)
 	if identity := s.conns.Recheck(s.check); len(identity) != 1 || identity[0].Node != "n2" {
 		t.Errorf("cut off: %v", identity)
 	}
-	if err := echo(bad); err == nil {
+	if err := checkEcho(bad); err == nil {
 		t.Error("its connection goes on")
 	}
-	if err := echo(good); err != nil {
+	if err := checkEcho(good); err != nil {
 		t.Errorf("another's was cut: %v", err)
 	}
-	if _, err := s.says(t, n2); err == nil {
+	if _, err := s.dialAndEcho(t, n2); err == nil {
 		t.Error("it came back")
 	}
 	// Certificates end at whole seconds: this one lives two to three.
-	short := issued(t, ca, Identity{Cluster: cluster, Node: "n4"}, time.Now())
+	short := issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n4"}, time.Now())
 	if short.Cert, err = ca.Sign(Identity{Cluster: cluster, Node: "n4"}, short.Key.Public(), time.Now(), 3*time.Second); err != nil {
 		t.Fatal(err)
 	}
 	if short, err = short.Complete(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.says(t, client(short, "n1")); err != nil {
+	if _, err := s.dialAndEcho(t, clientConfig(short, "n1")); err != nil {
 		t.Fatal(err)
 	}
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -187,17 +187,17 @@ func TestRemovedIsCutOff(t *testing.T) {
 	}
 }
 
-// TestDroppedCACutsItsConnections: those that were made under it, at either end, and no
+// TestDroppingCAClosesItsConnections: those that were made under it, at either end, and no
 // request of theirs counts from the moment at which it is dropped.
-func TestDroppedCACutsItsConnections(t *testing.T) {
+func TestDroppingCAClosesItsConnections(t *testing.T) {
 	old, next := newCA(t, cluster), newCA(t, cluster)
 	identity := func(node string) Identity { return Identity{Cluster: cluster, Node: node} }
-	s := serve(t, issued(t, next, identity("n1"), time.Now(), old), false)
-	intruder, err := s.says(t, client(issued(t, old, identity("n99"), time.Now(), next), "n1")) // of a key of the CA that leaked
+	s := startEchoServer(t, issueCredentials(t, next, identity("n1"), time.Now(), old), false)
+	intruder, err := s.dialAndEcho(t, clientConfig(issueCredentials(t, old, identity("n99"), time.Now(), next), "n1")) // of a key of the CA that leaked
 	if err != nil {
 		t.Fatal(err)
 	}
-	honest, err := s.says(t, client(issued(t, next, identity("n2"), time.Now(), old), "n1"))
+	honest, err := s.dialAndEcho(t, clientConfig(issueCredentials(t, next, identity("n2"), time.Now(), old), "n1"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func TestDroppedCACutsItsConnections(t *testing.T) {
 	up := len(s.conns.open)
 	s.conns.mu.Unlock()
 	for node, ca := range map[string]*CA{"n99": old, "n2": next} {
-		seen[node] = &tls.ConnectionState{HandshakeComplete: true, PeerCertificates: []*x509.Certificate{issued(t, ca, identity(node), time.Now()).Cert}}
+		seen[node] = &tls.ConnectionState{HandshakeComplete: true, PeerCertificates: []*x509.Certificate{issueCredentials(t, ca, identity(node), time.Now()).Cert}}
 		if err := s.live.Again(seen[node]); err != nil {
 			t.Errorf("%s while both CAs are trusted: %v", node, err)
 		}
@@ -215,7 +215,7 @@ func TestDroppedCACutsItsConnections(t *testing.T) {
 	if identity := s.conns.Recheck(s.check); len(identity) != 0 || up != 2 {
 		t.Errorf("cut off while both CAs are trusted: %v, %d up", identity, up)
 	}
-	s.live.Set(issued(t, next, identity("n1"), time.Now()))
+	s.live.Set(issueCredentials(t, next, identity("n1"), time.Now()))
 	if err := s.live.Again(seen["n99"]); !errors.Is(err, ErrUntrusted) {
 		t.Errorf("a request of the old CA: %v", err)
 	}
@@ -225,49 +225,49 @@ func TestDroppedCACutsItsConnections(t *testing.T) {
 	if identity := s.conns.Recheck(s.check); len(identity) != 1 || identity[0].Node != "n99" {
 		t.Errorf("cut off: %v", identity)
 	}
-	if err := echo(intruder); err == nil {
+	if err := checkEcho(intruder); err == nil {
 		t.Error("its connection goes on")
 	}
-	if err := echo(honest); err != nil {
+	if err := checkEcho(honest); err != nil {
 		t.Errorf("a connection of the new CA was cut: %v", err)
 	}
 }
 
-// TestRenewedWithoutRestart: both ends take new credentials while the listener runs,
+// TestCredentialsRotateWithoutRestart: both ends take new credentials while the listener runs,
 // first with both CAs, then with the new one alone.
-func TestRenewedWithoutRestart(t *testing.T) {
+func TestCredentialsRotateWithoutRestart(t *testing.T) {
 	old, next := newCA(t, cluster), newCA(t, cluster)
 	identity := func(node string) Identity { return Identity{Cluster: cluster, Node: node} }
-	s := serve(t, issued(t, old, identity("n1"), time.Now()), false)
+	s := startEchoServer(t, issueCredentials(t, old, identity("n1"), time.Now()), false)
 	peer := &Live{}
-	peer.Set(issued(t, old, identity("n2"), time.Now()))
-	both := func(what string) {
+	peer.Set(issueCredentials(t, old, identity("n2"), time.Now()))
+	mustConnect := func(what string) {
 		t.Helper()
-		if _, err := s.says(t, peer.Client("n1", nil)); err != nil {
+		if _, err := s.dialAndEcho(t, peer.Client("n1", nil)); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	both("the old CA")
-	s.live.Set(issued(t, old, identity("n1"), time.Now(), next))
-	peer.Set(issued(t, old, identity("n2"), time.Now(), next))
-	both("both trusted")
-	s.live.Set(issued(t, next, identity("n1"), time.Now(), old))
-	both("one signed by the new")
-	peer.Set(issued(t, next, identity("n2"), time.Now(), old))
-	both("both signed by the new")
-	s.live.Set(issued(t, next, identity("n1"), time.Now()))
-	peer.Set(issued(t, next, identity("n2"), time.Now()))
-	both("the new alone")
-	peer.Set(issued(t, old, identity("n2"), time.Now(), next))
-	if _, err := s.says(t, peer.Client("n1", nil)); err == nil {
+	mustConnect("the old CA")
+	s.live.Set(issueCredentials(t, old, identity("n1"), time.Now(), next))
+	peer.Set(issueCredentials(t, old, identity("n2"), time.Now(), next))
+	mustConnect("both trusted")
+	s.live.Set(issueCredentials(t, next, identity("n1"), time.Now(), old))
+	mustConnect("one signed by the new")
+	peer.Set(issueCredentials(t, next, identity("n2"), time.Now(), old))
+	mustConnect("both signed by the new")
+	s.live.Set(issueCredentials(t, next, identity("n1"), time.Now()))
+	peer.Set(issueCredentials(t, next, identity("n2"), time.Now()))
+	mustConnect("the new alone")
+	peer.Set(issueCredentials(t, old, identity("n2"), time.Now(), next))
+	if _, err := s.dialAndEcho(t, peer.Client("n1", nil)); err == nil {
 		t.Error("the old CA still lets in")
 	}
 }
 
-// TestJoinerKnowsTheCluster by its token, before it sends a byte.
-func TestJoinerKnowsTheCluster(t *testing.T) {
+// TestJoiningNodeVerifiesCluster by its token, before it sends a byte.
+func TestJoiningNodeVerifiesCluster(t *testing.T) {
 	ca, foreign := newCA(t, cluster), newCA(t, cluster)
-	s := serve(t, issued(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now(), foreign), true)
+	s := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now(), foreign), true)
 	key, err := NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -281,7 +281,7 @@ func TestJoinerKnowsTheCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = s.says(t, c)
+		_, err = s.dialAndEcho(t, c)
 		return err
 	}
 	if err := join(ca, time.Now); err != nil {
@@ -294,7 +294,7 @@ func TestJoinerKnowsTheCluster(t *testing.T) {
 	if err := join(ca, late); !errors.Is(err, ErrUntrusted) || !strings.Contains(err.Error(), "set the clock") {
 		t.Errorf("a clock a day behind: %v", err)
 	}
-	impostor := serve(t, issued(t, ca, Identity{Cluster: cluster, Person: "eve"}, time.Now()), true)
+	impostor := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Person: "eve"}, time.Now()), true)
 	k, err := NewToken(Digest(ca.Cert))
 	if err != nil {
 		t.Fatal(err)
@@ -303,7 +303,7 @@ func TestJoinerKnowsTheCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := impostor.says(t, c); err == nil {
+	if _, err := impostor.dialAndEcho(t, c); err == nil {
 		t.Error("a person passed for a node")
 	}
 }
@@ -312,7 +312,7 @@ func TestJoinerKnowsTheCluster(t *testing.T) {
 // handshake, keep nobody out and are let go.
 func TestHandshakesAreBounded(t *testing.T) {
 	ca := newCA(t, cluster)
-	s := serve(t, issued(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now()), false)
+	s := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now()), false)
 	for i := range 4 * MaxHandshakes {
 		c, err := net.Dial("tcp", s.Addr().String())
 		if err != nil {
@@ -328,7 +328,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 			c.Write(bytes.Repeat([]byte{byte(i)}, 100))
 		}
 	}
-	if _, err := s.says(t, client(issued(t, ca, Identity{Cluster: cluster, Node: "n2"}, time.Now()), "n1")); err != nil {
+	if _, err := s.dialAndEcho(t, clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, time.Now()), "n1")); err != nil {
 		t.Errorf("an honest node among them: %v", err)
 	}
 	s.mu.Lock()

@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// said is a connection whose other end has said all that it will.
-type said struct {
+// replayConn is a connection whose other end has said all that it will.
+type replayConn struct {
 	*bytes.Reader
-	back int
+	written int
 }
 
-func (s *said) Write(b []byte) (int, error) { s.back += len(b); return len(b), nil }
-func (*said) Close() error                  { return nil }
-func (*said) LocalAddr() net.Addr           { return &net.TCPAddr{} }
-func (*said) RemoteAddr() net.Addr          { return &net.TCPAddr{} }
-func (*said) SetDeadline(time.Time) error   { return nil }
-func (*said) SetReadDeadline(time.Time) error {
+func (s *replayConn) Write(b []byte) (int, error) { s.written += len(b); return len(b), nil }
+func (*replayConn) Close() error                  { return nil }
+func (*replayConn) LocalAddr() net.Addr           { return &net.TCPAddr{} }
+func (*replayConn) RemoteAddr() net.Addr          { return &net.TCPAddr{} }
+func (*replayConn) SetDeadline(time.Time) error   { return nil }
+func (*replayConn) SetReadDeadline(time.Time) error {
 	return nil
 }
-func (*said) SetWriteDeadline(time.Time) error { return nil }
+func (*replayConn) SetWriteDeadline(time.Time) error { return nil }
 
 // FuzzHandshake: whatever a stranger says first, no handshake comes of it, and little is
 // said in return.
@@ -48,29 +48,29 @@ func FuzzHandshake(f *testing.F) {
 	}
 	var live Live
 	live.Set(c)
-	hello := &said{Reader: bytes.NewReader(nil)}
+	hello := &replayConn{Reader: bytes.NewReader(nil)}
 	var sent bytes.Buffer
-	tls.Client(&talker{hello, &sent}, &tls.Config{InsecureSkipVerify: true}).Handshake() // ends after its first word
+	tls.Client(&recordingConn{hello, &sent}, &tls.Config{InsecureSkipVerify: true}).Handshake() // ends after its first word
 	f.Add(sent.Bytes())
 	f.Add([]byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n"))
 	f.Add([]byte{22, 3, 1, 0, 5, 1, 0, 0, 1, 3})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, allowAnonymous := range []bool{false, true} {
-			conn := &said{Reader: bytes.NewReader(data)}
+			conn := &replayConn{Reader: bytes.NewReader(data)}
 			if tls.Server(conn, live.Server(allowAnonymous, nil)).Handshake() == nil {
 				t.Fatal("a handshake without a key")
 			}
-			if conn.back > 4096 {
-				t.Fatalf("%d bytes in return", conn.back)
+			if conn.written > 4096 {
+				t.Fatalf("%d bytes in return", conn.written)
 			}
 		}
 	})
 }
 
-// talker notes what is said.
-type talker struct {
-	*said
+// recordingConn notes what is said.
+type recordingConn struct {
+	*replayConn
 	sent io.Writer
 }
 
-func (t *talker) Write(b []byte) (int, error) { return t.sent.Write(b) }
+func (t *recordingConn) Write(b []byte) (int, error) { return t.sent.Write(b) }

@@ -16,8 +16,8 @@ import (
 	"unicode/utf16"
 )
 
-// signed makes a certificate by parent, or by itself where that is nil.
-func signed(t testing.TB, name string, until time.Time, parent *Pair, hosts ...string) Pair {
+// newSignedPair makes a certificate by parent, or by itself where that is nil.
+func newSignedPair(t testing.TB, name string, until time.Time, parent *Pair, hosts ...string) Pair {
 	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -54,7 +54,7 @@ func keyPEM(t testing.TB, p Pair) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 }
 
-func wide(text []byte) []byte {
+func encodeUTF16(text []byte) []byte {
 	out := []byte{0xff, 0xfe}
 	for _, u := range utf16.Encode([]rune(string(text))) {
 		out = append(out, byte(u), byte(u>>8))
@@ -62,13 +62,13 @@ func wide(text []byte) []byte {
 	return out
 }
 
-// TestPairAsPeopleHaveIt: whatever the order of the files and of what is in them, and whoever saved
+// TestReadPairAcceptsCommonFormats: whatever the order of the files and of what is in them, and whoever saved
 // them.
-func TestPairAsPeopleHaveIt(t *testing.T) {
+func TestReadPairAcceptsCommonFormats(t *testing.T) {
 	far := time.Now().Add(1000 * time.Hour)
-	root := signed(t, "root", far, nil)
-	middle := signed(t, "middle", far, &root)
-	leaf, other := signed(t, "", far, &middle, "shop.example"), signed(t, "other", far, nil, "other.example")
+	root := newSignedPair(t, "root", far, nil)
+	middle := newSignedPair(t, "middle", far, &root)
+	leaf, other := newSignedPair(t, "", far, &middle, "shop.example"), newSignedPair(t, "other", far, nil, "other.example")
 	certs, key := certPEM(leaf, middle), keyPEM(t, leaf)
 	ecDER, err := x509.MarshalECPrivateKey(leaf.Key.(*ecdsa.PrivateKey))
 	if err != nil {
@@ -83,7 +83,7 @@ func TestPairAsPeopleHaveIt(t *testing.T) {
 		"others beside":        {certPEM(other, leaf, middle, middle), key},
 		"a mark of UTF-8":      {append([]byte("\xef\xbb\xbf"), certs...), key},
 		"Windows":              {crlf(certs), append([]byte("\xef\xbb\xbf"), crlf(key)...)},
-		"UTF-16":               {wide(certs), wide(key)},
+		"UTF-16":               {encodeUTF16(certs), encodeUTF16(key)},
 		"an old Mac":           {bytes.ReplaceAll(certs, []byte("\n"), []byte("\r")), key},
 		"indented":             {bytes.ReplaceAll(certs, []byte("\n"), []byte("\n    ")), key},
 		"of an environment":    {[]byte(`"` + strings.ReplaceAll(string(certs), "\n", `\n`) + `"`), key},
@@ -97,7 +97,7 @@ func TestPairAsPeopleHaveIt(t *testing.T) {
 	}
 	for want, files := range map[string][][]byte{
 		"does not belong to the certificate for shop.example": {certs, keyPEM(t, other)},
-		"has ended on":              {certPEM(signed(t, "", time.Now().Add(-time.Minute), nil, "a.example")), nil},
+		"has ended on":              {certPEM(newSignedPair(t, "", time.Now().Add(-time.Minute), nil, "a.example")), nil},
 		"there is no key":           {certs, certs},
 		"there is a key, and no":    {key, key},
 		"neither a certificate nor": {[]byte("hello"), key},
@@ -109,7 +109,7 @@ func TestPairAsPeopleHaveIt(t *testing.T) {
 		"PKCS #7":                   {{0x30, 0x03, 6, 1, 42}},
 	} {
 		if files[len(files)-1] == nil {
-			old := signed(t, "", time.Now().Add(-time.Minute), nil, "a.example")
+			old := newSignedPair(t, "", time.Now().Add(-time.Minute), nil, "a.example")
 			files = [][]byte{certPEM(old), keyPEM(t, old)}
 		}
 		if _, err := ReadPair(time.Now(), files...); err == nil || !strings.Contains(err.Error(), want) {
@@ -119,9 +119,9 @@ func TestPairAsPeopleHaveIt(t *testing.T) {
 }
 
 func FuzzReadPair(f *testing.F) {
-	p := signed(f, "", time.Now().Add(time.Hour), nil, "shop.example")
+	p := newSignedPair(f, "", time.Now().Add(time.Hour), nil, "shop.example")
 	f.Add(certPEM(p), keyPEM(f, p))
-	f.Add(p.Chain[0].Raw, wide(keyPEM(f, p)))
+	f.Add(p.Chain[0].Raw, encodeUTF16(keyPEM(f, p)))
 	f.Add([]byte{0x30, 0x05, 2, 1, 3, 5, 0}, []byte("\xef\xbb\xbf-----BEGIN "))
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		p, err := ReadPair(time.Now(), a, b)

@@ -29,12 +29,12 @@ func TestCheckOwner(t *testing.T) {
 		}
 		t.Skip("only root may give files away")
 	}
-	for path, say := range map[string]string{file: "chown 0 " + file + "'", dir: "chown 0 " + dir + " " + dir + "/*'"} {
+	for path, want := range map[string]string{file: "chown 0 " + file + "'", dir: "chown 0 " + dir + " " + dir + "/*'"} {
 		if err := os.Chown(path, 65534, 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := CheckOwner(path); !errors.Is(err, ErrOwner) || !strings.Contains(err.Error(), say) || !strings.Contains(err.Error(), "uid 65534") {
-			t.Errorf("%s: %v, want %q", path, err, say)
+		if err := CheckOwner(path); !errors.Is(err, ErrOwner) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "uid 65534") {
+			t.Errorf("%s: %v, want %q", path, err, want)
 		}
 	}
 }

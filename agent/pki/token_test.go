@@ -35,8 +35,8 @@ func TestTokenRoundTrip(t *testing.T) {
 	}
 }
 
-// TestEveryTypoIsTold: one wrong letter anywhere, and the error never shows the token.
-func TestEveryTypoIsTold(t *testing.T) {
+// TestEveryTokenTypoIsDetected: one wrong letter anywhere, and the error never shows the token.
+func TestEveryTokenTypoIsDetected(t *testing.T) {
 	text := newToken(t).String()
 	for i := range text {
 		for _, wrong := range []byte{'a', 'b', '7', 'A', ' ', '0'} {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestPlan(t *testing.T) {
+func TestSelectNodes(t *testing.T) {
 	n := func(id string, is nodeState, since time.Duration, in bool) observation {
 		return observation{Node: Node{ID: id, To: []string{id}}, Is: is, For: since, In: in, Pause: 5 * time.Second}
 	}
@@ -45,17 +45,17 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// TestNeverEmpty: whatever is so of the nodes, a plan names some that could serve, or nobody,
+// TestSelectionAlwaysIncludesServingNode: whatever is so of the nodes, a plan names some that could serve, or nobody,
 // by which all stays as it is.
-func TestNeverEmpty(t *testing.T) {
-	facts := []nodeState{stateServing, stateLeaving, stateUnresponsive, stateUnreachable}
+func TestSelectionAlwaysIncludesServingNode(t *testing.T) {
+	states := []nodeState{stateServing, stateLeaving, stateUnresponsive, stateUnreachable}
 	times := []time.Duration{0, unreachableGrace, unresponsiveGrace}
 	for i := range 1 << 16 {
 		var all []observation
 		able := false
 		for id := range 3 {
 			x := i >> (5 * id)
-			s := observation{Node: Node{ID: fmt.Sprint(id), To: []string{"x"}, Dead: i>>15 == 1}, Is: facts[x&3], For: times[(x>>2)%3], In: x>>4&1 == 1, Pause: time.Second}
+			s := observation{Node: Node{ID: fmt.Sprint(id), To: []string{"x"}, Dead: i>>15 == 1}, Is: states[x&3], For: times[(x>>2)%3], In: x>>4&1 == 1, Pause: time.Second}
 			able = able || s.Is == stateServing
 			all = append(all, s)
 		}

@@ -12,11 +12,11 @@ import (
 	"orch/scripts/local"
 )
 
-// TestParkedConnectionsHoldNoBuffer: a thousand connections that have been served, and
+// TestIdleConnectionsStayUnderMemoryLimit: a thousand connections that have been served, and
 // wait, take a few KiB each.
-func TestParkedConnectionsHoldNoBuffer(t *testing.T) {
-	const most = 6 << 10 // bytes each: of both ends, and what the poller keeps
-	p := start(t, "n1", &counter{}, acts(1, cannedRow(t, 1)))
+func TestIdleConnectionsStayUnderMemoryLimit(t *testing.T) {
+	const limit = 6 << 10 // bytes each: of both ends, and what the poller keeps
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedResponseRow(t, 1)))
 	heap := func() uint64 {
 		var m runtime.MemStats
 		runtime.GC()
@@ -38,8 +38,8 @@ func TestParkedConnectionsHoldNoBuffer(t *testing.T) {
 			t.Fatal(err)
 		}
 		conns = append(conns, c)
-		c.SetDeadline(time.Now().Add(patience))
-		io.WriteString(c, get)
+		c.SetDeadline(time.Now().Add(testTimeout))
+		io.WriteString(c, getRequest)
 		for n := 0; !bytes.HasSuffix(buf[:n], []byte("hello")); {
 			m, err := c.Read(buf[n:])
 			if err != nil {
@@ -48,5 +48,5 @@ func TestParkedConnectionsHoldNoBuffer(t *testing.T) {
 			n += m
 		}
 	}
-	local.Until(t, "no buffer is held", func() bool { return heap() < before+uint64(len(conns))*most })
+	local.Until(t, "no buffer is held", func() bool { return heap() < before+uint64(len(conns))*limit })
 }

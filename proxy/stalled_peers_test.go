@@ -20,27 +20,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestDrainCutsWhatIsSilent: a request whose row says nothing does not keep the node from
+// TestDrainAbortsStalledRequests: a request whose row says nothing does not keep the node from
 // its end, nor does one in the middle of its answer or its body.
-func TestDrainCutsWhatIsSilent(t *testing.T) {
+func TestDrainAbortsStalledRequests(t *testing.T) {
 	for name, sent := range map[string]string{
-		"no answer":      get,
+		"no answer":      getRequest,
 		"half an answer": "GET /half HTTP/1.1\r\nHost: h\r\n\r\n",
 		"half a body":    "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\nxx",
 	} {
 		t.Run(name, func(t *testing.T) {
 			entered, release := make(chan struct{}, 1), make(chan struct{})
 			defer close(release)
-			row := rowBy(t, 1, func(c *speaker) {
-				if strings.HasPrefix(c.head(), "GET /half") {
-					c.say("HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf")
+			row := scriptedRow(t, 1, func(c *scriptedConn) {
+				if strings.HasPrefix(c.readHeader(), "GET /half") {
+					c.send("HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf")
 				}
 				entered <- struct{}{}
 				<-release
 			})
-			p := startLimited(t, Config{DrainTimeout: 200 * time.Millisecond}, patient(row))
-			c := call(t, p)
-			c.say(sent)
+			p := startWithConfig(t, Config{DrainTimeout: 200 * time.Millisecond}, untimedTable(row))
+			c := dialProxy(t, p)
+			c.send(sent)
 			await(t, entered, "the request")
 			start := time.Now()
 			p.stop()
@@ -54,88 +54,88 @@ func TestDrainCutsWhatIsSilent(t *testing.T) {
 	}
 }
 
-// TestHoldHasItsOwnTime: a request that comes just before its connection's idle limit, and
+// TestHeldRequestIgnoresIdleTimeout: a request that comes just before its connection's idle limit, and
 // is held, is not measured by that: its body is taken and its answer comes.
-func TestHoldHasItsOwnTime(t *testing.T) {
+func TestHeldRequestIgnoresIdleTimeout(t *testing.T) {
 	idle := 300 * time.Millisecond
-	p := startLimited(t, Config{IdleTimeout: idle, Hold: patience}, patient())
-	c := call(t, p)
-	c.say("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n")
+	p := startWithConfig(t, Config{IdleTimeout: idle, Hold: testTimeout}, untimedTable())
+	c := dialProxy(t, p)
+	c.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n")
 	local.Until(t, "it is held", func() bool { return p.clients.now.Load() > 0 })
 	past := time.NewTimer(2 * idle) // the limit that must not hold here
 	defer past.Stop()
 	<-past.C
-	p.SetTable(patient(backend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })))
-	c.say("hello")
-	if head := c.head(); !strings.HasPrefix(head, "HTTP/1.1 200 OK\r\n") {
-		t.Errorf("%q", head)
+	p.SetTable(untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })))
+	c.send("hello")
+	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 OK\r\n") {
+		t.Errorf("%q", header)
 	}
-	c.hear("hello")
+	c.expect("hello")
 }
 
-// TestSlowTakersSpoilNoRow: a client that closes its side and takes its answers late costs
+// TestSlowReaderDoesNotBreakUpstreamConnection: a client that closes its side and takes its answers late costs
 // the row nothing: its connection, which is kept, serves the next request.
-func TestSlowTakersSpoilNoRow(t *testing.T) {
+func TestSlowReaderDoesNotBreakUpstreamConnection(t *testing.T) {
 	t.Parallel()
-	const answers = 1500
-	body := string(noise(10_000))
+	const responses = 1500
+	body := string(randomBytes(10_000))
 	var served atomic.Int64
-	gone := 3 * time.Second // the row must be quicker than this each time, also on a busy machine
-	p := startLimited(t, Config{GoneAfter: gone}, patient(backend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+	goneAfter := 3 * time.Second // the row must be quicker than this each time, also on a busy machine
+	p := startWithConfig(t, Config{GoneAfter: goneAfter}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		served.Add(1)
 		io.WriteString(w, body)
 	})))
-	c := call(t, p)
+	c := dialProxy(t, p)
 	c.SetReadBuffer(64 << 10)
-	c.say(strings.Repeat(get, answers))
+	c.send(strings.Repeat(getRequest, responses))
 	c.CloseWrite()
 	var was int64
 	local.Until(t, "nothing moves", func() bool { // the client's side is full
 		now := served.Load()
 		still := now == was && now > 0
 		was = now
-		past := time.NewTimer(gone + 3*maxProbeInterval/2)
+		past := time.NewTimer(goneAfter + 3*maxProbeInterval/2)
 		defer past.Stop()
 		<-past.C
 		return still
 	})
-	if n, err := io.Copy(io.Discard, c.in); err != nil || n < answers*10_000 {
+	if n, err := io.Copy(io.Discard, c.in); err != nil || n < responses*10_000 {
 		t.Errorf("%d bytes came, %v", n, err)
 	}
 	for range 20 {
-		if resp, _ := do(t, "POST", p.url+"/", "x"); resp.StatusCode != 200 {
+		if resp, _ := doRequest(t, "POST", p.url+"/", "x"); resp.StatusCode != 200 {
 			t.Errorf("the next: %s", resp.Status)
 		}
 	}
-	if p.heard.count() > 0 {
-		t.Errorf("the row is suspected: %v", p.heard.rows)
+	if p.suspected.count() > 0 {
+		t.Errorf("the row is suspected: %v", p.suspected.rows)
 	}
 }
 
-// TestTunnelOutlivesItsHalf: who has closed one side of an upgraded connection hears what
+// TestTunnelSurvivesHalfClose: who has closed one side of an upgraded connection hears what
 // the other has to say, however long that takes.
-func TestTunnelOutlivesItsHalf(t *testing.T) {
-	gone := 100 * time.Millisecond
-	row := rowBy(t, 1, func(c *speaker) {
-		if c.head() == "" {
+func TestTunnelSurvivesHalfClose(t *testing.T) {
+	goneAfter := 100 * time.Millisecond
+	row := scriptedRow(t, 1, func(c *scriptedConn) {
+		if c.readHeader() == "" {
 			return
 		}
-		c.say("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+		c.send("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 		if b, err := io.ReadAll(c.in); err != nil || string(b) != "bye" {
 			t.Errorf("the row hears %q, %v", b, err)
 		}
-		past := time.NewTimer(gone + 2*maxProbeInterval)
+		past := time.NewTimer(goneAfter + 2*maxProbeInterval)
 		defer past.Stop()
 		<-past.C
-		c.say("and bye")
+		c.send("and bye")
 	})
-	p := startLimited(t, Config{GoneAfter: gone}, patient(row))
-	c := call(t, p)
-	c.say("GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
-	if head := c.head(); !strings.HasPrefix(head, "HTTP/1.1 101 ") {
-		t.Fatalf("%q", head)
+	p := startWithConfig(t, Config{GoneAfter: goneAfter}, untimedTable(row))
+	c := dialProxy(t, p)
+	c.send("GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 101 ") {
+		t.Fatalf("%q", header)
 	}
-	c.say("bye")
+	c.send("bye")
 	c.CloseWrite()
 	if b, err := io.ReadAll(c.in); err != nil || string(b) != "and bye" {
 		t.Errorf("the client hears %q, %v", b, err)
@@ -144,20 +144,20 @@ func TestTunnelOutlivesItsHalf(t *testing.T) {
 
 // TestLongHeadByByte: a head whose last bytes come one by one costs about its bytes, not a
 // buffer for each.
-func TestLongHeadByByteAllocatesNothing(t *testing.T) {
+func TestByteByByteHeaderAllocatesNothing(t *testing.T) {
 	const slow = 3000
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, nil)))
-	c := call(t, p)
-	c.say("GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("y", 40<<10))
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, nil)))
+	c := dialProxy(t, p)
+	c.send("GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("y", 40<<10))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for range slow {
-		c.say("z")
+		c.send("z")
 		runtime.Gosched()
 	}
-	c.say("\r\n\r\n")
-	if head := c.head(); !strings.HasPrefix(head, "HTTP/1.1 200 OK\r\n") {
-		t.Fatalf("%q", head)
+	c.send("\r\n\r\n")
+	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 OK\r\n") {
+		t.Fatalf("%q", header)
 	}
 	runtime.ReadMemStats(&after)
 	// Under the race detector a pool drops one in four of what it is given.
@@ -166,11 +166,11 @@ func TestLongHeadByByteAllocatesNothing(t *testing.T) {
 	}
 }
 
-// TestNodeWithoutDescriptors: what this machine lacks is no fault of a row: it is not
+// TestDescriptorShortageIsNotBlamedOnRow: what this machine lacks is no fault of a row: it is not
 // passed over, the leader is not told, and the client may come again.
-func TestNodeWithoutDescriptors(t *testing.T) {
-	h := &heard{}
-	p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, h)
+func TestDescriptorShortageIsNotBlamedOnRow(t *testing.T) {
+	h := &suspectRecorder{}
+	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, h)
 	var lacks atomic.Bool
 	lacks.Store(true)
 	p.dialer.Control = func(string, string, syscall.RawConn) error {
@@ -179,7 +179,7 @@ func TestNodeWithoutDescriptors(t *testing.T) {
 		}
 		return nil
 	}
-	p.SetTable(acts(1, backend(t, 1, nil)))
+	p.SetTable(actsTable(1, startBackend(t, 1, nil)))
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -194,30 +194,30 @@ func TestNodeWithoutDescriptors(t *testing.T) {
 		}
 	}()
 	url := "http://" + l.Addr().String()
-	if resp, body := do(t, "GET", url, ""); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "this node has no room") {
+	if resp, body := doRequest(t, "GET", url, ""); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "this node has no room") {
 		t.Errorf("%s %s", resp.Status, body)
 	}
 	if h.count() > 0 || p.metrics.ejections.Load() > 0 {
 		t.Errorf("the row is suspected: %v", h.rows)
 	}
 	lacks.Store(false)
-	if resp, _ := do(t, "GET", url, ""); resp.StatusCode != 200 {
+	if resp, _ := doRequest(t, "GET", url, ""); resp.StatusCode != 200 {
 		t.Errorf("%s", resp.Status)
 	}
 }
 
-// TestDrainBlamesNoRow: a connection to a row that the end of the node cuts short says
+// TestDialAbortedByDrainIsNotBlamedOnRow: a connection to a row that the end of the node cuts short says
 // nothing about the row.
-func TestDrainBlamesNoRow(t *testing.T) {
-	h := &heard{}
-	p := New(Config{Node: "n1", DrainTimeout: 100 * time.Millisecond, DialTimeout: patience}, node{&counter{}, "n1"}, h)
+func TestDialAbortedByDrainIsNotBlamedOnRow(t *testing.T) {
+	h := &suspectRecorder{}
+	p := New(Config{Node: "n1", DrainTimeout: 100 * time.Millisecond, DialTimeout: testTimeout}, nodeTurns{&turnCounter{}, "n1"}, h)
 	dials := make(chan struct{}, 8)
 	p.dialer.ControlContext = func(ctx context.Context, _, _ string, _ syscall.RawConn) error {
 		dials <- struct{}{}
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	p.SetTable(acts(1, backend(t, 1, nil), backend(t, 2, nil)))
+	p.SetTable(actsTable(1, startBackend(t, 1, nil), startBackend(t, 2, nil)))
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +230,7 @@ func TestDrainBlamesNoRow(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	io.WriteString(c, get)
+	io.WriteString(c, getRequest)
 	await(t, dials, "the dial")
 	cancel()
 	if err := await(t, ended, "the end"); err != nil {
@@ -243,13 +243,13 @@ func TestDrainBlamesNoRow(t *testing.T) {
 
 // TestLimitsAreCounted: those that no answer with a status of its own tells of.
 func TestLimitsAreCounted(t *testing.T) {
-	half := func(c *speaker) {
-		if c.head() != "" {
-			c.say("HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf")
+	half := func(c *scriptedConn) {
+		if c.readHeader() != "" {
+			c.send("HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf")
 			io.Copy(io.Discard, c.in)
 		}
 	}
-	silent := func(c *speaker) { io.Copy(io.Discard, c.in) }
+	silent := func(c *scriptedConn) { io.Copy(io.Discard, c.in) }
 	for name, c := range map[string]struct {
 		cfg   Config
 		rows  func(*testing.T) []Row
@@ -257,11 +257,11 @@ func TestLimitsAreCounted(t *testing.T) {
 		close bool
 		got   string // the beginning of what the client reads
 	}{
-		"hold":       {cfg: Config{Hold: 50 * time.Millisecond}, sent: honest, got: "HTTP/1.1 503 "},
+		"hold":       {cfg: Config{Hold: 50 * time.Millisecond}, sent: followUpRequest, got: "HTTP/1.1 503 "},
 		"fields":     {cfg: Config{MaxFields: 8}, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", 9) + "\r\n", got: "HTTP/1.1 431 "},
-		"quiet_time": {cfg: Config{QuietTimeout: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{rowBy(t, 1, half)} }, sent: get, got: "HTTP/1.1 200 "},
-		"dial_time":  {cfg: Config{DialTimeout: 100 * time.Millisecond, Hold: 50 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{silentRow(t)} }, sent: honest, got: "HTTP/1.1 502 "},
-		"gone_time":  {cfg: Config{GoneAfter: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{rowBy(t, 1, silent)} }, sent: get, close: true},
+		"quiet_time": {cfg: Config{QuietTimeout: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, half)} }, sent: getRequest, got: "HTTP/1.1 200 "},
+		"dial_time":  {cfg: Config{DialTimeout: 100 * time.Millisecond, Hold: 50 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{unreachableRow(t)} }, sent: followUpRequest, got: "HTTP/1.1 502 "},
+		"gone_time":  {cfg: Config{GoneAfter: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, silent)} }, sent: getRequest, close: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			registry := prometheus.NewRegistry()
@@ -270,22 +270,22 @@ func TestLimitsAreCounted(t *testing.T) {
 			if c.rows != nil {
 				rows = c.rows(t)
 			}
-			p := startLimited(t, c.cfg, patient(rows...))
-			client := call(t, p)
-			client.say(c.sent)
+			p := startWithConfig(t, c.cfg, untimedTable(rows...))
+			client := dialProxy(t, p)
+			client.send(c.sent)
 			if c.close {
 				client.CloseWrite()
 			}
 			if got, err := io.ReadAll(client.in); err != nil && !strings.Contains(err.Error(), "reset") || !strings.HasPrefix(string(got), c.got) {
 				t.Errorf("%q, %v", got, err)
 			}
-			lines(t, registry, fmt.Sprintf(`orch_proxy_limits_total{limit=%q} 1`, name))
+			awaitMetrics(t, registry, fmt.Sprintf(`orch_proxy_limits_total{limit=%q} 1`, name))
 		})
 	}
 }
 
-// silentRow is a row whose address answers nothing: its listener's queue is full.
-func silentRow(t *testing.T) Row {
+// unreachableRow is a row whose address answers nothing: its listener's queue is full.
+func unreachableRow(t *testing.T) Row {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

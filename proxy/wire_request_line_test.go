@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// badStarts are requests for something that cannot be had here.
-var badStarts = []badRequest{
+// badRequestLines are requests for something that cannot be had here.
+var badRequestLines = []badRequest{
 	// Versions.
 	{"HTTP/0.9", "GET /\r\n", 400, errRequestLine},
 	{"HTTP/0.9 with an empty line", "GET /\r\n\r\n", 400, errRequestLine},
@@ -28,13 +28,13 @@ var badStarts = []badRequest{
 	{"a method that is no token", "G(T / HTTP/1.1\r\nHost: h\r\n\r\n", 400, errRequestLine},
 	{"CONNECT", "CONNECT h:443 HTTP/1.1\r\nHost: h:443\r\n\r\n", 501, errConnect},
 	// Targets.
-	{"a space in the target", "GET /a b" + to, 400, errTarget},
-	{"a fragment", "GET /#a" + to, 400, errTarget},
-	{"a target that is no ASCII", "GET /\xc3\xa9" + to, 400, errTarget},
-	{"a target without a slash", "GET x" + to, 400, errTarget},
-	{"an escape without digits", "GET /%zz" + to, 400, errTarget},
-	{"an escape cut off", "GET /%4" + to, 400, errTarget},
-	{"an asterisk without OPTIONS", "GET *" + to, 400, errTarget},
+	{"a space in the target", "GET /a b" + requestTail, 400, errTarget},
+	{"a fragment", "GET /#a" + requestTail, 400, errTarget},
+	{"a target that is no ASCII", "GET /\xc3\xa9" + requestTail, 400, errTarget},
+	{"a target without a slash", "GET x" + requestTail, 400, errTarget},
+	{"an escape without digits", "GET /%zz" + requestTail, 400, errTarget},
+	{"an escape cut off", "GET /%4" + requestTail, 400, errTarget},
+	{"an asterisk without OPTIONS", "GET *" + requestTail, 400, errTarget},
 	// Host.
 	{"no Host", "GET / HTTP/1.1\r\n\r\n", 400, errHost},
 	{"two Hosts", "GET / HTTP/1.1\r\nHost: h\r\nHost: i\r\n\r\n", 400, errHost},
@@ -54,13 +54,13 @@ var badStarts = []badRequest{
 	{"an address and a name", "GET / HTTP/1.1\r\nHost: [::1]h\r\n\r\n", 400, errHost},
 	{"an escape in Host without digits", "GET / HTTP/1.1\r\nHost: %zz\r\n\r\n", 400, errHost},
 	// The target says another host, or another scheme.
-	{"a target of another host", "GET http://other/" + to, 400, errHost},
-	{"a target of another port", "GET http://h:8080/" + to, 400, errHost},
-	{"a target with a user", "GET http://u@h/" + to, 400, errHost},
-	{"a target of no host", "GET http:///" + to, 400, errHost},
+	{"a target of another host", "GET http://other/" + requestTail, 400, errHost},
+	{"a target of another port", "GET http://h:8080/" + requestTail, 400, errHost},
+	{"a target with a user", "GET http://u@h/" + requestTail, 400, errHost},
+	{"a target of no host", "GET http:///" + requestTail, 400, errHost},
 	{"a target with a host and no Host", "GET http://h/ HTTP/1.1\r\n\r\n", 400, errHost},
-	{"a target of https on the plain port", "GET https://h/" + to, 400, errTarget},
-	{"a target of another scheme", "GET ftp://h/" + to, 400, errTarget},
+	{"a target of https on the plain port", "GET https://h/" + requestTail, 400, errTarget},
+	{"a target of another scheme", "GET ftp://h/" + requestTail, 400, errTarget},
 	// What Connection may not name.
 	{"Connection: content-length", "POST / HTTP/1.1\r\nHost: h\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\nhello", 400, errConnectionHeader},
 	{"Connection: host", "GET / HTTP/1.1\r\nHost: h\r\nConnection: close, Host\r\n\r\n", 400, errConnectionHeader},
@@ -75,40 +75,40 @@ var badStarts = []badRequest{
 	{"an expectation that is none", "POST / HTTP/1.1\r\nHost: h\r\nExpect: 200-ok\r\nContent-Length: 5\r\n\r\nhello", 417, errExpect},
 }
 
-// TestWireStart: the request line, and the host that it and Host must agree on. What is
+// TestWireRequestLine: the request line, and the host that it and Host must agree on. What is
 // not understood is refused, and nothing behind it is read.
-func TestWireStart(t *testing.T) {
-	var wires []wire
-	for _, c := range badStarts {
-		wires = append(wires, wire{name: c.name, sent: c.sent + second, got: refusedWith(c.code, c.err), ends: true})
+func TestWireRequestLine(t *testing.T) {
+	var cases []wireCase
+	for _, c := range badRequestLines {
+		cases = append(cases, wireCase{name: c.name, sent: c.sent + secondRequest, want: errorAndClose(c.code, c.err), closesClient: true})
 	}
-	runWires(t, wires)
+	runWireCases(t, cases)
 }
 
-func aboutHost(host string) string {
-	return "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: " + host + "\r\nForwarded: for=127.0.0.1;host=\"" + host + "\";proto=http\r\nVia: 1.1 orchd\r\n" + newID
+func proxyFieldsForHost(host string) string {
+	return "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: " + host + "\r\nForwarded: for=127.0.0.1;host=\"" + host + "\";proto=http\r\nVia: 1.1 orchd\r\n" + generatedID
 }
 
-// goodStarts are requests, and how they go on.
-var goodStarts = []passing{
+// goodRequestLines are requests, and how they go on.
+var goodRequestLines = []forwardedCase{
 	{"a target of this host", "GET http://h/a?b HTTP/1.1\r\nHost: h\r\n\r\n", "GET /a?b HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
 	{"a target of this host in another case", "GET HTTP://H/a HTTP/1.1\r\nHost: h\r\n\r\n", "GET /a HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
 	{"a target without a path", "GET http://h HTTP/1.1\r\nHost: h\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
-	{"a target with a port", "GET http://h:80/ HTTP/1.1\r\nHost: h:80\r\n\r\n", "GET / HTTP/1.1\r\nHost: h:80\r\n" + aboutHost("h:80") + "\r\n"},
+	{"a target with a port", "GET http://h:80/ HTTP/1.1\r\nHost: h:80\r\n\r\n", "GET / HTTP/1.1\r\nHost: h:80\r\n" + proxyFieldsForHost("h:80") + "\r\n"},
 	{"escapes and odd bytes", "GET /%41/{}|^`<>\"\\?a=%zz&b HTTP/1.1\r\nHost: h\r\n\r\n", "GET /%41/{}|^`<>\"\\?a=%zz&b HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
 	{"empty and dot segments", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n\r\n", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
 	{"a method of its own", "brew /pot HTTP/1.1\r\nHost: h\r\n\r\n", "brew /pot HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
-	{"an address", "GET / HTTP/1.1\r\nhost: [2001:db8::1]:8080\r\n\r\n", "GET / HTTP/1.1\r\nHost: [2001:db8::1]:8080\r\n" + aboutHost("[2001:db8::1]:8080") + "\r\n"},
+	{"an address", "GET / HTTP/1.1\r\nhost: [2001:db8::1]:8080\r\n\r\n", "GET / HTTP/1.1\r\nHost: [2001:db8::1]:8080\r\n" + proxyFieldsForHost("[2001:db8::1]:8080") + "\r\n"},
 	{"Host is the last", "GET / HTTP/1.1\r\nX: 1\r\nHost:h\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: 1\r\n{ours}\r\n"},
 }
 
 // TestWireTargets: what goes on is the path as it came, and Host.
 func TestWireTargets(t *testing.T) {
-	var wires []wire
-	for _, c := range goodStarts {
-		wires = append(wires, wire{name: c.name, sent: c.sent, row: []talk{{saw: c.saw, says: empty}}, got: empty})
+	var cases []wireCase
+	for _, c := range goodRequestLines {
+		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.forwarded, reply: emptyResponse}}, want: emptyResponse})
 	}
 	// It speaks of no path, and routes are paths.
-	wires = append(wires, wire{name: "an asterisk", sent: "OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n", got: refusedOn(404, errNoService, "")})
-	runWires(t, wires)
+	cases = append(cases, wireCase{name: "an asterisk", sent: "OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n", want: errorResponse(404, errNoService, "")})
+	runWireCases(t, cases)
 }

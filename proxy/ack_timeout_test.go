@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// crowded is the address of a listener whose queue gets full: who has connected before is told
+// blackholeListener is the address of a listener whose queue gets full: who has connected before is told
 // so, and what they send then is not acknowledged, as by a machine that was cut off.
-func crowded(t *testing.T) (addr string, fill func()) {
+func blackholeListener(t *testing.T) (addr string, fill func()) {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -43,13 +43,13 @@ func crowded(t *testing.T) (addr string, fill func()) {
 	}
 }
 
-// TestUnheardRequest: a machine is cut off, which ends no connection. A request that is sent there
+// TestUnacknowledgedRequestIsRetried: a machine is cut off, which ends no connection. A request that is sent there
 // goes to another row soon, and not when the time of the service is over.
-func TestUnheardRequest(t *testing.T) {
-	addr, cutOff := crowded(t)
-	table := acts(1, Row{Number: 1, Generation: 1, Node: "n2", Addr: addr, Direct: true}, backend(t, 2, nil))
-	table.Services[0].Timeout = patience
-	p := start(t, "n1", &counter{}, table)
+func TestUnacknowledgedRequestIsRetried(t *testing.T) {
+	addr, cutOff := blackholeListener(t)
+	table := actsTable(1, Row{Number: 1, Generation: 1, Node: "n2", Addr: addr, Direct: true}, startBackend(t, 2, nil))
+	table.Services[0].Timeout = testTimeout
+	p := startProxy(t, "n1", &turnCounter{}, table)
 	idle, err := p.dial(t.Context(), addr)
 	if err != nil {
 		t.Fatal(err)
@@ -61,17 +61,17 @@ func TestUnheardRequest(t *testing.T) {
 	cutOff()
 	start := time.Now()
 	for range 4 {
-		if resp, body := do(t, "GET", p.url, ""); resp.StatusCode != http.StatusOK || body != "2" {
+		if resp, body := doRequest(t, "GET", p.url, ""); resp.StatusCode != http.StatusOK || body != "2" {
 			t.Errorf("%s %s", resp.Status, body)
 		}
 	}
-	if took := time.Since(start); took < ackTimeout || took > patience/2 {
+	if took := time.Since(start); took < ackTimeout || took > testTimeout/2 {
 		t.Errorf("it took %s; want some more than %s", took, ackTimeout)
 	}
 }
 
-// TestStranded goes by what the kernel says of connections.
-func TestStranded(t *testing.T) {
+// TestSendStalled goes by what the kernel says of connections.
+func TestSendStalled(t *testing.T) {
 	for name, tc := range map[string]struct {
 		info unix.TCPInfo
 		want bool
@@ -88,15 +88,15 @@ func TestStranded(t *testing.T) {
 	}
 }
 
-// TestUnheardOrSlow tells a machine that nothing gets to from a row that does not read.
-func TestUnheardOrSlow(t *testing.T) {
-	const inside = "ORCH_TEST_NETWORK"
-	if os.Getenv(inside) == "" { // what is dropped is in a network of the test's own
+// TestAckTimeoutIgnoresSlowReader tells a machine that nothing gets to from a row that does not read.
+func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
+	const childEnv = "ORCH_TEST_NETWORK"
+	if os.Getenv(childEnv) == "" { // what is dropped is in a network of the test's own
 		if _, err := exec.LookPath("iptables"); err != nil || os.Geteuid() != 0 {
 			t.Skip("it takes root and iptables")
 		}
-		cmd := exec.CommandContext(t.Context(), "unshare", "--net", os.Args[0], "-test.run=^TestUnheardOrSlow$")
-		cmd.Env = append(os.Environ(), inside+"=1")
+		cmd := exec.CommandContext(t.Context(), "unshare", "--net", os.Args[0], "-test.run=^TestAckTimeoutIgnoresSlowReader$")
+		cmd.Env = append(os.Environ(), childEnv+"=1")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%v\n%s", err, out)
 		}
@@ -115,7 +115,7 @@ func TestUnheardOrSlow(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { l.Close() })
-		c, err := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{}).dial(t.Context(), l.Addr().String())
+		c, err := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{}).dial(t.Context(), l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}

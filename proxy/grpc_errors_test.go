@@ -19,32 +19,32 @@ import (
 	"orch/scripts/local"
 )
 
-// TestGRPCGoesToTheNextRow where one takes no connection: it has had nothing of the call.
-func TestGRPCGoesToTheNextRow(t *testing.T) {
+// TestGRPCRetriesOnNextRow where one takes no connection: it has had nothing of the call.
+func TestGRPCRetriesOnNextRow(t *testing.T) {
 	row, _, _ := serveGRPC(t, 2)
 	gone := Row{Number: 1, Generation: 1, Addr: local.FreeAddr(t), Direct: true, HTTP2: true}
-	p := start(t, "n1", &counter{}, acts(1, gone, row))
-	c := caller(t, strings.TrimPrefix(p.url, "http://"), false)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, gone, row))
+	c := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	for range 10 {
 		if got, err := c.UnaryCall(ctx, &grpc_testing.SimpleRequest{}); err != nil || string(got.Payload.Body) != "row 2" {
 			t.Errorf("%v, %v", got, err)
 		}
 	}
-	if p.heard.count() == 0 {
+	if p.suspected.count() == 0 {
 		t.Error("the leader was not told")
 	}
 }
 
-// TestGRPCReadsRefusals: what the node itself answers has the words that clients of gRPC show.
-func TestGRPCReadsRefusals(t *testing.T) {
+// TestGRPCClientsGetProxyErrors: what the node itself answers has the words that clients of gRPC show.
+func TestGRPCClientsGetProxyErrors(t *testing.T) {
 	for want, table := range map[string]Table{
-		"no container is in rotation; try again in a moment": acts(1),
+		"no container is in rotation; try again in a moment": actsTable(1),
 		"no service has a route for this path":               {},
 	} {
-		p := start(t, "n1", &counter{}, table)
-		_, err := caller(t, strings.TrimPrefix(p.url, "http://"), false).UnaryCall(t.Context(), &grpc_testing.SimpleRequest{})
+		p := startProxy(t, "n1", &turnCounter{}, table)
+		_, err := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false).UnaryCall(t.Context(), &grpc_testing.SimpleRequest{})
 		code := map[bool]codes.Code{true: codes.Unimplemented, false: codes.Unavailable}[len(table.Services) == 0]
 		if got := grpcstatus.Convert(err); got.Code() != code || got.Message() != want {
 			t.Errorf("%v, want %s: %s", err, code, want)
@@ -52,8 +52,8 @@ func TestGRPCReadsRefusals(t *testing.T) {
 	}
 }
 
-// TestGRPCIsNotSentAway: its clients follow no redirection, but show what they are told.
-func TestGRPCIsNotSentAway(t *testing.T) {
+// TestGRPCRedirectBecomesError: its clients follow no redirection, but show what they are told.
+func TestGRPCRedirectBecomesError(t *testing.T) {
 	w := httptest.NewRecorder()
 	rec := &responseRecorder{ResponseWriter: w}
 	rec.writeGRPCError(redirectResponse("https://a.example", "/s/m%20n").(*localResponse))
@@ -62,22 +62,22 @@ func TestGRPCIsNotSentAway(t *testing.T) {
 	}
 }
 
-// TestHTTP1ToHTTP2 is refused with words, and the connection goes on.
-func TestHTTP1ToHTTP2(t *testing.T) {
+// TestHTTP1RequestToHTTP2ServiceIsRejected is refused with words, and the connection goes on.
+func TestHTTP1RequestToHTTP2ServiceIsRejected(t *testing.T) {
 	row, _, _ := serveGRPC(t, 1)
-	p := start(t, "n1", &counter{}, acts(1, row))
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	for range 2 {
-		if resp, body := do(t, "POST", p.url+"/x", "abc"); resp.StatusCode != http.StatusHTTPVersionNotSupported || !strings.Contains(body, "speaks HTTP/2 only") {
+		if resp, body := doRequest(t, "POST", p.url+"/x", "abc"); resp.StatusCode != http.StatusHTTPVersionNotSupported || !strings.Contains(body, "speaks HTTP/2 only") {
 			t.Errorf("%s %s", resp.Status, body)
 		}
 	}
-	untilDrained(t, p, 1)
+	awaitDrained(t, p, 1)
 }
 
-// TestPrefaceIsTheFirst: behind a request it is none, for a proxy before this one may have been
+// TestHTTP2PrefaceAfterRequestIsRejected: behind a request it is none, for a proxy before this one may have been
 // made to send it.
-func TestPrefaceIsTheFirst(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, rows(t, 1)...))
+func TestHTTP2PrefaceAfterRequestIsRejected(t *testing.T) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackends(t, 1)...))
 	const get = "GET / HTTP/1.1\r\nHost: h\r\n\r\n"
 	for _, apart := range []bool{false, true} {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
@@ -107,7 +107,7 @@ func TestPrefaceIsTheFirst(t *testing.T) {
 // TestHTTP2WithoutTLS reaches services that speak HTTP/1.1 as well, and rows are told that
 // trailers are welcome.
 func TestHTTP2WithoutTLS(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Proto, " ", r.Header.Get("Te"), " ", r.Header.Get("X-Forwarded-Proto"))
 	})))
 	tr := &http.Transport{Protocols: new(http.Protocols)}
@@ -131,59 +131,59 @@ func TestHTTP2WithoutTLS(t *testing.T) {
 // TestGRPCOutlivesTheDrain: a call that is under way when the node ends comes to its end.
 func TestGRPCOutlivesTheDrain(t *testing.T) {
 	row, _, _ := serveGRPC(t, 1)
-	p := start(t, "n1", &counter{}, acts(1, row))
-	both, err := caller(t, strings.TrimPrefix(p.url, "http://"), false).FullDuplexCall(t.Context())
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
+	stream, err := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false).FullDuplexCall(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	word := &grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{Body: []byte("word")}}
+	msg := &grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{Body: []byte("word")}}
 	stopped := make(chan struct{})
 	for i := range 20 {
-		if err := both.Send(word); err != nil {
+		if err := stream.Send(msg); err != nil {
 			t.Fatal(err)
 		}
-		if m, err := both.Recv(); err != nil || string(m.Payload.Body) != "word" {
+		if m, err := stream.Recv(); err != nil || string(m.Payload.Body) != "word" {
 			t.Fatalf("message %d: %v, %v", i, m, err)
 		}
 		if i == 0 {
 			go func() { p.stop(); close(stopped) }()
 		}
 	}
-	both.CloseSend()
-	if _, err := both.Recv(); err != io.EOF {
+	stream.CloseSend()
+	if _, err := stream.Recv(); err != io.EOF {
 		t.Error(err)
 	}
 	await(t, stopped, "the end of the node")
 }
 
-// TestGRPCRowDies within its answer: the client hears that it may try again.
-func TestGRPCRowDies(t *testing.T) {
+// TestGRPCRowFailureIsUnavailable within its answer: the client hears that it may try again.
+func TestGRPCRowFailureIsUnavailable(t *testing.T) {
 	row, _, stop := serveGRPC(t, 1)
-	p := start(t, "n1", &counter{}, acts(1, row))
-	both, err := caller(t, strings.TrimPrefix(p.url, "http://"), false).FullDuplexCall(t.Context())
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
+	stream, err := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false).FullDuplexCall(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := both.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{}}); err != nil {
+	if err := stream.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := both.Recv(); err != nil {
+	if _, err := stream.Recv(); err != nil {
 		t.Fatal(err)
 	}
 	stop()
-	if _, err := both.Recv(); grpcstatus.Code(err) != codes.Unavailable || grpcstatus.Convert(err).Message() != errResponseTruncated.message {
+	if _, err := stream.Recv(); grpcstatus.Code(err) != codes.Unavailable || grpcstatus.Convert(err).Message() != errResponseTruncated.message {
 		t.Error(err)
 	}
 }
 
-// TestGRPCTakesItsTime: a client that speaks seldom sends no slow upload, nor one that speaks long
+// TestGRPCStreamsIgnoreBodyLimits: a client that speaks seldom sends no slow upload, nor one that speaks long
 // a large one.
-func TestGRPCTakesItsTime(t *testing.T) {
+func TestGRPCStreamsIgnoreBodyLimits(t *testing.T) {
 	t.Parallel()
 	row, _, _ := serveGRPC(t, 1)
 	pause := 500 * time.Millisecond // the answer must be written within it
-	p := startWith(t, Config{Node: "n1", BodyTimeout: pause, MinBodyAfter: pause, MinBodyRate: 1 << 20}, &counter{}, acts(1, row))
-	in, err := caller(t, strings.TrimPrefix(p.url, "http://"), false).StreamingInputCall(t.Context())
+	p := startProxyWith(t, Config{Node: "n1", BodyTimeout: pause, MinBodyAfter: pause, MinBodyRate: 1 << 20}, &turnCounter{}, actsTable(1, row))
+	in, err := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false).StreamingInputCall(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

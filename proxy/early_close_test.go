@@ -14,43 +14,43 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestEarlyAnswer: a row answers before it has read the body. The client gets all of the
+// TestEarlyResponse: a row answers before it has read the body. The client gets all of the
 // answer, and neither connection is used again: what is left of the body would be the
 // next request.
-func TestEarlyAnswer(t *testing.T) { both(t, testEarlyAnswer) }
+func TestEarlyResponse(t *testing.T) { onBothPaths(t, testEarlyResponse) }
 
-func testEarlyAnswer(t *testing.T) {
+func testEarlyResponse(t *testing.T) {
 	for name, c := range map[string]struct{ framing, rest string }{
 		"a length": {"Content-Length: 43\r\n", "GET /hidden HTTP/1.1\r\nHost: h\r\n\r\n"},
 		"chunks":   {"Transfer-Encoding: chunked\r\n", "GET /hidden HTTP/1.1\r\nHost: h\r\n\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var conns atomic.Int64
-			p := startLimited(t, Config{}, patient(rowBy(t, 1, func(w *speaker) {
+			p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 				if conns.Add(1) == 1 {
-					w.head()
-					w.say("HTTP/1.1 413 Too Large\r\nContent-Length: 2\r\n\r\nno")
+					w.readHeader()
+					w.send("HTTP/1.1 413 Too Large\r\nContent-Length: 2\r\n\r\nno")
 				} else {
-					w.head()
-					w.say(ok2)
+					w.readHeader()
+					w.send(okResponse)
 				}
 				if rest, _ := io.ReadAll(w.in); bytes.Contains(rest, []byte("/next")) {
 					t.Errorf("a second request: %q", rest)
 				}
 			})))
-			w := call(t, p)
-			w.say("POST / HTTP/1.1\r\nHost: h\r\n" + c.framing + "\r\n")
-			if head := w.head(); !strings.HasPrefix(head, "HTTP/1.1 413 ") || !strings.Contains(head, "\r\nConnection: close\r\n") {
-				t.Errorf("there comes %q", head)
+			w := dialProxy(t, p)
+			w.send("POST / HTTP/1.1\r\nHost: h\r\n" + c.framing + "\r\n")
+			if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 413 ") || !strings.Contains(header, "\r\nConnection: close\r\n") {
+				t.Errorf("there comes %q", header)
 			}
-			w.hear("no")
-			w.say(c.rest)
+			w.expect("no")
+			w.send(c.rest)
 			w.CloseWrite()
-			w.ended()
-			w = call(t, p)
-			w.say("GET /next HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
-			if head := w.head(); !strings.HasPrefix(head, "HTTP/1.1 200 ") {
-				t.Errorf("then comes %q", head)
+			w.expectEOF()
+			w = dialProxy(t, p)
+			w.send("GET /next HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+			if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
+				t.Errorf("then comes %q", header)
 			}
 			if n := conns.Load(); n != 2 {
 				t.Errorf("%d connections to the row, want 2", n)
@@ -59,26 +59,26 @@ func testEarlyAnswer(t *testing.T) {
 	}
 }
 
-// TestLargeEarlyAnswer: the same with more of both than any buffer holds, and a client that pauses
+// TestLargeEarlyResponse: the same with more of both than any buffer holds, and a client that pauses
 // when the proxy has written all. net/http closes half a second after its last write, whatever
 // the client has of it.
-func TestLargeEarlyAnswer(t *testing.T) {
-	body := noise(4 << 20)
-	table := patient(rowBy(t, 1, func(w *speaker) {
-		w.head()
-		w.say(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", len(body)))
+func TestLargeEarlyResponse(t *testing.T) {
+	body := randomBytes(4 << 20)
+	table := untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		w.readHeader()
+		w.send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", len(body)))
 		w.Write(body)
 		io.Copy(io.Discard, w.in)
 	}))
 	table.Services[0].MaxBody = 0
-	p := startLimited(t, Config{}, table)
-	w := call(t, p)
+	p := startWithConfig(t, Config{}, table)
+	w := dialProxy(t, p)
 	w.SetReadBuffer(64 << 10)
-	w.say("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000000\r\n\r\n")
+	w.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000000\r\n\r\n")
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		for data := noise(64 << 10); ; {
+		for data := randomBytes(64 << 10); ; {
 			if _, err := w.Write(data); err != nil {
 				return // the proxy has closed
 			}
@@ -103,11 +103,11 @@ func TestLargeEarlyAnswer(t *testing.T) {
 	<-sent
 }
 
-// TestRowDiesInItsAnswer: the client can tell that there was more, however the answer is
+// TestTruncatedResponseIsDetectable: the client can tell that there was more, however the answer is
 // framed on either side.
-func TestRowDiesInItsAnswer(t *testing.T) { both(t, testRowDiesInItsAnswer) }
+func TestTruncatedResponseIsDetectable(t *testing.T) { onBothPaths(t, testTruncatedResponseIsDetectable) }
 
-func testRowDiesInItsAnswer(t *testing.T) {
+func testTruncatedResponseIsDetectable(t *testing.T) {
 	part := strings.Repeat("x", 100_000)
 	for name, c := range map[string]struct{ version, head, part string }{
 		"by length":                        {"1.1", "Content-Length: 1000000\r\n", part},
@@ -124,20 +124,20 @@ func testRowDiesInItsAnswer(t *testing.T) {
 				continue // that is how such an answer ends
 			}
 			t.Run(fmt.Sprintf("%s, reset %t", name, reset), func(t *testing.T) {
-				if reference && c.version == "1.0" && !strings.Contains(c.head, "Length") {
+				if useNetHTTP && c.version == "1.0" && !strings.Contains(c.head, "Length") {
 					t.Skip("net/http cannot reset a connection, and HTTP/1.0 knows no other sign")
 				}
 				arrived := make(chan struct{})
-				p := startLimited(t, Config{}, patient(rowBy(t, 1, func(w *speaker) {
-					w.head()
-					w.say("HTTP/1.1 200 OK\r\n" + c.head + "\r\n" + c.part)
+				p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+					w.readHeader()
+					w.send("HTTP/1.1 200 OK\r\n" + c.head + "\r\n" + c.part)
 					<-arrived
 					if reset {
 						w.SetLinger(0)
 					}
 				})))
-				w := call(t, p)
-				w.say("GET / HTTP/" + c.version + "\r\nHost: h\r\n\r\n")
+				w := dialProxy(t, p)
+				w.send("GET / HTTP/" + c.version + "\r\nHost: h\r\n\r\n")
 				resp, err := http.ReadResponse(w.in, nil)
 				if err != nil {
 					t.Fatal(err)
@@ -156,26 +156,26 @@ func testRowDiesInItsAnswer(t *testing.T) {
 
 // TestRowHalfCloses: a row that ends its side after an answer is not asked again, and
 // the next request is answered on another connection.
-func TestRowHalfCloses(t *testing.T) { both(t, testRowHalfCloses) }
+func TestRowHalfCloses(t *testing.T) { onBothPaths(t, testRowHalfCloses) }
 
 func testRowHalfCloses(t *testing.T) {
-	for name, answer := range map[string]string{
+	for name, resp := range map[string]string{
 		"it says so":            "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok",
 		"its end is the body's": "HTTP/1.1 200 OK\r\n\r\nok",
 		"of HTTP/1.0":           "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok",
 	} {
 		t.Run(name, func(t *testing.T) {
 			closed := make(chan struct{}, 3)
-			p := startLimited(t, Config{}, patient(rowBy(t, 1, func(w *speaker) {
-				w.head()
-				w.hear("hello")
-				w.say(answer)
+			p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+				w.readHeader()
+				w.expect("hello")
+				w.send(resp)
 				w.CloseWrite()
-				w.ended()
+				w.expectEOF()
 				closed <- struct{}{}
 			})))
 			for range 3 {
-				resp, body := do(t, "POST", p.url+"/", "hello")
+				resp, body := doRequest(t, "POST", p.url+"/", "hello")
 				if resp.StatusCode != 200 || body != "ok" {
 					t.Errorf("%s %q", resp.Status, body)
 				}
@@ -185,17 +185,17 @@ func testRowHalfCloses(t *testing.T) {
 	}
 }
 
-// TestGoneClient: the row's connection ends soon after its client has left, whether it
+// TestClientDisconnectClosesUpstream: the row's connection ends soon after its client has left, whether it
 // was in the middle of its answer, silent, or reading the body.
-func TestGoneClient(t *testing.T) { both(t, testGoneClient) }
+func TestClientDisconnectClosesUpstream(t *testing.T) { onBothPaths(t, testClientDisconnectClosesUpstream) }
 
-func testGoneClient(t *testing.T) {
+func testClientDisconnectClosesUpstream(t *testing.T) {
 	for name, c := range map[string]struct {
 		request string
-		row     func(w *speaker, leave func())
+		row     func(w *scriptedConn, leave func())
 	}{
-		"in an answer": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *speaker, leave func()) {
-			w.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+		"in an answer": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *scriptedConn, leave func()) {
+			w.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
 			leave()
 			for {
 				if _, err := io.WriteString(w, "5\r\nhello\r\n"); err != nil {
@@ -204,50 +204,50 @@ func testGoneClient(t *testing.T) {
 				<-time.After(time.Millisecond)
 			}
 		}},
-		"in a stream that pauses": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *speaker, leave func()) {
-			w.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
+		"in a stream that pauses": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *scriptedConn, leave func()) {
+			w.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
 			leave()
-			w.ended()
+			w.expectEOF()
 		}},
-		"before an answer": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *speaker, leave func()) {
+		"before an answer": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *scriptedConn, leave func()) {
 			leave()
-			w.ended()
+			w.expectEOF()
 		}},
-		"before the answer to a body": {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n", func(w *speaker, leave func()) {
-			w.hear("5\r\nhello\r\n0\r\n\r\n")
+		"before the answer to a body": {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n", func(w *scriptedConn, leave func()) {
+			w.expect("5\r\nhello\r\n0\r\n\r\n")
 			leave()
-			w.ended()
+			w.expectEOF()
 		}},
-		"in its body": {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\nhello", func(w *speaker, leave func()) {
-			w.hear("hello")
+		"in its body": {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\nhello", func(w *scriptedConn, leave func()) {
+			w.expect("hello")
 			leave()
-			w.ended()
+			w.expectEOF()
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			left, ended := make(chan struct{}), make(chan struct{})
-			table := patient(rowBy(t, 1, func(w *speaker) {
-				w.head()
+			table := untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+				w.readHeader()
 				c.row(w, func() { close(left) })
 				close(ended)
 			}))
 			registry := prometheus.NewRegistry()
-			p := startLimited(t, Config{GoneAfter: 100 * time.Millisecond, Registry: registry}, table)
-			w := call(t, p)
-			w.say(c.request)
+			p := startWithConfig(t, Config{GoneAfter: 100 * time.Millisecond, Registry: registry}, table)
+			w := dialProxy(t, p)
+			w.send(c.request)
 			await(t, left, "the request")
 			if strings.HasPrefix(name, "in a") {
-				w.head()
+				w.readHeader()
 			}
 			w.Close()
 			await(t, ended, "the end of the row's connection")
-			for deadline := time.Now().Add(patience); len(p.InFlight()) > 0; <-time.After(time.Millisecond) {
+			for deadline := time.Now().Add(testTimeout); len(p.InFlight()) > 0; <-time.After(time.Millisecond) {
 				if time.Now().After(deadline) {
 					t.Fatalf("still in flight: %+v", p.InFlight())
 				}
 			}
-			if n := p.heard.count(); n > 0 {
-				t.Errorf("%v are blamed for it", p.heard.rows)
+			if n := p.suspected.count(); n > 0 {
+				t.Errorf("%v are blamed for it", p.suspected.rows)
 			}
 			code, number := "499", 0
 			switch {
@@ -257,7 +257,7 @@ func testGoneClient(t *testing.T) {
 				code = "400"
 			}
 			want := fmt.Sprintf(`orch_proxy_requests_total{code=%q,number="%d",service="acts"} 1`, code, number)
-			lines(t, registry, want)
+			awaitMetrics(t, registry, want)
 		})
 	}
 }

@@ -6,12 +6,12 @@ import (
 )
 
 func TestCertificateWithHighestPriorityIsServed(t *testing.T) {
-	own := func(serial int64, priority uint64, life time.Duration, names ...string) Certificate {
-		c := certificateOf(t, true, serial, life, names...)
+	own := func(serial int64, priority uint64, lifetime time.Duration, names ...string) Certificate {
+		c := certificateOf(t, true, serial, lifetime, names...)
 		c.Priority = priority
 		return c
 	}
-	p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{})
+	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.SetTable(Table{Names: &Names{Certificates: []Certificate{
 		own(1, 0, time.Hour, "upgraded.example"),
 		own(2, 0, 9*time.Hour, "upgraded.example", "replaced.example", "expired.example"),

@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// noise is a body that would show a byte that is lost, doubled or misplaced.
-func noise(n int) []byte {
+// randomBytes is a body that would show a byte that is lost, doubled or misplaced.
+func randomBytes(n int) []byte {
 	r := rand.New(rand.NewPCG(1, 2))
 	b := make([]byte, n)
 	for i := range b {
@@ -27,10 +27,10 @@ func noise(n int) []byte {
 }
 
 // TestLargeBodies come through whole, both ways, by length and in chunks.
-func TestLargeBodies(t *testing.T) { both(t, testLargeBodies) }
+func TestLargeBodies(t *testing.T) { onBothPaths(t, testLargeBodies) }
 
 func testLargeBodies(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		if err != nil {
 			w.WriteHeader(http.StatusBadRequest)
@@ -42,13 +42,13 @@ func testLargeBodies(t *testing.T) {
 		w.Write(b)
 	})))
 	for _, size := range []int{1, spliceThreshold - 1, spliceThreshold + 1, 100_000, 1 << 20} {
-		body := noise(size)
+		body := randomBytes(size)
 		for _, chunked := range []bool{false, true} {
 			var r io.Reader = bytes.NewReader(body)
 			if chunked {
 				r = io.MultiReader(r)
 			}
-			resp, err := browser.Post(p.url+"/x", "text/plain", r)
+			resp, err := testClient.Post(p.url+"/x", "text/plain", r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -59,21 +59,21 @@ func testLargeBodies(t *testing.T) {
 			}
 		}
 	}
-	browser.CloseIdleConnections()
+	testClient.CloseIdleConnections()
 }
 
 // TestSlowReaderIsNotIdle: an answer comes through that never pauses, also when the client takes
 // so little that for longer than the limit of a pause the kernel lets nothing more be written.
 func TestSlowReaderIsNotIdle(t *testing.T) {
-	body := noise(8 << 20)
+	body := randomBytes(8 << 20)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 		w.Write(body)
 	}))
 	t.Cleanup(s.Close)
-	source := &counter{}
-	p := New(Config{Node: "n1", DrainTimeout: time.Second, BodyTimeout: 2 * time.Second}, node{source, "n1"}, &heard{})
-	p.SetTable(acts(1, Row{Number: 1, Generation: 1, Addr: s.Listener.Addr().String(), Direct: true}))
+	source := &turnCounter{}
+	p := New(Config{Node: "n1", DrainTimeout: time.Second, BodyTimeout: 2 * time.Second}, nodeTurns{source, "n1"}, &suspectRecorder{})
+	p.SetTable(actsTable(1, Row{Number: 1, Generation: 1, Addr: s.Listener.Addr().String(), Direct: true}))
 	l, err := Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -116,18 +116,18 @@ func TestSlowReaderIsNotIdle(t *testing.T) {
 	}
 }
 
-// TestReaderThatStops holds its row no longer than the limit of a pause.
-func TestReaderThatStops(t *testing.T) {
+// TestStalledReaderTimesOut holds its row no longer than the limit of a pause.
+func TestStalledReaderTimesOut(t *testing.T) {
 	ended := make(chan error, 1)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		var err error
-		for part := noise(1 << 20); err == nil; {
+		for part := randomBytes(1 << 20); err == nil; {
 			_, err = w.Write(part)
 		}
 		ended <- err
 	}))
 	t.Cleanup(s.Close)
-	p := startLimited(t, Config{BodyTimeout: 400 * time.Millisecond}, patient(Row{Number: 1, Generation: 1, Addr: s.Listener.Addr().String(), Direct: true}))
+	p := startWithConfig(t, Config{BodyTimeout: 400 * time.Millisecond}, untimedTable(Row{Number: 1, Generation: 1, Addr: s.Listener.Addr().String(), Direct: true}))
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 	if err != nil {
 		t.Fatal(err)

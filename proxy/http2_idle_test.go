@@ -11,11 +11,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestHTTP2QuietRow: a row may pause in an answer, and not for longer than its limit.
-func TestHTTP2QuietRow(t *testing.T) {
+// TestHTTP2UpstreamIdleTimeout: a row may pause in an answer, and not for longer than its limit.
+func TestHTTP2UpstreamIdleTimeout(t *testing.T) {
 	const pause = 200 * time.Millisecond
 	registry := prometheus.NewRegistry()
-	p, addr := startSecure(t, Config{QuietTimeout: 5 * pause, Registry: registry}, patient(backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p, addr := startTLSWithConfig(t, Config{QuietTimeout: 5 * pause, Registry: registry}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		for range 6 { // in all longer than the limit
 			io.WriteString(w, "x")
 			w.(http.Flusher).Flush()
@@ -38,5 +38,5 @@ func TestHTTP2QuietRow(t *testing.T) {
 		resp.Body.Close()
 	}
 	local.Until(t, "the row is let go", func() bool { return len(p.InFlight()) == 0 })
-	lines(t, registry, `orch_proxy_limits_total{limit="quiet_time"} 1`)
+	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="quiet_time"} 1`)
 }

@@ -12,9 +12,9 @@ import (
 	"orch/scripts/local"
 )
 
-// TestName on a real server: what is told is what clients get, each kind for itself, and one
+// TestUpdateSetsAddressesAndDetectsConflicts on a real server: what is told is what clients get, each kind for itself, and one
 // that has changed meanwhile is not written over.
-func TestName(t *testing.T) {
+func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
 	d := local.NewDNS(t)
 	n, err := New("acts.example.com", d.Addr, d.Key)
 	if err != nil {
@@ -40,13 +40,13 @@ func TestName(t *testing.T) {
 			t.Errorf("told %q: %t, %v; it is %q, %v; want %q", c.to, changed, err, now, rerr, c.want)
 		}
 	}
-	stale := n.buildUpdate("example.com.", []rrsetChange{{want: must(t, n, "127.0.0.4")}})
+	stale := n.buildUpdate("example.com.", []rrsetChange{{want: mustRecords(t, n, "127.0.0.4")}})
 	if _, err := n.exchange(t.Context(), stale); err == nil || !strings.Contains(err.Error(), "has changed since it was read") {
 		t.Errorf("written over what another has written: %v", err)
 	}
 }
 
-func must(t *testing.T, n *Name, to ...string) []dns.RR {
+func mustRecords(t *testing.T, n *Name, to ...string) []dns.RR {
 	t.Helper()
 	records, err := n.desiredRecords(to, dns.TypeA)
 	if err != nil {
@@ -55,8 +55,8 @@ func must(t *testing.T, n *Name, to ...string) []dns.RR {
 	return records
 }
 
-// TestRefusals say what to mend.
-func TestRefusals(t *testing.T) {
+// TestUpdateErrorsSuggestFix say what to mend.
+func TestUpdateErrorsSuggestFix(t *testing.T) {
 	d := local.NewDNS(t)
 	good, err := os.ReadFile(d.Key)
 	if err != nil {
@@ -127,7 +127,7 @@ func FuzzParseKey(f *testing.F) {
 	})
 }
 
-func TestKeyWithSlashesIsNoComment(t *testing.T) {
+func TestSlashesInSecretAreNotAComment(t *testing.T) {
 	for text, want := range map[string]string{
 		"// a comment\nkey \"orch\" { // \"another\n\talgorithm hmac-sha256;# a third\n\tsecret \"//ab//8=\";// secret \"AAAA\";\n};": "//ab//8=",
 		"key orch { algorithm hmac-sha256; secret ab//cd8=; };":                                                                       "ab//cd8=",

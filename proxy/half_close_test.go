@@ -14,7 +14,7 @@ import (
 // TestHalfClose: a client that sends and closes its side in one go is answered and sees
 // the end of the connection, soon and not only when an idle connection would end.
 func TestHalfClose(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") })))
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") })))
 	for range 50 {
 		for sent, want := range map[string]string{
 			"GET / HTTP/1.1\r\nHost: h\r\n\r\n":                                       "hello",
@@ -40,10 +40,10 @@ func TestHalfClose(t *testing.T) {
 	}
 }
 
-// TestBodyBehindALongHead: what came with a head that made the buffer grow is not lost.
-func TestBodyBehindALongHead(t *testing.T) {
+// TestBodyAfterLongHeader: what came with a head that made the buffer grow is not lost.
+func TestBodyAfterLongHeader(t *testing.T) {
 	bodies := make(chan string, 2)
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		bodies <- string(b)
 	})))

@@ -23,10 +23,10 @@ import (
 
 // The tests in this file are of the end of a node: what it has received is answered.
 
-const post = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nbody"
+const postRequest = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nbody"
 
-// hasEnded says whether the other side has ended the connection, with nothing before it.
-func hasEnded(t *testing.T, c net.Conn) bool {
+// peerClosed says whether the other side has ended the connection, with nothing before it.
+func peerClosed(t *testing.T, c net.Conn) bool {
 	t.Helper()
 	ended := false
 	var b [1]byte
@@ -39,18 +39,18 @@ func hasEnded(t *testing.T, c net.Conn) bool {
 	return ended
 }
 
-// TestNodeEndsUnderLoad: of clients that send one request after the other none loses any:
+// TestShutdownUnderLoadLosesNoRequest: of clients that send one request after the other none loses any:
 // the last answer says that it is the last.
-func TestNodeEndsUnderLoad(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, rows(t, 3)...))
-	var answered atomic.Int64
+func TestShutdownUnderLoadLosesNoRequest(t *testing.T) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackends(t, 3)...))
+	var completed atomic.Int64
 	var clients sync.WaitGroup
 	for range 64 {
-		c := call(t, p)
+		c := dialProxy(t, p)
 		clients.Go(func() {
 			last := time.Now()
-			for n := 1; !hasEnded(t, c.TCPConn); n++ {
-				c.say(post)
+			for n := 1; !peerClosed(t, c.TCPConn); n++ {
+				c.send(postRequest)
 				gap := time.Since(last)
 				resp, err := http.ReadResponse(c.in, nil)
 				if err != nil && gap >= defaultLastCall-sweepInterval {
@@ -64,60 +64,60 @@ func TestNodeEndsUnderLoad(t *testing.T) {
 					t.Errorf("request %d of a connection: %s, %v", n, resp.Status, err)
 					return
 				}
-				answered.Add(1)
+				completed.Add(1)
 				last = time.Now()
 				if resp.Close {
-					c.ended()
+					c.expectEOF()
 					return
 				}
 			}
 		})
 	}
-	reach(t, &answered, 300)
+	awaitCount(t, &completed, 300)
 	p.stop()
 	clients.Wait()
 }
 
-// TestRequestBehindTheLastAnswer: a client that was not told that its connection ends may
+// TestPipelinedRequestIsServedDuringShutdown: a client that was not told that its connection ends may
 // send another request, and gets its answer, also when the end begins in between.
-func TestRequestBehindTheLastAnswer(t *testing.T) {
+func TestPipelinedRequestIsServedDuringShutdown(t *testing.T) {
 	end := make(chan struct{})
-	p := startLimited(t, Config{DrainTimeout: patience}, patient(rowBy(t, 1, func(w *speaker) {
-		for head := w.head(); head != ""; head = w.head() {
-			if strings.HasPrefix(head, "POST") {
-				w.hear("body")
-				w.say(ok2)
+	p := startWithConfig(t, Config{DrainTimeout: testTimeout}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		for header := w.readHeader(); header != ""; header = w.readHeader() {
+			if strings.HasPrefix(header, "POST") {
+				w.expect("body")
+				w.send(okResponse)
 				continue
 			}
-			w.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n")
+			w.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n")
 			<-end
-			w.say("0\r\n\r\n")
+			w.send("0\r\n\r\n")
 		}
 	})))
-	c := call(t, p)
-	c.say(get)
-	if head := c.head(); strings.Contains(head, "Connection: close") {
-		t.Fatalf("%q", head)
+	c := dialProxy(t, p)
+	c.send(getRequest)
+	if header := c.readHeader(); strings.Contains(header, "Connection: close") {
+		t.Fatalf("%q", header)
 	}
-	c.hear("2\r\nhi\r\n")
+	c.expect("2\r\nhi\r\n")
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
 	local.Until(t, "it drains", p.clients.stopping.Load)
-	c.say(post)
+	c.send(postRequest)
 	close(end)
-	c.hear("0\r\n\r\n")
-	if head := c.head(); !strings.HasPrefix(head, "HTTP/1.1 200 ") || !strings.Contains(head, "\r\nConnection: close\r\n") {
-		t.Errorf("%q", head)
+	c.expect("0\r\n\r\n")
+	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") || !strings.Contains(header, "\r\nConnection: close\r\n") {
+		t.Errorf("%q", header)
 	}
-	c.hear("ok")
-	c.ended()
+	c.expect("ok")
+	c.expectEOF()
 	c.Close()
 	await(t, stopped, "the end")
 }
 
-// TestQueueOfTheListener: connections that the kernel has made, and nobody has accepted
+// TestShutdownServesAcceptQueue: connections that the kernel has made, and nobody has accepted
 // when the node ends, are served, with TLS or without.
-func TestQueueOfTheListener(t *testing.T) {
+func TestShutdownServesAcceptQueue(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		t.Run(fmt.Sprintf("tls %t", secure), func(t *testing.T) {
 			l, err := Listen(t.Context(), "127.0.0.1:0")
@@ -126,17 +126,17 @@ func TestQueueOfTheListener(t *testing.T) {
 			}
 			addr := l.Addr().String()
 			if secure {
-				cert, key := certify(t, t.TempDir(), 1)
+				cert, key := writeCertFiles(t, t.TempDir(), 1)
 				if l, err = Secure(l, cert, key); err != nil {
 					t.Fatal(err)
 				}
 			}
-			cfg := Config{Node: "n1", DrainTimeout: patience, DialTimeout: patience}
+			cfg := Config{Node: "n1", DrainTimeout: testTimeout, DialTimeout: testTimeout}
 			if secure {
-				cfg.LastCall = patience // these clients have more to send, and are held up with this machine
+				cfg.LastCall = testTimeout // these clients have more to send, and are held up with this machine
 			}
-			p := New(cfg, node{&counter{}, "n1"}, &heard{})
-			p.SetTable(acts(1, backend(t, 1, nil)))
+			p := New(cfg, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+			p.SetTable(actsTable(1, startBackend(t, 1, nil)))
 			var clients sync.WaitGroup
 			for range 20 {
 				tcp, err := net.Dial("tcp", addr)
@@ -144,16 +144,16 @@ func TestQueueOfTheListener(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer tcp.Close()
-				tcp.SetDeadline(time.Now().Add(patience))
+				tcp.SetDeadline(time.Now().Add(testTimeout))
 				c := tcp
 				if secure {
 					c = tls.Client(tcp, &tls.Config{InsecureSkipVerify: true})
 				} else {
-					io.WriteString(c, post)
+					io.WriteString(c, postRequest)
 				}
 				clients.Go(func() {
 					if secure {
-						io.WriteString(c, post) // after a handshake
+						io.WriteString(c, postRequest) // after a handshake
 					}
 					resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 					if err != nil || resp.StatusCode != 200 {
@@ -176,17 +176,17 @@ func TestQueueOfTheListener(t *testing.T) {
 				t.Error(err)
 			}
 			clients.Wait()
-			if took := time.Since(start); took > patience/2 {
+			if took := time.Since(start); took > testTimeout/2 {
 				t.Errorf("who sends nothing keeps the node for %s", took)
 			}
 		})
 	}
 }
 
-// TestLastLook: a connection whose wait is ended from outside does not end over a request
+// TestInterruptedIdleConnectionServesPendingRequest: a connection whose wait is ended from outside does not end over a request
 // that has come; and ends where none has.
-func TestLastLook(t *testing.T) {
-	cert, key := certify(t, t.TempDir(), 1)
+func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
+	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	for _, secure := range []bool{false, true} {
 		for name, end := range map[string]func(t *testing.T, c *clientConn, dialled time.Time){
 			"the node ends": func(t *testing.T, c *clientConn, dialled time.Time) {
@@ -215,7 +215,7 @@ func TestLastLook(t *testing.T) {
 						t.Fatal(err)
 					}
 					defer far.Close()
-					far.SetDeadline(time.Now().Add(patience))
+					far.SetDeadline(time.Now().Add(testTimeout))
 					if secure {
 						if l, err = Secure(l, cert, key); err != nil {
 							t.Fatal(err)
@@ -227,8 +227,8 @@ func TestLastLook(t *testing.T) {
 						t.Fatal(err)
 					}
 					defer conn.Close()
-					p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{}) // without Run, its clock stands still
-					p.SetTable(acts(1, backend(t, 1, nil)))
+					p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{}) // without Run, its clock stands still
+					p.SetTable(actsTable(1, startBackend(t, 1, nil)))
 					p.routing.Load().services["acts"].turns.spare.Store(&turnLease{end: 1, half: 1})
 					defer p.transport.CloseIdleConnections()
 					c := &clientConn{proxy: p, ctx: t.Context(), conn: conn}
@@ -248,7 +248,7 @@ func TestLastLook(t *testing.T) {
 					}
 					c.enterIdle()
 					if comes {
-						io.WriteString(far, strings.Replace(post, "\r\n\r\n", "\r\nConnection: close\r\n\r\n", 1))
+						io.WriteString(far, strings.Replace(postRequest, "\r\n\r\n", "\r\nConnection: close\r\n\r\n", 1))
 						local.Until(t, "it is there", c.hasPendingInput)
 					}
 					end(t, c, dialled)
@@ -276,21 +276,21 @@ func TestLastLook(t *testing.T) {
 	}
 }
 
-// TestHandshakeAtTheEnd: a connection that has been accepted is served, if its handshake
+// TestHandshakeDuringShutdown: a connection that has been accepted is served, if its handshake
 // comes; who sends nothing does not keep the node.
-func TestHandshakeAtTheEnd(t *testing.T) {
+func TestHandshakeDuringShutdown(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		cfg := Config{DrainTimeout: patience}
+		cfg := Config{DrainTimeout: testTimeout}
 		if !silent {
-			cfg.LastCall = patience
+			cfg.LastCall = testTimeout
 		}
-		p, addr := startSecure(t, cfg, acts(1, backend(t, 1, nil)))
+		p, addr := startTLSWithConfig(t, cfg, actsTable(1, startBackend(t, 1, nil)))
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		c.SetDeadline(time.Now().Add(patience))
+		c.SetDeadline(time.Now().Add(testTimeout))
 		local.Until(t, "it is accepted", func() bool {
 			n := 0
 			p.clients.each(func(*clientConn) { n++ })
@@ -302,7 +302,7 @@ func TestHandshakeAtTheEnd(t *testing.T) {
 		local.Until(t, "it drains", p.clients.stopping.Load)
 		if !silent {
 			s := tls.Client(c, &tls.Config{InsecureSkipVerify: true})
-			io.WriteString(s, post)
+			io.WriteString(s, postRequest)
 			resp, err := http.ReadResponse(bufio.NewReader(s), nil)
 			if err != nil || resp.StatusCode != 200 || !resp.Close {
 				t.Errorf("%+v, %v", resp, err)
@@ -310,16 +310,16 @@ func TestHandshakeAtTheEnd(t *testing.T) {
 			s.Close()
 		}
 		await(t, stopped, "the end")
-		if took := time.Since(start); took > patience/2 {
+		if took := time.Since(start); took > testTimeout/2 {
 			t.Errorf("silent %t: the end took %s", silent, took)
 		}
 	}
 }
 
-// TestHTTP2ComesTooLate: a connection for which net/http takes no other any more is told
+// TestHTTP2AfterShutdownGetsGoAway: a connection for which net/http takes no other any more is told
 // that none of its requests was taken.
-func TestHTTP2ComesTooLate(t *testing.T) {
-	cert, key := certify(t, t.TempDir(), 1)
+func TestHTTP2AfterShutdownGetsGoAway(t *testing.T) {
+	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	l, err := Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -329,7 +329,7 @@ func TestHTTP2ComesTooLate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := New(Config{Node: "n1"}, node{&counter{}, "n1"}, &heard{})
+	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -341,8 +341,8 @@ func TestHTTP2ComesTooLate(t *testing.T) {
 		closed.Close()
 		p.serveConn(context.WithoutCancel(t.Context()), conn, "", closed)
 	}()
-	f := speak(t, l.Addr().String(), 1<<16)
-	f.ask(true, ":method", "GET", ":scheme", "https", ":path", "/", ":authority", "h")
+	f := dialHTTP2(t, l.Addr().String(), 1<<16)
+	f.sendHeaders(true, ":method", "GET", ":scheme", "https", ":path", "/", ":authority", "h")
 	if frame, err := f.ReadFrame(); err != nil || frame.Header().Type != http2.FrameSettings {
 		t.Errorf("first comes %v, %v", frame, err)
 	}
@@ -357,30 +357,30 @@ func TestHTTP2ComesTooLate(t *testing.T) {
 	await(t, served, "the end")
 }
 
-// TestLongLastAnswer: what of a last answer is still on its way when the proxy has written
+// TestLongFinalResponseIsDelivered: what of a last answer is still on its way when the proxy has written
 // all of it arrives, also where the client has sent more than is read.
-func TestLongLastAnswer(t *testing.T) {
-	body := noise(2 << 20)
+func TestLongFinalResponseIsDelivered(t *testing.T) {
+	body := randomBytes(2 << 20)
 	for name, c := range map[string]struct{ sent, more string }{
-		"the node ends":              {get, get},
+		"the node ends":              {getRequest, getRequest},
 		"the client ends, with more": {"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n\r\n", "\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			entered, release := make(chan struct{}), make(chan struct{})
-			p := startLimited(t, Config{DrainTimeout: patience}, patient(backend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+			p := startWithConfig(t, Config{DrainTimeout: testTimeout}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 				entered <- struct{}{}
 				<-release
 				w.Header().Set("Content-Length", fmt.Sprint(len(body)))
 				w.Write(body)
 			})))
-			w := call(t, p)
-			w.say(c.sent)
+			w := dialProxy(t, p)
+			w.send(c.sent)
 			await(t, entered, "the request")
-			if c.sent == get {
+			if c.sent == getRequest {
 				go p.stop()
 				local.Until(t, "it drains", p.clients.stopping.Load)
 			}
-			w.say(c.more)
+			w.send(c.more)
 			close(release)
 			resp, err := http.ReadResponse(w.in, nil)
 			if err != nil || !resp.Close {

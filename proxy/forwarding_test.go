@@ -15,8 +15,8 @@ import (
 	"github.com/coder/websocket"
 )
 
-// raw sends bytes and returns the status line of the answer.
-func raw(t *testing.T, p *lab, request string) string {
+// rawStatusLine sends bytes and returns the status line of the answer.
+func rawStatusLine(t *testing.T, p *testProxy, request string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 	if err != nil {
@@ -34,24 +34,24 @@ func raw(t *testing.T, p *lab, request string) string {
 	return strings.TrimSpace(line)
 }
 
-// TestInternalsAreClosed to whatever a service might read as one of them.
-func TestInternalsAreClosed(t *testing.T) { both(t, testInternalsAreClosed) }
+// TestInternalPathsAreBlocked to whatever a service might read as one of them.
+func TestInternalPathsAreBlocked(t *testing.T) { onBothPaths(t, testInternalPathsAreBlocked) }
 
-func testInternalsAreClosed(t *testing.T) {
+func testInternalPathsAreBlocked(t *testing.T) {
 	var reached atomic.Int64
-	row := backend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {
 			reached.Add(1)
 		}
 	})
-	p := start(t, "n1", &counter{}, acts(1, row))
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	for _, target := range []string{
 		"/api/v1/_crash", "/api/v1/%5Fcrash", "/api/v1/%5fcrash", "/api/v1/%255Fcrash", "//api/v1/_crash", "/api//v1/_crash", "/./api/v1/_crash",
 		"/x/../api/v1/_crash", "/api/x/../v1/_crash", "/api/v1;a=b/_crash", "/API/V1/_CRASH", "/api/v1/_crash/", "/api/v1/_crash?x", "/api/v1/./_crash",
 		"/api/%2e/v1/_crash", "/api/x/%2e%2e/v1/_crash", "/api%2Fv1%2F_crash", "/api\\v1\\_crash", "http://h/api/v1/_crash",
 		"/api/v1/_crash/..", "/api/v1/_crash/../photos", "/api/v1/_crash/%2e%2e", "/api/v1/_crash;/..;/x", "/api/v1/_crash%2F..", "/../api/v1/_crash",
 	} {
-		got := raw(t, p, "POST "+target+" HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+		got := rawStatusLine(t, p, "POST "+target+" HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 		if !strings.Contains(got, " 403 ") && !strings.Contains(got, " 400 ") && !strings.Contains(got, " 404 ") {
 			t.Errorf("%s: %s", target, got)
 		}
@@ -59,24 +59,24 @@ func testInternalsAreClosed(t *testing.T) {
 	if n := reached.Load(); n > 0 {
 		t.Errorf("%d requests came through", n)
 	}
-	open := acts(2, row)
+	open := actsTable(2, row)
 	open.Services[0].ExposeInternal = true
 	p.SetTable(open)
-	if got := raw(t, p, "POST /api/v1/_crash HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"); !strings.Contains(got, " 200 ") {
+	if got := rawStatusLine(t, p, "POST /api/v1/_crash HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"); !strings.Contains(got, " 200 ") {
 		t.Errorf("opened by the spec: %s", got)
 	}
 }
 
-// TestFraming: what is ambiguous is refused.
-func TestFraming(t *testing.T) { both(t, testFraming) }
+// TestAmbiguousFramingIsRejected: what is ambiguous is refused.
+func TestAmbiguousFramingIsRejected(t *testing.T) { onBothPaths(t, testAmbiguousFramingIsRejected) }
 
-func testFraming(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, rows(t, 1)...))
+func testAmbiguousFramingIsRejected(t *testing.T) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackends(t, 1)...))
 	for name, c := range map[string]struct{ request, want string }{
 		"both lengths":           {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", " 4"},
 		"two lengths":            {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nContent-Length: 4\r\n\r\nabcd", " 400 "},
 		"a signed length":        {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: +3\r\n\r\nabc", " 400 "},
-		"an odd encoding":        {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", map[bool]string{false: " 400 ", true: " 501 "}[reference]},
+		"an odd encoding":        {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", map[bool]string{false: " 400 ", true: " 501 "}[useNetHTTP]},
 		"no host":                {"GET / HTTP/1.1\r\n\r\n", " 400 "},
 		"space before the colon": {"GET / HTTP/1.1\r\nHost : h\r\n\r\n", " 400 "},
 		"connection drops":       {"GET / HTTP/1.1\r\nHost: h\r\nConnection: close, content-length\r\n\r\n", " 400 "},
@@ -84,9 +84,9 @@ func testFraming(t *testing.T) {
 		"too much head":          {"GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 80<<10) + "\r\n\r\n", " 431 "},
 		"a method of its own":    {"BREW / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", " 200 "},
 	} {
-		got := raw(t, p, c.request)
+		got := rawStatusLine(t, p, c.request)
 		if name == "both lengths" { // net/http drops the length and goes by the chunks, as RFC 9112 6.3 allows
-			if !(reference && strings.Contains(got, " 200 ")) && !strings.Contains(got, c.want) {
+			if !(useNetHTTP && strings.Contains(got, " 200 ")) && !strings.Contains(got, c.want) {
 				t.Errorf("%s: %s", name, got)
 			}
 			continue
@@ -98,54 +98,54 @@ func testFraming(t *testing.T) {
 }
 
 // TestBadBodyIsTheClientsFault: it is told so, and no row is passed over for it.
-func TestBadBodyIsTheClientsFault(t *testing.T) { both(t, testBadBodyIsTheClientsFault) }
+func TestBadBodyIsTheClientsFault(t *testing.T) { onBothPaths(t, testBadBodyIsTheClientsFault) }
 
 func testBadBodyIsTheClientsFault(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })))
-	got := raw(t, p, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\nZZ\r\n")
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })))
+	got := rawStatusLine(t, p, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\nZZ\r\n")
 	if !strings.Contains(got, " 400 ") {
 		t.Errorf("answer %s", got)
 	}
-	if n := p.heard.count(); n > 0 {
-		t.Errorf("%v were suspected", p.heard.rows)
+	if n := p.suspected.count(); n > 0 {
+		t.Errorf("%v were suspected", p.suspected.rows)
 	}
 }
 
-// TestAddressChangesUnderARequest: what is in flight at the old address is still seen.
-func TestAddressChangesUnderARequest(t *testing.T) { both(t, testAddressChangesUnderARequest) }
+// TestAddressChangeKeepsInFlightCount: what is in flight at the old address is still seen.
+func TestAddressChangeKeepsInFlightCount(t *testing.T) { onBothPaths(t, testAddressChangeKeepsInFlightCount) }
 
-func testAddressChangesUnderARequest(t *testing.T) {
+func testAddressChangeKeepsInFlightCount(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	old := backend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })
-	next := backend(t, 1, nil)
-	p := start(t, "n1", &counter{}, acts(1, old))
-	answer := make(chan error, 1)
+	old := startBackend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })
+	next := startBackend(t, 1, nil)
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, old))
+	done := make(chan error, 1)
 	go func() {
-		resp, err := browser.Get(p.url + "/")
+		resp, err := testClient.Get(p.url + "/")
 		if err == nil {
 			resp.Body.Close()
 		}
-		answer <- err
+		done <- err
 	}()
 	<-entered
-	p.SetTable(acts(2, next))
+	p.SetTable(actsTable(2, next))
 	if l := p.InFlight(); len(l) != 1 || l[0].InFlight != 1 {
 		t.Errorf("in flight %+v, want the one at the old address", l)
 	}
 	close(release)
-	if err := <-answer; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	browser.CloseIdleConnections()
+	testClient.CloseIdleConnections()
 }
 
 // TestHeaders: hop-by-hop ones end here, forwarded ones are set and not trusted.
-func TestHeaders(t *testing.T) { both(t, testHeaders) }
+func TestHeaders(t *testing.T) { onBothPaths(t, testHeaders) }
 
 func testHeaders(t *testing.T) {
 	seen := make(chan http.Header, 1)
 	hosts := make(chan string, 1)
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		seen <- r.Header.Clone()
 		hosts <- r.Host
 		w.Header().Set("Connection", "X-Hop")
@@ -161,12 +161,12 @@ func testHeaders(t *testing.T) {
 		"HTTP2-Settings": "AAMAAABkAAQAAP__", "X-Real-IP": "6.6.6.6", "X-Forwarded-Port": "443", "X_Forwarded_For": "6.6.6.6", "X-Original-URL": "/api/v1/_crash", "Proxy": "http://evil/", "X-Orch-Node": "n9"} {
 		req.Header.Set(k, v)
 	}
-	resp, err := browser.Do(req)
+	resp, err := testClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	t.Cleanup(browser.CloseIdleConnections)
+	t.Cleanup(testClient.CloseIdleConnections)
 	h := <-seen
 	if host := <-hosts; host != "acts.example" || h.Get("X-Forwarded-Host") != "acts.example" {
 		t.Errorf("host %q, forwarded %q", host, h.Get("X-Forwarded-Host"))
@@ -188,26 +188,26 @@ func testHeaders(t *testing.T) {
 }
 
 // TestLongestPrefixWins over all services, at segments.
-func TestLongestPrefixWins(t *testing.T) { both(t, testLongestPrefixWins) }
+func TestLongestPrefixWins(t *testing.T) { onBothPaths(t, testLongestPrefixWins) }
 
 func testLongestPrefixWins(t *testing.T) {
-	table := acts(1, backend(t, 1, nil))
+	table := actsTable(1, startBackend(t, 1, nil))
 	users := table.Services[0]
-	users.Name, users.Routes, users.Rows = "users", []string{"/api/v1/users"}, []Row{backend(t, 2, nil)}
+	users.Name, users.Routes, users.Rows = "users", []string{"/api/v1/users"}, []Row{startBackend(t, 2, nil)}
 	table.Services = append(table.Services, users)
-	p := start(t, "n1", &counter{}, table)
+	p := startProxy(t, "n1", &turnCounter{}, table)
 	for path, want := range map[string]string{"/": "1", "/api/v1/users": "2", "/api/v1/users/x": "2", "/api/v1/usersx": "1"} {
-		if _, got := do(t, "GET", p.url+path, ""); got != want {
+		if _, got := doRequest(t, "GET", p.url+path, ""); got != want {
 			t.Errorf("%s went to %s, want %s", path, got, want)
 		}
 	}
 }
 
 // TestStreamsBothWays: what is written arrives before the end, in both directions.
-func TestStreamsBothWays(t *testing.T) { both(t, testStreamsBothWays) }
+func TestStreamsBothWays(t *testing.T) { onBothPaths(t, testStreamsBothWays) }
 
 func testStreamsBothWays(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).EnableFullDuplex()
 		lines := bufio.NewScanner(r.Body)
 		for lines.Scan() {
@@ -221,28 +221,28 @@ func testStreamsBothWays(t *testing.T) {
 		t.Fatal(err)
 	}
 	go io.WriteString(w, "one\n")
-	resp, err := browser.Do(req)
+	resp, err := testClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	t.Cleanup(browser.CloseIdleConnections)
-	answers := bufio.NewReader(resp.Body)
-	for i, word := range []string{"one", "two", "three"} {
+	t.Cleanup(testClient.CloseIdleConnections)
+	responses := bufio.NewReader(resp.Body)
+	for i, msg := range []string{"one", "two", "three"} {
 		if i > 0 {
-			io.WriteString(w, word+"\n")
+			io.WriteString(w, msg+"\n")
 		}
-		if line, err := answers.ReadString('\n'); err != nil || line != "heard "+word+"\n" {
+		if line, err := responses.ReadString('\n'); err != nil || line != "heard "+msg+"\n" {
 			t.Fatalf("%q, %v", line, err)
 		}
 	}
 	w.Close()
 }
 
-func TestWebSocket(t *testing.T) { both(t, testWebSocket) }
+func TestWebSocket(t *testing.T) { onBothPaths(t, testWebSocket) }
 
 func testWebSocket(t *testing.T) {
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		c, err := websocket.Accept(w, r, nil)
 		if err != nil {
 			return
@@ -272,52 +272,52 @@ func testWebSocket(t *testing.T) {
 	}
 }
 
-// TestRowComesBack: a row that was out of rotation for a while, with a request in flight
+// TestRowReturnsToRotation: a row that was out of rotation for a while, with a request in flight
 // on it, gets turns again in the same generation.
-func TestRowComesBack(t *testing.T) { both(t, testRowComesBack) }
+func TestRowReturnsToRotation(t *testing.T) { onBothPaths(t, testRowReturnsToRotation) }
 
-func testRowComesBack(t *testing.T) {
+func testRowReturnsToRotation(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	row := backend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
 			close(entered)
 			<-release
 		}
 	})
-	p := start(t, "n1", &counter{}, acts(1, row))
-	answer := make(chan error, 1)
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
+	done := make(chan error, 1)
 	go func() {
-		resp, err := browser.Get(p.url + "/slow")
+		resp, err := testClient.Get(p.url + "/slow")
 		if err == nil {
 			resp.Body.Close()
 		}
-		answer <- err
+		done <- err
 	}()
 	<-entered
-	p.SetTable(acts(2))
-	p.SetTable(acts(3, row))
-	if resp, body := do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+	p.SetTable(actsTable(2))
+	p.SetTable(actsTable(3, row))
+	if resp, body := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 		t.Errorf("answer %s %s", resp.Status, body)
 	}
 	close(release)
-	if err := <-answer; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }
 
 // TestRunDrains: at the end what is in flight is answered, and nothing new is taken.
-func TestRunDrains(t *testing.T) { both(t, testRunDrains) }
+func TestRunDrains(t *testing.T) { onBothPaths(t, testRunDrains) }
 
 func testRunDrains(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	p := start(t, "n1", &counter{}, acts(1, backend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })))
-	answer := make(chan error, 1)
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })))
+	done := make(chan error, 1)
 	go func() {
-		resp, err := browser.Get(p.url + "/")
+		resp, err := testClient.Get(p.url + "/")
 		if err == nil {
 			resp.Body.Close()
 		}
-		answer <- err
+		done <- err
 	}()
 	<-entered
 	stopped := make(chan struct{})
@@ -334,15 +334,15 @@ func testRunDrains(t *testing.T) {
 		}
 	}
 	close(release)
-	if err := <-answer; err != nil {
+	if err := <-done; err != nil {
 		t.Errorf("the request in flight: %v", err)
 	}
 	<-stopped
-	browser.CloseIdleConnections()
+	testClient.CloseIdleConnections()
 }
 
-// picked is a service of three rows with turns without end.
-func picked() *service {
+// newThreeRowService is a service of three rows with turns without end.
+func newThreeRowService() *service {
 	s := &service{turns: newTurnAllocator("acts", "n1", nil, new(atomic.Uint64))}
 	for i := range 3 {
 		s.rows = append(s.rows, &upstream{Row: Row{Number: i + 1}, limit: 1024})
@@ -353,7 +353,7 @@ func picked() *service {
 
 // BenchmarkPick is the turn, the rotation, the claim and the settling of a request.
 func BenchmarkPick(b *testing.B) {
-	s := picked()
+	s := newThreeRowService()
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {

@@ -1,0 +1,174 @@
+package proxy
+
+import (
+	"bytes"
+	"errors"
+	"net/url"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// differenceKind is what a difference is about.
+type differenceKind string
+
+const (
+	kindRequest     differenceKind = "Requests"
+	kindChunkedBody differenceKind = "Chunked bodies"
+	kindResponse    differenceKind = "Answers"
+	kindExchange    differenceKind = "Connections"
+)
+
+// stricterSide is the side that refuses.
+type stricterSide string
+
+const (
+	nativeRejects  stricterSide = "orch refuses"
+	netHTTPRejects stricterSide = "only net/http refuses"
+	bothAccept     stricterSide = "both take" // and make something else of it
+)
+
+// knownDifference is one that is known and meant. Its reason stands in docs/http.md under its
+// name, below a heading of its kind and side.
+type knownDifference struct {
+	kind      differenceKind
+	name      string
+	stricter  stricterSide
+	example   string
+	matches   func(*comparison) bool            // one refuses for this
+	normalize func(ours, theirs *parsedMessage) // makes equal what both took
+}
+
+// appliesTo says whether the difference may show in what is looked at: a request that net/http
+// refuses is refused in a whole connection too.
+func (d *knownDifference) appliesTo(kind differenceKind) bool {
+	return d.kind == kind || kind == kindExchange && d.kind == kindRequest && d.stricter == netHTTPRejects
+}
+
+const requestTail = " HTTP/1.1\r\nHost: h\r\n\r\n"
+
+var knownDifferences = []knownDifference{
+	{kindRequest, "a line that ends with LF alone", nativeRejects, "GET / HTTP/1.1\nHost: h\n\n", rejectedByNative(errLineEnding), nil},
+	{kindRequest, "a folded field", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n", rejectedByNative(nil, `\n[ \t]`), nil},
+	{kindRequest, "both lengths", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBothLengths), nil},
+	{kindRequest, "chunks in HTTP/1.0", nativeRejects, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errTransferEncoding, `HTTP/1\.0\r\n`), nil},
+	{kindRequest, "a length of more than 18 digits", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindRequest, "a version other than 1.0 and 1.1", nativeRejects, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", rejectedByNative(errVersion, ` HTTP/1\.[2-9]\r\n`), nil},
+	{kindRequest, "bytes that no target has", nativeRejects, "GET /a#b" + requestTail, rejectedByNative(errTarget, `^\S+ \S*(#|[^\x00-\x7f])`), nil},
+	{kindRequest, "a target of another scheme", nativeRejects, "GET ftp://h/" + requestTail, rejectedByNative(errTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
+	{kindRequest, "an absolute target with a query and no path", nativeRejects, "GET http://h?x" + requestTail, rejectedByNative(errTarget, `^\S+ (?i:http)://[^/ ]*\?`), nil},
+	{kindRequest, "an absolute target that disagrees with Host", nativeRejects, "GET http://other/" + requestTail, rejectedByNative(errHost, `^\S+ (?i:http)://`), nil},
+	{kindRequest, "a Host that is no name, address and port", nativeRejects, "GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", rejectedByNative(errHost, `(?i)\nhost:[^\r]*[^\r]`), nil},
+	{kindRequest, "an expectation beside 100-continue", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue, x\r\nContent-Length: 3\r\n\r\n", rejectedByNative(errExpect), nil},
+	{kindRequest, "more fields than the limit", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields) + "\r\n", rejectedByNative(errTooManyFields), nil},
+	{kindRequest, "Connection with more than 64 members", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", rejectedByNative(errTooManyOptions), nil},
+	{kindRequest, "a target above the limit", nativeRejects, "GET /" + strings.Repeat("x", maxTargetBytes) + requestTail, rejectedByNative(errTargetTooLong), nil},
+	{kindRequest, "bytes of a target that URLs escape", bothAccept, "GET /{" + requestTail, nil, normalizeEscapes},
+	{kindRequest, "an absolute target with Host in another case", bothAccept, "GET http://H/" + requestTail, nil, func(ours, theirs *parsedMessage) {
+		theirs.host = strings.ToLower(theirs.host)
+		ours.host = strings.ToLower(ours.host)
+	}},
+
+	{kindRequest, "an escape in an absolute target's host", netHTTPRejects, "GET http://%68/ HTTP/1.1\r\nHost: %68\r\n\r\n", rejectedByNetHTTP(`(?m)^\S+ (?i:http)://[^/ ]*%`), nil},
+	{kindRequest, "one length written in two ways", netHTTPRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
+
+	{kindChunkedBody, "a space behind a chunk's size", nativeRejects, "5 \r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `[0-9A-Fa-f][ \t]+[\r;]`), nil},
+	{kindChunkedBody, "control bytes in a chunk's extension", nativeRejects, "5;\x01\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*[\x00-\x08\x0b-\x1f\x7f]`), nil},
+	{kindChunkedBody, "a quoted extension without end", nativeRejects, "5;a=\"b\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*"`), nil},
+	{kindChunkedBody, "an extension above the limit", nativeRejects, "5;" + strings.Repeat("x", maxChunkLine) + "\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]{200}`), nil},
+	{kindChunkedBody, "a trailer line that ends with LF alone", nativeRejects, "0\r\nX: y\n\r\n\r\n", rejectedByNative(errChunk, `[^\r]\n`), nil},
+	{kindChunkedBody, "a space in a trailer's name", nativeRejects, "0\r\nX : y\r\n\r\n", rejectedByNative(errChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
+	{kindChunkedBody, "a folded trailer", nativeRejects, "0\r\nX: y\r\n z\r\n\r\n", rejectedByNative(errChunk, `\n[ \t]`), nil},
+
+	{kindResponse, "an answer's line that ends with LF alone", nativeRejects, "HTTP/1.1 200 OK\nContent-Length: 0\n\n", rejectedByNative(errLineEnding), nil},
+	{kindResponse, "a folded field of an answer", nativeRejects, "HTTP/1.1 200 OK\r\nX: a\r\n b\r\n\r\n", rejectedByNative(errBadResponse, `\n[ \t]`), nil},
+	{kindResponse, "a space in a field's name", nativeRejects, "HTTP/1.1 200 OK\r\nX : a\r\n\r\n", rejectedByNative(errBadResponse, `\n[^\n: ]+ [^\n:]*:`), nil},
+	{kindResponse, "both lengths of an answer", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "an answer in chunks of HTTP/1.0", nativeRejects, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "a body where none may be", nativeRejects, "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] (1..|204)`, `(?i)\n(content-length|transfer-encoding):`), nil},
+	{kindResponse, "an answer of another version", nativeRejects, "HTTP/1.7 200 OK\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/([^1]\.|1\.[^01])`), nil},
+	{kindResponse, "a status that is no number from 100", nativeRejects, "HTTP/1.1 099 X\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] *[0+-]`), nil},
+	{kindResponse, "spaces before the status", nativeRejects, "HTTP/1.1  200 OK\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01]  `), nil},
+	{kindResponse, "control bytes in the reason", nativeRejects, "HTTP/1.1 200 O\x00K\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] [0-9]+ [^\n]*[\x00-\x08\x0b-\x1f\x7f][^\n]`), nil},
+	{kindResponse, "an answer's length of more than 18 digits", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindResponse, "an answer whose Connection names what it needs", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:`), nil},
+	{kindResponse, "an answer's Connection with more than 64 members", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
+	{kindResponse, "an answer's length written in two ways", netHTTPRejects, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
+	{kindExchange, "a request without Host", bothAccept, "GET / HTTP/1.0\r\n\r\n", nil, func(ours, theirs *parsedMessage) {
+		if ours.host == "" {
+			theirs.host = ""
+		}
+	}},
+	{kindExchange, "a target that goes on escaped", bothAccept, "GET /{ HTTP/1.1\r\nHost: h\r\n\r\n", nil, normalizeEscapes},
+	{kindExchange, "Host from an absolute target", bothAccept, "GET http://H/ HTTP/1.1\r\nHost: h\r\n\r\n", nil, func(ours, theirs *parsedMessage) {
+		for _, r := range []*parsedMessage{ours, theirs} {
+			r.host, r.fields = strings.ToLower(r.host), strings.ToLower(r.fields)
+		}
+	}},
+	{kindExchange, "empty lines before a request", netHTTPRejects, "GET / HTTP/1.1\r\nHost: h\r\n\r\n\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", rejectedByNetHTTP(`^\r\n|\r\n\r\n\r\n|[^\n]\r\n[!-~]+ \S+ HTTP/1\.[01]\r\n`), nil},
+	{kindResponse, "an answer with more fields than the limit", nativeRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields+1) + "\r\n", rejectedByNative(errBadResponse, `(?:\n[^\n]*){129}`), nil},
+}
+
+// rejectedByNative says that the own path refused with err, or with any where it is nil, what net/http took, and that the
+// bytes show every pattern.
+func rejectedByNative(err error, patterns ...string) func(*comparison) bool {
+	shown := matchesAll(patterns)
+	return func(v *comparison) bool {
+		return v.nativeErr != nil && (err == nil || errors.Is(v.nativeErr, err)) && v.referenceErr == nil && shown(v.in)
+	}
+}
+
+// rejectedByNetHTTP says that net/http refused what the own path took.
+func rejectedByNetHTTP(patterns ...string) func(*comparison) bool {
+	shown := matchesAll(patterns)
+	return func(v *comparison) bool { return v.nativeErr == nil && v.referenceErr != nil && shown(v.in) }
+}
+
+func matchesAll(patterns []string) func([]byte) bool {
+	var all []*regexp.Regexp
+	for _, p := range patterns {
+		all = append(all, regexp.MustCompile(p))
+	}
+	return func(b []byte) bool {
+		return !slices.ContainsFunc(all, func(p *regexp.Regexp) bool { return !p.Match(b) })
+	}
+}
+
+// normalizeEscapes is what net/url makes of a target that it sends on.
+func normalizeEscapes(ours, theirs *parsedMessage) {
+	if url, err := url.ParseRequestURI(ours.target); err == nil {
+		ours.target = url.RequestURI()
+	}
+}
+
+// TestKnownDifferencesAreDocumented: the page has a reason for each of the list, and none
+// for what is not on it.
+func TestKnownDifferencesAreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../docs/http.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	written := map[string]string{}
+	heading := ""
+	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$|^- \*([^*]+)\*: \S.{8,}$`).FindAllSubmatch(page, -1) {
+		if m[2] == nil {
+			heading = string(m[1])
+			continue
+		}
+		written[string(m[2])] = heading
+	}
+	if n := bytes.Count(page, []byte("\n- *")); n != len(written) {
+		t.Errorf("%d of %d entries have a name of their own and a reason", len(written), n)
+	}
+	for _, d := range knownDifferences {
+		if want := string(d.kind) + " that " + string(d.stricter); written[d.name] != want {
+			t.Errorf("%q is written down below %q, want %q", d.name, written[d.name], want)
+		}
+		delete(written, d.name)
+	}
+	for name := range written {
+		t.Errorf("%q is written down and not on the list", name)
+	}
+}

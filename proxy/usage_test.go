@@ -1,0 +1,58 @@
+package proxy
+
+import (
+	"net/http"
+	"testing"
+
+	"orch/scripts/local"
+)
+
+// TestOnlyAPIRequestsCountForScaling: paths of the API, whatever their outcome, but for those
+// left out.
+func TestOnlyAPIRequestsCountForScaling(t *testing.T) { onBothPaths(t, testOnlyAPIRequestsCountForScaling) }
+
+func testOnlyAPIRequestsCountForScaling(t *testing.T) {
+	source := &turnCounter{}
+	p := startProxy(t, "n1", source, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/health" {
+			w.WriteHeader(http.StatusTeapot)
+		}
+	})))
+	for _, path := range []string{"/", "/page", "/api/v1/acts", "/api/v1/none", "/api/v1/_health", "/api/v1/_count"} {
+		doRequest(t, "GET", p.url+path, "")
+	}
+	p.stop()
+	if source.served != 2 {
+		t.Errorf("%d requests counted, want 2", source.served)
+	}
+}
+
+// TestLoadIsReportedOnce by itself, though no request comes, and once.
+func TestLoadIsReportedOnce(t *testing.T) {
+	source := &turnCounter{}
+	p := startProxy(t, "n1", source, actsTable(1, startBackends(t, 1)...))
+	p.AddLoad("acts", 300, 20)
+	p.AddLoad("acts", 100, 0)
+	p.AddLoad("nothing", 1, 1)
+	local.Until(t, "a report", func() bool { busy, _ := source.load(); return busy > 0 })
+	p.stop()
+	if busy, worked := source.load(); busy != 400 || worked != 20 {
+		t.Errorf("%d ms in flight and %d ms of work reported, want 400 and 20", busy, worked)
+	}
+}
+
+// TestCountAllIncludesPages where a service has no API: pages too, but never what the spec leaves out.
+func TestCountAllIncludesPages(t *testing.T) { onBothPaths(t, testCountAllIncludesPages) }
+
+func testCountAllIncludesPages(t *testing.T) {
+	source, table := &turnCounter{}, actsTable(1, startBackends(t, 1)...)
+	table.Services[0].CountAll, table.Services[0].Uncounted = true, []string{"/ping"}
+	p := startProxy(t, "n1", source, table)
+	for _, path := range []string{"/", "/page", "/api/v1/acts", "/ping", "/-/alive"} {
+		doRequest(t, "GET", p.url+path, "")
+	}
+	p.stop()
+	if source.served != 3 {
+		t.Errorf("%d requests counted, want 3", source.served)
+	}
+}
