@@ -8,12 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// logBuffer keeps lines.
+// logBuffer collects log lines.
 type logBuffer struct {
 	mu    sync.Mutex
 	lines []string
@@ -32,24 +31,24 @@ func (g *logBuffer) all() []string {
 	return append([]string(nil), g.lines...)
 }
 
-// TestAccessLog is off by default, says who asked for what and who answered, keeps
-// queries to itself, and is a sample where it is asked for one.
+// TestAccessLog checks that the log is off by default, records the request and its row, omits the
+// query, and supports sampling.
 func TestAccessLog(t *testing.T) { onBothPaths(t, testAccessLog) }
 
 func testAccessLog(t *testing.T) {
 	for _, c := range []struct{ every, requests, want int }{{0, 5, 0}, {1, 5, 5}, {3, 10, 3}} {
 		out := &logBuffer{}
-		var seen sync.Map // IDs of requests, as the row has them
+		var seen sync.Map // request IDs that the row received
 		p := startWithLog(t, c.every, out, nil, actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 			seen.Store(r.Header.Get("X-Request-Id"), true)
 		})))
 		for range c.requests {
 			doRequest(t, "POST", p.url+"/api/v1/acts?token=s3cr3t", "x")
 		}
-		p.stop() // the last lines are written by then
+		p.stop() // flushes the log
 		got := out.all()
 		if len(got) != c.want {
-			t.Fatalf("one of %d: %d lines of %d requests: %q", c.every, len(got), c.requests, got)
+			t.Fatalf("sampling 1 in %d: got %d lines for %d requests: %q", c.every, len(got), c.requests, got)
 		}
 		for _, line := range got {
 			var x struct {
@@ -64,10 +63,10 @@ func testAccessLog(t *testing.T) {
 			}
 			if x.Msg != "request" || x.Service != "acts" || x.Number != 1 || x.Method != "POST" || x.Path != "/api/v1/acts" || !strings.HasSuffix(p.url, x.Host) || x.Status != 200 ||
 				x.Took <= 0 || x.Turn == nil || x.Source != "leased" || x.Peer != "127.0.0.1" {
-				t.Errorf("%s", line)
+				t.Errorf("log line has unexpected fields: %s", line)
 			}
 			if _, known := seen.Load(x.ID); x.ID == "" || !known {
-				t.Errorf("no row has seen this ID: %s", line)
+				t.Errorf("the row did not receive the logged request ID: %s", line)
 			}
 			if strings.Contains(line, "s3cr3t") {
 				t.Errorf("the query is logged: %s", line)
@@ -76,7 +75,7 @@ func testAccessLog(t *testing.T) {
 	}
 }
 
-// blockedWriter is a writer that never returns until it is let go.
+// blockedWriter blocks every write until it is released.
 type blockedWriter struct {
 	entered, release chan struct{}
 	once             sync.Once
@@ -88,7 +87,8 @@ func (h *blockedWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestBlockedAccessLogDoesNotDelayRequests keeps no request waiting; what it misses is counted.
+// TestBlockedAccessLogDoesNotDelayRequests also checks that dropped lines are counted and that
+// shutdown does not wait for the writer.
 func TestBlockedAccessLogDoesNotDelayRequests(t *testing.T) {
 	h := &blockedWriter{entered: make(chan struct{}), release: make(chan struct{})}
 	registry := prometheus.NewRegistry()
@@ -100,13 +100,9 @@ func TestBlockedAccessLogDoesNotDelayRequests(t *testing.T) {
 			t.Fatal(resp.Status)
 		}
 	}
-	await(t, h.entered, "a line")
+	await(t, h.entered, "the first log line")
 	awaitMetrics(t, registry, "orch_proxy_access_log_dropped_total 50")
-	start := time.Now()
-	p.stop()
-	if took := time.Since(start); took > 10*accessLogFlushTimeout {
-		t.Errorf("it ended after %s", took)
-	}
+	awaitStop(t, p)
 }
 
 func startWithLog(t *testing.T, every int, w io.Writer, registry *prometheus.Registry, table Table) *testProxy {

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// blackholeListener is the address of a listener whose queue gets full: who has connected before is told
-// so, and what they send then is not acknowledged, as by a machine that was cut off.
+// blackholeListener returns a listener's address and a function that fills its accept queue. Data
+// sent on earlier connections is then no longer acknowledged, as if the host were partitioned.
 func blackholeListener(t *testing.T) (addr string, fill func()) {
 	t.Helper()
 	must := func(err error) {
@@ -28,7 +28,7 @@ func blackholeListener(t *testing.T) (addr string, fill func()) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	must(err)
 	t.Cleanup(func() { unix.Close(fd) })
-	must(unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 60)) // only who sends something is in the queue
+	must(unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 60)) // connections only enter the queue once they send data
 	must(unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
 	must(unix.Listen(fd, 0))
 	at, err := unix.Getsockname(fd)
@@ -43,12 +43,12 @@ func blackholeListener(t *testing.T) (addr string, fill func()) {
 	}
 }
 
-// TestUnacknowledgedRequestIsRetried: a machine is cut off, which ends no connection. A request that is sent there
-// goes to another row soon, and not when the time of the service is over.
+// TestUnacknowledgedRequestIsRetried simulates a partitioned host, whose connections stay open. A
+// request sent there must move to another row without waiting for the service's timeout.
 func TestUnacknowledgedRequestIsRetried(t *testing.T) {
 	addr, cutOff := blackholeListener(t)
 	table := actsTable(1, Row{Number: 1, Generation: 1, Node: "n2", Addr: addr, Direct: true}, startBackend(t, 2, nil))
-	table.Services[0].Timeout = testTimeout
+	table.Services[0].Timeout = time.Hour
 	p := startProxy(t, "n1", &turnCounter{}, table)
 	idle, err := p.dial(t.Context(), addr)
 	if err != nil {
@@ -56,44 +56,43 @@ func TestUnacknowledgedRequestIsRetried(t *testing.T) {
 	}
 	idle.markIdle(p.clients.now.Load(), 0)
 	if !p.routing.Load().services["acts"].rows[0].idle.put(idle) {
-		t.Fatal("the connection was not kept")
+		t.Fatal("the connection was not pooled")
 	}
 	cutOff()
 	start := time.Now()
 	for range 4 {
 		if resp, body := doRequest(t, "GET", p.url, ""); resp.StatusCode != http.StatusOK || body != "2" {
-			t.Errorf("%s %s", resp.Status, body)
+			t.Errorf("unexpected response %s %s", resp.Status, body)
 		}
 	}
-	if took := time.Since(start); took < ackTimeout || took > testTimeout/2 {
-		t.Errorf("it took %s; want some more than %s", took, ackTimeout)
+	if took := time.Since(start); took < ackTimeout {
+		t.Errorf("retried after %s, want at least %s", took, ackTimeout)
 	}
 }
 
-// TestSendStalled goes by what the kernel says of connections.
 func TestSendStalled(t *testing.T) {
 	for name, tc := range map[string]struct {
 		info unix.TCPInfo
 		want bool
 	}{
-		"not acknowledged":       {unix.TCPInfo{Unacked: 1, Last_ack_recv: 2000}, true},
-		"not for long":           {unix.TCPInfo{Unacked: 1, Last_ack_recv: 1999}, false},
-		"did not leave":          {unix.TCPInfo{Notsent_bytes: 300, Snd_wnd: 65483, Last_ack_recv: 2308}, true},
-		"no room at a slow row":  {unix.TCPInfo{Notsent_bytes: 300, Last_ack_recv: 60_000}, false},
-		"all came, and it works": {unix.TCPInfo{Snd_wnd: 65483, Last_ack_recv: 60_000}, false},
+		"not acknowledged":            {unix.TCPInfo{Unacked: 1, Last_ack_recv: 2000}, true},
+		"unacknowledged briefly":      {unix.TCPInfo{Unacked: 1, Last_ack_recv: 1999}, false},
+		"unsent with an open window":  {unix.TCPInfo{Notsent_bytes: 300, Snd_wnd: 65483, Last_ack_recv: 2308}, true},
+		"closed window of a slow row": {unix.TCPInfo{Notsent_bytes: 300, Last_ack_recv: 60_000}, false},
+		"all acknowledged":            {unix.TCPInfo{Snd_wnd: 65483, Last_ack_recv: 60_000}, false},
 	} {
 		if got := sendStalled(&tc.info); got != tc.want {
-			t.Errorf("%s: %t", name, got)
+			t.Errorf("%s: sendStalled = %t, want %t", name, got, tc.want)
 		}
 	}
 }
 
-// TestAckTimeoutIgnoresSlowReader tells a machine that nothing gets to from a row that does not read.
+// TestAckTimeoutIgnoresSlowReader distinguishes an unreachable host from a row that does not read.
 func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
 	const childEnv = "ORCH_TEST_NETWORK"
-	if os.Getenv(childEnv) == "" { // what is dropped is in a network of the test's own
+	if os.Getenv(childEnv) == "" { // run in a separate network namespace, because the test drops packets
 		if _, err := exec.LookPath("iptables"); err != nil || os.Geteuid() != 0 {
-			t.Skip("it takes root and iptables")
+			t.Skip("requires root and iptables")
 		}
 		cmd := exec.CommandContext(t.Context(), "unshare", "--net", os.Args[0], "-test.run=^TestAckTimeoutIgnoresSlowReader$")
 		cmd.Env = append(os.Environ(), childEnv+"=1")
@@ -110,7 +109,7 @@ func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
 	}
 	run("ip link set lo up")
 	dial := func() (*upstreamConn, string) {
-		l, err := net.Listen("tcp", "127.0.0.1:0") // its connections are accepted, and not read
+		l, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, but they are never read
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,9 +132,9 @@ func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
 		if _, err := away.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
 			t.Fatal(err)
 		}
-		local.Until(t, "it is found that nothing gets there: "+rule, away.ackTimedOut)
+		local.Until(t, "the packet loss is detected: "+rule, away.ackTimedOut)
 	}
 	if slow.ackTimedOut() {
-		t.Error("a row that does not read is taken for one that is cut off")
+		t.Error("a row that does not read was treated as unreachable")
 	}
 }

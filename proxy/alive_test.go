@@ -11,8 +11,8 @@ import (
 	"orch/scripts/local"
 )
 
-// TestAliveEndpoint: the node answers for itself on both ways of a request, whatever its services
-// do, until it is about to go.
+// TestAliveEndpoint checks on both paths that the node reports itself alive, regardless of its
+// services, until it shuts down.
 func TestAliveEndpoint(t *testing.T) {
 	for _, netHTTP := range []bool{false, true} {
 		p := startProxyWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &turnCounter{}, Table{})
@@ -35,7 +35,7 @@ func TestAliveEndpoint(t *testing.T) {
 		send(Table{}, "/photos", 404)
 		send(Table{}, "/%2d/%61live", 200)
 		send(Table{}, alivePath+"/", 404)
-		if netHTTP { // it closes what waits at its end, also in the middle of a head
+		if netHTTP { // net/http closes waiting connections at shutdown, even in the middle of a header
 			continue
 		}
 
@@ -44,17 +44,17 @@ func TestAliveEndpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		io.WriteString(conn, "GET "+alivePath+" HTTP/1.1\r\nHost: h\r\n\r\nGET "+alivePath) // the second one is not whole
+		io.WriteString(conn, "GET "+alivePath+" HTTP/1.1\r\nHost: h\r\n\r\nGET "+alivePath) // the second request is incomplete
 		in := bufio.NewReader(conn)
 		if resp, err := http.ReadResponse(in, nil); err != nil || resp.StatusCode != 200 {
-			t.Fatalf("before the end: %v, %v", resp, err)
+			t.Fatalf("before shutdown: response = %v, %v, want 200", resp, err)
 		}
 		stopped := make(chan struct{})
 		go func() { p.stop(); close(stopped) }()
-		local.Until(t, "the end to begin", p.clients.stopping.Load)
+		local.Until(t, "shutdown starts", p.clients.stopping.Load)
 		io.WriteString(conn, " HTTP/1.1\r\nHost: h\r\n\r\n")
 		if resp, err := http.ReadResponse(in, nil); err != nil || resp.StatusCode != 503 || !resp.Close {
-			t.Errorf("at the end: %v, %v", resp, err)
+			t.Errorf("during shutdown: response = %v, %v, want 503 and close", resp, err)
 		}
 		<-stopped
 	}

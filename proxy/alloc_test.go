@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// fixedResponseRow answers every head it reads with the same bytes and allocates nothing.
+// fixedResponseRow sends the same response to every request, without allocating.
 func fixedResponseRow(t testing.TB, number int) Row {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -43,7 +43,8 @@ func fixedResponseRow(t testing.TB, number int) Row {
 	return Row{Number: number, Generation: 1, Addr: l.Addr().String(), Direct: true}
 }
 
-// requestRepeater sends one request after the other over one connection and allocates nothing.
+// requestRepeater returns a function that sends request on one connection and reads the responses,
+// without allocating.
 func requestRepeater(t testing.TB, p *testProxy, request string) (roundTrip func()) {
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 	if err != nil {
@@ -59,23 +60,23 @@ func requestRepeater(t testing.TB, p *testProxy, request string) (roundTrip func
 		for n := 0; bytes.Count(buf[:n], []byte("hello")) < responses; {
 			m, err := c.Read(buf[n:])
 			if err != nil && err != io.EOF || m == 0 {
-				t.Fatalf("%q, %v", buf[:n], err)
+				t.Fatalf("unexpected data %q, %v", buf[:n], err)
 			}
 			n += m
 		}
 	}
 }
 
-// TestRequestAllocatesNothing in steady state, from end to end. What is left is the
-// keeper's: a lease each 50 ms, whatever the number of requests.
+// TestRequestAllocatesNothing measures the whole request path in steady state. The only allocations
+// left are the refiller's: one lease per 50 ms, regardless of the request rate.
 func TestRequestAllocatesNothing(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector allocates")
 	}
 	for name, request := range map[string]string{
-		"GET":         "GET /api/v1/photos HTTP/1.1\r\nHost: h\r\nUser-Agent: bench\r\nAccept: */*\r\nCookie: a=b\r\n\r\n",
-		"small POST":  "POST /api/v1/acts HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\nContent-Length: 4\r\n\r\n\r\n\r\n",
-		"two at once": "GET /a HTTP/1.1\r\nHost: h\r\n\r\nGET /b HTTP/1.1\r\nHost: h\r\n\r\n",
+		"GET":        "GET /api/v1/photos HTTP/1.1\r\nHost: h\r\nUser-Agent: bench\r\nAccept: */*\r\nCookie: a=b\r\n\r\n",
+		"small POST": "POST /api/v1/acts HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\nContent-Length: 4\r\n\r\n\r\n\r\n",
+		"pipelined":  "GET /a HTTP/1.1\r\nHost: h\r\n\r\nGET /b HTTP/1.1\r\nHost: h\r\n\r\n",
 	} {
 		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedResponseRow(t, 1), fixedResponseRow(t, 2), fixedResponseRow(t, 3)))
 		roundTrip := requestRepeater(t, p, request)
@@ -83,13 +84,13 @@ func TestRequestAllocatesNothing(t *testing.T) {
 			roundTrip()
 		}
 		if n := allocsPerRun(20_000, roundTrip); n > 0.05 {
-			t.Errorf("%s: %v allocations a visit", name, n)
+			t.Errorf("%s: %v allocations per request, want none", name, n)
 		}
 		p.stop()
 	}
 }
 
-// allocsPerRun is testing.AllocsPerRun less its rounding down.
+// allocsPerRun is like testing.AllocsPerRun, but does not round down.
 func allocsPerRun(runs int, f func()) float64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -100,7 +101,7 @@ func allocsPerRun(runs int, f func()) float64 {
 	return float64(after.Mallocs-before.Mallocs) / float64(runs)
 }
 
-// TestPickAllocatesNothing: nor does the pick alone, also where the first choice is out.
+// TestPickAllocatesNothing includes the case in which the first choice is draining.
 func TestPickAllocatesNothing(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector allocates")
@@ -111,12 +112,12 @@ func TestPickAllocatesNothing(t *testing.T) {
 		turn, _ := s.turns.spend()
 		s.pick(turn, nil, "").release()
 	}); n > 0.01 {
-		t.Errorf("%v allocations a pick", n)
+		t.Errorf("%v allocations per pick, want none", n)
 	}
 }
 
-// BenchmarkRequest is a request from end to end: a client, the proxy and a row in this
-// process, over loopback.
+// BenchmarkRequest measures a whole request over loopback, with the client, proxy and row in this
+// process.
 func BenchmarkRequest(b *testing.B) {
 	p := startProxy(b, "n1", &turnCounter{}, actsTable(1, fixedResponseRow(b, 1), fixedResponseRow(b, 2), fixedResponseRow(b, 3)))
 	roundTrip := requestRepeater(b, p, "GET /api/v1/photos HTTP/1.1\r\nHost: h\r\nUser-Agent: bench\r\nAccept: */*\r\nCookie: a=b\r\n\r\n")

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,26 +17,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestBodyLimitsEndWhenResponseStarts: once the row answers, neither is held to the pace of the other.
+// TestBodyLimitsEndWhenResponseStarts checks that the request body's timeout and minimum rate no
+// longer apply once the row responds.
 func TestBodyLimitsEndWhenResponseStarts(t *testing.T) {
 	pause := 200 * time.Millisecond
 	cfg := Config{BodyTimeout: pause, MinBodyRate: 1000, MinBodyAfter: time.Second}
-	for name, start := range map[string]func(*testing.T, Table) (url string, client *http.Client){
-		"own": func(t *testing.T, table Table) (string, *http.Client) {
+	for name, start := range map[string]func(*testing.T, Table) (*testProxy, *http.Client){
+		"native": func(t *testing.T, table Table) (*testProxy, *http.Client) {
 			tr := &http.Transport{}
 			t.Cleanup(tr.CloseIdleConnections)
-			return startWithConfig(t, cfg, table).url, &http.Client{Transport: tr, Timeout: testTimeout}
+			return startWithConfig(t, cfg, table), &http.Client{Transport: tr, Timeout: testTimeout}
 		},
-		"HTTP/2": func(t *testing.T, table Table) (string, *http.Client) {
+		"HTTP/2": func(t *testing.T, table Table) (*testProxy, *http.Client) {
 			p, addr := startTLSWithConfig(t, cfg, table)
 			t.Cleanup(p.stop)
-			return "https://" + addr, http2Client(t)
+			p.url = "https://" + addr
+			return p, http2Client(t)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			resume := make(chan struct{})
-			url, client := start(t, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			p, client := start(t, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 				http.NewResponseController(w).EnableFullDuplex()
 				w.WriteHeader(http.StatusOK)
 				w.(http.Flusher).Flush()
@@ -51,31 +54,29 @@ func TestBodyLimitsEndWhenResponseStarts(t *testing.T) {
 			})))
 			body, sent := io.Pipe()
 			go io.WriteString(sent, "a")
-			resp, err := client.Post(url, "text/plain", body)
+			resp, err := client.Post(p.url, "text/plain", body)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer resp.Body.Close()
-			past := time.NewTimer(6 * pause) // the limits that must not hold here
-			defer past.Stop()
-			<-past.C
+			awaitSweep(t, p.Proxy, 6*pause) // past the limits that must not apply
 			close(resume)
 			var got [3]byte
 			for i, next := range []string{"b", "c", ""} {
 				if _, err := io.ReadFull(resp.Body, got[i:i+1]); err != nil {
-					t.Fatalf("%q, %v", got[:i], err)
+					t.Fatalf("unexpected data %q, %v", got[:i], err)
 				}
 				io.WriteString(sent, next)
 			}
 			sent.Close()
 			if b, err := io.ReadAll(resp.Body); err != nil || string(got[:])+string(b) != "abc" {
-				t.Errorf("%q and %q, %v", got, b, err)
+				t.Errorf("echo = %q and %q, %v, want abc", got, b, err)
 			}
 		})
 	}
 }
 
-// shrinkSocketBuffers makes the buffers of a socket as small as they may be.
+// shrinkSocketBuffers minimizes a socket's kernel buffers.
 func shrinkSocketBuffers(_, _ string, raw syscall.RawConn) (err error) {
 	if cerr := raw.Control(func(fd uintptr) {
 		if err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 4<<10); err == nil {
@@ -87,11 +88,11 @@ func shrinkSocketBuffers(_, _ string, raw syscall.RawConn) (err error) {
 	return err
 }
 
-// TestUpstreamThatStopsReadingDoesNotBlockClient: a row answers, keeps its connection, and takes no more of a body that
-// the proxy has read to its end. The client gets all of the answer, and then the next one;
-// nothing is held up by what the row leaves.
+// TestUpstreamThatStopsReadingDoesNotBlockClient uses a row that responds and keeps its connection
+// open, but stops reading a body that the proxy has fully read. The client must get the whole
+// response, and the next one.
 func TestUpstreamThatStopsReadingDoesNotBlockClient(t *testing.T) {
-	const rest = 100 // bytes of the body that come with the head
+	const rest = 100 // body bytes that arrive with the header
 	header := func(length int) string {
 		h := fmt.Sprintf("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\nX: ", length)
 		return h + strings.Repeat("x", initialBufferSize-rest-len(h)-4) + "\r\n\r\n"
@@ -108,7 +109,7 @@ func TestUpstreamThatStopsReadingDoesNotBlockClient(t *testing.T) {
 			w.send(okResponse)
 			return
 		}
-		local.Until(t, "the last of the body comes", func() bool { // it has been read by then
+		local.Until(t, "the end of the body arrives", func() bool { // so the proxy has read all of it
 			n := 0
 			rawSocket(w.TCPConn).Control(func(fd uintptr) { n, err = unix.IoctlGetInt(int(fd), unix.SIOCINQ) })
 			return n+w.in.Buffered() > rest || err != nil
@@ -124,21 +125,21 @@ func TestUpstreamThatStopsReadingDoesNotBlockClient(t *testing.T) {
 	c.send(header(len(body)) + string(body))
 	resp, err := http.ReadResponse(c.in, nil)
 	if err != nil || resp.Close {
-		t.Fatalf("%+v, %v", resp, err)
+		t.Fatalf("unexpected response %+v, %v", resp, err)
 	}
 	if got, err := io.ReadAll(resp.Body); err != nil || !bytes.Equal(got, respBody) {
-		t.Errorf("%d bytes of %d came: %v", len(got), len(respBody), err)
+		t.Errorf("received %d of %d bytes: %v", len(got), len(respBody), err)
 	}
-	local.Until(t, "the row is let go", func() bool { return len(p.InFlight()) == 0 })
+	local.Until(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 	c.send(postRequest)
 	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
-		t.Errorf("%q", header)
+		t.Errorf("unexpected response header %q", header)
 	}
 	c.expect("ok")
 }
 
-// TestSlowPumpDoesNotCloseConnection: a connection over which all of a body has gone is kept, however late the pump
-// comes to say so.
+// TestSlowPumpDoesNotCloseConnection checks that a connection whose body was sent completely is
+// kept, however late the pump finishes.
 func TestSlowPumpDoesNotCloseConnection(t *testing.T) {
 	received := make(chan bool, 1)
 	row := scriptedRow(t, 1, func(w *scriptedConn) { received <- w.expect("body" + getRequest) })
@@ -150,9 +151,14 @@ func TestSlowPumpDoesNotCloseConnection(t *testing.T) {
 	io.WriteString(rc, "body")
 	p := &bodyPump{rc: rc, done: make(chan struct{})}
 	p.consumed.Store(true)
-	time.AfterFunc(10*finalWriteGrace, func() { close(p.done) })
+	go func() { // finish only after stop has given up waiting and expired the write deadline
+		for _, err := rc.Write(nil); err == nil; _, err = rc.Write(nil) {
+			runtime.Gosched()
+		}
+		close(p.done)
+	}()
 	if err := p.stop(rc); err != nil || p.aborted() {
-		t.Errorf("the connection is given up: %v", err)
+		t.Errorf("stop closed the connection: err = %v", err)
 	}
 	if _, err := io.WriteString(rc, getRequest); err != nil {
 		t.Errorf("the next request: %v", err)

@@ -12,7 +12,7 @@ import (
 	"orch/scripts/local"
 )
 
-// certificateOf makes a certificate for names, as the table has it, that lives so long.
+// certificateOf returns a table certificate for names with the given remaining lifetime.
 func certificateOf(t *testing.T, own bool, serial int64, lifetime time.Duration, names ...string) Certificate {
 	t.Helper()
 	cert, key := writeCertFilesFor(t, t.TempDir(), serial, lifetime, names...)
@@ -23,8 +23,8 @@ func certificateOf(t *testing.T, own bool, serial int64, lifetime time.Duration,
 	return Certificate{Names: names, Own: own, Certificate: pair}
 }
 
-// TestCertificatePrecedence: one's own first, then that of the files, then those that were made; the
-// very name before the *, what holds before what has ended.
+// TestCertificatePrecedence checks the order: uploaded, then files, then ACME. Exact names win over
+// wildcards, and valid certificates over expired ones.
 func TestCertificatePrecedence(t *testing.T) {
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	cert, key := writeCertFilesFor(t, t.TempDir(), 1, time.Hour, "files.example", "both.example", "*.wide.example")
@@ -41,7 +41,7 @@ func TestCertificatePrecedence(t *testing.T) {
 		return c.Leaf.SerialNumber.Int64()
 	}
 	if serial("a.example", nil) != 0 || serial("a.example", files) != 1 {
-		t.Error("without names there is what the files have")
+		t.Error("without TLS material, want the certificate from the files or none")
 	}
 	p.SetTable(Table{Names: &Names{Certificates: []Certificate{
 		certificateOf(t, false, 2, time.Hour, "made.example"), certificateOf(t, false, 3, time.Hour, "both.example"),
@@ -54,16 +54,17 @@ func TestCertificatePrecedence(t *testing.T) {
 		"old.example": 8, "gone.example": 1, "a.b.own.example": 1, "": 1, "nobody.example": 1,
 	} {
 		if got := serial(name, files); got != want {
-			t.Errorf("%q is shown certificate %d, want %d", name, got, want)
+			t.Errorf("%q: certificate = %d, want %d", name, got, want)
 		}
 	}
 	if serial("nobody.example", nil) != 0 || serial("gone.example", nil) != 10 {
-		t.Error("without files")
+		t.Error("without files, want no certificate for an unknown name and the expired one for its own name")
 	}
 }
 
-// TestAddingTLSListenerEnablesRedirects: TLS begins while the proxy runs; then, and only then, http is sent there,
-// by names that have a certificate that holds, and never what is asked by http alone.
+// TestAddingTLSListenerEnablesRedirects adds a TLS listener to a running proxy. Only then are
+// requests redirected, only for names with a valid certificate, and never for liveness checks or
+// ACME challenges.
 func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 	for _, netHTTP := range []bool{false, true} {
 		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "service "+r.URL.Path) }))
@@ -106,7 +107,7 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 		if err := p.Also(t.Context(), secure); err != nil {
 			t.Fatal(err)
 		}
-		local.Until(t, "TLS to be offered", func() bool { return p.tlsEndpoint.Load() != nil })
+		local.Until(t, "the TLS listener is registered", func() bool { return p.tlsEndpoint.Load() != nil })
 		_, port, err := net.SplitHostPort(l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -125,21 +126,21 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := conn.ConnectionState().PeerCertificates[0].SerialNumber.Int64(); n != 2 {
-			t.Errorf("certificate %d", n)
+			t.Errorf("certificate = %d, want 2", n)
 		}
 		conn.Close()
 		if _, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "other.example", InsecureSkipVerify: true}); err == nil || !strings.Contains(err.Error(), "unrecognized name") {
 			t.Errorf("a name without a certificate: %v", err)
 		}
 		p.SetTable(actsTable(2))
-		local.Until(t, "the last certificate to go", func() bool {
+		local.Until(t, "the last certificate is removed", func() bool {
 			_, err := p.selectCertificate("made.example", nil)
 			return err == nil && p.routing.Load().certs == nil
 		})
 	}
 }
 
-// TestRedirectModes: who has files alone is sent to https only where that is asked for.
+// TestRedirectModes checks that certificate files alone only cause redirects in the always mode.
 func TestRedirectModes(t *testing.T) {
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	store := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}})
@@ -152,8 +153,8 @@ func TestRedirectModes(t *testing.T) {
 	}
 }
 
-// TestPlainHTTPAllocatesNothing: who asks by http for a name without a certificate pays nothing for
-// those of others.
+// TestPlainHTTPAllocatesNothing checks that certificates for other names cost an HTTP request
+// nothing.
 func TestPlainHTTPAllocatesNothing(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector allocates")
@@ -163,9 +164,9 @@ func TestPlainHTTPAllocatesNothing(t *testing.T) {
 	store := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}, Answers: map[string]string{"tok": "x"}})
 	if n := allocsPerRun(100_000, func() {
 		if store.challengeResponse("/api/v1/photos") != nil || p.httpsOrigin(store, "www.other.example:80", "/api/v1/photos") != "" {
-			t.Fatal("it is sent away")
+			t.Fatal("the request was intercepted")
 		}
 	}); n > 0.01 {
-		t.Errorf("%v allocations a request", n)
+		t.Errorf("%v allocations per request, want none", n)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Random bytes seldom become HTTP. These fuzz targets read their input as choices from
-// what attacks and old clients are made of.
+// Random bytes rarely form HTTP. These fuzz targets instead use their input to choose among
+// fragments that are typical of attacks and old clients.
 
 var (
 	sampleMethods     = []string{"GET", "POST", "HEAD", "PUT", "OPTIONS", "CONNECT", "PRI", "get", "M-SEARCH", "G ET", "", "\x00", "DELETE", "TRACE"}
@@ -22,7 +22,7 @@ var (
 	sampleChunks      = []string{"5\r\nhello\r\n", "5\r\nhello\r\n", "0\r\n\r\n", "0\r\n", "\r\n", "X: y\r\n", "5", "hello", "\r", "\n", ";a=b", ";a", ";a=\"b\"", ";a=\"b;c\"", ";a=\"\\\"\"", ";\"", "; a", " ", "\t", "00000000000000005\r\n", "0000000000000005\r\n", "ffffffffffffffff\r\n", "7fffffffffffffff\r\n", "0x5\r\n", "-5\r\n", "+5\r\n", "5\nhello\r\n", "a\r\n0123456789\r\n", "A\r\n0123456789\r\n", "000\r\n", "Content-Length: 5\r\n", "Host: x\r\n", " folded\r\n", "X : y\r\n", ": y\r\n", "X\r\n", "X: \x00\r\n", "Trailer: X\r\n", ";\x00", ";\x7f", ";ü", "GET / HTTP/1.1\r\nHost: h\r\n\r\n", "1;aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\r\nx\r\n", "X: a\rb\r\n", "Ü: x\r\n"}
 )
 
-// fuzzChoices are made a byte at a time; when they end, the first of each kind is taken.
+// fuzzChoices supplies one choice per byte. Once it is empty, the first option is always chosen.
 type fuzzChoices []byte
 
 func (c *fuzzChoices) pick(list []string) string {
@@ -31,13 +31,13 @@ func (c *fuzzChoices) pick(list []string) string {
 	}
 	i := int((*c)[0])
 	*c = (*c)[1:]
-	if i < 224 { // the beginnings of the lists are what is usual
+	if i < 224 { // the lists start with the common cases
 		return list[i%((len(list)+2)/3)]
 	}
 	return list[i%len(list)]
 }
 
-// lineEnding of a line is CR LF unless a byte that is rare says otherwise.
+// lineEnding returns CRLF, except for rare input bytes.
 func (c *fuzzChoices) lineEnding() string {
 	if len(*c) == 0 || (*c)[0] < 0xf0 {
 		if len(*c) > 0 {
@@ -62,7 +62,7 @@ func (c *fuzzChoices) writeFields(b *bytes.Buffer) {
 
 func (c *fuzzChoices) writeRequest(b *bytes.Buffer) {
 	b.WriteString(c.pick(sampleMethods) + " " + c.pick(sampleTargets) + " " + c.pick(sampleVersions) + c.lineEnding())
-	if len(*c) > 0 && (*c)[0]&3 != 0 { // most are of use
+	if len(*c) > 0 && (*c)[0]&3 != 0 { // keep most requests valid
 		b.WriteString("Host: h\r\n")
 	}
 	c.writeFields(b)
@@ -105,8 +105,8 @@ func FuzzComposedChunks(f *testing.F) {
 	})
 }
 
-// fuzzComposed seeds a fuzz target with random choices, so that a plain test run holds the
-// two against each other too.
+// fuzzComposed seeds a fuzz target with random choices, so that a plain test run also compares the
+// two paths.
 func fuzzComposed(f *testing.F, test func(*testing.T, fuzzChoices)) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {

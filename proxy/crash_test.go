@@ -9,13 +9,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coder/websocket"
 )
 
-// TestCrashFailsNoGET: a row that is made to fail under a load of GETs is out of
-// rotation before any of them fails.
+// TestCrashFailsNoGET crashes a row under load. It must leave the rotation without any GET failing.
 func TestCrashFailsNoGET(t *testing.T) { onBothPaths(t, testCrashFailsNoGET) }
 
 func testCrashFailsNoGET(t *testing.T) {
@@ -58,53 +58,55 @@ func testCrashFailsNoGET(t *testing.T) {
 	t.Cleanup(testClient.CloseIdleConnections)
 	awaitCount(t, &sent, 200)
 	if resp, body := doRequest(t, "POST", p.url+"/crash", ""); resp.StatusCode != http.StatusOK {
-		t.Fatalf("%s %s", resp.Status, body)
+		t.Fatalf("unexpected response %s %s", resp.Status, body)
 	}
 	awaitCount(t, &sent, sent.Load()+1000)
 	cancel()
 	wg.Wait()
 	if failed.Load() > 0 {
-		t.Errorf("%d of %d failed", failed.Load(), sent.Load())
+		t.Errorf("%d of %d requests failed", failed.Load(), sent.Load())
 	}
 	if p.suspected.count() == 0 {
-		t.Error("the leader was not told")
+		t.Error("the row was not reported as suspect")
 	}
 	for i := range crashed {
-		// Each of the 16 may have been on its way there, with the question after it.
+		// Each of the 16 clients may have had a request in flight, each followed by a health check.
 		if n := after[i].Load(); n > 64 {
-			t.Errorf("row %d was asked %d times after its crash", i+1, n)
+			t.Errorf("row %d got %d requests after its crash, want at most 64", i+1, n)
 		}
 	}
 }
 
-// TestSlowHealthCheckIsNotACrash: a row that answers 500 is asked for its health, and has the time
-// that its service gives it to answer.
+// TestSlowHealthCheckIsNotACrash checks that the health check after a 500 uses the service's own
+// timeout.
 func TestSlowHealthCheckIsNotACrash(t *testing.T) { onBothPaths(t, testSlowHealthCheckIsNotACrash) }
 
 func testSlowHealthCheckIsNotACrash(t *testing.T) {
-	slow := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/health" {
-			<-time.After(2 * defaultHealthTimeout)
-			return
-		}
-		w.WriteHeader(http.StatusInternalServerError)
-	})
 	for limit, blamed := range map[time.Duration]int{0: 1, testTimeout: 0} {
-		table := actsTable(1, slow)
+		p := startProxy(t, "n1", &turnCounter{}, Table{})
+		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/health" {
+				awaitSweep(t, p.Proxy, 2*defaultHealthTimeout)
+				return
+			}
+			w.WriteHeader(http.StatusInternalServerError)
+		}))
 		table.Services[0].HealthTimeout = limit
-		p := startProxy(t, "n1", &turnCounter{}, table)
+		p.SetTable(table)
 		if resp, _ := doRequest(t, "POST", p.url+"/api/v1/photos", "x"); resp.StatusCode != http.StatusInternalServerError {
-			t.Errorf("with %v for an answer: %s", limit, resp.Status)
+			t.Errorf("health timeout %v: status = %s, want 500", limit, resp.Status)
 		}
 		if n := p.suspected.count(); n != blamed {
-			t.Errorf("with %v for an answer: %d are blamed", limit, n)
+			t.Errorf("health timeout %v: %d rows suspected, want %d", limit, n, blamed)
 		}
 	}
 }
 
-// TestNoCrashDetectionWithoutHealthCheck: the 500 of a row that has none, or not the path that nobody has
-// named, is its own, and nobody is blamed.
-func TestNoCrashDetectionWithoutHealthCheck(t *testing.T) { onBothPaths(t, testNoCrashDetectionWithoutHealthCheck) }
+// TestNoCrashDetectionWithoutHealthCheck checks that a 500 is passed on without suspicion if the
+// row has no health check, or does not serve the default path.
+func TestNoCrashDetectionWithoutHealthCheck(t *testing.T) {
+	onBothPaths(t, testNoCrashDetectionWithoutHealthCheck)
+}
 
 func testNoCrashDetectionWithoutHealthCheck(t *testing.T) {
 	unasked := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
@@ -125,7 +127,7 @@ func testNoCrashDetectionWithoutHealthCheck(t *testing.T) {
 	}
 }
 
-// awaitCount waits until a count is reached.
+// awaitCount waits until n reaches want.
 func awaitCount(t *testing.T, n *atomic.Int64, want int64) {
 	t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
@@ -133,13 +135,13 @@ func awaitCount(t *testing.T, n *atomic.Int64, want int64) {
 	defer tick.Stop()
 	for n.Load() < want {
 		if time.Now().After(deadline) {
-			t.Fatalf("%d of %d after 20 s", n.Load(), want)
+			t.Fatalf("count = %d after 20 s, want %d", n.Load(), want)
 		}
 		<-tick.C
 	}
 }
 
-// blockedTurns turns are never answered.
+// blockedTurns is a turn source that never responds.
 type blockedTurns struct{}
 
 func (blockedTurns) Take(ctx context.Context, _ TakeRequest) (uint64, error) {
@@ -149,32 +151,33 @@ func (blockedTurns) Take(ctx context.Context, _ TakeRequest) (uint64, error) {
 
 func (blockedTurns) Suspect(string, int, uint64, string) {}
 
-// TestBlockedTurnSourceDelaysOnlyFirstRequest cost the first requests a wait, and the others none.
 func TestBlockedTurnSourceDelaysOnlyFirstRequest(t *testing.T) {
 	for _, mode := range []string{"leased", "exact"} {
-		turns := newTurnAllocator("acts", "n1", blockedTurns{}, new(atomic.Uint64))
-		ctx, cancel := context.WithCancel(t.Context())
-		kept := make(chan struct{})
-		go func() { defer close(kept); turns.runRefiller(ctx) }()
-		if _, source := turns.take(ctx, mode == "exact"); source != Local {
-			t.Errorf("%s: %s", mode, source)
-		}
-		start := time.Now()
-		for range 1000 {
+		synctest.Test(t, func(t *testing.T) {
+			turns := newTurnAllocator("acts", "n1", blockedTurns{}, new(atomic.Uint64))
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan struct{})
+			go func() { defer close(done); turns.runRefiller(ctx) }()
 			if _, source := turns.take(ctx, mode == "exact"); source != Local {
-				t.Errorf("%s: %s", mode, source)
+				t.Errorf("%s: source = %s, want local", mode, source)
 			}
-		}
-		if took := time.Since(start); took > leaseWaitTimeout {
-			t.Errorf("%s: 1000 further turns took %v", mode, took)
-		}
-		cancel()
-		<-kept
+			start := time.Now()
+			for range 1000 {
+				if _, source := turns.take(ctx, mode == "exact"); source != Local {
+					t.Errorf("%s: source = %s, want local", mode, source)
+				}
+			}
+			if took := time.Since(start); took != 0 {
+				t.Errorf("%s: 1000 further turns waited %v, want no wait", mode, took)
+			}
+			cancel()
+			<-done
+		})
 	}
 }
 
-// TestWebSocketOutlivesTheDrain: it goes on after the node has been told to end, until
-// the row closes it.
+// TestWebSocketOutlivesTheDrain checks that a WebSocket keeps working during shutdown until the row
+// closes it.
 func TestWebSocketOutlivesTheDrain(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		c, err := websocket.Accept(w, r, nil)
@@ -218,21 +221,21 @@ func TestWebSocketOutlivesTheDrain(t *testing.T) {
 	go func() { p.stop(); close(stopped) }()
 	for p.clients.stopping.Load() == false {
 		if ctx.Err() != nil {
-			t.Fatal("it does not stop")
+			t.Fatal("shutdown did not start")
 		}
 	}
 	for i := range 20 {
 		if got := echo(fmt.Sprint(i)); got != fmt.Sprint(i) {
-			t.Fatalf("while it drains: %s", got)
+			t.Fatalf("echo while draining = %s", got)
 		}
 	}
 	if got := echo("end"); websocket.CloseStatus(nextReadError(ctx, c)) != websocket.StatusGoingAway && !strings.Contains(got, "StatusGoingAway") {
-		t.Errorf("at the end: %s", got)
+		t.Errorf("close = %s, want StatusGoingAway", got)
 	}
 	<-stopped
 }
 
-// nextReadError is what a further read ends with.
+// nextReadError returns the error of the next read.
 func nextReadError(ctx context.Context, c *websocket.Conn) error {
 	_, _, err := c.Read(ctx)
 	return err

@@ -13,26 +13,26 @@ import (
 	"time"
 )
 
-// The own path is held against net/http in both directions. What one takes and the
-// other refuses, or reads as something else, is on a closed list (known_test.go); a
-// difference that is not fails the test that found it.
+// These tests compare the native path with net/http in both directions. Input that one accepts and
+// the other rejects or parses differently must be listed in known_differences_test.go. Any other
+// difference fails the test that found it.
 
-// comparison is what both made of the same bytes. An error is a refusal.
+// comparison holds the results of both parsers for the same input. An error means rejection.
 type comparison struct {
 	in                      []byte
 	nativeErr, referenceErr error
-	native, reference       parsedMessage // where both took it
+	native, reference       parsedMessage // valid if both accepted the input
 }
 
-// parsedMessage is what was understood of a request, an answer or a body.
+// parsedMessage is what a parser understood of a request, response or body.
 type parsedMessage struct {
 	method, target, path, host, fields string
-	expect                             bool // its body waits for a 100
+	expect                             bool // the body waits for 100 Continue
 	code                               int
-	length                             int64 // -1: none is told
+	length                             int64 // -1 if not declared
 	chunked                            bool
 	body                               string
-	rest                               int // bytes behind the body
+	rest                               int // bytes after the body
 }
 
 func (v *comparison) agree() bool {
@@ -42,17 +42,17 @@ func (v *comparison) agree() bool {
 	return v.native == v.reference
 }
 
-// requireExplained fails the test unless both agree, or the list says why they do not.
+// requireExplained fails the test unless both parsers agree or the difference is known.
 func (v *comparison) requireExplained(t *testing.T, kind differenceKind) {
 	t.Helper()
 	if v.agree() || v.isKnown(kind, knownDifferences) {
 		return
 	}
-	t.Fatalf("%s %q\nown path: %+v, %v\nnet/http: %+v, %v\nno known difference explains that", kind, v.in, v.native, v.nativeErr, v.reference, v.referenceErr)
+	t.Fatalf("%s %q\nnative: %+v, %v\nnet/http: %+v, %v\nno known difference explains that", kind, v.in, v.native, v.nativeErr, v.reference, v.referenceErr)
 }
 
-// isKnown says whether one of the list explains why one refused, or several of it together
-// what both made of it.
+// isKnown reports whether one entry of list explains a rejection, or several together explain the
+// different results.
 func (v *comparison) isKnown(kind differenceKind, list []knownDifference) bool {
 	ours, others := v.native, v.reference
 	for i := range list {
@@ -67,17 +67,17 @@ func (v *comparison) isKnown(kind differenceKind, list []knownDifference) bool {
 	return v.nativeErr == nil && v.referenceErr == nil && ours == others
 }
 
-// newCatchAllProxy is a proxy that has a service for every path, and is not run.
+// newCatchAllProxy returns a proxy that routes every path to one service. It is not started.
 func newCatchAllProxy(reference bool) *Proxy {
 	p := New(Config{Node: "n1", NetHTTP: reference, Hold: time.Millisecond}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.SetTable(Table{Index: 1, Services: []Service{{Name: "acts", Routes: []string{"/"}, Mode: "leased", ExposeInternal: true}}})
 	return p
 }
 
-// errIncompleteHeader says that the own path waits for more of a head.
-var errIncompleteHeader = errors.New("the head is not whole")
+// errIncompleteHeader means that the native path would wait for more input.
+var errIncompleteHeader = errors.New("the header is incomplete")
 
-// parseNative reads a request's head as the own path does.
+// parseNative parses a request header as the native path does.
 func parseNative(p *Proxy, b []byte) (end int, what parsedMessage, err error) {
 	if end, _, err = scanHeader(b, 0); err == nil && end == 0 {
 		err = errIncompleteHeader
@@ -100,9 +100,9 @@ func parseNative(p *Proxy, b []byte) (end int, what parsedMessage, err error) {
 	return end, parsedMessage{method: r.method, target: string(r.target), path: r.path, host: string(r.host), length: length, chunked: r.chunked, expect: r.expect && !r.hasNoBody()}, nil
 }
 
-// parseReference reads a request's head as net/http's server and the reference path do.
+// parseReference parses a request header as the net/http path does.
 func parseReference(p *Proxy, b []byte) (what parsedMessage, err error) {
-	err = errors.New("it never was a request")
+	err = errors.New("the handler was not called")
 	took := false
 	l := newMemListener()
 	s := &http.Server{MaxHeaderBytes: p.cfg.MaxHead, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -131,7 +131,7 @@ func parseReference(p *Proxy, b []byte) (what parsedMessage, err error) {
 	return what, err
 }
 
-// compareRequest holds the readings of a request's head against each other.
+// compareRequest compares both parsers on a request header.
 func compareRequest(p *Proxy, b []byte) *comparison {
 	end, what, err := parseNative(p, b)
 	v := &comparison{in: b, nativeErr: err, native: what}
@@ -142,7 +142,7 @@ func compareRequest(p *Proxy, b []byte) *comparison {
 	return v
 }
 
-// compareResponse holds the readings of an answer's head to a GET against each other.
+// compareResponse compares both parsers on the header of a response to GET.
 func compareResponse(b []byte) *comparison {
 	v := &comparison{in: b}
 	var end int
@@ -170,8 +170,7 @@ func compareResponse(b []byte) *comparison {
 	return v
 }
 
-// compareChunks holds the readings of a chunked body and its trailers against each
-// other, and where each finds its end.
+// compareChunks compares both parsers on a chunked body and its trailers, including where it ends.
 func compareChunks(b []byte) *comparison {
 	v := &comparison{in: b}
 	body, _, rest, err := decodeAll(b, len(b))
@@ -192,8 +191,8 @@ func compareChunks(b []byte) *comparison {
 
 var untrustedPeer = peerInfo{ip: "192.0.2.1", forwarded: forwardedFor(netip.MustParseAddr("192.0.2.1")), scheme: "http"}
 
-// TestKnownDifferencesReproduce: each of the list shows in its example, and what refuses is
-// the side that the list names.
+// TestKnownDifferencesReproduce checks that each example shows its difference, and that the listed
+// side is the one that rejects.
 func TestKnownDifferencesReproduce(t *testing.T) {
 	p, stream := newCatchAllProxy(false), newProxyPair(t)
 	seen := map[string]bool{}
@@ -214,15 +213,15 @@ func TestKnownDifferencesReproduce(t *testing.T) {
 			case kindExchange:
 				vs := stream.compare(t, []byte(d.example))
 				if len(vs) != 1 {
-					t.Fatalf("%q shows %d differences", d.example, len(vs))
+					t.Fatalf("%q shows %d differences, want 1", d.example, len(vs))
 				}
 				v = vs[0]
 			}
 			if v.agree() || !v.isKnown(d.kind, []knownDifference{d}) {
-				t.Fatalf("%q is no example of it: %+v", d.example, v)
+				t.Fatalf("%q does not show this difference: %+v", d.example, v)
 			}
 			if got := v.stricter(); got != d.stricter {
-				t.Errorf("%q: refused by %q, the list says %q (%v, %v)", d.example, got, d.stricter, v.nativeErr, v.referenceErr)
+				t.Errorf("%q: got %q, want %q (%v, %v)", d.example, got, d.stricter, v.nativeErr, v.referenceErr)
 			}
 		})
 	}

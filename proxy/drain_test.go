@@ -18,8 +18,8 @@ import (
 	"github.com/coder/websocket"
 )
 
-// fakeLeader is what a leader does to rows, less the leader: each is stopped only when the
-// proxy serves from a table in which it drains and has nothing in flight on it.
+// fakeLeader changes rows as the leader would. It stops a row only after the proxy has a table in
+// which the row drains, and has no requests in flight on it.
 type fakeLeader struct {
 	t     *testing.T
 	p     *testProxy
@@ -27,7 +27,7 @@ type fakeLeader struct {
 	rows  []Row
 	stops map[string]func() // by address
 	sent  *atomic.Int64
-	next  int // number of a new row
+	next  int // number of the most recently added row
 }
 
 func (f *fakeLeader) launch(number int, generation uint64) Row {
@@ -42,18 +42,18 @@ func (f *fakeLeader) launch(number int, generation uint64) Row {
 	return Row{Number: number, Generation: generation, Addr: l.Addr().String(), Direct: true}
 }
 
-// publish has the proxy serve from the rows as they are, and something be served from that.
+// publish sets the current rows as the proxy's table, and waits for a request to complete.
 func (f *fakeLeader) publish() {
 	f.t.Helper()
 	f.index++
-	f.p.SetTable(actsTable(f.index, slices.Clone(f.rows)...)) // a table that was given away is not changed
+	f.p.SetTable(actsTable(f.index, slices.Clone(f.rows)...)) // the proxy's table must not be modified later
 	if f.p.Serving() != f.index {
-		f.t.Fatalf("serving %d", f.p.Serving())
+		f.t.Fatalf("TableIndex = %d, want the latest table", f.p.Serving())
 	}
 	deadline := time.Now().Add(testTimeout)
 	for before := f.sent.Load(); f.sent.Load() == before; {
 		if time.Now().After(deadline) {
-			f.t.Fatalf("no request ends any more, %d have", before)
+			f.t.Fatalf("requests stopped completing after %d", before)
 		}
 		runtime.Gosched()
 	}
@@ -65,7 +65,7 @@ func (f *fakeLeader) scaleUp() {
 	f.publish()
 }
 
-// drain empties and stops the i-th row; it stays in the list, draining.
+// drain waits for row i to become idle and stops it. It stays in the list as draining.
 func (f *fakeLeader) drain(i int) Row {
 	f.t.Helper()
 	row := f.rows[i]
@@ -90,16 +90,15 @@ func (f *fakeLeader) scaleDown(i int) {
 	f.publish()
 }
 
-// replace has a row begin anew: its number, the next generation.
+// replace restarts a row with the same number and the next generation.
 func (f *fakeLeader) replace(i int) {
 	old := f.drain(i)
 	f.rows[i] = f.launch(old.Number, old.Generation+1)
 	f.publish()
 }
 
-// TestDrainUnderLoad: ten thousand times rows are scaled up and down, drained and rolled,
-// under load. No request fails, of any method. The race detector, with which each takes five
-// times as long, sees a thousand.
+// TestDrainUnderLoad adds, removes, drains and replaces rows 10,000 times under load, and no
+// request may fail. It runs 1,000 cycles under the race detector, which is five times slower.
 func TestDrainUnderLoad(t *testing.T) { onBothPaths(t, testDrainUnderLoad) }
 
 func testDrainUnderLoad(t *testing.T) {
@@ -147,7 +146,7 @@ func testDrainUnderLoad(t *testing.T) {
 			f.replace(k)
 		case 2:
 			f.scaleDown(k)
-		case 4: // one goes, another comes
+		case 4: // add one and remove another
 			f.scaleUp()
 			f.scaleDown(k)
 		}
@@ -157,8 +156,8 @@ func testDrainUnderLoad(t *testing.T) {
 	}
 }
 
-// TestWebSocketIsClosedAtDrainTimeout of the drain where its row never closes it, and not
-// before.
+// TestWebSocketIsClosedAtDrainTimeout checks that a WebSocket that its row never closes is closed
+// at the drain timeout, and not before.
 func TestWebSocketIsClosedAtDrainTimeout(t *testing.T) {
 	closed := make(chan error, 1)
 	p := startWithConfig(t, Config{DrainTimeout: time.Second}, untimedTable(webSocketEchoRow(t, closed)))
@@ -185,6 +184,6 @@ func TestWebSocketIsClosedAtDrainTimeout(t *testing.T) {
 	took := time.Since(start)
 	<-stopped
 	if took < time.Second || ctx.Err() != nil || echoed == 0 || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("it ended after %s and %d echoes: %v", took, echoed, err)
+		t.Errorf("closed after %s and %d echoes with %v, want it to work until the drain timeout", took, echoed, err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"orch/scripts/local"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -14,9 +15,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestEarlyResponse: a row answers before it has read the body. The client gets all of the
-// answer, and neither connection is used again: what is left of the body would be the
-// next request.
+// TestEarlyResponse uses a row that responds before it has read the body. The client must get the
+// whole response. Neither connection may be reused, because the rest of the body would be read as
+// the next request.
 func TestEarlyResponse(t *testing.T) { onBothPaths(t, testEarlyResponse) }
 
 func testEarlyResponse(t *testing.T) {
@@ -35,13 +36,13 @@ func testEarlyResponse(t *testing.T) {
 					w.send(okResponse)
 				}
 				if rest, _ := io.ReadAll(w.in); bytes.Contains(rest, []byte("/next")) {
-					t.Errorf("a second request: %q", rest)
+					t.Errorf("the connection was reused: %q", rest)
 				}
 			})))
 			w := dialProxy(t, p)
 			w.send("POST / HTTP/1.1\r\nHost: h\r\n" + c.framing + "\r\n")
 			if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 413 ") || !strings.Contains(header, "\r\nConnection: close\r\n") {
-				t.Errorf("there comes %q", header)
+				t.Errorf("unexpected response header %q", header)
 			}
 			w.expect("no")
 			w.send(c.rest)
@@ -50,7 +51,7 @@ func testEarlyResponse(t *testing.T) {
 			w = dialProxy(t, p)
 			w.send("GET /next HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
 			if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
-				t.Errorf("then comes %q", header)
+				t.Errorf("unexpected second response %q", header)
 			}
 			if n := conns.Load(); n != 2 {
 				t.Errorf("%d connections to the row, want 2", n)
@@ -59,9 +60,9 @@ func testEarlyResponse(t *testing.T) {
 	}
 }
 
-// TestLargeEarlyResponse: the same with more of both than any buffer holds, and a client that pauses
-// when the proxy has written all. net/http closes half a second after its last write, whatever
-// the client has of it.
+// TestLargeEarlyResponse is TestEarlyResponse with a body and response larger than any buffer, and
+// a client that pauses once the proxy has written everything. It only covers the native path,
+// because net/http closes half a second after its last write, however much the client has read.
 func TestLargeEarlyResponse(t *testing.T) {
 	body := randomBytes(4 << 20)
 	table := untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
@@ -80,7 +81,7 @@ func TestLargeEarlyResponse(t *testing.T) {
 		defer close(sent)
 		for data := randomBytes(64 << 10); ; {
 			if _, err := w.Write(data); err != nil {
-				return // the proxy has closed
+				return // the proxy has closed the connection
 			}
 		}
 	}()
@@ -91,41 +92,43 @@ func TestLargeEarlyResponse(t *testing.T) {
 	got, data, paused := 0, make([]byte, 32<<10), false
 	for want := range slices.Chunk(body, len(data)) {
 		if n, err := io.ReadFull(resp.Body, data); err != nil || !bytes.Equal(data, want) {
-			t.Errorf("%d bytes of %d came: %v", got+n, len(body), err)
+			t.Errorf("received %d of %d bytes: %v", got+n, len(body), err)
 			break
 		}
 		if got += len(data); !paused && len(p.InFlight()) == 0 {
 			paused = true
-			<-time.After(3 * lingerTime)
+			awaitSweep(t, p.Proxy, 3*lingerTime)
 		}
 	}
 	w.Close()
 	<-sent
 }
 
-// TestTruncatedResponseIsDetectable: the client can tell that there was more, however the answer is
-// framed on either side.
-func TestTruncatedResponseIsDetectable(t *testing.T) { onBothPaths(t, testTruncatedResponseIsDetectable) }
+// TestTruncatedResponseIsDetectable checks that the client notices when a row dies in the middle of
+// a response, for every framing on either side.
+func TestTruncatedResponseIsDetectable(t *testing.T) {
+	onBothPaths(t, testTruncatedResponseIsDetectable)
+}
 
 func testTruncatedResponseIsDetectable(t *testing.T) {
 	part := strings.Repeat("x", 100_000)
 	for name, c := range map[string]struct{ version, head, part string }{
-		"by length":                        {"1.1", "Content-Length: 1000000\r\n", part},
-		"by length, a little":              {"1.1", "Content-Length: 1000\r\n", "x"},
-		"by length, to 1.0":                {"1.0", "Content-Length: 1000000\r\n", part},
-		"in chunks":                        {"1.1", "Transfer-Encoding: chunked\r\n", "186a0\r\n" + part + "\r\n"},
-		"in a chunk":                       {"1.1", "Transfer-Encoding: chunked\r\n", "fffff\r\n" + part},
-		"in chunks, to 1.0":                {"1.0", "Transfer-Encoding: chunked\r\n", "186a0\r\n" + part + "\r\n"},
-		"by its end, with a reset":         {"1.1", "", part},
-		"by its end, with a reset, to 1.0": {"1.0", "", part},
+		"by length":           {"1.1", "Content-Length: 1000000\r\n", part},
+		"by length, short":    {"1.1", "Content-Length: 1000\r\n", "x"},
+		"by length, to 1.0":   {"1.0", "Content-Length: 1000000\r\n", part},
+		"in chunks":           {"1.1", "Transfer-Encoding: chunked\r\n", "186a0\r\n" + part + "\r\n"},
+		"in a chunk":          {"1.1", "Transfer-Encoding: chunked\r\n", "fffff\r\n" + part},
+		"in chunks, to 1.0":   {"1.0", "Transfer-Encoding: chunked\r\n", "186a0\r\n" + part + "\r\n"},
+		"until close":         {"1.1", "", part},
+		"until close, to 1.0": {"1.0", "", part},
 	} {
 		for _, reset := range []bool{false, true} {
 			if c.head == "" && !reset {
-				continue // that is how such an answer ends
+				continue // a clean close is the normal end of such a response
 			}
 			t.Run(fmt.Sprintf("%s, reset %t", name, reset), func(t *testing.T) {
 				if useNetHTTP && c.version == "1.0" && !strings.Contains(c.head, "Length") {
-					t.Skip("net/http cannot reset a connection, and HTTP/1.0 knows no other sign")
+					t.Skip("net/http cannot reset a connection, and HTTP/1.0 has no other way to signal truncation")
 				}
 				arrived := make(chan struct{})
 				p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
@@ -147,22 +150,21 @@ func testTruncatedResponseIsDetectable(t *testing.T) {
 				}
 				close(arrived)
 				if n, err := io.Copy(io.Discard, resp.Body); err == nil {
-					t.Errorf("%d bytes and a clean end", n+1)
+					t.Errorf("read %d bytes and a clean EOF, want an error", n+1)
 				}
 			})
 		}
 	}
 }
 
-// TestRowHalfCloses: a row that ends its side after an answer is not asked again, and
-// the next request is answered on another connection.
+// TestRowHalfCloses checks that a connection that the row closes after its response is not reused.
 func TestRowHalfCloses(t *testing.T) { onBothPaths(t, testRowHalfCloses) }
 
 func testRowHalfCloses(t *testing.T) {
 	for name, resp := range map[string]string{
-		"it says so":            "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok",
-		"its end is the body's": "HTTP/1.1 200 OK\r\n\r\nok",
-		"of HTTP/1.0":           "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok",
+		"Connection: close": "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok",
+		"body until close":  "HTTP/1.1 200 OK\r\n\r\nok",
+		"HTTP/1.0":          "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok",
 	} {
 		t.Run(name, func(t *testing.T) {
 			closed := make(chan struct{}, 3)
@@ -177,31 +179,34 @@ func testRowHalfCloses(t *testing.T) {
 			for range 3 {
 				resp, body := doRequest(t, "POST", p.url+"/", "hello")
 				if resp.StatusCode != 200 || body != "ok" {
-					t.Errorf("%s %q", resp.Status, body)
+					t.Errorf("unexpected response %s %q", resp.Status, body)
 				}
-				await(t, closed, "the end of the row's connection")
+				await(t, closed, "the upstream connection to close")
 			}
 		})
 	}
 }
 
-// TestClientDisconnectClosesUpstream: the row's connection ends soon after its client has left, whether it
-// was in the middle of its answer, silent, or reading the body.
-func TestClientDisconnectClosesUpstream(t *testing.T) { onBothPaths(t, testClientDisconnectClosesUpstream) }
+// TestClientDisconnectClosesUpstream covers a row that is responding, silent, or reading the body.
+func TestClientDisconnectClosesUpstream(t *testing.T) {
+	onBothPaths(t, testClientDisconnectClosesUpstream)
+}
 
 func testClientDisconnectClosesUpstream(t *testing.T) {
 	for name, c := range map[string]struct {
 		request string
 		row     func(w *scriptedConn, leave func())
 	}{
-		"in an answer": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *scriptedConn, leave func()) {
+		"in a response": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *scriptedConn, leave func()) {
 			w.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
 			leave()
+			tick := time.NewTicker(time.Millisecond)
+			defer tick.Stop()
 			for {
 				if _, err := io.WriteString(w, "5\r\nhello\r\n"); err != nil {
 					return
 				}
-				<-time.After(time.Millisecond)
+				<-tick.C
 			}
 		}},
 		"in a stream that pauses": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *scriptedConn, leave func()) {
@@ -209,11 +214,11 @@ func testClientDisconnectClosesUpstream(t *testing.T) {
 			leave()
 			w.expectEOF()
 		}},
-		"before an answer": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *scriptedConn, leave func()) {
+		"before a response": {"GET / HTTP/1.1\r\nHost: h\r\n\r\n", func(w *scriptedConn, leave func()) {
 			leave()
 			w.expectEOF()
 		}},
-		"before the answer to a body": {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n", func(w *scriptedConn, leave func()) {
+		"before the response to a body": {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n", func(w *scriptedConn, leave func()) {
 			w.expect("5\r\nhello\r\n0\r\n\r\n")
 			leave()
 			w.expectEOF()
@@ -240,20 +245,16 @@ func testClientDisconnectClosesUpstream(t *testing.T) {
 				w.readHeader()
 			}
 			w.Close()
-			await(t, ended, "the end of the row's connection")
-			for deadline := time.Now().Add(testTimeout); len(p.InFlight()) > 0; <-time.After(time.Millisecond) {
-				if time.Now().After(deadline) {
-					t.Fatalf("still in flight: %+v", p.InFlight())
-				}
-			}
+			await(t, ended, "the upstream connection to close")
+			local.Until(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 			if n := p.suspected.count(); n > 0 {
-				t.Errorf("%v are blamed for it", p.suspected.rows)
+				t.Errorf("suspected = %v, want none", p.suspected.rows)
 			}
 			code, number := "499", 0
 			switch {
 			case strings.HasPrefix(name, "in a"):
 				code, number = "200", 1
-			case name == "in its body": // it may still take an answer
+			case name == "in its body": // the client might still read a response
 				code = "400"
 			}
 			want := fmt.Sprintf(`orch_proxy_requests_total{code=%q,number="%d",service="acts"} 1`, code, number)

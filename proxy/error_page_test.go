@@ -8,14 +8,13 @@ import (
 	"time"
 )
 
-// TestBrowsersGetHTMLErrorPage where nothing answers, which comes again by itself; whoever asks for data
-// has JSON as ever.
+// TestBrowsersGetHTMLErrorPage checks that page loads get HTML while all other requests get JSON.
 func TestBrowsersGetHTMLErrorPage(t *testing.T) {
 	const browserAccept = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 	for _, c := range []struct {
 		method, path, accept string
 		code                 int
-		want                 string // in the body
+		want                 string // substring of the body
 	}{
 		{"GET", "/", browserAccept, 503, "One moment, please"},
 		{"GET", "/", "*/*", 503, `"code":503`},
@@ -46,7 +45,7 @@ func TestBrowsersGetHTMLErrorPage(t *testing.T) {
 			a.Body.Close()
 			page := strings.HasPrefix(a.Header.Get("Content-Type"), "text/html")
 			if err != nil || a.StatusCode != c.code || !strings.Contains(string(body), c.want) || c.method != "HEAD" && page != strings.HasPrefix(string(body), "<!doctype") {
-				t.Errorf("own path %t, %s %s for %q: %d %v %q, %v", native, c.method, c.path, c.accept, a.StatusCode, a.Header, body, err)
+				t.Errorf("native path %t, %s %s for %q: %d %v %q, %v", native, c.method, c.path, c.accept, a.StatusCode, a.Header, body, err)
 			}
 		}
 	}
@@ -65,8 +64,8 @@ func testBrowserGetsWaitingPageAfterCrash(t *testing.T) {
 		want         string
 	}{
 		{"browser", "text/html,*/*", false, 503, autoRefresh},
-		{"program", "*/*", false, 500, own},
-		{"browser, and an error that is no crash", "text/html,*/*", true, 500, own},
+		{"API client", "*/*", false, 500, own},
+		{"browser, 500 without a crash", "text/html,*/*", true, 500, own},
 	} {
 		only := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			if !c.healthy || r.URL.Path != "/health" {

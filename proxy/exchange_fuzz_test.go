@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// recordingRow is a row that remembers the requests that reached it whole, as net/http's
-// reader sees them, and what it could not read.
+// recordingRow records the complete requests that it receives, as net/http parses them, and any
+// parse errors.
 type recordingRow struct {
 	mu   sync.Mutex
 	seen []parsedMessage
@@ -34,7 +34,7 @@ func (r *recordingRow) take() (seen []parsedMessage, bad []string) {
 	return seen, bad
 }
 
-// serve answers every request of a connection with 200.
+// serve responds to every request on a connection with 200.
 func (r *recordingRow) serve(c net.Conn) {
 	defer c.Close()
 	in := bufio.NewReader(c)
@@ -54,7 +54,7 @@ func (r *recordingRow) serve(c net.Conn) {
 		}
 		body, err := io.ReadAll(req.Body)
 		if err != nil {
-			return // its client left it half said
+			return // the client did not finish the body
 		}
 		r.mu.Lock()
 		r.seen = append(r.seen, parsedMessage{method: req.Method, target: req.RequestURI, host: req.Host, fields: comparableFields(req), body: string(body)})
@@ -67,8 +67,8 @@ func (r *recordingRow) serve(c net.Conn) {
 	}
 }
 
-// comparableFields is what of a request's fields is alike on both paths: all but what each
-// makes by chance, and how the body is framed.
+// comparableFields returns the request fields that must match on both paths: all except random
+// values and framing.
 func comparableFields(r *http.Request) string {
 	var out []string
 	for name, values := range r.Header {
@@ -86,9 +86,9 @@ func comparableFields(r *http.Request) string {
 	return strings.Join(out, "\n")
 }
 
-// proxyPair is both paths before one row each, and the row's record.
+// proxyPair is one proxy per path, each in front of its own recordingRow.
 type proxyPair struct {
-	nativeAddr    string // address
+	nativeAddr    string
 	reference     *memListener
 	rows          [2]*recordingRow
 	exchangeCount int
@@ -137,18 +137,17 @@ func newProxyPair(f testing.TB) *proxyPair {
 	return l
 }
 
-// exchangeResult is what came of a client's bytes on one path.
+// exchangeResult is the outcome of a client's input on one path.
 type exchangeResult struct {
 	seen       []parsedMessage
 	bad        []string
 	responses  []byte
-	rejections int // answers that the row did not give
+	rejections int // error responses from the proxy itself
 }
 
 func (l *proxyPair) sendToBoth(t testing.TB, b []byte) (ours, others exchangeResult) {
 	t.Helper()
-	// Each conversation is of another loopback address: the ports of one would be used up
-	// by connections that have ended.
+	// Use a different loopback address each time, or closed connections would exhaust its ports.
 	l.exchangeCount++
 	from := net.IPv4(127, 1, byte(l.exchangeCount>>8), byte(l.exchangeCount))
 	ours.responses = sendAndHalfClose(t, from, l.nativeAddr, b)
@@ -164,7 +163,7 @@ func (l *proxyPair) sendToBoth(t testing.TB, b []byte) (ours, others exchangeRes
 	return ours, others
 }
 
-// sendAndHalfClose sends b, closes its side, and reads to the end.
+// sendAndHalfClose sends b, half-closes the connection, and reads until EOF.
 func sendAndHalfClose(t testing.TB, from net.IP, addr string, b []byte) []byte {
 	t.Helper()
 	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}).Dial("tcp", addr)
@@ -173,17 +172,17 @@ func sendAndHalfClose(t testing.TB, from net.IP, addr string, b []byte) []byte {
 	}
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(20 * time.Second))
-	c.Write(b) // fails where the proxy has refused what came before
+	c.Write(b) // fails if the proxy has already rejected the request
 	c.(*net.TCPConn).CloseWrite()
 	got, err := io.ReadAll(c)
 	if e, ok := err.(net.Error); ok && e.Timeout() {
-		t.Fatalf("%q: the connection does not end; so far %q", b, got)
+		t.Fatalf("%q: the connection was not closed; received %q", b, got)
 	}
 	return got
 }
 
-// requireSame compares what the rows of both paths saw of a client's bytes: the same requests,
-// unless the own path refused one and read nothing behind it, or the list explains it.
+// requireSame checks that both rows received the same requests, unless the native path rejected one
+// and stopped reading, or the difference is known.
 func (l *proxyPair) requireSame(t *testing.T, b []byte) {
 	t.Helper()
 	for _, v := range l.compare(t, b) {
@@ -191,27 +190,27 @@ func (l *proxyPair) requireSame(t *testing.T, b []byte) {
 	}
 }
 
-// compare are of the requests that did not come to the rows alike.
+// compare returns the requests that reached the two rows differently.
 func (l *proxyPair) compare(t testing.TB, b []byte) (out []*comparison) {
 	t.Helper()
 	ours, others := l.sendToBoth(t, b)
 	if len(ours.bad) > 0 || len(others.bad) > 0 {
-		t.Fatalf("%q goes on as what no row can read: %q by the own path, %q by net/http", b, ours.bad, others.bad)
+		t.Fatalf("%q was forwarded in unparsable form: native %q, net/http %q", b, ours.bad, others.bad)
 	}
 	if n := bytes.Count(ours.responses, []byte("HTTP/1.1 200 OK\r\n")); n != len(ours.seen) {
-		t.Fatalf("%q: the row saw %d requests, the client %d answers: %q", b, len(ours.seen), n, ours.responses)
+		t.Fatalf("%q: the row received %d requests, but the client got %d responses: %q", b, len(ours.seen), n, ours.responses)
 	}
 	for i := range max(len(ours.seen), len(others.seen)) {
 		v := &comparison{in: b}
 		switch {
 		case i >= len(ours.seen):
 			if ours.rejections == 0 {
-				t.Fatalf("%q: the own path lost a request without a word; the other saw %+v", b, others.seen[i])
+				t.Fatalf("%q: the native path silently dropped a request; net/http forwarded %+v", b, others.seen[i])
 			}
-			return out // it has refused, and need not say why
+			return out // the native path may reject anything
 		case i >= len(others.seen):
 			if v.native, v.referenceErr = ours.seen[i], errRejected; others.rejections == 0 {
-				t.Fatalf("%q: net/http lost a request without a word; the own path sent %+v", b, ours.seen[i])
+				t.Fatalf("%q: net/http silently dropped a request; the native path forwarded %+v", b, ours.seen[i])
 			}
 			return append(out, v)
 		}
@@ -223,7 +222,7 @@ func (l *proxyPair) compare(t testing.TB, b []byte) (out []*comparison) {
 }
 
 var (
-	errRejected   = errors.New("refused")
+	errRejected   = errors.New("rejected")
 	errorStatusRE = regexp.MustCompile(`HTTP/1\.[01] [45][0-9][0-9] `)
 )
 

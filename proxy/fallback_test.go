@@ -27,7 +27,7 @@ func TestFallbackRowIsPickedOnlyWhenNoOtherCanBe(t *testing.T) {
 	want(1, "one was tried", 1, two)
 	want(3, "both were tried", 0, one, two)
 	one.limit, two.limit = 1, 1
-	want(0, "both are full, which is waited for", 0)
+	want(0, "both are full, so the caller waits", 0)
 	one.eject(time.Now().Add(time.Hour))
 	two.eject(time.Now().Add(time.Hour))
 	want(3, "both have failed", 0)

@@ -15,7 +15,7 @@ import (
 	"github.com/coder/websocket"
 )
 
-// rawStatusLine sends bytes and returns the status line of the answer.
+// rawStatusLine sends raw bytes and returns the response's status line.
 func rawStatusLine(t *testing.T, p *testProxy, request string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
@@ -23,7 +23,7 @@ func rawStatusLine(t *testing.T, p *testProxy, request string) string {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(5 * time.Second))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	if _, err := io.WriteString(c, request); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func rawStatusLine(t *testing.T, p *testProxy, request string) string {
 	return strings.TrimSpace(line)
 }
 
-// TestInternalPathsAreBlocked to whatever a service might read as one of them.
+// TestInternalPathsAreBlocked covers every spelling that a service might read as an internal path.
 func TestInternalPathsAreBlocked(t *testing.T) { onBothPaths(t, testInternalPathsAreBlocked) }
 
 func testInternalPathsAreBlocked(t *testing.T) {
@@ -53,21 +53,20 @@ func testInternalPathsAreBlocked(t *testing.T) {
 	} {
 		got := rawStatusLine(t, p, "POST "+target+" HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 		if !strings.Contains(got, " 403 ") && !strings.Contains(got, " 400 ") && !strings.Contains(got, " 404 ") {
-			t.Errorf("%s: %s", target, got)
+			t.Errorf("%s: status line = %s, want a rejection", target, got)
 		}
 	}
 	if n := reached.Load(); n > 0 {
-		t.Errorf("%d requests came through", n)
+		t.Errorf("%d requests reached the row, want none", n)
 	}
 	open := actsTable(2, row)
 	open.Services[0].ExposeInternal = true
 	p.SetTable(open)
 	if got := rawStatusLine(t, p, "POST /api/v1/_crash HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"); !strings.Contains(got, " 200 ") {
-		t.Errorf("opened by the spec: %s", got)
+		t.Errorf("with ExposeInternal: status line = %s, want 200", got)
 	}
 }
 
-// TestAmbiguousFramingIsRejected: what is ambiguous is refused.
 func TestAmbiguousFramingIsRejected(t *testing.T) { onBothPaths(t, testAmbiguousFramingIsRejected) }
 
 func testAmbiguousFramingIsRejected(t *testing.T) {
@@ -80,12 +79,12 @@ func testAmbiguousFramingIsRejected(t *testing.T) {
 		"no host":                {"GET / HTTP/1.1\r\n\r\n", " 400 "},
 		"space before the colon": {"GET / HTTP/1.1\r\nHost : h\r\n\r\n", " 400 "},
 		"connection drops":       {"GET / HTTP/1.1\r\nHost: h\r\nConnection: close, content-length\r\n\r\n", " 400 "},
-		"too much body":          {"POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 2000000\r\n\r\n", " 413 "},
-		"too much head":          {"GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 80<<10) + "\r\n\r\n", " 431 "},
-		"a method of its own":    {"BREW / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", " 200 "},
+		"body too large":         {"POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 2000000\r\n\r\n", " 413 "},
+		"header too large":       {"GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 80<<10) + "\r\n\r\n", " 431 "},
+		"extension method":       {"BREW / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", " 200 "},
 	} {
 		got := rawStatusLine(t, p, c.request)
-		if name == "both lengths" { // net/http drops the length and goes by the chunks, as RFC 9112 6.3 allows
+		if name == "both lengths" { // net/http ignores the length and uses the chunks, as RFC 9112, 6.3 allows
 			if !(useNetHTTP && strings.Contains(got, " 200 ")) && !strings.Contains(got, c.want) {
 				t.Errorf("%s: %s", name, got)
 			}
@@ -97,22 +96,23 @@ func testAmbiguousFramingIsRejected(t *testing.T) {
 	}
 }
 
-// TestBadBodyIsTheClientsFault: it is told so, and no row is passed over for it.
+// TestBadBodyIsTheClientsFault checks that the client gets a 400 and no row is suspected.
 func TestBadBodyIsTheClientsFault(t *testing.T) { onBothPaths(t, testBadBodyIsTheClientsFault) }
 
 func testBadBodyIsTheClientsFault(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })))
 	got := rawStatusLine(t, p, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\nZZ\r\n")
 	if !strings.Contains(got, " 400 ") {
-		t.Errorf("answer %s", got)
+		t.Errorf("status line = %s, want 400", got)
 	}
 	if n := p.suspected.count(); n > 0 {
-		t.Errorf("%v were suspected", p.suspected.rows)
+		t.Errorf("suspected = %v, want none", p.suspected.rows)
 	}
 }
 
-// TestAddressChangeKeepsInFlightCount: what is in flight at the old address is still seen.
-func TestAddressChangeKeepsInFlightCount(t *testing.T) { onBothPaths(t, testAddressChangeKeepsInFlightCount) }
+func TestAddressChangeKeepsInFlightCount(t *testing.T) {
+	onBothPaths(t, testAddressChangeKeepsInFlightCount)
+}
 
 func testAddressChangeKeepsInFlightCount(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
@@ -139,7 +139,8 @@ func testAddressChangeKeepsInFlightCount(t *testing.T) {
 	testClient.CloseIdleConnections()
 }
 
-// TestHeaders: hop-by-hop ones end here, forwarded ones are set and not trusted.
+// TestHeaders checks that hop-by-hop headers are removed, and that forwarding headers from an
+// untrusted client are replaced.
 func TestHeaders(t *testing.T) { onBothPaths(t, testHeaders) }
 
 func testHeaders(t *testing.T) {
@@ -172,22 +173,23 @@ func testHeaders(t *testing.T) {
 		t.Errorf("host %q, forwarded %q", host, h.Get("X-Forwarded-Host"))
 	}
 	if h.Get("X-Forwarded-For") != "127.0.0.1" || h.Get("X-Forwarded-Proto") != "http" || h.Get("X-Kept") != "1" {
-		t.Errorf("headers %v", h)
+		t.Errorf("forwarded headers = %v, want the proxy's own values and X-Kept", h)
 	}
 	if got := h.Get("Forwarded"); got != `for=127.0.0.1;host="acts.example";proto=http` {
 		t.Errorf("Forwarded: %s", got)
 	}
 	for _, gone := range []string{"X-Mine", "Keep-Alive", "Upgrade", "Http2-Settings", "X-Real-Ip", "X-Forwarded-Port", "X_forwarded_for", "X-Original-Url", "Proxy", "X-Orch-Node"} {
 		if h.Get(gone) != "" {
-			t.Errorf("%s came through", gone)
+			t.Errorf("%s reached the row", gone)
 		}
 	}
 	if resp.Header.Get("X-Hop") != "" || !strings.HasSuffix(resp.Header.Get("X-Orch-Turn"), "leased") || resp.Header.Get("X-Orch-Container") != "acts/1" {
-		t.Errorf("answer %v", resp.Header)
+		t.Errorf("response headers = %v, want the proxy's debug headers and no X-Hop", resp.Header)
 	}
 }
 
-// TestLongestPrefixWins over all services, at segments.
+// TestLongestPrefixWins checks that prefixes are compared across services and only match whole
+// segments.
 func TestLongestPrefixWins(t *testing.T) { onBothPaths(t, testLongestPrefixWins) }
 
 func testLongestPrefixWins(t *testing.T) {
@@ -203,7 +205,7 @@ func testLongestPrefixWins(t *testing.T) {
 	}
 }
 
-// TestStreamsBothWays: what is written arrives before the end, in both directions.
+// TestStreamsBothWays checks that data arrives in both directions before either body ends.
 func TestStreamsBothWays(t *testing.T) { onBothPaths(t, testStreamsBothWays) }
 
 func testStreamsBothWays(t *testing.T) {
@@ -211,7 +213,7 @@ func testStreamsBothWays(t *testing.T) {
 		http.NewResponseController(w).EnableFullDuplex()
 		lines := bufio.NewScanner(r.Body)
 		for lines.Scan() {
-			fmt.Fprintf(w, "heard %s\n", lines.Text())
+			fmt.Fprintf(w, "echo %s\n", lines.Text())
 			http.NewResponseController(w).Flush()
 		}
 	})))
@@ -232,8 +234,8 @@ func testStreamsBothWays(t *testing.T) {
 		if i > 0 {
 			io.WriteString(w, msg+"\n")
 		}
-		if line, err := responses.ReadString('\n'); err != nil || line != "heard "+msg+"\n" {
-			t.Fatalf("%q, %v", line, err)
+		if line, err := responses.ReadString('\n'); err != nil || line != "echo "+msg+"\n" {
+			t.Fatalf("unexpected data %q, %v", line, err)
 		}
 	}
 	w.Close()
@@ -254,7 +256,7 @@ func testWebSocket(t *testing.T) {
 			c.Close(websocket.StatusNormalClosure, "")
 		}
 	})))
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c, _, err := websocket.Dial(ctx, strings.Replace(p.url, "http", "ws", 1)+"/ws", nil)
 	if err != nil {
@@ -265,15 +267,15 @@ func testWebSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	if load := p.InFlight(); len(load) != 1 || load[0].InFlight != 1 {
-		t.Errorf("in flight %+v", load)
+		t.Errorf("in flight = %+v, want one request", load)
 	}
 	if _, b, err := c.Read(ctx); err != nil || string(b) != "echo hello" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("unexpected data %q, %v", b, err)
 	}
 }
 
-// TestRowReturnsToRotation: a row that was out of rotation for a while, with a request in flight
-// on it, gets turns again in the same generation.
+// TestRowReturnsToRotation checks that a row that left the rotation with a request in flight gets
+// turns again in the same generation.
 func TestRowReturnsToRotation(t *testing.T) { onBothPaths(t, testRowReturnsToRotation) }
 
 func testRowReturnsToRotation(t *testing.T) {
@@ -297,7 +299,7 @@ func testRowReturnsToRotation(t *testing.T) {
 	p.SetTable(actsTable(2))
 	p.SetTable(actsTable(3, row))
 	if resp, body := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
-		t.Errorf("answer %s %s", resp.Status, body)
+		t.Errorf("response = %s %s, want 200", resp.Status, body)
 	}
 	close(release)
 	if err := <-done; err != nil {
@@ -305,7 +307,7 @@ func testRowReturnsToRotation(t *testing.T) {
 	}
 }
 
-// TestRunDrains: at the end what is in flight is answered, and nothing new is taken.
+// TestRunDrains checks that shutdown completes in-flight requests and stops accepting.
 func TestRunDrains(t *testing.T) { onBothPaths(t, testRunDrains) }
 
 func testRunDrains(t *testing.T) {
@@ -322,7 +324,7 @@ func testRunDrains(t *testing.T) {
 	<-entered
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
-	deadline := time.Now().Add(5 * time.Second)
+	deadline := time.Now().Add(testTimeout)
 	for {
 		c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 		if err != nil {
@@ -330,7 +332,7 @@ func testRunDrains(t *testing.T) {
 		}
 		c.Close()
 		if time.Now().After(deadline) {
-			t.Fatal("it still takes connections")
+			t.Fatal("the proxy still accepts connections")
 		}
 	}
 	close(release)
@@ -341,7 +343,7 @@ func testRunDrains(t *testing.T) {
 	testClient.CloseIdleConnections()
 }
 
-// newThreeRowService is a service of three rows with turns without end.
+// newThreeRowService returns a service with three rows and a practically unlimited lease.
 func newThreeRowService() *service {
 	s := &service{turns: newTurnAllocator("acts", "n1", nil, new(atomic.Uint64))}
 	for i := range 3 {
@@ -351,7 +353,7 @@ func newThreeRowService() *service {
 	return s
 }
 
-// BenchmarkPick is the turn, the rotation, the claim and the settling of a request.
+// BenchmarkPick measures taking a turn, and claiming and releasing a row.
 func BenchmarkPick(b *testing.B) {
 	s := newThreeRowService()
 	b.ReportAllocs()

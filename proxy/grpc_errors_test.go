@@ -19,7 +19,8 @@ import (
 	"orch/scripts/local"
 )
 
-// TestGRPCRetriesOnNextRow where one takes no connection: it has had nothing of the call.
+// TestGRPCRetriesOnNextRow uses a row that refuses connections, and so has received nothing of the
+// call.
 func TestGRPCRetriesOnNextRow(t *testing.T) {
 	row, _, _ := serveGRPC(t, 2)
 	gone := Row{Number: 1, Generation: 1, Addr: local.FreeAddr(t), Direct: true, HTTP2: true}
@@ -29,53 +30,55 @@ func TestGRPCRetriesOnNextRow(t *testing.T) {
 	defer cancel()
 	for range 10 {
 		if got, err := c.UnaryCall(ctx, &grpc_testing.SimpleRequest{}); err != nil || string(got.Payload.Body) != "row 2" {
-			t.Errorf("%v, %v", got, err)
+			t.Errorf("unexpected result %v, %v", got, err)
 		}
 	}
 	if p.suspected.count() == 0 {
-		t.Error("the leader was not told")
+		t.Error("the row was not reported as suspect")
 	}
 }
 
-// TestGRPCClientsGetProxyErrors: what the node itself answers has the words that clients of gRPC show.
+// TestGRPCClientsGetProxyErrors checks that the proxy's own errors arrive as gRPC statuses.
 func TestGRPCClientsGetProxyErrors(t *testing.T) {
 	for want, table := range map[string]Table{
-		"no container is in rotation; try again in a moment": actsTable(1),
-		"no service has a route for this path":               {},
+		"no container is available; try again in a moment": actsTable(1),
+		"no service has a route for this path":             {},
 	} {
 		p := startProxy(t, "n1", &turnCounter{}, table)
 		_, err := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false).UnaryCall(t.Context(), &grpc_testing.SimpleRequest{})
 		code := map[bool]codes.Code{true: codes.Unimplemented, false: codes.Unavailable}[len(table.Services) == 0]
 		if got := grpcstatus.Convert(err); got.Code() != code || got.Message() != want {
-			t.Errorf("%v, want %s: %s", err, code, want)
+			t.Errorf("err = %v, want %s: %s", err, code, want)
 		}
 	}
 }
 
-// TestGRPCRedirectBecomesError: its clients follow no redirection, but show what they are told.
+// TestGRPCRedirectBecomesError matters because gRPC clients do not follow redirects, but do show
+// messages.
 func TestGRPCRedirectBecomesError(t *testing.T) {
 	w := httptest.NewRecorder()
 	rec := &responseRecorder{ResponseWriter: w}
 	rec.writeGRPCError(redirectResponse("https://a.example", "/s/m%20n").(*localResponse))
-	if w.Code != http.StatusOK || rec.status != http.StatusPermanentRedirect || w.Header().Get("Grpc-Status") != "9" || w.Header().Get("Grpc-Message") != "this is served at https://a.example/s/m%2520n" {
-		t.Errorf("%d %v, counted as %d", w.Code, w.Header(), rec.status)
+	if w.Code != http.StatusOK || rec.status != http.StatusPermanentRedirect || w.Header().Get("Grpc-Status") != "9" || w.Header().Get("Grpc-Message") != "redirected to https://a.example/s/m%2520n" {
+		t.Errorf("response = %d %v, counted as %d, want FailedPrecondition with the location, counted as 308", w.Code, w.Header(), rec.status)
 	}
 }
 
-// TestHTTP1RequestToHTTP2ServiceIsRejected is refused with words, and the connection goes on.
+// TestHTTP1RequestToHTTP2ServiceIsRejected checks that the error explains why, and that the
+// connection stays usable.
 func TestHTTP1RequestToHTTP2ServiceIsRejected(t *testing.T) {
 	row, _, _ := serveGRPC(t, 1)
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	for range 2 {
-		if resp, body := doRequest(t, "POST", p.url+"/x", "abc"); resp.StatusCode != http.StatusHTTPVersionNotSupported || !strings.Contains(body, "speaks HTTP/2 only") {
-			t.Errorf("%s %s", resp.Status, body)
+		if resp, body := doRequest(t, "POST", p.url+"/x", "abc"); resp.StatusCode != http.StatusHTTPVersionNotSupported || !strings.Contains(body, "requires HTTP/2") {
+			t.Errorf("unexpected response %s %s", resp.Status, body)
 		}
 	}
 	awaitDrained(t, p, 1)
 }
 
-// TestHTTP2PrefaceAfterRequestIsRejected: behind a request it is none, for a proxy before this one may have been
-// made to send it.
+// TestHTTP2PrefaceAfterRequestIsRejected matters because such a preface may have been smuggled
+// through a proxy in front.
 func TestHTTP2PrefaceAfterRequestIsRejected(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackends(t, 1)...))
 	const get = "GET / HTTP/1.1\r\nHost: h\r\n\r\n"
@@ -94,7 +97,7 @@ func TestHTTP2PrefaceAfterRequestIsRejected(t *testing.T) {
 		for _, want := range []int{http.StatusOK, http.StatusHTTPVersionNotSupported} {
 			resp, err := http.ReadResponse(in, nil)
 			if err != nil || resp.StatusCode != want {
-				t.Fatalf("apart %t: %v, %v; want %d", apart, resp, err, want)
+				t.Fatalf("separate writes %t: response = %v, %v, want %d", apart, resp, err, want)
 			}
 			io.Copy(io.Discard, resp.Body)
 			if want == http.StatusOK {
@@ -104,8 +107,8 @@ func TestHTTP2PrefaceAfterRequestIsRejected(t *testing.T) {
 	}
 }
 
-// TestHTTP2WithoutTLS reaches services that speak HTTP/1.1 as well, and rows are told that
-// trailers are welcome.
+// TestHTTP2WithoutTLS checks that h2c clients reach HTTP/1.1 services, and that TE: trailers is
+// forwarded.
 func TestHTTP2WithoutTLS(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Proto, " ", r.Header.Get("Te"), " ", r.Header.Get("X-Forwarded-Proto"))
@@ -128,7 +131,7 @@ func TestHTTP2WithoutTLS(t *testing.T) {
 	}
 }
 
-// TestGRPCOutlivesTheDrain: a call that is under way when the node ends comes to its end.
+// TestGRPCOutlivesTheDrain checks that a call in progress at shutdown completes.
 func TestGRPCOutlivesTheDrain(t *testing.T) {
 	row, _, _ := serveGRPC(t, 1)
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
@@ -136,13 +139,13 @@ func TestGRPCOutlivesTheDrain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	msg := &grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{Body: []byte("word")}}
+	msg := &grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{Body: []byte("ping")}}
 	stopped := make(chan struct{})
 	for i := range 20 {
 		if err := stream.Send(msg); err != nil {
 			t.Fatal(err)
 		}
-		if m, err := stream.Recv(); err != nil || string(m.Payload.Body) != "word" {
+		if m, err := stream.Recv(); err != nil || string(m.Payload.Body) != "ping" {
 			t.Fatalf("message %d: %v, %v", i, m, err)
 		}
 		if i == 0 {
@@ -153,10 +156,11 @@ func TestGRPCOutlivesTheDrain(t *testing.T) {
 	if _, err := stream.Recv(); err != io.EOF {
 		t.Error(err)
 	}
-	await(t, stopped, "the end of the node")
+	await(t, stopped, "shutdown")
 }
 
-// TestGRPCRowFailureIsUnavailable within its answer: the client hears that it may try again.
+// TestGRPCRowFailureIsUnavailable checks that the client gets a retryable status if the row dies
+// within a response.
 func TestGRPCRowFailureIsUnavailable(t *testing.T) {
 	row, _, stop := serveGRPC(t, 1)
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
@@ -176,24 +180,24 @@ func TestGRPCRowFailureIsUnavailable(t *testing.T) {
 	}
 }
 
-// TestGRPCStreamsIgnoreBodyLimits: a client that speaks seldom sends no slow upload, nor one that speaks long
-// a large one.
+// TestGRPCStreamsIgnoreBodyLimits checks that neither the body timeout, the minimum rate nor the
+// size limit applies to a stream.
 func TestGRPCStreamsIgnoreBodyLimits(t *testing.T) {
 	t.Parallel()
 	row, _, _ := serveGRPC(t, 1)
-	pause := 500 * time.Millisecond // the answer must be written within it
+	pause := 500 * time.Millisecond // the response must be written within this time
 	p := startProxyWith(t, Config{Node: "n1", BodyTimeout: pause, MinBodyAfter: pause, MinBodyRate: 1 << 20}, &turnCounter{}, actsTable(1, row))
 	in, err := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false).StreamingInputCall(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 5 {
-		<-time.After(2 * pause)
+		awaitSweep(t, p.Proxy, 2*pause)
 		if err := in.Send(&grpc_testing.StreamingInputCallRequest{Payload: &grpc_testing.Payload{Body: make([]byte, 300<<10)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if got, err := in.CloseAndRecv(); err != nil || got.AggregatedPayloadSize != 5 {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("unexpected result %v, %v", got, err)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"orch/scripts/local"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,19 +24,19 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 )
 
-// grpcServer is a server of gRPC that answers with its number.
+// grpcServer is a gRPC server that responds with its row number.
 type grpcServer struct {
 	grpc_testing.UnimplementedTestServiceServer
 	number int
 	served atomic.Int64
-	late   chan error // what a call that waits for its end ended with
+	late   chan error // receives the context error of a blocked call
 }
 
 func (s *grpcServer) name() *grpc_testing.Payload {
 	return &grpc_testing.Payload{Body: fmt.Appendf(nil, "row %d", s.number)}
 }
 
-// UnaryCall answers with a payload, a status that is asked for, or not at all.
+// UnaryCall returns a payload or the requested status. It blocks if ResponseSize is negative.
 func (s *grpcServer) UnaryCall(ctx context.Context, r *grpc_testing.SimpleRequest) (*grpc_testing.SimpleResponse, error) {
 	defer s.served.Add(1)
 	if r.ResponseSize < 0 {
@@ -43,8 +45,9 @@ func (s *grpcServer) UnaryCall(ctx context.Context, r *grpc_testing.SimpleReques
 		case s.late <- ctx.Err():
 		default:
 		}
-		// Not ctx.Err(): the library has a second timer for the deadline, which cancels, and may be
-		// first. A call that has ended for another reason has nobody who reads its answer.
+		// Do not return ctx.Err(): the library has a second timer for the deadline, which cancels
+		// the context and may fire first. If the call ended for another reason, no client reads the
+		// result.
 		return nil, context.DeadlineExceeded
 	}
 	if want := r.ResponseStatus; want != nil {
@@ -54,7 +57,7 @@ func (s *grpcServer) UnaryCall(ctx context.Context, r *grpc_testing.SimpleReques
 	return &grpc_testing.SimpleResponse{Payload: s.name()}, nil
 }
 
-// StreamingOutputCall answers once for each size that is asked for.
+// StreamingOutputCall sends one message per requested size.
 func (s *grpcServer) StreamingOutputCall(r *grpc_testing.StreamingOutputCallRequest, out grpc_testing.TestService_StreamingOutputCallServer) error {
 	for _, p := range r.ResponseParameters {
 		if err := out.Send(&grpc_testing.StreamingOutputCallResponse{Payload: &grpc_testing.Payload{Body: make([]byte, p.Size)}}); err != nil {
@@ -64,7 +67,7 @@ func (s *grpcServer) StreamingOutputCall(r *grpc_testing.StreamingOutputCallRequ
 	return nil
 }
 
-// StreamingInputCall answers when it has heard all.
+// StreamingInputCall responds with the number of messages once the client has finished.
 func (s *grpcServer) StreamingInputCall(in grpc_testing.TestService_StreamingInputCallServer) error {
 	for n := 0; ; n++ {
 		if _, err := in.Recv(); errors.Is(err, io.EOF) {
@@ -75,7 +78,7 @@ func (s *grpcServer) StreamingInputCall(in grpc_testing.TestService_StreamingInp
 	}
 }
 
-// FullDuplexCall answers each message as it comes.
+// FullDuplexCall echoes each message.
 func (s *grpcServer) FullDuplexCall(stream grpc_testing.TestService_FullDuplexCallServer) error {
 	for {
 		in, err := stream.Recv()
@@ -91,7 +94,7 @@ func (s *grpcServer) FullDuplexCall(stream grpc_testing.TestService_FullDuplexCa
 	}
 }
 
-// serveGRPC starts a row that speaks gRPC; stop ends it as a container is ended.
+// serveGRPC starts a gRPC row. stop kills it as if its container had stopped.
 func serveGRPC(t *testing.T, number int) (row Row, s *grpcServer, stop func()) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -113,7 +116,7 @@ func serveGRPC(t *testing.T, number int) (row Row, s *grpcServer, stop func()) {
 	return Row{Number: number, Generation: 1, Node: "n1", Addr: l.Addr().String(), Direct: true, HTTP2: true}, s, stop
 }
 
-// newGRPCClient is a client of gRPC, over TLS or without.
+// newGRPCClient returns a gRPC client, with or without TLS.
 func newGRPCClient(t *testing.T, addr string, secure bool) grpc_testing.TestServiceClient {
 	t.Helper()
 	by := insecure.NewCredentials()
@@ -128,13 +131,13 @@ func newGRPCClient(t *testing.T, addr string, secure bool) grpc_testing.TestServ
 	return grpc_testing.NewTestServiceClient(c)
 }
 
-// TestGRPC: a real client and a real server find nothing amiss with the proxy between them.
+// TestGRPC runs a real client and server through the proxy.
 func TestGRPC(t *testing.T) {
 	blameless := func(t *testing.T, table Table) *testProxy {
 		p := startProxy(t, "n1", &turnCounter{}, table)
 		t.Cleanup(func() {
 			if p.suspected.count() > 0 {
-				t.Errorf("blamed: %v", p.suspected.rows)
+				t.Errorf("suspected = %v, want none", p.suspected.rows)
 			}
 		})
 		return p
@@ -142,7 +145,7 @@ func TestGRPC(t *testing.T) {
 	ways := map[string]func(*testing.T, Table) string{
 		"tls":   func(t *testing.T, table Table) string { return startTLS(t, t.TempDir(), table) },
 		"plain": func(t *testing.T, table Table) string { return strings.TrimPrefix(blameless(t, table).url, "http://") },
-		"door": func(t *testing.T, table Table) string {
+		"service listener": func(t *testing.T, table Table) string {
 			table.Services[0].Routes = nil
 			return addServiceListener(t, blameless(t, table), "acts")
 		},
@@ -167,14 +170,14 @@ func testUnary(t *testing.T, ctx context.Context, c grpc_testing.TestServiceClie
 	if err != nil || string(got.Payload.Body) != "row 1" || len(trailer["sum"]) != 1 || trailer["sum"][0] != "512000" {
 		t.Errorf("%v, %v, trailer %v", got, err, trailer)
 	}
-	for range 200 { // an answer that is an error has a head and nothing else
+	for range 200 { // error responses are trailers-only
 		_, err := c.UnaryCall(ctx, &grpc_testing.SimpleRequest{ResponseStatus: &grpc_testing.EchoStatus{Code: 10, Message: "50% größer"}})
 		if grpcstatus.Code(err) != codes.Aborted || grpcstatus.Convert(err).Message() != "50% größer" {
-			t.Fatalf("an error of the server: %v", err)
+			t.Fatalf("server error: err = %v, want Aborted with its message", err)
 		}
 	}
 	if _, err := c.EmptyCall(ctx, &grpc_testing.Empty{}); grpcstatus.Code(err) != codes.Unimplemented {
-		t.Errorf("what it does not have: %v", err)
+		t.Errorf("unknown method: err = %v, want Unimplemented", err)
 	}
 }
 
@@ -197,13 +200,13 @@ func testStreams(t *testing.T, ctx context.Context, c grpc_testing.TestServiceCl
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 50 { // each answer is waited for before the next question
-		msg := fmt.Appendf(nil, "word %d", i)
+	for i := range 50 { // wait for each response before sending the next message
+		msg := fmt.Appendf(nil, "message %d", i)
 		if err := stream.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{Body: msg}}); err != nil {
 			t.Fatal(err)
 		}
 		if m, err := stream.Recv(); err != nil || string(m.Payload.Body) != string(msg) {
-			t.Fatalf("%v, %v", m, err)
+			t.Fatalf("unexpected result %v, %v", m, err)
 		}
 	}
 	stream.CloseSend()
@@ -212,12 +215,12 @@ func testStreams(t *testing.T, ctx context.Context, c grpc_testing.TestServiceCl
 	}
 }
 
-// testDeadline: whoever ends a call whose time is over, the client reads that it was that.
+// testDeadline checks that the client sees DeadlineExceeded regardless of which side ends the call.
 func testDeadline(t *testing.T, ctx context.Context, c grpc_testing.TestServiceClient, s *grpcServer) {
 	for range 20 {
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
 		if _, err := c.UnaryCall(ctx, &grpc_testing.SimpleRequest{ResponseSize: -1}); grpcstatus.Code(err) != codes.DeadlineExceeded {
-			t.Errorf("a call: %v", err)
+			t.Errorf("unary call: err = %v, want DeadlineExceeded", err)
 		}
 		cancel()
 		ctx, cancel = context.WithTimeout(t.Context(), 20*time.Millisecond)
@@ -229,17 +232,17 @@ func testDeadline(t *testing.T, ctx context.Context, c grpc_testing.TestServiceC
 			_, err = stream.Recv()
 		}
 		if grpcstatus.Code(err) != codes.DeadlineExceeded {
-			t.Errorf("a stream: %v", err)
+			t.Errorf("stream: err = %v, want DeadlineExceeded", err)
 		}
 		cancel()
 	}
-	if err := await(t, s.late, "the end of a call at the server"); err == nil {
-		t.Error("the server: no error")
+	if err := await(t, s.late, "the server to see the call end"); err == nil {
+		t.Error("the server's context has no error")
 	}
 }
 
-// TestGRPCSurvivesRollingUpdate: rows go away one after the other under a load of calls and streams, each once
-// it has drained, and no call fails.
+// TestGRPCSurvivesRollingUpdate drains and stops rows one at a time under a load of calls and
+// streams. No call may fail.
 func TestGRPCSurvivesRollingUpdate(t *testing.T) {
 	type one struct {
 		row  Row
@@ -267,7 +270,7 @@ func TestGRPCSurvivesRollingUpdate(t *testing.T) {
 			}
 		})
 	}
-	for i := range 2 { // row i+3 takes the place of row i+1
+	for i := range 2 { // row i+3 replaces row i+1
 		awaitCount(t, &rows[i].s.served, 50)
 		old := rows[i].row
 		old.Draining = true
@@ -280,7 +283,7 @@ func TestGRPCSurvivesRollingUpdate(t *testing.T) {
 	cancel()
 	calls.Wait()
 	if n := p.suspected.count(); n > 0 {
-		t.Errorf("rows were blamed: %v", p.suspected.rows)
+		t.Errorf("suspected = %v, want none", p.suspected.rows)
 	}
 }
 
@@ -301,25 +304,14 @@ func testPing(t *testing.T, c grpc_testing.TestServiceClient) {
 		_, err = stream.Recv()
 	}
 	if !errors.Is(err, io.EOF) {
-		t.Errorf("a stream: %v", err)
+		t.Errorf("stream: err = %v, want EOF", err)
 	}
 }
 
-// awaitDrained waits until a row has nothing in flight.
+// awaitDrained waits until a row has no requests in flight.
 func awaitDrained(t *testing.T, p *testProxy, number int) {
 	t.Helper()
-	for deadline := time.Now().Add(testTimeout); ; <-time.After(time.Millisecond) {
-		n := 0
-		for _, l := range p.InFlight() {
-			if l.Number == number {
-				n += l.InFlight
-			}
-		}
-		if n == 0 {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("row %d has %d in flight", number, n)
-		}
-	}
+	local.Until(t, fmt.Sprintf("row %d is drained", number), func() bool {
+		return !slices.ContainsFunc(p.InFlight(), func(l RowLoad) bool { return l.Number == number })
+	})
 }

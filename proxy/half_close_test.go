@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// TestHalfClose: a client that sends and closes its side in one go is answered and sees
-// the end of the connection, soon and not only when an idle connection would end.
+// TestHalfClose checks that a client that sends and half-closes at once gets its response and then
+// EOF, without waiting for the idle timeout.
 func TestHalfClose(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") })))
 	for range 50 {
@@ -28,7 +28,7 @@ func TestHalfClose(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c.SetDeadline(time.Now().Add(5 * time.Second))
+			c.SetDeadline(time.Now().Add(testTimeout))
 			io.WriteString(c, sent)
 			c.(*net.TCPConn).CloseWrite()
 			got, err := io.ReadAll(c)
@@ -40,7 +40,8 @@ func TestHalfClose(t *testing.T) {
 	}
 }
 
-// TestBodyAfterLongHeader: what came with a head that made the buffer grow is not lost.
+// TestBodyAfterLongHeader checks that no body data is lost when the header has made the buffer
+// grow.
 func TestBodyAfterLongHeader(t *testing.T) {
 	bodies := make(chan string, 2)
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +53,7 @@ func TestBodyAfterLongHeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(5 * time.Second))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	var req, want bytes.Buffer
 	fmt.Fprintf(&req, "POST / HTTP/1.1\r\nHost: h\r\nX: %s\r\nTransfer-Encoding: chunked\r\n\r\n", strings.Repeat("x", 40<<10))
 	for i := range 4096 {
@@ -63,9 +64,9 @@ func TestBodyAfterLongHeader(t *testing.T) {
 	go c.Write(req.Bytes())
 	got, err := io.ReadAll(c)
 	if err != nil || strings.Count(string(got), " 200 OK") != 2 {
-		t.Fatalf("%q, %v", got, err)
+		t.Fatalf("unexpected data %q, %v", got, err)
 	}
 	if b := <-bodies; b != want.String() {
-		t.Errorf("%d bytes arrived of %d", len(b), want.Len())
+		t.Errorf("the row received %d bytes, want %d", len(b), want.Len())
 	}
 }

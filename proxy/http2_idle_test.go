@@ -11,18 +11,21 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestHTTP2UpstreamIdleTimeout: a row may pause in an answer, and not for longer than its limit.
+// TestHTTP2UpstreamIdleTimeout checks that a row may pause within a response, but not for longer
+// than QuietTimeout.
 func TestHTTP2UpstreamIdleTimeout(t *testing.T) {
 	const pause = 200 * time.Millisecond
 	registry := prometheus.NewRegistry()
 	p, addr := startTLSWithConfig(t, Config{QuietTimeout: 5 * pause, Registry: registry}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
-		for range 6 { // in all longer than the limit
+		tick := time.NewTicker(pause)
+		defer tick.Stop()
+		for range 6 { // longer than the timeout in total
 			io.WriteString(w, "x")
 			w.(http.Flusher).Flush()
-			<-time.After(pause)
+			<-tick.C
 		}
 		if r.URL.Path == "/silent" {
-			<-r.Context().Done() // until the proxy lets go of it
+			<-r.Context().Done() // until the proxy cancels the request
 		}
 	})))
 	defer p.stop()
@@ -37,6 +40,6 @@ func TestHTTP2UpstreamIdleTimeout(t *testing.T) {
 		}
 		resp.Body.Close()
 	}
-	local.Until(t, "the row is let go", func() bool { return len(p.InFlight()) == 0 })
+	local.Until(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="quiet_time"} 1`)
 }

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// startTLSWithConfig runs a proxy with limits of its own on a port with TLS.
+// startTLSWithConfig runs a proxy with the given configuration on a TLS port.
 func startTLSWithConfig(t *testing.T, cfg Config, table Table) (p *testProxy, addr string) {
 	t.Helper()
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
@@ -46,7 +46,7 @@ func startTLSWithConfig(t *testing.T, cfg Config, table Table) (p *testProxy, ad
 	return p, l.Addr().String()
 }
 
-// TestHTTP2Drains: what is in flight over HTTP/2 when the node is told to end is answered.
+// TestHTTP2Drains checks that HTTP/2 requests in flight at shutdown complete.
 func TestHTTP2Drains(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	p, addr := startTLSWithConfig(t, Config{DrainTimeout: testTimeout}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
@@ -73,15 +73,15 @@ func TestHTTP2Drains(t *testing.T) {
 	<-entered
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
-	local.Until(t, "it drains", p.clients.stopping.Load)
+	local.Until(t, "the drain starts", p.clients.stopping.Load)
 	close(release)
-	if r := await(t, done, "the answer"); r.err != nil || r.body != "late" {
-		t.Errorf("%q, %v", r.body, r.err)
+	if r := await(t, done, "the response"); r.err != nil || r.body != "late" {
+		t.Errorf("unexpected data %q, %v", r.body, r.err)
 	}
-	await(t, stopped, "the end")
+	await(t, stopped, "shutdown")
 }
 
-// http2TestConn is one end of an HTTP/2 connection that a test speaks by hand.
+// http2TestConn is an HTTP/2 client connection that a test drives frame by frame.
 type http2TestConn struct {
 	*http2.Framer
 	t    *testing.T
@@ -89,7 +89,7 @@ type http2TestConn struct {
 	next uint32
 }
 
-// dialHTTP2 opens one. window is what may come in a stream before more is allowed.
+// dialHTTP2 opens a connection with the given initial stream window.
 func dialHTTP2(t *testing.T, addr string, window uint32) *http2TestConn {
 	t.Helper()
 	c, err := tls.Dial("tcp", addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
@@ -107,7 +107,7 @@ func dialHTTP2(t *testing.T, addr string, window uint32) *http2TestConn {
 	return f
 }
 
-// sendHeaders sends a head; pairs are names and values. It returns the stream.
+// sendHeaders starts a stream with the given name and value pairs, and returns its ID.
 func (f *http2TestConn) sendHeaders(end bool, pairs ...string) uint32 {
 	f.t.Helper()
 	var b bytes.Buffer
@@ -123,7 +123,7 @@ func (f *http2TestConn) sendHeaders(end bool, pairs ...string) uint32 {
 	return id
 }
 
-// readStatus is the status of a stream's answer, or how the stream was reset.
+// readStatus returns the status of a stream's response, or the error code if it is reset.
 func (f *http2TestConn) readStatus(id uint32) string {
 	f.t.Helper()
 	for {
@@ -148,8 +148,8 @@ func (f *http2TestConn) readStatus(id uint32) string {
 	}
 }
 
-// TestHTTP2RejectsInvalidAuthority: an authority that is none is refused, and so is a Host that says another:
-// it would be repeated to the row, and in what the row is told of where it came from.
+// TestHTTP2RejectsInvalidAuthority also covers a Host that disagrees with :authority. Both would
+// otherwise reach the row in Host and the forwarding headers.
 func TestHTTP2RejectsInvalidAuthority(t *testing.T) {
 	received := make(chan string, 8)
 	p, addr := startTLSWithConfig(t, Config{}, actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
@@ -164,25 +164,25 @@ func TestHTTP2RejectsInvalidAuthority(t *testing.T) {
 		pairs(`a", for=6.6.6.6;host="b`), pairs("a b"), pairs("a:b:c"), pairs("a/b"), pairs("h", "host", "other"),
 	} {
 		if status := f.readStatus(f.sendHeaders(true, bad...)); status == "200" {
-			t.Errorf("%q: %s", bad[7:], status)
+			t.Errorf("%q: status = %s, want a rejection", bad[7:], status)
 		}
 	}
 	for _, good := range [][]string{pairs("h"), pairs("h", "host", "H"), pairs("[::1]:8443")} {
 		if status := f.readStatus(f.sendHeaders(true, good...)); status != "200" {
-			t.Errorf("%q: %s", good[7:], status)
+			t.Errorf("%q: status = %s, want 200", good[7:], status)
 			continue
 		}
 		host := good[7]
 		if got, want := await(t, received, "the request"), fmt.Sprintf(`%s | for=127.0.0.1;host="%[1]s";proto=https | %[1]s`, host); got != want {
-			t.Errorf("the row is told %q, want %q", got, want)
+			t.Errorf("the row received %q, want %q", got, want)
 		}
 	}
 	if len(received) > 0 {
-		t.Errorf("the row sees %q too", <-received)
+		t.Errorf("the row received an extra request: %q", <-received)
 	}
 }
 
-// TestHTTP2HeaderLimits: targets and fields have the limits that they have over HTTP/1.1.
+// TestHTTP2HeaderLimits checks that the HTTP/1.1 limits on targets and fields also apply.
 func TestHTTP2HeaderLimits(t *testing.T) {
 	p, addr := startTLSWithConfig(t, Config{MaxTarget: 256, MaxFields: 16}, actsTable(1, startBackend(t, 1, nil)))
 	defer p.stop()
@@ -214,9 +214,10 @@ func TestHTTP2HeaderLimits(t *testing.T) {
 	}
 }
 
-// TestHTTP2RequestBodyTimeouts: one that comes slowly has its time, one that stops or trickles has not.
+// TestHTTP2RequestBodyTimeouts checks that a slow body is accepted, but one that stalls or falls
+// below the minimum rate is not.
 func TestHTTP2RequestBodyTimeouts(t *testing.T) {
-	slow := func(bytes int) (io.Reader, func()) { // one now and then
+	slow := func(bytes int) (io.Reader, func()) { // one byte per tick
 		r, w := io.Pipe()
 		done := make(chan struct{})
 		go func() {
@@ -239,9 +240,9 @@ func TestHTTP2RequestBodyTimeouts(t *testing.T) {
 		size int
 		want int
 	}{
-		"slower than an answer may be": {size: 12, want: 200},
-		"stops":                        {cfg: Config{BodyTimeout: 300 * time.Millisecond}, stop: true, want: 408},
-		"trickles":                     {cfg: Config{MinBodyRate: 1000, MinBodyAfter: time.Second}, size: 1000, want: 408},
+		"slower than the response timeout": {size: 12, want: 200},
+		"stops":                            {cfg: Config{BodyTimeout: 300 * time.Millisecond}, stop: true, want: 408},
+		"trickles":                         {cfg: Config{MinBodyRate: 1000, MinBodyAfter: time.Second}, size: 1000, want: 408},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }))
@@ -261,14 +262,14 @@ func TestHTTP2RequestBodyTimeouts(t *testing.T) {
 			}
 			resp.Body.Close()
 			if resp.StatusCode != c.want {
-				t.Errorf("%s", resp.Status)
+				t.Errorf("status = %s, want %d", resp.Status, c.want)
 			}
 		})
 	}
 }
 
-// TestHTTP2WriteTimeout: a client that takes nothing of its answer does not hold the row for
-// ever, and one that is only waiting for the row is not cut.
+// TestHTTP2WriteTimeout checks that a client that does not read releases its row, while one that
+// merely waits for the row is not cut off.
 func TestHTTP2WriteTimeout(t *testing.T) {
 	pause := 300 * time.Millisecond
 	release := make(chan struct{})
@@ -286,23 +287,21 @@ func TestHTTP2WriteTimeout(t *testing.T) {
 	f := dialHTTP2(t, addr, 0)
 	id := f.sendHeaders(true, ":method", "GET", ":scheme", "https", ":path", "/", ":authority", "h")
 	if status := f.readStatus(id); status != "200" {
-		t.Fatalf("the answer: %s", status)
+		t.Fatalf("status = %s, want 200", status)
 	}
 	if status := f.readStatus(id); status != http2.ErrCodeInternal.String() {
-		t.Errorf("the stream ends by %s", status)
+		t.Errorf("the stream ended with %s, want INTERNAL_ERROR", status)
 	}
-	local.Until(t, "the row is let go", func() bool { return len(p.InFlight()) == 0 })
+	local.Until(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 
 	resp, err := http2Client(t).Get("https://" + addr + "/events")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	past := time.NewTimer(3 * pause)
-	defer past.Stop()
-	<-past.C
+	awaitSweep(t, p.Proxy, 3*pause)
 	close(release)
 	if b, err := io.ReadAll(resp.Body); err != nil || string(b) != "one\ntwo\n" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("unexpected data %q, %v", b, err)
 	}
 }

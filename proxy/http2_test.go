@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// http2Client speaks HTTP/2 and nothing else.
+// http2Client returns a client that only uses HTTP/2.
 func http2Client(t *testing.T) *http.Client {
 	tr := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, Protocols: new(http.Protocols)}
 	tr.Protocols.SetHTTP2(true)
@@ -19,8 +19,8 @@ func http2Client(t *testing.T) *http.Client {
 	return &http.Client{Transport: tr, Timeout: testTimeout}
 }
 
-// TestHTTP2Streams: what net/http serves alone streams too, and loses nothing on the way:
-// the query as it came, early hints, events one by one, trailers both ways.
+// TestHTTP2Streams checks that HTTP/2 requests stream, and preserve the raw query, early hints, and
+// trailers in both directions.
 func TestHTTP2Streams(t *testing.T) {
 	seen := make(chan string)
 	addr := startTLS(t, t.TempDir(), untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
@@ -31,7 +31,7 @@ func TestHTTP2Streams(t *testing.T) {
 		w.Header().Set("Trailer", "X-Sum")
 		in := bufio.NewScanner(r.Body)
 		for in.Scan() {
-			fmt.Fprintf(w, "heard %s of %s\n", in.Text(), r.URL.RawQuery)
+			fmt.Fprintf(w, "echo %s of %s\n", in.Text(), r.URL.RawQuery)
 			http.NewResponseController(w).Flush()
 		}
 		w.Header().Set("X-Sum", r.Trailer.Get("X-Sum"))
@@ -60,7 +60,7 @@ func TestHTTP2Streams(t *testing.T) {
 		if i > 0 {
 			fmt.Fprintln(client, i)
 		}
-		want := fmt.Sprintf("heard %d of a;b=%%zz\n", i)
+		want := fmt.Sprintf("echo %d of a;b=%%zz\n", i)
 		if line, err := out.ReadString('\n'); err != nil || line != want {
 			t.Fatalf("%q, %v; want %q", line, err, want)
 		}
@@ -68,7 +68,7 @@ func TestHTTP2Streams(t *testing.T) {
 	req.Trailer.Set("X-Sum", "1")
 	client.Close()
 	if rest, err := io.ReadAll(out); err != nil || len(rest) > 0 {
-		t.Errorf("%q, %v", rest, err)
+		t.Errorf("unexpected data %q, %v", rest, err)
 	}
 	if got := resp.Trailer.Get("X-Sum"); resp.ProtoMajor != 2 || got != "1" {
 		t.Errorf("%s, trailer %q", resp.Proto, got)

@@ -12,15 +12,15 @@ import (
 	"orch/scripts/local"
 )
 
-// TestIdleConnectionsStayUnderMemoryLimit: a thousand connections that have been served, and
-// wait, take a few KiB each.
+// TestIdleConnectionsStayUnderMemoryLimit checks that a thousand idle keep-alive connections use
+// only a few KiB each.
 func TestIdleConnectionsStayUnderMemoryLimit(t *testing.T) {
-	const limit = 6 << 10 // bytes each: of both ends, and what the poller keeps
+	const limit = 6 << 10 // bytes per connection, including both ends and the netpoller
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedResponseRow(t, 1)))
 	heap := func() uint64 {
 		var m runtime.MemStats
 		runtime.GC()
-		runtime.GC() // of what pools held on to over the first
+		runtime.GC() // sync.Pool keeps its contents for one more cycle
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
@@ -48,5 +48,5 @@ func TestIdleConnectionsStayUnderMemoryLimit(t *testing.T) {
 			n += m
 		}
 	}
-	local.Until(t, "no buffer is held", func() bool { return heap() < before+uint64(len(conns))*limit })
+	local.Until(t, "all buffers are released", func() bool { return heap() < before+uint64(len(conns))*limit })
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzIsInternalPath: what any reading of a path makes internal is internal.
+// FuzzIsInternalPath checks that a path is internal if any interpretation of it is.
 func FuzzIsInternalPath(f *testing.F) {
 	for _, s := range []string{"/api/v1/_crash", "/%61pi/x/../v1//_CRASH;x", "/..", "", "/%2525", "/api/v1/_crash/..", "/api/v1/_x/../../v1/photos", "\\api\\v1\\_crash"} {
 		f.Add(s)
@@ -19,7 +19,7 @@ func FuzzIsInternalPath(f *testing.F) {
 		for _, q := range readings {
 			for _, r := range []string{q, path.Clean("/" + q), path.Clean("/" + strings.ReplaceAll(q, "\\", "/"))} {
 				if len(r) >= len(internalPrefix) && strings.EqualFold(r[:len(internalPrefix)], internalPrefix) && !isInternalPath(p) {
-					t.Errorf("%q may be read as %q", p, r)
+					t.Errorf("%q is not treated as internal, but may be read as %q", p, r)
 				}
 			}
 		}
@@ -29,7 +29,7 @@ func FuzzIsInternalPath(f *testing.F) {
 func TestOrdinaryPathsAreNotInternal(t *testing.T) {
 	for _, p := range []string{"/", "/api/v1/photos", "/api/v1", "/api/v1/", "/api/v1/x_y", "/api/v2/_x", "/_x", "/api/v1/a%20b", "/api/v1/caf\u00e9", "/x/api/v1/_x", "/api/v1/../_x"} {
 		if isInternalPath(p) {
-			t.Errorf("%q is taken for internal", p)
+			t.Errorf("isInternalPath(%q) = true, want false", p)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// differenceKind is what a difference is about.
+// differenceKind is the kind of message that a difference applies to.
 type differenceKind string
 
 const (
@@ -21,28 +21,28 @@ const (
 	kindExchange    differenceKind = "Connections"
 )
 
-// stricterSide is the side that refuses.
+// stricterSide says which implementation rejects the input.
 type stricterSide string
 
 const (
 	nativeRejects  stricterSide = "orch refuses"
 	netHTTPRejects stricterSide = "only net/http refuses"
-	bothAccept     stricterSide = "both take" // and make something else of it
+	bothAccept     stricterSide = "both take" // but parse it differently
 )
 
-// knownDifference is one that is known and meant. Its reason stands in docs/http.md under its
-// name, below a heading of its kind and side.
+// knownDifference is an intended difference from net/http. docs/http.md explains it under its name,
+// below the heading for its kind and side.
 type knownDifference struct {
 	kind      differenceKind
 	name      string
 	stricter  stricterSide
 	example   string
-	matches   func(*comparison) bool            // one refuses for this
-	normalize func(ours, theirs *parsedMessage) // makes equal what both took
+	matches   func(*comparison) bool            // reports whether this difference explains a rejection
+	normalize func(ours, theirs *parsedMessage) // removes this difference from two accepted results
 }
 
-// appliesTo says whether the difference may show in what is looked at: a request that net/http
-// refuses is refused in a whole connection too.
+// appliesTo reports whether the difference can occur in a comparison of the given kind. A request
+// that net/http rejects is also rejected as part of a whole exchange.
 func (d *knownDifference) appliesTo(kind differenceKind) bool {
 	return d.kind == kind || kind == kindExchange && d.kind == kindRequest && d.stricter == netHTTPRejects
 }
@@ -111,8 +111,8 @@ var knownDifferences = []knownDifference{
 	{kindResponse, "an answer with more fields than the limit", nativeRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields+1) + "\r\n", rejectedByNative(errBadResponse, `(?:\n[^\n]*){129}`), nil},
 }
 
-// rejectedByNative says that the own path refused with err, or with any where it is nil, what net/http took, and that the
-// bytes show every pattern.
+// rejectedByNative matches input that contains every pattern, that net/http accepts, and that the
+// native path rejects with err, or with any error if err is nil.
 func rejectedByNative(err error, patterns ...string) func(*comparison) bool {
 	shown := matchesAll(patterns)
 	return func(v *comparison) bool {
@@ -120,7 +120,7 @@ func rejectedByNative(err error, patterns ...string) func(*comparison) bool {
 	}
 }
 
-// rejectedByNetHTTP says that net/http refused what the own path took.
+// rejectedByNetHTTP matches input that contains every pattern and that only net/http rejects.
 func rejectedByNetHTTP(patterns ...string) func(*comparison) bool {
 	shown := matchesAll(patterns)
 	return func(v *comparison) bool { return v.nativeErr == nil && v.referenceErr != nil && shown(v.in) }
@@ -136,15 +136,15 @@ func matchesAll(patterns []string) func([]byte) bool {
 	}
 }
 
-// normalizeEscapes is what net/url makes of a target that it sends on.
+// normalizeEscapes escapes the native target as net/url would.
 func normalizeEscapes(ours, theirs *parsedMessage) {
 	if url, err := url.ParseRequestURI(ours.target); err == nil {
 		ours.target = url.RequestURI()
 	}
 }
 
-// TestKnownDifferencesAreDocumented: the page has a reason for each of the list, and none
-// for what is not on it.
+// TestKnownDifferencesAreDocumented checks that docs/http.md explains exactly the listed
+// differences.
 func TestKnownDifferencesAreDocumented(t *testing.T) {
 	page, err := os.ReadFile("../docs/http.md")
 	if err != nil {
@@ -160,15 +160,15 @@ func TestKnownDifferencesAreDocumented(t *testing.T) {
 		written[string(m[2])] = heading
 	}
 	if n := bytes.Count(page, []byte("\n- *")); n != len(written) {
-		t.Errorf("%d of %d entries have a name of their own and a reason", len(written), n)
+		t.Errorf("only %d of %d entries have a unique name and a reason", len(written), n)
 	}
 	for _, d := range knownDifferences {
 		if want := string(d.kind) + " that " + string(d.stricter); written[d.name] != want {
-			t.Errorf("%q is written down below %q, want %q", d.name, written[d.name], want)
+			t.Errorf("%q is documented under %q, want %q", d.name, written[d.name], want)
 		}
 		delete(written, d.name)
 	}
 	for name := range written {
-		t.Errorf("%q is written down and not on the list", name)
+		t.Errorf("%q is documented but not in knownDifferences", name)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// randomBytes is a body that would show a byte that is lost, doubled or misplaced.
+// randomBytes returns deterministic random data, which reveals lost, duplicated or reordered bytes.
 func randomBytes(n int) []byte {
 	r := rand.New(rand.NewPCG(1, 2))
 	b := make([]byte, n)
@@ -26,7 +26,7 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-// TestLargeBodies come through whole, both ways, by length and in chunks.
+// TestLargeBodies checks both directions, with fixed-length and chunked framing.
 func TestLargeBodies(t *testing.T) { onBothPaths(t, testLargeBodies) }
 
 func testLargeBodies(t *testing.T) {
@@ -37,7 +37,7 @@ func testLargeBodies(t *testing.T) {
 			return
 		}
 		if r.ContentLength < 0 {
-			w.(http.Flusher).Flush() // the answer goes in chunks too
+			w.(http.Flusher).Flush() // makes the response chunked too
 		}
 		w.Write(b)
 	})))
@@ -62,8 +62,8 @@ func testLargeBodies(t *testing.T) {
 	testClient.CloseIdleConnections()
 }
 
-// TestSlowReaderIsNotIdle: an answer comes through that never pauses, also when the client takes
-// so little that for longer than the limit of a pause the kernel lets nothing more be written.
+// TestSlowReaderIsNotIdle uses a client that reads steadily, but so slowly that the kernel accepts
+// no writes for longer than BodyTimeout.
 func TestSlowReaderIsNotIdle(t *testing.T) {
 	body := randomBytes(8 << 20)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -99,24 +99,24 @@ func TestSlowReaderIsNotIdle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// No buffer that grows: with the race detector that is a pause of a second.
+	// Avoid a growing buffer, which pauses for a second under the race detector.
 	got, data := 0, make([]byte, 15_000)
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for want := range slices.Chunk(body, len(data)) {
 		if n, err := io.ReadFull(resp.Body, data[:len(want)]); err != nil || !bytes.Equal(data[:n], want) {
-			t.Fatalf("after %d bytes, %d are not those of the row: %v", got, n, err)
+			t.Fatalf("after %d bytes, the next %d differ from the row's: %v", got, n, err)
 		}
-		if got += len(want); got > 4<<20 && got < 5<<20 { // first the kernel's buffer grows
+		if got += len(want); got > 4<<20 && got < 5<<20 { // let the kernel's buffer grow first
 			<-tick.C
 		}
 	}
 	if rest, err := io.ReadAll(resp.Body); len(rest) > 0 || err != nil {
-		t.Errorf("%d bytes more, %v", len(rest), err)
+		t.Errorf("got %d extra bytes, %v", len(rest), err)
 	}
 }
 
-// TestStalledReaderTimesOut holds its row no longer than the limit of a pause.
+// TestStalledReaderTimesOut checks that a client that stops reading releases its row.
 func TestStalledReaderTimesOut(t *testing.T) {
 	ended := make(chan error, 1)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -137,5 +137,5 @@ func TestStalledReaderTimesOut(t *testing.T) {
 	if _, err := io.CopyN(io.Discard, c, 1<<20); err != nil {
 		t.Fatal(err)
 	}
-	await(t, ended, "the end of an answer that nobody takes")
+	await(t, ended, "the unread response to be aborted")
 }

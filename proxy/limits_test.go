@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -17,7 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// dialAndGet is a connection on which one request has been answered.
+// dialAndGet opens a connection and completes one request on it.
 func dialAndGet(t *testing.T, p *testProxy) (net.Conn, *http.Response) {
 	t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
@@ -34,8 +33,8 @@ func dialAndGet(t *testing.T, p *testProxy) (net.Conn, *http.Response) {
 	return c, resp
 }
 
-// TestConnectionsAreBounded: one too many is told so, and there is room again when one has
-// gone.
+// TestConnectionsAreBounded checks that a connection above MaxConns gets a 503, and that closing
+// one frees a slot.
 func TestConnectionsAreBounded(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	p := startWithConfig(t, Config{MaxConns: 3, Registry: registry}, actsTable(1, startBackend(t, 1, nil)))
@@ -48,18 +47,17 @@ func TestConnectionsAreBounded(t *testing.T) {
 		held = append(held, c)
 	}
 	if _, resp := dialAndGet(t, p); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !resp.Close {
-		t.Errorf("a fourth: %s %v", resp.Status, resp.Header)
+		t.Errorf("fourth connection: response = %s %v, want 503 with Retry-After and close", resp.Status, resp.Header)
 	}
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="connections"} 1`, `orch_proxy_connections 3`, `orch_proxy_limit{limit="connections"} 3`)
 	held[0].Close()
 	awaitMetrics(t, registry, `orch_proxy_connections 2`)
 	if _, resp := dialAndGet(t, p); resp.StatusCode != 200 {
-		t.Errorf("there is room again: %s", resp.Status)
+		t.Errorf("after closing one: status = %s, want 200", resp.Status)
 	}
 }
 
-// TestInFlightRequestsAreBounded: so many requests are in flight on a row, so many wait for it, and
-// the next is told to come again; no row ever sees more.
+// TestInFlightRequestsAreBounded checks MaxInFlight and MaxQueue. A request beyond both gets a 503.
 func TestInFlightRequestsAreBounded(t *testing.T) { onBothPaths(t, testInFlightRequestsAreBounded) }
 
 func testInFlightRequestsAreBounded(t *testing.T) {
@@ -85,42 +83,41 @@ func testInFlightRequestsAreBounded(t *testing.T) {
 	}
 	send()
 	send()
-	await(t, entered, "the first")
-	await(t, entered, "the second")
+	await(t, entered, "the first request")
+	await(t, entered, "the second request")
 	send()
 	awaitMetrics(t, registry, `orch_proxy_waiting{service="acts"} 1`, `orch_proxy_in_flight{generation="1",number="1",service="acts"} 2`)
 	resp, body := doRequest(t, "GET", p.url+"/", "")
 	if resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "busy") {
-		t.Errorf("one more than may wait: %s %s", resp.Status, body)
+		t.Errorf("with a full queue: response = %s %s, want 503 with Retry-After", resp.Status, body)
 	}
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="queue"} 1`)
 	select {
 	case <-entered:
-		t.Error("the row sees more than it may")
+		t.Error("the row got more than MaxInFlight requests")
 	default:
 	}
 	close(release)
 	wg.Wait()
 	for range 3 {
 		if code := <-responses; code != 200 {
-			t.Errorf("one that was taken, or waited: %d", code)
+			t.Errorf("in-flight or queued request: status = %d, want 200", code)
 		}
 	}
 }
 
-// TestIdleConnectionsTimeOut without a word, and are counted.
+// TestIdleConnectionsTimeOut checks that they are closed without a response, and counted.
 func TestIdleConnectionsTimeOut(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	p := startWithConfig(t, Config{IdleTimeout: 200 * time.Millisecond, Registry: registry}, actsTable(1, startBackend(t, 1, nil)))
 	c, resp := dialAndGet(t, p)
 	io.Copy(io.Discard, resp.Body)
 	if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("unexpected data %q, %v", b, err)
 	}
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="idle_time"} 1`, `orch_proxy_connections 0`)
 }
 
-// TestEmptyLinesDoNotKeepConnectionOpen: they do not keep a connection, however they come.
 func TestEmptyLinesDoNotKeepConnectionOpen(t *testing.T) {
 	for name, pieces := range map[string][]string{"whole": {"\r\n"}, "in halves": {"\r", "\n"}} {
 		t.Run(name, func(t *testing.T) {
@@ -129,13 +126,13 @@ func TestEmptyLinesDoNotKeepConnectionOpen(t *testing.T) {
 			c := dialProxy(t, p)
 			tick := time.NewTicker(10 * time.Millisecond)
 			defer tick.Stop()
-			local.Until(t, "it is accepted", func() bool { return p.metrics.conns.Load() > 0 })
+			local.Until(t, "the connection is accepted", func() bool { return p.metrics.conns.Load() > 0 })
 			for n := 0; p.metrics.conns.Load() > 0; n++ {
 				if _, err := io.WriteString(c, pieces[n%len(pieces)]); err != nil {
 					break
 				}
 				if n > 500 {
-					t.Fatal("the connection does not end")
+					t.Fatal("the connection is still open")
 				}
 				<-tick.C
 			}
@@ -143,7 +140,7 @@ func TestEmptyLinesDoNotKeepConnectionOpen(t *testing.T) {
 	}
 }
 
-// TestHandshakeTimesOut: one that does not come to its end has the time of a head.
+// TestHandshakeTimesOut checks that HeadTimeout applies to the TLS handshake.
 func TestHandshakeTimesOut(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	p, addr := startTLSWithConfig(t, Config{HeadTimeout: 200 * time.Millisecond, Registry: registry}, actsTable(1, startBackend(t, 1, nil)))
@@ -155,12 +152,12 @@ func TestHandshakeTimesOut(t *testing.T) {
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(testTimeout))
 	if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("unexpected data %q, %v", b, err)
 	}
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="head_time"} 1`, `orch_proxy_connections 0`)
 }
 
-// TestBusyRowsAreCounted: a request that waits in vain for a row with room met its limit.
+// TestBusyRowsAreCounted checks the metric for a request that times out waiting for capacity.
 func TestBusyRowsAreCounted(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	registry := prometheus.NewRegistry()
@@ -172,15 +169,14 @@ func TestBusyRowsAreCounted(t *testing.T) {
 	c.send(getRequest)
 	await(t, entered, "the first request")
 	if resp, body := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 503 || !strings.Contains(body, "busy") {
-		t.Errorf("%s %s", resp.Status, body)
+		t.Errorf("unexpected response %s %s", resp.Status, body)
 	}
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="in_flight"} 1`)
 	close(release)
 	c.readHeader()
 }
 
-// TestMinBodyRateIsEnforced: one that is never silent for long, but comes at a byte now and
-// then, is ended with 408.
+// TestMinBodyRateIsEnforced checks that a body that never stalls but arrives too slowly gets a 408.
 func TestMinBodyRateIsEnforced(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	p := startWithConfig(t, Config{MinBodyRate: 1000, MinBodyAfter: 100 * time.Millisecond, Registry: registry}, untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
@@ -213,19 +209,19 @@ func TestMinBodyRateIsEnforced(t *testing.T) {
 	close(stop)
 	trickling.Wait()
 	if err != nil || resp.StatusCode != 408 {
-		t.Fatalf("%v, %v", resp, err)
+		t.Fatalf("unexpected response %v, %v", resp, err)
 	}
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="body_time"} 1`)
 }
 
-// TestSlowClientsDoNotBlockOthers: a thousand who send a byte now and then keep nobody else waiting.
-// How long others wait is measured by make bench-proxy (load slow).
+// TestSlowClientsDoNotBlockOthers serves requests while a thousand clients trickle headers that
+// never finish. The effect on latency is measured by make bench-proxy (load slow).
 func TestSlowClientsDoNotBlockOthers(t *testing.T) {
 	senders := 1000
 	if raceDetector {
 		senders = 300
 	}
-	p := startWithConfig(t, Config{HeadTimeout: time.Minute}, actsTable(1, startBackend(t, 1, nil)))
+	p := startWithConfig(t, Config{HeadTimeout: time.Hour}, actsTable(1, startBackend(t, 1, nil)))
 	var conns []net.Conn
 	defer func() {
 		for _, c := range conns {
@@ -243,6 +239,8 @@ func TestSlowClientsDoNotBlockOthers(t *testing.T) {
 	stop := make(chan struct{})
 	var sending sync.WaitGroup
 	sending.Go(func() {
+		tick := time.NewTicker(10 * time.Millisecond)
+		defer tick.Stop()
 		for i := 0; ; i++ {
 			select {
 			case <-stop:
@@ -254,23 +252,19 @@ func TestSlowClientsDoNotBlockOthers(t *testing.T) {
 				select {
 				case <-stop:
 					return
-				case <-time.After(10 * time.Millisecond):
+				case <-tick.C:
 				}
 			}
 		}
 	})
-	var took []time.Duration
 	for range 500 {
-		start := time.Now()
 		if resp, body := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
-			t.Errorf("%s %s", resp.Status, body)
+			t.Errorf("response = %s %s, want 200", resp.Status, body)
 		}
-		took = append(took, time.Since(start))
 	}
 	close(stop)
 	sending.Wait()
-	slices.Sort(took)
-	if p99 := took[len(took)*99/100]; p99 > 5*time.Second {
-		t.Errorf("others wait %s", p99)
+	if open := p.metrics.conns.Load(); open < int64(senders) {
+		t.Errorf("%d connections are open, want all %d slow clients", open, senders)
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"orch/scripts/local"
 )
 
-// TestLingeringCloseIsBounded: who never closes a connection that has been refused, or goes on
-// to send, does not keep it.
+// TestLingeringCloseIsBounded checks that a rejected client cannot keep its connection by never
+// closing it or by sending more.
 func TestLingeringCloseIsBounded(t *testing.T) {
-	const buffers = 16 << 20 // bytes that the kernel may hold between the two
+	const buffers = 16 << 20 // what the kernel may buffer between the two ends
 	for name, more := range map[string]func(*scriptedConn) int{
 		"silent": func(c *scriptedConn) int { return 0 },
 		"sending": func(c *scriptedConn) int {
@@ -28,13 +28,13 @@ func TestLingeringCloseIsBounded(t *testing.T) {
 			c := dialProxy(t, p)
 			c.send("GET / HTTP/9.9\r\n\r\n")
 			if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 505 ") {
-				t.Fatalf("%q", header)
+				t.Fatalf("unexpected response header %q", header)
 			}
-			io.Copy(io.Discard, c.in) // to the end of the proxy's side
+			io.Copy(io.Discard, c.in) // until the proxy half-closes
 			if n := more(c); n > lingerBytes+buffers {
-				t.Errorf("%d bytes more were taken", n)
+				t.Errorf("the proxy accepted %d more bytes, want about lingerBytes", n)
 			}
-			local.Until(t, "the connection ends", func() bool { return p.metrics.conns.Load() == 0 })
+			local.Until(t, "the connection closes", func() bool { return p.metrics.conns.Load() == 0 })
 		})
 	}
 }

@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// memConn is a connection of a client that has sent all it will send, for net/http's
-// server. Its end comes when the server waits for more of a message, not while it
-// serves one: net/http would take that for a client that has hung up.
+// memConn is an in-memory client connection for net/http's server, with all of its input known in
+// advance. It returns EOF only when the server waits for more of a message. During a request,
+// net/http would treat EOF as a disconnect.
 type memConn struct {
-	in     bytes.Reader
-	from   net.IP
-	mu     sync.Mutex
-	wake   chan struct{} // closed and replaced when the deadline changes
-	expired   bool          // the read deadline is in the past
-	closed chan struct{}
-	once   sync.Once
-	out    bytes.Buffer
+	in      bytes.Reader
+	from    net.IP
+	mu      sync.Mutex
+	wake    chan struct{} // closed and replaced when the deadline changes
+	expired bool          // the read deadline is in the past
+	closed  chan struct{}
+	once    sync.Once
+	out     bytes.Buffer
 }
 
 func newMemConn(from net.IP, in []byte) *memConn {
@@ -29,7 +29,8 @@ func newMemConn(from net.IP, in []byte) *memConn {
 	return m
 }
 
-// Read implements net.Conn. Only the watch for a hang-up reads a single byte.
+// Read implements net.Conn. Only net/http's background read, which detects disconnects, reads a
+// single byte.
 func (m *memConn) Read(b []byte) (int, error) {
 	for {
 		m.mu.Lock()
@@ -87,16 +88,18 @@ func (m *memConn) awaitOutput() []byte {
 	return bytes.Clone(m.out.Bytes())
 }
 
-// memListener is a listener whose connections are put into it.
+// memListener is a listener for memConns.
 type memListener struct {
 	conns chan *memConn
 	done  chan struct{}
 	once  sync.Once
 }
 
-func newMemListener() *memListener { return &memListener{conns: make(chan *memConn), done: make(chan struct{})} }
+func newMemListener() *memListener {
+	return &memListener{conns: make(chan *memConn), done: make(chan struct{})}
+}
 
-// serve hands a client's bytes over and returns the answers to them.
+// serve passes a client's input to the server and returns the responses.
 func (l *memListener) serve(from net.IP, in []byte) ([]byte, error) {
 	m := newMemConn(from, in)
 	select {

@@ -17,7 +17,7 @@ import (
 	"orch/scripts/local"
 )
 
-// scrapeMetrics is what Prometheus would read of a registry.
+// scrapeMetrics returns a registry's metrics in Prometheus text format.
 func scrapeMetrics(t *testing.T, r *prometheus.Registry) string {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -28,7 +28,8 @@ func scrapeMetrics(t *testing.T, r *prometheus.Registry) string {
 	return w.Body.String()
 }
 
-// awaitMetrics waits until every line is there: what a request moves is counted behind its answer.
+// awaitMetrics waits until every line is present. A request is only counted after its response has
+// been sent.
 func awaitMetrics(t *testing.T, r *prometheus.Registry, want ...string) {
 	t.Helper()
 	var text string
@@ -40,12 +41,11 @@ func awaitMetrics(t *testing.T, r *prometheus.Registry, want ...string) {
 	}
 	for _, l := range want {
 		if !strings.Contains(text, "\n"+l+"\n") {
-			t.Errorf("no %q in\n%s", l, text)
+			t.Errorf("missing %q in\n%s", l, text)
 		}
 	}
 }
 
-// TestMetricsTrackRequests what happens, each after something that has to move it.
 func TestMetricsTrackRequests(t *testing.T) { onBothPaths(t, testMetricsTrackRequests) }
 
 func testMetricsTrackRequests(t *testing.T) {
@@ -60,13 +60,13 @@ func testMetricsTrackRequests(t *testing.T) {
 	dead.Addr = local.FreeAddr(t)
 	registry := prometheus.NewRegistry()
 	p := startWithConfig(t, Config{Registry: registry}, actsTable(1, dead, slow))
-	for range 4 { // the first turn is row 1's, which is not there: once, then it is passed over
+	for range 4 { // the first turn goes to row 1, which is down and is then ejected
 		if resp, body := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
-			t.Fatalf("%s %s", resp.Status, body)
+			t.Fatalf("unexpected response %s %s", resp.Status, body)
 		}
 	}
 	if resp, _ := doRequest(t, "GET", p.url+"/api/v1/_health", ""); resp.StatusCode != 403 {
-		t.Errorf("%s", resp.Status)
+		t.Errorf("unexpected status %s", resp.Status)
 	}
 	held := make(chan struct{})
 	go func() {
@@ -89,7 +89,7 @@ func testMetricsTrackRequests(t *testing.T) {
 	awaitMetrics(t, registry, `orch_proxy_request_seconds_count{service="acts"} 6`)
 	text := scrapeMetrics(t, registry)
 	if strings.Contains(text, "orch_proxy_in_flight{") {
-		t.Errorf("something is in flight for ever:\n%s", text)
+		t.Errorf("a request is still counted as in flight:\n%s", text)
 	}
 	for _, moved := range []string{`orch_proxy_turns_total{service="acts",source="leased"} `, `orch_proxy_lease_size{service="acts"} `} {
 		if !regexp.MustCompile(regexp.QuoteMeta(moved) + `[1-9]`).MatchString(text) {
@@ -101,7 +101,7 @@ func testMetricsTrackRequests(t *testing.T) {
 	}
 }
 
-// TestMetricNamesAreStable: dashboards and alarms rely on names, kinds and labels.
+// TestMetricNamesAreStable matters because dashboards and alerts rely on names, types and labels.
 func TestMetricNamesAreStable(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	p := startWithConfig(t, Config{Registry: registry}, actsTable(1, startBackend(t, 1, nil)))
@@ -113,7 +113,7 @@ func TestMetricNamesAreStable(t *testing.T) {
 		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "# HELP") {
 			got = append(got, value.ReplaceAllStringFunc(line, func(v string) string {
 				if strings.HasPrefix(line, "# TYPE") || strings.HasPrefix(line, "orch_proxy_limit{") {
-					return v // kinds, and the limits by default
+					return v // keep the types and default limits
 				}
 				return ""
 			}))
@@ -124,12 +124,12 @@ func TestMetricNamesAreStable(t *testing.T) {
 	want, err := os.ReadFile(golden)
 	if os.IsNotExist(err) {
 		err = os.WriteFile(golden, []byte(text), 0o644)
-		t.Errorf("%s is written anew: look at it", golden)
+		t.Errorf("%s was regenerated; review it", golden)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	if want != nil && text != string(want) {
-		t.Errorf("metrics are\n%swant\n%s(remove %s to write it anew)", text, want, golden)
+		t.Errorf("got metrics\n%swant\n%s(remove %s to regenerate it)", text, want, golden)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// FuzzRequestHeader: what is taken goes on as one request that net/http reads as the same;
-// it does not matter in which pieces it comes.
+// FuzzRequestHeader checks that an accepted header is forwarded as one request that net/http parses
+// identically, however the input is split.
 func FuzzRequestHeader(f *testing.F) {
 	for _, s := range []string{
 		"GET / HTTP/1.1\r\nHost: h\r\n\r\n", "GET http://h/x?y HTTP/1.1\r\nHost: h\r\n\r\n", "OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n",
@@ -38,7 +38,7 @@ func FuzzRequestHeader(f *testing.F) {
 	p := newCatchAllProxy(false)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > maxHeaderBytes/2 {
-			return // sizes have tests of their own
+			return // size limits have their own tests
 		}
 		compareRequest(p, b).requireExplained(t, kindRequest)
 		end, _, err := scanHeader(b, 0)
@@ -55,22 +55,22 @@ func FuzzRequestHeader(f *testing.F) {
 		out := r.append(nil, &untrustedPeer)
 		got, err := http.ReadRequest(bufio.NewReader(io.MultiReader(bytes.NewReader(out), strings.NewReader("0\r\n\r\n"))))
 		if err != nil {
-			t.Fatalf("%q goes on as %q, which net/http refuses: %v", b[:end], out, err)
+			t.Fatalf("%q is forwarded as %q, which net/http rejects: %v", b[:end], out, err)
 		}
 		chunked := len(got.TransferEncoding) > 0
 		if got.Method != r.method || got.Host != string(r.host) || chunked != r.chunked || !chunked && got.ContentLength != max(r.length, 0) {
-			t.Fatalf("%q goes on as %q, read as %s %s, length %d, chunked %t", b[:end], out, got.Method, got.Host, got.ContentLength, chunked)
+			t.Fatalf("%q is forwarded as %q, read as %s %s, length %d, chunked %t", b[:end], out, got.Method, got.Host, got.ContentLength, chunked)
 		}
 		if n := bytes.Count(out, []byte("\r\n\r\n")); n != 1 || !bytes.HasSuffix(out, []byte("\r\n\r\n")) || bytes.IndexByte(bytes.ReplaceAll(out, []byte("\r\n"), nil), '\n') >= 0 {
-			t.Fatalf("%q goes on as %q", b[:end], out)
+			t.Fatalf("%q is forwarded as %q", b[:end], out)
 		}
 		if f := got.Header.Get("X-Forwarded-For"); f != "192.0.2.1" || len(got.Header.Values("Forwarded")) != 1 || got.Header.Get("Proxy-Authorization") != "" {
-			t.Fatalf("%q goes on as %q", b[:end], out)
+			t.Fatalf("%q is forwarded as %q", b[:end], out)
 		}
 	})
 }
 
-// scanByteByByte scans as if the bytes came one at a time.
+// scanByteByByte scans b as if it arrived one byte at a time.
 func scanByteByByte(b []byte) (end int, err error) {
 	next := 0
 	for n := 1; n <= len(b); n++ {
@@ -81,8 +81,8 @@ func scanByteByByte(b []byte) (end int, err error) {
 	return 0, nil
 }
 
-// FuzzChunks: a body that is taken is the one that net/http reads, whatever pieces it
-// comes in; and as it goes on net/http reads the same again.
+// FuzzChunks checks that an accepted body matches what net/http reads, however the input is split,
+// and that it survives re-encoding.
 func FuzzChunks(f *testing.F) {
 	for _, s := range []string{
 		"5\r\nhello\r\n0\r\n\r\n", "5;a=b\r\nhello\r\n0\r\n\r\n", "5;a=\"x;\\\"\"\r\nhello\r\n0\r\nX: y\r\n\r\n", "5\nhello\r\n0\r\n\r\n", "5\r\nhello0\r\n\r\n", "05\r\nhello\r\n0\r\n\r\n",
@@ -114,7 +114,7 @@ func FuzzChunks(f *testing.F) {
 		}
 		again = append(append(append(again, "0\r\n"...), trailers...), "\r\n"...)
 		if got, _, left, err := decodeAll(again, len(again)); err != nil || left != 0 || !bytes.Equal(got, body) {
-			t.Fatalf("%q goes on as %q", b, again)
+			t.Fatalf("%q is forwarded as %q", b, again)
 		}
 		for line := range strings.SplitSeq(strings.ToLower(string(trailers)), "\r\n") {
 			for _, name := range []string{"content-length:", "transfer-encoding:", "host:", "connection:", "trailer:", "authorization:", "set-cookie:"} {
@@ -126,8 +126,7 @@ func FuzzChunks(f *testing.F) {
 	})
 }
 
-// decodeAll decodes a body that comes in pieces of n bytes; rest is how many bytes are
-// left behind it.
+// decodeAll decodes a body that arrives n bytes at a time. rest is the number of bytes after it.
 func decodeAll(b []byte, n int) (body, trailers []byte, rest int, err error) {
 	var c chunkReader
 	c.reset()
@@ -150,7 +149,8 @@ func decodeAll(b []byte, n int) (body, trailers []byte, rest int, err error) {
 	}
 }
 
-// FuzzResponseHeader: what is taken goes on as an answer that net/http reads as the same.
+// FuzzResponseHeader checks that an accepted header is forwarded as a response that net/http parses
+// identically.
 func FuzzResponseHeader(f *testing.F) {
 	for _, s := range []string{
 		"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", "HTTP/1.1 204 No Content\r\n\r\n", "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", "HTTP/1.0 200 OK\r\n\r\n", "HTTP/1.1 200\r\nTransfer-Encoding: chunked\r\n\r\n",
@@ -180,14 +180,14 @@ func FuzzResponseHeader(f *testing.F) {
 		out := a.append(nil, &r, &requestState{service: &service{}}, false)
 		got, err := http.ReadResponse(bufio.NewReader(io.MultiReader(bytes.NewReader(out), strings.NewReader("0\r\n\r\n"))), nil)
 		if err != nil {
-			t.Fatalf("%q goes on as %q, which net/http refuses: %v", b[:end], out, err)
+			t.Fatalf("%q is forwarded as %q, which net/http rejects: %v", b[:end], out, err)
 		}
 		got.Body.Close()
 		if got.StatusCode != a.code || got.Header.Get("X-Orch-Node") != "" || got.Close {
-			t.Fatalf("%q goes on as %q, read as %d", b[:end], out, got.StatusCode)
+			t.Fatalf("%q is forwarded as %q, read as %d", b[:end], out, got.StatusCode)
 		}
 		if !a.hasNoBody(http.MethodGet) && a.length >= 0 && got.ContentLength != a.length {
-			t.Fatalf("%q goes on as %q, with length %d", b[:end], out, got.ContentLength)
+			t.Fatalf("%q is forwarded as %q, with length %d", b[:end], out, got.ContentLength)
 		}
 	})
 }

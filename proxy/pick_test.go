@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestEjectedRowsAreTheLastResort: where another row is only full, its room is waited for;
-// where none is left that has not failed, one that has is tried.
+// TestEjectedRowsAreTheLastResort checks that a full row is waited for, and that an ejected row is
+// only used if no other is left.
 func TestEjectedRowsAreTheLastResort(t *testing.T) {
 	s := newThreeRowService()
 	for _, u := range s.rows {
@@ -32,7 +32,7 @@ func TestEjectedRowsAreTheLastResort(t *testing.T) {
 	pick(0, "both are full")
 	pick(0, "one is full, one has been tried", two)
 	three.release()
-	pick(3, "there is room")
+	pick(3, "capacity is free again")
 	two.drain()
 	pick(1, "no other is left", three)
 	pick(0, "it is full too", three)
@@ -41,15 +41,17 @@ func TestEjectedRowsAreTheLastResort(t *testing.T) {
 	pick(1, "all have failed")
 	one.release()
 	one.ejectedUntil.Store(0)
-	pick(1, "its time is over")
+	pick(1, "the ejection has expired")
 	if one.state.Load()&stateEjected != 0 {
-		t.Error("it is still passed over")
+		t.Error("the row is still ejected")
 	}
 }
 
-// TestEjectedRowServesWhenOthersAreFull: a request that has waited as long as it may, or may
-// not wait, goes to a row that has failed before it is refused.
-func TestEjectedRowServesWhenOthersAreFull(t *testing.T) { onBothPaths(t, testEjectedRowServesWhenOthersAreFull) }
+// TestEjectedRowServesWhenOthersAreFull checks that a request tries an ejected row before it is
+// rejected.
+func TestEjectedRowServesWhenOthersAreFull(t *testing.T) {
+	onBothPaths(t, testEjectedRowServesWhenOthersAreFull)
+}
 
 func testEjectedRowServesWhenOthersAreFull(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
@@ -69,14 +71,14 @@ func testEjectedRowServesWhenOthersAreFull(t *testing.T) {
 	await(t, entered, "the request that fills the row")
 	for range 3 {
 		if resp, _ := doRequest(t, "POST", p.url+"/", "x"); resp.StatusCode != http.StatusOK {
-			t.Errorf("beside an ejected row with room: %s", resp.Status)
+			t.Errorf("status = %s, want 200 from the ejected row", resp.Status)
 		}
 	}
 	close(release)
-	await(t, held, "its answer")
+	await(t, held, "the blocked request to finish")
 }
 
-// ejectFor passes a row over for so long.
+// ejectFor ejects a row for d.
 func (l *testProxy) ejectFor(number int, d time.Duration) {
 	for _, u := range l.routing.Load().services["acts"].rows {
 		if u.Number == number {

@@ -22,14 +22,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// turnCounter is a real turn counter in this process: what the cluster is, less the log.
+// turnCounter is an in-process turn counter that stands in for the cluster.
 type turnCounter struct {
 	mu      sync.Mutex
 	turn    uint64
 	served  uint64
-	busy    uint64 // ms, as worked
+	busy    uint64 // milliseconds, like worked
 	worked  uint64
-	last    map[string]uint64 // sequence of each proxy
+	last    map[string]uint64 // last sequence number of each proxy
 	run     map[string]uint64
 	failing atomic.Bool
 	delay   time.Duration
@@ -41,6 +41,13 @@ func (c *turnCounter) load() (busy, worked uint64) {
 	return c.busy, c.worked
 }
 
+func (c *turnCounter) servedCount() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.served
+}
+
+// nodeTurns is one node's access to a turnCounter.
 type nodeTurns struct {
 	*turnCounter
 	name string
@@ -74,7 +81,7 @@ func (n nodeTurns) Take(ctx context.Context, r TakeRequest) (uint64, error) {
 	return from, nil
 }
 
-// suspectRecorder remembers suspects.
+// suspectRecorder records the rows that the proxy reports as suspect.
 type suspectRecorder struct {
 	mu   sync.Mutex
 	rows []string
@@ -92,13 +99,13 @@ func (h *suspectRecorder) count() int {
 	return len(h.rows)
 }
 
-// useNetHTTP makes start use net/http's path.
+// useNetHTTP makes the proxies of the current test use the net/http path.
 var useNetHTTP bool
 
-// onBothPaths runs a test on the proxy's own path and on net/http's.
+// onBothPaths runs a test on the native path and on the net/http path.
 func onBothPaths(t *testing.T, test func(*testing.T)) {
 	for _, on := range []bool{false, true} {
-		name := "own"
+		name := "native"
 		if on {
 			name = "nethttp"
 		}
@@ -110,7 +117,7 @@ func onBothPaths(t *testing.T, test func(*testing.T)) {
 	}
 }
 
-// testProxy is a proxy before backends of this process.
+// testProxy is a running proxy in front of in-process backends.
 type testProxy struct {
 	*Proxy
 	url       string
@@ -123,7 +130,7 @@ func startProxy(t testing.TB, name string, source *turnCounter, table Table) *te
 	return startProxyWith(t, Config{Node: name, Hold: 200 * time.Millisecond, NetHTTP: useNetHTTP}, source, table)
 }
 
-// startProxyWith runs a proxy, after what is to be done to it before.
+// startProxyWith runs a proxy after applying the before functions to it.
 func startProxyWith(t testing.TB, cfg Config, source *turnCounter, table Table, before ...func(*Proxy)) *testProxy {
 	t.Helper()
 	cfg.DrainTimeout = cmp.Or(cfg.DrainTimeout, 2*time.Second)
@@ -151,7 +158,7 @@ func startProxyWith(t testing.TB, cfg Config, source *turnCounter, table Table, 
 	return l
 }
 
-// startBackend answers with its number, and as f says where that is given.
+// startBackend starts a row that is served by f, or responds with its number if f is nil.
 func startBackend(t *testing.T, number int, f http.HandlerFunc) Row {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -204,7 +211,7 @@ func doRequest(t *testing.T, method, url, body string) (*http.Response, string) 
 	return resp, string(b)
 }
 
-// TestRoundRobinOrder: one client, one node: each row in its turn.
+// TestRoundRobinOrder checks the exact order of rows for one client on one node.
 func TestRoundRobinOrder(t *testing.T) { onBothPaths(t, testRoundRobinOrder) }
 
 func testRoundRobinOrder(t *testing.T) {
@@ -221,13 +228,13 @@ func testRoundRobinOrder(t *testing.T) {
 			}
 		}
 		if got != "123123123123" {
-			t.Errorf("%s: rows %s", mode, got)
+			t.Errorf("%s: rows = %s, want 123123123123", mode, got)
 		}
 	}
 }
 
-// TestLoadIsEvenAcrossThreeNodes: whatever three nodes serve at once, each row gets its
-// share, ± 7 leased and ± 1 exact, and every request is counted once.
+// TestLoadIsEvenAcrossThreeNodes checks that each row gets its share within 7 requests for leased
+// turns and 1 for exact turns, and that every request is counted once.
 func TestLoadIsEvenAcrossThreeNodes(t *testing.T) { onBothPaths(t, testLoadIsEvenAcrossThreeNodes) }
 
 func testLoadIsEvenAcrossThreeNodes(t *testing.T) {
@@ -260,7 +267,7 @@ func testLoadIsEvenAcrossThreeNodes(t *testing.T) {
 			wg.Wait()
 			for row, got := range shares {
 				if d := got - total/5; d > slack || d < -slack {
-					t.Errorf("row %s answered %d, want %d ± %d: %v", row, got, total/5, slack, shares)
+					t.Errorf("row %s served %d requests, want %d ± %d: %v", row, got, total/5, slack, shares)
 				}
 			}
 			for _, p := range nodes {
@@ -273,8 +280,8 @@ func testLoadIsEvenAcrossThreeNodes(t *testing.T) {
 	}
 }
 
-// TestLocalTurnsWithoutQuorum: requests go on at once, say so, and the count of what
-// was served meanwhile is not lost.
+// TestLocalTurnsWithoutQuorum checks that requests continue on local turns, that this is reported,
+// and that their count is not lost.
 func TestLocalTurnsWithoutQuorum(t *testing.T) { onBothPaths(t, testLocalTurnsWithoutQuorum) }
 
 func testLocalTurnsWithoutQuorum(t *testing.T) {
@@ -288,16 +295,16 @@ func testLocalTurnsWithoutQuorum(t *testing.T) {
 		last = resp.Header.Get("X-Orch-Turn")
 	}
 	if !strings.HasSuffix(last, "local") {
-		t.Errorf("turn %q without a quorum", last)
+		t.Errorf("turn = %q without a quorum, want a local one", last)
 	}
 	if s := p.Status(); len(s) != 1 || s[0].Source != Local || s[0].Since.IsZero() {
-		t.Errorf("status %+v", s)
+		t.Errorf("Status = %+v, want local turns", s)
 	}
 	source.failing.Store(false)
-	deadline := time.Now().Add(5 * time.Second)
+	deadline := time.Now().Add(testTimeout)
 	for !strings.HasSuffix(last, "leased") {
 		if time.Now().After(deadline) {
-			t.Fatalf("turn %q after the quorum came back", last)
+			t.Fatalf("turn = %q after the quorum returned, want a leased one", last)
 		}
 		resp, _ := doRequest(t, "GET", p.url+"/other", "")
 		last = resp.Header.Get("X-Orch-Turn")
@@ -308,14 +315,14 @@ func testLocalTurnsWithoutQuorum(t *testing.T) {
 	}
 }
 
-// TestRetries: what may go to another row does, what may not does not.
+// TestRetries checks which failures are retried on another row.
 func TestRetries(t *testing.T) { onBothPaths(t, testRetries) }
 
 func testRetries(t *testing.T) {
 	closed := func(number int) Row {
 		return Row{Number: number, Generation: 1, Addr: local.FreeAddr(t), Direct: true}
 	}
-	hangup := func(number int) Row { // takes the request and hangs up
+	hangup := func(number int) Row { // reads the request and closes the connection
 		return startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/health" {
 				return
@@ -330,14 +337,14 @@ func testRetries(t *testing.T) {
 	crashed := func(number int) Row {
 		return startBackend(t, number, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) })
 	}
-	failing := func(number int) Row { // a bug of the service, not a crash
+	failing := func(number int) Row { // an application error, not a crash
 		return startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/health" {
 				w.WriteHeader(500)
 			}
 		})
 	}
-	older := func(number int) Row { // as failing, with its health API elsewhere
+	older := func(number int) Row { // like failing, with a different health path
 		row := startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/older" {
 				w.WriteHeader(500)
@@ -346,7 +353,7 @@ func testRetries(t *testing.T) {
 		row.HealthPath = "/older"
 		return row
 	}
-	named := func(number int) Row { // as failing, and its health API knows one name, and has nothing to say
+	named := func(number int) Row { // like failing, with a health check that needs a Host header and returns 204
 		row := startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/named" || r.Host != "shop.example" {
 				w.WriteHeader(500)
@@ -370,22 +377,22 @@ func testRetries(t *testing.T) {
 		{"PUT with a body, cut off", "PUT", "body", hangup, 502, true},
 		{"GET, crashed", "GET", "", crashed, 200, true},
 		{"POST, crashed", "POST", "body", crashed, 500, true},
-		{"GET, a bug", "GET", "", failing, 500, false},
-		{"GET, a bug of another version", "GET", "", older, 500, false},
-		{"GET, a bug behind a name", "GET", "", named, 500, false},
+		{"GET, application error", "GET", "", failing, 500, false},
+		{"GET, application error with another health path", "GET", "", older, 500, false},
+		{"GET, application error with a health host", "GET", "", named, 500, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := startProxy(t, "n1", &turnCounter{}, actsTable(1, c.first(1), startBackend(t, 2, nil)))
 			resp, body := doRequest(t, c.method, p.url+"/api/v1/x", c.body)
 			want := c.want
 			if c.name == "PUT with a body, cut off" && !useNetHTTP {
-				want = 200 // its body is still at hand, and PUT may be repeated
+				want = 200 // the body is still buffered, and PUT is idempotent
 			}
 			if resp.StatusCode != want {
-				t.Errorf("answer %s %q, want %d", resp.Status, body, want)
+				t.Errorf("response = %s %q, want %d", resp.Status, body, want)
 			}
 			if want == 502 && (!strings.Contains(body, `"code":502`) || strings.Contains(body, "127.0.0.1")) {
-				t.Errorf("body %q", body)
+				t.Errorf("body = %q, want a JSON 502 without the row's address", body)
 			}
 			if got := p.suspected.count() > 0; got != c.suspect {
 				t.Errorf("suspected %v, want %v", p.suspected.rows, c.suspect)
@@ -394,7 +401,6 @@ func testRetries(t *testing.T) {
 	}
 }
 
-// TestLastRowIsTriedAfterFailure: one row, which failed a moment ago, is tried again.
 func TestLastRowIsTriedAfterFailure(t *testing.T) { onBothPaths(t, testLastRowIsTriedAfterFailure) }
 
 func testLastRowIsTriedAfterFailure(t *testing.T) {
@@ -408,28 +414,31 @@ func testLastRowIsTriedAfterFailure(t *testing.T) {
 	doRequest(t, "GET", p.url+"/", "")
 	broken.Store(false)
 	if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
-		t.Errorf("answer %s", resp.Status)
+		t.Errorf("status = %s, want 200", resp.Status)
 	}
 }
 
-// TestRequestWaitsForRow: with nothing in rotation a request waits for a moment; then it is told to
-// come again.
+// TestRequestWaitsForRow checks that a request waits when no row is in rotation, and gets a 503 if
+// none appears.
 func TestRequestWaitsForRow(t *testing.T) { onBothPaths(t, testRequestWaitsForRow) }
 
 func testRequestWaitsForRow(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1))
 	resp, body := doRequest(t, "GET", p.url+"/", "")
 	if resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, `"code":503`) {
-		t.Errorf("answer %s %q", resp.Status, body)
+		t.Errorf("response = %s %q, want 503 with Retry-After", resp.Status, body)
 	}
-	p = startWithConfig(t, Config{Hold: testTimeout}, actsTable(1))
-	late := startBackend(t, 1, nil)
-	time.AfterFunc(50*time.Millisecond, func() { p.SetTable(actsTable(2, late)) })
-	if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
-		t.Errorf("a row came, answer %s", resp.Status)
+	source := &turnCounter{}
+	p = startProxyWith(t, Config{Node: "n1", Hold: testTimeout, NetHTTP: useNetHTTP}, source, untimedTable())
+	conn := dialProxy(t, p)
+	conn.send("GET /api/x HTTP/1.1\r\nHost: h\r\n\r\n")
+	local.Until(t, "the waiting request is reported", func() bool { return source.servedCount() == 1 })
+	p.SetTable(untimedTable(startBackend(t, 1, nil)))
+	if header := conn.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
+		t.Errorf("after a row was added: header = %q, want 200", header)
 	}
 	p.SetTable(Table{Index: 3})
 	if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 404 {
-		t.Errorf("no service, answer %s", resp.Status)
+		t.Errorf("without a service: status = %s, want 404", resp.Status)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// tableWithRoutes are services by their routes, in order, with one row each that answers with its
-// number: 1 is the first.
+// tableWithRoutes returns a table with one service per list of routes. Service i has one row with
+// number i, starting at 1.
 func tableWithRoutes(row func(number int) Row, routes ...[]string) Table {
 	t := Table{Index: 1}
 	for i, r := range routes {
@@ -24,7 +24,7 @@ func tableWithRoutes(row func(number int) Row, routes ...[]string) Table {
 	return t
 }
 
-// hostRoutingCases are hosts and paths, and the number of the service that answers or the status.
+// hostRoutingCases maps hosts and paths to the expected service number or status code.
 var hostRoutingCases = []struct{ host, path, want string }{
 	{"shop.example.com", "/", "1"},
 	{"SHOP.Example.com.", "/x", "1"},
@@ -48,15 +48,15 @@ var hostRoutingCases = []struct{ host, path, want string }{
 	{"shop.example.com", alivePath, ""},
 }
 
-// hostRoutingTable is the table that they are for.
+// hostRoutingTable returns the table for hostRoutingCases.
 func hostRoutingTable(row func(number int) Row) Table {
 	return tableWithRoutes(row,
 		[]string{"shop.example.com/"}, []string{"shop.example.com/cart"}, []string{"*.shop.example.com/"},
 		[]string{"*.example.com/x", "*.example.com/", "*.example.com/cart"}, []string{"/all"}, []string{"only.example.org/x"})
 }
 
-// TestHostRouting: the name that a client asks for decides, then the path, on both ways of a
-// request; and whatever the name is, the node answers for itself.
+// TestHostRouting checks that the host is matched before the path, and that the liveness endpoint
+// works for any host.
 func TestHostRouting(t *testing.T) { onBothPaths(t, testHostRouting) }
 
 func testHostRouting(t *testing.T) {
@@ -70,14 +70,14 @@ func testHostRouting(t *testing.T) {
 		}
 	}
 	p.SetTable(tableWithRoutes(row, []string{"shop.example.com/x"}))
-	for host, want := range map[string]string{"other.example.com": "no service answers to this host name", "shop.example.com": "no service has a route for this path"} {
+	for host, want := range map[string]string{"other.example.com": "no service is configured for this host name", "shop.example.com": "no service has a route for this path"} {
 		if code, got := getRawTarget(t, p, "/", host); code != 404 || !strings.Contains(got, want) {
 			t.Errorf("%s: %d %s, want %q", host, code, got, want)
 		}
 	}
 }
 
-// getRawTarget sends a target and a host as they are.
+// getRawTarget sends a GET with exactly the given target and Host.
 func getRawTarget(t *testing.T, p *testProxy, target, host string) (code int, body string) {
 	t.Helper()
 	conn := dialWire(t, p)
@@ -95,7 +95,7 @@ func getRawTarget(t *testing.T, p *testProxy, target, host string) (code int, bo
 	return resp.StatusCode, string(b)
 }
 
-// TestHostRoutingOverHTTP2, where :authority has the name.
+// TestHostRoutingOverHTTP2 checks routing by :authority.
 func TestHostRoutingOverHTTP2(t *testing.T) {
 	addr := startTLS(t, t.TempDir(), hostRoutingTable(func(n int) Row { return startBackend(t, n, nil) }))
 	client := http2Client(t)
@@ -117,7 +117,6 @@ func TestHostRoutingOverHTTP2(t *testing.T) {
 	}
 }
 
-// TestMatchAgreesWithBruteForce finds what a look at each route alone finds.
 func TestMatchAgreesWithBruteForce(t *testing.T) {
 	hosts := []string{"", "", "a.b", "b", "c.a.b", "*.b", "*.a.b"}
 	prefixes := []string{"/", "/x", "/x/", "/x/y"}
@@ -138,7 +137,7 @@ func TestMatchAgreesWithBruteForce(t *testing.T) {
 		var want *service
 		best := [3]int{-1}
 		for kind, s := range owner {
-			rank := [3]int{0, 0, len(kind[1])} // its very host, those below a name, all of them
+			rank := [3]int{0, 0, len(kind[1])} // exact host, then wildcard, then all hosts
 			switch below, wild := strings.CutPrefix(kind[0], "*"); {
 			case kind[0] == "":
 			case wild && strings.HasSuffix(name, below):
@@ -154,13 +153,13 @@ func TestMatchAgreesWithBruteForce(t *testing.T) {
 			}
 		}
 		if got := r.match(sent, path); got != want {
-			t.Fatalf("%q %s goes to %+v, want %+v", sent, path, got, want)
+			t.Fatalf("match(%q, %s) = %+v, want %+v", sent, path, got, want)
 		}
 	})
 }
 
-// FuzzNormalizedHost: whatever a client sends as its host is cut to a name or to nothing, and never
-// goes beyond the room that there is.
+// FuzzNormalizedHost checks that any Host becomes a normalized name or nothing, and fits the
+// buffer.
 func FuzzNormalizedHost(f *testing.F) {
 	for _, h := range []string{"Shop.example.com.:80", "[::1]:80", ":", ".", "%41", strings.Repeat("a.", 200)} {
 		f.Add(h)
@@ -171,22 +170,22 @@ func FuzzNormalizedHost(f *testing.F) {
 		var capacity [maxHostLen]byte
 		got := string(appendNormalizedHost(capacity[:0], host))
 		if len(got) > maxHostLen || strings.ContainsAny(got, ":ABCDEFGHIJKLMNOPQRSTUVWXYZ") {
-			t.Errorf("%q becomes %q", host, got)
+			t.Errorf("%q normalizes to %q, want a lower-case name without a port", host, got)
 		}
 		if s := r.match(host, "/"); (s != nil) != strings.HasSuffix(got, ".b") {
-			t.Errorf("%q goes to %v", host, s)
+			t.Errorf("match(%q) = %v, want a service only for names under b", host, s)
 		}
 	})
 }
 
-// matchBenchCases are requests for the benchmark and for what they allocate.
+// matchBenchCases are the inputs for the benchmark and the allocation test.
 var matchBenchCases = map[string]struct {
 	table Table
 	host  string
 }{
-	"no hosts": {tableWithRoutes(func(int) Row { return Row{} }, []string{"/"}, []string{"/api/v1/users"}), "shop.example.com"},
-	"its host": {hostRoutingTable(func(int) Row { return Row{} }), "Shop.example.com:80"},
-	"below it": {hostRoutingTable(func(int) Row { return Row{} }), "a.b.shop.example.com"},
+	"no hosts":      {tableWithRoutes(func(int) Row { return Row{} }, []string{"/"}, []string{"/api/v1/users"}), "shop.example.com"},
+	"exact host":    {hostRoutingTable(func(int) Row { return Row{} }), "Shop.example.com:80"},
+	"wildcard host": {hostRoutingTable(func(int) Row { return Row{} }), "a.b.shop.example.com"},
 }
 
 func routingOf(t Table) *routingTable {
@@ -200,7 +199,7 @@ func routingOf(t Table) *routingTable {
 	return r
 }
 
-// TestMatchAllocatesNothing, with hosts or without.
+// TestMatchAllocatesNothing covers tables with and without hosts.
 func TestMatchAllocatesNothing(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector allocates")
@@ -209,15 +208,15 @@ func TestMatchAllocatesNothing(t *testing.T) {
 		r := routingOf(a.table)
 		if n := allocsPerRun(100_000, func() {
 			if r.match(a.host, "/api/v1/photos") == nil {
-				t.Fatal("nobody has it")
+				t.Fatal("no service matched")
 			}
 		}); n > 0.01 {
-			t.Errorf("%s: %v allocations a request", name, n)
+			t.Errorf("%s: %v allocations per request, want none", name, n)
 		}
 	}
 }
 
-// BenchmarkMatch is the choice of the service.
+// BenchmarkMatch measures the service lookup.
 func BenchmarkMatch(b *testing.B) {
 	for name, a := range matchBenchCases {
 		b.Run(name, func(b *testing.B) {

@@ -4,16 +4,17 @@ import (
 	"bufio"
 	"io"
 	"net"
+	"orch/scripts/local"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 )
 
-// testTimeout bounds every wait of these tests: far more than a loaded machine needs.
+// testTimeout limits every wait in these tests. It is far more than a loaded machine needs.
 const testTimeout = 20 * time.Second
 
-// scriptedConn is one end of a connection that a test speaks by hand.
+// scriptedConn is one end of a connection on which a test sends and expects raw bytes.
 type scriptedConn struct {
 	*net.TCPConn
 	in *bufio.Reader
@@ -25,7 +26,7 @@ func newScriptedConn(t testing.TB, c net.Conn) *scriptedConn {
 	return &scriptedConn{c.(*net.TCPConn), bufio.NewReader(c), t}
 }
 
-// dialProxy opens a client's connection to a proxy.
+// dialProxy opens a client connection to a proxy.
 func dialProxy(t *testing.T, p *testProxy) *scriptedConn {
 	t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
@@ -36,10 +37,10 @@ func dialProxy(t *testing.T, p *testProxy) *scriptedConn {
 	return newScriptedConn(t, c)
 }
 
-// send writes text; a failure shows in what is read next.
+// send writes text. A failure shows up in the next read.
 func (w *scriptedConn) send(text string) { io.WriteString(w, text) }
 
-// readHeader reads the next head, to its empty line; "" at the end of the connection.
+// readHeader reads the next header including its empty line. It returns "" at EOF.
 func (w *scriptedConn) readHeader() string {
 	var b strings.Builder
 	for {
@@ -47,7 +48,7 @@ func (w *scriptedConn) readHeader() string {
 		b.WriteString(line)
 		if err != nil {
 			if b.Len() > 0 {
-				w.t.Errorf("a head ends in its middle: %q, %v", b.String(), err)
+				w.t.Errorf("truncated header: %q, %v", b.String(), err)
 			}
 			return ""
 		}
@@ -57,30 +58,30 @@ func (w *scriptedConn) readHeader() string {
 	}
 }
 
-// expect reads exactly the given text.
+// expect reads len(text) bytes and reports whether they match.
 func (w *scriptedConn) expect(text string) bool {
 	w.t.Helper()
 	b := make([]byte, len(text))
 	n, err := io.ReadFull(w.in, b)
 	if string(b[:n]) != text {
-		w.t.Errorf("heard %q (%v), want %q", b[:n], err, text)
+		w.t.Errorf("read %q (%v), want %q", b[:n], err, text)
 	}
 	return string(b[:n]) == text
 }
 
-// expectEOF says whether the other side closes without another byte.
+// expectEOF reports whether the peer closes the connection without sending more.
 func (w *scriptedConn) expectEOF() bool {
 	w.t.Helper()
 	b, err := io.ReadAll(w.in)
 	if e, ok := err.(net.Error); ok && e.Timeout() || len(b) > 0 {
-		w.t.Errorf("%q comes where the end should: %v", b, err)
+		w.t.Errorf("read %q, %v, want EOF", b, err)
 		return false
 	}
 	return true
 }
 
-// scriptedRow is a row whose connections are served by hand, each by a goroutine that is
-// waited for at the end of the test.
+// scriptedRow returns a row that calls serve for each connection, in a goroutine that the test's
+// cleanup waits for.
 func scriptedRow(t *testing.T, number int, serve func(*scriptedConn)) Row {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -90,7 +91,7 @@ func scriptedRow(t *testing.T, number int, serve func(*scriptedConn)) Row {
 	return scriptedRowOn(t, l, number, serve)
 }
 
-// scriptedRowOn is scriptedRow with a listener of its own.
+// scriptedRowOn is like scriptedRow, with the given listener.
 func scriptedRowOn(t *testing.T, l net.Listener, number int, serve func(*scriptedConn)) Row {
 	t.Helper()
 	var serving sync.WaitGroup
@@ -113,14 +114,14 @@ func scriptedRowOn(t *testing.T, l net.Listener, number int, serve func(*scripte
 	return Row{Number: number, Generation: 1, Node: "n1", Addr: l.Addr().String(), Direct: true}
 }
 
-// startWithConfig runs a proxy with limits of its own.
+// startWithConfig runs a proxy with the given configuration.
 func startWithConfig(t *testing.T, cfg Config, table Table) *testProxy {
 	t.Helper()
 	cfg.Node, cfg.NetHTTP = "n1", useNetHTTP
 	return startProxyWith(t, cfg, &turnCounter{}, table)
 }
 
-// untimedTable is a table whose service has no limit on the time of an answer.
+// untimedTable returns a table whose service has no response timeout.
 func untimedTable(rows ...Row) Table {
 	table := actsTable(1, rows...)
 	table.Services[0].Timeout = 0
@@ -128,14 +129,32 @@ func untimedTable(rows ...Row) Table {
 	return table
 }
 
-// await waits for an event of the other side of the proxy.
+// await receives from c, and fails the test after testTimeout.
 func await[T any](t *testing.T, c <-chan T, what string) T {
 	t.Helper()
 	select {
 	case v := <-c:
 		return v
 	case <-time.After(testTimeout):
-		t.Fatalf("%s does not come", what)
+		t.Fatalf("timed out waiting for %s", what)
 		panic("unreachable")
 	}
+}
+
+// awaitSweep waits until the proxy's clock has advanced by d and a complete sweep has run since.
+// Any timeout of at most d that was pending at the call has then fired.
+func awaitSweep(t *testing.T, p *Proxy, d time.Duration) {
+	t.Helper()
+	target := p.clients.elapsedMillis() + d.Milliseconds()
+	local.Until(t, "the proxy's clock advances", func() bool { return p.clients.now.Load() > target })
+	started := p.clients.now.Load()
+	local.Until(t, "the next sweep starts", func() bool { return p.clients.now.Load() > started })
+}
+
+// awaitStop shuts the proxy down, and fails the test if that blocks.
+func awaitStop(t *testing.T, p *testProxy) {
+	t.Helper()
+	stopped := make(chan struct{})
+	go func() { p.stop(); close(stopped) }()
+	await(t, stopped, "shutdown")
 }

@@ -14,7 +14,7 @@ import (
 	"orch/scripts/local"
 )
 
-// addServiceListener opens a door to a service and returns its address.
+// addServiceListener adds a listener for a service and returns its address.
 func addServiceListener(t *testing.T, p *testProxy, service string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -27,7 +27,8 @@ func addServiceListener(t *testing.T, p *testProxy, service string) string {
 	return l.Addr().String()
 }
 
-// TestServiceListenerServesOneService, whatever is asked for there, and one without routes has no other.
+// TestServiceListenerServesOneService checks that the path is ignored, and that a service without
+// routes is not reachable on the public port.
 func TestServiceListenerServesOneService(t *testing.T) {
 	seen := make(chan string, 9)
 	table := actsTable(1, startBackends(t, 2)...)
@@ -40,24 +41,24 @@ func TestServiceListenerServesOneService(t *testing.T) {
 	url := "http://" + addServiceListener(t, p, "users")
 	for _, path := range []string{"/", alivePath, "/acts"} {
 		if _, body := doRequest(t, "GET", url+path, ""); body != "users" || <-seen != url[7:]+path {
-			t.Errorf("%s is answered by %q", path, body)
+			t.Errorf("%s: body = %q, want users", path, body)
 		}
 	}
 	if resp, _ := doRequest(t, "GET", url+"/api/v1/_crash", ""); resp.StatusCode != http.StatusForbidden {
-		t.Errorf("an internal path answers %d", resp.StatusCode)
+		t.Errorf("internal path: status = %d, want 403", resp.StatusCode)
 	}
 	if _, body := doRequest(t, "GET", p.url+"/", ""); body != "1" && body != "2" {
-		t.Errorf("the public port is answered by %q", body)
+		t.Errorf("public port: body = %q, want a row of acts", body)
 	}
 	table.Index, table.Services = 2, table.Services[:1]
 	p.SetTable(table)
 	if resp, _ := doRequest(t, "GET", url+"/", ""); resp.StatusCode != http.StatusNotFound {
-		t.Errorf("once it is gone its door answers %d", resp.StatusCode)
+		t.Errorf("after the service was removed: status = %d, want 404", resp.StatusCode)
 	}
 }
 
-// tcpEchoRow is a row that speaks first, then says back each line that it hears, and when the
-// client has ended, "bye".
+// tcpEchoRow returns a row that sends a greeting, echoes its input, and sends "bye" after the
+// client half-closes.
 func tcpEchoRow(t *testing.T, number int) Row {
 	t.Helper()
 	addr := local.Serve(t, func(conn *net.TCPConn) {
@@ -72,7 +73,7 @@ func tcpTable(index uint64, rows ...Row) Table {
 	return Table{Index: index, Services: []Service{{Name: "db", Mode: "leased", TCP: true, Rows: rows}}}
 }
 
-// dialTCPService connects and hears which row answers.
+// dialTCPService connects and reads the greeting that names the row.
 func dialTCPService(t *testing.T, addr string) (*net.TCPConn, *bufio.Reader, string) {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -84,13 +85,13 @@ func dialTCPService(t *testing.T, addr string) (*net.TCPConn, *bufio.Reader, str
 	r := bufio.NewReader(conn)
 	line, err := r.ReadString('\n')
 	if err != nil {
-		t.Fatalf("no row answers: %v", err)
+		t.Fatalf("read greeting: %v", err)
 	}
 	return conn.(*net.TCPConn), r, line
 }
 
-// TestTCPConnectionsAreBalanced: each goes to one row, passes over what takes none, and either side
-// may end first.
+// TestTCPConnectionsAreBalanced checks that connections skip a row that is down, and that
+// half-close works.
 func TestTCPConnectionsAreBalanced(t *testing.T) {
 	dead := Row{Number: 2, Generation: 1, Node: "n1", Addr: local.FreeAddr(t), Direct: true}
 	p := startProxy(t, "n1", &turnCounter{}, tcpTable(1, tcpEchoRow(t, 1), dead, tcpEchoRow(t, 3)))
@@ -101,25 +102,21 @@ func TestTCPConnectionsAreBalanced(t *testing.T) {
 		got[row]++
 		fmt.Fprint(conn, "hello\n")
 		if line, err := r.ReadString('\n'); line != "hello\n" {
-			t.Fatalf("%q, %v", line, err)
+			t.Fatalf("unexpected data %q, %v", line, err)
 		}
 		conn.CloseWrite()
 		if rest, err := io.ReadAll(r); string(rest) != "bye" || err != nil {
-			t.Errorf("after the client's end came %q, %v", rest, err)
+			t.Errorf("after half-close: read %q, %v, want bye", rest, err)
 		}
 	}
-	for deadline := time.Now().Add(10 * time.Second); len(p.InFlight()) > 0; <-time.After(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("after the last connection in flight are %+v", p.InFlight())
-		}
-	}
+	local.Until(t, "all rows are released", func() bool { return len(p.InFlight()) == 0 })
 	if got["row 1\n"] < 2 || got["row 3\n"] < 2 || len(got) != 2 {
-		t.Errorf("rows %v", got)
+		t.Errorf("connections per row = %v, want at least 2 each for rows 1 and 3", got)
 	}
 }
 
-// TestTCPConnectionHoldsDrainingRow: a row that drains keeps it and gets no other, and nobody holds the
-// end of a node for longer than its drain.
+// TestTCPConnectionHoldsDrainingRow checks that a draining row keeps its connection but gets no new
+// ones, and that the connection does not outlast the drain timeout.
 func TestTCPConnectionHoldsDrainingRow(t *testing.T) {
 	one, two := tcpEchoRow(t, 1), tcpEchoRow(t, 2)
 	p := startProxyWith(t, Config{Node: "n1", Hold: 200 * time.Millisecond, DrainTimeout: 300 * time.Millisecond}, &turnCounter{}, tcpTable(1, one))
@@ -128,22 +125,22 @@ func TestTCPConnectionHoldsDrainingRow(t *testing.T) {
 	one.Draining = true
 	p.SetTable(tcpTable(2, one, two))
 	if loads := p.InFlight(); len(loads) != 1 || loads[0].Number != 1 || loads[0].InFlight != 1 {
-		t.Errorf("in flight are %+v", loads)
+		t.Errorf("in flight = %+v, want one connection on row 1", loads)
 	}
 	if _, _, row := dialTCPService(t, addr); row != "row 2\n" {
-		t.Errorf("beside a row that drains %q answers", row)
+		t.Errorf("greeting = %q, want row 2", row)
 	}
 	fmt.Fprint(conn, "still here\n")
 	if line, err := r.ReadString('\n'); line != "still here\n" {
-		t.Errorf("the connection on it says %q, %v", line, err)
+		t.Errorf("echo from the draining row = %q, %v", line, err)
 	}
 	p.stop()
 	if rest, err := io.ReadAll(r); len(rest) > 0 {
-		t.Errorf("after the node's end it says %q, %v", rest, err)
+		t.Errorf("after shutdown: read %q, %v, want nothing", rest, err)
 	}
 }
 
-// TestTCPConnectionWithoutRowIsReset: it is reset, after as long as a request would wait.
+// TestTCPConnectionWithoutRowIsReset checks what happens when the hold time expires.
 func TestTCPConnectionWithoutRowIsReset(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, tcpTable(1))
 	conn, err := (&net.Dialer{}).DialContext(context.Background(), "tcp", addServiceListener(t, p, "db"))
@@ -153,11 +150,11 @@ func TestTCPConnectionWithoutRowIsReset(t *testing.T) {
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(10 * time.Second))
 	if _, err := conn.Read(make([]byte, 1)); err == nil || err == io.EOF {
-		t.Errorf("it hears %v", err)
+		t.Errorf("read: err = %v, want a reset", err)
 	}
 }
 
-// TestServiceAddressSelectsService where the public port is open on all of them.
+// TestServiceAddressSelectsService uses a public listener on all addresses.
 func TestServiceAddressSelectsService(t *testing.T) {
 	table := actsTable(1, startBackends(t, 1)...)
 	table.Services = append(table.Services, Service{
@@ -175,7 +172,7 @@ func TestServiceAddressSelectsService(t *testing.T) {
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	for host, want := range map[string]string{"127.0.77.7": "users", "127.0.77.8": "1"} {
 		if _, body := doRequest(t, "GET", "http://"+net.JoinHostPort(host, port)+"/", ""); body != want {
-			t.Errorf("%s is answered by %s", host, body)
+			t.Errorf("%s: body = %s, want %s", host, body, want)
 		}
 	}
 }

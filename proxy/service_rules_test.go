@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// noRedirectClient follows no redirect.
+// noRedirectClient does not follow redirects.
 var noRedirectClient = &http.Client{
 	Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second,
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -34,8 +34,9 @@ func getAsBrowser(t *testing.T, url, host string) (*http.Response, string) {
 	return resp, string(b)
 }
 
-// TestServiceHeadersOverrideContainer stand on every answer, once, whatever the row says.
-func TestServiceHeadersOverrideContainer(t *testing.T) { onBothPaths(t, testServiceHeadersOverrideContainer) }
+func TestServiceHeadersOverrideContainer(t *testing.T) {
+	onBothPaths(t, testServiceHeadersOverrideContainer)
+}
 
 func testServiceHeadersOverrideContainer(t *testing.T) {
 	table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
@@ -52,7 +53,7 @@ func testServiceHeadersOverrideContainer(t *testing.T) {
 	}
 }
 
-// TestServiceRedirects keeps what stands behind the part that is replaced.
+// TestServiceRedirects checks that the rest of the path and the query are preserved.
 func TestServiceRedirects(t *testing.T) { onBothPaths(t, testServiceRedirects) }
 
 func testServiceRedirects(t *testing.T) {
@@ -68,12 +69,12 @@ func testServiceRedirects(t *testing.T) {
 		host, path, _ := strings.Cut(from, "/")
 		resp, _ := getAsBrowser(t, p.url+"/"+path, host)
 		if got := resp.Header.Get("Location"); got != want || (resp.StatusCode == 308) != (want != "") {
-			t.Errorf("%s leads to %d %q, want %q", from, resp.StatusCode, got, want)
+			t.Errorf("%s: got %d with Location %q, want %q", from, resp.StatusCode, got, want)
 		}
 	}
 }
 
-// TestCustomErrorPage is what people see while none of its rows answers.
+// TestCustomErrorPage checks that browsers get the service's page while no row is available.
 func TestCustomErrorPage(t *testing.T) { onBothPaths(t, testCustomErrorPage) }
 
 func testCustomErrorPage(t *testing.T) {
@@ -81,18 +82,18 @@ func testCustomErrorPage(t *testing.T) {
 	table.Services[0].Page = "<h1>Back at noon</h1>"
 	p := startProxy(t, "n1", &turnCounter{}, table)
 	if resp, body := getAsBrowser(t, p.url, "h"); resp.StatusCode != 503 || body != table.Services[0].Page {
-		t.Errorf("a person sees %d %q", resp.StatusCode, body)
+		t.Errorf("browser: response = %d %q, want 503 with the page", resp.StatusCode, body)
 	}
 	if resp, body := doRequest(t, "GET", p.url, ""); resp.StatusCode != 503 || !strings.HasPrefix(body, `{"error"`) {
-		t.Errorf("a program reads %d %q", resp.StatusCode, body)
+		t.Errorf("API client: response = %d %q, want 503 with JSON", resp.StatusCode, body)
 	}
 }
 
-// TestRedirectCannotChangeHost, whatever a client writes behind the part that is replaced.
+// TestRedirectCannotChangeHost covers request paths that browsers would read as a host.
 func TestRedirectCannotChangeHost(t *testing.T) {
 	for rest, want := range map[string]string{"": "/", "/": "/", "//evil.example": "/evil.example", `/\evil.example`: "/evil.example", "?q": "/?q", "/a//b": "/a//b"} {
 		if got := redirectLocation("/", rest); got != want {
-			t.Errorf("%q leads to %q, want %q", rest, got, want)
+			t.Errorf("redirectLocation(/, %q) = %q, want %q", rest, got, want)
 		}
 	}
 }

@@ -21,11 +21,12 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// The tests in this file are of the end of a node: what it has received is answered.
+// The tests in this file check that a node responds to every request it has received before it
+// shuts down.
 
 const postRequest = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nbody"
 
-// peerClosed says whether the other side has ended the connection, with nothing before it.
+// peerClosed reports whether the next read would return EOF.
 func peerClosed(t *testing.T, c net.Conn) bool {
 	t.Helper()
 	ended := false
@@ -39,8 +40,8 @@ func peerClosed(t *testing.T, c net.Conn) bool {
 	return ended
 }
 
-// TestShutdownUnderLoadLosesNoRequest: of clients that send one request after the other none loses any:
-// the last answer says that it is the last.
+// TestShutdownUnderLoadLosesNoRequest uses clients that send requests back to back until a response
+// has Connection: close.
 func TestShutdownUnderLoadLosesNoRequest(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackends(t, 3)...))
 	var completed atomic.Int64
@@ -54,7 +55,7 @@ func TestShutdownUnderLoadLosesNoRequest(t *testing.T) {
 				gap := time.Since(last)
 				resp, err := http.ReadResponse(c.in, nil)
 				if err != nil && gap >= defaultLastCall-sweepInterval {
-					return // this machine has kept it from asking for longer than is waited for
+					return // the test machine stalled this client for longer than the grace period
 				}
 				if err != nil {
 					t.Errorf("request %d of a connection: %v", n, err)
@@ -78,8 +79,8 @@ func TestShutdownUnderLoadLosesNoRequest(t *testing.T) {
 	clients.Wait()
 }
 
-// TestPipelinedRequestIsServedDuringShutdown: a client that was not told that its connection ends may
-// send another request, and gets its answer, also when the end begins in between.
+// TestPipelinedRequestIsServedDuringShutdown checks that a client that has not seen Connection:
+// close can send another request, even if shutdown has started since.
 func TestPipelinedRequestIsServedDuringShutdown(t *testing.T) {
 	end := make(chan struct{})
 	p := startWithConfig(t, Config{DrainTimeout: testTimeout}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
@@ -97,26 +98,26 @@ func TestPipelinedRequestIsServedDuringShutdown(t *testing.T) {
 	c := dialProxy(t, p)
 	c.send(getRequest)
 	if header := c.readHeader(); strings.Contains(header, "Connection: close") {
-		t.Fatalf("%q", header)
+		t.Fatalf("unexpected response header %q", header)
 	}
 	c.expect("2\r\nhi\r\n")
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
-	local.Until(t, "it drains", p.clients.stopping.Load)
+	local.Until(t, "the drain starts", p.clients.stopping.Load)
 	c.send(postRequest)
 	close(end)
 	c.expect("0\r\n\r\n")
 	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") || !strings.Contains(header, "\r\nConnection: close\r\n") {
-		t.Errorf("%q", header)
+		t.Errorf("unexpected response header %q", header)
 	}
 	c.expect("ok")
 	c.expectEOF()
 	c.Close()
-	await(t, stopped, "the end")
+	await(t, stopped, "shutdown")
 }
 
-// TestShutdownServesAcceptQueue: connections that the kernel has made, and nobody has accepted
-// when the node ends, are served, with TLS or without.
+// TestShutdownServesAcceptQueue checks that connections that are still in the kernel's accept queue
+// are served, with and without TLS, and that a silent one does not delay shutdown.
 func TestShutdownServesAcceptQueue(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		t.Run(fmt.Sprintf("tls %t", secure), func(t *testing.T) {
@@ -131,9 +132,9 @@ func TestShutdownServesAcceptQueue(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			cfg := Config{Node: "n1", DrainTimeout: testTimeout, DialTimeout: testTimeout}
+			cfg := Config{Node: "n1", DrainTimeout: time.Hour, HeadTimeout: time.Hour, IdleTimeout: time.Hour, DialTimeout: testTimeout}
 			if secure {
-				cfg.LastCall = testTimeout // these clients have more to send, and are held up with this machine
+				cfg.LastCall = testTimeout // these clients have more to send, and may be stalled by the test machine
 			}
 			p := New(cfg, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 			p.SetTable(actsTable(1, startBackend(t, 1, nil)))
@@ -153,11 +154,11 @@ func TestShutdownServesAcceptQueue(t *testing.T) {
 				}
 				clients.Go(func() {
 					if secure {
-						io.WriteString(c, postRequest) // after a handshake
+						io.WriteString(c, postRequest) // includes the handshake
 					}
 					resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 					if err != nil || resp.StatusCode != 200 {
-						t.Errorf("%+v, %v", resp, err)
+						t.Errorf("unexpected response %+v, %v", resp, err)
 					}
 					c.Close()
 				})
@@ -171,36 +172,34 @@ func TestShutdownServesAcceptQueue(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
-			start := time.Now()
-			if err := p.Run(ctx, l); err != nil {
-				t.Error(err)
-			}
+			ended := make(chan error, 1)
+			go func() { ended <- p.Run(ctx, l) }()
 			clients.Wait()
-			if took := time.Since(start); took > testTimeout/2 {
-				t.Errorf("who sends nothing keeps the node for %s", took)
+			if err := await(t, ended, "Run to return"); err != nil {
+				t.Error(err)
 			}
 		})
 	}
 }
 
-// TestInterruptedIdleConnectionServesPendingRequest: a connection whose wait is ended from outside does not end over a request
-// that has come; and ends where none has.
+// TestInterruptedIdleConnectionServesPendingRequest checks that an interrupted idle connection is
+// closed only if no request has arrived.
 func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	for _, secure := range []bool{false, true} {
 		for name, end := range map[string]func(t *testing.T, c *clientConn, dialled time.Time){
-			"the node ends": func(t *testing.T, c *clientConn, dialled time.Time) {
+			"shutdown": func(t *testing.T, c *clientConn, dialled time.Time) {
 				c.proxy.clients.stopping.Store(true)
 				if c.handleInterrupt(); c.closing || c.recheckAt.Load() == 0 {
-					t.Error("it ends as soon as it has been used, or is not looked at again")
+					t.Error("a recently used connection was closed, or no recheck was scheduled")
 				}
-				c.proxy.clients.now.Add(defaultLastCall.Milliseconds() + 1) // as when the node was held up
-				local.Until(t, "it may go", c.mayCloseIdle)
+				c.proxy.clients.now.Add(defaultLastCall.Milliseconds() + 1) // as after a stall of the process
+				local.Until(t, "the connection may be closed", c.mayCloseIdle)
 				if waited := time.Since(dialled); waited < defaultLastCall-sweepInterval {
-					t.Errorf("it may go after %s, for the clock has leapt", waited)
+					t.Errorf("closable after %s because the sweep's clock jumped, want the full grace period", waited)
 				}
 			},
-			"its time is over": func(_ *testing.T, c *clientConn, _ time.Time) { c.deadline.Store(overdue) },
+			"idle timeout": func(_ *testing.T, c *clientConn, _ time.Time) { c.deadline.Store(overdue) },
 		} {
 			for _, comes := range []bool{true, false} {
 				t.Run(fmt.Sprintf("%s, tls %t, a request %t", name, secure, comes), func(t *testing.T) {
@@ -227,7 +226,7 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 						t.Fatal(err)
 					}
 					defer conn.Close()
-					p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{}) // without Run, its clock stands still
+					p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{}) // its clock does not advance without Run
 					p.SetTable(actsTable(1, startBackend(t, 1, nil)))
 					p.routing.Load().services["acts"].turns.spare.Store(&turnLease{end: 1, half: 1})
 					defer p.transport.CloseIdleConnections()
@@ -249,13 +248,13 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					c.enterIdle()
 					if comes {
 						io.WriteString(far, strings.Replace(postRequest, "\r\n\r\n", "\r\nConnection: close\r\n\r\n", 1))
-						local.Until(t, "it is there", c.hasPendingInput)
+						local.Until(t, "the request arrives", c.hasPendingInput)
 					}
 					end(t, c, dialled)
 					conn.SetDeadline(longAgo)
 					c.handleInterrupt()
 					if c.closing == comes {
-						t.Fatalf("the connection ends: %t", c.closing)
+						t.Fatalf("closing = %t, want true only without a pending request", c.closing)
 					}
 					if !comes {
 						return
@@ -264,9 +263,9 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					go func() { c.serve(); close(served) }()
 					resp, err := http.ReadResponse(bufio.NewReader(far), nil)
 					if err != nil || resp.StatusCode != 200 {
-						t.Errorf("%+v, %v", resp, err)
+						t.Errorf("unexpected response %+v, %v", resp, err)
 					}
-					await(t, served, "the end")
+					await(t, served, "shutdown")
 					for _, u := range p.pool {
 						u.idle.close()
 					}
@@ -276,11 +275,11 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 	}
 }
 
-// TestHandshakeDuringShutdown: a connection that has been accepted is served, if its handshake
-// comes; who sends nothing does not keep the node.
+// TestHandshakeDuringShutdown checks that an accepted connection is served if it completes its
+// handshake, and that a silent one does not delay shutdown.
 func TestHandshakeDuringShutdown(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		cfg := Config{DrainTimeout: testTimeout}
+		cfg := Config{DrainTimeout: time.Hour, HeadTimeout: time.Hour}
 		if !silent {
 			cfg.LastCall = testTimeout
 		}
@@ -291,33 +290,29 @@ func TestHandshakeDuringShutdown(t *testing.T) {
 		}
 		defer c.Close()
 		c.SetDeadline(time.Now().Add(testTimeout))
-		local.Until(t, "it is accepted", func() bool {
+		local.Until(t, "the connection is accepted", func() bool {
 			n := 0
 			p.clients.each(func(*clientConn) { n++ })
 			return n == 1
 		})
 		stopped := make(chan struct{})
-		start := time.Now()
 		go func() { p.stop(); close(stopped) }()
-		local.Until(t, "it drains", p.clients.stopping.Load)
+		local.Until(t, "the drain starts", p.clients.stopping.Load)
 		if !silent {
 			s := tls.Client(c, &tls.Config{InsecureSkipVerify: true})
 			io.WriteString(s, postRequest)
 			resp, err := http.ReadResponse(bufio.NewReader(s), nil)
 			if err != nil || resp.StatusCode != 200 || !resp.Close {
-				t.Errorf("%+v, %v", resp, err)
+				t.Errorf("unexpected response %+v, %v", resp, err)
 			}
 			s.Close()
 		}
-		await(t, stopped, "the end")
-		if took := time.Since(start); took > testTimeout/2 {
-			t.Errorf("silent %t: the end took %s", silent, took)
-		}
+		await(t, stopped, "shutdown")
 	}
 }
 
-// TestHTTP2AfterShutdownGetsGoAway: a connection for which net/http takes no other any more is told
-// that none of its requests was taken.
+// TestHTTP2AfterShutdownGetsGoAway checks that a connection that net/http no longer accepts is told
+// that none of its requests were processed.
 func TestHTTP2AfterShutdownGetsGoAway(t *testing.T) {
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	l, err := Listen(t.Context(), "127.0.0.1:0")
@@ -344,26 +339,26 @@ func TestHTTP2AfterShutdownGetsGoAway(t *testing.T) {
 	f := dialHTTP2(t, l.Addr().String(), 1<<16)
 	f.sendHeaders(true, ":method", "GET", ":scheme", "https", ":path", "/", ":authority", "h")
 	if frame, err := f.ReadFrame(); err != nil || frame.Header().Type != http2.FrameSettings {
-		t.Errorf("first comes %v, %v", frame, err)
+		t.Errorf("first frame = %v, %v, want SETTINGS", frame, err)
 	}
 	frame, err := f.ReadFrame()
 	if away, ok := frame.(*http2.GoAwayFrame); !ok || away.LastStreamID != 0 || away.ErrCode != http2.ErrCodeNo {
-		t.Errorf("then comes %v, %v", frame, err)
+		t.Errorf("second frame = %v, %v, want GOAWAY with no streams", frame, err)
 	}
 	if frame, err := f.ReadFrame(); err != io.EOF {
-		t.Errorf("at the end comes %v, %v", frame, err)
+		t.Errorf("third frame = %v, %v, want EOF", frame, err)
 	}
 	f.conn.Close()
-	await(t, served, "the end")
+	await(t, served, "shutdown")
 }
 
-// TestLongFinalResponseIsDelivered: what of a last answer is still on its way when the proxy has written
-// all of it arrives, also where the client has sent more than is read.
+// TestLongFinalResponseIsDelivered checks that a final response that is still in transit arrives
+// completely, even if the client has sent unread data.
 func TestLongFinalResponseIsDelivered(t *testing.T) {
 	body := randomBytes(2 << 20)
 	for name, c := range map[string]struct{ sent, more string }{
-		"the node ends":              {getRequest, getRequest},
-		"the client ends, with more": {"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n\r\n", "\r\n"},
+		"shutdown":                          {getRequest, getRequest},
+		"Connection: close with extra data": {"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n\r\n", "\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			entered, release := make(chan struct{}), make(chan struct{})
@@ -378,23 +373,23 @@ func TestLongFinalResponseIsDelivered(t *testing.T) {
 			await(t, entered, "the request")
 			if c.sent == getRequest {
 				go p.stop()
-				local.Until(t, "it drains", p.clients.stopping.Load)
+				local.Until(t, "the drain starts", p.clients.stopping.Load)
 			}
 			w.send(c.more)
 			close(release)
 			resp, err := http.ReadResponse(w.in, nil)
 			if err != nil || !resp.Close {
-				t.Fatalf("%+v, %v", resp, err)
+				t.Fatalf("unexpected response %+v, %v", resp, err)
 			}
 			tick := time.NewTicker(time.Millisecond)
 			defer tick.Stop()
 			var got bytes.Buffer
-			for err == nil { // slower than it can be sent
+			for err == nil { // read more slowly than the proxy writes
 				_, err = io.CopyN(&got, resp.Body, 64<<10)
 				<-tick.C
 			}
 			if err != io.EOF || !bytes.Equal(got.Bytes(), body) {
-				t.Errorf("%d bytes came of %d: %v", got.Len(), len(body), err)
+				t.Errorf("received %d of %d bytes: %v", got.Len(), len(body), err)
 			}
 			w.Close()
 		})

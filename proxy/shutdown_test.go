@@ -8,12 +8,14 @@ import (
 	"net"
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"orch/scripts/local"
 )
 
-// TestStalledShutdownCompletesHandshake: a node that is slow at its end does not make the client pay for it.
+// TestStalledShutdownCompletesHandshake checks that time in which the node is stalled does not
+// count against the client's grace period.
 func TestStalledShutdownCompletesHandshake(t *testing.T) {
 	t.Parallel()
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
@@ -30,7 +32,7 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	l.(*tlsListener).config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		<-time.After(2*grace + defaultLastCall)
+		awaitSweep(t, p, 2*grace+defaultLastCall)
 		return nil, nil
 	}
 	ended := make(chan error, 1)
@@ -45,25 +47,25 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 		p.clients.each(func(c *clientConn) { found = found || is(c) })
 		return found
 	}
-	local.Until(t, "its handshake is waited for", func() bool { return some(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
+	local.Until(t, "the handshake has started", func() bool { return some(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
 	stop()
-	local.Until(t, "its last call has begun", func() bool { return some(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
+	local.Until(t, "the grace period has started", func() bool { return some(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
 	c := tls.Client(tcp, &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error {
-		<-time.After(defaultLastCall) // its next step is not there yet when the node looks
+		awaitSweep(t, p, defaultLastCall) // so that the node finds no pending input when it checks
 		return nil
 	}})
 	io.WriteString(c, postRequest)
 	if resp, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || resp.StatusCode != 200 {
-		t.Errorf("%+v, %v", resp, err)
+		t.Errorf("unexpected response %+v, %v", resp, err)
 	}
 	c.Close()
-	if err := await(t, ended, "the end"); err != nil {
+	if err := await(t, ended, "shutdown"); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestStalledShutdownAcceptsQueuedConnections: who waits at the port when the node ends is taken, however slow the node
-// is; who comes after that does not keep it.
+// TestStalledShutdownAcceptsQueuedConnections checks that connections that are queued at shutdown
+// are accepted however slow the node is, and that later ones do not delay it.
 func TestStalledShutdownAcceptsQueuedConnections(t *testing.T) {
 	t.Parallel()
 	l, err := Listen(t.Context(), "127.0.0.1:0")
@@ -81,16 +83,18 @@ func TestStalledShutdownAcceptsQueuedConnections(t *testing.T) {
 	for range waiting {
 		dial()
 	}
-	local.Until(t, "all wait", func() bool { info, _ := tcpInfo(listenerSocket(l)); return info.Unacked == waiting })
+	local.Until(t, "all connections are queued", func() bool { info, _ := tcpInfo(listenerSocket(l)); return info.Unacked == waiting })
 	taken := 0
-	acceptQueued(l, func(c net.Conn) {
-		c.Close()
-		if taken++; taken == 1 {
-			dial()
-			<-time.After(acceptQueuedTimeout)
-		}
-	}, testTimeout)
+	synctest.Test(t, func(*testing.T) {
+		acceptQueued(l, func(c net.Conn) {
+			c.Close()
+			if taken++; taken == 1 {
+				dial()
+				time.Sleep(acceptQueuedTimeout)
+			}
+		}, testTimeout)
+	})
 	if taken != waiting {
-		t.Errorf("%d were taken, want the %d that waited", taken, waiting)
+		t.Errorf("accepted %d connections, want the %d that were queued", taken, waiting)
 	}
 }

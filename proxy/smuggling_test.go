@@ -16,12 +16,12 @@ import (
 	"time"
 )
 
-// smuggled is what a client hides in what may be taken for a body: no backend may ever
-// see it as a request.
+// smuggled is a request hidden in what might be read as a body. No backend may ever see it as a
+// request.
 const smuggled = "GET /hidden HTTP/1.1\r\nHost: h\r\nX: "
 
-// ambiguousRequests are requests of which two readers may find different ends. Each is refused,
-// and nothing behind it is read.
+// ambiguousRequests have framing that two parsers might read differently. Each must be rejected,
+// and nothing after it may be read.
 var ambiguousRequests = []string{
 	"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n" + smuggled,
 	"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nContent-Length: 6\r\n\r\n0\r\n\r\n" + smuggled,
@@ -63,7 +63,7 @@ var ambiguousRequests = []string{
 	"GET / HTTP/3.1\r\nHost: h\r\n\r\n" + smuggled,
 }
 
-// seenPaths is a backend that remembers what it was asked for.
+// seenPaths is a backend that records the requested paths.
 type seenPaths struct {
 	mu    sync.Mutex
 	paths []string
@@ -76,8 +76,8 @@ func (s *seenPaths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.paths = append(s.paths, r.URL.Path)
 }
 
-// sendAmbiguousRequests sends each ambiguous request on a connection of its own, an honest one before
-// and, elsewhere, after it. Every client must be answered.
+// sendAmbiguousRequests sends each ambiguous request on its own connection after a valid one, and
+// then a valid request on another connection. Every request must get a response.
 func sendAmbiguousRequests(t *testing.T, p *testProxy, respondsEarly bool) {
 	t.Helper()
 	for i, s := range ambiguousRequests {
@@ -90,19 +90,19 @@ func sendAmbiguousRequests(t *testing.T, p *testProxy, respondsEarly bool) {
 		got, err := io.ReadAll(c)
 		c.Close()
 		responses := statusLine.FindAllStringSubmatch(string(got), -1)
-		// nginx answers before it has read a body whose head was in order; the connection
-		// then ends with that answer.
+		// nginx responds to a valid header before it reads the body. The connection then closes
+		// after that response.
 		early := respondsEarly && strings.HasPrefix(s, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")
 		if err != nil || len(responses) != 2 || responses[0][1] != "200" || responses[1][1] < "400" && !(early && responses[1][1] == "200") {
-			t.Errorf("%d: %.90q: answers %v, %v: %.300q", i, s, responses, err, got)
+			t.Errorf("%d: %.90q: responses %v, %v: %.300q", i, s, responses, err, got)
 		}
 		resp, err := testClient.Get(p.url + "/after")
 		if err != nil {
-			t.Fatalf("%d: an honest client goes unanswered: %v", i, err)
+			t.Fatalf("%d: a valid request failed: %v", i, err)
 		}
 		resp.Body.Close()
 		if resp.StatusCode != 200 {
-			t.Errorf("%d: an honest client got %s", i, resp.Status)
+			t.Errorf("%d: a valid request got %s", i, resp.Status)
 		}
 	}
 }
@@ -116,7 +116,7 @@ func expectOnlyHonestPaths(t *testing.T, paths []string) {
 		switch p {
 		case "/honest", "/after":
 			honest++
-		case "/": // an ambiguous one may have begun before its body showed what it is
+		case "/": // forwarding may have started before the body turned out to be malformed
 		default:
 			t.Errorf("the backend saw %q", p)
 		}
@@ -134,14 +134,14 @@ func TestSmugglingPastNetHTTP(t *testing.T) {
 	expectOnlyHonestPaths(t, s.paths)
 }
 
-// TestSmugglingPastNginx: a server of another make reads what goes on.
+// TestSmugglingPastNginx uses a different HTTP implementation as the backend.
 func TestSmugglingPastNginx(t *testing.T) {
 	program, err := exec.LookPath("nginx")
 	if err != nil {
 		if os.Getenv("CI") == "true" {
-			t.Fatal("no nginx is installed (apt-get install nginx-light)")
+			t.Fatal("nginx is not installed (apt-get install nginx-light)")
 		}
-		t.Skip("no nginx is installed (apt-get install nginx-light)")
+		t.Skip("nginx is not installed (apt-get install nginx-light)")
 	}
 	dir := t.TempDir()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

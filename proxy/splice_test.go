@@ -14,14 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fixedLengthRow is a row that answers with body, whose length it gives, or with what it was sent.
+// fixedLengthRow returns a row that responds with body, or echoes a POST, and always sets
+// Content-Length.
 func fixedLengthRow(t *testing.T, body []byte) Row {
 	return startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		out := body
 		if r.Method == http.MethodPost {
 			var err error
 			if out, err = io.ReadAll(r.Body); err != nil {
-				return // it was cut off
+				return // the request was aborted
 			}
 		}
 		w.Header().Set("Content-Length", fmt.Sprint(len(out)))
@@ -29,20 +30,20 @@ func fixedLengthRow(t *testing.T, body []byte) Row {
 	})
 }
 
-// pooledPipes is how many pipes wait for the next body, each of them empty.
+// pooledPipes returns the number of pooled pipes and checks that each is empty.
 func pooledPipes(t *testing.T, p *testProxy) int {
 	t.Helper()
 	p.pipes.mu.Lock()
 	defer p.pipes.mu.Unlock()
 	for _, s := range p.pipes.free {
 		if n, err := unix.IoctlGetInt(s.r, unix.TIOCINQ); err != nil || n != 0 || s.buffered != 0 || s.faulty {
-			t.Errorf("a pipe is kept that holds %d bytes, by its own count %d (faulty: %t), %v", n, s.buffered, s.faulty, err)
+			t.Errorf("a pooled pipe holds %d bytes, with buffered = %d and faulty = %t: %v", n, s.buffered, s.faulty, err)
 		}
 	}
 	return len(p.pipes.free)
 }
 
-// TestLargeBodiesAreSpliced: they go through a pipe, both ways, which is kept for the next.
+// TestLargeBodiesAreSpliced checks that both directions use a pipe, which is then pooled.
 func TestLargeBodiesAreSpliced(t *testing.T) {
 	for _, method := range []string{"GET", "POST"} {
 		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedLengthRow(t, randomBytes(512<<10))))
@@ -58,13 +59,12 @@ func TestLargeBodiesAreSpliced(t *testing.T) {
 	}
 }
 
-// TestPipesOutliveResets: bodies that break off in their middle, by either side, leave
-// nothing in a pipe and nothing amiss in the count of it: the next large body, through the
-// same proxy, is whole.
+// TestPipesOutliveResets aborts bodies from either side. No data may remain in a pooled pipe, and
+// later large bodies must arrive intact.
 func TestPipesOutliveResets(t *testing.T) {
 	body := randomBytes(700_000)
 	table := actsTable(1, fixedLengthRow(t, body))
-	cut := scriptedRow(t, 1, func(c *scriptedConn) { // answers half, then resets
+	cut := scriptedRow(t, 1, func(c *scriptedConn) { // sends half a response and resets
 		if c.readHeader() != "" {
 			c.send("HTTP/1.1 200 OK\r\nContent-Length: 700000\r\n\r\n")
 			c.Write(body[:300_000])
@@ -83,14 +83,14 @@ func TestPipesOutliveResets(t *testing.T) {
 		c = dialProxy(t, p)
 		c.send("GET /cut HTTP/1.1\r\nHost: h\r\n\r\n")
 		if got, err := io.ReadAll(c.in); err == nil && len(got) > 700_000 {
-			t.Errorf("%d bytes of half an answer", len(got))
+			t.Errorf("read %d bytes of a truncated response without an error", len(got))
 		}
 		for range 3 {
 			if resp, got := doRequest(t, "GET", p.url+"/x", ""); resp.StatusCode != 200 || got != string(body) {
-				t.Fatalf("%s, %d bytes of %d, or not the same", resp.Status, len(got), len(body))
+				t.Fatalf("GET: status = %s with %d bytes, want 200 with the %d original bytes", resp.Status, len(got), len(body))
 			}
 			if resp, got := doRequest(t, "POST", p.url+"/x", string(body)); resp.StatusCode != 200 || got != string(body) {
-				t.Fatalf("%s, %d bytes of %d came back, or not the same", resp.Status, len(got), len(body))
+				t.Fatalf("POST: status = %s with %d bytes, want 200 with the %d original bytes", resp.Status, len(got), len(body))
 			}
 		}
 	}
@@ -98,8 +98,7 @@ func TestPipesOutliveResets(t *testing.T) {
 	pooledPipes(t, p)
 }
 
-// TestFailedSplicePipeIsDiscarded: an error takes nothing off the count of the pipe, and a pipe
-// that has seen one is not kept.
+// TestFailedSplicePipeIsDiscarded also checks that an error does not change the pipe's byte count.
 func TestFailedSplicePipeIsDiscarded(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -119,17 +118,17 @@ func TestFailedSplicePipeIsDiscarded(t *testing.T) {
 	far.Close()
 	s := newSplicePipe()
 	if n, err := s.fillFrom(rawSocket(near), 1<<20); n != 0 || err == nil || s.buffered != 0 {
-		t.Errorf("%d bytes, %v; the pipe holds %d", n, err, s.buffered)
+		t.Errorf("fillFrom = %d, %v with %d buffered, want an error and an empty pipe", n, err, s.buffered)
 	}
 	var kept pipePool
 	kept.put(s)
 	if len(kept.free) != 0 {
-		t.Error("it is kept")
+		t.Error("the faulty pipe was pooled")
 	}
 }
 
-// TestSplicedBodyThenRequest: what comes right behind a large body is the next request, and
-// what comes behind a large answer is the next answer.
+// TestSplicedBodyThenRequest checks that pipelined requests and responses stay intact after a
+// spliced body.
 func TestSplicedBodyThenRequest(t *testing.T) {
 	body := randomBytes(100_000)
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedLengthRow(t, body)))
@@ -142,11 +141,11 @@ func TestSplicedBodyThenRequest(t *testing.T) {
 	go c.Write(sent.Bytes())
 	for i := range 40 {
 		if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 OK\r\n") {
-			t.Fatalf("answer %d: %q", i, header)
+			t.Fatalf("response %d: %q", i, header)
 		}
 		got := make([]byte, len(body))
 		if _, err := io.ReadFull(c.in, got); err != nil || !bytes.Equal(got, body) {
-			t.Fatalf("answer %d is not what it should be, %v", i, err)
+			t.Fatalf("response %d has the wrong body: %v", i, err)
 		}
 	}
 }
@@ -160,10 +159,10 @@ func TestUnusedPipesAreClosed(t *testing.T) {
 	for i, want := range []int{3, 3, 1, 1, 1} {
 		p.put(p.get())
 		if p.trim(pipeIdleMillis + int64(i)*pipeIdleMillis/2); len(p.free) != want {
-			t.Fatalf("trim %d keeps %d, want %d", i, len(p.free), want)
+			t.Fatalf("trim %d left %d pipes, want %d", i, len(p.free), want)
 		}
 	}
 	if p.trim(4 * pipeIdleMillis); len(p.free) != 0 {
-		t.Errorf("%d are kept at rest", len(p.free))
+		t.Errorf("%d pipes left when idle, want none", len(p.free))
 	}
 }

@@ -20,13 +20,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestDrainAbortsStalledRequests: a request whose row says nothing does not keep the node from
-// its end, nor does one in the middle of its answer or its body.
+// TestDrainAbortsStalledRequests checks that shutdown does not wait for a request that is stalled
+// before its response, within it, or within its body.
 func TestDrainAbortsStalledRequests(t *testing.T) {
 	for name, sent := range map[string]string{
-		"no answer":      getRequest,
-		"half an answer": "GET /half HTTP/1.1\r\nHost: h\r\n\r\n",
-		"half a body":    "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\nxx",
+		"no response":     getRequest,
+		"half a response": "GET /half HTTP/1.1\r\nHost: h\r\n\r\n",
+		"half a body":     "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\nxx",
 	} {
 		t.Run(name, func(t *testing.T) {
 			entered, release := make(chan struct{}, 1), make(chan struct{})
@@ -42,45 +42,39 @@ func TestDrainAbortsStalledRequests(t *testing.T) {
 			c := dialProxy(t, p)
 			c.send(sent)
 			await(t, entered, "the request")
-			start := time.Now()
-			p.stop()
-			if took := time.Since(start); took > 5*time.Second {
-				t.Errorf("the end took %s", took)
-			}
+			awaitStop(t, p)
 			if n := p.InFlight(); len(n) > 0 {
-				t.Errorf("in flight at the end: %v", n)
+				t.Errorf("in flight after shutdown = %v, want none", n)
 			}
 		})
 	}
 }
 
-// TestHeldRequestIgnoresIdleTimeout: a request that comes just before its connection's idle limit, and
-// is held, is not measured by that: its body is taken and its answer comes.
+// TestHeldRequestIgnoresIdleTimeout checks that a request that waits for a row is not subject to
+// its connection's idle timeout.
 func TestHeldRequestIgnoresIdleTimeout(t *testing.T) {
 	idle := 300 * time.Millisecond
 	p := startWithConfig(t, Config{IdleTimeout: idle, Hold: testTimeout}, untimedTable())
 	c := dialProxy(t, p)
 	c.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n")
-	local.Until(t, "it is held", func() bool { return p.clients.now.Load() > 0 })
-	past := time.NewTimer(2 * idle) // the limit that must not hold here
-	defer past.Stop()
-	<-past.C
+	local.Until(t, "the request is held", func() bool { return p.clients.now.Load() > 0 })
+	awaitSweep(t, p.Proxy, 2*idle) // past the timeout that must not apply
 	p.SetTable(untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })))
 	c.send("hello")
 	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 OK\r\n") {
-		t.Errorf("%q", header)
+		t.Errorf("unexpected response header %q", header)
 	}
 	c.expect("hello")
 }
 
-// TestSlowReaderDoesNotBreakUpstreamConnection: a client that closes its side and takes its answers late costs
-// the row nothing: its connection, which is kept, serves the next request.
+// TestSlowReaderDoesNotBreakUpstreamConnection uses a client that half-closes and reads its
+// responses late. The pooled upstream connection must still serve the next request.
 func TestSlowReaderDoesNotBreakUpstreamConnection(t *testing.T) {
 	t.Parallel()
 	const responses = 1500
 	body := string(randomBytes(10_000))
 	var served atomic.Int64
-	goneAfter := 3 * time.Second // the row must be quicker than this each time, also on a busy machine
+	goneAfter := 3 * time.Second // the row must always respond faster than this, even on a busy machine
 	p := startWithConfig(t, Config{GoneAfter: goneAfter}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		served.Add(1)
 		io.WriteString(w, body)
@@ -90,60 +84,60 @@ func TestSlowReaderDoesNotBreakUpstreamConnection(t *testing.T) {
 	c.send(strings.Repeat(getRequest, responses))
 	c.CloseWrite()
 	var was int64
-	local.Until(t, "nothing moves", func() bool { // the client's side is full
+	local.Until(t, "the pipeline stalls", func() bool { // the client's buffers are full
 		now := served.Load()
 		still := now == was && now > 0
 		was = now
-		past := time.NewTimer(goneAfter + 3*maxProbeInterval/2)
-		defer past.Stop()
-		<-past.C
+		awaitSweep(t, p.Proxy, goneAfter+3*maxProbeInterval/2)
 		return still
 	})
 	if n, err := io.Copy(io.Discard, c.in); err != nil || n < responses*10_000 {
-		t.Errorf("%d bytes came, %v", n, err)
+		t.Errorf("received %d bytes, %v, want all responses", n, err)
 	}
 	for range 20 {
 		if resp, _ := doRequest(t, "POST", p.url+"/", "x"); resp.StatusCode != 200 {
-			t.Errorf("the next: %s", resp.Status)
+			t.Errorf("later request: status = %s, want 200", resp.Status)
 		}
 	}
 	if p.suspected.count() > 0 {
-		t.Errorf("the row is suspected: %v", p.suspected.rows)
+		t.Errorf("suspected = %v, want none", p.suspected.rows)
 	}
 }
 
-// TestTunnelSurvivesHalfClose: who has closed one side of an upgraded connection hears what
-// the other has to say, however long that takes.
+// TestTunnelSurvivesHalfClose checks that a client that half-closes an upgraded connection still
+// receives data, however late.
 func TestTunnelSurvivesHalfClose(t *testing.T) {
 	goneAfter := 100 * time.Millisecond
+	reply, release := context.WithCancel(t.Context())
+	defer release()
 	row := scriptedRow(t, 1, func(c *scriptedConn) {
 		if c.readHeader() == "" {
 			return
 		}
 		c.send("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 		if b, err := io.ReadAll(c.in); err != nil || string(b) != "bye" {
-			t.Errorf("the row hears %q, %v", b, err)
+			t.Errorf("the row received %q, %v, want bye", b, err)
 		}
-		past := time.NewTimer(goneAfter + 2*maxProbeInterval)
-		defer past.Stop()
-		<-past.C
+		<-reply.Done()
 		c.send("and bye")
 	})
 	p := startWithConfig(t, Config{GoneAfter: goneAfter}, untimedTable(row))
 	c := dialProxy(t, p)
 	c.send("GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 101 ") {
-		t.Fatalf("%q", header)
+		t.Fatalf("unexpected response header %q", header)
 	}
 	c.send("bye")
 	c.CloseWrite()
+	awaitSweep(t, p.Proxy, goneAfter+2*maxProbeInterval)
+	release()
 	if b, err := io.ReadAll(c.in); err != nil || string(b) != "and bye" {
-		t.Errorf("the client hears %q, %v", b, err)
+		t.Errorf("the client received %q, %v, want the row's reply", b, err)
 	}
 }
 
-// TestLongHeadByByte: a head whose last bytes come one by one costs about its bytes, not a
-// buffer for each.
+// TestByteByByteHeaderAllocatesNothing checks that a long header whose end arrives one byte at a
+// time does not cost a buffer per byte.
 func TestByteByByteHeaderAllocatesNothing(t *testing.T) {
 	const slow = 3000
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, nil)))
@@ -157,17 +151,17 @@ func TestByteByByteHeaderAllocatesNothing(t *testing.T) {
 	}
 	c.send("\r\n\r\n")
 	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 OK\r\n") {
-		t.Fatalf("%q", header)
+		t.Fatalf("unexpected response header %q", header)
 	}
 	runtime.ReadMemStats(&after)
-	// Under the race detector a pool drops one in four of what it is given.
+	// Under the race detector, sync.Pool drops a quarter of what is put into it.
 	if spent := after.TotalAlloc - before.TotalAlloc; spent > slow<<10 && !raceDetector {
-		t.Errorf("%d bytes of memory for %d bytes", spent, slow)
+		t.Errorf("allocated %d bytes for %d bytes of input", spent, slow)
 	}
 }
 
-// TestDescriptorShortageIsNotBlamedOnRow: what this machine lacks is no fault of a row: it is not
-// passed over, the leader is not told, and the client may come again.
+// TestDescriptorShortageIsNotBlamedOnRow checks that the row is neither ejected nor reported, and
+// that the client is told to retry.
 func TestDescriptorShortageIsNotBlamedOnRow(t *testing.T) {
 	h := &suspectRecorder{}
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, h)
@@ -194,20 +188,18 @@ func TestDescriptorShortageIsNotBlamedOnRow(t *testing.T) {
 		}
 	}()
 	url := "http://" + l.Addr().String()
-	if resp, body := doRequest(t, "GET", url, ""); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "this node has no room") {
-		t.Errorf("%s %s", resp.Status, body)
+	if resp, body := doRequest(t, "GET", url, ""); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "this node is out of resources") {
+		t.Errorf("unexpected response %s %s", resp.Status, body)
 	}
 	if h.count() > 0 || p.metrics.ejections.Load() > 0 {
-		t.Errorf("the row is suspected: %v", h.rows)
+		t.Errorf("suspected = %v, want none", h.rows)
 	}
 	lacks.Store(false)
 	if resp, _ := doRequest(t, "GET", url, ""); resp.StatusCode != 200 {
-		t.Errorf("%s", resp.Status)
+		t.Errorf("unexpected status %s", resp.Status)
 	}
 }
 
-// TestDialAbortedByDrainIsNotBlamedOnRow: a connection to a row that the end of the node cuts short says
-// nothing about the row.
 func TestDialAbortedByDrainIsNotBlamedOnRow(t *testing.T) {
 	h := &suspectRecorder{}
 	p := New(Config{Node: "n1", DrainTimeout: 100 * time.Millisecond, DialTimeout: testTimeout}, nodeTurns{&turnCounter{}, "n1"}, h)
@@ -233,15 +225,15 @@ func TestDialAbortedByDrainIsNotBlamedOnRow(t *testing.T) {
 	io.WriteString(c, getRequest)
 	await(t, dials, "the dial")
 	cancel()
-	if err := await(t, ended, "the end"); err != nil {
+	if err := await(t, ended, "Run to return"); err != nil {
 		t.Error(err)
 	}
 	if h.count() > 0 || len(dials) > 0 {
-		t.Errorf("suspects %v, %d further dials", h.rows, len(dials))
+		t.Errorf("suspected %v with %d further dials, want none", h.rows, len(dials))
 	}
 }
 
-// TestLimitsAreCounted: those that no answer with a status of its own tells of.
+// TestLimitsAreCounted covers the limits that have no status code of their own.
 func TestLimitsAreCounted(t *testing.T) {
 	half := func(c *scriptedConn) {
 		if c.readHeader() != "" {
@@ -255,7 +247,7 @@ func TestLimitsAreCounted(t *testing.T) {
 		rows  func(*testing.T) []Row
 		sent  string
 		close bool
-		got   string // the beginning of what the client reads
+		got   string // expected prefix of the response
 	}{
 		"hold":       {cfg: Config{Hold: 50 * time.Millisecond}, sent: followUpRequest, got: "HTTP/1.1 503 "},
 		"fields":     {cfg: Config{MaxFields: 8}, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", 9) + "\r\n", got: "HTTP/1.1 431 "},
@@ -277,14 +269,14 @@ func TestLimitsAreCounted(t *testing.T) {
 				client.CloseWrite()
 			}
 			if got, err := io.ReadAll(client.in); err != nil && !strings.Contains(err.Error(), "reset") || !strings.HasPrefix(string(got), c.got) {
-				t.Errorf("%q, %v", got, err)
+				t.Errorf("unexpected data %q, %v", got, err)
 			}
 			awaitMetrics(t, registry, fmt.Sprintf(`orch_proxy_limits_total{limit=%q} 1`, name))
 		})
 	}
 }
 
-// unreachableRow is a row whose address answers nothing: its listener's queue is full.
+// unreachableRow returns a row whose connection attempts hang, because its accept queue is full.
 func unreachableRow(t *testing.T) Row {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -300,7 +292,7 @@ func unreachableRow(t *testing.T) Row {
 		t.Fatal(err)
 	}
 	row := Row{Number: 1, Generation: 1, Addr: fmt.Sprintf("127.0.0.1:%d", at.(*unix.SockaddrInet4).Port), Direct: true}
-	c, err := net.Dial("tcp", row.Addr) // the one that has room in it
+	c, err := net.Dial("tcp", row.Addr) // fills the queue
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-// TestExpectContinue: the body is the client's to send once the row says so, and not before.
+// TestExpectContinue checks that the client is told to send its body only when the row says so.
 func TestExpectContinue(t *testing.T) { onBothPaths(t, testExpectContinue) }
 
 func testExpectContinue(t *testing.T) {
@@ -19,10 +19,10 @@ func testExpectContinue(t *testing.T) {
 		row    func(*scriptedConn)
 		client func(*scriptedConn)
 	}{
-		"the row says go on": {
+		"the row sends 100": {
 			func(w *scriptedConn) {
 				if header := w.readHeader(); !strings.Contains(strings.ToLower(header), "\r\nexpect: 100-continue\r\n") {
-					t.Errorf("the row is not asked: %q", header)
+					t.Errorf("the row did not get Expect: %q", header)
 				}
 				w.send("HTTP/1.1 100 Continue\r\n\r\n")
 				w.expect("hello")
@@ -30,30 +30,30 @@ func testExpectContinue(t *testing.T) {
 			},
 			func(w *scriptedConn) {
 				if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 100 ") {
-					t.Errorf("first comes %q", header)
+					t.Errorf("unexpected first response %q", header)
 				}
 				w.send("hello")
 				if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
-					t.Errorf("then comes %q", header)
+					t.Errorf("unexpected second response %q", header)
 				}
 				w.expect("ok")
 			},
 		},
-		"the row does not want it": {
+		"the row rejects the body": {
 			func(w *scriptedConn) {
 				w.readHeader()
 				w.send("HTTP/1.1 417 Expectation Failed\r\nContent-Length: 2\r\n\r\nno")
-				w.expectEOF() // the rest of that body would be read as a request
+				w.expectEOF() // the rest of the body would be read as a request
 			},
 			func(w *scriptedConn) {
 				if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 417 ") || !strings.Contains(header, "\r\nConnection: close\r\n") {
-					t.Errorf("there comes %q", header)
+					t.Errorf("unexpected response header %q", header)
 				}
 				w.expect("no")
 				w.expectClose()
 			},
 		},
-		"the row answers without it": {
+		"the row responds without reading the body": {
 			func(w *scriptedConn) {
 				w.readHeader()
 				w.send(okResponse)
@@ -61,26 +61,26 @@ func testExpectContinue(t *testing.T) {
 			},
 			func(w *scriptedConn) {
 				if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") || !strings.Contains(header, "\r\nConnection: close\r\n") {
-					t.Errorf("there comes %q", header)
+					t.Errorf("unexpected response header %q", header)
 				}
 				w.expect("ok")
 				w.expectClose()
 			},
 		},
-		"the row never says go on": {
+		"the row never sends 100": {
 			func(w *scriptedConn) {
 				w.readHeader()
 				w.expect("hello")
 				w.send(okResponse)
 			},
 			func(w *scriptedConn) {
-				w.send("hello") // as a client does that has waited long enough
+				w.send("hello") // as a client does after its own timeout
 				header := w.readHeader()
-				if useNetHTTP && strings.HasPrefix(header, "HTTP/1.1 100 ") { // net/http has not waited so long
+				if useNetHTTP && strings.HasPrefix(header, "HTTP/1.1 100 ") { // net/http's own timeout expired first
 					header = w.readHeader()
 				}
 				if !strings.HasPrefix(header, "HTTP/1.1 200 ") {
-					t.Errorf("there comes %q", header)
+					t.Errorf("unexpected response header %q", header)
 				}
 				w.expect("ok")
 			},
@@ -94,8 +94,8 @@ func testExpectContinue(t *testing.T) {
 	}
 }
 
-// expectClose says whether the proxy closes the client's connection over an unread body.
-// net/http does so only when the body has come, or the client has gone.
+// expectClose checks that the proxy closes a connection with an unread body. net/http only does so
+// once the body has arrived or the client has disconnected.
 func (w *scriptedConn) expectClose() {
 	w.t.Helper()
 	if !useNetHTTP {
@@ -103,8 +103,8 @@ func (w *scriptedConn) expectClose() {
 	}
 }
 
-// TestEarlyHints go on at once, before the row has its answer; the own path spares
-// HTTP/1.0, which does not know them.
+// TestEarlyHints checks that a 103 is forwarded before the final response. The native path omits it
+// for HTTP/1.0, which does not support it.
 func TestEarlyHints(t *testing.T) { onBothPaths(t, testEarlyHints) }
 
 func testEarlyHints(t *testing.T) {
@@ -123,19 +123,19 @@ func testEarlyHints(t *testing.T) {
 		header := w.readHeader()
 		if version == "1.1" || useNetHTTP {
 			if !strings.HasPrefix(header, "HTTP/"+version+" 103 ") || !strings.Contains(header, "\r\nLink: </a.css>\r\n") {
-				t.Errorf("first comes %q", header)
+				t.Errorf("unexpected first response %q", header)
 			}
 			close(seen)
 			header = w.readHeader()
 		}
 		if !strings.Contains(header, " 200 OK") || strings.Contains(header, "Link") {
-			t.Errorf("HTTP/%s: then comes %q", version, header)
+			t.Errorf("HTTP/%s: unexpected final response %q", version, header)
 		}
 		w.expect("ok")
 	}
 }
 
-// TestEventsAreNotBuffered: each event reaches the client before the row has the next.
+// TestEventsAreNotBuffered checks that each event reaches the client before the row sends the next.
 func TestEventsAreNotBuffered(t *testing.T) { onBothPaths(t, testEventsAreNotBuffered) }
 
 func testEventsAreNotBuffered(t *testing.T) {
@@ -161,7 +161,7 @@ func testEventsAreNotBuffered(t *testing.T) {
 		w := dialProxy(t, p)
 		w.send("GET /events HTTP/1.1\r\nHost: h\r\nAccept: text/event-stream\r\n\r\n")
 		if header := w.readHeader(); !strings.Contains(header, "\r\nContent-Type: text/event-stream\r\n") || !strings.Contains(header, "\r\nTransfer-Encoding: chunked\r\n") {
-			t.Fatalf("there comes %q", header)
+			t.Fatalf("unexpected response header %q", header)
 		}
 		for i := range 5 {
 			event := fmt.Sprintf("data: %d\n\n", i)
@@ -174,7 +174,7 @@ func testEventsAreNotBuffered(t *testing.T) {
 	}
 }
 
-// TestUploadIsNotBuffered: each chunk reaches the row before the client has the next.
+// TestUploadIsNotBuffered checks that each chunk reaches the row before the client sends the next.
 func TestUploadIsNotBuffered(t *testing.T) { onBothPaths(t, testUploadIsNotBuffered) }
 
 func testUploadIsNotBuffered(t *testing.T) {
@@ -198,32 +198,32 @@ func testUploadIsNotBuffered(t *testing.T) {
 	}
 	w.send("0\r\n\r\n")
 	if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
-		t.Errorf("there comes %q", header)
+		t.Errorf("unexpected response header %q", header)
 	}
 	w.expect("ok")
 }
 
-// TestLongPoll: a row that is silent for long before it answers is bounded by its
-// service's limit alone, and not by those of heads, bodies and idle connections.
+// TestLongPoll checks that only the service's timeout limits the wait for a response, not the
+// header, body or idle timeouts.
 func TestLongPoll(t *testing.T) { onBothPaths(t, testLongPoll) }
 
 func testLongPoll(t *testing.T) {
 	const short = 200 * time.Millisecond
 	limits := Config{HeadTimeout: short, IdleTimeout: short, BodyTimeout: short, Hold: short, DialTimeout: testTimeout}
 	for _, request := range []string{"GET / HTTP/1.1\r\nHost: h\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n"} {
-		silence := func(w *scriptedConn) {
-			for w.readHeader() != "" {
-				if strings.HasPrefix(request, "POST") {
-					w.expect("2\r\nhi\r\n0\r\n\r\n")
-				}
-				<-time.After(5 * short)
-				w.send(okResponse)
+		p := startWithConfig(t, limits, Table{})
+		p.SetTable(untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+			w.readHeader()
+			if strings.HasPrefix(request, "POST") {
+				w.expect("2\r\nhi\r\n0\r\n\r\n")
 			}
-		}
-		w := dialProxy(t, startWithConfig(t, limits, untimedTable(scriptedRow(t, 1, silence))))
+			awaitSweep(t, p.Proxy, 5*short)
+			w.send(okResponse)
+		})))
+		w := dialProxy(t, p)
 		w.send(request)
 		if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
-			t.Errorf("%.4s: without a limit there comes %q", request, header)
+			t.Errorf("%.4s without a timeout: header = %q, want 200", request, header)
 		}
 		w.expect("ok")
 		table := untimedTable(scriptedRow(t, 1, func(w *scriptedConn) { io.Copy(io.Discard, w.in) }))
@@ -231,12 +231,13 @@ func testLongPoll(t *testing.T) {
 		w = dialProxy(t, startWithConfig(t, limits, table))
 		w.send(request)
 		if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 504 ") {
-			t.Errorf("%.4s: with a limit there comes %q", request, header)
+			t.Errorf("%.4s with a timeout: header = %q, want 504", request, header)
 		}
 	}
 }
 
-// TestIdleStreamTimeout: a stream that pauses is not cut before QuietTimeout, and then visibly.
+// TestIdleStreamTimeout checks that a paused stream survives until QuietTimeout, and is then
+// visibly truncated.
 func TestIdleStreamTimeout(t *testing.T) {
 	const pause = 300 * time.Millisecond
 	stream := func(again <-chan struct{}) func(*scriptedConn) {
@@ -247,19 +248,22 @@ func TestIdleStreamTimeout(t *testing.T) {
 			w.send("2\r\nyo\r\n0\r\n\r\n")
 		}
 	}
-	get := func(quiet time.Duration, again <-chan struct{}) *scriptedConn {
-		w := dialProxy(t, startWithConfig(t, Config{QuietTimeout: quiet, IdleTimeout: pause / 3, BodyTimeout: pause / 3, HeadTimeout: pause / 3}, untimedTable(scriptedRow(t, 1, stream(again)))))
+	open := func(quiet time.Duration, resume <-chan struct{}) (*testProxy, *scriptedConn) {
+		cfg := Config{QuietTimeout: quiet, IdleTimeout: pause / 3, BodyTimeout: pause / 3, HeadTimeout: pause / 3}
+		p := startWithConfig(t, cfg, untimedTable(scriptedRow(t, 1, stream(resume))))
+		w := dialProxy(t, p)
 		w.send("GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
 		w.readHeader()
 		w.expect("2\r\nhi\r\n")
-		return w
+		return p, w
 	}
-	again := make(chan struct{})
-	w := get(testTimeout, again)
-	<-time.After(pause)
-	close(again)
+	resume := make(chan struct{})
+	p, w := open(testTimeout, resume)
+	awaitSweep(t, p.Proxy, pause)
+	close(resume)
 	w.expect("2\r\nyo\r\n0\r\n\r\n")
 	never := make(chan struct{})
 	defer close(never)
-	get(pause, never).expectEOF()
+	_, w = open(pause, never)
+	w.expectEOF()
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestStripPrefix: a service sees its paths as if it were alone, and its internals stay shut
-// behind any prefix.
+// TestStripPrefix checks that a service sees paths without its prefix, and that its internal paths
+// stay blocked under any prefix.
 func TestStripPrefix(t *testing.T) {
 	row := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.RequestURI, " ", r.Header.Get("X-Forwarded-Prefix"))
@@ -32,13 +32,14 @@ func TestStripPrefix(t *testing.T) {
 			"/shopping":               `"code":404`,
 		} {
 			if _, got := doRequest(t, "GET", p.url+path, ""); got != want && !(want[0] == '"' && strings.Contains(got, want)) {
-				t.Errorf("own path %t, %s: %s, want %s", native, path, got, want)
+				t.Errorf("native path %t, %s: %s, want %s", native, path, got, want)
 			}
 		}
 	}
 }
 
-// FuzzEncodedPrefixLen: what is cut off a target is what its decoded path loses.
+// FuzzEncodedPrefixLen checks that cutting the raw target is equivalent to cutting the decoded
+// path.
 func FuzzEncodedPrefixLen(f *testing.F) {
 	f.Add("/s%68op/a%2Fb", 5)
 	f.Fuzz(func(t *testing.T, target string, n int) {
@@ -47,7 +48,7 @@ func FuzzEncodedPrefixLen(f *testing.F) {
 			return
 		}
 		if cut := encodedPrefixLen(target, n); percentDecode(target[:cut]) != path[:n] || percentDecode(target[cut:]) != path[n:] {
-			t.Errorf("%q without %d: %q and %q", target, n, target[:cut], target[cut:])
+			t.Errorf("%q cut after %d decoded bytes = %q and %q", target, n, target[:cut], target[cut:])
 		}
 	})
 }

@@ -17,27 +17,27 @@ import (
 func TestCapacityFollowsProbeLatency(t *testing.T) {
 	now := time.Now()
 	for name, c := range map[string]struct {
-		room, inFlight uint64
-		share          float64
-		calm           time.Duration
-		want           uint64
+		capacity, inFlight uint64
+		ratio              float64
+		sinceNeeded        time.Duration
+		want               uint64
 	}{
-		"late: half of what it has":      {1024, 100, 1, 0, 50},
-		"late again: half of its room":   {50, 100, 1, 0, 25},
-		"never nothing":                  {2, 0, 1, 0, minCapacity},
-		"just in time":                   {16, 16, 0.9, 0, 12},
-		"in time, and not throttled":     {1024, 1000, 0.9, 0, 1024},
-		"in time":                        {16, 16, 0.4, 0, 16},
-		"well in time":                   {16, 16, 0.2, 0, 19},
-		"at once":                        {16, 16, 0.01, 0, 25},
-		"never above the limit":          {1000, 1000, 0.01, 0, 1024},
-		"what it bears takes no room":    {2, 400, 0.1, 0, 451},
-		"room that is not used stays":    {16, 3, 0.01, time.Second, 16},
-		"until it has not been for long": {16, 3, 0.01, throttleCooldown, 1024},
+		"late: half of the requests in flight":    {1024, 100, 1, 0, 50},
+		"late again: half of the capacity":        {50, 100, 1, 0, 25},
+		"never below the minimum":                 {2, 0, 1, 0, minCapacity},
+		"just in time":                            {16, 16, 0.9, 0, 12},
+		"in time, and not throttled":              {1024, 1000, 0.9, 0, 1024},
+		"in time":                                 {16, 16, 0.4, 0, 16},
+		"well in time":                            {16, 16, 0.2, 0, 19},
+		"immediate":                               {16, 16, 0.01, 0, 25},
+		"never above the limit":                   {1000, 1000, 0.01, 0, 1024},
+		"sustained load is added to the capacity": {2, 400, 0.1, 0, 451},
+		"unused capacity is kept":                 {16, 3, 0.01, time.Second, 16},
+		"unthrottled after the cooldown":          {16, 3, 0.01, throttleCooldown, 1024},
 	} {
-		th := throttleState{margin: 1, neededAt: now.Add(-c.calm)}
-		if got := th.nextCapacity(c.room, 1024, c.inFlight, c.share, now); got != c.want {
-			t.Errorf("%s: room for %d, want %d", name, got, c.want)
+		th := throttleState{margin: 1, neededAt: now.Add(-c.sinceNeeded)}
+		if got := th.nextCapacity(c.capacity, 1024, c.inFlight, c.ratio, now); got != c.want {
+			t.Errorf("%s: capacity = %d, want %d", name, got, c.want)
 		}
 	}
 }
@@ -48,28 +48,29 @@ func TestConsistentlySlowProbeDoesNotThrottle(t *testing.T) {
 		capacity = th.nextCapacity(capacity, 1024, capacity, 0.6, time.Now())
 	}
 	if capacity != 1024 {
-		t.Errorf("room for %d", capacity)
+		t.Errorf("capacity = %d, want 1024", capacity)
 	}
 }
 
 func TestOnlyBacklogTriggersProbe(t *testing.T) {
 	var th throttleState
 	if th.isBacklogged(backlogThreshold-1, 0) || th.isBacklogged(500, 10_000) {
-		t.Error("a few requests, or many that are answered, are a pile")
+		t.Error("few requests, or many that complete, count as a backlog")
 	}
 	if !th.isBacklogged(500, 10_010) {
-		t.Error("500 requests of which ten were answered are no pile")
+		t.Error("500 requests with ten completions do not count as a backlog")
 	}
 	th.nextCapacity(1024, 1024, 500, 0.01, time.Now())
 	if th.isBacklogged(505, 10_010) {
-		t.Error("a row is asked again about what it bears")
+		t.Error("a load that the row sustains counts as a backlog")
 	}
 	if th.isBacklogged(0, 10_515) || !th.isBacklogged(100, 10_515) {
-		t.Error("what it bore once still counts after it has ended")
+		t.Error("the sustained load was not reset after it ended")
 	}
 }
 
-// overloadedProxy is a proxy before a row that answers nothing, nor its health, until it is freed.
+// overloadedProxy is a proxy in front of a row that blocks all requests, including health checks,
+// until unblock is called.
 type overloadedProxy struct {
 	*testProxy
 	table   Table
@@ -77,7 +78,7 @@ type overloadedProxy struct {
 	unblock func()
 }
 
-// startThrottled returns when a pile of requests has had the row throttled.
+// startThrottled returns once a backlog has caused the row to be throttled.
 func startThrottled(t *testing.T, timeout time.Duration) *overloadedProxy {
 	s := startBacklogged(t, 50*time.Millisecond)
 	local.Until(t, "the row is throttled", func() bool { return s.service().rows[0].capacity() < backlogThreshold })
@@ -100,7 +101,7 @@ func startBacklogged(t *testing.T, healthTimeout time.Duration) *overloadedProxy
 	for range backlogThreshold {
 		s.send(t)
 	}
-	local.Until(t, "the row is asked", func() bool { return s.entered.Load() == backlogThreshold && s.service().throttledRows() == 1 })
+	local.Until(t, "the row is probed", func() bool { return s.entered.Load() == backlogThreshold && s.service().throttledRows() == 1 })
 	return s
 }
 
@@ -127,7 +128,7 @@ func (s *overloadedProxy) send(t *testing.T) net.Conn {
 func wantStatus(t *testing.T, c net.Conn, want int) {
 	t.Helper()
 	if resp, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || resp.StatusCode != want {
-		t.Fatalf("%+v, %v; want %d", resp, err, want)
+		t.Fatalf("response = %+v, %v, want %d", resp, err, want)
 	}
 }
 
@@ -138,7 +139,7 @@ func TestThrottledRowGetsNoMoreRequests(t *testing.T) {
 		start := time.Now()
 		wantStatus(t, s.send(t), http.StatusServiceUnavailable)
 		if took := time.Since(start); took < timeout || s.entered.Load() != backlogThreshold {
-			t.Errorf("refused after %v, want %v; the row has %d requests, want %d", took, timeout, s.entered.Load(), backlogThreshold)
+			t.Errorf("rejected after %v, want at least %v; the row has %d requests, want %d", took, timeout, s.entered.Load(), backlogThreshold)
 		}
 	})
 }
@@ -156,11 +157,11 @@ func TestNewRowStartsSlowlyWhileThrottled(t *testing.T) {
 	s := startThrottled(t, 0)
 	s.change(func(sv *Service) { sv.Rows = append(sv.Rows, startBackend(t, 2, nil)) })
 	if capacity := s.service().rows[1].capacity(); capacity != minCapacity {
-		t.Errorf("room for %d, want %d", capacity, minCapacity)
+		t.Errorf("capacity = %d, want %d", capacity, minCapacity)
 	}
 	wantStatus(t, s.send(t), http.StatusOK)
 	s.change(func(sv *Service) { sv.HealthPath = "" })
-	local.Until(t, "rows that can not be asked are not throttled", func() bool { return s.service().throttledRows() == 0 })
+	local.Until(t, "rows without a health check are unthrottled", func() bool { return s.service().throttledRows() == 0 })
 }
 
 func TestBacklogIsCappedDuringProbe(t *testing.T) {
@@ -176,5 +177,5 @@ func TestBacklogIsCappedDuringProbe(t *testing.T) {
 	for _, c := range more {
 		wantStatus(t, c, http.StatusOK)
 	}
-	local.Until(t, "it has all its room", func() bool { return s.service().throttledRows() == 0 })
+	local.Until(t, "the row is unthrottled", func() bool { return s.service().throttledRows() == 0 })
 }

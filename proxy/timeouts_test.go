@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// TestTimeoutFiresAfterIdleSweep: the sweep that rests wakes for the first client, whose limit ends in time.
+// TestTimeoutFiresAfterIdleSweep checks that the first client wakes an idle sweep, so that its
+// timeout fires on time.
 func TestTimeoutFiresAfterIdleSweep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
@@ -24,33 +25,33 @@ func TestTimeoutFiresAfterIdleSweep(t *testing.T) {
 		c.setTimeout(2 * sweepInterval)
 		time.Sleep(4 * sweepInterval)
 		if !c.timedOut() {
-			t.Errorf("%v after its limit of %v the client is waited for", 4*sweepInterval, 2*sweepInterval)
+			t.Errorf("not timed out after %v with a timeout of %v", 4*sweepInterval, 2*sweepInterval)
 		}
 		p.clients.remove(c)
 	})
 }
 
-// TestSweepSlowsDownWithoutClients while there is no client, and the one that comes finds a clock that goes.
+// TestSweepSlowsDownWithoutClients also checks that a new client finds the clock up to date.
 func TestSweepSlowsDownWithoutClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &connRegistry{start: time.Now(), wakeup: make(chan struct{}, 1)}
 		for range 2 {
 			if d := r.nextSweepInterval(); d != idleSweepInterval {
-				t.Fatalf("without a client the next sweep comes in %v, want %v", d, idleSweepInterval)
+				t.Fatalf("sweep interval without clients = %v, want %v", d, idleSweepInterval)
 			}
 			time.Sleep(idleSweepInterval - time.Millisecond)
 			c := &clientConn{}
 			r.add(c)
 			if now := r.now.Load(); now != r.elapsedMillis() {
-				t.Errorf("a client finds the clock at %d ms, want %d", now, r.elapsedMillis())
+				t.Errorf("clock after adding a client = %d ms, want %d", now, r.elapsedMillis())
 			}
 			select {
 			case <-r.wakeup:
 			default:
-				t.Error("a client comes, and the sweep rests on")
+				t.Error("adding a client did not wake the sweep")
 			}
 			if d := r.nextSweepInterval(); d != sweepInterval {
-				t.Errorf("with a client the next sweep comes in %v, want %v", d, sweepInterval)
+				t.Errorf("sweep interval with a client = %v, want %v", d, sweepInterval)
 			}
 			r.remove(c)
 		}

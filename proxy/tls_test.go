@@ -21,13 +21,14 @@ import (
 	"time"
 )
 
-// writeCertFiles writes a certificate with a serial number, and its key.
+// writeCertFiles writes a certificate with the given serial number, and its key.
 func writeCertFiles(t *testing.T, dir string, serial int64) (cert, key string) {
 	t.Helper()
 	return writeCertFilesFor(t, dir, serial, time.Hour, "h")
 }
 
-// writeCertFilesFor is certify for names and a time, which may be over.
+// writeCertFilesFor is like writeCertFiles, with the given names and remaining lifetime, which may
+// be negative.
 func writeCertFilesFor(t *testing.T, dir string, serial int64, lifetime time.Duration, names ...string) (cert, key string) {
 	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -52,7 +53,7 @@ func writeCertFilesFor(t *testing.T, dir string, serial int64, lifetime time.Dur
 	return cert, key
 }
 
-// startTLS runs a proxy on a port of its own with TLS.
+// startTLS runs a proxy on a TLS port and returns its address.
 func startTLS(t *testing.T, dir string, table Table) string {
 	t.Helper()
 	cert, key := writeCertFiles(t, dir, 1)
@@ -89,7 +90,7 @@ func dialTLS(t *testing.T, addr string) *tls.Conn {
 	return c
 }
 
-// TestTLS: HTTP/1.1 and HTTP/2, and heads that come a byte at a time.
+// TestTLS covers HTTP/1.1, HTTP/2, and headers that arrive one byte at a time.
 func TestTLS(t *testing.T) {
 	seen := make(chan string, 1)
 	addr := startTLS(t, t.TempDir(), actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
@@ -127,13 +128,13 @@ func TestTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		if b, err := io.ReadAll(resp.Body); err != nil || string(b) != "hello" {
-			t.Errorf("%q, %v", b, err)
+			t.Errorf("unexpected data %q, %v", b, err)
 		}
 		<-seen
 	}
 }
 
-// TestHeaderSentByteByByte: a head that comes a byte at a time over plain TCP, two requests at once.
+// TestHeaderSentByteByByte sends two pipelined requests over plain TCP.
 func TestHeaderSentByteByByte(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, nil)))
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
@@ -148,12 +149,12 @@ func TestHeaderSentByteByByte(t *testing.T) {
 		}
 	}()
 	if b, err := io.ReadAll(c); err != nil || strings.Count(string(b), " 200 OK") != 2 {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("unexpected data %q, %v", b, err)
 	}
 }
 
-// TestCertificateFilesAreReloaded: the next connection gets the new one; a pair that does not fit
-// leaves the last in force.
+// TestCertificateFilesAreReloaded checks that new connections get the new certificate, and that an
+// invalid pair leaves the previous one in use.
 func TestCertificateFilesAreReloaded(t *testing.T) {
 	dir := t.TempDir()
 	addr := startTLS(t, dir, actsTable(1, startBackend(t, 1, nil)))
@@ -163,7 +164,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 		return c.ConnectionState().PeerCertificates[0].SerialNumber.Int64()
 	}
 	if n := serial(); n != 1 {
-		t.Fatalf("serial %d", n)
+		t.Fatalf("serial = %d, want 1", n)
 	}
 	until := func(want int64) {
 		t.Helper()
@@ -181,7 +182,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	}
 	for end := time.Now().Add(certReloadInterval + certReloadInterval/2); time.Now().Before(end); {
 		if n := serial(); n != 2 {
-			t.Fatalf("serial %d with a key that is none", n)
+			t.Fatalf("serial = %d with an invalid key file, want 2", n)
 		}
 	}
 	writeCertFiles(t, dir, 3)

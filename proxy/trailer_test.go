@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// TestResponseTrailers go to a client that asked for them; nothing that frames, routes
-// or speaks of the connection does.
+// TestResponseTrailers checks that trailers are forwarded to a client that sent TE: trailers.
 func TestResponseTrailers(t *testing.T) { onBothPaths(t, testResponseTrailers) }
 
 func testResponseTrailers(t *testing.T) {
@@ -30,15 +29,16 @@ func testResponseTrailers(t *testing.T) {
 		}
 		body, err := io.ReadAll(resp.Body)
 		if err != nil || string(body) != "ok" {
-			t.Errorf("%q, %v", body, err)
+			t.Errorf("unexpected data %q, %v", body, err)
 		}
 		if got := resp.Trailer.Get("X-Sum"); wantsTrailers && got != "1" || !wantsTrailers && !useNetHTTP && got != "" {
-			t.Errorf("asked %t: trailer %q", wantsTrailers, got)
+			t.Errorf("TE: trailers %t: trailer = %q", wantsTrailers, got)
 		}
 	}
 }
 
-// TestForbiddenTrailersAreDropped are left out of an answer, whatever announced them.
+// TestForbiddenTrailersAreDropped checks that this happens even if the Trailer header declared
+// them.
 func TestForbiddenTrailersAreDropped(t *testing.T) {
 	p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 		for w.readHeader() != "" {
@@ -51,7 +51,7 @@ func TestForbiddenTrailersAreDropped(t *testing.T) {
 	w.expect("2\r\nok\r\n0\r\nX-Sum: 1\r\n\r\n")
 }
 
-// TestRequestTrailers reach the row behind the body.
+// TestRequestTrailers checks that trailers reach the row after the body.
 func TestRequestTrailers(t *testing.T) { onBothPaths(t, testRequestTrailers) }
 
 func testRequestTrailers(t *testing.T) {
@@ -63,14 +63,15 @@ func testRequestTrailers(t *testing.T) {
 	w := dialProxy(t, p)
 	w.send("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum, X-Other\r\n\r\n2\r\nhi\r\n0\r\nX-Sum: 1\r\nX-Other: 2\r\n\r\n")
 	if got := await(t, seen, "the request"); got.Get("X-Sum") != "1" || got.Get("X-Other") != "2" {
-		t.Errorf("trailers %v", got)
+		t.Errorf("trailers = %v, want X-Sum and X-Other", got)
 	}
 	if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
-		t.Errorf("there comes %q", header)
+		t.Errorf("unexpected response header %q", header)
 	}
 }
 
-// TestChunksToHTTP10: a client that knows no chunks gets the body to its end.
+// TestChunksToHTTP10 checks that an HTTP/1.0 client gets a chunked body decoded, and delimited by
+// close.
 func TestChunksToHTTP10(t *testing.T) { onBothPaths(t, testChunksToHTTP10) }
 
 func testChunksToHTTP10(t *testing.T) {
@@ -83,7 +84,7 @@ func testChunksToHTTP10(t *testing.T) {
 		w := dialProxy(t, p)
 		w.send("GET / HTTP/1.0\r\n" + keep + "\r\n")
 		if header := w.readHeader(); !strings.Contains(header, " 200 OK\r\n") || strings.Contains(header, "Transfer-Encoding") || strings.Contains(header, "keep-alive") {
-			t.Errorf("there comes %q", header)
+			t.Errorf("unexpected response header %q", header)
 		}
 		w.expect("hello world")
 		w.expectEOF()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// switchingBackend switches to the protocol that is asked for, or to that of the query, and echoes.
+// switchingBackend switches to the requested protocol, or to the one in the query, and then echoes.
 func switchingBackend(t *testing.T) Row {
 	return startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		protocol := r.Header.Get("Upgrade")
@@ -69,7 +69,7 @@ func FuzzUpgradeAllowed(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, protocol string) {
 		if upgradeAllowed("GET", protocol) && (protocol == "" || strings.ContainsAny(protocol, ",; \t\r\n\"") || strings.HasPrefix(strings.ToLower(protocol), "h2")) {
-			t.Errorf("Upgrade: %q is passed on", protocol)
+			t.Errorf("Upgrade: %q is allowed", protocol)
 		}
 	})
 }

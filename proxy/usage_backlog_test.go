@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// outageTurns has no leader until a moment, and notes in which second each request is said to have been.
+// outageTurns is a turn source that has no leader until from. It records the second to which each
+// request is attributed.
 type outageTurns struct {
 	from     time.Time
 	seconds  map[int64]uint64
@@ -42,11 +43,11 @@ func TestUsageDuringOutageIsNotReportedAsBurst(t *testing.T) {
 			for second, n := range source.seconds {
 				counted += n
 				if ago := time.Now().Unix() - second; ago < maxBacklog && n > 22 {
-					t.Errorf("alone for %s: %d requests are said to have come %d s ago; ten came each second", outage, n, ago)
+					t.Errorf("outage of %s: %d requests attributed to one second %d s ago, want about ten", outage, n, ago)
 				}
 			}
 			if counted != sent || source.commands > maxBacklog+5 {
-				t.Errorf("alone for %s: %d of %d requests were counted, by %d commands", outage, counted, sent, source.commands)
+				t.Errorf("outage of %s: %d of %d requests were reported, in %d commands", outage, counted, sent, source.commands)
 			}
 		})
 	}

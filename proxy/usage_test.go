@@ -7,9 +7,11 @@ import (
 	"orch/scripts/local"
 )
 
-// TestOnlyAPIRequestsCountForScaling: paths of the API, whatever their outcome, but for those
-// left out.
-func TestOnlyAPIRequestsCountForScaling(t *testing.T) { onBothPaths(t, testOnlyAPIRequestsCountForScaling) }
+// TestOnlyAPIRequestsCountForScaling checks that API paths count regardless of their status, unless
+// they are excluded.
+func TestOnlyAPIRequestsCountForScaling(t *testing.T) {
+	onBothPaths(t, testOnlyAPIRequestsCountForScaling)
+}
 
 func testOnlyAPIRequestsCountForScaling(t *testing.T) {
 	source := &turnCounter{}
@@ -27,21 +29,21 @@ func testOnlyAPIRequestsCountForScaling(t *testing.T) {
 	}
 }
 
-// TestLoadIsReportedOnce by itself, though no request comes, and once.
+// TestLoadIsReportedOnce checks that load is reported even without requests.
 func TestLoadIsReportedOnce(t *testing.T) {
 	source := &turnCounter{}
 	p := startProxy(t, "n1", source, actsTable(1, startBackends(t, 1)...))
 	p.AddLoad("acts", 300, 20)
 	p.AddLoad("acts", 100, 0)
 	p.AddLoad("nothing", 1, 1)
-	local.Until(t, "a report", func() bool { busy, _ := source.load(); return busy > 0 })
+	local.Until(t, "the load is reported", func() bool { busy, _ := source.load(); return busy > 0 })
 	p.stop()
 	if busy, worked := source.load(); busy != 400 || worked != 20 {
 		t.Errorf("%d ms in flight and %d ms of work reported, want 400 and 20", busy, worked)
 	}
 }
 
-// TestCountAllIncludesPages where a service has no API: pages too, but never what the spec leaves out.
+// TestCountAllIncludesPages checks that excluded paths still do not count.
 func TestCountAllIncludesPages(t *testing.T) { onBothPaths(t, testCountAllIncludesPages) }
 
 func testCountAllIncludesPages(t *testing.T) {

@@ -12,7 +12,6 @@ import (
 	"orch/scripts/local"
 )
 
-// TestQueuedRequestUsesNewRow: who waits because all rows are full takes one that comes.
 func TestQueuedRequestUsesNewRow(t *testing.T) { onBothPaths(t, testQueuedRequestUsesNewRow) }
 
 func testQueuedRequestUsesNewRow(t *testing.T) {
@@ -35,17 +34,17 @@ func testQueuedRequestUsesNewRow(t *testing.T) {
 	go send()
 	local.Until(t, "the second waits", func() bool { return p.routing.Load().services["acts"].queue.waiting.Load() == 1 })
 	p.SetTable(untimedTable(busy, startBackend(t, 2, nil)))
-	if code := await(t, codes, "the answer of the new row"); code != 200 {
-		t.Errorf("the new row: %d", code)
+	if code := await(t, codes, "the new row's response"); code != 200 {
+		t.Errorf("new row: status = %d, want 200", code)
 	}
 	close(release)
-	if code := await(t, codes, "the answer of the old row"); code != 200 {
-		t.Errorf("the old row: %d", code)
+	if code := await(t, codes, "the old row's response"); code != 200 {
+		t.Errorf("old row: status = %d, want 200", code)
 	}
 }
 
-// TestQueueServesAllWaiters: with one place on one row, many who come at once are all served,
-// one after the other: no room is overlooked, and nobody is told that there is no row.
+// TestQueueServesAllWaiters sends many concurrent requests to one row with a single slot. No wakeup
+// may be lost and no request rejected.
 func TestQueueServesAllWaiters(t *testing.T) {
 	var inside, limit atomic.Int64
 	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: testTimeout}, untimedTable(startBackend(t, 1, func(http.ResponseWriter, *http.Request) {
@@ -65,7 +64,7 @@ func TestQueueServesAllWaiters(t *testing.T) {
 				}
 				resp.Body.Close()
 				if resp.StatusCode != 200 {
-					t.Errorf("%s", resp.Status)
+					t.Errorf("unexpected status %s", resp.Status)
 				}
 			}
 		})
@@ -73,20 +72,20 @@ func TestQueueServesAllWaiters(t *testing.T) {
 	probes.Wait()
 	testClient.CloseIdleConnections()
 	if limit.Load() != 1 {
-		t.Errorf("%d at once", limit.Load())
+		t.Errorf("%d concurrent requests, want 1", limit.Load())
 	}
 }
 
-// TestWaitersPassWakeupOn: a token for a row that one has tried reaches another.
+// TestWaitersPassWakeupOn checks that a wakeup that one waiter cannot use reaches another.
 func TestWaitersPassWakeupOn(t *testing.T) {
 	l := newWaitQueue(8)
 	never := func() <-chan struct{} { return nil }
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiting sync.WaitGroup
-	for range 4 { // they came first, so they are told first
+	for range 4 { // these waiters are first in the queue
 		waiting.Go(func() {
 			if l.wait(ctx, testTimeout, never, func() bool { return false }) == nil {
-				t.Error("one without room got some")
+				t.Error("a waiter succeeded although its claim always fails")
 			}
 		})
 	}
@@ -102,12 +101,11 @@ func TestWaitersPassWakeupOn(t *testing.T) {
 	local.Until(t, "five wait", func() bool { return l.waiting.Load() == 5 })
 	capacity.Store(true)
 	l.notifyRelease()
-	await(t, served, "the room")
+	await(t, served, "the last waiter to be served")
 	cancel()
 	waiting.Wait()
 }
 
-// TestWaitersPollAfterLostWakeup: a token that was lost costs a moment.
 func TestWaitersPollAfterLostWakeup(t *testing.T) {
 	l := newWaitQueue(8)
 	var capacity atomic.Bool
@@ -122,15 +120,15 @@ func TestWaitersPollAfterLostWakeup(t *testing.T) {
 			return capacity.Load()
 		})
 	}()
-	await(t, looked, "the first look")
+	await(t, looked, "the first claim attempt")
 	capacity.Store(true)
-	if err := await(t, served, "the next"); err != nil {
+	if err := await(t, served, "the next poll"); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestFailedClaimsDoNotChangeCount: with more who claim than there is room, never more than
-// the limit are counted, so that none fails by another's failing.
+// TestFailedClaimsDoNotChangeCount checks that the count never exceeds the limit under contention,
+// so that one failed claim cannot make another fail.
 func TestFailedClaimsDoNotChangeCount(t *testing.T) {
 	u := &upstream{limit: 1}
 	stop := make(chan struct{})
@@ -152,7 +150,7 @@ func TestFailedClaimsDoNotChangeCount(t *testing.T) {
 	}
 	for range 1_000_000 {
 		if n := u.inFlight(); n > 1 {
-			t.Fatalf("%d in flight of 1", n)
+			t.Fatalf("%d in flight, want at most 1", n)
 		}
 	}
 	close(stop)
@@ -162,28 +160,26 @@ func TestFailedClaimsDoNotChangeCount(t *testing.T) {
 	}
 }
 
-// TestRequestSeesTableChangeBeforeClaim: a request that found its service before the table changed
-// goes to the new rows at once.
+// TestRequestSeesTableChangeBeforeClaim checks that a request that was routed before a table change
+// uses the new rows without waiting.
 func TestRequestSeesTableChangeBeforeClaim(t *testing.T) {
-	for _, before := range []Table{actsTable(1, startBackend(t, 1, nil)), actsTable(1)} {
-		p := startProxy(t, "n1", &turnCounter{}, before)
+	for _, before := range []Table{untimedTable(startBackend(t, 1, nil)), untimedTable()} {
+		p := startWithConfig(t, Config{Hold: time.Hour}, before)
 		var r requestState
 		if err := r.begin(p.Proxy, "", "GET", "h", "/", time.Now(), nil); err != nil {
 			t.Fatal(err)
 		}
-		p.SetTable(actsTable(2, startBackend(t, 2, nil)))
-		start := time.Now()
-		if err := r.claimUpstream(t.Context()); err != nil || r.upstream.Number != 2 {
-			t.Fatalf("from %d rows: %v, %v", len(before.Services[0].Rows), r.upstream, err)
+		p.SetTable(untimedTable(startBackend(t, 2, nil)))
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		if err := r.claimUpstream(ctx); err != nil || ctx.Err() != nil || r.upstream.Number != 2 {
+			t.Fatalf("starting from %d rows: claimed %v, %v, want row 2 without a wait", len(before.Services[0].Rows), r.upstream, err)
 		}
 		r.releaseUpstream()
-		if took := time.Since(start); took >= p.cfg.Hold {
-			t.Errorf("it took %s", took)
-		}
 	}
 }
 
-// seqCheckingTurns refuses what came before, as the replicated state does.
+// seqCheckingTurns rejects outdated sequence numbers, as the replicated state does.
 type seqCheckingTurns struct {
 	mu  sync.Mutex
 	seq uint64
@@ -199,7 +195,6 @@ func (o *seqCheckingTurns) Take(_ context.Context, r TakeRequest) (uint64, error
 	return r.Seq << 20, nil
 }
 
-// TestRecreatedServiceGetsClusterTurns: one that was deleted and is back gets its turns from the cluster.
 func TestRecreatedServiceGetsClusterTurns(t *testing.T) {
 	p := New(Config{Node: "n1"}, &seqCheckingTurns{}, &suspectRecorder{})
 	row := startBackend(t, 1, nil)
@@ -217,13 +212,13 @@ func TestRecreatedServiceGetsClusterTurns(t *testing.T) {
 		turns := p.routing.Load().services["acts"].turns
 		for range 50 {
 			if _, source := turns.take(ctx, true); source != Exact {
-				t.Fatalf("a turn comes from %s", source)
+				t.Fatalf("source = %s, want exact", source)
 			}
 		}
 		p.SetTable(Table{Index: 2})
-		local.Until(t, "its keeper ends", turns.stopped)
+		local.Until(t, "the refiller stops", turns.stopped)
 	}
 	if !slices.Equal(p.Status(), nil) {
-		t.Errorf("%+v", p.Status())
+		t.Errorf("Status = %+v, want no services", p.Status())
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/coder/websocket"
 )
 
-// webSocketEchoRow is a row that echoes messages until its client closes, and tells how. A message
-// "leave" makes it close first.
+// webSocketEchoRow returns a row that echoes messages and reports on closed how the connection
+// ended. The message "leave" makes it close first.
 func webSocketEchoRow(t *testing.T, closed chan<- error) Row {
 	return startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		c, err := websocket.Accept(w, r, nil)
@@ -46,8 +46,8 @@ func webSocketEchoRow(t *testing.T, closed chan<- error) Row {
 	})
 }
 
-// TestWebSocketSession between a real client and a real server: text, binary, ping,
-// and a close from either side, with its code and reason.
+// TestWebSocketSession uses a real client and server. It covers text, binary, ping, and a close
+// from either side with its code and reason.
 func TestWebSocketSession(t *testing.T) {
 	onBothPaths(t, func(t *testing.T) {
 		closed := make(chan error, 1)
@@ -97,22 +97,22 @@ func runWebSocketSession(t *testing.T, url string, closed <-chan error) {
 	}
 	var e websocket.CloseError
 	if err := await(t, reading, "the row's close"); !errors.As(err, &e) || e.Code != 4001 || e.Reason != "the row leaves" {
-		t.Errorf("the row left with %v", err)
+		t.Errorf("close from the row = %v, want code 4001 with its reason", err)
 	}
-	if err := await(t, closed, "the row's end"); err != nil {
+	if err := await(t, closed, "the row to finish"); err != nil {
 		t.Errorf("the row closes: %v", err)
 	}
 	c = dial()
 	if err := c.Close(4002, "the client leaves"); err != nil {
 		t.Errorf("the client closes: %v", err)
 	}
-	if err := await(t, closed, "the row's end"); !errors.As(err, &e) || e.Code != 4002 || e.Reason != "the client leaves" {
-		t.Errorf("the client left with %v", err)
+	if err := await(t, closed, "the row to finish"); !errors.As(err, &e) || e.Code != 4002 || e.Reason != "the client leaves" {
+		t.Errorf("close from the client = %v, want code 4002 with its reason", err)
 	}
 }
 
-// TestWebSocketHoldsItsRow: a row that drains is not released while one is open on it; no
-// other request goes there meanwhile.
+// TestWebSocketHoldsItsRow checks that a draining row stays claimed while a WebSocket is open, and
+// gets no other requests.
 func TestWebSocketHoldsItsRow(t *testing.T) { onBothPaths(t, testWebSocketHoldsItsRow) }
 
 func testWebSocketHoldsItsRow(t *testing.T) {
@@ -130,21 +130,21 @@ func testWebSocketHoldsItsRow(t *testing.T) {
 	p.SetTable(untimedTable(row, startBackend(t, 2, nil)))
 	for _, want := range []string{"a", "b", "c"} {
 		if _, body := doRequest(t, "GET", p.url+"/", ""); body != "2" {
-			t.Errorf("row %s answers", body)
+			t.Errorf("served by row %s, want 2", body)
 		}
 		if err := c.Write(ctx, websocket.MessageText, []byte(want)); err != nil {
 			t.Fatal(err)
 		}
 		if _, b, err := c.Read(ctx); err != nil || string(b) != want {
-			t.Fatalf("%q, %v", b, err)
+			t.Fatalf("unexpected data %q, %v", b, err)
 		}
 		if load := p.InFlight(); !slices.Contains(load, RowLoad{"acts", 1, 1, 1}) {
-			t.Errorf("in flight: %+v", load)
+			t.Errorf("in flight = %+v, want the WebSocket on row 1", load)
 		}
 	}
 	if err := c.Close(websocket.StatusNormalClosure, ""); err != nil {
 		t.Error(err)
 	}
-	await(t, closed, "the row's end")
+	await(t, closed, "the row to finish")
 	local.Until(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 }

@@ -2,7 +2,7 @@ package proxy
 
 import "testing"
 
-// TestWireVersions: a client of HTTP/1.0 gets nothing that it does not know.
+// TestWireVersions checks that an HTTP/1.0 client gets nothing that it does not support.
 func TestWireVersions(t *testing.T) {
 	const old, keep = "GET / HTTP/1.0\r\nHost: h\r\n\r\n", "GET / HTTP/1.0\r\nHost: h\r\nConnection: keep-alive\r\n\r\n"
 	const ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -14,45 +14,45 @@ func TestWireVersions(t *testing.T) {
 		{name: "HTTP/1.0 with keep-alive", sent: keep, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: kept},
 		{name: "HTTP/1.0 with keep-alive and close", sent: "GET / HTTP/1.0\r\nHost: h\r\nConnection: keep-alive, close\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: closed, closesClient: true},
 		{name: "HTTP/1.0 without Host", sent: "GET / HTTP/1.0\r\n\r\n", row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: \r\n" + noHost + "\r\n", reply: ok}}, want: closed, closesClient: true},
-		{name: "HTTP/1.0 with a body", sent: "POST / HTTP/1.0\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\nhello", row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\nhello", reply: ok}}, want: closed, closesClient: true},
+		{name: "HTTP/1.0 with a body", sent: "POST / HTTP/1.0\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\nhello", row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\nhello", reply: ok}}, want: closed, closesClient: true},
 		{name: "chunks to HTTP/1.0", sent: old, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "2\r\nok\r\n0\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", closesClient: true},
 		{name: "chunks to HTTP/1.0 with keep-alive", sent: keep + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "2\r\nok\r\n0\r\nX: 1\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", closesClient: true},
 		{name: "until it closes to HTTP/1.0", sent: keep, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\n\r\nok", hangup: true}}, want: "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", closesClient: true},
 		{name: "1xx to HTTP/1.0", sent: keep, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n" + ok}}, want: kept},
 		{name: "an upgrade of HTTP/1.0", sent: "GET / HTTP/1.0\r\nHost: h\r\nConnection: Upgrade, keep-alive\r\nUpgrade: websocket\r\n\r\n", row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: kept},
-		{name: "refused in HTTP/1.0", sent: "GET /#a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n" + secondRequest, want: errorAndClose(400, errTarget), closesClient: true},
+		{name: "rejected in HTTP/1.0", sent: "GET /#a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n" + secondRequest, want: errorAndClose(400, errTarget), closesClient: true},
 
 		{name: "HTTP/1.1 with close", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: Close\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: closed, closesClient: true},
 		{name: "HTTP/1.1 with close among others", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: keep-alive\r\nConnection: x,\tclose\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: closed, closesClient: true},
-		{name: "a HEAD with close", sent: "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", row: []upstreamStep{{expect: "HEAD / HTTP/1.1\r\nHost: h\r\n{ours}\r\n", reply: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n", closesClient: true},
+		{name: "a HEAD with close", sent: "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", row: []upstreamStep{{expect: "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", reply: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n", closesClient: true},
 	})
 }
 
-// TestWirePipelines: requests that come together are answered in their order, one after
-// the other.
+// TestWirePipelines checks that pipelined requests are served one at a time, in order.
 func TestWirePipelines(t *testing.T) {
-	const gotSecond = "GET /second HTTP/1.1\r\nHost: h\r\n{ours}\r\n"
+	const gotSecond = "GET /second HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"
 	const one, two, three = "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1", "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n2", "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n3"
-	const post, gotPost = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\nhello"
-	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX: 1\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{ours}Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX: 1\r\n\r\n"
+	const post, gotPost = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\nhello"
+	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX: 1\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX: 1\r\n\r\n"
 	runWireCases(t, []wireCase{
 		{name: "two", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: one}, {expect: gotSecond, reply: two}}, want: one + two},
 		{name: "bodies between", sent: post + getRequest + post, row: []upstreamStep{{expect: gotPost, reply: one}, {expect: forwardedGet, reply: two}, {expect: gotPost, reply: three}}, want: one + two + three},
 		{name: "chunks between", sent: chunked + "\r\n" + getRequest + chunked, row: []upstreamStep{{expect: gotChunked, reply: one}, {expect: forwardedGet, reply: two}, {expect: gotChunked, reply: three}}, want: one + two + three},
 		{name: "a row that closes between", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\n1"}, {expect: gotSecond, reply: two, newConn: true}}, want: one + two},
-		{name: "a bad answer between", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}, {expect: gotSecond, reply: two, newConn: true}}, want: errorResponse(502, errBadResponse, "") + two},
-		{name: "a refused one behind", sent: getRequest + "GET / HTTP/1.1\r\nHost : h\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: one}}, want: one + errorAndClose(400, errField), closesClient: true},
-		{name: "half of one behind", sent: getRequest + "GET /second HT", row: []upstreamStep{{expect: forwardedGet, reply: one}, {expect: gotSecond, reply: two}}, want: one, more: []clientStep{{"TP/1.1\r\nHost: h\r\n\r\n", two}}},
-		{name: "one behind an upgrade that is not taken", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n" + secondRequest,
-			row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: h\r\n{ours}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n", reply: one}, {expect: gotSecond, reply: two}}, want: one + two},
+		{name: "a bad response between", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}, {expect: gotSecond, reply: two, newConn: true}}, want: errorResponse(502, errBadResponse, "") + two},
+		{name: "followed by a rejected request", sent: getRequest + "GET / HTTP/1.1\r\nHost : h\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: one}}, want: one + errorAndClose(400, errField), closesClient: true},
+		{name: "followed by half a request", sent: getRequest + "GET /second HT", row: []upstreamStep{{expect: forwardedGet, reply: one}, {expect: gotSecond, reply: two}}, want: one, more: []clientStep{{"TP/1.1\r\nHost: h\r\n\r\n", two}}},
+		{name: "after a declined upgrade", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n" + secondRequest,
+			row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n", reply: one}, {expect: gotSecond, reply: two}}, want: one + two},
 	})
 }
 
-// TestWireBodies: a body that comes after its head streams, and may be answered early.
+// TestWireBodies checks that a body that arrives after its header is streamed, and may get an early
+// response.
 func TestWireBodies(t *testing.T) {
-	const post, gotPost = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\n"
-	const wait, gotWait = "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-Continue\r\nContent-Length: 5\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-Continue\r\n{ours}Content-Length: 5\r\n\r\n"
-	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{ours}Transfer-Encoding: chunked\r\n\r\n"
+	const post, gotPost = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\n"
+	const wait, gotWait = "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-Continue\r\nContent-Length: 5\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-Continue\r\n{proxy}Content-Length: 5\r\n\r\n"
+	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n"
 	const go100, early, hint = "HTTP/1.1 100 Continue\r\n\r\n", "HTTP/1.1 401 Unauthorized\r\nContent-Length: 2\r\n\r\nno", "HTTP/1.1 103 Early Hints\r\n\r\n"
 	const earlyEnd = "HTTP/1.1 401 Unauthorized\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno"
 	runWireCases(t, []wireCase{
@@ -61,24 +61,24 @@ func TestWireBodies(t *testing.T) {
 		{name: "a chunk in pieces", sent: chunked, row: []upstreamStep{{expect: gotChunked, reply: hint}, {expect: "2\r\nhe\r\n", reply: hint}, {expect: "3\r\nllo\r\n0\r\n\r\n", reply: emptyResponse}}, want: hint, more: []clientStep{{"5;a\r\nhe", hint}, {"llo\r\n0\r\n\r\n", emptyResponse}}},
 		{name: "100-continue", sent: wait, row: []upstreamStep{{expect: gotWait, reply: go100}, {expect: "hello", reply: emptyResponse}}, want: go100, more: []clientStep{{"hello", emptyResponse}}},
 		{name: "100-continue and 103", sent: wait, row: []upstreamStep{{expect: gotWait, reply: hint + go100}, {expect: "hello", reply: emptyResponse}}, want: hint + go100, more: []clientStep{{"hello", emptyResponse}}},
-		{name: "100-continue that nobody waits for", sent: wait + "hello", row: []upstreamStep{{expect: gotWait + "hello", reply: go100 + emptyResponse}}, want: go100 + emptyResponse},
+		{name: "100-continue with the body already sent", sent: wait + "hello", row: []upstreamStep{{expect: gotWait + "hello", reply: go100 + emptyResponse}}, want: go100 + emptyResponse},
 		{name: "no 100-continue", sent: wait, row: []upstreamStep{{expect: gotWait, reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
-		{name: "an answer before the body", sent: post, row: []upstreamStep{{expect: gotPost, reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
-		{name: "an answer within the body", sent: post + "he", row: []upstreamStep{{expect: gotPost + "he", reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
-		{name: "an answer within the chunks", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: gotChunked + "5\r\nhello\r\n", reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
-		{name: "a bad answer before the body", sent: post, row: []upstreamStep{{expect: gotPost, reply: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"}}, want: errorAndClose(502, errBadResponse), closesClient: true, closesUpstream: true},
-		{name: "a bad chunk after an answer", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: gotChunked + "5\r\nhello\r\n", reply: hint}}, want: hint, more: []clientStep{{"zz\r\n" + secondRequest, errorAndClose(400, errChunk)}}, closesClient: true, closesUpstream: true},
+		{name: "a response before the body", sent: post, row: []upstreamStep{{expect: gotPost, reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
+		{name: "a response within the body", sent: post + "he", row: []upstreamStep{{expect: gotPost + "he", reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
+		{name: "a response within the chunks", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: gotChunked + "5\r\nhello\r\n", reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
+		{name: "a bad response before the body", sent: post, row: []upstreamStep{{expect: gotPost, reply: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"}}, want: errorAndClose(502, errBadResponse), closesClient: true, closesUpstream: true},
+		{name: "a bad chunk after a response", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: gotChunked + "5\r\nhello\r\n", reply: hint}}, want: hint, more: []clientStep{{"zz\r\n" + secondRequest, errorAndClose(400, errChunk)}}, closesClient: true, closesUpstream: true},
 	})
 }
 
-// TestWireUpgrade: a WebSocket's bytes go on as they are, in both directions.
+// TestWireUpgrade checks that WebSocket data is relayed unchanged in both directions.
 func TestWireUpgrade(t *testing.T) {
 	const send = "GET /ws HTTP/1.1\r\nHost: h\r\nConnection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\nSec-WebSocket-Key: a\r\n\r\n"
-	const forwarded = "GET /ws HTTP/1.1\r\nHost: h\r\nSec-WebSocket-Key: a\r\n{ours}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+	const forwarded = "GET /ws HTTP/1.1\r\nHost: h\r\nSec-WebSocket-Key: a\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	const reply = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: WebSocket\r\nConnection: upgrade\r\nSec-WebSocket-Accept: b\r\nX-Orch-Node: forged\r\n\r\n"
 	const got = "HTTP/1.1 101 Switching Protocols\r\nSec-WebSocket-Accept: b\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	runWireCases(t, []wireCase{
-		{name: "after the answer", sent: send, row: []upstreamStep{{expect: forwarded, reply: reply}, {expect: "GET /", reply: "\x00HTTP", hangup: true}}, want: got, more: []clientStep{{"GET /", "\x00HTTP"}}, closesClient: true},
-		{name: "together with it", sent: send + "early", row: []upstreamStep{{expect: forwarded, reply: reply + "hello"}, {expect: "early", hangup: true}}, want: got + "hello", closesClient: true},
+		{name: "after the response", sent: send, row: []upstreamStep{{expect: forwarded, reply: reply}, {expect: "GET /", reply: "\x00HTTP", hangup: true}}, want: got, more: []clientStep{{"GET /", "\x00HTTP"}}, closesClient: true},
+		{name: "together with the response", sent: send + "early", row: []upstreamStep{{expect: forwarded, reply: reply + "hello"}, {expect: "early", hangup: true}}, want: got + "hello", closesClient: true},
 	})
 }

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// badFraming are requests whose end is not known for sure.
+// badFraming lists requests whose length is ambiguous.
 var badFraming = []badRequest{
-	// Both lengths, and lengths that differ or are none.
+	// Both Content-Length and Transfer-Encoding, and conflicting or invalid lengths.
 	{"length and chunked", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 400, errBothLengths},
 	{"chunked and length", "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n", 400, errBothLengths},
 	{"chunked and length 0", "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nContent-Length: 0\r\n\r\n0\r\n\r\n", 400, errBothLengths},
@@ -21,7 +21,7 @@ var badFraming = []badRequest{
 	{"a length with a point", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5.0\r\n\r\nhello", 400, errContentLength},
 	{"a length with a gap", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5 5\r\n\r\nhello", 400, errContentLength},
 	{"a length of 2^64 and 5", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 18446744073709551621\r\n\r\nhello", 400, errContentLength},
-	// Codings.
+	// Transfer codings.
 	{"an empty coding", "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding:\r\n\r\n0\r\n\r\n", 400, errTransferEncoding},
 	{"identity", "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: identity\r\n\r\n", 400, errTransferEncoding},
 	{"identity and a length", "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: identity\r\nContent-Length: 5\r\n\r\nhello", 400, errTransferEncoding},
@@ -38,7 +38,7 @@ var badFraming = []badRequest{
 	{"almost chunked", "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: xchunked\r\n\r\n0\r\n\r\n", 400, errTransferEncoding},
 	{"chunked behind a vertical tab", "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: \x0bchunked\r\n\r\n0\r\n\r\n", 400, errField},
 	{"chunked in HTTP/1.0", "POST / HTTP/1.0\r\nHost: h\r\nConnection: keep-alive\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 400, errTransferEncoding},
-	// Bytes that end a line for some.
+	// Bytes that some parsers treat as line endings.
 	{"a bare CR in a value", "GET / HTTP/1.1\r\nHost: h\r\nX: a\rContent-Length: 5\r\n\r\n", 400, errField},
 	{"a bare CR in a name", "GET / HTTP/1.1\r\nHost: h\r\nX\r: a\r\n\r\n", 400, errField},
 	{"a bare CR in the target", "GET /\r HTTP/1.1\r\nHost: h\r\n\r\n", 400, errTarget},
@@ -51,7 +51,7 @@ var badFraming = []badRequest{
 	{"a NUL in a name", "GET / HTTP/1.1\r\nHost: h\r\nX\x00: a\r\n\r\n", 400, errField},
 	{"a NUL in the target", "GET /\x00 HTTP/1.1\r\nHost: h\r\n\r\n", 400, errTarget},
 	{"a DEL in a value", "GET / HTTP/1.1\r\nHost: h\r\nX: a\x7fb\r\n\r\n", 400, errField},
-	// Lines that are none.
+	// Malformed field lines.
 	{"a folded line", "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n", 400, errField},
 	{"a line folded by a tab", "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n\tTransfer-Encoding: chunked\r\n\r\n", 400, errField},
 	{"a fold before the first field", "GET / HTTP/1.1\r\n Host: h\r\n\r\n", 400, errField},
@@ -60,11 +60,11 @@ var badFraming = []badRequest{
 	{"a space in a name", "GET / HTTP/1.1\r\nHost: h\r\nX Y: 5\r\n\r\n", 400, errField},
 	{"no name", "GET / HTTP/1.1\r\nHost: h\r\n: 5\r\n\r\n", 400, errField},
 	{"no colon", "GET / HTTP/1.1\r\nHost: h\r\nContent-Length\r\n\r\n", 400, errField},
-	{"a name that is no ASCII", "GET / HTTP/1.1\r\nHost: h\r\nContent-L\xc3\xa9ngth: 5\r\n\r\n", 400, errField},
+	{"a name that is not ASCII", "GET / HTTP/1.1\r\nHost: h\r\nContent-L\xc3\xa9ngth: 5\r\n\r\n", 400, errField},
 }
 
-// TestWireFraming: where a request ends can be read in one way only, or it is refused
-// before the row sees any of it.
+// TestWireFraming checks that a request with ambiguous framing is rejected before the row sees any
+// of it.
 func TestWireFraming(t *testing.T) {
 	var cases []wireCase
 	for _, c := range badFraming {
@@ -73,9 +73,9 @@ func TestWireFraming(t *testing.T) {
 	runWireCases(t, cases)
 }
 
-// TestWireNormalization: what looks odd and is not goes on in its plain form.
+// TestWireNormalization checks that unusual but valid requests are forwarded in canonical form.
 func TestWireNormalization(t *testing.T) {
-	const post = "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\nhello"
+	const post = "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\nhello"
 	var cases []wireCase
 	for _, c := range []struct{ name, sent, saw string }{
 		{"a request", getRequest, forwardedGet},
@@ -83,17 +83,17 @@ func TestWireNormalization(t *testing.T) {
 		{"a body", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", post},
 		{"a length with zeros", "POST / HTTP/1.1\r\nHost: h\r\ncontent-LENGTH:\t005 \r\n\r\nhello", post},
 		{"the same length twice", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nContent-Length: 5\r\n\r\nhello", post},
-		{"a length of 0", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 0\r\n\r\n"},
-		{"chunked in any case", "POST / HTTP/1.1\r\nHost: h\r\nTRANSFER-encoding: \tChunked \r\n\r\n0\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{ours}Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
-		{"bytes above ASCII in a value", "GET / HTTP/1.1\r\nHost: h\r\nX: \xe9\t\xff\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: \xe9\t\xff\r\n{ours}\r\n"},
-		{"an empty value", "GET / HTTP/1.1\r\nHost: h\r\nX:\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: \r\n{ours}\r\n"},
+		{"a length of 0", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 0\r\n\r\n"},
+		{"chunked in any case", "POST / HTTP/1.1\r\nHost: h\r\nTRANSFER-encoding: \tChunked \r\n\r\n0\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
+		{"bytes above ASCII in a value", "GET / HTTP/1.1\r\nHost: h\r\nX: \xe9\t\xff\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: \xe9\t\xff\r\n{proxy}\r\n"},
+		{"an empty value", "GET / HTTP/1.1\r\nHost: h\r\nX:\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: \r\n{proxy}\r\n"},
 	} {
 		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.saw, reply: emptyResponse}}, want: emptyResponse})
 	}
 	runWireCases(t, cases)
 }
 
-// badChunks are chunked bodies of which the same is true.
+// badChunks lists malformed chunked bodies.
 var badChunks = []rejectedCase{
 	{"no size", "\r\nhello\r\n0\r\n\r\n"},
 	{"no size of the last chunk", "5\r\nhello\r\n\r\n\r\n"},
@@ -101,7 +101,7 @@ var badChunks = []rejectedCase{
 	{"a size below zero", "-5\r\nhello\r\n0\r\n\r\n"},
 	{"a size with a plus", "+5\r\nhello\r\n0\r\n\r\n"},
 	{"a size with 0x", "0x5\r\nhello\r\n0\r\n\r\n"},
-	{"a size that is no number", "zz\r\nhello\r\n0\r\n\r\n"},
+	{"a size that is not a number", "zz\r\nhello\r\n0\r\n\r\n"},
 	{"a size of 2^64 and 5", "10000000000000005\r\nhello\r\n0\r\n\r\n"},
 	{"a size of 2^63", "8000000000000000\r\nhello\r\n0\r\n\r\n"},
 	{"a size of too many zeros", "00000000000000005\r\nhello\r\n0\r\n\r\n"},
@@ -136,7 +136,7 @@ var badChunks = []rejectedCase{
 	{"a trailer with a bare LF", "0\r\nX: a\nY: b\r\n\r\n"},
 }
 
-// goodChunks are chunked bodies, and how they go on.
+// goodChunks lists valid chunked bodies and their forwarded form.
 var goodChunks = []forwardedCase{
 	{"no chunk", "0\r\n\r\n", "0\r\n\r\n"},
 	{"chunks", "5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n", "5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n"},
@@ -148,10 +148,10 @@ var goodChunks = []forwardedCase{
 		"Authorization: a\r\nCookie: a\r\nExpect: 100-continue\r\nTrailer: X\r\nUpgrade: websocket\r\nX-Request-Id: 1\r\nX-Sum: 1\r\n\r\n", "0\r\nX-Sum: 1\r\n\r\n"},
 }
 
-// TestWireChunks: chunked bodies are decoded, and encoded anew for the row.
+// TestWireChunks checks that chunked bodies are decoded and re-encoded for the row.
 func TestWireChunks(t *testing.T) {
 	const header = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
-	const forwarded = "POST / HTTP/1.1\r\nHost: h\r\n{ours}Transfer-Encoding: chunked\r\n\r\n"
+	const forwarded = "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n"
 	var cases []wireCase
 	for _, c := range badChunks {
 		cases = append(cases, wireCase{name: c.name, sent: header + c.sent + secondRequest, row: []upstreamStep{{expect: forwarded}}, want: errorAndClose(400, errChunk), closesClient: true, closesUpstream: true})

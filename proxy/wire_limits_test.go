@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestWireLimits: each limit has its own status; what is exactly at it is taken.
+// TestWireLimits checks the status code of each limit, and that input exactly at a limit is
+// accepted.
 func TestWireLimits(t *testing.T) {
 	headerLimit := func(c *Config, _ *Service) { c.MaxHead, c.MaxFields, c.MaxTarget = 1024, 8, 64 }
 	body := func(_ *Config, s *Service) { s.MaxBody = 5 }
@@ -16,41 +17,41 @@ func TestWireLimits(t *testing.T) {
 		return "GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", n-len(around)) + "\r\n\r\n"
 	}
 	target := func(n int) string { return "/" + strings.Repeat("t", n-1) }
-	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{ours}Transfer-Encoding: chunked\r\n\r\n"
+	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n"
 	const hint = "HTTP/1.1 103 Early Hints\r\n\r\n"
 	tooLarge := errorAndClose(413, bodyTooLarge(5))
 	runWireCases(t, []wireCase{
-		{name: "a head at the limit", configure: headerLimit, sent: header(1024), row: []upstreamStep{{expect: strings.Replace(header(1024), "\r\n\r\n", "\r\n{ours}\r\n", 1), reply: emptyResponse}}, want: emptyResponse},
-		{name: "a head above the limit", configure: headerLimit, sent: header(1025) + secondRequest, want: errorAndClose(431, errHeaderTooLarge), closesClient: true},
-		{name: "a head above the limit without end", configure: headerLimit, sent: "GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 2000), want: errorAndClose(431, errHeaderTooLarge), closesClient: true},
-		{name: "fields at the limit", configure: headerLimit, sent: fields(8), row: []upstreamStep{{expect: strings.Replace(fields(8), "\r\n\r\n", "\r\n{ours}\r\n", 1), reply: emptyResponse}}, want: emptyResponse},
+		{name: "a header at the limit", configure: headerLimit, sent: header(1024), row: []upstreamStep{{expect: strings.Replace(header(1024), "\r\n\r\n", "\r\n{proxy}\r\n", 1), reply: emptyResponse}}, want: emptyResponse},
+		{name: "a header above the limit", configure: headerLimit, sent: header(1025) + secondRequest, want: errorAndClose(431, errHeaderTooLarge), closesClient: true},
+		{name: "a header above the limit without end", configure: headerLimit, sent: "GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 2000), want: errorAndClose(431, errHeaderTooLarge), closesClient: true},
+		{name: "fields at the limit", configure: headerLimit, sent: fields(8), row: []upstreamStep{{expect: strings.Replace(fields(8), "\r\n\r\n", "\r\n{proxy}\r\n", 1), reply: emptyResponse}}, want: emptyResponse},
 		{name: "fields above the limit", configure: headerLimit, sent: fields(9) + secondRequest, want: errorAndClose(431, errTooManyFields), closesClient: true},
-		{name: "a target at the limit", configure: headerLimit, sent: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n\r\n", row: []upstreamStep{{expect: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n{ours}\r\n", reply: emptyResponse}}, want: emptyResponse},
+		{name: "a target at the limit", configure: headerLimit, sent: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n\r\n", row: []upstreamStep{{expect: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", reply: emptyResponse}}, want: emptyResponse},
 		{name: "a target above the limit", configure: headerLimit, sent: "GET " + target(65) + " HTTP/1.1\r\nHost: h\r\n\r\n" + secondRequest, want: errorAndClose(414, errTargetTooLong), closesClient: true},
 		{name: "a target above the limit without end", configure: headerLimit, sent: "GET " + target(200), want: errorAndClose(414, errTargetTooLong), closesClient: true},
-		{name: "a target above the limit of the head", configure: headerLimit, sent: "GET " + target(2000) + " HTTP/1.1\r\nHost: h\r\n\r\n" + secondRequest, want: errorAndClose(414, errTargetTooLong), closesClient: true},
-		{name: "a long line that is no request", configure: headerLimit, sent: strings.Repeat("x", 2000), want: errorAndClose(414, errTargetTooLong), closesClient: true},
+		{name: "a target above the limit of the header", configure: headerLimit, sent: "GET " + target(2000) + " HTTP/1.1\r\nHost: h\r\n\r\n" + secondRequest, want: errorAndClose(414, errTargetTooLong), closesClient: true},
+		{name: "a long line that is not a request", configure: headerLimit, sent: strings.Repeat("x", 2000), want: errorAndClose(414, errTargetTooLong), closesClient: true},
 
-		{name: "a body at the limit", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\nhello", reply: emptyResponse}}, want: emptyResponse},
-		{name: "a body above the limit that has come", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\n\r\nhello!", want: errorResponse(413, bodyTooLarge(5), "")},
-		{name: "a body above the limit that has not", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 600\r\n\r\n" + secondRequest, want: tooLarge, closesClient: true},
+		{name: "a body at the limit", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\nhello", reply: emptyResponse}}, want: emptyResponse},
+		{name: "a buffered body above the limit", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\n\r\nhello!", want: errorResponse(413, bodyTooLarge(5), "")},
+		{name: "an unsent body above the limit", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 600\r\n\r\n" + secondRequest, want: tooLarge, closesClient: true},
 		{name: "a body above the limit that waits for 100", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 6\r\n\r\n", want: tooLarge, closesClient: true},
 		{name: "chunks at the limit", configure: body, sent: chunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", row: []upstreamStep{{expect: gotChunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", reply: emptyResponse}}, want: emptyResponse},
 		{name: "a chunk above the limit", configure: body, sent: chunked + "6\r\nhello!\r\n0\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: gotChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
 		{name: "chunks above the limit together", configure: body, sent: chunked + "3\r\nhel\r\n", row: []upstreamStep{{expect: gotChunked + "3\r\nhel\r\n", reply: hint}}, want: hint, more: []clientStep{{"3\r\nlo!\r\n0\r\n\r\n" + secondRequest, tooLarge}}, closesClient: true, closesUpstream: true},
-		{name: "an upload above the limit for chunks of it", configure: body, sent: chunked + "ffffffff\r\nhello!", row: []upstreamStep{{expect: gotChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
+		{name: "a huge chunk size", configure: body, sent: chunked + "ffffffff\r\nhello!", row: []upstreamStep{{expect: gotChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
 
-		{name: "a head that does not come", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HT", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
-		{name: "a head that does not end", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HTTP/1.1\r\nHost: h\r\n", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
-		{name: "a body that does not come", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n",
-			row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 5\r\n\r\n"}}, want: errorAndClose(408, errBodyTimeout), closesClient: true, closesUpstream: true},
-		{name: "chunks that do not come", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: chunked,
+		{name: "a stalled request line", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HT", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
+		{name: "a stalled header", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HTTP/1.1\r\nHost: h\r\n", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
+		{name: "a stalled body", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n",
+			row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\n"}}, want: errorAndClose(408, errBodyTimeout), closesClient: true, closesUpstream: true},
+		{name: "a stalled chunked body", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: chunked,
 			row: []upstreamStep{{expect: gotChunked}}, want: errorAndClose(408, errBodyTimeout), closesClient: true, closesUpstream: true},
 	})
 }
 
-// TestWireLocalResponses: what no row could answer is answered, and the connection goes on where
-// the request's end is known.
+// TestWireLocalResponses covers requests that no row serves. The connection stays open if the
+// request's end is known.
 func TestWireLocalResponses(t *testing.T) {
 	closed := func(_ *Config, s *Service) { s.Routes = []string{"/honest"} }
 	runWireCases(t, []wireCase{
@@ -68,7 +69,7 @@ func TestWireLocalResponses(t *testing.T) {
 	})
 }
 
-// withoutBody is an answer without its body, as HEAD gets it.
+// withoutBody returns a response as it would be sent for HEAD.
 func withoutBody(resp string) string {
 	header, _, _ := strings.Cut(resp, "\r\n\r\n")
 	return header + "\r\n\r\n"

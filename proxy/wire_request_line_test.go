@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// badRequestLines are requests for something that cannot be had here.
+// badRequestLines lists requests with an invalid or unsupported request line, Host, Connection or
+// Expect.
 var badRequestLines = []badRequest{
 	// Versions.
 	{"HTTP/0.9", "GET /\r\n", 400, errRequestLine},
@@ -20,17 +21,17 @@ var badRequestLines = []badRequest{
 	{"a version of one digit", "GET / HTTP/1\r\nHost: h\r\n\r\n", 400, errRequestLine},
 	{"another protocol", "GET / RTSP/1.0\r\nHost: h\r\n\r\n", 400, errRequestLine},
 	{"TLS on the plain port", "\x16\x03\x01\x00\xa5\x01\x00\x00\xa1\x03\x03\n", 400, errLineEnding},
-	// The line.
+	// Request line syntax.
 	{"two spaces", "GET  / HTTP/1.1\r\nHost: h\r\n\r\n", 400, errTarget},
 	{"a space at the end", "GET / HTTP/1.1 \r\nHost: h\r\n\r\n", 400, errRequestLine},
 	{"a tab", "GET\t/\tHTTP/1.1\r\nHost: h\r\n\r\n", 400, errRequestLine},
 	{"no method", " / HTTP/1.1\r\nHost: h\r\n\r\n", 400, errRequestLine},
-	{"a method that is no token", "G(T / HTTP/1.1\r\nHost: h\r\n\r\n", 400, errRequestLine},
+	{"a method that is not a token", "G(T / HTTP/1.1\r\nHost: h\r\n\r\n", 400, errRequestLine},
 	{"CONNECT", "CONNECT h:443 HTTP/1.1\r\nHost: h:443\r\n\r\n", 501, errConnect},
 	// Targets.
 	{"a space in the target", "GET /a b" + requestTail, 400, errTarget},
 	{"a fragment", "GET /#a" + requestTail, 400, errTarget},
-	{"a target that is no ASCII", "GET /\xc3\xa9" + requestTail, 400, errTarget},
+	{"a target that is not ASCII", "GET /\xc3\xa9" + requestTail, 400, errTarget},
 	{"a target without a slash", "GET x" + requestTail, 400, errTarget},
 	{"an escape without digits", "GET /%zz" + requestTail, 400, errTarget},
 	{"an escape cut off", "GET /%4" + requestTail, 400, errTarget},
@@ -46,14 +47,14 @@ var badRequestLines = []badRequest{
 	{"a Host with a user", "GET / HTTP/1.1\r\nHost: u@h\r\n\r\n", 400, errHost},
 	{"a Host with a path", "GET / HTTP/1.1\r\nHost: h/x\r\n\r\n", 400, errHost},
 	{"a Host with a quote", "GET / HTTP/1.1\r\nHost: h\"\r\n\r\n", 400, errHost},
-	{"a port that is no number", "GET / HTTP/1.1\r\nHost: h:x\r\n\r\n", 400, errHost},
+	{"a port that is not a number", "GET / HTTP/1.1\r\nHost: h:x\r\n\r\n", 400, errHost},
 	{"two ports", "GET / HTTP/1.1\r\nHost: h:1:2\r\n\r\n", 400, errHost},
 	{"a port of six digits", "GET / HTTP/1.1\r\nHost: h:100000\r\n\r\n", 400, errHost},
 	{"a port without a Host", "GET / HTTP/1.1\r\nHost: :80\r\n\r\n", 400, errHost},
 	{"an address without end", "GET / HTTP/1.1\r\nHost: [::1\r\n\r\n", 400, errHost},
 	{"an address and a name", "GET / HTTP/1.1\r\nHost: [::1]h\r\n\r\n", 400, errHost},
 	{"an escape in Host without digits", "GET / HTTP/1.1\r\nHost: %zz\r\n\r\n", 400, errHost},
-	// The target says another host, or another scheme.
+	// The target has a different host or scheme.
 	{"a target of another host", "GET http://other/" + requestTail, 400, errHost},
 	{"a target of another port", "GET http://h:8080/" + requestTail, 400, errHost},
 	{"a target with a user", "GET http://u@h/" + requestTail, 400, errHost},
@@ -61,7 +62,7 @@ var badRequestLines = []badRequest{
 	{"a target with a host and no Host", "GET http://h/ HTTP/1.1\r\n\r\n", 400, errHost},
 	{"a target of https on the plain port", "GET https://h/" + requestTail, 400, errTarget},
 	{"a target of another scheme", "GET ftp://h/" + requestTail, 400, errTarget},
-	// What Connection may not name.
+	// Fields that Connection must not list.
 	{"Connection: content-length", "POST / HTTP/1.1\r\nHost: h\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\nhello", 400, errConnectionHeader},
 	{"Connection: host", "GET / HTTP/1.1\r\nHost: h\r\nConnection: close, Host\r\n\r\n", 400, errConnectionHeader},
 	{"Connection: transfer-encoding", "POST / HTTP/1.1\r\nHost: h\r\nConnection: TRANSFER-ENCODING\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 400, errConnectionHeader},
@@ -70,13 +71,13 @@ var badRequestLines = []badRequest{
 	{"Connection: forwarded", "GET / HTTP/1.1\r\nHost: h\r\nConnection: \t, forwarded ,\r\n\r\n", 400, errConnectionHeader},
 	{"Connection: x-real-ip", "GET / HTTP/1.1\r\nHost: h\r\nConnection: x-real-ip\r\n\r\n", 400, errConnectionHeader},
 	{"Connection: authorization", "GET / HTTP/1.1\r\nHost: h\r\nConnection: authorization\r\nAuthorization: a\r\n\r\n", 400, errConnectionHeader},
-	{"Connection: more than it may", "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a, ", 65) + "a\r\n\r\n", 400, errTooManyOptions},
+	{"Connection: too many options", "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a, ", 65) + "a\r\n\r\n", 400, errTooManyOptions},
 	{"Connection: cookie, in the second field", "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nConnection: cookie\r\nCookie: a\r\n\r\n", 400, errConnectionHeader},
-	{"an expectation that is none", "POST / HTTP/1.1\r\nHost: h\r\nExpect: 200-ok\r\nContent-Length: 5\r\n\r\nhello", 417, errExpect},
+	{"an unknown expectation", "POST / HTTP/1.1\r\nHost: h\r\nExpect: 200-ok\r\nContent-Length: 5\r\n\r\nhello", 417, errExpect},
 }
 
-// TestWireRequestLine: the request line, and the host that it and Host must agree on. What is
-// not understood is refused, and nothing behind it is read.
+// TestWireRequestLine checks the request line and its agreement with Host. An invalid request is
+// rejected, and nothing after it is read.
 func TestWireRequestLine(t *testing.T) {
 	var cases []wireCase
 	for _, c := range badRequestLines {
@@ -89,26 +90,26 @@ func proxyFieldsForHost(host string) string {
 	return "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: " + host + "\r\nForwarded: for=127.0.0.1;host=\"" + host + "\";proto=http\r\nVia: 1.1 orchd\r\n" + generatedID
 }
 
-// goodRequestLines are requests, and how they go on.
+// goodRequestLines lists valid requests and their forwarded form.
 var goodRequestLines = []forwardedCase{
-	{"a target of this host", "GET http://h/a?b HTTP/1.1\r\nHost: h\r\n\r\n", "GET /a?b HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
-	{"a target of this host in another case", "GET HTTP://H/a HTTP/1.1\r\nHost: h\r\n\r\n", "GET /a HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
-	{"a target without a path", "GET http://h HTTP/1.1\r\nHost: h\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
+	{"a target of this host", "GET http://h/a?b HTTP/1.1\r\nHost: h\r\n\r\n", "GET /a?b HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
+	{"a target of this host in another case", "GET HTTP://H/a HTTP/1.1\r\nHost: h\r\n\r\n", "GET /a HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
+	{"a target without a path", "GET http://h HTTP/1.1\r\nHost: h\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
 	{"a target with a port", "GET http://h:80/ HTTP/1.1\r\nHost: h:80\r\n\r\n", "GET / HTTP/1.1\r\nHost: h:80\r\n" + proxyFieldsForHost("h:80") + "\r\n"},
-	{"escapes and odd bytes", "GET /%41/{}|^`<>\"\\?a=%zz&b HTTP/1.1\r\nHost: h\r\n\r\n", "GET /%41/{}|^`<>\"\\?a=%zz&b HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
-	{"empty and dot segments", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n\r\n", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
-	{"a method of its own", "brew /pot HTTP/1.1\r\nHost: h\r\n\r\n", "brew /pot HTTP/1.1\r\nHost: h\r\n{ours}\r\n"},
+	{"escapes and odd bytes", "GET /%41/{}|^`<>\"\\?a=%zz&b HTTP/1.1\r\nHost: h\r\n\r\n", "GET /%41/{}|^`<>\"\\?a=%zz&b HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
+	{"empty and dot segments", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n\r\n", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
+	{"an extension method", "brew /pot HTTP/1.1\r\nHost: h\r\n\r\n", "brew /pot HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
 	{"an address", "GET / HTTP/1.1\r\nhost: [2001:db8::1]:8080\r\n\r\n", "GET / HTTP/1.1\r\nHost: [2001:db8::1]:8080\r\n" + proxyFieldsForHost("[2001:db8::1]:8080") + "\r\n"},
-	{"Host is the last", "GET / HTTP/1.1\r\nX: 1\r\nHost:h\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: 1\r\n{ours}\r\n"},
+	{"Host is the last", "GET / HTTP/1.1\r\nX: 1\r\nHost:h\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: 1\r\n{proxy}\r\n"},
 }
 
-// TestWireTargets: what goes on is the path as it came, and Host.
+// TestWireTargets checks that the path is forwarded unchanged, along with Host.
 func TestWireTargets(t *testing.T) {
 	var cases []wireCase
 	for _, c := range goodRequestLines {
 		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.forwarded, reply: emptyResponse}}, want: emptyResponse})
 	}
-	// It speaks of no path, and routes are paths.
+	// The asterisk-form has no path, so it matches no route.
 	cases = append(cases, wireCase{name: "an asterisk", sent: "OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n", want: errorResponse(404, errNoService, "")})
 	runWireCases(t, cases)
 }

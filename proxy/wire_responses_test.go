@@ -7,7 +7,7 @@ import (
 
 const okLine = "HTTP/1.1 200 OK\r\n"
 
-// badResponses are answers that no client sees.
+// badResponses must never reach a client.
 var badResponses = []rejectedCase{
 	{"both lengths", okLine + "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
 	{"two lengths", okLine + "Content-Length: 2\r\nContent-Length: 3\r\n\r\nabc"},
@@ -38,9 +38,9 @@ var badResponses = []rejectedCase{
 	{"a status below 100", "HTTP/1.1 099 X\r\nContent-Length: 2\r\n\r\nok"},
 	{"a status below 100 before another", "HTTP/1.1 099 X\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"},
 	{"a NUL in the reason", "HTTP/1.1 200 O\x00K\r\nContent-Length: 2\r\n\r\nok"},
-	{"a head above 64 KiB", okLine + "X: " + strings.Repeat("x", maxHeaderBytes) + "\r\n\r\n"},
+	{"a header above 64 KiB", okLine + "X: " + strings.Repeat("x", maxHeaderBytes) + "\r\n\r\n"},
 	{"more than 128 fields", okLine + strings.Repeat("X: y\r\n", maxHeaderFields) + "Content-Length: 0\r\n\r\n"},
-	{"a 101 that nobody asked for", "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello"},
+	{"an unrequested 101", "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello"},
 	{"a 103 with a length", "HTTP/1.1 103 Early Hints\r\nContent-Length: 2\r\n\r\nok"},
 	{"a 204 with a length", "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\nhello"},
 	{"a 204 with chunks", "HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
@@ -49,9 +49,9 @@ var badResponses = []rejectedCase{
 	{"bytes after its end", okLine + "Content-Length: 2\r\n\r\nokHTTP/1.1 200 OK\r\nX-Second: 1\r\n\r\n"},
 	{"bytes after the end of one without body", okLine + "Content-Length: 0\r\n\r\nHTTP/1.1 200 OK\r\nX-Second: 1\r\n\r\n"},
 	{"bytes after the last chunk", okLine + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\nHTTP/1.1 200 OK\r\nX-Second: 1\r\n\r\n"},
-	// Chunks that are bad before the client has seen anything.
+	// Malformed chunks that arrive before anything has been written to the client.
 	{"no size", okLine + "Transfer-Encoding: chunked\r\n\r\n\r\nok\r\n0\r\n\r\n"},
-	{"a size that is no number", okLine + "Transfer-Encoding: chunked\r\n\r\nzz\r\nok\r\n0\r\n\r\n"},
+	{"a size that is not a number", okLine + "Transfer-Encoding: chunked\r\n\r\nzz\r\nok\r\n0\r\n\r\n"},
 	{"a size with 0x", okLine + "Transfer-Encoding: chunked\r\n\r\n0x2\r\nok\r\n0\r\n\r\n"},
 	{"a size with a space", okLine + "Transfer-Encoding: chunked\r\n\r\n2 \r\nok\r\n0\r\n\r\n"},
 	{"a size below zero", okLine + "Transfer-Encoding: chunked\r\n\r\n-2\r\nok\r\n0\r\n\r\n"},
@@ -64,18 +64,18 @@ var badResponses = []rejectedCase{
 	{"a bad trailer", okLine + "Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX : a\r\n\r\n"},
 }
 
-// TestWireBadResponses: an answer of which the end could be read in two ways, or which was
-// not asked for, is not used, and neither is its connection. The client's goes on.
+// TestWireBadResponses checks that an ambiguous or unsolicited response is discarded along with its
+// upstream connection. The client connection stays open.
 func TestWireBadResponses(t *testing.T) {
 	var cases []wireCase
 	for _, c := range badResponses {
 		cases = append(cases, wireCase{name: c.name, sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: c.sent}}, want: errorResponse(502, errBadResponse, ""), closesUpstream: true})
 	}
 	const upgrade = "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
-	const upgraded = "GET / HTTP/1.1\r\nHost: h\r\n{ours}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+	const upgraded = "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	for _, c := range []struct{ name, sent, saw, says string }{
-		{"a body to a HEAD", "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{ours}\r\n", okLine + "Content-Length: 5\r\n\r\nhello"},
-		{"chunks to a HEAD", "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{ours}\r\n", okLine + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
+		{"a body to a HEAD", "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", okLine + "Content-Length: 5\r\n\r\nhello"},
+		{"chunks to a HEAD", "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", okLine + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
 		{"an upgrade to something else", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n"},
 		{"an upgrade to nothing", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"},
 		{"an upgrade that Connection does not name", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"},
@@ -88,17 +88,17 @@ func TestWireBadResponses(t *testing.T) {
 	}
 	runWireCases(t, append(cases,
 		wireCase{name: "nothing at all", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, hangup: true}}, want: errorResponse(502, errUpstreamClosed, "")},
-		wireCase{name: "half a head", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: okLine + "Content-", hangup: true}}, want: errorResponse(502, errUpstreamClosed, "")},
+		wireCase{name: "half a header", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: okLine + "Content-", hangup: true}}, want: errorResponse(502, errUpstreamClosed, "")},
 		wireCase{name: "an upgrade of a POST", sent: "POST / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nContent-Length: 0\r\n\r\n", closesUpstream: true, want: errorResponse(502, errBadResponse, ""),
-			row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{ours}Content-Length: 0\r\n\r\n", reply: "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"}}},
+			row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 0\r\n\r\n", reply: "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"}}},
 	))
 }
 
-// TestWireResponses: what was understood goes on in the form that the client's version and
-// its request allow.
+// TestWireResponses checks that valid responses are forwarded in the form that the client's version
+// and request allow.
 func TestWireResponses(t *testing.T) {
-	const header, headGotten = "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{ours}\r\n"
-	const te, teGotten = "GET / HTTP/1.1\r\nHost: h\r\nTE: trailers\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\n{ours}Connection: TE\r\nTE: trailers\r\n\r\n"
+	const header, headGotten = "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"
+	const te, teGotten = "GET / HTTP/1.1\r\nHost: h\r\nTE: trailers\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: TE\r\nTE: trailers\r\n\r\n"
 	const chunks = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 	const framing = "Content-Length: 5\r\nTransfer-Encoding: chunked\r\nHost: i\r\nConnection: close\r\nSet-Cookie: a\r\nLocation: /\r\nX-Orch-Turn: 9\r\nTrailer: X\r\nCache-Control: no-store\r\n"
 	ok := func(fields string) string { return "HTTP/1.1 200 OK\r\n" + fields + "Content-Length: 2\r\n\r\nok" }
@@ -121,21 +121,22 @@ func TestWireResponses(t *testing.T) {
 		{name: "304 with the length that 200 would have", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n"}}, want: "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n"},
 		{name: "103", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\nConnection: x\r\nX: 1\r\n\r\n" + ok("")}}, want: "HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n" + ok("")},
 		{name: "102 and 103", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n" + ok("")}}, want: "HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n" + ok("")},
-		{name: "100 that nobody waits for", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 100 Continue\r\n\r\n" + ok("")}}, want: ok("")},
-		{name: "103 and a bad answer", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}}, want: "HTTP/1.1 103 Early Hints\r\n\r\n" + errorResponse(502, errBadResponse, ""), closesUpstream: true},
+		{name: "an unexpected 100", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 100 Continue\r\n\r\n" + ok("")}}, want: ok("")},
+		{name: "103 and a bad response", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}}, want: "HTTP/1.1 103 Early Hints\r\n\r\n" + errorResponse(502, errBadResponse, ""), closesUpstream: true},
 
-		{name: "trailers that nobody wants", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"}}, want: chunks + "0\r\n\r\n"},
+		{name: "trailers without TE", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"}}, want: chunks + "0\r\n\r\n"},
 		{name: "trailers", sent: te, row: []upstreamStep{{expect: teGotten, reply: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"},
 		{name: "trailers that frame or route", sent: te, row: []upstreamStep{{expect: teGotten, reply: chunks + "0\r\n" + framing + "X-Sum: 1\r\n\r\n"}}, want: chunks + "0\r\nX-Sum: 1\r\n\r\n"},
 
-		// What ends before its end ends the client's connection too: nothing else would tell.
+		// A truncated response must close the client connection, because there is no other way to
+		// signal it.
 		{name: "chunks cut off", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "2\r\nok\r\n", hangup: true}}, want: chunks + "2\r\nok\r\n", closesClient: true},
 		{name: "a chunk cut off", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "5\r\nok", hangup: true}}, want: chunks + "2\r\nok\r\n", closesClient: true},
 		{name: "a length cut off", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", hangup: true}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", closesClient: true},
 		{name: "a bad chunk after a good one", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "2\r\nok\r\n", lateReply: "zz\r\n"}}, want: chunks + "2\r\nok\r\n", closesClient: true, closesUpstream: true},
 		{name: "more than the length, late", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", lateReply: "later"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", closesClient: true, closesUpstream: true},
-		// What comes behind a delivered answer is not the next one.
-		{name: "an answer to nothing", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok(""), lateReply: "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\nanother"}}, want: ok(""), closesUpstream: true},
+		// Data after a delivered response must not be used as the next response.
+		{name: "an unsolicited response", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok(""), lateReply: "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\nanother"}}, want: ok(""), closesUpstream: true},
 		{name: "a body of a 204, late", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 204 No Content\r\n\r\n", lateReply: "hello"}}, want: "HTTP/1.1 204 No Content\r\n\r\n", closesUpstream: true},
 		{name: "a body of a HEAD, late", sent: header, row: []upstreamStep{{expect: headGotten, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", lateReply: "hello"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", closesUpstream: true},
 	})

@@ -15,61 +15,62 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The tests in wire_…_test.go say for each rule which bytes a client sends, which bytes
-// the row gets for them, which bytes the client gets, and what becomes of both
-// connections. Row and client are plain sockets.
+// The tests in wire_*_test.go specify, for each rule, the bytes that a client sends, the bytes that
+// the row and the client receive, and what happens to both connections. The row and the client are
+// plain sockets.
 
-// wireCase is one such line. After it comes an honest request: on the client's connection,
-// unless that ends, and on the row's, unless that is spent. So whatever the row gets
-// beyond what is said here shows, and nothing at all is the empty row.
+// wireCase is one such rule. It is followed by a valid request on the same client and upstream
+// connections, unless they are closed. That reveals any extra bytes that reach the row. A case
+// without row steps expects the row to receive nothing.
 type wireCase struct {
 	name           string
-	sent           string // in one write
+	sent           string // sent in one write
 	row            []upstreamStep
 	want           string
-	closesClient   bool // the client's connection
-	closesUpstream bool // the row's connection
+	closesClient   bool
+	closesUpstream bool
 	more           []clientStep
 	configure      func(*Config, *Service)
 }
 
-// upstreamStep is what a row gets and says.
+// upstreamStep is what the row expects to receive and how it replies.
 type upstreamStep struct {
-	expect    string // {ours}: what the node says of itself; #: any hexadecimal digit
-	reply     string // when it has seen all of that, in one write
-	lateReply string // when the client has had its answer
-	newConn   bool   // on a new connection
-	hangup    bool   // and closes
+	expect    string // {proxy} stands for proxyFields, and # for any hex digit
+	reply     string // sent in one write once expect has arrived
+	lateReply string // sent after the client has received its response
+	newConn   bool   // expected on a new connection
+	hangup    bool   // close the connection afterwards
 }
 
-// clientStep is what a client sends when it has got what came before, and gets for it.
+// clientStep is what the client sends after the previous step, and what it expects back.
 type clientStep struct{ sent, want string }
 
 const (
 	followUpRequest = "GET /honest HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n"
-	secondRequest   = "GET /second HTTP/1.1\r\nHost: h\r\n\r\n" // behind what ends the connection
+	secondRequest   = "GET /second HTTP/1.1\r\nHost: h\r\n\r\n" // sent after input that closes the connection
 	getRequest      = "GET / HTTP/1.1\r\nHost: h\r\n\r\n"
-	forwardedGet    = "GET / HTTP/1.1\r\nHost: h\r\n{ours}\r\n" // what a row sees of it
+	forwardedGet    = "GET / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n" // getRequest as the row receives it
 	emptyResponse   = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
 	proxyFields = "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: h\r\nForwarded: for=127.0.0.1;host=\"h\";proto=http\r\nVia: 1.1 orchd\r\n" + generatedID
 	generatedID = "X-Request-Id: ################\r\n"
 )
 
-// badRequest is refused before a row sees any of it.
+// badRequest is a request that is rejected before the row sees any of it.
 type badRequest struct {
 	name, sent string
 	code       int
 	err        *localResponse
 }
 
-// forwardedCase is what goes on, and how; odd is what does not.
+// forwardedCase is valid input and its forwarded form. rejectedCase is invalid input.
 type (
 	forwardedCase struct{ name, sent, forwarded string }
 	rejectedCase  struct{ name, sent string }
 )
 
-// errorAndClose is what the client gets that is refused with err; the status is said once more.
+// errorAndClose returns the expected response for err with Connection: close. The status code is
+// passed separately so that the test checks it.
 func errorAndClose(code int, err *localResponse) string {
 	return errorResponse(code, err, "Connection: close\r\n")
 }
@@ -86,11 +87,11 @@ func runWireCases(t *testing.T, cases []wireCase) {
 }
 
 func (w wireCase) run(t *testing.T) {
-	probe := upstreamStep{expect: "GET /honest HTTP/1.1\r\nHost: h\r\n{ours}\r\n", reply: "HTTP/1.1 204 No Content\r\n\r\n", newConn: w.closesUpstream}
+	probe := upstreamStep{expect: "GET /honest HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", reply: "HTTP/1.1 204 No Content\r\n\r\n", newConn: w.closesUpstream}
 	steps := slices.Clone(w.row)
 	if first, _, _ := strings.Cut(w.sent, "\r\n"); strings.HasSuffix(first, "HTTP/1.0") {
-		for i := range steps { // Via names the version that came in
-			steps[i].expect = strings.Replace(strings.ReplaceAll(steps[i].expect, "{ours}", proxyFields), "Via: 1.1", "Via: 1.0", 1)
+		for i := range steps { // Via carries the client's version
+			steps[i].expect = strings.Replace(strings.ReplaceAll(steps[i].expect, "{proxy}", proxyFields), "Via: 1.1", "Via: 1.0", 1)
 		}
 	}
 	row := startWireRow(t, append(steps, probe))
@@ -121,7 +122,7 @@ func (w wireCase) run(t *testing.T) {
 	row.finish(t)
 }
 
-// wireTimeout is how long anything may take that is only waited for where it fails.
+// wireTimeout limits waits that only expire if the test fails.
 const wireTimeout = 20 * time.Second
 
 func dialWire(t *testing.T, p *testProxy) net.Conn {
@@ -135,16 +136,16 @@ func dialWire(t *testing.T, p *testProxy) net.Conn {
 	return c
 }
 
-// finalStatusRE are the first lines of final answers.
+// finalStatusRE matches the status lines of final responses.
 var finalStatusRE = regexp.MustCompile(`HTTP/1\.1 [2-5]\d\d [^\r]*\r\n`)
 
-// withDateFields adds to each final answer the Date that a row has left out.
+// withDateFields adds a Date placeholder to each final response that has no Date.
 func withDateFields(want string) string {
 	date := "Date: " + strings.Repeat("~", len(http.TimeFormat)) + "\r\n"
 	return strings.ReplaceAll(finalStatusRE.ReplaceAllString(want, "${0}"+date), date+"Date: ", "Date: ")
 }
 
-// expectBytes reads want, or says what came in its place.
+// expectBytes reads want from c, and fails the test on the first difference.
 func expectBytes(t *testing.T, c net.Conn, want string) {
 	t.Helper()
 	want = withDateFields(want)
@@ -152,7 +153,7 @@ func expectBytes(t *testing.T, c net.Conn, want string) {
 	for len(got) < len(want) {
 		n, err := c.Read(got[len(got):len(want)])
 		if got = got[:len(got)+n]; err != nil || !matchesPrefix(got, want) {
-			t.Fatalf("the client gets\n%q, %v, want\n%q", got, err, want)
+			t.Fatalf("the client received\n%q, %v, want\n%q", got, err, want)
 		}
 	}
 }
@@ -160,20 +161,20 @@ func expectBytes(t *testing.T, c net.Conn, want string) {
 func expectEnd(t *testing.T, c net.Conn) {
 	t.Helper()
 	if rest, err := io.ReadAll(c); err != nil || len(rest) > 0 {
-		t.Errorf("at the end the client gets %q, %v, want the end of the connection", rest, err)
+		t.Errorf("the client received %q, %v, want EOF", rest, err)
 	}
 	closeWithReset(c)
 }
 
-// closeWithReset closes a connection whose other side has ended it, so that its ports are free at
-// once: thousands of tests would use them all up.
+// closeWithReset closes a finished connection without TIME_WAIT. Thousands of tests would otherwise
+// exhaust the ports.
 func closeWithReset(c net.Conn) {
-	c.(*net.TCPConn).SetLinger(0) // fails on a closed connection only
+	c.(*net.TCPConn).SetLinger(0) // fails only on a closed connection
 	c.Close()
 }
 
-// matchesPrefix says whether b is the beginning of want, in which # is any hexadecimal digit, and
-// ~ any character of a date.
+// matchesPrefix reports whether b is a prefix of want, in which # matches any hex digit and ~ any
+// character of a date.
 func matchesPrefix(b []byte, want string) bool {
 	if len(b) > len(want) {
 		return false
@@ -186,16 +187,16 @@ func matchesPrefix(b []byte, want string) bool {
 	return true
 }
 
-// wireRow is a row that compares what it gets, byte by byte.
+// wireRow is a row that compares its input with the expected bytes.
 type wireRow struct {
 	l         net.Listener
 	steps     []upstreamStep
-	delivered chan struct{} // closed when the client has had its answers
-	late      chan struct{} // closed when all that is said later has been
+	delivered chan struct{} // closed once the client has received its responses
+	late      chan struct{} // closed once the late reply has been sent
 	serving   sync.WaitGroup
 
 	mu     sync.Mutex
-	at     int // of talks
+	at     int // index of the next step
 	quit   string
 	faults []string
 }
@@ -228,35 +229,35 @@ func (r *wireRow) accept() {
 			closeWithReset(c)
 			return
 		}
-		x, ok := r.next(true) // here, where connections come in their order
+		x, ok := r.next(true) // called here, where connections are still in order
 		r.serving.Go(func() { r.serveConn(c.(*net.TCPConn), x, ok) })
 	}
 }
 
-// serveConn has the talks of one connection, of which x is the first; ok says that there
-// is one.
+// serveConn runs the steps of one connection, starting with x. ok is false if no step expects this
+// connection.
 func (r *wireRow) serveConn(c *net.TCPConn, x upstreamStep, ok bool) {
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(wireTimeout))
 	if !ok {
-		r.fault("the row gets a connection too many")
+		r.fault("the row got an unexpected connection")
 	}
 	for ; ; x, ok = r.next(false) {
 		if !ok {
 			b := make([]byte, 4096)
 			if n, _ := c.Read(b); n > 0 {
-				r.fault("the row gets %q, which it should not", b[:n])
+				r.fault("the row received unexpected data %q", b[:n])
 			}
 			closeWithReset(c)
 			return
 		}
-		want := strings.ReplaceAll(x.expect, "{ours}", proxyFields)
+		want := strings.ReplaceAll(x.expect, "{proxy}", proxyFields)
 		if got, ok := readExpected(c, want); !ok {
-			r.fault("the row gets\n%q, want\n%q", got, want)
+			r.fault("the row received\n%q, want\n%q", got, want)
 			return
 		}
 		if _, err := io.WriteString(c, x.reply); err != nil {
-			r.fault("the row cannot say %q: %v", x.reply, err)
+			r.fault("the row failed to send %q: %v", x.reply, err)
 		}
 		if x.lateReply != "" {
 			r.sendLate(c, x.lateReply)
@@ -267,7 +268,7 @@ func (r *wireRow) serveConn(c *net.TCPConn, x upstreamStep, ok bool) {
 	}
 }
 
-// next is the next talk, if it is for this connection.
+// next returns the next step if it belongs to this connection.
 func (r *wireRow) next(first bool) (upstreamStep, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -278,7 +279,7 @@ func (r *wireRow) next(first bool) (upstreamStep, bool) {
 	return r.steps[r.at-1], true
 }
 
-// readExpected reads want, but no further than to what differs from it.
+// readExpected reads want, and stops at the first difference.
 func readExpected(c net.Conn, want string) (got []byte, ok bool) {
 	b := make([]byte, len(want)+4096)
 	n := 0
@@ -291,7 +292,7 @@ func readExpected(c net.Conn, want string) (got []byte, ok bool) {
 	return b[:n], true
 }
 
-// sendLate says what nobody has asked for, and waits until the proxy's side has it.
+// sendLate sends unsolicited data and waits until the proxy's side has acknowledged it.
 func (r *wireRow) sendLate(c *net.TCPConn, late string) {
 	defer close(r.late)
 	<-r.delivered
@@ -304,7 +305,7 @@ func (r *wireRow) sendLate(c *net.TCPConn, late string) {
 	for end, left := time.Now().Add(wireTimeout), 1; left > 0; {
 		raw.Control(func(fd uintptr) { left, err = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
 		if err != nil || time.Now().After(end) {
-			r.fault("%d late bytes are not taken: %v", left, err)
+			r.fault("%d late bytes were not acknowledged: %v", left, err)
 			return
 		}
 	}
@@ -315,7 +316,7 @@ func (r *wireRow) awaitLateReply(t *testing.T) {
 		select {
 		case <-r.late:
 		case <-time.After(wireTimeout):
-			t.Error("the row does not come to say what it says later")
+			t.Error("the row did not send its late reply")
 		}
 	}
 }
@@ -326,8 +327,8 @@ func (r *wireRow) fault(format string, args ...any) {
 	r.faults = append(r.faults, fmt.Sprintf(format, args...))
 }
 
-// finish is called when the proxy has ended: a last connection, which is accepted after
-// all of the proxy's, tells that there is no other.
+// finish is called after the proxy has stopped. It opens one last connection, which is accepted
+// after all of the proxy's, to be sure that none is still pending.
 func (r *wireRow) finish(t *testing.T) {
 	t.Helper()
 	r.mu.Lock()
@@ -343,6 +344,6 @@ func (r *wireRow) finish(t *testing.T) {
 		t.Error(f)
 	}
 	if r.at < len(r.steps) {
-		t.Errorf("the row never gets %q", r.steps[r.at].expect)
+		t.Errorf("the row never received %q", r.steps[r.at].expect)
 	}
 }

@@ -19,7 +19,7 @@ func TestWorkerPoolServesConcurrentlyAndKeepsFewIdle(t *testing.T) {
 			t.Helper()
 			synctest.Wait()
 			if begun.Load() != served || c.idle.Load() != idle {
-				t.Fatalf("%d were served and %d wait, want %d and %d", begun.Load(), c.idle.Load(), served, idle)
+				t.Fatalf("%d served and %d idle, want %d and %d", begun.Load(), c.idle.Load(), served, idle)
 			}
 		}
 		const many = 3 * maxIdleWorkers
@@ -34,7 +34,7 @@ func TestWorkerPoolServesConcurrentlyAndKeepsFewIdle(t *testing.T) {
 		want(many, maxIdleWorkers)
 		c.dispatch(new(net.TCPConn))
 		want(many+1, maxIdleWorkers-1)
-		<-time.After(workerLifetime)
+		time.Sleep(workerLifetime)
 		want(many+1, 0)
 	})
 }

@@ -19,7 +19,7 @@ import (
 	"orch/scripts/local"
 )
 
-// challengeServer answers what it was told to.
+// challengeServer serves the HTTP-01 challenges that were presented to it.
 type challengeServer struct {
 	mu       sync.Mutex
 	keyAuths map[string]string
@@ -38,8 +38,8 @@ func (p *challengeServer) present(_ context.Context, token, keyAuth string) erro
 	return nil
 }
 
-// TestObtainCertificateFromPebble a certificate from a real server; an account may be made twice, and what the server
-// says is handed on in its words.
+// TestObtainCertificateFromPebble uses a real ACME server. Registering twice must succeed, and
+// errors must carry the server's explanation.
 func TestObtainCertificateFromPebble(t *testing.T) {
 	challenges := &challengeServer{keyAuths: map[string]string{}}
 	site := httptest.NewServer(challenges)
@@ -55,7 +55,7 @@ func TestObtainCertificateFromPebble(t *testing.T) {
 	}
 	s := Server{Directory: server.Directory, Roots: ca, Key: key, Agent: "test"}
 	if terms, err := s.Terms(t.Context()); err != nil || !strings.HasPrefix(terms, "data:") && !strings.HasPrefix(terms, "http") {
-		t.Errorf("terms %q, %v", terms, err)
+		t.Errorf("Terms = %q, %v, want a URL", terms, err)
 	}
 	for range 2 {
 		if err := s.Register(t.Context(), "ops@shop.example"); err != nil {
@@ -80,24 +80,23 @@ func TestObtainCertificateFromPebble(t *testing.T) {
 		t.Error(err)
 	}
 	if own, ok := leaf.PublicKey.(interface{ Equal(x any) bool }); ok && !own.Equal(issued.Key.Public()) {
-		t.Error("it is for another key")
+		t.Error("the certificate does not match the returned key")
 	}
 
 	_, err = s.Obtain(t.Context(), "other.example", func(context.Context, string, string) error { return nil })
 	if err == nil || !strings.Contains(err.Error(), "key authorization") || strings.Contains(err.Error(), "urn:") {
-		t.Errorf("nothing answers: %v", err)
+		t.Errorf("unanswered challenge: err = %v, want the server's explanation without its URN", err)
 	}
-	errPresent := errors.New("the leader is gone")
+	errPresent := errors.New("leadership lost")
 	if _, err = s.Obtain(t.Context(), "third.example", func(context.Context, string, string) error { return errPresent }); !errors.Is(err, errPresent) {
-		t.Errorf("%v, want %v", err, errPresent)
+		t.Errorf("err = %v, want %v", err, errPresent)
 	}
 	s.Roots = nil
 	if _, err := s.Terms(t.Context()); err == nil || !strings.Contains(err.Error(), "--ca") {
-		t.Errorf("a server that nobody knows: %v", err)
+		t.Errorf("untrusted server: err = %v, want a hint about --ca", err)
 	}
 }
 
-// TestBadNonceRetriesAreBounded are tried again, and not for ever.
 func TestBadNonceRetriesAreBounded(t *testing.T) {
 	for rejections, wantSuccess := range map[int32]bool{maxNonceRetries: true, maxNonceRetries + 1: false} {
 		var attempts atomic.Int32
@@ -120,7 +119,7 @@ func TestBadNonceRetriesAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := (Server{Directory: server.URL, Key: key}).Register(t.Context(), ""); (err == nil) != wantSuccess {
-			t.Errorf("after %d refusals: %v", rejections, err)
+			t.Errorf("after %d rejected nonces: err = %v", rejections, err)
 		}
 	}
 }
@@ -132,7 +131,7 @@ func TestDirectoryURL(t *testing.T) {
 		"": "", "http://ca.example/dir": "", "ca.example": "", "https://": "", "https://a:b@ca.example/": "",
 	} {
 		if got, err := Directory(text); got != want || (err == nil) != (want != "") {
-			t.Errorf("%q is %q, %v; want %q", text, got, err, want)
+			t.Errorf("DirectoryURL(%q) = %q, %v, want %q", text, got, err, want)
 		}
 	}
 }

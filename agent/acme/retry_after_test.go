@@ -38,7 +38,7 @@ func startPebble(t *testing.T, hmacKeys map[string]string) (Server, *challengeSe
 	return Server{Directory: server.Directory, Roots: ca, Key: key, Agent: "test"}, challenges
 }
 
-// busyGateway stands in front of Pebble, which never responds with 429 or 503 itself.
+// busyGateway sits in front of Pebble, which never responds with 429 or 503 itself.
 type busyGateway struct {
 	next http.Handler
 
@@ -46,7 +46,7 @@ type busyGateway struct {
 	path, retryAfter string // the next request for path is refused
 	status           int
 	refusedAt        time.Time
-	later            []time.Duration // when each later request came
+	later            []time.Duration // arrival times of later requests, relative to refusedAt
 }
 
 func (g *busyGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {

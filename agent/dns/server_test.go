@@ -44,18 +44,18 @@ func query(t *testing.T, addr, network, name string, rrtype uint16) *dns.Msg {
 	c := dns.Client{Net: network}
 	reply, _, err := c.Exchange(new(dns.Msg).SetQuestion(name, rrtype), addr)
 	if err != nil {
-		t.Fatalf("%s by %s: %v", name, network, err)
+		t.Fatalf("query %s over %s: %v", name, network, err)
 	}
 	return reply
 }
 
-// TestServerResolvesZoneAndForwardsOtherQueries answers for its own names, and has all others asked of the first resolver that
-// answers, never of itself.
+// TestServerResolvesZoneAndForwardsOtherQueries also checks that the server uses the first resolver
+// that responds, and never itself.
 func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 	const resolver = "127.0.77.53"
 	packets, err := net.ListenPacket("udp", net.JoinHostPort(resolver, "53"))
 	if err != nil {
-		t.Skipf("no resolver can be had on port 53: %v", err)
+		t.Skipf("cannot listen on port 53: %v", err)
 	}
 	up := make(chan struct{})
 	r := &dns.Server{PacketConn: packets, NotifyStartedFunc: func() { close(up) }, Handler: dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
@@ -84,35 +84,35 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 	for _, network := range []string{"udp", "tcp"} {
 		for _, name := range []string{"users.orch.", "USERS.Orch."} {
 			if reply := query(t, addr, network, name, dns.TypeA); len(reply.Answer) != 1 || reply.Answer[0].(*dns.A).A.String() != "169.254.32.2" {
-				t.Errorf("%s by %s: %v", name, network, reply)
+				t.Errorf("%s over %s: reply = %v, want the service's address", name, network, reply)
 			}
 		}
 		if reply := query(t, addr, network, "users.orch.", dns.TypeAAAA); reply.Rcode != dns.RcodeSuccess || len(reply.Answer) != 0 {
-			t.Errorf("asked for another kind it says %v", reply)
+			t.Errorf("AAAA query: reply = %v, want no records", reply)
 		}
 		for _, name := range []string{"nobody.orch.", "x.users.orch.", "orch."} {
 			if reply := query(t, addr, network, name, dns.TypeA); reply.Rcode != dns.RcodeNameError {
-				t.Errorf("%s: %v", name, reply)
+				t.Errorf("%s: reply = %v, want NXDOMAIN", name, reply)
 			}
 		}
 	}
 	if reply := query(t, addr, "udp", "shop.example.com.", dns.TypeA); len(reply.Answer) != 1 || reply.Answer[0].(*dns.A).A.String() != "10.9.8.7" {
-		t.Errorf("another name is %v", reply)
+		t.Errorf("external name: reply = %v, want the resolver's address", reply)
 	}
 	if servers, search := s.Conf.For("orch"); !slices.Equal(servers, []string{self.String()}) || !slices.Equal(search, []string{"orch", "example.com"}) {
-		t.Errorf("a container is told %q, %q", servers, search)
+		t.Errorf("ForContainer = %q, %q, want this server and both search domains", servers, search)
 	}
 	noResolvers := startServer(t, &Server{Zone: "orch", May: s.May, Conf: Conf{Files: []string{conf + ".gone"}}})
 	if reply := query(t, noResolvers, "udp", "shop.example.com.", dns.TypeA); reply.Rcode != dns.RcodeServerFailure {
-		t.Errorf("without resolvers it says %v", reply)
+		t.Errorf("without resolvers: reply = %v, want SERVFAIL", reply)
 	}
 }
 
-// TestServerIgnoresDisallowedClients, so that nobody uses the server against others.
+// TestServerIgnoresDisallowedClients checks that the server is not an open resolver.
 func TestServerIgnoresDisallowedClients(t *testing.T) {
 	addr := startServer(t, &Server{Zone: "orch", May: func(netip.Addr) bool { return false }})
 	c := dns.Client{Net: "tcp"}
 	if reply, _, err := c.Exchange(new(dns.Msg).SetQuestion("users.orch.", dns.TypeA), addr); err == nil {
-		t.Errorf("a stranger is told %v", reply)
+		t.Errorf("reply = %v, want none", reply)
 	}
 }

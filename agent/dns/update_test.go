@@ -12,8 +12,8 @@ import (
 	"orch/scripts/local"
 )
 
-// TestUpdateSetsAddressesAndDetectsConflicts on a real server: what is told is what clients get, each kind for itself, and one
-// that has changed meanwhile is not written over.
+// TestUpdateSetsAddressesAndDetectsConflicts uses a real server. Each address family is updated
+// separately, and a concurrent change is not overwritten.
 func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
 	d := local.NewDNS(t)
 	n, err := New("acts.example.com", d.Addr, d.Key)
@@ -21,7 +21,7 @@ func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
 		t.Fatal(err)
 	}
 	if now, err := n.Points(t.Context()); err != nil || len(now) != 0 {
-		t.Fatalf("a name that nobody has made: %q, %v", now, err)
+		t.Fatalf("before the name exists: Points = %q, %v, want none", now, err)
 	}
 	for _, c := range []struct {
 		to, want []string
@@ -37,12 +37,12 @@ func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
 		now, rerr := d.Resolver().LookupHost(t.Context(), "acts.example.com")
 		slices.Sort(now)
 		if err != nil || rerr != nil || changed != c.changed || !slices.Equal(now, c.want) {
-			t.Errorf("told %q: %t, %v; it is %q, %v; want %q", c.to, changed, err, now, rerr, c.want)
+			t.Errorf("Point(%q) = %t, %v; lookup = %q, %v, want %q", c.to, changed, err, now, rerr, c.want)
 		}
 	}
 	stale := n.buildUpdate("example.com.", []rrsetChange{{want: mustRecords(t, n, "127.0.0.4")}})
 	if _, err := n.exchange(t.Context(), stale); err == nil || !strings.Contains(err.Error(), "has changed since it was read") {
-		t.Errorf("written over what another has written: %v", err)
+		t.Errorf("stale update: err = %v, want a conflict", err)
 	}
 }
 
@@ -55,7 +55,6 @@ func mustRecords(t *testing.T, n *Name, to ...string) []dns.RR {
 	return records
 }
 
-// TestUpdateErrorsSuggestFix say what to mend.
 func TestUpdateErrorsSuggestFix(t *testing.T) {
 	d := local.NewDNS(t)
 	good, err := os.ReadFile(d.Key)
@@ -72,31 +71,31 @@ func TestUpdateErrorsSuggestFix(t *testing.T) {
 	edit := func(old, new string) string { return file(strings.Replace(string(good), old, new, 1), 0o600) }
 	for _, c := range []struct{ name, server, key, want string }{
 		{"acts.example.com", d.Addr, d.Key + ".not", "no such file"},
-		{"acts.example.com", d.Addr, file(string(good), 0o640), "can be read by others: chmod 600"},
-		{"acts.example.com", d.Addr, edit(`"orch"`, `"other"`), "it does not take key other: "},
+		{"acts.example.com", d.Addr, file(string(good), 0o640), "is readable by other users: run 'chmod 600"},
+		{"acts.example.com", d.Addr, edit(`"orch"`, `"other"`), "key other was rejected: "},
 		{"acts.example.com", d.Addr, edit(`secret "`, `secret "AAAA`), "the secret of key orch in"},
-		{"acts.example.com", d.Addr, edit("sha256", "md5"), "its algorithm has to be"},
+		{"acts.example.com", d.Addr, edit("sha256", "md5"), "unsupported algorithm"},
 		{"acts.example.com", "127.0.0.2:1", d.Key, "connection refused"},
-		{"else.example.com", d.Addr, d.Key, "and lets that update else.example.com"},
-		{"acts.example.org", d.Addr, d.Key, "it refuses: see that it keeps the zone of acts.example.org"},
-		{"other.example.com", d.Addr, d.Key, "remove that CNAME"},
+		{"else.example.com", d.Addr, d.Key, "and allows it to update else.example.com"},
+		{"acts.example.org", d.Addr, d.Key, "request refused: check that the server is authoritative for acts.example.org"},
+		{"other.example.com", d.Addr, d.Key, "remove the CNAME"},
 	} {
 		n, err := New(c.name, c.server, c.key)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err = n.Point(t.Context(), []string{"127.0.0.2"}); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v; want %q", c.name, err, c.want)
+			t.Errorf("%s: err = %v, want %q", c.name, err, c.want)
 		}
 	}
 	for _, name := range []string{"", "acts", "a..b"} {
 		if _, err := New(name, d.Addr, d.Key); err == nil {
-			t.Errorf("%q is taken for a name", name)
+			t.Errorf("New(%q) succeeded, want an error", name)
 		}
 	}
 }
 
-// TestParseKey: as the tools of BIND and Knot write it.
+// TestParseKey covers the formats that BIND's and Knot's tools write.
 func TestParseKey(t *testing.T) {
 	want := tsigKey{"orch.", "hmac-sha256.", "c2VjcmV0"}
 	for _, text := range []string{
@@ -105,14 +104,14 @@ func TestParseKey(t *testing.T) {
 		"hmac-sha256:orch:c2VjcmV0\n",
 	} {
 		if k, err := parseKey(text); err != nil || k != want {
-			t.Errorf("%q: %v, %v", text, k, err)
+			t.Errorf("parseKey(%q) = %v, %v, want the test key", text, k, err)
 		}
 	}
 	for _, text := range []string{"", "c2VjcmV0", "key orch {}", "hmac-sha256::c2VjcmV0", "hmac-sha256:orch:?", "hmac-sha1:orch:c2VjcmV0"} {
 		if k, err := parseKey(text); err == nil {
-			t.Errorf("%q: %v", text, k)
+			t.Errorf("parseKey(%q) = %v, want an error", text, k)
 		} else if strings.Contains(err.Error(), "c2VjcmV0") {
-			t.Errorf("the secret is told: %v", err)
+			t.Errorf("the error reveals the secret: %v", err)
 		}
 	}
 }
@@ -122,7 +121,7 @@ func FuzzParseKey(f *testing.F) {
 	f.Add("hmac-sha256:orch:c2VjcmV0")
 	f.Fuzz(func(t *testing.T, text string) {
 		if k, err := parseKey(text); err == nil && (k.name == "" || k.secret == "" || k.algorithm == "") {
-			t.Errorf("%q: %v", text, k)
+			t.Errorf("parseKey(%q) = %v, want all fields set", text, k)
 		}
 	})
 }

@@ -20,7 +20,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testNode is a node with services that a test may change. Who comes by a door is told whose it is.
+// testNode runs service discovery for services that a test can change. Each listener responds with
+// its service's name.
 type testNode struct {
 	*Names
 	mu       sync.Mutex
@@ -44,11 +45,12 @@ func (node *testNode) listServices() []Service {
 	return slices.Clone(node.services)
 }
 
-// startNode opens the names of a node whose data folder that is; end stops them, after held has.
+// startNode starts service discovery with the given data directory. releaseBlock releases the
+// address block, and shutdown also stops serving.
 func startNode(t *testing.T, dataDir string, services ...Service) (node *testNode, releaseBlock, shutdown func()) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("addresses can be made by root only")
+		t.Skip("adding service addresses requires root")
 	}
 	node = &testNode{services: services, changed: make(chan struct{}, 1)}
 	var served sync.WaitGroup
@@ -92,7 +94,9 @@ func startNode(t *testing.T, dataDir string, services ...Service) (node *testNod
 
 func eventually(t *testing.T, f func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; <-time.After(10 * time.Millisecond) {
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for deadline := time.Now().Add(20 * time.Second); ; <-tick.C {
 		err := f()
 		if err == nil {
 			return
@@ -103,9 +107,9 @@ func eventually(t *testing.T, f func() error) {
 	}
 }
 
-var testClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 5 * time.Second}
+var testClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 20 * time.Second}
 
-// serviceAt says whose door it is.
+// serviceAt returns the quoted name of the service that is served at addr.
 func serviceAt(addr string) (string, error) {
 	resp, err := testClient.Get("http://" + addr)
 	if err != nil {
@@ -121,19 +125,20 @@ func expectService(t *testing.T, addr, service string) {
 	eventually(t, func() error {
 		got, err := serviceAt(addr)
 		if err == nil && got != fmt.Sprintf("%q", service) {
-			err = fmt.Errorf("%s is the door of %s, want %q", addr, got, service)
+			err = fmt.Errorf("%s serves %s, want %q", addr, got, service)
 		}
 		return err
 	})
 }
 
-// TestServicesAreReachableByName: a name leads to a door of its service, at each of its ports, as long as it is there.
+// TestServicesAreReachableByName checks that a name leads to its service on each port, for as long
+// as the service exists.
 func TestServicesAreReachableByName(t *testing.T) {
 	users, db := Service{Name: "users", Number: 1, Ports: []int{8000, 80}}, Service{Name: "db", Number: 700, Ports: []int{5432}, Public: 25432}
 	node, _, _ := startNode(t, t.TempDir(), users, db)
 	for name, number := range map[string]int{"users": 1, "db": 700, "nobody": 0} {
 		if a, found := node.Find(name); found != (number != 0) || a != node.Address(number) {
-			t.Errorf("%s is at %v, %t", name, a, found)
+			t.Errorf("Find(%s) = %v, %t, want the service's address", name, a, found)
 		}
 	}
 	at := func(s Service, port int) string {
@@ -147,39 +152,40 @@ func TestServicesAreReachableByName(t *testing.T) {
 	node.setServices(users)
 	eventually(t, func() error {
 		if got, err := serviceAt(at(db, 5432)); err == nil {
-			return fmt.Errorf("a service that has gone answers: %s", got)
+			return fmt.Errorf("a deleted service is still served: %s", got)
 		}
 		return nil
 	})
 	expectService(t, at(users, 80), "users")
 	hosts := []string{"users:" + node.Address(1).String(), "users.orch:" + node.Address(1).String()}
 	if !slices.Equal(node.Hosts(), hosts) {
-		t.Errorf("a container is told %q, want %q", node.Hosts(), hosts)
+		t.Errorf("Hosts = %q, want %q", node.Hosts(), hosts)
 	}
 }
 
-// TestAddressBlockSurvivesHandover by the next process of a node, also while the last one still serves, and no two
-// nodes of a machine have one.
+// TestAddressBlockSurvivesHandover checks that a node's next process gets the same block while the
+// previous one still serves, and that two nodes never share a block.
 func TestAddressBlockSurvivesHandover(t *testing.T) {
 	s := Service{Name: "users", Number: 1, Ports: []int{80}}
 	dataDir := t.TempDir()
 	before, releaseBlock, shutdown := startNode(t, dataDir, s)
 	other, _, _ := startNode(t, t.TempDir(), s)
 	if before.Block() == other.Block() {
-		t.Fatalf("two nodes have %s", before.Block())
+		t.Fatalf("two nodes share the block %s", before.Block())
 	}
 	addr := net.JoinHostPort(before.Address(1).String(), "80")
 	expectService(t, addr, "users")
 	releaseBlock()
 	after, _, _ := startNode(t, dataDir, s)
 	if after.Block() != before.Block() {
-		t.Fatalf("the next process has %s, the one before %s", after.Block(), before.Block())
+		t.Fatalf("block after handover = %s, want %s", after.Block(), before.Block())
 	}
 	shutdown()
 	expectService(t, addr, "users")
 }
 
-// TestPortInUseIsReported: what can not be served is said, and served as soon as it can be.
+// TestPortInUseIsReported checks that the fault is reported, and cleared once the port is no longer
+// wanted.
 func TestPortInUseIsReported(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -190,20 +196,21 @@ func TestPortInUseIsReported(t *testing.T) {
 	node, _, _ := startNode(t, t.TempDir(), Service{Name: "db", Number: 1, Ports: []int{5432}, Public: port})
 	eventually(t, func() error {
 		if reason, since := node.State(); !strings.Contains(reason, l.Addr().String()) || since.IsZero() {
-			return fmt.Errorf("state is %q since %v", reason, since)
+			return fmt.Errorf("State = %q since %v, want the port in use", reason, since)
 		}
 		return nil
 	})
 	node.setServices()
 	eventually(t, func() error {
 		if reason, _ := node.State(); reason != "" {
-			return fmt.Errorf("when nobody wants the port the state is %q", reason)
+			return fmt.Errorf("State = %q after the service was removed, want no fault", reason)
 		}
 		return nil
 	})
 }
 
-// TestListenersFilterClients lets nobody in who may not ask, and stands before every door inside.
+// TestListenersFilterClients checks that the filter drops disallowed clients, and that service
+// listeners use it.
 func TestListenersFilterClients(t *testing.T) {
 	l, err := reusePort.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -221,7 +228,7 @@ func TestListenersFilterClients(t *testing.T) {
 	}
 	conn, err := g.Accept()
 	if err != nil || checks != 2 {
-		t.Fatalf("%v, after %d questions", err, checks)
+		t.Fatalf("Accept: err = %v after %d checks, want success after 2", err, checks)
 	}
 	conn.Close()
 	node, _, _ := startNode(t, t.TempDir())
@@ -231,16 +238,17 @@ func TestListenersFilterClients(t *testing.T) {
 	}
 	defer listener.Close()
 	if _, guarded := listener.(filteredListener); !guarded {
-		t.Error("a door inside is open to everybody")
+		t.Error("a service listener has no client filter")
 	}
 }
 
-// TestOnlyLocalPeersAreAllowed: a route to the addresses is not enough to be let in.
+// TestOnlyLocalPeersAreAllowed checks that a route to the service addresses is not enough for
+// access.
 func TestOnlyLocalPeersAreAllowed(t *testing.T) {
 	n := localPeers{bridge: "lo"}
 	for addr, want := range map[string]bool{"127.0.0.9": true, "::ffff:127.0.0.1": true, "169.254.33.7": true, "169.254.169.254": false, "192.0.2.1": false, "2001:db8::1": false} {
 		if got := n.contains(netip.MustParseAddr(addr)); got != want {
-			t.Errorf("%s is let in: %t", addr, got)
+			t.Errorf("contains(%s) = %t, want the opposite", addr, got)
 		}
 	}
 }

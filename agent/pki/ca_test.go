@@ -27,7 +27,8 @@ func newCA(t testing.TB, cluster string) *CA {
 	return ca
 }
 
-// issueCredentials are credentials of who, signed by ca at a time, trusting cas besides.
+// issueCredentials returns credentials for identity, signed by ca at the given time, that also
+// trust cas.
 func issueCredentials(t testing.TB, ca *CA, identity Identity, at time.Time, cas ...*CA) *Credentials {
 	t.Helper()
 	key, err := NewKey()
@@ -49,7 +50,7 @@ func issueCredentials(t testing.TB, ca *CA, identity Identity, at time.Time, cas
 	return out
 }
 
-// TestSignerTakesOnlyTheKey of a request that asks for everything else.
+// TestSignerTakesOnlyTheKey signs a request that also asks for names, an identity and CA rights.
 func TestSignerTakesOnlyTheKey(t *testing.T) {
 	ca := newCA(t, cluster)
 	key, err := NewKey()
@@ -78,10 +79,10 @@ func TestSignerTakesOnlyTheKey(t *testing.T) {
 		t.Errorf("identity %+v, %v, want %+v", id, err, want)
 	}
 	if c.IsCA || len(c.DNSNames)+len(c.IPAddresses) > 0 || c.Subject.CommonName != "node n2" || len(c.URIs) != 1 {
-		t.Errorf("the request got through: %+v", c.Subject)
+		t.Errorf("the certificate has fields from the request: subject = %+v", c.Subject)
 	}
 	if lifetime := c.NotAfter.Sub(now); lifetime > LifeNode || lifetime < LifeNode-time.Minute {
-		t.Errorf("it lives for %s", lifetime)
+		t.Errorf("lifetime = %s, want the node certificate lifetime", lifetime)
 	}
 }
 
@@ -106,12 +107,12 @@ func TestInvalidRequestsAndIdentitiesAreRejected(t *testing.T) {
 	}
 	for name, der := range map[string][]byte{"forged": forged, "another kind of key": other, "empty": nil, "longer": append(bytes.Clone(good), 0)} {
 		if _, _, err := ReadRequest(der); err == nil {
-			t.Errorf("%s: it passed", name)
+			t.Errorf("%s: request accepted, want an error", name)
 		}
 	}
 	for _, identity := range []Identity{{}, {Cluster: cluster}, {Cluster: cluster, Node: "../x"}, {Cluster: "x", Node: "n1"}, {Cluster: cluster, Node: "a", Person: "b"}, {Cluster: cluster, Person: "a?role=admin"}} {
 		if _, err := newCA(t, cluster).Sign(identity, key.Public(), time.Now(), LifeNode); err == nil {
-			t.Errorf("%+v was signed", identity)
+			t.Errorf("invalid identity %+v was signed", identity)
 		}
 	}
 }
@@ -123,23 +124,23 @@ func TestOpenCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := OpenCA(ca.Cert, b); err != nil || !again.key.Equal(ca.key) {
-		t.Errorf("%v", err)
+		t.Errorf("OpenCA: err = %v, want the original key", err)
 	}
 	if _, err := OpenCA(other.Cert, b); err == nil {
-		t.Error("the key of another CA passed")
+		t.Error("the key of another CA was accepted")
 	}
 	if _, err := OpenCA(ca.Cert, b[1:]); err == nil {
-		t.Error("a damaged key passed")
+		t.Error("a damaged key was accepted")
 	}
 	if lifetime := time.Until(ca.Cert.NotAfter); lifetime < LifeCA-time.Minute || lifetime > LifeCA {
-		t.Errorf("the CA lives for %s", lifetime)
+		t.Errorf("CA lifetime = %s, want ten years", lifetime)
 	}
-	// One that is made while a machine's clock is ahead is of use to the others at once.
+	// A CA created on a host whose clock is ahead must be valid for other nodes immediately.
 	if ahead, err := NewCA(cluster, time.Now().Add(90*24*time.Hour)); err != nil || time.Now().Before(ahead.Cert.NotBefore) {
-		t.Errorf("made by a clock that is ahead, it begins at %s, %v", ahead.Cert.NotBefore, err)
+		t.Errorf("CA from a fast clock: NotBefore = %s, %v, want a time in the past", ahead.Cert.NotBefore, err)
 	}
 	if Digest(ca.Cert) == Digest(other.Cert) {
-		t.Error("two CAs have one digest")
+		t.Error("two CAs have the same digest")
 	}
 }
 
@@ -148,23 +149,23 @@ func TestPEMRoundTrip(t *testing.T) {
 	c := issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now())
 	certs, err := DecodeCerts(EncodeCerts(c.Cert, ca.Cert))
 	if err != nil || len(certs) != 2 || !certs[0].Equal(c.Cert) || !certs[1].Equal(ca.Cert) {
-		t.Errorf("%d certificates, %v", len(certs), err)
+		t.Errorf("DecodeCerts = %d certificates, %v, want both", len(certs), err)
 	}
 	b, err := EncodeKey(c.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if key, err := DecodeKey(b); err != nil || !key.Equal(c.Key) {
-		t.Errorf("%v", err)
+		t.Errorf("DecodeKey: err = %v, want the original key", err)
 	}
 	for name, bad := range map[string][]byte{"empty": nil, "text": []byte("hello"), "a key": b, "more": append(EncodeCerts(c.Cert), "x"...)} {
 		if _, err := DecodeCerts(bad); !errors.Is(err, ErrPEM) {
-			t.Errorf("certificates of %s: %v", name, err)
+			t.Errorf("DecodeCerts(%s): err = %v, want ErrPEM", name, err)
 		}
 	}
 	for name, bad := range map[string][]byte{"empty": nil, "a certificate": EncodeCerts(c.Cert), "two": append(bytes.Clone(b), b...)} {
 		if _, err := DecodeKey(bad); err == nil {
-			t.Errorf("a key of %s", name)
+			t.Errorf("DecodeKey(%s) succeeded, want an error", name)
 		}
 	}
 }
@@ -183,11 +184,11 @@ func TestMismatchedCredentialsAreRejected(t *testing.T) {
 		"no CA":       {Key: c.Key, Cert: c.Cert},
 	} {
 		if _, err := bad.Complete(); err == nil {
-			t.Errorf("%s: it passed", name)
+			t.Errorf("%s: credentials accepted, want an error", name)
 		}
 	}
 	if c.Issuer() != Digest(ca.Cert) {
-		t.Error("the issuer is another")
+		t.Error("Issuer is not the digest of the signing CA")
 	}
 }
 
@@ -216,10 +217,10 @@ func TestIdentityOfRejectsMalformedURIs(t *testing.T) {
 		}
 		c, err := x509.ParseCertificate(der)
 		if err != nil {
-			continue // Go's parser refuses it already
+			continue // crypto/x509 already rejects it
 		}
 		if id, err := IdentityOf(c); !errors.Is(err, ErrIdentity) {
-			t.Errorf("%s is %+v, %v", odd, id, err)
+			t.Errorf("IdentityOf(%s) = %+v, %v, want ErrIdentity", odd, id, err)
 		}
 	}
 }
@@ -236,25 +237,25 @@ func TestCheckPrivate(t *testing.T) {
 	for _, c := range []struct {
 		path string
 		mode os.FileMode
-		say  string
+		want string
 	}{{dir, 0o700, ""}, {file, 0o600, ""}, {file, 0o400, ""}, {file, 0o640, "chmod 0600 " + file}, {file, 0o604, "chmod 0600"}, {dir, 0o750, "chmod 0700 " + dir}} {
 		if err := os.Chmod(c.path, c.mode); err != nil {
 			t.Fatal(err)
 		}
 		switch err := CheckPrivate(c.path); {
-		case c.say == "" && err != nil:
+		case c.want == "" && err != nil:
 			t.Errorf("%s %04o: %v", c.path, c.mode, err)
-		case c.say != "" && (!errors.Is(err, ErrLoose) || !strings.Contains(err.Error(), c.say)):
-			t.Errorf("%s %04o: %v, want %q", c.path, c.mode, err, c.say)
+		case c.want != "" && (!errors.Is(err, ErrLoose) || !strings.Contains(err.Error(), c.want)):
+			t.Errorf("%s %04o: %v, want %q", c.path, c.mode, err, c.want)
 		}
 	}
 	if err := CheckPrivate(filepath.Join(dir, "none")); err == nil {
-		t.Error("a file that is not there passed")
+		t.Error("CheckPrivate accepted a missing file")
 	}
 }
 
-// TestCertificateStaysValidThroughRenewals: a certificate is always in force, also where every second
-// try fails.
+// TestCertificateStaysValidThroughRenewals simulates three years in which every second renewal
+// attempt fails.
 func TestCertificateStaysValidThroughRenewals(t *testing.T) {
 	ca := newCA(t, cluster)
 	now := time.Now()
@@ -265,19 +266,19 @@ func TestCertificateStaysValidThroughRenewals(t *testing.T) {
 	for now.Before(end) {
 		now = now.Add(Next(cert, 0.5, now))
 		if now.After(cert.NotAfter) || now.Before(cert.NotBefore) {
-			t.Fatalf("at %s the certificate (%s to %s) is not in force", now, cert.NotBefore, cert.NotAfter)
+			t.Fatalf("at %s the certificate (%s to %s) is not valid", now, cert.NotBefore, cert.NotAfter)
 		}
 		if tries++; tries%2 == 0 {
 			cert = issueCredentials(t, ca, identity, now).Cert
 			renewals++
 		}
 	}
-	if renewals < 15 || renewals > 19 { // 1095 days by 60 to 68
-		t.Errorf("%d renewals in three years", renewals)
+	if renewals < 15 || renewals > 19 { // 1095 days at 60 to 68 days each
+		t.Errorf("%d renewals in three years, want 15 to 19", renewals)
 	}
 	for _, jitter := range []float64{-1, 0, 1, 2} {
 		if at := RenewAt(cert, jitter).Sub(cert.NotBefore); at < 60*24*time.Hour || at > 68*24*time.Hour {
-			t.Errorf("chance %v: renewed after %s", jitter, at)
+			t.Errorf("jitter %v: renewed after %s, want 60 to 68 days", jitter, at)
 		}
 	}
 }

@@ -14,12 +14,12 @@ import (
 	"time"
 )
 
-// echoServer is a listener that echoes, with its node's credentials.
+// echoServer is a TLS echo server with a node's credentials.
 type echoServer struct {
 	*Listener
 	live    *Live
 	conns   *Conns
-	removed atomic.Pointer[string] // a peer that is refused
+	removed atomic.Pointer[string] // name of a peer to reject
 }
 
 func (s *echoServer) check(id Identity) error {
@@ -54,7 +54,7 @@ func startEchoServer(t *testing.T, c *Credentials, allowAnonymous bool) *echoSer
 	return s
 }
 
-// dialAndEcho sends a word to s and returns the error of what comes back.
+// dialAndEcho connects to s and checks that it echoes.
 func (s *echoServer) dialAndEcho(t *testing.T, config *tls.Config) (*tls.Conn, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -69,7 +69,7 @@ func (s *echoServer) dialAndEcho(t *testing.T, config *tls.Config) (*tls.Conn, e
 
 func checkEcho(conn net.Conn) error {
 	conn.SetDeadline(time.Now().Add(10 * time.Second))
-	sent, got := []byte("word"), make([]byte, 4)
+	sent, got := []byte("ping"), make([]byte, 4)
 	if _, err := conn.Write(sent); err != nil {
 		return err
 	}
@@ -110,11 +110,11 @@ func TestHandshakeAdmitsOnlyClusterCertificates(t *testing.T) {
 		in     bool
 	}{
 		{"a node", clientConfig(n2, "n1"), true},
-		{"a node to whichever", clientConfig(n2, ""), true},
-		{"a person", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), ""), true},
-		{"a node to another", clientConfig(n2, "n3"), false},
+		{"a node, to any node", clientConfig(n2, ""), true},
+		{"a user", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), ""), true},
+		{"a node, to the wrong node", clientConfig(n2, "n3"), false},
 		{"an expired certificate", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(-2*LifeNode)), "n1"), false},
-		{"one that is not valid yet", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(time.Hour)), "n1"), false},
+		{"a certificate that is not valid yet", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(time.Hour)), "n1"), false},
 		{"another CA of the same name", clientConfig(issueCredentials(t, foreign, Identity{Cluster: cluster, Node: "n2"}, now, ca), "n1"), false},
 		{"another cluster of the same CA", clientConfig(issueCredentials(t, ca, Identity{Cluster: other, Node: "n2"}, now), "n1"), false},
 		{"a joiner where none is expected", joiner, false},
@@ -122,20 +122,21 @@ func TestHandshakeAdmitsOnlyClusterCertificates(t *testing.T) {
 		{"TLS 1.2", old, false},
 	} {
 		if _, err := s.dialAndEcho(t, c.config); (err == nil) != c.in {
-			t.Errorf("%s: %v", c.name, err)
+			t.Errorf("%s: unexpected result: err = %v", c.name, err)
 		}
 	}
 	userServer := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), false)
 	if _, err := userServer.dialAndEcho(t, clientConfig(n2, "")); err == nil {
-		t.Error("a person's certificate passed for a node's")
+		t.Error("a user certificate was accepted as a node's")
 	}
 	empty := startEchoServer(t, nil, false)
 	if _, err := empty.dialAndEcho(t, clientConfig(n2, "")); err == nil {
-		t.Error("a node without a certificate answered")
+		t.Error("a node without a certificate completed a handshake")
 	}
 }
 
-// TestRemovedPeerIsDisconnected at once, on both ends, and does not come back.
+// TestRemovedPeerIsDisconnected checks that a removed or expired peer is disconnected immediately,
+// and that a removed one cannot reconnect.
 func TestRemovedPeerIsDisconnected(t *testing.T) {
 	ca := newCA(t, cluster)
 	s := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now()), false)
@@ -152,18 +153,18 @@ func TestRemovedPeerIsDisconnected(t *testing.T) {
 	name := "n2"
 	s.removed.Store(&name)
 	if identity := s.conns.Recheck(s.check); len(identity) != 1 || identity[0].Node != "n2" {
-		t.Errorf("cut off: %v", identity)
+		t.Errorf("Recheck = %v, want only n2", identity)
 	}
 	if err := checkEcho(bad); err == nil {
-		t.Error("its connection goes on")
+		t.Error("the removed peer's connection is still open")
 	}
 	if err := checkEcho(good); err != nil {
-		t.Errorf("another's was cut: %v", err)
+		t.Errorf("another peer's connection was closed: %v", err)
 	}
 	if _, err := s.dialAndEcho(t, n2); err == nil {
-		t.Error("it came back")
+		t.Error("the removed peer reconnected")
 	}
-	// Certificates end at whole seconds: this one lives two to three.
+	// Certificate times are whole seconds, so this one is valid for two to three.
 	short := issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n4"}, time.Now())
 	if short.Cert, err = ca.Sign(Identity{Cluster: cluster, Node: "n4"}, short.Key.Public(), time.Now(), 3*time.Second); err != nil {
 		t.Fatal(err)
@@ -182,18 +183,18 @@ func TestRemovedPeerIsDisconnected(t *testing.T) {
 			break
 		}
 		if len(identity) > 0 || time.Now().After(deadline) {
-			t.Fatalf("after the end of its certificate: %v", identity)
+			t.Fatalf("after its certificate expired: Recheck = %v, want only n4", identity)
 		}
 	}
 }
 
-// TestDroppingCAClosesItsConnections: those that were made under it, at either end, and no
-// request of theirs counts from the moment at which it is dropped.
+// TestDroppingCAClosesItsConnections also checks that requests under the old CA are rejected from
+// the moment it is dropped.
 func TestDroppingCAClosesItsConnections(t *testing.T) {
 	old, next := newCA(t, cluster), newCA(t, cluster)
 	identity := func(node string) Identity { return Identity{Cluster: cluster, Node: node} }
 	s := startEchoServer(t, issueCredentials(t, next, identity("n1"), time.Now(), old), false)
-	intruder, err := s.dialAndEcho(t, clientConfig(issueCredentials(t, old, identity("n99"), time.Now(), next), "n1")) // of a key of the CA that leaked
+	intruder, err := s.dialAndEcho(t, clientConfig(issueCredentials(t, old, identity("n99"), time.Now(), next), "n1")) // signed with a leaked CA key
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +202,7 @@ func TestDroppingCAClosesItsConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// What the listener saw of the two.
+	// Connection states as the listener would see them.
 	seen := map[string]*tls.ConnectionState{}
 	s.conns.mu.Lock()
 	up := len(s.conns.open)
@@ -213,28 +214,28 @@ func TestDroppingCAClosesItsConnections(t *testing.T) {
 		}
 	}
 	if identity := s.conns.Recheck(s.check); len(identity) != 0 || up != 2 {
-		t.Errorf("cut off while both CAs are trusted: %v, %d up", identity, up)
+		t.Errorf("while both CAs are trusted: Recheck = %v with %d open, want none of 2 closed", identity, up)
 	}
 	s.live.Set(issueCredentials(t, next, identity("n1"), time.Now()))
 	if err := s.live.Again(seen["n99"]); !errors.Is(err, ErrUntrusted) {
-		t.Errorf("a request of the old CA: %v", err)
+		t.Errorf("request under the old CA: err = %v, want ErrUntrusted", err)
 	}
 	if err := s.live.Again(seen["n2"]); err != nil {
 		t.Error(err)
 	}
 	if identity := s.conns.Recheck(s.check); len(identity) != 1 || identity[0].Node != "n99" {
-		t.Errorf("cut off: %v", identity)
+		t.Errorf("Recheck = %v, want only n99", identity)
 	}
 	if err := checkEcho(intruder); err == nil {
-		t.Error("its connection goes on")
+		t.Error("the connection under the old CA is still open")
 	}
 	if err := checkEcho(honest); err != nil {
-		t.Errorf("a connection of the new CA was cut: %v", err)
+		t.Errorf("a connection under the new CA was closed: %v", err)
 	}
 }
 
-// TestCredentialsRotateWithoutRestart: both ends take new credentials while the listener runs,
-// first with both CAs, then with the new one alone.
+// TestCredentialsRotateWithoutRestart replaces the credentials on both ends while the listener
+// runs, first trusting both CAs and then only the new one.
 func TestCredentialsRotateWithoutRestart(t *testing.T) {
 	old, next := newCA(t, cluster), newCA(t, cluster)
 	identity := func(node string) Identity { return Identity{Cluster: cluster, Node: node} }
@@ -252,19 +253,20 @@ func TestCredentialsRotateWithoutRestart(t *testing.T) {
 	peer.Set(issueCredentials(t, old, identity("n2"), time.Now(), next))
 	mustConnect("both trusted")
 	s.live.Set(issueCredentials(t, next, identity("n1"), time.Now(), old))
-	mustConnect("one signed by the new")
+	mustConnect("server signed by the new CA")
 	peer.Set(issueCredentials(t, next, identity("n2"), time.Now(), old))
-	mustConnect("both signed by the new")
+	mustConnect("both signed by the new CA")
 	s.live.Set(issueCredentials(t, next, identity("n1"), time.Now()))
 	peer.Set(issueCredentials(t, next, identity("n2"), time.Now()))
-	mustConnect("the new alone")
+	mustConnect("only the new CA trusted")
 	peer.Set(issueCredentials(t, old, identity("n2"), time.Now(), next))
 	if _, err := s.dialAndEcho(t, peer.Client("n1", nil)); err == nil {
-		t.Error("the old CA still lets in")
+		t.Error("a certificate from the old CA is still accepted")
 	}
 }
 
-// TestJoiningNodeVerifiesCluster by its token, before it sends a byte.
+// TestJoiningNodeVerifiesCluster checks that the token authenticates the cluster before any data is
+// sent.
 func TestJoiningNodeVerifiesCluster(t *testing.T) {
 	ca, foreign := newCA(t, cluster), newCA(t, cluster)
 	s := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now(), foreign), true)
@@ -304,12 +306,12 @@ func TestJoiningNodeVerifiesCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := impostor.dialAndEcho(t, c); err == nil {
-		t.Error("a person passed for a node")
+		t.Error("a user certificate was accepted as a node's")
 	}
 }
 
-// TestHandshakesAreBounded: peers that connect and say nothing, or nonsense, or half a
-// handshake, keep nobody out and are let go.
+// TestHandshakesAreBounded checks that peers that send nothing, garbage or half a handshake are
+// dropped and do not block others.
 func TestHandshakesAreBounded(t *testing.T) {
 	ca := newCA(t, cluster)
 	s := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n1"}, time.Now()), false)
@@ -329,11 +331,11 @@ func TestHandshakesAreBounded(t *testing.T) {
 		}
 	}
 	if _, err := s.dialAndEcho(t, clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, time.Now()), "n1")); err != nil {
-		t.Errorf("an honest node among them: %v", err)
+		t.Errorf("a legitimate node failed to connect: %v", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.pending) > MaxHandshakes {
-		t.Errorf("%d handshakes at once", len(s.pending))
+		t.Errorf("%d pending handshakes, want at most MaxHandshakes", len(s.pending))
 	}
 }

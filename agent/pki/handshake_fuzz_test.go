@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// replayConn is a connection whose other end has said all that it will.
+// replayConn is a connection that reads fixed input and counts the bytes written.
 type replayConn struct {
 	*bytes.Reader
 	written int
@@ -26,8 +26,8 @@ func (*replayConn) SetReadDeadline(time.Time) error {
 }
 func (*replayConn) SetWriteDeadline(time.Time) error { return nil }
 
-// FuzzHandshake: whatever a stranger says first, no handshake comes of it, and little is
-// said in return.
+// FuzzHandshake checks that arbitrary input never completes a handshake and gets only a small
+// response.
 func FuzzHandshake(f *testing.F) {
 	now := time.Now()
 	ca, err := NewCA("00112233445566778899aabbccddeeff", now)
@@ -50,7 +50,7 @@ func FuzzHandshake(f *testing.F) {
 	live.Set(c)
 	hello := &replayConn{Reader: bytes.NewReader(nil)}
 	var sent bytes.Buffer
-	tls.Client(&recordingConn{hello, &sent}, &tls.Config{InsecureSkipVerify: true}).Handshake() // ends after its first word
+	tls.Client(&recordingConn{hello, &sent}, &tls.Config{InsecureSkipVerify: true}).Handshake() // fails after the ClientHello
 	f.Add(sent.Bytes())
 	f.Add([]byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n"))
 	f.Add([]byte{22, 3, 1, 0, 5, 1, 0, 0, 1, 3})
@@ -58,16 +58,16 @@ func FuzzHandshake(f *testing.F) {
 		for _, allowAnonymous := range []bool{false, true} {
 			conn := &replayConn{Reader: bytes.NewReader(data)}
 			if tls.Server(conn, live.Server(allowAnonymous, nil)).Handshake() == nil {
-				t.Fatal("a handshake without a key")
+				t.Fatal("the handshake succeeded without a key")
 			}
 			if conn.written > 4096 {
-				t.Fatalf("%d bytes in return", conn.written)
+				t.Fatalf("the server wrote %d bytes, want at most 4096", conn.written)
 			}
 		}
 	})
 }
 
-// recordingConn notes what is said.
+// recordingConn records what is written to it.
 type recordingConn struct {
 	*replayConn
 	sent io.Writer

@@ -16,7 +16,7 @@ import (
 	"unicode/utf16"
 )
 
-// newSignedPair makes a certificate by parent, or by itself where that is nil.
+// newSignedPair creates a certificate signed by parent, or a self-signed one if parent is nil.
 func newSignedPair(t testing.TB, name string, until time.Time, parent *Pair, hosts ...string) Pair {
 	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -62,8 +62,8 @@ func encodeUTF16(text []byte) []byte {
 	return out
 }
 
-// TestReadPairAcceptsCommonFormats: whatever the order of the files and of what is in them, and whoever saved
-// them.
+// TestReadPairAcceptsCommonFormats covers different orders, encodings and line endings, and the
+// errors for unusable input.
 func TestReadPairAcceptsCommonFormats(t *testing.T) {
 	far := time.Now().Add(1000 * time.Hour)
 	root := newSignedPair(t, "root", far, nil)
@@ -76,44 +76,44 @@ func TestReadPairAcceptsCommonFormats(t *testing.T) {
 	}
 	crlf := func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n")) }
 	for name, files := range map[string][][]byte{
-		"as it should be":      {certs, key},
-		"the key first":        {key, certs},
-		"one file":             {append(bytes.Clone(key), certs...)},
-		"a chain out of order": {certPEM(root, middle, leaf), key},
-		"others beside":        {certPEM(other, leaf, middle, middle), key},
-		"a mark of UTF-8":      {append([]byte("\xef\xbb\xbf"), certs...), key},
-		"Windows":              {crlf(certs), append([]byte("\xef\xbb\xbf"), crlf(key)...)},
-		"UTF-16":               {encodeUTF16(certs), encodeUTF16(key)},
-		"an old Mac":           {bytes.ReplaceAll(certs, []byte("\n"), []byte("\r")), key},
-		"indented":             {bytes.ReplaceAll(certs, []byte("\n"), []byte("\n    ")), key},
-		"of an environment":    {[]byte(`"` + strings.ReplaceAll(string(certs), "\n", `\n`) + `"`), key},
-		"DER":                  {append(bytes.Clone(leaf.Chain[0].Raw), middle.Chain[0].Raw...), ecDER},
-		"with a text":          {append([]byte("subject=CN = shop.example\n"), certs...), append([]byte("-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"), pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: ecDER})...)},
+		"standard":               {certs, key},
+		"the key first":          {key, certs},
+		"one file":               {append(bytes.Clone(key), certs...)},
+		"a chain out of order":   {certPEM(root, middle, leaf), key},
+		"unrelated certificates": {certPEM(other, leaf, middle, middle), key},
+		"UTF-8 byte order mark":  {append([]byte("\xef\xbb\xbf"), certs...), key},
+		"Windows":                {crlf(certs), append([]byte("\xef\xbb\xbf"), crlf(key)...)},
+		"UTF-16":                 {encodeUTF16(certs), encodeUTF16(key)},
+		"CR line endings":        {bytes.ReplaceAll(certs, []byte("\n"), []byte("\r")), key},
+		"indented":               {bytes.ReplaceAll(certs, []byte("\n"), []byte("\n    ")), key},
+		"environment value":      {[]byte(`"` + strings.ReplaceAll(string(certs), "\n", `\n`) + `"`), key},
+		"DER":                    {append(bytes.Clone(leaf.Chain[0].Raw), middle.Chain[0].Raw...), ecDER},
+		"surrounding text":       {append([]byte("subject=CN = shop.example\n"), certs...), append([]byte("-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"), pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: ecDER})...)},
 	} {
 		p, err := ReadPair(time.Now(), files...)
 		if err != nil || len(p.Chain) != 2 || !p.Chain[0].Equal(leaf.Chain[0]) || !p.Chain[1].Equal(middle.Chain[0]) {
-			t.Errorf("%s: %d certificates, %v", name, len(p.Chain), err)
+			t.Errorf("%s: got %d certificates, %v, want the leaf and the intermediate", name, len(p.Chain), err)
 		}
 	}
 	for want, files := range map[string][][]byte{
-		"does not belong to the certificate for shop.example": {certs, keyPEM(t, other)},
-		"has ended on":              {certPEM(newSignedPair(t, "", time.Now().Add(-time.Minute), nil, "a.example")), nil},
-		"there is no key":           {certs, certs},
-		"there is a key, and no":    {key, key},
-		"neither a certificate nor": {[]byte("hello"), key},
-		"has a password":            {certs, []byte("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n")},
-		"the request for":           {[]byte("-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n"), key},
-		"cut off":                   {certs[:len(certs)-40], key},
-		"names no host":             {certPEM(root), keyPEM(t, root)},
-		"PKCS #12":                  {{0x30, 0x05, 2, 1, 3, 5, 0}},
-		"PKCS #7":                   {{0x30, 0x03, 6, 1, 42}},
+		"does not match the certificate for shop.example": {certs, keyPEM(t, other)},
+		"expired on":                     {certPEM(newSignedPair(t, "", time.Now().Add(-time.Minute), nil, "a.example")), nil},
+		"no private key found":           {certs, certs},
+		"found a key but no certificate": {key, key},
+		"neither a certificate nor":      {[]byte("hello"), key},
+		"protected by a password":        {certs, []byte("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n")},
+		"certificate signing request":    {[]byte("-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n"), key},
+		"truncated":                      {certs[:len(certs)-40], key},
+		"has no DNS names":               {certPEM(root), keyPEM(t, root)},
+		"PKCS #12":                       {{0x30, 0x05, 2, 1, 3, 5, 0}},
+		"PKCS #7":                        {{0x30, 0x03, 6, 1, 42}},
 	} {
 		if files[len(files)-1] == nil {
 			old := newSignedPair(t, "", time.Now().Add(-time.Minute), nil, "a.example")
 			files = [][]byte{certPEM(old), keyPEM(t, old)}
 		}
 		if _, err := ReadPair(time.Now(), files...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %s", err, want)
+			t.Errorf("err = %v, want %s", err, want)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func FuzzReadPair(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		p, err := ReadPair(time.Now(), a, b)
 		if err == nil && (len(p.Chain) == 0 || p.Key == nil || len(p.Chain[0].DNSNames) == 0) {
-			t.Fatalf("%+v", p)
+			t.Fatalf("ReadPair = %+v, want a chain with DNS names and a key", p)
 		}
 	})
 }

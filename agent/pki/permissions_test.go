@@ -8,26 +8,26 @@ import (
 	"testing"
 )
 
-// TestCheckOwner: whoever owns a file can replace it, whatever its mode.
+// TestCheckOwner matters because a file's owner can replace it regardless of its mode.
 func TestCheckOwner(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "node.key")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range []string{dir, file, "/"} { // ours, and root's
+	for _, path := range []string{dir, file, "/"} { // owned by this user and by root
 		if err := CheckOwner(path); err != nil {
 			t.Error(err)
 		}
 	}
 	if err := CheckOwner(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("missing file: err = %v, want ErrNotExist", err)
 	}
 	if os.Geteuid() != 0 {
 		if os.Getenv("CI") == "true" {
-			t.Fatal("only root may give files away")
+			t.Fatal("chown requires root")
 		}
-		t.Skip("only root may give files away")
+		t.Skip("chown requires root")
 	}
 	for path, want := range map[string]string{file: "chown 0 " + file + "'", dir: "chown 0 " + dir + " " + dir + "/*'"} {
 		if err := os.Chown(path, 65534, 0); err != nil {

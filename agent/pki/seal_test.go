@@ -10,13 +10,13 @@ func TestSeal(t *testing.T) {
 	key, text := NewSealKey(), []byte("swordfish")
 	sealed, err := Seal(key, "env acts PASSWORD", text)
 	if err != nil || bytes.Contains(sealed, text) {
-		t.Fatalf("%x, %v", sealed, err)
+		t.Fatalf("Seal = %x, %v, want ciphertext", sealed, err)
 	}
 	if got, err := Open(key, "env acts PASSWORD", sealed); err != nil || !bytes.Equal(got, text) {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("Open = %q, %v, want the plaintext", got, err)
 	}
 	if again, _ := Seal(key, "env acts PASSWORD", text); !bytes.Equal(again, sealed) {
-		t.Error("the same value is sealed to other bytes: each apply of a spec would change it")
+		t.Error("sealing is not deterministic, so every apply would change the spec")
 	}
 	if other, _ := Seal(key, "env web PASSWORD", text); bytes.Equal(other, sealed) {
 		t.Error("two purposes give the same bytes")
@@ -29,13 +29,13 @@ func TestSeal(t *testing.T) {
 			b[len(b)-1] ^= 1
 			return Open(key, "env acts PASSWORD", b)
 		},
-		"a cut":        func() ([]byte, error) { return Open(key, "env acts PASSWORD", sealed[:10]) },
-		"nothing":      func() ([]byte, error) { return Open(key, "env acts PASSWORD", nil) },
-		"a short key":  func() ([]byte, error) { return Open(key[:16], "env acts PASSWORD", sealed) },
-		"a newer form": func() ([]byte, error) { return Open(key, "env acts PASSWORD", append([]byte{2}, sealed[1:]...)) },
+		"truncated":       func() ([]byte, error) { return Open(key, "env acts PASSWORD", sealed[:10]) },
+		"empty":           func() ([]byte, error) { return Open(key, "env acts PASSWORD", nil) },
+		"a short key":     func() ([]byte, error) { return Open(key[:16], "env acts PASSWORD", sealed) },
+		"a newer version": func() ([]byte, error) { return Open(key, "env acts PASSWORD", append([]byte{2}, sealed[1:]...)) },
 	} {
 		if got, err := open(); !errors.Is(err, ErrSealed) || got != nil {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: Open = %q, %v, want ErrSealed", name, got, err)
 		}
 	}
 }
@@ -52,7 +52,7 @@ func FuzzOpen(f *testing.F) {
 		if text, err := Open(key, "p", b); err == nil {
 			again, err := Seal(key, "p", text)
 			if err != nil || !bytes.Equal(again, b) {
-				t.Fatalf("%x opens to %q", b, text)
+				t.Fatalf("forged value %x opens to %q", b, text)
 			}
 		}
 	})

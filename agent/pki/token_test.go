@@ -19,23 +19,24 @@ func TestTokenRoundTrip(t *testing.T) {
 	k := newToken(t)
 	got, err := ParseToken("\n " + k.String() + " \n")
 	if err != nil || got != k {
-		t.Fatalf("%v, %v", got, err)
+		t.Fatalf("ParseToken = %v, %v, want the original token", got, err)
 	}
 	if again, err := TokenOf(k.PinnedCA(), k.Secret[:]); err != nil || again != k || again.Digest() != SecretDigest(k.Secret[:]) {
-		t.Errorf("from its parts: %v, %v", again, err)
+		t.Errorf("TokenOf = %v, %v, want the original token", again, err)
 	}
 	if other := newToken(t); other.Secret == k.Secret {
-		t.Error("two tokens have one secret")
+		t.Error("two tokens have the same secret")
 	}
 	if _, err := NewToken("abc"); err == nil {
-		t.Error("a CA that is no digest passed")
+		t.Error("an invalid CA digest was accepted")
 	}
 	if _, err := TokenOf(k.PinnedCA(), k.Secret[:15]); err == nil {
-		t.Error("a short secret passed")
+		t.Error("a short secret was accepted")
 	}
 }
 
-// TestEveryTokenTypoIsDetected: one wrong letter anywhere, and the error never shows the token.
+// TestEveryTokenTypoIsDetected changes each character in turn, and checks that the error never
+// reveals the token.
 func TestEveryTokenTypoIsDetected(t *testing.T) {
 	text := newToken(t).String()
 	for i := range text {
@@ -49,16 +50,16 @@ func TestEveryTokenTypoIsDetected(t *testing.T) {
 			}
 			_, err := ParseToken(typo)
 			if !errors.Is(err, ErrToken) {
-				t.Fatalf("letter %d as %q: %v", i, wrong, err)
+				t.Fatalf("character %d changed to %q: err = %v, want ErrToken", i, wrong, err)
 			}
 			if strings.Contains(err.Error(), text[10:30]) || strings.Contains(err.Error(), text[40:60]) {
-				t.Fatalf("the error shows the token: %v", err)
+				t.Fatalf("the error reveals the token: %v", err)
 			}
 		}
 	}
 	for _, bad := range []string{"", "orch1-", text[:len(text)-1], text + "a", "orch2-" + text[6:], strings.ToUpper(text)} {
 		if _, err := ParseToken(bad); !errors.Is(err, ErrToken) {
-			t.Errorf("%d letters passed: %v", len(bad), err)
+			t.Errorf("invalid token of %d characters: err = %v, want ErrToken", len(bad), err)
 		}
 	}
 }
@@ -76,7 +77,7 @@ func FuzzParseToken(f *testing.F) {
 			return
 		}
 		if k.String() != strings.TrimSpace(text) {
-			t.Fatalf("%q is read as %q", text, k)
+			t.Fatalf("%q parses as %q", text, k)
 		}
 	})
 }

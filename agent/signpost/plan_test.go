@@ -20,33 +20,33 @@ func TestSelectNodes(t *testing.T) {
 		cuts bool
 		want []string
 	}{
-		{"all is well", []observation{b, a}, false, []string{"a", "b"}},
-		{"lost just now", []observation{a, n("b", stateUnreachable, time.Second, true)}, false, []string{"a", "b"}},
-		{"lost", []observation{a, n("b", stateUnreachable, unreachableGrace, true)}, false, []string{"a"}},
-		{"lost just now, as the cluster says too", []observation{a, dead(n("b", stateUnreachable, 0, true))}, false, []string{"a"}},
-		{"begins anew", []observation{a, n("b", stateUnresponsive, 10*time.Second, true)}, false, []string{"a", "b"}},
-		{"hangs", []observation{a, n("b", stateUnresponsive, unresponsiveGrace, true)}, false, []string{"a"}},
-		{"goes", []observation{a, n("b", stateLeaving, 0, true)}, false, []string{"a"}},
-		{"goes, and has connections", []observation{a, n("b", stateLeaving, 0, true)}, true, []string{"a", "b"}},
-		{"goes, and was out", []observation{a, n("b", stateLeaving, 0, false)}, true, []string{"a"}},
-		{"back just now", []observation{a, n("b", stateServing, 4*time.Second, false)}, false, []string{"a"}},
-		{"back", []observation{a, n("b", stateServing, 5*time.Second, false)}, false, []string{"a", "b"}},
-		{"back, but not for the cluster", []observation{a, dead(n("b", stateServing, time.Minute, false))}, false, []string{"a"}},
-		{"the last one is lost, another is just back", []observation{n("a", stateUnreachable, 0, true), n("b", stateServing, 0, false)}, false, []string{"b"}},
-		{"all goes", []observation{n("a", stateLeaving, 0, true), n("b", stateUnreachable, time.Hour, false)}, false, nil},
-		{"nobody is left", []observation{n("a", stateUnreachable, time.Hour, true), n("b", stateUnresponsive, time.Hour, true)}, false, nil},
-		{"has not said where clients reach it", []observation{a, unknown(b), n("c", stateUnreachable, time.Hour, true)}, false, []string{"a", "b"}},
-		{"has not said it yet", []observation{a, unknown(n("b", stateServing, 0, false)), n("c", stateUnreachable, time.Hour, true)}, false, nil},
-		{"is lost, and never said it", []observation{a, unknown(n("b", stateUnreachable, unreachableGrace, false))}, false, []string{"a"}},
+		{"all serving", []observation{b, a}, false, []string{"a", "b"}},
+		{"just became unreachable", []observation{a, n("b", stateUnreachable, time.Second, true)}, false, []string{"a", "b"}},
+		{"unreachable", []observation{a, n("b", stateUnreachable, unreachableGrace, true)}, false, []string{"a"}},
+		{"just became unreachable and is marked dead", []observation{a, dead(n("b", stateUnreachable, 0, true))}, false, []string{"a"}},
+		{"restarting", []observation{a, n("b", stateUnresponsive, 10*time.Second, true)}, false, []string{"a", "b"}},
+		{"hung", []observation{a, n("b", stateUnresponsive, unresponsiveGrace, true)}, false, []string{"a"}},
+		{"leaving", []observation{a, n("b", stateLeaving, 0, true)}, false, []string{"a"}},
+		{"leaving, and withdrawal would break connections", []observation{a, n("b", stateLeaving, 0, true)}, true, []string{"a", "b"}},
+		{"leaving and already withdrawn", []observation{a, n("b", stateLeaving, 0, false)}, true, []string{"a"}},
+		{"just recovered", []observation{a, n("b", stateServing, 4*time.Second, false)}, false, []string{"a"}},
+		{"recovered", []observation{a, n("b", stateServing, 5*time.Second, false)}, false, []string{"a", "b"}},
+		{"recovered but still marked dead", []observation{a, dead(n("b", stateServing, time.Minute, false))}, false, []string{"a"}},
+		{"last node unreachable, another just recovered", []observation{n("a", stateUnreachable, 0, true), n("b", stateServing, 0, false)}, false, []string{"b"}},
+		{"all leaving or unreachable", []observation{n("a", stateLeaving, 0, true), n("b", stateUnreachable, time.Hour, false)}, false, nil},
+		{"none serving", []observation{n("a", stateUnreachable, time.Hour, true), n("b", stateUnresponsive, time.Hour, true)}, false, nil},
+		{"addresses unknown for long", []observation{a, unknown(b), n("c", stateUnreachable, time.Hour, true)}, false, []string{"a", "b"}},
+		{"addresses not known yet", []observation{a, unknown(n("b", stateServing, 0, false)), n("c", stateUnreachable, time.Hour, true)}, false, nil},
+		{"unreachable with unknown addresses", []observation{a, unknown(n("b", stateUnreachable, unreachableGrace, false))}, false, []string{"a"}},
 	} {
 		if got := selectNodes(c.all, c.cuts); !slices.Equal(got, c.want) {
-			t.Errorf("%s: %q, want %q", c.what, got, c.want)
+			t.Errorf("%s: selectNodes = %q, want %q", c.what, got, c.want)
 		}
 	}
 }
 
-// TestSelectionAlwaysIncludesServingNode: whatever is so of the nodes, a plan names some that could serve, or nobody,
-// by which all stays as it is.
+// TestSelectionAlwaysIncludesServingNode checks all state combinations. The selection is empty,
+// meaning no change, only if no node is serving.
 func TestSelectionAlwaysIncludesServingNode(t *testing.T) {
 	states := []nodeState{stateServing, stateLeaving, stateUnresponsive, stateUnreachable}
 	times := []time.Duration{0, unreachableGrace, unresponsiveGrace}
@@ -63,7 +63,7 @@ func TestSelectionAlwaysIncludesServingNode(t *testing.T) {
 			in := selectNodes(all, cutsConns)
 			serves := slices.ContainsFunc(all, func(s observation) bool { return s.Is == stateServing && slices.Contains(in, s.ID) })
 			if serves != able || !able && len(in) > 0 {
-				t.Fatalf("%+v: %q", all, in)
+				t.Fatalf("selectNodes(%+v) = %q, want a serving node if there is one, and otherwise none", all, in)
 			}
 		}
 	}

@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// fakeCluster is a cluster and a post, as a test has them.
+// fakeCluster implements both Cluster and Target.
 type fakeCluster struct {
-	nodes  []Node
-	states  map[string]nodeState
-	isLeader  bool
-	partitioned bool // it leads as far as it knows
-	published    []string
-	fault  error
-	writes   int // how often the post was changed
-	updater *Keeper
+	nodes       []Node
+	states      map[string]nodeState
+	isLeader    bool
+	partitioned bool // still believes that it is the leader
+	published   []string
+	fault       error
+	writes      int // number of updates to the target
+	updater     *Keeper
 }
 
 func (w *fakeCluster) Nodes(context.Context) ([]Node, bool, error) { return w.nodes, w.isLeader, nil }
@@ -33,7 +33,9 @@ func (w *fakeCluster) Leads(context.Context) error {
 	return nil
 }
 
-func (w *fakeCluster) Points(context.Context) ([]string, error) { return slices.Clone(w.published), w.fault }
+func (w *fakeCluster) Points(context.Context) ([]string, error) {
+	return slices.Clone(w.published), w.fault
+}
 
 func (w *fakeCluster) Point(_ context.Context, to []string) (bool, error) {
 	if w.fault != nil {
@@ -44,7 +46,7 @@ func (w *fakeCluster) Point(_ context.Context, to []string) (bool, error) {
 	return true, nil
 }
 
-// withUpdater has a keeper for a world of three nodes, all of which clients are led to.
+// withUpdater runs do in a synctest bubble, with an Updater for three published nodes.
 func withUpdater(t *testing.T, do func(w *fakeCluster, k *Keeper)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &fakeCluster{states: map[string]nodeState{}, isLeader: true}
@@ -58,7 +60,7 @@ func withUpdater(t *testing.T, do func(w *fakeCluster, k *Keeper)) {
 	})
 }
 
-// runFor has the keeper work for a while, and says whom the post leads to then.
+// runFor runs the updater for d and returns the published addresses.
 func (w *fakeCluster) runFor(d time.Duration) string {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(probeInterval) {
 		w.updater.recordResult(context.Background(), w.updater.reconcile(context.Background()))
@@ -71,12 +73,12 @@ func TestNodeIsWithdrawnAndRepublished(t *testing.T) {
 		want := func(now, want string) {
 			t.Helper()
 			if now != want {
-				t.Errorf("clients are led to %s, want %s", now, want)
+				t.Errorf("published = %s, want %s", now, want)
 			}
 		}
 		want(w.runFor(time.Minute), "[a b c]")
 		if w.writes > 2 {
-			t.Errorf("nothing has changed, and the post was told %d times", w.writes)
+			t.Errorf("%d updates without a change, want at most 2", w.writes)
 		}
 		w.states["c"] = stateUnreachable
 		want(w.runFor(time.Second), "[a b c]")
@@ -84,55 +86,57 @@ func TestNodeIsWithdrawnAndRepublished(t *testing.T) {
 		w.states["c"] = stateServing
 		want(w.runFor(4*time.Second), "[a b]")
 		want(w.runFor(2*time.Second), "[a b c]")
-		w.states["c"] = stateUnreachable // soon after: it has to last for twice as long
+		w.states["c"] = stateUnreachable // flapping doubles the hold-down time
 		want(w.runFor(3*time.Second), "[a b]")
 		w.states["c"] = stateServing
 		want(w.runFor(9*time.Second), "[a b]")
 		want(w.runFor(2*time.Second), "[a b c]")
-		w.published = []string{"b", "elsewhere"} // by a person
+		w.published = []string{"b", "elsewhere"} // changed by a user
 		want(w.runFor(refreshInterval+6*time.Second), "[a b c]")
 		w.states["a"], w.states["b"], w.states["c"] = stateUnreachable, stateUnreachable, stateUnreachable
 		want(w.runFor(time.Hour), "[a b c]")
 	})
 }
 
-// TestNewLeaderResumesFromTarget goes on where the old one was: who was out is not let in at once.
+// TestNewLeaderResumesFromTarget checks that a new leader does not immediately publish a withdrawn
+// node.
 func TestNewLeaderResumesFromTarget(t *testing.T) {
 	withUpdater(t, func(w *fakeCluster, _ *Keeper) {
 		w.isLeader, w.states["c"], w.published = false, stateUnreachable, []string{"a", "b"}
 		w.runFor(time.Minute)
 		w.isLeader, w.writes = true, 0
 		if now := w.runFor(time.Minute); now != "[a b]" {
-			t.Errorf("clients are led to %s", now)
+			t.Errorf("published = %s, want [a b]", now)
 		}
 		w.isLeader, w.states["c"] = false, stateServing
 		w.runFor(time.Second)
 		w.isLeader = true
 		if now := w.runFor(4 * time.Second); now != "[a b]" {
-			t.Errorf("it is just back, and clients are led to %s", now)
+			t.Errorf("during the hold-down time: published = %s, want [a b]", now)
 		}
 		w.partitioned, w.states["a"], w.states["b"] = true, stateUnreachable, stateUnreachable
 		if now := w.runFor(time.Hour); now != "[a b]" {
-			t.Errorf("a leader that is cut off has clients led to %s", now)
+			t.Errorf("partitioned leader: published = %s, want [a b]", now)
 		}
 	})
 }
 
-// TestTargetErrorsAreReported is told as long as it lasts, by those too that may lead next.
+// TestTargetErrorsAreReported checks that leaders and followers report an error for as long as it
+// lasts.
 func TestTargetErrorsAreReported(t *testing.T) {
 	for _, isLeader := range []bool{true, false} {
 		withUpdater(t, func(w *fakeCluster, k *Keeper) {
 			w.isLeader = isLeader
 			w.runFor(time.Second)
-			w.fault = errors.New("the key is wrong")
+			w.fault = errors.New("invalid key")
 			w.runFor(refreshInterval + 5*time.Second)
-			if reason, since := k.Impaired(); !strings.Contains(reason, "the key is wrong") || time.Since(since) > refreshInterval {
-				t.Errorf("leads %t: %q since %s", isLeader, reason, since)
+			if reason, since := k.Impaired(); !strings.Contains(reason, "invalid key") || time.Since(since) > refreshInterval {
+				t.Errorf("leader %t: Impaired = %q since %s, want the recent error", isLeader, reason, since)
 			}
 			w.fault = nil
 			w.runFor(refreshInterval + 5*time.Second)
 			if reason, _ := k.Impaired(); reason != "" {
-				t.Errorf("leads %t: %q goes on", isLeader, reason)
+				t.Errorf("leader %t: Impaired = %q after recovery, want none", isLeader, reason)
 			}
 		})
 	}
