@@ -41,7 +41,7 @@ var requestFields = []forwardedCase{
 	// it.
 	{"h2c", "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQAAP__\r\n", "{proxy}"},
 	{"h2c that Connection does not name", "Upgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQAAP__\r\n", "{proxy}"},
-	{"h2c beside websocket", "Connection: Upgrade\r\nUpgrade: websocket, h2c\r\n", "{proxy}"},
+	{"h2c together with websocket", "Connection: Upgrade\r\nUpgrade: websocket, h2c\r\n", "{proxy}"},
 	{"another upgrade", "Connection: Upgrade\r\nUpgrade: TLS/1.0\r\n", "{proxy}"},
 	{"websocket that Connection does not name", "Upgrade: websocket\r\n", "{proxy}"},
 	{"websocket that the row declines", "Connection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\nSec-WebSocket-Version: 13\r\n", "Sec-WebSocket-Version: 13\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n"},

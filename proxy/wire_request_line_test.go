@@ -42,7 +42,7 @@ var badRequestLines = []badRequest{
 	{"one Host twice", "GET / HTTP/1.1\r\nHost: h\r\nHost: h\r\n\r\n", 400, errHost},
 	{"two Hosts in HTTP/1.0", "GET / HTTP/1.0\r\nHost: h\r\nHost: i\r\n\r\n", 400, errHost},
 	{"an empty Host", "GET / HTTP/1.1\r\nHost:\r\n\r\n", 400, errHost},
-	{"an empty Host beside one", "GET / HTTP/1.1\r\nHost:\r\nHost: h\r\n\r\n", 400, errHost},
+	{"an empty and a valid Host", "GET / HTTP/1.1\r\nHost:\r\nHost: h\r\n\r\n", 400, errHost},
 	{"a list of Hosts", "GET / HTTP/1.1\r\nHost: h, i\r\n\r\n", 400, errHost},
 	{"a Host with a user", "GET / HTTP/1.1\r\nHost: u@h\r\n\r\n", 400, errHost},
 	{"a Host with a path", "GET / HTTP/1.1\r\nHost: h/x\r\n\r\n", 400, errHost},

@@ -10,16 +10,16 @@ import (
 
 func TestWorkerPoolServesConcurrentlyAndKeepsFewIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var begun atomic.Int32
+		var started atomic.Int32
 		done := make(chan struct{})
-		c := newWorkerPool(func(net.Conn) { begun.Add(1); <-done })
+		c := newWorkerPool(func(net.Conn) { started.Add(1); <-done })
 		defer c.close()
 		defer close(done)
 		want := func(served, idle int32) {
 			t.Helper()
 			synctest.Wait()
-			if begun.Load() != served || c.idle.Load() != idle {
-				t.Fatalf("%d served and %d idle, want %d and %d", begun.Load(), c.idle.Load(), served, idle)
+			if started.Load() != served || c.idle.Load() != idle {
+				t.Fatalf("%d served and %d idle, want %d and %d", started.Load(), c.idle.Load(), served, idle)
 			}
 		}
 		const many = 3 * maxIdleWorkers
