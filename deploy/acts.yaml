@@ -1,5 +1,5 @@
-# acts, the photo service: what `make up` applies. Every key left out takes its
-# default; docs/services.md lists them all.
+# acts, the photo service, as applied by `make up`. Omitted keys take their
+# defaults; docs/services.md lists them all.
 name: acts
 image: acts:latest
 user: "10001:10001"
@@ -11,14 +11,14 @@ env:
 volumes:
   - name: acts
     target: /data
-    scope: cluster # one directory in the cluster; all containers run where it is
+    scope: cluster # one directory in the cluster; all containers run on its node
 
 health:
   path: /api/v1/_health
   timeout: 750ms
   failures: 1
 
-# floor(requests of the last 2 minutes / 20) + 1 containers, 1 to 10.
+# Autoscaling: floor(requests in the last 2 minutes / 20) + 1 replicas, from 1 to 10.
 scale:
   min: 1
   max: 10
@@ -31,7 +31,7 @@ resources:
   cpus: 1
   pids: 256
 
-# A new version: one stand-in at a time; back by itself unless healthy in time.
+# Rolling updates replace one container at a time, and roll back if it is not healthy in time.
 rollout:
   parallel: 1
   healthy_within: 30s
@@ -39,6 +39,6 @@ rollout:
 turn: leased
 max_body: 16777216
 
-# For a cluster on loopback. A public one leaves both out.
+# For a cluster on loopback only. Remove both keys from a public cluster.
 expose_internal: true
 debug_headers: true

@@ -13,8 +13,8 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// standIns imitate how the real packages depend on and conflict with each other.
-var standIns = map[string]string{
+// fakePackages imitate how the real packages depend on and conflict with each other.
+var fakePackages = map[string]string{
 	"iptables":       "",
 	"passwd":         "",
 	"containerd":     "",
@@ -28,7 +28,7 @@ var standIns = map[string]string{
 }
 
 func controlFile(name, relations string) string {
-	return fmt.Sprintf("Package: %s\nVersion: 1\nArchitecture: all\nMaintainer: test\n%sDescription: stand-in\n", name, relations)
+	return fmt.Sprintf("Package: %s\nVersion: 1\nArchitecture: all\nMaintainer: test\n%sDescription: fake\n", name, relations)
 }
 
 // debRelations returns the Depends and Recommends fields that nfpm writes into the .deb.
@@ -62,7 +62,7 @@ func simulateInstall(t *testing.T, installed []string) []string {
 	t.Helper()
 	dir := t.TempDir()
 	var status, index string
-	for name, relations := range standIns {
+	for name, relations := range fakePackages {
 		index += controlFile(name, relations) + "Filename: " + name + ".deb\nSize: 1\n\n"
 		if slices.Contains(installed, name) {
 			status += controlFile(name, relations) + "Status: install ok installed\n\n"

@@ -1,6 +1,6 @@
-# The users API apart from the rest: two services of one image. The longest prefix of a
-# path decides which of them answers. The acts find the users by their name.
-# Each service has one directory, which its containers share: they all run where it is.
+# Runs the users API separately from the rest of acts, as two services of one image. The longest
+# matching route decides which one gets a request, and acts finds users by service discovery.
+# Each service has one volume that its containers share, so they all run on the volume's node.
 name: users
 image: acts:latest
 user: "10001:10001"
@@ -26,7 +26,7 @@ routes: ["/"]
 env:
   ACTS_SERVE: acts
   ACTS_USERS_URL: http://users
-  # ACTS_ORIGIN: https://acts.example    where the address that clients use is not told by the proxy
+  # ACTS_ORIGIN: https://acts.example    set this if a proxy in front does not forward the public host
   ACTS_DATA: /data
 volumes:
   - name: acts

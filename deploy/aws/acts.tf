@@ -1,12 +1,12 @@
-# SelfieLessActs, with data that all machines share. The machines take the file of the service
-# from the bucket of notices: it has passwords, which user data must not have.
+# The acts service, with data that all machines share. The machines read its spec from the
+# auto-join ("notices") bucket, because it contains passwords, which must not be in user data.
 locals {
   shared = var.acts && var.database != ""
   own = merge(yamldecode(file("${path.module}/../acts.yaml")), {
     expose_internal = false
     debug_headers   = false
     hosts           = var.domain == "" ? [] : [var.domain]
-    env = { # it is for people, not for programs
+    env = { # a public site needs accounts and strict image checks
       ACTS_DATA          = "/data"
       ACTS_ACCOUNTS      = "true"
       ACTS_STRICT_IMAGES = "true"
@@ -15,7 +15,7 @@ locals {
   # db.t4g.micro leaves about 72 connections to clients. That is enough for 14 containers: ten,
   # and those that a rolling update adds or a lost machine leaves behind.
   connections_per_container = 5
-  # From a secret that is there: so the module needs no provider but that of AWS.
+  # Derived from an existing secret, so that the module needs no provider other than AWS.
   password = local.shared ? sha256("database ${aws_iam_access_key.photos[0].secret}") : ""
   acts = local.shared ? yamlencode(merge(local.own, {
     volumes = [{ name = "acts-uploads", target = "/data", scope = "node" }] # uploads in progress
@@ -28,7 +28,7 @@ locals {
       AWS_SECRET_ACCESS_KEY = aws_iam_access_key.photos[0].secret
     }
     })) : yamlencode(merge(local.own, {
-    scale = merge(local.own.scale, { max = 1 }) # its data are on one machine
+    scale = merge(local.own.scale, { max = 1 }) # its data is on one machine
   }))
 }
 
@@ -67,7 +67,7 @@ resource "aws_db_instance" "acts" {
   lifecycle {
     precondition {
       condition     = !strcontains("${var.name}-", "--")
-      error_message = "name: RDS refuses ${var.name}. Use a name that has no two dashes in a row and does not end in one."
+      error_message = "name: RDS does not accept ${var.name}. Use a name without two consecutive dashes or a trailing dash."
     }
   }
 }
@@ -109,7 +109,7 @@ resource "aws_s3_bucket_public_access_block" "photos" {
   restrict_public_buckets = true
 }
 
-# Containers do not get the machines' role, but a key of their own, for this bucket alone.
+# Containers do not get the instance role. acts gets its own access key, for this bucket only.
 resource "aws_iam_user" "photos" {
   count         = local.shared ? 1 : 0
   name          = aws_s3_bucket.photos[0].id

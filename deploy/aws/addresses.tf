@@ -1,5 +1,5 @@
-# Addresses that are no machine's own: who leads the cluster moves them to machines that take
-# requests, two of three. The machines keep their own ones, which are their way out.
+# Two floating addresses, which the cluster's leader assigns to machines that are serving
+# requests. Each machine also keeps its own address for outbound traffic.
 resource "aws_eip" "moving" {
   for_each   = toset(var.moving_addresses ? ["a1", "a2"] : [])
   domain     = "vpc"
@@ -8,7 +8,7 @@ resource "aws_eip" "moving" {
 }
 
 locals {
-  # What clients are given.
+  # The addresses that clients connect to.
   public = var.moving_addresses ? tomap({ for name, ip in aws_eip.moving : name => ip.public_ip }) : tomap({ for name, ip in aws_eip.node : name => ip.public_ip })
   ec2    = split(":network-interface/", aws_network_interface.node["n1"].arn)[0]
 }
@@ -21,12 +21,12 @@ resource "aws_iam_role_policy" "moving" {
     Statement = [
       {
         Effect   = "Allow"
-        Action   = "ec2:DescribeAddresses" # knows no single resource
+        Action   = "ec2:DescribeAddresses" # cannot be limited to a resource
         Resource = "*"
       },
       {
         Effect   = "Allow"
-        Action   = "ec2:AssociateAddress" # of these addresses alone, with whatever machine
+        Action   = "ec2:AssociateAddress" # only these addresses, with any machine
         Resource = concat([for ip in aws_eip.moving : "${local.ec2}:elastic-ip/${ip.id}"], ["${local.ec2}:network-interface/*", "${local.ec2}:instance/*"])
       },
     ]

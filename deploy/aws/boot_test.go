@@ -18,18 +18,18 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// rendered is the user data as templatefile makes it, with the values that main.tf names.
-func rendered(t *testing.T, values map[string]string) string {
+// renderUserData renders first-boot.sh as templatefile does, and checks that main.tf passes each value.
+func renderUserData(t *testing.T, values map[string]string) string {
 	t.Helper()
 	source, err := os.ReadFile("first-boot.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	main := string(sources(t)["main.tf"])
+	main := string(readSources(t)["main.tf"])
 	with := map[string]cty.Value{}
 	for name, value := range values {
 		if !regexp.MustCompile(`(?m)^    ` + name + ` +=`).MatchString(main) {
-			t.Errorf("main.tf does not give %s to first-boot.sh", name)
+			t.Errorf("main.tf does not pass %s to first-boot.sh", name)
 		}
 		with[name] = cty.StringVal(value)
 	}
@@ -44,8 +44,8 @@ func rendered(t *testing.T, values map[string]string) string {
 	return text.AsString()
 }
 
-// TestFirstBoot runs the user data in a folder: all of it is real but the package manager,
-// systemctl and aws, which note what they are asked. The machines of scripts/machines run the real ones.
+// TestFirstBoot runs the user data in a temporary directory. apt-get, systemctl and aws are fakes
+// that record their arguments; the tests in scripts/machines use the real ones.
 func TestFirstBoot(t *testing.T) {
 	web := httptest.NewServer(http.FileServerFS(os.DirFS("testdata")))
 	defer web.Close()
@@ -59,11 +59,11 @@ func TestFirstBoot(t *testing.T) {
 	for name, c := range map[string]struct {
 		url  string
 		sum  string
-		want string // the last things that are asked
+		want string // the last recorded commands
 	}{
 		"from the bucket":      {"s3://orch-notices-1/orch.deb", right, "apt-get install -y awscli\naws s3 --region eu-west-1 cp --only-show-errors s3://orch-notices-1/orch.deb /tmp/PACKAGE\napt-get install -y /tmp/PACKAGE\nsystemctl enable --now orchaws.service\n"},
 		"from a presigned URL": {web.URL + "/orch_0.1%2Babc_arm64.deb?X-Amz-Expires=60&X-Amz-Signature=$1", right, "apt-get install -y /tmp/PACKAGE\nsystemctl enable --now orchaws.service\n"},
-		"another's checksum":   {web.URL + "/orch_0.1%2Babc_arm64.deb", strings.Repeat("0", 64), "apt-get install -y ca-certificates curl docker.io\n"},
+		"wrong checksum":       {web.URL + "/orch_0.1%2Babc_arm64.deb", strings.Repeat("0", 64), "apt-get install -y ca-certificates curl docker.io\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root, bin := t.TempDir(), t.TempDir()
@@ -71,14 +71,14 @@ func TestFirstBoot(t *testing.T) {
 			if err := os.MkdirAll(filepath.Dir(id), 0o755); err != nil {
 				t.Fatal(err)
 			}
-			note := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + root + "/asked'\n"
+			record := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + root + "/calls'\n"
 			download := `for to; do :; done; cp "$OLDPWD/` + deb + `" "$to"`
-			for path, text := range map[string]string{id: "i-0123456789abcdef0\n", filepath.Join(bin, "apt-get"): note, filepath.Join(bin, "systemctl"): note, filepath.Join(bin, "aws"): note + download} {
+			for path, text := range map[string]string{id: "i-0123456789abcdef0\n", filepath.Join(bin, "apt-get"): record, filepath.Join(bin, "systemctl"): record, filepath.Join(bin, "aws"): record + download} {
 				if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
 					t.Fatal(err)
 				}
 			}
-			script := rendered(t, map[string]string{
+			script := renderUserData(t, map[string]string{
 				"package_url": c.url, "region": "eu-west-1", "package_sha256": c.sum,
 				"notices": "s3://orch-notices-1?region=eu-west-1", "snapshots": "s3://orch-snapshots-1?region=eu-west-1",
 			})
@@ -95,21 +95,21 @@ func TestFirstBoot(t *testing.T) {
 				}
 				return string(b)
 			}
-			asked := regexp.MustCompile(`-o \S+ |-qq |/\S+(/tmp\.[^/ \n]+/orch\.deb)`).ReplaceAllStringFunc(read("asked"), func(s string) string {
+			calls := regexp.MustCompile(`-o \S+ |-qq |/\S+(/tmp\.[^/ \n]+/orch\.deb)`).ReplaceAllStringFunc(read("calls"), func(s string) string {
 				if strings.HasSuffix(s, ".deb") {
 					return "/tmp/PACKAGE"
 				}
 				return ""
 			})
-			if !strings.HasSuffix(asked, c.want) {
-				t.Errorf("asked\n%s", asked)
+			if !strings.HasSuffix(calls, c.want) {
+				t.Errorf("recorded commands:\n%s\nwant them to end with:\n%s", calls, c.want)
 			}
 			if got, want := read("etc/default/orchd"), `ORCHD_OPTS="--node-id i-0123456789abcdef0 --profile cloud --snapshot-to s3://orch-snapshots-1?region=eu-west-1"`+"\n"; got != want {
-				t.Errorf("/etc/default/orchd has %s", got)
+				t.Errorf("/etc/default/orchd = %q, want %q", got, want)
 			}
 			var settings map[string]string
 			if err := yaml.Unmarshal([]byte(read("etc/orch/aws.yaml")), &settings); err != nil || settings["notices"] != "s3://orch-notices-1?region=eu-west-1" || settings["snapshots"] != "s3://orch-snapshots-1?region=eu-west-1" {
-				t.Errorf("%v, %v", settings, err)
+				t.Errorf("aws.yaml = %v (error: %v), want both bucket URLs", settings, err)
 			}
 		})
 	}

@@ -1,7 +1,7 @@
-# These stop a plan before anything is created or destroyed.
+# These checks stop a plan before anything is created or destroyed.
 
-# Remembers the values of the first apply. A change of one of them would replace all machines, or
-# the buckets and the database, at once.
+# Records the values of the first apply. Changing any of them would replace all machines at once,
+# or the buckets and the database.
 resource "terraform_data" "first_apply" {
   input = { name = var.name, region = var.region, arch = local.arch }
   lifecycle {
@@ -27,7 +27,7 @@ locals {
   standard_family = can(regex("^([acdhimrtz]|im|is)[0-9]", var.size))
 }
 
-# A new account may run 5 vCPUs. It would get two machines, which wait for the third forever.
+# A new account is limited to 5 vCPUs. It would get two machines, which would wait forever for the third.
 data "aws_servicequotas_service_quota" "vcpus" {
   count        = var.check_vcpu_quota && local.standard_family ? 1 : 0
   service_code = "ec2"

@@ -1,4 +1,4 @@
-# An address whose machine does not answer leaves the name after half a minute.
+# Route 53 stops returning an address after its machine has been unresponsive for half a minute.
 resource "aws_route53_health_check" "node" {
   for_each          = var.domain == "" ? {} : local.public
   ip_address        = each.value

@@ -1,4 +1,4 @@
-# orchd has Amazon's credential helper built in, and logs in to ECR with the role of its machine.
+# orchd has Amazon's credential helper built in, and logs in to ECR with the instance role.
 data "aws_caller_identity" "account" {}
 
 resource "aws_iam_role_policy" "ecr" {

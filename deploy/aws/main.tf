@@ -1,5 +1,5 @@
-# Three machines in three zones that make one cluster by themselves; docs/install.md says how to
-# use it. `tofu destroy` leaves nothing, snapshots included.
+# Three machines in three zones that form a cluster automatically; see docs/install.md.
+# `tofu destroy` removes everything, including snapshots.
 terraform {
   required_version = ">= 1.8"
   required_providers {
@@ -17,7 +17,7 @@ provider "aws" {
   }
 }
 
-# Not every kind of machine is had in every zone.
+# Not every instance type is available in every zone.
 data "aws_ec2_instance_type_offerings" "size" {
   location_type = "availability-zone"
   filter {
@@ -26,7 +26,7 @@ data "aws_ec2_instance_type_offerings" "size" {
   }
 }
 
-# In any state: the list must not change while a zone is impaired.
+# Not filtered by state, because the list must not change while a zone is impaired.
 data "aws_availability_zones" "region" {
   filter {
     name   = "opt-in-status"
@@ -81,16 +81,16 @@ resource "aws_instance" "node" {
   }
   tags = { Name = "${var.name}-${each.key}" }
   lifecycle {
-    # A newer Debian, another package or another SSH key must not replace all three at once,
-    # disks and all. A machine gets them when it is replaced.
+    # A newer Debian image, package or SSH key must not replace all three machines and their disks
+    # at once. A machine picks up these changes when it is replaced.
     ignore_changes = [ami, key_name, user_data]
     precondition {
       condition     = local.from_file ? var.package_url == "" : var.package_url != "" && var.package_sha256 != ""
-      error_message = "Give either package_file, or package_url and package_sha256."
+      error_message = "Set either package_file, or both package_url and package_sha256."
     }
     precondition {
       condition     = local.package_name == "" || endswith(local.package_name, "_${local.arch}.deb")
-      error_message = "${local.from_file ? "package_file" : "package_url"}: ${var.size} is an ${local.arch} machine; give the package whose name ends in _${local.arch}.deb, not ${local.package_name}."
+      error_message = "${local.from_file ? "package_file" : "package_url"}: ${var.size} is an ${local.arch} instance type; use the package whose name ends in _${local.arch}.deb, not ${local.package_name}."
     }
     precondition {
       condition     = length(distinct([for s in aws_subnet.node : s.availability_zone])) == length(local.nodes)
@@ -98,11 +98,11 @@ resource "aws_instance" "node" {
     }
     precondition {
       condition     = !var.https || var.domain != ""
-      error_message = "https: a certificate is for a name; give domain and zone_id too."
+      error_message = "https: a certificate needs a domain name; also set domain and zone_id."
     }
     precondition {
       condition     = (var.zone_id == "") == (var.domain == "")
-      error_message = "zone_id and domain: give both, or neither."
+      error_message = "zone_id and domain: set both, or neither."
     }
   }
   # The first boot needs the network.

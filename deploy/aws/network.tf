@@ -22,11 +22,11 @@ resource "aws_subnet" "node" {
   availability_zone = try(element(local.zones, each.value), "none")
   cidr_block        = cidrsubnet(aws_vpc.net.cidr_block, 8, each.value)
   lifecycle {
-    # The zones are chosen once. In another zone the subnet would be replaced, and its machine too.
+    # The zones are chosen once. Changing a subnet's zone would replace it and its machine.
     ignore_changes = [availability_zone]
     postcondition {
       condition     = length(var.zones) == 0 || self.availability_zone == try(var.zones[each.value], "")
-      error_message = "zones: ${each.key} is in ${self.availability_zone} and cannot move. Name that zone, leave zones out, or run 'tofu destroy' first."
+      error_message = "zones: ${each.key} is in ${self.availability_zone} and cannot move. List that zone, omit zones, or run 'tofu destroy' first."
     }
   }
 }
@@ -37,12 +37,12 @@ resource "aws_route_table_association" "node" {
   route_table_id = aws_route_table.net.id
 }
 
-# Addresses are not the machines': who replaces one has the same addresses again.
+# Network interfaces are separate from the instances, so that a replacement keeps the same addresses.
 resource "aws_network_interface" "node" {
   for_each        = local.nodes
   subnet_id       = aws_subnet.node[each.key].id
   security_groups = [aws_security_group.node.id]
-  # Where an address that moves comes to.
+  # The secondary private address that a floating address is attached to.
   private_ips_count = var.moving_addresses ? 1 : null
 }
 

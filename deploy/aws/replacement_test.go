@@ -15,7 +15,7 @@ import (
 func parseModule(t *testing.T) (resources map[string]*hclsyntax.Body, locals map[string]hclsyntax.Expression) {
 	t.Helper()
 	resources, locals = map[string]*hclsyntax.Body{}, map[string]hclsyntax.Expression{}
-	for name, source := range sources(t) {
+	for name, source := range readSources(t) {
 		file, diags := hclsyntax.ParseConfig(source, name, hcl.InitialPos)
 		if diags.HasErrors() {
 			t.Fatal(diags)
@@ -115,7 +115,7 @@ func TestActsFitsTheSmallestDatabase(t *testing.T) {
 	if err := yaml.Unmarshal(text, &spec); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(sources(t)["acts.tf"]), "pool_max_conns=${local.connections_per_container}") {
+	if !strings.Contains(string(readSources(t)["acts.tf"]), "pool_max_conns=${local.connections_per_container}") {
 		t.Fatal("ACTS_DATABASE does not limit the connections of a container")
 	}
 	_, locals := parseModule(t)

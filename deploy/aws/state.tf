@@ -1,5 +1,5 @@
-# Two buckets, for who reads both opens what is secret in the snapshots: notices hold the join
-# token and the key of the cluster.
+# The auto-join ("notices") bucket holds the join token and the cluster key. Snapshots have their
+# own bucket, because anyone who can read both can decrypt the secrets in them.
 resource "aws_s3_bucket" "state" {
   for_each      = toset(["notices", "snapshots"])
   bucket_prefix = "${var.name}-${each.key}-"
@@ -15,8 +15,8 @@ resource "aws_s3_bucket_public_access_block" "state" {
   restrict_public_buckets = true
 }
 
-# What the machines may ask of AWS. Containers do not get it: orchd keeps them from the
-# machine's metadata, and so does its hop limit.
+# The instance role. Containers cannot use it: both orchd's firewall rules and the hop limit block
+# their access to the instance metadata.
 resource "aws_iam_role" "node" {
   name_prefix = "${var.name}-"
   assume_role_policy = jsonencode({
@@ -36,7 +36,7 @@ resource "aws_iam_role_policy" "node" {
     Statement = [
       {
         Effect   = "Allow"
-        Action   = "s3:ListBucket" # without it, what is not there is "forbidden"
+        Action   = "s3:ListBucket" # without it, S3 reports a missing object as "forbidden"
         Resource = [for b in aws_s3_bucket.state : b.arn]
       },
       {
@@ -51,7 +51,7 @@ resource "aws_iam_role_policy" "node" {
       },
       {
         Effect   = "Allow"
-        Action   = "ec2:DescribeInstances" # knows no single resource
+        Action   = "ec2:DescribeInstances" # cannot be limited to a resource
         Resource = "*"
       },
     ]

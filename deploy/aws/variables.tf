@@ -1,13 +1,13 @@
 variable "package_file" {
   type        = string
   default     = ""
-  description = "Path of the package that 'make package' wrote: ../../dist/orch_VERSION_arm64.deb. Give this or package_url."
+  description = "Path of the package built by 'make package': ../../dist/orch_VERSION_arm64.deb. Set this or package_url."
 }
 
 variable "package_url" {
   type        = string
   default     = ""
-  description = "URL that the machines download the package from, which may be presigned: https://…/orch_VERSION_arm64.deb. Needs package_sha256."
+  description = "URL to download the package from, which may be presigned: https://…/orch_VERSION_arm64.deb. Requires package_sha256."
   validation {
     condition     = can(regex("^[^'\\s]*$", var.package_url))
     error_message = "package_url: write a space as %20 and a quote as %27."
@@ -17,17 +17,17 @@ variable "package_url" {
 variable "package_sha256" {
   type        = string
   default     = ""
-  description = "Checksum of the package at package_url, from dist/SHA256SUMS."
+  description = "SHA-256 checksum of the package at package_url, from dist/SHA256SUMS."
   validation {
     condition     = can(regex("^([0-9a-f]{64})?$", var.package_sha256))
-    error_message = "package_sha256: give the 64 digits that dist/SHA256SUMS has before the package's name."
+    error_message = "package_sha256: expected 64 lower-case hex digits, as listed for the package in dist/SHA256SUMS."
   }
 }
 
 variable "region" {
   type        = string
   default     = "us-east-1"
-  description = "A region with three zones."
+  description = "AWS region. It must have at least three availability zones."
 }
 
 variable "zones" {
@@ -36,24 +36,24 @@ variable "zones" {
   description = "Availability zones of n1, n2 and n3; by default the first three that offer the size. They cannot change after the first apply."
   validation {
     condition     = contains([0, 3], length(var.zones)) && length(distinct(var.zones)) == length(var.zones)
-    error_message = "zones: give three different availability zones, or none."
+    error_message = "zones: expected three different availability zones, or none."
   }
 }
 
 variable "name" {
   type        = string
   default     = "orch"
-  description = "What everything is called that this makes."
+  description = "Prefix for the names of all resources."
   validation {
     condition     = can(regex("^[a-z][a-z0-9-]{0,19}$", var.name))
-    error_message = "name: use up to 20 lower-case letters, digits and dashes; buckets are called so too."
+    error_message = "name: expected up to 20 lower-case letters, digits and dashes, starting with a letter, because it is used in bucket names."
   }
 }
 
 variable "size" {
   type        = string
   default     = "t4g.small"
-  description = "Kind of machine. t4g.micro is the smallest that is of use."
+  description = "EC2 instance type. t4g.micro is the smallest usable one."
 }
 
 variable "check_vcpu_quota" {
@@ -65,34 +65,34 @@ variable "check_vcpu_quota" {
 variable "disk_gib" {
   type        = number
   default     = 10
-  description = "Disk of each machine: system, images, volumes and the cluster's log."
+  description = "Disk size of each machine in GiB, for the system, images, volumes and the Raft log."
 }
 
 variable "acts" {
   type        = bool
   default     = true
-  description = "Run SelfieLessActs; false for machines that are for services of your own alone."
+  description = "Run the acts photo service. Set to false to use the machines only for your own services."
 }
 
 variable "database" {
   type        = string
   default     = "db.t4g.micro"
-  description = "Kind of machine of the PostgreSQL that acts shares; empty for none, and acts on one machine."
+  description = "RDS instance class of the PostgreSQL database for acts. If empty, acts runs on one machine without it."
 }
 
 variable "database_multi_az" {
   type        = bool
   default     = false
-  description = "Keep a standby of the database in a second zone, at twice the price. Without it acts is down while the database's zone is."
+  description = "Keep a standby database in a second zone, at twice the price. Without it, an outage of the database's zone takes acts down."
 }
 
 variable "backup_days" {
   type        = number
   default     = 1
-  description = "Days that RDS keeps backups of the database. An account on the Free plan may not keep more than 1."
+  description = "Days that RDS keeps database backups. The Free plan allows at most 1."
   validation {
     condition     = contains(range(36), var.backup_days)
-    error_message = "backup_days: give a whole number from 1 to 35, or 0 for no backups."
+    error_message = "backup_days: expected a whole number from 1 to 35, or 0 for no backups."
   }
 }
 
@@ -105,35 +105,35 @@ variable "ecr_repositories" {
 variable "domain" {
   type        = string
   default     = ""
-  description = "Name that shall mean the three machines, for example acts.example.com; needs zone_id."
+  description = "Domain name to point at the three machines, for example acts.example.com. Requires zone_id."
 }
 
 variable "zone_id" {
   type        = string
   default     = ""
-  description = "Hosted zone of Route 53 that domain is in."
+  description = "ID of the Route 53 hosted zone that contains the domain."
 }
 
 variable "https" {
   type        = bool
   default     = false
-  description = "Have Let's Encrypt make certificates for domain; true agrees to its terms, https://letsencrypt.org/repository."
+  description = "Get certificates for the domain from Let's Encrypt. Setting this accepts its terms: https://letsencrypt.org/repository."
 }
 
 variable "moving_addresses" {
   type        = bool
   default     = false
-  description = "Two further addresses for clients, which move to another machine within seconds when theirs is lost. On machines that run already install a package that knows them first."
+  description = "Add two floating addresses for clients, which fail over to another machine within seconds. On existing machines, first install a package that supports them."
 }
 
 variable "ssh_key" {
   type        = string
   default     = ""
-  description = "Public key that may log in as admin: ssh-ed25519 …. Only new machines get a changed key."
+  description = "Public SSH key for the admin user: ssh-ed25519 …. A changed key applies only to new machines."
 }
 
 variable "ssh_from" {
   type        = list(string)
   default     = []
-  description = "Networks that reach port 22, for example [\"192.0.2.7/32\"]."
+  description = "Networks allowed to reach port 22, for example [\"192.0.2.7/32\"]."
 }

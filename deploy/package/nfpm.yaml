@@ -1,5 +1,5 @@
-# What is in the .deb and the .rpm: the tree that `make install` makes, named file by file
-# where folders are the system's.
+# The contents of the .deb and the .rpm: the tree that `make install` creates. Files in system
+# directories are listed individually.
 name: orch
 arch: ${ARCH}
 platform: linux
@@ -10,8 +10,8 @@ priority: optional
 maintainer: ${MAINTAINER}
 license: Apache-2.0
 description: |
-  Runs HTTP services in containers on equal nodes.
-  Every node answers on port 80, any of them may be lost, and containers that die are replaced within a second.
+  Runs HTTP services in containers on a cluster of equal nodes.
+  Every node serves port 80, any node can fail, and crashed containers are replaced within a second.
 overrides:
   deb:
     depends: [iptables, passwd]
@@ -21,7 +21,7 @@ overrides:
   rpm:
     depends: [iptables, shadow-utils]
     recommends: ["(moby-engine or docker-ce or docker)"]
-rpm: {buildhost: localhost} # else the name of whatever machine builds it
+rpm: {buildhost: localhost} # defaults to the name of the build machine
 contents:
   - {src: usr/bin/orchd, dst: /usr/bin/orchd}
   - {src: usr/bin/orchctl, dst: /usr/bin/orchctl}

@@ -1,14 +1,14 @@
 #!/bin/sh
-# $1 is "configure" for a .deb, and $2 the version before; for an .rpm how many versions there are.
+# For a .deb, $1 is "configure" and $2 the previous version. For an .rpm, $1 is the number of installed versions.
 set -e
 getent group orch >/dev/null || groupadd --system orch
 case "$1:$2" in
 configure:?* | 2:*)
 	if [ -d /run/systemd/system ]; then
 		systemctl daemon-reload
-		# A start of orchd would start this socket too, but a reload does not.
+		# Starting orchd also starts this socket, but reloading it does not.
 		systemctl start orchd-volumes.socket || echo "orchd: orchd-volumes.socket did not start, so volumes may not be able to move to this node" >&2
-		# An orchd of before there was a reload, and one that is not well, are started anew.
+		# Fall back to a restart if orchd is too old to reload, or is unhealthy.
 		systemctl reload orchd.service 2>/dev/null || systemctl try-restart orchd.service
 		systemctl try-restart orchaws.service
 	fi
@@ -18,7 +18,7 @@ configure:?* | 2:*)
 	if [ -d /run/systemd/system ]; then
 		systemctl daemon-reload
 		systemctl start orchd.service
-		echo "orchd runs. 'orchctl init' makes a cluster of this machine; it prints the line for the others."
+		echo "orchd is running. Run 'orchctl init' to create a cluster and print the join command for other machines."
 	fi
 	;;
 esac

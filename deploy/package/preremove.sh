@@ -1,12 +1,12 @@
 #!/bin/sh
-# $1 is "remove" or "upgrade" for a .deb; for an .rpm how many versions stay.
+# For a .deb, $1 is "remove" or "upgrade". For an .rpm, it is the number of versions that remain.
 set -e
 case "$1" in remove | 0) ;; *) exit 0 ;; esac
-# Also where systemd does not run, as in an image that is made: links are there too.
+# Run this even without a running systemd, as during an image build, to remove the units' symlinks.
 systemctl disable --now acts-save.timer orchaws.service orchd.socket orchd.service >/dev/null 2>&1 || true
 systemctl stop orchd-volumes.socket 'orchd-volumes@*.service' >/dev/null 2>&1 || true
-# Containers and rules in iptables would be nobody's.
-# systemd reads that file, and a shell might read it otherwise.
+# Remove the containers and iptables rules, which would otherwise be orphaned.
+# Do not source /etc/default/orchd: it has systemd's syntax, which a shell may parse differently.
 options=$(sed -n 's/^ORCHD_OPTS=//p' /etc/default/orchd 2>/dev/null | tail -n 1 | tr -d "\"'")
 # shellcheck disable=SC2086
-orchd purge $options 2>/dev/null || orchd purge || echo "orchd: containers of this node may be left: docker ps" >&2
+orchd purge $options 2>/dev/null || orchd purge || echo "orchd: some of this node's containers may remain; check with 'docker ps'" >&2

@@ -1,5 +1,5 @@
-# Run by TestDatabase, in namespaces of its own: makes the machine, and uses the command as
-# somebody does. $1 is an empty folder.
+# Run by TestDatabaseScript in its own namespaces. It sets up a fake node, and then uses the
+# database script as an operator would. $1 is an empty directory.
 set -eu
 top=$1
 fail() { echo "FAIL: $*" >&2; exit 1; }
@@ -31,7 +31,7 @@ cat "$(dirname "$0")/nodes"
 END
 cat >"$top/bin/systemctl" <<'END'
 #!/bin/sh
-echo "$*" >>"$(dirname "$0")/asked"
+echo "$*" >>"$(dirname "$0")/calls"
 case "$1 $2" in
 "start postgresql@"* | "restart postgresql@"*)
 	cluster=${2#*@}
@@ -50,36 +50,36 @@ nodes() {
 export PATH="$top/bin:$PATH"
 cp database acts.yaml "$top/lib/"
 database() { sh "$top/lib/database" "$@"; }
-ask() { runuser -u postgres -- psql -XAtqc "$@"; }
-state() { cat /etc/orch/database /etc/postgresql/*/main/pg_hba.conf; ask 'SHOW listen_addresses'; ask 'SELECT rolpassword FROM pg_authid' ; ask 'SELECT pg_postmaster_start_time()'; }
+query() { runuser -u postgres -- psql -XAtqc "$@"; }
+state() { cat /etc/orch/database /etc/postgresql/*/main/pg_hba.conf; query 'SHOW listen_addresses'; query 'SELECT rolpassword FROM pg_authid' ; query 'SELECT pg_postmaster_start_time()'; }
 
 nodes 10.9.9.2 10.9.9.3
-! database 2>"$top/said" || fail "it goes on where there is no node"
-grep -q 'is no node' "$top/said" || fail "$(cat "$top/said")"
+! database 2>"$top/output" || fail "setup succeeded on a machine that is not a node"
+grep -q 'is not in a cluster' "$top/output" || fail "$(cat "$top/output")"
 nodes 10.9.9.1 10.9.9.2 10.9.9.3
 database --save-to "$top/saved" --keep 2
-same "mode of its settings" "$(stat -c %a /etc/orch/database)" 600
+same "mode of the settings file" "$(stat -c %a /etc/orch/database)" 600
 state >"$top/before"
 database >/dev/null
-state | diff "$top/before" - || fail "the second run has changed something"
+state | diff "$top/before" - || fail "the second run was not idempotent"
 
-# As acts uses it, over TLS only, and nobody else does.
+# acts can connect with the generated spec, over TLS only, and only from the nodes.
 database spec >"$top/spec"
 dsn=$(sed -n 's/^  ACTS_DATABASE: //p' "$top/spec")
-grep -q '^  ACTS_PHOTOS: database$' "$top/spec" || fail "photos are elsewhere"
+grep -q '^  ACTS_PHOTOS: database$' "$top/spec" || fail "the spec does not store photos in the database"
 same "volume" "$(sed -n '/^volumes:/,/^$/p' "$top/spec" | xargs)" "volumes: - name: acts-uploads target: /data scope: node"
 same "encoding" "$(psql -XAtqc 'SHOW server_encoding' "$dsn")" UTF8
 psql -XAtqc 'CREATE TABLE deeds (name TEXT); INSERT INTO deeds VALUES ($$first$$)' "$dsn"
-! psql -XAtqc 'SELECT' "${dsn%require}disable" 2>/dev/null || fail "it answers without TLS"
+! psql -XAtqc 'SELECT' "${dsn%require}disable" 2>/dev/null || fail "the server accepts connections without TLS"
 nodes 10.9.9.1 10.9.9.4
 database >/dev/null
-same "nodes that get in" "$(grep -c '^hostssl acts acts 10.9.9' /etc/postgresql/*/main/pg_hba.conf)" 2
-grep -q '^hostssl acts acts 10.9.9.4/32 scram-sha-256$' /etc/postgresql/*/main/pg_hba.conf || fail "a node that has joined does not get in"
-grep -q '^hostssl acts acts 172.17.0.0/16 scram-sha-256$' /etc/postgresql/*/main/pg_hba.conf || fail "containers of this node do not get in"
-! grep -q password "$top/bin/asked" || fail "an argument has the password"
+same "admitted nodes" "$(grep -c '^hostssl acts acts 10.9.9' /etc/postgresql/*/main/pg_hba.conf)" 2
+grep -q '^hostssl acts acts 10.9.9.4/32 scram-sha-256$' /etc/postgresql/*/main/pg_hba.conf || fail "a new node is not admitted"
+grep -q '^hostssl acts acts 172.17.0.0/16 scram-sha-256$' /etc/postgresql/*/main/pg_hba.conf || fail "this node's containers are not admitted"
+! grep -q password "$top/bin/calls" || fail "an argument has the password"
 ! grep -rq "$(sed -n 's/^password=//p' /etc/orch/database)" /var/log/postgresql || fail "the server's log has the password"
 
-# Saved twice and thrice: two stay, and one that fails takes none away.
+# Of three backups two are kept, and a failed backup removes none.
 for n in 1 2 3; do
 	database save
 	while [ -e "$top/saved/acts-$(date -u +%Y%m%dT%H%M%SZ).dump" ]; do sleep 0.1; done
@@ -87,24 +87,24 @@ done
 same "files that are kept" "$(ls "$top/saved" | wc -l)" 2
 ls "$top/saved" >"$top/kept"
 ln -s /bin/false "$top/bin/pg_dump"
-! database save 2>/dev/null || fail "a save that fails says that it is well"
+! database save 2>/dev/null || fail "a failed backup exited with 0"
 rm "$top/bin/pg_dump"
-ls "$top/saved" | diff "$top/kept" - || fail "a save that fails has changed what is kept"
+ls "$top/saved" | diff "$top/kept" - || fail "a failed backup changed the existing backups"
 
-# And back, with what came later set aside.
+# A restore keeps the newer data under another name.
 psql -XAtqc 'INSERT INTO deeds VALUES ($$second$$)' "$dsn"
 file=$top/saved/$(tail -n 1 "$top/kept")
-! database restore "$top/spec" 2>/dev/null || fail "it restores what is no saved database"
-same "after a restore that was refused" "$(psql -XAtqc 'SELECT count(*) FROM deeds' "$dsn")" 2
-database restore "$file" >"$top/said"
+! database restore "$top/spec" 2>/dev/null || fail "restore accepted a file that is not a backup"
+same "after a rejected restore" "$(psql -XAtqc 'SELECT count(*) FROM deeds' "$dsn")" 2
+database restore "$file" >"$top/output"
 same "restored" "$(psql -XAtqc 'SELECT name FROM deeds' "$dsn")" first
-aside=$(sed -n 's/.*dropdb //p' "$top/said")
-same "set aside" "$(runuser -u postgres -- psql -XAtqc 'SELECT count(*) FROM deeds' "$aside")" 2
+aside=$(sed -n 's/.*dropdb //p' "$top/output")
+same "rows in the previous database" "$(runuser -u postgres -- psql -XAtqc 'SELECT count(*) FROM deeds' "$aside")" 2
 
-# Its settings are lost: no new password is made for a role that acts knows by the old one.
+# If the settings are lost, setup must not generate a new password for the existing role.
 mv /etc/orch/database "$top/aside"
-! database 2>"$top/said" || fail "it makes another password"
-grep -q 'put that file back' "$top/said" || fail "$(cat "$top/said")"
+! database 2>"$top/output" || fail "setup generated a new password"
+grep -q 'restore that file' "$top/output" || fail "$(cat "$top/output")"
 mv "$top/aside" /etc/orch/database
 database >/dev/null
 pg_ctlcluster --skip-systemctl-redirect "$version" main stop

@@ -1,9 +1,9 @@
-# What the module uses of the AWS provider, by its public documentation
-# (https://registry.terraform.io/providers/hashicorp/aws/latest/docs): the provider itself is
-# not had offline. ! is required, = only read; a map is a block.
+# The parts of the AWS provider's schema that the module uses, taken from its public documentation
+# (https://registry.terraform.io/providers/hashicorp/aws/latest/docs), because the provider itself
+# is not available offline. ! marks a required argument, = a read-only one; a map is a block.
 #
 # replaces: the arguments whose change replaces the resource (ForceNew in the provider's source),
-# for the machines and all that they stand on.
+# for the machines and everything that they depend on.
 replaces:
   aws_instance: [ami, key_name, primary_network_interface]
   aws_key_pair: [key_name_prefix, public_key]

@@ -1,4 +1,4 @@
-# Each run changes the machines of the first one.
+# Each run modifies the stack that the first one creates.
 variables {
   package_file = "testdata/orch_0.1+abc_arm64.deb"
 }
@@ -74,7 +74,7 @@ run "another_region" {
   expect_failures = [terraform_data.first_apply]
 }
 
-run "another_processor" {
+run "another_architecture" {
   command = plan
   override_data {
     target = data.aws_ec2_instance_type.size

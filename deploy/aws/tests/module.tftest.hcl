@@ -10,15 +10,15 @@ run "three_machines" {
   }
   assert {
     condition     = length(distinct([for i in aws_instance.node : i.user_data])) == 1
-    error_message = "machines have user data of their own"
+    error_message = "the machines have different user data"
   }
   assert {
     condition     = alltrue([for i in aws_instance.node : i.metadata_options[0].http_tokens == "required" && i.root_block_device[0].encrypted])
-    error_message = "metadata or disks are open"
+    error_message = "metadata does not require tokens, or disks are not encrypted"
   }
   assert {
     condition     = length(aws_route53_record.node) == 0 && output.url == "http://${output.addresses["n1"]}/"
-    error_message = "there is a name, though none was asked for"
+    error_message = "DNS records exist, although no domain was set"
   }
 }
 
@@ -29,11 +29,11 @@ run "acts_with_shared_data" {
   }
   assert {
     condition     = strcontains(yamldecode(aws_s3_object.acts[0].content).secret_env.ACTS_DATABASE, "${aws_db_instance.acts[0].password}@") && aws_db_instance.acts[0].storage_encrypted
-    error_message = "acts has no database, or an open one"
+    error_message = "acts has no database, or its database is not encrypted"
   }
   assert {
     condition     = yamldecode(aws_s3_object.acts[0].content).env.ACTS_ACCOUNTS == "true" && yamldecode(aws_s3_object.acts[0].content).env.ACTS_STRICT_IMAGES == "true"
-    error_message = "anybody may delete what others have shared"
+    error_message = "accounts or strict image checks are not enabled"
   }
 }
 
@@ -43,11 +43,11 @@ run "acts_on_one_machine" {
   }
   assert {
     condition     = yamldecode(aws_s3_object.acts[0].content).scale.max == 1 && yamldecode(aws_s3_object.acts[0].content).volumes[0].scope == "cluster" && length(aws_db_instance.acts) + length(aws_s3_bucket.photos) + length(aws_iam_user.photos) == 0
-    error_message = "without a database acts is to run once, with its own data"
+    error_message = "without a database, acts must have one replica with a cluster volume"
   }
   assert {
     condition     = yamldecode(aws_s3_object.acts[0].content).env.ACTS_ACCOUNTS == "true" && yamldecode(aws_s3_object.acts[0].content).env.ACTS_STRICT_IMAGES == "true"
-    error_message = "anybody may delete what others have shared"
+    error_message = "accounts or strict image checks are not enabled"
   }
 }
 
@@ -57,11 +57,11 @@ run "without_acts" {
   }
   assert {
     condition     = length(aws_s3_object.acts) + length(aws_db_instance.acts) + length(aws_s3_bucket.photos) == 0
-    error_message = "acts was not wanted"
+    error_message = "acts resources exist, although acts = false"
   }
 }
 
-run "with_a_name" {
+run "with_domain" {
   variables {
     domain  = "acts.example.com"
     zone_id = "Z1"
@@ -70,15 +70,15 @@ run "with_a_name" {
   }
   assert {
     condition     = toset(flatten([for r in aws_route53_record.node : r.records])) == toset(values(output.addresses)) && output.url == "https://acts.example.com/"
-    error_message = "the name does not mean the three machines"
+    error_message = "the domain does not resolve to the three machines"
   }
   assert {
     condition     = yamldecode(aws_s3_object.acts[0].content).hosts == ["acts.example.com"]
-    error_message = "acts answers to other names too"
+    error_message = "acts is not restricted to the domain"
   }
 }
 
-run "with_addresses_that_move" {
+run "with_moving_addresses" {
   variables {
     domain           = "acts.example.com"
     zone_id          = "Z1"
@@ -86,15 +86,15 @@ run "with_addresses_that_move" {
   }
   assert {
     condition     = toset(flatten([for r in aws_route53_record.node : r.records])) == toset([for a in aws_eip.moving : a.public_ip]) && length(aws_eip.moving) == 2
-    error_message = "the name does not mean the addresses that move"
+    error_message = "the domain does not resolve to the floating addresses"
   }
   assert {
     condition     = alltrue([for i in aws_network_interface.node : i.private_ips_count == 1]) && length(aws_iam_role_policy.moving) == 1
-    error_message = "machines have no place for them, or may not move them"
+    error_message = "the machines lack a secondary private address, or permission to move addresses"
   }
 }
 
-run "package_of_another_kind" {
+run "package_for_another_architecture" {
   command = plan
   variables {
     package_url = "https://example.com/orch_1.0.0_amd64.deb"

@@ -31,7 +31,7 @@ run "size_in_two_zones" {
   expect_failures = [aws_instance.node]
 }
 
-run "name_that_rds_refuses" {
+run "name_that_rds_rejects" {
   command = plan
   variables {
     name = "orch-"
@@ -54,7 +54,7 @@ run "one_vcpu_fits_the_default_quota" {
   }
   assert {
     condition     = aws_db_instance.acts[0].backup_retention_period == 1 && !aws_db_instance.acts[0].multi_az
-    error_message = "the Free plan refuses this database"
+    error_message = "the Free plan does not allow this database"
   }
   assert {
     condition     = aws_subnet.node["n1"].availability_zone == "zone-d"
