@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -61,7 +62,14 @@ func TestDocsListAllCases(t *testing.T) {
 	}
 	want := "| case | fault | additional checks |\n|---|---|---|\n"
 	for _, c := range Cases() {
-		want += fmt.Sprintf("| %s | %s | %s |\n", c.Name, c.Description, c.ExtraProperties())
+		// The page describes keepsServing as the default, and marks the cases without it.
+		name, extra := c.Name, strings.Split(c.ExtraProperties(), "; ")
+		if i := slices.Index(extra, keepsServing.name); i >= 0 {
+			extra = slices.Delete(extra, i, i+1)
+		} else {
+			name += " †"
+		}
+		want += fmt.Sprintf("| %s | %s | %s |\n", name, c.Description, strings.Join(extra, "; "))
 	}
 	if !strings.Contains(string(text), want) {
 		t.Errorf("docs/chaos.md does not contain this table of cases:\n%s", want)
