@@ -17,12 +17,12 @@ import (
 	"orch/acts/contract"
 )
 
-// seen are the methods and statuses that each route has answered with, and the lists of
+// responseLog are the methods and statuses that each route has answered with, and the lists of
 // acts.
-type seen struct {
-	mu    sync.Mutex
-	of    map[string]map[string]bool // "GET /path" → statuses
-	lists []actList
+type responseLog struct {
+	mu       sync.Mutex
+	statuses map[string]map[string]bool // "GET /path" → statuses
+	lists    []actList
 }
 
 type actList struct {
@@ -30,45 +30,45 @@ type actList struct {
 	body   []byte
 }
 
-// copied keeps what is written.
-type copied struct {
+// teeWriter keeps what is written.
+type teeWriter struct {
 	http.ResponseWriter
 	body bytes.Buffer
 }
 
-func (w *copied) Write(b []byte) (int, error) {
+func (w *teeWriter) Write(b []byte) (int, error) {
 	w.body.Write(b)
 	return w.ResponseWriter.Write(b)
 }
 
-func (w *copied) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *teeWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// over notes what s answers.
-func (x *seen) over(s *Service) http.Handler {
+// wrap notes what s answers.
+func (x *responseLog) wrap(s *Service) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		found, ok := s.mux.match(r)
-		out := &copied{ResponseWriter: w}
-		note := &statusWriter{ResponseWriter: out, status: http.StatusOK, writeTimeout: slowClientTimeout}
-		s.ServeHTTP(note, r)
-		if !ok || note.status == http.StatusMethodNotAllowed || r.Method == http.MethodOptions || r.Method == http.MethodHead {
+		out := &teeWriter{ResponseWriter: w}
+		recorder := &statusWriter{ResponseWriter: out, status: http.StatusOK, writeTimeout: slowClientTimeout}
+		s.ServeHTTP(recorder, r)
+		if !ok || recorder.status == http.StatusMethodNotAllowed || r.Method == http.MethodOptions || r.Method == http.MethodHead {
 			return // said once for all of them
 		}
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		key := r.Method + " " + found.name
-		if x.of[key] == nil {
-			x.of[key] = map[string]bool{}
+		if x.statuses[key] == nil {
+			x.statuses[key] = map[string]bool{}
 		}
-		x.of[key][strconv.Itoa(note.status)] = true
-		if key == "GET /api/v1/categories/{category}/acts" && note.status == http.StatusOK {
+		x.statuses[key][strconv.Itoa(recorder.status)] = true
+		if key == "GET /api/v1/categories/{category}/acts" && recorder.status == http.StatusOK {
 			x.lists = append(x.lists, actList{r.URL.Query().Get("images") != "0", out.body.Bytes()})
 		}
 	})
 }
 
-// rare are statuses that the contract alone does not bring about; each has a test of
+// rareStatuses are statuses that the contract alone does not bring about; each has a test of
 // its own.
-var rare = []string{
+var rareStatuses = []string{
 	"POST /api/v1/acts 408", "POST /api/v1/acts 503", "POST /api/v1/users 408", "POST /api/v1/users 413", "POST /api/v1/users 503",
 	"POST /api/v1/categories 408", "POST /api/v1/categories 413", "POST /api/v1/categories 503",
 	"POST /api/v1/acts/upvote 408", "POST /api/v1/acts/upvote 413", "POST /api/v1/acts/upvote 503",
@@ -85,19 +85,19 @@ var rare = []string{
 // openapi.yaml says.
 func TestContract(t *testing.T) {
 	dir := t.TempDir()
-	x := &seen{of: map[string]map[string]bool{}}
-	processes := []http.Handler{x.over(opened(t, Config{Data: dir})), x.over(opened(t, Config{Data: dir}))}
+	x := &responseLog{statuses: map[string]map[string]bool{}}
+	processes := []http.Handler{x.wrap(newTestService(t, Config{Data: dir})), x.wrap(newTestService(t, Config{Data: dir}))}
 	var turn atomic.Uint64
-	front := serving(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	front := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		processes[turn.Add(1)%2].ServeHTTP(w, r)
 	}))
 	contract.Run(t, front.URL, contract.Options{Internals: true})
 	if t.Failed() {
 		return
 	}
-	listedAs(t, x.lists)
-	documented := documented(t)
-	for route, statuses := range x.of {
+	checkListedFields(t, x.lists)
+	documented := documentedRoutes(t)
+	for route, statuses := range x.statuses {
 		for status := range statuses {
 			if strings.Contains(route, " /api/") && !slices.Contains(documented[route], status) {
 				t.Errorf("%s answers %s, of which openapi.yaml knows nothing", route, status)
@@ -106,15 +106,15 @@ func TestContract(t *testing.T) {
 	}
 	for route, statuses := range documented {
 		for _, status := range statuses {
-			if !x.of[route][status] && !slices.Contains(rare, route+" "+status) {
+			if !x.statuses[route][status] && !slices.Contains(rareStatuses, route+" "+status) {
 				t.Errorf("%s never answered %s, which openapi.yaml documents", route, status)
 			}
 		}
 	}
 }
 
-// listedAs holds lists of acts to the fields that openapi.yaml has for them.
-func listedAs(t *testing.T, lists []actList) {
+// checkListedFields holds lists of acts to the fields that openapi.yaml has for them.
+func checkListedFields(t *testing.T, lists []actList) {
 	t.Helper()
 	var doc struct {
 		Components struct {
@@ -156,8 +156,8 @@ func listedAs(t *testing.T, lists []actList) {
 	}
 }
 
-// documented are the routes of openapi.yaml with their statuses.
-func documented(t *testing.T) map[string][]string {
+// documentedRoutes are the routes of openapi.yaml with their statuses.
+func documentedRoutes(t *testing.T) map[string][]string {
 	t.Helper()
 	var doc struct {
 		Paths map[string]map[string]yaml.Node
@@ -188,27 +188,27 @@ func documented(t *testing.T) map[string][]string {
 	return out
 }
 
-// TestDocumentHasNoHalfKeys: a comma in a text without quotes begins a key without a value.
-func TestDocumentHasNoHalfKeys(t *testing.T) {
+// TestOpenAPIHasNoKeysWithoutValues: a comma in a text without quotes begins a key without a value.
+func TestOpenAPIHasNoKeysWithoutValues(t *testing.T) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(openAPIDocument, &doc); err != nil {
 		t.Fatal(err)
 	}
-	var look func(n *yaml.Node)
-	look = func(n *yaml.Node) {
+	var visit func(n *yaml.Node)
+	visit = func(n *yaml.Node) {
 		for i, c := range n.Content {
 			if n.Kind == yaml.MappingNode && i%2 == 1 && c.ShortTag() == "!!null" {
 				t.Errorf("line %d: %q has no value", c.Line, n.Content[i-1].Value)
 			}
-			look(c)
+			visit(c)
 		}
 	}
-	look(&doc)
+	visit(&doc)
 }
 
-// TestDocumentHasEveryRoute and no other.
-func TestDocumentHasEveryRoute(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
+// TestOpenAPIDocumentsEveryRoute and no other.
+func TestOpenAPIDocumentsEveryRoute(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
 	have := map[string]bool{}
 	for _, r := range s.mux.routes {
 		for method := range r.methods {
@@ -217,7 +217,7 @@ func TestDocumentHasEveryRoute(t *testing.T) {
 			}
 		}
 	}
-	all := documented(t)
+	all := documentedRoutes(t)
 	for route := range have {
 		if all[route] == nil {
 			t.Errorf("%s is not in openapi.yaml", route)
@@ -228,26 +228,26 @@ func TestDocumentHasEveryRoute(t *testing.T) {
 			t.Errorf("openapi.yaml has %s, which nobody answers", route)
 		}
 	}
-	if status, body, _ := ask(t, serving(t, s).URL, "GET", "/api/openapi.yaml", ""); status != 200 || body != strings.TrimSpace(string(openAPIDocument)) {
+	if status, body, _ := doRequest(t, startServer(t, s).URL, "GET", "/api/openapi.yaml", ""); status != 200 || body != strings.TrimSpace(string(openAPIDocument)) {
 		t.Errorf("the document: %d, %d bytes", status, len(body))
 	}
 }
 
 // TestStrictContract refuses what is no image.
 func TestStrictContract(t *testing.T) {
-	contract.Run(t, serving(t, opened(t, Config{Data: t.TempDir(), Strict: true})).URL, contract.Options{Internals: true, Strict: true})
+	contract.Run(t, startServer(t, newTestService(t, Config{Data: t.TempDir(), Strict: true})).URL, contract.Options{Internals: true, Strict: true})
 }
 
-// TestCrash: one process answers 500 to everything; the other does not know.
-func TestCrash(t *testing.T) {
+// TestCrashAffectsOnlyOneProcess: one process answers 500 to everything; the other does not know.
+func TestCrashAffectsOnlyOneProcess(t *testing.T) {
 	dir := t.TempDir()
-	one, other := service(t, dir), service(t, dir)
-	if status, body, h := ask(t, one.URL, "POST", "/api/v1/_crash", ""); status != 200 || body != "{}" || h.Get("Content-Type") != "application/json" {
+	one, other := startService(t, dir), startService(t, dir)
+	if status, body, h := doRequest(t, one.URL, "POST", "/api/v1/_crash", ""); status != 200 || body != "{}" || h.Get("Content-Type") != "application/json" {
 		t.Fatalf("crash: %d %s %v", status, body, h)
 	}
 	for _, path := range []string{"/", "/api/v1/_health", "/api/v1/_crash", "/api/v1/categories", "/none", "/api/openapi.yaml"} {
 		for _, method := range []string{"GET", "POST", "DELETE"} {
-			status, body, h := ask(t, one.URL, method, path, "")
+			status, body, h := doRequest(t, one.URL, method, path, "")
 			if status != 500 || !strings.Contains(body, `"message":"this container has crashed`) || h.Get("Content-Type") != "application/json" {
 				t.Errorf("%s %s: %d %s", method, path, status, body)
 			}
@@ -256,19 +256,19 @@ func TestCrash(t *testing.T) {
 			}
 		}
 	}
-	if status, _, _ := ask(t, other.URL, "GET", "/api/v1/_health", ""); status != 200 {
+	if status, _, _ := doRequest(t, other.URL, "GET", "/api/v1/_health", ""); status != 200 {
 		t.Errorf("the other: %d", status)
 	}
-	if _, n, _ := ask(t, other.URL, "GET", "/api/v1/_count", ""); n != "[6]" { // /categories and /api/openapi.yaml, three times each
+	if _, n, _ := doRequest(t, other.URL, "GET", "/api/v1/_count", ""); n != "[6]" { // /categories and /api/openapi.yaml, three times each
 		t.Errorf("%s requests are counted: those that fail are too", n)
 	}
 }
 
-// TestHeaders: an answer does nothing in a browser but what it is for.
-func TestHeaders(t *testing.T) {
-	s := service(t, t.TempDir())
+// TestSecurityHeaders: an answer does nothing in a browser but what it is for.
+func TestSecurityHeaders(t *testing.T) {
+	s := startService(t, t.TempDir())
 	for _, path := range []string{"/", "/api/v1/categories", "/none"} {
-		_, _, h := ask(t, s.URL, "GET", path, "")
+		_, _, h := doRequest(t, s.URL, "GET", path, "")
 		if p := h.Get("Content-Security-Policy"); !strings.Contains(p, "default-src 'self'") || !strings.Contains(p, "frame-ancestors 'none'") || strings.Contains(p, "unsafe") {
 			t.Errorf("%s: policy %q", path, p)
 		}
@@ -280,14 +280,14 @@ func TestHeaders(t *testing.T) {
 
 // fuzzSeeds are requests near the edge of what is understood.
 var fuzzSeeds = []struct{ method, path, body string }{
-	{"POST", "/api/v1/acts", anAct(1, nil)}, {"GET", "/api/v1/categories/a%2Fb/acts", ""}, {"POST", "/api/v1/acts/upvote", "[1e3]"}, {"GET", "/api/v1/acts/1/image?w=20", ""},
+	{"POST", "/api/v1/acts", actJSON(1, nil)}, {"GET", "/api/v1/categories/a%2Fb/acts", ""}, {"POST", "/api/v1/acts/upvote", "[1e3]"}, {"GET", "/api/v1/acts/1/image?w=20", ""},
 	{"GET", "/api/v1/categories/%FF/acts", ""}, {"DELETE", "/api/v1/users/%00", ""}, {"DELETE", "/api/v1/categories/%00", ""}, {"GET", "/api/v1/categories/%ff%00/acts/size", ""},
-	{"POST", "/api/v1/categories", "[\"\xff\"]"}, {"POST", "/api/v1/categories", `["\ud800"]`}, {"POST", "/api/v1/users", `{"username":"` + "\xff\xfe" + `","password":"` + hash + `"}`},
+	{"POST", "/api/v1/categories", "[\"\xff\"]"}, {"POST", "/api/v1/categories", `["\ud800"]`}, {"POST", "/api/v1/users", `{"username":"` + "\xff\xfe" + `","password":"` + testPassword + `"}`},
 	{"DELETE", "/api/v1/acts/-9223372036854775808", ""}, {"GET", "/api/v1/categories/green/acts?start=-9223372036854775808&end=9223372036854775807", ""}, {"GET", "/api/v1/acts/9223372036854775807/image", ""},
 }
 
-// noFault fails where an answer blames the service.
-func noFault(t *testing.T, s *Service, method, path, body string) {
+// checkNoServerError fails where an answer blames the service.
+func checkNoServerError(t *testing.T, s *Service, method, path, body string) {
 	r, err := http.NewRequest(method, "http://h/", strings.NewReader(body))
 	if err != nil || strings.HasSuffix(path, "_crash") {
 		return
@@ -303,16 +303,16 @@ func noFault(t *testing.T, s *Service, method, path, body string) {
 }
 
 func FuzzActs(f *testing.F) {
-	s := opened(f, Config{Data: f.TempDir()})
+	s := newTestService(f, Config{Data: f.TempDir()})
 	for _, x := range fuzzSeeds {
 		f.Add(x.method, x.path, x.body)
 	}
-	f.Fuzz(func(t *testing.T, method, path, body string) { noFault(t, s, method, path, body) })
+	f.Fuzz(func(t *testing.T, method, path, body string) { checkNoServerError(t, s, method, path, body) })
 }
 
 func FuzzParseAct(f *testing.F) {
-	f.Add([]byte(anAct(1, nil)))
-	f.Add([]byte(anAct(1, map[string]any{"imgB64": "a\\/b="})))
+	f.Add([]byte(actJSON(1, nil)))
+	f.Add([]byte(actJSON(1, map[string]any{"imgB64": "a\\/b="})))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a, photo, err := parseAct(b, maxPhoto)
 		if err == nil && (a.ID < 0 || int64(len(photo)) != a.Photo.Size || a.At.IsZero() && a.Timestamp == "") {

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestThumbnailsKeepTheirColours: a phone's red is redder than that of the web.
-func TestThumbnailsKeepTheirColours(t *testing.T) {
+// TestThumbnailsKeepColorProfile: a phone's red is redder than that of the web.
+func TestThumbnailsKeepColorProfile(t *testing.T) {
 	profile := func(space, name string) []byte {
 		return []byte(strings.Repeat("\x00", 16) + space + strings.Repeat("\x00", 108) + name)
 	}
@@ -18,10 +18,10 @@ func TestThumbnailsKeepTheirColours(t *testing.T) {
 	through := image.NewNRGBA(image.Rect(0, 0, 80, 60))
 	through.Set(1, 1, color.NRGBA{200, 0, 0, 100})
 	var png bytes.Buffer
-	if err := toPNG(&png, through); err != nil {
+	if err := encodePNG(&png, through); err != nil {
 		t.Fatal(err)
 	}
-	for name, data := range map[string][]byte{"JPEG": held(t, 80, 60, 6), "PNG": png.Bytes()} {
+	for name, data := range map[string][]byte{"JPEG": orientedJPEG(t, 80, 60, 6), "PNG": png.Bytes()} {
 		for _, x := range []struct{ profile, want []byte }{{wide, wide}, {nil, nil}, {profile("RGB ", "sRGB IEC61966-2.1"), nil}, {profile("CMYK", "inks"), nil}} {
 			body, err := makeThumbnail(embedColorProfile(data, x.profile), 32)
 			if err != nil {

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// framed is a JPEG head: what comes before its frame, and its components as they are
+// jpegHeader is a JPEG head: what comes before its frame, and its components as they are
 // named and sampled.
-func framed(before string, marker byte, w, h int, components ...string) []byte {
+func jpegHeader(before string, marker byte, w, h int, components ...string) []byte {
 	b := append([]byte("\xff\xd8"+before), 0xff, marker, 0, byte(8+3*len(components)), 8, byte(h>>8), byte(h), byte(w>>8), byte(w), byte(len(components)))
 	for _, c := range components {
 		b = append(b, c[0], c[1], 0)
@@ -22,8 +22,8 @@ func framed(before string, marker byte, w, h int, components ...string) []byte {
 
 // FuzzJPEGFrame: its segments are those that the decoder finds.
 func FuzzJPEGFrame(f *testing.F) {
-	f.Add(framed("\xff\xe0\x00\x02\x00", 0xc2, 300, 200, "\x01\x22", "\x02\x11", "\x03\x11"))
-	f.Add(framed("\xff\x00\x00\xff\xff\xff\xe1\x00\x04ab", 0xc1, 300, 200, "\x01\x11"))
+	f.Add(jpegHeader("\xff\xe0\x00\x02\x00", 0xc2, 300, 200, "\x01\x22", "\x02\x11", "\x03\x11"))
+	f.Add(jpegHeader("\xff\x00\x00\xff\xff\xff\xe1\x00\x04ab", 0xc1, 300, 200, "\x01\x11"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c, err := jpeg.DecodeConfig(bytes.NewReader(data))
 		if err != nil || c.Width == 0 || c.Height == 0 {
@@ -41,14 +41,14 @@ func FuzzJPEGFrame(f *testing.F) {
 	})
 }
 
-// chunk of a PNG.
-func chunk(kind, data string) string {
+// makePNGChunk of a PNG.
+func makePNGChunk(kind, data string) string {
 	sum := crc32.ChecksumIEEE([]byte(kind + data))
 	return string([]byte{0, 0, 0, byte(len(data))}) + kind + data + string([]byte{byte(sum >> 24), byte(sum >> 16), byte(sum >> 8), byte(sum)})
 }
 
-// TestPNGCost is at least what Go's decoder takes for the pixels.
-func TestPNGCost(t *testing.T) {
+// TestPNGCostCoversDecoder is at least what Go's decoder takes for the pixels.
+func TestPNGCostCoversDecoder(t *testing.T) {
 	const w, h = 64, 48
 	for name, x := range map[string]struct {
 		m           image.Image
@@ -68,10 +68,10 @@ func TestPNGCost(t *testing.T) {
 		data := b.String()
 		head := 8 + 25 // signature, IHDR
 		if x.interlaced {
-			data = data[:8] + chunk("IHDR", data[16:28]+"\x01") + data[head:]
+			data = data[:8] + makePNGChunk("IHDR", data[16:28]+"\x01") + data[head:]
 		}
 		if x.transparent != "" {
-			data = data[:head] + chunk("tRNS", x.transparent) + data[head:]
+			data = data[:head] + makePNGChunk("tRNS", x.transparent) + data[head:]
 		}
 		c, err := png.DecodeConfig(bytes.NewReader([]byte(data)))
 		if err != nil {

@@ -13,12 +13,12 @@ import (
 // storeAsReleased stores a file as the releases did that cleaned no file of its kind.
 func storeAsReleased(t *testing.T, s *Service, id int, file []byte) {
 	t.Helper()
-	a := oneAct(int64(id), "green", 1)
+	a := newTestAct(int64(id), "green", 1)
 	a.Photo = photo{Key: newPhotoKey(), Type: imageType(file), Size: int64(len(file))}
 	if err := s.photos.put(t.Context(), a.Photo.Key, a.Photo.Type, file); err != nil {
 		t.Fatal(err)
 	}
-	add(t, s.store, a, "", nil)
+	expectAddAct(t, s.store, a, "", nil)
 }
 
 func gzipped(content string) []byte {
@@ -36,7 +36,7 @@ func TestNoRouteServesAGPSPosition(t *testing.T) {
 		name, want string
 		body       []byte
 	}
-	jpeg := held(t, 40, 30, 1)[38:]
+	jpeg := orientedJPEG(t, 40, 30, 1)[38:]
 	files := []file{
 		{"PDF", withheld, []byte("%PDF-1.7\n" + xmp)},
 		{"large PDF", withheld, []byte("%PDF-1.7\n" + strings.Repeat(" ", maxCachedPageSize) + xmp)},
@@ -54,11 +54,11 @@ func TestNoRouteServesAGPSPosition(t *testing.T) {
 			files = append(files, file{name, want, body})
 		}
 	}
-	s := opened(t, Config{Data: t.TempDir()})
-	url := serving(t, s).URL
-	settled(t, url)
+	s := newTestService(t, Config{Data: t.TempDir()})
+	url := startServer(t, s).URL
+	seedUserAndCategory(t, url)
 	for _, f := range files {
-		if status, body, _ := ask(t, url, "POST", "/api/v1/acts", anAct(1, map[string]any{"imgB64": f.body})); status != 201 {
+		if status, body, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, map[string]any{"imgB64": f.body})); status != 201 {
 			t.Fatalf("upload %s: %d %s", f.name, status, body)
 		}
 		storeAsReleased(t, s, 2, f.body)
@@ -76,7 +76,7 @@ func TestNoRouteServesAGPSPosition(t *testing.T) {
 			ImgB64      []byte
 			ImgWithheld string
 		}
-		_, body, _ := ask(t, url, "GET", "/api/v1/categories/green/acts", "")
+		_, body, _ := doRequest(t, url, "GET", "/api/v1/categories/green/acts", "")
 		if err := json.Unmarshal([]byte(body), &list); err != nil || len(list) != 2 {
 			t.Fatalf("%s: list of %d acts, %v, want 2", f.name, len(list), err)
 		}
@@ -84,13 +84,13 @@ func TestNoRouteServesAGPSPosition(t *testing.T) {
 			check("the list", a.ImgB64, a.ImgWithheld)
 			act := fmt.Sprint("/api/v1/acts/", i+1)
 			for _, route := range []string{act + "/image", act + "/image?w=320"} {
-				if resp, body := fetched(t, url+route, "Range", "bytes=0-"); resp.StatusCode == 403 {
+				if resp, body := getWithHeader(t, url+route, "Range", "bytes=0-"); resp.StatusCode == 403 {
 					check(route, nil, body)
 				} else {
 					check(route, []byte(body), "")
 				}
 			}
-			if status, body, _ := ask(t, url, "DELETE", act, ""); status != 200 {
+			if status, body, _ := doRequest(t, url, "DELETE", act, ""); status != 200 {
 				t.Fatalf("delete: %d %s", status, body)
 			}
 		}

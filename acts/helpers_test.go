@@ -17,25 +17,25 @@ import (
 // maxPhoto is the largest photo by default, in bytes.
 const maxPhoto = DefaultMaxPhoto << 20
 
-// folder is of all tests together, and goes with them.
-var folder string
+// sharedTempDir is of all tests together, and goes with them.
+var sharedTempDir string
 
 func TestMain(m *testing.M) {
 	if program := os.Getenv(browserVariable); program != "" {
-		panic(becomeBrowser(program))
+		panic(execBrowser(program))
 	}
 	var err error
-	if folder, err = os.MkdirTemp("", "acts"); err != nil {
+	if sharedTempDir, err = os.MkdirTemp("", "acts"); err != nil {
 		panic(err)
 	}
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(status int) {
-		os.RemoveAll(folder)
+		os.RemoveAll(sharedTempDir)
 		os.Exit(status)
 	}))
 }
 
-// opened is one process's worth of the service.
-func opened(t testing.TB, c Config) *Service {
+// newTestService is one process's worth of the service.
+func newTestService(t testing.TB, c Config) *Service {
 	t.Helper()
 	c.Logger, c.Serve, c.MaxPhoto = slog.New(slog.DiscardHandler), cmp.Or(c.Serve, ServeAll), cmp.Or(c.MaxPhoto, DefaultMaxPhoto)
 	s, err := openService(t.Context(), c)
@@ -50,8 +50,8 @@ func opened(t testing.TB, c Config) *Service {
 	return s
 }
 
-// serving serves h until the test ends.
-func serving(t testing.TB, h http.Handler) *httptest.Server {
+// startServer serves h until the test ends.
+func startServer(t testing.TB, h http.Handler) *httptest.Server {
 	t.Helper()
 	server := httptest.NewServer(h)
 	t.Cleanup(func() {
@@ -61,13 +61,13 @@ func serving(t testing.TB, h http.Handler) *httptest.Server {
 	return server
 }
 
-// service serves one process's worth over a folder.
-func service(t testing.TB, dir string) *httptest.Server {
+// startService serves one process's worth over a folder.
+func startService(t testing.TB, dir string) *httptest.Server {
 	t.Helper()
-	return serving(t, opened(t, Config{Data: dir}))
+	return startServer(t, newTestService(t, Config{Data: dir}))
 }
 
-func ask(t testing.TB, url, method, path, body string) (int, string, http.Header) {
+func doRequest(t testing.TB, url, method, path, body string) (int, string, http.Header) {
 	t.Helper()
 	req, err := http.NewRequest(method, url+path, strings.NewReader(body))
 	if err != nil {
@@ -85,20 +85,20 @@ func ask(t testing.TB, url, method, path, body string) (int, string, http.Header
 	return resp.StatusCode, strings.TrimSpace(string(b)), resp.Header
 }
 
-const hash = "0123456789abcdef0123456789ABCDEF01234567"
+const testPassword = "0123456789abcdef0123456789ABCDEF01234567"
 
-// settled has the user ann and the category green.
-func settled(t testing.TB, url string) {
+// seedUserAndCategory has the user ann and the category green.
+func seedUserAndCategory(t testing.TB, url string) {
 	t.Helper()
-	for path, body := range map[string]string{"/api/v1/users": `{"username":"ann","password":"` + hash + `"}`, "/api/v1/categories": `["green"]`} {
-		if status, answer, _ := ask(t, url, "POST", path, body); status != 201 {
-			t.Fatalf("%s: %d %s", path, status, answer)
+	for path, body := range map[string]string{"/api/v1/users": `{"username":"ann","password":"` + testPassword + `"}`, "/api/v1/categories": `["green"]`} {
+		if status, response, _ := doRequest(t, url, "POST", path, body); status != 201 {
+			t.Fatalf("%s: %d %s", path, status, response)
 		}
 	}
 }
 
-// anAct is an upload; edits replace or (nil) remove fields.
-func anAct(id int, edits map[string]any) string {
+// actJSON is an upload; edits replace or (nil) remove fields.
+func actJSON(id int, edits map[string]any) string {
 	m := map[string]any{"actId": id, "username": "ann", "timestamp": "28-02-2019:05-04-03", "caption": "helped", "categoryName": "green", "imgB64": "aGVsbG8="}
 	for k, v := range edits {
 		if m[k] = v; v == nil {

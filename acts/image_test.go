@@ -13,9 +13,9 @@ import (
 	"testing"
 )
 
-// held is a JPEG that is red in its left upper corner as it stands, with what a camera
+// orientedJPEG is a JPEG that is red in its left upper corner as it stands, with what a camera
 // says of how it was held.
-func held(t testing.TB, w, h, o int) []byte {
+func orientedJPEG(t testing.TB, w, h, o int) []byte {
 	t.Helper()
 	m := image.NewRGBA(image.Rect(0, 0, w, h))
 	for y := range h {
@@ -35,10 +35,10 @@ func held(t testing.TB, w, h, o int) []byte {
 	return append(append([]byte("\xff\xd8"), exif...), b.Bytes()[2:]...)
 }
 
-// TestThumbnailsStandUpright however the camera was held.
-func TestThumbnailsStandUpright(t *testing.T) {
+// TestThumbnailsApplyOrientation however the camera was held.
+func TestThumbnailsApplyOrientation(t *testing.T) {
 	for o, corner := range map[int]string{1: "left top", 2: "right top", 3: "right bottom", 4: "left bottom", 5: "left top", 6: "right top", 7: "right bottom", 8: "left bottom"} {
-		data := held(t, 80, 60, o)
+		data := orientedJPEG(t, 80, 60, o)
 		if got := readOrientation(data); got != o {
 			t.Errorf("orientation %d, want %d", got, o)
 		}
@@ -62,8 +62,8 @@ func TestThumbnailsStandUpright(t *testing.T) {
 	}
 }
 
-// blank encodes one colour over w by h pixels: small as a file, however large.
-func blank(t testing.TB, w, h int, encode func(*bytes.Buffer, image.Image) error) []byte {
+// blankImage encodes one colour over w by h pixels: small as a file, however large.
+func blankImage(t testing.TB, w, h int, encode func(*bytes.Buffer, image.Image) error) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	if err := encode(&b, image.NewPaletted(image.Rect(0, 0, w, h), color.Palette{color.Black})); err != nil {
@@ -72,22 +72,22 @@ func blank(t testing.TB, w, h int, encode func(*bytes.Buffer, image.Image) error
 	return b.Bytes()
 }
 
-func toPNG(b *bytes.Buffer, m image.Image) error { return png.Encode(b, m) }
+func encodePNG(b *bytes.Buffer, m image.Image) error { return png.Encode(b, m) }
 
-// TestBombsAreNotDecoded: what would cost too much is refused by its header.
-func TestBombsAreNotDecoded(t *testing.T) {
-	apart(t)
+// TestPixelBombsAreNotDecoded: what would cost too much is refused by its header.
+func TestPixelBombsAreNotDecoded(t *testing.T) {
+	skipUnderRace(t)
 	toGIF := func(b *bytes.Buffer, m image.Image) error { return gif.Encode(b, m, nil) }
 	for name, data := range map[string][]byte{
-		"gif":              blank(t, 12000, 12000, toGIF),
-		"jpeg":             dimensions(held(t, 16, 16, 1), math.MaxUint16, math.MaxUint16, 0xc0),
-		"jpeg progressive": dimensions(held(t, 16, 16, 1), math.MaxUint16, math.MaxUint16/2, 0xc2),
+		"gif":              blankImage(t, 12000, 12000, toGIF),
+		"jpeg":             setJPEGFrame(orientedJPEG(t, 16, 16, 1), math.MaxUint16, math.MaxUint16, 0xc0),
+		"jpeg progressive": setJPEGFrame(orientedJPEG(t, 16, 16, 1), math.MaxUint16, math.MaxUint16/2, 0xc2),
 	} {
 		if _, err := makeThumbnail(data, 32); !errors.Is(err, errTooManyPixels) {
 			t.Errorf("%s of %d bytes: %v", name, len(data), err)
 		}
 	}
-	if body, err := makeThumbnail(blank(t, 5000, 4000, toPNG), 32); err != nil || len(body) == 0 { // row by row
+	if body, err := makeThumbnail(blankImage(t, 5000, 4000, encodePNG), 32); err != nil || len(body) == 0 { // row by row
 		t.Errorf("png: %d bytes, %v", len(body), err)
 	}
 }
@@ -95,7 +95,7 @@ func TestBombsAreNotDecoded(t *testing.T) {
 // TestLargePhotosHaveThumbnails: 48 megapixels with all of their colour, whose pixels and
 // coefficients would take 700 MB.
 func TestLargePhotosHaveThumbnails(t *testing.T) {
-	apart(t)
+	skipUnderRace(t)
 	const w, h = 8000, 6000
 	one := func(class byte) string {
 		return "\xff\xc4\x00\x14" + string(class) + "\x01" + strings.Repeat("\x00", 16)
@@ -105,7 +105,7 @@ func TestLargePhotosHaveThumbnails(t *testing.T) {
 		last   string // of the scan's header
 		bits   int    // of a block
 	}{"baseline": {0xc0, "\x00\x3f\x00", 2}, "progressive": {0xc2, "\x00\x00\x00", 1}} {
-		frame := string(framed("\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64)+one(0)+one(0x10), x.marker, w, h, "\x01\x11", "\x02\x11", "\x03\x11"))
+		frame := string(jpegHeader("\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64)+one(0)+one(0x10), x.marker, w, h, "\x01\x11", "\x02\x11", "\x03\x11"))
 		data := strings.TrimSuffix(frame, "\xff\xda\x00\x02") + "\xff\xda\x00\x0c\x03\x01\x00\x02\x00\x03\x00" + x.last + strings.Repeat("\x00", w*h/64*3*x.bits/8) + "\xff\xd9"
 		body, err := makeThumbnail([]byte(data), 640)
 		if err != nil {
@@ -118,11 +118,11 @@ func TestLargePhotosHaveThumbnails(t *testing.T) {
 	}
 }
 
-// TestScansHaveALimit: each costs a walk through all blocks of a progressive JPEG.
-func TestScansHaveALimit(t *testing.T) {
+// TestJPEGScansAreLimited: each costs a walk through all blocks of a progressive JPEG.
+func TestJPEGScansAreLimited(t *testing.T) {
 	const side = 64
 	quant, code := "\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64), "\xff\xc4\x00\x14\x00\x01"+strings.Repeat("\x00", 16)
-	frame := string(framed(quant+code, 0xc2, side, side, "\x01\x11"))
+	frame := string(jpegHeader(quant+code, 0xc2, side, side, "\x01\x11"))
 	frame = frame[:strings.LastIndex(frame, "\xff\xda")]
 	scan := "\xff\xda\x00\x08\x01\x01\x00\x00\x00\x00" + strings.Repeat("\x00", side*side/64/8) // a bit for each block: as grey as the one before
 	for n, want := range map[int]error{10: nil, maxScans: nil, maxScans + 1: errTooManyScans, 100_000: errTooManyScans} {
@@ -132,21 +132,21 @@ func TestScansHaveALimit(t *testing.T) {
 	}
 }
 
-// dimensions rewrites the size that a JPEG claims, and how it is coded.
-func dimensions(data []byte, w, h int, marker byte) []byte {
+// setJPEGFrame rewrites the size that a JPEG claims, and how it is coded.
+func setJPEGFrame(data []byte, w, h int, marker byte) []byte {
 	at := bytes.Index(data, []byte{0xff, 0xc0})
 	data[at+1] = marker
 	data[at+5], data[at+6], data[at+7], data[at+8] = byte(h>>8), byte(h), byte(w>>8), byte(w)
 	return data
 }
 
-// FuzzShrink: no photo breaks it, and what comes out is an image.
-func FuzzShrink(f *testing.F) {
+// FuzzMakeThumbnail: no photo breaks it, and what comes out is an image.
+func FuzzMakeThumbnail(f *testing.F) {
 	for o := range 9 {
-		f.Add(held(f, 40, 30, o))
+		f.Add(orientedJPEG(f, 40, 30, o))
 	}
-	f.Add(blank(f, 40, 30, func(b *bytes.Buffer, m image.Image) error { return gif.Encode(b, m, nil) }))
-	f.Add(blank(f, 40, 30, toPNG))
+	f.Add(blankImage(f, 40, 30, func(b *bytes.Buffer, m image.Image) error { return gif.Encode(b, m, nil) }))
+	f.Add(blankImage(f, 40, 30, encodePNG))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		readOrientation(data)
 		body, err := makeThumbnail(data, 16)

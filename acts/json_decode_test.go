@@ -18,8 +18,8 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// TestBodiesCostWhatIsWanted of them: the rest is not even read into memory.
-func TestBodiesCostWhatIsWanted(t *testing.T) {
+// TestIgnoredJSONIsNotAllocated of them: the rest is not even read into memory.
+func TestIgnoredJSONIsNotAllocated(t *testing.T) {
 	const size = 14 << 20
 	full := func(begin, part, end string) []byte {
 		return []byte(begin + strings.Repeat(part, size/len(part)) + end)
@@ -44,19 +44,19 @@ func TestBodiesCostWhatIsWanted(t *testing.T) {
 	}
 }
 
-// inside of Go is nothing for clients.
-var inside = regexp.MustCompile(`(?i)cannot unmarshal|go value|struct|json\.|jsontext|jsonv2|int64|strconv|base64:|runtime|\*acts|nil\b`)
+// goInternalsRE of Go is nothing for clients.
+var goInternalsRE = regexp.MustCompile(`(?i)cannot unmarshal|go value|struct|json\.|jsontext|jsonv2|int64|strconv|base64:|runtime|\*acts|nil\b`)
 
-// TestMessages say which field is wrong and what would be right, and nothing of Go.
-func TestMessages(t *testing.T) {
-	url := service(t, t.TempDir()).URL
-	settled(t, url)
+// TestErrorMessagesAreActionable say which field is wrong and what would be right, and nothing of Go.
+func TestErrorMessagesAreActionable(t *testing.T) {
+	url := startService(t, t.TempDir()).URL
+	seedUserAndCategory(t, url)
 	post := func(path, body string) {
 		t.Helper()
-		status, answer, _ := ask(t, url, "POST", path, body)
-		right := strings.Contains(answer, "give") || strings.Contains(answer, "choose") || strings.Contains(answer, "leave") || strings.Contains(answer, "must not") || strings.Contains(answer, "there is no")
-		if status != 400 || inside.MatchString(answer) || !right {
-			t.Errorf("%s %.60s: %d %s", path, body, status, answer)
+		status, response, _ := doRequest(t, url, "POST", path, body)
+		actionable := strings.Contains(response, "give") || strings.Contains(response, "choose") || strings.Contains(response, "leave") || strings.Contains(response, "must not") || strings.Contains(response, "there is no")
+		if status != 400 || goInternalsRE.MatchString(response) || !actionable {
+			t.Errorf("%s %.60s: %d %s", path, body, status, response)
 		}
 	}
 	values := []string{`7`, `"x"`, `""`, `null`, `true`, `{}`, `[]`, `[1]`, `["x"]`, `-1`, `1.5`, `1e400`, `"\u0000"`, `"\ud800"`, `{`, `"`, `]`, `nul`, ``}
@@ -75,15 +75,15 @@ func TestMessages(t *testing.T) {
 			if field == "caption" && strings.HasPrefix(v, `"`) && len(v) > 1 || field == "actId" && v == "7" || field == "imgB64" && v == `""` {
 				continue // a caption, or an act
 			}
-			body := anAct(3, map[string]any{field: "PLACE"})
+			body := actJSON(3, map[string]any{field: "PLACE"})
 			post("/api/v1/acts", strings.Replace(body, `"PLACE"`, v, 1))
 		}
 	}
 }
 
-// TestTooLarge bodies are 413, whether they say how long they are or not.
-func TestTooLarge(t *testing.T) {
-	url := service(t, t.TempDir()).URL
+// TestOversizedBodiesAreRejected bodies are 413, whether they say how long they are or not.
+func TestOversizedBodiesAreRejected(t *testing.T) {
+	url := startService(t, t.TempDir()).URL
 	body := bytes.Repeat([]byte(" "), int(maxBodyForPhoto(maxPhoto))+1)
 	for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts", "/api/v1/acts/upvote"} {
 		for name, r := range map[string]io.Reader{"with its length": bytes.NewReader(body), "in chunks": struct{ io.Reader }{bytes.NewReader(body)}} {
@@ -91,45 +91,45 @@ func TestTooLarge(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s %s: %v", path, name, err)
 			}
-			answer, _ := io.ReadAll(resp.Body)
+			response, _ := io.ReadAll(resp.Body)
 			resp.Body.Close()
-			if resp.StatusCode != 413 || !strings.Contains(string(answer), fmt.Sprintf(`"message":"body: is larger than %d bytes`, maxBodyForPhoto(maxPhoto))) || resp.Header.Get("Content-Type") != "application/json" {
-				t.Errorf("%s %s: %s %s", path, name, resp.Status, answer)
+			if resp.StatusCode != 413 || !strings.Contains(string(response), fmt.Sprintf(`"message":"body: is larger than %d bytes`, maxBodyForPhoto(maxPhoto))) || resp.Header.Get("Content-Type") != "application/json" {
+				t.Errorf("%s %s: %s %s", path, name, resp.Status, response)
 			}
 		}
 	}
-	settled(t, url)
+	seedUserAndCategory(t, url)
 	for size, want := range map[int]int{maxPhoto: 201, maxPhoto + 1: 413} {
-		if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(size, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(make([]byte, size))})); status != want {
-			t.Errorf("a photo of %d bytes: %d %s", size, status, answer)
+		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(size, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(make([]byte, size))})); status != want {
+			t.Errorf("a photo of %d bytes: %d %s", size, status, response)
 		}
 	}
 }
 
-// TestEscapedPhoto: the largest one fits into a body whose / are all written as \/, as PHP
+// TestPhotoWithEscapedSlashesFits: the largest one fits into a body whose / are all written as \/, as PHP
 // does, and comes back as it was.
-func TestEscapedPhoto(t *testing.T) {
+func TestPhotoWithEscapedSlashesFits(t *testing.T) {
 	const limit = 4 // MiB; from 3 on the 64 KiB for other fields are too few
-	url := serving(t, opened(t, Config{Data: t.TempDir(), MaxPhoto: limit})).URL
-	settled(t, url)
-	body := noisyAct(7, limit<<20)
+	url := startServer(t, newTestService(t, Config{Data: t.TempDir(), MaxPhoto: limit})).URL
+	seedUserAndCategory(t, url)
+	body := actWithRandomPhoto(7, limit<<20)
 	escaped := strings.ReplaceAll(body, "/", `\/`)
-	if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", escaped); status != 201 {
-		t.Fatalf("a photo of %d bytes, in %d of JSON: %d %s", limit<<20, len(escaped), status, answer)
+	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", escaped); status != 201 {
+		t.Fatalf("a photo of %d bytes, in %d of JSON: %d %s", limit<<20, len(escaped), status, response)
 	}
 	resp, err := http.Get(url + "/api/v1/acts/7/image")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if got, err := io.ReadAll(resp.Body); err != nil || !bytes.Equal(got, noise(7, limit<<20)) {
+	if got, err := io.ReadAll(resp.Body); err != nil || !bytes.Equal(got, randomBytes(7, limit<<20)) {
 		t.Errorf("%d bytes came back of %d, %v", len(got), limit<<20, err)
 	}
 }
 
-// TestBodiesFitThroughTheProxy that deploy/acts.yaml asks for, where nobody says how large
+// TestLargestBodyFitsProxyLimit that deploy/acts.yaml asks for, where nobody says how large
 // photos are.
-func TestBodiesFitThroughTheProxy(t *testing.T) {
+func TestLargestBodyFitsProxyLimit(t *testing.T) {
 	b, err := os.ReadFile("../deploy/acts.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -142,27 +142,27 @@ func TestBodiesFitThroughTheProxy(t *testing.T) {
 	}
 }
 
-// TestLargestLimit: what the largest photo costs while it is decoded is there to be had.
-func TestLargestLimit(t *testing.T) {
-	if s := opened(t, Config{Data: t.TempDir(), MaxPhoto: maxPhotoLimit}); !s.decodeBudget.TryAcquire(decodingCost * s.maxBody) {
+// TestLargestBodyFitsDecodeBudget: what the largest photo costs while it is decoded is there to be had.
+func TestLargestBodyFitsDecodeBudget(t *testing.T) {
+	if s := newTestService(t, Config{Data: t.TempDir(), MaxPhoto: maxPhotoLimit}); !s.decodeBudget.TryAcquire(decodingCost * s.maxBody) {
 		t.Errorf("a body of %d bytes waits for ever", s.maxBody)
 	}
 }
 
-// TestLongTexts: twenty captions as long as a body may be, listed four times at once, in
+// TestLongTextsStayUnderMemoryLimit: twenty captions as long as a body may be, listed four times at once, in
 // the memory of one container.
-func TestLongTexts(t *testing.T) {
+func TestLongTextsStayUnderMemoryLimit(t *testing.T) {
 	t.Parallel()
 	const acts, size, readers = 20, 13 << 20, 4
-	p := start(t, program(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", t.TempDir())
-	settled(t, p.url)
-	body := anAct(1, map[string]any{"caption": strings.Repeat("☺", size/len("☺"))})
+	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", t.TempDir())
+	seedUserAndCategory(t, p.url)
+	body := actJSON(1, map[string]any{"caption": strings.Repeat("☺", size/len("☺"))})
 	for id := range acts {
-		if status, answer, _ := ask(t, p.url, "POST", "/api/v1/acts", strings.Replace(body, `"actId":1`, fmt.Sprintf(`"actId":%d`, id), 1)); status != 201 {
-			t.Fatalf("%d %.200s", status, answer)
+		if status, response, _ := doRequest(t, p.url, "POST", "/api/v1/acts", strings.Replace(body, `"actId":1`, fmt.Sprintf(`"actId":%d`, id), 1)); status != 201 {
+			t.Fatalf("%d %.200s", status, response)
 		}
 	}
-	before := p.peak()
+	before := p.peakMemory()
 	var wg sync.WaitGroup
 	for range readers {
 		wg.Go(func() {
@@ -178,25 +178,25 @@ func TestLongTexts(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("at its peak: %d MiB after the uploads, %d MiB after the lists", before>>10, p.peak()>>10)
-	if n := p.peak(); n > maxPeak {
-		t.Errorf("at its peak it had %d KiB, more than %d", n, maxPeak)
+	t.Logf("at its peak: %d MiB after the uploads, %d MiB after the lists", before>>10, p.peakMemory()>>10)
+	if n := p.peakMemory(); n > maxPeakMemory {
+		t.Errorf("at its peak it had %d KiB, more than %d", n, maxPeakMemory)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// TestTextsComeBack as they were sent, however long they are and whatever is in them.
-func TestTextsComeBack(t *testing.T) {
-	url := service(t, t.TempDir()).URL
+// TestTextsRoundTrip as they were sent, however long they are and whatever is in them.
+func TestTextsRoundTrip(t *testing.T) {
+	url := startService(t, t.TempDir()).URL
 	unit := "<☺>\"\\\n\u2028&\U0001F333"
 	name := strings.Repeat(unit, 500)
-	user, err := json.Marshal(map[string]string{"username": name, "password": hash})
+	user, err := json.Marshal(map[string]string{"username": name, "password": testPassword})
 	if err != nil {
 		t.Fatal(err)
 	}
-	settled(t, url)
-	if status, answer, _ := ask(t, url, "POST", "/api/v1/users", string(user)); status != 201 {
-		t.Fatalf("%d %s", status, answer)
+	seedUserAndCategory(t, url)
+	if status, response, _ := doRequest(t, url, "POST", "/api/v1/users", string(user)); status != 201 {
+		t.Fatalf("%d %s", status, response)
 	}
 	want := map[int64]string{}
 	for id, caption := range []string{"", unit, strings.Repeat(unit, 1000), strings.Repeat("☺", quoteChunkSize), "a" + strings.Repeat("\U0001F333", 3*quoteChunkSize), strings.Repeat("x", longTextThreshold-3), strings.Repeat("x", longTextThreshold-2)} {
@@ -204,13 +204,13 @@ func TestTextsComeBack(t *testing.T) {
 		if id == 2 {
 			edits["username"] = name
 		}
-		if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(id, edits)); status != 201 {
-			t.Fatalf("%d %s", status, answer)
+		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(id, edits)); status != 201 {
+			t.Fatalf("%d %s", status, response)
 		}
 		want[int64(id)] = caption
 	}
 	for _, query := range []string{"", "?images=0"} {
-		_, body, _ := ask(t, url, "GET", "/api/v1/categories/green/acts"+query, "")
+		_, body, _ := doRequest(t, url, "GET", "/api/v1/categories/green/acts"+query, "")
 		var all []struct {
 			ActID             int64
 			Caption, Username string
@@ -225,7 +225,7 @@ func TestTextsComeBack(t *testing.T) {
 			}
 		}
 	}
-	_, body, _ := ask(t, url, "GET", "/api/v1/users", "")
+	_, body, _ := doRequest(t, url, "GET", "/api/v1/users", "")
 	var users []string
 	if err := json.Unmarshal([]byte(body), &users); err != nil || !slices.Equal(users, []string{name, "ann"}) {
 		t.Errorf("users %.100q, %v", users, err)

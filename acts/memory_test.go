@@ -15,12 +15,12 @@ import (
 	"time"
 )
 
-// maxPeak is the most memory that a process may ever have had, in KiB.
-const maxPeak = 300 << 10
+// maxPeakMemory is the most memory that a process may ever have had, in KiB.
+const maxPeakMemory = 300 << 10
 
 var peakRE = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
 
-func (p *process) peak() int {
+func (p *actsProcess) peakMemory() int {
 	p.t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	m := peakRE.FindSubmatch(b)
@@ -36,14 +36,14 @@ func (p *process) peak() int {
 // those twelve are listed. The rest stops at 256 KiB: a thousand on disk are 14 GB.
 func TestMemoryIsBounded(t *testing.T) {
 	const connections, data, before = 1000, 12, 256 << 10
-	p := start(t, program(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", t.TempDir())
-	settled(t, p.url)
-	body := noisyAct(0, maxPhoto)
+	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", t.TempDir())
+	seedUserAndCategory(t, p.url)
+	body := actWithRandomPhoto(0, maxPhoto)
 	conns := make([]net.Conn, connections)
 	for i := range conns {
-		c := dialed(t, p.url)
+		c := dialServer(t, p.url)
 		c.SetDeadline(time.Now().Add(2 * time.Minute))
-		fmt.Fprint(c, head(len(body)))
+		fmt.Fprint(c, uploadHeader(len(body)))
 		conns[i] = c
 	}
 	const step = 64 << 10
@@ -54,7 +54,7 @@ func TestMemoryIsBounded(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("a thousand under way: %d MiB", p.peak()>>10)
+	t.Logf("a thousand under way: %d MiB", p.peakMemory()>>10)
 	var wg sync.WaitGroup
 	for i, c := range conns[:data] {
 		wg.Go(func() { // all have one number: one of them wins
@@ -75,11 +75,11 @@ func TestMemoryIsBounded(t *testing.T) {
 		c.Close()
 	}
 	for id := 1; id < data; id++ {
-		if status, answer, _ := ask(t, p.url, "POST", "/api/v1/acts", noisyAct(id, maxPhoto)); status != 201 {
-			t.Fatalf("%d %s", status, answer)
+		if status, response, _ := doRequest(t, p.url, "POST", "/api/v1/acts", actWithRandomPhoto(id, maxPhoto)); status != 201 {
+			t.Fatalf("%d %s", status, response)
 		}
 	}
-	t.Logf("after the uploads: %d MiB", p.peak()>>10)
+	t.Logf("after the uploads: %d MiB", p.peakMemory()>>10)
 	resp, err := http.Get(p.url + "/api/v1/categories/green/acts")
 	if err != nil {
 		t.Fatal(err)
@@ -88,9 +88,9 @@ func TestMemoryIsBounded(t *testing.T) {
 	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < data*maxPhoto*4/3 {
 		t.Errorf("listed %d bytes, %v", n, err)
 	}
-	t.Logf("after the list: %d MiB", p.peak()>>10)
-	if n := p.peak(); n > maxPeak {
-		t.Errorf("at its peak it had %d KiB, more than %d", n, maxPeak)
+	t.Logf("after the list: %d MiB", p.peakMemory()>>10)
+	if n := p.peakMemory(); n > maxPeakMemory {
+		t.Errorf("at its peak it had %d KiB, more than %d", n, maxPeakMemory)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestManualOfMetrics: docs/metrics.md has each metric with its labels, and no other.
-func TestManualOfMetrics(t *testing.T) {
+// TestMetricsAreDocumented: docs/metrics.md has each metric with its labels, and no other.
+func TestMetricsAreDocumented(t *testing.T) {
 	text, err := os.ReadFile("../docs/metrics.md")
 	if err != nil {
 		t.Fatal(err)

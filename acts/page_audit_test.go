@@ -10,10 +10,10 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// auditor looks at what is on screen (the open dialog, or all of it) and returns its
+// auditScript looks at what is on screen (the open dialog, or all of it) and returns its
 // faults: contrast (WCAG 2.2: 1.4.3, 1.4.11), sizes of what is touched (2.5.5, 44 px),
 // focus that is seen (2.4.7), labels, headings, ids, and what sticks out.
-const auditor = `(() => {
+const auditScript = `(() => {
 const faults = [];
 const root = [...document.querySelectorAll("dialog[open]")].pop() ?? document.body;
 const name = (e) => e.tagName.toLowerCase() + (e.id ? "#" + e.id : e.className ? "." + e.className : "") + " “" + (e.textContent.trim() || e.getAttribute("aria-label") || "").slice(0, 30) + "”";
@@ -93,32 +93,32 @@ for (const e of [document.documentElement, root]) if (e.scrollWidth > e.clientWi
 return faults;
 })()`
 
-// named are roles that say nothing without a name.
-var named = []string{"button", "link", "textbox", "combobox", "dialog", "alertdialog", "navigation", "image", "progressbar", "heading", "option"}
+// rolesNeedingName are roles that say nothing without a name.
+var rolesNeedingName = []string{"button", "link", "textbox", "combobox", "dialog", "alertdialog", "navigation", "image", "progressbar", "heading", "option"}
 
 // audit fails for what is on screen; a picture of it is kept.
-func (v *visitor) audit(what string) {
+func (v *browserTab) audit(what string) {
 	v.t.Helper()
-	v.picture(what)
-	for _, fault := range value[[]string](v, auditor) {
+	v.screenshot(what)
+	for _, fault := range evaluate[[]string](v, auditScript) {
 		v.t.Errorf("%s, %s: %s", v.name, what, fault)
 	}
-	for _, fault := range v.nameless() {
+	for _, fault := range v.findUnnamedElements() {
 		v.t.Errorf("%s, %s: %s", v.name, what, fault)
 	}
 }
 
-// nameless asks the browser's own accessibility tree.
-func (v *visitor) nameless() (faults []string) {
+// findUnnamedElements asks the browser's own accessibility tree.
+func (v *browserTab) findUnnamedElements() (faults []string) {
 	v.t.Helper()
 	roles := map[string]int{}
-	for _, n := range command(v, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{}).Nodes {
+	for _, n := range callBrowser(v, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{}).Nodes {
 		if n.Ignored || n.Role == nil {
 			continue
 		}
 		role := strings.Trim(string(n.Role.Value), `"`)
 		roles[role]++
-		if slices.Contains(named, role) && (n.Name == nil || strings.TrimSpace(strings.Trim(string(n.Name.Value), `"`)) == "") {
+		if slices.Contains(rolesNeedingName, role) && (n.Name == nil || strings.TrimSpace(strings.Trim(string(n.Name.Value), `"`)) == "") {
 			faults = append(faults, fmt.Sprintf("a %s has no name (node %d)", role, n.BackendDOMNodeID))
 		}
 	}
@@ -128,10 +128,10 @@ func (v *visitor) nameless() (faults []string) {
 	return faults
 }
 
-// TestPageLooks audits each state of the page, on a phone and on a desk, by daylight and
+// TestPageAccessibility audits each state of the page, on a phone and on a desk, by daylight and
 // by night.
-func TestPageLooks(t *testing.T) {
-	apart(t)
+func TestPageAccessibility(t *testing.T) {
+	skipUnderRace(t)
 	t.Parallel()
 	file := jpegFile(t)
 	for _, c := range []struct {
@@ -140,50 +140,50 @@ func TestPageLooks(t *testing.T) {
 		dark          bool
 	}{{"phone-light", 390, 844, false}, {"phone-dark", 390, 844, true}, {"desktop-light", 1366, 768, false}, {"desktop-dark", 1366, 768, true}} {
 		t.Run(c.name, func(t *testing.T) {
-			ctx := browser(t)
-			x, base := troubled(t)
-			v := visit(t, ctx, "looks-"+c.name, c.width, c.height, c.dark)
+			ctx := startBrowser(t)
+			x, base := startFaultProxy(t)
+			v := openTab(t, ctx, "looks-"+c.name, c.width, c.height, c.dark)
 			v.do("open", chromedp.Navigate(base))
-			v.until("empty", onPage(0))
+			v.waitFor("empty", listShows(0))
 			v.audit("empty")
 			v.do("sign up", chromedp.Click(chromedp.CSS("#account-new")), chromedp.Click(chromedp.CSS("#account-send")))
 			v.audit("sign-up-refused")
 			v.do("close", chromedp.KeyEvent("\u001b"))
-			lived(t, base, file)
+			seedSampleData(t, base, file)
 			v.do("again", chromedp.Reload())
-			v.until("a feed", "[...document.querySelectorAll('#acts img')].slice(0, 2).every(i => i.naturalWidth === 640) && "+onPage(6))
+			v.waitFor("a feed", "[...document.querySelectorAll('#acts img')].slice(0, 2).every(i => i.naturalWidth === 640) && "+listShows(6))
 			v.audit("feed")
-			if top := value[float64](v, "document.querySelector('#acts').getBoundingClientRect().top / innerHeight"); top > 1./3 {
+			if top := evaluate[float64](v, "document.querySelector('#acts').getBoundingClientRect().top / innerHeight"); top > 1./3 {
 				t.Errorf("photos begin after %.0f%% of the screen", 100*top)
 			}
-			if shift := value[float64](v, "new Promise(done => new PerformanceObserver(l => done(l.getEntries().reduce((sum, e) => sum + e.value, 0))).observe({ type: 'layout-shift', buffered: true }) ?? setTimeout(() => done(0), 300))"); shift > 0.05 {
+			if shift := evaluate[float64](v, "new Promise(done => new PerformanceObserver(l => done(l.getEntries().reduce((sum, e) => sum + e.value, 0))).observe({ type: 'layout-shift', buffered: true }) ?? setTimeout(() => done(0), 300))"); shift > 0.05 {
 				t.Errorf("the layout shifts by %.3f while it loads", shift)
 			}
 			v.signUp("ann of Green Gables")
-			v.dialogs(file)
+			v.auditDialogs(file)
 			if c.dark == (c.width > 1000) { // each width and each scheme once: a page takes its time to give up
-				v.troubles(x, base)
+				v.auditOverload(x, base)
 			}
-			v.clean()
+			v.expectNoScriptErrors()
 		})
 	}
 }
 
-// dialogs audits each of them.
-func (v *visitor) dialogs(file string) {
+// auditDialogs audits each of them.
+func (v *browserTab) auditDialogs(file string) {
 	v.t.Helper()
 	close := chromedp.KeyEvent("\u001b")
 	v.do("share", chromedp.Click(chromedp.CSS("#post-open")), chromedp.Click(chromedp.CSS("#post-send")))
 	v.audit("share-refused")
 	v.do("choose a photo", chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{file}))
-	v.until("preview", previewed)
+	v.waitFor("preview", previewShown)
 	v.do("write", chromedp.Click(chromedp.CSS("#caption")))
-	v.typed(strings.Repeat("Carried the shopping up five floors. ", 20))
+	v.typeText(strings.Repeat("Carried the shopping up five floors. ", 20))
 	v.audit("share-preview")
 	v.do("send", chromedp.Click(chromedp.CSS("#post-send")))
-	v.until("shared", "!document.querySelector('#post').open && "+onPage(7))
+	v.waitFor("shared", "!document.querySelector('#post').open && "+listShows(7))
 	v.do("look", chromedp.Click(chromedp.CSS("#acts .shot")))
-	v.until("whole", "document.querySelector('#photo-image').naturalWidth === 1600")
+	v.waitFor("whole", "document.querySelector('#photo-image').naturalWidth === 1600")
 	v.audit("photo")
 	v.do("edit", chromedp.Click(chromedp.CSS("#photo .edit")))
 	v.audit("edit")
@@ -192,20 +192,20 @@ func (v *visitor) dialogs(file string) {
 	v.do("account", chromedp.Click(chromedp.CSS("#confirm-no")), close, chromedp.Click(chromedp.CSS("#account-open")))
 	v.audit("account")
 	v.do("a category", close, chromedp.Click(chromedp.CSS("#categories li:nth-child(4) a")))
-	v.until("listed", "document.querySelector('#title').textContent === 'Neighbours' && "+onPage(7))
+	v.waitFor("listed", "document.querySelector('#title').textContent === 'Neighbours' && "+listShows(7))
 	v.audit("category")
 }
 
-// troubles audits what is said when the service is overloaded, while it loads and after
+// auditOverload audits what is said when the service is overloaded, while it loads and after
 // it has been given up.
-func (v *visitor) troubles(x *trouble, base string) {
+func (v *browserTab) auditOverload(x *faultProxy, base string) {
 	v.t.Helper()
-	x.answers(1<<30, &fault{status: 503})
+	x.injectFault(1<<30, &injectedFault{status: 503})
 	v.do("load", chromedp.Reload())
-	v.until("told", "!document.querySelector('#net').hidden")
+	v.waitFor("told", "!document.querySelector('#net').hidden")
 	v.audit("overloaded")
-	v.until("given up", "!document.querySelector('#empty').hidden")
+	v.waitFor("given up", "!document.querySelector('#empty').hidden")
 	v.audit("given-up")
-	x.answers(0, &fault{})
-	v.until("it comes again by itself", onPage(7))
+	x.injectFault(0, &injectedFault{})
+	v.waitFor("it comes again by itself", listShows(7))
 }

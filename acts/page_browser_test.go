@@ -23,11 +23,11 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// browser starts a headless Chromium, beside those of other tests. Where there is none the
+// startBrowser starts a headless Chromium, beside those of other tests. Where there is none the
 // test is skipped, but not in CI.
-func browser(t *testing.T) context.Context {
+func startBrowser(t *testing.T) context.Context {
 	t.Helper()
-	apart(t)
+	skipUnderRace(t)
 	t.Parallel()
 	var program string
 	for _, name := range []string{"chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"} {
@@ -62,21 +62,21 @@ func browser(t *testing.T) context.Context {
 	return ctx
 }
 
-// visitor is one tab, with a size, that has no page yet.
-type visitor struct {
-	t      *testing.T
-	ctx    context.Context
-	name   string // of its screenshots
-	shot   int
-	errors atomic.Pointer[[]string] // what scripts have thrown
+// browserTab is one tab, with a size, that has no page yet.
+type browserTab struct {
+	t           *testing.T
+	ctx         context.Context
+	name        string // of its screenshots
+	screenshots int
+	errors      atomic.Pointer[[]string] // what scripts have thrown
 }
 
-// patience is what a condition may take on a machine that others use too.
-const patience = 30 * time.Second
+// waitTimeout is what a condition may take on a machine that others use too.
+const waitTimeout = 30 * time.Second
 
-func visit(t *testing.T, ctx context.Context, name string, width, height int64, dark bool) *visitor {
+func openTab(t *testing.T, ctx context.Context, name string, width, height int64, dark bool) *browserTab {
 	t.Helper()
-	v := &visitor{t: t, name: name}
+	v := &browserTab{t: t, name: name}
 	v.errors.Store(&[]string{})
 	tab, close := chromedp.NewContext(ctx)
 	t.Cleanup(close)
@@ -84,9 +84,9 @@ func visit(t *testing.T, ctx context.Context, name string, width, height int64, 
 	if err := chromedp.Do(tab); err != nil {
 		t.Fatal(err)
 	}
-	var lost sync.Map // why something was not loaded
+	var loadFailures sync.Map // why something was not loaded
 	t.Cleanup(func() {
-		for why := range lost.Range {
+		for why := range loadFailures.Range {
 			t.Logf("%s: not loaded: %s", name, why)
 		}
 	})
@@ -96,7 +96,7 @@ func visit(t *testing.T, ctx context.Context, name string, width, height int64, 
 			all := append(*v.errors.Load(), fmt.Sprintf("%+v", x.ExceptionDetails))
 			v.errors.Store(&all)
 		case *network.EventLoadingFailed:
-			lost.Store(fmt.Sprint(x.Type, ", ", x.ErrorText), true)
+			loadFailures.Store(fmt.Sprint(x.Type, ", ", x.ErrorText), true)
 		}
 	})
 	if err != nil {
@@ -113,20 +113,20 @@ func visit(t *testing.T, ctx context.Context, name string, width, height int64, 
 	return v
 }
 
-func (v *visitor) do(what string, actions ...chromedp.Action[chromedp.Void]) {
+func (v *browserTab) do(what string, actions ...chromedp.Action[chromedp.Void]) {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, patience)
+	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
-		v.picture("failed")
+		v.screenshot("failed")
 		v.t.Fatalf("%s: %s: %v", v.name, what, err)
 	}
 }
 
-// until waits for a JavaScript expression to be true.
-func (v *visitor) until(what, expression string) {
+// waitFor waits for a JavaScript expression to be true.
+func (v *browserTab) waitFor(what, expression string) {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, patience)
+	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -137,17 +137,17 @@ func (v *visitor) until(what, expression string) {
 		}
 		select {
 		case <-ctx.Done():
-			v.picture("failed")
+			v.screenshot("failed")
 			v.t.Fatalf("%s: never came true: %s (%v)", v.name, what, err)
 		case <-tick.C:
 		}
 	}
 }
 
-// value of a JavaScript expression.
-func value[T any](v *visitor, expression string) (x T) {
+// evaluate of a JavaScript expression.
+func evaluate[T any](v *browserTab, expression string) (x T) {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, patience)
+	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
 	defer cancel()
 	x, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 	if err != nil {
@@ -156,10 +156,10 @@ func value[T any](v *visitor, expression string) (x T) {
 	return x
 }
 
-// picture keeps a screenshot below artifacts/page at the repository's top.
-func (v *visitor) picture(what string) {
+// screenshot keeps a screenshot below artifacts/page at the repository's top.
+func (v *browserTab) screenshot(what string) {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, patience)
+	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
 	defer cancel()
 	b, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
 	if err != nil {
@@ -170,13 +170,13 @@ func (v *visitor) picture(what string) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		v.t.Fatal(err)
 	}
-	v.shot++
-	if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d-%s.png", v.name, v.shot, what)), b, 0o644); err != nil {
+	v.screenshots++
+	if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d-%s.png", v.name, v.screenshots, what)), b, 0o644); err != nil {
 		v.t.Fatal(err)
 	}
 }
 
-func (v *visitor) clean() {
+func (v *browserTab) expectNoScriptErrors() {
 	v.t.Helper()
 	if all := *v.errors.Load(); len(all) > 0 {
 		v.t.Errorf("%s: scripts have thrown %q", v.name, all)
@@ -184,29 +184,29 @@ func (v *visitor) clean() {
 }
 
 // signUp by the page's own ways. The browser may know a name from before.
-func (v *visitor) signUp(name string) {
+func (v *browserTab) signUp(name string) {
 	v.t.Helper()
 	v.do("sign up", chromedp.Click(chromedp.CSS("#account-open")))
-	v.isNew(name)
-	v.until("signed up", fmt.Sprintf("document.querySelector('#account-open').textContent === %s && !document.querySelector('#account').open", quoted(name)))
+	v.submitSignUp(name)
+	v.waitFor("signed up", fmt.Sprintf("document.querySelector('#account-open').textContent === %s && !document.querySelector('#account').open", toJSON(name)))
 }
 
-// horse is the hash of the password that visitors have.
-const horse = "2f9e53523b62abc141a2b4d6019d23cba835dbd0"
+// correctHorseHash is the hash of the password that visitors have.
+const correctHorseHash = "2f9e53523b62abc141a2b4d6019d23cba835dbd0"
 
-// isNew fills in the open dialog of who has no name yet.
-func (v *visitor) isNew(name string) {
+// submitSignUp fills in the open dialog of who has no name yet.
+func (v *browserTab) submitSignUp(name string) {
 	v.t.Helper()
-	value[bool](v, "(document.querySelector('#account-send').textContent === 'Sign up' || document.querySelector('#account-switch').click(), true)")
+	evaluate[bool](v, "(document.querySelector('#account-send').textContent === 'Sign up' || document.querySelector('#account-switch').click(), true)")
 	v.do("sign up", chromedp.SetValue(chromedp.CSS("#username"), name), chromedp.SetValue(chromedp.CSS("#password"), "correct horse"), chromedp.Click(chromedp.CSS("#account-send")))
 }
 
-// onPage: there are n acts, and the list has come.
-func onPage(n int) string {
+// listShows: there are n acts, and the list has come.
+func listShows(n int) string {
 	return fmt.Sprintf("document.querySelector('#acts').getAttribute('aria-busy') === 'false' && document.querySelectorAll('#acts [data-act]').length === %d", n)
 }
 
-func quoted(v any) string {
+func toJSON(v any) string {
 	b, err := json.Marshal(v)
 	if err != nil {
 		panic(err)
@@ -239,18 +239,18 @@ func jpegFile(t *testing.T) string {
 	return path
 }
 
-// share fills in the dialog.
-func (v *visitor) share(file, caption string) {
+// fillShareDialog fills in the dialog.
+func (v *browserTab) fillShareDialog(file, caption string) {
 	v.t.Helper()
 	v.do("choose a photo", chromedp.Click(chromedp.CSS("#post-open")), chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{file}))
-	v.until("preview", previewed)
+	v.waitFor("preview", previewShown)
 	v.do("write", chromedp.SendKeys(chromedp.CSS("#caption"), caption))
 }
 
-// command of the browser's protocol, to this tab.
-func command[P, R any](v *visitor, c cdp.Command[P, R], p P) (r R) {
+// callBrowser of the browser's protocol, to this tab.
+func callBrowser[P, R any](v *browserTab, c cdp.Command[P, R], p P) (r R) {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, patience)
+	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
 	defer cancel()
 	r, err := chromedp.Call(ctx, c, p)
 	if err != nil {
@@ -259,8 +259,8 @@ func command[P, R any](v *visitor, c cdp.Command[P, R], p P) (r R) {
 	return r
 }
 
-// lived has people, categories and acts, as a place that people use.
-func lived(t *testing.T, base, file string) {
+// seedSampleData has people, categories and acts, as a place that people use.
+func seedSampleData(t *testing.T, base, file string) {
 	t.Helper()
 	photo, err := os.ReadFile(file)
 	if err != nil {
@@ -268,12 +268,12 @@ func lived(t *testing.T, base, file string) {
 	}
 	must := func(path string, body any) {
 		t.Helper()
-		if status, answer, _ := ask(t, base, "POST", path, quoted(body)); status != 201 {
-			t.Fatalf("%s: %d %s", path, status, answer)
+		if status, response, _ := doRequest(t, base, "POST", path, toJSON(body)); status != 201 {
+			t.Fatalf("%s: %d %s", path, status, response)
 		}
 	}
 	for _, name := range []string{"ann", "Bartholomew of the Third Floor"} {
-		must("/api/v1/users", map[string]string{"username": name, "password": hash})
+		must("/api/v1/users", map[string]string{"username": name, "password": testPassword})
 	}
 	for _, name := range []string{"Neighbours", "On the road", "At school", "Animals and those who look after them"} {
 		must("/api/v1/categories", []string{name})

@@ -16,43 +16,43 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// fill posts n acts, the first with the number from.
-func fill(t *testing.T, base string, from, n int) {
+// postActs posts n acts, the first with the number from.
+func postActs(t *testing.T, base string, from, n int) {
 	t.Helper()
 	for id := from; id < from+n; id++ {
-		if status, answer, _ := ask(t, base, "POST", "/api/v1/acts", anAct(id, nil)); status != 201 {
-			t.Fatalf("act %d: %d %s", id, status, answer)
+		if status, response, _ := doRequest(t, base, "POST", "/api/v1/acts", actJSON(id, nil)); status != 201 {
+			t.Fatalf("act %d: %d %s", id, status, response)
 		}
 	}
 }
 
-// TestPagePagesOnWhileOthersShare lists each of more than a hundred acts once, newest
+// TestPagePaginatesDuringChanges lists each of more than a hundred acts once, newest
 // first, though a whole page of newer ones comes in front and listed ones go.
-func TestPagePagesOnWhileOthersShare(t *testing.T) {
-	ctx := browser(t)
-	base := service(t, t.TempDir()).URL
-	settled(t, base)
-	fill(t, base, 1, 104)
+func TestPagePaginatesDuringChanges(t *testing.T) {
+	ctx := startBrowser(t)
+	base := startService(t, t.TempDir()).URL
+	seedUserAndCategory(t, base)
+	postActs(t, base, 1, 104)
 	const last = math.MaxInt64 // not a number of JavaScript's
-	fill(t, base, last-1, 1)
-	v := visit(t, ctx, "paging", 1280, 800, false)
+	postActs(t, base, last-1, 1)
+	v := openTab(t, ctx, "paging", 1280, 800, false)
 	v.do("open", chromedp.Navigate(base))
-	v.until("first page", onPage(20))
+	v.waitFor("first page", listShows(20))
 	v.do("vote for the first", chromedp.Click(chromedp.CSS("#acts .vote")))
-	v.until("asked who it is from", "document.querySelector('#account').open")
-	v.isNew("eve")
-	v.until("counted", fmt.Sprintf("document.querySelector('#acts .vote').textContent === '1' && fetch('/api/v1/feed/%d').then(r => r.json()).then(a => a.upvotes === 1 && a.voted)", int64(last-1)))
-	fill(t, base, 1000, 25)
+	v.waitFor("asked who it is from", "document.querySelector('#account').open")
+	v.submitSignUp("eve")
+	v.waitFor("counted", fmt.Sprintf("document.querySelector('#acts .vote').textContent === '1' && fetch('/api/v1/feed/%d').then(r => r.json()).then(a => a.upvotes === 1 && a.voted)", int64(last-1)))
+	postActs(t, base, 1000, 25)
 	for _, id := range []int{104, 103, 102} {
-		if status, answer, _ := ask(t, base, "DELETE", fmt.Sprintf("/api/v1/acts/%d", id), ""); status != 200 {
-			t.Fatalf("delete %d: %d %s", id, status, answer)
+		if status, response, _ := doRequest(t, base, "DELETE", fmt.Sprintf("/api/v1/acts/%d", id), ""); status != 200 {
+			t.Fatalf("delete %d: %d %s", id, status, response)
 		}
 	}
 	for n := 20; n < 105; n = min(n+20, 105) {
-		v.until("there is more", fmt.Sprintf("document.querySelectorAll('#acts [data-act]').length > %d || (!document.querySelector('#more').disabled && !document.querySelector('#more').hidden && (document.querySelector('#more').click(), false))", n))
+		v.waitFor("there is more", fmt.Sprintf("document.querySelectorAll('#acts [data-act]').length > %d || (!document.querySelector('#more').disabled && !document.querySelector('#more').hidden && (document.querySelector('#more').click(), false))", n))
 	}
-	v.until("all", "document.querySelector('#more').hidden")
-	got := value[[]string](v, "[...document.querySelectorAll('#acts [data-act]')].map(e => e.dataset.act).filter(id => id < 1000 || id > 2000)")
+	v.waitFor("all", "document.querySelector('#more').hidden")
+	got := evaluate[[]string](v, "[...document.querySelectorAll('#acts [data-act]')].map(e => e.dataset.act).filter(id => id < 1000 || id > 2000)")
 	want := []string{fmt.Sprint(int64(last - 1))}
 	for id := 104; id > 0; id-- {
 		want = append(want, fmt.Sprint(id))
@@ -60,25 +60,25 @@ func TestPagePagesOnWhileOthersShare(t *testing.T) {
 	if strings.Join(got, " ") != strings.Join(want, " ") {
 		t.Errorf("listed %v\nwant %v", got, want)
 	}
-	v.clean()
+	v.expectNoScriptErrors()
 }
 
-// TestPageLoadsThumbnailsWhenTheyAreNear: of a page of acts on a phone the last ones are not
+// TestPageLoadsThumbnailsLazily: of a page of acts on a phone the last ones are not
 // asked for before one scrolls to them; and none is asked for whole.
-func TestPageLoadsThumbnailsWhenTheyAreNear(t *testing.T) {
-	ctx := browser(t)
-	base := service(t, t.TempDir()).URL
-	settled(t, base)
+func TestPageLoadsThumbnailsLazily(t *testing.T) {
+	ctx := startBrowser(t)
+	base := startService(t, t.TempDir()).URL
+	seedUserAndCategory(t, base)
 	photo, err := os.ReadFile(jpegFile(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for id := 1; id <= 20; id++ {
-		if status, answer, _ := ask(t, base, "POST", "/api/v1/acts", anAct(id, map[string]any{"imgB64": photo})); status != 201 {
-			t.Fatal(answer)
+		if status, response, _ := doRequest(t, base, "POST", "/api/v1/acts", actJSON(id, map[string]any{"imgB64": photo})); status != 201 {
+			t.Fatal(response)
 		}
 	}
-	v := visit(t, ctx, "lazy", 390, 844, false)
+	v := openTab(t, ctx, "lazy", 390, 844, false)
 	var asked sync.Map // the number of an act whose picture the browser wants → how
 	err = chromedp.Listen(v.ctx, func(e any) {
 		if x, ok := e.(*network.EventRequestWillBeSent); ok {
@@ -101,26 +101,26 @@ func TestPageLoadsThumbnailsWhenTheyAreNear(t *testing.T) {
 		return n
 	}
 	v.do("open", chromedp.Navigate(base))
-	v.until("the first has come", "document.querySelectorAll('#acts [data-act]').length === 20 && document.querySelector('#acts img').naturalWidth === 640")
+	v.waitFor("the first has come", "document.querySelectorAll('#acts [data-act]').length === 20 && document.querySelector('#acts img').naturalWidth === 640")
 	if n := wanted(); n == 0 || n >= 12 {
 		t.Errorf("%d of 20 pictures are asked for before anybody scrolls", n)
 	}
-	if _, ok := asked.Load("1"); ok || value[bool](v, "document.querySelector('#acts li:last-child img').complete") {
+	if _, ok := asked.Load("1"); ok || evaluate[bool](v, "document.querySelector('#acts li:last-child img').complete") {
 		t.Error("the last picture is asked for though it is far away")
 	}
-	value[bool](v, "(document.querySelector('#acts li:last-child').scrollIntoView(), true)")
-	v.until("it comes when it is near", "document.querySelector('#acts li:last-child img').naturalWidth === 640")
-	v.clean()
+	evaluate[bool](v, "(document.querySelector('#acts li:last-child').scrollIntoView(), true)")
+	v.waitFor("it comes when it is near", "document.querySelector('#acts li:last-child img').naturalWidth === 640")
+	v.expectNoScriptErrors()
 }
 
-// TestPageSharesOnceWhenTheAnswerIsLost: a container that dies after it has stored an act
+// TestPageSharesOnceWhenResponseIsLost: a container that dies after it has stored an act
 // makes the page send it again, not store it twice; a picture that a dying one did not
 // give is asked for again.
-func TestPageSharesOnceWhenTheAnswerIsLost(t *testing.T) {
-	ctx := browser(t)
-	x, _ := troubled(t)
+func TestPageSharesOnceWhenResponseIsLost(t *testing.T) {
+	ctx := startBrowser(t)
+	x, _ := startFaultProxy(t)
 	var lost atomic.Int64
-	base := serving(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	base := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == "POST" && r.URL.Path == "/api/v1/acts" && lost.Add(1) == 1 {
 			x.proxy.ServeHTTP(httptest.NewRecorder(), r)
 			http.Error(w, "it died", http.StatusBadGateway)
@@ -128,31 +128,31 @@ func TestPageSharesOnceWhenTheAnswerIsLost(t *testing.T) {
 		}
 		x.ServeHTTP(w, r)
 	})).URL
-	settled(t, base)
-	v := visit(t, ctx, "lost", 1000, 800, false)
+	seedUserAndCategory(t, base)
+	v := openTab(t, ctx, "lost", 1000, 800, false)
 	v.do("open", chromedp.Navigate(base))
-	v.until("open", onPage(0))
+	v.waitFor("open", listShows(0))
 	v.signUp("eve")
-	pictures := &fault{status: http.StatusInternalServerError, under: "/image"}
-	x.answers(2, pictures)
-	v.share(jpegFile(t), "held the door")
+	pictures := &injectedFault{status: http.StatusInternalServerError, pathContains: "/image"}
+	x.injectFault(2, pictures)
+	v.fillShareDialog(jpegFile(t), "held the door")
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
-	v.until("shared, and its picture has come", "document.querySelector('#acts img')?.naturalWidth === 640 && !document.querySelector('#post').open")
-	if _, body, _ := ask(t, base, "GET", "/api/v1/acts/count", ""); body != "[1]" || lost.Load() != 2 || pictures.left.Load() >= 0 {
-		t.Errorf("stored %s times, sent %d times, %d pictures refused", body, lost.Load(), 2-pictures.left.Load())
+	v.waitFor("shared, and its picture has come", "document.querySelector('#acts img')?.naturalWidth === 640 && !document.querySelector('#post').open")
+	if _, body, _ := doRequest(t, base, "GET", "/api/v1/acts/count", ""); body != "[1]" || lost.Load() != 2 || pictures.remaining.Load() >= 0 {
+		t.Errorf("stored %s times, sent %d times, %d pictures refused", body, lost.Load(), 2-pictures.remaining.Load())
 	}
-	v.clean()
+	v.expectNoScriptErrors()
 }
 
-// TestPageAnswersLoadBalancers at once, to HEAD too.
-func TestPageAnswersLoadBalancers(t *testing.T) {
-	base := service(t, t.TempDir()).URL
+// TestPageServesLoadBalancerChecks at once, to HEAD too.
+func TestPageServesLoadBalancerChecks(t *testing.T) {
+	base := startService(t, t.TempDir()).URL
 	page, err := os.ReadFile("page/index.html")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, method := range []string{"GET", "HEAD"} {
-		status, body, h := ask(t, base, method, "/", "")
+		status, body, h := doRequest(t, base, method, "/", "")
 		if status != 200 || h.Get("Content-Type") != "text/html; charset=utf-8" || h.Get("ETag") == "" {
 			t.Errorf("%s /: %d %v", method, status, h)
 		}

@@ -11,9 +11,9 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// TestPageNamesWhatIsNoPhoto, each kind in its own words, before anything is sent.
-func TestPageNamesWhatIsNoPhoto(t *testing.T) {
-	v, _ := sharer(t, "files")
+// TestPageExplainsUnsupportedFiles, each kind in its own words, before anything is sent.
+func TestPageExplainsUnsupportedFiles(t *testing.T) {
+	v, _ := openSignedInTab(t, "files")
 	photo, err := os.ReadFile(jpegFile(t))
 	if err != nil {
 		t.Fatal(err)
@@ -38,16 +38,16 @@ func TestPageNamesWhatIsNoPhoto(t *testing.T) {
 			t.Fatal(err)
 		}
 		v.do(c.name, chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{path}))
-		v.until(c.name, "document.querySelector('#post-error').textContent.startsWith("+quoted(c.says)+") && document.querySelector('#preview').hidden")
+		v.waitFor(c.name, "document.querySelector('#post-error').textContent.startsWith("+toJSON(c.says)+") && document.querySelector('#preview').hidden")
 	}
-	v.picture("no-photo")
-	v.clean()
+	v.screenshot("no-photo")
+	v.expectNoScriptErrors()
 }
 
 // TestPageKeepsADraft of words and photo: the photo that was chosen last, also where an earlier one
 // takes longer to read; leaving asks first, and a reload loses nothing.
 func TestPageKeepsADraft(t *testing.T) {
-	v, s := sharer(t, "draft")
+	v, s := openSignedInTab(t, "draft")
 	asked := make(chan string, 10)
 	err := chromedp.Listen(v.ctx, func(e any) {
 		if x, ok := e.(*page.EventJavascriptDialogOpening); ok {
@@ -59,7 +59,7 @@ func TestPageKeepsADraft(t *testing.T) {
 		t.Fatal(err)
 	}
 	v.do("open the dialog", chromedp.Click(chromedp.CSS("#post-open")))
-	value[bool](v, `import("/assets/post.js").then(async ({ take }) => {
+	evaluate[bool](v, `import("/assets/post.js").then(async ({ take }) => {
 		const picture = async (colour) => {
 			const c = new OffscreenCanvas(40, 30);
 			const x = c.getContext("2d");
@@ -78,7 +78,7 @@ func TestPageKeepsADraft(t *testing.T) {
 		await first;
 		return true;
 	})`)
-	if !value[bool](v, "reads && !document.querySelector('#reading').checkVisibility()") {
+	if !evaluate[bool](v, "reads && !document.querySelector('#reading').checkVisibility()") {
 		t.Error("it does not say that it reads")
 	}
 	const blue = `document.querySelector("#preview").decode().then(() => {
@@ -87,78 +87,78 @@ func TestPageKeepsADraft(t *testing.T) {
 		const [r, , b] = c.getImageData(0, 0, 1, 1).data;
 		return r < 20 && b > 230;
 	})`
-	v.until("the last one is there", blue)
+	v.waitFor("the last one is there", blue)
 	v.do("write", chromedp.SendKeys(chromedp.CSS("#caption"), "held the door"), chromedp.Click(chromedp.CSS("#post .close")))
-	v.until("asked", "document.querySelector('#confirm-title').textContent === 'Leave without sharing?'")
-	v.picture("leave")
+	v.waitFor("asked", "document.querySelector('#confirm-title').textContent === 'Leave without sharing?'")
+	v.screenshot("leave")
 	v.do("keep editing", chromedp.Click(chromedp.CSS("#confirm-no")))
-	v.until("the question is gone", "!document.querySelector('#confirm').open")
+	v.waitFor("the question is gone", "!document.querySelector('#confirm').open")
 	v.do("leave again, from the form that stayed open", chromedp.Click(chromedp.CSS("#post .close")))
-	v.until("asked again", "document.querySelector('#confirm').open && document.querySelector('#post').open")
+	v.waitFor("asked again", "document.querySelector('#confirm').open && document.querySelector('#post').open")
 	v.do("save the draft", chromedp.Click(chromedp.CSS("#confirm-other")))
-	v.until("closed", "!document.querySelector('#post').open")
+	v.waitFor("closed", "!document.querySelector('#post').open")
 	v.do("go on", chromedp.Click(chromedp.CSS("#post-open")))
-	v.until("still there", "document.querySelector('#caption').value === 'held the door' && "+blue)
+	v.waitFor("still there", "document.querySelector('#caption').value === 'held the door' && "+blue)
 	v.do("reload", chromedp.Reload())
 	if kind := <-asked; kind != "beforeunload" {
 		t.Errorf("a dialog %s", kind)
 	}
-	v.until("open again, as it was", "document.querySelector('#post').open && document.querySelector('#caption').value === 'held the door' && "+blue)
+	v.waitFor("open again, as it was", "document.querySelector('#post').open && document.querySelector('#caption').value === 'held the door' && "+blue)
 	// As where the reload below comes before the next frame, with which the dialog tells of its end.
-	value[bool](v, `addEventListener("close", (e) => e.stopPropagation(), true), true`)
+	evaluate[bool](v, `addEventListener("close", (e) => e.stopPropagation(), true), true`)
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
-	v.until("shared", onPage(1)+" && !document.querySelector('#post').open")
+	v.waitFor("shared", listShows(1)+" && !document.querySelector('#post').open")
 	if list, err := s.store.newestActs(t.Context(), "green", 0, 10); err != nil || len(list) != 1 || list[0].Caption != "held the door" {
 		t.Errorf("stored %+v, %v", list, err)
 	}
 	v.do("again", chromedp.Reload())
-	v.until("nothing is left of it", onPage(1)+" && !document.querySelector('#post').open && document.querySelector('#caption').value === ''")
+	v.waitFor("nothing is left of it", listShows(1)+" && !document.querySelector('#post').open && document.querySelector('#caption').value === ''")
 	if len(asked) > 0 {
 		t.Errorf("asked for nothing: %s", <-asked)
 	}
-	v.clean()
+	v.expectNoScriptErrors()
 }
 
 // TestPageSignsIn with the password of the sign-up alone, and says how long to wait after too many
 // tries.
 func TestPageSignsIn(t *testing.T) {
-	ctx := browser(t)
-	s := opened(t, Config{Data: t.TempDir()})
-	base := serving(t, s).URL
-	settled(t, base)
-	v := visit(t, ctx, "sign-in", 390, 844, false)
+	ctx := startBrowser(t)
+	s := newTestService(t, Config{Data: t.TempDir()})
+	base := startServer(t, s).URL
+	seedUserAndCategory(t, base)
+	v := openTab(t, ctx, "sign-in", 390, 844, false)
 	v.do("open", chromedp.Navigate(base))
 	v.signUp("eve")
 	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-forget")))
-	v.until("signed out", "document.querySelector('#account-open').textContent === 'Sign in' && fetch('/api/v1/sessions').then(r => r.json()).then(s => s.username === undefined)")
+	v.waitFor("signed out", "document.querySelector('#account-open').textContent === 'Sign in' && fetch('/api/v1/sessions').then(r => r.json()).then(s => s.username === undefined)")
 	try := func(name, password string) {
 		v.do("try", chromedp.SetValue(chromedp.CSS("#username"), name), chromedp.SetValue(chromedp.CSS("#password"), password), chromedp.Click(chromedp.CSS("#account-send")))
 	}
-	says := func(text string) {
-		v.until(text, "document.querySelector('#account-error').textContent.startsWith("+quoted(text)+")")
+	wantText := func(text string) {
+		v.waitFor(text, "document.querySelector('#account-error').textContent.startsWith("+toJSON(text)+")")
 	}
 	v.do("sign in", chromedp.Click(chromedp.CSS("#account-open")))
 	try("eve", "wrong horse")
-	says("Incorrect username or password.")
+	wantText("Incorrect username or password.")
 	v.do("as somebody new", chromedp.Click(chromedp.CSS("#account-switch")))
 	try("pat", "x")
-	says("Choose a password with at least 8 characters.")
+	wantText("Choose a password with at least 8 characters.")
 	try("ann", "correct horse")
-	says("The name ann is taken.")
+	wantText("The name ann is taken.")
 	v.do("as oneself", chromedp.Click(chromedp.CSS("#account-switch")))
 	try("eve", "correct horse")
-	v.until("signed in", "document.querySelector('#account-open').textContent === 'eve' && !document.querySelector('#account').open")
+	v.waitFor("signed in", "document.querySelector('#account-open').textContent === 'eve' && !document.querySelector('#account').open")
 	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-forget")))
-	v.until("signed out again", "document.querySelector('#account-open').textContent === 'Sign in'")
+	v.waitFor("signed out again", "document.querySelector('#account-open').textContent === 'Sign in'")
 	guess := `{"username":"ann","password":"` + strings.Repeat("0", 40) + `"}`
 	for status := 0; status != 429; {
-		if status, _, _ = ask(t, base, "POST", "/api/v1/sessions", guess); status != 403 && status != 429 {
+		if status, _, _ = doRequest(t, base, "POST", "/api/v1/sessions", guess); status != 403 && status != 429 {
 			t.Fatal(status)
 		}
 	}
 	v.do("sign in", chromedp.Click(chromedp.CSS("#account-open")))
 	try("ann", "correct horse")
-	says("Too many attempts. Please wait")
-	v.picture("too-many")
-	v.clean()
+	wantText("Too many attempts. Please wait")
+	v.screenshot("too-many")
+	v.expectNoScriptErrors()
 }

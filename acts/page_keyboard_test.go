@@ -10,132 +10,132 @@ import (
 )
 
 // press a key, then wait for what it does.
-func (v *visitor) press(key, what, expression string) {
+func (v *browserTab) press(key, what, expression string) {
 	v.t.Helper()
 	v.do("press for: "+what, chromedp.KeyEvent(key))
-	v.until(what, expression)
+	v.waitFor(what, expression)
 }
 
-// reach an element by the tabulator alone; the focus has to be seen there.
-func (v *visitor) reach(selector string) {
+// tabTo an element by the tabulator alone; the focus has to be seen there.
+func (v *browserTab) tabTo(selector string) {
 	v.t.Helper()
 	for range 40 {
-		if value[bool](v, fmt.Sprintf("document.activeElement?.matches(%s)", quoted(selector))) {
-			if !value[bool](v, "(e => getComputedStyle(e).outlineStyle !== 'none')(document.activeElement.classList.contains('file') ? document.activeElement.labels[0] : document.activeElement)") {
+		if evaluate[bool](v, fmt.Sprintf("document.activeElement?.matches(%s)", toJSON(selector))) {
+			if !evaluate[bool](v, "(e => getComputedStyle(e).outlineStyle !== 'none')(document.activeElement.classList.contains('file') ? document.activeElement.labels[0] : document.activeElement)") {
 				v.t.Errorf("the focus on %s is not seen", selector)
 			}
 			return
 		}
 		v.do("tabulator", chromedp.KeyEvent(kb.Tab))
 	}
-	v.t.Fatalf("the tabulator does not lead to %s; it stands at %s", selector, value[string](v, "document.activeElement?.outerHTML.slice(0, 200)"))
+	v.t.Fatalf("the tabulator does not lead to %s; it stands at %s", selector, evaluate[string](v, "document.activeElement?.outerHTML.slice(0, 200)"))
 }
 
-func (v *visitor) typed(text string) {
+func (v *browserTab) typeText(text string) {
 	v.t.Helper()
-	command(v, input.InsertText, input.InsertTextParams{Text: text})
+	callBrowser(v, input.InsertText, input.InsertTextParams{Text: text})
 }
 
-const focused = "document.activeElement.matches"
+const focusMatches = "document.activeElement.matches"
 
-// TestPageNeedsNoPointer signs up, shares in a new category, looks, votes and deletes without a
+// TestPageWorksWithKeyboardOnly signs up, shares in a new category, looks, votes and deletes without a
 // pointer; the focus is never lost.
-func TestPageNeedsNoPointer(t *testing.T) {
-	ctx := browser(t)
-	s := opened(t, Config{Data: t.TempDir()})
-	v := visit(t, ctx, "no-pointer", 1000, 800, false)
-	v.do("open", chromedp.Navigate(serving(t, s).URL))
-	v.until("empty", onPage(0))
+func TestPageWorksWithKeyboardOnly(t *testing.T) {
+	ctx := startBrowser(t)
+	s := newTestService(t, Config{Data: t.TempDir()})
+	v := openTab(t, ctx, "no-pointer", 1000, 800, false)
+	v.do("open", chromedp.Navigate(startServer(t, s).URL))
+	v.waitFor("empty", listShows(0))
 
-	v.press(kb.Tab, "the first stop leads past the header", focused+"('.skip')")
-	v.press(kb.Enter, "to the photos", focused+"('#feed')")
-	v.reach("#account-new")
+	v.press(kb.Tab, "the first stop leads past the header", focusMatches+"('.skip')")
+	v.press(kb.Enter, "to the photos", focusMatches+"('#feed')")
+	v.tabTo("#account-new")
 	v.press(" ", "sign up", "document.querySelector('#account').open")
-	v.reach("#username")
-	v.typed("kay")
-	v.reach("#password")
-	v.typed("correct horse")
-	v.press(kb.Enter, "signed up, and back", "!document.querySelector('#account').open && "+focused+"('#account-open')")
+	v.tabTo("#username")
+	v.typeText("kay")
+	v.tabTo("#password")
+	v.typeText("correct horse")
+	v.press(kb.Enter, "signed up, and back", "!document.querySelector('#account').open && "+focusMatches+"('#account-open')")
 
-	v.reach("#post-open")
+	v.tabTo("#post-open")
 	v.press(kb.Enter, "the dialog opens", "document.querySelector('#post').open")
 	for _, stop := range []string{"#file", "#camera", "#caption", "#category-new", "#post-send"} {
-		v.reach(stop)
+		v.tabTo(stop)
 	}
-	v.press(kb.Enter, "without a photo it leads there", focused+"('#file') && document.querySelector('#post-error').textContent !== ''")
+	v.press(kb.Enter, "without a photo it leads there", focusMatches+"('#file') && document.querySelector('#post-error').textContent !== ''")
 	v.do("choose a photo", chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{jpegFile(t)}))
-	v.until("preview", previewed)
-	v.until("the focus has not gone with the button", "document.querySelector('#post').contains(document.activeElement) && document.activeElement.checkVisibility()")
-	v.reach("#caption")
-	v.typed("held the door")
-	v.reach("#category-new")
-	v.typed("Neighbours")
-	v.press(kb.Enter, "shared, and back", "!document.querySelector('#post').open && document.querySelectorAll('#acts [data-act]').length === 1 && "+focused+"('#post-open')")
+	v.waitFor("preview", previewShown)
+	v.waitFor("the focus has not gone with the button", "document.querySelector('#post').contains(document.activeElement) && document.activeElement.checkVisibility()")
+	v.tabTo("#caption")
+	v.typeText("held the door")
+	v.tabTo("#category-new")
+	v.typeText("Neighbours")
+	v.press(kb.Enter, "shared, and back", "!document.querySelector('#post').open && document.querySelectorAll('#acts [data-act]').length === 1 && "+focusMatches+"('#post-open')")
 
-	v.reach("#categories li:last-child a")
-	v.press(kb.Enter, "its category, the focus stays", "document.querySelector('#title').textContent === 'Neighbours' && "+onPage(1)+" && "+focused+"('#categories [aria-current]')")
-	v.reach("#acts .shot")
+	v.tabTo("#categories li:last-child a")
+	v.press(kb.Enter, "its category, the focus stays", "document.querySelector('#title').textContent === 'Neighbours' && "+listShows(1)+" && "+focusMatches+"('#categories [aria-current]')")
+	v.tabTo("#acts .shot")
 	v.press(kb.Enter, "whole", "document.querySelector('#photo').open")
-	v.press(kb.Escape, "closed, and back", "!document.querySelector('#photo').open && "+focused+"('.shot')")
-	v.reach("#acts .vote")
-	v.press(" ", "voted, the focus stays", "document.querySelector('#acts .vote').textContent === '1' && "+focused+"('.vote')")
-	v.reach("#acts .shot")
+	v.press(kb.Escape, "closed, and back", "!document.querySelector('#photo').open && "+focusMatches+"('.shot')")
+	v.tabTo("#acts .vote")
+	v.press(" ", "voted, the focus stays", "document.querySelector('#acts .vote').textContent === '1' && "+focusMatches+"('.vote')")
+	v.tabTo("#acts .shot")
 	v.press(kb.Enter, "whole again", "document.querySelector('#photo').open")
-	v.reach("#photo .remove")
-	v.press(kb.Enter, "asked, the harmless answer first", "document.querySelector('#confirm').open && "+focused+"('#confirm-no')")
-	v.press(kb.Escape, "kept", "!document.querySelector('#confirm').open && "+focused+"('.remove')")
+	v.tabTo("#photo .remove")
+	v.press(kb.Enter, "asked, the harmless answer first", "document.querySelector('#confirm').open && "+focusMatches+"('#confirm-no')")
+	v.press(kb.Escape, "kept", "!document.querySelector('#confirm').open && "+focusMatches+"('.remove')")
 	v.press(kb.Enter, "asked again", "document.querySelector('#confirm').open")
-	v.reach("#confirm-yes")
-	v.press(kb.Enter, "deleted", "!document.querySelector('#photo').open && !document.querySelector('#empty').hidden && "+focused+"('#feed')")
+	v.tabTo("#confirm-yes")
+	v.press(kb.Enter, "deleted", "!document.querySelector('#photo').open && !document.querySelector('#empty').hidden && "+focusMatches+"('#feed')")
 	if n, err := s.store.countActs(t.Context()); n != 0 || err != nil {
 		t.Errorf("%d acts are left, %v", n, err)
 	}
-	v.clean()
+	v.expectNoScriptErrors()
 }
 
 // TestPageDeletesTheAccount when it is meant, and only then; what was shared stays.
 func TestPageDeletesTheAccount(t *testing.T) {
-	ctx := browser(t)
-	s := opened(t, Config{Data: t.TempDir()})
-	base := serving(t, s).URL
-	settled(t, base)
-	v := visit(t, ctx, "account", 1000, 800, false)
+	ctx := startBrowser(t)
+	s := newTestService(t, Config{Data: t.TempDir()})
+	base := startServer(t, s).URL
+	seedUserAndCategory(t, base)
+	v := openTab(t, ctx, "account", 1000, 800, false)
 	v.do("open", chromedp.Navigate(base))
-	v.until("open", onPage(0))
+	v.waitFor("open", listShows(0))
 	v.signUp("eve")
-	if status, answer, _ := ask(t, base, "POST", "/api/v1/acts", anAct(1, map[string]any{"username": "eve"})); status != 201 {
-		t.Fatal(answer)
+	if status, response, _ := doRequest(t, base, "POST", "/api/v1/acts", actJSON(1, map[string]any{"username": "eve"})); status != 201 {
+		t.Fatal(response)
 	}
 	const users = "fetch('/api/v1/users').then(r => r.json()).then(a => a.join())"
 	v.do("not meant", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-no")))
-	v.until("kept", "!document.querySelector('#confirm').open && document.querySelector('#account').open && document.querySelector('#me').textContent === 'eve'")
-	if got := value[string](v, users); got != "ann,eve" {
+	v.waitFor("kept", "!document.querySelector('#confirm').open && document.querySelector('#account').open && document.querySelector('#me').textContent === 'eve'")
+	if got := evaluate[string](v, users); got != "ann,eve" {
 		t.Errorf("users: %s", got)
 	}
 	v.do("meant", chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-yes")))
-	v.until("told", "document.querySelector('#toast').textContent === 'Your account has been deleted.' && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#account').open")
-	if got := value[string](v, users); got != "ann" {
+	v.waitFor("told", "document.querySelector('#toast').textContent === 'Your account has been deleted.' && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#account').open")
+	if got := evaluate[string](v, users); got != "ann" {
 		t.Errorf("users: %s", got)
 	}
 	v.do("again", chromedp.Reload())
-	v.until("it lasts, and what was shared stays", "document.querySelectorAll('#acts [data-act]').length === 1 && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#acts .remove')")
-	v.clean()
+	v.waitFor("it lasts, and what was shared stays", "document.querySelectorAll('#acts [data-act]').length === 1 && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#acts .remove')")
+	v.expectNoScriptErrors()
 }
 
 // TestPageRemovesACategory with its acts, when it is meant; the page shows the newest then.
 func TestPageRemovesACategory(t *testing.T) {
-	v, s := sharer(t, "category")
+	v, s := openSignedInTab(t, "category")
 	const name = "red / 100% 🍓?#"
 	if err := s.store.addCategory(t.Context(), name); err != nil {
 		t.Fatal(err)
 	}
 	v.do("again", chromedp.Reload())
-	v.until("listed", "document.querySelectorAll('#categories li').length === 3")
+	v.waitFor("listed", "document.querySelectorAll('#categories li').length === 3")
 	v.do("remove", chromedp.Click(chromedp.CSS("#categories li:last-child a")), chromedp.Click(chromedp.CSS("#category-remove")))
-	v.until("asked", "document.querySelector('#confirm-title').textContent === 'Delete “"+name+"”?'")
+	v.waitFor("asked", "document.querySelector('#confirm-title').textContent === 'Delete “"+name+"”?'")
 	v.do("no", chromedp.Click(chromedp.CSS("#confirm-no")))
-	v.until("kept", "!document.querySelector('#confirm').open && fetch('/api/v1/categories').then(r => r.json()).then(o => Object.keys(o).length === 2)")
+	v.waitFor("kept", "!document.querySelector('#confirm').open && fetch('/api/v1/categories').then(r => r.json()).then(o => Object.keys(o).length === 2)")
 	v.do("yes", chromedp.Click(chromedp.CSS("#category-remove")), chromedp.Click(chromedp.CSS("#confirm-yes")))
-	v.until("removed", "location.hash === '' && document.querySelectorAll('#categories li').length === 2 && fetch('/api/v1/categories').then(r => r.json()).then(o => Object.keys(o).join() === 'green')")
-	v.clean()
+	v.waitFor("removed", "location.hash === '' && document.querySelectorAll('#categories li').length === 2 && fetch('/api/v1/categories').then(r => r.json()).then(o => Object.keys(o).join() === 'green')")
+	v.expectNoScriptErrors()
 }

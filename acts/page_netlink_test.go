@@ -12,21 +12,21 @@ import (
 // browserVariable names the browser that the test's program is to become.
 const browserVariable = "ACTS_TEST_BROWSER"
 
-// becomeBrowser runs a browser that can not open a netlink socket. By that Chromium hears of each
+// execBrowser runs a browser that can not open a netlink socket. By that Chromium hears of each
 // container that starts on this machine, and then drops what it is loading, even from loopback
 // (ERR_NETWORK_CHANGED). It has no flag against that.
-func becomeBrowser(program string) error {
+func execBrowser(program string) error {
 	const (
-		load, unless, give = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, unix.BPF_RET | unix.BPF_K
-		call, family       = 0, 16 // offsets in seccomp_data
+		load, jumpIfEqual, ret = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, unix.BPF_RET | unix.BPF_K
+		call, family           = 0, 16 // offsets in seccomp_data
 	)
 	filter := []unix.SockFilter{
 		{Code: load, K: call},
-		{Code: unless, K: unix.SYS_SOCKET, Jf: 3},
+		{Code: jumpIfEqual, K: unix.SYS_SOCKET, Jf: 3},
 		{Code: load, K: family},
-		{Code: unless, K: unix.AF_NETLINK, Jf: 1},
-		{Code: give, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EAFNOSUPPORT)},
-		{Code: give, K: unix.SECCOMP_RET_ALLOW},
+		{Code: jumpIfEqual, K: unix.AF_NETLINK, Jf: 1},
+		{Code: ret, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EAFNOSUPPORT)},
+		{Code: ret, K: unix.SECCOMP_RET_ALLOW},
 	}
 	runtime.LockOSThread() // the filter is of this thread
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {

@@ -8,79 +8,79 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// TestPage is a first visit, on a phone and on a desk: a photo is shared where there is
+// TestPageFirstVisit is a first visit, on a phone and on a desk: a photo is shared where there is
 // nothing yet, with its category and one's name made on the way; then it is seen, voted for,
 // written about anew, and deleted.
-func TestPage(t *testing.T) {
-	ctx := browser(t)
+func TestPageFirstVisit(t *testing.T) {
+	ctx := startBrowser(t)
 	file := jpegFile(t)
 	for name, size := range map[string][2]int64{"phone": {390, 844}, "desktop": {1366, 768}} {
 		t.Run(name, func(t *testing.T) {
-			s := opened(t, Config{Data: t.TempDir(), Accounts: name == "desktop", Strict: name == "desktop"})
-			base := serving(t, s).URL
-			v := visit(t, ctx, name, size[0], size[1], name == "phone")
+			s := newTestService(t, Config{Data: t.TempDir(), Accounts: name == "desktop", Strict: name == "desktop"})
+			base := startServer(t, s).URL
+			v := openTab(t, ctx, name, size[0], size[1], name == "phone")
 			v.do("open", chromedp.Navigate(base))
-			v.until("empty", "document.querySelector('#empty-title').textContent === 'Be the first' && !document.querySelector('#empty').hidden")
-			v.picture("empty")
-			v.share(file, "Carried the shopping up five floors")
+			v.waitFor("empty", "document.querySelector('#empty-title').textContent === 'Be the first' && !document.querySelector('#empty').hidden")
+			v.screenshot("empty")
+			v.fillShareDialog(file, "Carried the shopping up five floors")
 			v.do("without a category", chromedp.Click(chromedp.CSS("#post-send")))
-			v.until("asked for", "document.querySelector('#post-error').textContent.startsWith('Enter a name for the new category') && document.activeElement.id === 'category-new'")
-			v.picture("share")
+			v.waitFor("asked for", "document.querySelector('#post-error').textContent.startsWith('Enter a name for the new category') && document.activeElement.id === 'category-new'")
+			v.screenshot("share")
 			v.do("name it", chromedp.SendKeys(chromedp.CSS("#category-new"), "Neighbours"), chromedp.Click(chromedp.CSS("#post-send")))
-			v.until("asked who it is from", "document.querySelector('#account').open")
-			v.picture("sign-up")
-			v.isNew("ann")
-			v.until("it is there with its picture", "!document.querySelector('#post').open && document.querySelector('#acts img')?.naturalWidth === 640")
-			v.picture("feed")
+			v.waitFor("asked who it is from", "document.querySelector('#account').open")
+			v.screenshot("sign-up")
+			v.submitSignUp("ann")
+			v.waitFor("it is there with its picture", "!document.querySelector('#post').open && document.querySelector('#acts img')?.naturalWidth === 640")
+			v.screenshot("feed")
 			list, err := s.store.newestActs(t.Context(), "Neighbours", 0, 10)
 			if err != nil || len(list) != 1 || list[0].Username != "ann" || list[0].Photo.Type != "image/jpeg" || list[0].Photo.Size > 1<<20 {
 				t.Fatalf("stored %+v, %v", list, err)
 			}
-			v.ownAct(list[0].ID)
-			if wide := value[int](v, "document.documentElement.scrollWidth - document.documentElement.clientWidth"); wide > 0 {
+			v.exerciseOwnAct(list[0].ID)
+			if wide := evaluate[int](v, "document.documentElement.scrollWidth - document.documentElement.clientWidth"); wide > 0 {
 				t.Errorf("%d pixels stick out at the side", wide)
 			}
 			v.do("delete it", chromedp.Click(chromedp.CSS("#acts .shot")), chromedp.Click(chromedp.CSS("#photo .remove")))
-			v.until("asked", "document.querySelector('#confirm').open")
+			v.waitFor("asked", "document.querySelector('#confirm').open")
 			v.do("yes", chromedp.Click(chromedp.CSS("#confirm-yes")))
-			v.until("gone", "document.querySelector('#empty-title').textContent === 'Be the first' && !document.querySelector('#empty').hidden && !document.querySelector('#photo').open && location.pathname === '/'")
+			v.waitFor("gone", "document.querySelector('#empty-title').textContent === 'Be the first' && !document.querySelector('#empty').hidden && !document.querySelector('#photo').open && location.pathname === '/'")
 			if n, err := s.store.countActs(t.Context()); n != 0 || err != nil {
 				t.Errorf("%d acts are left, %v", n, err)
 			}
-			v.clean()
+			v.expectNoScriptErrors()
 		})
 	}
 }
 
-// ownAct does with one's own act what one can, but delete it.
-func (v *visitor) ownAct(id int64) {
+// exerciseOwnAct does with one's own act what one can, but delete it.
+func (v *browserTab) exerciseOwnAct(id int64) {
 	v.t.Helper()
 	upvotes := func(n int) string {
 		return fmt.Sprintf("document.querySelector('#acts .vote').textContent === '%[1]d' && fetch('/api/v1/feed/%[2]d').then(r => r.json()).then(a => a.upvotes === %[1]d && a.voted === (%[1]d === 1))", n, id)
 	}
 	v.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
-	v.until("counted once", upvotes(1))
+	v.waitFor("counted once", upvotes(1))
 	v.do("look at it", chromedp.Click(chromedp.CSS("#acts .shot")))
-	v.until("whole, under its own address", fmt.Sprintf("document.querySelector('#photo').open && document.querySelector('#photo-image').naturalWidth === 1600 && location.pathname === '/acts/%d'", id))
-	v.picture("photo")
+	v.waitFor("whole, under its own address", fmt.Sprintf("document.querySelector('#photo').open && document.querySelector('#photo-image').naturalWidth === 1600 && location.pathname === '/acts/%d'", id))
+	v.screenshot("photo")
 	v.do("take the vote back", chromedp.Click(chromedp.CSS("#photo .vote")))
-	v.until("taken back, in the list too", upvotes(0))
+	v.waitFor("taken back, in the list too", upvotes(0))
 	v.do("edit", chromedp.Click(chromedp.CSS("#photo-does .edit")), chromedp.SendKeys(chromedp.CSS("#edit-caption"), ", twice"), chromedp.Click(chromedp.CSS("#edit-form [type=submit]")))
-	v.until("saved", fmt.Sprintf("document.querySelector('#acts .caption').textContent === 'Carried the shopping up five floors, twice' && document.querySelector('#photo-caption').textContent.endsWith('twice') && fetch('/api/v1/feed/%d').then(r => r.json()).then(a => a.caption.endsWith('twice'))", id))
+	v.waitFor("saved", fmt.Sprintf("document.querySelector('#acts .caption').textContent === 'Carried the shopping up five floors, twice' && document.querySelector('#photo-caption').textContent.endsWith('twice') && fetch('/api/v1/feed/%d').then(r => r.json()).then(a => a.caption.endsWith('twice'))", id))
 	v.do("close", chromedp.KeyEvent("\u001b"))
-	v.until("closed, and the focus is back", "!document.querySelector('#photo').open && document.activeElement.classList.contains('shot') && location.pathname === '/'")
+	v.waitFor("closed, and the focus is back", "!document.querySelector('#photo').open && document.activeElement.classList.contains('shot') && location.pathname === '/'")
 }
 
-// TestPageHash: the hash of the page is SHA-1, as the browser's own where it has one.
-func TestPageHash(t *testing.T) {
-	v := visit(t, browser(t), "hash", 400, 400, false)
-	v.do("open", chromedp.Navigate(service(t, t.TempDir()).URL))
+// TestPageSHA1MatchesBrowser: the hash of the page is SHA-1, as the browser's own where it has one.
+func TestPageSHA1MatchesBrowser(t *testing.T) {
+	v := openTab(t, startBrowser(t), "hash", 400, 400, false)
+	v.do("open", chromedp.Navigate(startService(t, t.TempDir()).URL))
 	for _, text := range []string{"", "abc", "ünïcödé ☺", strings.Repeat("a", 55), strings.Repeat("a", 56), strings.Repeat("a", 64), strings.Repeat("long ", 1000)} {
-		equal := value[bool](v, fmt.Sprintf(`(async () => {
+		equal := evaluate[bool](v, fmt.Sprintf(`(async () => {
 			const { sha1 } = await import("/assets/sha1.js");
 			const real = await crypto.subtle.digest("SHA-1", new TextEncoder().encode(%[1]s));
 			return sha1(%[1]s) === [...new Uint8Array(real)].map((b) => b.toString(16).padStart(2, "0")).join("");
-		})()`, quoted(text)))
+		})()`, toJSON(text)))
 		if !equal {
 			t.Errorf("the hash of %.20q (%d bytes) is wrong", text, len(text))
 		}

@@ -20,22 +20,22 @@ import (
 	"github.com/pressly/goose/v3"
 )
 
-// photosComeAndGo: photos of all sizes are stored, read whole and in part, removed with
+// testPhotoLifecycle: photos of all sizes are stored, read whole and in part, removed with
 // their acts, and swept where they have none. What is left is told by its keys.
-func photosComeAndGo(t *testing.T, s *Service) (keys []string) {
+func testPhotoLifecycle(t *testing.T, s *Service) (keys []string) {
 	t.Helper()
-	at := serving(t, s).URL
-	settled(t, at)
+	at := startServer(t, s).URL
+	seedUserAndCategory(t, at)
 	for id, size := range []int{0, 1, 300 << 10, maxCachedPhotoSize + 1, 9 << 20, pieceSize, 2*pieceSize + 1} {
-		if status, answer, _ := ask(t, at, "POST", "/api/v1/acts", noisyAct(id, size)); status != 201 {
-			t.Fatalf("%d bytes: %d %s", size, status, answer)
+		if status, response, _ := doRequest(t, at, "POST", "/api/v1/acts", actWithRandomPhoto(id, size)); status != 201 {
+			t.Fatalf("%d bytes: %d %s", size, status, response)
 		}
-		want, url := noise(id, size), fmt.Sprintf("%s/api/v1/acts/%d/image", at, id)
+		want, url := randomBytes(id, size), fmt.Sprintf("%s/api/v1/acts/%d/image", at, id)
 		for _, r := range [][2]int{{0, size}, {size / 2, size}, {pieceSize - 1, pieceSize + 1}, {pieceSize, pieceSize + 1}, {size - 1, size}} {
 			if r[0] < 0 || r[0] >= r[1] || r[1] > size {
 				continue
 			}
-			if b := ranged(t, url, r[0], r[1]); !bytes.Equal(b, want[r[0]:r[1]]) {
+			if b := getRange(t, url, r[0], r[1]); !bytes.Equal(b, want[r[0]:r[1]]) {
 				t.Errorf("%d bytes, from %d to %d: %d others came", size, r[0], r[1], len(b))
 			}
 		}
@@ -49,8 +49,8 @@ func photosComeAndGo(t *testing.T, s *Service) (keys []string) {
 		}
 	}
 	for _, id := range []int{0, 1, 4, 6} {
-		if status, answer, _ := ask(t, at, "DELETE", fmt.Sprintf("/api/v1/acts/%d", id), ""); status != 200 {
-			t.Errorf("%d %s", status, answer)
+		if status, response, _ := doRequest(t, at, "DELETE", fmt.Sprintf("/api/v1/acts/%d", id), ""); status != 200 {
+			t.Errorf("%d %s", status, response)
 		}
 	}
 	for range 250 { // more than a batch of the sweep
@@ -85,8 +85,8 @@ func photosComeAndGo(t *testing.T, s *Service) (keys []string) {
 	return keys
 }
 
-// ranged reads the bytes of a photo from one up to another.
-func ranged(t *testing.T, url string, from, to int) []byte {
+// getRange reads the bytes of a photo from one up to another.
+func getRange(t *testing.T, url string, from, to int) []byte {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
 	if err != nil {
@@ -105,10 +105,10 @@ func ranged(t *testing.T, url string, from, to int) []byte {
 	return b
 }
 
-// photosInside: the database itself has the photos, and nothing of those that are gone.
-func (s *server) photosInside(t *testing.T) {
-	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
-	keys := photosComeAndGo(t, x)
+// testPhotosInDatabase: the database itself has the photos, and nothing of those that are gone.
+func (s *postgresServer) testPhotosInDatabase(t *testing.T) {
+	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
+	keys := testPhotoLifecycle(t, x)
 	have, err := scanStrings(x.store.(*postgresStore).db.QueryContext(t.Context(), "SELECT DISTINCT photo FROM pieces ORDER BY photo"))
 	if err != nil || !slices.Equal(have, keys) {
 		t.Errorf("there are pieces of %v, %v; the acts have %v", have, err, keys)
@@ -118,13 +118,13 @@ func (s *server) photosInside(t *testing.T) {
 	}
 }
 
-// cancelled: an upload that ends in its middle, or at its end, leaves nothing.
-func (s *server) cancelled(t *testing.T) {
-	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
+// testCancelledUpload: an upload that ends in its middle, or at its end, leaves nothing.
+func (s *postgresServer) testCancelledUpload(t *testing.T) {
+	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
 	for _, size := range []int{1, pieceSize, 3*pieceSize + 1} {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := x.photos.blobs.(*postgresPhotoStore).newWriter(ctx, newPhotoKey())
-		if _, err := w.Write(noise(1, size)); err != nil {
+		if _, err := w.Write(randomBytes(1, size)); err != nil {
 			t.Error(err)
 		}
 		cancel()
@@ -138,17 +138,17 @@ func (s *server) cancelled(t *testing.T) {
 	}
 }
 
-// slowReaders of a photo in the database hold a little of it each, and no connection.
-func (s *server) slowReaders(t *testing.T) {
-	const clients, most = 900, 256 << 10 // KiB
-	p := start(t, program(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10), "ACTS_DATABASE=" + s.dsn()}, "--data", t.TempDir(), "--photos", PhotosInDatabase)
-	settled(t, p.url)
-	if status, answer, _ := ask(t, p.url, "POST", "/api/v1/acts", noisyAct(1, pieceSize+1)); status != 201 {
-		t.Fatalf("%d %s", status, answer)
+// testSlowReaders of a photo in the database hold a little of it each, and no connection.
+func (s *postgresServer) testSlowReaders(t *testing.T) {
+	const clients, limitKiB = 900, 256 << 10 // KiB
+	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10), "ACTS_DATABASE=" + s.dsn()}, "--data", t.TempDir(), "--photos", PhotosInDatabase)
+	seedUserAndCategory(t, p.url)
+	if status, response, _ := doRequest(t, p.url, "POST", "/api/v1/acts", actWithRandomPhoto(1, pieceSize+1)); status != 201 {
+		t.Fatalf("%d %s", status, response)
 	}
 	var wg sync.WaitGroup
 	for range clients {
-		c := slowly(t, p.url, "/api/v1/acts/1/image")
+		c := startSlowReader(t, p.url, "/api/v1/acts/1/image")
 		wg.Go(func() { // what is behind its first line waits for the client
 			line := make([]byte, len("HTTP/1.1 200"))
 			if _, err := io.ReadFull(c, line); err != nil || string(line) != "HTTP/1.1 200" {
@@ -157,34 +157,34 @@ func (s *server) slowReaders(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if b := ranged(t, p.url+"/api/v1/acts/1/image", 0, pieceSize+1); !bytes.Equal(b, noise(1, pieceSize+1)) {
+	if b := getRange(t, p.url+"/api/v1/acts/1/image", 0, pieceSize+1); !bytes.Equal(b, randomBytes(1, pieceSize+1)) {
 		t.Errorf("beside them %d bytes came", len(b))
 	}
-	t.Logf("%d under way: %d MiB", clients, p.peak()>>10)
-	if n := p.peak(); n > most {
-		t.Errorf("at its peak it had %d KiB, more than %d", n, most)
+	t.Logf("%d under way: %d MiB", clients, p.peakMemory()>>10)
+	if n := p.peakMemory(); n > limitKiB {
+		t.Errorf("at its peak it had %d KiB, more than %d", n, limitKiB)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// busy: a container is well while the database that has the photos does not answer for a
+// testUnresponsiveServer: a container is well while the database that has the photos does not answer for a
 // moment, and an upload does not wait for it for ever.
-func (s *server) busy(t *testing.T) {
-	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
-	url := serving(t, x).URL
-	health := func() int { status, _, _ := ask(t, url, "GET", "/api/v1/_health", ""); return status }
+func (s *postgresServer) testUnresponsiveServer(t *testing.T) {
+	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
+	url := startServer(t, x).URL
+	health := func() int { status, _, _ := doRequest(t, url, "GET", "/api/v1/_health", ""); return status }
 	if status := health(); status != 200 {
 		t.Errorf("well: %d", status)
 	}
-	s.each(syscall.SIGSTOP)
-	defer s.each(syscall.SIGCONT)
+	s.signalAll(syscall.SIGSTOP)
+	defer s.signalAll(syscall.SIGCONT)
 	if status := health(); status != 200 {
 		t.Errorf("busy: %d", status)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	stored := make(chan error, 1)
-	go func() { stored <- x.photos.put(ctx, newPhotoKey(), "", noise(1, 2*pieceSize)) }()
+	go func() { stored <- x.photos.put(ctx, newPhotoKey(), "", randomBytes(1, 2*pieceSize)) }()
 	select {
 	case err := <-stored:
 		if err == nil {
@@ -195,8 +195,8 @@ func (s *server) busy(t *testing.T) {
 	}
 }
 
-// releaseBefore: one that knows nothing of photos in the database starts on it all the same.
-func (s *server) releaseBefore(t *testing.T) {
+// testOlderReleaseStarts: one that knows nothing of photos in the database starts on it all the same.
+func (s *postgresServer) testOlderReleaseStarts(t *testing.T) {
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
 		t.Fatal(err)
@@ -219,16 +219,16 @@ func (s *server) releaseBefore(t *testing.T) {
 	}
 }
 
-// TestNoPhotosInSQLite: who asks for it hears what to do.
-func TestNoPhotosInSQLite(t *testing.T) {
+// TestPhotosInDatabaseRejectedWithSQLite: who asks for it hears what to do.
+func TestPhotosInDatabaseRejectedWithSQLite(t *testing.T) {
 	err := Config{Listen: ":0", Data: t.TempDir(), Serve: ServeAll, MaxPhoto: 1, Photos: PhotosInDatabase}.Validate()
 	if err == nil || !strings.Contains(err.Error(), "--database-file") {
 		t.Error(err)
 	}
 }
 
-// asAnAlbum: keys are listed in their order, also while they are removed, and are written once.
-func (s *server) asAnAlbum(t *testing.T) {
+// testBlobStore: keys are listed in their order, also while they are removed, and are written once.
+func (s *postgresServer) testBlobStore(t *testing.T) {
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
 		t.Fatal(err)

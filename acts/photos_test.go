@@ -19,21 +19,21 @@ import (
 	"time"
 )
 
-// noise is n bytes that are another photo for each id.
-func noise(id int, n int) []byte {
+// randomBytes is n bytes that are another photo for each id.
+func randomBytes(id int, n int) []byte {
 	b := make([]byte, n)
 	r := rand.NewChaCha8([32]byte{byte(id), byte(id >> 8), byte(id >> 16)})
 	r.Read(b)
 	return b
 }
 
-// noisyAct is an upload with such a photo.
-func noisyAct(id, n int) string {
-	return anAct(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(noise(id, n))})
+// actWithRandomPhoto is an upload with such a photo.
+func actWithRandomPhoto(id, n int) string {
+	return actJSON(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(randomBytes(id, n))})
 }
 
-// blobs are all files in the folder of photos, those that no list of the bucket has too.
-func blobs(t testing.TB, dir string) (keys []string) {
+// listPhotoFiles are all files in the folder of photos, those that no list of the bucket has too.
+func listPhotoFiles(t testing.TB, dir string) (keys []string) {
 	t.Helper()
 	root := filepath.Join(dir, "photos")
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -51,8 +51,8 @@ func blobs(t testing.TB, dir string) (keys []string) {
 	return keys
 }
 
-// kept are the photos of all acts of a category, each held to the bytes that were sent.
-func kept(t testing.TB, s *Service, category string, size int) (ids []int64, keys []string) {
+// verifyStoredPhotos are the photos of all acts of a category, each held to the bytes that were sent.
+func verifyStoredPhotos(t testing.TB, s *Service, category string, size int) (ids []int64, keys []string) {
 	t.Helper()
 	list, err := s.store.newestActs(t.Context(), category, 0, 10_000)
 	if err != nil {
@@ -60,7 +60,7 @@ func kept(t testing.TB, s *Service, category string, size int) (ids []int64, key
 	}
 	for _, a := range list {
 		b, err := s.photos.readAll(t.Context(), a.Photo)
-		if err != nil || !bytes.Equal(b, noise(int(a.ID), size)) {
+		if err != nil || !bytes.Equal(b, randomBytes(int(a.ID), size)) {
 			t.Errorf("act %d has not its photo: %d bytes, %v", a.ID, len(b), err)
 		}
 		ids, keys = append(ids, a.ID), append(keys, a.Photo.Key)
@@ -69,19 +69,19 @@ func kept(t testing.TB, s *Service, category string, size int) (ids []int64, key
 	return ids, keys
 }
 
-// TestKilledInTheMiddle of uploads, three times: each act that is there has its photo,
+// TestKillDuringUploadsLosesNoAct of uploads, three times: each act that is there has its photo,
 // each that was promised is there, and after a sweep no other file is.
-func TestKilledInTheMiddle(t *testing.T) {
+func TestKillDuringUploadsLosesNoAct(t *testing.T) {
 	t.Parallel()
 	const size, senders, each = 300 << 10, 8, 40
-	path, dir := program(t), t.TempDir()
+	path, dir := actsBinary(t), t.TempDir()
 	var next, swept atomic.Int64
 	var mu sync.Mutex
-	promised := map[int64]bool{}
+	acknowledged := map[int64]bool{}
 	for round := range 3 {
-		p := start(t, path, nil, "--data", dir)
+		p := startProcess(t, path, nil, "--data", dir)
 		if round == 0 {
-			settled(t, p.url)
+			seedUserAndCategory(t, p.url)
 		}
 		client := &http.Client{Timeout: 20 * time.Second}
 		var wg sync.WaitGroup
@@ -90,7 +90,7 @@ func TestKilledInTheMiddle(t *testing.T) {
 			wg.Go(func() {
 				for {
 					id := next.Add(1)
-					resp, err := client.Post(p.url+"/api/v1/acts", "application/json", strings.NewReader(noisyAct(int(id), size)))
+					resp, err := client.Post(p.url+"/api/v1/acts", "application/json", strings.NewReader(actWithRandomPhoto(int(id), size)))
 					if err != nil { // killed
 						return
 					}
@@ -101,7 +101,7 @@ func TestKilledInTheMiddle(t *testing.T) {
 						return
 					}
 					mu.Lock()
-					promised[id] = true
+					acknowledged[id] = true
 					mu.Unlock()
 					if done.Add(1) == each {
 						close(enough)
@@ -114,15 +114,15 @@ func TestKilledInTheMiddle(t *testing.T) {
 		wg.Wait()
 		client.CloseIdleConnections()
 		http.DefaultClient.CloseIdleConnections()
-		swept.Add(sweptClean(t, dir, size, promised))
+		swept.Add(sweepAndVerify(t, dir, size, acknowledged))
 	}
-	t.Logf("%d uploads promised, %d files without an act swept", len(promised), swept.Load())
+	t.Logf("%d uploads promised, %d files without an act swept", len(acknowledged), swept.Load())
 }
 
-func sweptClean(t *testing.T, dir string, size int, promised map[int64]bool) int64 {
-	s := opened(t, Config{Data: dir})
-	ids, keys := kept(t, s, "green", size)
-	for id := range promised {
+func sweepAndVerify(t *testing.T, dir string, size int, acknowledged map[int64]bool) int64 {
+	s := newTestService(t, Config{Data: dir})
+	ids, keys := verifyStoredPhotos(t, s, "green", size)
+	for id := range acknowledged {
 		if !slices.Contains(ids, id) {
 			t.Errorf("act %d was answered 201 and is gone", id)
 		}
@@ -138,7 +138,7 @@ func sweptClean(t *testing.T, dir string, size int, promised map[int64]bool) int
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := blobs(t, dir); !slices.Equal(got, keys) {
+	if got := listPhotoFiles(t, dir); !slices.Equal(got, keys) {
 		t.Errorf("after the sweep there are %d files and %d acts", len(got), len(keys))
 	}
 	return int64(n)
@@ -147,24 +147,24 @@ func sweptClean(t *testing.T, dir string, size int, promised map[int64]bool) int
 // TestRefusedUploadsLeaveNoPhoto at once, without a sweep.
 func TestRefusedUploadsLeaveNoPhoto(t *testing.T) {
 	dir := t.TempDir()
-	url := service(t, dir).URL
-	settled(t, url)
-	if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(1, nil)); status != 201 {
-		t.Fatalf("%d %s", status, answer)
+	url := startService(t, dir).URL
+	seedUserAndCategory(t, url)
+	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, nil)); status != 201 {
+		t.Fatalf("%d %s", status, response)
 	}
-	before := blobs(t, dir)
+	before := listPhotoFiles(t, dir)
 	if len(before) != 1 {
 		t.Fatalf("one act, and the files %v", before)
 	}
-	big := base64.StdEncoding.EncodeToString(noise(9, 200<<10))
+	big := base64.StdEncoding.EncodeToString(randomBytes(9, 200<<10))
 	for name, edits := range map[string]map[string]any{
 		"the same actId": {"actId": 1}, "user": {"username": "nobody"}, "category": {"categoryName": "none"}, "timestamp": {"timestamp": "30-02-2019:05-04-03"},
 		"base64": {"imgB64": "aGVsbG8"}, "upvotes": {"upvotes": 1}, "the same actId, large": {"actId": 1, "imgB64": big}, "user, large": {"username": "nobody", "imgB64": big},
 	} {
-		if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(2, edits)); status != 400 {
-			t.Errorf("%s: %d %s", name, status, answer)
+		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(2, edits)); status != 400 {
+			t.Errorf("%s: %d %s", name, status, response)
 		}
-		if after := blobs(t, dir); !slices.Equal(after, before) {
+		if after := listPhotoFiles(t, dir); !slices.Equal(after, before) {
 			t.Errorf("%s: left %v", name, after)
 		}
 	}
@@ -173,17 +173,17 @@ func TestRefusedUploadsLeaveNoPhoto(t *testing.T) {
 	}
 }
 
-// TestRemovedAndAddedAgain under one number: the photo before is never served, by
+// TestReusedActIDNeverServesOldPhoto under one number: the photo before is never served, by
 // neither of two processes with caches of their own.
-func TestRemovedAndAddedAgain(t *testing.T) {
+func TestReusedActIDNeverServesOldPhoto(t *testing.T) {
 	dir := t.TempDir()
-	urls := []string{service(t, dir).URL, service(t, dir).URL}
-	settled(t, urls[0])
+	urls := []string{startService(t, dir).URL, startService(t, dir).URL}
+	seedUserAndCategory(t, urls[0])
 	var tag string
 	for i := range 10 {
 		photo := fmt.Sprintf("photo %d", i)
-		if status, answer, _ := ask(t, urls[i%2], "POST", "/api/v1/acts", anAct(7, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(photo))})); status != 201 {
-			t.Fatalf("%d %s", status, answer)
+		if status, response, _ := doRequest(t, urls[i%2], "POST", "/api/v1/acts", actJSON(7, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(photo))})); status != 201 {
+			t.Fatalf("%d %s", status, response)
 		}
 		for _, url := range urls {
 			req, err := http.NewRequestWithContext(t.Context(), "GET", url+"/api/v1/acts/7/image", nil)
@@ -203,38 +203,38 @@ func TestRemovedAndAddedAgain(t *testing.T) {
 			if url == urls[1] {
 				tag = resp.Header.Get("ETag")
 			}
-			if _, list, _ := ask(t, url, "GET", "/api/v1/categories/green/acts", ""); !strings.Contains(list, base64.StdEncoding.EncodeToString([]byte(photo))) {
+			if _, list, _ := doRequest(t, url, "GET", "/api/v1/categories/green/acts", ""); !strings.Contains(list, base64.StdEncoding.EncodeToString([]byte(photo))) {
 				t.Errorf("%q is not in %s", photo, list)
 			}
 		}
-		if status, answer, _ := ask(t, urls[(i+1)%2], "DELETE", "/api/v1/acts/7", ""); status != 200 {
-			t.Fatalf("%d %s", status, answer)
+		if status, response, _ := doRequest(t, urls[(i+1)%2], "DELETE", "/api/v1/acts/7", ""); status != 200 {
+			t.Fatalf("%d %s", status, response)
 		}
 		for _, url := range urls {
-			if status, _, _ := ask(t, url, "GET", "/api/v1/acts/7/image", ""); status != 404 {
+			if status, _, _ := doRequest(t, url, "GET", "/api/v1/acts/7/image", ""); status != 404 {
 				t.Errorf("removed: %d", status)
 			}
 		}
 	}
-	if left := blobs(t, dir); len(left) > 0 {
+	if left := listPhotoFiles(t, dir); len(left) > 0 {
 		t.Errorf("left: %v", left)
 	}
 }
 
-// TestGoneClient: who hangs up in the middle leaves nothing that a sweep does not take,
+// TestDisconnectedUploadsLeaveOnlyOrphans: who hangs up in the middle leaves nothing that a sweep does not take,
 // and no act without a photo.
-func TestGoneClient(t *testing.T) {
+func TestDisconnectedUploadsLeaveOnlyOrphans(t *testing.T) {
 	dir := t.TempDir()
-	s := opened(t, Config{Data: dir})
-	server := serving(t, s)
+	s := newTestService(t, Config{Data: dir})
+	server := startServer(t, s)
 	url := server.URL
-	settled(t, url)
+	seedUserAndCategory(t, url)
 	var wg sync.WaitGroup
 	for i := range 64 {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*time.Millisecond)
 			defer cancel()
-			req, err := http.NewRequestWithContext(ctx, "POST", url+"/api/v1/acts", strings.NewReader(noisyAct(i, 100<<10)))
+			req, err := http.NewRequestWithContext(ctx, "POST", url+"/api/v1/acts", strings.NewReader(actWithRandomPhoto(i, 100<<10)))
 			if err != nil {
 				t.Error(err)
 				return
@@ -249,7 +249,7 @@ func TestGoneClient(t *testing.T) {
 	if _, err := s.photos.sweep(t.Context(), s.store, time.Now().Add(time.Second), 0); err != nil {
 		t.Fatal(err)
 	}
-	if _, keys := kept(t, s, "green", 100<<10); !slices.Equal(blobs(t, dir), keys) {
-		t.Errorf("%d files, %d acts", len(blobs(t, dir)), len(keys))
+	if _, keys := verifyStoredPhotos(t, s, "green", 100<<10); !slices.Equal(listPhotoFiles(t, dir), keys) {
+		t.Errorf("%d files, %d acts", len(listPhotoFiles(t, dir)), len(keys))
 	}
 }

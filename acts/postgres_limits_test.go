@@ -15,29 +15,29 @@ import (
 	"github.com/pressly/goose/v3"
 )
 
-// limit: a category that is made can have acts, however long its name is.
-func (s *server) limit(t *testing.T) {
-	url := serving(t, opened(t, Config{Data: t.TempDir(), Database: s.dsn()})).URL
-	settled(t, url)
+// testNameLengthLimit: a category that is made can have acts, however long its name is.
+func (s *postgresServer) testNameLengthLimit(t *testing.T) {
+	url := startServer(t, newTestService(t, Config{Data: t.TempDir(), Database: s.dsn()})).URL
+	seedUserAndCategory(t, url)
 	taken, refused := 0, 0
 	for n := 2600; n <= 2720; n++ { // about a third of a page is what an index takes
-		name := base64.RawURLEncoding.EncodeToString(noise(n, n))[:n] // does not compress
-		status, answer, _ := ask(t, url, "POST", "/api/v1/categories", fmt.Sprintf("[%q]", name))
+		name := base64.RawURLEncoding.EncodeToString(randomBytes(n, n))[:n] // does not compress
+		status, response, _ := doRequest(t, url, "POST", "/api/v1/categories", fmt.Sprintf("[%q]", name))
 		switch {
-		case status == 400 && n > 2600 && strings.Contains(answer, "too long"):
+		case status == 400 && n > 2600 && strings.Contains(response, "too long"):
 			refused = max(refused, n)
 			continue
 		case status != 201:
-			t.Fatalf("%d bytes: %d %s", n, status, answer)
+			t.Fatalf("%d bytes: %d %s", n, status, response)
 		}
 		taken = n
-		if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(n, map[string]any{"categoryName": name})); status != 201 {
-			t.Errorf("an act in a category of %d bytes: %d %s", n, status, answer)
+		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(n, map[string]any{"categoryName": name})); status != 201 {
+			t.Errorf("an act in a category of %d bytes: %d %s", n, status, response)
 		}
-		if status, _, _ := ask(t, url, "GET", "/api/v1/categories/"+name+"/acts?images=0", ""); status != 200 {
+		if status, _, _ := doRequest(t, url, "GET", "/api/v1/categories/"+name+"/acts?images=0", ""); status != 200 {
 			t.Errorf("a category of %d bytes: %d", n, status)
 		}
-		if status, _, _ := ask(t, url, "DELETE", "/api/v1/categories/"+name, ""); status != 200 {
+		if status, _, _ := doRequest(t, url, "DELETE", "/api/v1/categories/"+name, ""); status != 200 {
 			t.Errorf("remove a category of %d bytes: %d", n, status)
 		}
 	}
@@ -47,9 +47,9 @@ func (s *server) limit(t *testing.T) {
 	}
 }
 
-// rollOut: the rows of processes that run when the table learns of time are not taken for
+// testRollingUpdate: the rows of processes that run when the table learns of time are not taken for
 // those of processes that are gone.
-func (s *server) rollOut(t *testing.T) {
+func (s *postgresServer) testRollingUpdate(t *testing.T) {
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +59,7 @@ func (s *server) rollOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	dsn := strings.Replace(s.dsn(), "/postgres?", "/rollout?", 1)
-	before(t, dsn, 2, "INSERT INTO counts VALUES ('runs', 7)")
+	migrateToVersion(t, dsn, 2, "INSERT INTO counts VALUES ('runs', 7)")
 	if p, err = openPostgres(t.Context(), dsn); err != nil {
 		t.Fatal(err)
 	}
@@ -75,9 +75,9 @@ func (s *server) rollOut(t *testing.T) {
 	}
 }
 
-// crash: what was reset stays so when the server ends without a word, and reads its log
+// testServerCrash: what was reset stays so when the server ends without a word, and reads its log
 // when it starts again.
-func (s *server) crash(t *testing.T) {
+func (s *postgresServer) testServerCrash(t *testing.T) {
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +100,7 @@ func (s *server) crash(t *testing.T) {
 	s.Cmd.Process.Signal(syscall.SIGQUIT) // immediate shutdown: every process of it is killed where it stands
 	s.Wait()
 	s.Start(t)
-	s.ready(t)
+	s.waitReady(t)
 	c.add()
 	n, err := c.read(t.Context())
 	for deadline := time.Now().Add(10 * time.Second); err != nil && time.Now().Before(deadline); { // over connections that are gone
@@ -111,8 +111,8 @@ func (s *server) crash(t *testing.T) {
 	}
 }
 
-// before brings a new database to an old version, and runs a statement of that.
-func before(t *testing.T, dsn string, version int64, statement string) {
+// migrateToVersion brings a new database to an old version, and runs a statement of that.
+func migrateToVersion(t *testing.T, dsn string, version int64, statement string) {
 	t.Helper()
 	pool, err := pgxpool.New(t.Context(), dsn)
 	if err != nil {

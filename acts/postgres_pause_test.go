@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-func (s *server) connect(t *testing.T) *pgx.Conn {
+func (s *postgresServer) connect(t *testing.T) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), s.dsn())
 	if err != nil {
@@ -29,11 +29,11 @@ func execAll(t *testing.T, conn *pgx.Conn, statements ...string) {
 	}
 }
 
-// pausedWrites: a database that finishes no write, as during a backup of RDS, fails the health
+// testPausedWrites: a database that finishes no write, as during a backup of RDS, fails the health
 // check only when that has lasted.
-func (s *server) pausedWrites(t *testing.T) {
-	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn()})
-	url := serving(t, x).URL
+func (s *postgresServer) testPausedWrites(t *testing.T) {
+	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn()})
+	url := startServer(t, x).URL
 	execAll(t, s.connect(t), "BEGIN", "LOCK TABLE alive")
 	for _, c := range []struct {
 		later time.Duration
@@ -42,18 +42,18 @@ func (s *server) pausedWrites(t *testing.T) {
 		x.stall.mu.Lock()
 		x.stall.since = time.Now().Add(-c.later)
 		x.stall.mu.Unlock()
-		if status, _ := healthOf(t, url); status != c.want {
+		if status, _ := getHealth(t, url); status != c.want {
 			t.Errorf("health after a pause of %s = %d, want %d", c.later, status, c.want)
 		}
 	}
 }
 
-// connectionLimit: a new container would get no connection either, so a full server is a pause too.
-func (s *server) connectionLimit(t *testing.T) {
+// testConnectionLimit: a new container would get no connection either, so a full server is a pause too.
+func (s *postgresServer) testConnectionLimit(t *testing.T) {
 	admin := s.connect(t)
 	execAll(t, admin, "CREATE ROLE limited LOGIN", "CREATE DATABASE limited OWNER limited")
 	// The smallest pool, which must be enough to migrate an empty database.
-	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn() + "&user=limited&dbname=limited&pool_max_conns=2"})
+	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn() + "&user=limited&dbname=limited&pool_max_conns=2"})
 	db := x.store.(*postgresStore)
 	if pool, requests := db.pool.Config().MaxConns, db.db.Stats().MaxOpenConnections; pool != 2 || requests != 1 {
 		t.Errorf("with pool_max_conns=2 the pool has %d connections, %d for requests; want 2 and 1", pool, requests)

@@ -18,14 +18,14 @@ import (
 	"orch/scripts/local"
 )
 
-// server is a PostgreSQL of the test's own.
-type server struct{ *local.Postgres }
+// postgresServer is a PostgreSQL of the test's own.
+type postgresServer struct{ *local.Postgres }
 
-func (s *server) dsn() string { return s.DSN(s.Dir) }
+func (s *postgresServer) dsn() string { return s.DSN(s.Dir) }
 
-// pooled is the DSN of a PgBouncer before it that gives each transaction another connection,
+// startPgBouncer is the DSN of a PgBouncer before it that gives each transaction another connection,
 // of three. Where there is none the test is skipped, but not in CI.
-func (s *server) pooled(t *testing.T) string {
+func (s *postgresServer) startPgBouncer(t *testing.T) string {
 	t.Helper()
 	path, err := exec.LookPath("pgbouncer")
 	if err != nil {
@@ -65,8 +65,8 @@ func (s *server) pooled(t *testing.T) string {
 	return s.dsn() + "&port=6432&default_query_exec_mode=exec"
 }
 
-// ready waits until it answers.
-func (s *server) ready(t testing.TB) {
+// waitReady waits until it answers.
+func (s *postgresServer) waitReady(t testing.TB) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
 	for {
@@ -84,7 +84,7 @@ func (s *server) ready(t testing.TB) {
 }
 
 // wipe empties the database between tests.
-func (s *server) wipe(t testing.TB) {
+func (s *postgresServer) wipe(t testing.TB) {
 	t.Helper()
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
@@ -99,7 +99,7 @@ func (s *server) wipe(t testing.TB) {
 // TestPostgres runs everything that needs the server.
 func TestPostgres(t *testing.T) {
 	t.Parallel()
-	s := &server{local.NewPostgres(t)}
+	s := &postgresServer{local.NewPostgres(t)}
 	t.Run("ten start at once", func(t *testing.T) {
 		s.waitSocket(t)
 		var wg sync.WaitGroup
@@ -118,9 +118,9 @@ func TestPostgres(t *testing.T) {
 		}
 		wg.Wait()
 	})
-	s.ready(t)
+	s.waitReady(t)
 	t.Run("behind a pooler", func(t *testing.T) {
-		dsn := s.pooled(t)
+		dsn := s.startPgBouncer(t)
 		var wg sync.WaitGroup
 		for range 10 {
 			wg.Go(func() {
@@ -133,12 +133,12 @@ func TestPostgres(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		contractOver(t, Config{Data: t.TempDir(), Database: dsn}, Config{Data: t.TempDir(), Database: dsn})
+		runContract(t, Config{Data: t.TempDir(), Database: dsn}, Config{Data: t.TempDir(), Database: dsn})
 		s.wipe(t)
-		photosComeAndGo(t, opened(t, Config{Data: t.TempDir(), Database: dsn, Photos: PhotosInDatabase}))
+		testPhotoLifecycle(t, newTestService(t, Config{Data: t.TempDir(), Database: dsn, Photos: PhotosInDatabase}))
 	})
 	t.Run("store", func(t *testing.T) {
-		storeContract(t, func(t *testing.T) store {
+		runStoreTests(t, func(t *testing.T) store {
 			s.wipe(t)
 			p, err := openPostgres(t.Context(), s.dsn())
 			if err != nil {
@@ -149,45 +149,45 @@ func TestPostgres(t *testing.T) {
 	})
 	t.Run("contract", func(t *testing.T) {
 		s.wipe(t)
-		contractOver(t, Config{Data: t.TempDir(), Database: s.dsn()}, Config{Data: t.TempDir(), Database: s.dsn()})
+		runContract(t, Config{Data: t.TempDir(), Database: s.dsn()}, Config{Data: t.TempDir(), Database: s.dsn()})
 	})
 	t.Run("contract with photos", func(t *testing.T) {
 		s.wipe(t)
 		c := Config{Database: s.dsn(), Photos: PhotosInDatabase}
 		one, other := c, c
 		one.Data, other.Data = t.TempDir(), t.TempDir()
-		contractOver(t, one, other)
+		runContract(t, one, other)
 	})
-	t.Run("photos", func(t *testing.T) { s.wipe(t); s.photosInside(t) })
-	t.Run("photos cut off", func(t *testing.T) { s.wipe(t); s.cancelled(t) })
-	t.Run("slow readers", func(t *testing.T) { s.wipe(t); s.slowReaders(t) })
-	t.Run("bucket", func(t *testing.T) { s.wipe(t); s.asAnAlbum(t) })
-	t.Run("busy", func(t *testing.T) { s.busy(t) })
-	t.Run("paused writes", s.pausedWrites)
-	t.Run("connection limit", s.connectionLimit)
-	t.Run("release before", func(t *testing.T) { s.releaseBefore(t) })
-	t.Run("plan", func(t *testing.T) { s.wipe(t); s.plan(t) })
+	t.Run("photos", func(t *testing.T) { s.wipe(t); s.testPhotosInDatabase(t) })
+	t.Run("photos cut off", func(t *testing.T) { s.wipe(t); s.testCancelledUpload(t) })
+	t.Run("slow readers", func(t *testing.T) { s.wipe(t); s.testSlowReaders(t) })
+	t.Run("bucket", func(t *testing.T) { s.wipe(t); s.testBlobStore(t) })
+	t.Run("busy", func(t *testing.T) { s.testUnresponsiveServer(t) })
+	t.Run("paused writes", s.testPausedWrites)
+	t.Run("connection limit", s.testConnectionLimit)
+	t.Run("release before", func(t *testing.T) { s.testOlderReleaseStarts(t) })
+	t.Run("plan", func(t *testing.T) { s.wipe(t); s.testQueryPlans(t) })
 	t.Run("long names", func(t *testing.T) {
 		s.wipe(t)
-		longNames(t, Config{Data: t.TempDir(), Database: s.dsn()}, 400)
+		testLongNames(t, Config{Data: t.TempDir(), Database: s.dsn()}, 400)
 	})
-	t.Run("names at the limit", func(t *testing.T) { s.wipe(t); s.limit(t) })
-	t.Run("roll-out", func(t *testing.T) { s.rollOut(t) })
-	t.Run("strange paths", func(t *testing.T) { strangePaths(t, Config{Data: t.TempDir(), Database: s.dsn()}) })
+	t.Run("names at the limit", func(t *testing.T) { s.wipe(t); s.testNameLengthLimit(t) })
+	t.Run("roll-out", func(t *testing.T) { s.testRollingUpdate(t) })
+	t.Run("strange paths", func(t *testing.T) { testInvalidPaths(t, Config{Data: t.TempDir(), Database: s.dsn()}) })
 	t.Run("nothing is a fault", func(t *testing.T) {
 		s.wipe(t)
-		x := opened(t, Config{Data: t.TempDir(), Database: s.dsn()})
+		x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn()})
 		for _, r := range fuzzSeeds {
-			noFault(t, x, r.method, r.path, r.body)
+			checkNoServerError(t, x, r.method, r.path, r.body)
 		}
 	})
-	t.Run("counts", func(t *testing.T) { s.wipe(t); s.counts(t) })
-	t.Run("crash", func(t *testing.T) { s.wipe(t); s.crash(t) })
-	t.Run("dead", func(t *testing.T) { s.dead(t) })
+	t.Run("counts", func(t *testing.T) { s.wipe(t); s.testRequestCounts(t) })
+	t.Run("crash", func(t *testing.T) { s.wipe(t); s.testServerCrash(t) })
+	t.Run("dead", func(t *testing.T) { s.testServerDown(t) })
 }
 
 // waitSocket waits for the server to listen, before anything has been migrated.
-func (s *server) waitSocket(t testing.TB) {
+func (s *postgresServer) waitSocket(t testing.TB) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
 	for {
@@ -201,8 +201,8 @@ func (s *server) waitSocket(t testing.TB) {
 	}
 }
 
-// plan: the first page of a hundred thousand acts is read from the index.
-func (s *server) plan(t *testing.T) {
+// testQueryPlans: the first page of a hundred thousand acts is read from the index.
+func (s *postgresServer) testQueryPlans(t *testing.T) {
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
 		t.Fatal(err)
@@ -233,8 +233,8 @@ func (s *server) plan(t *testing.T) {
 	}
 }
 
-// counts: what processes that are gone have counted stays, in one row.
-func (s *server) counts(t *testing.T) {
+// testRequestCounts: what processes that are gone have counted stays, in one row.
+func (s *postgresServer) testRequestCounts(t *testing.T) {
 	open := func() (*postgresStore, *postgresCounter) {
 		p, err := openPostgres(t.Context(), s.dsn())
 		if err != nil {
@@ -293,25 +293,25 @@ func (s *server) counts(t *testing.T) {
 	}
 }
 
-// dead: a server that is gone, or has been stopped for long, fails the health check within a
+// testServerDown: a server that is gone, or has been stopped for long, fails the health check within a
 // second, which passes again when the server is back.
-func (s *server) dead(t *testing.T) {
-	x := opened(t, Config{Data: t.TempDir(), Database: s.dsn()})
-	url := serving(t, x).URL
+func (s *postgresServer) testServerDown(t *testing.T) {
+	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn()})
+	url := startServer(t, x).URL
 	health := func() (int, time.Duration) {
 		begin := time.Now()
-		status, _, _ := ask(t, url, "GET", "/api/v1/_health", "")
+		status, _, _ := doRequest(t, url, "GET", "/api/v1/_health", "")
 		return status, time.Since(begin)
 	}
 	if status, _ := health(); status != 200 {
 		t.Fatalf("alive: %d", status)
 	}
-	s.each(syscall.SIGSTOP)
+	s.signalAll(syscall.SIGSTOP)
 	x.stall.mu.Lock()
 	x.stall.since = time.Now().Add(-maxDatabasePause) // as if it had stopped so long ago
 	x.stall.mu.Unlock()
 	status, took := health()
-	s.each(syscall.SIGCONT)
+	s.signalAll(syscall.SIGCONT)
 	if status != 500 || took > 5*time.Second {
 		t.Errorf("stopped: %d after %s", status, took)
 	}
@@ -330,8 +330,8 @@ func (s *server) dead(t *testing.T) {
 	}
 }
 
-// each sends a signal to every process of the server, for each has its connection.
-func (s *server) each(sig syscall.Signal) {
+// signalAll sends a signal to every process of the server, for each has its connection.
+func (s *postgresServer) signalAll(sig syscall.Signal) {
 	out, _ := exec.Command("pgrep", "-P", strconv.Itoa(s.Cmd.Process.Pid)).Output()
 	for _, f := range strings.Fields(string(out)) {
 		if pid, err := strconv.Atoi(f); err == nil {

@@ -16,9 +16,9 @@ import (
 	"orch/scripts/local"
 )
 
-// built is the real program, compiled once for all tests into the folder of TestMain.
-var built = sync.OnceValues(func() (string, error) {
-	path := filepath.Join(folder, "acts")
+// buildBinary is the real program, compiled once for all tests into the folder of TestMain.
+var buildBinary = sync.OnceValues(func() (string, error) {
+	path := filepath.Join(sharedTempDir, "acts")
 	cmd := exec.Command("go", "build", "-o", path, "../cmd/acts")
 	cmd.Env = local.Static()
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -27,40 +27,40 @@ var built = sync.OnceValues(func() (string, error) {
 	return path, nil
 })
 
-// program is the path of the real one.
-func program(t testing.TB) string {
+// actsBinary is the path of the real one.
+func actsBinary(t testing.TB) string {
 	t.Helper()
-	apart(t)
-	path, err := built()
+	skipUnderRace(t)
+	path, err := buildBinary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
 
-// apart is called by tests of other programs, a process of acts or a browser: the race
+// skipUnderRace is called by tests of other programs, a process of acts or a browser: the race
 // detector sees nothing of those, and would only make the test's own half slow.
-func apart(t testing.TB) {
+func skipUnderRace(t testing.TB) {
 	t.Helper()
 	if raceDetector {
 		t.Skip("runs without the race detector")
 	}
 }
 
-// process is the real program, running.
-type process struct {
-	t     testing.TB
-	cmd   *exec.Cmd
-	url   string
-	end   chan struct{} // closed when it has said its last
-	ended bool
+// actsProcess is the real program, running.
+type actsProcess struct {
+	t          testing.TB
+	cmd        *exec.Cmd
+	url        string
+	outputDone chan struct{} // closed when it has said its last
+	exited     bool
 }
 
-// start runs the program on a port of its own; when the test ends it gets SIGINT and
+// startProcess runs the program on a port of its own; when the test ends it gets SIGINT and
 // must exit with 0.
-func start(t testing.TB, path string, env []string, args ...string) *process {
+func startProcess(t testing.TB, path string, env []string, args ...string) *actsProcess {
 	t.Helper()
-	p := &process{t: t, cmd: exec.Command(path, append([]string{"--listen", "127.0.0.1:0"}, args...)...), end: make(chan struct{})}
+	p := &actsProcess{t: t, cmd: exec.Command(path, append([]string{"--listen", "127.0.0.1:0"}, args...)...), outputDone: make(chan struct{})}
 	p.cmd.Env = append(os.Environ(), env...)
 	out, err := p.cmd.StderrPipe()
 	if err != nil {
@@ -70,20 +70,20 @@ func start(t testing.TB, path string, env []string, args ...string) *process {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if !p.ended {
+		if !p.exited {
 			p.cmd.Process.Signal(os.Interrupt)
 			p.wait()
 		}
 	})
 	addr := make(chan string, 1)
 	go func() {
-		defer close(p.end)
+		defer close(p.outputDone)
 		for lines := bufio.NewScanner(out); lines.Scan(); {
-			var said struct{ Addr, Level, Msg, Reason string }
-			json.Unmarshal(lines.Bytes(), &said) // a panic is none, and its status is seen
-			if said.Addr != "" {
-				addr <- said.Addr
-			} else if said.Level != "INFO" {
+			var entry struct{ Addr, Level, Msg, Reason string }
+			json.Unmarshal(lines.Bytes(), &entry) // a panic is none, and its status is seen
+			if entry.Addr != "" {
+				addr <- entry.Addr
+			} else if entry.Level != "INFO" {
 				t.Logf("%s", lines.Bytes())
 			}
 		}
@@ -91,27 +91,27 @@ func start(t testing.TB, path string, env []string, args ...string) *process {
 	select {
 	case a := <-addr:
 		p.url = "http://" + a
-	case <-p.end:
+	case <-p.outputDone:
 		t.Fatalf("%v ended: %v", p.cmd.Args, p.cmd.Wait())
 	}
 	return p
 }
 
 // wait for it to end with 0.
-func (p *process) wait() {
+func (p *actsProcess) wait() {
 	p.t.Helper()
-	<-p.end
-	p.ended = true
+	<-p.outputDone
+	p.exited = true
 	if err := p.cmd.Wait(); err != nil {
 		p.t.Errorf("after a signal: %v", err)
 	}
 }
 
 // kill ends it in the middle of whatever it does.
-func (p *process) kill() {
+func (p *actsProcess) kill() {
 	p.cmd.Process.Kill()
-	<-p.end
-	p.ended = true
+	<-p.outputDone
+	p.exited = true
 	p.cmd.Wait()
 }
 
@@ -119,13 +119,13 @@ func (p *process) kill() {
 // nothing is locked, and the count is that of all of them.
 func TestEightProcessesWriteAtOnce(t *testing.T) {
 	t.Parallel()
-	path := program(t)
+	path := actsBinary(t)
 	const processes, each = 8, 25
 	dir := t.TempDir()
 	urls := make([]string, processes)
 	var wg sync.WaitGroup
 	for i := range processes {
-		wg.Go(func() { urls[i] = start(t, path, nil, "--data", dir).url })
+		wg.Go(func() { urls[i] = startProcess(t, path, nil, "--data", dir).url })
 	}
 	wg.Wait()
 	client := &http.Client{Timeout: 30 * time.Second}
@@ -141,25 +141,25 @@ func TestEightProcessesWriteAtOnce(t *testing.T) {
 			t.Errorf("POST %s: %s", path, resp.Status)
 		}
 	}
-	post(urls[0], "/api/v1/users", `{"username":"ann","password":"`+hash+`"}`, 201)
+	post(urls[0], "/api/v1/users", `{"username":"ann","password":"`+testPassword+`"}`, 201)
 	post(urls[1], "/api/v1/categories", `["green"]`, 201)
-	post(urls[2], "/api/v1/acts", anAct(0, nil), 201)
+	post(urls[2], "/api/v1/acts", actJSON(0, nil), 201)
 	for i := range processes {
 		wg.Go(func() {
 			for k := range each {
-				post(urls[i], "/api/v1/acts", anAct(1+i*each+k, nil), 201)
+				post(urls[i], "/api/v1/acts", actJSON(1+i*each+k, nil), 201)
 				post(urls[(i+1)%processes], "/api/v1/acts/upvote", "[0]", 200)
 			}
 		})
 	}
 	wg.Wait()
-	if _, body, _ := ask(t, urls[3], "GET", "/api/v1/acts/count", ""); body != fmt.Sprintf("[%d]", processes*each+1) {
+	if _, body, _ := doRequest(t, urls[3], "GET", "/api/v1/acts/count", ""); body != fmt.Sprintf("[%d]", processes*each+1) {
 		t.Errorf("acts: %s, want %d", body, processes*each+1)
 	}
-	if _, body, _ := ask(t, urls[5], "GET", "/api/v1/categories/green/acts?start="+fmt.Sprint(processes*each+1)+"&end="+fmt.Sprint(processes*each+1), ""); !strings.Contains(body, fmt.Sprintf(`"upvotes":%d`, processes*each)) {
+	if _, body, _ := doRequest(t, urls[5], "GET", "/api/v1/categories/green/acts?start="+fmt.Sprint(processes*each+1)+"&end="+fmt.Sprint(processes*each+1), ""); !strings.Contains(body, fmt.Sprintf(`"upvotes":%d`, processes*each)) {
 		t.Errorf("upvotes: %s, want %d", body, processes*each)
 	}
-	if _, body, _ := ask(t, urls[6], "GET", "/api/v1/_count", ""); body != fmt.Sprintf("[%d]", 2*processes*each+5) {
+	if _, body, _ := doRequest(t, urls[6], "GET", "/api/v1/_count", ""); body != fmt.Sprintf("[%d]", 2*processes*each+5) {
 		t.Errorf("requests: %s, want %d", body, 2*processes*each+5)
 	}
 	http.DefaultClient.CloseIdleConnections()

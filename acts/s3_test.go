@@ -11,10 +11,10 @@ import (
 // TestPhotosInS3 over a real server: stored, read, removed, swept, and all of the
 // contract by two processes.
 func TestPhotosInS3(t *testing.T) {
-	url, folder := local.S3(t)
+	url, bucketDir := local.S3(t)
 	dir := t.TempDir()
-	s := opened(t, Config{Data: dir, Photos: url})
-	keys := photosComeAndGo(t, s)
+	s := newTestService(t, Config{Data: dir, Photos: url})
+	keys := testPhotoLifecycle(t, s)
 	if _, err := os.Stat(filepath.Join(dir, "photos")); err == nil {
 		t.Error("there are photos in the data folder too")
 	}
@@ -22,11 +22,11 @@ func TestPhotosInS3(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(filepath.Join(folder, name, filepath.FromSlash(keys[0]))); err != nil {
+	if _, err := os.Stat(filepath.Join(bucketDir, name, filepath.FromSlash(keys[0]))); err != nil {
 		t.Errorf("it is not the server's: %v", err)
 	}
 	t.Run("contract", func(t *testing.T) {
 		dir := t.TempDir()
-		contractOver(t, Config{Data: dir, Photos: url}, Config{Data: dir, Photos: url})
+		runContract(t, Config{Data: dir, Photos: url}, Config{Data: dir, Photos: url})
 	})
 }

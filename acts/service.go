@@ -301,10 +301,10 @@ func (s *Service) serveUntilDone(ctx context.Context, l net.Listener) error {
 		Handler: s, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: 0, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10,
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), // client errors; recoverPanic logs panics
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(l) }()
+	done := make(chan error, 1)
+	go func() { done <- server.Serve(l) }()
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return fmt.Errorf("serve: %w", err)
 	case <-ctx.Done():
 	}
@@ -315,7 +315,7 @@ func (s *Service) serveUntilDone(ctx context.Context, l net.Listener) error {
 		s.log.Warn("aborting in-flight requests", "after", s.shutdownGrace.String(), "reason", err)
 		server.Close() // also cancels their contexts
 	}
-	<-ended
+	<-done
 	end, cancel = context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 	if err := s.inFlight.Acquire(end, maxInFlight); err != nil { // the database and counter will be closed while they still run

@@ -12,39 +12,39 @@ import (
 	"time"
 )
 
-// storeSessions end with their time and with their user, whoever removes that.
-func storeSessions(t *testing.T, s store) {
+// testStoreSessions end with their time and with their user, whoever removes that.
+func testStoreSessions(t *testing.T, s store) {
 	ctx, now := t.Context(), time.Unix(1_000_000, 0)
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
 	for key, until := range map[string]time.Time{"long": now.Add(time.Hour), "short": now.Add(time.Minute)} {
-		is(t, key, s.addSession(ctx, key, "ann", now, until), nil)
+		expectError(t, key, s.addSession(ctx, key, "ann", now, until), nil)
 	}
 	has := func(key string, at time.Time, want error) {
 		t.Helper()
 		name, err := s.sessionUser(ctx, key, at)
-		if is(t, key, err, want); err == nil && name != "ann" {
+		if expectError(t, key, err, want); err == nil && name != "ann" {
 			t.Errorf("%s is of %q", key, name)
 		}
 	}
 	has("short", now, nil)
 	has("short", now.Add(time.Minute), errNotFound)
 	has("long", now.Add(time.Minute), nil)
-	is(t, "remove", s.removeSession(ctx, "short"), nil)
-	is(t, "remove twice", s.removeSession(ctx, "short"), nil)
+	expectError(t, "remove", s.removeSession(ctx, "short"), nil)
+	expectError(t, "remove twice", s.removeSession(ctx, "short"), nil)
 	has("short", now, errNotFound)
-	is(t, "remove the user", s.removeUser(ctx, "ann"), nil)
+	expectError(t, "remove the user", s.removeUser(ctx, "ann"), nil)
 	has("long", now, errNotFound)
 }
 
-// storeSignIns: of many guesses at once no more are tried than are allowed, and the
+// testStoreSignIns: of many guesses at once no more are tried than are allowed, and the
 // owner is let in when the window is over.
-func storeSignIns(t *testing.T, s store) {
+func testStoreSignIns(t *testing.T, s store) {
 	ctx, now := t.Context(), time.Unix(1_000_000, 0)
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
 	try := func(ctx context.Context, password, session string, at time.Time) (time.Duration, error) {
 		return s.signIn(ctx, signInAttempt{username: "ann", password: password, session: session, at: at, until: at.Add(time.Hour), limits: []attemptLimit{{"name", 3, time.Minute}, {"address", 5, time.Minute}}})
 	}
-	var wrong, closed atomic.Int64
+	var wrong, blocked atomic.Int64
 	var wg sync.WaitGroup
 	for range 12 {
 		wg.Go(func() {
@@ -52,22 +52,22 @@ func storeSignIns(t *testing.T, s store) {
 			case errors.Is(err, errBadCredentials):
 				wrong.Add(1)
 			case err == nil && wait == time.Minute:
-				closed.Add(1)
+				blocked.Add(1)
 			default:
 				t.Errorf("a guess: %v, %v", wait, err)
 			}
 		})
 	}
 	wg.Wait()
-	if wrong.Load() != 3 || closed.Load() != 9 {
-		t.Errorf("%d guesses were tried, and %d not", wrong.Load(), closed.Load())
+	if wrong.Load() != 3 || blocked.Load() != 9 {
+		t.Errorf("%d guesses were tried, and %d not", wrong.Load(), blocked.Load())
 	}
-	if wait, err := try(ctx, hash, "in", now.Add(20*time.Second)); wait != 40*time.Second || err != nil {
+	if wait, err := try(ctx, testPassword, "in", now.Add(20*time.Second)); wait != 40*time.Second || err != nil {
 		t.Errorf("the owner meanwhile: %v, %v", wait, err)
 	}
 	later := now.Add(time.Minute)
 	for i := range 8 { // which are no failures
-		if wait, err := try(ctx, strings.ToLower(hash), fmt.Sprint(i), later); wait != 0 || err != nil {
+		if wait, err := try(ctx, strings.ToLower(testPassword), fmt.Sprint(i), later); wait != 0 || err != nil {
 			t.Errorf("the owner afterwards: %v, %v", wait, err)
 		}
 	}
@@ -76,13 +76,13 @@ func storeSignIns(t *testing.T, s store) {
 	}
 }
 
-// TestAddressesHaveALimit, but not where one address is everybody's.
-func TestAddressesHaveALimit(t *testing.T) {
+// TestSignInsAreLimitedPerAddress, but not where one address is everybody's.
+func TestSignInsAreLimitedPerAddress(t *testing.T) {
 	for serve, want := range map[string]int{ServeAll: 429, ServeUsers: 403} {
-		url := serving(t, opened(t, Config{Data: t.TempDir(), Serve: serve})).URL
+		url := startServer(t, newTestService(t, Config{Data: t.TempDir(), Serve: serve})).URL
 		status := 0
 		for i := range maxAttemptsPerAddress + 1 {
-			status, _, _ = ask(t, url, "POST", "/api/v1/sessions", fmt.Sprintf(`{"username":"u%d","password":%q}`, i, hash))
+			status, _, _ = doRequest(t, url, "POST", "/api/v1/sessions", fmt.Sprintf(`{"username":"u%d","password":%q}`, i, testPassword))
 			if i < maxAttemptsPerAddress && status != 403 {
 				t.Fatalf("%s: guess %d: %d", serve, i, status)
 			}
@@ -93,13 +93,13 @@ func TestAddressesHaveALimit(t *testing.T) {
 	}
 }
 
-// storeVotes are one each, however many come at once, and go with their act.
-func storeVotes(t *testing.T, s store) {
+// testStoreVotes are one each, however many come at once, and go with their act.
+func testStoreVotes(t *testing.T, s store) {
 	ctx := t.Context()
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
-	is(t, "category", s.addCategory(ctx, "green"), nil)
-	add(t, s, oneAct(1, "green", 1), "", nil)
-	is(t, "the open one", s.upvote(ctx, 1), nil)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
+	expectError(t, "category", s.addCategory(ctx, "green"), nil)
+	expectAddAct(t, s, newTestAct(1, "green", 1), "", nil)
+	expectError(t, "the open one", s.upvote(ctx, 1), nil)
 	vote := func(up bool, want int64) {
 		t.Helper()
 		var wg sync.WaitGroup
@@ -116,23 +116,23 @@ func storeVotes(t *testing.T, s store) {
 	vote(false, 1)
 	vote(true, 2)
 	_, err := s.removeAct(ctx, 1, "bob")
-	is(t, "remove somebody else's", err, errNotOwner)
+	expectError(t, "remove somebody else's", err, errNotOwner)
 	_, err = s.removeCategory(ctx, "green", "bob", 1)
-	is(t, "remove a category with it", err, errNotOwner)
-	is(t, "change somebody else's", s.setCaption(ctx, 1, "bob", "x"), errNotOwner)
+	expectError(t, "remove a category with it", err, errNotOwner)
+	expectError(t, "change somebody else's", s.setCaption(ctx, 1, "bob", "x"), errNotOwner)
 	_, err = s.removeAct(ctx, 1, "ann")
-	is(t, "remove", err, nil)
-	add(t, s, oneAct(1, "green", 1), "", nil)
+	expectError(t, "remove", err, nil)
+	expectAddAct(t, s, newTestAct(1, "green", 1), "", nil)
 	vote(true, 1)
 }
 
-// storeRecent: the place of an act is its time, or when it came.
-func storeRecent(t *testing.T, s store) {
+// testStoreFeedOrder: the place of an act is its time, or when it came.
+func testStoreFeedOrder(t *testing.T, s store) {
 	ctx, now := t.Context(), time.Now().Unix()
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
-	is(t, "category", s.addCategory(ctx, "green"), nil)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
+	expectError(t, "category", s.addCategory(ctx, "green"), nil)
 	for i, at := range []int64{now - 5000, now + 1_000_000, now - 9000, -62_135_596_800} {
-		add(t, s, oneAct(int64(i), "green", at), "", nil)
+		expectAddAct(t, s, newTestAct(int64(i), "green", at), "", nil)
 	}
 	var ids []int64
 	err := s.feed(ctx, feedQuery{before: feedCursor{1 << 62, 0}, limit: 10}, func(a feedAct) error {

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestSpoolWithoutRoom fails until its end, though there be room again: something is
+// TestSpoolErrorIsPermanent fails until its end, though there be room again: something is
 // missing from what it has.
-func TestSpoolWithoutRoom(t *testing.T) {
+func TestSpoolErrorIsPermanent(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
 		t.Skip(err)
@@ -42,52 +42,52 @@ func TestSpoolWithoutRoom(t *testing.T) {
 	}
 }
 
-// TestListsWithoutRoom are 503, not cut off, where nothing of them has been sent yet.
-func TestListsWithoutRoom(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
-	url := serving(t, s).URL
-	settled(t, url)
+// TestListsReturn503WithoutDiskSpace are 503, not cut off, where nothing of them has been sent yet.
+func TestListsReturn503WithoutDiskSpace(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
+	url := startServer(t, s).URL
+	seedUserAndCategory(t, url)
 	long := strings.Repeat("x", 2*spoolInMemory)
-	if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(1, map[string]any{"caption": long})); status != 201 {
-		t.Fatalf("%d %s", status, answer)
+	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, map[string]any{"caption": long})); status != 201 {
+		t.Fatalf("%d %s", status, response)
 	}
-	for path, body := range map[string]any{"/api/v1/categories": []string{long}, "/api/v1/users": map[string]string{"username": long, "password": hash}} {
+	for path, body := range map[string]any{"/api/v1/categories": []string{long}, "/api/v1/users": map[string]string{"username": long, "password": testPassword}} {
 		b, err := json.Marshal(body)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if status, answer, _ := ask(t, url, "POST", path, string(b)); status != 201 {
-			t.Fatalf("%d %s", status, answer)
+		if status, response, _ := doRequest(t, url, "POST", path, string(b)); status != 201 {
+			t.Fatalf("%d %s", status, response)
 		}
 	}
-	there := s.spoolDir
+	existing := s.spoolDir
 	for _, x := range []struct {
 		dir    string
 		status int
-	}{{filepath.Join(there, "none"), 503}, {there, 200}} {
+	}{{filepath.Join(existing, "none"), 503}, {existing, 200}} {
 		s.spoolDir = x.dir
 		for _, path := range []string{"/api/v1/categories/green/acts", "/api/v1/categories", "/api/v1/users"} {
-			if status, answer, h := ask(t, url, "GET", path, ""); status != x.status || status == 503 && h.Get("Retry-After") == "" || status == 200 && !strings.Contains(answer, long) {
-				t.Errorf("%s: %d %.200s", path, status, answer)
+			if status, response, h := doRequest(t, url, "GET", path, ""); status != x.status || status == 503 && h.Get("Retry-After") == "" || status == 200 && !strings.Contains(response, long) {
+				t.Errorf("%s: %d %.200s", path, status, response)
 			}
 		}
 	}
 }
 
-// TestBodiesWithoutRoom to wait in are 503, and read when there is room again.
-func TestBodiesWithoutRoom(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
-	url := serving(t, s).URL
-	there := s.spoolDir
+// TestUploadsReturn503WithoutDiskSpace to wait in are 503, and read when there is room again.
+func TestUploadsReturn503WithoutDiskSpace(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
+	url := startServer(t, s).URL
+	existing := s.spoolDir
 	for _, x := range []struct {
 		dir    string
 		status int
 		says   string
-	}{{filepath.Join(there, "none"), 503, "no room"}, {there, 400, "body: is empty"}} {
+	}{{filepath.Join(existing, "none"), 503, "no room"}, {existing, 400, "body: is empty"}} {
 		s.spoolDir = x.dir
 		for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts", "/api/v1/acts/upvote"} {
-			if status, answer, h := ask(t, url, "POST", path, strings.Repeat(" ", maxInMemory+1)); status != x.status || !strings.Contains(answer, x.says) || status == 503 && h.Get("Retry-After") == "" {
-				t.Errorf("%s: %d %s %v", path, status, answer, h)
+			if status, response, h := doRequest(t, url, "POST", path, strings.Repeat(" ", maxInMemory+1)); status != x.status || !strings.Contains(response, x.says) || status == 503 && h.Get("Retry-After") == "" {
+				t.Errorf("%s: %d %s %v", path, status, response, h)
 			}
 		}
 	}

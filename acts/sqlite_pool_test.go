@@ -13,26 +13,26 @@ import (
 	"orch/scripts/local"
 )
 
-// belated opens its second connection only when its pool closes.
-type belated struct {
+// delayedConnector opens its second connection only when its pool closes.
+type delayedConnector struct {
 	driver.Connector
-	begun, opened atomic.Int32
+	started, opened atomic.Int32
 }
 
-func (b *belated) Connect(ctx context.Context) (driver.Conn, error) {
-	if b.begun.Add(1) > 1 {
+func (b *delayedConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	if b.started.Add(1) > 1 {
 		<-ctx.Done()
 	}
 	defer b.opened.Add(1)
 	return b.Connector.Connect(context.WithoutCancel(ctx))
 }
 
-func TestPoolWaitsForWhatItOpens(t *testing.T) {
+func TestPoolCloseWaitsForOpeningConnections(t *testing.T) {
 	c, err := sqlite.NewConnector(sqliteDSN(t.TempDir(), busyTimeout, true))
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &belated{Connector: c}
+	b := &delayedConnector{Connector: c}
 	db := sql.OpenDB(&waitingConnector{Connector: b})
 	db.SetMaxOpenConns(1)
 	held, err := db.Conn(t.Context())
@@ -44,7 +44,7 @@ func TestPoolWaitsForWhatItOpens(t *testing.T) {
 	waits.Go(func() { db.PingContext(t.Context()) })
 	local.Until(t, "one waits", func() bool { return db.Stats().WaitCount == 1 })
 	held.Raw(func(any) error { return driver.ErrBadConn }) // as after a question that was cut short
-	local.Until(t, "another is opened for him", func() bool { return b.begun.Load() == 2 })
+	local.Until(t, "another is opened for him", func() bool { return b.started.Load() == 2 })
 	if err := db.Close(); err != nil || b.opened.Load() != 2 {
 		t.Errorf("closed with %d of 2 connections opened: %v", b.opened.Load(), err)
 	}

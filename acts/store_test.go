@@ -16,68 +16,68 @@ import (
 	"orch/acts/contract"
 )
 
-// contractOver holds processes to the contract, request by request in turn.
-func contractOver(t *testing.T, configs ...Config) {
+// runContract holds processes to the contract, request by request in turn.
+func runContract(t *testing.T, configs ...Config) {
 	t.Helper()
 	var processes []http.Handler
 	for _, c := range configs {
 		c.Photos = cmp.Or(c.Photos, "file://"+configs[0].Data+"/shared") // of one cluster
-		processes = append(processes, opened(t, c))
+		processes = append(processes, newTestService(t, c))
 	}
 	var turn atomic.Uint64
-	front := serving(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	front := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		processes[turn.Add(1)%uint64(len(processes))].ServeHTTP(w, r)
 	}))
 	contract.Run(t, front.URL, contract.Options{Internals: true})
 }
 
-// longNames of 100 KB that do not compress are taken or refused, never a fault of ours;
+// testLongNames of 100 KB that do not compress are taken or refused, never a fault of ours;
 // names with a NUL are refused, and those beyond the basic plane are kept.
-func longNames(t *testing.T, c Config, status int) {
-	url := serving(t, opened(t, c)).URL
-	long := fmt.Sprintf("%x", noise(1, 50<<10))
+func testLongNames(t *testing.T, c Config, status int) {
+	url := startServer(t, newTestService(t, c)).URL
+	long := fmt.Sprintf("%x", randomBytes(1, 50<<10))
 	for _, x := range []struct {
 		name   string
 		status int
 	}{{long, status}, {"a\x00b", 400}, {"\U0001F333 \U00020BB7", 201}} {
-		for path, body := range map[string]any{"/api/v1/users": map[string]string{"username": x.name, "password": hash}, "/api/v1/categories": []string{x.name}} {
+		for path, body := range map[string]any{"/api/v1/users": map[string]string{"username": x.name, "password": testPassword}, "/api/v1/categories": []string{x.name}} {
 			b, err := json.Marshal(body)
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, answer, _ := ask(t, url, "POST", path, string(b))
+			got, response, _ := doRequest(t, url, "POST", path, string(b))
 			if got != x.status {
-				t.Errorf("%s with %.10q: %d %.200s, want %d", path, x.name, got, answer, x.status)
+				t.Errorf("%s with %.10q: %d %.200s, want %d", path, x.name, got, response, x.status)
 			}
-			if _, all, _ := ask(t, url, "GET", path, ""); got == 201 && !strings.Contains(all, x.name) {
+			if _, all, _ := doRequest(t, url, "GET", path, ""); got == 201 && !strings.Contains(all, x.name) {
 				t.Errorf("%s: %.10q is not listed", path, x.name)
 			}
 		}
 	}
 }
 
-// strangePaths name nothing that there can be: that is no fault of ours.
-func strangePaths(t *testing.T, c Config) {
-	url := serving(t, opened(t, c)).URL
+// testInvalidPaths name nothing that there can be: that is no fault of ours.
+func testInvalidPaths(t *testing.T, c Config) {
+	url := startServer(t, newTestService(t, c)).URL
 	for _, x := range []struct{ method, path, field string }{
 		{"DELETE", "/api/v1/users/%FF", "username"}, {"DELETE", "/api/v1/users/%00", "username"}, {"DELETE", "/api/v1/users/a%00b", "username"},
 		{"DELETE", "/api/v1/categories/%00", "category"}, {"DELETE", "/api/v1/categories/%ED%A0%80", "category"}, {"GET", "/api/v1/categories/%FF/acts", "category"},
 		{"GET", "/api/v1/categories/%00/acts?start=1&end=1", "category"}, {"GET", "/api/v1/categories/%C3/acts/size", "category"}, {"DELETE", "/api/v1/acts/%00", "actId"}, {"GET", "/api/v1/acts/1%FF/image", "actId"},
 	} {
-		if status, answer, _ := ask(t, url, x.method, x.path, ""); status != 400 || !strings.Contains(answer, x.field) {
-			t.Errorf("%s %s: %d %s", x.method, x.path, status, answer)
+		if status, response, _ := doRequest(t, url, x.method, x.path, ""); status != 400 || !strings.Contains(response, x.field) {
+			t.Errorf("%s %s: %d %s", x.method, x.path, status, response)
 		}
 	}
-	if status, _, _ := ask(t, url, "PUT", "/api/v1/users/%00", ""); status != 405 {
+	if status, _, _ := doRequest(t, url, "PUT", "/api/v1/users/%00", ""); status != 405 {
 		t.Errorf("a method before the path's name: %d", status)
 	}
 }
 
 func TestSQLite(t *testing.T) {
-	t.Run("strange paths", func(t *testing.T) { strangePaths(t, Config{Data: t.TempDir()}) })
-	t.Run("long names", func(t *testing.T) { longNames(t, Config{Data: t.TempDir()}, 201) })
+	t.Run("strange paths", func(t *testing.T) { testInvalidPaths(t, Config{Data: t.TempDir()}) })
+	t.Run("long names", func(t *testing.T) { testLongNames(t, Config{Data: t.TempDir()}, 201) })
 	t.Run("store", func(t *testing.T) {
-		storeContract(t, func(t *testing.T) store {
+		runStoreTests(t, func(t *testing.T) store {
 			s, err := openSQLite(t.Context(), t.TempDir())
 			if err != nil {
 				t.Fatal(err)
@@ -91,16 +91,16 @@ func TestSQLite(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		fromIndex(t, s, "acts_newest", selectNewestActs, "big", 20, 0, longTextThreshold)
+		expectIndexScan(t, s, "acts_newest", selectNewestActs, "big", 20, 0, longTextThreshold)
 		for index, w := range map[string]feedQuery{"acts_recent": {}, "acts_recent_category": {category: "big"}, "acts_recent_user": {user: "ann"}} {
 			statement, args := feedStatement(w)
-			fromIndex(t, s, index, statement, args...)
+			expectIndexScan(t, s, index, statement, args...)
 		}
 	})
 }
 
-// fromIndex fails where a page is not read from an index, in its order.
-func fromIndex(t *testing.T, s *sqliteStore, index, statement string, args ...any) {
+// expectIndexScan fails where a page is not read from an index, in its order.
+func expectIndexScan(t *testing.T, s *sqliteStore, index, statement string, args ...any) {
 	t.Helper()
 	rows, err := s.db.QueryContext(t.Context(), "EXPLAIN QUERY PLAN "+statement, args...)
 	var plan []string
@@ -114,11 +114,11 @@ func fromIndex(t *testing.T, s *sqliteStore, index, statement string, args ...an
 	}
 }
 
-// storeContract is what both databases promise.
-func storeContract(t *testing.T, open func(t *testing.T) store) {
+// runStoreTests is what both databases promise.
+func runStoreTests(t *testing.T, open func(t *testing.T) store) {
 	for name, run := range map[string]func(t *testing.T, s store){
-		"users": storeUsers, "acts": storeActs, "categories": storeCategories, "at once": storeAtOnce, "adding to what goes": storeRace, "versions": storeVersions, "one number": storeSameAct,
-		"sessions": storeSessions, "sign-ins": storeSignIns, "votes": storeVotes, "recent": storeRecent,
+		"users": testStoreUsers, "acts": testStoreActs, "categories": testStoreCategories, "at once": testStoreConcurrentWrites, "adding to what goes": testStoreAddDuringDelete, "versions": testStoreVersions, "one number": testStoreContendedAct,
+		"sessions": testStoreSessions, "sign-ins": testStoreSignIns, "votes": testStoreVotes, "recent": testStoreFeedOrder,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := open(t)
@@ -135,22 +135,22 @@ func storeContract(t *testing.T, open func(t *testing.T) store) {
 	}
 }
 
-// is fails where an error is not the one that is wanted.
-func is(t *testing.T, what string, err, want error) {
+// expectError fails where an error is not the one that is wanted.
+func expectError(t *testing.T, what string, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) || want == nil && err != nil {
 		t.Errorf("%s: %v, want %v", what, err, want)
 	}
 }
 
-func storeUsers(t *testing.T, s store) {
+func testStoreUsers(t *testing.T, s store) {
 	ctx := t.Context()
 	for _, name := range []string{"b", "a", "B", "ü", "a' OR 1=1 --"} {
-		is(t, "add "+name, s.addUser(ctx, name, hash), nil)
+		expectError(t, "add "+name, s.addUser(ctx, name, testPassword), nil)
 	}
-	is(t, "twice", s.addUser(ctx, "a", hash), errExists)
-	is(t, "remove", s.removeUser(ctx, "a"), nil)
-	is(t, "remove twice", s.removeUser(ctx, "a"), errNotFound)
+	expectError(t, "twice", s.addUser(ctx, "a", testPassword), errExists)
+	expectError(t, "remove", s.removeUser(ctx, "a"), nil)
+	expectError(t, "remove twice", s.removeUser(ctx, "a"), errNotFound)
 	var names []string
 	err := s.visitUsers(ctx, func(name string) error { names = append(names, name); return nil })
 	if want := []string{"B", "a' OR 1=1 --", "b", "ü"}; err != nil || !slices.Equal(names, want) {
@@ -158,34 +158,34 @@ func storeUsers(t *testing.T, s store) {
 	}
 }
 
-func oneAct(id int64, category string, at int64) act {
+func newTestAct(id int64, category string, at int64) act {
 	return act{ID: id, Username: "ann", Timestamp: "28-02-2019:05-04-03", Caption: "helped ☺", Category: category, At: time.Unix(at, 0), Photo: photo{Key: fmt.Sprintf("aa/%d", id), Type: "image/png", Size: 7}}
 }
 
-func add(t *testing.T, s store, a act, field string, want error) {
+func expectAddAct(t *testing.T, s store, a act, field string, want error) {
 	t.Helper()
 	got, err := s.addAct(t.Context(), a, false)
-	is(t, fmt.Sprintf("add act %d", a.ID), err, want)
+	expectError(t, fmt.Sprintf("add act %d", a.ID), err, want)
 	if got != field {
 		t.Errorf("add act %d: field %q, want %q", a.ID, got, field)
 	}
 }
 
-func storeActs(t *testing.T, s store) {
+func testStoreActs(t *testing.T, s store) {
 	ctx := t.Context()
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
-	is(t, "category", s.addCategory(ctx, "green"), nil)
-	add(t, s, oneAct(1, "green", 100), "", nil)
-	add(t, s, oneAct(1, "green", 100), "actId", errExists)
-	add(t, s, oneAct(2, "none", 100), "categoryName", errNotFound)
-	stranger := oneAct(2, "green", 100)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
+	expectError(t, "category", s.addCategory(ctx, "green"), nil)
+	expectAddAct(t, s, newTestAct(1, "green", 100), "", nil)
+	expectAddAct(t, s, newTestAct(1, "green", 100), "actId", errExists)
+	expectAddAct(t, s, newTestAct(2, "none", 100), "categoryName", errNotFound)
+	stranger := newTestAct(2, "green", 100)
 	stranger.Username = "bob"
-	add(t, s, stranger, "username", errNotFound)
+	expectAddAct(t, s, stranger, "username", errNotFound)
 	if field, err := s.addAct(ctx, stranger, true); err != nil || field != "" { // known elsewhere
 		t.Errorf("%q, %v", field, err)
 	}
-	add(t, s, oneAct(1<<62, "green", 300), "", nil)
-	add(t, s, oneAct(4, "green", 100), "", nil)
+	expectAddAct(t, s, newTestAct(1<<62, "green", 300), "", nil)
+	expectAddAct(t, s, newTestAct(4, "green", 100), "", nil)
 	list, err := s.newestActs(ctx, "green", 0, 10)
 	var ids []int64
 	for _, a := range list {
@@ -200,20 +200,20 @@ func storeActs(t *testing.T, s store) {
 	if list, err := s.newestActs(ctx, "green", 1, 2); err != nil || len(list) != 2 || list[0].ID != 4 {
 		t.Errorf("a part: %+v, %v", list, err)
 	}
-	is(t, "vote", s.upvote(ctx, 4), nil)
-	is(t, "vote for none", s.upvote(ctx, 5), errNotFound)
+	expectError(t, "vote", s.upvote(ctx, 4), nil)
+	expectError(t, "vote for none", s.upvote(ctx, 5), errNotFound)
 	if n, _, err := s.categorySize(ctx, "green"); n != 4 || err != nil {
 		t.Errorf("size %d, %v", n, err)
 	}
 	_, _, err = s.categorySize(ctx, "none")
-	is(t, "size of none", err, errNotFound)
+	expectError(t, "size of none", err, errNotFound)
 	if key, err := s.removeAct(ctx, 4, ""); key != "aa/4" || err != nil {
 		t.Errorf("removed %q, %v", key, err)
 	}
 	_, err = s.removeAct(ctx, 4, "")
-	is(t, "remove twice", err, errNotFound)
+	expectError(t, "remove twice", err, errNotFound)
 	_, err = s.photo(ctx, 4)
-	is(t, "photo of none", err, errNotFound)
+	expectError(t, "photo of none", err, errNotFound)
 	have, err := s.referencedPhotos(ctx, []string{"aa/1", "aa/4", "aa/9"})
 	if err != nil || len(have) != 1 || !have["aa/1"] {
 		t.Errorf("referenced %v, %v", have, err)
@@ -223,16 +223,16 @@ func storeActs(t *testing.T, s store) {
 	}
 }
 
-func storeCategories(t *testing.T, s store) {
+func testStoreCategories(t *testing.T, s store) {
 	ctx := t.Context()
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
 	for _, name := range []string{"green", "Green"} {
-		is(t, "add", s.addCategory(ctx, name), nil)
+		expectError(t, "add", s.addCategory(ctx, name), nil)
 	}
-	is(t, "twice", s.addCategory(ctx, "green"), errExists)
-	add(t, s, oneAct(1, "green", 1), "", nil)
-	add(t, s, oneAct(2, "green", 1), "", nil)
-	add(t, s, oneAct(3, "Green", 1), "", nil)
+	expectError(t, "twice", s.addCategory(ctx, "green"), errExists)
+	expectAddAct(t, s, newTestAct(1, "green", 1), "", nil)
+	expectAddAct(t, s, newTestAct(2, "green", 1), "", nil)
+	expectAddAct(t, s, newTestAct(3, "Green", 1), "", nil)
 	all := map[string]int64{}
 	err := s.visitCategories(ctx, func(name string, acts int64) error { all[name] = acts; return nil })
 	if err != nil || len(all) != 2 || all["green"] != 2 || all["Green"] != 1 {
@@ -244,27 +244,27 @@ func storeCategories(t *testing.T, s store) {
 		t.Errorf("photos %v, %v", keys, err)
 	}
 	_, err = s.removeCategory(ctx, "green", "", 10)
-	is(t, "remove twice", err, errNotFound)
+	expectError(t, "remove twice", err, errNotFound)
 	if n, err := s.countActs(ctx); n != 1 || err != nil {
 		t.Errorf("count %d, %v", n, err)
 	}
-	is(t, "its number is free", s.addCategory(ctx, "green"), nil)
-	add(t, s, oneAct(1, "green", 1), "", nil)
+	expectError(t, "its number is free", s.addCategory(ctx, "green"), nil)
+	expectAddAct(t, s, newTestAct(1, "green", 1), "", nil)
 }
 
-// storeAtOnce: nothing is lost and nothing fails, whoever writes beside.
-func storeAtOnce(t *testing.T, s store) {
+// testStoreConcurrentWrites: nothing is lost and nothing fails, whoever writes beside.
+func testStoreConcurrentWrites(t *testing.T, s store) {
 	ctx := t.Context()
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
-	is(t, "category", s.addCategory(ctx, "green"), nil)
-	add(t, s, oneAct(0, "green", 1), "", nil)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
+	expectError(t, "category", s.addCategory(ctx, "green"), nil)
+	expectAddAct(t, s, newTestAct(0, "green", 1), "", nil)
 	const workers, each = 24, 8 // more than a process has connections
 	var wg sync.WaitGroup
 	for w := range workers {
 		wg.Go(func() {
 			for i := range each {
 				id := int64(1 + w*each + i)
-				if field, err := s.addAct(ctx, oneAct(id, "green", id), false); err != nil {
+				if field, err := s.addAct(ctx, newTestAct(id, "green", id), false); err != nil {
 					t.Errorf("%q: %v", field, err)
 				}
 				if err := s.upvote(ctx, 0); err != nil {
@@ -286,39 +286,39 @@ func storeAtOnce(t *testing.T, s store) {
 	}
 }
 
-// storeVersions: each change of what a list shows is seen, and nothing comes back.
-func storeVersions(t *testing.T, s store) {
+// testStoreVersions: each change of what a list shows is seen, and nothing comes back.
+func testStoreVersions(t *testing.T, s store) {
 	ctx := t.Context()
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
 	seen := map[int64]string{}
 	step := func(what string, err error) {
 		t.Helper()
-		is(t, what, err, nil)
+		expectError(t, what, err, nil)
 		_, version, err := s.categorySize(ctx, "green")
-		is(t, "size", err, nil)
+		expectError(t, "size", err, nil)
 		if before, ok := seen[version]; ok {
 			t.Errorf("%s: the version is that after %s", what, before)
 		}
 		seen[version] = what
 	}
 	step("add category", s.addCategory(ctx, "green"))
-	_, err := s.addAct(ctx, oneAct(1, "green", 1), false)
+	_, err := s.addAct(ctx, newTestAct(1, "green", 1), false)
 	step("add act", err)
 	step("vote", s.upvote(ctx, 1))
 	_, err = s.removeAct(ctx, 1, "")
 	step("remove act", err)
 	_, err = s.removeCategory(ctx, "green", "", 10)
-	is(t, "remove category", err, nil)
+	expectError(t, "remove category", err, nil)
 	step("add category again", s.addCategory(ctx, "green"))
 }
 
-// storeSameAct: one number is added, voted for and removed by all at once; nobody waits
+// testStoreContendedAct: one number is added, voted for and removed by all at once; nobody waits
 // for ever, and the number of acts is right.
-func storeSameAct(t *testing.T, s store) {
+func testStoreContendedAct(t *testing.T, s store) {
 	ctx := t.Context()
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
 	for _, name := range []string{"green", "blue"} {
-		is(t, "category", s.addCategory(ctx, name), nil)
+		expectError(t, "category", s.addCategory(ctx, name), nil)
 	}
 	var wg sync.WaitGroup
 	for w := range 6 {
@@ -327,7 +327,7 @@ func storeSameAct(t *testing.T, s store) {
 				var err error
 				switch (w + i) % 3 {
 				case 0:
-					a := oneAct(1, []string{"green", "blue"}[i%2], 1)
+					a := newTestAct(1, []string{"green", "blue"}[i%2], 1)
 					a.Photo.Key = newPhotoKey()
 					_, err = s.addAct(ctx, a, false)
 				case 1:
@@ -356,16 +356,16 @@ func storeSameAct(t *testing.T, s store) {
 	}
 }
 
-// storeRace: acts are added to a category while it goes; each is in it, or refused.
-func storeRace(t *testing.T, s store) {
+// testStoreAddDuringDelete: acts are added to a category while it goes; each is in it, or refused.
+func testStoreAddDuringDelete(t *testing.T, s store) {
 	ctx := t.Context()
-	is(t, "user", s.addUser(ctx, "ann", hash), nil)
+	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
 	var wg sync.WaitGroup
 	var id atomic.Int64
 	for range 4 {
 		wg.Go(func() {
 			for range 40 {
-				if field, err := s.addAct(ctx, oneAct(id.Add(1), "green", 1), false); err != nil && (field != "categoryName" || !errors.Is(err, errNotFound)) {
+				if field, err := s.addAct(ctx, newTestAct(id.Add(1), "green", 1), false); err != nil && (field != "categoryName" || !errors.Is(err, errNotFound)) {
 					t.Errorf("add: %q, %v", field, err)
 				}
 			}
@@ -385,7 +385,7 @@ func storeRace(t *testing.T, s store) {
 	if n, err := s.countActs(ctx); n != 0 || err != nil {
 		t.Errorf("%d acts are in no category, %v", n, err)
 	}
-	is(t, "category", s.addCategory(ctx, "green"), nil)
+	expectError(t, "category", s.addCategory(ctx, "green"), nil)
 	if n, _, err := s.categorySize(ctx, "green"); n != 0 || err != nil {
 		t.Errorf("a new category has %d acts, %v", n, err)
 	}

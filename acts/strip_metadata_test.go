@@ -14,33 +14,33 @@ import (
 	"testing"
 )
 
-// secret is in every place of a photo that nobody sees.
-const secret = "Exif\x00\x0052.5200,13.4050 Elm Street 7"
+// privateData is in every place of a photo that nobody sees.
+const privateData = "Exif\x00\x0052.5200,13.4050 Elm Street 7"
 
-// private are photos of each format with what cameras and programs add, and how many bytes
+// photosWithMetadata are photos of each format with what cameras and programs add, and how many bytes
 // of each remain.
-func private(t testing.TB) map[string][]byte {
+func photosWithMetadata(t testing.TB) map[string][]byte {
 	t.Helper()
 	segment := func(marker byte, body string) string {
 		return "\xff" + string([]byte{marker, byte((len(body) + 2) >> 8), byte(len(body) + 2)}) + body
 	}
-	tiff := "MM\x00\x2a\x00\x00\x00\x08\x00\x01\x01\x12\x00\x03\x00\x00\x00\x01\x00\x06\x00\x00\x00\x00\x00\x00" + secret
-	jpeg := string(held(t, 40, 30, 1)[38:]) // without its own
-	jpeg = "\xff\xd8" + segment(0xe0, "JFIF\x00\x01\x01\x00\x00\x01\x00\x01\x01\x01rgb") + segment(0xe1, "Exif\x00\x00"+tiff) + segment(0xe1, "http://ns.adobe.com/xap/1.0/\x00"+secret) +
-		segment(0xe2, "ICC_PROFILE\x00\x01\x01colours") + segment(0xe2, "MPF\x00"+secret) + segment(0xed, "Photoshop 3.0\x00"+secret) + segment(0xfe, secret) + jpeg + secret + "\xff\xd8\xff\xe1"
+	tiff := "MM\x00\x2a\x00\x00\x00\x08\x00\x01\x01\x12\x00\x03\x00\x00\x00\x01\x00\x06\x00\x00\x00\x00\x00\x00" + privateData
+	jpeg := string(orientedJPEG(t, 40, 30, 1)[38:]) // without its own
+	jpeg = "\xff\xd8" + segment(0xe0, "JFIF\x00\x01\x01\x00\x00\x01\x00\x01\x01\x01rgb") + segment(0xe1, "Exif\x00\x00"+tiff) + segment(0xe1, "http://ns.adobe.com/xap/1.0/\x00"+privateData) +
+		segment(0xe2, "ICC_PROFILE\x00\x01\x01colours") + segment(0xe2, "MPF\x00"+privateData) + segment(0xed, "Photoshop 3.0\x00"+privateData) + segment(0xfe, privateData) + jpeg + privateData + "\xff\xd8\xff\xe1"
 
 	m := image.NewPaletted(image.Rect(0, 0, 40, 30), color.Palette{color.White, color.Black})
 	var b bytes.Buffer
 	if err := png.Encode(&b, m); err != nil {
 		t.Fatal(err)
 	}
-	one := func(kind, data string) string {
+	pngChunk := func(kind, data string) string {
 		x := binary.BigEndian.AppendUint32(nil, uint32(len(data)))
 		x = append(append(x, kind...), data...)
 		return string(binary.BigEndian.AppendUint32(x, crc32.ChecksumIEEE(x[4:])))
 	}
-	const head = 33
-	pngs := b.String()[:head] + one("gAMA", "\x00\x00\xb1\x8f") + one("tEXt", "Comment\x00"+secret) + one("eXIf", tiff) + one("iTXt", secret) + one("tIME", "1234567") + b.String()[head:] + secret
+	const headerSize = 33
+	pngs := b.String()[:headerSize] + pngChunk("gAMA", "\x00\x00\xb1\x8f") + pngChunk("tEXt", "Comment\x00"+privateData) + pngChunk("eXIf", tiff) + pngChunk("iTXt", privateData) + pngChunk("tIME", "1234567") + b.String()[headerSize:] + privateData
 
 	b.Reset()
 	if err := gif.EncodeAll(&b, &gif.GIF{Image: []*image.Paletted{m, m}, Delay: []int{1, 1}}); err != nil {
@@ -50,13 +50,13 @@ func private(t testing.TB) map[string][]byte {
 	if !ok {
 		t.Fatal("a GIF without a control block")
 	}
-	gifs := before + "!\xfe" + string([]byte{byte(len(secret))}) + secret + "\x00" + "!\xff\x0bXMP DataXMP" + string([]byte{byte(len(secret))}) + secret + "\x00!\xf9" + after + secret
+	gifs := before + "!\xfe" + string([]byte{byte(len(privateData))}) + privateData + "\x00" + "!\xff\x0bXMP DataXMP" + string([]byte{byte(len(privateData))}) + privateData + "\x00!\xf9" + after + privateData
 
 	chunk := func(kind, data string) string {
 		return kind + string(binary.LittleEndian.AppendUint32(nil, uint32(len(data)))) + data + strings.Repeat("\x00", len(data)%2)
 	}
-	body := "WEBP" + chunk("VP8X", "\x2c\x00\x00\x00\x00\x00\x00\x00\x00\x00") + chunk("ICCP", "colours") + pixelWebP(t) + chunk("EXIF", tiff) + chunk("XMP ", secret)
-	webp := "RIFF" + string(binary.LittleEndian.AppendUint32(nil, uint32(len(body)))) + body + secret
+	body := "WEBP" + chunk("VP8X", "\x2c\x00\x00\x00\x00\x00\x00\x00\x00\x00") + chunk("ICCP", "colours") + pixelWebP(t) + chunk("EXIF", tiff) + chunk("XMP ", privateData)
+	webp := "RIFF" + string(binary.LittleEndian.AppendUint32(nil, uint32(len(body)))) + body + privateData
 	return map[string][]byte{"image/jpeg": []byte(jpeg), "image/png": []byte(pngs), "image/gif": []byte(gifs), "image/webp": []byte(webp)}
 }
 
@@ -69,24 +69,24 @@ func pixelWebP(t testing.TB) string {
 	return string(b[12:])
 }
 
-// TestBare photos say how they were held and what their colours mean, and nothing else.
-func TestBare(t *testing.T) {
-	for kind, data := range private(t) {
+// TestStripMetadataKeepsOnlyDisplayData photos say how they were held and what their colours mean, and nothing else.
+func TestStripMetadataKeepsOnlyDisplayData(t *testing.T) {
+	for kind, data := range photosWithMetadata(t) {
 		was, format, err := image.DecodeConfig(bytes.NewReader(data))
 		if err != nil || imageType(data) != kind {
 			t.Fatalf("%s: %v", kind, err)
 		}
-		held := readOrientation(data)
-		out, ended := stripMetadata(bytes.Clone(data), kind)
+		orientation := readOrientation(data)
+		out, complete := stripMetadata(bytes.Clone(data), kind)
 		is, _, err := image.DecodeConfig(bytes.NewReader(out))
-		if err != nil || is.Width != was.Width || is.Height != was.Height || !ended || bytes.Contains(out, []byte("Elm")) || bytes.Contains(out, []byte("Comment")) {
-			t.Errorf("%s: %v of %v, %v, %t: %.400q", kind, is, was, err, ended, out)
+		if err != nil || is.Width != was.Width || is.Height != was.Height || !complete || bytes.Contains(out, []byte("Elm")) || bytes.Contains(out, []byte("Comment")) {
+			t.Errorf("%s: %v of %v, %v, %t: %.400q", kind, is, was, err, complete, out)
 		}
 		if _, _, err := image.Decode(bytes.NewReader(out)); err != nil {
 			t.Errorf("%s: %v", kind, err)
 		}
-		if want := map[string]int{"gif": 1}[format]; want != readOrientation(out) && (readOrientation(out) != held || held != 6) {
-			t.Errorf("%s: held as %d, was %d", kind, readOrientation(out), held)
+		if want := map[string]int{"gif": 1}[format]; want != readOrientation(out) && (readOrientation(out) != orientation || orientation != 6) {
+			t.Errorf("%s: held as %d, was %d", kind, readOrientation(out), orientation)
 		}
 		keeps := map[string]string{"gif": "NETSCAPE", "png": "gAMA", "jpeg": "ICC_PROFILE\x00\x01\x01colours", "webp": "ICCP"}[format]
 		if !bytes.Contains(out, []byte(keeps)) {
@@ -95,45 +95,45 @@ func TestBare(t *testing.T) {
 		if again, _ := stripMetadata(bytes.Clone(out), kind); !bytes.Equal(again, out) {
 			t.Errorf("%s: another %d bytes the second time, of %d", kind, len(again), len(out))
 		}
-		if _, ended := stripMetadata(bytes.Clone(data[:len(data)*2/5]), kind); ended {
+		if _, complete := stripMetadata(bytes.Clone(data[:len(data)*2/5]), kind); complete {
 			t.Errorf("%s: a part of it has an end", kind)
 		}
 	}
 }
 
-// TestPrivateFieldsAreNotGivenOut, whoever stored the photo, by no route.
-func TestPrivateFieldsAreNotGivenOut(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
-	url := serving(t, s).URL
-	settled(t, url)
+// TestPrivateMetadataIsNeverServed, whoever stored the photo, by no route.
+func TestPrivateMetadataIsNeverServed(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
+	url := startServer(t, s).URL
+	seedUserAndCategory(t, url)
 	id := 0
-	for kind, data := range private(t) {
+	for kind, data := range photosWithMetadata(t) {
 		for _, how := range []string{"came now", "was there"} {
 			id++
 			if how == "came now" {
-				if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(data)})); status != 201 {
-					t.Fatalf("%d %s", status, answer)
+				if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(data)})); status != 201 {
+					t.Fatalf("%d %s", status, response)
 				}
 			} else { // as a release before has stored it
-				a := oneAct(int64(id), "green", 1)
+				a := newTestAct(int64(id), "green", 1)
 				a.Photo = photo{newPhotoKey(), kind, int64(len(data)), false}
 				if err := s.photos.put(t.Context(), a.Photo.Key, kind, data); err != nil {
 					t.Fatal(err)
 				}
-				add(t, s.store, a, "", nil)
+				expectAddAct(t, s.store, a, "", nil)
 			}
 			path := fmt.Sprintf("/api/v1/acts/%d/image", id)
-			_, body, h := ask(t, url, "GET", path, "")
-			if status, _, _ := ask(t, url, "GET", path+"?w=16", ""); status != 200 { // whatever its kind
+			_, body, h := doRequest(t, url, "GET", path, "")
+			if status, _, _ := doRequest(t, url, "GET", path+"?w=16", ""); status != 200 { // whatever its kind
 				t.Errorf("%s that %s has no thumbnail: %d", kind, how, status)
 			}
-			resp, part := fetched(t, url+path, "Range", "bytes=2-11")
+			resp, part := getWithHeader(t, url+path, "Range", "bytes=2-11")
 			if strings.Contains(body, "Elm") || h.Get("Content-Type") != kind || resp.StatusCode != 206 || part != body[2:12] || resp.Header.Get("ETag") != h.Get("ETag") {
 				t.Errorf("%s that %s: %v, a part of it %s", kind, how, h, resp.Status)
 			}
 		}
 	}
-	_, list, _ := ask(t, url, "GET", "/api/v1/categories/green/acts", "")
+	_, list, _ := doRequest(t, url, "GET", "/api/v1/categories/green/acts", "")
 	for _, text := range strings.Split(list, `"imgB64":"`)[1:] {
 		text, _, _ = strings.Cut(text, `"`)
 		if b, err := base64.StdEncoding.DecodeString(text); err != nil || len(b) == 0 || bytes.Contains(b, []byte("Elm")) {
@@ -142,9 +142,9 @@ func TestPrivateFieldsAreNotGivenOut(t *testing.T) {
 	}
 }
 
-// FuzzBare: what can be shown can be shown afterwards, and a second time changes nothing.
-func FuzzBare(f *testing.F) {
-	for _, data := range private(f) {
+// FuzzStripMetadata: what can be shown can be shown afterwards, and a second time changes nothing.
+func FuzzStripMetadata(f *testing.F) {
+	for _, data := range photosWithMetadata(f) {
 		f.Add(data)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {

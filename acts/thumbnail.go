@@ -83,7 +83,7 @@ func (s *Service) getThumbnail(ctx context.Context, p photo, width int) ([]byte,
 	s.metrics.thumbnails.Inc()
 	body, err := makeThumbnail(data, width)
 	if errors.Is(err, errUndecodable) {
-		if _, ended := stripMetadata(bytes.Clone(data), p.Type); ended {
+		if _, done := stripMetadata(bytes.Clone(data), p.Type); done {
 			err = errUnsupportedFormat
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// count is what a metric of s has come to, with such a label where one is given.
-func count(t testing.TB, s *Service, name, label string) (n float64) {
+// counterValue is what a metric of s has come to, with such a label where one is given.
+func counterValue(t testing.TB, s *Service, name, label string) (n float64) {
 	t.Helper()
 	families, err := s.metrics.registry.Gather()
 	if err != nil {
@@ -32,8 +32,8 @@ func count(t testing.TB, s *Service, name, label string) (n float64) {
 	return n
 }
 
-// fetched is an answer to a GET with a header.
-func fetched(t testing.TB, url, key, value string) (*http.Response, string) {
+// getWithHeader is an answer to a GET with a header.
+func getWithHeader(t testing.TB, url, key, value string) (*http.Response, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
 	if err != nil {
@@ -56,21 +56,21 @@ func fetched(t testing.TB, url, key, value string) (*http.Response, string) {
 // and where it came to nothing too; not at all for who has it.
 func TestThumbnailsAreMadeOnce(t *testing.T) {
 	dir := t.TempDir()
-	s := opened(t, Config{Data: dir})
-	url := serving(t, s).URL
-	settled(t, url)
-	data := held(t, 800, 600, 1)
-	bomb := dimensions(held(t, 16, 16, 1), 60_000, 1000, 0xc2)
-	for id, photo := range [][]byte{data, data[:len(data)/2], bomb, held(t, 100, 75, 1)} {
-		if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)})); status != 201 {
-			t.Fatalf("%d %s", status, answer)
+	s := newTestService(t, Config{Data: dir})
+	url := startServer(t, s).URL
+	seedUserAndCategory(t, url)
+	data := orientedJPEG(t, 800, 600, 1)
+	bomb := setJPEGFrame(orientedJPEG(t, 16, 16, 1), 60_000, 1000, 0xc2)
+	for id, photo := range [][]byte{data, data[:len(data)/2], bomb, orientedJPEG(t, 100, 75, 1)} {
+		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)})); status != 201 {
+			t.Fatalf("%d %s", status, response)
 		}
 	}
 	for _, x := range []struct {
 		act, status, width int
 		said               string
 	}{{0, 200, 320, ""}, {1, 422, 0, "can not be decoded"}, {2, 200, 60_000, ""}, {3, 200, 100, ""}} {
-		before := count(t, s, "acts_thumbnails_total", "")
+		before := counterValue(t, s, "acts_thumbnails_total", "")
 		var wg sync.WaitGroup
 		for i := range 50 {
 			wg.Go(func() {
@@ -89,54 +89,54 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if n := count(t, s, "acts_thumbnails_total", "") - before; n != 1 {
+		if n := counterValue(t, s, "acts_thumbnails_total", "") - before; n != 1 {
 			t.Errorf("act %d was worked through %v times", x.act, n)
 		}
 	}
-	fresh := opened(t, Config{Data: dir}) // with nothing in memory
-	there := serving(t, fresh).URL
+	fresh := newTestService(t, Config{Data: dir}) // with nothing in memory
+	existing := startServer(t, fresh).URL
 	for _, path := range []string{"/api/v1/acts/0/image?w=320", "/api/v1/acts/0/image"} {
-		_, _, h := ask(t, url, "GET", path, "")
+		_, _, h := doRequest(t, url, "GET", path, "")
 		tag := h.Get("ETag")
 		for _, have := range []string{tag, `"other", W/` + tag} {
-			if resp, b := fetched(t, there+path, "If-None-Match", have); resp.StatusCode != http.StatusNotModified || b != "" || resp.Header.Get("ETag") != tag || resp.Header.Get("Cache-Control") != "no-cache" {
+			if resp, b := getWithHeader(t, existing+path, "If-None-Match", have); resp.StatusCode != http.StatusNotModified || b != "" || resp.Header.Get("ETag") != tag || resp.Header.Get("Cache-Control") != "no-cache" {
 				t.Errorf("%s for who has %s: %s %v", path, have, resp.Status, resp.Header)
 			}
 		}
-		if n, kept := count(t, fresh, "acts_thumbnails_total", ""), fresh.photos.cache.order.Len(); n != 0 || kept != 0 {
+		if n, kept := counterValue(t, fresh, "acts_thumbnails_total", ""), fresh.photos.cache.order.Len(); n != 0 || kept != 0 {
 			t.Errorf("%s: %v were made and %d read for who has it", path, n, kept)
 		}
 	}
-	if resp, _ := fetched(t, there+"/api/v1/acts/0/image?w=320", "If-None-Match", `"other"`); resp.StatusCode != 200 || count(t, fresh, "acts_thumbnails_total", "") != 1 {
+	if resp, _ := getWithHeader(t, existing+"/api/v1/acts/0/image?w=320", "If-None-Match", `"other"`); resp.StatusCode != 200 || counterValue(t, fresh, "acts_thumbnails_total", "") != 1 {
 		t.Errorf("for who has another: %s", resp.Status)
 	}
 }
 
-// TestPixelsHaveALimit when a photo is uploaded, whatever its format, and when it is given
+// TestPixelCountIsLimited when a photo is uploaded, whatever its format, and when it is given
 // for its thumbnail.
-func TestPixelsHaveALimit(t *testing.T) {
-	url, strict := service(t, t.TempDir()).URL, serving(t, opened(t, Config{Data: t.TempDir(), Strict: true})).URL
+func TestPixelCountIsLimited(t *testing.T) {
+	url, strict := startService(t, t.TempDir()).URL, startServer(t, newTestService(t, Config{Data: t.TempDir(), Strict: true})).URL
 	png := func(w, h int) string { // its head alone
 		size := []byte{byte(w >> 24), byte(w >> 16), byte(w >> 8), byte(w), byte(h >> 24), byte(h >> 16), byte(h >> 8), byte(h)}
-		return "\x89PNG\r\n\x1a\n" + chunk("IHDR", string(size)+"\x08\x00\x00\x00\x01") + chunk("IEND", "")
+		return "\x89PNG\r\n\x1a\n" + makePNGChunk("IHDR", string(size)+"\x08\x00\x00\x00\x01") + makePNGChunk("IEND", "")
 	}
 	gif := func(w, h int) string {
 		return "GIF89a" + string([]byte{byte(w), byte(w >> 8), byte(h), byte(h >> 8)}) + "\x00\x00\x00;"
 	}
-	jpeg := func(w, h int) string { return string(dimensions(held(t, 16, 16, 1), w, h, 0xc0)) }
+	jpeg := func(w, h int) string { return string(setJPEGFrame(orientedJPEG(t, 16, 16, 1), w, h, 0xc0)) }
 	webp := func(w, h int) string {
 		w, h = w-1, h-1
 		return "RIFF\x16\x00\x00\x00WEBPVP8X\x0a\x00\x00\x00\x00\x00\x00\x00" + string([]byte{byte(w), byte(w >> 8), byte(w >> 16), byte(h), byte(h >> 8), byte(h >> 16)})
 	}
 	for _, base := range []string{url, strict} {
-		settled(t, base)
+		seedUserAndCategory(t, base)
 		id := 0
-		post := func(what, photo string, want int, says string) {
+		post := func(what, photo string, want int, wantText string) {
 			t.Helper()
 			id++
-			status, answer, _ := ask(t, base, "POST", "/api/v1/acts", anAct(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(photo))}))
-			if status != want || !strings.Contains(answer, says) {
-				t.Errorf("%s: %d %s, want %d %s", what, status, answer, want, says)
+			status, response, _ := doRequest(t, base, "POST", "/api/v1/acts", actJSON(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(photo))}))
+			if status != want || !strings.Contains(response, wantText) {
+				t.Errorf("%s: %d %s, want %d %s", what, status, response, want, wantText)
 			}
 		}
 		for what, of := range map[string]func(w, h int) string{"PNG": png, "GIF": gif, "JPEG": jpeg, "WebP": webp} {
@@ -147,13 +147,13 @@ func TestPixelsHaveALimit(t *testing.T) {
 			}
 		}
 		stub := map[bool]int{false: 201, true: 400}[base == strict]
-		post("noise behind the first bytes of a JPEG", "\xff\xd8\xff"+string(noise(1, 1000)), stub, "")
+		post("noise behind the first bytes of a JPEG", "\xff\xd8\xff"+string(randomBytes(1, 1000)), stub, "")
 		post("a GIF without a pixel", gif(0, 0), stub, "")
 		post("a PNG that is cut off", png(1, 1)[:20], stub, "")
 		post("a tall one", png(640, 100_000), 201, "")
 		for _, w := range []int{320, 640, 2048} {
-			if status, answer, _ := ask(t, base, "GET", fmt.Sprintf("/api/v1/acts/%d/image?w=%d", id, w), ""); status != 200 || !strings.HasPrefix(answer, "\x89PNG") { // it is shown as it is
-				t.Errorf("a tall one for %d: %d %.200q", w, status, answer)
+			if status, response, _ := doRequest(t, base, "GET", fmt.Sprintf("/api/v1/acts/%d/image?w=%d", id, w), ""); status != 200 || !strings.HasPrefix(response, "\x89PNG") { // it is shown as it is
+				t.Errorf("a tall one for %d: %d %.200q", w, status, response)
 			}
 		}
 	}

@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-// TestNamesThatLookTheSame are one name, whichever way they are composed.
-func TestNamesThatLookTheSame(t *testing.T) {
-	url := service(t, t.TempDir()).URL
+// TestUnicodeEquivalentNamesAreEqual are one name, whichever way they are composed.
+func TestUnicodeEquivalentNamesAreEqual(t *testing.T) {
+	url := startService(t, t.TempDir()).URL
 	const one, other = "Ren\u00e9", "Rene\u0301"
-	user := func(name string) string { return `{"username":"` + name + `","password":"` + hash + `"}` }
+	user := func(name string) string { return `{"username":"` + name + `","password":"` + testPassword + `"}` }
 	for _, x := range []struct {
 		method, path, body string
 		status             int
@@ -17,14 +17,14 @@ func TestNamesThatLookTheSame(t *testing.T) {
 	}{
 		{"POST", "/api/v1/users", user(one), 201, "{}"}, {"POST", "/api/v1/users", user(other), 400, "exists"},
 		{"POST", "/api/v1/categories", `["` + other + `"]`, 201, "{}"}, {"POST", "/api/v1/categories", `["` + one + `"]`, 400, "exists"},
-		{"POST", "/api/v1/acts", anAct(1, map[string]any{"username": other, "categoryName": one}), 201, "{}"},
+		{"POST", "/api/v1/acts", actJSON(1, map[string]any{"username": other, "categoryName": one}), 201, "{}"},
 		{"POST", "/api/v1/sessions", user(other), 201, "{}"},
 		{"GET", "/api/v1/feed?user=" + other + "&category=" + one, "", 200, `"username":"` + one + `","categoryName":"` + other + `"`},
 		{"GET", "/api/v1/categories/" + one + "/acts?images=0", "", 200, one}, {"GET", "/api/v1/categories/" + one + "/acts/size", "", 200, "[1]"},
 		{"DELETE", "/api/v1/categories/" + one, "", 200, "{}"}, {"DELETE", "/api/v1/users/" + other, "", 200, "{}"},
 	} {
-		if status, answer, _ := ask(t, url, x.method, x.path, x.body); status != x.status || !strings.Contains(answer, x.says) {
-			t.Errorf("%s %s %s: %d %s; want %d %s", x.method, x.path, x.body, status, answer, x.status, x.says)
+		if status, response, _ := doRequest(t, url, x.method, x.path, x.body); status != x.status || !strings.Contains(response, x.says) {
+			t.Errorf("%s %s %s: %d %s; want %d %s", x.method, x.path, x.body, status, response, x.status, x.says)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 // TestRefusalReachesClientThatIsStillWriting uses a client that reads only after it has written
 // its whole body, as Python's http.client does.
 func TestRefusalReachesClientThatIsStillWriting(t *testing.T) {
-	addr := strings.TrimPrefix(service(t, t.TempDir()).URL, "http://")
+	addr := strings.TrimPrefix(startService(t, t.TempDir()).URL, "http://")
 	body := strings.Repeat(" ", 30<<20)
 	for name, c := range map[string]struct {
 		rest   string

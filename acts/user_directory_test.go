@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// TestListed finds names in a list however it is written, and nothing in what is none.
-func TestListed(t *testing.T) {
+// TestListContains finds names in a list however it is written, and nothing in what is none.
+func TestListContains(t *testing.T) {
 	for _, x := range []struct {
 		list, name string
 		known      bool
@@ -32,8 +32,8 @@ func TestListed(t *testing.T) {
 	}
 }
 
-// FuzzListed agrees with the decoder on every list of names.
-func FuzzListed(f *testing.F) {
+// FuzzListContains agrees with the decoder on every list of names.
+func FuzzListContains(f *testing.F) {
 	f.Add([]byte(`["ann","b\u00fc\ud83c\udf33"]`), "bü🌳")
 	f.Add([]byte(`["a", "\\\"/"]`), `\"/`)
 	f.Fuzz(func(t *testing.T, list []byte, name string) {
@@ -48,10 +48,10 @@ func FuzzListed(f *testing.F) {
 	})
 }
 
-// crowd is a users service with a list of n MiB, and ann at its end.
-func crowd(t *testing.T, mib int, origins chan<- string) string {
+// startLargeUsersService is a users service with a list of n MiB, and ann at its end.
+func startLargeUsersService(t *testing.T, mib int, origins chan<- string) string {
 	names := strings.Repeat(`"0123456789abcde",`, 1<<16) // 18 times 64 Ki
-	return serving(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		origins <- r.Header.Get("Origin")
 		io.WriteString(w, "[")
 		for range mib {
@@ -61,11 +61,11 @@ func crowd(t *testing.T, mib int, origins chan<- string) string {
 	})).URL
 }
 
-// TestCrowd: a list of users that is longer than any buffer costs an upload none, and
+// TestLargeUserListIsStreamed: a list of users that is longer than any buffer costs an upload none, and
 // the users service is told who asks.
-func TestCrowd(t *testing.T) {
+func TestLargeUserListIsStreamed(t *testing.T) {
 	origins := make(chan string, 10)
-	p := newRemoteUsers(crowd(t, 4, origins))
+	p := newRemoteUsers(startLargeUsersService(t, 4, origins))
 	defer p.http.CloseIdleConnections()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -84,18 +84,18 @@ func TestCrowd(t *testing.T) {
 	}
 }
 
-// TestOrigin is told always: what is given, or the address that a client came to.
-func TestOrigin(t *testing.T) {
+// TestOriginIsSentToUsersService is told always: what is given, or the address that a client came to.
+func TestOriginIsSentToUsersService(t *testing.T) {
 	origins := make(chan string, 10)
-	users := crowd(t, 1, origins)
+	users := startLargeUsersService(t, 1, origins)
 	for _, x := range []struct{ given, host, proto, forwarded, want string }{
 		{"https://acts.example", "inside:8000", "", "", "https://acts.example"},
 		{"", "acts.example:8080", "", "", "http://acts.example:8080"},
 		{"", "inside:8000", "https", "acts.example", "https://acts.example"},
 		{"", "inside:8000", "http", "evil.example/path?x", "null"},
 	} {
-		s := opened(t, Config{Data: t.TempDir(), UsersURL: users, Serve: ServeActs, Origin: x.given})
-		r := httptest.NewRequest("POST", "/api/v1/acts", strings.NewReader(anAct(1, nil)))
+		s := newTestService(t, Config{Data: t.TempDir(), UsersURL: users, Serve: ServeActs, Origin: x.given})
+		r := httptest.NewRequest("POST", "/api/v1/acts", strings.NewReader(actJSON(1, nil)))
 		r.Host = x.host
 		r.Header.Set("X-Forwarded-Proto", x.proto)
 		if x.forwarded != "" {
@@ -108,8 +108,8 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
-// TestWhatIsServed follows from the flags.
-func TestWhatIsServed(t *testing.T) {
+// TestServeModeFollowsFlags follows from the flags.
+func TestServeModeFollowsFlags(t *testing.T) {
 	valid := Config{Listen: ":0", Data: t.TempDir(), MaxPhoto: DefaultMaxPhoto}
 	for _, x := range []struct{ serve, users, origin, want, fault string }{
 		{"", "", "", ServeAll, ""}, {"", "http://users:80", "", ServeActs, ""}, {ServeActs, "http://users:80", "https://acts.example", ServeActs, ""},

@@ -20,8 +20,8 @@ const testLimit = 1 << 20
 
 var formats = []string{"tiff", "heic", "avif", "jxl", "mov"}
 
-// sample reads a file that testdata/make.sh has made with real encoders and exiftool.
-func sample(t testing.TB, name string) []byte {
+// readSample reads a file that testdata/make.sh has made with real encoders and exiftool.
+func readSample(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile("testdata/" + name)
 	if err != nil {
@@ -30,8 +30,8 @@ func sample(t testing.TB, name string) []byte {
 	return b
 }
 
-// traces returns the forms of the samples' latitude, 52° 30' 58.68", that occur in b.
-func traces(b []byte) (found []string) {
+// findLatitudeTraces returns the forms of the samples' latitude, 52° 30' 58.68", that occur in b.
+func findLatitudeTraces(b []byte) (found []string) {
 	for _, trace := range []string{"52.5163", "52,30.978", "\x34\x00\x00\x00\x01\x00\x00\x00\x1e", "\x34\x00\x00\x00\x01\x00\x00\x00\x1e\x00\x00\x00\x01"} {
 		if bytes.Contains(b, []byte(trace)) {
 			found = append(found, trace)
@@ -42,7 +42,7 @@ func traces(b []byte) (found []string) {
 
 // pictureData returns the encoded picture of a plain sample.
 func pictureData(t *testing.T, format string) []byte {
-	plain := sample(t, "plain."+format)
+	plain := readSample(t, "plain."+format)
 	if format == "tiff" {
 		return plain[8 : 8+8*8*3]
 	}
@@ -57,18 +57,18 @@ func pictureData(t *testing.T, format string) []byte {
 
 func TestPositionIsRemovedAndPictureStays(t *testing.T) {
 	for _, format := range formats {
-		located := sample(t, "located."+format)
-		if len(traces(located)) < 2 || !containsPosition(located) {
-			t.Fatalf("%s: the sample has only %q", format, traces(located))
+		located := readSample(t, "located."+format)
+		if len(findLatitudeTraces(located)) < 2 || !containsPosition(located) {
+			t.Fatalf("%s: the sample has only %q", format, findLatitudeTraces(located))
 		}
 		clean, err := Remove(located, 0)
-		if err != nil || len(traces(clean)) > 0 {
-			t.Errorf("%s: error %v, traces %q, want neither", format, err, traces(clean))
+		if err != nil || len(findLatitudeTraces(clean)) > 0 {
+			t.Errorf("%s: error %v, traces %q, want neither", format, err, findLatitudeTraces(clean))
 		}
 		if len(clean) != len(located) || !bytes.Contains(clean, pictureData(t, format)) {
 			t.Errorf("%s: the picture was changed or moved", format)
 		}
-		if !bytes.Equal(located, sample(t, "located."+format)) {
+		if !bytes.Equal(located, readSample(t, "located."+format)) {
 			t.Errorf("%s: Remove modified its argument", format)
 		}
 	}
@@ -114,13 +114,13 @@ func wrappings(t testing.TB, content string) map[string]string {
 func TestFilesWithoutMetadataAreUnchanged(t *testing.T) {
 	noise := make([]byte, 4<<20)
 	rand.NewChaCha8([32]byte{}).Read(noise)
-	files := wrappings(t, string(sample(t, "plain.tiff")))
+	files := wrappings(t, string(readSample(t, "plain.tiff")))
 	for _, text := range []string{"", "hello", "Latitude and longitude are angles.", "2019-02-28 +1.25-3.50", "II*\x00", "II*\x00\x08\x00", "\x00\x00\x00\x18ftypheic", "%PDF-1.7", "PK\x03\x04", "\x1f\x8b\x08"} {
 		files[text] = text
 	}
 	files["noise"] = string(noise)
 	for _, format := range formats {
-		files[format] = string(sample(t, "plain."+format))
+		files[format] = string(readSample(t, "plain."+format))
 	}
 	for name, file := range files {
 		if got, err := Remove([]byte(file), testLimit); err != nil || string(got) != file {
@@ -132,7 +132,7 @@ func TestFilesWithoutMetadataAreUnchanged(t *testing.T) {
 func TestPositionThatCannotBeRemovedIsReported(t *testing.T) {
 	const fractions = "\x00\x05\x00\x00\x00\x03\x00\x00\x01\x00"
 	for name, content := range map[string]string{
-		"TIFF":          string(sample(t, "located.tiff")),
+		"TIFF":          string(readSample(t, "located.tiff")),
 		"EXIF alone":    "\x00\x02" + fractions + "\x00\x04" + fractions[:9] + "\x18",
 		"latitude only": "\x00\x01\x00\x02\x00\x00\x00\x02N\x00\x00\x00\x00\x02" + fractions,
 		"XMP element":   "<exif:GPSLatitude>52,30.978N</exif:GPSLatitude>",
@@ -171,16 +171,16 @@ func TestDataThatCannotBeCheckedIsReported(t *testing.T) {
 
 // A raw photo repeats its position in its JPEG preview.
 func TestPositionIsRemovedFromPreviews(t *testing.T) {
-	raw := slices.Concat(sample(t, "plain.tiff"), []byte("\xff\xd8\xff\xe1\x10\x00Exif\x00\x00"), sample(t, "located.tiff"))
-	if clean, err := Remove(raw, 0); err != nil || len(traces(clean)) > 0 {
-		t.Errorf("error %v, traces %q, want neither", err, traces(clean))
+	raw := slices.Concat(readSample(t, "plain.tiff"), []byte("\xff\xd8\xff\xe1\x10\x00Exif\x00\x00"), readSample(t, "located.tiff"))
+	if clean, err := Remove(raw, 0); err != nil || len(findLatitudeTraces(clean)) > 0 {
+		t.Errorf("error %v, traces %q, want neither", err, findLatitudeTraces(clean))
 	}
 }
 
 func FuzzRemove(f *testing.F) {
 	for _, format := range formats {
-		f.Add(sample(f, "plain."+format))
-		f.Add(sample(f, "located."+format))
+		f.Add(readSample(f, "plain."+format))
+		f.Add(readSample(f, "located."+format))
 	}
 	for _, file := range wrappings(f, "hello") {
 		f.Add([]byte(file))

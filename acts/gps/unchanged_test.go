@@ -9,7 +9,7 @@ import (
 
 func TestMetadataWithoutAPositionIsUnchanged(t *testing.T) {
 	for _, format := range []string{"tiff", "heic", "avif", "jxl"} {
-		photo := string(sample(t, "camera."+format))
+		photo := string(readSample(t, "camera."+format))
 		files := wrappings(t, photo)
 		files["no wrapping"] = photo
 		for wrapping, file := range files {

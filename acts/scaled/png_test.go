@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// pictures of every kind that image/png writes.
-func pictures(t testing.TB) map[string][]byte {
+// samplePNGs of every kind that image/png writes.
+func samplePNGs(t testing.TB) map[string][]byte {
 	t.Helper()
 	r := image.Rect(0, 0, 37, 23)
 	shades := func(n int) (p color.Palette) {
@@ -46,16 +46,16 @@ func pictures(t testing.TB) map[string][]byte {
 		}
 		all[name] = b.Bytes()
 	}
-	const head = 33
-	through := []byte("\x00\x00\x00\x02tRNS\x00\x00") // black
-	through = binary.BigEndian.AppendUint32(through, crc32.ChecksumIEEE(through[4:]))
-	all["grey, black is transparent"] = bytes.Join([][]byte{all["grey"][:head], through, all["grey"][head:]}, nil)
+	const headerSize = 33
+	transparency := []byte("\x00\x00\x00\x02tRNS\x00\x00") // black
+	transparency = binary.BigEndian.AppendUint32(transparency, crc32.ChecksumIEEE(transparency[4:]))
+	all["grey, black is transparent"] = bytes.Join([][]byte{all["grey"][:headerSize], transparency, all["grey"][headerSize:]}, nil)
 	return all
 }
 
-// TestPNGAsGoDecodes, whole and as the mean of squares.
-func TestPNGAsGoDecodes(t *testing.T) {
-	for name, data := range pictures(t) {
+// TestPNGMatchesStandardDecoder, whole and as the mean of squares.
+func TestPNGMatchesStandardDecoder(t *testing.T) {
+	for name, data := range samplePNGs(t) {
 		want, err := png.Decode(bytes.NewReader(data))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
@@ -69,9 +69,9 @@ func TestPNGAsGoDecodes(t *testing.T) {
 			}
 			for y := range got.Bounds().Dy() {
 				for x := range got.Bounds().Dx() {
-					r, g, b := mean(want, x*side, y*side, (x+1)*side, (y+1)*side)
+					r, g, b := meanColor(want, x*side, y*side, (x+1)*side, (y+1)*side)
 					r2, g2, b2, _ := got.At(x, y).RGBA()
-					if apart(r, r2) > 1 || apart(g, g2) > 1 || apart(b, b2) > 1 {
+					if channelDiff(r, r2) > 1 || channelDiff(g, g2) > 1 || channelDiff(b, b2) > 1 {
 						t.Fatalf("%s by %d at %d,%d: %v, want %d %d %d", name, side, x, y, got.At(x, y), r>>8, g>>8, b>>8)
 					}
 				}
@@ -88,7 +88,7 @@ func TestPNGAsGoDecodes(t *testing.T) {
 
 // FuzzPNG: nothing breaks it, and what image/png reads it reads.
 func FuzzPNG(f *testing.F) {
-	for _, data := range pictures(f) {
+	for _, data := range samplePNGs(f) {
 		f.Add(data)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-// samples of each kind, as cjpeg of libjpeg-turbo 2.1.5 makes them of one picture.
-func samples(t testing.TB) map[string][]byte {
+// sampleJPEGs of each kind, as cjpeg of libjpeg-turbo 2.1.5 makes them of one picture.
+func sampleJPEGs(t testing.TB) map[string][]byte {
 	t.Helper()
 	files, err := filepath.Glob("testdata/*.jpg")
 	if err != nil || len(files) < 9 {
 		t.Fatalf("%v, %v", files, err)
 	}
-	all := map[string][]byte{"inks.jpg": inks(2), "inks as colours.jpg": inks(0)}
+	all := map[string][]byte{"inks.jpg": cmykJPEG(2), "inks as colours.jpg": cmykJPEG(0)}
 	for _, f := range files {
 		b, err := os.ReadFile(f)
 		if err != nil {
@@ -28,8 +28,8 @@ func samples(t testing.TB) map[string][]byte {
 	return all
 }
 
-// inks is a JPEG of four components and one shade for each block of 16 by 8 pixels.
-func inks(transform byte) []byte {
+// cmykJPEG is a JPEG of four components and one shade for each block of 16 by 8 pixels.
+func cmykJPEG(transform byte) []byte {
 	var b bytes.Buffer
 	b.WriteString("\xff\xd8\xff\xee\x00\x0eAdobe\x00\x64\x00\x00\x00\x00")
 	b.WriteByte(transform)
@@ -52,11 +52,11 @@ func inks(transform byte) []byte {
 	return b.Bytes()
 }
 
-func apart(a, b uint32) int { return max(int(a>>8)-int(b>>8), int(b>>8)-int(a>>8)) }
+func channelDiff(a, b uint32) int { return max(int(a>>8)-int(b>>8), int(b>>8)-int(a>>8)) }
 
-// TestAsGoDecodes: all samples give the picture of image/jpeg.
-func TestAsGoDecodes(t *testing.T) {
-	for name, data := range samples(t) {
+// TestJPEGMatchesStandardDecoder: all samples give the picture of image/jpeg.
+func TestJPEGMatchesStandardDecoder(t *testing.T) {
+	for name, data := range sampleJPEGs(t) {
 		want, err := jpeg.Decode(bytes.NewReader(data))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
@@ -71,7 +71,7 @@ func TestAsGoDecodes(t *testing.T) {
 			for x := range want.Bounds().Dx() {
 				r, g, b, _ := want.At(x, y).RGBA()
 				r2, g2, b2, a := got.At(x, y).RGBA()
-				worst = max(worst, apart(r, r2), apart(g, g2), apart(b, b2))
+				worst = max(worst, channelDiff(r, r2), channelDiff(g, g2), channelDiff(b, b2))
 				if a != 0xffff || got.RGBA64At(x, y).R != uint16(r2) {
 					t.Fatalf("%s at %d,%d: %v, %v", name, x, y, got.At(x, y), got.RGBA64At(x, y))
 				}
@@ -83,9 +83,9 @@ func TestAsGoDecodes(t *testing.T) {
 	}
 }
 
-// TestSmallerIsTheMean of the pixels that each sample stands for, nearly.
-func TestSmallerIsTheMean(t *testing.T) {
-	for name, data := range samples(t) {
+// TestScaledJPEGApproximatesMean of the pixels that each sample stands for, nearly.
+func TestScaledJPEGApproximatesMean(t *testing.T) {
+	for name, data := range sampleJPEGs(t) {
 		all, err := jpeg.Decode(bytes.NewReader(data))
 		if err != nil {
 			t.Fatal(err)
@@ -101,8 +101,8 @@ func TestSmallerIsTheMean(t *testing.T) {
 			for y := range h * n / 8 {
 				for x := range w * n / 8 {
 					r, g, b, _ := m.At(x, y).RGBA()
-					r2, g2, b2 := mean(all, x*8/n, y*8/n, (x*8+7)/n+1, (y*8+7)/n+1)
-					sum, count = sum+apart(bright(r, g, b), bright(r2, g2, b2)), count+1
+					r2, g2, b2 := meanColor(all, x*8/n, y*8/n, (x*8+7)/n+1, (y*8+7)/n+1)
+					sum, count = sum+channelDiff(brightness(r, g, b), brightness(r2, g2, b2)), count+1
 				}
 			}
 			if sum > 6*count {
@@ -112,9 +112,9 @@ func TestSmallerIsTheMean(t *testing.T) {
 	}
 }
 
-func bright(r, g, b uint32) uint32 { return (r*3 + g*6 + b) / 10 }
+func brightness(r, g, b uint32) uint32 { return (r*3 + g*6 + b) / 10 }
 
-func mean(m image.Image, x0, y0, x1, y1 int) (r, g, b uint32) {
+func meanColor(m image.Image, x0, y0, x1, y1 int) (r, g, b uint32) {
 	var n uint32
 	for y := y0; y < min(y1, m.Bounds().Dy()); y++ {
 		for x := x0; x < min(x1, m.Bounds().Dx()); x++ {
@@ -125,15 +125,15 @@ func mean(m image.Image, x0, y0, x1, y1 int) (r, g, b uint32) {
 	return r / n, g / n, b / n
 }
 
-// TestRestarts in the scans of a progressive one, which image/jpeg does not read, change
+// TestProgressiveRestartMarkers in the scans of a progressive one, which image/jpeg does not read, change
 // nothing.
-func TestRestarts(t *testing.T) {
+func TestProgressiveRestartMarkers(t *testing.T) {
 	data, err := os.ReadFile("testdata/restarts/progressive-422.jpg")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range []int{1, 3, 8} {
-		want, err := JPEG(samples(t)["progressive-422.jpg"], n)
+		want, err := JPEG(sampleJPEGs(t)["progressive-422.jpg"], n)
 		got, err2 := JPEG(data, n)
 		if err != nil || err2 != nil {
 			t.Fatalf("at %d: %v, %v", n, err, err2)
@@ -146,9 +146,9 @@ func TestRestarts(t *testing.T) {
 	}
 }
 
-// TestCost is what the samples of a photo take, and its coefficients where they wait.
-func TestCost(t *testing.T) {
-	all := samples(t)
+// TestCostCountsSamplesAndCoefficients is what the samples of a photo take, and its coefficients where they wait.
+func TestCostCountsSamplesAndCoefficients(t *testing.T) {
+	all := sampleJPEGs(t)
 	for name, want := range map[string][2]int64{"baseline-420.jpg": {120, 480}, "baseline-444.jpg": {210, 840}, "progressive-444.jpg": {630, 4200}, "grey.jpg": {70, 280}} {
 		for i, n := range []int{1, 2} {
 			if got, err := Cost(all[name], n); got != want[i] || err != nil {
@@ -158,9 +158,9 @@ func TestCost(t *testing.T) {
 	}
 }
 
-// TestDamaged photos are errors, wherever they end.
-func TestDamaged(t *testing.T) {
-	for name, data := range samples(t) {
+// TestTruncatedOrUnsupportedJPEGFails photos are errors, wherever they end.
+func TestTruncatedOrUnsupportedJPEGFails(t *testing.T) {
+	for name, data := range sampleJPEGs(t) {
 		for i := 0; i < len(data)-2; i += 7 {
 			for _, n := range []int{1, 4} {
 				if m, err := JPEG(data[:i], n); err == nil {
@@ -170,7 +170,7 @@ func TestDamaged(t *testing.T) {
 		}
 	}
 	for _, marker := range []byte{0xc3, 0xc9, 0xc5} {
-		data := bytes.Clone(samples(t)["grey.jpg"])
+		data := bytes.Clone(sampleJPEGs(t)["grey.jpg"])
 		data[bytes.Index(data, []byte{0xff, 0xc0})+1] = marker
 		if _, err := JPEG(data, 1); !errors.Is(err, ErrUnsupported) {
 			t.Errorf("frame %x: %v", marker, err)
@@ -180,7 +180,7 @@ func TestDamaged(t *testing.T) {
 
 // FuzzJPEG: nothing breaks it, and a picture is as large as its head says.
 func FuzzJPEG(f *testing.F) {
-	for _, data := range samples(f) {
+	for _, data := range sampleJPEGs(f) {
 		f.Add(data, byte(3))
 	}
 	f.Fuzz(func(t *testing.T, data []byte, n byte) {

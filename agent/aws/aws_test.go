@@ -13,8 +13,8 @@ import (
 	"orch/scripts/local"
 )
 
-// TestOneCreates, of many at once, on a real server of S3.
-func TestOneCreates(t *testing.T) {
+// TestOnlyOneConcurrentCreateSucceeds, of many at once, on a real server of S3.
+func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	to, _ := local.S3(t) // it sets the credentials
 	b, err := OpenBucket(t.Context(), to+"&prefix=notices/")
@@ -75,9 +75,9 @@ func TestCheckBucket(t *testing.T) {
 	}
 }
 
-// TestFate asks a stand-in, which answers as the reference of DescribeInstances shows.
-func TestFate(t *testing.T) {
-	var asked []string
+// TestFateReportsTerminatedInstances asks a stand-in, which answers as the reference of DescribeInstances shows.
+func TestFateReportsTerminatedInstances(t *testing.T) {
+	var queries []string
 	status, response := http.StatusOK, ""
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := r.ParseForm(); err != nil || r.Form.Get("Action") != "DescribeInstances" || r.Form.Get("Filter.1.Name") != "instance-id" {
@@ -86,12 +86,12 @@ func TestFate(t *testing.T) {
 		if by := r.Header.Get("Authorization"); !strings.HasPrefix(by, "AWS4-HMAC-SHA256 Credential=tester/") || !strings.Contains(by, "/eu-west-1/ec2/aws4_request") {
 			t.Errorf("signed %q", by)
 		}
-		asked = append(asked, r.Form.Get("Filter.1.Value.1")+" "+r.Form.Get("Filter.1.Value.2"))
+		queries = append(queries, r.Form.Get("Filter.1.Value.1")+" "+r.Form.Get("Filter.1.Value.2"))
 		w.WriteHeader(status)
 		fmt.Fprint(w, response)
 	}))
 	defer s.Close()
-	x := openAt(t, s.URL)
+	x := openTestInstances(t, s.URL)
 	item := func(id, state string) string {
 		return `<item><reservationId>r-1</reservationId><instancesSet><item><instanceId>` + id + `</instanceId><instanceState><code>48</code><name>` + state + `</name></instanceState></item></instancesSet></item>`
 	}
@@ -100,8 +100,8 @@ func TestFate(t *testing.T) {
 	if want := "map[i-0123456789abcdef0:false i-0123456789abcdef1:true n1:false]"; err != nil || fmt.Sprint(gone) != want {
 		t.Errorf("%v, %v; want %s", gone, err, want)
 	}
-	if len(asked) != 1 || asked[0] != "i-0123456789abcdef0 i-0123456789abcdef1" {
-		t.Errorf("asked for %q", asked)
+	if len(queries) != 1 || queries[0] != "i-0123456789abcdef0 i-0123456789abcdef1" {
+		t.Errorf("asked for %q", queries)
 	}
 	status, response = http.StatusForbidden, `<Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>You may not.</Message></Error></Errors></Response>`
 	if _, err := x.Fate(t.Context(), []string{"i-0123456789abcdef0"}); err == nil || err.Error() != "describe instances: UnauthorizedOperation: You may not." {

@@ -10,7 +10,7 @@ import (
 	"orch/scripts/local"
 )
 
-func openAt(t *testing.T, url string) *Instances {
+func openTestInstances(t *testing.T, url string) *Instances {
 	t.Helper()
 	for name, value := range map[string]string{ // nothing is left that the SDK would look for elsewhere
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_ENDPOINT_URL_EC2": url, "AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_SESSION_TOKEN": "",
@@ -28,12 +28,12 @@ func openAt(t *testing.T, url string) *Instances {
 	return x
 }
 
-// TestAddresses: one that is at a lost machine, or nowhere, goes to a free one; the others stay.
-func TestAddresses(t *testing.T) {
+// TestElasticIPsMoveOnlyFromLostInstances: one that is at a lost machine, or nowhere, goes to a free one; the others stay.
+func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 	var ec2 local.EC2
 	s := httptest.NewServer(&ec2)
 	defer s.Close()
-	x := openAt(t, s.URL)
+	x := openTestInstances(t, s.URL)
 	id := func(n int) string { return fmt.Sprintf("i-%017x", n) }
 	for n := 1; n <= 3; n++ {
 		ec2.Attach(local.Interface{ID: fmt.Sprintf("eni-%d", n), Instance: id(n), Primary: fmt.Sprintf("10.0.%d.4", n), Second: fmt.Sprintf("10.0.%d.5", n)})

@@ -25,8 +25,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const clusterID = "0123456789abcdef0123456789abcdef"
 
-// state is a small real one.
-func state(t testing.TB) *fsm.State {
+// testState is a small real one.
+func testState(t testing.TB) *fsm.State {
 	t.Helper()
 	s := fsm.NewStore()
 	for i, c := range []fsm.Command{
@@ -46,10 +46,10 @@ func state(t testing.TB) *fsm.State {
 	return s.View()
 }
 
-func file(t testing.TB, at time.Time) []byte {
+func snapshotFile(t testing.TB, at time.Time) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	if _, err := Write(&b, state(t), "n1", "v1", at); err != nil {
+	if _, err := Write(&b, testState(t), "n1", "v1", at); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
@@ -57,7 +57,7 @@ func file(t testing.TB, at time.Time) []byte {
 
 func TestRoundTrip(t *testing.T) {
 	at := time.Date(2026, 11, 23, 1, 2, 3, 4, time.UTC)
-	m, v, err := Read(bytes.NewReader(file(t, at)))
+	m, v, err := Read(bytes.NewReader(snapshotFile(t, at)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestRoundTrip(t *testing.T) {
 		t.Errorf("meta %+v, want %+v", m, want)
 	}
 	var a, b bytes.Buffer
-	if err := errors.Join(fsm.WriteSnapshot(&a, v), fsm.WriteSnapshot(&b, state(t))); err != nil {
+	if err := errors.Join(fsm.WriteSnapshot(&a, v), fsm.WriteSnapshot(&b, testState(t))); err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(a.Bytes(), b.Bytes()) {
@@ -74,9 +74,9 @@ func TestRoundTrip(t *testing.T) {
 }
 
 // Whatever is cut off or changed is refused, but for the padding that tar ignores.
-func TestDamageIsRefused(t *testing.T) {
-	whole := file(t, time.Unix(1, 0))
-	_, want, err := Read(bytes.NewReader(whole))
+func TestCorruptFilesAreRejected(t *testing.T) {
+	data := snapshotFile(t, time.Unix(1, 0))
+	_, want, err := Read(bytes.NewReader(data))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,8 +84,8 @@ func TestDamageIsRefused(t *testing.T) {
 	if err := fsm.WriteSnapshot(&good, want); err != nil {
 		t.Fatal(err)
 	}
-	for i := range whole {
-		damaged := bytes.Clone(whole)
+	for i := range data {
+		damaged := bytes.Clone(data)
 		damaged[i] ^= 0x10
 		_, v, err := Read(bytes.NewReader(damaged))
 		if err == nil {
@@ -97,14 +97,14 @@ func TestDamageIsRefused(t *testing.T) {
 			t.Fatalf("byte %d changed: %v", i, err)
 		}
 	}
-	for n := 0; n < len(whole)-1536; n += 97 { // tar ends with up to three blocks of zeroes
-		if _, _, err := Read(bytes.NewReader(whole[:n])); !errors.Is(err, ErrArchive) {
-			t.Fatalf("cut off at %d of %d: %v", n, len(whole), err)
+	for n := 0; n < len(data)-1536; n += 97 { // tar ends with up to three blocks of zeroes
+		if _, _, err := Read(bytes.NewReader(data[:n])); !errors.Is(err, ErrArchive) {
+			t.Fatalf("cut off at %d of %d: %v", n, len(data), err)
 		}
 	}
 }
 
-func TestForeignFilesAreRefused(t *testing.T) {
+func TestForeignFilesAreRejected(t *testing.T) {
 	pack := func(files ...string) []byte {
 		var b bytes.Buffer
 		w := tar.NewWriter(&b)
@@ -135,7 +135,7 @@ func TestForeignFilesAreRefused(t *testing.T) {
 }
 
 func FuzzRead(f *testing.F) {
-	f.Add(file(f, time.Unix(1, 0)))
+	f.Add(snapshotFile(f, time.Unix(1, 0)))
 	f.Add([]byte("meta.json"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, v, err := Read(bytes.NewReader(b))
@@ -145,9 +145,9 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-func TestPlaceKeepsTheNewest(t *testing.T) {
+func TestPruneKeepsNewestFiles(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "snapshots")
-	kept := keepsTheNewest(t, dir)
+	kept := testPrune(t, dir)
 	for name, mode := range map[string]os.FileMode{dir: 0o700, filepath.Join(dir, kept[0]): 0o600} {
 		if info, err := os.Stat(name); err != nil || info.Mode().Perm() != mode {
 			t.Errorf("%s: %v, %v", name, info.Mode(), err)
@@ -155,9 +155,9 @@ func TestPlaceKeepsTheNewest(t *testing.T) {
 	}
 }
 
-// keepsTheNewest puts five files into an empty place, beside some of others, and has all
+// testPrune puts five files into an empty place, beside some of others, and has all
 // but the newest two removed, which it returns.
-func keepsTheNewest(t *testing.T, to string) []string {
+func testPrune(t *testing.T, to string) []string {
 	t.Helper()
 	p, err := OpenPlace(t.Context(), to)
 	if err != nil {
@@ -202,16 +202,16 @@ func keepsTheNewest(t *testing.T, to string) []string {
 	return names
 }
 
-// TestNobodyElseReadsAFile at any moment, whatever the umask: it is made with its mode,
+// TestFilesArePrivateFromCreation at any moment, whatever the umask: it is made with its mode,
 // and not given it afterwards.
-func TestNobodyElseReadsAFile(t *testing.T) {
+func TestFilesArePrivateFromCreation(t *testing.T) {
 	defer unix.Umask(unix.Umask(0))
 	dir := t.TempDir()
 	if err := os.Chmod(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	cut := filepath.Join(dir, ".orch-ff-20250101T000000Z-1.snap-123.tmp")
-	if err := os.WriteFile(cut, nil, 0o600); err != nil {
+	leftover := filepath.Join(dir, ".orch-ff-20250101T000000Z-1.snap-123.tmp")
+	if err := os.WriteFile(leftover, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	watch, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
@@ -233,10 +233,10 @@ func TestNobodyElseReadsAFile(t *testing.T) {
 	if info, err := os.Stat(filepath.Join(dir, m.Name())); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info, err)
 	}
-	if _, err := os.Stat(cut); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(leftover); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("what was cut off stays: %v", err)
 	}
-	buf, made := make([]byte, 4096), 0
+	buf, events := make([]byte, 4096), 0
 	n, err := unix.Read(watch, buf)
 	if err != nil {
 		t.Fatal(err)
@@ -246,10 +246,10 @@ func TestNobodyElseReadsAFile(t *testing.T) {
 		if mask&unix.IN_ATTRIB != 0 {
 			t.Errorf("the mode of %s was changed", e[unix.SizeofInotifyEvent:][:length])
 		}
-		made++
+		events++
 		e = e[unix.SizeofInotifyEvent+length:]
 	}
-	if made == 0 {
+	if events == 0 {
 		t.Error("no file was made")
 	}
 	if err := os.Chmod(dir, 0o770); err != nil {
@@ -260,8 +260,8 @@ func TestNobodyElseReadsAFile(t *testing.T) {
 	}
 }
 
-// TestFolderOfAnotherUser is no place for files: its owner may put others in theirs.
-func TestFolderOfAnotherUser(t *testing.T) {
+// TestDirectoryOfAnotherUserIsRejected is no place for files: its owner may put others in theirs.
+func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 	if os.Geteuid() != 0 {
 		if os.Getenv("CI") == "true" {
 			t.Fatal("only root may give folders away")
@@ -279,7 +279,7 @@ func TestFolderOfAnotherUser(t *testing.T) {
 	}
 }
 
-func TestPlacesThatAreNone(t *testing.T) {
+func TestInvalidDestinationsAreRejected(t *testing.T) {
 	for _, to := range []string{"", "snapshots", "../x", "s3://", "ftp://h/x", "s3://key:secret@bucket", "file:///tmp"} {
 		if _, err := OpenPlace(t.Context(), to); !errors.Is(err, ErrPlace) || !strings.Contains(err.Error(), "absolute path") {
 			t.Errorf("%q: %v", to, err)
@@ -287,15 +287,15 @@ func TestPlacesThatAreNone(t *testing.T) {
 	}
 }
 
-type node struct {
+type fakeSource struct {
 	leads atomic.Bool
 	v     *fsm.State
 }
 
-func (n *node) Leads() bool                              { return n.leads.Load() }
-func (n *node) View(context.Context) (*fsm.State, error) { return n.v, nil }
+func (n *fakeSource) Leads() bool                              { return n.leads.Load() }
+func (n *fakeSource) View(context.Context) (*fsm.State, error) { return n.v, nil }
 
-func files(t *testing.T, dir string) []string {
+func listSnapshots(t *testing.T, dir string) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "*.snap"))
 	if err != nil {
@@ -304,6 +304,6 @@ func files(t *testing.T, dir string) []string {
 	return names
 }
 
-func schedule(n *node, to string) *Schedule {
+func newTestSchedule(n *fakeSource, to string) *Schedule {
 	return NewSchedule(Config{To: to, Every: time.Hour, Keep: 3, Node: "n1", Version: "v1", Logger: slog.New(slog.DiscardHandler)}, n)
 }

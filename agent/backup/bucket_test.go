@@ -15,34 +15,34 @@ import (
 	"orch/scripts/local"
 )
 
-// TestBucketIsAPlace as a folder is, on a real server of S3.
-func TestBucketIsAPlace(t *testing.T) {
-	url, folder := local.S3(t)
+// TestS3Destination as a folder is, on a real server of S3.
+func TestS3Destination(t *testing.T) {
+	url, bucketDir := local.S3(t)
 	t.Run("keeps the newest", func(t *testing.T) {
-		before := keepsTheNewest(t, url)
-		keepsTheNewest(t, url+"&prefix=others/") // of the same cluster, though in a folder of its own
-		if at, err := filepath.Glob(filepath.Join(folder, "orch-"+clusterID+"-*.snap")); err != nil || len(at) != len(before) {
+		before := testPrune(t, url)
+		testPrune(t, url+"&prefix=others/") // of the same cluster, though in a folder of its own
+		if at, err := filepath.Glob(filepath.Join(bucketDir, "orch-"+clusterID+"-*.snap")); err != nil || len(at) != len(before) {
 			t.Errorf("without a prefix %v was kept, and with one that became %v, %v", before, at, err)
 		}
-		if at, err := filepath.Glob(filepath.Join(folder, "others", "orch-"+clusterID+"-*.snap")); err != nil || len(at) != len(before) {
+		if at, err := filepath.Glob(filepath.Join(bucketDir, "others", "orch-"+clusterID+"-*.snap")); err != nil || len(at) != len(before) {
 			t.Errorf("below the prefix is %v, %v", at, err)
 		}
 	})
-	t.Run("lists more than a page", func(t *testing.T) { manyFiles(t, url+"&prefix=many/", filepath.Join(folder, "many")) })
-	t.Run("schedule", func(t *testing.T) { schedules(t, url+"&prefix=nightly/") })
-	t.Run("refusals", func(t *testing.T) { refusals(t, url) })
+	t.Run("lists more than a page", func(t *testing.T) { testPaginatedList(t, url+"&prefix=many/", filepath.Join(bucketDir, "many")) })
+	t.Run("schedule", func(t *testing.T) { testScheduleAcrossLeaders(t, url+"&prefix=nightly/") })
+	t.Run("refusals", func(t *testing.T) { testServerErrors(t, url) })
 }
 
-// manyFiles: the server answers with at most 1000 names at a time.
-func manyFiles(t *testing.T, to, folder string) {
+// testPaginatedList: the server answers with at most 1000 names at a time.
+func testPaginatedList(t *testing.T, to, bucketDir string) {
 	const files = 1003
 	now := time.Now()
-	if err := os.Mkdir(folder, 0o700); err != nil {
+	if err := os.Mkdir(bucketDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	for i := range files {
 		m := Meta{ClusterID: clusterID, TakenAt: now.Add(-time.Duration(i) * time.Hour)}
-		if err := os.WriteFile(filepath.Join(folder, m.Name()), nil, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(bucketDir, m.Name()), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -59,8 +59,8 @@ func manyFiles(t *testing.T, to, folder string) {
 	}
 }
 
-// schedules has one leader write into a place and the next one find that nothing is due.
-func schedules(t *testing.T, to string) {
+// testScheduleAcrossLeaders has one leader write into a place and the next one find that nothing is due.
+func testScheduleAcrossLeaders(t *testing.T, to string) {
 	p, err := OpenPlace(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
@@ -73,10 +73,10 @@ func schedules(t *testing.T, to string) {
 		}
 		old = append(old, m.Name())
 	}
-	n := &node{v: state(t)}
+	n := &fakeSource{v: testState(t)}
 	later := *n.v
 	later.Applied++ // so that a second file would have a name of its own
-	one, next := schedule(n, to), schedule(&node{v: &later}, to)
+	one, next := newTestSchedule(n, to), newTestSchedule(&fakeSource{v: &later}, to)
 	if err := one.writeIfDue(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -102,9 +102,9 @@ func schedules(t *testing.T, to string) {
 	}
 }
 
-// refusals of the server are told with what it says, until it takes files again.
-func refusals(t *testing.T, url string) {
-	x := schedule(&node{v: state(t)}, strings.Replace(url, "s3://", "s3://no-such-", 1))
+// testServerErrors of the server are told with what it says, until it takes files again.
+func testServerErrors(t *testing.T, url string) {
+	x := newTestSchedule(&fakeSource{v: testState(t)}, strings.Replace(url, "s3://", "s3://no-such-", 1))
 	refused := func(why string) {
 		t.Helper()
 		err := x.writeIfDue(t.Context())

@@ -14,41 +14,41 @@ import (
 // before it stopped.
 func TestLeaderWritesAtTheInterval(t *testing.T) {
 	dir := t.TempDir()
-	v := state(t)
+	v := testState(t)
 	synctest.Test(t, func(t *testing.T) {
-		n := &node{v: v}
-		x := schedule(n, dir)
+		n := &fakeSource{v: v}
+		x := newTestSchedule(n, dir)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- x.Run(ctx) }()
-		pass := func(d time.Duration) { <-time.After(d); synctest.Wait() }
+		advance := func(d time.Duration) { <-time.After(d); synctest.Wait() }
 
-		pass(3 * time.Hour)
-		if got := files(t, dir); len(got) != 0 {
+		advance(3 * time.Hour)
+		if got := listSnapshots(t, dir); len(got) != 0 {
 			t.Fatalf("a follower wrote %v", got)
 		}
 		n.leads.Store(true)
-		pass(2 * time.Second)
-		if got := files(t, dir); len(got) != 1 {
+		advance(2 * time.Second)
+		if got := listSnapshots(t, dir); len(got) != 1 {
 			t.Fatalf("a new leader without a file wrote %v", got)
 		}
 		if what, in, ok := x.Next(); !ok || in < 59*time.Minute || what != "write a snapshot file to "+dir {
 			t.Errorf("next: %q in %s, %t", what, in, ok)
 		}
-		pass(30 * time.Minute)
+		advance(30 * time.Minute)
 		n.leads.Store(false) // and another one takes over, half an hour before it is due
-		pass(2 * time.Second)
+		advance(2 * time.Second)
 		n.leads.Store(true)
-		pass(10 * time.Minute)
-		if got := files(t, dir); len(got) != 1 {
+		advance(10 * time.Minute)
+		if got := listSnapshots(t, dir); len(got) != 1 {
 			t.Fatalf("the next leader did not look when the last one was written: %v", got)
 		}
-		pass(21 * time.Minute)
-		if got := files(t, dir); len(got) != 2 {
+		advance(21 * time.Minute)
+		if got := listSnapshots(t, dir); len(got) != 2 {
 			t.Fatalf("not written when due: %v", got)
 		}
-		pass(5 * time.Hour)
-		got := files(t, dir)
+		advance(5 * time.Hour)
+		got := listSnapshots(t, dir)
 		if len(got) != 3 {
 			t.Fatalf("kept %v", got)
 		}
@@ -68,16 +68,16 @@ func TestLeaderWritesAtTheInterval(t *testing.T) {
 
 // A place that can not be written to is told, with since when, and is used again as
 // soon as it can be.
-func TestFailureIsShownUntilItIsMended(t *testing.T) {
+func TestFailureIsReportedUntilFixed(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "in-the-way")
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	v := state(t)
+	v := testState(t)
 	synctest.Test(t, func(t *testing.T) {
-		n := &node{v: v}
+		n := &fakeSource{v: v}
 		n.leads.Store(true)
-		x := schedule(n, dir)
+		x := newTestSchedule(n, dir)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- x.Run(ctx) }()
@@ -93,19 +93,19 @@ func TestFailureIsShownUntilItIsMended(t *testing.T) {
 		}
 		<-time.After(retryAfter + 2*time.Second)
 		synctest.Wait()
-		if reason, _ := x.Impaired(); reason != "" || len(files(t, dir)) != 1 {
-			t.Errorf("impaired %q, files %v", reason, files(t, dir))
+		if reason, _ := x.Impaired(); reason != "" || len(listSnapshots(t, dir)) != 1 {
+			t.Errorf("impaired %q, files %v", reason, listSnapshots(t, dir))
 		}
 		cancel()
 		<-ended
 	})
 }
 
-// TestFileFromTheFuture is one of a clock that was wrong: files are written all the same,
+// TestFutureDatedFilesDoNotBlockSnapshots is one of a clock that was wrong: files are written all the same,
 // and kept, also when this node's own clock is set back.
-func TestFileFromTheFuture(t *testing.T) {
+func TestFutureDatedFilesDoNotBlockSnapshots(t *testing.T) {
 	dir := t.TempDir()
-	v := state(t)
+	v := testState(t)
 	synctest.Test(t, func(t *testing.T) {
 		for i := range 3 {
 			m := Meta{ClusterID: v.ClusterID, TakenAt: time.Now().AddDate(10, 0, i), Index: 3}
@@ -113,15 +113,15 @@ func TestFileFromTheFuture(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		n := &node{v: v}
+		n := &fakeSource{v: v}
 		n.leads.Store(true)
-		x := schedule(n, dir)
+		x := newTestSchedule(n, dir)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- x.Run(ctx) }()
-		pass := func(d time.Duration) { <-time.After(d); synctest.Wait() }
-		here := func() (list []string) {
-			for _, f := range files(t, dir) {
+		advance := func(d time.Duration) { <-time.After(d); synctest.Wait() }
+		current := func() (list []string) {
+			for _, f := range listSnapshots(t, dir) {
 				if at, err := time.Parse(timestampLayout, nameTimestamp(filepath.Base(f))); err != nil || !at.After(time.Now()) {
 					list = append(list, f)
 				}
@@ -129,16 +129,16 @@ func TestFileFromTheFuture(t *testing.T) {
 			return list
 		}
 		for want := 1; want <= 3; want++ {
-			pass(2 * time.Second)
-			if got := here(); len(got) != want || len(files(t, dir)) != 3 {
-				t.Fatalf("of now %v, of %v", got, files(t, dir))
+			advance(2 * time.Second)
+			if got := current(); len(got) != want || len(listSnapshots(t, dir)) != 3 {
+				t.Fatalf("of now %v, of %v", got, listSnapshots(t, dir))
 			}
-			pass(time.Hour)
+			advance(time.Hour)
 		}
 		x.recordResult(time.Now().Add(48*time.Hour), nil) // as it was by the clock before
-		before := here()
-		pass(2 * time.Second)
-		if got := here(); len(got) != 3 || got[2] == before[2] {
+		before := current()
+		advance(2 * time.Second)
+		if got := current(); len(got) != 3 || got[2] == before[2] {
 			t.Errorf("after the clock was set back: %v, before %v", got, before)
 		}
 		cancel()

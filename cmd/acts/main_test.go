@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// TestRootsComeAlong: the image is FROM scratch, where no certificate is found; an
+// TestRootCertificatesAreEmbedded: the image is FROM scratch, where no certificate is found; an
 // https:// S3 and PostgreSQL with verify-full are believed by those in the program.
-func TestRootsComeAlong(t *testing.T) {
+func TestRootCertificatesAreEmbedded(t *testing.T) {
 	const child = "ACTS_TEST_ROOTS"
 	if os.Getenv(child) != "" {
 		pool, err := x509.SystemCertPool()
@@ -20,24 +20,24 @@ func TestRootsComeAlong(t *testing.T) {
 		}
 		return
 	}
-	cmd := exec.Command(os.Args[0], "-test.run=^TestRootsComeAlong$")
+	cmd := exec.Command(os.Args[0], "-test.run=^TestRootCertificatesAreEmbedded$")
 	cmd.Env = append(os.Environ(), child+"=1", "SSL_CERT_FILE=/nowhere", "SSL_CERT_DIR=/nowhere")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-// TestUsersURLAlone is enough to ask elsewhere; to serve users here too is refused.
-func TestUsersURLAlone(t *testing.T) {
+// TestUsersURLImpliesServeActs is enough to ask elsewhere; to serve users here too is refused.
+func TestUsersURLImpliesServeActs(t *testing.T) {
 	env := func(string) string { return "" }
-	ended, cancel := context.WithCancel(t.Context())
+	cancelled, cancel := context.WithCancel(t.Context())
 	cancel() // it ends as soon as it serves
 	args := []string{"--listen", "127.0.0.1:0", "--data", t.TempDir(), "--users-url", "http://users.example"}
-	var said strings.Builder
-	if err := run(context.WithoutCancel(ended), append(args, "--serve", "all"), env, &said, &said); err == nil || !strings.Contains(err.Error(), "--users-url") {
+	var output strings.Builder
+	if err := run(context.WithoutCancel(cancelled), append(args, "--serve", "all"), env, &output, &output); err == nil || !strings.Contains(err.Error(), "--users-url") {
 		t.Errorf("--serve all with --users-url: %v", err)
 	}
-	if err := run(ended, args, env, &said, &said); err != nil && !strings.Contains(err.Error(), context.Canceled.Error()) {
+	if err := run(cancelled, args, env, &output, &output); err != nil && !strings.Contains(err.Error(), context.Canceled.Error()) {
 		t.Errorf("--users-url alone: %v", err)
 	}
 }

@@ -43,13 +43,13 @@ func TestApplyActs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asked := string(b)
+	commands := string(b)
 	for _, want := range []string{"docker build -q -t acts:latest /lib/acts\n", "orchctl --addr /s apply -f ", "600\n", "orchctl --addr /s cert auto letsencrypt --agree\n"} {
-		at := strings.Index(asked, want)
+		at := strings.Index(commands, want)
 		if at < 0 {
 			t.Fatalf("%q is not asked in its turn:\n%s", want, b)
 		}
-		asked = asked[at:]
+		commands = commands[at:]
 	}
 	if left, err := os.ReadDir(os.Getenv("TMPDIR")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)

@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// TestSettings: flags win over the file, which a person has too who types a command; what is
+// TestSettingsFromFlagsAndFile: flags win over the file, which a person has too who types a command; what is
 // wrong is told before anybody is asked.
-func TestSettings(t *testing.T) {
+func TestSettingsFromFlagsAndFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "aws.yaml")
 	write := func(text string) {
 		t.Helper()
@@ -51,9 +51,9 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// TestSetAside leaves what is not the cluster's: volumes, the node's own key, and what was set
+// TestMoveClusterDataAsideKeepsNodeFiles leaves what is not the cluster's: volumes, the node's own key, and what was set
 // aside before.
-func TestSetAside(t *testing.T) {
+func TestMoveClusterDataAsideKeepsNodeFiles(t *testing.T) {
 	dir := t.TempDir()
 	stay := []string{"left-12345678-1", "lock", "node.key", "set-aside-1", "volumes"}
 	goes := []string{"ca.crt", "cluster.key", "gossip.keys", "node.crt", "node.json", "raft.db", "snapshots", "view.snap"}

@@ -20,15 +20,15 @@ import (
 	"orch/scripts/local"
 )
 
-// keeper is what a folder and a bucket have in common.
-type keeper interface {
+// objectStore is what a folder and a bucket have in common.
+type objectStore interface {
 	Put(ctx context.Context, key, contentType string, body []byte) error
 	Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, error)
 	List(ctx context.Context, prefix string) iter.Seq2[Object, error]
 	Delete(ctx context.Context, key string) error
 }
 
-func keys(t *testing.T, k keeper, prefix string) (all []string) {
+func listKeys(t *testing.T, k objectStore, prefix string) (all []string) {
 	t.Helper()
 	for x, err := range k.List(t.Context(), prefix) {
 		if err != nil || time.Since(x.At).Abs() > time.Minute {
@@ -39,7 +39,7 @@ func keys(t *testing.T, k keeper, prefix string) (all []string) {
 	return all
 }
 
-func keeps(t *testing.T, k keeper) {
+func testObjectStore(t *testing.T, k objectStore) {
 	want := bytes.Repeat([]byte("0123456789"), 100<<10)
 	for key, body := range map[string][]byte{"aa/1": want, "aa/2": nil, "ab/1": []byte("x"), "b": []byte("y")} {
 		for _, body := range [][]byte{[]byte("before"), body} {
@@ -49,7 +49,7 @@ func keeps(t *testing.T, k keeper) {
 		}
 	}
 	for prefix, want := range map[string]string{"": "aa/1 aa/2 ab/1 b", "aa/": "aa/1 aa/2", "a": "aa/1 aa/2 ab/1", "aa/1": "aa/1", "b": "b", "c": "", "c/": ""} {
-		if have := keys(t, k, prefix); strings.Join(have, " ") != want {
+		if have := listKeys(t, k, prefix); strings.Join(have, " ") != want {
 			t.Errorf("%q lists %q", prefix, have)
 		}
 	}
@@ -87,7 +87,7 @@ func keeps(t *testing.T, k keeper) {
 			t.Error(err)
 		}
 	}
-	if have := keys(t, k, ""); !slices.Equal(have, []string{"b"}) {
+	if have := listKeys(t, k, ""); !slices.Equal(have, []string{"b"}) {
 		t.Errorf("left: %q", have)
 	}
 	for _, key := range []string{"aa/1", "none", "aa"} {
@@ -97,20 +97,20 @@ func keeps(t *testing.T, k keeper) {
 	}
 }
 
-// TestFolder: what lies beside the objects is known of the programs that wrote them before.
-func TestFolder(t *testing.T) {
+// TestDirectory: what lies beside the objects is known of the programs that wrote them before.
+func TestDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	f, err := OpenFolder(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	keeps(t, f)
+	testObjectStore(t, f)
 	for name, body := range map[string]string{"aa/old": "photo", "aa/old.attrs": "{}"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(body), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if have := keys(t, f, "aa/"); !slices.Equal(have, []string{"aa/old"}) {
+	if have := listKeys(t, f, "aa/"); !slices.Equal(have, []string{"aa/old"}) {
 		t.Errorf("%q", have)
 	}
 	if err := f.Delete(t.Context(), "aa/old"); err != nil {
@@ -130,17 +130,17 @@ func TestFolder(t *testing.T) {
 // TestS3 on a real server.
 func TestS3(t *testing.T) {
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	to, folder := local.S3(t)
+	to, bucketDir := local.S3(t)
 	b, err := OpenS3(t.Context(), to+"&prefix=some/")
 	if err != nil {
 		t.Fatal(err)
 	}
-	keeps(t, b)
-	keeps(t, b.Below("where/"))
+	testObjectStore(t, b)
+	testObjectStore(t, b.Below("where/"))
 	if err := b.Create(t.Context(), "b", "", nil); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("made twice: %v", err)
 	}
-	if text, err := os.ReadFile(filepath.Join(folder, "some", "where", "b")); err != nil || string(text) != "y" {
+	if text, err := os.ReadFile(filepath.Join(bucketDir, "some", "where", "b")); err != nil || string(text) != "y" {
 		t.Errorf("%q, %v", text, err)
 	}
 	for _, way := range []string{"", "&request_checksum_calculation=when_required&response_checksum_validation=when_required"} {
@@ -154,26 +154,26 @@ func TestS3(t *testing.T) {
 	}
 }
 
-// heard is the last request, which nobody else has heard.
-type heard struct{ *http.Request }
+// requestRecorder is the last request, which nobody else has heard.
+type requestRecorder struct{ *http.Request }
 
-func (h *heard) Do(r *http.Request) (*http.Response, error) {
+func (h *requestRecorder) Do(r *http.Request) (*http.Response, error) {
 	h.Request = r
 	_, err := io.Copy(io.Discard, r.Body)
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody}, err
 }
 
-// TestParameters: what each makes of a request that stores an object, as with the first release,
+// TestURLParameters: what each makes of a request that stores an object, as with the first release,
 // which read them by gocloud.dev/blob.
-func TestParameters(t *testing.T) {
+func TestURLParameters(t *testing.T) {
 	for name, value := range local.Credentials {
 		t.Setenv(name, value)
 	}
-	type head map[string]string
+	type headers map[string]string
 	const at, own = "&endpoint=http://s3.example", "http://photos.s3.example/"
 	for query, want := range map[string]struct {
 		url  string
-		head head
+		head headers
 	}{
 		"":                                 {"https://photos.s3.eu-west-1.amazonaws.com/k", nil},
 		"&use_path_style=true":             {"https://s3.eu-west-1.amazonaws.com/photos/k", nil},
@@ -188,41 +188,41 @@ func TestParameters(t *testing.T) {
 		at + "&s3ForcePathStyle=1":         {"http://s3.example/photos/k", nil},
 		at + "&hostname_immutable=true":    {"http://s3.example/photos/k", nil},
 		at + "&rate_limiter_capacity=10":   {own + "k", nil},
-		at + "&anonymous=true":             {own + "k", head{"Authorization": ""}},
-		at + "&ssetype=aws:KMS&kmskeyid=1": {own + "k", head{"X-Amz-Server-Side-Encryption": "aws:kms", "X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id": "1"}},
-		at + "&request_checksum_calculation=when_supported":                                           {own + "k", head{"X-Amz-Checksum-Crc32": "FLeEGA=="}},
-		at + "&request_checksum_calculation=when_required&response_checksum_validation=when_required": {own + "k", head{"X-Amz-Checksum-Crc32": ""}},
+		at + "&anonymous=true":             {own + "k", headers{"Authorization": ""}},
+		at + "&ssetype=aws:KMS&kmskeyid=1": {own + "k", headers{"X-Amz-Server-Side-Encryption": "aws:kms", "X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id": "1"}},
+		at + "&request_checksum_calculation=when_supported":                                           {own + "k", headers{"X-Amz-Checksum-Crc32": "FLeEGA=="}},
+		at + "&request_checksum_calculation=when_required&response_checksum_validation=when_required": {own + "k", headers{"X-Amz-Checksum-Crc32": ""}},
 	} {
 		b, err := OpenS3(t.Context(), "s3://photos?region=eu-west-1"+query)
 		if err != nil {
 			t.Errorf("%q: %v", query, err)
 			continue
 		}
-		var said heard
-		b.client = s3.New(b.client.Options(), func(o *s3.Options) { o.HTTPClient = &said })
+		var recorder requestRecorder
+		b.client = s3.New(b.client.Options(), func(o *s3.Options) { o.HTTPClient = &recorder })
 		if err := b.Put(t.Context(), "k", "image/png", []byte("photo")); err != nil {
 			t.Errorf("%q: %v", query, err)
 			continue
 		}
-		said.URL.RawQuery = ""
-		if at := said.URL.String(); at != want.url {
+		recorder.URL.RawQuery = ""
+		if at := recorder.URL.String(); at != want.url {
 			t.Errorf("%q asks %s; want %s", query, at, want.url)
 		}
 		for key, value := range want.head {
-			if have := said.Header.Get(key); have != value {
+			if have := recorder.Header.Get(key); have != value {
 				t.Errorf("%q: %s is %q; want %q", query, key, have, value)
 			}
 		}
 	}
 }
 
-func TestWrongURLs(t *testing.T) {
-	for to, says := range map[string]string{
+func TestInvalidURLsAreRejected(t *testing.T) {
+	for to, wantText := range map[string]string{
 		"": "s3://BUCKET", "s3://": "s3://BUCKET", "http://b": "s3://BUCKET", "s3://b?ssetype=none": "aws:kms", "s3://b?use_path_style=2": "true or false", "s3://b?accelerate=2": "true or false",
 		"s3://b?region=r&regoin=x": "regoin", "s3://b?role=me": "arn:", "s3://b?request_checksum_calculation=never": "when_required", "s3://b?key=k": `"key"`,
 	} {
-		if b, err := OpenS3(t.Context(), to); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: %v, %v; want %q", to, b, err, says)
+		if b, err := OpenS3(t.Context(), to); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%q: %v, %v; want %q", to, b, err, wantText)
 		}
 	}
 }

@@ -13,17 +13,17 @@ import (
 // TestThumbnailsOfNarrowPhotos, and of those that a camera has turned into such: they are
 // given as they are, and no thumbnail is larger than its photo, nor than there is memory.
 func TestThumbnailsOfNarrowPhotos(t *testing.T) {
-	apart(t)
+	skipUnderRace(t)
 	grey := func(w, h, o int) []byte {
 		var b bytes.Buffer
 		if err := jpeg.Encode(&b, image.NewGray(image.Rect(0, 0, w, h)), nil); err != nil {
 			t.Fatal(err)
 		}
-		data := held(t, 8, 8, o) // what is said of how it was held
+		data := orientedJPEG(t, 8, 8, o) // what is said of how it was held
 		return append(data[:2+36:2+36], b.Bytes()[2:]...)
 	}
-	var part bytes.Buffer // its first picture is a part of it
-	if err := gif.EncodeAll(&part, &gif.GIF{Image: []*image.Paletted{image.NewPaletted(image.Rect(7, 0, 8, 4000), color.Palette{color.Black})},
+	var partialGIF bytes.Buffer // its first picture is a part of it
+	if err := gif.EncodeAll(&partialGIF, &gif.GIF{Image: []*image.Paletted{image.NewPaletted(image.Rect(7, 0, 8, 4000), color.Palette{color.Black})},
 		Delay: []int{0}, Config: image.Config{Width: 4000, Height: 4000}}); err != nil {
 		t.Fatal(err)
 	}
@@ -42,8 +42,8 @@ func TestThumbnailsOfNarrowPhotos(t *testing.T) {
 		"on its side, then one high":   {grey(1, 60000, 5), 640, "jpeg", image.Pt(640, 1), nil},
 		"on its side, then very high":  {grey(60000, 17, 6), 16, "jpeg", image.Pt(16, 60000*16/17), nil},
 		"cheap, but its thumbnail not": {grey(65000, 500, 6), 480, "", image.Point{}, errTooManyPixels}, // 33 MB, and 120
-		"higher than a JPEG can be":    {blank(t, 20, 100_000, toPNG), 16, "png", image.Pt(16, 80_000), nil},
-		"a part of a GIF":              {part.Bytes(), 640, "", image.Point{}, nil},
+		"higher than a JPEG can be":    {blankImage(t, 20, 100_000, encodePNG), 16, "png", image.Pt(16, 80_000), nil},
+		"a part of a GIF":              {partialGIF.Bytes(), 640, "", image.Point{}, nil},
 	} {
 		body, err := makeThumbnail(x.whole, x.w)
 		if !errors.Is(err, x.err) {

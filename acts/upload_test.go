@@ -14,36 +14,36 @@ import (
 	"time"
 )
 
-// queued is a store that is busy: what is added waits until it may leave.
-type queued struct {
+// blockingStore is a store that is busy: what is added waits until it may leave.
+type blockingStore struct {
 	store
-	arrived, leave chan struct{}
+	arrived, proceed chan struct{}
 }
 
-func (q *queued) wait() {
+func (q *blockingStore) wait() {
 	q.arrived <- struct{}{}
-	<-q.leave
+	<-q.proceed
 }
 
-func (q *queued) addUser(ctx context.Context, name, password string) error {
+func (q *blockingStore) addUser(ctx context.Context, name, password string) error {
 	q.wait()
 	return q.store.addUser(ctx, name, password)
 }
 
-func (q *queued) addCategory(ctx context.Context, name string) error {
+func (q *blockingStore) addCategory(ctx context.Context, name string) error {
 	q.wait()
 	return q.store.addCategory(ctx, name)
 }
 
-// TestNamesKeepTheirPlace in what may be decoded at once while they wait for the database.
-func TestNamesKeepTheirPlace(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
-	q := &queued{s.store, make(chan struct{}), make(chan struct{})}
+// TestLongNamesHoldDecodeBudget in what may be decoded at once while they wait for the database.
+func TestLongNamesHoldDecodeBudget(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
+	q := &blockingStore{s.store, make(chan struct{}), make(chan struct{})}
 	s.store = q
-	url := serving(t, s).URL
+	url := startServer(t, s).URL
 	long := strings.Repeat("x", 2*maxInMemory)
-	ended := make(chan int)
-	for path, body := range map[string]any{"/api/v1/users": map[string]string{"username": long, "password": hash}, "/api/v1/categories": []string{long}} {
+	done := make(chan int)
+	for path, body := range map[string]any{"/api/v1/users": map[string]string{"username": long, "password": testPassword}, "/api/v1/categories": []string{long}} {
 		b, err := json.Marshal(body)
 		if err != nil {
 			t.Fatal(err)
@@ -52,22 +52,22 @@ func TestNamesKeepTheirPlace(t *testing.T) {
 			resp, err := http.Post(url+path, "application/json", strings.NewReader(string(b)))
 			if err != nil {
 				t.Error(err)
-				ended <- 0
+				done <- 0
 				return
 			}
 			resp.Body.Close()
-			ended <- resp.StatusCode
+			done <- resp.StatusCode
 		}()
 		<-q.arrived
 		if s.decodeBudget.TryAcquire(maxDecoding) {
 			s.decodeBudget.Release(maxDecoding)
 			t.Errorf("%s: its place is free while it waits", path)
 		}
-		q.leave <- struct{}{}
-		if status := <-ended; status != http.StatusCreated {
+		q.proceed <- struct{}{}
+		if status := <-done; status != http.StatusCreated {
 			t.Errorf("%s: %d", path, status)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience) // the answer comes before
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout) // the answer comes before
 		if err := s.decodeBudget.Acquire(ctx, maxDecoding); err != nil {
 			t.Fatalf("%s: its place is never free again", path)
 		}
@@ -76,12 +76,12 @@ func TestNamesKeepTheirPlace(t *testing.T) {
 	}
 }
 
-// TestALongBodyThatNobodyWants is not waited for, and its connection ends soon after the
+// TestUnusedBodyIsNotAwaited is not waited for, and its connection ends soon after the
 // answer; a short one does no harm.
-func TestALongBodyThatNobodyWants(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
+func TestUnusedBodyIsNotAwaited(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
 	s.bodyIdleTimeout = 2 * time.Second
-	url := serving(t, s).URL
+	url := startServer(t, s).URL
 	for name, x := range map[string]struct {
 		fields, body string
 		closes       bool
@@ -95,7 +95,7 @@ func TestALongBodyThatNobodyWants(t *testing.T) {
 		for _, method := range []string{"GET", "DELETE"} {
 			t.Run(method+" with "+name, func(t *testing.T) {
 				t.Parallel()
-				c := dialed(t, url)
+				c := dialServer(t, url)
 				from := bufio.NewReader(c)
 				for range 2 {
 					fmt.Fprint(c, method+" /api/v1/acts/1 HTTP/1.1\r\nHost: a\r\n"+x.fields+"\r\n\r\n"+x.body)

@@ -30,9 +30,9 @@ import (
 	"orch/scripts/local"
 )
 
-// slowly is a connection of a client far away that asks and does not read on: what it is
+// startSlowReader is a connection of a client far away that asks and does not read on: what it is
 // sent fills small buffers, not the megabytes that the loopback device has.
-func slowly(t testing.TB, url, path string) net.Conn {
+func startSlowReader(t testing.TB, url, path string) net.Conn {
 	t.Helper()
 	d := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
 		var err error
@@ -56,9 +56,9 @@ func slowly(t testing.TB, url, path string) net.Conn {
 	return c
 }
 
-// noisy is a PNG of noise through which one can see: it shrinks to what no encoder makes
+// noisyPNG is a PNG of noise through which one can see: it shrinks to what no encoder makes
 // small.
-func noisy(t testing.TB, w, h int) []byte {
+func noisyPNG(t testing.TB, w, h int) []byte {
 	t.Helper()
 	palette := make(color.Palette, 16)
 	for i := range palette {
@@ -76,22 +76,22 @@ func noisy(t testing.TB, w, h int) []byte {
 	return b.Bytes()
 }
 
-// stuffed is a PNG with a chunk of zeros that makes it so long.
-func stuffed(png []byte, size int) []byte {
-	const around = 12
+// padPNG is a PNG with a chunk of zeros that makes it so long.
+func padPNG(png []byte, size int) []byte {
+	const chunkOverhead = 12
 	zeros := make([]byte, size-len(png))
-	binary.BigEndian.PutUint32(zeros, uint32(len(zeros)-around))
+	binary.BigEndian.PutUint32(zeros, uint32(len(zeros)-chunkOverhead))
 	copy(zeros[4:], "sPLT")
 	end := len(zeros) - 4
 	binary.BigEndian.PutUint32(zeros[end:], crc32.ChecksumIEEE(zeros[4:end]))
 	return bytes.Join([][]byte{png[:pngHeaderSize], zeros, png[pngHeaderSize:]}, nil)
 }
 
-// stocked adds n acts whose photos are one file under many keys; it returns where they are
+// addLinkedActs adds n acts whose photos are one file under many keys; it returns where they are
 // to be seen.
-func stocked(t testing.TB, s *Service, n int, photo []byte, caption string) (paths []string) {
+func addLinkedActs(t testing.TB, s *Service, n int, photo []byte, caption string) (paths []string) {
 	t.Helper()
-	of := func(key string) string { return filepath.Join(s.photos.dir, filepath.FromSlash(key)) }
+	pathOf := func(key string) string { return filepath.Join(s.photos.dir, filepath.FromSlash(key)) }
 	first := newPhotoKey()
 	if err := s.photos.put(t.Context(), first, "", photo); err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func stocked(t testing.TB, s *Service, n int, photo []byte, caption string) (pat
 		}
 		a := act{ID: have, Username: "ann", Timestamp: "28-02-2019:05-04-03", Category: "green", Caption: caption}
 		a.Photo.Key, a.Photo.Type, a.Photo.Size = newPhotoKey(), imageType(photo), int64(len(photo))
-		if err := errors.Join(os.MkdirAll(filepath.Dir(of(a.Photo.Key)), 0o700), os.Link(of(first), of(a.Photo.Key))); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(pathOf(a.Photo.Key)), 0o700), os.Link(pathOf(first), pathOf(a.Photo.Key))); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.store.addAct(t.Context(), a, false); err != nil {
@@ -114,36 +114,36 @@ func stocked(t testing.TB, s *Service, n int, photo []byte, caption string) (pat
 	return paths
 }
 
-// TestMemoryOfSlowReaders of every kind at once, in a process with the limit that a
+// TestSlowReadersStayUnderMemoryLimit of every kind at once, in a process with the limit that a
 // container of 256 MiB gives it: photos that are their own thumbnails, originals, lists
 // with photos and lists with texts. Any kind alone would be too much if it were held.
-func TestMemoryOfSlowReaders(t *testing.T) {
-	const most = 256 << 10 // KiB
+func TestSlowReadersStayUnderMemoryLimit(t *testing.T) {
+	const limitKiB = 256 << 10 // KiB
 	const narrow, originals, lists = 20, 300, 300
 	dir, metrics := t.TempDir(), local.FreeAddr(t)
-	p := start(t, program(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", dir, "--metrics", metrics)
-	settled(t, p.url)
-	s := opened(t, Config{Data: dir})
-	unshrunk := noisy(t, 2100, 1500)
-	large := stocked(t, s, 1, unshrunk, "")[0]
-	paths := stocked(t, s, narrow, stuffed(blank(t, 2000, 10, toPNG), maxPhoto), "")
+	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", dir, "--metrics", metrics)
+	seedUserAndCategory(t, p.url)
+	s := newTestService(t, Config{Data: dir})
+	unshrunk := noisyPNG(t, 2100, 1500)
+	large := addLinkedActs(t, s, 1, unshrunk, "")[0]
+	paths := addLinkedActs(t, s, narrow, padPNG(blankImage(t, 2000, 10, encodePNG), maxPhoto), "")
 	for i := range paths {
 		paths[i] += "?w=2048"
 	}
-	paths = append(paths, stocked(t, s, originals, noise(1, 500<<10), "")...)
-	stocked(t, s, pageLimit, []byte("hello"), strings.Repeat("x", longTextThreshold-len("ann")))
+	paths = append(paths, addLinkedActs(t, s, originals, randomBytes(1, 500<<10), "")...)
+	addLinkedActs(t, s, pageLimit, []byte("hello"), strings.Repeat("x", longTextThreshold-len("ann")))
 	for range lists { // the latest come first
 		paths = append(paths, "/api/v1/categories/green/acts?start=1&end=100", "/api/v1/categories/green/acts?start=101&end=200")
 	}
 	for w := 2048; w > 2044; w-- {
-		if resp, _ := fetched(t, fmt.Sprintf("%s%s?w=%d", p.url, large, w), "Range", "bytes=0-0"); resp.Header.Get("Content-Range") != fmt.Sprintf("bytes 0-0/%d", len(unshrunk)) {
+		if resp, _ := getWithHeader(t, fmt.Sprintf("%s%s?w=%d", p.url, large, w), "Range", "bytes=0-0"); resp.Header.Get("Content-Range") != fmt.Sprintf("bytes 0-0/%d", len(unshrunk)) {
 			t.Errorf("a thumbnail that is larger than may be is not the photo: %s %v", resp.Status, resp.Header)
 		}
 	}
-	t.Logf("before they come: %d MiB", p.peak()>>10)
+	t.Logf("before they come: %d MiB", p.peakMemory()>>10)
 	var wg sync.WaitGroup
 	for _, path := range paths {
-		c := slowly(t, p.url, path)
+		c := startSlowReader(t, p.url, path)
 		wg.Go(func() { // what is behind its first line waits for the client
 			line := make([]byte, len("HTTP/1.1 200"))
 			if _, err := io.ReadFull(c, line); err != nil || string(line) != "HTTP/1.1 200" {
@@ -152,22 +152,22 @@ func TestMemoryOfSlowReaders(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	_, said, _ := ask(t, "http://"+metrics, "GET", "/metrics", "")
+	_, exposition, _ := doRequest(t, "http://"+metrics, "GET", "/metrics", "")
 	for _, want := range []string{fmt.Sprintf("\nacts_requests_in_flight %d\n", len(paths)), fmt.Sprintf("\nacts_thumbnails_total %d\n", narrow+1)} {
-		if !strings.Contains(said, want) {
+		if !strings.Contains(exposition, want) {
 			t.Errorf("the metrics have no %q", want)
 		}
 	}
-	t.Logf("%d under way: %d MiB", len(paths), p.peak()>>10)
-	if n := p.peak(); n > most {
-		t.Errorf("at its peak it had %d KiB, more than %d", n, most)
+	t.Logf("%d under way: %d MiB", len(paths), p.peakMemory()>>10)
+	if n := p.peakMemory(); n > limitKiB {
+		t.Errorf("at its peak it had %d KiB, more than %d", n, limitKiB)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// takeAll takes n of what a service has to give, when all of it has come back: a client may
+// acquireBudget takes n of what a service has to give, when all of it has come back: a client may
 // have its answer a moment before that.
-func takeAll(t testing.TB, what string, from *semaphore.Weighted, n int64) {
+func acquireBudget(t testing.TB, what string, from *semaphore.Weighted, n int64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
@@ -176,25 +176,25 @@ func takeAll(t testing.TB, what string, from *semaphore.Weighted, n int64) {
 	}
 }
 
-// TestLentMemoryHasALimit: beyond it thumbnails come from disk and pages act by act, to
+// TestReservedMemoryIsLimited: beyond it thumbnails come from disk and pages act by act, to
 // the byte what they are otherwise, and what was lent comes back.
-func TestLentMemoryHasALimit(t *testing.T) {
+func TestReservedMemoryIsLimited(t *testing.T) {
 	dir := t.TempDir()
-	s := opened(t, Config{Data: dir})
-	url := serving(t, s).URL
-	settled(t, url)
-	photo := base64.StdEncoding.EncodeToString(noisy(t, 420, 320))
-	if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(1, map[string]any{"imgB64": photo})); status != 201 {
-		t.Fatalf("%d %s", status, answer)
+	s := newTestService(t, Config{Data: dir})
+	url := startServer(t, s).URL
+	seedUserAndCategory(t, url)
+	photo := base64.StdEncoding.EncodeToString(noisyPNG(t, 420, 320))
+	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, map[string]any{"imgB64": photo})); status != 201 {
+		t.Fatalf("%d %s", status, response)
 	}
 	for i, path := range []string{"/api/v1/acts/1/image?w=320", "/api/v1/categories/green/acts"} {
-		status, want, h := ask(t, url, "GET", path, "")
+		status, want, h := doRequest(t, url, "GET", path, "")
 		if status != 200 || len(want) <= maxInMemory {
 			t.Fatalf("%s: %d, %d bytes", path, status, len(want))
 		}
-		takeAll(t, path, s.memoryBudget, maxReservedMemory)
+		acquireBudget(t, path, s.memoryBudget, maxReservedMemory)
 		for range 2 {
-			if status, got, after := ask(t, url, "GET", path, ""); status != 200 || got != want || after.Get("ETag") != h.Get("ETag") || after.Get("Content-Type") != h.Get("Content-Type") {
+			if status, got, after := doRequest(t, url, "GET", path, ""); status != 200 || got != want || after.Get("ETag") != h.Get("ETag") || after.Get("Content-Type") != h.Get("Content-Type") {
 				t.Errorf("%s without memory: %d, %d bytes of %d, %v", path, status, len(got), len(want), after)
 			}
 		}
@@ -202,13 +202,13 @@ func TestLentMemoryHasALimit(t *testing.T) {
 		if _, ok := content.(*os.File); !ok || err != nil {
 			t.Errorf("a body that may not be lent: %T, %v", content, err)
 		}
-		takeAll(t, "room on disk beside the body", s.responseDiskBudget, maxSpooledResponses-maxInMemory-1)
-		if status, answer, h := ask(t, url, "GET", path, ""); status != map[bool]int{true: 503, false: 200}[i == 0] || status == 503 && (h.Get("Retry-After") == "" || !strings.Contains(answer, "read slowly")) {
-			t.Errorf("%s without room on disk either: %d %.200q", path, status, answer)
+		acquireBudget(t, "room on disk beside the body", s.responseDiskBudget, maxSpooledResponses-maxInMemory-1)
+		if status, response, h := doRequest(t, url, "GET", path, ""); status != map[bool]int{true: 503, false: 200}[i == 0] || status == 503 && (h.Get("Retry-After") == "" || !strings.Contains(response, "read slowly")) {
+			t.Errorf("%s without room on disk either: %d %.200q", path, status, response)
 		}
 		done()
 		s.responseDiskBudget.Release(maxSpooledResponses - maxInMemory - 1)
-		takeAll(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
+		acquireBudget(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
 		s.responseDiskBudget.Release(maxSpooledResponses)
 		content, done, err = s.bufferResponse(make([]byte, maxInMemory))
 		if _, ok := content.(*bytes.Reader); !ok || err != nil {
@@ -217,40 +217,40 @@ func TestLentMemoryHasALimit(t *testing.T) {
 		done()
 		s.memoryBudget.Release(maxReservedMemory)
 	}
-	takeAll(t, "what was lent", s.memoryBudget, maxReservedMemory)
+	acquireBudget(t, "what was lent", s.memoryBudget, maxReservedMemory)
 	p, err := s.store.photo(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.photos.remove(t.Context(), s.log, p.Key)
-	if status, answer, _ := ask(t, url, "GET", "/api/v1/categories/green/acts", ""); status != 200 || answer != "[]" { // what is kept has it yet
-		t.Errorf("a page without memory: %d, %d bytes; it was not made anew", status, len(answer))
+	if status, response, _ := doRequest(t, url, "GET", "/api/v1/categories/green/acts", ""); status != 200 || response != "[]" { // what is kept has it yet
+		t.Errorf("a page without memory: %d, %d bytes; it was not made anew", status, len(response))
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "uploads", "*")); len(left) > 0 {
 		t.Errorf("left: %v", left)
 	}
 }
 
-// TestLentMemoryComesBackFromWhatDoesNotFit: a page that was to be made in memory, and is
+// TestMemoryIsReleasedWhenPageOverflows: a page that was to be made in memory, and is
 // longer than it seemed, is then read at its client's pace with nothing lent.
-func TestLentMemoryComesBackFromWhatDoesNotFit(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
-	url := serving(t, s).URL
-	settled(t, url)
-	stocked(t, s, 60, []byte("hello"), strings.Repeat("\x01", 3500)) // each is six bytes in JSON
+func TestMemoryIsReleasedWhenPageOverflows(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
+	url := startServer(t, s).URL
+	seedUserAndCategory(t, url)
+	addLinkedActs(t, s, 60, []byte("hello"), strings.Repeat("\x01", 3500)) // each is six bytes in JSON
 	const list = "/api/v1/categories/green/acts"
-	takeAll(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
-	if status, answer, h := ask(t, url, "GET", list, ""); status != 503 || h.Get("Retry-After") == "" || !strings.Contains(answer, "read slowly") {
-		t.Errorf("without room on disk for its texts: %d %.200q", status, answer)
+	acquireBudget(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
+	if status, response, h := doRequest(t, url, "GET", list, ""); status != 503 || h.Get("Retry-After") == "" || !strings.Contains(response, "read slowly") {
+		t.Errorf("without room on disk for its texts: %d %.200q", status, response)
 	}
 	s.responseDiskBudget.Release(maxSpooledResponses)
-	if status, answer, _ := ask(t, url, "GET", list, ""); status != 200 {
-		t.Errorf("with room: %d %.200q", status, answer)
+	if status, response, _ := doRequest(t, url, "GET", list, ""); status != 200 {
+		t.Errorf("with room: %d %.200q", status, response)
 	}
-	takeAll(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
+	acquireBudget(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
 	s.responseDiskBudget.Release(maxSpooledResponses)
-	before := count(t, s, "acts_requests_total", "code=200")
-	c := slowly(t, url, list)
+	before := counterValue(t, s, "acts_requests_total", "code=200")
+	c := startSlowReader(t, url, list)
 	line := make([]byte, len("HTTP/1.1 200"))
 	if _, err := io.ReadFull(c, line); err != nil || string(line) != "HTTP/1.1 200" {
 		t.Fatalf("%s, %v", line, err)
@@ -258,15 +258,15 @@ func TestLentMemoryComesBackFromWhatDoesNotFit(t *testing.T) {
 	if !s.memoryBudget.TryAcquire(maxReservedMemory) {
 		t.Error("it is lent to who reads slowly")
 	}
-	if n := count(t, s, "acts_requests_total", "code=200") - before; n != 0 {
+	if n := counterValue(t, s, "acts_requests_total", "code=200") - before; n != 0 {
 		t.Error("it does not read slowly: the answer is out")
 	}
 }
 
 // TestLongTextsWaitOnDisk while a list of them is sent: they are listed as ever.
 func TestLongTextsWaitOnDisk(t *testing.T) {
-	url := service(t, t.TempDir()).URL
-	settled(t, url)
+	url := startService(t, t.TempDir()).URL
+	seedUserAndCategory(t, url)
 	const acts = 100
 	want := map[int]string{}
 	for id := range acts {
@@ -274,19 +274,19 @@ func TestLongTextsWaitOnDisk(t *testing.T) {
 		if id == 7 {
 			want[id] = strings.Repeat("longer than a list holds ", 1000)
 		}
-		if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", anAct(id, map[string]any{"caption": want[id]})); status != 201 {
-			t.Fatalf("%d %s", status, answer)
+		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(id, map[string]any{"caption": want[id]})); status != 201 {
+			t.Fatalf("%d %s", status, response)
 		}
 	}
 	for _, query := range []string{"", "?images=0"} {
-		_, answer, _ := ask(t, url, "GET", "/api/v1/categories/green/acts"+query, "")
+		_, response, _ := doRequest(t, url, "GET", "/api/v1/categories/green/acts"+query, "")
 		var list []struct {
 			ActID   int    `json:"actId"`
 			Caption string `json:"caption"`
 			ImgB64  string `json:"imgB64"`
 		}
-		if err := json.Unmarshal([]byte(answer), &list); err != nil || len(list) != acts {
-			t.Fatalf("%s: %d acts, %v: %.200s", query, len(list), err, answer)
+		if err := json.Unmarshal([]byte(response), &list); err != nil || len(list) != acts {
+			t.Fatalf("%s: %d acts, %v: %.200s", query, len(list), err, response)
 		}
 		for i, a := range list {
 			if a.ActID != acts-1-i || a.Caption != want[a.ActID] || (a.ImgB64 == "aGVsbG8=") != (query == "") {

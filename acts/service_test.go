@@ -15,30 +15,30 @@ import (
 	"time"
 )
 
-// TestPanic is logged with its stack and answered as any error; an answer that has begun
+// TestPanicIsLoggedAndReturns500 is logged with its stack and answered as any error; an answer that has begun
 // is cut off.
-func TestPanic(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
+func TestPanicIsLoggedAndReturns500(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
 	var log bytes.Buffer
 	s.log = slog.New(slog.NewJSONHandler(&log, nil))
-	begins := false
+	startResponse := false
 	s.mux.handle("GET", "/api/v1/panics", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("ETag", `"x"`)
-		if begins {
+		if startResponse {
 			fmt.Fprint(w, strings.Repeat("x", 10_000))
 		}
 		panic("a fault of ours")
 	})
-	url := serving(t, s).URL
-	status, answer, h := ask(t, url, "GET", "/api/v1/panics", "")
-	if status != 500 || !strings.Contains(answer, `"code":500`) || strings.Contains(answer, "a fault of ours") || h.Get("Content-Type") != "application/json" || h.Get("Access-Control-Allow-Origin") != "*" || h.Get("ETag") != "" {
-		t.Errorf("%d %s %v", status, answer, h)
+	url := startServer(t, s).URL
+	status, response, h := doRequest(t, url, "GET", "/api/v1/panics", "")
+	if status != 500 || !strings.Contains(response, `"code":500`) || strings.Contains(response, "a fault of ours") || h.Get("Content-Type") != "application/json" || h.Get("Access-Control-Allow-Origin") != "*" || h.Get("ETag") != "" {
+		t.Errorf("%d %s %v", status, response, h)
 	}
-	var said struct{ Level, Reason, Path, Stack string }
-	if err := json.Unmarshal(log.Bytes(), &said); err != nil || said.Level != "ERROR" || said.Reason != "a fault of ours" || said.Path != "/api/v1/panics" || !strings.Contains(said.Stack, "fault_test.go") {
+	var entry struct{ Level, Reason, Path, Stack string }
+	if err := json.Unmarshal(log.Bytes(), &entry); err != nil || entry.Level != "ERROR" || entry.Reason != "a fault of ours" || entry.Path != "/api/v1/panics" || !strings.Contains(entry.Stack, "fault_test.go") {
 		t.Errorf("logged %s, %v", log.Bytes(), err)
 	}
-	begins = true
+	startResponse = true
 	resp, err := http.Get(url + "/api/v1/panics")
 	if err == nil {
 		_, err = io.Copy(io.Discard, resp.Body)
@@ -47,15 +47,15 @@ func TestPanic(t *testing.T) {
 	if err == nil {
 		t.Error("an answer that broke off looks whole")
 	}
-	if status, _, _ := ask(t, url, "GET", "/api/v1/_health", ""); status != 200 {
+	if status, _, _ := doRequest(t, url, "GET", "/api/v1/_health", ""); status != 200 {
 		t.Errorf("afterwards: %d", status)
 	}
 }
 
-// TestGraceEnds: a request that takes longer than the grace is cut off, which is told
+// TestShutdownAbortsRequestsAfterGracePeriod: a request that takes longer than the grace is cut off, which is told
 // and is no failure of the process.
-func TestGraceEnds(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
+func TestShutdownAbortsRequestsAfterGracePeriod(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
 	var log bytes.Buffer
 	s.log, s.shutdownGrace = slog.New(slog.NewJSONHandler(&log, nil)), 50*time.Millisecond
 	arrived, left := make(chan struct{}), make(chan struct{})
@@ -72,13 +72,13 @@ func TestGraceEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error)
-	go func() { ended <- s.run(ctx, l, nil) }()
-	c := dialed(t, "http://"+l.Addr().String())
+	done := make(chan error)
+	go func() { done <- s.run(ctx, l, nil) }()
+	c := dialServer(t, "http://"+l.Addr().String())
 	fmt.Fprint(c, "GET /api/v1/waits HTTP/1.1\r\nHost: a\r\n\r\n")
 	<-arrived
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Errorf("it ended with %v", err)
 	}
 	late := httptest.NewRecorder() // a request whose head was read when the container ended

@@ -10,23 +10,23 @@ import (
 	"orch/scripts/local"
 )
 
-// TestManyLeaveAtOnce: the questions of clients that hang up are cut short, to PostgreSQL
+// TestCancelledQueriesDoNotFailOthers: the questions of clients that hang up are cut short, to PostgreSQL
 // with their connections; nobody else's question fails for that.
-func TestManyLeaveAtOnce(t *testing.T) {
-	t.Run("sqlite", func(t *testing.T) { manyLeaveAtOnce(t, opened(t, Config{Data: t.TempDir()}).store) })
+func TestCancelledQueriesDoNotFailOthers(t *testing.T) {
+	t.Run("sqlite", func(t *testing.T) { testCancelledQueries(t, newTestService(t, Config{Data: t.TempDir()}).store) })
 	t.Run("postgres", func(t *testing.T) {
-		s := &server{local.NewPostgres(t)}
+		s := &postgresServer{local.NewPostgres(t)}
 		s.waitSocket(t)
 		p, err := openPostgres(t.Context(), s.dsn())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer p.Close()
-		manyLeaveAtOnce(t, p)
+		testCancelledQueries(t, p)
 	})
 }
 
-func manyLeaveAtOnce(t *testing.T, p store) {
+func testCancelledQueries(t *testing.T, p store) {
 	t.Helper()
 	ctx, stop := context.WithTimeout(t.Context(), 2*time.Second)
 	defer stop()
@@ -34,9 +34,9 @@ func manyLeaveAtOnce(t *testing.T, p store) {
 	for range 64 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				leaves, leave := context.WithTimeout(ctx, time.Duration(rand.IntN(2000))*time.Microsecond)
-				p.countActs(leaves) // what becomes of it nobody hears
-				leave()
+				queryCtx, cancel := context.WithTimeout(ctx, time.Duration(rand.IntN(2000))*time.Microsecond)
+				p.countActs(queryCtx) // what becomes of it nobody hears
+				cancel()
 			}
 		})
 	}

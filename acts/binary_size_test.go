@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// maxImage is the most that the image may weigh, in bytes. It is FROM scratch and has
+// maxImageSize is the most that the image may weigh, in bytes. It is FROM scratch and has
 // the program alone.
-const maxImage = 25 << 20
+const maxImageSize = 25 << 20
 
 // TestImageIsSmall: the program as the image has it.
 func TestImageIsSmall(t *testing.T) {
@@ -21,7 +21,7 @@ func TestImageIsSmall(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("%.1f MiB", float64(info.Size())/(1<<20))
-	if info.Size() >= maxImage {
-		t.Errorf("bin/acts has %d bytes; the image must stay below %d: look for a new dependency, or for one that calls reflect's methods by name", info.Size(), maxImage)
+	if info.Size() >= maxImageSize {
+		t.Errorf("bin/acts has %d bytes; the image must stay below %d: look for a new dependency, or for one that calls reflect's methods by name", info.Size(), maxImageSize)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"orch/scripts/local"
 )
 
-// dialed is a connection on which a request is written by hand.
-func dialed(t testing.TB, url string) *net.TCPConn {
+// dialServer is a connection on which a request is written by hand.
+func dialServer(t testing.TB, url string) *net.TCPConn {
 	t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	if err != nil {
@@ -28,24 +28,24 @@ func dialed(t testing.TB, url string) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// head of an upload of n bytes.
-func head(n int) string {
+// uploadHeader of an upload of n bytes.
+func uploadHeader(n int) string {
 	return fmt.Sprintf("POST /api/v1/acts HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n", n)
 }
 
-// TestABodyThatStops is answered 408 and its connection ends, small or large.
-func TestABodyThatStops(t *testing.T) {
+// TestStalledBodyTimesOut is answered 408 and its connection ends, small or large.
+func TestStalledBodyTimesOut(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s := opened(t, Config{Data: dir})
+	s := newTestService(t, Config{Data: dir})
 	s.bodyIdleTimeout = 200 * time.Millisecond
-	url := serving(t, s).URL
+	url := startServer(t, s).URL
 	for _, x := range []struct {
 		path string
 		n    int
 	}{{"/api/v1/acts", 1000}, {"/api/v1/acts", 5 << 20}, {"/api/v1/acts/upvote", 1000}, {"/api/v1/users", 1000}, {"/api/v1/categories", 1000}} {
-		c := dialed(t, url)
-		fmt.Fprint(c, strings.Replace(head(x.n), "/api/v1/acts", x.path, 1)+strings.Repeat(" ", x.n/2))
+		c := dialServer(t, url)
+		fmt.Fprint(c, strings.Replace(uploadHeader(x.n), "/api/v1/acts", x.path, 1)+strings.Repeat(" ", x.n/2))
 		from := bufio.NewReader(c)
 		resp, err := http.ReadResponse(from, nil)
 		if err != nil {
@@ -60,7 +60,7 @@ func TestABodyThatStops(t *testing.T) {
 		}
 	}
 	for _, start := range []string{"POST /nothing", "PUT /api/v1/acts", "GET /api/v1/categories", "DELETE /api/v1/acts/1", "POST /api/v1/_crash", "GET /"} { // nobody reads these bodies
-		c := dialed(t, url)
+		c := dialServer(t, url)
 		fmt.Fprint(c, start+" HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\n")
 		from := bufio.NewReader(c)
 		if resp, err := http.ReadResponse(from, nil); err == nil {
@@ -75,44 +75,44 @@ func TestABodyThatStops(t *testing.T) {
 	}
 }
 
-// TestWhoDoesNotRead a list or a photo is cut off; the next request of the connection
+// TestStalledReaderIsDisconnected a list or a photo is cut off; the next request of the connection
 // before it had time of its own.
-func TestWhoDoesNotRead(t *testing.T) {
+func TestStalledReaderIsDisconnected(t *testing.T) {
 	t.Parallel()
-	s := opened(t, Config{Data: t.TempDir()})
+	s := newTestService(t, Config{Data: t.TempDir()})
 	s.metrics.writeTimeout = 400 * time.Millisecond
-	ended := make(chan string, 10)
-	url := serving(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	done := make(chan string, 10)
+	url := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
-			ended <- r.URL.Path
+			done <- r.URL.Path
 			if e := recover(); e != nil {
 				panic(e)
 			}
 		}()
 		s.ServeHTTP(w, r)
 	})).URL
-	settled(t, url)
+	seedUserAndCategory(t, url)
 	for id := range 3 {
-		if status, answer, _ := ask(t, url, "POST", "/api/v1/acts", noisyAct(id, maxPhoto)); status != 201 {
-			t.Fatalf("%d %s", status, answer)
+		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(id, maxPhoto)); status != 201 {
+			t.Fatalf("%d %s", status, response)
 		}
 	}
-	for len(ended) > 0 {
-		<-ended
+	for len(done) > 0 {
+		<-done
 	}
 	for _, path := range []string{"/api/v1/categories/green/acts", "/api/v1/acts/1/image"} {
-		c := dialed(t, url)
+		c := dialServer(t, url)
 		from := bufio.NewReader(c)
 		for range 2 { // the deadline of one is not that of the next
 			fmt.Fprint(c, "GET /api/v1/_health HTTP/1.1\r\nHost: a\r\n\r\n")
 			if resp, err := http.ReadResponse(from, nil); err != nil || resp.StatusCode != 200 {
 				t.Fatalf("%v, %v", resp, err)
 			}
-			<-ended
+			<-done
 		}
 		fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: a\r\n\r\n", path)
 		select {
-		case <-ended:
+		case <-done:
 		case <-time.After(20 * time.Second):
 			t.Fatalf("%s: who does not read is waited for", path)
 		}
@@ -124,44 +124,44 @@ func TestWhoDoesNotRead(t *testing.T) {
 			t.Errorf("%s: %d bytes came, then %v", path, n, err)
 		}
 	}
-	if n := count(t, s, "acts_requests_total", "code=499"); n != 2 {
+	if n := counterValue(t, s, "acts_requests_total", "code=499"); n != 2 {
 		t.Errorf("%v are counted as not read", n)
 	}
 }
 
-// TestWhoLeavesBeforeTheAnswer is no failure of the service.
-func TestWhoLeavesBeforeTheAnswer(t *testing.T) {
-	s := opened(t, Config{Data: t.TempDir()})
-	url := serving(t, s).URL
-	settled(t, url)
-	path := stocked(t, s, 1, held(t, 80, 60, 1), "")[0] + "?w=64"
+// TestClientDisconnectCountsAs499 is no failure of the service.
+func TestClientDisconnectCountsAs499(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir()})
+	url := startServer(t, s).URL
+	seedUserAndCategory(t, url)
+	path := addLinkedActs(t, s, 1, orientedJPEG(t, 80, 60, 1), "")[0] + "?w=64"
 	s.imageSlot <- struct{}{} // another is being made all the time
-	c := dialed(t, url)
+	c := dialServer(t, url)
 	fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: a\r\n\r\n", path)
 	c.Close()
 	const route = "route=/api/v1/acts/{actId}/image"
-	for deadline := time.Now().Add(10 * time.Second); count(t, s, "acts_requests_total", route) < 1; {
+	for deadline := time.Now().Add(10 * time.Second); counterValue(t, s, "acts_requests_total", route) < 1; {
 		if time.Now().After(deadline) {
 			t.Fatal("who has left is waited for")
 		}
 	}
-	if n := count(t, s, "acts_requests_total", "code=499"); n != 1 {
+	if n := counterValue(t, s, "acts_requests_total", "code=499"); n != 1 {
 		t.Errorf("%v are counted as gone", n)
 	}
 }
 
-// TestTermination: SIGTERM lets the request in flight finish, takes no more, and ends
+// TestSIGTERMFinishesInFlightRequests: SIGTERM lets the request in flight finish, takes no more, and ends
 // the process with 0.
-func TestTermination(t *testing.T) {
+func TestSIGTERMFinishesInFlightRequests(t *testing.T) {
 	metrics := local.FreeAddr(t)
-	p := start(t, program(t), nil, "--data", t.TempDir(), "--metrics", metrics)
-	settled(t, p.url)
+	p := startProcess(t, actsBinary(t), nil, "--data", t.TempDir(), "--metrics", metrics)
+	seedUserAndCategory(t, p.url)
 	http.DefaultClient.CloseIdleConnections()
-	body := noisyAct(1, 500<<10)
-	c := dialed(t, p.url)
-	fmt.Fprint(c, head(len(body))+body[:len(body)/2])
+	body := actWithRandomPhoto(1, 500<<10)
+	c := dialServer(t, p.url)
+	fmt.Fprint(c, uploadHeader(len(body))+body[:len(body)/2])
 	for deadline := time.Now().Add(5 * time.Second); ; { // net/http drops a request whose head it has not read when it is told to end
-		if _, text, _ := ask(t, "http://"+metrics, "GET", "/metrics", ""); strings.Contains(text, "\nacts_requests_in_flight 1\n") {
+		if _, text, _ := doRequest(t, "http://"+metrics, "GET", "/metrics", ""); strings.Contains(text, "\nacts_requests_in_flight 1\n") {
 			break
 		}
 		if time.Now().After(deadline) {
@@ -191,19 +191,19 @@ func TestTermination(t *testing.T) {
 	}
 }
 
-// TestMetrics are on a port of their own and name routes, not paths.
-func TestMetrics(t *testing.T) {
+// TestMetricsAreLabelledByRoute are on a port of their own and name routes, not paths.
+func TestMetricsAreLabelledByRoute(t *testing.T) {
 	t.Parallel()
 	addr := local.FreeAddr(t)
-	p := start(t, program(t), nil, "--data", t.TempDir(), "--metrics", addr)
-	settled(t, p.url)
+	p := startProcess(t, actsBinary(t), nil, "--data", t.TempDir(), "--metrics", addr)
+	seedUserAndCategory(t, p.url)
 	for _, path := range []string{"/api/v1/acts/1/image", "/api/v1/acts/2/image", "/api/v1/nothing", "/metrics"} {
-		if status, _, _ := ask(t, p.url, "GET", path, ""); status != 404 {
+		if status, _, _ := doRequest(t, p.url, "GET", path, ""); status != 404 {
 			t.Errorf("%s: %d", path, status)
 		}
 	}
-	ask(t, p.url, "BREW", "/api/v1/users", "")
-	status, text, _ := ask(t, "http://"+addr, "GET", "/metrics", "")
+	doRequest(t, p.url, "BREW", "/api/v1/users", "")
+	status, text, _ := doRequest(t, "http://"+addr, "GET", "/metrics", "")
 	if status != 200 {
 		t.Fatal(status)
 	}
@@ -222,7 +222,7 @@ func TestMetrics(t *testing.T) {
 	if t.Failed() {
 		t.Log(text)
 	}
-	if status, _, _ := ask(t, "http://"+addr, "GET", "/api/v1/users", ""); status != 404 {
+	if status, _, _ := doRequest(t, "http://"+addr, "GET", "/api/v1/users", ""); status != 404 {
 		t.Errorf("the API is served there: %d", status)
 	}
 	http.DefaultClient.CloseIdleConnections()

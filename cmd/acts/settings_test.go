@@ -17,15 +17,15 @@ import (
 	"time"
 )
 
-// refused is why the program does not start; nil where it serves.
-func refused(t *testing.T, args []string, env func(string) string) error {
+// startupError is why the program does not start; nil where it serves.
+func startupError(t *testing.T, args []string, env func(string) string) error {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
 	return run(ctx, args, env, io.Discard, io.Discard)
 }
 
-// TestSecretIsRead from a file or the environment, whole and alone; no error has it.
-func TestSecretIsRead(t *testing.T) {
+// TestDSNIsReadFromFileOrEnvironment from a file or the environment, whole and alone; no error has it.
+func TestDSNIsReadFromFileOrEnvironment(t *testing.T) {
 	const dsn = "postgres://acts:hunter2@127.0.0.1:1/photos?connect_timeout=1" // nobody listens there
 	file := func(text string) string {
 		path := filepath.Join(t.TempDir(), "dsn")
@@ -78,27 +78,27 @@ func TestSecretIsRead(t *testing.T) {
 					return map[string]string{"ACTS_DATABASE": x.value, "ACTS_DATABASE_FILE": file}[key]
 				}
 			}
-			check("$ACTS_DATABASE_FILE", refused(t, args, env(x.file)), x.says)
+			check("$ACTS_DATABASE_FILE", startupError(t, args, env(x.file)), x.says)
 			if x.file != "" {
 				args = append(args, "--database-file", x.file)
 			}
-			check("--database-file", refused(t, args, env("")), x.says)
+			check("--database-file", startupError(t, args, env("")), x.says)
 		})
 	}
 }
 
-// TestToldByFlagOrVariable: where photos are kept, that they must be photos, how large they
+// TestSettingsFromFlagsOrEnvironment: where photos are kept, that they must be photos, how large they
 // may be, and that they are posted by who is signed in.
-func TestToldByFlagOrVariable(t *testing.T) {
+func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 	for _, how := range []string{"flags", "variables"} {
 		t.Run(how, func(t *testing.T) {
-			folder := t.TempDir()
+			dir := t.TempDir()
 			args := []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}
-			told := map[string]string{"ACTS_PHOTOS": "file://" + folder, "ACTS_STRICT_IMAGES": "1", "ACTS_MAX_PHOTO": "1", "ACTS_ACCOUNTS": "true"}
+			env := map[string]string{"ACTS_PHOTOS": "file://" + dir, "ACTS_STRICT_IMAGES": "1", "ACTS_MAX_PHOTO": "1", "ACTS_ACCOUNTS": "true"}
 			if how == "flags" {
-				args, told = append(args, "--photos", told["ACTS_PHOTOS"], "--strict-images", "--accounts", "--max-photo", "1"), nil
+				args, env = append(args, "--photos", env["ACTS_PHOTOS"], "--strict-images", "--accounts", "--max-photo", "1"), nil
 			}
-			url := running(t, args, func(key string) string { return told[key] })
+			url := startActs(t, args, func(key string) string { return env[key] })
 			jar, err := cookiejar.New(nil)
 			if err != nil {
 				t.Fatal(err)
@@ -128,13 +128,13 @@ func TestToldByFlagOrVariable(t *testing.T) {
 				{photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20), "{}", 201}, {photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20+1), "at most 1048576 are taken", 413},
 				{photo("<svg", 100), "is no image", 400},
 			} {
-				status, answer := post("/api/v1/acts", fmt.Sprintf(`{"actId":%d,"username":"ann","timestamp":"28-02-2019:05-04-03","caption":"","categoryName":"green","imgB64":%q}`, id, x.photo))
-				if status != x.status || !strings.Contains(answer, x.says) {
-					t.Errorf("photo %d: %d %s; want %d %s", id, status, answer, x.status, x.says)
+				status, response := post("/api/v1/acts", fmt.Sprintf(`{"actId":%d,"username":"ann","timestamp":"28-02-2019:05-04-03","caption":"","categoryName":"green","imgB64":%q}`, id, x.photo))
+				if status != x.status || !strings.Contains(response, x.says) {
+					t.Errorf("photo %d: %d %s; want %d %s", id, status, response, x.status, x.says)
 				}
 			}
 			files := 0
-			if err := filepath.WalkDir(folder, func(_ string, d fs.DirEntry, err error) error {
+			if err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 				if err == nil && !d.IsDir() {
 					files++
 				}
@@ -152,8 +152,8 @@ func TestToldByFlagOrVariable(t *testing.T) {
 	}
 }
 
-// running is the program until the test ends; it returns where it serves.
-func running(t *testing.T, args []string, env func(string) string) string {
+// startActs is the program until the test ends; it returns where it serves.
+func startActs(t *testing.T, args []string, env func(string) string) string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	from, to := io.Pipe()
@@ -171,18 +171,18 @@ func running(t *testing.T, args []string, env func(string) string) string {
 	})
 	lines := bufio.NewScanner(from)
 	for lines.Scan() {
-		var said struct{ Addr string }
-		if err := json.Unmarshal(lines.Bytes(), &said); err == nil && said.Addr != "" {
+		var entry struct{ Addr string }
+		if err := json.Unmarshal(lines.Bytes(), &entry); err == nil && entry.Addr != "" {
 			go io.Copy(io.Discard, from) // until run has ended
-			return "http://" + said.Addr
+			return "http://" + entry.Addr
 		}
 	}
 	t.Fatal("it ended before it served")
 	return ""
 }
 
-// TestBadValues are told by the flag's name, with what would be right.
-func TestBadValues(t *testing.T) {
+// TestInvalidSettingsAreReported are told by the flag's name, with what would be right.
+func TestInvalidSettingsAreReported(t *testing.T) {
 	for key, x := range map[string]struct {
 		flag   string
 		values []string
@@ -194,8 +194,8 @@ func TestBadValues(t *testing.T) {
 		for _, value := range x.values {
 			args := []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}
 			for how, err := range map[string]error{
-				"flag":     refused(t, append(args, x.flag, value), func(string) string { return "" }),
-				"variable": refused(t, args, func(k string) string { return map[string]string{key: value}[k] }),
+				"flag":     startupError(t, append(args, x.flag, value), func(string) string { return "" }),
+				"variable": startupError(t, args, func(k string) string { return map[string]string{key: value}[k] }),
 			} {
 				if err == nil || !strings.Contains(err.Error(), x.flag) || !strings.Contains(err.Error(), x.says) || strings.Contains(err.Error(), "hunter2") {
 					t.Errorf("%s %q by %s: %v", x.flag, value, how, err)
@@ -205,7 +205,7 @@ func TestBadValues(t *testing.T) {
 	}
 	for _, key := range []string{"ACTS_STRICT_IMAGES", "ACTS_ACCOUNTS"} {
 		env := func(k string) string { return map[string]string{key: "yes"}[k] }
-		if err := refused(t, []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}, env); err == nil || !strings.Contains(err.Error(), key+`="yes": choose true or false`) {
+		if err := startupError(t, []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}, env); err == nil || !strings.Contains(err.Error(), key+`="yes": choose true or false`) {
 			t.Errorf("a variable that is neither true nor false: %v", err)
 		}
 	}

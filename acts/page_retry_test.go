@@ -1,0 +1,239 @@
+package acts
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/chromedp"
+)
+
+// faultProxy stands before a service and answers for it while it is told to.
+type faultProxy struct {
+	current atomic.Pointer[injectedFault]
+	proxy   *httputil.ReverseProxy
+}
+
+// injectedFault is what it answers, to the requests that match.
+type injectedFault struct {
+	status       int
+	method       string // method; empty for any
+	pathContains string // what the path has in it
+	remaining    atomic.Int64
+}
+
+// injectFault the next n requests that match, at once and whole: a request that is under way
+// meets the fault before, or this one.
+func (x *faultProxy) injectFault(n int64, f *injectedFault) {
+	f.remaining.Store(n)
+	x.current.Store(f)
+}
+
+func (x *faultProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	f := x.current.Load()
+	if f != nil && strings.HasPrefix(r.URL.Path, "/api/") && (f.method == "" || f.method == r.Method) && strings.Contains(r.URL.Path, f.pathContains) && f.remaining.Add(-1) >= 0 {
+		if f.status == http.StatusServiceUnavailable {
+			w.Header().Set("Retry-After", "1")
+		}
+		http.Error(w, "crashed", f.status)
+		return
+	}
+	x.proxy.ServeHTTP(w, r)
+}
+
+func startFaultProxy(t *testing.T) (*faultProxy, string) {
+	t.Helper()
+	u, err := url.Parse(startService(t, t.TempDir()).URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	transport := &http.Transport{}
+	t.Cleanup(transport.CloseIdleConnections)
+	x := &faultProxy{proxy: httputil.NewSingleHostReverseProxy(u)}
+	x.proxy.Transport = transport
+	return x, startServer(t, x).URL
+}
+
+// TestPageReportsFailuresAndRetries says what is wrong, tries again, and loses nothing that was written.
+func TestPageReportsFailuresAndRetries(t *testing.T) {
+	ctx := startBrowser(t)
+	x, base := startFaultProxy(t)
+	seedUserAndCategory(t, base)
+	v := openTab(t, ctx, "trouble", 1000, 800, false)
+	for _, c := range []struct {
+		status int
+		says   string
+	}{{http.StatusServiceUnavailable, "The service is busy."}, {http.StatusInternalServerError, "Something went wrong"}} {
+		x.injectFault(1<<30, &injectedFault{status: c.status})
+		v.do("open", chromedp.Navigate(base))
+		v.waitFor(c.says, fmt.Sprintf("!document.querySelector('#net').hidden && document.querySelector('#net').textContent.startsWith(%s)", toJSON(c.says)))
+		v.screenshot("says-so")
+		x.injectFault(0, &injectedFault{})
+		v.waitFor("it recovers", "document.querySelector('#net').hidden && "+listShows(0)+" && document.querySelectorAll('#categories li').length === 2")
+	}
+	v.signUp("eve")
+
+	// A crash in the middle of sharing: it is sent again, and stored once.
+	v.fillShareDialog(jpegFile(t), "held the door")
+	x.injectFault(2, &injectedFault{status: http.StatusInternalServerError, method: "POST"})
+	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
+	v.waitFor("shared", "document.querySelectorAll('#acts .card').length === 1 && !document.querySelector('#post').open")
+	if _, body, _ := doRequest(t, base, "GET", "/api/v1/acts/count", ""); body != "[1]" {
+		t.Errorf("stored %s times", body)
+	}
+
+	// A vote that is refused is taken back.
+	if status, _, _ := doRequest(t, base, "DELETE", fmt.Sprintf("/api/v1/acts/%d", evaluate[int64](v, "Number(document.querySelector('#acts [data-act]').dataset.act)")), ""); status != 200 {
+		t.Fatal("not deleted behind its back")
+	}
+	v.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
+	v.waitFor("taken back, and told", "document.querySelector('#acts .vote').textContent === '0' && document.querySelector('#toast').textContent.startsWith('Your vote wasn’t counted')")
+
+	// Nothing comes through at all: what was written is still there.
+	v.fillShareDialog(jpegFile(t), "paid for two")
+	x.injectFault(1<<30, &injectedFault{status: http.StatusInternalServerError, method: "POST"})
+	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
+	v.waitFor("told inside the dialog, where alone it is seen and read out", "document.querySelector('#post').contains(document.querySelector('#net')) && !document.querySelector('#net').hidden")
+	v.waitFor("told", "document.querySelector('#post-error').textContent.startsWith('Couldn’t share your photo')")
+	v.screenshot("not-shared")
+	if got := evaluate[string](v, "document.querySelector('#caption').value"); got != "paid for two" || evaluate[bool](v, "document.querySelector('#preview').hidden") {
+		t.Errorf("what was written is gone: %q", got)
+	}
+	v.expectNoScriptErrors()
+}
+
+// TestPageVotesOnce whatever happens to the vote: it shows at once, is sent again by itself when a
+// container is busy, has crashed or dies after it has counted it, and is one vote in the end.
+// Who changes their mind meanwhile has what they wanted last.
+func TestPageVotesOnce(t *testing.T) {
+	ctx := startBrowser(t)
+	x, _ := startFaultProxy(t)
+	var sent atomic.Int64
+	held := make(chan struct{})
+	base := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/vote") {
+			switch sent.Add(1) {
+			case 1:
+				<-held
+				http.Error(w, "busy", http.StatusServiceUnavailable)
+				return
+			case 2:
+				http.Error(w, "crashed", http.StatusInternalServerError)
+				return
+			case 3:
+				x.ServeHTTP(httptest.NewRecorder(), r)
+				http.Error(w, "it died", http.StatusBadGateway)
+				return
+			}
+		}
+		x.ServeHTTP(w, r)
+	})).URL
+	seedUserAndCategory(t, base)
+	postActs(t, base, 1, 1)
+	v := openTab(t, ctx, "vote", 1000, 800, false)
+	v.do("open", chromedp.Navigate(base))
+	v.waitFor("listed", listShows(1))
+	v.signUp("eve")
+	shows := func(n int) string {
+		return fmt.Sprintf("document.querySelector('#acts .vote').textContent === '%[1]d' && document.querySelector('#acts .vote').getAttribute('aria-pressed') === '%[2]v' && document.querySelector('#acts .vote').getAttribute('aria-label').includes('%[1]d vote')", n, n == 1)
+	}
+	// counted is of the service; the page shows a vote before. A promise is true by itself,
+	// so that it comes last.
+	counted := func(n int) string {
+		return shows(n) + fmt.Sprintf(" && fetch('/api/v1/feed/1').then(r => r.json()).then(a => a.upvotes === %d)", n)
+	}
+	v.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
+	v.waitFor("shown before the answer", shows(1))
+	close(held)
+	v.waitFor("told that it waits", "!document.querySelector('#net').hidden")
+	v.waitFor("counted once", counted(1)+" && document.querySelector('#net').hidden")
+	if n := sent.Load(); n != 4 {
+		t.Errorf("sent %d times", n)
+	}
+	v.do("take it back, give it, take it back", chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")))
+	v.waitFor("taken back", counted(0))
+
+	callBrowser(v, network.ClearBrowserCookies, cdp.Empty{})
+	v.do("vote when the session has ended", chromedp.Click(chromedp.CSS("#acts .vote")))
+	v.waitFor("asked again who it is from", "document.querySelector('#account').open && document.querySelector('#username').value === 'eve' && document.querySelector('#account-send').textContent === 'Sign in'")
+	v.do("sign in", chromedp.SetValue(chromedp.CSS("#password"), "correct horse"), chromedp.Click(chromedp.CSS("#account-send")))
+	v.waitFor("counted", counted(1)+" && !document.querySelector('#account').open")
+	v.expectNoScriptErrors()
+}
+
+// TestPageRetriesOnlySafeRequests: a change that may have been done already, and that a second time
+// would do again, goes once; in a container that has crashed before nothing was done.
+func TestPageRetriesOnlySafeRequests(t *testing.T) {
+	ctx := startBrowser(t)
+	x, _ := startFaultProxy(t)
+	dead := newTestService(t, Config{Data: t.TempDir()})
+	if status, _, _ := doRequest(t, startServer(t, dead).URL, "POST", "/api/v1/_crash", ""); status != 200 {
+		t.Fatal("not crashed")
+	}
+	var sent atomic.Int64
+	base := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/upvote") {
+			x.ServeHTTP(w, r)
+			return
+		}
+		switch sent.Add(1) {
+		case 1:
+			dead.ServeHTTP(w, r)
+		case 2:
+			x.ServeHTTP(w, r)
+		default:
+			x.ServeHTTP(httptest.NewRecorder(), r)
+			http.Error(w, "it died", http.StatusBadGateway)
+		}
+	})).URL
+	seedUserAndCategory(t, base)
+	postActs(t, base, 1, 1)
+	v := openTab(t, ctx, "safe", 400, 400, false)
+	v.do("open", chromedp.Navigate(base))
+	const vote = `import("/assets/api.js").then(({ ask }) => ask("POST", "/api/v1/acts/upvote", { body: "[1]" })).then(() => "done", (e) => e.message)`
+	if got := evaluate[string](v, vote); got != "done" || sent.Load() != 2 {
+		t.Errorf("after a crash: %q, sent %d times", got, sent.Load())
+	}
+	if got := evaluate[string](v, vote); got != "The service isn’t responding. Please try again." || sent.Load() != 3 {
+		t.Errorf("with no answer: %q, sent %d times", got, sent.Load())
+	}
+}
+
+// TestPageRetriesReadsAfterAnyFailure to what it reads: overloaded, crashed, dead under the
+// request, gone without an answer, or an answer that is none.
+func TestPageRetriesReadsAfterAnyFailure(t *testing.T) {
+	ctx := startBrowser(t)
+	x, _ := startFaultProxy(t)
+	var faults atomic.Int64
+	var fault atomic.Value
+	fault.Store(0)
+	base := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if status := fault.Load().(int); strings.HasPrefix(r.URL.Path, "/api/v1/feed") && faults.Add(-1) >= 0 {
+			if status == 0 {
+				panic(http.ErrAbortHandler)
+			}
+			http.Error(w, "no", status)
+			return
+		}
+		x.ServeHTTP(w, r)
+	})).URL
+	seedUserAndCategory(t, base)
+	postActs(t, base, 1, 1)
+	v := openTab(t, ctx, "retry", 1000, 800, false)
+	for status, wantText := range map[int]string{0: "No connection.", 429: "The service is busy.", 503: "The service is busy.", 500: "Something went wrong", 502: "The service isn’t responding.", 504: "The service isn’t responding."} {
+		fault.Store(status)
+		faults.Store(1 << 30) // browsers repeat some requests by themselves
+		v.do("open", chromedp.Navigate(base))
+		v.waitFor(wantText, fmt.Sprintf("!document.querySelector('#net').hidden && document.querySelector('#net').textContent.startsWith(%s)", toJSON(wantText)))
+		faults.Store(0)
+		v.waitFor("it recovers", "document.querySelector('#net').hidden && "+listShows(1))
+	}
+	v.expectNoScriptErrors()
+}

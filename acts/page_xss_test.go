@@ -1,0 +1,194 @@
+package acts
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/chromedp/cdproto/page"
+	"github.com/chromedp/chromedp"
+)
+
+// xssPayload is a text that is markup wherever somebody forgets that it is text: between tags,
+// in an attribute with either quote, in a style or a script. Its mark is in all of it.
+func xssPayload(mark string) string {
+	return fmt.Sprintf(`%[1]s'"></option></select></title></style></script><img class="%[1]s" src=x onerror="window.hit='%[1]s'"><script class="%[1]s">window.hit='%[1]s'</script><svg class="%[1]s" onload="window.hit='%[1]s'"></svg><a class="%[1]s" href="javascript:window.hit='%[1]s'">${window.hit='%[1]s'}`, mark)
+}
+
+// xssDetectorScript stands in every document before its scripts. It remembers, over a reload too,
+// whichever script of a stranger ran and each element that had been made of a stranger's
+// text at any time, wherever it stood.
+const xssDetectorScript = `
+const remember = (what) => sessionStorage.setItem("strange", (sessionStorage.getItem("strange") ?? "") + what + "\n");
+Object.defineProperty(window, "hit", { set: (mark) => remember("a script of the " + mark + " ran") });
+const strange = (e) => {
+	if (e.nodeType !== 1) return;
+	for (const x of [e, ...e.querySelectorAll("*")]) {
+		if (/^stranger/.test(x.getAttribute("class") ?? "")) remember("the " + x.getAttribute("class") + " made <" + x.localName + "> in <" + x.parentElement?.localName + ">");
+		for (const a of x.attributes) if (/^on/.test(a.name) || (["href", "src", "action"].includes(a.name) && /^\s*javascript:/i.test(a.value))) remember(x.outerHTML.slice(0, 200));
+	}
+};
+new MutationObserver((all) => { for (const m of all) { for (const e of m.addedNodes) strange(e); if (m.type === "attributes") strange(m.target); } }).observe(document, { subtree: true, childList: true, attributes: true });
+`
+
+// withoutCSP passes a service's answers on without the policy that would stop a script:
+// what the page itself does has to be enough.
+func withoutCSP(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(noCSPWriter{w}, r) })
+}
+
+type noCSPWriter struct{ http.ResponseWriter }
+
+func (p noCSPWriter) WriteHeader(status int) {
+	p.Header().Del("Content-Security-Policy")
+	p.ResponseWriter.WriteHeader(status)
+}
+
+func (p noCSPWriter) Write(b []byte) (int, error) {
+	p.Header().Del("Content-Security-Policy")
+	return p.ResponseWriter.Write(b)
+}
+
+// TestPageRendersUserContentAsText: names, captions and photos of others are text and
+// pictures, whatever is in them, everywhere in the document: in the feed, the navigation,
+// selects and each dialog. The policy is off, so that a script that could run does.
+func TestPageRendersUserContentAsText(t *testing.T) {
+	ctx := startBrowser(t)
+	base := startServer(t, withoutCSP(newTestService(t, Config{Data: t.TempDir()}))).URL
+	user, category, caption := xssPayload("stranger-user"), xssPayload("stranger-category"), xssPayload("stranger-caption")
+	svg := `<svg xmlns="http://www.w3.org/2000/svg" onload="window.hit='stranger-photo'"><script>window.hit='stranger-photo'</script></svg>`
+	post := func(path string, body any) {
+		t.Helper()
+		if status, response, _ := doRequest(t, base, "POST", path, toJSON(body)); status != 201 {
+			t.Fatalf("%s: %d %s", path, status, response)
+		}
+	}
+	post("/api/v1/users", map[string]string{"username": user, "password": correctHorseHash})
+	post("/api/v1/categories", []string{category})
+	post("/api/v1/acts", map[string]any{"actId": 7, "username": user, "timestamp": "28-02-2019:05-04-03", "caption": caption, "categoryName": category, "imgB64": []byte(svg)})
+	v := openTab(t, ctx, "strangers", 1000, 800, false)
+	callBrowser(v, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: xssDetectorScript})
+	v.do("open", chromedp.Navigate(base))
+	v.waitFor("listed", "document.querySelector('#acts .caption') !== null")
+	if evaluate[string](v, "document.documentElement.appendChild(Object.assign(document.createElement('b'), { onclick: 1, className: 'stranger-test' })).className") == "" {
+		t.Fatal("no element")
+	}
+	v.waitFor("the watch sees", "sessionStorage.getItem('strange')?.includes('stranger-test made <b>')")
+	evaluate[bool](v, "(document.querySelector('.stranger-test').remove(), sessionStorage.removeItem('strange'), true)")
+
+	v.expectText("#acts .caption", caption)
+	v.expectText("#acts .meta a", user)
+	v.expectText("#categories li:last-child a", category)
+	v.do("sign up as the stranger", chromedp.Click(chromedp.CSS("#account-open")))
+	v.submitSignUp(user)
+	v.waitFor("taken, it says", "document.querySelector('#account-error').textContent !== ''")
+	v.expectText("#account-error", "The name "+user+" is taken. If it’s yours, sign in instead.")
+	v.do("sign in", chromedp.Click(chromedp.CSS("#account-switch")), chromedp.Click(chromedp.CSS("#account-send")))
+	v.waitFor("signed in", "!document.querySelector('#account').open")
+	v.checkDialogsShowText(user, category, caption)
+	v.do("reload", chromedp.Reload())
+	v.waitFor("listed again", "document.querySelector('#acts .caption') !== null")
+	if strange := evaluate[string](v, "sessionStorage.getItem('strange') ?? ''"); strange != "" {
+		t.Errorf("strangers' texts are more than texts:\n%s", strange)
+	}
+	if got := evaluate[string](v, "fetch('/api/v1/acts/7/image').then(r => [r.headers.get('Content-Type'), r.headers.get('Content-Disposition'), r.headers.get('X-Content-Type-Options')].join())"); got != "application/octet-stream,attachment,nosniff" {
+		t.Errorf("the photo by itself comes as %s", got)
+	}
+	v.expectNoScriptErrors()
+}
+
+// expectText fails unless the element has this text and nothing but text in it.
+func (v *browserTab) expectText(selector, want string) {
+	v.t.Helper()
+	if got := evaluate[string](v, fmt.Sprintf("(e => e.firstElementChild ? 'not only text: ' + e.innerHTML : e.textContent)(document.querySelector(%s))", toJSON(selector))); got != want {
+		v.t.Errorf("%s reads %q", selector, got)
+	}
+}
+
+// checkDialogsShowText opens every dialog that shows what strangers wrote.
+func (v *browserTab) checkDialogsShowText(user, category, caption string) {
+	v.t.Helper()
+	v.expectText("#account-open", user)
+	escape := chromedp.KeyEvent("\u001b")
+	v.do("account", chromedp.Click(chromedp.CSS("#account-open")))
+	v.expectText("#me", user)
+	v.do("share", escape, chromedp.Click(chromedp.CSS("#post-open")))
+	v.waitFor("open", "document.querySelector('#post').open")
+	v.expectText("#category option", category)
+	v.do("photo", escape, chromedp.Click(chromedp.CSS("#acts .shot")))
+	v.waitFor("open", "document.querySelector('#photo').open")
+	v.expectText("#photo-caption", caption)
+	v.expectText("#photo-by a", user)
+	v.expectText("#photo-meta a", category)
+	if got := evaluate[string](v, "document.querySelector('#photo-image').alt + document.title"); got != caption+caption+" · SelfieLessActs" {
+		v.t.Errorf("the photo's words are %q", got)
+	}
+	v.do("its category", chromedp.Click(chromedp.CSS("#photo-meta a")))
+	v.waitFor("listed", "!document.querySelector('#photo').open && "+listShows(1))
+	v.expectText("#title", category)
+	v.do("remove", chromedp.Click(chromedp.CSS("#category-remove")))
+	v.expectText("#confirm-title", "Delete “"+category+"”?")
+	v.do("no, but the stranger's photos", chromedp.Click(chromedp.CSS("#confirm-no")), chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-acts")))
+	v.waitFor("listed", "location.hash.startsWith('#/u/') && "+listShows(1))
+}
+
+// TestPageForbidsInlineScript: the policy is the second fence.
+func TestPageForbidsInlineScript(t *testing.T) {
+	v := openTab(t, startBrowser(t), "policy", 400, 400, false)
+	v.do("open", chromedp.Navigate(startService(t, t.TempDir()).URL))
+	v.waitFor("open", listShows(0))
+	if evaluate[bool](v, `(() => {
+		const s = document.createElement("script");
+		s.textContent = "window.hit = 1";
+		document.body.append(s);
+		document.body.insertAdjacentHTML("beforeend", "<button id=evil onclick='window.hit = 2'>");
+		document.querySelector("#evil").click();
+		return window.hit !== undefined;
+	})()`) {
+		t.Error("an inline script ran")
+	}
+}
+
+// TestPageHandlesSpecialCharactersInNames: what has a meaning in addresses is a name, with an address of its own.
+func TestPageHandlesSpecialCharactersInNames(t *testing.T) {
+	ctx := startBrowser(t)
+	s := newTestService(t, Config{Data: t.TempDir()})
+	base := startServer(t, s).URL
+	seedUserAndCategory(t, base)
+	v := openTab(t, ctx, "odd", 1000, 800, false)
+	v.do("open", chromedp.Navigate(base))
+	for id, name := range []string{"..", ".", "a/b?c#d%2e&e=f+g\\h 🍓", "__proto__"} {
+		if err := s.store.addCategory(t.Context(), name); err != nil { // the first two may be from before such names were refused
+			t.Fatal(err)
+		}
+		if status, response, _ := doRequest(t, base, "POST", "/api/v1/acts", actJSON(id, map[string]any{"categoryName": name, "caption": name})); status != 201 {
+			t.Fatal(response)
+		}
+		v.do("again", chromedp.Reload())
+		v.waitFor("listed", fmt.Sprintf("document.querySelectorAll('#categories li').length === %d", id+3))
+		evaluate[bool](v, fmt.Sprintf("([...document.querySelectorAll('#categories a')].find((a) => a.textContent === %s).click(), true)", toJSON(name)))
+		shown := fmt.Sprintf("document.querySelector('#title').textContent === %[1]s && document.querySelector('#acts .caption')?.textContent === %[1]s && location.hash === '#/c/' + encodeURIComponent(%[1]s) && %[2]s", toJSON(name), listShows(1))
+		v.waitFor("shown, under its own address", shown)
+		v.do("again", chromedp.Reload())
+		v.waitFor("the address leads there", shown)
+	}
+	v.expectNoScriptErrors()
+}
+
+// TestPageWithoutStorage: a browser that keeps no site's data throws at the first touch.
+func TestPageWithoutStorage(t *testing.T) {
+	ctx := startBrowser(t)
+	base := startService(t, t.TempDir()).URL
+	seedUserAndCategory(t, base)
+	v := openTab(t, ctx, "storage", 1000, 800, false)
+	callBrowser(v, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: "for (const kind of ['localStorage', 'sessionStorage']) Object.defineProperty(window, kind, { get() { throw new DOMException('denied', 'SecurityError') } })"})
+	v.do("open", chromedp.Navigate(base))
+	v.waitFor("open", listShows(0))
+	v.signUp("eve")
+	v.fillShareDialog(jpegFile(t), "held the door")
+	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
+	v.waitFor("shared", listShows(1)+" && !document.querySelector('#post').open")
+	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-forget")))
+	v.waitFor("signed out", "document.querySelector('#account-open').textContent === 'Sign in'")
+	v.expectNoScriptErrors()
+}
